@@ -28,8 +28,10 @@ enum {
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
      BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
      BIT(restore) | BIT(under))
-#define OPTIONS_TXN      (OPTIONS_WRITE | BIT(one_slot))
-#define OPTIONS_PREPARE  (OPTIONS_ANY | BIT(fence) | BIT(under))
+#define OPTIONS_TXN (OPTIONS_WRITE | BIT(one_slot))
+#define OPTIONS_PREPARE                                                                \
+    (OPTIONS_ANY | BIT(session) | BIT(seq) | BIT(ack) | BIT(idem) | BIT(idem_ttl_ms) | \
+     BIT(stamp) | BIT(fence) | BIT(under))
 #define OPTIONS_END      (OPTIONS_ANY | BIT(w))
 #define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
 #define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill) | BIT(long_ttl_ms))

@@ -666,7 +666,7 @@ static bool decode_field(const struct field_row *row, const msgpack_object *o,
     case FIELD_AT:
         return decode_ats(o, method, out);
     case FIELD_ATS:
-        return method != RPC_KV_TXN ||
+        return (method != RPC_KV_TXN && method != RPC_TXN_DECIDE) ||
                (decode_list(o, FIELD_AT, at) && out->ats.count > 0);
     case FIELD_GROUPS:
         return method != RPC_CLUSTER_STATUS || decode_list(o, FIELD_GROUPS, at);

@@ -433,6 +433,9 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
             return rc;
         }
     }
+    if (c->kind == COMMAND_TXN_PREPARE && (part_of(c->part).flags & PART_FIRST) != 0) {
+        return do_write(a, c, keep, out); /* It only reserves its receipt. */
+    }
     rc = apply_receipt_begin(a, c, a->time_ms, keep, &receipt, out);
     if (rc != 0 || receipt.is_answered) {
         return rc;

@@ -2,21 +2,24 @@
  * (two-phase commit).
  *
  *   other groups   PREPARE: lock and vote ─────────────► END: write or abort
- *   first group                  DECIDE: write its own part ─────────► FORGET
+ *   deciding group               DECIDE: write its own part ─────────► FORGET
  *
  * The values of ROW_TXN rows are encoded parts (txn_message.h). Their keys are:
  *
  *   'p', id, u8 piece   a prepared part in one or two rows; a->locks caches these
  *   'd', id             a decision that some participant may not have applied yet
+ *   'k', id             not a part: the key of the receipt that PART_FIRST has reserved
  *
  * Votes are not stored. A prepared part's keys stay locked, so evaluating the part
  * again at END gives the result that PREPARE reported. */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
+#include "server/apply/apply_receipt.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
 
 enum {
+    CROSS_RESERVED = 'k',
     CROSS_PREPARED = 'p',
     CROSS_PIECES = 2,
     CROSS_KEY_BYTES = 1 + PART_ID_BYTES + 1,
@@ -39,6 +42,14 @@ static struct kv_bytes decision_key(const struct try_id *id,
                                     uint8_t room[CROSS_KEY_BYTES])
 {
     room[0] = APPLY_DECISION;
+    (void)try_id_put(room + 1, id);
+    return kv_bytes(room, 1 + PART_ID_BYTES);
+}
+
+static struct kv_bytes reserved_key(const struct try_id *id,
+                                    uint8_t room[CROSS_KEY_BYTES])
+{
+    room[0] = CROSS_RESERVED;
     (void)try_id_put(room + 1, id);
     return kv_bytes(room, 1 + PART_ID_BYTES);
 }
@@ -171,6 +182,37 @@ int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
     return rc;
 }
 
+/* ---- the receipt of a delegated transaction ---- */
+
+/* Sets out->code if the transaction has a receipt, or must not get one. */
+static int receipt_reserve(struct apply *a, const struct command *c,
+                           const struct try_id *id, struct apply_result *out)
+{
+    uint8_t room[CROSS_KEY_BYTES];
+    struct row row = {
+        .kind = ROW_TXN, .rev = a->entry_rev, .key = reserved_key(id, room)};
+    int rc = apply_receipt_reserve(a, c, out, &row.value);
+
+    return rc != 0 || row.value.len == 0 ? rc : state_put(a->st, &row);
+}
+
+static int receipt_resolve(struct apply *a, const struct part *held,
+                           enum rpc_txn_list list)
+{
+    uint8_t room[CROSS_KEY_BYTES];
+    struct kv_bytes key = reserved_key(&held->id, room), receipt_key;
+    struct row row;
+    bool existed;
+    int rc = state_get(a->st, ROW_TXN, key, &a->scratch, &row);
+
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    rc = arena_copy(&a->scratch, row.value, &receipt_key);
+    rc = rc != 0 ? rc : apply_receipt_resolve(a, receipt_key, held->rev, list);
+    return rc != 0 ? rc : state_del(a->st, ROW_TXN, key, &existed);
+}
+
 /* ---- entries ---- */
 
 int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
@@ -214,6 +256,12 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
     if (held == NULL && !txn_locks_have_room(&a->locks, &p)) {
         out->code = KV_ENOSPACE;
         return 0;
+    }
+    if (held == NULL && (p.flags & PART_FIRST) != 0) {
+        rc = receipt_reserve(a, c, &p.id, out);
+        if (rc != 0 || out->code != 0) {
+            return rc;
+        }
     }
     p.rev = held != NULL ? held->part.rev : a->entry_rev;
     rc = is_asked ? apply_vote(a, &p, out) : 0;
@@ -292,6 +340,9 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
         txn_eval_init(&e, a, held->part.txn, keep);
         e.number = held->part.rev; /* Sequential keys must match the vote. */
         rc = apply_txn_list(&e, c, p.list, out);
+    }
+    if (rc == 0 && (held->part.flags & PART_FIRST) != 0) {
+        rc = receipt_resolve(a, &held->part, p.list);
     }
     rc = rc != 0 ? rc : pieces_del(a, &held->part);
     if (rc == 0) {

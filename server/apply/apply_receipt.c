@@ -18,6 +18,7 @@ enum {
     RECEIPT_CODE_OVERFLOW = 2,
     RECEIPT_CODE_TOO_LARGE = 3,
     RECEIPT_CODE_FENCED = 4,
+    RECEIPT_CODE_PENDING = 5, /* From LEVEL_WAN on. */
 
     RECEIPT_DELETED = 1,
     RECEIPT_SWAPPED = 2,
@@ -194,6 +195,12 @@ static int find_result(struct apply *a, const struct command *c,
             continue;
         }
         rec->is_answered = true;
+        if (result[16] == RECEIPT_CODE_PENDING) {
+            /* A DECIDE must not wait, since its attempt holds locks. */
+            io->vote.word = c->kind == COMMAND_TXN_DECIDE ? VOTE_VOID : VOTE_DONE;
+            io->code = c->kind == COMMAND_TXN_DECIDE ? 0 : KV_ENOTFOUND;
+            return 0;
+        }
         if (kv_get_u64le(result + 8) != rec->hash &&
             (c->other_hash == 0 || kv_get_u64le(result + 8) != c->other_hash)) {
             io->code = KV_EEXIST;
@@ -300,7 +307,7 @@ static void write_result(const struct command *c, const struct apply_receipt *re
 
     kv_put_u64le(p, seq_of(c));
     kv_put_u64le(p + 8, rec->hash);
-    p[16] = code;
+    p[16] = rec->is_pending ? RECEIPT_CODE_PENDING : code;
     p[17] = (uint8_t)((r->deleted ? RECEIPT_DELETED : 0) |
                       (r->swapped ? RECEIPT_SWAPPED : 0) |
                       (r->has_value ? RECEIPT_HAS_VALUE : 0) |
@@ -363,6 +370,78 @@ void apply_receipt_note(struct apply *a, const struct row *row)
         apply_receipt_until(row->value, &until_ms)) {
         a->idem_until_ms = KV_MAX(a->idem_until_ms, until_ms);
     }
+}
+
+/* ---- pending results ---- */
+
+int apply_receipt_reserve(struct apply *a, const struct command *c,
+                          struct apply_result *io, struct kv_bytes *out_key)
+{
+    struct apply_result result = {.rev = a->entry_rev, .entry_rev = a->entry_rev};
+    struct command decide = *c;
+    struct apply_receipt rec;
+    int rc;
+
+    decide.kind = COMMAND_TXN_DECIDE; /* The receipt is the one that a DECIDE leaves. */
+    decide.body = part_hash_bytes(c->part);
+    rc = apply_receipt_begin(a, &decide, a->time_ms, NULL, &rec, &result);
+    if (rc != 0 || rec.is_answered) {
+        io->code = KV_EEXIST;
+        return rc;
+    }
+    rec.is_pending = true;
+    *out_key = rec.key;
+    return apply_receipt_end(a, &decide, &rec, &result);
+}
+
+/* Returns the index of a part's pending result, or count_of(value). */
+static uint32_t pending_find(struct kv_bytes value, uint64_t prepared_rev)
+{
+    uint32_t i = 0;
+
+    while (i < count_of(value) &&
+           (result_at(value, i)[16] != RECEIPT_CODE_PENDING ||
+            kv_get_u64le(result_at(value, i) + 18) != prepared_rev)) {
+        i++;
+    }
+    return i;
+}
+
+int apply_receipt_resolve(struct apply *a, struct kv_bytes key, uint64_t prepared_rev,
+                          enum rpc_txn_list list)
+{
+    uint8_t value[RECEIPT_VALUE_BYTES_MAX], *result;
+    struct row row;
+    uint32_t at, count;
+    int rc = state_get(a->st, ROW_RECEIPT, key, &a->scratch, &row);
+
+    if (rc != 0) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    if (!value_fits(row.value) || row.value.len > sizeof value) {
+        return KV_EFORMAT;
+    }
+    count = count_of(row.value);
+    at = pending_find(row.value, prepared_rev);
+    if (at == count) {
+        return 0;
+    }
+    memcpy(value, row.value.data, row.value.len);
+    result = value + RECEIPT_HEAD_BYTES + (size_t)at * RECEIPT_RESULT_BYTES;
+    if (list == RPC_TXN_COMPARES) {
+        memmove(result, result + RECEIPT_RESULT_BYTES,
+                (size_t)(--count - at) * RECEIPT_RESULT_BYTES);
+        kv_put_u16le(value + 17, (uint16_t)count);
+    } else {
+        result[16] = RECEIPT_CODE_DONE;
+        result[17] = list == RPC_TXN_THEN ? RECEIPT_SUCCEEDED : 0;
+        kv_put_u64le(result + 18, a->entry_rev);
+    }
+    row = (struct row){
+        .kind = ROW_RECEIPT, .slot = row.slot, .rev = a->entry_rev, .key = key};
+    row.value =
+        kv_bytes(value, RECEIPT_HEAD_BYTES + (size_t)count * RECEIPT_RESULT_BYTES);
+    return state_put(a->st, &row);
 }
 
 /* ---- importing ---- */

@@ -25,6 +25,10 @@
  * not swap when a copy of it comes late. Values are not kept, they may have 1 MiB: a
  * repeated cas reads the key again, and tells the value if it is still the same.
  *
+ * A transaction that another group decides has a pending result from its PREPARE to its
+ * END, with the PREPARE's revision. Any write that finds a pending result changes
+ * nothing and is tried again, so at most one copy of the transaction can commit.
+ *
  * Threads:  loop thread.
  * Source:   diss. §6.3.
  */
@@ -33,6 +37,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/check.h"
+#include "rpc/txn.h"
 #include "server/apply/command.h"
 #include "storage/state.h"
 
@@ -55,6 +60,7 @@ enum {
 struct apply_receipt {
     bool is_used;        /* The command has a session or an idempotency key. */
     bool is_answered;    /* It is not to be carried out: the result says why. */
+    bool is_pending;     /* The result to be stored is a reservation. */
     struct kv_bytes key; /* Of the row, in the scratch arena. */
     uint64_t until_ms;   /* That the row must be kept to, for this command. */
     uint64_t floor;      /* What it has become with this command. */
@@ -68,8 +74,9 @@ struct apply_receipt {
  * keep     [in] takes the current value for a repeated cas; may be NULL.
  * Returns 0: with is_answered *io is complete (a repeated result; KV_ESESSION;
  * KV_EEXIST: the number or key was used for another request; KV_EBUSY: too many results
- * wait to be acknowledged; KV_EAGAIN: the stamp lies ahead of time). KV_EDAMAGED,
- * KV_ENOMEM, KV_EFORMAT, KV_EIO: this replica cannot go on. */
+ * wait to be acknowledged; KV_EAGAIN: the stamp lies ahead of time; KV_ENOTFOUND, or
+ * VOTE_VOID for a DECIDE: the result is pending). KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT,
+ * KV_EIO: this replica cannot go on. */
 KV_MUST_CHECK int apply_receipt_begin(struct apply *a, const struct command *c,
                                       uint64_t time_ms, struct arena *keep,
                                       struct apply_receipt *out,
@@ -79,6 +86,19 @@ KV_MUST_CHECK int apply_receipt_begin(struct apply *a, const struct command *c,
 KV_MUST_CHECK int apply_receipt_end(struct apply *a, const struct command *c,
                                     const struct apply_receipt *rec,
                                     const struct apply_result *result);
+
+/* Stores a pending result for a PREPARE with PART_FIRST, and sets *out_key to its row's
+ * key, which is empty without a session or an idempotency key. Sets io->code to
+ * KV_EEXIST instead if apply_receipt_begin() would answer the transaction, for any
+ * reason. Errors as apply_receipt_begin(). */
+KV_MUST_CHECK int apply_receipt_reserve(struct apply *a, const struct command *c,
+                                        struct apply_result *io,
+                                        struct kv_bytes *out_key);
+/* Completes the pending result of the part prepared at `prepared_rev`, or removes it if
+ * `list` is RPC_TXN_COMPARES. Does nothing if the result has expired or has been
+ * acknowledged. Errors as apply_receipt_begin(). */
+KV_MUST_CHECK int apply_receipt_resolve(struct apply *a, struct kv_bytes key,
+                                        uint64_t prepared_rev, enum rpc_txn_list list);
 
 /* Deletes the rows of RECEIPT_SWEEP's stretch that need not be kept at `time_ms`. */
 KV_MUST_CHECK int apply_receipt_sweep(struct apply *a, const struct command *c,

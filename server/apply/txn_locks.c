@@ -151,8 +151,11 @@ struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
     }
     body = (uint8_t *)(made + 1) + claims_bytes;
     memcpy(body, p->txn.data, p->txn.len);
-    made->part = (struct part){
-        .id = p->id, .age = p->age, .rev = p->rev, .txn = kv_bytes(body, p->txn.len)};
+    made->part = (struct part){.id = p->id,
+                               .age = p->age,
+                               .rev = p->rev,
+                               .flags = p->flags,
+                               .txn = kv_bytes(body, p->txn.len)};
     made->claims = txn_claims(made->part.txn, (struct claim *)(void *)(made + 1));
     made->next = l->first;
     l->first = made;

@@ -6,7 +6,7 @@
 #include "server/apply/command.h"
 
 enum {
-    PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED,
+    PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED | PART_FIRST | PART_WHOLE,
 };
 
 _Static_assert(PART_HEAD_BYTES + PART_MEMBERS_MAX * PART_MEMBER_BYTES +

@@ -1,17 +1,19 @@
 /* server/apply/txn_message.h - the messages of cross-group transactions.
  *
  * The first group owns the transaction's first key and coordinates the two-phase
- * commit. A part consists of the compares and operations that fall into one group. A
- * transaction may need several attempts, each with its own struct try_id.
+ * commit, unless it delegates the transaction (server/request/coordinator.h). A part
+ * consists of the compares and operations that fall into one group. A transaction may
+ * need several attempts, each with its own struct try_id.
  *
  * The entries TXN_PREPARE, TXN_DECIDE and TXN_END, the methods txn.* and the ROW_TXN
  * rows share one little-endian format. Unused fields are zero.
  *
  *   field    encoding                                          used by
- *   id       u16 first group, u64 its term, u64 number         all but txn.read
- *   hash     u64 hash of the whole transaction                 DECIDE
+ *   id       u16 deciding group, u64 its term, u64 number      all but txn.read
+ *   hash     u64 hash of the whole transaction                 DECIDE, PART_FIRST
  *   age      u64; lower is older                               PREPARE, DECIDE
  *   rev      u64; in DECIDE, part_hash_as_wide() or 0          END, read, DECIDE
+ *            in PREPARE, the least heat for VOTE_HOT, or 0     PREPARE
  *   flags    u8                                                PREPARE, DECIDE
  *   list     u8 1: then, 2: else, 0: none                      END, read, decision
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
@@ -47,6 +49,9 @@ enum {
     PART_ALONE = 1,  /* PREPARE: the attempt holds no locks, so it may always wait. */
     PART_FAILS = 2,  /* DECIDE: a compare in another group is false. */
     PART_FENCED = 4, /* DECIDE: another group has seen a newer fencing token. */
+    /* From LEVEL_WAN on. */
+    PART_FIRST = 8,  /* PREPARE: the first group's part. It reserves the receipt. */
+    PART_WHOLE = 16, /* txn.decide, never an entry: coordinate all of `txn`. */
 };
 
 /* Identifies an attempt. A term has at most one leader, so ids are never reused. */
@@ -87,6 +92,9 @@ enum vote_word {
     VOTE_GONE,    /* END: no such part is prepared. */
     VOTE_CHANGED, /* read: a key may have changed since `rev`. */
     VOTE_MOVED,   /* PREPARE, DECIDE, read: the group does not own one of the slots. */
+    /* PREPARE: a key is contended, and nothing was locked. The reply's `rev` is the
+     * key's hash, and sums[0].bytes is its heat. */
+    VOTE_HOT,
     VOTE_WORDS_COUNT,
 };
 

@@ -1,7 +1,7 @@
 /* server/group/group_txn.c - a group's role in cross-group transactions: it serves the
  * txn.* methods, and its leader recovers what a failed coordinator left unfinished.
  *
- *   a part that stays prepared       txn.ask to its first group; aborted if void
+ *   a part that stays prepared       txn.ask to its deciding group; aborted if void
  *   a decision without coordinator   its ENDs are sent (server/request/coordinator.h)
  *   a decision applied everywhere    deleted, many per TXN_FORGET entry
  *
@@ -217,6 +217,9 @@ static bool part_fits(const struct request *req, const struct part *p)
             writes = writes || txn_verb_writes(op.verb);
         }
     }
+    if ((p->flags & PART_WHOLE) != 0 && method != RPC_TXN_DECIDE) {
+        return false;
+    }
     return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
            (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
 }
@@ -258,7 +261,8 @@ bool group_cross_request(struct group *g, struct request *req)
     }
     req->txn = p.txn;
     req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
-    if (lacks_slot(g, req)) {
+    req->is_cross = (p.flags & PART_WHOLE) != 0;
+    if (!req->is_cross && lacks_slot(g, req)) {
         group_cross_reply(g, req, VOTE_MOVED);
         return false;
     }

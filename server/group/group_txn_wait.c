@@ -11,6 +11,9 @@
  * lock that the request waits for is overdue. Such a lock depends on an unavailable
  * group, so the reservation would not help and would only block others.
  *
+ * A PREPARE for a contended key does not wait if its coordinator can delegate the
+ * transaction to this group (server/request/coordinator.h). It gets VOTE_HOT.
+ *
  * Apply checks the locks again, so the safety of ordinary writes does not depend on
  * this file. The safety of reads and of Redis command batches does, because apply does
  * not check them. */
@@ -185,6 +188,29 @@ static bool proposed_add(struct group *g, const struct parked *p, raft_index ind
     return txn_locks_add(&g->cross.proposed, &part) != NULL;
 }
 
+/* Completes a queued PREPARE, and returns true, if it has reached its heat limit. */
+static bool refuse_if_hot(struct group *g, struct request *req)
+{
+    const struct parked *p = req->parked;
+    struct hot_key key;
+
+    if (!is_prepare(req) || p->part.rev == 0) {
+        return false;
+    }
+    key = coordinator_hot_key(g->node, &p->claims);
+    if (key.heat < p->part.rev) {
+        return false;
+    }
+    request_list_remove(&g->queued, req);
+    reply_result(req,
+                 &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                        .rev = key.hash,
+                                        .vote = {VOTE_HOT, {{.bytes = key.heat}}}});
+    g->cross.may_go_on = true; /* Parked requests may have yielded to this one. */
+    group_wake(g);
+    return true;
+}
+
 bool group_park_write(struct group *g, struct request *req, const struct command *c,
                       raft_index index)
 {
@@ -211,6 +237,12 @@ bool group_park_write(struct group *g, struct request *req, const struct command
         group_cross_reply(g, req, VOTE_VOID);
         g->cross.may_go_on = true;
         group_wake(g);
+        return true;
+    }
+    if (is_new && holder != NULL) {
+        coordinator_conflict_count(g->node, claims_meet(&p->claims, &holder->claims));
+    }
+    if (refuse_if_hot(g, req)) {
         return true;
     }
     if (holder == NULL &&

@@ -21,6 +21,8 @@ enum {
     CROSS_PREPARE_TIMEOUT_SCALE_MAX = 16, /* The timeout doubles up to this multiple. */
     CROSS_END_DEADLINE_MS = 1000,         /* If no client is waiting. */
     CROSS_AGE_SHIFT = 20,
+    CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
+    CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
 };
 
 struct crosses {
@@ -29,9 +31,10 @@ struct crosses {
     uint64_t number;   /* Of the latest attempt. */
     uint64_t pause_ms; /* The earliest end of a pause. */
     raft_term terms[KV_GROUPS_MAX];
+    struct heat_table heat;
 };
 
-/* The client's options that txn.decide inherits. */
+/* The client's options that the entry with the receipt inherits. */
 static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
@@ -106,6 +109,59 @@ static struct group *group_of(const struct cross *x)
     return g;
 }
 
+/* ---- contended keys ---- */
+
+static struct heat_table *heat_of(const struct node *n)
+{
+    heat_advance(&n->crosses->heat, n->now_ms, coordinator_lock_wait_ms(n));
+    return &n->crosses->heat;
+}
+
+/* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
+ * These keys are not locked, so this keeps them hot while they would conflict. */
+static void overlap_count(const struct cross *x)
+{
+    const struct claim *met = NULL;
+    uint32_t left = CROSS_OVERLAP_MAX;
+
+    for (const struct cross *y = x->next; y != NULL && met == NULL && left-- > 0;
+         y = y->next) {
+        if (y->req != NULL && y->id.group == x->id.group) {
+            met = claims_meet(&x->shares[0].claims, &y->shares[0].claims);
+        }
+    }
+    if (met != NULL) {
+        coordinator_conflict_count(x->node, met);
+    }
+}
+
+/* Returns the heat from which another group should decide, or 0 if none may. Delegation
+ * locks the first group's keys, so it needs a much hotter key than those. */
+static uint32_t heat_limit(const struct cross *x)
+{
+    return x->may_delegate
+               ? 2 * coordinator_hot_key(x->node, &x->shares[0].claims).heat +
+                     CROSS_HEAT_MIN
+               : 0;
+}
+
+/* Returns the hottest share that reaches heat_limit(), or NULL. */
+static struct share *share_find_hot(struct cross *x)
+{
+    uint32_t limit = heat_limit(x);
+    struct share *hottest = NULL;
+
+    for (uint32_t i = 1; limit > 0 && i < x->shares_count; i++) {
+        uint32_t heat = coordinator_hot_key(x->node, &x->shares[i].claims).heat;
+
+        if (heat >= limit) {
+            hottest = &x->shares[i];
+            limit = heat + 1;
+        }
+    }
+    return hottest;
+}
+
 /* ---- subrequests ---- */
 
 /* Returns true if a retry may succeed. */
@@ -133,6 +189,10 @@ static void end_take(struct share *s, const struct rpc_reply *reply)
 
     s->has_ended = true;
     s->at = reply->at;
+    if (share_is_first(s)) {
+        x->rev = reply->rev;
+        x->is_lost = x->is_lost || s->vote.word != VOTE_DONE;
+    }
     if (x->req != NULL) {
         cross_results_take(s, reply);
     }
@@ -148,6 +208,16 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
     }
     if (x->phase == CROSS_COUNT) {
         x->replicas = KV_MIN(x->replicas, reply->replicas);
+        return;
+    }
+    if (x->phase == CROSS_DELEGATE) {
+        cross_outcome_take(s, reply);
+        return;
+    }
+    if (s->vote.word == VOTE_HOT) {
+        s->is_sent = false;
+        heat_merge(heat_of(x->node),
+                   (struct hot_key){reply->rev, s->vote.sums[0].bytes});
         return;
     }
     s->at = reply->at;
@@ -325,6 +395,7 @@ static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
 static void prepares_send(struct cross *x, const struct share *alone)
 {
     uint64_t deadline_ms = x->req->deadline_ms;
+    uint32_t heat = heat_limit(x);
 
     if (alone == NULL) {
         deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->prepare_timeout_ms);
@@ -334,33 +405,64 @@ static void prepares_send(struct cross *x, const struct share *alone)
         struct share *s = &x->shares[i];
         struct part p = {.id = x->id,
                          .age = x->age,
+                         .rev = heat,
                          .flags = s == alone ? PART_ALONE : 0,
                          .txn = s->txn};
+        uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
 
+        if (share_is_first(s)) {
+            p.flags |= PART_FIRST;
+            p.hash = kv_hash64(x->req->txn.data, x->req->txn.len);
+            options = cross_once_options;
+        }
         if (alone == NULL ? !s->has_vote : s == alone) {
             s->is_sent = true;
-            share_send(s, RPC_TXN_PREPARE, &p,
-                       RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under),
-                       deadline_ms);
+            share_send(s, RPC_TXN_PREPARE, &p, options, deadline_ms);
         }
     }
     step_end(x);
+}
+
+/* Lets the group of `s` coordinate. A transaction is delegated at most once. */
+static void delegation_send(struct cross *x, struct share *s)
+{
+    struct part p = {.age = x->age, .flags = PART_WHOLE, .txn = x->req->txn};
+
+    x->may_delegate = false;
+    step_begin(x, CROSS_DELEGATE);
+    share_send(s, RPC_TXN_DECIDE, &p, cross_once_options | RPC_OPT_BIT(RPC_OPT_w),
+               x->req->deadline_ms);
+    step_end(x);
+}
+
+/* Routes the request again, and frees `x`. A delegate returns it to the first group. */
+static void resubmit(struct cross *x)
+{
+    struct request *req = request_take(x);
+
+    if (req->is_part) {
+        reply_error(req, KV_EBUSY, "group %u cannot decide the transaction",
+                    req->group);
+    } else {
+        coordinator_classify(x->node, req);
+        router_submit(x->node, req);
+    }
+    cross_free(x);
 }
 
 static void try_begin(struct cross *x)
 {
     struct node *n = x->node;
     struct group *g = group_of(x);
-    struct share *first = x->first;
+    struct share *first = x->first, *hot;
 
     if (n->now_ms >= x->req->deadline_ms) {
         refuse(x);
         return;
     }
-    if (g == NULL || !group_is_leader(g) || cross_is_outdated(x)) {
-        coordinator_classify(n, x->req);
-        router_submit(n, request_take(x));
-        cross_free(x);
+    if (g == NULL || !group_is_leader(g) || cross_is_outdated(x) ||
+        (x->req->is_part && x->place == 0)) {
+        resubmit(x);
         return;
     }
     x->first = NULL;
@@ -368,9 +470,14 @@ static void try_begin(struct cross *x)
         reads_send(x, CROSS_WAIT, 1);
         return;
     }
+    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
+    hot = first != NULL && first->vote.word == VOTE_HOT ? first : share_find_hot(x);
+    if (hot != NULL && x->may_delegate) {
+        delegation_send(x, hot);
+        return;
+    }
     x->id.term = group_term(g);
     x->id.number = ++n->crosses->number;
-    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
     x->is_lost = false;
     x->sum = (struct txn_sum){0};
     for (uint32_t i = 0; i < x->shares_count; i++) {
@@ -395,7 +502,8 @@ static void try_again(struct cross *x, struct share *s)
     }
     x->first = s;
     x->phase = CROSS_BEGIN;
-    if (s != NULL && s->error == 0 && s->vote.word == VOTE_LOCKED) {
+    if (s != NULL && s->error == 0 &&
+        (s->vote.word == VOTE_LOCKED || s->vote.word == VOTE_HOT)) {
         make_ready(x);
     } else {
         make_pause(x);
@@ -454,7 +562,8 @@ static void decision_send(struct cross *x)
     }
     p.members = kv_bytes(members, (size_t)(end - members));
     step_begin(x, CROSS_DECIDE);
-    share_send(x->shares, RPC_TXN_DECIDE, &p, x->req->is_write ? cross_once_options : 0,
+    share_send(x->shares, RPC_TXN_DECIDE, &p,
+               x->req->is_write && x->place == 0 ? cross_once_options : 0,
                x->req->deadline_ms);
     step_end(x);
 }
@@ -644,6 +753,24 @@ static void on_decision(struct cross *x)
     ends_send(x);
 }
 
+/* Relays the delegate's outcome. If the delegate has certainly changed nothing, this
+ * group coordinates, and thus records any error in the receipt. */
+static void on_delegation(struct cross *x)
+{
+    if (x->failed == NULL) {
+        cross_answer(x);
+        cross_free(x);
+    } else if (kv_err_outcome(x->failed->error) == KV_OUTCOME_UNKNOWN) {
+        reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+        cross_free(x);
+    } else if (is_transient(x->failed->error)) {
+        refuse(x);
+    } else {
+        x->failed = NULL;
+        try_begin(x);
+    }
+}
+
 static struct share *share_find_moved(struct cross *x)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
@@ -684,6 +811,9 @@ static void step(struct cross *x)
     case CROSS_COUNT:
         on_replicas(x);
         return;
+    case CROSS_DELEGATE:
+        on_delegation(x);
+        return;
     }
 }
 
@@ -702,9 +832,13 @@ void coordinator_submit(struct node *n, struct request *req)
     x->id.group = x->shares[0].member.group;
     x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
              random_bits >> (64 - CROSS_AGE_SHIFT);
+    if (req->is_part) {
+        x->age = part_of(req->rpc.value).age;
+    }
     x->begin_ms = n->now_ms;
     x->prepare_timeout_ms = coordinator_lock_wait_ms(n);
     cross_add(n, x);
+    overlap_count(x);
 }
 
 static const struct cross *cross_find(const struct node *n, const struct try_id *id)
@@ -765,6 +899,18 @@ bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
     return n->crosses != NULL && id->term < n->crosses->terms[id->group];
 }
 
+void coordinator_conflict_count(struct node *n, const struct claim *claim)
+{
+    if (crosses_of(n) != NULL) {
+        heat_count(heat_of(n), claim->begin);
+    }
+}
+
+struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
+{
+    return n->crosses == NULL ? (struct hot_key){0} : heat_find(heat_of(n), claims);
+}
+
 /* ---- event loop ---- */
 
 bool coordinator_flush(struct node *n)
@@ -819,6 +965,8 @@ void coordinator_free(struct node *n)
             x->phase >= CROSS_DECIDE && x->req != NULL && x->req->is_write;
 
         next = x->next;
+        /* A local delegate's reply makes a transaction later in the list ready. */
+        n->crosses->ready_end = &n->crosses->ready;
         if (x->req != NULL) {
             reply_error(request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
                         "the node has stopped");

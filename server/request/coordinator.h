@@ -25,6 +25,20 @@
  * request again. It may then need only one group. The receipt moves with the slot of
  * the first key.
  *
+ * The deciding group locks nothing, so the group of a contended key should decide. The
+ * first group therefore delegates a transaction to a group that has a key more than
+ * twice as hot as its own keys (coordinator_heat.h). It learns of that key from
+ * VOTE_HOT. The delegate's leader coordinates, and the first group is a participant:
+ *
+ *   first group   PREPARE: lock, reserve the receipt ──► END: write, fill the receipt
+ *   delegate                     DECIDE: write, no receipt
+ *
+ * The receipt is thus in the first key's slot whichever group decides, and no copy of
+ * the transaction passes while the receipt is reserved (apply_receipt.h). The END also
+ * gives the reply its revision. A delegate only commits new transactions. In all other
+ * cases, such as a retry or an overflow, it aborts, and the first group coordinates.
+ * After an unknown outcome the first group does nothing more.
+ *
  * Threads: loop thread.
  *
  * Source: minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978. */
@@ -33,15 +47,16 @@
 
 #include "server/apply/txn_message.h"
 #include "server/node.h"
+#include "server/request/coordinator_heat.h"
 #include "server/request/request.h"
 
 enum {
     COORDINATOR_LOCK_WAIT_MS = 100, /* On a LAN. */
 };
 
-/* How long a transaction that holds locks waits for other locks, and how long a prepared
- * part waits before it requests the outcome. A part is locked for about four round
- * trips. */
+/* How long a transaction that holds locks waits for other locks, and how long a
+ * prepared part waits before it requests the outcome. A part is locked for about four
+ * round trips. */
 static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
     return COORDINATOR_LOCK_WAIT_MS +
@@ -71,6 +86,10 @@ KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision
 /* Records a group's term. Attempts from its older terms get no locks. */
 void coordinator_term_observe(struct node *n, group_id group, raft_term term);
 bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
+/* Counts a conflict on a claim's key. */
+void coordinator_conflict_count(struct node *n, const struct claim *claim);
+/* Returns the most contended key of `claims`, as heat_find(). */
+struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims);
 
 /* ---- event loop ---- */
 

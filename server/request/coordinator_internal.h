@@ -11,7 +11,8 @@
 struct share {
     struct cross *cross;
     struct part_member member;
-    struct kv_bytes txn; /* The group's items, in the request's arena. */
+    struct kv_bytes txn;  /* The group's items, in the request's arena. */
+    struct claims claims; /* Of `txn`, in the request's arena. */
 
     /* State of the current attempt. */
     bool is_sent;  /* txn.prepare was sent, so the group may hold locks. */
@@ -36,7 +37,8 @@ enum cross_phase {
     CROSS_PREPARE,
     CROSS_DECIDE,
     CROSS_END,
-    CROSS_COUNT, /* Option w: counts replicas. */
+    CROSS_COUNT,    /* Option w: counts replicas. */
+    CROSS_DELEGATE, /* Another group coordinates. */
 };
 
 struct cross {
@@ -55,6 +57,12 @@ struct cross {
     uint32_t prepare_timeout_ms;
     struct share *first; /* Where the last attempt failed, or NULL. */
 
+    /* Delegation. */
+    bool may_delegate;
+    uint32_t place; /* In a delegate: the index of its group in `ats`. Otherwise 0. */
+    struct rpc_at *ats; /* The delegate's, in the request's arena; or NULL. */
+    uint32_t ats_count;
+
     /* The outcome. */
     enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */
     bool succeeded, is_repeated;
@@ -69,17 +77,26 @@ struct cross {
     struct cross_route *routes; /* One per item, in the request's arena. */
     uint32_t routes_count;
     uint32_t shares_count;
-    struct share shares[]; /* [0] is the coordinator's group. */
+    struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
 };
+
+/* True for the first group's share in a delegate. */
+static inline bool share_is_first(const struct share *s)
+{
+    return s->cross->place > 0 && s == &s->cross->shares[1];
+}
 
 /* ---- coordinator_split.c ---- */
 
-/* Splits a request's items by group. Returns NULL if memory runs out. */
+/* Splits a request's items by group. Returns NULL if memory runs out. The `place` of a
+ * delegated request is 0 if this node's map does not make its group a participant. */
 struct cross *cross_split(struct node *n, struct request *req);
 /* Returns true if the map routes an item of x->req to another group than `x` does. */
 bool cross_is_outdated(const struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
+/* Copies the whole outcome from a delegate's reply. */
+void cross_outcome_take(struct share *s, const struct rpc_reply *reply);
 /* Completes x->req with the combined results. */
 void cross_answer(struct cross *x);
 

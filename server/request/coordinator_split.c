@@ -146,16 +146,25 @@ bool coordinator_request(struct node *n, struct request *req)
     return true;
 }
 
-void coordinator_classify(const struct node *n, struct request *req)
+static bool compares_lock(struct kv_bytes body)
 {
     struct rpc_txn_compare compare;
     struct txn_reader r;
 
-    req->is_cross = spans_groups(n, req->txn);
-    for (uint32_t left = txn_reader_at(&r, req->txn, RPC_TXN_COMPARES);
-         left > 0 && req->is_cross && !req->is_write; left--) {
+    for (uint32_t left = txn_reader_at(&r, body, RPC_TXN_COMPARES); left > 0; left--) {
         txn_next_compare(&r, &compare);
-        req->is_write = compare.what == RPC_TXN_LOCK; /* See only_reads(). */
+        if (compare.what == RPC_TXN_LOCK) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void coordinator_classify(const struct node *n, struct request *req)
+{
+    req->is_cross = spans_groups(n, req->txn);
+    if (req->is_cross && !req->is_write) {
+        req->is_write = compares_lock(req->txn); /* See only_reads(). */
     }
 }
 
@@ -198,6 +207,36 @@ static uint8_t *share_write(struct share *s, const struct node *n,
     return p;
 }
 
+/* True if the transaction has the same result with the first group as a participant. A
+ * participant would check named locks and fences before the commit point, and would
+ * number the key of an `add` with another revision than the reply's. */
+static bool may_delegate(const struct node *n, const struct cross *x)
+{
+    const struct claims *own = &x->shares[0].claims;
+    const struct request *req = x->req;
+
+    for (uint32_t i = 0; i < own->count; i++) {
+        if (own->items[i].span == CLAIM_PREFIX) {
+            return false;
+        }
+    }
+    return has_level(n, LEVEL_WAN) && req->is_write && !req->is_part &&
+           req->rpc.options.fence_lock.len == 0 && !compares_lock(req->txn);
+}
+
+/* Moves `group` to the front, and returns its former index; 0 if it is missing. */
+static uint32_t group_move_first(uint16_t *groups, uint32_t count, group_id group)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (groups[i] == group) {
+            memmove(groups + 1, groups, i * sizeof *groups);
+            groups[0] = (uint16_t)group;
+            return i;
+        }
+    }
+    return 0;
+}
+
 struct cross *cross_split(struct node *n, struct request *req)
 {
     uint16_t groups[PART_MEMBERS_MAX];
@@ -222,10 +261,19 @@ struct cross *cross_split(struct node *n, struct request *req)
     x->routes = routes;
     x->routes_count = items;
     x->shares_count = count;
-    for (uint32_t i = 0; i < count; i++) {
-        x->shares[i].member.group = groups[i];
-        p = share_write(&x->shares[i], n, req->txn, routes, p);
+    x->place = req->is_part ? group_move_first(groups, count, req->group) : 0;
+    for (struct share *s = x->shares; s < x->shares + count; s++) {
+        s->member.group = groups[s - x->shares];
+        p = share_write(s, n, req->txn, routes, p);
+        if (claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
+            kv_mem_free(x);
+            return NULL;
+        }
     }
+    if (x->place > 0) { /* In both branches, its END yields the revision and receipt. */
+        x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
+    }
+    x->may_delegate = may_delegate(n, x);
     return x;
 }
 
@@ -291,7 +339,7 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
 
     for (uint32_t i = 0; i < count; i++) {
         txn_next_op(&r, &op);
-        if (routes[i].group != s->member.group) {
+        if (routes[i].group != s->member.group && x->phase != CROSS_DELEGATE) {
             continue;
         }
         if (taken == reply->results.count) {
@@ -303,11 +351,46 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     }
 }
 
+void cross_outcome_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    x->succeeded = reply->succeeded;
+    x->rev = reply->rev;
+    x->replicas = reply->replicas;
+    x->tries += reply->tries;
+    x->waited_ms += reply->waited_ms;
+    x->ats_count = reply->ats.count;
+    x->ats = arena_zalloc(&x->req->arena, x->ats_count * sizeof *x->ats);
+    x->is_lost = x->ats == NULL;
+    for (uint32_t i = 0; x->ats != NULL && i < x->ats_count; i++) {
+        rpc_reply_at_get(reply, i, &x->ats[i]);
+    }
+    cross_results_take(s, reply);
+}
+
+/* Returns the positions of the shares in the order of their first items, or NULL. */
+static struct rpc_at *ats_of(const struct cross *x)
+{
+    struct rpc_at *ats = arena_alloc(&x->req->arena, x->shares_count * sizeof *ats);
+
+    for (uint32_t i = 0; ats != NULL && i < x->shares_count; i++) {
+        ats[i] = x->shares[i == x->place ? 0 : i < x->place ? i + 1 : i].at;
+        ats[i].version = 0; /* Only nodes use it. */
+    }
+    return ats;
+}
+
 void cross_answer(struct cross *x)
 {
     struct request *req = x->req;
-    struct rpc_at *ats = arena_alloc(&req->arena, x->shares_count * sizeof *ats);
-    struct rpc_txn_more more = {ats, x->shares_count, x->tries, x->waited_ms, {0}};
+    struct rpc_at *ats = x->ats != NULL ? x->ats : ats_of(x);
+    struct rpc_txn_more more = {ats,
+                                x->ats != NULL ? x->ats_count : x->shares_count,
+                                x->tries,
+                                x->waited_ms,
+                                {0}};
+    uint8_t vote[PART_VOTE_BYTES];
     struct reply_result reply = {
         .succeeded = x->succeeded,
         .rev = x->rev,
@@ -326,9 +409,8 @@ void cross_answer(struct cross *x)
                 : "the transaction's results are lost; try again");
         return;
     }
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        ats[i] = x->shares[i].at;
-        ats[i].version = 0; /* Only nodes use it. */
+    if (req->is_part) {
+        more.vote = vote_encode(&reply.vote, vote);
     }
     reply.at = ats[0];
     reply.at.repeated = x->is_repeated;

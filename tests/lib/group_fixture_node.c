@@ -114,6 +114,19 @@ bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
     return stubs.is_outdated;
 }
 
+void coordinator_conflict_count(struct node *n, const struct claim *claim)
+{
+    (void)n;
+    assert_non_null(claim);
+}
+
+struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
+{
+    (void)n;
+    (void)claims;
+    return (struct hot_key){0};
+}
+
 int coordinator_resume(struct node *n, const struct part *decision)
 {
     assert_true(fake_of(n)->world->is_traced); /* Other tests make no decisions. */

@@ -51,8 +51,10 @@ static void knows_which_writes_are_done_once(void **state)
     for (int m = RPC_UNKNOWN; m < RPC_METHODS_COUNT; m++) {
         enum rpc_method method = (enum rpc_method)m;
 
-        /* Exactly those can be given a session; and nodes number their runs. */
-        assert_int_equal(rpc_method_is_once(method) || method == RPC_REDIS_WRITE,
+        /* Exactly those can be given a session; and nodes number their runs, and
+         * reserve receipts. */
+        assert_int_equal(rpc_method_is_once(method) || method == RPC_REDIS_WRITE ||
+                             method == RPC_TXN_PREPARE,
                          (method_rows[m].options & RPC_OPT_BIT(RPC_OPT_session)) != 0);
         assert_true(rpc_method_is_write(method) || !rpc_method_is_once(method));
     }

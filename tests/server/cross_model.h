@@ -7,6 +7,9 @@
  * any time after it is sent, or never. Only DECIDE, whose term matters, needs a log:
  * any other entry that is applied late is equivalent to a late message.
  *
+ * The receipt of a transaction is in its first group. A delegated attempt is decided
+ * elsewhere; its PREPARE in that group reserves the receipt, and its END fills it.
+ *
  * Not modeled: bars, fences, the option w, limits, and failing compares.
  *
  * Threads: one. */
@@ -41,6 +44,10 @@ enum rule {
     RULE_ADMIT,         /* Apply checks the locks again. */
     RULE_SHARED,        /* Keys that are only read are locked too. */
     RULE_RECEIPT,       /* DECIDE keeps a receipt. */
+    RULE_RESERVES,      /* A delegated PREPARE is refused if there is a receipt, */
+    RULE_ONE_PENDING,   /* or a reservation; */
+    RULE_PENDING,       /* and so is a DECIDE if there is a reservation. */
+    RULE_FILLS,         /* The first group gets an END even without operations. */
     RULE_ANSWER,        /* The client gets its reply after the last END, */
     RULE_COPY,          /* and a duplicate after its own votes. */
     RULE_CHANGED,       /* A read's second round checks for changes, */
@@ -67,9 +74,11 @@ enum reads {
 
 /* One possible attempt. */
 struct plan {
-    uint8_t txn;     /* 1..3; equal for duplicates and retries. */
-    uint8_t first;   /* Its first group. */
-    const char *ops; /* For each group: w puts, g gets, c compares, - nothing. */
+    uint8_t txn;   /* 1..3; equal for duplicates and retries. */
+    uint8_t first; /* The group that decides it. */
+    /* For each group: w puts, g gets, c compares, - nothing. A delegated attempt has W
+     * or C for the group with the receipt. */
+    const char *ops;
     uint8_t age;
     bool is_next; /* Starts when the preceding attempt has failed. */
 };
@@ -138,6 +147,7 @@ struct world {
     struct try tries[TRIES];
     struct group groups[GROUPS];
     uint8_t commits[TRIES], commits_count; /* Committed attempts, in order. */
+    uint8_t receipts;                      /* A bit for each transaction. */
     uint8_t elections, copies;
     uint8_t looked[2], seen[GROUPS], floor; /* The reader: a bit for each group. */
     uint8_t harm;
@@ -190,9 +200,26 @@ static bool is_member(const struct plan *p, int g)
     return g != p->first && p->ops[g] != '-';
 }
 
-static bool has_work(const struct plan *p, int g)
+static bool writes(const struct plan *p, int g)
 {
-    struct part_member m = {.lists = p->ops[g] == 'c' ? 0 : 1 << RPC_TXN_THEN};
+    return p->ops[g] == 'w' || p->ops[g] == 'W';
+}
+
+static bool reserves(const struct plan *p, int g)
+{
+    return p->ops[g] == 'W' || p->ops[g] == 'C';
+}
+
+static bool is_delegated(const struct plan *p)
+{
+    return strpbrk(p->ops, "WC") != NULL;
+}
+
+static bool has_work(const struct at *a, int g)
+{
+    const struct plan *p = plan_of(a);
+    bool is_idle = p->ops[g] == 'c' || (p->ops[g] == 'C' && !holds(a, RULE_FILLS));
+    struct part_member m = {.lists = is_idle ? 0 : 1 << RPC_TXN_THEN};
 
     return is_member(p, g) && txn_rule_has_work(&m, RPC_TXN_THEN);
 }
@@ -230,7 +257,7 @@ static uint8_t truth(const struct at *a, int g, int count)
     for (int i = 0; i < count; i++) {
         const struct plan *p = &a->m->scenario->plans[a->w->commits[i]];
 
-        value = p->ops[g] == 'w' ? value << 2 | p->txn : value;
+        value = writes(p, g) ? value << 2 | p->txn : value;
     }
     return (uint8_t)value;
 }
@@ -245,6 +272,33 @@ static bool value_has(unsigned value, unsigned txn)
 
 static bool has_receipt(const struct at *a)
 {
+    return (a->w->receipts >> plan_of(a)->txn & 1) != 0;
+}
+
+static bool is_reserved(const struct at *a)
+{
+    bool found = false;
+
+    for (int t = 0; t < a->m->tries_count; t++) {
+        const struct plan *p = &a->m->scenario->plans[t];
+
+        for (int g = 0; p->txn == plan_of(a)->txn && g < a->m->groups_count; g++) {
+            found = found || (reserves(p, g) && a->w->tries[t].shares[g].held != 0);
+        }
+    }
+    return found;
+}
+
+/* True if apply_receipt_reserve() refuses the PREPARE. */
+static bool receipt_refuses(const struct at *a)
+{
+    return reserves(plan_of(a), a->g) && share_of(a)->held == 0 &&
+           ((has_receipt(a) && holds(a, RULE_RESERVES)) ||
+            (is_reserved(a) && holds(a, RULE_ONE_PENDING)));
+}
+
+static bool is_committed(const struct at *a)
+{
     bool found = false;
 
     for (int i = 0; i < a->w->commits_count; i++) {
@@ -257,7 +311,7 @@ static void key_write(const struct at *a, int g)
 {
     uint8_t *value = &a->w->groups[g].value;
 
-    if (plan_of(a)->ops[g] == 'w') {
+    if (writes(plan_of(a), g)) {
         harm(a, value_has(*value, plan_of(a)->txn), HARM_TWICE);
         *value = (uint8_t)(*value << 2 | plan_of(a)->txn);
     }
@@ -270,8 +324,7 @@ static void acknowledge(const struct at *a)
     const struct plan *p = plan_of(a);
 
     for (int g = 0; g < a->m->groups_count; g++) {
-        harm(a, p->ops[g] == 'w' && !value_has(a->w->groups[g].value, p->txn),
-             HARM_EARLY);
+        harm(a, writes(p, g) && !value_has(a->w->groups[g].value, p->txn), HARM_EARLY);
     }
     try_of(a)->has_client = false;
 }
@@ -408,7 +461,7 @@ static void tell_go_on(const struct at *a)
 
     x->phase = TELLING;
     for (int g = 0; g < a->m->groups_count; g++) {
-        if (has_work(plan_of(a), g) && !x->shares[g].is_told) {
+        if (has_work(a, g) && !x->shares[g].is_told) {
             x->shares[g].has_end = true;
             are_all = false;
         }
@@ -446,8 +499,8 @@ static bool prepare(const struct at *a)
         return false;
     }
     s->has_prepare = false;
-    s->answer = holder == NULL ? VOTED : REFUSED;
-    if (holder == NULL) {
+    s->answer = holder == NULL && !receipt_refuses(a) ? VOTED : REFUSED;
+    if (s->answer == VOTED) {
         part_lock(a);
         s->rev = s->held;
         s->seen = a->w->groups[a->g].value;
@@ -464,7 +517,7 @@ static bool prepare_unheard(const struct at *a)
 
     if (!s->was_sent || s->held != 0 ||
         (!is_late && a->w->copies == a->m->scenario->copies) ||
-        holder_of(a, a->t, a->g) != NULL) {
+        holder_of(a, a->t, a->g) != NULL || receipt_refuses(a)) {
         return false;
     }
     s->has_prepare &= !is_late;
@@ -489,9 +542,9 @@ static bool part_end(const struct at *a, uint8_t rev, enum rpc_txn_list list)
         harm(a, !try_of(a)->is_decided, HARM_PART);
         key_write(a, a->g);
         harm(a, !is_same, HARM_ORDER);
+        a->w->receipts |= (uint8_t)(reserves(plan_of(a), a->g) << plan_of(a)->txn);
     } else {
-        harm(a,
-             try_of(a)->is_decided && has_work(plan_of(a), a->g) && s->held == s->rev,
+        harm(a, try_of(a)->is_decided && has_work(a, a->g) && s->held == s->rev,
              HARM_PART);
     }
     s->held = 0;
@@ -544,7 +597,7 @@ static bool ask_at(const struct at *a, const struct leader *l)
         .is_open = x->term == l->term && (x->phase == VOTING || x->phase == DECIDING) &&
                    holds(a, RULE_OPEN),
         .is_named = (l->decisions >> a->t & 1) != 0 && s->rev == s->held &&
-                    has_work(plan_of(a), a->g) && holds(a, RULE_NAMED)};
+                    has_work(a, a->g) && holds(a, RULE_NAMED)};
     s->is_void = txn_rule_is_void(&asked);
     return s->is_void;
 }
@@ -600,18 +653,19 @@ static void commit_point(const struct at *a)
     struct try *x = try_of(a);
     struct world *w = a->w;
 
-    harm(a, has_receipt(a), HARM_TWICE);
+    harm(a, is_committed(a), HARM_TWICE);
     for (int g = 0; g < a->m->groups_count; g++) {
         const struct share *s = &x->shares[g];
         uint8_t seen = g == p->first ? w->groups[g].value : s->seen;
 
-        harm(a, has_work(p, g) && s->held != s->rev, HARM_PART);
+        harm(a, has_work(a, g) && s->held != s->rev, HARM_PART);
         harm(a, p->ops[g] != '-' && seen != truth(a, g, w->commits_count), HARM_ORDER);
-        if (has_work(p, g)) {
+        if (has_work(a, g)) {
             first_of(a)->leader.decisions |= (uint8_t)(1 << a->t);
         }
     }
     key_write(a, p->first);
+    w->receipts |= (uint8_t)(!is_delegated(p) << p->txn);
     w->commits[w->commits_count++] = (uint8_t)a->t;
     x->is_decided = true;
 }
@@ -631,7 +685,11 @@ static void decide_apply(const struct at *a)
         }
     } else if (holder_of(a, a->t, p->first) != NULL && holds(a, RULE_ADMIT)) {
         x->has_decide = is_awaited;
-    } else if (has_receipt(a) && holds(a, RULE_RECEIPT)) {
+    } else if (!is_delegated(p) && is_reserved(a) && holds(a, RULE_PENDING)) {
+        if (is_awaited) {
+            try_fail(a, p->first);
+        }
+    } else if (!is_delegated(p) && has_receipt(a) && holds(a, RULE_RECEIPT)) {
         if (is_awaited) {
             acknowledge(a);
             try_end(a, GONE, true);
@@ -639,7 +697,7 @@ static void decide_apply(const struct at *a)
     } else {
         commit_point(a);
         for (int g = 0; is_awaited && g < a->m->groups_count; g++) {
-            x->shares[g].has_drop = is_member(p, g) && !has_work(p, g);
+            x->shares[g].has_drop = is_member(p, g) && !has_work(a, g);
         }
         if (is_awaited) {
             tell_go_on(a);

@@ -9,6 +9,7 @@
  * its expected violation. KV_MODEL_SHOW=1 prints the steps that lead to it. */
 #include "tests/server/txn_test.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -28,6 +29,9 @@ enum {
     TWICE,
     TWICE_BESIDE,
     TWICE_THREE,
+    DELEGATED,
+    DELEGATED_GUARD,
+    DELEGATED_TWICE,
     AGAIN,
     SKEW,
     SHARED,
@@ -54,6 +58,12 @@ static const struct scenario scenarios[SCENARIOS_COUNT] = {
         0, 0, READS_NONE},
     [TWICE_THREE] = {"the same over three groups",
         {{1, 0, "www", 2, false}, {1, 0, "www", 1, false}}, 1, 0, READS_NONE},
+    [DELEGATED] = {"a request is sent twice, and delegated once",
+        {{1, 1, "Ww", 2, false}, {1, 0, "ww", 1, false}}, 1, 1, READS_NONE},
+    [DELEGATED_GUARD] = {"the same, and its first group only compares",
+        {{1, 1, "Cw", 1, false}, {1, 0, "cw", 2, false}}, 1, 1, READS_NONE},
+    [DELEGATED_TWICE] = {"two groups are delegates for one request",
+        {{1, 1, "Cww", 2, false}, {1, 2, "Cww", 1, false}}, 0, 1, READS_NONE},
     [AGAIN] = {"the younger one tries again",
         {{1, 0, "ww", 1, false}, {2, 1, "ww", 2, false}, {2, 1, "ww", 2, true}},
         1, 0, READS_NONE},
@@ -92,7 +102,7 @@ static void tables_make(struct model *m, int g, struct arena *arena)
 {
     for (int who = 0; who <= READER; who++) {
         const struct plan *p = who < m->tries_count ? &m->scenario->plans[who] : NULL;
-        char op = p == NULL ? 'g' : p->ops[g];
+        char op = p == NULL ? 'g' : (char)tolower(p->ops[g]);
         uint8_t *room = arena_alloc(arena, BODY_BYTES);
         struct part part = {.id.number = (uint64_t)who, .age = p == NULL ? 0 : p->age};
 
@@ -262,6 +272,10 @@ static void each_rule_is_needed(void **state)
         [RULE_ADMIT] = {CROSSWISE, HARM_ORDER},
         [RULE_SHARED] = {SKEW, HARM_ORDER},
         [RULE_RECEIPT] = {TWICE, HARM_TWICE},
+        [RULE_RESERVES] = {DELEGATED, HARM_TWICE},
+        [RULE_ONE_PENDING] = {DELEGATED_TWICE, HARM_TWICE},
+        [RULE_PENDING] = {DELEGATED_GUARD, HARM_TWICE},
+        [RULE_FILLS] = {DELEGATED_GUARD, HARM_TWICE},
         [RULE_ANSWER] = {CROSSWISE, HARM_EARLY},
         [RULE_COPY] = {TWICE, HARM_EARLY},
         [RULE_CHANGED] = {ROUNDS, HARM_READ},

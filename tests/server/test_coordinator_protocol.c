@@ -66,9 +66,9 @@ static void all_groups_vote_and_then_get_the_decision(void **state)
     ask(WRITE_THREE " {w 1}]");
     assert_trace(
         "link 101 to 1: FORWARD 1 flags=8001 left=75 txn.prepare flags=0 list=0 "
-        "rev=0 try=70.1.1 items=0,1,0\n"
+        "rev=4 try=70.1.1 items=0,1,0\n"
         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.prepare flags=0 list=0 "
-        "rev=0 try=70.1.1 items=0,1,0\n");
+        "rev=4 try=70.1.1 items=0,1,0\n");
     assert_true(is_open(1) && !is_open(2));
     votes(2, VOTE_DONE);
     assert_trace("");
@@ -128,11 +128,11 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
         "link 101 to 1: FORWARD 3 flags=8001 left=75 txn.end flags=0 list=0 "
         "rev=112 try=70.1.1\n"
         "link 101 to 1: FORWARD 4 flags=8002 left=4943 txn.prepare flags=1 list=0 "
-        "rev=0 try=70.1.2 items=0,1,0\n");
+        "rev=4 try=70.1.2 items=0,1,0\n");
     votes(2, VOTE_DONE);
     assert_trace(
         "link 101 to 1: FORWARD 5 flags=8001 left=75 txn.prepare flags=0 list=0 "
-        "rev=0 try=70.1.2 items=0,1,0\n");
+        "rev=4 try=70.1.2 items=0,1,0\n");
     votes(1, VOTE_VOID);
     advance_linked(10);
     assert_trace(
@@ -141,7 +141,7 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
         "link 101 to 1: FORWARD 7 flags=8002 left=75 txn.end flags=0 list=0 "
         "rev=212 try=70.1.2\n"
         "17 ms, link 101 to 1: FORWARD 8 flags=8001 left=4933 txn.prepare flags=1 "
-        "list=0 rev=0 try=70.1.3 items=0,1,0\n");
+        "list=0 rev=4 try=70.1.3 items=0,1,0\n");
     votes(1, VOTE_DONE);
     votes(2, VOTE_DONE);
     goes_on();
@@ -149,7 +149,7 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
     votes(2, VOTE_DONE, .value = "two");
     assert_trace(
         "link 101 to 1: FORWARD 9 flags=8002 left=75 txn.prepare flags=0 list=0 "
-        "rev=0 try=70.1.3 items=0,1,0\n"
+        "rev=4 try=70.1.3 items=0,1,0\n"
         "link 101 to 1: FORWARD 10 flags=8001 left=4933 txn.end flags=0 list=1 "
         "rev=112 try=70.1.3\n"
         "link 101 to 1: FORWARD 11 flags=8002 left=4933 txn.end flags=0 list=1 "
@@ -231,7 +231,7 @@ static void the_votes_determine_the_outcome(void **state)
     goes_on();
     assert_trace(
         "link 101 to 1: FORWARD 1 flags=8002 left=4950 txn.prepare flags=1 list=0 "
-        "rev=0 try=70.1.1 items=1,1,0\n"
+        "rev=4 try=70.1.1 items=1,1,0\n"
         "link 101 to 1: FORWARD 2 flags=8002 left=75 txn.end flags=0 list=0 "
         "rev=212 try=70.1.1\n"
         "#1 {at [70 3 1 2 linearizable 0], ats [[70 3 1 2 linearizable 0] [2 211 7 "
@@ -252,7 +252,7 @@ static void the_votes_determine_the_outcome(void **state)
     goes_on();
     assert_trace(
         "link 101 to 1: FORWARD 5 flags=8002 left=4950 txn.prepare flags=1 list=0 "
-        "rev=0 try=70.1.3 items=0,1,0\n"
+        "rev=4 try=70.1.3 items=0,1,0\n"
         "link 101 to 1: FORWARD 6 flags=8002 left=75 txn.end flags=0 list=0 rev=212 "
         "try=70.1.3\n"
         "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "

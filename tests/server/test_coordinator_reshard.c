@@ -3,6 +3,7 @@
  * Each test removes the group of the keys A... and a..., which node 1 leads. The keys
  * A... move to the group of C..., and the keys a... to the group of B.... */
 #include "rpc/ring.h"
+#include "server/request/coordinator.h"
 #include "server/request/router.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
@@ -108,6 +109,33 @@ static void a_retry_in_the_other_form_is_not_applied_again(void **state)
     assert_has(run(3, once(rows[0].text, txn("incr A1 1 incr a1 1"))), "BAD_REQUEST");
     assert_txn(2, "get A1 get a1 get a2 get a3 get B3 get B4 get a4 get A5 get B5",
                "then 1 2 3 4 5 6 7 8 9");
+}
+
+static void the_receipt_of_a_delegated_transaction_moves_with_its_first_key(
+    void **state)
+{
+    /* The first has one group after the move, and the second has two. */
+    static const char *const texts[] = {"incr a1 1 incr B1 1", "incr A1 1 incr B1 1"};
+    const struct claim hot = {.begin = kv_bytes_str(key("B1"))};
+    uint64_t revs[KV_ARRAY_COUNT(texts)];
+
+    (void)state;
+    for (uint32_t i = 0; i < 100; i++) {
+        coordinator_conflict_count(the_net->nodes[1].node, &hot);
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        uint64_t before = stats(2, "B").proposals;
+
+        assert_has(run(3, once(texts[i], txn(texts[i]))), "then 1");
+        assert_int_equal(stats(2, "B").proposals, before + 1); /* Only the DECIDE. */
+        revs[i] = last.reply.rev;
+    }
+    keys_move();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        assert_string_equal(run(3, once(texts[i], txn(texts[i]))), "then repeated");
+        assert_int_equal(last.reply.rev, revs[i]);
+    }
+    assert_txn(2, "get a1 get A1 get B1", "then 1 1 2");
 }
 
 /* ---- requests that a handoff overtakes ---- */
@@ -287,11 +315,13 @@ static void a_decision_does_not_wait_for_a_retired_participant(void **state)
     assert_txn(2, "get B1 get A1", "then 1 2");
 }
 
-REDIS_TESTS_MAIN(MOVING_TEST(a_retry_in_the_other_form_is_not_applied_again),
-                 MOVING_TEST(parts_for_a_former_owner_are_sent_to_the_new_one),
-                 MOVING_TEST(results_follow_the_split_and_not_the_new_map),
-                 MOVING_TEST(transactions_wait_for_a_slot_without_an_owner),
-                 MOVING_TEST(no_transaction_fails_or_is_torn_during_a_job),
-                 MOVING_TEST(a_group_without_slots_completes_its_decision_first),
-                 MOVING_TEST(a_part_of_a_retired_coordinator_is_aborted),
-                 MOVING_TEST(a_decision_does_not_wait_for_a_retired_participant))
+REDIS_TESTS_MAIN(
+    MOVING_TEST(a_retry_in_the_other_form_is_not_applied_again),
+    MOVING_TEST(the_receipt_of_a_delegated_transaction_moves_with_its_first_key),
+    MOVING_TEST(parts_for_a_former_owner_are_sent_to_the_new_one),
+    MOVING_TEST(results_follow_the_split_and_not_the_new_map),
+    MOVING_TEST(transactions_wait_for_a_slot_without_an_owner),
+    MOVING_TEST(no_transaction_fails_or_is_torn_during_a_job),
+    MOVING_TEST(a_group_without_slots_completes_its_decision_first),
+    MOVING_TEST(a_part_of_a_retired_coordinator_is_aborted),
+    MOVING_TEST(a_decision_does_not_wait_for_a_retired_participant))

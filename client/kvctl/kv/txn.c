@@ -311,7 +311,7 @@ static void json_groups(json_t *object, const struct kv_result *r)
     ctl_json_set(object, "waited_ms", json_integer(r->waited_ms));
 }
 
-/* The same for --explain. The first group decides. */
+/* The same for --explain. `decided` is the first group, which stores the outcome. */
 static void explain_groups(const struct kv_result *r)
 {
     (void)fflush(stdout);
