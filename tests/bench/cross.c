@@ -143,6 +143,7 @@ static void measure(struct bench *b, const char *endpoints, long clients, long m
     for (long i = 0; i < clients; i++) {
         b->callers[i].bench = b;
         must(kv_new(&options, &b->callers[i].client), NULL);
+        kv_separate_connections(b->callers[i].client);
         options.beside = b->callers[0].client;
         call_begin(&b->callers[i]);
     }
