@@ -30,6 +30,13 @@ static void timer_set_soon(struct raft *r, uint64_t from_ms)
 void raft_election_timing(struct raft *r, const struct raft_timing *t)
 {
     KV_ASSERT(t->election_timeout_ms > r->o.heartbeat_ms && t->window_scale >= 1);
+    if (t->election_timeout_ms < r->o.election_timeout_ms) {
+        uint64_t at_ms = r->now_ms + t->election_timeout_ms;
+
+        r->check_quorum_at_ms = KV_MIN(r->check_quorum_at_ms, at_ms);
+        r->election_at_ms = KV_MIN(
+            r->election_at_ms, at_ms + prng_below(&r->prng, t->election_timeout_ms));
+    }
     r->o.election_timeout_ms = t->election_timeout_ms;
     r->trip_ms = t->trip_ms;
     r->window_scale = t->window_scale;

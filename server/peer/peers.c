@@ -328,7 +328,8 @@ void peers_cut(struct node *n, struct peer *p)
     uint64_t unsent = p->out_forward_first;
 
     peer_reset_out(p);
-    p->trips = (struct peer_trips){0};
+    p->trips.sent_us = p->trips.next_ms = 0; /* The measured round trips stay. */
+    p->trips.has_answered = false;
     if (p->control != NULL) {
         link_drop(n, p->control);
     }

@@ -154,6 +154,7 @@ struct peer {
         uint64_t sent_us; /* Of the unanswered PING; 0: none. */
         uint64_t next_ms; /* When the next one is due. */
         uint32_t us[PEERS_TRIPS], count;
+        bool has_answered; /* Since the main link came up. */
     } trips;
 
     /* Out, this turn. */

@@ -20,6 +20,7 @@ enum {
     PING_EVERY_MS = 250,
     PING_LOST_MS = 2000, /* Then another is sent, so longer round trips are not seen. */
     ELECTION_TRIPS = 4,  /* An election needs two round trips, and two fsyncs. */
+    TRIPS_MIN = 2,       /* A single round trip may have met a stalled process. */
     WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
     WINDOW_SCALE_MAX = 8,
     TRIP_STEP_MS = 5, /* Rounding keeps noise from changing n->timing. */
@@ -59,7 +60,9 @@ static void trip_end(struct node *n, struct peer *p, uint64_t stamp)
 
         t->us[t->count++ % PEERS_TRIPS] =
             (uint32_t)KV_MIN(us, (uint64_t)PING_LOST_MS * 1000);
-        t->next_ms = t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        t->next_ms = t->count < PEERS_TRIPS ? n->now_ms
+                                            : t->next_ms - PING_LOST_MS + PING_EVERY_MS;
+        t->has_answered = true;
         t->sent_us = 0;
     }
 }
@@ -138,7 +141,7 @@ static struct raft_timing timing_of(const struct node *n)
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         const struct map_node *m =
             n->map_known ? map_node_find(&n->map, p->node) : NULL;
-        uint32_t ms = p->trips.count == 0
+        uint32_t ms = p->trips.count < TRIPS_MIN
                           ? 0
                           : ping_trip_us(p) / 1000 / TRIP_STEP_MS * TRIP_STEP_MS;
 
@@ -181,7 +184,7 @@ void pings_look(struct node *n)
             KV_MIN(p->hello.level_max, n->config.level_max) < LEVEL_WAN) {
             continue;
         }
-        if (p->control == NULL && p->link->dialed && p->trips.count > 0) {
+        if (p->control == NULL && p->link->dialed && p->trips.has_answered) {
             link_dial_control(n, p);
         }
         trip_begin(n, p,

@@ -63,13 +63,15 @@ static bool is_too_much(const struct node *n, const struct peer *p,
            queued_bytes(n, p) > PEERS_APPEND_QUEUE_BYTES_MAX;
 }
 
-/* Heartbeats and votes must not wait behind entries, and Raft allows them to overtake. */
+/* Heartbeats, votes and TIMEOUT_NOW must not wait behind entries, and Raft allows them
+ * to overtake. */
 static bool is_control(const struct peer *p, const struct raft_msg *msg)
 {
     return p->control != NULL && p->control->state == LINK_CONTROL &&
            (msg->type == RAFT_MSG_HEARTBEAT || msg->type == RAFT_MSG_HEARTBEAT_REPLY ||
             msg->type == RAFT_MSG_PRE_VOTE || msg->type == RAFT_MSG_PRE_VOTE_REPLY ||
-            msg->type == RAFT_MSG_VOTE || msg->type == RAFT_MSG_VOTE_REPLY);
+            msg->type == RAFT_MSG_VOTE || msg->type == RAFT_MSG_VOTE_REPLY ||
+            msg->type == RAFT_MSG_TIMEOUT_NOW);
 }
 
 /* Appends a message whose entries or chunk take `bytes`. */

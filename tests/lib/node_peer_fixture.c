@@ -127,6 +127,7 @@ static void trace_frame(const struct peer_frame *f)
     default:
         trace("%s", f->head.kind == PEER_STATUS     ? "STATUS"
                     : f->head.kind == PEER_CHANNELS ? "CHANNELS"
+                    : f->head.kind == PEER_PING     ? "PING"
                                                     : "HASHES");
     }
     arena_reset(&fx.arena);
@@ -517,7 +518,7 @@ int peer_setup(void **state)
     fx.env.ops = &fx.ops;
     fx.now_ms = 100000;
     fx.dials = 100;
-    fx.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(STATUS) | KIND(HASHES));
+    fx.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(STATUS) | KIND(HASHES) | KIND(PING));
     node_config_init(c);
     c->id = SELF;
     c->nodes_count = 3;

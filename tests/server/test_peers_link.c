@@ -266,13 +266,14 @@ static void an_empty_disk_is_noted_for_a_while(void **state)
         "warn: peer=3 node=2 refused=yes why=\"the rejected node's data directory was "
         "lost or replaced\"\n"
         "refused +1\n");
-    hello(accept_link(), .from = 3, .disk = 0xe3, .no_map = true, .level_max = 12);
+    hello(accept_link(), .from = 3, .disk = 0xe3, .no_map = true,
+          .level_max = LEVEL_NEWEST);
     assert_trace("link 2 to 3: MAP 20\n"
                  "link 2 to 3: HELLO epoch=20 refused formed why=4\n"
                  "refused +1\n");
     self->now_ms = fx.now_ms += PEERS_BLANK_MS - 1;
     assert_int_equal(peers_blank(self, 3), 0xe3);
-    assert_int_equal(peers_level(self, 3), 12);
+    assert_int_equal(peers_level(self, 3), LEVEL_NEWEST);
     self->now_ms = ++fx.now_ms;
     assert_int_equal(peers_blank(self, 3), 0);
     assert_int_equal(peers_level(self, 3), 0);

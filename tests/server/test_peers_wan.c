@@ -140,6 +140,29 @@ static void the_election_timeout_follows_the_round_trip_unless_it_is_set(void **
     net_free(net);
 }
 
+static void one_slow_round_trip_does_not_change_the_timeout(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    const struct node *n = net->nodes[1].node;
+    uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+
+    (void)state;
+    net_run_ms(net, 2000);
+    net_kill(net, 3);
+    net_run_ms(net, 100);
+    net->nodes[3].far_us = 400 * 1000;
+    net_start(net, 3);
+    while (!peers_is_up(n, 3)) {
+        net_run_ms(net, 1);
+    }
+    for (uint32_t ms = 0; ms < 3000; ms++) {
+        net->nodes[3].far_us *= ms < 900;
+        net_run_ms(net, 1);
+        assert_int_equal(n->timing.election_timeout_ms, usual_ms);
+    }
+    net_free(net);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -147,6 +170,7 @@ int main(void)
         cmocka_unit_test(a_read_waits_only_for_the_nearest_follower),
         cmocka_unit_test(a_new_leader_lasts_at_a_round_trip_above_the_default_timeout),
         cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
+        cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
     };
 
     return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
