@@ -6,6 +6,7 @@
 # docs/benchmarks.md describes the systems and the loads. A row is one load. Rows belong to
 # a stage, which starts and fills its clusters once, and runs all its rounds. In a round,
 # the systems take turns with each batch of rows, and ratios are computed within the round.
+# A run begins with a warm-up of 30 % of its length, 1 s at most, which does not count.
 # Exits with status 1 if a request failed in any row but slow-link, which measures failures.
 #
 # Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000) and VALUE_BYTES (256) of the plain rows,
@@ -306,6 +307,8 @@ measure() {
   local in_flight to before after result failed
   [[ $4 =~ :([0-9]+):([0-9]+)|-c\ ([0-9]+) ]] || die "$name: expected op:clients:in flight"
   in_flight=$((BASH_REMATCH[1] * BASH_REMATCH[2] + BASH_REMATCH[3]))
+  # Many clients need the whole second to connect.
+  [ $((BASH_REMATCH[1] + BASH_REMATCH[3])) -le 64 ] || warmup=1000
   # A put takes over a second there, so all puts count, from the first to the last.
   [ "$stage" != slow ] || warmup=0 duration=$((seconds < 5 ? 5 : seconds))
   to=$(endpoints_of "$system" "$in_flight") || die "$system has no leader for $name"
