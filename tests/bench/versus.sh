@@ -243,6 +243,12 @@ stage_start() {
     wait "$job"
   done
   sleep 2 # For the checkpoints of the data.
+  grep -qF "|$records|" "$work/rows" && [ "$1" = mixed ] || return 0
+  # The first scans after a checkpoint are much slower than later ones.
+  for system in $(systems_of "$1"); do
+    # shellcheck disable=SC2086
+    quietly "$BIN/kvrival" "$system" -e "$(endpoints_of "$system" 1)" -W scan -c 4 -w 0 -t 2 $records
+  done
 }
 
 stage_stop() {
