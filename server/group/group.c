@@ -454,6 +454,11 @@ static uint64_t move_deadline_ms(const struct group *g)
     return g->move.poll_ms != 0 ? g->move.poll_ms : UINT64_MAX;
 }
 
+static uint64_t pace_deadline_ms(const struct group *g)
+{
+    return group_pace_waits(g) ? g->pace.until_ms : UINT64_MAX;
+}
+
 /* The acknowledgments of a follower whose log was rolled back count again only in the
  * next term. Moves, WAIT and replica changes need them, so the leader transfers its
  * leadership once that follower has caught up. */
@@ -491,7 +496,8 @@ void group_tick(struct group *g)
         now_ms >= group_snapshot_deadline_ms(g) ||
         now_ms >= group_receipt_deadline_ms(g) || now_ms >= group_ttl_deadline_ms(g) ||
         now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g) ||
-        now_ms >= group_cross_deadline_ms(g) || now_ms >= move_deadline_ms(g)) {
+        now_ms >= group_cross_deadline_ms(g) || now_ms >= move_deadline_ms(g) ||
+        now_ms >= pace_deadline_ms(g)) {
         group_wake(g);
     }
 }
@@ -506,6 +512,7 @@ void group_flush(struct group *g)
         group_write_flush(g);
         group_read_flush(g);
         group_apply_flush(g);
+        group_pace_flush(g);
         group_park_flush(g);
         group_barrier_flush(g);
         group_cross_flush(g);
@@ -568,6 +575,7 @@ uint64_t group_deadline_ms(const struct group *g)
     at = KV_MIN(at, group_bloom_deadline_ms(g));
     at = KV_MIN(at, group_cross_deadline_ms(g));
     at = KV_MIN(at, move_deadline_ms(g));
+    at = KV_MIN(at, pace_deadline_ms(g));
     return KV_MIN(at, group_repair_deadline_ms(g));
 }
 

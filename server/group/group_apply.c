@@ -382,6 +382,7 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
                       g->backlog_bytes - KV_MIN(g->backlog_bytes, entry.payload.len));
     if (entry.type == RAFT_ENTRY_COMMAND) {
         group_store_touched(g);
+        group_pace_applied(g, &entry, &out->result);
     }
     if (out->result.is_change) {
         g->node->hooks->batch_applied(g->node, g);

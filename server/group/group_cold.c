@@ -18,6 +18,7 @@
 
 enum {
     COLD_RANGE_SLACK = 264, /* Rows that state_range() may read behind its last one. */
+    COLD_EXPIRE_SPANS = 32, /* Queued at once for an EXPIRE, ahead of later reads. */
 };
 
 /* Wants a span; *io_number becomes the last one to wait for. */
@@ -169,6 +170,63 @@ static uint64_t import_fetch(struct group *g, struct kv_bytes rows)
     return number;
 }
 
+uint64_t group_receipts_fetch(struct group *g, struct kv_bytes begin, uint32_t rows)
+{
+    struct store_span span = {.group = g->id,
+                              .kind = ROW_RECEIPT,
+                              .begin = begin,
+                              .rows_max = rows + COLD_RANGE_SLACK,
+                              .bytes_max = (size_t)2 * APPLY_DELRANGE_BYTES_MAX};
+    uint64_t number = 0;
+
+    if (warm_is_needed(g->node)) {
+        (void)want(g, &span, &number);
+    }
+    return number;
+}
+
+/* An EXPIRE first scans the ROW_DUE rows, whose keys begin with a time. */
+static uint64_t due_fetch(struct group *g, const struct command *c)
+{
+    uint8_t begin[8];
+    struct store_span span = {.group = g->id,
+                              .kind = ROW_DUE,
+                              .begin = kv_bytes(begin, sizeof begin),
+                              .rows_max = c->rows_max + COLD_RANGE_SLACK,
+                              .bytes_max = APPLY_DELRANGE_BYTES_MAX};
+    uint64_t number = 0;
+
+    kv_put_u64be(begin, g->apply.due_ms);
+    (void)want(g, &span, &number);
+    return number;
+}
+
+/* Prefetches the next keys that an EXPIRE deletes, once its ROW_DUE rows are in memory.
+ * After an error, apply reads the rows itself and reports it. */
+static void due_keys_fetch(struct group *g, const struct command *c, uint64_t time_ms)
+{
+    uint8_t begin[8], end[8];
+    uint32_t count = 0, spans = 0;
+    struct row *rows;
+    bool more;
+
+    kv_put_u64be(begin, g->apply.due_ms);
+    kv_put_u64be(end, time_ms + 1);
+    if (g->apply.due_ms > time_ms ||
+        state_range(g->st, ROW_DUE, kv_bytes(begin, sizeof begin),
+                    kv_bytes(end, sizeof end), c->rows_max, APPLY_DELRANGE_BYTES_MAX,
+                    &g->records_arena, &rows, &count, &more) != 0) {
+        count = 0;
+    }
+    while (g->apply_warm.keys < count && spans < COLD_EXPIRE_SPANS) {
+        uint64_t number = key_fetch(g, rows[g->apply_warm.keys++].value);
+
+        spans += number != 0 ? 2 : 0; /* The key's row and its TTL row. */
+        g->apply_warm.number = KV_MAX(g->apply_warm.number, number);
+    }
+    g->apply_warm.has_more = g->apply_warm.keys < count;
+}
+
 /* Prefetches for an entry that reads hundreds of rows. Returns the number to wait for,
  * or 0. If the queue is full, apply waits for the disk itself. */
 static uint64_t scan_fetch(struct group *g, const struct command *c)
@@ -185,6 +243,12 @@ static uint64_t scan_fetch(struct group *g, const struct command *c)
         span.rows_max = c->rows_max + COLD_RANGE_SLACK;
         span.bytes_max = (size_t)2 * APPLY_DELRANGE_BYTES_MAX;
         (void)want(g, &span, &number);
+        if (g->apply.has_ttls) {
+            span.kind = ROW_TTL;
+            (void)want(g, &span, &number);
+        }
+    } else if (c->kind == COMMAND_RECEIPT_SWEEP) {
+        number = group_receipts_fetch(g, c->key, c->rows_max);
     } else if (c->kind == COMMAND_MOVE_PURGE && move_step_decode(c->step, &step) &&
                g->apply.move.rule.hidden == MOVE_HIDDEN_PURGING) {
         (void)move_cursor_prefetch(g, &g->apply.move.purge, (uint32_t)step.number,
@@ -205,7 +269,15 @@ bool group_cold_delays(struct group *g, const struct raft_entry *entry)
             return false;
         }
         g->apply_warm.index = entry->pos.index;
-        g->apply_warm.number = scan_fetch(g, &c);
+        g->apply_warm.keys = 0;
+        g->apply_warm.has_more =
+            c.kind == COMMAND_EXPIRE && g->apply.due_ms <= entry->time_ms;
+        g->apply_warm.number =
+            g->apply_warm.has_more ? due_fetch(g, &c) : scan_fetch(g, &c);
+    }
+    if (g->apply_warm.has_more && warm_is_done(g->node, g->apply_warm.number) &&
+        command_decode(entry->payload, &c) == 0) {
+        due_keys_fetch(g, &c, entry->time_ms);
     }
     return !warm_is_done(g->node, g->apply_warm.number);
 }

@@ -13,6 +13,7 @@
  *   group_time.c         the group's time
  *   group_receipt.c      the leader forgets receipts whose time has passed
  *   group_ttl.c          and ends keys whose time to live has
+ *   group_pace.c         bulk work waits for followers that apply it slowly
  *   group_read.c         ReadIndex batches, gets and ranges
  *   group_local.c        reads of what this replica has (levels session, stale)
  *   group_quorum.c       what this replica says to a quorum read
@@ -77,6 +78,7 @@ enum {
     GROUP_EXPIRE_MS = 5,   /* Deadlines are looked at no more often than that. */
     GROUP_RENEW_MS = 2000, /* Between transfers for a rolled-back follower. */
     GROUP_SET_W_MAX = 16,  /* Changes of W that wait for each other. */
+    GROUP_PACE_STEPS = 64, /* Bulk steps whose indexes a leader remembers. */
     GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
 };
 
@@ -138,6 +140,7 @@ struct group_receipts {
     uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
     raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
     uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
+    uint64_t warm;     /* The prefetch for the next look; 0: none. */
     bool seen;         /* This round has met a receipt. */
     size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
     uint8_t cursor[KV_BOUND_BYTES_MAX];
@@ -203,13 +206,25 @@ struct group_move {
     raft_index import_index;  /* Of the last IMPORT that was appended. */
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
     uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
-    raft_index purge_index;   /* Of the last PURGE that was appended, until reported. */
-    uint32_t behind[RAFT_REPLICAS_MAX]; /* Nodes that have not applied `own`, */
-    uint32_t behind_count;
-    uint64_t behind_ms; /* and until when the next PURGE waits for them. */
-    uint64_t poll_ms;   /* When group_move_flush() is due; 0: not by time. */
-    bool is_draining;   /* No PREPARE is proposed. */
-    bool is_paused;     /* Only the move's own entries are proposed. */
+    uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
+    bool is_draining;         /* No PREPARE is proposed. */
+    bool is_paused;           /* Only the move's own entries are proposed. */
+};
+
+struct group_pace_voter {
+    uint32_t node;
+    raft_index applied; /* As last reported. */
+    uint64_t stall_ms;  /* It is ignored from then on, until it reports; 0: not set. */
+};
+
+/* Back pressure on bulk work; see group_pace.c. */
+struct group_pace {
+    uint64_t until_ms; /* The next step waits, at most until then; 0: it does not. */
+    bool is_expiring;  /* The last EXPIRE left keys that are due. */
+    raft_term term;    /* Of the steps. */
+    uint32_t steps_count;
+    raft_index steps[GROUP_PACE_STEPS]; /* The latest ones, as a ring. */
+    struct group_pace_voter voters[RAFT_REPLICAS_MAX];
 };
 
 /* A range's bounds as keys. */
@@ -315,6 +330,8 @@ struct group {
     struct {
         raft_index index;
         uint64_t number; /* For warm_is_done(). */
+        uint32_t keys;   /* EXPIRE: how many have been prefetched, */
+        bool has_more;   /* and whether others may follow. */
     } apply_warm;        /* The prefetch for an entry; see group_cold_delays(). */
     uint64_t tag_begin;  /* Batches in use: [tag_begin, tag_end). */
     uint64_t tag_end;
@@ -355,6 +372,7 @@ struct group {
     struct group_cross cross;
     struct group_barrier barrier;
     struct group_move move;
+    struct group_pace pace;
     struct fills fills;
     struct group_blooms blooms;
     struct apply apply;
@@ -583,6 +601,20 @@ void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* As group_propose(), but also while group_move_holds(). In group_write.c. */
 KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 
+/* ---- group_pace.c ---- */
+
+/* True while the leader must not start another bulk step. The group is flushed when the
+ * wait ends. */
+static inline bool group_pace_waits(const struct group *g)
+{
+    return g->pace.until_ms != 0;
+}
+/* A command entry was applied with this result. */
+void group_pace_applied(struct group *g, const struct raft_entry *entry,
+                        const struct apply_result *result);
+/* Call before the flushes that use group_pace_waits(). */
+void group_pace_flush(struct group *g);
+
 /* ---- group_bloom.c ---- */
 
 void group_bloom_flush(struct group *g);
@@ -614,6 +646,9 @@ bool group_cold_take(struct group *g, struct request *req);
 /* Returns true while the next entry to apply waits for rows that it scans to be read
  * from disk. The group is woken when they are in memory. */
 bool group_cold_delays(struct group *g, const struct raft_entry *entry);
+/* Prefetches the receipts that a sweep from `begin` reads. Returns the number for
+ * warm_is_done(). */
+uint64_t group_receipts_fetch(struct group *g, struct kv_bytes begin, uint32_t rows);
 void group_cold_serve(struct group *g);
 void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 

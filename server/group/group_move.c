@@ -8,12 +8,10 @@
 #include "server/apply/fields.h"
 #include "server/group/move_copy.h"
 #include "server/group/move_driver.h"
-#include "server/peer/peers.h"
 #include "server/request/router.h"
 
 enum {
-    STEPS_MAX = 16,       /* There is one source, but its requests may time out. */
-    PURGE_WAIT_MS = 1000, /* For a follower's report, which may be lost. */
+    STEPS_MAX = 16, /* There is one source, but its requests may time out. */
 };
 
 /* ---- looking in ---- */
@@ -109,7 +107,6 @@ void group_move_appended(struct group *g, const struct command *c, raft_index in
                            ? index
                        : m->handoff_index < index ? m->handoff_index
                                                   : 0;
-    m->purge_index = kind == COMMAND_MOVE_PURGE ? index : m->purge_index;
     m->import_index = kind == COMMAND_MOVE_IMPORT ? index
                       : m->import_index < index   ? m->import_index
                                                   : 0;
@@ -267,37 +264,6 @@ static bool move_is_over(const struct group *g, uint64_t move)
     return g->node->map.epoch > move && g->node->map.move.id != move;
 }
 
-/* A PURGE is small in the log, but applying it may take many disk reads. The leader
- * therefore waits until the other voters have applied each one. Otherwise one of them
- * could fall far behind, and be unavailable for that long after an election. */
-static void followers_await(struct group *g)
-{
-    const struct raft_config *c = group_config(g);
-
-    g->move.behind_count = 0;
-    g->move.behind_ms = g->now_ms + PURGE_WAIT_MS;
-    for (uint32_t i = 0; i < c->voters_count; i++) {
-        uint32_t node = node_of_replica(g->node, g->id, c->voters[i]);
-
-        if (peers_is_responsive(g->node, node)) {
-            g->move.behind[g->move.behind_count++] = node;
-        }
-    }
-}
-
-void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied)
-{
-    struct group_move *m = &g->move;
-
-    for (uint32_t i = 0; i < m->behind_count && applied >= m->own.index; i++) {
-        if (m->behind[i] == node) {
-            m->behind[i] = m->behind[--m->behind_count];
-            node_group_touch(g->node, g->id);
-            group_wake(g);
-        }
-    }
-}
-
 static void clean_up(struct group *g)
 {
     const struct move_state *s = &g->apply.move.rule;
@@ -308,16 +274,13 @@ static void clean_up(struct group *g)
         (g->move.own.term == g->term && group_applied(g) < g->move.own.index)) {
         return;
     }
-    if (g->move.behind_count > 0 && g->now_ms < g->move.behind_ms) {
-        group_move_poll(g, g->move.behind_ms);
-        return;
-    }
     if (s->move != 0 &&
         (move_is_over(g, s->move) || (KV_BUG(g->node->config, K63) && s->is_inbound &&
                                       g->node->map.move.phase == MAP_MOVE_CANCELED))) {
         step = (struct move_step){.verb = MOVE_ABORT, .move = s->move};
     } else if ((s->hidden == MOVE_HIDDEN_PURGING ||
                 (s->hidden == MOVE_HIDDEN_KEPT && move_is_over(g, s->version))) &&
+               !group_pace_waits(g) &&
                move_cursor_prefetch(g, &g->apply.move.purge, rows,
                                     &g->move.purge_warm)) {
         /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
@@ -329,9 +292,6 @@ static void clean_up(struct group *g)
     }
     if (group_move_propose(g, &step) == 0) {
         g->move.own = g->last;
-        if (step.verb == MOVE_PURGE) {
-            followers_await(g);
-        }
     } else {
         group_move_poll(g, g->now_ms + MOVE_RETRY_MS);
     }
@@ -351,7 +311,6 @@ void group_move_stop(struct group *g)
     move_driver_stop(g);
     group_reroute_list(g, &g->move.steps, true);
     g->move.poll_ms = 0;
-    g->move.behind_count = 0;
 }
 
 void group_move_flush(struct group *g)
@@ -360,12 +319,6 @@ void group_move_flush(struct group *g)
 
     if (g->node->map.last_group == 0) {
         return;
-    }
-    if (g->move.purge_index != 0 && group_applied(g) >= g->move.purge_index) {
-        g->move.purge_index = 0;
-        if (!group_leads(g)) {
-            peers_state_changed(g->node, g->id); /* See followers_await(). */
-        }
     }
     if (!group_is_leader(g) || g->lost.is_lost) {
         group_move_stop(g);

@@ -9,6 +9,7 @@
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
+#include "server/warm.h"
 
 enum {
     RECEIPT_LOOK_MS = 10,       /* Between two stretches of a round, */
@@ -22,7 +23,8 @@ uint64_t group_receipt_deadline_ms(const struct group *g)
 
     /* Not while apply lags: its next step is a flush, which looks here again. */
     if (!group_is_leader(g) || !g->apply.has_receipts || r->wait_for != 0 ||
-        group_applied(g) < g->commit) {
+        group_applied(g) < g->commit || group_pace_waits(g) ||
+        !warm_is_done(g->node, r->warm)) {
         return UINT64_MAX;
     }
     return r->term == g->term ? r->look_ms : 0;
@@ -120,5 +122,12 @@ void group_receipt_flush(struct group *g)
     if (r->term != g->term) {
         *r = (struct group_receipts){.term = g->term};
     }
-    look(g);
+    if (r->warm == 0) {
+        r->warm = group_receipts_fetch(g, kv_bytes(r->cursor, r->cursor_len),
+                                       step_size(RECEIPT_SWEEP_ROWS_MAX));
+    }
+    if (warm_is_done(g->node, r->warm)) {
+        r->warm = 0;
+        look(g);
+    }
 }

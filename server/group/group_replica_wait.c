@@ -4,7 +4,10 @@
  * The write is already committed and applied, so it succeeds in any case. If leadership
  * changes, the deadline passes or too many replies are waiting, the reply is sent
  * early. It then reports how many replicas are known to have the entry, which may be
- * fewer than w. */
+ * fewer than w.
+ *
+ * The reply to a step of a range delete also waits here while group_pace_waits(), which
+ * delays the client's next step. */
 #include "server/group/group_internal.h"
 #include "server/request/quorum_rule.h"
 
@@ -28,6 +31,18 @@ static uint32_t holders_of(const struct group *g, const struct raft_status *s,
     return KV_BUG(g->node->config, K36) ? c->voters_count : count;
 }
 
+/* A committed entry is on at least W replicas. During a change of W only the smaller
+ * value is certain, because the entry may have been committed before the change was
+ * proposed. */
+static uint32_t holders_min(const struct raft_config *c)
+{
+    uint32_t w = quorum_w_of(c->voters_count, c->w);
+
+    return c->voters_old_count == 0
+               ? w
+               : KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
+}
+
 bool group_held_refuses(const struct group *g, const struct request *req)
 {
     return req->rpc.options.w > group_config(g)->voters_count &&
@@ -49,23 +64,26 @@ static void held_end(struct group *g, struct request *req)
     reply_result(req, req->held);
 }
 
+static bool is_paced(const struct group *g, const struct reply_result *r)
+{
+    return r->more && group_pace_waits(g);
+}
+
 void group_held_reply(struct group *g, struct request *req,
                       const struct reply_result *r)
 {
-    const struct raft_config *c = group_config(g);
     struct reply_result least = *r;
 
-    if (req->rpc.options.w == 0) {
+    if (req->rpc.options.w == 0 && !is_paced(g, r)) {
         reply_result(req, r);
         return;
     }
-    /* The entry is committed, so at least W replicas have it. During a change of W only
-     * the smaller value is certain, because the entry may have been committed before
-     * the change was proposed. */
-    least.at.replicas = quorum_w_of(c->voters_count, c->w);
-    if (c->voters_old_count > 0) {
-        least.at.replicas =
-            KV_MIN(least.at.replicas, quorum_w_of(c->voters_old_count, c->w_old));
+    if (req->rpc.options.w != 0) {
+        least.at.replicas = holders_min(group_config(g));
+    } else if (req->deadline_ms > g->now_ms) {
+        /* Leaves time for the reply to reach the client. */
+        req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
+        group_note_deadline(g, req);
     }
     req->held = g->held_bytes + req->arena.used_bytes > GROUP_HELD_BYTES_MAX
                     ? NULL
@@ -90,11 +108,12 @@ void group_held_flush(struct group *g)
         struct request *next = req->next;
         bool leads = group_leads(g) && g->term == req->pos.term;
 
-        if (leads) {
+        if (leads && req->rpc.options.w != 0) {
             req->held->at.replicas =
                 KV_MAX(req->held->at.replicas, holders_of(g, &s, req->pos.index));
         }
-        if (!leads || req->held->at.replicas >= req->rpc.options.w) {
+        if (!leads ||
+            (req->held->at.replicas >= req->rpc.options.w && !is_paced(g, req->held))) {
             request_list_remove(&g->held, req);
             held_end(g, req);
         }

@@ -29,7 +29,8 @@ static bool needs_time(const struct group *g)
 static bool is_due_here(const struct group *g)
 {
     return group_is_leader(g) && needs_time(g) && g->ttl.wait_for == 0 &&
-           group_applied(g) >= g->commit && !group_is_held(g) && !group_move_holds(g);
+           group_applied(g) >= g->commit && !group_is_held(g) && !group_move_holds(g) &&
+           !(g->pace.is_expiring && group_pace_waits(g));
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)

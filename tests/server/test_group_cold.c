@@ -2,12 +2,14 @@
 #include "tests/lib/group_fixture.h"
 
 #include "common/base/step_size.h"
+#include "server/apply/move_step.h"
 #include "server/group/group_internal.h"
 
 /* The store's verbs, with a count of the rows that the loop looked at. */
 static struct store_ops counting;
 static const struct store_ops *real;
 static uint32_t looks;
+static uint32_t fetched[UINT8_MAX + 1]; /* Spans that were prefetched, by row kind. */
 
 static int count_get(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
                      struct arena *arena, struct row *out)
@@ -25,6 +27,12 @@ static int count_range(struct store *s, group_id group, uint8_t kind,
                              out_count);
 }
 
+static void count_warm(struct store *s, const struct store_span *span)
+{
+    fetched[span->kind]++;
+    real->span_warm(s, span);
+}
+
 /* A leader whose rows a = 1 and b = 2 are in the store only, and all of it cold. */
 static struct fake_node *cold_leader(struct fake_world *w)
 {
@@ -40,6 +48,8 @@ static struct fake_node *cold_leader(struct fake_world *w)
     counting = *real;
     counting.state_get = count_get;
     counting.state_range = count_range;
+    counting.span_warm = count_warm;
+    memset(fetched, 0, sizeof fetched);
     mem_store_base(f->mem)->ops = &counting;
     w->reads_held = true;
     looks = 0;
@@ -269,6 +279,127 @@ static void entries_have_their_rows_fetched_and_wait_for_nobody(void **state)
     fake_get_is(f, "a", NULL);
 }
 
+/* Writes "key0" and so on, with a TTL or with an idempotency key of that lifetime. */
+static void keys_put(struct fake_node *f, uint32_t count, uint32_t ttl_ms, bool is_idem)
+{
+    char key[16];
+
+    for (uint32_t i = 0; i < count; i++) {
+        struct request *req;
+
+        (void)snprintf(key, sizeof key, "key%u", i);
+        req = fake_request(f, RPC_KV_PUT, key, "v");
+        if (is_idem) {
+            req->rpc.options.idem = req->rpc.key;
+            req->rpc.options.idem_ttl_ms = ttl_ms;
+            req->rpc.options.stamp = group_time_ms(f->group);
+        } else {
+            req->rpc.options.ttl_ms = ttl_ms;
+            req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms);
+        }
+        (void)fake_submit(f, req);
+        fake_settle(f->world);
+    }
+}
+
+static void expiry_prefetches_its_keys_a_few_at_a_time(void **state)
+{
+    enum {
+        KEYS = 200
+    };
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+
+    step_size_set(UINT32_MAX);
+    keys_put(f, KEYS, 5000, false);
+    (void)cold_leader(w);
+    fake_pass_ms(w, 3000);
+    assert_int_equal(group_applied(f->group) + 1, f->group->commit);
+    while (fetched[ROW_TTL] < KEYS) {
+        assert_int_equal(looks, 0);
+        assert_false(warm_is_busy(f->node));
+        assert_true(fake_run_job(f, DISK_LANE_READ));
+    }
+    release(w);
+    assert_int_equal(fetched[ROW_DUE], 1);
+    assert_int_equal(fetched[ROW_KV], KEYS);
+    assert_false(f->group->apply.has_ttls);
+    step_size_set(0);
+}
+
+static void a_receipt_sweep_is_prefetched_before_proposal_and_apply(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+    raft_index before;
+
+    keys_put(f, 1, 5000, true);
+    f->group->receipts.term = 0; /* It starts a round at once. */
+    (void)cold_leader(w);
+    before = f->group->last.index;
+    fake_pass_ms(w, 3000);
+    assert_int_equal(f->group->last.index, before);
+    while (fetched[ROW_RECEIPT] == 0) {
+        assert_true(fake_run_job(f, DISK_LANE_READ));
+    }
+    fake_settle(w);
+    assert_int_equal(f->group->commit, before + 1);
+    assert_int_equal(group_applied(f->group), before);
+    release(w);
+    assert_int_equal(group_applied(f->group), before + 1);
+    assert_int_equal(fetched[ROW_RECEIPT], 2);
+}
+
+static void a_range_delete_prefetches_the_ttls_of_its_keys(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+
+    keys_put(f, 1, 60000, false);
+    (void)cold_leader(w);
+    (void)fake_submit(f, fake_request(f, RPC_KV_DELRANGE, "", NULL));
+    release(w);
+    assert_int_equal(fetched[ROW_KV], 1);
+    assert_int_equal(fetched[ROW_TTL], 1);
+}
+
+static void an_import_waits_for_the_ttls_of_its_keys(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = cold_leader(w);
+    struct move_step step = {.verb = MOVE_IMPORT, .move = 1, .attempt = 1, .batch = 1};
+    struct raft_entry entry = {.type = RAFT_ENTRY_COMMAND, .pos.index = 1};
+    struct command c = {.kind = COMMAND_MOVE_IMPORT};
+    uint8_t payload[512];
+    struct buf rows, body;
+
+    buf_init(&rows, sizeof payload);
+    buf_init(&body, sizeof payload);
+    for (const char *key = "xyz"; *key != '\0'; key++) {
+        move_row_encode(&rows, &(struct move_row){
+                                   .kind = ROW_KV, .rev = 1, .key = kv_bytes(key, 1)});
+    }
+    step.data = buf_bytes(&rows);
+    move_step_encode(&body, &step);
+    c.step = buf_bytes(&body);
+    command_encode(&c, payload);
+    entry.payload = kv_bytes(payload, command_bytes(&c));
+    assert_false(group_cold_delays(f->group, &entry)); /* The group has no TTLs. */
+
+    release(w);
+    keys_put(f, 1, 60000, false);
+    entry.pos.index = f->group->last.index + 1;
+    fetched[ROW_TTL] = 0;
+    fake_turn_begin(f);
+    assert_true(group_cold_delays(f->group, &entry));
+    fake_turn_end(f);
+    fake_settle(w);
+    assert_int_equal(fetched[ROW_TTL], 3);
+    assert_false(group_cold_delays(f->group, &entry));
+    buf_close(&rows);
+    buf_close(&body);
+}
+
 static void too_many_cold_reads_are_refused(void **state)
 {
     struct fake_world *w = *state;
@@ -401,5 +532,9 @@ GROUP_TESTS_MAIN("server/group_cold", GROUP_TEST(a_fenced_read_outlives_its_mark
                  GROUP_TEST(losing_the_lead_does_not_lose_the_read),
                  GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
                  GROUP_TEST(entries_have_their_rows_fetched_and_wait_for_nobody),
+                 GROUP_TEST(expiry_prefetches_its_keys_a_few_at_a_time),
+                 GROUP_TEST(a_receipt_sweep_is_prefetched_before_proposal_and_apply),
+                 GROUP_TEST(a_range_delete_prefetches_the_ttls_of_its_keys),
+                 GROUP_TEST(an_import_waits_for_the_ttls_of_its_keys),
                  GROUP_TEST(too_many_cold_reads_are_refused),
                  cmocka_unit_test(a_snapshot_may_be_installed_meanwhile))
