@@ -29,14 +29,19 @@ static struct uv_env *env_of(struct env *env)
 /* ---- time and chance ---- */
 
 /* Goes on while the machine sleeps: what was heard before that is old then. */
-static uint64_t clock_ms(void)
+static uint64_t clock_us(void)
 {
     struct timespec now;
 
     if (clock_gettime(CLOCK_BOOTTIME, &now) != 0) {
-        return uv_hrtime() / 1000000;
+        return uv_hrtime() / 1000;
     }
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+static uint64_t clock_ms(void)
+{
+    return clock_us() / 1000;
 }
 
 uint64_t uv_env_now_ms(struct uv_env *e)
@@ -370,7 +375,9 @@ static void on_check(uv_check_t *check)
     struct uv_env *e = check->data;
 
     stream_set_read(&e->net.streams);
+    uv_pace_renew(&e->net.pace, clock_us());
     uv_net_accept_more(&e->net);
+    uv_http_accept_more(&e->http);
     if (e->http.has_asking) {
         uv_http_ask_again(&e->http);
     }

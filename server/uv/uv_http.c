@@ -703,6 +703,10 @@ static void on_connection(uv_stream_t *stream, int status)
         uv_net_accept_failed(&h->e->net, status);
         return;
     }
+    h->is_paced = !h->blocked && ++h->burst > h->e->net.pace.accepts_max;
+    if (h->is_paced) {
+        return;
+    }
     c = conn_take(h);
     h->blocked = c == NULL; /* libuv holds it until a place is free. */
     if (h->blocked) {
@@ -740,6 +744,14 @@ static void on_connection(uv_stream_t *stream, int status)
         c->ending = true;
         answer(c, 503, "text/plain; charset=utf-8", kv_bytes(NULL, 0));
         uv_http_conn_flush(c);
+    }
+}
+
+void uv_http_accept_more(struct uv_http *h)
+{
+    h->burst = 0;
+    if (h->open && h->is_paced) {
+        on_connection((uv_stream_t *)&h->listener, 0);
     }
 }
 

@@ -168,23 +168,21 @@ static void on_connection(uv_stream_t *stream, int status)
         uv_net_accept_failed(l->net, status);
         return;
     }
-    /* libuv would accept the whole backlog at once, and heartbeats would wait. It stops
-     * while a connection is not taken. */
-    if (l->kind == UV_SOCK_CLIENT && ++l->burst > UV_NET_ACCEPTS_MAX) {
-        l->blocked = true;
-        return;
+    /* libuv stops accepting while a connection has not been taken. */
+    l->is_paced = l->kind == UV_SOCK_CLIENT && ++l->burst > l->net->pace.accepts_max;
+    if (!l->is_paced) {
+        accept_one(l);
     }
-    accept_one(l);
 }
 
 void uv_net_accept_more(struct uv_net *net)
 {
     struct uv_listener *l = &net->clients;
 
-    if (l->burst > UV_NET_ACCEPTS_MAX && l->blocked) {
-        accept_one(l);
-    }
     l->burst = 0;
+    if (l->open && l->is_paced) {
+        on_connection((uv_stream_t *)&l->tcp, 0);
+    }
 }
 
 /* Resolves a host name to an address, IPv4 first. 0 or a libuv code. */
@@ -477,6 +475,7 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
     KV_ASSERT(slow_ms >= 1 && clients_out_max >= 1);
     *net = (struct uv_net){
         .e = e,
+        .pace.accepts_max = UV_PACE_CLIENTS_MIN,
         .max_connections = max_connections,
         .slow_ms = slow_ms,
         .clients_out_max = clients_out_max,

@@ -23,6 +23,7 @@
 #include "common/util/buf.h"
 #include "rpc/limits.h"
 #include "server/config/config.h"
+#include "server/uv/uv_pace.h"
 #include "server/uv/uv_sock.h"
 
 struct uv_env;
@@ -37,7 +38,6 @@ enum {
     UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
     UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
-    UV_NET_ACCEPTS_MAX = 32,        /* Clients accepted in one iteration of the loop. */
     UV_NET_SPARE_FILES = 4,         /* See uv_net_accept_failed(). */
     UV_NET_AWAY_MS = 60000,         /* Between two lines on connections turned away. */
 };
@@ -48,7 +48,8 @@ struct uv_listener {
     uv_tcp_t tcp;
     bool open;
     bool blocked;   /* A connection waits, for memory or for a place to shake hands. */
-    uint32_t burst; /* Connections that arrived in this iteration of the loop. */
+    bool is_paced;  /* It waits for the next quota instead. */
+    uint32_t burst; /* Connections that count in this iteration's quota. */
     uint64_t away_ms; /* When a line may tell of connections turned away; */
     uint32_t away;    /* so many since the last one. */
 };
@@ -71,6 +72,7 @@ struct uv_net {
 
     struct uv_listener clients;
     struct uv_listener peers;
+    struct uv_pace pace;
 
     struct uv_sock **slots; /* slots_cap; NULL where free. */
     uint32_t *slots_free;   /* Stack of free slot numbers. */
@@ -119,7 +121,7 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
 void uv_net_connect(struct uv_sock *s);
 /* Tries again what had to wait at the listeners. */
 void uv_net_accept_again(struct uv_net *net);
-/* Once per iteration of the loop: allows the next UV_NET_ACCEPTS_MAX clients. */
+/* Once per iteration of the loop: goes on accepting, after uv_pace_renew(). */
 void uv_net_accept_more(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */
 void uv_net_sweep(struct uv_net *net, uint64_t now_ms);

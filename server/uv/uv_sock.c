@@ -251,6 +251,7 @@ void uv_sock_close(struct uv_sock *s)
     uv_sock_move(s, UV_SOCK_CLOSING);
     uv_sock_deadline(s, 0);
     uv_handshake_leave(s);
+    uv_pace_remove(&net->pace, s);
     if (s->in_flush) {
         struct uv_sock **at = &net->flush;
 
@@ -295,8 +296,9 @@ void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
 /* The check handle of uv_env.c reads it. */
 static void on_readable(struct stream *stream)
 {
-    const struct uv_sock *s = stream->data;
+    struct uv_sock *s = stream->data;
 
+    uv_pace_readable(&s->net->pace, s);
     tls_prefetch(s->tls);
 }
 
@@ -316,6 +318,7 @@ static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
 
 void uv_sock_read_begin(struct uv_sock *s)
 {
+    uv_pace_remove(&s->net->pace, s);
     if (stream_read_start(&s->stream) != 0) {
         uv_sock_close(s);
     }
@@ -323,6 +326,7 @@ void uv_sock_read_begin(struct uv_sock *s)
 
 void uv_sock_read_end(struct uv_sock *s)
 {
+    uv_pace_remove(&s->net->pace, s);
     stream_read_stop(&s->stream);
 }
 

@@ -75,6 +75,9 @@ struct uv_sock {
     bool is_redialed;
     uint16_t port; /* Where a dial goes. */
 
+    uint8_t paced_reads; /* Up to UV_PACE_NEW_READS. */
+    bool has_read_quota; /* Its next read has been counted in a quota. */
+
     struct tls *tls;                /* NULL: plain. */
     struct uv_handshake *handshake; /* NULL: it has no place there. */
 
@@ -86,6 +89,7 @@ struct uv_sock {
 
     struct uv_sock *flush_next, *links_next;
     struct uv_sock *timed_prev, *timed_next;
+    struct uv_sock *pace_prev, *pace_next;
 
     struct stream stream;
     union {

@@ -106,8 +106,9 @@ static void events_of_one_round_are_one_turn(void **state)
     stub.deadline_ms = UINT64_MAX;
     for (int i = 0; i < CLIENTS; i++) {
         fds[i] = dial(edge.client_port);
+        EDGE_UNTIL(&edge, stub.conns_open == (uint64_t)i + 1);
+        sock_of(stub.last_conn)->paced_reads = UV_PACE_NEW_READS; /* Established. */
     }
-    EDGE_UNTIL(&edge, stub.conns_open == CLIENTS);
     edge_spin(&edge, 10);
     turns = stub.turns;
     for (int i = 0; i < CLIENTS; i++) {
@@ -288,14 +289,14 @@ static void idle_clients_hold_no_buffer(void **state)
 
 static void a_full_backlog_is_accepted_over_several_iterations(void **state)
 {
-    int fds[3 * UV_NET_ACCEPTS_MAX];
+    int fds[3 * UV_PACE_CLIENTS_MAX];
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = dial(edge.client_port);
     }
     uv_run(&edge.e.loop, UV_RUN_NOWAIT);
-    assert_in_range(stub.conns_open, 1, UV_NET_ACCEPTS_MAX + 1);
+    assert_in_range(stub.conns_open, 1, UV_PACE_CLIENTS_MAX + 1);
     EDGE_UNTIL(&edge, stub.conns_open == KV_ARRAY_COUNT(fds));
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         close(fds[i]);

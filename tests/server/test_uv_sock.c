@@ -255,6 +255,7 @@ static bool crowd_come(void)
             (void)uv_run(&edge.e.loop, UV_RUN_ONCE);
         }
         crowd.ids[i] = stub.last_conn;
+        sock_of(stub.last_conn)->paced_reads = UV_PACE_NEW_READS; /* Established. */
     }
     for (uint32_t i = 0; i < CROWD; i++) {
         crowd_say(&stub, crowd.ids[i]);

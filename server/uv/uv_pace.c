@@ -1,0 +1,47 @@
+/* server/uv/uv_pace.c - the quota for new clients, and the queue of their reads. */
+#include "server/uv/uv_pace.h"
+
+void uv_pace_remove(struct uv_pace *p, struct uv_sock *s)
+{
+    if (s->pace_prev == NULL && p->first != s) {
+        return;
+    }
+    *(s->pace_prev != NULL ? &s->pace_prev->pace_next : &p->first) = s->pace_next;
+    *(s->pace_next != NULL ? &s->pace_next->pace_prev : &p->last) = s->pace_prev;
+    s->pace_prev = s->pace_next = NULL;
+}
+
+void uv_pace_readable(struct uv_pace *p, struct uv_sock *s)
+{
+    if (s->kind != UV_SOCK_CLIENT || s->phase != UV_SOCK_OPEN ||
+        s->paced_reads == UV_PACE_NEW_READS) {
+        return;
+    }
+    if (s->has_read_quota) {
+        s->has_read_quota = false;
+    } else if (p->reads_left > 0) {
+        p->reads_left--;
+    } else {
+        uv_sock_read_end(s);
+        s->pace_prev = p->last;
+        *(p->last != NULL ? &p->last->pace_next : &p->first) = s;
+        p->last = s;
+        return;
+    }
+    s->paced_reads++;
+}
+
+void uv_pace_renew(struct uv_pace *p, uint64_t now_us)
+{
+    uint64_t clients = (now_us - KV_MIN(p->renewed_us, now_us)) / UV_PACE_CLIENT_US;
+
+    clients = KV_MAX(clients, (uint64_t)UV_PACE_CLIENTS_MIN);
+    p->renewed_us = now_us;
+    p->accepts_max = (uint32_t)KV_MIN(clients, (uint64_t)UV_PACE_CLIENTS_MAX);
+    p->reads_left = p->accepts_max * UV_PACE_NEW_READS;
+    /* These sockets are still readable, so the next poll returns at once. */
+    for (; p->first != NULL && p->reads_left > 0; p->reads_left--) {
+        p->first->has_read_quota = true;
+        uv_sock_read_begin(p->first); /* Removes it from the queue. */
+    }
+}
