@@ -83,6 +83,7 @@ static struct kv_client *client_make(const struct kv_options *options)
         fprintf(stderr, "kvstorm: no client: %s\n", kv_strerror(rc));
         exit(2);
     }
+    kv_separate_connections(client);
     return client;
 }
 
