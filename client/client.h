@@ -278,6 +278,7 @@ struct kv_io {
     struct buf unsealed; /* What one is to send, before it goes into records. */
     struct rpc_decoder decoder;
     struct kv_held_map *map; /* The last that was fetched, or NULL. */
+    struct buf map_result;   /* A result that decodes to `map`, or empty. */
     struct stream_set streams;
     struct call_link shares; /* Shared connections, oldest first. */
     uint64_t share_sets_count;

@@ -29,6 +29,7 @@ struct kv_io *kv_io_new(void)
     }
     call_link_init(&io->paced);
     call_link_init(&io->shares);
+    buf_init(&io->map_result, KV_RESPONSE_BYTES_MAX);
     buf_init(&io->opened, CONN_READ_BYTES);
     buf_init(&io->unsealed, CONN_OUT_BYTES_MAX);
     if (stream_set_init(&io->streams, &kv_conn_stream_ops) != 0) {
@@ -42,6 +43,7 @@ struct kv_io *kv_io_new(void)
 void kv_io_free(struct kv_io *io)
 {
     stream_set_close(&io->streams);
+    buf_close(&io->map_result);
     buf_close(&io->opened);
     buf_close(&io->unsealed);
     rpc_decoder_close(&io->decoder);

@@ -32,7 +32,7 @@ void kv_route_unhold(struct kv_held_map *held)
 }
 
 /* All must be equal: by epochs, one client's cluster could speak for another's. */
-int kv_route_hold(struct kv_io *io, struct kv_bytes result, struct kv_held_map **out)
+static int map_decode_shared(struct kv_io *io, struct kv_bytes result)
 {
     struct kv_held_map *held = kv_mem_zalloc(sizeof *held);
     struct arena scratch;
@@ -52,6 +52,24 @@ int kv_route_hold(struct kv_io *io, struct kv_bytes result, struct kv_held_map *
         kv_route_unhold(io->map);
         io->map = held;
         held->holders = 1;
+    }
+    buf_reset(&io->map_result);
+    if (io->clients_count > 1) {
+        buf_append_bytes(&io->map_result, result); /* Stays empty without memory. */
+    }
+    return 0;
+}
+
+/* Decoding builds the hash ring. Thousands of clients that each did so for the same
+ * result would block their loop for longer than connect_ms. */
+int kv_route_hold(struct kv_io *io, struct kv_bytes result, struct kv_held_map **out)
+{
+    bool is_known =
+        result.len > 0 && kv_bytes_equal(result, buf_bytes(&io->map_result));
+    int rc = is_known ? 0 : map_decode_shared(io, result);
+
+    if (rc != 0) {
+        return rc;
     }
     io->map->holders++;
     *out = io->map;

@@ -171,6 +171,24 @@ static void every_member_learns_of_a_new_leader(void **state)
     clients_free();
 }
 
+static void an_equal_map_is_not_decoded_again(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_options options = rig_options(rig);
+
+    options.routing = KV_ROUTE_LEADER;
+    clients_new(options, 2);
+    start(0, get_request(), 0);
+    all_succeed(rig, 1);
+    RUN_UNTIL(rig, clients[0]->route.map != NULL);
+    clients[0]->route.held->map.vnodes++; /* A decoded map would differ from it. */
+    start(1, get_request(), 0);
+    all_succeed(rig, 1);
+    RUN_UNTIL(rig, clients[1]->route.map != NULL);
+    assert_ptr_equal(clients[1]->route.map, clients[0]->route.map);
+    clients_free();
+}
+
 /* ---- ending ---- */
 
 static void freeing_a_client_ends_only_its_own_calls(void **state)
@@ -393,14 +411,22 @@ static void more_clients_open_another_shared_connection(void **state)
     clients_free();
 }
 
+/* After a failed check, clients that are left would keep the loop running. */
+static int teardown(void **state)
+{
+    clients_free();
+    return rig_teardown(state);
+}
+
 int main(int argc, char **argv)
 {
-#define CASE(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
+#define CASE(test) cmocka_unit_test_setup_teardown(test, rig_setup, teardown)
     const struct CMUnitTest tests[] = {
         CASE(requests_leave_in_one_write_with_their_own_sessions),
         CASE(other_options_or_a_request_keep_connections_separate),
         LOCKED(only_clients_with_equal_credentials_share_a_login),
         WITH_CLUSTER(every_member_learns_of_a_new_leader),
+        CASE(an_equal_map_is_not_decoded_again),
         CASE(freeing_a_client_ends_only_its_own_calls),
         LOCKED(clients_may_be_freed_at_each_step_of_connecting),
         CASE(after_a_break_each_client_retries_by_its_own_rules),
