@@ -264,7 +264,9 @@ static void run(struct rival *r, const char *endpoints)
         for (; c->flying < flight && goes_on(r, rival_now_ns()); c->flying++) {
             r->wire->request(c, rival_now_ns());
         }
-        client_write(c);
+        if (c->out_len > 0) {
+            client_write(c);
+        }
     }
     while (flying > 0) {
         int n = epoll_wait(epoll, events, 256, PATIENCE_MS);
