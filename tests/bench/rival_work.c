@@ -343,7 +343,7 @@ int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
     (void)snprintf(work.setup.prefix_end, RIVAL_KEY_BYTES, "%s:", r->prefix);
     (void)keys_init(&work.keys, load->is_zipfian ? "zipfian" : "uniform", r->keys,
                     prng_next(&r->prng));
-    (void)signal(SIGPIPE, SIG_IGN);
+    (void)sigaction(SIGPIPE, &(struct sigaction){.sa_handler = SIG_IGN}, NULL);
     (void)uv_timer_init(work.setup.loop, &patience);
     patience.data = &work;
     (void)uv_timer_start(&patience, on_patience, 1000, 1000);
