@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "jepsen/liveness.h"
 #include "jepsen/status.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
@@ -487,6 +488,7 @@ static void cluster_end(struct run_loop *l)
     }
     if (r->error[0] == '\0') {
         status_compare(r, l->cluster, RUN_EQUAL_MS);
+        liveness_check(r, l->cluster);
     }
     for (uint32_t i = 1; l->cluster != NULL && i <= r->o->nodes; i++) {
         struct cluster_node_info *n = &r->nodes[i - 1];

@@ -41,6 +41,7 @@ kill-bank bank kill 3
 power set power 3
 power-no-journal set power 3 --kvd-args --journal-bytes=0
 rollback set rollback:holders-down 3
+wan large wan 3 --env proxy --time 8 --clean 0 --quiet 0 --interval 9 --fault-ms 8000 --rate 200 --deadline 5000
 swarm append swarm 5
 once once kill:leaders 5 --deadline 5000
 queue queue kill:leaders 3 --deadline 5000

@@ -1,4 +1,4 @@
-/* jepsen/nemesis/links.c - faults of the network: partition, packet, slow-link. */
+/* jepsen/nemesis/links.c - faults of the network: partition, packet, slow-link, wan. */
 #include <stdio.h>
 #include <string.h>
 
@@ -16,6 +16,9 @@ enum {
     PACKET_RATE = 125000, /* 1 Mbit/s. */
     SLOW_DELAY_US = 100000,
     SLOW_JITTER_US = 20000,
+    WAN_NEAR_US = 5000, /* One way. */
+    WAN_FAR_US = 40000,
+    WAN_RATE = 4000000, /* 32 Mbit/s. */
 };
 
 /* ---- partition ---- */
@@ -295,5 +298,45 @@ const struct nemesis_action nemesis_slow_link = {
     .f_begin = "start-slow-link",
     .f_end = "stop-slow-link",
     .begin = slow_link_begin,
+    .end = shapes_end,
+};
+
+/* One node is far from the others. The links to the clients stay fast. */
+static bool wan_begin(struct nemesis *n, struct nemesis_fault *f,
+                      struct nemesis_outcome *out)
+{
+    uint32_t far = (uint32_t)prng_between(&f->prng, 1, n->nodes);
+    struct fault_probe p;
+
+    if (n->shaping) {
+        return nemesis_blame(out, "another fault is already degrading the links");
+    }
+    n->shaping = true;
+    f->mask = CLUSTER_ALL(n->nodes);
+    for (uint32_t a = 1; a <= n->nodes; a++) {
+        for (uint32_t b = 1; b <= n->nodes; b++) {
+            const struct fault_link l = {.delay_us = a == far || b == far ? WAN_FAR_US
+                                                                          : WAN_NEAR_US,
+                                         .rate_bytes_per_s = WAN_RATE};
+
+            if (a != b && fault_shape(n->c, a, b, &l) != 0) {
+                return nemesis_blame(out, "%s", cluster_error(n->c));
+            }
+        }
+    }
+    open_probe(n, 5, &p);
+    nemesis_say(out, "{:far %u, :median-us %u}", far, p.median_us);
+    return p.median_us > WAN_NEAR_US / 2 ||
+           nemesis_blame(out, "the probe took only %u us", p.median_us);
+}
+
+const struct nemesis_action nemesis_wan = {
+    .kind = {"wan", "one",
+             "limit the links between nodes to 32 Mbit/s, with round trips of 80 ms to "
+             "one node and 10 ms otherwise",
+             false, true, false},
+    .f_begin = "start-wan",
+    .f_end = "stop-wan",
+    .begin = wan_begin,
     .end = shapes_end,
 };

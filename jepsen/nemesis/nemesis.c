@@ -18,7 +18,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_slow_cpu,  &nemesis_slow_disk, &nemesis_full_disk, &nemesis_clock,
     &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
-    &nemesis_certs,     &nemesis_users,     &nemesis_groups,
+    &nemesis_certs,     &nemesis_users,     &nemesis_groups,    &nemesis_wan,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)

@@ -70,6 +70,7 @@ struct nemesis {
 extern const struct nemesis_action nemesis_partition;
 extern const struct nemesis_action nemesis_packet;
 extern const struct nemesis_action nemesis_slow_link;
+extern const struct nemesis_action nemesis_wan;
 extern const struct nemesis_action nemesis_kill;
 extern const struct nemesis_action nemesis_term;
 extern const struct nemesis_action nemesis_pause;

@@ -29,6 +29,7 @@ static const struct workload *const workloads[] = {
     &workload_txn_groups,
     &workload_bank_groups,
     &workload_scan,
+    &workload_large,
 };
 
 const struct workload *workload_at(uint32_t at)

@@ -36,7 +36,8 @@ enum {
     WORKLOAD_CHECKERS_MAX = 8,
     WORKLOAD_ROOM = 128,   /* Bytes left behind a text, for a transaction's elements. */
     WORKLOAD_TXN_KEYS = 5, /* Of one transaction. */
-    WORKLOAD_BANK_TOTAL = 50, /* In all accounts of a bank, always. */
+    WORKLOAD_BANK_TOTAL = 50,          /* In all accounts of a bank, always. */
+    WORKLOAD_LARGE_BYTES = 256 * 1024, /* Of a value of the workload `large`. */
     WORKLOAD_WATCHERS = 15,
     WORKLOAD_POS_BYTES = 2048, /* Of a position; more groups than a run has. */
 };
@@ -270,6 +271,7 @@ extern const struct workload workload_append;
 extern const struct workload workload_ids;
 extern const struct workload workload_queue;
 extern const struct workload workload_scan;
+extern const struct workload workload_large;
 extern const struct workload workload_txn; /* Both in txn.c. */
 extern const struct workload workload_txn_groups;
 extern const struct workload workload_bank; /* Both in bank.c. */

@@ -18,7 +18,7 @@ KIND_TEST(packets_are_delayed_lost_duplicated_and_reordered, CLUSTER_NETNS, 3,
           "packet:delay", "packet:loss", "packet:duplicate", "packet:reorder",
           "packet:rate", "packet:all", "slow-link:one")
 KIND_TEST(the_proxy_delays_streams, CLUSTER_PROXY, 3, "packet:delay", "packet:loss",
-          "packet:rate", "slow-link:one")
+          "packet:rate", "slow-link:one", "wan:one")
 
 static void the_proxy_cannot_duplicate_or_reorder(void **state)
 {

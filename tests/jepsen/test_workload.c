@@ -119,6 +119,27 @@ static void reads_only_whole_decimal_numbers(void **unused)
 
 /* ---- register ---- */
 
+static void a_large_value_is_read_back_whole_or_is_invalid(void **unused)
+{
+    const struct workload *w = &workload_large;
+    struct work writer = work_of(0), reader = work_of(3);
+    struct kv_result r = {.found = true};
+
+    (void)unused;
+    next_of(w, &writer, HISTORY_WRITE);
+    r.value = w->request(&state, &writer).value;
+    assert_int_equal(r.value.len, WORKLOAD_LARGE_BYTES);
+    next_of(w, &reader, HISTORY_READ);
+    assert_int_equal(w->result(&state, &reader, &r), WORK_OK);
+    assert_int_equal(reader.ints[0], writer.ints[0]);
+    r.value.len--;
+    assert_int_equal(w->result(&state, &reader, &r), WORK_BAD);
+    writer.text[r.value.len++] ^= 1;
+    assert_int_equal(w->result(&state, &reader, &r), WORK_BAD);
+    workload_work_close(&writer);
+    workload_work_close(&reader);
+}
+
 static void a_register_writes_and_compares_small_values(void **unused)
 {
     const struct workload *w = &workload_register;
@@ -686,6 +707,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(a_lane_moves_to_a_fresh_key_after_its_share, begin),
         cmocka_unit_test_setup(each_lane_reads_and_writes_on_every_node, begin),
         cmocka_unit_test_setup(reads_only_whole_decimal_numbers, begin),
+        cmocka_unit_test_setup(a_large_value_is_read_back_whole_or_is_invalid, begin),
         cmocka_unit_test_setup(a_register_writes_and_compares_small_values, begin),
         cmocka_unit_test_setup(a_register_read_takes_the_value_or_nil, begin),
         cmocka_unit_test_setup(an_append_reads_then_swaps_what_it_read, begin),
