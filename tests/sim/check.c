@@ -2,15 +2,15 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/wan.h"
 
 void check_history(struct sim *s)
 {
     const struct linear_op **list = kv_mem_zalloc((s->ops_count + 1) * sizeof *list);
+    uint32_t keys = s->swarm.keys + SIM_GROUPS_MAX + LARGE_KEYS;
 
     KV_ASSERT(list != NULL);
-    for (uint32_t key = 0; key <= s->swarm.keys + s->last_group && !sim_failed(s);
-         key++) {
+    for (uint32_t key = 0; key < keys && !sim_failed(s); key++) {
         const struct linear_op *bad = NULL;
         enum linear_verdict verdict;
         size_t count = 0;

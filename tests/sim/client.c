@@ -206,6 +206,9 @@ static uint32_t node_choose(struct sim *s, struct sim_client *c)
     bool may_hop = s->shards != NULL && !s->healed && s->rescue == NULL &&
                    (c->kind == &kind_plain || c->kind == &kind_watch);
 
+    if (s->swarm.is_steady) {
+        return 1 + c->number % s->swarm.nodes;
+    }
     for (uint32_t node = 1; may_hop && node <= s->swarm.nodes; node++) {
         if (node != c->node && shards_missed(s, node) != NULL && ask_chance(c, 4)) {
             client_drop_conn(s, c, true);
@@ -230,7 +233,7 @@ static void client_begin(struct sim *s, struct sim_client *c)
     }
     c->asking = s->rescue != NULL ? &kind_rescue : c->kind;
     at = client_connect(s, c, node);
-    buf_init(&b, 1 << 20);
+    buf_init(&b, 2 << 20);
     if (c->asking->choose(s, c, &b)) {
         client_send(s, c, at, &b);
     } else {

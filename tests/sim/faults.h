@@ -116,6 +116,8 @@ enum sim_chance {
     X(step_ms) /* Wall clocks jump by up to this much. */                       \
     X(full_ms)                                                                  \
     X(slow_ms)                                                                  \
+    X(wan_ms)          /* The longest possible round trip (wan.h). */           \
+    X(bandwidth)       /* The least bytes per second between two nodes. */      \
     X(groups_every_ms) /* Between two actions of the operator (groups.h), */    \
     X(groups_ms)       /* and at most between two faults that aim at a move. */ \
     X(ambush_ms)       /* Between two faults that aim at a try (ambush.h); */   \

@@ -63,7 +63,8 @@ enum {
     X(38, JUDGE_LOCKED, "a single crash locks no key for long")             \
     X(39, JUDGE_SERIAL, "transactions are strictly serializable")           \
     X(40, JUDGE_OWNERS, "a slot has one owner")                             \
-    X(41, JUDGE_HIDDEN, "no hidden row reaches a client")
+    X(41, JUDGE_HIDDEN, "no hidden row reaches a client")                   \
+    X(42, JUDGE_STEADY, "a slow network alone is not a fault")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -10,6 +10,7 @@
 #include "tests/sim/cross.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/wan.h"
 
 enum {
     KINDS_REDIS_ONE_IN = 5, /* Of the seeds. */
@@ -97,16 +98,26 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
         &kind_cross, &kind_cross_lists, &kind_once,       &kind_cross_lists,
         &kind_cross, &kind_cross_redis, &kind_cross_lists};
     uint32_t but_cross = s->swarm.kinds & ~(1u << KINDS_cross);
-    uint32_t but_fill = but_cross & ~(1u << KINDS_fill);
+    uint32_t but_large = but_cross & ~(1u << KINDS_large);
+    uint32_t but_fill = but_large & ~(1u << KINDS_fill);
     uint32_t drawn = but_fill & ~(1u << KINDS_flood), clients = s->swarm.clients;
 
+    if (s->swarm.is_steady) {
+        return &kind_steady;
+    }
     if (but_cross != s->swarm.kinds) {
         clients -= KV_MIN(clients, (uint32_t)KINDS_CROSSERS);
     }
     if (c->number >= clients) {
         return crossers[c->number - clients];
     }
-    if (but_fill != but_cross) {
+    if (but_large != but_cross) {
+        clients -= KV_MIN(clients - 1, (uint32_t)KINDS_LARGE_CLIENTS);
+    }
+    if (c->number >= clients) {
+        return &kind_large;
+    }
+    if (but_fill != but_large) {
         clients -= KV_MIN(clients - 1, (uint32_t)KINDS_FILLERS);
     }
     if (c->number >= clients) {

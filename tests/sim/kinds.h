@@ -19,6 +19,7 @@ enum {
     KINDS_SAVERS = 2,         /* The last ones of a seed with backups. */
     KINDS_FLOODERS = 4, /* Behind those, in a seed with a flood: every other locks. */
     KINDS_FILLERS = 3,  /* Behind those, in a seed with fill tokens. */
+    KINDS_LARGE_CLIENTS = 2, /* Behind those, in a seed with large values. */
     KINDS_CROSSERS = 7, /* The last of all, in a seed with transactions over groups. */
 };
 
@@ -61,7 +62,8 @@ struct client_kind {
     X(backup, kind_backup)         \
     X(flood, kind_flood)           \
     X(fill, kind_fill)             \
-    X(cross, kind_cross)
+    X(cross, kind_cross)           \
+    X(large, kind_large)
 
 enum kinds_number {
 #define KINDS_ENUM(name, table) KINDS_##name,

@@ -96,6 +96,10 @@ void limits_apply(const struct sim *s, struct node_config *c)
     if (f->limit_cold != 0) {
         c->cold_bytes_min = 0;
     }
+    if (f->upgrade_every_ms != 0) {
+        /* An old version measures no round trips, so its operator sets the timeout. */
+        c->election_timeout_ms = KV_MAX(c->election_timeout_ms, 3 * f->wan_ms);
+    }
     l->chunks_max = KV_MAX(l->chunks_max, l->raft.snapshot_flight_max);
     c->heartbeat_ms = KV_MIN(c->heartbeat_ms, c->election_timeout_ms / 3);
     if (f->limit_window_bits != 0) {

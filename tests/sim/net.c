@@ -6,6 +6,7 @@
  */
 #include "common/base/arena.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/wan.h"
 
 enum {
     NET_MAP_LOSS_PPM = 500000,
@@ -40,6 +41,12 @@ uint64_t net_delay_us(struct sim *s)
     return us;
 }
 
+/* The delay from one node to another. */
+static uint64_t hop_us(struct sim *s, uint32_t from, uint32_t to)
+{
+    return net_delay_us(s) + s->paths[from][to].delay_us;
+}
+
 static bool chance_ppm(struct sim *s, enum sim_chance kind, uint32_t ppm)
 {
     return ppm > 0 && !s->healed && prng_below(&s->chances[kind], 1000000) < ppm;
@@ -52,7 +59,7 @@ uint64_t net_dial(struct sim *s, uint32_t from, uint16_t port)
 
     KV_ASSERT(to >= 1 && to <= s->swarm.nodes);
     id = link_new(s, from, to, 0);
-    heap_push(s, (struct sim_event){.at_us = s->now_us + net_delay_us(s),
+    heap_push(s, (struct sim_event){.at_us = s->now_us + hop_us(s, from, to),
                                     .kind = EV_LINK_CONNECT,
                                     .node = to,
                                     .life = s->nodes[from].life,
@@ -88,7 +95,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
         return;
     }
     if (!world_is_up(s, to)) {
-        push_closed(s, ev->id, true, net_delay_us(s));
+        push_closed(s, ev->id, true, hop_us(s, to, from));
         return;
     }
     accepted = link_new(s, to, from, ev->id);
@@ -99,7 +106,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
                    auth_sim_link(s, link_at(s, accepted), &room));
     memory_leave();
     world_turn_end(s, to);
-    heap_push(s, (struct sim_event){.at_us = s->now_us + net_delay_us(s),
+    heap_push(s, (struct sim_event){.at_us = s->now_us + hop_us(s, to, from),
                                     .kind = EV_LINK_OPEN,
                                     .node = from,
                                     .life = ev->life,
@@ -187,7 +194,7 @@ static uint32_t loss_ppm(const struct sim *s, struct kv_bytes frames)
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)
 {
     struct sim_link *l = link_at(s, link), *other;
-    uint64_t at = s->now_us + net_delay_us(s);
+    uint64_t at = net_delay_us(s);
 
     KV_ASSERT(l != NULL && l->owner == from);
     if (!l->open || l->other == 0) {
@@ -208,6 +215,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         s->counts.frames_over_capacity++;
         return 0;
     }
+    at += wan_transmit(s, link, frames.len) + s->paths[from][l->peer_node].delay_us;
     if (s->cut[from][l->peer_node]) {
         s->counts.frames_cut++;
         return 0;
@@ -244,10 +252,12 @@ uint64_t net_link_queued(struct sim *s, uint64_t link)
 {
     const struct sim_link *l = link_at(s, link);
 
-    return l != NULL && s->swarm.f.capacity_busy != 0 &&
-                   is_full(s, l->owner, l->peer_node)
+    if (l == NULL) {
+        return 0;
+    }
+    return s->swarm.f.capacity_busy != 0 && is_full(s, l->owner, l->peer_node)
                ? 1u << 30
-               : 0;
+               : wan_queued(s, l);
 }
 
 void net_link_close(struct sim *s, uint32_t from, uint64_t link)
@@ -260,7 +270,7 @@ void net_link_close(struct sim *s, uint32_t from, uint64_t link)
     }
     l->open = false;
     if (l->other != 0 && link_at(s, l->other)->open) {
-        push_closed(s, l->other, false, net_delay_us(s));
+        push_closed(s, l->other, false, hop_us(s, l->owner, l->peer_node));
     }
 }
 
@@ -272,7 +282,7 @@ void net_node_down(struct sim *s, uint32_t id)
         if (l->owner == id && l->open) {
             l->open = false;
             if (l->other != 0 && link_at(s, l->other)->open) {
-                push_closed(s, l->other, false, net_delay_us(s));
+                push_closed(s, l->other, false, hop_us(s, l->owner, l->peer_node));
             }
         }
     }

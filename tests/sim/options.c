@@ -268,6 +268,9 @@ static void usage(FILE *out)
         "Options that override what the seed draws:\n"
         "  --nodes --groups --replicas --clients --keys --ops (per second)  N\n"
         "  --reshard           give every seed the fault groups\n"
+        "  --wan               give every seed long round trips and limited bandwidth\n"
+        "  --steady            check latency, traffic and elections on such a network\n"
+        "  --value-bytes N     size of large values; the bandwidth grows with it\n"
         "  --kinds A,B         client workloads, from:",
         out);
     for (uint32_t i = 0; kinds_name(i) != NULL; i++) {
@@ -314,6 +317,9 @@ enum option_code {
     OPT_STORE,
     OPT_KEEP,
     OPT_RESHARD,
+    OPT_WAN,
+    OPT_STEADY,
+    OPT_VALUE_BYTES,
     OPT_BUG,
 };
 
@@ -373,6 +379,12 @@ static bool option(int code, const char *arg, struct sim_command *c)
         return f->keep = true;
     case OPT_RESHARD:
         return c->run.reshards = true;
+    case OPT_WAN:
+        return c->run.wan = true;
+    case OPT_STEADY:
+        return c->run.steady = true;
+    case OPT_VALUE_BYTES:
+        return whole(arg, 8 * 1024, KV_VALUE_BYTES_MAX, &f->value_bytes);
     case OPT_BUG:
         f->bug = bug_find(arg);
         return f->bug != 0;
@@ -405,6 +417,9 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"store", required_argument, NULL, OPT_STORE},
         {"keep", no_argument, NULL, OPT_KEEP},
         {"reshard", no_argument, NULL, OPT_RESHARD},
+        {"wan", no_argument, NULL, OPT_WAN},
+        {"steady", no_argument, NULL, OPT_STEADY},
+        {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
         {"quiet", no_argument, NULL, OPT_QUIET},
 #ifdef KV_MUTANTS
         {"bug", required_argument, NULL, OPT_BUG}, /* B05: common/base/bug.h */
@@ -502,6 +517,7 @@ void options_print(const struct sim_options *o, FILE *out)
     print_fixed("clients", o->fixed.clients, out);
     print_fixed("keys", o->fixed.keys, out);
     print_fixed("ops", o->fixed.ops_per_s, out);
+    print_fixed("value-bytes", o->fixed.value_bytes, out);
     for (uint32_t i = 0; kinds_name(i) != NULL; i++) {
         if ((o->fixed.kinds >> i & 1) != 0) {
             fprintf(out, "%s%s",
@@ -510,6 +526,8 @@ void options_print(const struct sim_options *o, FILE *out)
         }
     }
     fputs(o->reshards ? " --reshard" : "", out);
+    fputs(o->wan ? " --wan" : "", out);
+    fputs(o->steady ? " --steady" : "", out);
     fputs(o->fixed.lmdb ? " --store lmdb" : "", out);
     if (o->fixed.bug != 0) {
         fprintf(out, " --bug %s", bug_name(o->fixed.bug));

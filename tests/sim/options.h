@@ -26,6 +26,8 @@ struct sim_options {
     options_faults without; /* Those that are off. */
     uint8_t skip[OPTIONS_SKIP_MAX / 8]; /* Bits: faults by number, from 1. */
     bool reshards;                      /* Every seed has the fault `groups`. */
+    bool wan;                           /* Every seed has the fault `wan`. */
+    bool steady;                        /* Every seed is a steady seed (wan.h). */
     bool trace, heartbeats;
     bool silent;         /* No report of a failure. */
     const char *program; /* For the command that repeats it; NULL: build/kvsim. */

@@ -21,6 +21,7 @@
 #include "tests/sim/shards.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
+#include "tests/sim/wan.h"
 
 enum {
     RUN_CHECK_EVENTS = 509, /* Between two looks at a node's accounts. */
@@ -417,6 +418,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     options_apply(o, &s->swarm);
     arena_init(&s->peek, 4096, 0);
     watch_init(s);
+    wan_open(s);
     groups_open(s);
     auth_sim_init(s);
     cross_open(s);
@@ -425,9 +427,14 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     client_init_all(s);
     faults_start(s);
     s->end_us = s->now_us + (uint64_t)o->time_ms * 1000;
-    while (step(s, s->end_us)) {
+    if (s->swarm.is_steady) {
+        steady_run(s);
+        s->end_us = s->now_us;
+    } else {
+        while (step(s, s->end_us)) {
+        }
+        run_to_a_worse_moment(s);
     }
-    run_to_a_worse_moment(s);
     if (!sim_failed(s)) {
         run_to_peace(s);
     }

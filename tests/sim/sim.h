@@ -49,8 +49,10 @@ struct sim_swarm {
     uint32_t bug;           /* Planted (tests/lib/bug.h); never drawn. */
     struct sim_strengths f; /* Faults: faults.h. */
     uint32_t log_window, checkpoint_ms;
-    bool lmdb; /* The real store on a simulated disk. */
-    bool keep; /* Leave its folders behind. */
+    uint32_t value_bytes; /* Of the clients of the kind `large`. */
+    bool is_steady;       /* steady.c runs instead of faults. */
+    bool lmdb;            /* The real store on a simulated disk. */
+    bool keep;            /* Leave its folders behind. */
 };
 
 /* Counted where it happens; printed as the table of what happened. disk_*: with
@@ -202,6 +204,14 @@ struct sim_swarm {
     X(groups_ambushes)       \
     X(groups_fan_outs)       \
     X(groups_scans)          \
+    X(large_puts)            \
+    X(large_gets)            \
+    X(wan_seeds)             \
+    X(wan_bytes)             \
+    X(wan_queued)            \
+    X(wan_shared)            \
+    X(steady_latencies)      \
+    X(steady_failovers)      \
     X(frames)                \
     X(nodes_left)            \
     X(replicas_closed)       \
@@ -261,6 +271,7 @@ struct tables;
 struct crossers;
 struct tries;
 struct shards;
+struct steady;
 
 struct sim_node {
     struct env env; /* First: the node's env pointer is this. */
@@ -315,8 +326,16 @@ struct sim_link {
     uint64_t life;  /* Of the owner. */
     uint64_t other; /* The other end, 0 while dialing. */
     uint64_t last_at_us;
+    uint64_t sent_us;     /* When its queued bytes will have left the owner (wan.h). */
     uint64_t certificate; /* Its moment, of the other end (auth_sim.h). */
     bool open;
+};
+
+/* One direction between two nodes (wan.h). All 0 on a LAN. */
+struct sim_path {
+    uint64_t delay_us;
+    uint64_t bytes_per_s;
+    uint64_t busiest; /* The link with the longest backlog. */
 };
 
 enum sim_event_kind {
@@ -475,7 +494,9 @@ struct sim {
     struct rescue *rescue; /* NULL: that act is not on (rescue.h). */
     bool is_rescued;       /* The judge is told no more of logs and replicas. */
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
-    uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* Deliveries. */
+    uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];    /* Deliveries. */
+    struct sim_path paths[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* [from][to] */
+    struct steady *steady; /* NULL except during steady_run(). */
     struct sim_link *links;
     size_t links_cap; /* Link ids are 1 + index. */
     struct sim_client clients[SIM_CLIENTS_MAX];

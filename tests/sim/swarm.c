@@ -8,6 +8,7 @@
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"
+#include "tests/sim/wan.h"
 
 static uint32_t draw(struct sim *s, uint32_t low, uint32_t high)
 {
@@ -142,6 +143,9 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     if ((w->kinds & 1u << KINDS_fill) != 0 && fixed->clients == 0) {
         w->clients += KINDS_FILLERS;
     }
+    if ((w->kinds & 1u << KINDS_large) != 0 && fixed->clients == 0) {
+        w->clients += KINDS_LARGE_CLIENTS;
+    }
     if ((w->kinds & 1u << KINDS_cross) != 0 && fixed->clients == 0) {
         w->ops_per_s +=
             fixed->ops_per_s != 0 ? 0 : w->ops_per_s * KINDS_CROSSERS / w->clients;
@@ -190,6 +194,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
         w->f.limit_history = draw(s, 200, 4000); /* Too little for deaf watchers. */
     }
     groups_swarm(s);
+    wan_swarm(s, fixed);
     take_fixed(w, fixed);
     /* A copy may have damage that was mended since: no faults that make any. */
     if (!w->lmdb && w->f.lose_node_every_ms == 0 && w->f.rot_entry_every_ms == 0 &&
@@ -220,6 +225,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     w->replicas -= w->replicas % 2 == 0;
     cross_swarm(s, fixed);
     groups_swarm_end(s);
+    steady_swarm(s, fixed);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

@@ -4,6 +4,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/holders.h"
+#include "tests/sim/kinds.h"
 #include "tests/sim/shards.h"
 
 /* ---- the judge's eyes ---- */
@@ -316,12 +317,15 @@ void watch_crash(struct sim *s, uint32_t id)
 /* What the deltas may have beyond their limit, by one entry each. */
 static uint64_t entry_bytes(const struct sim *s, uint32_t group)
 {
+    uint64_t bytes =
+        8192 + (s->swarm.kinds >> KINDS_large & 1) * 2 * s->swarm.value_bytes;
+
     if (s->shards == NULL) {
-        return 8192;
+        return bytes;
     }
     /* A job's map has the slot table, and an IMPORT many rows. */
-    return 8192 + 2 * (group == NODE_META_GROUP ? (uint64_t)STORE_NOTE_BYTES_MAX
-                                                : (uint64_t)MOVE_BATCH_BYTES);
+    return bytes + 2 * (group == NODE_META_GROUP ? (uint64_t)STORE_NOTE_BYTES_MAX
+                                                 : (uint64_t)MOVE_BATCH_BYTES);
 }
 
 /* 16. Now and then, because it asks every group. */

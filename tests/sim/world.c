@@ -332,7 +332,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->checkpoint_ms_max = s->swarm.checkpoint_ms;
     c->delta_bytes_max = 1024 * 1024;
     /* Small enough for a start to be cheap, and for limits to be met. */
-    c->memory_bytes_max = 16 * 1024 * 1024;
+    c->memory_bytes_max = KV_MAX(16u * 1024 * 1024, 512 * s->swarm.value_bytes);
     c->max_connections = 64;
     c->history_bytes_max = 256 * 1024;
     c->requests_max = 4096;
