@@ -11,6 +11,7 @@
 #include "common/base/arena.h"
 #include "rpc/feature_level.h"
 #include "rpc/resp.h"
+#include "server/request/coordinator.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/vanish.h"
@@ -25,6 +26,7 @@ enum {
     CROSS_SHARED_MAX = 3,
     CROSS_BRIEF_MS = 60,
     CROSS_LEASE_MS = 1500,
+    CROSS_HEAT = 32,
 };
 
 enum cross_action {
@@ -171,6 +173,20 @@ static struct kv_bytes account_draw(struct sim *s, struct sim_client *c)
     return kv_bytes_str(s->crossers->accounts[draw(c, CROSS_ACCOUNTS)]);
 }
 
+/* The clients are too few to make a key hot, so half of the seeds report conflicts to
+ * the nodes in the bit set `nodes`. No estimate may change a result. */
+static void account_heat(struct sim *s, struct kv_bytes key, uint64_t nodes)
+{
+    for (uint32_t id = 1; s->crossers->beat_us / 1000 % 2 == 1 && id <= s->swarm.nodes;
+         id++) {
+        struct node *n = (nodes >> id & 1) != 0 ? s->nodes[id].node : NULL;
+
+        for (uint32_t i = 0; n != NULL && n->crosses != NULL && i < CROSS_HEAT; i++) {
+            coordinator_conflict_count(n, &(struct claim){.begin = key});
+        }
+    }
+}
+
 uint32_t cross_transfer(struct sim *s, struct sim_client *c,
                         struct rpc_txn_op out[CROSS_LEGS_MAX])
 {
@@ -184,6 +200,8 @@ uint32_t cross_transfer(struct sim *s, struct sim_client *c,
         out[i].key = account_draw(s, c);
         sum += delta;
     }
+    account_heat(s, out[count - 1].key,
+                 (uint64_t)out[0].delta | (uint64_t)out[0].delta << 1);
     return count;
 }
 

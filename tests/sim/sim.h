@@ -180,6 +180,8 @@ struct sim_swarm {
     X(cross_many_groups)     \
     X(cross_tried_again)     \
     X(cross_once)            \
+    X(cross_delegated)       \
+    X(cross_reserved)        \
     X(cross_wide)            \
     X(cross_dropped)         \
     X(cross_void)            \

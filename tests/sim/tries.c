@@ -275,6 +275,11 @@ static void command_seen(struct applied *a, const struct command *c)
     if (c->kind == COMMAND_TXN_PREPARE) {
         a->s->cover.method[RPC_TXN_PREPARE] += a->is_first;
         prepare_seen(a);
+        if (a->is_first && a->result->code == 0 && (a->part.flags & PART_FIRST) != 0) {
+            a->s->counts.cross_delegated++;
+            a->s->counts.cross_reserved +=
+                c->session.session != 0 || c->idem.key.len > 0;
+        }
     } else if (c->kind == COMMAND_TXN_DECIDE) {
         a->s->cover.method[RPC_TXN_DECIDE] += a->is_first;
         decide_seen(a);
