@@ -92,6 +92,7 @@ enum sim_chance {
     X(limit_retention)    \
     X(limit_results)      \
     X(limit_history)      \
+    X(limit_history_disk) \
     X(limit_portion)      \
     X(limit_cold)         \
     X(limit_election)
@@ -193,6 +194,7 @@ struct sim_strengths {
     X(rot_row)                 \
     X(rot_made_file)           \
     X(rot_received_file)       \
+    X(rot_history)             \
     X(rot_hard)                \
     X(ruined)                  \
     X(ruined_halted)           \

@@ -172,6 +172,10 @@ void faults_rot_file(struct sim *s, uint32_t node)
             sim_note(s, node, "bit rot: snapshot file");
         }
     }
+    if (mem_store_flip_history(s->nodes[node].disk, faults_draw(s))) {
+        s->counts.rot_history++;
+        sim_note(s, node, "bit rot: history file");
+    }
 }
 
 /* No other replica has what is taken here: the group may go on as long as no replica

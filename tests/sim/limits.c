@@ -89,6 +89,9 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(l->results_max, limit_results);
     SET(c->history_bytes_max, limit_history);
 #undef SET
+    if (f->limit_history_disk != 0) {
+        c->history_disk_bytes = f->limit_history_disk - 1; /* 0: no history on disk. */
+    }
     if (f->limit_chunk_bytes != 0 && f->groups_every_ms != 0) {
         /* During a job, a snapshot can contain a map with its 32 KiB table of slots. */
         l->raft.snapshot_chunk_bytes += 256;

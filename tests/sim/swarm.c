@@ -192,6 +192,8 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     }
     if ((w->kinds & 1u << KINDS_watch) != 0 && draw(s, 1, 4) == 1) {
         w->f.limit_history = draw(s, 200, 4000); /* Too little for deaf watchers. */
+        w->f.limit_history_disk = !coin(s) ? 0 : coin(s) ? 1 : draw(s, 2000, 60000);
+        s->counts.limit_history_disk += w->f.limit_history_disk != 0;
     }
     groups_swarm(s);
     wan_swarm(s, fixed);
