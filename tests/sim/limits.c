@@ -3,7 +3,7 @@
  * What is rare with the bounds of kvd (a full queue, a window of one, a snapshot of
  * many chunks) is common here. Half of the seeds have some of them.
  */
-#include "tests/sim/sim.h"
+#include "tests/sim/kinds.h"
 
 static const struct {
     size_t at; /* In struct sim_strengths. */
@@ -66,7 +66,11 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(l->batch_bytes_max, limit_batch_bytes);
     SET(l->ring_max, limit_ring);
     SET(c->tail_bytes_max, limit_tail);
-    SET(l->undurable_bytes_max, limit_undurable);
+    /* This limit counts the unused bytes of the tail's chunks. Large values can leave
+     * as many as the tail holds, which kvd's own limit far exceeds. */
+    if ((s->swarm.kinds & 1u << KINDS_large) == 0) {
+        SET(l->undurable_bytes_max, limit_undurable);
+    }
     SET(l->read_batches_max, limit_read_batches);
     SET(l->read_count_max, limit_read_count);
     SET(l->serve_bytes_max, limit_serve_bytes);

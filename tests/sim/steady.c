@@ -49,6 +49,7 @@ struct steady {
     uint64_t needed;  /* Bytes of large values that had to cross a link. */
     uint64_t moved_us[SIM_GROUPS_MAX]; /* When each group last had no settled leader. */
     uint64_t campaigns;                /* campaigns() when all groups had leaders. */
+    bool is_transferring; /* A group has had no leader since a transfer's campaign. */
 };
 
 void steady_swarm(struct sim *s, const struct sim_swarm *fixed)
@@ -145,18 +146,26 @@ static bool has_leader(const struct sim *s, uint32_t group)
     return true;
 }
 
-/* Runs the world for a step. Returns whether all groups have leaders after it. */
+/* Runs the world for a step. Returns whether all groups have leaders after it.
+ * A transfer that reaches its target too late deposes the leader and elects nobody, so
+ * the election after it does not count. */
 static bool step_run(struct sim *s)
 {
+    struct steady *st = s->steady;
+    uint64_t transfers = s->cover.transfer_campaign;
     bool all = true;
 
     sim_run_for(s, STEADY_STEP_MS);
     for (uint32_t group = 0; group <= s->last_group; group++) {
         if (!has_leader(s, group)) {
-            s->steady->moved_us[group] = s->now_us;
+            st->moved_us[group] = s->now_us;
             all = false;
         }
     }
+    st->is_transferring =
+        st->is_transferring || transfers != s->cover.transfer_campaign;
+    st->campaigns = st->is_transferring ? campaigns(s) : st->campaigns;
+    st->is_transferring = st->is_transferring && !all;
     return all;
 }
 
