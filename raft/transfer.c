@@ -68,7 +68,11 @@ void raft_transfer_advance(struct raft *r)
         r->transfer_to = 0; /* It can no longer become the leader. */
         return;
     }
-    if (!r->transfer_told && p->match == r->log.last.index) {
+    /* A campaign that starts after we have resumed appending would fail, and leave the
+     * group without a leader. */
+    if (!r->transfer_told && p->match == r->log.last.index &&
+        r->now_ms + KV_MIN(r->trip_ms, r->o.election_timeout_ms / 4) <=
+            r->transfer_until_ms) {
         r->transfer_told = raft_update_message(r, RAFT_MSG_TIMEOUT_NOW, p->id) != NULL;
     }
 }

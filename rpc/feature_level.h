@@ -26,7 +26,7 @@
     X(LEVEL_AUTO_REPLICAS, 10, "automatic replication factor: map with \"v\": 5")     \
     X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")     \
     X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")         \
-    X(LEVEL_WAN, 13, "the frame PING, control links; option limit_bytes")
+    X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -515,6 +515,9 @@ uint64_t node_deadline_ms(const struct node *n)
         if (n->touched[i] != 0) {
             return n->now_ms;
         }
+        if (n->read_round.waiting[i] != 0) {
+            first = KV_MIN(first, n->read_round.until_ms);
+        }
         if (n->waiting[i] != 0) {
             first = KV_MIN(first, n->expire_next_ms);
         }

@@ -149,6 +149,7 @@ struct request;
 
 enum {
     NODE_MAGIC = 0x4e4f4445,
+    NODE_READ_ROUND_MS = 2, /* How long reads wait for the round in flight. */
     NODE_GROUP_WORDS = (KV_GROUPS_MAX + 64) / 64, /* Of a bit set over group ids. */
 };
 
@@ -283,9 +284,16 @@ struct node {
     uint64_t touched[NODE_GROUP_WORDS]; /* Groups that had an event this turn. */
     uint64_t flushed[NODE_GROUP_WORDS]; /* Groups whose deadlines are to be asked. */
     uint64_t waiting[NODE_GROUP_WORDS]; /* Groups that hold requests with deadlines. */
-    uint64_t expire_next_ms;            /* When their deadlines are looked at. */
-    uint64_t start_ms;                  /* Of this process, for its age. */
-    uint64_t stop_next_ms;              /* STOPPING: when to hand over again. */
+    /* The ReadIndex round that all groups share; see group/group_read.c. */
+    struct read_round {
+        bool is_begun; /* In this turn, and it is not confirmed yet. */
+        uint64_t
+            until_ms; /* The next round waits until then; 0 once it is confirmed. */
+        uint64_t waiting[NODE_GROUP_WORDS]; /* Groups with reads for the next round. */
+    } read_round;
+    uint64_t expire_next_ms; /* When their deadlines are looked at. */
+    uint64_t start_ms;       /* Of this process, for its age. */
+    uint64_t stop_next_ms;   /* STOPPING: when to hand over again. */
     uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/rescue.c). */
     struct raft_timing timing; /* From the measured round trips (peers_ping.c). */
     size_t served_bytes;       /* Values given to readers in this turn. */

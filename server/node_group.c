@@ -433,6 +433,24 @@ void node_group_status(const struct node *n, group_id id, struct rpc_group_statu
 
 /* ---- the turn ---- */
 
+/* Wakes the groups whose reads waited for a ReadIndex round that has ended. */
+static void read_round_resume(struct node *n)
+{
+    uint32_t cursor = 0;
+    group_id id;
+
+    if (n->read_round.until_ms > n->now_ms) {
+        return;
+    }
+    while (node_bits_next(n->read_round.waiting, &cursor, &id)) {
+        if (node_group(n, id) != NULL) {
+            node_group_touch(n, id);
+            group_on_read_round(node_group(n, id));
+        }
+    }
+    memset(n->read_round.waiting, 0, sizeof n->read_round.waiting);
+}
+
 bool node_groups_flush(struct node *n)
 {
     uint64_t todo[NODE_GROUP_WORDS];
@@ -441,6 +459,7 @@ bool node_groups_flush(struct node *n)
     group_id id;
     bool any = false;
 
+    read_round_resume(n);
     memcpy(todo, n->touched, sizeof(todo));
     memset(n->touched, 0, sizeof(n->touched));
     while (n->phase != NODE_HALTED) {
@@ -486,6 +505,10 @@ void node_groups_settle(struct node *n)
         }
     }
     memset(n->flushed, 0, sizeof(n->flushed));
+    if (n->read_round.is_begun && peers_any_is_near(n)) {
+        n->read_round.until_ms = n->now_ms + NODE_READ_ROUND_MS;
+    }
+    n->read_round.is_begun = false;
 }
 
 void node_groups_tick(struct node *n)

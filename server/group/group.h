@@ -97,6 +97,8 @@ void group_on_peer_down(struct group *g, uint32_t node);
 void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied);
 /* The node's `timing` has changed. */
 void group_on_timing(struct group *g);
+/* The node's next ReadIndex round may begin. */
+void group_on_read_round(struct group *g);
 /* An operator vouches that nothing runs as this replica any more
  * (RAFT_EV_PEER_GONE). */
 void group_on_peer_gone(struct group *g, raft_id replica);

@@ -4,6 +4,13 @@
  *   queued ──RAFT_EV_READ(tag)──► batch ──confirmed, applied >= index──► answered
  *                                   └──leadership ended──► router
  *
+ * The groups that a node leads share their rounds. While one round is in flight, new
+ * reads of all groups wait, and its first confirmation lets them start together. Their
+ * heartbeats then share one frame, and so do the replies. Each group still gets its own
+ * confirmation, so this only delays the start of a round, by NODE_READ_ROUND_MS at
+ * most. If no peer is near, the delay would cost more than the frames, and no group
+ * waits.
+ *
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
 #include "server/group/group_internal.h"
@@ -66,6 +73,7 @@ static void batch_undo(struct group *g, struct group_read_batch *b)
 void group_read_flush(struct group *g)
 {
     struct raft_event ev = {.kind = RAFT_EV_READ};
+    struct read_round *round = &g->node->read_round;
     struct group_read_batch *b;
     int rc;
 
@@ -78,6 +86,10 @@ void group_read_flush(struct group *g)
     }
     if (g->reads_blocked || (!g->apply.has_slots && g->id != NODE_META_GROUP) ||
         g->tag_end - g->tag_begin >= g->options.limits.read_batches_max) {
+        return;
+    }
+    if (round->until_ms > g->node->now_ms) {
+        round->waiting[g->id / 64] |= (uint64_t)1 << (g->id % 64);
         return;
     }
     if (KV_BUG(g->node->config, K06) && g->tag_end > g->tag_begin &&
@@ -94,6 +106,7 @@ void group_read_flush(struct group *g)
     ev.u.read.ask = peers_first_replica(g->node, g->id);
     rc = group_feed(g, &ev);
     if (rc == 0) {
+        round->is_begun = round->is_begun || !b->confirmed;
         return;
     }
     batch_undo(g, b);
@@ -106,11 +119,17 @@ void group_read_flush(struct group *g)
     }
 }
 
+void group_on_read_round(struct group *g)
+{
+    group_wake(g);
+}
+
 void group_read_confirmed(struct group *g, const struct raft_read *read)
 {
     struct group_read_batch *b;
 
     g->reads_blocked = false;
+    g->node->read_round.until_ms = 0;
     group_wake(g);
     if (read->tag < g->tag_begin || read->tag >= g->tag_end) {
         return;

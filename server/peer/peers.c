@@ -13,6 +13,7 @@
 
 enum {
     PEERS_OUT_BYTES_MAX = 64 * 1024 * 1024, /* Of one turn to one node. */
+    PEERS_NEAR_US = 1000,
     PEERS_NEARER_US = 500, /* A smaller difference of round trips is noise. */
     PEERS_ARENA_BYTES_MAX = 32 * 1024 * 1024,
 };
@@ -389,8 +390,10 @@ raft_id peers_first_replica(const struct node *n, group_id group)
     uint32_t own = node_position(n, n->config.id);
     uint64_t nearest_us = 0;
     raft_id nearest = 0;
+    bool has_due = false;
 
-    /* Ties go to the next node in the list, so that nodes on a LAN share the work. */
+    /* Ties go to a node for which a frame is due anyway, and otherwise to the next node
+     * in the list, so that nodes on a LAN share the work. */
     for (uint32_t i = 1; i < count; i++) {
         uint32_t node = n->nodes[(own + i) % count].id;
         raft_id replica = node_replica_on(n, group, node);
@@ -399,13 +402,29 @@ raft_id peers_first_replica(const struct node *n, group_id group)
             uint64_t trip_us =
                 KV_BUG(n->config, K196) ? 0 : ping_trip_us(peer_get(n, node));
 
-            if (nearest == 0 || trip_us + PEERS_NEARER_US < nearest_us) {
+            bool is_due = peer_get(n, node)->control_out.msgs_count > 0;
+
+            if (nearest == 0 || trip_us + PEERS_NEARER_US < nearest_us ||
+                (is_due && !has_due && trip_us <= nearest_us + PEERS_NEARER_US)) {
+                has_due = is_due;
                 nearest = replica;
                 nearest_us = trip_us;
             }
         }
     }
     return nearest;
+}
+
+bool peers_any_is_near(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->peers->count; i++) {
+        const struct peer *p = &n->peers->peers[i];
+
+        if (p->up_since_ms != 0 && ping_trip_us(p) < PEERS_NEAR_US) {
+            return true;
+        }
+    }
+    return false;
 }
 
 uint64_t peers_silent_ms(const struct node *n, uint32_t node)

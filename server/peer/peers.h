@@ -128,6 +128,8 @@ bool peers_is_responsive(const struct node *n, uint32_t node);
  * nearest node, and the same for all groups if it can be, so that the questions share a
  * frame. Returns that node's replica, 0: no node answers. */
 raft_id peers_first_replica(const struct node *n, group_id group);
+/* Is the round trip to some connected node shorter than a millisecond? */
+bool peers_any_is_near(const struct node *n);
 /* For how long nothing has come from it, since this process knows it; 0 for this
  * node. */
 uint64_t peers_silent_ms(const struct node *n, uint32_t node);

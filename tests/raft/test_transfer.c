@@ -196,6 +196,20 @@ static void each_transfer_sends_timeout_now_at_once(void **state)
     assert_false(solo_status().transferring); /* Its log is not ours. */
 }
 
+static void timeout_now_needs_a_round_trip_before_the_deadline(void **state)
+{
+    (void)state;
+    solo_start_leading();
+    solo_ack_at(2010, 9, 11);
+    FEED(RAFT_EV_TIMING, .u.timing = {150, 30, 1});
+    FEED(RAFT_EV_TRANSFER, .u.peer = 7);
+    SENT(TIMEOUT_NOW, "7");
+    solo_ack_at(2100, 9, 11);
+    SENT(TIMEOUT_NOW, "7");
+    solo_ack_at(2150, 9, 11); /* The transfer ends at 2160. */
+    SENT(TIMEOUT_NOW, "");
+}
+
 static void only_the_leader_may_send_timeout_now(void **state)
 {
     struct raft_msg m = {.type = RAFT_MSG_TIMEOUT_NOW, .from = 9, .term = 3};
@@ -224,6 +238,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(works_with_w_of_all),
         cmocka_unit_test(default_target_is_the_most_current_live_voter),
         cmocka_unit_test(each_transfer_sends_timeout_now_at_once),
+        cmocka_unit_test(timeout_now_needs_a_round_trip_before_the_deadline),
         cmocka_unit_test(only_the_leader_may_send_timeout_now),
     };
 

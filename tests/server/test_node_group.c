@@ -155,6 +155,17 @@ void group_on_timing(struct group *g)
     (void)g;
 }
 
+void group_on_read_round(struct group *g)
+{
+    (void)g;
+}
+
+bool peers_any_is_near(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
 bool group_is_dirty(const struct group *g)
 {
     return !g->is_clean;

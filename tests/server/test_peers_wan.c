@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "rpc/slot.h"
 #include "server/peer/peers.h"
 #include "tests/lib/node_net.h"
 
@@ -95,6 +96,50 @@ static void a_read_waits_only_for_the_nearest_follower(void **state)
     }
 }
 
+/* Sends gets for three groups of one leader, 0.1 ms apart. Returns the time between the
+ * last two replies. */
+static uint64_t last_replies_apart_us(uint32_t far_us)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 3, .replicas = 3});
+    struct net_client *clients[3];
+    uint64_t second_us, apart_us;
+
+    net->nodes[1].config.wants_to_lead = true;
+    net_start_ready(net);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].far_us = far_us;
+        clients[id - 1] = net_connect(net, 1);
+    }
+    net_run_ms(net, 12010);
+    for (uint32_t group = 1; group <= 3; group++) {
+        char key[] = "a";
+        struct rpc_request q;
+
+        while (net->nodes[1].node->map.slots[slot_of(kv_bytes_str(key))] != group) {
+            key[0]++;
+        }
+        assert_int_equal(net_leader(net, group), 1);
+        rpc_request_init(&q, RPC_KV_GET, 0);
+        q.key = kv_bytes_str(key);
+        (void)net_ask(net, clients[group - 1], &q);
+        net_run_us(net, 100);
+    }
+    assert_true(net_run_until(net, net_has_reply, clients[1], 100));
+    second_us = net->now_us;
+    assert_true(net_run_until(net, net_has_reply, clients[2], 100));
+    apart_us = net->now_us - second_us;
+    net_free(net);
+    return apart_us;
+}
+
+static void groups_share_a_read_round_only_on_a_lan(void **state)
+{
+    (void)state;
+    assert_int_equal(last_replies_apart_us(200), 0);
+    assert_int_equal(last_replies_apart_us(1000), 100);
+}
+
 static void all_go_far(struct net *net, uint32_t trip_ms)
 {
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
@@ -168,6 +213,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(large_values_on_a_slow_link_are_sent_once_without_an_election),
         cmocka_unit_test(a_read_waits_only_for_the_nearest_follower),
+        cmocka_unit_test(groups_share_a_read_round_only_on_a_lan),
         cmocka_unit_test(a_new_leader_lasts_at_a_round_trip_above_the_default_timeout),
         cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),

@@ -245,7 +245,11 @@ static bool ask_watch(struct sim *s, struct sim_client *c, uint32_t group,
     q.key = kv_bytes_str("");
     q.options.prefix = true;
     q.options.group = group;
-    q.options.pos = pos_of(v, room);
+    /* A position that omits a group means that the group is newer than the position. */
+    if (group == SAVER_ALL || v->told[group] != 0 ||
+        v->merge.phase != BACKUP_UNPLACED) {
+        q.options.pos = pos_of(v, room);
+    }
     q.options.has |= RPC_OPT_BIT(RPC_OPT_prefix) |
                      (group != SAVER_ALL ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
                      (q.options.pos.len > 0 ? RPC_OPT_BIT(RPC_OPT_pos) : 0);
