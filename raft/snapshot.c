@@ -88,9 +88,9 @@ void raft_snapshot_send(struct raft *r, struct raft_progress *p)
     }
 }
 
-/* Sends the last byte again, as a check (progress.h): the peer reports a gap if it lacks
- * earlier ones. When all bytes are stored, the check asks whether they are installed;
- * the peer may also have lost all of it, so what it answers counts from there. */
+/* Sends the last byte again, as a check (progress.h): the peer reports a gap if it
+ * lacks earlier ones. When all bytes are stored, the check asks whether they are
+ * installed; the peer may also have lost them all, so its answer counts from there. */
 static void check_begin(struct raft *r, struct raft_progress *p)
 {
     uint64_t bytes = r->outgoing.bytes;

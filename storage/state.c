@@ -539,7 +539,7 @@ static int range_add(struct range_out *o, const struct row *r)
     return 0;
 }
 
-/* The rows that the result has room for, and one more to learn whether it is complete. */
+/* The rows that the result has room for, and one more that shows if it is all. */
 static size_t range_wanted(const struct range_out *o, size_t bytes_max)
 {
     size_t mean = o->count == 0 ? 0 : o->bytes / o->count;

@@ -8,7 +8,8 @@
  * never wait behind entries. Without it they use the main link. The node that dialed
  * the main link dials it, and its first frame is a PING instead of a HELLO. That PING
  * must come from the process at the other end of the main link. It is sent only after a
- * round trip on the main link, so no vote can overtake a HELLO that reports a rollback. */
+ * round trip on the main link, so no vote can overtake a HELLO that reports a
+ * rollback. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/bootstrap.h"

@@ -14,8 +14,8 @@ enum {
 };
 
 /* A question that is not answered by then is given up: its reads go to the leader.
- * Only reads that have twice as much time left ask. It takes a round trip to the leader,
- * and one or two of the leader's. */
+ * Only reads that have twice as much time left ask. It takes a round trip to the
+ * leader, and one or two of the leader's. */
 static uint64_t ask_timeout_ms(const struct node *n)
 {
     return INDEX_READ_ASK_MS +

@@ -368,11 +368,21 @@ static int news_of(struct body *b, uint32_t more, bool has_reshard)
     return rc;
 }
 
+static int ping_of(struct body *b)
+{
+    struct peer_ping ping = {UINT64_MAX, true};
+    int rc;
+
+    peer_ping_encode(&b->f->b, &ping);
+    rc = peer_ping_decode(&b->f->decoder, buf_bytes(&b->f->b), &ping);
+    peer_ping_encode(&b->again, &ping);
+    return rc;
+}
+
 /* A body of this kind whose longest field has `more` bytes or items than it may have;
  * the numbers are the greatest. Returns what its decoder does. */
 static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
 {
-    struct peer_ping ping = {UINT64_MAX, true};
     struct rpc_decoder *d = &b->f->decoder;
     struct buf *out = &b->f->b;
     const uint32_t group = KV_GROUPS_MAX - 1;
@@ -484,10 +494,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         peer_map_encode(&b->again, map);
         return rc;
     case PEER_PING:
-        peer_ping_encode(out, &ping);
-        rc = peer_ping_decode(d, buf_bytes(out), &ping);
-        peer_ping_encode(&b->again, &ping);
-        return more == 0 ? rc : KV_ETOOLARGE;
+        return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It has no variable size. */
     case PEER_KINDS_END:
         break;
     }

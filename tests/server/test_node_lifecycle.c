@@ -366,7 +366,8 @@ static void trace_hashes(void)
     assert_int_equal(fixture.links.stats.frames_out, to.out.frames.len > 0);
     assert_int_equal(fixture.links.arena_out.used_bytes, 0);
     if (to.out.frames.len > 0) {
-        assert_int_equal(peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
+        assert_int_equal(
+            peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
         assert_int_equal(peer_hashes_decode(&fixture.links.decoder, f.body,
                                             &fixture.links.arena, &hashes, &count),
                          0);

@@ -754,7 +754,8 @@ static void a_node_broadcasts_the_groups_that_it_leads(void **state)
     status_broadcast_frame(self, &to);
     assert_int_equal(fixture.links.stats.frames_out, 1);
     assert_int_equal(fixture.links.arena_out.used_bytes, 0);
-    assert_int_equal(peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
+    assert_int_equal(
+        peer_frame_decode(to.out.frames.data, to.out.frames.len, &f, &need), 0);
     assert_int_equal(f.head.kind, PEER_STATUS);
     assert_int_equal(peer_status_decode(&fixture.links.decoder, f.body,
                                         &fixture.links.arena, &status),

@@ -171,7 +171,7 @@ check_release() { # the release libraries hold no failpoint
 
 check_bugs() { # planted bugs (common/base/bug.h) are in MODE=mutants, all of them, and in no other build
   local f name planted
-  planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.c' common raft server storage client tests/lib tests/sim 2> /dev/null)
+  planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.[ch]' common raft server storage client tests/lib tests/sim 2> /dev/null)
   [ ! -f common/base/bug.h ] || sed -n 's/^    X(\([A-Z0-9]*\),.*/\1/p' common/base/bug.h | while read -r name; do
     [[ $planted == *", $name)"* ]] || echo "common/base/bug.h:1: $name is planted nowhere"
   done
