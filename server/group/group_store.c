@@ -84,10 +84,19 @@ uint32_t group_records(struct group *g, raft_index begin, uint32_t count,
 
 /* ---- the tail's front ---- */
 
+/* Reading a record from the log may wait for the disk, on the event loop. Records that
+ * are not applied yet therefore stay beyond the tail's limit, while memory allows. */
+static bool front_is_needed(const struct group *g)
+{
+    return g->tail.begin > group_applied(g) &&
+           g->tail.bytes <= g->options.limits.undurable_bytes_max / 2 &&
+           g->node->backlog.bytes <= g->node->config.memory_bytes_max / 8;
+}
+
 void group_tail_trim(struct group *g)
 {
     while (g->tail.bytes > g->options.tail_bytes_max && g->tail.begin <= g->durable &&
-           g->tail.begin < g->tail.end) {
+           g->tail.begin < g->tail.end && !front_is_needed(g)) {
         log_tail_drop(&g->tail, g->tail.begin + 1);
     }
 }

@@ -742,6 +742,27 @@ static void the_tail_keeps_what_the_disk_lacks(void **state)
     assert_int_equal(me->group->tail.bytes, 0);
 }
 
+static void the_tail_keeps_unapplied_records_while_memory_allows(void **state)
+{
+    struct group *g = me->group;
+
+    (void)state;
+    g->options.tail_bytes_max = 1;
+    me->node->config.memory_bytes_max = SIZE_MAX;
+    stubs.net_paused = true;
+    write_some(2);
+    assert_int_equal(g->durable, group_applied(g) + 2);
+    assert_int_equal(g->tail.begin, group_applied(g) + 1);
+    me->node->config.memory_bytes_max = 8;
+    group_tail_trim(g);
+    assert_int_equal(g->tail.bytes, 0);
+    me->node->config.memory_bytes_max = SIZE_MAX;
+    write_some(1);
+    assert_int_not_equal(g->tail.bytes, 0);
+    resume_network();
+    assert_int_equal(g->tail.bytes, 0);
+}
+
 GROUP_TESTS_MAIN("server/group_store",
                  GROUP_TEST(all_crash_and_nothing_acknowledged_is_lost),
                  cmocka_unit_test(a_node_that_was_away_catches_up_from_the_log),
@@ -766,4 +787,5 @@ GROUP_TESTS_MAIN("server/group_store",
                  TRACE_TEST(what_the_store_would_copy_goes_unless_a_peer_may_return),
                  TRACE_TEST(without_space_only_what_a_live_peer_lacks_stays),
                  TRACE_TEST(records_come_from_the_disk_and_the_tail_without_a_gap),
-                 TRACE_TEST(the_tail_keeps_what_the_disk_lacks))
+                 TRACE_TEST(the_tail_keeps_what_the_disk_lacks),
+                 TRACE_TEST(the_tail_keeps_unapplied_records_while_memory_allows))

@@ -560,6 +560,30 @@ static void bytes_read_by_apply_per_iteration_are_bounded(void **state)
     expect("applied: 2 2 2 2");
 }
 
+static void entry_bytes_applied_per_iteration_are_bounded(void **state)
+{
+    static const uint8_t half[GROUP_APPLY_BYTES / 2];
+
+    (void)state;
+    use_full_steps();
+    stubs.hides_entries = true;
+    advance(2 * QUIET_MS);
+    for (int i = 0; i < 6; i++) {
+        struct request *req = put("a", NULL);
+
+        req->rpc.value = kv_bytes(half, sizeof half);
+        req->rpc.options.if_rev = 1; /* It fails, so no checkpoint becomes due. */
+        req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_if_rev);
+        submit(req);
+    }
+    write_some(1);
+    observe(2);
+    fake_crash(me);
+    restart(2);
+    trace_iterations();
+    expect("applied: 2 2 2");
+}
+
 static void a_proposal_is_bounded_in_writes_and_bytes(void **state)
 {
     struct group_limits *limits = &me->group->options.limits;
@@ -622,5 +646,6 @@ GROUP_TESTS_MAIN("server/group_write_errors", TRACE_TEST(apply_errors_are_report
                  TRACE_TEST(a_write_reports_its_stage_times),
                  TRACE_TEST(entries_applied_per_iteration_are_bounded),
                  TRACE_TEST(bytes_read_by_apply_per_iteration_are_bounded),
+                 TRACE_TEST(entry_bytes_applied_per_iteration_are_bounded),
                  TRACE_TEST(a_proposal_is_bounded_in_writes_and_bytes),
                  TRACE_TEST(a_leader_that_loses_a_peer_to_hand_over_to_goes_on))
