@@ -553,6 +553,13 @@ static void turn_settle(struct node *n)
     node_groups_settle(n);
 }
 
+void node_stalled(struct node *n, uint32_t ms)
+{
+    if (n->phase == NODE_RUNNING) {
+        peers_loop_stalled(n, ms);
+    }
+}
+
 void node_turn_end(struct node *n)
 {
     if (!node_event_begin(n)) {

@@ -353,6 +353,8 @@ void node_tick(struct node *n);
 uint64_t node_deadline_ms(const struct node *n);
 /* Ends a turn: proposes, hands out disk jobs, sends. */
 void node_turn_end(struct node *n);
+/* The turn that has just ended took unusually long. */
+void node_stalled(struct node *n, uint32_t ms);
 
 /* ---- for the files of server/ ---- */
 

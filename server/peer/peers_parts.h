@@ -173,12 +173,14 @@ struct peers {
     struct idmap links;
     uint32_t strangers;
     struct rpc_decoder decoder;
-    struct arena arena;     /* Of the frame at hand. */
-    struct arena arena_out; /* Of the frame being written. */
-    uint64_t fetch_id;      /* Of the last FETCH_ENTRY. */
-    uint64_t state_ms;      /* When the next STATE is due. */
-    uint64_t look_ms;       /* When links are looked at. */
-    uint64_t linked_ms;     /* When a link was up, or this node began. */
+    struct arena arena;      /* Of the frame at hand. */
+    struct arena arena_out;  /* Of the frame being written. */
+    uint64_t fetch_id;       /* Of the last FETCH_ENTRY. */
+    uint64_t state_ms;       /* When the next STATE is due. */
+    uint64_t look_ms;        /* When links are looked at. */
+    uint32_t stall_ms;       /* The longest recent iteration of the event loop, */
+    uint64_t stall_until_ms; /* and until when it counts. */
+    uint64_t linked_ms;      /* When a link was up, or this node began. */
     uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
     uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */

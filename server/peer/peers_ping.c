@@ -4,6 +4,10 @@
  * flight. The shortest of the last round trips counts, so a stalled process or a burst
  * of data does not change the estimate. Timeouts and windows follow it (n->timing).
  *
+ * Replicas apply the same entries, so a node whose own event loop stalls expects the
+ * same of its peers. It lengthens its election timeout for a while, because a new leader
+ * would be no faster.
+ *
  * The control link is a second connection for heartbeats, votes and PINGs, which thus
  * never wait behind entries. Without it they use the main link. The node that dialed
  * the main link dials it, and its first frame is a PING instead of a HELLO. That PING
@@ -22,6 +26,9 @@ enum {
     PING_LOST_MS = 2000, /* Then another is sent, so longer round trips are not seen. */
     ELECTION_TRIPS = 4,  /* An election needs two round trips, and two fsyncs. */
     TRIPS_MIN = 2,       /* A single round trip may have met a stalled process. */
+    ELECTION_STALLS = 6, /* Stalls of two nodes add up, and come in bursts. */
+    ELECTION_STALL_SCALE_MAX = 3,
+    STALL_KEEP_MS = 2000,
     WINDOW_TRIP_MS = 20, /* The unscaled windows are meant for this round trip. */
     WINDOW_SCALE_MAX = 8,
     TRIP_STEP_MS = 5, /* Rounding keeps noise from changing n->timing. */
@@ -138,6 +145,8 @@ static struct raft_timing timing_of(const struct node *n)
 {
     const struct peers *ps = n->peers;
     uint32_t voter_ms = 0, any_ms = 0;
+    uint32_t stalls_ms =
+        n->now_ms < ps->stall_until_ms ? ELECTION_STALLS * ps->stall_ms : 0;
 
     for (const struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
         const struct map_node *m =
@@ -154,7 +163,7 @@ static struct raft_timing timing_of(const struct node *n)
             KV_MAX(n->config.election_timeout_ms,
                    n->config.election_timeout_given || KV_BUG(n->config, K195)
                        ? 0
-                       : ELECTION_TRIPS * voter_ms),
+                       : KV_MAX(ELECTION_TRIPS * voter_ms, stalls_ms)),
         .trip_ms = voter_ms,
         .window_scale =
             KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX)};
@@ -164,7 +173,8 @@ static void timing_update(struct node *n)
 {
     struct raft_timing t = timing_of(n);
 
-    if (t.trip_ms == n->timing.trip_ms && t.window_scale == n->timing.window_scale) {
+    if (t.election_timeout_ms == n->timing.election_timeout_ms &&
+        t.trip_ms == n->timing.trip_ms && t.window_scale == n->timing.window_scale) {
         return;
     }
     n->timing = t;
@@ -174,6 +184,17 @@ static void timing_update(struct node *n)
             group_on_timing(n->groups[id]);
         }
     }
+}
+
+void peers_loop_stalled(struct node *n, uint32_t ms)
+{
+    struct peers *ps = n->peers;
+
+    ms = KV_MIN(ms, ELECTION_STALL_SCALE_MAX * n->config.election_timeout_ms /
+                        ELECTION_STALLS);
+    ps->stall_ms = n->now_ms < ps->stall_until_ms ? KV_MAX(ps->stall_ms, ms) : ms;
+    ps->stall_until_ms = n->now_ms + STALL_KEEP_MS;
+    timing_update(n);
 }
 
 void pings_look(struct node *n)

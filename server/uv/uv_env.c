@@ -335,6 +335,7 @@ static void turn_measure(struct uv_env *e)
     e->turn_ms_max = KV_MAX(e->turn_ms_max, spent_ms);
     if (spent_ms >= UV_ENV_SLOW_TURN_MS) {
         uv_env_log(e, LOG_WARN, "loop=slow turn_ms=%llu", (unsigned long long)spent_ms);
+        node_stalled(e->node, (uint32_t)KV_MIN(spent_ms, (uint64_t)UINT32_MAX));
     }
 }
 

@@ -101,6 +101,12 @@ uint64_t node_deadline_ms(const struct node *n)
     return stub.deadline_ms;
 }
 
+void node_stalled(struct node *n, uint32_t ms)
+{
+    (void)n;
+    (void)ms;
+}
+
 void node_turn_end(struct node *n)
 {
     (void)n;

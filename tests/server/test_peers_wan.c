@@ -208,6 +208,30 @@ static void one_slow_round_trip_does_not_change_the_timeout(void **state)
     net_free(net);
 }
 
+static void a_stalled_loop_lengthens_the_timeout_for_a_while(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+    uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+    struct node *n, *explicit;
+
+    (void)state;
+    net->nodes[2].config.election_timeout_given = true;
+    net_start_ready(net);
+    n = net->nodes[1].node;
+    explicit = net->nodes[2].node;
+    node_stalled(n, usual_ms / 3);
+    assert_int_equal(n->timing.election_timeout_ms, usual_ms / 3 * 6);
+    node_stalled(n, 5000);
+    node_stalled(explicit, 5000);
+    net_run_ms(net, 1500);
+    assert_int_equal(n->timing.election_timeout_ms, 3 * usual_ms);
+    assert_int_equal(explicit->timing.election_timeout_ms, usual_ms);
+    net_run_ms(net, 1000);
+    assert_int_equal(n->timing.election_timeout_ms, usual_ms);
+    net_free(net);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -217,6 +241,7 @@ int main(void)
         cmocka_unit_test(a_new_leader_lasts_at_a_round_trip_above_the_default_timeout),
         cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
+        cmocka_unit_test(a_stalled_loop_lengthens_the_timeout_for_a_while),
     };
 
     return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
