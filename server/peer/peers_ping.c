@@ -5,8 +5,8 @@
  * of data does not change the estimate. Timeouts and windows follow it (n->timing).
  *
  * Replicas apply the same entries, so a node whose own event loop stalls expects the
- * same of its peers. It lengthens its election timeout for a while, because a new leader
- * would be no faster.
+ * same of its peers. It lengthens its election timeout for a while, because a new
+ * leader would be no faster.
  *
  * The control link is a second connection for heartbeats, votes and PINGs, which thus
  * never wait behind entries. Without it they use the main link. The node that dialed
