@@ -101,7 +101,7 @@ is "it matches the export" "$(py sum "$work/export")" py sum "$work/restarted"
 stalled again --fast
 kill -STOP $saver
 cluster kill 1 > /dev/null
-cluster start 1 > /dev/null 7<&-
+KVD_ARGS="${KVD_ARGS:-} --watch-history-bytes 0" cluster start 1 > /dev/null 7<&-
 cluster wait > /dev/null
 slow del k00100 > /dev/null
 for i in $(seq 12); do printf '{"key":"k00101","value":"%01000000d"}\n' "$i"; done | slow import - 2> /dev/null
