@@ -360,6 +360,7 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         link_broken(n, l, KV_EPROTO, "the sender or destination does not match HELLO");
         return false;
     }
+    KV_ASSERT(l->peer != NULL);
     rc = frame_take(n, l->peer, f);
     arena_reset(&ps->arena);
     if (rc == 0 || rc == KV_ENOMEM) {

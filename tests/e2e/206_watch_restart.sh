@@ -31,7 +31,7 @@ flood() {
 roll() { # stop|kill
   local i
   for i in 1 2 3; do
-    cluster "$1" "$i" > /dev/null && up > /dev/null && mark || return 1
+    cluster "$1" "$i" > /dev/null && up 3 > /dev/null && mark || return 1
   done
 }
 
