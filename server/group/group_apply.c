@@ -359,8 +359,10 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     keep = out->req != NULL ? &out->req->arena : NULL;
     kept = keep != NULL ? keep->used_bytes : 0;
     rc = apply_entry(&g->apply, &entry, keep, &out->result);
-    *io_bytes +=
-        entry.payload.len + g->apply.scratch.used_bytes + g->apply.looked_bytes;
+    *io_bytes += g->apply.scratch.used_bytes + g->apply.looked_bytes;
+    if (entry.payload.len >= GROUP_APPLY_BYTES / GROUP_APPLY_BATCH) {
+        *io_bytes += entry.payload.len; /* The batch size limits smaller entries. */
+    }
     *io_bytes += keep != NULL ? keep->used_bytes - kept : 0;
     if (rc != 0) {
         if (out->req != NULL) {
