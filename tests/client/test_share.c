@@ -1,5 +1,6 @@
 /* tests/client/test_share.c - connections that clients created with `beside` share. */
 #include "client/share.h"
+#include "common/base/step_size.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_cluster.h"
 #include "tests/lib/fake_server_fixture_tls.h"
@@ -89,7 +90,9 @@ static void requests_leave_in_one_write_with_their_own_sessions(void **state)
     all_put(rig, 2);
     all_put(rig, 20); /* Most join a connection that is open. */
     reads = fake_server_reads(rig->server);
+    step_size_set(UINT32_MAX); /* One write needs the full batch size. */
     all_put(rig, 20);
+    step_size_set(0);
     assert_int_equal(fake_server_reads(rig->server), reads + 1);
     assert_int_equal(fake_server_connections(rig->server), 1);
 

@@ -227,6 +227,12 @@ static void the_receipt_follows_the_outcome_if_the_delegate_fails(void **state)
     assert_get(1, "B1", "52");
 }
 
+static bool first_node_has_map(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return net->nodes[1].node->map_known;
+}
+
 static void a_reservation_survives_a_restart_of_the_first_group(void **state)
 {
     struct net_client *c;
@@ -238,6 +244,7 @@ static void a_reservation_survives_a_restart_of_the_first_group(void **state)
     assert_ends(c, "CLOSED");
     assert_int_equal(net_start(*state, 1), 0);
     assert_int_equal(net_start(*state, 3), 0);
+    assert_true(net_run_until(*state, first_node_has_map, NULL, 5000));
     net_release(*state);
     assert_string_equal(run(1, once("k", txn(GUARDED))), "then repeated");
     assert_get(1, "B1", "51");
