@@ -450,6 +450,39 @@ static void many_groups_need_little_memory(void **state)
     step_size_set(0);
 }
 
+/* Below LEVEL_WAN the group replies with all its keys at once, and the node keeps only
+ * the group's share of a page. It must then ask that group again. */
+static void one_group_may_have_more_than_its_share_of_bytes(void **state)
+{
+    static const uint8_t value[60 * 1000];
+    struct net *net = net_ready(1, 8);
+    struct asker a = {.net = net, .c = net_connect(net, 1)};
+    struct rpc_request q;
+    char key[16];
+
+    (void)state;
+    step_size_set(UINT32_MAX);
+    assert_int_equal(rpc_decoder_init(&a.d), 0);
+    for (uint32_t i = 0; i < 10; i++) {
+        snprintf(key, sizeof(key), "{a}%u", i);
+        rpc_request_init(&q, RPC_KV_PUT, 0);
+        q.key = kv_bytes_str(key);
+        q.value = kv_bytes(value, sizeof(value));
+        assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
+        assert_int_equal(a.r.error, 0);
+    }
+    for (uint32_t level = LEVEL_WAN - 1; level <= LEVEL_WAN; level++) {
+        net->nodes[1].node->map.level = level;
+        ask(&a, "", "", 0);
+        assert_int_equal(a.r.error, 0);
+        assert_int_equal(a.r.items.count, 10);
+        assert_false(a.r.more);
+    }
+    rpc_decoder_close(&a.d);
+    net_free(net);
+    step_size_set(0);
+}
+
 /* With option ttl: keys of all groups, asked at a node that leads not all of them. */
 static void items_say_what_is_left_of_them(void **state)
 {
@@ -651,6 +684,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_page_ends_with_the_item_that_reaches_limit_bytes),
         cmocka_unit_test(limit_bytes_reaches_no_other_node_below_its_level),
         cmocka_unit_test(many_groups_need_little_memory),
+        cmocka_unit_test(one_group_may_have_more_than_its_share_of_bytes),
         cmocka_unit_test(items_say_what_is_left_of_them),
         cmocka_unit_test(a_page_shows_all_that_its_token_has_seen),
         cmocka_unit_test(a_group_without_leader_fails_the_whole_range),
