@@ -6,7 +6,12 @@ TTLs. Keys of other types, and keys or values too long for kvd, are skipped and 
 stderr. Without DB, all databases are exported. Key K of database 3 becomes {db3}K, which
 Redis clients of kvd see as K in database 3. Credentials come from REDISCLI_AUTH and
 REDISCLI_USER. Keys that are written during the export may or may not be included.
+
+HyperLogLogs, bitmaps and geospatial indexes are strings and sorted sets, so they are exported,
+but kvd lacks their commands. A warning on stderr reports each sign of them.
 """
+from __future__ import annotations
+
 import base64
 import collections
 import json
@@ -15,16 +20,33 @@ import re
 import socket
 import struct
 import sys
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+Command = Sequence[object]
+Counts = collections.Counter[str]
+TypedKeys = list[tuple[bytes, bytes]]
 
 KEY_MAX, VALUE_MAX, DATABASES = 480, 1 << 20, 16
 MAGIC = b"\xff\xfekvd\x00\x01\xfd"  # The packed values of server/redis/eval/object.h.
 TOO_LONG = "too long for kvd"
 # For each type: the command that returns the size, the largest size that can fit, the read command.
-TYPES = {
+TYPES: dict[bytes, tuple[str, int, list[object]]] = {
     b"string": ("STRLEN", VALUE_MAX, ["GET"]),
     b"hash": ("HLEN", VALUE_MAX // 2, ["HGETALL"]),
     b"set": ("SCARD", VALUE_MAX, ["SMEMBERS"]),
     b"zset": ("ZCARD", VALUE_MAX // 9, ["ZRANGE", 0, -1, "WITHSCORES"]),
+}
+
+# For each feature that kvd lacks: a pattern for the names of its commands.
+UNSUPPORTED = {
+    "bitmaps": "setbit|getbit|bit(count|field|field_ro|op|pos)",
+    "HyperLogLogs": "pf(add|count|merge)",
+    "geospatial indexes": "geo[a-z_]+",
+    "lists": "[lr]pushx?|b?[lr]pop|b?rpoplpush|b?lmove|b?lmpop|l(index|insert|len|pos|range|rem|set|trim)",
+    "blocking reads": "bzpop(min|max)|bzmpop",
+    "streams": "x(add|ack|len|range|revrange|read|readgroup)",
+    "functions": "fcall(_ro)?",
 }
 
 
@@ -33,10 +55,10 @@ class RedisError(Exception):
 
 
 class Redis:
-    def __init__(self, host, port):
+    def __init__(self, host: str, port: int) -> None:
         self.file = socket.create_connection((host, port), timeout=60).makefile("rwb")
 
-    def read(self):
+    def read(self) -> Any:
         line = self.file.readline(1 << 16)
         kind, rest = line[:1], line[1:-2]
         if not line.endswith(b"\r\n") or kind not in b"*$:+-":
@@ -52,7 +74,7 @@ class Redis:
             return RedisError(rest.decode(errors="replace"))
         return int(rest) if kind == b":" else rest if kind == b"+" else None
 
-    def replies(self, commands):
+    def replies(self, commands: Sequence[Command]) -> Iterator[Any]:
         """Pipelines the commands and yields each reply, or None if the key's type has changed."""
         for command in commands:
             words = [w if isinstance(w, bytes) else os.fsencode(str(w)) for w in command]
@@ -65,11 +87,11 @@ class Redis:
                 raise reply
             yield None if isinstance(reply, RedisError) else reply
 
-    def call(self, *command):
+    def call(self, *command: object) -> Any:
         return list(self.replies([command]))[0]
 
 
-def sized(data):
+def sized(data: bytes) -> bytes:
     head, left = bytearray(), len(data)
     while left >= 128:
         head.append(left & 127 | 128)
@@ -77,8 +99,8 @@ def sized(data):
     return bytes(head) + bytes([left]) + data
 
 
-def packed(kind, value):
-    if kind == b"string":
+def packed(kind: bytes, value: bytes | list[bytes]) -> bytes:
+    if isinstance(value, bytes):
         return MAGIC + b"t" + value if value.startswith(MAGIC) else value
     if kind == b"zset":
         pairs = zip(value[::2], value[1::2])
@@ -86,14 +108,39 @@ def packed(kind, value):
     return MAGIC + kind[:1] + b"".join(map(sized, value))
 
 
-def field(name, data):
+def unusable(kind: bytes, value: Any) -> str | None:
+    """Describes a value that needs commands that kvd lacks, or returns None."""
+    if kind == b"string" and re.match(rb"HYLL[\0\1]\0\0\0", value):
+        return "HyperLogLogs, but kvd lacks PFADD and PFCOUNT"
+    # GEOADD stores 52-bit integers as scores; so does a program that stores times in microseconds.
+    if kind == b"zset" and all(s.is_integer() and 2**44 <= s < 2**52 for s in map(float, value[1::2])):
+        return "sorted sets that may be geospatial indexes, but kvd lacks the GEO commands"
+    return None
+
+
+def command_warnings(redis: Redis) -> Iterator[str]:
+    """Yields a line for each unsupported feature that Redis has served since it started.
+
+    This is the only sign of bitmaps, which look like any other string.
+    """
+    try:
+        stats = redis.call("INFO", "commandstats").decode(errors="replace")
+    except RedisError:
+        return
+    for feature, pattern in UNSUPPORTED.items():
+        names = sorted(m[1].upper() for m in re.finditer(rf"^cmdstat_({pattern}):calls=[1-9]", stats, re.M))
+        if names:
+            yield f"the clients of this Redis use {feature} ({', '.join(names)}), which kvd lacks"
+
+
+def field(name: str, data: bytes) -> dict[str, object]:
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:
         return {name + "_b64": base64.b64encode(data).decode()}
 
 
-def importable(redis, prefix, keys, left):
+def importable(redis: Redis, prefix: bytes, keys: list[bytes], left: Counts) -> TypedKeys:
     """Returns the keys that may fit in kvd, with their types."""
     known = []
     for key, kind in zip(keys, list(redis.replies([["TYPE", k] for k in keys]))):
@@ -111,8 +158,10 @@ def importable(redis, prefix, keys, left):
     return fitting
 
 
-def print_keys(redis, prefix, keys, done, left):
-    commands = []
+def print_keys(
+    redis: Redis, prefix: bytes, keys: TypedKeys, done: Counts, left: Counts, examples: dict[str, bytes]
+) -> None:
+    commands: list[Command] = []
     for key, kind in keys:
         verb, *rest = TYPES[kind][2]
         commands += [[verb, key, *rest], ["PTTL", key]]
@@ -121,6 +170,7 @@ def print_keys(redis, prefix, keys, done, left):
         if value is None or value == [] or ttl == -2:
             left["that were deleted or changed type during the export"] += 1
             continue
+        warning = unusable(kind, value)
         value = packed(kind, value)
         if len(value) > VALUE_MAX:
             left[TOO_LONG] += 1
@@ -130,10 +180,14 @@ def print_keys(redis, prefix, keys, done, left):
             line["ttl_ms"] = max(1, ttl)
         print(json.dumps(line))
         done["keys"] += 1
+        if warning:
+            done[warning] += 1
+            examples.setdefault(warning, prefix + key)
 
 
-def print_all(redis, wanted):
-    done, left = collections.Counter(), collections.Counter()
+def print_all(redis: Redis, wanted: int | None) -> None:
+    done, left = Counts(), Counts()
+    examples: dict[str, bytes] = {}
     if os.environ.get("REDISCLI_AUTH"):
         user = os.environ.get("REDISCLI_USER")
         redis.call("AUTH", *([user] if user else []), os.environ["REDISCLI_AUTH"])
@@ -149,14 +203,20 @@ def print_all(redis, wanted):
         prefix, cursor = b"{db%d}" % db if db > 0 else b"", None
         while cursor != b"0":
             cursor, keys = redis.call("SCAN", cursor or 0, "COUNT", 200)
-            print_keys(redis, prefix, importable(redis, prefix, keys, left), done, left)
+            print_keys(redis, prefix, importable(redis, prefix, keys, left), done, left, examples)
     sys.stdout.flush()
     summary = [f"{done['keys']} keys"]
     summary += [f"left out: {n} {why}" for why, n in sorted(left.items()) if n]
     print("from-redis: " + "; ".join(summary), file=sys.stderr)
+    warnings = [
+        f"exported {what} (count: {done[what]}, first key: {json.dumps(key.decode(errors='replace'))})"
+        for what, key in sorted(examples.items())
+    ]
+    for warning in [*warnings, *command_warnings(redis)]:
+        print(f"from-redis: warning: {warning}; keep the programs that need them on Redis", file=sys.stderr)
 
 
-def main(words):
+def main(words: list[str]) -> int:
     address = re.fullmatch(r"(?:redis://)?\[?([^@/]+?)\]?:(\d{1,5})", words[0]) if words else None
     if words in (["-h"], ["--help"]):
         print(__doc__, end="")

@@ -87,6 +87,9 @@ hset hash name ann long $(printf '%0200d' 1) none ""
 sadd set 1 2 3
 zadd zset 2.5 b 2.5 a -inf first 1000 last
 rpush list 1
+pfadd "visitors\x1b" ann
+geoadd places 13.36 38.11 Palermo
+setbit bits 7 1
 setrange long 1048576 x
 set {db3}mine 1
 select 3
@@ -97,9 +100,16 @@ END
   exits "from-redis.py needs the password" 1 from_redis
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
   bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl --timeout 1m import - 2>&1; }
-  is "a running Redis is imported" "kvctl: 709 lines imported" bring
-  is "what is left out is counted" "from-redis: 709 keys; left out: 1 of type list; left out: 1 too long for kvd; left out: 1 whose name is empty, or that of another database in kvd" \
-    cat "$work/redis.err"
+  is "a running Redis is imported" "kvctl: 712 lines imported" bring
+  is "what is left out is counted" "from-redis: 712 keys; left out: 1 of type list; left out: 1 too long for kvd; left out: 1 whose name is empty, or that of another database in kvd" \
+    head -n 1 "$work/redis.err"
+  warnings() { sed -n 's/^from-redis: warning: \(.*\); keep the programs that need them on Redis$/\1/p' "$work/redis.err"; }
+  is "values whose commands kvd lacks are reported" 'exported HyperLogLogs, but kvd lacks PFADD and PFCOUNT (count: 1, first key: "visitors\u001b")
+exported sorted sets that may be geospatial indexes, but kvd lacks the GEO commands (count: 1, first key: "places")
+the clients of this Redis use bitmaps (SETBIT), which kvd lacks
+the clients of this Redis use HyperLogLogs (PFADD), which kvd lacks
+the clients of this Redis use geospatial indexes (GEOADD), which kvd lacks
+the clients of this Redis use lists (RPUSH), which kvd lacks' warnings
   ok "kvd answers as Redis does" alike << 'END'
 get r/700
 get bytes
