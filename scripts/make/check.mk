@@ -19,7 +19,7 @@ fmt: ## format all C files in place
 fmt-check: ## list the C files that are not formatted
 	@$(RUNG) -n format -t 3600 -j 1 tests/tidy/format.sh
 
-lint: ## run shellcheck on all scripts and clang-tidy on all C files
+lint: ## run shellcheck on all scripts, clang-tidy on all C files and mypy
 	@LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh
 
 check: ## run the checks for each commit: format, tidy, build and unit tests

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/tidy/lint.sh - shellcheck over all scripts, clang-tidy over all C files, as TAP.
+# tests/tidy/lint.sh - runs shellcheck, clang-tidy and mypy, and prints TAP.
 #
 # .shellcheckrc and .clang-tidy say which checks are on. Headers are seen through the
 # C files that include them.
@@ -30,10 +30,13 @@ c_files() {
   fi | grep '\.c$' | grep -v '/rival_etcd\.c$'
 }
 
-echo "1..2"
+echo "1..3"
 lint 1 shellcheck 20 'exec "$0" -f gcc "$@"' \
   < <(find scripts tests .ci ops debian docs -name '*.sh' -o -path .ci/run -o -name 'kvd.p*inst' -o -name 'kvd.p*rm' 2> /dev/null)
 # What it says on stderr is a count of warnings in system headers.
 lint 2 clang-tidy 4 'exec "$0" --quiet "$@" --' "${LINT_FLAGS:-}" '2> /dev/null' \
   < <(c_files)
+# Python files with type annotations must have them everywhere.
+lint 3 mypy 100 'exec "$0" --strict --cache-dir=/dev/null --no-error-summary "$@"' \
+  < <(grep -rlE --include='*.py' '^def .* -> ' ops scripts docs 2> /dev/null)
 exit $failed
