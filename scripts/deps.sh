@@ -4,7 +4,7 @@
 #   deps.sh KIND...
 #
 #   build      the compiler and the libraries
-#   up         build without kvjepsen's hiredis; for root also redis-cli, for the README
+#   up         build without kvjepsen's hiredis; for root also redis-cli and curl, for the README
 #   test       build, and what `make test` needs
 #   ci         test, and what the longer stages need: clang, linters, shells, clients
 #   old        what kvd 0.1.0 needs, for the mixed-version tests
@@ -40,7 +40,7 @@ for kind in "${@:-build}"; do
     build) want="$want $build_packages $jepsen_packages" ;;
     up)
       want="$want $build_packages"
-      [ "$(id -u)" -ne 0 ] || want="$want redis-tools"
+      [ "$(id -u)" -ne 0 ] || want="$want redis-tools curl"
       ;;
     test) want="$want $build_packages $test_packages" ;;
     ci)
