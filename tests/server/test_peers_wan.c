@@ -8,7 +8,7 @@
 
 #include "common/base/err.h"
 #include "rpc/slot.h"
-#include "server/peer/peers.h"
+#include "server/peer/peers_parts.h"
 #include "tests/lib/node_net.h"
 
 static uint64_t bytes_sent(struct net *net)
@@ -232,6 +232,32 @@ static void a_stalled_loop_lengthens_the_timeout_for_a_while(void **state)
     net_free(net);
 }
 
+/* A firewall may drop the state of one connection and keep that of the other. */
+static void a_silent_control_link_is_replaced_while_the_main_link_stays(void **state)
+{
+    struct net *net = net_ready(2, 1);
+    const struct peer *p = peers_find(net->nodes[1].node->peers, 2);
+    uint64_t main_id, control_id;
+    struct net_link *end;
+
+    (void)state;
+    net_run_ms(net, 2000);
+    assert_non_null(p->control);
+    main_id = p->link->id;
+    control_id = p->control->id;
+    end = &net->links[control_id - 1];
+    net->bytes_per_s = 1000 * 1000 * 1000;
+    end->sent_us = net->links[end->other - 1].sent_us = UINT64_MAX / 2;
+    net_run_ms(net, PEERS_SILENT_MS_MAX + PEERS_SILENT_MS_MAX / 2);
+
+    assert_non_null(p->control);
+    assert_int_not_equal(p->control->id, control_id);
+    assert_int_equal(p->control->state, LINK_CONTROL);
+    assert_int_equal(p->link->id, main_id);
+    assert_int_equal(net_put(net, 1, "key", "value"), 0);
+    net_free(net);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -242,6 +268,7 @@ int main(void)
         cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
         cmocka_unit_test(a_stalled_loop_lengthens_the_timeout_for_a_while),
+        cmocka_unit_test(a_silent_control_link_is_replaced_while_the_main_link_stays),
     };
 
     return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
