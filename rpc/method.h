@@ -1,4 +1,4 @@
-/* rpc/method.h - the table of methods, as the codecs see it. Private to rpc/.
+/* rpc/method.h - the table of methods, for the codecs in rpc/ and server/http/.
  *
  * Threads:  any.
  */

@@ -1,0 +1,316 @@
+/* server/http/json_reply.c - writes results, errors and watch events as JSON.
+ *
+ * The text is written directly: jansson would copy every value into a tree first, and
+ * has no flag that escapes DEL. */
+#include "common/tls/base64.h"
+#include "common/util/encoding.h"
+#include "common/util/parse.h"
+#include "rpc/event.h"
+#include "rpc/unpack.h"
+#include "server/http/json.h"
+#include "server/http/json_internal.h"
+
+/* The wire format has these records as arrays; in JSON they are objects. */
+static const char *const at_names[] = {"group", "rev",    "term", "node",
+                                       "level", "age_ms", NULL};
+static const char *const item_names[] = {"key", "value", "rev", "ttl_ms", NULL};
+static const char *const event_names[] = {"type", "key",    "value", "rev",
+                                          "prev", "ttl_ms", NULL};
+
+/* ---- scalars ---- */
+
+static void put(struct buf *out, const char *text)
+{
+    buf_append(out, text, strlen(text));
+}
+
+static void put_uint(struct buf *out, uint64_t number)
+{
+    char digits[20];
+    size_t at = sizeof digits;
+
+    do {
+        digits[--at] = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    buf_append(out, digits + at, sizeof digits - at);
+}
+
+static void put_escape(struct buf *out, uint8_t code)
+{
+    char text[] = "\\u00XX";
+
+    if (code == '"' || code == '\\' || code == '\n' || code == '\t') {
+        text[1] = (char)(code == '\n' ? 'n' : code == '\t' ? 't' : code);
+        buf_append(out, text, 2);
+    } else {
+        (void)encoding_hex(kv_bytes(&code, 1), text + 4);
+        buf_append(out, text, 6);
+    }
+}
+
+/* Escapes C0 and C1 control characters and DEL. A byte that is not part of a UTF-8
+ * character becomes the code point with the same number. */
+static void put_string(struct buf *out, struct kv_bytes text)
+{
+    size_t written = 0;
+    size_t at = 0;
+
+    put(out, "\"");
+    while (at < text.len) {
+        const uint8_t *p = text.data + at;
+        size_t len = *p < 0x80 ? 1 : parse_char_len(p, text.len - at);
+        bool is_c1 = len == 2 && p[0] == 0xc2 && p[1] < 0xa0;
+
+        if (len == 0 || is_c1 || *p < ' ' || *p == 0x7f || *p == '"' || *p == '\\') {
+            buf_append(out, text.data + written, at - written);
+            put_escape(out, p[is_c1]);
+            len = is_c1 ? 2 : 1;
+            written = at + len;
+        }
+        at += len;
+    }
+    if (written < text.len) {
+        buf_append(out, text.data + written, text.len - written);
+    }
+    put(out, "\"");
+}
+
+static void put_bytes(struct buf *out, struct kv_bytes bytes)
+{
+    uint8_t *room;
+
+    if (parse_is_utf8(bytes)) {
+        put_string(out, bytes);
+        return;
+    }
+    put(out, "{\"b64\":\"");
+    room = buf_reserve(out, BASE64_LEN(bytes.len) + 1);
+    if (room != NULL) {
+        base64_encode(bytes, (char *)room);
+        room[BASE64_LEN(bytes.len)] = '"';
+    }
+    put(out, "}");
+}
+
+static void put_hex(struct buf *out, struct kv_bytes bytes)
+{
+    uint8_t *room = buf_reserve(out, 2 * bytes.len + 2);
+
+    if (room != NULL) {
+        room[0] = '"';
+        *encoding_hex(bytes, (char *)room + 1) = '"';
+    }
+}
+
+/* ---- containers ---- */
+
+/* NOLINTBEGIN(misc-no-recursion): msgpack-c limits the depth to 32. */
+
+static void put_value(struct buf *out, const msgpack_object *o,
+                      const char *const *names);
+
+static bool is_named(struct kv_bytes name, const char *text)
+{
+    return kv_bytes_equal(name, kv_bytes_str(text));
+}
+
+/* With `names`, an array of scalars is a record, and an array of arrays a list of
+ * records. */
+static void put_array(struct buf *out, const msgpack_object_array *array,
+                      const char *const *names)
+{
+    bool is_record =
+        names != NULL && array->size > 0 && array->ptr[0].type != MSGPACK_OBJECT_ARRAY;
+
+    put(out, is_record ? "{" : "[");
+    for (uint32_t i = 0; i < array->size && !(is_record && names[i] == NULL); i++) {
+        buf_append(out, ",", i > 0);
+        if (is_record) {
+            put(out, "\"");
+            put(out, names[i]);
+            put(out, "\":");
+        }
+        put_value(out, &array->ptr[i], is_record ? NULL : names);
+    }
+    put(out, is_record ? "}" : "]");
+}
+
+static void put_map(struct buf *out, const msgpack_object_map *map)
+{
+    struct kv_bytes name = {0};
+    /* `at` is the first field on the wire. A reader wants the result before it. */
+    bool is_at_first =
+        map->size > 0 && unpack_bytes(&map->ptr[0].key, &name) && is_named(name, "at");
+
+    put(out, "{");
+    for (uint32_t i = 0; i < map->size; i++) {
+        const msgpack_object_kv *pair = &map->ptr[(i + is_at_first) % map->size];
+        struct kv_bytes bytes;
+
+        if (!unpack_bytes(&pair->key, &name)) {
+            name = kv_bytes_str("");
+        }
+        buf_append(out, ",", i > 0);
+        put_string(out, name);
+        put(out, ":");
+        if ((is_named(name, "token") || is_named(name, "pos")) &&
+            unpack_bytes(&pair->val, &bytes)) {
+            put_hex(out, bytes);
+        } else if (is_named(name, "at") || is_named(name, "ats")) {
+            put_value(out, &pair->val, at_names);
+        } else {
+            put_value(out, &pair->val, is_named(name, "items") ? item_names : NULL);
+        }
+    }
+    put(out, "}");
+}
+
+static void put_value(struct buf *out, const msgpack_object *o,
+                      const char *const *names)
+{
+    struct kv_bytes bytes;
+
+    if (unpack_bytes(o, &bytes)) {
+        put_bytes(out, bytes);
+    } else if (o->type == MSGPACK_OBJECT_POSITIVE_INTEGER) {
+        put_uint(out, o->via.u64);
+    } else if (o->type == MSGPACK_OBJECT_NEGATIVE_INTEGER) {
+        put(out, "-");
+        put_uint(out, 0 - (uint64_t)o->via.i64);
+    } else if (o->type == MSGPACK_OBJECT_BOOLEAN) {
+        put(out, o->via.boolean ? "true" : "false");
+    } else if (o->type == MSGPACK_OBJECT_ARRAY) {
+        put_array(out, &o->via.array, names);
+    } else if (o->type == MSGPACK_OBJECT_MAP) {
+        put_map(out, &o->via.map);
+    } else {
+        put(out, "null"); /* Nodes send no floats and no ext types. */
+    }
+}
+
+/* NOLINTEND(misc-no-recursion) */
+
+/* ---- errors ---- */
+
+/* Returns the code that a client sees, as rpc_reply_error() does. */
+static int wire_code(int code)
+{
+    return kv_err_word(code)[0] != '\0' ? code
+           : code == KV_ENOMEM          ? KV_EBUSY
+                                        : KV_EUNKNOWN;
+}
+
+int http_json_status(int code)
+{
+    switch (wire_code(code)) {
+    case KV_EBADREQUEST:
+    case KV_EBADQUORUM:
+    case KV_ECROSSSLOT:
+        return 400;
+    case KV_EDENIED:
+        return 403;
+    case KV_EFENCED:
+        return 409;
+    case KV_ECOMPACTED:
+        return 410;
+    case KV_ETOOLARGE:
+        return 413;
+    case KV_ESESSION:
+    case KV_EOVERFLOW:
+        return 422;
+    case KV_EBUSY:
+        return 429;
+    case KV_ENOTLEADER:
+    case KV_ENOLEADER:
+    case KV_ETIMEOUT:
+    case KV_EDAMAGED:
+        return 503;
+    case KV_ENOSPACE:
+        return 507;
+    default:
+        return 500;
+    }
+}
+
+int http_json_error(int code, struct kv_bytes message, struct buf *out)
+{
+    code = wire_code(code);
+    put(out, "{\"error\":\"");
+    put(out, kv_err_word(code));
+    put(out, "\",\"message\":");
+    put_string(out, message.len > 0 ? message : kv_bytes_str(kv_err_text(code)));
+    put(out, kv_err_outcome(code) == KV_OUTCOME_NOT_DONE
+                 ? ",\"outcome\":\"not_done\"}\n"
+                 : ",\"outcome\":\"unknown\"}\n");
+    return http_json_status(code);
+}
+
+/* ---- results ---- */
+
+int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *out)
+{
+    size_t mark = buf_mark(out);
+    struct rpc_decoder decoder;
+    struct kv_bytes text = {0};
+    msgpack_object error;
+    msgpack_object result;
+    size_t result_at;
+    int rc = rpc_tail_error(tail, &text);
+
+    if (rc != 0) {
+        return http_json_error(rc, text, out);
+    }
+    rc = rpc_decoder_init(&decoder);
+    rc = rc != 0 ? rc : unpack_pair(&decoder, tail, &error, &result, &result_at);
+    if (rc == 0) {
+        put_value(out, &result, NULL);
+        put(out, "\n");
+        rc = out->error;
+    }
+    rpc_decoder_close(&decoder);
+    if (rc == 0) {
+        return 200;
+    }
+    /* The request succeeded, so a write must not be reported as not done. */
+    buf_rewind(out, mark);
+    return http_json_error(
+        rpc_method_is_write(method) ? KV_EUNKNOWN : KV_EBUSY,
+        kv_bytes_str("the node could not convert the result to JSON"), out);
+}
+
+/* ---- watch events ---- */
+
+void http_json_events_begin(struct buf *out)
+{
+    put(out, "{\"events\":[");
+}
+
+int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
+                         struct buf *out)
+{
+    struct rpc_decoder decoder;
+    struct rpc_events events;
+    int rc = rpc_decoder_init(&decoder);
+
+    rc = rc != 0 ? rc : rpc_events_decode(&decoder, notification, &events);
+    for (uint32_t i = 0; rc == 0 && i < events.events.count; i++) {
+        struct rpc_event event;
+
+        rpc_event_get(&events, i, &event);
+        if (event.type != RPC_EVENT_PROGRESS && event.type != RPC_EVENT_END) {
+            buf_append(out, ",", (*io_count)++ > 0);
+            put_value(out, (const msgpack_object *)events.events.objects + i,
+                      event_names);
+        }
+    }
+    rpc_decoder_close(&decoder);
+    return rc;
+}
+
+void http_json_events_end(struct kv_bytes pos, struct buf *out)
+{
+    put(out, "],\"pos\":");
+    put_hex(out, pos);
+    put(out, "}\n");
+}

@@ -1,0 +1,253 @@
+/* server/http/openapi.c - generates the OpenAPI document from the method table. */
+#include "server/http/openapi.h"
+
+#include <stdio.h>
+
+#include "server/http/json_internal.h"
+#include "server/tojson.h"
+
+/* JSON with ' in place of ". */
+#define REF(name) "{'$ref':'#/components/schemas/" name "'}"
+#define BYTES     REF("Bytes")
+#define NULLABLE  "{'oneOf':[" BYTES ",{'type':'null'}]}"
+#define UINT      "{'type':'integer','format':'int64','minimum':0}"
+#define INT       "{'type':'integer','format':'int64'}"
+#define BOOL      "{'type':'boolean'}"
+#define STRING    "{'type':'string'}"
+#define HEX       "{'type':'string','pattern':'^([0-9a-fA-F]{2})*$'}"
+
+#define LIST(item)     "{'type':'array','items':" item "}"
+#define OBJECT(fields) "{'type':'object','properties':{" fields "}}"
+#define TUPLE(form)    "{'type':'array','items':{},'description':'" form "'}"
+
+/* clang-format off */
+static const char head[] =
+    "{'openapi':'3.1.0',"
+    "'info':{'title':'kvd','version':'1','description':"
+    "'JSON over HTTP on the client port. docs/protocol.md describes every field.'},"
+    "'security':[{},{'basic':[]},{'certificate':[]}],"
+    "'components':{"
+    "'securitySchemes':{'basic':{'type':'http','scheme':'basic'},"
+    "'certificate':{'type':'mutualTLS'}},"
+    "'schemas':{"
+    "'Bytes':{'description':'UTF-8 as a string, or any bytes in base64.','oneOf':["
+    STRING ",{'type':'object','required':['b64'],'additionalProperties':false,"
+    "'properties':{'b64':{'type':'string','contentEncoding':'base64'}}}]},"
+    "'At':" OBJECT("'group':" UINT ",'rev':" UINT ",'term':" UINT ",'node':" UINT
+                   ",'level':" STRING ",'age_ms':" UINT) "}}}";
+
+static const char *const type_schemas[] = {
+    [FIELD_ANY] = "{}", [FIELD_BYTES] = BYTES, [FIELD_NULLABLE] = NULLABLE,
+    [FIELD_HEX] = HEX,  [FIELD_WORD] = STRING, [FIELD_UINT] = UINT,
+    [FIELD_INT] = INT,  [FIELD_BOOL] = BOOL,   [FIELD_LIST] = LIST("{}"),
+};
+
+#define OPERATIONS LIST(TUPLE("[get, key], [put, key, value, ttl_ms?], [del, key], " \
+    "[incr, key, delta], [range, begin, end, limit?] or [add, prefix, value, ttl_ms?]"))
+
+/* The fields about which more is known than their type. */
+static const char *const field_schemas[][2] = {
+    {"level", "{'type':'string','enum':['linearizable','quorum','session','stale']}"},
+    {"only", "{'type':'string','enum':['put','del']}"},
+    {"trace", "{'type':['boolean','string']}"},
+    {"delta", "{'type':'integer','format':'int64','default':1}"},
+    {"fence", TUPLE("[lock name, token, oldest token?]")},
+    {"under", LIST(TUPLE("[lock name, token]"))},
+    {"compare",
+     LIST(TUPLE("[value|number|rev|exists|lock|lease, key, =|!=|<|>|<=|>=, operand]"))},
+    {"then", OPERATIONS},
+    {"else", OPERATIONS},
+};
+
+#define AT      "'at':" REF("At")
+#define KEY     AT ",'rev':" UINT ",'token':" HEX
+#define WRITTEN KEY ",'repeated':" BOOL ",'replicas':" UINT ",'swapped':" BOOL
+#define PAGE    "'at':" LIST(REF("At")) ",'token':" HEX ",'more':" BOOL \
+                ",'next':" NULLABLE
+#define ITEM    "'key':" BYTES ",'rev':" UINT ",'ttl_ms':" UINT
+#define ITEMS   PAGE ",'items':" LIST(OBJECT(ITEM ",'value':" BYTES))
+
+/* Semaphores and elections have the results of the matching lock methods. */
+static const char *const result_schemas[RPC_METHODS_COUNT] = {
+    [RPC_KV_GET] = OBJECT(KEY ",'found':" BOOL ",'value':" NULLABLE ",'ttl_ms':" UINT
+                          ",'fill':" UINT),
+    [RPC_KV_PUT] = OBJECT(WRITTEN),
+    [RPC_KV_DEL] = OBJECT(WRITTEN ",'deleted':" BOOL),
+    [RPC_KV_CAS] = OBJECT(WRITTEN ",'value':" NULLABLE),
+    [RPC_KV_TOUCH] = OBJECT(WRITTEN),
+    [RPC_KV_INCR] = OBJECT(WRITTEN ",'value':" INT),
+    [RPC_KV_GETSET] = OBJECT(WRITTEN ",'found':" BOOL ",'value':" NULLABLE),
+    [RPC_KV_ADD] = OBJECT(WRITTEN ",'key':" BYTES),
+    [RPC_KV_TXN] = OBJECT(WRITTEN ",'succeeded':" BOOL
+                          ",'results':" LIST("{'type':'object'}")),
+    [RPC_KV_RANGE] = OBJECT(ITEMS),
+    [RPC_LOCK_LIST] = OBJECT(ITEMS),
+    [RPC_KV_COUNT] = OBJECT(PAGE ",'count':" UINT),
+    [RPC_KV_DELRANGE] = OBJECT(PAGE ",'deleted':" UINT),
+    [RPC_KV_WATCH] = OBJECT("'pos':" HEX ",'events':" LIST(OBJECT(
+        "'type':{'type':'string','enum':['put','del','delrange','expire']}," ITEM
+        ",'value':" NULLABLE ",'prev':" NULLABLE))),
+    [RPC_LOCK_ACQUIRE] = OBJECT(AT ",'acquired':" BOOL ",'token':" UINT
+        ",'ttl_ms':" UINT ",'place':" UINT ",'oldest':" UINT ",'deadlock':" STRING),
+    [RPC_LOCK_KEEPALIVE] = OBJECT(AT ",'ttl_ms':" UINT),
+    [RPC_LOCK_RELEASE] = OBJECT(AT ",'released':" BOOL),
+    [RPC_LOCK_INFO] = OBJECT(AT ",'permits':" UINT ",'last_token':" UINT
+        ",'waiting':" UINT ",'holders':" LIST(OBJECT(
+            "'token':" UINT ",'owner':" BYTES ",'value':" BYTES ",'left_ms':" UINT))),
+};
+/* clang-format on */
+
+/* Parses one of the texts above. */
+static json_t *parse(const char *quoted)
+{
+    char text[2048];
+    size_t len = strlen(quoted);
+
+    KV_ASSERT(len <= sizeof text);
+    for (size_t i = 0; i < len; i++) {
+        text[i] = (char)(quoted[i] == '\'' ? '"' : quoted[i]);
+    }
+    return json_loadb(text, len, 0, NULL);
+}
+
+static json_t *field_schema(const struct http_json_field *field)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(field_schemas); i++) {
+        if (strcmp(field_schemas[i][0], field->name) == 0) {
+            return parse(field_schemas[i][1]);
+        }
+    }
+    return parse(type_schemas[field->type]);
+}
+
+static json_t *json_content(json_t *schema)
+{
+    return json_pack("{s{so}}", "application/json", "schema", schema);
+}
+
+static json_t *result_content(enum rpc_method method)
+{
+    enum rpc_method lock = rpc_method_lock(method);
+    const char *schema = result_schemas[lock != RPC_UNKNOWN ? lock : method];
+
+    return json_content(parse(schema != NULL ? schema : OBJECT("")));
+}
+
+static json_t *responses(json_t *content)
+{
+    return json_pack("{s{ssso}s{ss}}", "200", "description",
+                     "The result. A false comparison is a result, not an error.",
+                     "content", content, "default", "$ref",
+                     "#/components/responses/Error");
+}
+
+static json_t *error_responses(void)
+{
+#define ERROR_CODE(name, ...) name,
+    static const int codes[] = {KV_ERR_WIRE_MAP(ERROR_CODE)};
+#undef ERROR_CODE
+    char text[1024] = "An error. A missing or failed login has status 401. Otherwise:";
+    json_t *words = json_array();
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(codes); i++) {
+        size_t len = strlen(text);
+
+        tojson_append(&words, json_string(kv_err_word(codes[i])));
+        (void)snprintf(text + len, sizeof text - len, "%s %s %d", i > 0 ? "," : "",
+                       kv_err_word(codes[i]), http_json_status(codes[i]));
+    }
+    return json_pack(
+        "{s{ssso}}", "Error", "description", text, "content",
+        json_content(
+            json_pack("{sss[sss]s{s{ssso}soso}}", "type", "object", "required", "error",
+                      "message", "outcome", "properties", "error", "type", "string",
+                      "examples", words, "message", parse(STRING), "outcome",
+                      parse("{'type':'string','enum':['not_done','unknown']}"))));
+}
+
+/* POST /v1/METHOD */
+static json_t *method_path(enum rpc_method method)
+{
+    struct http_json_field fields[HTTP_JSON_FIELDS_MAX];
+    uint32_t count = http_json_fields(method, fields);
+    json_t *properties = json_object();
+    json_t *required = json_array();
+    json_t *schema;
+
+    for (uint32_t i = 0; i < count; i++) {
+        tojson_set(&properties, fields[i].name, field_schema(&fields[i]));
+        if (fields[i].is_required) {
+            tojson_append(&required, json_string(fields[i].name));
+        }
+    }
+    schema = json_pack("{sssososb}", "type", "object", "properties", properties,
+                       "required", required, "additionalProperties", false);
+    if (method == RPC_KV_WATCH) {
+        tojson_set(&schema, "description",
+                   json_string("Needs key, prefix, or begin and end."));
+    } else if (method == RPC_KV_DELRANGE) {
+        tojson_set(&schema, "description",
+                   json_string("Needs prefix, or both begin and end."));
+    }
+    return json_pack("{s{sss{sbso}so}}", "post", "operationId", rpc_method_name(method),
+                     "requestBody", "required", true, "content", json_content(schema),
+                     "responses", responses(result_content(method)));
+}
+
+/* GET, PUT or DELETE /v1/kv/{key} */
+static json_t *raw_operation(enum rpc_method method, const char *id)
+{
+    static const char raw[] = "{'application/octet-stream':{}}";
+    struct http_json_field fields[HTTP_JSON_FIELDS_MAX];
+    uint32_t count = http_json_fields(method, fields);
+    json_t *list =
+        parse("[{'name':'key','in':'path','required':true,'schema':" STRING "}]");
+    json_t *answers =
+        responses(method == RPC_KV_GET ? parse(raw) : result_content(method));
+    json_t *operation;
+
+    for (uint32_t i = method_params_count(method); i < count; i++) {
+        bool is_json = fields[i].type == FIELD_LIST;
+        json_t *schema =
+            fields[i].type == FIELD_BYTES ? parse(STRING) : field_schema(&fields[i]);
+
+        tojson_append(&list, json_pack("{ssssso}", "name", fields[i].name, "in",
+                                       "query", is_json ? "content" : "schema",
+                                       is_json ? json_content(schema) : schema));
+    }
+    if (method == RPC_KV_GET) {
+        tojson_set(&answers, "404", parse("{'description':'The key does not exist.'}"));
+    }
+    operation = json_pack("{sssoso}", "operationId", id, "parameters", list,
+                          "responses", answers);
+    if (method == RPC_KV_PUT) {
+        tojson_set(&operation, "requestBody", json_pack("{so}", "content", parse(raw)));
+    }
+    return operation;
+}
+
+void openapi_write(struct buf *out)
+{
+    json_t *document = parse(head);
+    json_t *paths = json_object();
+
+    for (uint32_t i = RPC_UNKNOWN + 1; i < RPC_METHODS_COUNT; i++) {
+        char path[64];
+
+        if (http_json_is_offered(i)) {
+            (void)snprintf(path, sizeof path, "/v1/%s", rpc_method_name(i));
+            tojson_set(&paths, path, method_path(i));
+        }
+    }
+    tojson_set(&paths, "/v1/kv/{key}",
+               json_pack("{sososo}", "get", raw_operation(RPC_KV_GET, "raw.get"), "put",
+                         raw_operation(RPC_KV_PUT, "raw.put"), "delete",
+                         raw_operation(RPC_KV_DEL, "raw.del")));
+    tojson_set(&document, "paths", paths);
+    if (json_object_set_new(json_object_get(document, "components"), "responses",
+                            error_responses()) != 0) {
+        json_decref(document);
+        document = NULL;
+    }
+    tojson_write(document, out);
+}
