@@ -46,6 +46,8 @@ static void lock_fill(struct kv_call *call, const struct kv_request *from)
     if (from->op != KV_OP_LOCK) {
         q->options.ttl_ms = from->ttl_ms;
         q->options.has |= from->ttl_ms > 0 ? RPC_OPT_BIT(RPC_OPT_ttl_ms) : 0;
+        q->options.keep_ttl = (from->change & KV_CHANGE_KEEP_TTL) != 0;
+        q->options.has |= q->options.keep_ttl ? RPC_OPT_BIT(RPC_OPT_keep_ttl) : 0;
         return;
     }
     q->permits = from->permits == 0 ? 1 : from->permits;

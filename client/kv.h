@@ -49,6 +49,12 @@ extern "C" {
 
 #define KV_API __attribute__((visibility("default")))
 
+/* Functions marked KV_INLINE are inline in C and C++. The library also exports them
+ * under the same names, for bindings in other languages. */
+#ifndef KV_INLINE
+#define KV_INLINE static inline
+#endif
+
 #define KV_VERSION_MAJOR 0
 #define KV_VERSION_MINOR 3
 #define KV_VERSION_PATCH 0
@@ -108,7 +114,7 @@ struct kv_view {
     size_t len;
 };
 
-static inline struct kv_view kv_mem(const void *data, size_t len)
+KV_INLINE struct kv_view kv_mem(const void *data, size_t len)
 {
     struct kv_view view;
 
@@ -117,12 +123,12 @@ static inline struct kv_view kv_mem(const void *data, size_t len)
     return view;
 }
 
-static inline struct kv_view kv_str(const char *text)
+KV_INLINE struct kv_view kv_str(const char *text)
 {
     return kv_mem(text, strlen(text));
 }
 
-static inline struct kv_view kv_nil(void)
+KV_INLINE struct kv_view kv_nil(void)
 {
     struct kv_view view = {NULL, 0};
 
@@ -204,6 +210,7 @@ enum {
      * are capped at UINT32_MAX ms, about 49 days. Needs feature level 11. */
     KV_CHANGE_LONG_TTL = 16,
     KV_CHANGE_OUTER_FENCES = 32, /* Set by kv_outer_fences(). */
+    KV_CHANGE_KEEP_TTL = 64,     /* Set by kv_keep_ttl(). */
 };
 
 /* The consistency level of a read. */
@@ -258,8 +265,8 @@ struct kv_compare {
 /* Compares the key's value as a decimal int64, the format of kv_incr(). A missing key
  * counts as 0. If the value is not such a number, every test is false, KV_TEST_NE too.
  * Needs feature level 11. */
-static inline struct kv_compare kv_compare_number(struct kv_view key, enum kv_test test,
-                                                  int64_t number)
+KV_INLINE struct kv_compare kv_compare_number(struct kv_view key, enum kv_test test,
+                                              int64_t number)
 {
     struct kv_compare compare;
 
@@ -281,6 +288,13 @@ struct kv_txn_op {
     int64_t delta;
     uint32_t limit;
     uint32_t ttl_ms;
+};
+
+/* Values for `limit` in a PUT or INCR of a transaction. An INCR ignores its ttl_ms
+ * without one of them. They need feature level 14. */
+enum {
+    KV_TXN_SET_TTL = 0x40000001,  /* An INCR gives the key the TTL ttl_ms. */
+    KV_TXN_KEEP_TTL = 0x40000002, /* As kv_keep_ttl(). */
 };
 
 /* A transaction. Its keys may be in any slots and groups. Each list has at most 128
@@ -334,9 +348,9 @@ struct kv_request {
 
     struct kv_view owner; /* For a lock, identifies the holder; must be unique. */
     uint32_t permits;     /* Permits of a semaphore; 0 or 1 means a plain lock. */
-    /* For a lock: the lease duration; 0 means 10 seconds. For put, getset and add: the
-     * key's TTL, up to 30 days; 0 means none. Every write of a key, including incr and
-     * cas, removes its previous TTL. */
+    /* For a lock: the lease duration; 0 means 10 seconds. For put, getset and add, and
+     * from feature level 14 for incr and cas: the key's TTL, up to 30 days; 0 means
+     * none. Every write of a key replaces its previous TTL; but see kv_keep_ttl(). */
     uint32_t ttl_ms;
     /* For a lock: the time to wait in the queue, within deadline_ms; 0 is none. */
     uint32_t wait_ms;
@@ -356,7 +370,7 @@ struct kv_request {
     uint32_t idem_ttl_ms;
 };
 
-static inline struct kv_request kv_request_make(enum kv_op op, struct kv_view key)
+KV_INLINE struct kv_request kv_request_make(enum kv_op op, struct kv_view key)
 {
     struct kv_request request;
 
@@ -367,13 +381,13 @@ static inline struct kv_request kv_request_make(enum kv_op op, struct kv_view ke
 }
 
 /* Reads a key. Result: found, value, rev, ttl_ms. */
-static inline struct kv_request kv_get(struct kv_view key)
+KV_INLINE struct kv_request kv_get(struct kv_view key)
 {
     return kv_request_make(KV_OP_GET, key);
 }
 
 /* Sets a key. Result: rev. */
-static inline struct kv_request kv_put(struct kv_view key, struct kv_view value)
+KV_INLINE struct kv_request kv_put(struct kv_view key, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_PUT, key);
 
@@ -383,7 +397,7 @@ static inline struct kv_request kv_put(struct kv_view key, struct kv_view value)
 
 /* Gives a kv_put() a TTL of up to INT64_MAX ms; 0 means none. A TTL above 30 days needs
  * feature level 11. */
-static inline struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_ms)
+KV_INLINE struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_ms)
 {
     if (ttl_ms <= UINT64_C(30) * 24 * 3600 * 1000) {
         put.ttl_ms = (uint32_t)ttl_ms;
@@ -399,8 +413,8 @@ static inline struct kv_request kv_with_ttl(struct kv_request put, uint64_t ttl_
  * expires within early_ms, the first caller receives a fill token that is valid for
  * fill_ms. Other callers get the old value or, if there is none, wait up to
  * request.wait_ms for the new one. Result: found, value, ttl_ms, token. */
-static inline struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms,
-                                            uint32_t early_ms)
+KV_INLINE struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms,
+                                        uint32_t early_ms)
 {
     struct kv_request request = kv_get(key);
 
@@ -412,8 +426,8 @@ static inline struct kv_request kv_get_fill(struct kv_view key, uint32_t fill_ms
 
 /* Renews a fill token for another fill_ms, or releases it if fill_ms is 0. Result:
  * token (0 if the token is no longer valid). */
-static inline struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
-                                             uint32_t fill_ms)
+KV_INLINE struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
+                                         uint32_t fill_ms)
 {
     struct kv_request request = kv_get_fill(key, fill_ms, 0);
 
@@ -423,8 +437,8 @@ static inline struct kv_request kv_keep_fill(struct kv_view key, uint64_t token,
 
 /* Sets a key only if the fill token is still valid. Result: swapped (unknown if
  * `repeated` is set), rev. */
-static inline struct kv_request kv_put_fill(struct kv_view key, struct kv_view value,
-                                            uint64_t token)
+KV_INLINE struct kv_request kv_put_fill(struct kv_view key, struct kv_view value,
+                                        uint64_t token)
 {
     struct kv_request request = kv_put(key, value);
 
@@ -435,7 +449,7 @@ static inline struct kv_request kv_put_fill(struct kv_view key, struct kv_view v
 
 /* Sets a key and returns its previous value. Result: rev, found, value. If `repeated`
  * is set, value is nil, because the server does not store it for retries. */
-static inline struct kv_request kv_getset(struct kv_view key, struct kv_view value)
+KV_INLINE struct kv_request kv_getset(struct kv_view key, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_GETSET, key);
 
@@ -446,7 +460,7 @@ static inline struct kv_request kv_getset(struct kv_view key, struct kv_view val
 /* Sets a key's TTL, up to 30 days; 0 removes the TTL. The value and revision do not
  * change, and only watches with the option `ttl` get an event. Result: swapped (false
  * if the key is missing or if_rev does not match), rev. */
-static inline struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
+KV_INLINE struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
 {
     struct kv_request request = kv_request_make(KV_OP_TOUCH, key);
 
@@ -455,7 +469,7 @@ static inline struct kv_request kv_touch(struct kv_view key, uint32_t ttl_ms)
 }
 
 /* Deletes a key. Result: deleted, rev. */
-static inline struct kv_request kv_del(struct kv_view key)
+KV_INLINE struct kv_request kv_del(struct kv_view key)
 {
     return kv_request_make(KV_OP_DEL, key);
 }
@@ -463,8 +477,8 @@ static inline struct kv_request kv_del(struct kv_view key)
 /* Compare-and-swap: sets the key to `value` if it holds `expected`. A nil `expected`
  * requires a missing key, and a nil `value` deletes the key. Result: swapped, rev. If
  * swapped is false, found and value describe the key's current state. */
-static inline struct kv_request kv_cas(struct kv_view key, struct kv_view expected,
-                                       struct kv_view value)
+KV_INLINE struct kv_request kv_cas(struct kv_view key, struct kv_view expected,
+                                   struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_CAS, key);
 
@@ -475,7 +489,7 @@ static inline struct kv_request kv_cas(struct kv_view key, struct kv_view expect
 
 /* Adds `delta` to the key's value, a decimal int64. A missing key counts as 0. Result:
  * number, rev. */
-static inline struct kv_request kv_incr(struct kv_view key, int64_t delta)
+KV_INLINE struct kv_request kv_incr(struct kv_view key, int64_t delta)
 {
     struct kv_request request = kv_request_make(KV_OP_INCR, key);
 
@@ -483,11 +497,19 @@ static inline struct kv_request kv_incr(struct kv_view key, int64_t delta)
     return request;
 }
 
+/* Makes a kv_incr() or kv_cas() keep the key's TTL. request.ttl_ms then applies only if
+ * the key is missing or has no TTL, as a rate limiter needs. Needs feature level 14. */
+KV_INLINE struct kv_request kv_keep_ttl(struct kv_request request)
+{
+    request.change |= KV_CHANGE_KEEP_TTL;
+    return request;
+}
+
 /* Creates a sequential key: `prefix`, which must contain a {tag} and has up to 462
  * bytes, followed by 18 hex digits that increase in commit order. A reader that
  * continues after the last key it saw therefore misses none. The request may have a
  * ttl_ms. Result: value (the new key, even if `repeated` is set), rev. */
-static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
+KV_INLINE struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
 {
     struct kv_request request = kv_request_make(KV_OP_ADD, prefix);
 
@@ -499,7 +521,7 @@ static inline struct kv_request kv_add(struct kv_view prefix, struct kv_view val
  * group answers separately, so the result is not a snapshot. For a snapshot, get the
  * keys in kv_transact(), or give them the same {tag} and read their range there.
  * Result: items, more, next. */
-static inline struct kv_request kv_range(struct kv_view begin, struct kv_view end)
+KV_INLINE struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_RANGE, begin);
 
@@ -510,7 +532,7 @@ static inline struct kv_request kv_range(struct kv_view begin, struct kv_view en
 /* Counts the keys in [begin, end) without transferring them; bounds are as in
  * kv_range(). A key that is written or deleted concurrently may or may not be counted.
  * Result: number. */
-static inline struct kv_request kv_count(struct kv_view begin, struct kv_view end)
+KV_INLINE struct kv_request kv_count(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_COUNT, begin);
 
@@ -523,7 +545,7 @@ static inline struct kv_request kv_count(struct kv_view begin, struct kv_view en
  * deletion is not atomic across groups, and after KV_UNKNOWN it may be partly applied.
  * If `more` is set, continue at `next`. Result: number (of deleted keys), more,
  * next. */
-static inline struct kv_request kv_delrange(struct kv_view begin, struct kv_view end)
+KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_DELRANGE, begin);
 
@@ -542,7 +564,7 @@ static inline struct kv_request kv_delrange(struct kv_view begin, struct kv_view
  *   KV_ERR_BAD_REQUEST  an incr found a value that is not a number
  *   KV_ERR_OVERFLOW     the result of an incr does not fit in an int64
  *   KV_ERR_TOO_LARGE    the transaction reads more than 2 MiB */
-static inline struct kv_request kv_transact(const struct kv_txn *txn)
+KV_INLINE struct kv_request kv_transact(const struct kv_txn *txn)
 {
     struct kv_request request = kv_request_make(KV_OP_TXN, kv_nil());
 
@@ -552,7 +574,7 @@ static inline struct kv_request kv_transact(const struct kv_txn *txn)
 
 /* Like kv_transact(), but fails with KV_ERR_CROSS_SLOT if the keys are in several
  * slots. Use it on a hot path that must stay at one consensus round in one group. */
-static inline struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
+KV_INLINE struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
 {
     struct kv_request request = kv_transact(txn);
 
@@ -569,7 +591,7 @@ static inline struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
  * with the same owner, release by owner, or let the lease expire. A queue position is
  * kept for ttl_ms. Result: held, token, oldest, ttl_ms; if not held, place (the queue
  * position, or 0 if not queued). */
-static inline struct kv_request kv_lock(struct kv_view name, struct kv_view owner)
+KV_INLINE struct kv_request kv_lock(struct kv_view name, struct kv_view owner)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK, name);
 
@@ -587,8 +609,8 @@ struct kv_held {
  * detection. If the waits form a cycle, the server aborts one of them: held is false,
  * place is 0, and `told` explains the deadlock. That caller should then release its
  * locks. The request borrows `held`. */
-static inline struct kv_request kv_under(struct kv_request lock,
-                                         const struct kv_held *held, size_t count)
+KV_INLINE struct kv_request kv_under(struct kv_request lock, const struct kv_held *held,
+                                     size_t count)
 {
     lock.expected = kv_mem(held, count * sizeof *held);
     lock.delta = (int64_t)count;
@@ -599,9 +621,8 @@ static inline struct kv_request kv_under(struct kv_request lock,
  * write fails with KV_ERR_FENCED if a newer holder of any of the locks was seen. The
  * request borrows `held`. Below feature level 11 these fences are ignored, and only
  * `fence_lock` is checked. */
-static inline struct kv_request kv_outer_fences(struct kv_request request,
-                                                const struct kv_held *held,
-                                                size_t count)
+KV_INLINE struct kv_request kv_outer_fences(struct kv_request request,
+                                            const struct kv_held *held, size_t count)
 {
     request.owner = kv_mem(held, count * sizeof *held);
     request.change |= KV_CHANGE_OUTER_FENCES;
@@ -609,7 +630,7 @@ static inline struct kv_request kv_outer_fences(struct kv_request request,
 }
 
 /* Renews a lock's lease. KV_ERR_FENCED means the lock is lost. Result: ttl_ms. */
-static inline struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t token)
+KV_INLINE struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_KEEPALIVE, name);
 
@@ -618,7 +639,7 @@ static inline struct kv_request kv_lock_keepalive(struct kv_view name, uint64_t 
 }
 
 /* Releases a lock. Result: released. */
-static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t token)
+KV_INLINE struct kv_request kv_lock_release(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_RELEASE, name);
 
@@ -631,7 +652,7 @@ static inline struct kv_request kv_lock_release(struct kv_view name, uint64_t to
  * affected. For a semaphore, only its own group is certain to refuse the token. Safe to
  * repeat. Needs feature level 11. Result: released (false if the token was not held, or
  * an earlier attempt released it). */
-static inline struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
+KV_INLINE struct kv_request kv_lock_revoke(struct kv_view name, uint64_t token)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_REVOKE, name);
 
@@ -643,7 +664,7 @@ static inline struct kv_request kv_lock_revoke(struct kv_view name, uint64_t tok
  * bounds and `limit` as in kv_range(). Names for which the user lacks the lock
  * permission are omitted. kv_lock_info() gives the holders. Needs feature level 11.
  * Result: items (key is the name), more, next. */
-static inline struct kv_request kv_lock_list(struct kv_view begin, struct kv_view end)
+KV_INLINE struct kv_request kv_lock_list(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_LOCK_LIST, begin);
 
@@ -654,7 +675,7 @@ static inline struct kv_request kv_lock_list(struct kv_view begin, struct kv_vie
 /* Describes a lock. Result: permits, waiting, token (the last one issued, or 0 if the
  * lock is free), and one item per holder: key is the owner, value is the value that the
  * holder published, rev is its token, and ttl_ms is its remaining lease. */
-static inline struct kv_request kv_lock_info(struct kv_view name)
+KV_INLINE struct kv_request kv_lock_info(struct kv_view name)
 {
     return kv_request_make(KV_OP_LOCK_INFO, name);
 }
@@ -662,8 +683,8 @@ static inline struct kv_request kv_lock_info(struct kv_view name)
 /* Long-polls a lock: like kv_lock_info(), but completes as soon as result.token differs
  * from `after`, or else after wait_ms (1 to 45,000). To keep following the lock, repeat
  * the call with the returned token. */
-static inline struct kv_request kv_lock_next(struct kv_view name, uint64_t after,
-                                             uint32_t wait_ms)
+KV_INLINE struct kv_request kv_lock_next(struct kv_view name, uint64_t after,
+                                         uint32_t wait_ms)
 {
     struct kv_request request = kv_lock_info(name);
 
@@ -679,7 +700,7 @@ static inline struct kv_request kv_lock_next(struct kv_view name, uint64_t after
  * call completes when both the old and the new quorum have stored the change. If W is
  * all replicas, one node that is down blocks the group's writes. An invalid W gives
  * KV_ERR_BAD_QUORUM. Result: w. */
-static inline struct kv_request kv_set_w(uint32_t group, uint32_t w)
+KV_INLINE struct kv_request kv_set_w(uint32_t group, uint32_t w)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_W, kv_nil());
 
@@ -691,7 +712,7 @@ static inline struct kv_request kv_set_w(uint32_t group, uint32_t w)
 /* Raises the cluster's feature level to the highest that all nodes support. `without`
  * is a node that is down and should not be consulted, or 0 to consult all. The feature
  * level is never lowered. Result: level, epoch. */
-static inline struct kv_request kv_upgrade(uint32_t without)
+KV_INLINE struct kv_request kv_upgrade(uint32_t without)
 {
     struct kv_request request = kv_request_make(KV_OP_UPGRADE, kv_nil());
 
@@ -702,7 +723,7 @@ static inline struct kv_request kv_upgrade(uint32_t without)
 /* Admits the empty data directory that `node` was started with, in place of its lost
  * one. The data is copied in the background after the call completes. Safe to repeat.
  * Result: replicas (the number to rebuild), level, epoch. */
-static inline struct kv_request kv_replace(uint32_t node)
+KV_INLINE struct kv_request kv_replace(uint32_t node)
 {
     struct kv_request request = kv_request_make(KV_OP_REPLACE, kv_nil());
 
@@ -712,8 +733,8 @@ static inline struct kv_request kv_replace(uint32_t node)
 
 /* Like kv_replace(), for a node that will run on another machine. `secret` and
  * `address` are as in kv_node_add(). */
-static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
-                                                struct kv_view address)
+KV_INLINE struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
+                                            struct kv_view address)
 {
     struct kv_request request = kv_request_make(KV_OP_REPLACE_WITH, kv_nil());
 
@@ -729,8 +750,8 @@ static inline struct kv_request kv_replace_with(uint32_t node, uint64_t secret,
  * NODE.SECRET@...`, with the secret in hex (kvctl node add prints the command). Safe to
  * repeat with the same secret. Result: level, epoch, value (a sentence about the
  * replication factor; nil from older servers). */
-static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
-                                            struct kv_view address)
+KV_INLINE struct kv_request kv_node_add(uint32_t node, uint64_t secret,
+                                        struct kv_view address)
 {
     struct kv_request request = kv_request_make(KV_OP_NODE_ADD, kv_nil());
 
@@ -744,7 +765,7 @@ static inline struct kv_request kv_node_add(uint32_t node, uint64_t secret,
  * then it leaves the cluster and its process exits. request.value may list more nodes
  * to remove with it, as in "3,4". Safe to repeat while the node is a member. Result:
  * replicas (the number to rebuild), level, epoch. */
-static inline struct kv_request kv_node_remove(uint32_t node)
+KV_INLINE struct kv_request kv_node_remove(uint32_t node)
 {
     struct kv_request request = kv_request_make(KV_OP_NODE_REMOVE, kv_nil());
 
@@ -755,7 +776,7 @@ static inline struct kv_request kv_node_remove(uint32_t node)
 /* Sets the replication factor of every group. Replicas are added or removed in the
  * background. If W was set with kv_set_w(), request.w must give the new W. Result:
  * replicas (the number to build), level, epoch. */
-static inline struct kv_request kv_set_replicas(uint32_t count)
+KV_INLINE struct kv_request kv_set_replicas(uint32_t count)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_REPLICAS, kv_nil());
 
@@ -765,7 +786,7 @@ static inline struct kv_request kv_set_replicas(uint32_t count)
 
 /* Sets how long a node may be unreachable before its replicas are rebuilt on other
  * nodes: at least 1,000 ms, or 0 for never. Result: level, epoch. */
-static inline struct kv_request kv_set_heal(uint32_t ms)
+KV_INLINE struct kv_request kv_set_heal(uint32_t ms)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_HEAL, kv_nil());
 
@@ -779,7 +800,7 @@ static inline struct kv_request kv_set_heal(uint32_t ms)
  * kv_sharding); new groups take the ids after it. Slots move in the background. Safe to
  * repeat with the same arguments. Needs feature level 12. Result: level, epoch, bytes
  * (an estimate), told, value (a warning, or nil). */
-static inline struct kv_request kv_set_groups(struct kv_view ids, uint32_t last)
+KV_INLINE struct kv_request kv_set_groups(struct kv_view ids, uint32_t last)
 {
     struct kv_request request = kv_request_make(KV_OP_SET_GROUPS, kv_nil());
 
@@ -790,21 +811,21 @@ static inline struct kv_request kv_set_groups(struct kv_view ids, uint32_t last)
 
 /* Cancels the resharding job. Slots that have moved are moved back in the background.
  * Result: level, epoch, told. */
-static inline struct kv_request kv_cancel_groups(void)
+KV_INLINE struct kv_request kv_cancel_groups(void)
 {
     return kv_request_make(KV_OP_CANCEL_GROUPS, kv_nil());
 }
 
 /* Lists the replica moves that the answering node knows of. Result: moves,
  * kv_result_job(). */
-static inline struct kv_request kv_moves(void)
+KV_INLINE struct kv_request kv_moves(void)
 {
     return kv_request_make(KV_OP_MOVES, kv_nil());
 }
 
 /* Cancels a group's replica move. The group keeps its current voters, and any of them
  * that were being removed stay in the cluster. Result: level, epoch. */
-static inline struct kv_request kv_move_cancel(uint32_t group)
+KV_INLINE struct kv_request kv_move_cancel(uint32_t group)
 {
     struct kv_request request = kv_request_make(KV_OP_MOVE_CANCEL, kv_nil());
 
@@ -815,7 +836,7 @@ static inline struct kv_request kv_move_cancel(uint32_t group)
 /* Writes a user's record, encoded as in docs/protocol.md; a nil `row` deletes the user.
  * With if_rev, applies only if the record has that revision (0: if the user does not
  * exist). Result: swapped, rev. */
-static inline struct kv_request kv_user_set(struct kv_view name, struct kv_view row)
+KV_INLINE struct kv_request kv_user_set(struct kv_view name, struct kv_view row)
 {
     struct kv_request request = kv_request_make(KV_OP_USER_SET, name);
 
@@ -825,19 +846,19 @@ static inline struct kv_request kv_user_set(struct kv_view name, struct kv_view 
 
 /* Reads a user, or all users if `name` is empty, from the answering node's user table.
  * Result: value (the table, see docs/protocol.md), rev (its revision). */
-static inline struct kv_request kv_user_list(struct kv_view name)
+KV_INLINE struct kv_request kv_user_list(struct kv_view name)
 {
     return kv_request_make(KV_OP_USER_LIST, name);
 }
 
 /* Reads the authentication and TLS status of the answering node. Result: door. */
-static inline struct kv_request kv_auth_status(void)
+KV_INLINE struct kv_request kv_auth_status(void)
 {
     return kv_request_make(KV_OP_DOOR, kv_nil());
 }
 
 /* An alias for kv_auth_status(). */
-static inline struct kv_request kv_door(void)
+KV_INLINE struct kv_request kv_door(void)
 {
     return kv_auth_status();
 }
@@ -845,13 +866,13 @@ static inline struct kv_request kv_door(void)
 /* Collects the diagnostics of all nodes. The answering node waits up to 300 ms for the
  * others; with no_forward it reports only its own. Result: value (the report, as
  * MessagePack; see docs/protocol.md). */
-static inline struct kv_request kv_diagnostics(void)
+KV_INLINE struct kv_request kv_diagnostics(void)
 {
     return kv_request_make(KV_OP_FACTS, kv_nil());
 }
 
 /* An alias for kv_diagnostics(). */
-static inline struct kv_request kv_facts(void)
+KV_INLINE struct kv_request kv_facts(void)
 {
     return kv_diagnostics();
 }
@@ -859,7 +880,7 @@ static inline struct kv_request kv_facts(void)
 /* Reads the cluster's status as the answering node sees it. Result: cluster, with each
  * group's leader, term and log indexes; number (the feature level that a backup or
  * rescue tool must support, or 0). */
-static inline struct kv_request kv_status(void)
+KV_INLINE struct kv_request kv_status(void)
 {
     return kv_request_make(KV_OP_STATUS, kv_nil());
 }
@@ -867,7 +888,7 @@ static inline struct kv_request kv_status(void)
 /* Reads the cluster map. Result: cluster, with nodes, replicas and slot owners; rev
  * (the layout, 0 until slots have moved); more (a resharding job is in progress);
  * kv_result_sharding(). */
-static inline struct kv_request kv_map(void)
+KV_INLINE struct kv_request kv_map(void)
 {
     return kv_request_make(KV_OP_MAP, kv_nil());
 }
@@ -894,7 +915,7 @@ struct kv_item {
     uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL, the upper 32 bits of the TTL. */
 };
 
-static inline uint64_t kv_item_ttl_ms(const struct kv_item *item)
+KV_INLINE uint64_t kv_item_ttl_ms(const struct kv_item *item)
 {
     return (uint64_t)item->ttl_ms_high << 32 | item->ttl_ms;
 }
@@ -1097,7 +1118,7 @@ struct kv_result {
     uint32_t ttl_ms_high; /* With KV_CHANGE_LONG_TTL, the upper 32 bits of the TTL. */
 };
 
-static inline uint64_t kv_result_ttl_ms(const struct kv_result *result)
+KV_INLINE uint64_t kv_result_ttl_ms(const struct kv_result *result)
 {
     return (uint64_t)result->ttl_ms_high << 32 | result->ttl_ms;
 }
@@ -1123,7 +1144,7 @@ struct kv_sharding {
 
 /* For kv_map(). Returns NULL if the cluster has never resharded; its groups are then 1
  * to N. The struct is part of the result. */
-static inline const struct kv_sharding *kv_result_sharding(const struct kv_result *r)
+KV_INLINE const struct kv_sharding *kv_result_sharding(const struct kv_result *r)
 {
     return r->op == KV_OP_MAP ? (const struct kv_sharding *)r->value.data : NULL;
 }
@@ -1146,7 +1167,7 @@ struct kv_job {
 };
 
 /* For kv_moves(). Returns NULL if there is no job. The struct is part of the result. */
-static inline const struct kv_job *kv_result_job(const struct kv_result *r)
+KV_INLINE const struct kv_job *kv_result_job(const struct kv_result *r)
 {
     return r->op == KV_OP_MOVES ? (const struct kv_job *)r->value.data : NULL;
 }

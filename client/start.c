@@ -76,6 +76,7 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
 {
     bool is_lock = rpc_method_kind(start_rows[q->op].method) == RPC_KIND_LOCK;
     bool has_outer = (q->change & KV_CHANGE_OUTER_FENCES) != 0;
+    bool is_update = q->op == KV_OP_INCR || q->op == KV_OP_CAS;
 
     if (has_outer &&
         (q->fence_lock.len == 0 || !rpc_method_is_once(start_rows[q->op].method))) {
@@ -112,12 +113,17 @@ static int lock_check(struct kv_client *c, const struct kv_request *q)
             c, KV_EINVAL,
             "a lease must be between 100 ms and 7 days, and wait_ms at most 7 days");
     }
+    if (!is_update && (q->change & KV_CHANGE_KEEP_TTL) != 0) {
+        return refuse(c, KV_EINVAL, "kv_keep_ttl() applies only to incr and cas");
+    }
     if (!is_lock && q->ttl_ms > 0 &&
-        ((q->op != KV_OP_PUT && q->op != KV_OP_GETSET && q->op != KV_OP_ADD) ||
+        ((q->op != KV_OP_PUT && q->op != KV_OP_GETSET && q->op != KV_OP_ADD &&
+          !is_update) ||
          q->ttl_ms > KV_TTL_MS_MAX)) {
         return refuse(
             c, KV_EINVAL,
-            "ttl_ms applies only to put, getset and add, and must not exceed 30 days");
+            "ttl_ms applies only to put, getset, add, incr and cas, and must not "
+            "exceed 30 days");
     }
     if (q->fence_lock.len > KV_LOCK_NAME_BYTES_MAX ||
         (q->fence_lock.len > 0) != (q->fence_token > 0) ||

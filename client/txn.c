@@ -83,6 +83,17 @@ static int compare_take(const struct kv_compare *from, struct kv_view *io_first,
     return rc;
 }
 
+static int ttl_take(const struct kv_txn_op *from, struct rpc_txn_op *out,
+                    const char **out_wrong)
+{
+    out->ttl_ms = from->ttl_ms;
+    out->keep_ttl = from->op != KV_OP_ADD && from->limit == KV_TXN_KEEP_TTL;
+    return from->ttl_ms > KV_TTL_MS_MAX
+               ? wrong_set(out_wrong, KV_EINVAL,
+                           "a ttl_ms in the transaction exceeds 30 days")
+               : 0;
+}
+
 static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
                    struct rpc_txn_op *out, const char **out_wrong)
 {
@@ -100,17 +111,16 @@ static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
     case KV_OP_PUT:
     case KV_OP_ADD:
         out->verb = from->op == KV_OP_ADD ? RPC_TXN_ADD : RPC_TXN_PUT;
-        out->ttl_ms = from->ttl_ms;
-        return from->ttl_ms > KV_TTL_MS_MAX
-                   ? wrong_set(out_wrong, KV_EINVAL,
-                               "a ttl_ms in the transaction exceeds 30 days")
-                   : value_take(from->value, &out->value, out_wrong);
+        rc = ttl_take(from, out, out_wrong);
+        return rc != 0 ? rc : value_take(from->value, &out->value, out_wrong);
     case KV_OP_DEL:
         out->verb = RPC_TXN_DEL;
         return 0;
     case KV_OP_INCR:
         out->verb = RPC_TXN_INCR;
-        return 0;
+        return from->limit == KV_TXN_SET_TTL || from->limit == KV_TXN_KEEP_TTL
+                   ? ttl_take(from, out, out_wrong)
+                   : 0;
     case KV_OP_RANGE:
         out->verb = RPC_TXN_RANGE;
         return from->limit > KV_RANGE_ITEMS_MAX

@@ -21,9 +21,10 @@ enum {
      BIT(wait_ms) | BIT(trace) | BIT(restore))
 #define OPTIONS_GET \
     (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms) | BIT(long_ttl))
+#define OPTIONS_COUNT (OPTIONS_READ | BIT(prefix))
 #define OPTIONS_RANGE \
-    (OPTIONS_READ | BIT(limit) | BIT(limit_bytes) | BIT(ttl) | BIT(long_ttl))
-#define OPTIONS_LOCKS (OPTIONS_READ | BIT(limit) | BIT(by))
+    (OPTIONS_COUNT | BIT(limit) | BIT(limit_bytes) | BIT(ttl) | BIT(long_ttl))
+#define OPTIONS_LOCKS (OPTIONS_COUNT | BIT(limit) | BIT(by))
 #define OPTIONS_WRITE                                                         \
     (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
      BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
@@ -37,7 +38,8 @@ enum {
 #define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill) | BIT(long_ttl_ms))
 #define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
 #define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
-#define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit))
+#define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit) | BIT(prefix))
+#define OPTIONS_UPDATE   (OPTIONS_WRITE | BIT(ttl_ms) | BIT(keep_ttl))
 #define OPTIONS_CAMPAIGN \
     (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner) | BIT(under))
 #define OPTIONS_INFO    (OPTIONS_ANY | BIT(wait_ms) | BIT(after))

@@ -48,9 +48,9 @@ enum rpc_type {
     X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, P_KEY)                                  \
     X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, P_KEY, P_VALUE)                    \
     X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, P_KEY)                     \
-    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, WRITE, CHANGE, P_KEY, P_EXPECTED,       \
+    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, P_KEY, P_EXPECTED,      \
       P_NEW)                                                                           \
-    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, WRITE, CHANGE, P_KEY, P_DELTA)                \
+    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, P_KEY, P_DELTA)               \
     X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, P_BEGIN, P_END)                 \
     X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, P_NONE)              \
     X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, P_NONE)                    \
@@ -83,7 +83,7 @@ enum rpc_type {
     X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, P_KEY, P_COUNT)                 \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, P_BEGIN,  \
       P_END)                                                                           \
-    X(RPC_KV_COUNT, "kv.count", RANGE, 0, READ, READ, P_BEGIN, P_END)                  \
+    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, P_BEGIN, P_END)                 \
     X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, P_NONE)                \
     X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, P_NODE)       \
     X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, P_NODE)      \

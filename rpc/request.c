@@ -132,6 +132,23 @@ static int option_bool(const struct request_parse *p, uint32_t option,
                                                request_name(p), option_names[option]);
 }
 
+static int option_prefix(const struct request_parse *p, const msgpack_object *o)
+{
+    struct rpc_options *options = &p->q->options;
+
+    if (p->q->method == RPC_KV_WATCH || o->type == MSGPACK_OBJECT_BOOLEAN) {
+        return option_bool(p, RPC_OPT_prefix, o, &options->prefix);
+    }
+    options->prefix = unpack_bytes(o, &options->prefix_bytes) &&
+                      options->prefix_bytes.len <= KV_KEY_BYTES_MAX;
+    return options->prefix
+               ? 0
+               : rpc_error_set(
+                     p->error, KV_EBADREQUEST,
+                     "%s: option prefix must be true, false, or up to %d bytes",
+                     request_name(p), KV_KEY_BYTES_MAX);
+}
+
 static int option_fence(const struct request_parse *p, const msgpack_object *o)
 {
     struct rpc_options *options = &p->q->options;
@@ -250,8 +267,8 @@ static int option_bytes(const struct request_parse *p, uint32_t option,
 static bool *flag_of(struct rpc_options *options, uint32_t option)
 {
     switch (option) {
-    case RPC_OPT_prefix:
-        return &options->prefix;
+    case RPC_OPT_keep_ttl:
+        return &options->keep_ttl;
     case RPC_OPT_prev:
         return &options->prev;
     case RPC_OPT_ttl:
@@ -316,6 +333,8 @@ static uint32_t *limit_of(struct rpc_options *options, uint32_t option)
 {
     return option == RPC_OPT_limit         ? &options->limit
            : option == RPC_OPT_limit_bytes ? &options->limit_bytes
+           : option == RPC_OPT_ttl_ms      ? &options->ttl_ms
+           : option == RPC_OPT_idem_ttl_ms ? &options->idem_ttl_ms
                                            : &options->deadline_ms;
 }
 
@@ -339,11 +358,9 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_limit:
     case RPC_OPT_limit_bytes:
     case RPC_OPT_deadline_ms:
-        return option_u32(p, option, o, 1, limit_of(options, option));
     case RPC_OPT_ttl_ms:
-        return option_u32(p, option, o, 1, &options->ttl_ms);
     case RPC_OPT_idem_ttl_ms:
-        return option_u32(p, option, o, 1, &options->idem_ttl_ms);
+        return option_u32(p, option, o, 1, limit_of(options, option));
     case RPC_OPT_if_rev:
     case RPC_OPT_session:
     case RPC_OPT_seq:
@@ -370,6 +387,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_only:
         return option_only(p, o);
     case RPC_OPT_prefix:
+        return option_prefix(p, o);
+    case RPC_OPT_keep_ttl:
     case RPC_OPT_prev:
     case RPC_OPT_ttl:
     case RPC_OPT_leaders:
@@ -455,10 +474,9 @@ static int request_once(const struct request_parse *p)
         why = "options seq and ack need session";
     } else if ((o->has & BIT(ack)) != 0 && o->ack > o->seq) {
         why = "option ack must not exceed seq";
-    } else if ((o->has & (BIT(session) | BIT(idem))) != 0 &&
-               (o->has & BIT(stamp)) == 0) {
-        why = "options session and idem need stamp: the cluster time of the first "
-              "attempt, in ms";
+    } else if ((o->has & (BIT(session) | BIT(stamp))) == BIT(session)) {
+        why =
+            "option session needs stamp: the cluster time of the first attempt, in ms";
     } else if ((o->has & BIT(idem_ttl_ms)) != 0 && (o->has & BIT(idem)) == 0) {
         why = "option idem_ttl_ms needs idem";
     } else if ((o->has & BIT(stamp)) != 0 &&

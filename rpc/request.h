@@ -60,7 +60,8 @@
     X(long_ttl)           \
     X(long_ttl_ms)        \
     X(layout)             \
-    X(limit_bytes)
+    X(limit_bytes)        \
+    X(keep_ttl)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -132,6 +133,9 @@ struct rpc_options {
     uint64_t long_ttl_ms; /* 0: the TTL of a put, if ttl_ms cannot hold it. */
     uint64_t layout;      /* 0: of the cluster map from which the client planned. */
     uint32_t limit_bytes; /* 0: a page of a range ends once it has so many bytes. */
+    bool keep_ttl;        /* false: incr and cas keep the key's TTL, if it has one. */
+    /* NULL: option `prefix` of a range is a bool. Otherwise the bytes that it gives. */
+    struct kv_bytes prefix_bytes;
 };
 
 /* What option `only` lets through: "put", or "del" (expired keys, too). */

@@ -33,6 +33,8 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
         pack_str_bytes(b, o->trace_parent);
     } else if (option == RPC_OPT_trace) {
         pack_bool(b, o->trace);
+    } else if (option == RPC_OPT_prefix && o->prefix_bytes.data != NULL) {
+        pack_bin(b, o->prefix_bytes);
     } else if (option == RPC_OPT_only) {
         pack_str(b, o->only == RPC_ONLY_PUT ? "put" : "del");
     } else {
@@ -45,6 +47,7 @@ static void encode_flag(struct buf *b, const struct rpc_options *o,
                      : option == RPC_OPT_reader       ? o->reader
                      : option == RPC_OPT_one_slot     ? o->one_slot
                      : option == RPC_OPT_long_ttl     ? o->long_ttl
+                     : option == RPC_OPT_keep_ttl     ? o->keep_ttl
                      : option == RPC_OPT_ttl          ? o->ttl
                                                       : o->prefix);
     }
@@ -181,6 +184,7 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_reader:
     case RPC_OPT_one_slot:
     case RPC_OPT_long_ttl:
+    case RPC_OPT_keep_ttl:
     case RPC_OPT_others:
     case RPC_OPT_user:
     case RPC_OPT_secret:

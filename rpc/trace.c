@@ -127,26 +127,49 @@ static void enter_last(struct kv_bytes *io_rest)
     }
 }
 
-void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name)
+static bool key_is(struct kv_bytes key, const char *name)
 {
-    const size_t name_len = strlen(name);
+    const size_t len = strlen(name);
+
+    return key.len > len && memcmp(key.data + key.len - len, name, len) == 0;
+}
+
+/* Appends `message` without option `name`, and counts `added` more options. */
+static void options_copy(struct buf *b, struct kv_bytes message, const char *name,
+                         uint32_t added)
+{
     struct kv_bytes rest = message;
-    uint32_t pairs;
+    struct kv_bytes pairs;
+    uint32_t count = added;
 
     enter_last(&rest); /* The parameters. */
     enter_last(&rest); /* The options. */
     buf_append(b, message.data, message.len - rest.len);
-    pairs = take_head(&rest);
-    KV_ASSERT(pairs > 0);
-    pack_map(b, pairs - 1);
-    for (; pairs > 0; pairs--) {
+    (void)take_head(&rest);
+    for (pairs = rest; pairs.len > 0; (void)take_item(&pairs)) {
+        count += !key_is(take_item(&pairs), name);
+    }
+    pack_map(b, count);
+    while (rest.len > 0) {
         struct kv_bytes key = take_item(&rest);
         struct kv_bytes value = take_item(&rest);
 
-        if (key.len <= name_len ||
-            memcmp(key.data + key.len - name_len, name, name_len) != 0) {
+        if (!key_is(key, name)) {
             buf_append_bytes(b, key);
             buf_append_bytes(b, value);
         }
     }
+}
+
+void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name)
+{
+    options_copy(b, message, name, 0);
+}
+
+void rpc_option_add(struct buf *b, struct kv_bytes message, const char *name,
+                    uint64_t value)
+{
+    options_copy(b, message, name, 1);
+    pack_str(b, name);
+    pack_uint(b, value);
 }

@@ -52,5 +52,10 @@ void rpc_trace_add(struct buf *b, size_t mark, const struct rpc_trace *t);
  * rpc_request_decode() must have accepted `message` and found the option in it. No
  * other option's name may end with `name`. */
 void rpc_option_strip(struct buf *b, struct kv_bytes message, const char *name);
+/* Appends `message` with the integer option `name` added. rpc_request_decode() must
+ * have accepted `message` and found some option in it. `name` must be absent or nil,
+ * and no other option's name may end with it. */
+void rpc_option_add(struct buf *b, struct kv_bytes message, const char *name,
+                    uint64_t value);
 
 #endif

@@ -212,18 +212,21 @@ static bool range_read(struct item *it, struct rpc_txn_op *out)
            refuse(it, KV_EBADREQUEST, "the limit must be an int from 1 to 10000");
 }
 
-static bool put_read(struct item *it, struct rpc_txn_op *out)
+/* Reads the optional ttl_ms and keep_ttl. ttl_ms may be nil if keep_ttl follows. */
+static bool ttl_read(struct item *it, struct rpc_txn_op *out)
 {
-    return item_value(it, 2, &out->value) &&
-           (it->count == 3 ||
-            (unpack_u32(&it->fields[3], KV_TTL_MS_MAX, &out->ttl_ms) &&
-             out->ttl_ms > 0) ||
-            refuse(it, KV_EBADREQUEST, "ttl_ms must be an int from 1 ms to 30 days"));
+    if (it->count == 5 && !unpack_bool(&it->fields[4], &out->keep_ttl)) {
+        return refuse(it, KV_EBADREQUEST, "keep_ttl must be true or false");
+    }
+    return it->count == 3 || (it->count == 5 && unpack_is_nil(&it->fields[3])) ||
+           (unpack_u32(&it->fields[3], KV_TTL_MS_MAX, &out->ttl_ms) &&
+            out->ttl_ms > 0) ||
+           refuse(it, KV_EBADREQUEST, "ttl_ms must be an int from 1 ms to 30 days");
 }
 
 static bool verb_has_ttl(enum rpc_txn_verb verb)
 {
-    return verb == RPC_TXN_PUT || verb == RPC_TXN_ADD;
+    return verb == RPC_TXN_PUT || verb == RPC_TXN_ADD || verb == RPC_TXN_INCR;
 }
 
 static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op *out)
@@ -232,6 +235,8 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
         [RPC_TXN_GET] = 2,  [RPC_TXN_PUT] = 3,   [RPC_TXN_DEL] = 2,
         [RPC_TXN_INCR] = 3, [RPC_TXN_RANGE] = 3, [RPC_TXN_ADD] = 3,
     };
+    static const uint8_t optional[RPC_TXN_VERBS_COUNT] = {
+        [RPC_TXN_PUT] = 2, [RPC_TXN_INCR] = 2, [RPC_TXN_RANGE] = 1, [RPC_TXN_ADD] = 1};
     struct kv_bytes name;
 
     *out = (struct rpc_txn_op){0};
@@ -242,8 +247,8 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
         return refuse(it, KV_EBADREQUEST,
                       "the operation must be get, put, del, incr, range or add");
     }
-    if (it->count != fields[out->verb] &&
-        !((out->verb == RPC_TXN_RANGE || verb_has_ttl(out->verb)) && it->count == 4)) {
+    if (it->count < fields[out->verb] ||
+        it->count - fields[out->verb] > optional[out->verb]) {
         return refuse(it, KV_EBADREQUEST, "wrong number of arguments");
     }
     if (!item_key(it, 1, &out->key)) {
@@ -252,10 +257,12 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
     switch (out->verb) {
     case RPC_TXN_PUT:
     case RPC_TXN_ADD:
-        return put_read(it, out);
+        return item_value(it, 2, &out->value) && ttl_read(it, out);
     case RPC_TXN_INCR:
-        return unpack_int(&it->fields[2], &out->delta) ||
-               refuse(it, KV_EBADREQUEST, "the delta must be a signed 64-bit int");
+        return unpack_int(&it->fields[2], &out->delta)
+                   ? ttl_read(it, out)
+                   : refuse(it, KV_EBADREQUEST,
+                            "the delta must be a signed 64-bit int");
     case RPC_TXN_RANGE:
         return range_read(it, out);
     case RPC_TXN_GET:
@@ -361,7 +368,9 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
     bool has_ttl = verb_has_ttl(op->verb) && op->ttl_ms > 0;
     bool is_short = op->verb == RPC_TXN_GET || op->verb == RPC_TXN_DEL;
 
-    pack_array(b, (is_short ? 2u : 3u) + (has_limit || has_ttl ? 1u : 0u));
+    pack_array(b, (is_short ? 2u : 3u) + (op->keep_ttl           ? 2u
+                                          : has_limit || has_ttl ? 1u
+                                                                 : 0u));
     pack_str(b, rpc_txn_verb_name(op->verb));
     pack_bin(b, op->key);
     if (op->verb == RPC_TXN_INCR) {
@@ -371,6 +380,11 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
     }
     if (has_limit || has_ttl) {
         pack_uint(b, has_ttl ? op->ttl_ms : op->limit);
+    } else if (op->keep_ttl) {
+        pack_nil(b);
+    }
+    if (op->keep_ttl) {
+        pack_bool(b, true);
     }
 }
 

@@ -4,8 +4,8 @@
  *                                            key is a lock's name, the operand a token;
  *                                            "lease": ms that its TTL has left;
  *                                            "number": the value as a decimal int64
- *   operation  ["get", key]  ["put", key, value, ttl_ms?]  ["del", key]
- *              ["incr", key, delta]  ["range", begin, end, limit?]
+ *   operation  ["get", key]  ["put", key, value, ttl_ms?, keep_ttl?]  ["del", key]
+ *              ["incr", key, delta, ttl_ms?, keep_ttl?]  ["range", begin, end, limit?]
  *              ["add", prefix, value, ttl_ms?]
  *   result     a map per operation that was carried out, as of the method of that name
  *
@@ -94,7 +94,8 @@ struct rpc_txn_op {
     struct kv_bytes value; /* put, add: the value. range: the end, not empty. */
     int64_t delta;         /* incr */
     uint32_t limit;  /* range: items at most, 1..KV_RANGE_ITEMS_MAX; 0: default. */
-    uint32_t ttl_ms; /* put, add: 1..KV_TTL_MS_MAX; 0: the key does not end. */
+    uint32_t ttl_ms; /* put, add, incr: 1..KV_TTL_MS_MAX; 0: the key does not end. */
+    bool keep_ttl;   /* put, incr: an existing TTL takes precedence over ttl_ms. */
 };
 
 /* A list of a decoded request. Valid until the decoder's next message. */

@@ -15,6 +15,7 @@
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/reply.h"
+#include "server/request/resolve.h"
 #include "server/request/router.h"
 #include "server/request/eval_request.h"
 #include "server/request/waiting.h"
@@ -115,6 +116,9 @@ static bool request_decode(struct node *n, struct request *req)
         rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     }
     if (rc == 0) {
+        rc = resolve_options(n, req, &error);
+    }
+    if (rc == 0) {
         rc = request_defaults(req);
     }
     asked = req->rpc.options;
@@ -150,7 +154,7 @@ static void request_deadline(struct node *n, struct request *req)
     uint32_t ms = req->rpc.options.deadline_ms;
 
     if (ms == 0) {
-        ms = n->config.request_deadline_ms;
+        ms = n->config.request_deadline_ms + req->rpc.options.wait_ms;
     }
     ms = KV_MIN(ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     /* A forwarding node has said how much is left: never more than that. */
@@ -335,7 +339,8 @@ void node_request(struct node *n, struct request *req)
     }
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_redis_batch(req));
-    if (!router_refuses_closed(n, req) && !request_refuse_level(n, req)) {
+    if (!router_refuses_closed(n, req) && !request_refuse_level(n, req) &&
+        !resolve_refuse_ttl_options(n, req)) {
         request_route(n, req);
     }
 }

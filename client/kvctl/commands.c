@@ -76,18 +76,22 @@ const struct ctl_command ctl_commands[] = {
     {keys, "cas", "KEY EXPECTED NEW",
      "set a key if it has the expected value (compare-and-swap)",
      "Either EXPECTED or NEW may be - to read it from stdin. Exit status 1 if the\n"
-     "comparison fails; then nothing changes.\n",
+     "comparison fails; then nothing changes. Otherwise the key loses its TTL unless\n"
+     "--keep-ttl is given.\n",
      "  kvctl cas greeting hello hi\n"
      "  kvctl cas --absent greeting hello  # create the key if it is missing\n"
      "  kvctl cas --delete greeting hello  # delete the key if its value is hello\n",
-     CTL_BIT(ABSENT) | CTL_BIT(DELETE) | OPTIONS_FENCED, 2, 3, ctl_cas},
+     CTL_BIT(ABSENT) | CTL_BIT(DELETE) | CTL_BIT(TTL) | CTL_BIT(KEEP_TTL) |
+         OPTIONS_FENCED,
+     2, 3, ctl_cas},
     {keys, "incr", "KEY [DELTA]", "add to an integer value and print the result",
      "Atomically adds DELTA (default: 1) to a signed 64-bit decimal value. A missing\n"
-     "key counts as 0.\n",
+     "key counts as 0. The key loses its TTL unless --keep-ttl is given.\n",
      "  kvctl incr counter\n"
      "  kvctl incr counter -5\n"
-     "  kvctl incr visits --idem order-4711  # adds once, even if repeated\n",
-     OPTIONS_FENCED, 1, 2, ctl_incr},
+     "  kvctl incr visits --idem order-4711  # adds once, even if repeated\n"
+     "  kvctl incr hits --ttl 1m --keep-ttl  # counts within a window of one minute\n",
+     CTL_BIT(TTL) | CTL_BIT(KEEP_TTL) | OPTIONS_FENCED, 1, 2, ctl_incr},
     {keys, "range", "[BEGIN [END]]", "list keys and values in key order",
      "Lists the keys from BEGIN up to, but excluding, END (default: all keys). Each\n"
      "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"

@@ -69,6 +69,8 @@ static const struct help_option rows[] = {
      "of \"queue work\" or \"follow\", without \"else\" or other options"},
     {CTL_OPT_ONE_SLOT, NULL, "",
      "reject the transaction if its keys span several hash slots"},
+    {CTL_OPT_KEEP_TTL, NULL, "",
+     "keep the key's TTL; --ttl then applies only if the key has none"},
     {CTL_OPT_TTL, " lock sem election ", "TIME",
      "lease duration, renewed automatically (default: 10s, minimum: 1s)"},
     {CTL_OPT_TTL, " queue ", "TIME",

@@ -141,7 +141,8 @@ static int put_row(struct apply *a, const struct command *c, struct kv_bytes val
         .kind = ROW_KV, .slot = c->slot, .rev = rev, .key = c->key, .value = value};
     struct ttl ttl = apply_ttl_of(a, c->ttl_ms, rev, 0);
 
-    return apply_key_put(a, &row, &ttl);
+    return c->keep_ttl ? apply_key_put_keep_ttl(a, &row, &ttl)
+                       : apply_key_put(a, &row, &ttl);
 }
 
 /* Finds the key's row. *out_found false: there is none. */
@@ -346,8 +347,10 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
     case COMMAND_KV_TOUCH:
         return apply_touch(a, c, out);
     case COMMAND_KV_CAS:
+    case COMMAND_KV_CAS_TTL:
         return do_cas(a, c, keep, out);
     case COMMAND_KV_INCR:
+    case COMMAND_KV_INCR_TTL:
         return do_incr(a, c, out);
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:

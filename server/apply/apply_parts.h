@@ -102,6 +102,9 @@ struct ttl apply_ttl_of(const struct apply *a, uint64_t ttl_ms, uint64_t rev,
  * longer counts, and it may get a new one. Errors as apply_entry() for rows. */
 KV_MUST_CHECK int apply_key_put(struct apply *a, const struct row *row,
                                 const struct ttl *t);
+/* As apply_key_put(), but a key that has a TTL keeps its expiry time. */
+KV_MUST_CHECK int apply_key_put_keep_ttl(struct apply *a, const struct row *row,
+                                         const struct ttl *t);
 KV_MUST_CHECK int apply_key_del(struct apply *a, struct kv_bytes key,
                                 bool *out_existed);
 

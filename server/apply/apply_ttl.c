@@ -125,6 +125,16 @@ int apply_key_put(struct apply *a, const struct row *row, const struct ttl *t)
     return rc == 0 && t->until_ms != 0 ? rows_add(a, row, t) : rc;
 }
 
+int apply_key_put_keep_ttl(struct apply *a, const struct row *row, const struct ttl *t)
+{
+    struct ttl kept = *t;
+    struct ttl old;
+    int rc = apply_ttl_find(a, row->key, &a->scratch, &old);
+
+    kept.until_ms = old.until_ms != 0 ? old.until_ms : t->until_ms;
+    return rc != 0 ? rc : apply_key_put(a, row, &kept);
+}
+
 int apply_key_del(struct apply *a, struct kv_bytes key, bool *out_existed)
 {
     int rc = lease_clear(a, key);

@@ -27,7 +27,8 @@ static int write_one(const struct txn_eval *e, const struct command *c, uint32_t
         return apply_key_del(e->a, w->key, &existed);
     }
     row.slot = c->kind == COMMAND_KV_TXN ? c->slot : slot_of(w->key);
-    return apply_key_put(e->a, &row, &ttl);
+    return w->keep_ttl ? apply_key_put_keep_ttl(e->a, &row, &ttl)
+                       : apply_key_put(e->a, &row, &ttl);
 }
 
 static int before_note(struct apply *a, struct kv_bytes key, struct before *out)

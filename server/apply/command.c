@@ -115,8 +115,10 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_KV_TOUCH:
         return 2 + c->key.len;
     case COMMAND_KV_CAS:
+    case COMMAND_KV_CAS_TTL:
         return 1 + 2 + 4 + 4 + c->key.len + c->expected.len + c->replacement.len;
     case COMMAND_KV_INCR:
+    case COMMAND_KV_INCR_TTL:
         return 8 + 2 + c->key.len;
     case COMMAND_LOCK_ACQUIRE:
         return 1 + 2 + 4 + 2 + 1 + 2 + c->key.len + c->owner.len + c->value.len;
@@ -160,9 +162,16 @@ static size_t body_bytes(const struct command *c)
     KV_UNREACHABLE();
 }
 
+/* Does the body begin with the flag keep_ttl? */
+static bool has_ttl_flag(enum command_kind kind)
+{
+    return kind == COMMAND_KV_CAS_TTL || kind == COMMAND_KV_INCR_TTL;
+}
+
 size_t command_bytes(const struct command *c)
 {
-    return COMMAND_HEAD_BYTES + prefix_bytes(c) + body_bytes(c);
+    return COMMAND_HEAD_BYTES + prefix_bytes(c) + (has_ttl_flag(c->kind) ? 1u : 0u) +
+           body_bytes(c);
 }
 
 static uint8_t *write_cas(uint8_t *p, const struct command *c)
@@ -179,6 +188,13 @@ static uint8_t *write_cas(uint8_t *p, const struct command *c)
     p = fields_put_bytes(p, c->key);
     p = fields_put_bytes(p, c->expected);
     return fields_put_bytes(p, c->replacement);
+}
+
+static uint8_t *write_incr(uint8_t *p, const struct command *c)
+{
+    p = fields_put_u64(p, (uint64_t)c->delta);
+    p = fields_put_u16(p, c->key.len);
+    return fields_put_bytes(p, c->key);
 }
 
 static uint8_t *write_lock(uint8_t *p, const struct command *c)
@@ -249,11 +265,11 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         p = fields_put_u16(p, c->key.len);
         return fields_put_bytes(p, c->key);
     case COMMAND_KV_CAS:
+    case COMMAND_KV_CAS_TTL:
         return write_cas(p, c);
     case COMMAND_KV_INCR:
-        p = fields_put_u64(p, (uint64_t)c->delta);
-        p = fields_put_u16(p, c->key.len);
-        return fields_put_bytes(p, c->key);
+    case COMMAND_KV_INCR_TTL:
+        return write_incr(p, c);
     case COMMAND_LOCK_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
@@ -374,7 +390,11 @@ void command_encode(const struct command *c, uint8_t *out)
     out[0] = prefix_mask(c) == 0 ? COMMAND_VERSION : COMMAND_VERSION_PREFIXED;
     out[1] = (uint8_t)c->kind;
     kv_put_u16le(out + 2, c->slot);
-    end = write_body(write_prefixes(out + COMMAND_HEAD_BYTES, c), c);
+    end = write_prefixes(out + COMMAND_HEAD_BYTES, c);
+    if (has_ttl_flag(c->kind)) {
+        *end++ = c->keep_ttl;
+    }
+    end = write_body(end, c);
     KV_ASSERT((size_t)(end - out) == command_bytes(c));
 }
 
@@ -555,9 +575,11 @@ static int read_body(struct fields *r, struct command *c)
         c->key = read_key(r, fields_u16(r));
         return 0;
     case COMMAND_KV_CAS:
+    case COMMAND_KV_CAS_TTL:
         read_cas(r, c);
         return 0;
     case COMMAND_KV_INCR:
+    case COMMAND_KV_INCR_TTL:
         c->delta = (int64_t)fields_u64(r);
         c->key = read_key(r, fields_u16(r));
         return 0;
@@ -727,6 +749,12 @@ static int read_command(struct fields *r, bool is_prefixed, struct command *c)
         }
     }
     c->body = kv_bytes(r->at, r->left);
+    if (has_ttl_flag(c->kind)) {
+        uint8_t flags = fields_u8(r);
+
+        c->keep_ttl = flags == 1;
+        r->bad = r->bad || flags > 1;
+    }
     rc = read_body(r, c);
     if (rc != 0) {
         return rc;

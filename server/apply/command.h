@@ -33,6 +33,8 @@
  *   KV_CAS     u8 flags (1: expects a value, 2: brings a value), u16 key bytes,
  *              u32 expected bytes, u32 replacement bytes, key, expected, replacement
  *   KV_INCR    i64 delta, u16 key bytes, key
+ *   KV_CAS_TTL, KV_INCR_TTL
+ *              u8 flags (1: an existing TTL is kept), then as KV_CAS or KV_INCR
  *   LOCK_ACQUIRE  u8 flags (1: may wait), u16 permits, u32 ttl_ms, u16 key bytes,
  *                 u8 owner bytes, u16 value bytes, key, owner, value
  *   LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK
@@ -103,63 +105,66 @@ enum {
 
 /* X(name, number, feature level since which it exists, keys, what else). Numbers are
  * never used again. tests/server/test_command.c applies one of each kind. */
-#define COMMAND_KINDS(X)                                                              \
-    X(COMMAND_KV_PUT, 1, 1, COMMAND_KEYS_ONE,                                         \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                    \
-    X(COMMAND_KV_DEL, 2, 1, COMMAND_KEYS_ONE,                                         \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_URGENT)                                 \
-    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                           \
-    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                          \
-    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN, COMMAND_SLOT)                           \
-    X(COMMAND_KV_GETSET, 6, 1, COMMAND_KEYS_ONE,                                      \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL)                                    \
-    /* The first keys of a range, in all slots of the group. */                       \
-    X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL, COMMAND_SLOT | COMMAND_URGENT)     \
-    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE, COMMAND_SLOT)                    \
-    /* By the holder. */                                                              \
-    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)   \
-    /* By the leader: the lease has run out. */                                       \
-    X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)   \
-    /* A waiter gives up, or is gone. */                                              \
-    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)   \
-    /* A read that brings a higher token of a lock, whose slot is another group's. */ \
-    X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                   \
-    /* A transaction of several slots of this group. */                               \
-    X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)             \
-    /* What Redis commands have done at the leader; the first only deletes. */        \
-    X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                           \
-      COMMAND_SLOT | COMMAND_URGENT)                                                  \
-    X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                   \
-    /* Results of writes whose time has passed are forgotten. */                      \
-    X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                \
-    /* A key gets another time to live, or none; its value and revision stay. */      \
-    X(COMMAND_KV_TOUCH, 17, LEVEL_PATTERNS, COMMAND_KEYS_ONE,                         \
-      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT)                   \
-    /* Keys whose time to live has ended are deleted. */                              \
-    X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
-    /* A transaction over groups (apply_cross.c). */                                  \
-    X(COMMAND_TXN_PREPARE, 24, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_SLOT)          \
-    X(COMMAND_TXN_DECIDE, 25, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)           \
-    X(COMMAND_TXN_END, 26, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_URGENT)            \
-    X(COMMAND_TXN_FORGET, 27, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_URGENT)         \
-    /* Group meta: the whole cluster map. */                                          \
-    X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                       \
-    /* Data groups: which slots they own, once. */                                    \
-    X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                     \
-    /* Data groups: slots move to or from another group (move_rule.h). */             \
-    X(COMMAND_MOVE_BEGIN, 34, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
-    X(COMMAND_MOVE_IMPORT, 35, LEVEL_RESHARD, COMMAND_KEYS_NONE, 0)                   \
-    X(COMMAND_MOVE_RELEASE, 36, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
-    X(COMMAND_MOVE_ACQUIRE, 37, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)      \
-    X(COMMAND_MOVE_ABORT, 38, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
-    X(COMMAND_MOVE_PURGE, 39, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)       \
-    X(COMMAND_MOVE_ADOPT, 40, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
-    /* Data groups whose majority was lost: revisions go on from higher up. */        \
-    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)        \
-    /* Group meta. Urgent: a full disk must not keep rights alive. */                 \
-    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)           \
-    /* Group meta: where a node's audit log stands. */                                \
-    X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)
+#define COMMAND_KINDS(X)                                                               \
+    X(COMMAND_KV_PUT, 1, 1, COMMAND_KEYS_ONE,                                          \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                     \
+    X(COMMAND_KV_DEL, 2, 1, COMMAND_KEYS_ONE,                                          \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_URGENT)                                  \
+    X(COMMAND_KV_CAS, 3, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                            \
+    X(COMMAND_KV_INCR, 4, 1, COMMAND_KEYS_ONE, COMMAND_SLOT)                           \
+    X(COMMAND_KV_TXN, 5, 1, COMMAND_KEYS_TXN, COMMAND_SLOT)                            \
+    X(COMMAND_KV_GETSET, 6, 1, COMMAND_KEYS_ONE,                                       \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL)                                     \
+    /* The first keys of a range, in all slots of the group. */                        \
+    X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL, COMMAND_SLOT | COMMAND_URGENT)      \
+    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE, COMMAND_SLOT)                     \
+    /* By the holder. */                                                               \
+    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    /* By the leader: the lease has run out. */                                        \
+    X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    /* A waiter gives up, or is gone. */                                               \
+    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    /* A read that brings a higher token of a lock, whose slot is another group's. */  \
+    X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                    \
+    /* A transaction of several slots of this group. */                                \
+    X(COMMAND_TXN_WIDE, 13, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)              \
+    /* What Redis commands have done at the leader; the first only deletes. */         \
+    X(COMMAND_RUN_FREES, 14, LEVEL_REDIS, COMMAND_KEYS_RUN,                            \
+      COMMAND_SLOT | COMMAND_URGENT)                                                   \
+    X(COMMAND_RUN, 15, LEVEL_REDIS, COMMAND_KEYS_RUN, COMMAND_SLOT)                    \
+    /* Results of writes whose time has passed are forgotten. */                       \
+    X(COMMAND_RECEIPT_SWEEP, 16, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                 \
+    /* A key gets another time to live, or none; its value and revision stay. */       \
+    X(COMMAND_KV_TOUCH, 17, LEVEL_PATTERNS, COMMAND_KEYS_ONE,                          \
+      COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_URGENT)                    \
+    /* Keys whose time to live has ended are deleted. */                               \
+    X(COMMAND_EXPIRE, 20, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                         \
+    /* A transaction over groups (apply_cross.c). */                                   \
+    X(COMMAND_TXN_PREPARE, 24, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_SLOT)           \
+    X(COMMAND_TXN_DECIDE, 25, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_SLOT)            \
+    X(COMMAND_TXN_END, 26, LEVEL_CROSS, COMMAND_KEYS_WIDE, COMMAND_URGENT)             \
+    X(COMMAND_TXN_FORGET, 27, LEVEL_CROSS, COMMAND_KEYS_NONE, COMMAND_URGENT)          \
+    /* Group meta: the whole cluster map. */                                           \
+    X(COMMAND_MAP_SET, 32, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                        \
+    /* Data groups: which slots they own, once. */                                     \
+    X(COMMAND_OWN_SLOTS, 33, 1, COMMAND_KEYS_ALL, COMMAND_URGENT)                      \
+    /* Data groups: slots move to or from another group (move_rule.h). */              \
+    X(COMMAND_MOVE_BEGIN, 34, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
+    X(COMMAND_MOVE_IMPORT, 35, LEVEL_RESHARD, COMMAND_KEYS_NONE, 0)                    \
+    X(COMMAND_MOVE_RELEASE, 36, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_ACQUIRE, 37, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)       \
+    X(COMMAND_MOVE_ABORT, 38, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
+    X(COMMAND_MOVE_PURGE, 39, LEVEL_RESHARD, COMMAND_KEYS_NONE, COMMAND_URGENT)        \
+    X(COMMAND_MOVE_ADOPT, 40, LEVEL_RESHARD, COMMAND_KEYS_ALL, COMMAND_URGENT)         \
+    /* Data groups whose majority was lost: revisions go on from higher up. */         \
+    X(COMMAND_RESCUE, 44, LEVEL_INITIAL_REV, COMMAND_KEYS_ALL, COMMAND_URGENT)         \
+    /* Group meta. Urgent: a full disk must not keep rights alive. */                  \
+    X(COMMAND_USER_SET, 48, LEVEL_USERS, COMMAND_KEYS_NONE, COMMAND_URGENT)            \
+    /* Group meta: where a node's audit log stands. */                                 \
+    X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                       \
+    /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                           \
+    X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL) \
+    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -224,6 +229,7 @@ struct command {
     struct kv_bytes replacement; /* CAS. */
     int64_t delta;               /* INCR. */
     bool may_wait;               /* LOCK_ACQUIRE */
+    bool keep_ttl;               /* CAS_TTL, INCR_TTL */
     bool give_back;              /* LOCK_CANCEL */
     uint32_t permits;            /* LOCK_ACQUIRE: 1..KV_LOCK_PERMITS_MAX. */
     uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,

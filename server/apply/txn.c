@@ -7,10 +7,25 @@
 enum {
     TXN_PUT_TTL = 6, /* The number of a put that ends. */
     TXN_ADD = 7,
+    TXN_PUT_KEEP_TTL = 8,
+    TXN_INCR_TTL = 9,
+    TXN_INCR_KEEP_TTL = 10,
 };
 
 _Static_assert(RPC_TXN_RANGE + 2 == TXN_PUT_TTL && RPC_TXN_VERBS_COUNT + 1 == TXN_ADD,
                "these numbers are stored in Raft logs");
+
+/* Returns the number that encodes the operation. From TXN_PUT_TTL on, a TTL follows. */
+static uint8_t op_number(const struct rpc_txn_op *op)
+{
+    if (op->verb == RPC_TXN_PUT && (op->keep_ttl || op->ttl_ms > 0)) {
+        return op->keep_ttl ? TXN_PUT_KEEP_TTL : TXN_PUT_TTL;
+    }
+    if (op->verb == RPC_TXN_INCR && (op->keep_ttl || op->ttl_ms > 0)) {
+        return op->keep_ttl ? TXN_INCR_KEEP_TTL : TXN_INCR_TTL;
+    }
+    return (uint8_t)(op->verb == RPC_TXN_ADD ? TXN_ADD : op->verb + 1);
+}
 
 /* ---- the lists of a request ---- */
 
@@ -32,19 +47,30 @@ static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_
     }
 }
 
-bool txn_adds(const struct rpc_request *q)
+/* Does either list have an operation with a number from `least` to `most`? */
+static bool lists_have(const struct rpc_request *q, uint8_t least, uint8_t most)
 {
     struct rpc_txn_op op;
 
     for (enum rpc_txn_list l = RPC_TXN_THEN; l < RPC_TXN_LISTS_COUNT; l++) {
         for (uint32_t i = 0; i < list_count(q, l); i++) {
             list_op(q, l, i, &op);
-            if (op.verb == RPC_TXN_ADD) {
+            if (op_number(&op) >= least && op_number(&op) <= most) {
                 return true;
             }
         }
     }
     return false;
+}
+
+bool txn_adds(const struct rpc_request *q)
+{
+    return lists_have(q, TXN_ADD, TXN_ADD);
+}
+
+bool txn_updates_ttls(const struct rpc_request *q)
+{
+    return lists_have(q, TXN_PUT_KEEP_TTL, TXN_INCR_KEEP_TTL);
 }
 
 bool txn_compares_numbers(const struct rpc_request *q)
@@ -164,10 +190,10 @@ static size_t compare_bytes(const struct rpc_txn_compare *c)
 static size_t op_bytes(const struct rpc_txn_op *op)
 {
     static const uint8_t argument[RPC_TXN_VERBS_COUNT] = {
-        [RPC_TXN_PUT] = 4, [RPC_TXN_INCR] = 8, [RPC_TXN_RANGE] = 6, [RPC_TXN_ADD] = 8};
+        [RPC_TXN_PUT] = 4, [RPC_TXN_INCR] = 8, [RPC_TXN_RANGE] = 6, [RPC_TXN_ADD] = 4};
 
     return 3 + op->key.len + argument[op->verb] + op->value.len +
-           (op->verb == RPC_TXN_PUT && op->ttl_ms > 0 ? 4u : 0u);
+           (op_number(op) >= TXN_PUT_TTL ? 4u : 0u);
 }
 
 /* Adds up the bytes and checks the slots of one list. */
@@ -221,13 +247,10 @@ static uint8_t *write_compare(uint8_t *p, const struct rpc_txn_compare *c)
 
 static uint8_t *write_op(uint8_t *p, const struct rpc_txn_op *op)
 {
-    bool ends = op->verb == RPC_TXN_PUT && op->ttl_ms > 0;
-    bool adds = op->verb == RPC_TXN_ADD;
-
-    *p++ = (uint8_t)(adds ? TXN_ADD : ends ? TXN_PUT_TTL : op->verb + 1);
+    *p++ = op_number(op);
     p = fields_put_u16(p, op->key.len);
     p = fields_put_bytes(p, op->key);
-    if (ends || adds) {
+    if (op_number(op) >= TXN_PUT_TTL) {
         p = fields_put_u32(p, op->ttl_ms);
     }
     switch (op->verb) {
@@ -385,14 +408,18 @@ void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out)
 void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
 {
     struct fields *f = &r->fields;
-    uint32_t number = read_enum(f, TXN_ADD) + 1;
+    uint32_t number = read_enum(f, TXN_INCR_KEEP_TTL) + 1;
 
     *out = (struct rpc_txn_op){0};
-    out->verb = number == TXN_PUT_TTL ? RPC_TXN_PUT
-                : number == TXN_ADD   ? RPC_TXN_ADD
-                                      : (enum rpc_txn_verb)(number - 1);
+    out->verb = number == TXN_PUT_TTL || number == TXN_PUT_KEEP_TTL ? RPC_TXN_PUT
+                : number >= TXN_INCR_TTL                            ? RPC_TXN_INCR
+                : number == TXN_ADD                                 ? RPC_TXN_ADD
+                                    : (enum rpc_txn_verb)(number - 1);
     out->key = read_key(f);
-    if (number == TXN_PUT_TTL) {
+    out->keep_ttl = number == TXN_PUT_KEEP_TTL || number == TXN_INCR_KEEP_TTL;
+    if (out->keep_ttl) {
+        out->ttl_ms = fields_u32(f);
+    } else if (number == TXN_PUT_TTL || number == TXN_INCR_TTL) {
         out->ttl_ms = fields_u32(f);
         f->bad = f->bad || out->ttl_ms == 0;
     } else if (number == TXN_ADD) {

@@ -7,7 +7,8 @@
  *   operation u8 verb, u16 key bytes, key, and by verb: put u32 bytes, bytes;
  *             incr i64; range u16 end bytes, end, u32 limit; 6, a put that ends: u32
  *             ttl ms, then as put; 7, an add (from LEVEL_PATTERNS on): u32 ttl ms or 0,
- *             then as put
+ *             then as put; from LEVEL_API on, with u32 ttl ms or 0 first: 8, a put that
+ *             keeps the TTL; 9, an incr that sets it; 10, an incr that keeps it
  *
  * Little-endian. The numbers of what, test and the other verbs are those of rpc/txn.h
  * plus one: a zero is never right.
@@ -53,6 +54,8 @@ KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
 
 /* Does a decoded request make numbered keys, in either list? */
 bool txn_adds(const struct rpc_request *q);
+/* Does a decoded kv.txn have keep_ttl, or an incr with a TTL? */
+bool txn_updates_ttls(const struct rpc_request *q);
 /* Does a decoded kv.txn have a numeric compare? */
 bool txn_compares_numbers(const struct rpc_request *q);
 

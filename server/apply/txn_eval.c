@@ -77,11 +77,12 @@ static int write_add(struct txn_eval *e, struct txn_write w, bool *out_existed)
 }
 
 static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes value,
-                   uint32_t ttl_ms)
+                   const struct rpc_txn_op *op)
 {
+    struct txn_write w = {key, value, op->ttl_ms, false, op->keep_ttl};
     bool existed;
 
-    return write_add(e, (struct txn_write){key, value, ttl_ms, false}, &existed);
+    return write_add(e, w, &existed);
 }
 
 /* ---- compares ---- */
@@ -262,7 +263,7 @@ static int do_incr(struct txn_eval *e, const struct rpc_txn_op *op,
         return 0;
     }
     out->number = number;
-    return row_set(e, op->key, kv_bytes(text, number_print(number, text)), 0);
+    return row_set(e, op->key, kv_bytes(text, number_print(number, text)), op);
 }
 
 static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
@@ -277,7 +278,7 @@ static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     key = rpc_txn_numbered(op->key, KV_BUG(*e->a, K150) ? e->time_ms : e->number,
                            KV_BUG(*e->a, K151) ? 0 : place, room);
     out->value = keep_bytes(e, key);
-    return row_set(e, key, op->value, op->ttl_ms);
+    return row_set(e, key, op->value, op);
 }
 
 /* ---- ranges: rows of the state merged with the overlay ---- */
@@ -401,7 +402,7 @@ static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     case RPC_TXN_GET:
         return do_get(e, op, out);
     case RPC_TXN_PUT:
-        return row_set(e, op->key, op->value, op->ttl_ms);
+        return row_set(e, op->key, op->value, op);
     case RPC_TXN_DEL:
         return write_add(e, (struct txn_write){.key = op->key, .deletes = true},
                          &out->deleted);

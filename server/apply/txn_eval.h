@@ -16,6 +16,7 @@ struct txn_write {
     struct kv_bytes key, value; /* Point into the body or into `scratch`. */
     uint32_t ttl_ms;
     bool deletes;
+    bool keep_ttl;
 };
 
 struct txn_eval {

@@ -146,7 +146,8 @@ static int need_op(const struct acl_check *a, const struct rpc_txn_op *op)
     case RPC_TXN_DEL:
         return need_key(a, rpc_method_needs(RPC_KV_DEL), op->key);
     case RPC_TXN_INCR:
-        return need_key(a, rpc_method_needs(RPC_KV_INCR), op->key);
+        return need_key(a, put_needs(rpc_method_needs(RPC_KV_INCR), op->ttl_ms),
+                        op->key);
     case RPC_TXN_RANGE:
         return need_range(a, rpc_method_needs(RPC_KV_RANGE), op->key, op->value);
     case RPC_TXN_VERBS_COUNT:

@@ -49,9 +49,17 @@ static uint64_t put_ttl_ms(const struct rpc_options *o)
     return o->long_ttl_ms != 0 ? o->long_ttl_ms : o->ttl_ms;
 }
 
+/* Copies the TTL options of a cas or incr. Returns false if it has none. */
+static bool ttl_take(const struct rpc_options *o, struct command *c)
+{
+    c->ttl_ms = o->ttl_ms;
+    c->keep_ttl = o->keep_ttl;
+    return o->ttl_ms != 0 || o->keep_ttl;
+}
+
 static void cas_command(const struct rpc_request *q, struct command *c)
 {
-    c->kind = COMMAND_KV_CAS;
+    c->kind = ttl_take(&q->options, c) ? COMMAND_KV_CAS_TTL : COMMAND_KV_CAS;
     c->has_expected = q->has_expected;
     c->has_replacement = q->has_replacement;
     c->expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
@@ -101,7 +109,7 @@ struct command group_command_of(const struct group *g, const struct request *req
         c.ttl_ms = q->options.ttl_ms;
         return c;
     case RPC_KV_INCR:
-        c.kind = COMMAND_KV_INCR;
+        c.kind = ttl_take(&q->options, &c) ? COMMAND_KV_INCR_TTL : COMMAND_KV_INCR;
         c.delta = q->delta;
         return c;
     case RPC_KV_TXN:

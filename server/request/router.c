@@ -384,8 +384,7 @@ static void route(struct node *n, struct request *req)
         return;
     }
     leader = leader_cache_find(n, req->group);
-    if (req->origin == REQ_FROM_PEER ||
-        (req->origin == REQ_FROM_CONN && !req->rpc.options.forward)) {
+    if (req->origin == REQ_FROM_PEER || !req->rpc.options.forward) {
         router_send_to(n, req, leader == n->config.id ? 0 : leader);
     } else if (leader == 0 || leader == n->config.id || req->retry_ms > n->now_ms ||
                !peers_is_responsive(n, leader)) {

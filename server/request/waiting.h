@@ -1,6 +1,13 @@
 /* server/request/waiting.h - requests about lock waits: the options `under` and
  * `after`, and `cluster.waits`, which merges the wait lists of all groups.
  *
+ * An acquire with wait_ms and without deadline_ms is executed as a series of
+ * subrequests, each with the remaining wait and a short deadline. Only the receiving
+ * node knows when the wait ends, so it survives leader changes and may exceed
+ * NODE_DEADLINE_MS_MAX. The series ends when the leader has granted the lock or removed
+ * the waiter. It also ends, with the place in the result, if the client has
+ * disconnected, the node stops, or another request of the same owner takes over.
+ *
  * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_WAITING_H
 #define KV_SERVER_REQUEST_WAITING_H

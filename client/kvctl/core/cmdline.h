@@ -58,6 +58,7 @@
     X(TOKEN, "token", 0, true)                \
     X(IDEM, "idem", 0, true)                  \
     X(IDEM_TTL, "idem-ttl", 0, true)          \
+    X(KEEP_TTL, "keep-ttl", 0, false)         \
     X(RANGE, "range", 0, false)               \
     X(FROM, "from", 0, true)                  \
     X(PREV, "prev", 0, false)                 \

@@ -116,9 +116,12 @@ static bool is_swapped(const struct ctl *ctl, const struct kv_result *r)
 
 /* ---- commands ---- */
 
-/* --ttl of a key. CTL_OK, or CTL_USAGE after a message. */
+/* --ttl and --keep-ttl of a key. CTL_OK, or CTL_USAGE after a message. */
 static int ttl_take(const struct ctl *ctl, struct kv_request *out)
 {
+    if (ctl_has(ctl, CTL_OPT_KEEP_TTL)) {
+        *out = kv_keep_ttl(*out);
+    }
     if (ctl_has(ctl, CTL_OPT_TTL)) {
         out->ttl_ms = ctl_time_parse(ctl->values[CTL_OPT_TTL]);
         if (out->ttl_ms == 0) {
@@ -316,7 +319,7 @@ static int cas_request(struct ctl *ctl, struct kv_request *out)
         status = ctl_value_take(ctl, ctl->words[ctl->words_count - 1], &value);
     }
     *out = kv_cas(kv_str(ctl->words[0]), expected, value);
-    return status;
+    return status == CTL_OK ? ttl_take(ctl, out) : status;
 }
 
 /* Is a line end behind EXPECTED the only difference? A file or echo leaves one, which
@@ -402,6 +405,7 @@ int ctl_incr(struct ctl *ctl)
 {
     const struct kv_result *r;
     const char *text = ctl->words_count == 2 ? ctl->words[1] : "1";
+    struct kv_request request;
     char *end = NULL;
     long long delta;
     int status;
@@ -413,7 +417,9 @@ int ctl_incr(struct ctl *ctl)
             CTL_USAGE,
             "\"%s\" is not a 64-bit integer; for example: kvctl incr counter 5", text);
     }
-    status = ctl_call(ctl, kv_incr(kv_str(ctl->words[0]), delta), &r);
+    request = kv_incr(kv_str(ctl->words[0]), delta);
+    status = ttl_take(ctl, &request);
+    status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
     if (status != CTL_OK) {
         return status;
     }

@@ -1,0 +1,148 @@
+/* server/request/resolve.c - prefixes, stamps, and the level of TTL options. */
+#include "server/request/resolve.h"
+
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "server/apply/apply_move.h"
+#include "server/apply/txn.h"
+#include "server/group/group.h"
+#include "server/request/reply.h"
+#include "server/times.h"
+
+#define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
+
+/* Narrows [begin, end) to the keys that begin with the prefix. */
+static int bounds_narrow(struct request *req, struct rpc_error *out_error)
+{
+    struct rpc_request *q = &req->rpc;
+    struct kv_bytes prefix =
+        q->options.prefix_bytes.data != NULL ? q->options.prefix_bytes : q->begin;
+    size_t len = prefix.len;
+    uint8_t *end;
+
+    if (len == 0 && q->method == RPC_KV_DELRANGE) {
+        return rpc_error_set(
+            out_error, KV_EBADREQUEST,
+            "kv.delrange: the prefix is empty; to delete all keys, give empty bounds "
+            "and no prefix");
+    }
+    q->begin = kv_bytes_compare(q->begin, prefix) < 0 ? prefix : q->begin;
+    while (len > 0 && prefix.data[len - 1] == 0xff) {
+        len--;
+    }
+    if (len == 0) {
+        return 0; /* No key sorts after those with this prefix. */
+    }
+    end = arena_alloc(&req->arena, len);
+    if (end == NULL) {
+        return KV_ENOMEM;
+    }
+    memcpy(end, prefix.data, len);
+    end[len - 1]++;
+    if (q->end.len == 0 || kv_bytes_compare(kv_bytes(end, len), q->end) < 0) {
+        q->end = kv_bytes(end, len);
+    }
+    return 0;
+}
+
+/* Returns the key whose group stores the result, or an empty key for a range. */
+static struct kv_bytes first_key(const struct rpc_request *q)
+{
+    struct rpc_txn_compare compare;
+    struct rpc_txn_op op;
+
+    if (q->txn[RPC_TXN_COMPARES].count > 0) {
+        rpc_txn_compare_get(&q->txn[RPC_TXN_COMPARES], 0, &compare);
+        return compare.key;
+    }
+    if (q->txn[RPC_TXN_THEN].count > 0) {
+        rpc_txn_op_get(&q->txn[RPC_TXN_THEN], 0, &op);
+        return op.key;
+    }
+    return q->key;
+}
+
+/* Returns the latest time of this node's groups. After a long outage, a group's time 
+ * can lag so far that it refuses such a stamp; a local replica reveals that. */
+static uint64_t stamp_of(const struct node *n, const struct rpc_request *q)
+{
+    struct kv_bytes key = first_key(q);
+    uint16_t id = n->map_known && key.len > 0 ? n->map.slots[slot_of(key)]
+                                              : (uint16_t)RING_NO_GROUP;
+    const struct group *g = id == RING_NO_GROUP ? NULL : node_group(n, id);
+    uint64_t latest_ms = times_latest_ms(n);
+    raft_term term;
+    uint64_t time_ms = g == NULL ? 0 : clock_at(group_clock(g, &term), n->now_ms);
+
+    if (time_ms == 0) {
+        return latest_ms;
+    }
+    time_ms = move_rule_stamp_time(time_ms, group_move_state(g)->stamp_floor_ms);
+    return KV_MIN(latest_ms, time_ms + KV_STAMP_AHEAD_MS_MAX / 2);
+}
+
+int resolve_options(const struct node *n, struct request *req,
+                    struct rpc_error *out_error)
+{
+    struct rpc_options *o = &req->rpc.options;
+    bool has_prefix = (o->has & BIT(prefix)) != 0 && req->rpc.method != RPC_KV_WATCH;
+    bool needs_stamp = (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem);
+    struct buf b;
+    int rc;
+
+    if (!has_prefix && !needs_stamp) {
+        return 0;
+    }
+    rc = o->prefix ? bounds_narrow(req, out_error) : 0;
+    if (rc != 0) {
+        return rc;
+    }
+    if (needs_stamp) {
+        o->stamp = stamp_of(n, &req->rpc);
+        o->has |= BIT(stamp);
+    }
+    o->has &= ~BIT(prefix);
+    o->prefix = false;
+    buf_init(&b, KV_REQUEST_BYTES_MAX + 64);
+    if (has_prefix) {
+        rpc_request_encode(&b, &req->rpc);
+    } else { /* The lists of a decoded transaction cannot be encoded. */
+        rpc_option_add(&b, req->message, "stamp", o->stamp);
+    }
+    if (b.len > KV_REQUEST_BYTES_MAX) {
+        rc = rpc_error_set(out_error, KV_ETOOLARGE,
+                           "%s: the request and its stamp exceed %d bytes; send less",
+                           rpc_method_name(req->rpc.method), KV_REQUEST_BYTES_MAX);
+    } else {
+        rc = b.error != 0 ? KV_ENOMEM
+                          : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    }
+    buf_close(&b);
+    return rc;
+}
+
+static bool has_ttl_options(const struct rpc_request *q)
+{
+    if (q->method == RPC_KV_INCR || q->method == RPC_KV_CAS) {
+        return (q->options.has & (BIT(ttl_ms) | BIT(keep_ttl))) != 0;
+    }
+    return q->method == RPC_KV_TXN && txn_updates_ttls(q);
+}
+
+bool resolve_refuse_ttl_options(const struct node *n, struct request *req)
+{
+    if ((n->map_known && n->map.level >= LEVEL_API) || !has_ttl_options(&req->rpc)) {
+        return false;
+    }
+    if (!n->map_known || req->origin == REQ_FROM_PEER) { /* The sender retries. */
+        reply_error(req, KV_ENOLEADER,
+                    "node %u has no current cluster map yet; try again", n->config.id);
+    } else {
+        reply_error(req, KV_EBADREQUEST,
+                    "keep_ttl, or ttl_ms on incr or cas, needs feature level %d, the "
+                    "cluster has %u; run: kvctl cluster upgrade",
+                    LEVEL_API, n->map.level);
+    }
+    return true;
+}

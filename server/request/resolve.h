@@ -1,0 +1,25 @@
+/* server/request/resolve.h - options that the receiving node resolves or checks.
+ *
+ * A range's `prefix` becomes its bounds, and `idem` without `stamp` gets a stamp. The
+ * message is rewritten, so other nodes receive only what every version understands.
+ *
+ * The stamp is chosen once per request. Every copy that nodes send to each other has
+ * that stamp, and is refused once the stored result may have expired. A client's own
+ * retry gets a new stamp, so it is deduplicated only while the result is stored.
+ *
+ * Threads: loop thread. */
+#ifndef KV_SERVER_REQUEST_RESOLVE_H
+#define KV_SERVER_REQUEST_RESOLVE_H
+
+#include "server/request/request.h"
+
+/* Updates req->rpc and req->message of a request that has just been decoded. Returns 0,
+ * KV_ENOMEM, or KV_EBADREQUEST or KV_ETOOLARGE with *out_error. */
+KV_MUST_CHECK int resolve_options(const struct node *n, struct request *req,
+                                  struct rpc_error *out_error);
+
+/* Completes the request with an error, and returns true, if it has TTL options that
+ * need LEVEL_API and this node's map is below that level. */
+bool resolve_refuse_ttl_options(const struct node *n, struct request *req);
+
+#endif
