@@ -27,7 +27,7 @@
  *   QUORUM_ANSWER      [id, group, replica, applied, pending, term, rev, config_index,
  *                      before_index, is_committed, config (bin), before (bin),
  *                      value (bin) or nil, key_rev]; without a state to show, only
- *                      the first three
+ *                      the first three; from LEVEL_API on also redis_pending, ttl_ms
  *   HASHES             [[group, index, hash]...], from LEVEL_MEMBERS on
  *   MAP                [map (bin)], rpc/map.h; to nodes that speak LEVEL_MEMBERS
  *   STATUS             [epoch, missed, is_full, [[group, flags, w, bytes, copied,
@@ -231,7 +231,10 @@ struct peer_quorum_answer {
     bool found;
     struct kv_bytes value;
     uint64_t key_rev;
+    raft_index redis_pending; /* `pending` with expiry; >= applied. 0: not sent. */
+    uint64_t ttl_ms;          /* What remains; 0: no TTL; or PEER_QUORUM_EXPIRED. */
 };
+#define PEER_QUORUM_EXPIRED UINT64_MAX
 void peer_quorum_answer_encode(struct buf *b, const struct peer_quorum_answer *a);
 KV_MUST_CHECK int peer_quorum_answer_decode(struct rpc_decoder *d, struct kv_bytes body,
                                             struct peer_quorum_answer *out);

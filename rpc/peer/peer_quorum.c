@@ -55,7 +55,7 @@ int peer_quorum_ask_decode(struct rpc_decoder *d, struct kv_bytes body,
 
 void peer_quorum_answer_encode(struct buf *b, const struct peer_quorum_answer *a)
 {
-    pack_array(b, a->ok ? ANSWER_FIELDS : ANSWER_FIELDS_NO);
+    pack_array(b, a->ok ? ANSWER_FIELDS + 2 * !!a->redis_pending : ANSWER_FIELDS_NO);
     pack_uint(b, a->id);
     pack_uint(b, a->group);
     pack_uint(b, a->replica);
@@ -73,13 +73,18 @@ void peer_quorum_answer_encode(struct buf *b, const struct peer_quorum_answer *a
     pack_config(b, &a->before);
     pack_bin_or_nil(b, a->found, a->value);
     pack_uint(b, a->key_rev);
+    if (a->redis_pending != 0) {
+        pack_uint(b, a->redis_pending);
+        pack_uint(b, a->ttl_ms);
+    }
 }
 
 int peer_quorum_answer_decode(struct rpc_decoder *d, struct kv_bytes body,
                               struct peer_quorum_answer *out)
 {
     const msgpack_object *items;
-    int rc = peer_unpack_array(d, body, ANSWER_FIELDS, &items);
+    bool has_ttl = peer_unpack_array(d, body, ANSWER_FIELDS + 2, &items) == 0;
+    int rc = has_ttl ? 0 : peer_unpack_array(d, body, ANSWER_FIELDS, &items);
 
     *out = (struct peer_quorum_answer){.ok = rc == 0};
     if (rc != 0) {
@@ -108,6 +113,9 @@ int peer_quorum_answer_decode(struct rpc_decoder *d, struct kv_bytes body,
                    unpack_config(&items[11], &out->before) &&
                    (!out->found || (unpack_bytes(&items[12], &out->value) &&
                                     out->value.len <= KV_VALUE_BYTES_MAX)) &&
+                   (!has_ttl ||
+                    (unpack_uint(&items[14], UINT64_MAX, &out->redis_pending) &&
+                     unpack_uint(&items[15], UINT64_MAX, &out->ttl_ms))) &&
                    unpack_uint(&items[13], UINT64_MAX, &out->key_rev)
                ? 0
                : KV_EPROTO;
