@@ -6,6 +6,7 @@
  * older copy: the newest write may be in what it cannot read. Nor does it answer for a
  * slot that it lacks, or while its group is unsettled.
  */
+#include "rpc/feature_level.h"
 #include "rpc/peer/peer.h"
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
@@ -35,9 +36,29 @@ static void fill_config(const struct group *g, struct peer_quorum_answer *out)
     out->is_committed = view.is_committed;
 }
 
+/* For Redis clients a key is missing as soon as any entry from its expiry time on is
+ * applied, even if that entry does not touch the key. All unapplied entries therefore
+ * count as pending if the key expires by the last one, or if one of them may change the
+ * key's TTL. */
+static void fill_expiry(const struct group *g, uint64_t until_ms,
+                        struct peer_quorum_answer *out)
+{
+    uint64_t applied_ms = state_meta_get(g->st)->applied.time_ms;
+    bool may_expire = until_ms > applied_ms && until_ms <= raft_last(g->raft).time_ms;
+
+    out->redis_pending = may_expire || out->pending != 0 ? g->last.index : out->applied;
+    if (until_ms != 0 && until_ms <= applied_ms) {
+        out->ttl_ms = PEER_QUORUM_EXPIRED;
+    } else if (until_ms != 0) {
+        out->ttl_ms = until_ms - KV_MIN(until_ms - 1, group_time_ms(g));
+    }
+}
+
 void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *arena,
                          struct peer_quorum_answer *out)
 {
+    bool sends_ttl = g->node->map.level >= LEVEL_API;
+    struct ttl ttl = {0};
     struct row row;
     int rc;
 
@@ -47,6 +68,9 @@ void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *are
         return;
     }
     rc = state_get(g->st, ROW_KV, key, arena, &row);
+    if (rc == 0 && sends_ttl) {
+        rc = apply_ttl_find(&g->apply, key, arena, &ttl);
+    }
     if (rc != 0 && rc != KV_ENOTFOUND) {
         if (rc != KV_ENOMEM) {
             node_group_touch(g->node, g->id);
@@ -64,6 +88,9 @@ void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *are
     if (out->found) {
         out->value = row.value;
         out->key_rev = row.rev;
+    }
+    if (sends_ttl) {
+        fill_expiry(g, ttl.until_ms, out);
     }
     g->stats.reads++;
 }

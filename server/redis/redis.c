@@ -46,6 +46,8 @@ struct redis *redis_frontend(struct node *n)
     }
     frontend->node = n;
     frontend->ready_end = &frontend->ready;
+    frontend->asking_end = &frontend->asking;
+    frontend->sentinel_next_ms = UINT64_MAX;
     frontend->bytes_max = n->config.memory_bytes_max / 8;
     frontend->seed = n->env->ops->random(n->env);
     frontend->scripts.seed = frontend->channels.seed = frontend->patterns.seed =
@@ -145,6 +147,7 @@ void redis_free(struct redis *frontend)
     redis_scripts_free(frontend);
     redis_cursors_free(frontend);
     redis_channels_free(frontend);
+    kv_mem_free(frontend->sentinel);
     arena_close(&frontend->scratch);
     buf_close(&frontend->text);
     for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
@@ -470,6 +473,7 @@ static void call(struct redis_call *c)
         }
         frontend_commands[c->command - eval_commands](c);
     }
+    s->frontend->calls[c->command - eval_commands] += !c->is_deferred;
 }
 
 /* Calls the current command. Returns false if the command is deferred. */
@@ -556,9 +560,19 @@ static void session_flush(struct redis_session *s)
 void redis_flush(struct node *n)
 {
     struct redis *frontend = n->redis;
-    struct redis_session **end = frontend == NULL ? NULL : frontend->ready_end;
-    bool is_last = frontend == NULL;
+    struct redis_session **end;
+    bool is_last = false;
 
+    if (frontend == NULL) {
+        return;
+    }
+    if (frontend->asking != NULL) {
+        redis_cursors_tick(frontend);
+    }
+    if (n->now_ms >= frontend->sentinel_next_ms) {
+        redis_sentinel_tick(frontend);
+    }
+    end = frontend->ready_end;
     /* Sessions that wake during this pass run in the next one. */
     while (!is_last && frontend->ready != NULL &&
            frontend->loop_work <= REDIS_LOOP_WORK_MAX) {
@@ -575,9 +589,15 @@ void redis_flush(struct node *n)
 
 uint64_t redis_deadline_ms(const struct node *n)
 {
-    return n->redis != NULL && (n->redis->ready != NULL || n->redis->broadcast.len > 0)
+    const struct redis *frontend = n->redis;
+
+    if (frontend == NULL) {
+        return UINT64_MAX;
+    }
+    return frontend->ready != NULL || frontend->broadcast.len > 0
                ? 0
-               : UINT64_MAX;
+               : KV_MIN(frontend->sentinel_next_ms,
+                        redis_cursors_deadline_ms(frontend));
 }
 
 /* ---- invariants ---- */
@@ -629,5 +649,6 @@ void redis_check(const struct node *n, bool is_quiet)
     }
     KV_ASSERT(dedup <= taken); /* An id leaks if memory ran out on its release. */
     KV_ASSERT_IMPLIES(frontend->sessions == NULL, frontend->gathered_bytes == 0);
-    KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL);
+    KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL ||
+                                    frontend->asking != NULL);
 }

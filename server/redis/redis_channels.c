@@ -4,7 +4,9 @@
  * if the link fails. Nodes also exchange their subscriber counts, so that PUBLISH can
  * return the total. A frame's body is a sequence of records of three RESP items:
  *
- *   :kind  $name  $message        or        :kind  $name  :subscribers */
+ *   :kind  $name  $message        or        :kind  $name  :subscribers
+ *
+ * From LEVEL_API on, records of the first form also carry SCAN cursors. */
 #include "server/redis/redis_internal.h"
 
 #include "server/cluster/nodes.h"
@@ -131,6 +133,20 @@ static void record_begin(struct buf *b, uint8_t kind, struct kv_bytes name)
 {
     resp_int((struct resp_out){.buf = b}, kind);
     resp_bulk((struct resp_out){.buf = b}, name);
+}
+
+bool redis_record_send(struct node *n, uint32_t node, enum channel_kind kind,
+                       struct kv_bytes name, struct kv_bytes message)
+{
+    struct buf b;
+    bool is_sent;
+
+    buf_init(&b, KV_PEER_BODY_BYTES_MAX);
+    record_begin(&b, (uint8_t)kind, name);
+    resp_bulk((struct resp_out){.buf = &b}, message);
+    is_sent = b.error == 0 && peers_channels(n, node, buf_bytes(&b));
+    buf_close(&b);
+    return is_sent;
 }
 
 static void count_write(struct buf *b, const struct channel *ch)
@@ -302,6 +318,18 @@ void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
     }
 }
 
+bool redis_deliver_here(struct redis *frontend, struct kv_bytes name,
+                        struct kv_bytes message)
+{
+    const struct channel *ch =
+        name_table_find(&frontend->channels, CHANNEL_PLAIN, name);
+
+    if (ch != NULL && message.len > 0) {
+        channel_deliver(frontend, ch, name, name, message);
+    }
+    return ch != NULL && ch->here > 0;
+}
+
 static uint32_t publish(struct redis *frontend, enum channel_kind kind,
                         struct kv_bytes name, struct kv_bytes message)
 {
@@ -361,11 +389,16 @@ int redis_channels_take(struct node *n, uint32_t from, struct kv_bytes body)
 
         if (!resp_next(&body, &kind) || !resp_next(&body, &name) ||
             !resp_next(&body, &what) || kind.type != ':' || kind.number < 0 ||
-            kind.number > CHANNEL_KINDS || name.type != '$' ||
+            kind.number > CHANNEL_CURSOR_REPLY || name.type != '$' ||
             name.text.len > EVAL_CHANNEL_BYTES_MAX || what.number < 0 ||
             what.number >
                 (what.type == '$' ? KV_VALUE_BYTES_MAX : REDIS_CHANNELS_MAX)) {
             rc = KV_EPROTO;
+        } else if (kind.number > CHANNEL_KINDS) {
+            rc = what.type != '$'
+                     ? KV_EPROTO
+                     : redis_cursor_take(frontend, from, (enum channel_kind)kind.number,
+                                         name.text, what.text);
         } else if (kind.number == CHANNEL_KINDS) {
             node_forget(frontend, position);
         } else if (what.type == '$') {
@@ -441,6 +474,9 @@ static bool subscribe(struct redis_session *s, enum channel_kind kind,
     ch->first = sub;
     name_table_add(&s->subscriptions, &sub->named);
     subscription_count(sub, 1);
+    if (kv_bytes_equal(name, kv_bytes_str(REDIS_SWITCH_CHANNEL))) {
+        s->frontend->sentinel_next_ms = s->frontend->node->now_ms;
+    }
     return true;
 }
 

@@ -52,6 +52,7 @@ void redis_cmd_reset(struct redis_call *c)
     s->is_3 = false;
     s->db = 0;
     s->max_age_ms = 0;
+    s->is_quorum = false;
     s->name[0] = '\0';
     resp_simple(c->out, "RESET");
 }
@@ -60,21 +61,29 @@ void redis_cmd_reset(struct redis_call *c)
 void redis_cmd_kvd(struct redis_call *c)
 {
     enum rpc_method method = redis_lock_method(c->a);
+    bool is_quorum = redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "quorum");
     int64_t ms = 0;
 
     if (method != RPC_UNKNOWN) {
         redis_lock_command(c, method);
-    } else if ((redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
+    } else if (is_quorum && c->n->map_known && c->n->map.level < LEVEL_API) {
+        resp_error(c->out,
+                   "ERR KVD LEVEL quorum needs feature level %d, the cluster has %u; "
+                   "run: kvctl cluster upgrade",
+                   LEVEL_API, c->n->map.level);
+    } else if (is_quorum ||
+               (redis_sub_is(c, "level", 3) && resp_is(c->a.v[2], "linearizable")) ||
                (redis_sub_is(c, "level", 4) && resp_is(c->a.v[2], "stale") &&
                 resp_parse_int(c->a.v[3], &ms) && ms >= 1 && ms <= KV_OPTION_MS_MAX)) {
         c->s->max_age_ms = (uint32_t)ms;
+        c->s->is_quorum = is_quorum;
         redis_cmd_ok(c);
     } else {
         resp_error(
             c->out,
             "ERR KVD takes REV key, ONCE name command..., LOCK name owner ttl-ms "
             "[WAIT ms], RENEW name token, UNLOCK name token, FENCE lock token "
-            "command..., LEVEL stale ms, or LEVEL linearizable");
+            "command..., LEVEL stale ms, LEVEL quorum, or LEVEL linearizable");
     }
 }
 

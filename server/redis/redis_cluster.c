@@ -4,7 +4,13 @@
  * Any node serves any key, so the topology only spreads the clients: each reachable
  * node appears as a master without replicas that owns one range of slots. The ring's
  * real ranges would number thousands. For Sentinel, each node names itself as the
- * master. */
+ * master.
+ *
+ * Some Sentinel clients, such as JedisSentinelPool, change nodes only on a
+ * +switch-master message. Any node may be some client's master, so each node announces
+ * each failure of a peer to its own subscribers, once. The new master in the message is
+ * the announcing node: that agrees with its reply to SENTINEL, and it is the only node
+ * that it knows to reach a majority. */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
@@ -17,6 +23,18 @@
 enum {
     /* A node that is silent this long is omitted; the others share its slots. */
     TOPOLOGY_SILENT_MS = 1500,
+    SENTINEL_POLL_MS = 250,
+    SENTINEL_CONFIRM_MS = 500,
+};
+
+/* The peers that clients may use as their master: all that were reachable and have not
+ * been announced since. They are copies, because a removed node leaves the map. */
+struct redis_sentinel {
+    uint32_t count;
+    struct sentinel_peer {
+        struct map_node node;
+        uint64_t seen_ms; /* When it was last reachable, or a majority was not. */
+    } peers[KV_NODES_MAX];
 };
 
 struct topology {
@@ -44,7 +62,8 @@ const struct map_node *redis_own_address(const struct node *n, struct map_node *
     return m != NULL ? m : space;
 }
 
-static struct topology topology_of(const struct node *n)
+/* Returns the nodes that have been silent for less than `silent_ms`. */
+static struct topology topology_within(const struct node *n, uint64_t silent_ms)
 {
     struct topology f = {0};
     uint32_t all = 0, reachable = 0;
@@ -54,7 +73,7 @@ static struct topology topology_of(const struct node *n)
         bool counts =
             !m->is_reader && (m->state == MAP_HERE || m->state == MAP_LEAVING);
         bool is_reachable =
-            m->state != MAP_JOINING && peers_silent_ms(n, m->id) < TOPOLOGY_SILENT_MS;
+            m->state != MAP_JOINING && peers_silent_ms(n, m->id) < silent_ms;
 
         all += counts;
         reachable += counts && is_reachable;
@@ -64,6 +83,11 @@ static struct topology topology_of(const struct node *n)
     }
     f.is_up = 2 * reachable > all;
     return f;
+}
+
+static struct topology topology_of(const struct node *n)
+{
+    return topology_within(n, TOPOLOGY_SILENT_MS);
 }
 
 static uint32_t first_slot(const struct topology *f, uint32_t i)
@@ -197,6 +221,71 @@ void redis_cmd_cluster(struct redis_call *c)
 }
 
 /* ---- SENTINEL ---- */
+
+static void sentinel_note(struct redis_sentinel *s, const struct map_node *m,
+                          uint64_t now_ms)
+{
+    uint32_t i = 0;
+
+    while (i < s->count && s->peers[i].node.id != m->id) {
+        i++;
+    }
+    if (i < KV_NODES_MAX) {
+        s->peers[i] = (struct sentinel_peer){*m, now_ms};
+        s->count = KV_MAX(s->count, i + 1);
+    }
+}
+
+static void sentinel_announce(struct redis *frontend, const struct map_node *failed)
+{
+    struct map_node space;
+    const struct map_node *own = redis_own_address(frontend->node, &space);
+    char text[2 * KV_HOST_BYTES_MAX + 32];
+
+    (void)snprintf(text, sizeof text, "mymaster %s %u %s %u", failed->host,
+                   failed->client_port, own->host, own->client_port);
+    (void)redis_deliver_here(frontend, kv_bytes_str(REDIS_SWITCH_CHANNEL),
+                             kv_bytes_str(text));
+}
+
+/* To an isolated node its peers fall silent one after the other, and after the
+ * partition they return one after the other. A peer therefore counts as failed only if
+ * a majority was heard at least SENTINEL_CONFIRM_MS after it became unreachable. */
+void redis_sentinel_tick(struct redis *frontend)
+{
+    const struct node *n = frontend->node;
+    struct topology f = topology_of(n);
+    bool was_paused = n->now_ms - frontend->sentinel_next_ms > SENTINEL_POLL_MS;
+    struct redis_sentinel *s;
+
+    if (!redis_deliver_here(frontend, kv_bytes_str(REDIS_SWITCH_CHANNEL),
+                            kv_bytes(NULL, 0))) {
+        frontend->sentinel_next_ms = UINT64_MAX;
+        kv_mem_free(frontend->sentinel);
+        frontend->sentinel = NULL;
+        return;
+    }
+    frontend->sentinel_next_ms = n->now_ms + SENTINEL_POLL_MS;
+    s = frontend->sentinel != NULL ? frontend->sentinel : kv_mem_zalloc(sizeof *s);
+    frontend->sentinel = s;
+    for (uint32_t i = 0; s != NULL && i < f.count; i++) {
+        if (f.nodes[i]->id != n->config.id) {
+            sentinel_note(s, f.nodes[i], n->now_ms);
+        }
+    }
+    for (uint32_t i = s == NULL ? 0 : s->count; i > 0; i--) {
+        struct sentinel_peer *p = &s->peers[i - 1];
+        uint64_t confirm_ms = p->seen_ms + SENTINEL_POLL_MS + SENTINEL_CONFIRM_MS;
+
+        if (!f.is_up || was_paused || n->phase != NODE_RUNNING) {
+            p->seen_ms = n->now_ms;
+        } else if (n->now_ms > confirm_ms &&
+                   topology_within(n, n->now_ms - confirm_ms).is_up) {
+            sentinel_announce(frontend, &p->node);
+            *p = s->peers[--s->count];
+        }
+    }
+}
 
 static void sentinel_describe(struct redis_call *c, const struct map_node *m,
                               const char *name, const char *flags, uint32_t others)

@@ -32,13 +32,24 @@ static struct redis_part *blocking_part_find(const struct redis_session *s,
     return NULL;
 }
 
+/* Returns true if the command is to be a quorum read. It must need nothing but the rows
+ * and remaining TTLs of the keys that it names. */
+static bool is_quorum_read(const struct redis_call *c)
+{
+    return c->s->is_quorum && !c->is_write && c->command->key_first != 0 &&
+           (c->command->flags & CMD_R) != 0 &&
+           strcmp(c->command->family, "bloom") != 0 &&
+           strstr(c->command->name, "expiretime") == NULL;
+}
+
 static bool may_join(const struct redis_call *c, const struct redis_part *p,
                      struct eval_head head)
 {
     return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
            ((p->head.flags ^ head.flags) & EVAL_RESP3) == 0 &&
-           p->max_age_ms == c->s->max_age_ms && p->count < REDIS_PART_COMMANDS_MAX &&
-           c->raw.len > 0 && p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
+           p->is_quorum == is_quorum_read(c) && p->max_age_ms == c->s->max_age_ms &&
+           p->count < REDIS_PART_COMMANDS_MAX && c->raw.len > 0 &&
+           p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
 }
 
 /* Adds a command to the batch of `p`. Returns false if memory runs out. */
@@ -85,6 +96,7 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
     p->head.flags |= EVAL_FREES;
     p->is_alone = is_alone;
     p->max_age_ms = s->max_age_ms;
+    p->is_quorum = is_quorum_read(c);
     p->count = p->own = 1;
     eval_head_encode(&p->body, &head);
     c->is_deferred = false;
@@ -107,6 +119,7 @@ struct redis_part *redis_fetch(struct redis_call *c, uint16_t slot)
         p->join = JOIN_FETCH;
         p->head.flags = 0;
         p->max_age_ms = 0;
+        p->is_quorum = false;
         p->count = p->own = 0;
         c->s->is_waiting = true;
     }

@@ -97,6 +97,25 @@ static void info_node(struct redis_call *c)
     }
 }
 
+/* As in Redis, plain INFO omits this section. Exporters require the time fields. */
+static void info_commands(struct redis_call *c)
+{
+    const uint64_t *calls = c->s->frontend->calls;
+
+    if ((!is_named(c, "commandstats") && !is_named(c, "all") &&
+         !is_named(c, "everything")) ||
+        !section(c, "commandstats", "Commandstats")) {
+        return;
+    }
+    for (uint32_t i = 0; i < eval_commands_count; i++) {
+        if (calls[i] > 0) {
+            redis_print(c->out.buf,
+                        "cmdstat_%s:calls=%llu,usec=0,usec_per_call=0.00\r\n",
+                        eval_commands[i].name, (unsigned long long)calls[i]);
+        }
+    }
+}
+
 /* Returns the size of the keys and values in this node's replicas. */
 static uint64_t rows_bytes(const struct node *n)
 {
@@ -140,6 +159,7 @@ void redis_cmd_info(struct redis_call *c)
     if (section(c, "replication", "Replication")) {
         redis_print(c->out.buf, "role:master\r\nconnected_slaves:0\r\n");
     }
+    info_commands(c);
     if (section(c, "cluster", "Cluster")) {
         redis_print(c->out.buf, "cluster_enabled:1\r\n");
     }

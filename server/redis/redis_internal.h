@@ -44,6 +44,7 @@ enum {
     REDIS_PATTERNS_BYTES_MAX = 128 * 1024, /* Every message is matched against them. */
     REDIS_KEY_PATTERNS_MAX = 64, /* Every key change is matched against them. */
     REDIS_SCANS_MAX = 16384,     /* SCAN cursors per node. */
+    REDIS_SCANS_TAKEN_MAX = 256,
 };
 
 /* How a part's reply is used. */
@@ -81,8 +82,9 @@ struct redis_part {
     bool is_last; /* The last part of a joined reply. */
     bool is_write;
     bool returns_values;
-    bool is_alone; /* No other command may join the batch. */
-    bool is_own;   /* See request_run.is_own. */
+    bool is_alone;  /* No other command may join the batch. */
+    bool is_quorum; /* All commands are quorum reads. */
+    bool is_own;    /* See request_run.is_own. */
     struct eval_head head;
     uint32_t count; /* Top-level commands in `body` that have no reply yet. */
     uint32_t own;   /* How many of the first commands reply through this part. */
@@ -101,13 +103,21 @@ enum channel_kind {
     CHANNEL_PATTERN,
     CHANNEL_SHARD,
     CHANNEL_KINDS,
+    /* Records of a CHANNELS frame that are not about channels (redis_walk.c). */
+    CHANNEL_CURSOR_ASK,
+    CHANNEL_CURSOR_REPLY,
 };
+
+/* The position of each command in eval_commands is below this. */
+#define REDIS_COUNT_ONE(...) "x"
+#define REDIS_COMMANDS_COUNT (sizeof(EVAL_COMMANDS(REDIS_COUNT_ONE)) - 1)
 
 struct channel;
 struct redis_lock_call;
 struct redis_walk;
 struct redis_cursor;
 struct redis_script;
+struct redis_sentinel;
 
 struct redis_session {
     struct redis *frontend;
@@ -124,6 +134,7 @@ struct redis_session {
     /* The client's settings. */
     bool is_3;
     uint8_t db;
+    bool is_quorum;      /* KVD LEVEL quorum */
     uint32_t max_age_ms; /* KVD LEVEL stale; 0 if reads are linearizable. */
 
     /* Queued commands, from `in_at` on. A record is u32 length, u8 kind, bytes. */
@@ -202,6 +213,10 @@ struct redis {
 
     struct redis_cursor **cursors; /* REDIS_SCANS_MAX entries, or NULL. */
     uint32_t cursor_next;
+    /* Entries whose scans have gone on at other nodes. They are reused first. */
+    uint16_t cursors_taken[REDIS_SCANS_TAKEN_MAX];
+    uint32_t cursors_taken_count;
+    struct redis_walk *asking, **asking_end; /* Wait for a position; oldest first. */
     struct redis_walk *key_count_walk;
     uint64_t key_count_next_ms;
     uint64_t keys[EVAL_DATABASES]; /* The latest key counts, for INFO. */
@@ -217,6 +232,10 @@ struct redis {
     uint64_t synced_nodes;  /* A bitmap by position: have all local counts. */
     uint64_t sync_retry_ms; /* The earliest next attempt to sync the others. */
     bool had_subscribers;
+
+    struct redis_sentinel *sentinel;      /* NULL before the first use; owned. */
+    uint64_t sentinel_next_ms;            /* UINT64_MAX while nobody is subscribed. */
+    uint64_t calls[REDIS_COMMANDS_COUNT]; /* For INFO commandstats. */
 };
 
 /* One call of the current command's handler. */
@@ -328,6 +347,13 @@ void redis_scripts_free(struct redis *frontend);
 void redis_key_count_refresh(struct redis_call *c, bool waits);
 void redis_walk_free(struct redis_walk *w);
 void redis_cursors_free(struct redis *frontend);
+/* Processes a CHANNEL_CURSOR_* record from `node`. Returns 0 or KV_EPROTO. */
+KV_MUST_CHECK int redis_cursor_take(struct redis *frontend, uint32_t node,
+                                    enum channel_kind kind, struct kv_bytes name,
+                                    struct kv_bytes position);
+/* Restarts the scans whose position has not arrived by redis_cursors_deadline_ms(). */
+void redis_cursors_tick(struct redis *frontend);
+uint64_t redis_cursors_deadline_ms(const struct redis *frontend);
 
 /* ---- redis_channels.c ---- */
 
@@ -335,6 +361,13 @@ void redis_cursors_free(struct redis *frontend);
 void redis_reauthorize(void *session);
 void redis_unsubscribe_all(struct redis_session *s);
 void redis_channels_free(struct redis *frontend);
+/* Sends one record to one peer. Returns false if it was not sent. */
+bool redis_record_send(struct node *n, uint32_t node, enum channel_kind kind,
+                       struct kv_bytes name, struct kv_bytes message);
+/* Delivers `message`, unless it is empty, to the clients of this node that subscribe to
+ * the channel by name. Returns false if there are none. */
+bool redis_deliver_here(struct redis *frontend, struct kv_bytes name,
+                        struct kv_bytes message);
 /* Delivers a keyspace notification to the local subscribers of `name` and of matching
  * keyspace patterns, if they may watch `key`. */
 void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
@@ -347,6 +380,10 @@ bool redis_is_keyspace_name(struct kv_bytes name);
 
 /* ---- redis_cluster.c ---- */
 
+#define REDIS_SWITCH_CHANNEL "+switch-master"
+
+/* Announces failed nodes on REDIS_SWITCH_CHANNEL. Call at sentinel_next_ms. */
+void redis_sentinel_tick(struct redis *frontend);
 /* Writes the Redis node id: 40 hex digits and a NUL. */
 void redis_node_name(const struct node *n, uint32_t node, char out[41]);
 /* Returns this node's client address, which may be stored in `space`. */

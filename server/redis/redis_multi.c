@@ -76,13 +76,21 @@ void redis_multi_queue(struct redis_call *c)
 {
     struct redis_session *s = c->s;
     size_t mark = buf_mark(&s->multi);
+    struct kv_bytes no_op =
+        kv_bytes_str("unwatch"); /* In a batch it only replies OK. */
+    bool is_select = resp_is(c->a.v[0], "select");
+    int64_t db;
 
-    if (c->command->carry_out == NULL) {
+    if (is_select && (!resp_parse_int(c->a.v[1], &db) || db != s->db)) {
+        resp_error(
+            c->out,
+            "ERR a transaction cannot change the database; send SELECT before MULTI");
+    } else if (!is_select && c->command->carry_out == NULL) {
         resp_error(c->out, "ERR Command not allowed inside a transaction");
     } else if (!keys_fit(c)) {
         resp_error(c->out, CROSSSLOT);
     } else {
-        resp_command(&s->multi, c->all);
+        resp_command(&s->multi, is_select ? (struct resp_args){&no_op, 1} : c->all);
         if (input_charge(c, &s->multi, mark)) {
             s->multi_count++;
             s->multi_writes |= c->is_write || resp_is(c->a.v[0], "publish");

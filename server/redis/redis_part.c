@@ -320,6 +320,7 @@ static void part_end(struct redis_part *p)
         next->is_write = p->is_write;
         next->returns_values = p->returns_values;
         next->max_age_ms = p->max_age_ms;
+        next->is_quorum = p->is_quorum;
         next->state = PART_PARKED;
         s->parked++;
     }
@@ -509,6 +510,9 @@ static void part_send(struct redis_part *p)
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
         part_number(s->frontend, p, o);
+    } else if (p->is_quorum) {
+        o->level = RPC_QUORUM;
+        o->has |= RPC_OPT_BIT(RPC_OPT_level);
     } else if (p->max_age_ms > 0) {
         o->level = RPC_STALE;
         o->max_age_ms = p->max_age_ms;

@@ -3,6 +3,7 @@
 
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
+#include "server/request/eval_quorum.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/redis/eval/eval.h"
@@ -69,7 +70,8 @@ void eval_request_submit(struct node *n, struct request *req)
             req, KV_EBADREQUEST,
             "%s is reserved for nodes; connect a Redis client to this port instead",
             name);
-    } else if (req->rpc.options.level == RPC_QUORUM ||
+    } else if ((req->rpc.options.level == RPC_QUORUM &&
+                req->origin != REQ_FROM_REDIS) ||
                req->rpc.options.level == RPC_SESSION) {
         reply_error(req, KV_EBADREQUEST,
                     "%s supports only the consistency levels linearizable and stale",
@@ -83,7 +85,11 @@ void eval_request_submit(struct node *n, struct request *req)
     } else {
         req->slot = head.slot;
         req->run.frees = (head.flags & EVAL_FREES) != 0;
-        router_submit(n, req);
+        if (req->rpc.options.level == RPC_QUORUM) {
+            eval_quorum_submit(n, req);
+        } else {
+            router_submit(n, req);
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 #include "common/util/idmap.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
+#include "server/request/eval_quorum.h"
 #include "server/request/quorum_rule.h"
 #include "server/request/reply.h"
 #include "server/warm.h"
@@ -19,7 +20,7 @@ struct quorum_target {
     bool was_asked; /* Ever. */
     bool has_answered;
     struct quorum_answer answer;
-    uint64_t rev, term;
+    uint64_t rev, term, ttl_ms;
     bool found;
     uint8_t *value; /* [owned] */
     size_t value_len, value_cap;
@@ -141,13 +142,15 @@ static void answer_take(struct quorums *qs, struct quorum *q,
                         const struct peer_quorum_answer *a)
 {
     struct quorum_target *t = target_of(q, a->replica);
+    bool is_redis = request_is_redis_batch(q->req);
 
     if (t == NULL) {
         return;
     }
     t->is_asked = false;
     t->has_answered = false;
-    if (!a->ok || map_group_is_unsettled(&q->req->node->map, a->group)) {
+    if (!a->ok || (is_redis && a->redis_pending == 0) ||
+        map_group_is_unsettled(&q->req->node->map, a->group)) {
         return;
     }
     if (a->value.len > t->value_cap) {
@@ -167,11 +170,12 @@ static void answer_take(struct quorums *qs, struct quorum *q,
     t->found = a->found;
     t->rev = a->rev;
     t->term = a->term;
+    t->ttl_ms = a->ttl_ms;
     t->has_answered = true;
     t->answer = (struct quorum_answer){
         .replica = a->replica,
         .applied = a->applied,
-        .pending = a->pending,
+        .pending = is_redis ? a->redis_pending : a->pending,
         .config_index = a->config_index,
         .before_index = a->before_index,
         .config = a->config,
@@ -184,6 +188,7 @@ static void answer_take(struct quorums *qs, struct quorum *q,
 static void reply_from(struct node *n, struct quorum *q, const struct quorum_target *t)
 {
     struct request *req = q->req;
+    uint64_t ttl_ms = t->ttl_ms;
     struct reply_result r = {
         .at = {.group = req->group,
                .node = t->node,
@@ -198,9 +203,11 @@ static void reply_from(struct node *n, struct quorum *q, const struct quorum_tar
     if (arena_copy(&req->arena, kv_bytes(t->value, t->value_len), &r.value) != 0) {
         reply_error(quorum_end(n->quorums, q), KV_EBUSY,
                     "no memory for the value; try again");
-        return;
+    } else if (request_is_redis_batch(req)) {
+        eval_quorum_take(n, quorum_end(n->quorums, q), &r, ttl_ms);
+    } else {
+        reply_result(quorum_end(n->quorums, q), &r);
     }
-    reply_result(quorum_end(n->quorums, q), &r);
 }
 
 /* ---- asks that wait ---- */

@@ -37,7 +37,8 @@ KV_MUST_CHECK int quorums_new(struct quorums **out);
 /* Ends what is under way. */
 void quorums_free(struct quorums *qs);
 
-/* Takes a get of level quorum; it is answered here, now or later. */
+/* Takes a get of level quorum; it is answered here, now or later. The result for a
+ * Redis batch goes to eval_quorum_take(). */
 void quorum_submit(struct node *n, struct request *req);
 
 /* Another node asks (its process' nonce), or answered. */

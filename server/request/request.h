@@ -21,6 +21,7 @@
 #include "storage/store.h"
 
 struct audit_note;
+struct eval_quorum;
 struct node;
 struct reply_result;
 struct change;
@@ -69,12 +70,13 @@ struct read_defaults {
 /* A Redis command batch (server/redis/eval/eval.h), in the request's arena. */
 struct request_run {
     struct kv_bytes body;
-    bool frees;                /* It only deletes. */
-    bool is_own;               /* It touches only the front end's internal keys. */
-    uint32_t count;            /* Evaluated: so many commands, */
-    struct kv_bytes answers;   /* with these answers, */
-    struct kv_bytes published; /* and these messages for channels. */
-    struct kv_bytes audit;     /* As eval_result.audit. */
+    bool frees;                 /* It only deletes. */
+    bool is_own;                /* It touches only the front end's internal keys. */
+    uint32_t count;             /* Evaluated: so many commands, */
+    struct kv_bytes answers;    /* with these answers, */
+    struct kv_bytes published;  /* and these messages for channels. */
+    struct kv_bytes audit;      /* As eval_result.audit. */
+    struct eval_quorum *quorum; /* The rows read so far (eval_quorum.h), or NULL. */
 };
 
 /* The leader's validation of a request's fences (server/group/group_fence.c). */
