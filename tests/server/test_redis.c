@@ -279,6 +279,30 @@ static void broken_input_closes_after_the_earlier_replies(void **state)
     }
 }
 
+static void an_inline_command_with_a_nul_is_a_protocol_error(void **state)
+{
+    static const char line[] = "set k \0v\n";
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    net_send(net, c, line, sizeof line - 1);
+    assert_has(hear(net, c, 1), "-ERR Protocol error: a control character");
+    assert_asks(net_connect(net, 1), "get k", "_");
+}
+
+static void info_counts_each_command_once(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    assert_asks(c, "get a\nmulti\nget a\nexec\nkeys *", "_ +OK +QUEUED *1 _ *0");
+    assert_has(
+        ask(net, c, "info commandstats"),
+        "cmdstat_get:calls=2,usec=0,usec_per_call=0.00\r\ncmdstat_keys:calls=1,");
+    assert_has(ask(net, c, "info all"), "cmdstat_info:calls=1,");
+    assert_null(strstr(ask(net, c, "info"), "cmdstat_"));
+}
+
 static void a_browser_cannot_send_commands(void **state)
 {
     static const char *const heads[] = {"POST / HTTP/1.1", "GET /k HTTP/1.1",
@@ -329,6 +353,7 @@ static void multi_is_all_or_nothing(void **state)
                    "because of previous errors");
         assert_asks(c, "get a", "2");
     }
+    assert_asks(c, "multi\nselect 1\nincr a\nexec", "+OK +QUEUED +QUEUED *2 +OK :3");
 }
 
 static void watch_notices_each_change_by_either_protocol(void **state)
@@ -571,6 +596,8 @@ REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(what_is_too_large_is_refused_and_the_connection_lives),
                  REDIS_TEST(broken_input_closes_after_the_earlier_replies),
                  REDIS_TEST(a_browser_cannot_send_commands),
+                 ALONE_TEST(an_inline_command_with_a_nul_is_a_protocol_error),
+                 ALONE_TEST(info_counts_each_command_once),
                  REDIS_TEST(what_a_client_has_sent_before_it_went_is_done),
                  REDIS_TEST(multi_is_all_or_nothing),
                  REDIS_TEST(watch_notices_each_change_by_either_protocol),

@@ -166,8 +166,12 @@ static void client_info_counts_each_kind_of_subscription(void **state)
 
 static void frames_that_no_node_writes_are_refused(void **state)
 {
-    static const char *const bodies[] = {":0\r\n$1\r\na\r\n", ":4\r\n$1\r\na\r\n:1\r\n",
+    static const char *const bodies[] = {":0\r\n$1\r\na\r\n",
+                                         ":4\r\n$1\r\na\r\n:1\r\n",
                                          ":0\r\n:1\r\n:1\r\n",
+                                         ":4\r\n$1\r\na\r\n$0\r\n\r\n",
+                                         ":5\r\n$8\r\n12345678\r\n$1\r\na\r\n",
+                                         ":6\r\n$8\r\n12345678\r\n$0\r\n\r\n",
                                          ":0\r\n$1\r\na\r\n:-1\r\n"};
     struct net *net = *state;
 

@@ -83,8 +83,10 @@ static void info_without_a_section_has_them_all(void **state)
             len += (size_t)snprintf(titles + len, sizeof titles - len, "%.*s",
                                     (int)strcspn(at + 1, "\r"), at + 1);
         }
-        assert_string_equal(titles, " Server Clients Stats Memory Persistence "
-                                    "Replication Cluster Keyspace");
+        assert_formatted(
+            titles,
+            " Server Clients Stats Memory Persistence Replication%s Cluster Keyspace",
+            i % 2 == 1 ? " Commandstats" : "");
     }
 }
 
