@@ -42,8 +42,9 @@ static const char *const type_schemas[] = {
     [FIELD_INT] = INT,  [FIELD_BOOL] = BOOL,   [FIELD_LIST] = LIST("{}"),
 };
 
-#define OPERATIONS LIST(TUPLE("[get, key], [put, key, value, ttl_ms?], [del, key], " \
-    "[incr, key, delta], [range, begin, end, limit?] or [add, prefix, value, ttl_ms?]"))
+#define OPERATIONS LIST(TUPLE("[get, key], [put, key, value, ttl_ms?, keep_ttl?], " \
+    "[del, key], [incr, key, delta, ttl_ms?, keep_ttl?], " \
+    "[range, begin, end, limit?] or [add, prefix, value, ttl_ms?]"))
 
 /* The fields about which more is known than their type. */
 static const char *const field_schemas[][2] = {

@@ -159,6 +159,11 @@ static void converts_parameters_and_options(void **state)
     assert_true(!q.has_expected && q.has_replacement);
     assert_int_equal(post("kv.incr", "{'key':'k','delta':-9007199254740993}"), 0);
     assert_true(q.delta == -9007199254740993);
+    assert_int_equal(post("kv.incr", "{'key':'k','ttl_ms':5,'keep_ttl':true}"), 0);
+    assert_true(q.options.ttl_ms == 5 && q.options.keep_ttl);
+    assert_int_equal(post("kv.range", "{'prefix':'p/','begin':'p/7'}"), 0);
+    assert_bytes(q.options.prefix_bytes, "p/");
+    assert_bytes(q.begin, "p/7");
     assert_int_equal(post("kv.touch", "{'key':'k','ttl_ms':7}"), 0);
     assert_int_equal(q.count, 7);
     assert_int_equal(post("kv.add", "{'prefix':'{q}','value':'v'}"), 0);
@@ -189,6 +194,9 @@ static void destructive_parameters_have_no_default(void **state)
     assert_refused(post("kv.delrange", ""), "field begin is missing");
     assert_refused(post("kv.delrange", "{'begin':'a'}"), "field end is missing");
     assert_refused(post("kv.delrange", "{'end':'a'}"), "field begin is missing");
+    assert_refused(post("kv.delrange", "{'prefix':null}"), "field begin is missing");
+    assert_refused(post("kv.delrange", "{'prefix':false}"), "field prefix must be");
+    assert_int_equal(post("kv.delrange", "{'prefix':'p/'}"), 0);
     assert_int_equal(post("kv.delrange", "{'begin':null,'end':null}"), 0);
     assert_refused(post("kv.cas", "{'key':'k','expected':'a'}"),
                    "field new is missing");
