@@ -1,6 +1,7 @@
 /* rpc/pack.h - msgpack-c's packer writing straight into a struct buf.
  *
- * Private to rpc/. Errors stay in the buffer (sticky), so no call returns anything.
+ * Only for rpc/ and server/http/. Errors stay in the buffer (sticky), so no call
+ * returns anything.
  *
  * Threads:  one owner at a time.
  */

@@ -1,6 +1,6 @@
 /* rpc/unpack.h - msgpack-c's objects read strictly: each getter checks the type.
  *
- * Private to rpc/. Only messages that rpc/scan.h has let through come here. Bytes are
+ * Only for rpc/ and server/http/. Messages must have passed rpc/scan.h. Bytes are
  * views into the message, msgpack-c does not copy them.
  *
  * Threads:  a decoder has one owner at a time.
