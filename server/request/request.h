@@ -137,6 +137,7 @@ struct request {
     bool is_wide;     /* A transaction of several slots, */
     bool is_cross;    /* and of several groups (coordinator.h). */
     bool is_local;    /* A read that this replica answers without leading. */
+    bool may_resend;  /* A deduplicated write that the router sends to a new leader. */
     bool may_be_held; /* A write that is sent again: another node may have done it. */
     uint64_t deadline_ms; /* On the node's clock. */
     uint64_t begin_us;

@@ -149,7 +149,7 @@ static void back_off(struct node *n, struct request *req)
 
 static void answer_may_be_held(struct request *req)
 {
-    if (request_is_redis_batch(req)) {
+    if (request_is_redis_batch(req) || req->may_resend) {
         reply_error(
             req, KV_EUNKNOWN,
             "group %u: no reply before the deadline; read the key to see whether the "
@@ -563,6 +563,7 @@ static bool may_repeat(const struct request *req)
     return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
            req->rpc.method == RPC_TXN_PREPARE || req->rpc.method == RPC_TXN_END ||
            req->rpc.method == RPC_MOVE_STEP || req->rpc.method == RPC_MOVE_REPORT ||
+           req->may_resend ||
            (req->origin == REQ_FROM_REDIS && req->rpc.options.session != 0);
 }
 
