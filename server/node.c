@@ -37,6 +37,7 @@
 #include "server/request/range.h"
 #include "server/request/request_stats.h"
 #include "server/request/router.h"
+#include "server/http/http.h"
 #include "server/redis/redis.h"
 #include "server/redis/eval/eval.h"
 #include "server/stages.h"
@@ -194,8 +195,8 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : history_disk_new(n, &n->history_disk);
     rc = rc != 0 ? rc
-                 : conns_new(&redis_protocol, n->config.max_connections, memory / 4,
-                             &n->conns);
+                 : conns_new(&redis_protocol, &http_protocol, n->config.max_connections,
+                             memory / 4, &n->conns);
     rc = rc != 0 ? rc : auth_new(n, &n->auth);
     rc = rc != 0 ? rc : peers_new(n, &n->peers);
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);
@@ -328,6 +329,7 @@ void node_free(struct node *n)
     peers_free(n->peers);
     conns_free(n->conns);
     redis_free(n->redis);
+    http_free(n->http);
     eval_free(n->run);
     auth_free(n->auth);
     watches_free(n->watches);
@@ -498,6 +500,7 @@ uint64_t node_deadline_ms(const struct node *n)
     first = KV_MIN(first, leader_cache_deadline_ms(n));
     first = KV_MIN(first, conns_deadline_ms(n->conns));
     first = KV_MIN(first, redis_deadline_ms(n));
+    first = KV_MIN(first, http_deadline_ms(n));
     first = KV_MIN(first, auth_deadline_ms(n));
     first = KV_MIN(first, disk_deadline_ms(n->disk));
     first = KV_MIN(first, bootstrap_deadline_ms(n));
@@ -537,6 +540,7 @@ static void turn_settle(struct node *n)
 
     for (pass = 0; busy && pass < NODE_PASSES_MAX && n->phase != NODE_HALTED; pass++) {
         redis_flush(n);
+        http_flush(n);
         busy = router_flush(n);
         busy = node_groups_flush(n) || busy;
         if (n->phase != NODE_HALTED) {

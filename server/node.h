@@ -140,6 +140,7 @@ struct crosses;
 struct deadlock;
 struct auth;
 struct redis;
+struct http;
 struct eval;
 struct stages;
 struct diag_collect;
@@ -276,6 +277,7 @@ struct node {
     struct times *times;             /* server/times.c: what time it is in them */
     struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */
+    struct http *http;   /* server/http/: NULL until a client speaks HTTP */
     struct eval *run;    /* server/redis/eval/: NULL until a batch is evaluated */
     struct request_pool *requests;
     struct request_stats *request_stats;

@@ -132,7 +132,10 @@ static int on_alpn(SSL *ssl, const uint8_t **out, uint8_t *out_len, const uint8_
                                                                     : ALPN_CLIENT);
 
     (void)unused;
-    if (found == NULL && t->role == TLS_SERVES_HTTP) {
+    if (found == NULL && t->role != TLS_SERVES_NODES) {
+        found = alpn_find(kv_bytes(list, len), ALPN_HTTP);
+    }
+    if (found == NULL && t->role != TLS_SERVES_NODES) {
         found = alpn_find(kv_bytes(list, len), ALPN_HTTP_OLD);
     }
     if (found == NULL) {

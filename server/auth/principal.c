@@ -399,6 +399,16 @@ bool principal_is_plain(const struct principal *g)
            g->auth->node->config.auth == RPC_AUTH_REQUIRED;
 }
 
+bool principal_has_tls(const struct principal *g)
+{
+    return g != NULL && g->from.is_tls;
+}
+
+bool principal_has_certificate(const struct principal *g)
+{
+    return g != NULL && g->from.name.kind != TLS_NOBODY;
+}
+
 bool principal_is_outside(const struct principal *g)
 {
     return g != NULL &&

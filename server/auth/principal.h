@@ -52,7 +52,7 @@ struct login_error {
 
 /* Returns 0, an error for the client, or KV_EAGAIN while a password is being hashed. In
  * that case `hello` is held and later passed to the hook hello_resume; if it is NULL,
- * the Redis session is woken instead. */
+ * the Redis or HTTP session is woken instead. */
 KV_MUST_CHECK int principal_login(struct principal *g, struct kv_bytes user,
                                   struct kv_bytes secret, struct request *hello,
                                   struct login_error *out_error);
@@ -72,6 +72,8 @@ KV_MUST_CHECK int principal_admit_lease(struct principal *g,
 /* Returns true if the client has no TLS although authentication is required. Such a
  * client receives a single error. */
 bool principal_is_plain(const struct principal *g);
+bool principal_has_tls(const struct principal *g);
+bool principal_has_certificate(const struct principal *g);
 /* Returns true if the client must log in before it is served. */
 bool principal_is_outside(const struct principal *g);
 /* Returns true while the client's password is being hashed. None of its further

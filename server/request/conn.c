@@ -1,7 +1,7 @@
 /* server/request/conn.c - clients' connections: messages in, replies out, all bounded.
  *
- * The first byte says which protocol it is. What the others say is known to conn_rpc.c
- * alone, or to server/redis/.
+ * The first byte selects the protocol; the first line if it may be an HTTP request.
+ * conn_rpc.c, server/redis/ and server/http/ interpret the bytes.
  *
  * Input: bytes are scanned where they lie; only the rest of a message that did not
  * arrive whole is copied. A message that finds no memory is scanned to its end
@@ -58,7 +58,8 @@ struct conn {
 };
 
 struct conns {
-    const struct conn_protocol *resp;
+    const struct conn_protocol *resp, *http;
+    struct buf response; /* On its way to conn_protocol.reply(). */
     struct idmap table;
     struct conn *dirty;
     struct conn *partial_head, *partial_tail;
@@ -75,8 +76,8 @@ struct conns {
 
 /* ---- life ---- */
 
-int conns_new(const struct conn_protocol *resp, uint32_t connections_max,
-              size_t memory_bytes_max, struct conns **out)
+int conns_new(const struct conn_protocol *resp, const struct conn_protocol *http,
+              uint32_t connections_max, size_t memory_bytes_max, struct conns **out)
 {
     struct conns *cs = kv_mem_zalloc(sizeof(*cs));
 
@@ -88,6 +89,8 @@ int conns_new(const struct conn_protocol *resp, uint32_t connections_max,
         return KV_ENOMEM;
     }
     cs->resp = resp;
+    cs->http = http;
+    buf_init(&cs->response, KV_RESPONSE_BYTES_MAX);
     cs->input_bytes_max = memory_bytes_max / 2;
     cs->output_bytes_max = memory_bytes_max - memory_bytes_max / 2;
     *out = cs;
@@ -121,6 +124,7 @@ void conns_free(struct conns *cs)
         conn_release(cs, c);
     }
     idmap_close(&cs->table);
+    buf_close(&cs->response);
     while (cs->spare_count > 0) {
         buf_close(&cs->spare[--cs->spare_count]);
     }
@@ -360,7 +364,7 @@ struct buf *conn_reply_begin(struct node *n, const struct request *req)
         return NULL;
     }
     KV_ASSERT(c->magic == CONN_MAGIC);
-    return conn_out(n->conns, c);
+    return c->protocol->reply != NULL ? &n->conns->response : conn_out(n->conns, c);
 }
 
 bool conn_reply_has_room(const struct node *n, const struct request *req)
@@ -391,7 +395,8 @@ struct buf *conn_notify_begin(struct node *n, uint64_t conn)
         (c->queued > 0 && cs->stats.output_bytes > cs->output_bytes_max / 2)) {
         return NULL;
     }
-    return conn_out(cs, c);
+    return c->protocol->notify != NULL ? c->protocol->notify(c->session)
+                                       : conn_out(cs, c);
 }
 
 void conn_reply_end(struct node *n, const struct request *req, int code)
@@ -407,12 +412,45 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
     }
     KV_ASSERT(c->inflight > 0);
     c->inflight--;
+    if (c->protocol->reply != NULL) {
+        c->protocol->reply(c->session, req, buf_bytes(&cs->response));
+        if (cs->response.cap > CONN_SPARE_BYTES_MAX) {
+            buf_close(&cs->response);
+        }
+        buf_reset(&cs->response);
+    }
     if (c->is_paused && !c->is_closing && conn_has_room(c)) {
         cs->resumable++;
     }
 }
 
 /* ---- MessagePack-RPC ---- */
+
+static int submit(struct conn *c, struct kv_bytes message, bool may_resend,
+                  struct rpc_error *out_error)
+{
+    struct node *n = c->node;
+    struct request *req = admission_admit(n, message, out_error);
+
+    if (req == NULL) {
+        n->conns->stats.busy++;
+        return KV_EBUSY;
+    }
+    req->origin = REQ_FROM_CONN;
+    req->conn = c->id;
+    req->defaults = &c->reads;
+    req->principal = c->principal;
+    req->may_resend = may_resend;
+    c->inflight++;
+    n->hooks->dispatch(n, req);
+    return 0;
+}
+
+int conn_submit(struct node *n, uint64_t conn, struct kv_bytes message, bool may_resend,
+                struct rpc_error *out_error)
+{
+    return submit(idmap_find(&n->conns->table, conn), message, may_resend, out_error);
+}
 
 static int rpc_feed(void *session, const uint8_t *data, size_t len, size_t *out_part,
                     bool *io_drops)
@@ -445,7 +483,6 @@ static bool rpc_execute(void *session, struct kv_bytes message)
     struct conn *c = session;
     struct node *n = c->node;
     struct rpc_error error;
-    struct request *req;
     bool is_request;
 
     if (conn_rpc_check(message, &is_request) != 0) {
@@ -454,18 +491,10 @@ static bool rpc_execute(void *session, struct kv_bytes message)
     if (!is_request) {
         return true;
     }
-    req = admission_admit(n, message, &error);
-    if (req == NULL) {
-        n->conns->stats.busy++;
+    if (submit(c, message, false, &error) != 0) {
         rpc_dropped(c, error.text);
         return true;
     }
-    req->origin = REQ_FROM_CONN;
-    req->conn = c->id;
-    req->defaults = &c->reads;
-    req->principal = c->principal;
-    c->inflight++;
-    n->hooks->dispatch(n, req);
     if (c->principal != NULL && principal_is_plain(c->principal)) {
         conn_finish(n, c->id, false);
     }
@@ -641,6 +670,56 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     return true;
 }
 
+/* Returns false if the protocol's session cannot be created. */
+static bool conn_speak(struct node *n, struct conn *c, const struct conn_protocol *p,
+                       struct kv_bytes first)
+{
+    void *session = p->open(n, c->id, c->principal);
+
+    conn_rpc_keep_head(&c->rpc, first);
+    if (session == NULL) {
+        conn_finish(n, c->id, false);
+        return false;
+    }
+    c->protocol = p;
+    c->session = session;
+    return true;
+}
+
+/* Selects the protocol. `GET ` begins both an HTTP request and an inline Redis command,
+ * so such input waits in c->in until its first line is complete. */
+static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data)
+{
+    struct conns *cs = n->conns;
+    bool has_waited = c->in.len > 0;
+    bool is_kept = !has_waited || conn_append(cs, c, data.data, data.len);
+    struct kv_bytes first = has_waited ? buf_bytes(&c->in) : data;
+    int rc = cs->http->detect(first);
+    struct buf waiting;
+
+    if (rc == KV_EAGAIN && !has_waited) {
+        is_kept = conn_append(cs, c, data.data, data.len);
+    }
+    if (!is_kept) {
+        conn_finish(n, c->id, false);
+        return;
+    }
+    if (rc == KV_EAGAIN) {
+        partial_begin(n, c);
+        return;
+    }
+    c->has_spoken = true;
+    partial_end(cs, c);
+    waiting = c->in;
+    cs->stats.input_bytes -= waiting.cap;
+    buf_init(&c->in, waiting.max);
+    if (!resp_begins(first.data[0]) ||
+        conn_speak(n, c, rc == 0 ? cs->http : cs->resp, first)) {
+        conn_feed(n, c, first.data, first.len);
+    }
+    buf_close(&waiting);
+}
+
 void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
 {
     struct conns *cs = n->conns;
@@ -654,18 +733,10 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     principal_prefetch(c->principal);
     kv_prefetch(c->session, c->protocol->prefetch_bytes);
     cs->stats.bytes_in += len;
-    if (!c->has_spoken && len > 0 && resp_begins(data[0])) {
-        void *session = cs->resp->open(n, id, c->principal);
-
-        conn_rpc_keep_head(&c->rpc, kv_bytes(data, len));
-        if (session == NULL) {
-            conn_finish(n, id, false);
-            return;
-        }
-        c->protocol = cs->resp;
-        c->session = session;
+    if (!c->has_spoken && len > 0) {
+        conn_first_data(n, c, kv_bytes(data, len));
+        return;
     }
-    c->has_spoken |= len > 0;
     if (c->is_paused && c->in.len > 0 && !c->is_partial) {
         conn_keep_rest(n, c, data, len); /* Behind what waits already. */
         return;
@@ -757,7 +828,7 @@ static bool conn_send(struct node *n, struct conn *c)
     if (c->protocol->drained != NULL) {
         c->protocol->drained(c->session);
     }
-    if (conn_is_full(c)) {
+    if (!c->protocol->pauses_on_input && conn_is_full(c)) {
         conn_pause(n, c);
         cs->look_ms = KV_MIN(cs->look_ms, n->now_ms + 1); /* It may all be gone then. */
     }

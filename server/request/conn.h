@@ -27,10 +27,13 @@ enum {
     CONN_PARTIAL_MS_MAX = 30 * 1000,
 };
 
-/* A wire protocol of the client port: MessagePack-RPC (conn.c) or RESP (server/redis/).
- * conn.c owns the buffers and their limits; the protocol finds messages and executes
- * them. `session` is the protocol's state for one connection. */
+/* A wire protocol of the client port: MessagePack-RPC (conn.c), RESP (server/redis/) or
+ * HTTP (server/http/). conn.c owns the buffers and their limits; the protocol finds
+ * messages and executes them. `session` is the protocol's state for one connection. */
 struct conn_protocol {
+    /* HTTP only: examines the first bytes of a connection. Returns 0 if they are of
+     * this protocol, KV_EPROTO if not, or KV_EAGAIN if they are too few to tell. */
+    int (*detect)(struct kv_bytes first);
     /* Creates the session; returns NULL if memory runs out. Unused for MessagePack-RPC,
      * whose session is the connection itself. */
     void *(*open)(struct node *n, uint64_t conn, struct principal *principal);
@@ -57,19 +60,29 @@ struct conn_protocol {
     /* Backpressure: reading stops when is_full() and resumes when has_room(). */
     bool (*is_full)(const void *session);
     bool (*has_room)(const void *session);
+    /* Reading stops only when input arrives for a full session, so that a disconnect is
+     * noticed while a request waits. */
+    bool pauses_on_input;
     /* The client may have read some of its output. May be NULL. */
     void (*drained)(void *session);
     /* The client's permissions may have changed, or its login may have completed. May
      * be NULL. */
     void (*reauthorize)(void *session);
+
+    /* For a protocol that translates MessagePack-RPC; otherwise NULL. reply() gets the
+     * response to conn_submit(), which is empty if memory ran out; it must not submit a
+     * request. notify() returns the buffer for watch events, or NULL if it is full. */
+    void (*reply)(void *session, const struct request *req, struct kv_bytes response);
+    struct buf *(*notify)(void *session);
 };
 
 /* ---- life ---- */
 
 /* Makes the table of connections. memory_bytes_max bounds all their input buffers
  * together, and all their unread output. `resp` serves connections whose first byte
- * begins a RESP command. 0 or KV_ENOMEM. */
-KV_MUST_CHECK int conns_new(const struct conn_protocol *resp, uint32_t connections_max,
+ * begins a RESP command, unless `http` detects them. 0 or KV_ENOMEM. */
+KV_MUST_CHECK int conns_new(const struct conn_protocol *resp,
+                            const struct conn_protocol *http, uint32_t connections_max,
                             size_t memory_bytes_max, struct conns **out);
 void conns_free(struct conns *cs);
 
@@ -107,8 +120,13 @@ void conn_reply_end(struct node *n, const struct request *req, int code);
  * it has gone. */
 struct buf *conn_notify_begin(struct node *n, uint64_t conn);
 
-/* ---- Redis clients (server/redis/); the conn must be there ---- */
+/* ---- Redis and HTTP clients; the conn must be there ---- */
 
+/* Executes a MessagePack-RPC request on behalf of the client. The protocol's reply() is
+ * called once, possibly before this function returns, unless the client disconnects.
+ * `may_resend` is as in struct request. Returns 0, or KV_EBUSY with *out_error set. */
+KV_MUST_CHECK int conn_submit(struct node *n, uint64_t conn, struct kv_bytes message,
+                              bool may_resend, struct rpc_error *out_error);
 /* Where answers are appended; they go out at the turn's end. */
 struct buf *conn_resp_out(struct node *n, uint64_t conn);
 /* Bytes that it has not read yet. *out_is_tight: it should get no more, since all

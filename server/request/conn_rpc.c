@@ -79,10 +79,13 @@ const char *conn_rpc_guess_protocol(const struct conn_rpc *r)
         {"\x16\x03", "TLS\" next=\"disable TLS in the client, or start kvd with --tls"},
         {"PROXY ", "the PROXY protocol\" next=\"turn it off in the proxy"},
         {"\r\n\r\n", "the PROXY protocol\" next=\"turn it off in the proxy"},
-        {"GET ", "HTTP\" next=\"connect to the --http port"},
-        {"HEAD", "HTTP\" next=\"connect to the --http port"},
-        {"POST", "HTTP\" next=\"connect to the --http port"},
-        {"PRI ", "HTTP/2 or gRPC\" next=\"use MessagePack-RPC or a Redis client"},
+        {"GET ", "HTTP\" next=\"see docs/http.md"},
+        {"HEAD", "HTTP\" next=\"see docs/http.md"},
+        {"POST", "HTTP\" next=\"see docs/http.md"},
+        {"PUT ", "HTTP\" next=\"see docs/http.md"},
+        {"DELETE ", "HTTP\" next=\"see docs/http.md"},
+        {"PRI ",
+         "HTTP/2 or gRPC\" next=\"use HTTP/1.1, MessagePack-RPC or a Redis client"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {

@@ -6,8 +6,8 @@
 
 #include "common/base/err.h"
 #include "server/auth/auth.h"
+#include "server/http/http_basic.h"
 #include "server/uv/uv_env.h"
-#include "common/tls/base64.h"
 #include "common/tls/secret.h"
 
 /* Returns the descriptor, for getpeername() only; -1 if the connection is closed. */
@@ -129,48 +129,15 @@ void uv_http_received(struct uv_http_conn *c, struct kv_bytes bytes)
 
 /* ---- Basic authentication ---- */
 
-/* Decodes "Basic dXNlcjpzZWNyZXQ=" to "user:secret". Returns the length, or 0 if the
- * header is malformed. */
-static size_t basic_decode(const struct uv_http_conn *c,
-                           uint8_t out[UV_HTTP_LOGIN_BYTES])
-{
-    size_t at = strlen("Basic "), end = c->login_bytes, len = 0;
-    char padded[UV_HTTP_LOGIN_BYTES];
-
-    if (end < at || end > UV_HTTP_LOGIN_BYTES ||
-        strncasecmp(c->login, "Basic ", at) != 0) {
-        return 0;
-    }
-    while (at < end && c->login[at] == ' ') {
-        at++;
-    }
-    while (end > at && strchr("= \t", c->login[end - 1]) != NULL) {
-        end--;
-    }
-    /* Some clients omit the padding. */
-    memset(padded, '=', sizeof padded);
-    memcpy(padded, c->login + at, end - at);
-    if (!base64_decode(kv_bytes(padded, (end - at + 3) / 4 * 4), out,
-                       UV_HTTP_LOGIN_BYTES, &len)) {
-        len = 0;
-    }
-    secret_wipe(padded, sizeof padded);
-    return len;
-}
-
 static int credentials_check(struct uv_http_conn *c, const struct env_from *from)
 {
-    uint8_t text[UV_HTTP_LOGIN_BYTES];
-    size_t len = basic_decode(c, text);
-    const uint8_t *colon = len > 0 ? memchr(text, ':', len) : NULL;
+    uint8_t text[HTTP_LOGIN_BYTES];
     struct kv_bytes user = {0}, secret = {0};
     int rc = KV_EDENIED;
 
-    if (colon != NULL) {
-        user = kv_bytes(text, (size_t)(colon - text));
-        secret = kv_bytes(colon + 1, len - user.len - 1);
-    }
-    if (colon != NULL || c->login_bytes == 0) {
+    if (c->login_bytes == 0 ||
+        (c->login_bytes <= sizeof c->login &&
+         http_basic_decode(kv_bytes(c->login, c->login_bytes), text, &user, &secret))) {
         uv_env_touch(c->http->e);
         rc = auth_http(c->http->e->node, from, user, secret);
     }

@@ -216,6 +216,18 @@ struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
                                            w->parts_count, ws->token));
 }
 
+bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_pos,
+                           bool *out_is_behind)
+{
+    const struct watch *w = idmap_find(&n->watches->by_conn, conn);
+
+    if (w != NULL) {
+        *out_pos = watch_token(n->watches, w);
+        *out_is_behind = w->list != WATCH_IDLE;
+    }
+    return w != NULL;
+}
+
 void watch_told(struct watches *ws, struct watch *w)
 {
     for (uint32_t i = 0; i < w->parts_count; i++) {

@@ -75,6 +75,12 @@ uint64_t watches_deadline_ms(const struct node *n);
 /* Watches that cover the group. */
 uint32_t watches_of_group(const struct node *n, group_id group);
 
+/* Gets the current position of a connection's only watch, which is valid until the next
+ * call into this module. *out_is_behind: the watch has more to send. Returns false if
+ * the connection has no watch. */
+bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_pos,
+                           bool *out_is_behind);
+
 struct watches_stats {
     uint32_t open;
     uint32_t behind;        /* Not told everything yet. */

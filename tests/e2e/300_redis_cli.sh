@@ -119,15 +119,13 @@ manual() {
 ok "the manual's fenced writes give the results that it shows" manual "Locks and fenced writes"
 is "and leave the second holder's value" 2 ctl get total
 
-# curl exits 52 for an empty reply and 56 for a reset. A node executes what it has read
-# before it closes, so a later write to the same key through that node is ordered after it.
+# The node responds with 404 and closes the connection. It executes what it has read before
+# it closes, so a later write to the same key through that node is ordered after it.
 browser() {
-  curl -s --noproxy '*' --http0.9 -m 60 -X "$1" --data-binary $'\r\nSET '"$1"$' done\r\n' \
-    "http://127.0.0.1:$(client_port 1)/"
-  case $? in
-    52 | 56) redis_at 1 setnx "$1" untouched ;;
-    *) echo "not closed" ;;
-  esac
+  local status
+  status=$(curl -s --noproxy '*' -m 60 -o /dev/null -w '%{http_code}' -X "$1" \
+    --data-binary $'\r\nSET '"$1"$' done\r\n' "http://127.0.0.1:$(client_port 1)/")
+  if [ "$status" = 404 ]; then redis_at 1 setnx "$1" untouched; else echo "status $status"; fi
 }
 is "a POST with commands in its body does nothing" 1 browser POST
 is "nor does a GET" 1 browser GET

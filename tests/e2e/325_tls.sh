@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/325_tls.sh - TLS with openssl, curl and Python; certificate reloads; enabling TLS node by node.
 . "$(dirname "$0")/lib.sh"
-plan 44
+plan 45
 
 certs=$work/prod
 pids=()
@@ -66,7 +66,8 @@ ok "TLS 1.1 is refused" says "alert protocol version" shake "$port" -tls1_1 -cip
 ok "a cipher that is no AEAD is refused" says "alert handshake failure" shake "$port" -tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256
 ok "a wrong name is seen" says "hostname mismatch" shake "$port" -verify_hostname db9.example
 ok "ALPN kvd is taken" says "ALPN protocol: kvd$" shake "$port" -alpn h2,kvd
-ok "a browser's ALPN gets an alert" says "no application protocol" shake "$port" -alpn h2,http/1.1
+ok "and HTTP/1.1" says "ALPN protocol: http/1.1$" shake "$port" -alpn h2,http/1.1
+ok "another protocol's ALPN gets an alert" says "no application protocol" shake "$port" -alpn h2
 renegotiate() { s_client "$port" -tls1_2 < <(echo R; sleep 20); }
 ok "no renegotiation" says "no renegotiation" renegotiate
 talk() { printf 'PING\r\nQUIT\r\n' | s_client "$port" -ign_eof -cert "$certs/root/tls.crt" -key "$certs/root/tls.key" "$@"; }

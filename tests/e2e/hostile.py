@@ -78,7 +78,7 @@ def request(params_bytes, method=b"kv.get"):
 # ---- client port ----
 
 def other_protocols():
-    refused(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+    refused(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
     s = connect(CLIENT)  # Who begins TLS is told in TLS that there is none: a fatal alert.
     send(s, b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + b"\0" * 200)
     assert ending(s).startswith(b"\x15\x03\x03\x00\x02\x02")

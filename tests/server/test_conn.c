@@ -212,7 +212,7 @@ static void closes_on_other_protocols_first_bytes(void **state)
 {
     struct net *net = *state;
 
-    expect_closed(net, "GET / HTTP/1.1\r\n\r\n", 18);
+    expect_closed(net, "PRI * HTTP/2.0\r\n\r\n", 18);
     expect_closed(net, "\x16\x03\x01\x02", 4);
     expect_closed(net, "{\"get\":1}\n", 10);
     expect_closed(net, "\x00\x00\x00\x00", 4);

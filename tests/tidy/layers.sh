@@ -21,7 +21,7 @@ done | awk '
     if (file ~ /^server\/node(_stop|_check|_request|_methods)?\.c/) return 2
     if (file ~ /^server\/admin\//) return 3
     if (file ~ /^server\/redis\/eval\//) return 7
-    if (file ~ /^server\/redis\//) return 4
+    if (file ~ /^server\/(redis|http)\//) return 4
     if (file ~ /^server\/watch\//) return 5
     if (file ~ /^server\/apply\//) return 8
     return 6

@@ -1,0 +1,27 @@
+/* server/http/http.h - the HTTP front end's interface to the rest of the node.
+ *
+ * The front end translates each HTTP request on the client port into one
+ * MessagePack-RPC request of the same connection, and the response into JSON.
+ * Permissions, auditing, limits and metrics are therefore those of native clients.
+ *
+ * It is allocated when the first HTTP client connects. Until then these functions
+ * return immediately.
+ *
+ * Threads:  loop thread.
+ * Source:   RFC 9110, RFC 9112; docs/http.md. */
+#ifndef KV_SERVER_HTTP_HTTP_H
+#define KV_SERVER_HTTP_HTTP_H
+
+#include "server/request/conn.h"
+
+extern const struct conn_protocol http_protocol;
+
+/* Call after all connections are closed. */
+void http_free(struct http *frontend);
+
+/* Continues the sessions that have work or whose timer has expired. */
+void http_flush(struct node *n);
+/* Returns when http_flush() has work, or UINT64_MAX. */
+uint64_t http_deadline_ms(const struct node *n);
+
+#endif

@@ -1,0 +1,359 @@
+/* server/http/http_call.c - submits a request to the node and converts its response.
+ *
+ * A write that another node executes gets a session and a sequence number, unless the
+ * client has supplied its own or an idempotency key. The router can then resend the
+ * write to a new leader, and the group applies it at most once (diss. §6.3).
+ *
+ * A session has at most one write in flight per slot. Groups store one receipt per slot
+ * and session, so the first write of each slot uses session 0. Only transactions and
+ * concurrent writes of one slot need further sessions. */
+#include "server/http/http_internal.h"
+
+#include <stdio.h>
+
+#include "common/base/hash.h"
+#include "rpc/slot.h"
+#include "server/group/group.h"
+#include "server/http/openapi.h"
+#include "server/request/subrequest.h"
+#include "server/times.h"
+
+#define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
+
+enum {
+    CALL_WATCH_WAIT_MS = 30 * 1000, /* Default of wait_ms. */
+    CALL_DEDUP_BYTES = 64,          /* Of the options session, seq and stamp. */
+    CALL_DEDUP_MAX = KV_SLOTS + KV_CONNECTIONS_MAX,
+};
+
+/* ---- deduplication ---- */
+
+/* The request that was written to frontend->spare replaces frontend->message. */
+static void message_replace(struct http *frontend)
+{
+    struct buf before = frontend->message;
+
+    frontend->message = frontend->spare;
+    frontend->spare = before;
+    frontend->message.error =
+        before.error != 0 ? before.error : frontend->message.error;
+    http_buf_reset(&frontend->spare);
+}
+
+static void option_add(struct http *frontend, const char *name, uint64_t value)
+{
+    if (frontend->message.error == 0) {
+        rpc_option_add(&frontend->spare, buf_bytes(&frontend->message), name, value);
+        message_replace(frontend);
+    }
+}
+
+/* Returns an unused index: that of `slot`, or else the lowest one from KV_SLOTS on.
+ * Returns CALL_DEDUP_MAX if there is none. */
+static uint32_t dedup_find(const struct http *frontend, uint32_t slot)
+{
+    const uint64_t *used = frontend->dedup_used;
+
+    if ((used[slot / 64] >> (slot % 64) & 1) == 0) {
+        return slot;
+    }
+    for (uint32_t word = KV_SLOTS / 64; word < CALL_DEDUP_MAX / 64; word++) {
+        if (used[word] != UINT64_MAX) {
+            return word * 64 + (uint32_t)__builtin_ctzll(~used[word]);
+        }
+    }
+    return CALL_DEDUP_MAX;
+}
+
+static void dedup_release(struct http_session *s)
+{
+    if (s->request.dedup != 0) {
+        uint32_t index = s->request.dedup - 1;
+
+        s->frontend->dedup_used[index / 64] &= ~((uint64_t)1 << (index % 64));
+        s->request.dedup = 0;
+    }
+}
+
+/* Receipts contain no values. */
+static bool needs_results(const struct rpc_request *q)
+{
+    bool needs = q->method == RPC_KV_GETSET;
+
+    for (int list = RPC_TXN_THEN; q->method == RPC_KV_TXN && list < RPC_TXN_LISTS_COUNT;
+         list++) {
+        for (uint32_t i = 0; i < q->txn[list].count; i++) {
+            struct rpc_txn_op op;
+
+            rpc_txn_op_get(&q->txn[list], i, &op);
+            needs |= op.verb != RPC_TXN_PUT && op.verb != RPC_TXN_DEL;
+        }
+    }
+    return needs;
+}
+
+/* Numbers the write `q` in frontend->message, unless this node leads its group: the
+ * client's connection then ends with the leader. */
+static void dedup_number(struct http_session *s, const struct rpc_request *q)
+{
+    struct http *frontend = s->frontend;
+    struct node *n = frontend->node;
+    uint32_t index = q->method == RPC_KV_TXN ? KV_SLOTS : slot_of(q->key);
+    const struct group *g =
+        index < KV_SLOTS && n->map_known ? node_group(n, n->map.slots[index]) : NULL;
+
+    index = dedup_find(frontend, index);
+    if ((g != NULL && group_is_leader(g)) || index == CALL_DEDUP_MAX ||
+        frontend->message.len > KV_REQUEST_BYTES_MAX - CALL_DEDUP_BYTES) {
+        return;
+    }
+    frontend->dedup_used[index / 64] |= (uint64_t)1 << (index % 64);
+    s->request.dedup = index + 1;
+    s->request.needs_results = needs_results(q);
+    if (frontend->stamp_at_ms != n->now_ms || frontend->stamp_ms == 0) {
+        frontend->stamp_at_ms = n->now_ms;
+        frontend->stamp_ms = times_latest_ms(n);
+    }
+    option_add(frontend, "session",
+               frontend->dedup_session + (index < KV_SLOTS ? 0 : index));
+    option_add(frontend, "seq", ++frontend->dedup_seq);
+    option_add(frontend, "stamp", frontend->stamp_ms);
+}
+
+/* Returns true if a numbered write was refused only because of its number or stamp, for
+ * example because the group's time differs from this node's. No copy of the write has
+ * been applied, or the error would be UNKNOWN (server/request/reply.c). */
+static bool dedup_is_refused(int code, struct kv_bytes text)
+{
+    static const char ahead[] = "stamp is";
+
+    return code == KV_ESESSION ||
+           (code == KV_EBUSY &&
+            memmem(text.data, text.len, ahead, strlen(ahead)) != NULL);
+}
+
+/* Schedules the write for another attempt without a number. */
+static void dedup_undo(struct http_session *s, const struct request *req)
+{
+    static const char *const names[] = {"session", "seq", "stamp"};
+    struct http *frontend = s->frontend;
+
+    buf_reset(&frontend->message);
+    buf_append_bytes(&frontend->message, req->message);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names) && frontend->message.error == 0; i++) {
+        rpc_option_strip(&frontend->spare, buf_bytes(&frontend->message), names[i]);
+        message_replace(frontend);
+    }
+    buf_append_bytes(&s->held, buf_bytes(&frontend->message));
+    s->held.error = frontend->message.error != 0 ? KV_ENOMEM : s->held.error;
+    http_buf_reset(&frontend->message);
+    s->state = HTTP_STATE_RESEND;
+    http_wake(s);
+}
+
+/* ---- requests ---- */
+
+static void submit(struct http_session *s, const struct buf *message, bool may_resend)
+{
+    struct rpc_error error;
+    int rc = message->error != 0 ? rpc_error_set(&error, KV_EBUSY,
+                                                 "no memory for the request; try again")
+                                 : 0;
+
+    s->state = HTTP_STATE_CALL;
+    rc = rc != 0 ? rc
+                 : conn_submit(s->frontend->node, s->conn, buf_bytes(message),
+                               may_resend, &error);
+    if (rc != 0) {
+        dedup_release(s);
+        http_refuse(s, 0, rc, "%s", error.text);
+    }
+}
+
+/* Completes and submits `q`, which is frontend->message decoded. */
+static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
+{
+    struct http *frontend = s->frontend;
+    struct rpc_options *o = &q->options;
+    bool is_deduplicated = (o->has & (BIT(session) | BIT(idem))) != 0;
+
+    if (s->request.is_raw && q->method == RPC_KV_GET &&
+        (o->has & (BIT(fence) | BIT(fill) | BIT(fill_ms))) != 0) {
+        http_refuse(
+            s, 0, KV_EBADREQUEST,
+            "GET takes neither fence nor fill options, because they change state; "
+            "use POST /v1/kv.get");
+        return;
+    }
+    if (q->method == RPC_KV_WATCH) {
+        s->request.pos_hash = kv_hash64(o->pos.data, o->pos.len);
+    } else if (q->method == RPC_KV_RANGE && (o->has & BIT(token)) == 0) {
+        o->has |= BIT(token); /* The result's token is where a watch can start. */
+        rpc_request_encode(&frontend->spare, q);
+        message_replace(frontend);
+    } else if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->wait_ms > 0) {
+        buf_append_bytes(&s->held, buf_bytes(&frontend->message));
+    } else if (rpc_method_is_once(q->method) && q->method != RPC_KV_DELRANGE &&
+               !is_deduplicated) {
+        dedup_number(s, q);
+    }
+    submit(s, &frontend->message, is_deduplicated || s->request.dedup != 0);
+}
+
+void http_call_begin(struct http_session *s, struct kv_bytes target,
+                     struct kv_bytes body)
+{
+    struct http *frontend = s->frontend;
+    struct buf *message = &frontend->message;
+    struct http_json_call call = {.method = s->request.method};
+    const uint8_t *mark = target.len > 0 ? memchr(target.data, '?', target.len) : NULL;
+    size_t key_len = mark != NULL ? (size_t)(mark - target.data) : target.len;
+    struct kv_bytes query = {0};
+    struct rpc_request q;
+    struct rpc_error error;
+    int rc;
+
+    if (call.method == RPC_UNKNOWN) {
+        openapi_write(&frontend->body);
+        http_respond_json(s, 200);
+        return;
+    }
+    if (mark != NULL) {
+        query = kv_bytes(mark + 1, target.len - key_len - 1);
+    }
+    rc = s->request.is_raw
+             ? http_json_raw_request(&call, kv_bytes(target.data, key_len), query, body,
+                                     message, &error)
+             : http_json_request(&call, body, message, &error);
+    buf_reset(&s->held);
+    s->request.wait_end_ms =
+        frontend->node->now_ms + (call.has_wait ? call.wait_ms : CALL_WATCH_WAIT_MS);
+    if (rc != 0) {
+        http_refuse(s, 0, rc, "%s", error.text);
+    } else if ((rc = rpc_request_decode(&frontend->decoder, buf_bytes(message), &q,
+                                        &error)) == 0) {
+        prepare_and_submit(s, &q);
+    } else {
+        message->error = rc == KV_ENOMEM ? rc : 0;
+        submit(s, message, false); /* The node refuses and counts it. */
+    }
+    http_buf_reset(message);
+}
+
+void http_call_resend(struct http_session *s)
+{
+    struct buf message = s->held;
+
+    buf_init(&s->held, message.max);
+    submit(s, &message, false);
+    buf_close(&message);
+}
+
+static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+/* An acquire that waits for 1 ms replaces the waiting request and then leaves the
+ * queue, as in redis_lock_cancel(). The waiting request has been authorized, because a
+ * denial would have completed it at once. */
+void http_call_cancel(struct http_session *s)
+{
+    struct node *n = s->frontend->node;
+    struct rpc_request q;
+    struct rpc_error error;
+
+    dedup_release(s);
+    if (s->state == HTTP_STATE_CALL && s->held.len > 0 &&
+        rpc_request_decode(&s->frontend->decoder, buf_bytes(&s->held), &q, &error) ==
+            0) {
+        q.options.wait_ms = 1;
+        q.options.deadline_ms = n->config.request_deadline_ms;
+        q.options.has |= BIT(deadline_ms);
+        subrequest_key(n, &q, n->now_ms + q.options.deadline_ms, cancel_on_done, NULL);
+    }
+}
+
+/* ---- responses ---- */
+
+static void respond_raw(struct http_session *s, const struct rpc_reply *reply)
+{
+    char headers[160];
+
+    if (!reply->found) {
+        buf_append_bytes(
+            &s->frontend->body,
+            kv_bytes_str("{\"error\":\"NOT_FOUND\",\"message\":\"the key does "
+                         "not exist\",\"outcome\":\"not_done\"}\n"));
+        http_respond_json(s, 404);
+        return;
+    }
+    (void)snprintf(headers, sizeof headers,
+                   "Content-Type: application/octet-stream\r\n"
+                   "Cross-Origin-Resource-Policy: same-origin\r\n"
+                   "Kvd-Revision: %llu\r\n",
+                   (unsigned long long)reply->rev);
+    http_respond(s, 200, headers, reply->value);
+}
+
+/* Handles the results that need more than a conversion. Returns false for others. */
+static bool result_handle(struct http_session *s, struct kv_bytes tail,
+                          bool is_numbered)
+{
+    const struct http_request *r = &s->request;
+    bool is_raw_get = r->is_raw && r->method == RPC_KV_GET;
+    struct rpc_reply reply;
+
+    if (r->method == RPC_KV_WATCH) {
+        s->state = HTTP_STATE_POLL;
+        http_wake(s);
+        return true;
+    }
+    if (!is_raw_get && !(is_numbered && rpc_method_tells_values(r->method))) {
+        return false;
+    }
+    if (rpc_reply_decode_tail(&s->frontend->decoder, tail, r->method, &reply) != 0) {
+        http_refuse(s, 0, is_raw_get ? KV_EBUSY : KV_EUNKNOWN,
+                    "no memory for the response");
+    } else if (is_raw_get) {
+        respond_raw(s, &reply);
+    } else if (reply.repeated && r->needs_results) {
+        http_refuse(s, 0, KV_EUNKNOWN,
+                    "the write was applied, but its results were lost with the leader; "
+                    "read the keys");
+    } else if (reply.repeated && r->method == RPC_KV_CAS && !reply.swapped &&
+               !reply.has_value && reply.rev != 0) {
+        http_refuse(s, 0, KV_ENOLEADER,
+                    "the compare was false, and the key's value was lost with the "
+                    "leader; try again");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void http_call_reply(void *session, const struct request *req, struct kv_bytes response)
+{
+    struct http_session *s = session;
+    bool is_numbered = s->request.dedup != 0;
+    struct kv_bytes tail, text = {0};
+    uint32_t msgid;
+    int code;
+
+    KV_ASSERT(s->state == HTTP_STATE_CALL);
+    dedup_release(s);
+    if (rpc_response_split(response, &msgid, &tail) != 0) {
+        http_refuse(s, 0, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
+                    "no memory for the response");
+        return;
+    }
+    code = rpc_tail_error(tail, &text);
+    if (is_numbered && dedup_is_refused(code, text)) {
+        dedup_undo(s, req);
+    } else if (code != 0 || !result_handle(s, tail, is_numbered)) {
+        http_respond_json(s,
+                          http_json_reply(s->request.method, tail, &s->frontend->body));
+    }
+}

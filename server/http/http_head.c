@@ -1,0 +1,380 @@
+/* server/http/http_head.c - parses a request's head, and decides whether to serve it.
+ *
+ * A web page can make a browser send requests to a node that has no authentication.
+ * Three checks stop it:
+ *
+ *   - Browsers send Origin with every request that is not GET or HEAD, and with every
+ *     cross-origin request whose response the page can read.
+ *   - They send Sec-Fetch-Site with every request to loopback or over TLS.
+ *   - With DNS rebinding a page has the node's origin, but Host is the page's name. TLS
+ *     needs no such check, because the node's certificate lacks that name.
+ *
+ * What remains is a GET whose response the page cannot read. It has no side effects
+ * (http_call.c). */
+#include "server/http/http_internal.h"
+
+#include <strings.h>
+
+#include "common/util/text.h"
+#include "server/audit/audit.h"
+#include "server/http/http_basic.h"
+
+static bool text_is(struct kv_bytes text, const char *word)
+{
+    return text.len == strlen(word) &&
+           (text.len == 0 || strncasecmp((const char *)text.data, word, text.len) == 0);
+}
+
+/* Removes `prefix` from the text. Returns false if the text does not begin with it. */
+static bool prefix_take(struct kv_bytes *io_text, const char *prefix)
+{
+    size_t len = strlen(prefix);
+
+    if (io_text->len < len || memcmp(io_text->data, prefix, len) != 0) {
+        return false;
+    }
+    *io_text = kv_bytes(io_text->data + len, io_text->len - len);
+    return true;
+}
+
+/* Returns the text before the first `stop`, without trailing white space. */
+static struct kv_bytes text_before(struct kv_bytes text, uint8_t stop)
+{
+    const uint8_t *at = text.len > 0 ? memchr(text.data, stop, text.len) : NULL;
+
+    text.len = at != NULL ? (size_t)(at - text.data) : text.len;
+    while (text.len > 0 &&
+           (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t')) {
+        text.len--;
+    }
+    return text;
+}
+
+/* ---- parsing ---- */
+
+int http_detect(struct kv_bytes first)
+{
+    static const char *const verbs[] = {"GET ",    "PUT ",     "POST ",
+                                        "DELETE ", "HEAD ",    "OPTIONS ",
+                                        "PATCH ",  "CONNECT ", "TRACE "};
+    static const char ending[] = " HTTP/1.";
+    const uint8_t *end;
+    size_t i = 0, len;
+
+    while (i < KV_ARRAY_COUNT(verbs) &&
+           memcmp(first.data, verbs[i], KV_MIN(first.len, strlen(verbs[i]))) != 0) {
+        i++;
+    }
+    if (i == KV_ARRAY_COUNT(verbs)) {
+        return KV_EPROTO;
+    }
+    end = memchr(first.data, '\n', KV_MIN(first.len, (size_t)HTTP_HEAD_BYTES_MAX));
+    if (end == NULL) { /* No Redis key is as long as the limit. */
+        return first.len < HTTP_HEAD_BYTES_MAX ? KV_EAGAIN : 0;
+    }
+    len = (size_t)(end - first.data) - (end[-1] == '\r');
+    return len >= sizeof ending && memcmp(first.data + len - sizeof ending, ending,
+                                          sizeof ending - 1) == 0
+               ? 0
+               : KV_EPROTO;
+}
+
+struct head_parse {
+    struct http_head *head;
+    struct kv_bytes *value; /* Of the current header; NULL if it is ignored. */
+    bool is_repeated, is_complete;
+};
+
+static int on_url(llhttp_t *parser, const char *at, size_t len)
+{
+    struct head_parse *p = parser->data;
+
+    p->head->path = kv_bytes(at, len);
+    return 0;
+}
+
+static int on_header_field(llhttp_t *parser, const char *at, size_t len)
+{
+    static const char *const names[HTTP_HEADERS_COUNT] = {
+        [HTTP_HOST] = "host",
+        [HTTP_AUTHORIZATION] = "authorization",
+        [HTTP_CONTENT_TYPE] = "content-type",
+        [HTTP_TRANSFER_ENCODING] = "transfer-encoding",
+        [HTTP_EXPECT] = "expect",
+        [HTTP_ORIGIN] = "origin",
+        [HTTP_SEC_FETCH_SITE] = "sec-fetch-site",
+    };
+    struct head_parse *p = parser->data;
+
+    p->value = NULL;
+    for (size_t i = 0; i < HTTP_HEADERS_COUNT && p->value == NULL; i++) {
+        if ((at[0] | 0x20) == names[i][0] && text_is(kv_bytes(at, len), names[i])) {
+            p->value = &p->head->headers[i];
+            p->is_repeated |= p->value->data != NULL;
+            *p->value = kv_bytes(at, 0);
+        }
+    }
+    return 0;
+}
+
+static int on_header_value(llhttp_t *parser, const char *at, size_t len)
+{
+    struct head_parse *p = parser->data;
+
+    if (p->value != NULL && len > 0) {
+        p->is_repeated |= p->value->len > 0; /* A continuation line. */
+        *p->value = text_before(kv_bytes(at, len), '\r');
+    }
+    return 0;
+}
+
+/* Stops the parser, which would treat the body of an Upgrade request as another
+ * protocol. */
+static int on_headers_complete(llhttp_t *parser)
+{
+    struct head_parse *p = parser->data;
+
+    p->head->verb = (llhttp_method_t)parser->method;
+    p->head->body_bytes = parser->content_length;
+    p->head->keeps_alive = llhttp_should_keep_alive(parser) != 0;
+    p->head->is_1_0 = parser->http_minor == 0;
+    p->is_complete = true;
+    return -1;
+}
+
+const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
+{
+    static const llhttp_settings_t settings = {.on_url = on_url,
+                                               .on_header_field = on_header_field,
+                                               .on_header_value = on_header_value,
+                                               .on_headers_complete =
+                                                   on_headers_complete};
+    struct head_parse p = {.head = out};
+    struct kv_bytes *headers = out->headers;
+    llhttp_t parser;
+
+    *out = (struct http_head){0};
+    llhttp_init(&parser, HTTP_REQUEST, &settings);
+    parser.data = &p;
+    if (llhttp_execute(&parser, (const char *)bytes.data, bytes.len) == HPE_OK) {
+        return "the head is incomplete";
+    }
+    if (!p.is_complete || parser.http_major != 1) {
+        return p.is_complete ? "the version must be 1.0 or 1.1"
+                             : llhttp_get_error_reason(&parser);
+    }
+    if (p.is_repeated || (headers[HTTP_HOST].data == NULL && !out->is_1_0)) {
+        return p.is_repeated ? "a header is repeated"
+                             : "HTTP/1.1 requires a Host header";
+    }
+    out->is_chunked = headers[HTTP_TRANSFER_ENCODING].data != NULL;
+    if (out->is_chunked && (!text_is(headers[HTTP_TRANSFER_ENCODING], "chunked") ||
+                            (parser.flags & F_CONTENT_LENGTH) != 0 || out->is_1_0)) {
+        return "Transfer-Encoding must be chunked, in HTTP/1.1 and without "
+               "Content-Length";
+    }
+    /* A host in the target replaces the header (RFC 9112, 3.2.2). */
+    if (prefix_take(&out->path, "http://") || prefix_take(&out->path, "https://")) {
+        headers[HTTP_HOST] = text_before(out->path, '/');
+        out->path.data += headers[HTTP_HOST].len;
+        out->path.len -= headers[HTTP_HOST].len;
+    }
+    return NULL;
+}
+
+/* ---- browsers ---- */
+
+/* Returns true if the owner of a foreign domain cannot make `value`, a Host header,
+ * resolve to this node. Any port is accepted, for tunnels and containers. */
+static bool host_is_trusted(const struct node *n, struct kv_bytes value)
+{
+    static const char local[] = ".localhost"; /* RFC 6761 */
+    struct kv_bytes host = text_before(value, ':');
+    size_t digits = 0;
+
+    while (digits < host.len &&
+           (host.data[digits] == '.' ||
+            (host.data[digits] >= '0' && host.data[digits] <= '9'))) {
+        digits++;
+    }
+    if (digits == host.len || host.data[0] == '[' || text_is(host, local + 1) ||
+        text_is(host, n->config.advertise) ||
+        (host.len >= sizeof local &&
+         text_is(kv_bytes(host.data + host.len - strlen(local), strlen(local)),
+                 local))) {
+        return true;
+    }
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        if (n->nodes[i].id != 0 && text_is(host, n->nodes[i].host)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int browser_check(struct http_session *s, const struct http_head *h)
+{
+    struct kv_bytes site = h->headers[HTTP_SEC_FETCH_SITE];
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (h->headers[HTTP_ORIGIN].data != NULL ||
+        (site.data != NULL && !text_is(site, "none"))) {
+        http_refuse(s, 403, KV_EDENIED,
+                    "requests from web pages are refused; send the request from a "
+                    "program, without Origin and Sec-Fetch-Site");
+        return KV_EDENIED;
+    }
+    if (!principal_has_tls(s->principal) &&
+        !host_is_trusted(s->frontend->node, h->headers[HTTP_HOST])) {
+        http_refuse(
+            s, 403, KV_EDENIED,
+            "host %s is not a name of this cluster; use an IP address, localhost "
+            "or the name in --advertise, send Host: localhost, or use TLS",
+            text_quote(h->headers[HTTP_HOST], quoted));
+        return KV_EDENIED;
+    }
+    return 0;
+}
+
+/* ---- authentication ---- */
+
+/* Makes the principal the user of this request's Authorization header. A proxy sends
+ * the requests of many users over one connection. A header that has been verified is
+ * not verified again, because the connection is closed when its secret is revoked. */
+static int login(struct http_session *s, struct kv_bytes value,
+                 struct login_error *error)
+{
+    uint8_t hash[SECRET_HASH_BYTES], space[HTTP_LOGIN_BYTES];
+    struct kv_bytes user, secret;
+    int rc;
+
+    if (value.data == NULL) {
+        if (s->has_login) {
+            principal_logout(s->principal);
+        }
+        s->has_login = false;
+        return 0;
+    }
+    secret_hash(kv_bytes(&s->frontend->dedup_session, sizeof(uint64_t)), value, hash);
+    if (s->has_login && secret_equal(hash, s->login_hash)) {
+        return 0;
+    }
+    rc = http_basic_decode(value, space, &user, &secret)
+             ? principal_login(s->principal, user, secret, NULL, error)
+             : rpc_error_set(&error->rpc, KV_EDENIED,
+                             "the Authorization header must have Basic credentials");
+    secret_wipe(space, sizeof space);
+    memcpy(s->login_hash, hash, sizeof hash);
+    s->has_login = rc == 0;
+    return rc;
+}
+
+/* Every failure closes the connection, so no request runs as an earlier user. */
+static int authenticate(struct http_session *s, const struct http_head *h)
+{
+    struct principal *g = s->principal;
+    struct login_error error;
+    int rc = g == NULL ? 0 : login(s, h->headers[HTTP_AUTHORIZATION], &error);
+
+    if (rc == 0 && principal_is_outside(g)) {
+        rc = principal_admit(g, false, &error.rpc);
+        audit_command(g, NULL, 0, kv_bytes(NULL, 0), rc);
+        if (principal_is_plain(g)) {
+            (void)rpc_error_set(&error.rpc, rc,
+                                "this port requires TLS; use https://. The request was "
+                                "sent unencrypted");
+        } else if (!principal_has_certificate(g)) {
+            (void)rpc_error_set(&error.rpc, rc,
+                                "authentication is required; send Basic credentials or "
+                                "a client certificate");
+        }
+    }
+    if (rc != 0 && rc != KV_EAGAIN) {
+        s->request.keeps_alive = false;
+        http_refuse(s, rc == KV_EDENIED && principal_has_tls(g) ? 401 : 0, rc, "%s",
+                    error.rpc.text);
+    }
+    return rc;
+}
+
+/* ---- routes ---- */
+
+static int route(struct http_session *s, const struct http_head *h,
+                 struct kv_bytes *out_target)
+{
+    struct http_request *r = &s->request;
+    struct kv_bytes path = h->path;
+    bool is_api = prefix_take(&path, "/v1/");
+    bool is_allowed = h->verb == HTTP_GET || h->verb == HTTP_HEAD;
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (is_api && prefix_take(&path, "kv/")) {
+        r->is_raw = true;
+        r->method = h->verb == HTTP_PUT ? RPC_KV_PUT
+                    : is_allowed        ? RPC_KV_GET
+                                        : RPC_KV_DEL;
+        is_allowed |= h->verb == HTTP_PUT || h->verb == HTTP_DELETE;
+        *out_target = path;
+    } else if (is_api && (r->method = http_json_method(path)) != RPC_UNKNOWN) {
+        is_allowed = h->verb == HTTP_POST;
+    } else if (!is_api || !kv_bytes_equal(path, kv_bytes_str("openapi.json"))) {
+        http_refuse(s, 404, KV_EBADREQUEST,
+                    "no path %s; this port serves /v1/kv/KEY and the methods in "
+                    "/v1/openapi.json, and the --http port serves /metrics and the "
+                    "status page",
+                    text_quote(h->path, quoted));
+        return KV_EBADREQUEST;
+    }
+    if (!is_allowed) {
+        http_refuse(s, 405, KV_EBADREQUEST, "%s is not allowed for %s; use %s",
+                    llhttp_method_name(h->verb), text_quote(h->path, quoted),
+                    r->is_raw                  ? "GET, PUT or DELETE"
+                    : r->method != RPC_UNKNOWN ? "POST"
+                                               : "GET");
+        return KV_EBADREQUEST;
+    }
+    return 0;
+}
+
+static int body_check(struct http_session *s, const struct http_head *h)
+{
+    uint32_t bytes_max = s->request.is_raw ? KV_VALUE_BYTES_MAX : HTTP_BODY_BYTES_MAX;
+
+    if (h->verb == HTTP_POST &&
+        !text_is(text_before(h->headers[HTTP_CONTENT_TYPE], ';'), "application/json")) {
+        http_refuse(
+            s, 415, KV_EBADREQUEST,
+            "POST requires Content-Type: application/json; with curl, use --json");
+        return KV_EBADREQUEST;
+    }
+    if (h->body_bytes > bytes_max) {
+        http_refuse(s, 413, KV_ETOOLARGE, "the body has %llu bytes; the limit is %u",
+                    (unsigned long long)h->body_bytes, bytes_max);
+        return KV_ETOOLARGE;
+    }
+    return 0;
+}
+
+int http_head_admit(struct http_session *s, const struct http_head *h,
+                    struct kv_bytes *out_target)
+{
+    struct http_request *r = &s->request;
+    int rc;
+
+    /* A refusal closes the connection if the request has a body, which is not read. */
+    *r = (struct http_request){
+        .omits_body = h->verb == HTTP_HEAD,
+        .is_chunked = h->is_chunked,
+        .is_1_0 = h->is_1_0,
+        .keeps_alive = h->keeps_alive && !h->is_chunked && h->body_bytes == 0,
+    };
+    rc = browser_check(s, h);
+    rc = rc != 0 ? rc : authenticate(s, h);
+    rc = rc != 0 ? rc : route(s, h, out_target);
+    rc = rc != 0 ? rc : body_check(s, h);
+    if (rc == 0) {
+        r->keeps_alive = h->keeps_alive;
+        r->body_bytes = (uint32_t)h->body_bytes;
+    }
+    return rc;
+}

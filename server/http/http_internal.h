@@ -1,0 +1,152 @@
+/* server/http/http_internal.h - the state of the HTTP front end and its sessions.
+ * Private to server/http/.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_HTTP_HTTP_INTERNAL_H
+#define KV_SERVER_HTTP_HTTP_INTERNAL_H
+
+#include <llhttp.h>
+
+#include "common/tls/secret.h"
+#include "server/auth/principal.h"
+#include "server/http/http.h"
+#include "server/http/json.h"
+
+enum {
+    HTTP_HEAD_BYTES_MAX = PRINCIPAL_INPUT_BYTES_MAX, /* Request line and headers. */
+    HTTP_BODY_BYTES_MAX = 3 * 1024 * 1024,           /* Includes chunk framing. */
+};
+
+/* A session is one connection, and serves one request at a time. The head and the body
+ * are separate messages for conn.c, so that no body is buffered before its request is
+ * authenticated. Every state returns to HEAD when the response is written.
+ *
+ *   HEAD ──► BODY ──► CALL ──► POLL
+ *    ▲ ▼               ▲ ▼
+ *   LOGIN             RESEND */
+enum http_state {
+    HTTP_STATE_HEAD,
+    HTTP_STATE_LOGIN,  /* A password is being hashed. `held` is the head. */
+    HTTP_STATE_BODY,   /* `held` is the key and query of a raw request. */
+    HTTP_STATE_CALL,   /* `held` is the request if it waits for a lock. */
+    HTTP_STATE_RESEND, /* `held` is the request. */
+    HTTP_STATE_POLL,   /* A watch is open. `held` has its notifications. */
+};
+
+enum http_header {
+    HTTP_HOST,
+    HTTP_AUTHORIZATION,
+    HTTP_CONTENT_TYPE,
+    HTTP_TRANSFER_ENCODING,
+    HTTP_EXPECT,
+    HTTP_ORIGIN,
+    HTTP_SEC_FETCH_SITE,
+    HTTP_HEADERS_COUNT,
+};
+
+/* A parsed request line with its headers; views into the input. */
+struct http_head {
+    llhttp_method_t verb;
+    struct kv_bytes path;                        /* With the query. */
+    struct kv_bytes headers[HTTP_HEADERS_COUNT]; /* `data` is NULL if absent. */
+    uint64_t body_bytes;                         /* Content-Length */
+    bool is_chunked, keeps_alive, is_1_0;
+};
+
+/* The current request; zeroed after each response. */
+struct http_request {
+    enum rpc_method method; /* RPC_UNKNOWN for the OpenAPI document. */
+    bool is_raw;            /* /v1/kv/KEY */
+    bool omits_body;        /* HEAD */
+    bool is_chunked, keeps_alive, is_1_0;
+    bool needs_results; /* A duplicate's reply would lack values that were asked for. */
+    uint32_t scanned_bytes; /* Of the head or the body. */
+    uint32_t last_four;     /* The last bytes scanned of the head. */
+    uint32_t body_bytes;
+    /* Not 0 if the node has numbered the write: 1 + the index in http.dedup_used. */
+    uint32_t dedup;
+    uint64_t deadline_ms; /* Of BODY and POLL; otherwise 0. */
+    uint64_t wait_end_ms; /* Of a watch. */
+    uint64_t pos_hash;    /* Of a watch's option pos. */
+};
+
+struct http_session {
+    struct http *frontend;
+    struct http_session *prev, *next, *next_ready;
+    uint64_t conn;
+    struct principal *principal; /* NULL if authentication is off. */
+    enum http_state state;
+    bool is_ready, is_closed;
+    bool has_login; /* The principal is the user of the header with `login_hash`. */
+    struct http_request request;
+    struct buf held;
+    uint8_t login_hash[SECRET_HASH_BYTES];
+    llhttp_t chunks; /* Finds the end of a chunked body. */
+};
+
+struct http {
+    struct node *node;
+    struct http_session *sessions, *ready;
+    uint64_t sweep_ms; /* When the sessions' deadlines are checked next. */
+    struct rpc_decoder decoder;
+    struct buf message,
+        spare;       /* Scratch space for a request and for its next version, */
+    struct buf body; /* and for a response. */
+
+    /* Write deduplication (http_call.c). */
+    uint64_t dedup_session, dedup_seq;
+    uint64_t stamp_ms, stamp_at_ms;
+    uint64_t dedup_used[(KV_SLOTS + KV_CONNECTIONS_MAX) / 64];
+};
+
+/* ---- http.c ---- */
+
+/* Schedules the session for the next http_flush(), now or at `deadline_ms`. */
+void http_wake(struct http_session *s);
+void http_wake_at(struct http_session *s, uint64_t deadline_ms);
+/* Empties a scratch buffer, and frees its memory if it is large. */
+void http_buf_reset(struct buf *b);
+/* Completes the request. `headers` are whole lines and include Content-Type. */
+void http_respond(struct http_session *s, int status, const char *headers,
+                  struct kv_bytes body);
+/* Completes the request with the JSON in frontend->body. */
+void http_respond_json(struct http_session *s, int status);
+/* Completes the request with an error. `status` 0 selects the status of `code`. */
+void http_refuse(struct http_session *s, int status, int code, const char *format, ...)
+    KV_PRINTF(4, 5);
+
+/* ---- http_head.c ---- */
+
+/* Implements conn_protocol.detect. */
+int http_detect(struct kv_bytes first);
+/* Parses a complete head. Returns NULL, or what is wrong with it. */
+const char *http_head_parse(struct kv_bytes bytes, struct http_head *out);
+/* Checks the origin, credentials, route and body size of a request, and sets
+ * s->request.method. Returns 0, KV_EAGAIN while a password is being hashed, or another
+ * error after it has completed the request. *out_target is the key and query of a raw
+ * request. */
+KV_MUST_CHECK int http_head_admit(struct http_session *s, const struct http_head *h,
+                                  struct kv_bytes *out_target);
+
+/* ---- http_call.c ---- */
+
+/* Executes an admitted request. */
+void http_call_begin(struct http_session *s, struct kv_bytes target,
+                     struct kv_bytes body);
+/* Implements conn_protocol.reply. */
+void http_call_reply(void *session, const struct request *req,
+                     struct kv_bytes response);
+/* Continues a session in state RESEND. */
+void http_call_resend(struct http_session *s);
+/* Releases what the request of a disconnected client holds. */
+void http_call_cancel(struct http_session *s);
+
+/* ---- http_poll.c ---- */
+
+/* Implements conn_protocol.notify. */
+struct buf *http_poll_notify(void *session);
+/* Continues a session in state POLL: responds if there are events or the wait is
+ * over. */
+void http_poll_step(struct http_session *s);
+
+#endif

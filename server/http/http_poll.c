@@ -1,0 +1,100 @@
+/* server/http/http_poll.c - kv.watch as a long poll.
+ *
+ * A poll opens an ordinary watch on its connection, collects the notifications, and
+ * removes the watch when it responds. The response has every event that the watch has
+ * sent, and the watch's position at that moment. A poll that continues from this
+ * position therefore neither misses nor repeats an event. The groups keep their large
+ * history for ten minutes after the last watch (server/watch/watch_feed.c). */
+#include "server/http/http_internal.h"
+
+#include "common/base/hash.h"
+#include "common/base/step_size.h"
+#include "rpc/event.h"
+#include "rpc/scan.h"
+#include "server/watch/watch.h"
+
+enum {
+    /* After wait_ms, a poll without events may read the history for this long. */
+    POLL_CATCH_UP_MS = 1000,
+};
+
+/* What the notifications contain. */
+struct poll_result {
+    uint32_t events_count;
+    int end_code; /* Not 0 if the node has ended the watch. */
+    struct kv_bytes end_text, pos;
+};
+
+struct buf *http_poll_notify(void *session)
+{
+    struct http_session *s = session;
+
+    http_wake(s);
+    return s->held.len < step_size(WATCH_NOTE_BYTES) ? &s->held : NULL;
+}
+
+/* Appends the changes in s->held to frontend->body. Returns 0 or KV_ENOMEM. */
+static int notifications_convert(struct http_session *s, struct poll_result *out)
+{
+    struct http *frontend = s->frontend;
+    struct kv_bytes rest = buf_bytes(&s->held);
+    struct scan scan;
+    int rc = 0;
+
+    scan_init(&scan, &scan_limits_response);
+    while (rc == 0 && rest.len > 0) {
+        struct kv_bytes one = rest;
+        struct rpc_events events;
+        struct rpc_event first;
+
+        if (scan_feed(&scan, rest.data, rest.len, &one.len) != 0 ||
+            rpc_events_decode(&frontend->decoder, one, &events) != 0) {
+            return KV_ENOMEM;
+        }
+        rpc_event_get(&events, 0, &first);
+        if (first.type == RPC_EVENT_END) {
+            out->end_code = rpc_error_read(first.value, &out->end_text);
+            out->pos = events.pos;
+        } else if (first.type != RPC_EVENT_PROGRESS) {
+            rc = http_json_events_add(one, &out->events_count, &frontend->body);
+        }
+        rest = kv_bytes(rest.data + one.len, rest.len - one.len);
+    }
+    return rc;
+}
+
+void http_poll_step(struct http_session *s)
+{
+    struct node *n = s->frontend->node;
+    struct buf *body = &s->frontend->body;
+    uint64_t end_ms = s->request.wait_end_ms;
+    struct poll_result result = {0};
+    bool is_behind = false;
+    bool is_open = watches_conn_position(n, s->conn, &result.pos, &is_behind);
+    int rc;
+
+    http_json_events_begin(body);
+    rc = notifications_convert(s, &result);
+    if (rc == 0 && is_open && result.events_count == 0 &&
+        n->now_ms < end_ms + (is_behind ? POLL_CATCH_UP_MS : 0)) {
+        buf_reset(body);
+        buf_close(&s->held);
+        http_wake_at(s, KV_MAX(end_ms, n->now_ms + 1));
+        return;
+    }
+    http_json_events_end(result.pos, body);
+    watches_conn_closed(n, s->conn);
+    /* A watch that has ended may have advanced, for example up to a handoff of slots.
+     * The client then gets the new position, and its next poll any error that
+     * remains. */
+    if (rc != 0 || body->error != 0) {
+        http_refuse(s, 0, KV_EBUSY, "no memory for the events; try again");
+    } else if (!is_open && result.events_count == 0 &&
+               kv_hash64(result.pos.data, result.pos.len) == s->request.pos_hash) {
+        http_refuse(
+            s, 0, result.end_code == KV_EOVERFLOW ? KV_ECOMPACTED : result.end_code,
+            "%.*s", (int)result.end_text.len, (const char *)result.end_text.data);
+    } else {
+        http_respond_json(s, 200);
+    }
+}
