@@ -72,6 +72,7 @@ struct env_ops {
     uint64_t (*now_ms)(struct env *e);  /* Monotonic; constant within a turn is fine. */
     uint64_t (*now_us)(struct env *e);  /* The same clock, for latency figures. */
     uint64_t (*wall_ms)(struct env *e); /* Milliseconds since 1970; may jump. */
+    uint64_t (*wall_us)(struct env *e); /* The same clock. May be NULL. */
     /* Names the clock of now_ms: a later process that hears the same name reads the
      * same clock, which has not stopped meanwhile. 0: it has no name. */
     uint64_t (*steady_name)(struct env *e);
@@ -143,5 +144,10 @@ struct env_ops {
 struct env {
     const struct env_ops *ops;
 };
+
+static inline uint64_t env_wall_us(struct env *e)
+{
+    return e->ops->wall_us != NULL ? e->ops->wall_us(e) : e->ops->wall_ms(e) * 1000;
+}
 
 #endif

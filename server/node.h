@@ -202,8 +202,8 @@ struct node_hooks {
 
     /* Returns how many Pub/Sub subscribers in the cluster a message would reach, and
      * adds the cost of matching patterns to *io_work. */
-    uint32_t (*subscribers_count)(struct node *n, struct kv_bytes channel,
-                                  uint64_t *io_work);
+    uint32_t (*subscribers_count)(struct node *n, bool is_shard,
+                                  struct kv_bytes channel, uint64_t *io_work);
     /* Delivers the messages of a command batch (eval_result.published). */
     void (*publish)(struct node *n, struct kv_bytes published);
 

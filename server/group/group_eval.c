@@ -160,11 +160,12 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     return rc;
 }
 
-static uint32_t view_listeners(void *ctx, struct kv_bytes channel, uint64_t *io_work)
+static uint32_t view_listeners(void *ctx, bool is_shard, struct kv_bytes channel,
+                               uint64_t *io_work)
 {
     struct node *n = ((const struct view *)ctx)->g->node;
 
-    return n->hooks->subscribers_count(n, channel, io_work);
+    return n->hooks->subscribers_count(n, is_shard, channel, io_work);
 }
 
 static uint64_t view_wall_ms(void *ctx)
@@ -172,6 +173,11 @@ static uint64_t view_wall_ms(void *ctx)
     struct env *env = ((const struct view *)ctx)->g->node->env;
 
     return env->ops->wall_ms(env);
+}
+
+static uint64_t view_wall_us(void *ctx)
+{
+    return env_wall_us(((const struct view *)ctx)->g->node->env);
 }
 
 static uint64_t view_cpu_us(void *ctx)
@@ -194,6 +200,7 @@ static struct eval_world world_of(struct view *s)
         .range = view_range,
         .listeners = view_listeners,
         .wall_ms = view_wall_ms,
+        .wall_us = view_wall_us,
         .cpu_us = n->env->ops->cpu_us != NULL ? view_cpu_us : NULL,
         .ctx = s,
         .may_write = s->writes,

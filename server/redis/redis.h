@@ -36,7 +36,8 @@ void redis_check(const struct node *n, bool is_quiet);
 /* ---- Pub/Sub ---- */
 
 /* Returns the channel's subscribers on all nodes. Adds the cost to *io_work. */
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work);
+uint32_t redis_listeners(struct node *n, bool is_shard, struct kv_bytes channel,
+                         uint64_t *io_work);
 /* Publishes the messages in eval_result.published. */
 void redis_publish_all(struct node *n, struct kv_bytes published);
 /* Sends keyspace notifications for the newest batch of changes in `h`. */

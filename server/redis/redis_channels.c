@@ -339,22 +339,27 @@ static uint32_t publish(struct redis *frontend, enum channel_kind kind,
     return deliver(frontend, kind, name, &message);
 }
 
-uint32_t redis_listeners(struct node *n, struct kv_bytes channel, uint64_t *io_work)
+uint32_t redis_listeners(struct node *n, bool is_shard, struct kv_bytes channel,
+                         uint64_t *io_work)
 {
     if (n->redis == NULL) {
         return 0;
     }
     *io_work += 2 * patterns_work(n->redis, channel); /* Counting, then sending. */
-    return deliver(n->redis, CHANNEL_PLAIN, channel, NULL);
+    return deliver(n->redis, is_shard ? CHANNEL_SHARD : CHANNEL_PLAIN, channel, NULL);
 }
 
 void redis_publish_all(struct node *n, struct kv_bytes published)
 {
     struct resp_item name, message;
 
-    while (published.len > 0 && resp_next(&published, &name) &&
-           resp_next(&published, &message) && redis_frontend(n) != NULL) {
-        (void)publish(n->redis, CHANNEL_PLAIN, name.text, message.text);
+    while (published.len > 0 && resp_next(&published, &name)) {
+        enum channel_kind kind = name.type == '$' ? CHANNEL_PLAIN : CHANNEL_SHARD;
+
+        if ((kind == CHANNEL_PLAIN || resp_next(&published, &name)) &&
+            resp_next(&published, &message) && redis_frontend(n) != NULL) {
+            (void)publish(n->redis, kind, name.text, message.text);
+        }
     }
 }
 

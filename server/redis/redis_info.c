@@ -184,12 +184,11 @@ void redis_cmd_role(struct redis_call *c)
 
 void redis_cmd_time(struct redis_call *c)
 {
-    int64_t ms = (int64_t)c->n->env->ops->wall_ms(c->n->env);
-    char space[RESP_NUMBER_BYTES];
-
-    resp_list(c->out, RESP_ARRAY, 2);
-    resp_bulk(c->out, resp_print_int(ms / 1000, space));
-    resp_bulk(c->out, resp_print_int(ms % 1000 * 1000, space));
+    if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
+        resp_error(c->out, "TRYAGAIN no memory for the command");
+        return;
+    }
+    eval_time_reply(c->n->run, env_wall_us(c->n->env), c->out);
 }
 
 /* ---- CONFIG ---- */

@@ -170,6 +170,7 @@ struct redis_session {
     struct redis_lock_call *lock_call;  /* Of the current command, or NULL; owned. */
     struct buf fence_lock;              /* The last lock verified to be held. */
     uint64_t fence_token;               /* Its token, or 0. */
+    struct buf multi_scripts;           /* SHA1s of the scripts with text in `multi`. */
     int64_t joined_count;
     struct buf joined, joined_error;
     char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];

@@ -20,6 +20,9 @@ void redis_multi_end(struct redis_session *s)
 {
     s->frontend->in_bytes -= s->multi.len;
     redis_buf_reset(&s->multi);
+    if (s->multi_scripts.cap > 0) {
+        buf_close(&s->multi_scripts);
+    }
     s->multi_count = 0;
     s->is_multi = s->multi_failed = s->multi_writes = false;
     unwatch(s);
@@ -93,7 +96,7 @@ void redis_multi_queue(struct redis_call *c)
         resp_command(&s->multi, is_select ? (struct resp_args){&no_op, 1} : c->all);
         if (input_charge(c, &s->multi, mark)) {
             s->multi_count++;
-            s->multi_writes |= c->is_write || resp_is(c->a.v[0], "publish");
+            s->multi_writes |= c->is_write || strcmp(c->command->family, "pubsub") == 0;
             resp_simple(c->out, "QUEUED");
             return;
         }

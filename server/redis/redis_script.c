@@ -1,6 +1,7 @@
 /* server/redis/redis_script.c - the script cache, EVALSHA and SCRIPT.
  *
- * A script is always sent to the leader as text. SCRIPT LOAD stores it under
+ * A script is sent to the leader as text, once per command or MULTI, so that no command
+ * depends on what the leader has cached. SCRIPT LOAD stores a script under
  * {redis}script/SHA1, where every node finds it, even after a restart. EVAL only fills
  * this node's cache, because some programs generate a new script for every call. */
 #include "server/redis/redis_internal.h"
@@ -15,6 +16,7 @@ enum {
     SCRIPT_NAME_BYTES = 40,
     SCRIPT_PREFIX_BYTES = sizeof SCRIPT_PREFIX - 1,
     SCRIPT_KEY_BYTES = SCRIPT_PREFIX_BYTES + SCRIPT_NAME_BYTES,
+    SCRIPT_MULTI_NAMES_MAX = 256, /* Further scripts are queued with their text. */
 };
 
 struct redis_script {
@@ -104,16 +106,42 @@ static struct redis_part *fetch(struct redis_call *c)
 
 /* ---- EVAL, EVALSHA ---- */
 
+/* Returns true if an earlier command of the session's MULTI carries the script's text,
+ * where the evaluator finds it. Otherwise records that this command carries it. */
+static bool multi_share(struct redis_call *c, struct kv_bytes text)
+{
+    struct buf *names = &c->s->multi_scripts;
+
+    /* KVD ONCE compares the text, and may skip its command. */
+    if (!c->s->is_multi || c->n->map.level < LEVEL_API ||
+        text.len < EVAL_SCRIPT_SHARED_BYTES || c->a.count != c->all.count) {
+        return false;
+    }
+    for (size_t at = 0; at < names->len; at += SCRIPT_NAME_BYTES) {
+        if (memcmp(names->data + at, c->a.v[1].data, SCRIPT_NAME_BYTES) == 0) {
+            return true;
+        }
+    }
+    if (names->cap == 0) {
+        buf_init(names, (size_t)SCRIPT_MULTI_NAMES_MAX * SCRIPT_NAME_BYTES);
+    }
+    buf_append_bytes(names, c->a.v[1]);
+    return false;
+}
+
 static void text_put_in(struct redis_call *c, struct kv_bytes text)
 {
     size_t bytes = c->raw.len + text.len + RESP_NUMBER_BYTES;
     struct buf *b = &c->s->fetched;
 
+    if (multi_share(c, text)) {
+        return;
+    }
     c->a.v[0] = kv_bytes_str((c->command->flags & CMD_W) != 0 ? "eval" : "eval_ro");
     c->a.v[1] = text;
     c->raw.len = 0;
     /* Only a command with a raw encoding can join a batch. */
-    if (bytes < REDIS_PART_BYTES_ENOUGH && !c->s->has_fetched) {
+    if (bytes < REDIS_PART_BYTES_ENOUGH && !c->s->has_fetched && !c->s->is_multi) {
         buf_reset(b);
         resp_command(b, c->all);
         c->raw = b->error == 0 ? buf_bytes(b) : c->raw;
@@ -164,6 +192,7 @@ static uint64_t check_cpu_us(void *ctx)
 static bool compiles(struct redis_call *c, struct kv_bytes text)
 {
     struct eval_world w = {.ctx = c->n->env,
+                           .seed = c->s->frontend->seed,
                            .disable_scripts = c->n->config.disable_scripts,
                            .wall_ms = check_wall_ms,
                            .cpu_us =

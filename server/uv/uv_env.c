@@ -69,14 +69,20 @@ static uint64_t op_now_us(struct env *env)
     return uv_hrtime() / 1000;
 }
 
-static uint64_t wall_ms(void)
+static uint64_t op_wall_us(struct env *env)
 {
     struct timespec now;
 
+    (void)env;
     if (clock_gettime(CLOCK_REALTIME, &now) != 0) {
         return 0;
     }
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+}
+
+static uint64_t wall_ms(void)
+{
+    return op_wall_us(NULL) / 1000;
 }
 
 static uint64_t op_wall_ms(struct env *env)
@@ -270,6 +276,7 @@ static const struct env_ops uv_env_ops = {
     .now_us = op_now_us,
     .cpu_us = op_cpu_us,
     .wall_ms = op_wall_ms,
+    .wall_us = op_wall_us,
     .steady_name = op_steady_name,
     .random = op_random,
     .disk_submit = op_disk_submit,

@@ -94,12 +94,12 @@ int fake_eval_range(void *ctx, struct eval_range *io, struct arena *arena)
     return io->rows == NULL ? KV_ENOMEM : f->error;
 }
 
-static uint32_t fake_eval_listeners(void *ctx, struct kv_bytes channel,
+static uint32_t fake_eval_listeners(void *ctx, bool is_shard, struct kv_bytes channel,
                                     uint64_t *io_work)
 {
     (void)ctx;
     *io_work += channel.len;
-    return (uint32_t)channel.len;
+    return is_shard ? 0 : (uint32_t)channel.len;
 }
 
 static uint64_t fake_eval_wall_ms(void *ctx)
@@ -108,6 +108,11 @@ static uint64_t fake_eval_wall_ms(void *ctx)
 
     f->spent_ms += f->slow_ms;
     return FAKE_EVAL_WALL_AHEAD_MS + f->world.now_ms + f->spent_ms;
+}
+
+static uint64_t fake_eval_wall_us(void *ctx)
+{
+    return fake_eval_wall_ms(ctx) * 1000;
 }
 
 static uint64_t fake_eval_cpu_us(void *ctx)
@@ -127,6 +132,7 @@ void fake_eval_open(struct fake_eval *f)
                                       .range = fake_eval_range,
                                       .listeners = fake_eval_listeners,
                                       .wall_ms = fake_eval_wall_ms,
+                                      .wall_us = fake_eval_wall_us,
                                       .cpu_us = fake_eval_cpu_us,
                                       .ctx = f,
                                       .may_write = true,

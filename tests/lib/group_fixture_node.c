@@ -225,9 +225,10 @@ void times_check(struct node *n, group_id group, raft_term term,
     }
 }
 
-static uint32_t fake_subscribers(struct node *n, struct kv_bytes channel,
+static uint32_t fake_subscribers(struct node *n, bool is_shard, struct kv_bytes channel,
                                  uint64_t *io_work)
 {
+    (void)is_shard;
     (void)n;
     *io_work += channel.len;
     return 0;

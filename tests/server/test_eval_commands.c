@@ -41,6 +41,7 @@ static const char *const keys[] = {
     "del b z; unlink c; flushdb; dbsize -> :1 :1 +OK :0",
     "ping; ping a; echo b; time -> +PONG a b *2 2000000000 0",
     "asking; readonly; readwrite; unwatch; publish abc m -> +OK +OK +OK +OK :3",
+    "spublish abc m -> :0",
     "eval 'return 1' 0; eval_ro 'return ARGV' 0 a -> :1 *1 a",
     "evalsha 00 0 -> -NOSCRIPT...",
     "evalsha_ro 00 0 -> -NOSCRIPT...",

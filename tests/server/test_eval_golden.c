@@ -52,18 +52,21 @@ static void faults_try(struct reader *x, uint32_t *left, int error)
 {
     struct fake_eval *f = &x->f;
     struct eval_result want, got;
+    uint64_t time_us = f->run->time_us; /* Each evaluation of TIME advances it. */
     bool has_failed = true;
 
     if (x->faults_max == 0 ||
         eval_evaluate(f->run, &f->world, buf_bytes(&f->body), &want) != 0) {
         return;
     }
+    f->run->time_us = time_us;
     for (uint32_t nth = 1; has_failed && nth <= x->faults_max; nth++) {
         struct eval *r;
         int rc;
 
         assert_int_equal(eval_new(&r), 0);
         arena_init(&r->arena, 64, 0); /* Forces a malloc() for most objects. */
+        r->time_us = time_us;
         *left = nth;
         rc = eval_evaluate(r, &f->world, buf_bytes(&f->body), &got);
         has_failed = *left == 0;

@@ -169,6 +169,40 @@ static void scans_and_flushes_cover_only_permitted_keys(void **state)
     assert_asks(root, "keys *\nselect 0\nmget x y z", "*4 a b c e +OK *3 1 _ 1");
 }
 
+static void acl_check_cmd_tells_whether_a_command_would_be_denied(void **state)
+{
+    static const char *const rows[][2] = {
+        {"'get', 'r'", ":1"},          {"'get', 'w'", "_"},
+        {"'set', 'r', 1", "_"},        {"'set', 'w', 1", ":1"},
+        {"'incr', 'w'", "_"},          {"'set', 'w', 1, 'ex', 9", "_"},
+        {"'del', 'b'", "_"},           {"'hdel', 'b', 'f'", "_"},
+        {"'hset', 'b', 'g', 1", ":1"}, {"'publish', 'x', 1", "_"},
+        {"'script', 'flush'", "_"},
+    };
+    struct net *net = *state;
+    struct net_client *c;
+    char line[256];
+
+    user_put(net, "ann", "r:r w:w rw:b");
+    c = connect_tls(net, 2, "ann");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        (void)snprintf(
+            line, sizeof line,
+            "eval \"redis.call('hset', 'b', 'f', 1) return redis.acl_check_cmd(%s)\" 1 b",
+            rows[i][0]);
+        assert_asks(c, line, rows[i][1]);
+    }
+    assert_asks(c, "hgetall b", "*2 f 1");
+    assert_asks(
+        c,
+        "eval \"redis.call('bf.add', 'b2', 1) return redis.acl_check_cmd('bf.add', 'b2', 2)\" 1 b2",
+        ":1");
+    assert_asks(
+        c,
+        "eval \"redis.call('hset', 'b3', 'f', 1) return redis.acl_check_cmd('hdel', 'b3', 'f')\" 1 b3",
+        "_");
+}
+
 static void subscribers_hear_what_they_may_watch(void **state)
 {
     struct net *net = *state;
@@ -222,5 +256,6 @@ REDIS_TESTS_MAIN(AUTH_TEST(logins_count_from_their_place_in_a_pipeline),
                  AUTH_TEST(commands_need_what_they_do),
                  AUTH_TEST(a_refused_unit_leaves_nothing),
                  AUTH_TEST(scans_and_flushes_cover_only_permitted_keys),
+                 AUTH_TEST(acl_check_cmd_tells_whether_a_command_would_be_denied),
                  AUTH_TEST(subscribers_hear_what_they_may_watch),
                  AUTH_TEST(the_rest_is_for_administrators))

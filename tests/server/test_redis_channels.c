@@ -61,6 +61,18 @@ static void a_batch_publishes_only_if_it_is_applied(void **state)
                "-EXECABORT");
     assert_has(ask(net, c, "multi\nset k v\npublish done yes\nexec"), "*2 +OK :1");
     assert_string_equal(hear(net, sub, 1), "*3 message done yes");
+    (void)ask(net, sub, "ssubscribe shard");
+    net_run_ms(net, 10);
+    assert_has(
+        ask(net, c,
+            "select 1\nmulti\nspublish done 1\nspublish shard 2\npublish shard 3\npublish done 4\nexec"),
+        "*4 :0 :1 :0 :1");
+    assert_string_equal(hear(net, sub, 2), "*3 smessage shard 2 *3 message done 4");
+    assert_asks(
+        c,
+        "multi\nspublish shard 5\nexec\neval \"return redis.call('spublish', 'shard', 6)\" 0",
+        "+OK +QUEUED *1 :1 :1");
+    assert_string_equal(hear(net, sub, 2), "*3 smessage shard 5 *3 smessage shard 6");
 }
 
 static void a_subscriber_that_does_not_read_is_closed(void **state)

@@ -164,6 +164,9 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
         "string.gsub(('a'):rep(1e5), '(b*)', ('%1'):rep(60))",
         "string.rep('', 2^31 - 1)",
         "table.insert({}, -2^31, 1)",
+        "local t = {} for i = 1, 1e4 do t[i] = i end for i = 1, 100 do table.foreachi(t, math.randomseed) end",
+        "cjson.encode_sparse_array(false, 0) cjson.encode({[2e6] = 1})",
+        "cjson.encode_sparse_array(false, 2, 3e6) cjson.encode({[2e6] = 1, [2^40] = 1})",
         "local t = {} for i = 1, 50 do t = {t, t} end cjson.encode(t)",
     };
     struct fake_eval *f = *state;
@@ -249,8 +252,10 @@ static void memory_and_depth_have_bounds(void **state)
     gives(f, "local function f() return 1 + f() end f()",
           "-ERR user_script:1: stack overflow");
     gives(f, "local function f() ('a'):gsub('.', f) end f()", "-ERR C stack overflow");
-    gives(f, "local t = {} t[1] = t return t",
-          "-ERR the script's reply is too large...");
+    gives(f, "local t = {} t[1] = t return t", "*1 *1 *1...");
+    assert_non_null(
+        strstr((const char *)f->text.data, "*1 -ERR reached lua stack limit"));
+    gives(f, "local t = {} t[1] = t t[2] = t return t", "-ERR the script...");
     gives(f, "local t = {} t[1] = t cjson.encode(t)",
           "-ERR user_script:1: Cannot seri...");
     gives(f, "cjson.decode(('['):rep(1e4))", "-ERR Expected fewer nested...");
@@ -258,6 +263,227 @@ static void memory_and_depth_have_bounds(void **state)
           "-ERR the reply exceeds...");
     gives(f, "unpack({}, -2^31, 2^31 - 1)", "-ERR user_script:1: too many results...");
     gives(f, "unpack({}, 0, 2^31 - 1)", "-ERR user_script:1: too many results...");
+}
+
+static void the_redis_table_has_the_functions_of_redis_7(void **state)
+{
+    struct fake_eval *f = *state;
+
+    gives(f, "return redis.pcall('set', 'a', false).err",
+          "ERR Lua redis lib command...");
+    gives(f, "return redis.pcall().err", "ERR Please specify at least one argument...");
+    gives(f,
+          "redis.set_repl(redis.REPL_NONE) return {redis.REPL_ALL, redis.REPL_SLAVE}",
+          "*2 :3 :2");
+    gives(f, "redis.set_repl(4)", "-ERR user_script:1: bad argument...");
+    gives(f, "return redis.acl_check_cmd('del', 'k')", ":1");
+    gives(f, "redis.acl_check_cmd('nope')", "-ERR user_script:1: Invalid command...");
+    gives(f, "redis.acl_check_cmd('get')", "-ERR user_script:1: Wrong number...");
+    gives(f, "return table.foreach({a = 7}, function(k, v) return k .. v end)", "a7");
+    gives(
+        f,
+        "return table.foreachi({5, 6}, function(i, v) if v > 5 then return i end end)",
+        ":2");
+}
+
+static void settings_of_cjson_last_for_one_run(void **state)
+{
+    /* A setting, a value that depends on it, and the results with and without it. */
+    static const char *const rows[][4] = {
+        {"encode_sparse_array(true)", "encode({[1e9] = 1})", "{\"1000000000\":1}", "-"},
+        {"encode_max_depth(1)", "encode({{}})", "-", "[{}]"},
+        {"decode_max_depth(1)", "decode('[[]]')", "-", "*1 *0"},
+        {"encode_number_precision(2)", "encode(1.26)", "1.3", "1.26"},
+        {"encode_invalid_numbers(true)", "encode(1/0)", "inf", "-"},
+        {"decode_invalid_numbers(false)", "decode('0x10')", "-", ":16"},
+        {"decode_invalid_numbers(false)", "decode('[-0.5, 10]')", "*2 :0 :10",
+         "*2 :0 :10"},
+        {"encode_keep_buffer(false)", "encode_keep_buffer()", "_", ":1"},
+    };
+    struct fake_eval *f = *state;
+
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
+        const char *const *row = rows[i / 2], *want = row[2 + i % 2];
+
+        fake_eval_add(
+            f, "eval \"if ARGV[1] == '0' then cjson.%s end return cjson.%s\" 0 %zu",
+            row[0], row[1], i % 2);
+        assert_replies(f, row[0], want[0] == '-' ? "-ERR..." : want);
+    }
+}
+
+/* ---- the cache ---- */
+
+static void a_cached_script_finds_nothing_of_its_earlier_runs(void **state)
+{
+    for (int i = 0; i < 3; i++) {
+        gives(
+            *state,
+            "local seen = {rawget(_G, 'left') or 0, redis.left or 0, #ARGV, ('a'):len(), "
+            "  redis.call('get', 'none') == false} "
+            "redis.setresp(3) left = 1 redis.left = 1 redis.call = nil ARGV[2] = 1 "
+            "getmetatable('').__index.len = nil "
+            "for i = 1, 3000 do _G['g' .. i] = {} end return seen",
+            "*5 :0 :0 :1 :1 :1");
+    }
+}
+
+/* Returns a script of about 15 KB in `text`, which increments a key. */
+static const char *long_script(char text[16000], int variant)
+{
+    int len = snprintf(text, 16000, "-- %d\n", variant);
+
+    for (int i = 0; i < 250; i++) {
+        len += snprintf(text + len, 64,
+                        "if ARGV[1] == 'never' then redis.call('hlen', 'k') end\n");
+    }
+    (void)snprintf(text + len, 64, "return redis.call('incr', 'n')");
+    return text;
+}
+
+static void eval_add(struct fake_eval *f, const char *text)
+{
+    struct kv_bytes words[] = {kv_bytes_str("eval"), kv_bytes_str(text),
+                               kv_bytes_str("0")};
+
+    resp_command(&f->body, (struct resp_args){words, 3});
+}
+
+static void a_multi_runs_a_script_many_times(void **state)
+{
+    struct fake_eval *f = *state;
+    char text[16000], name[41];
+
+    eval_script_name(kv_bytes_str(long_script(text, 0)), name);
+    fake_eval_add(f, "kvd.exec 1200");
+    eval_add(f, text);
+    for (int i = 1; i < 1200; i++) {
+        fake_eval_add(f,
+                      i < 200 ? "evalsha %s 0"
+                              : "eval \"return redis.call('incr', 'n') --%.0s\" 0",
+                      name);
+    }
+    assert_replies(f, "a MULTI", "*1200 :1 :2...");
+    assert_eval(f, "get n -> 1200");
+    fake_eval_add(f, "evalsha %s 0", name);
+    assert_replies(f, "another batch", "-NOSCRIPT...");
+    fake_eval_add(f, "kvd.exec 2");
+    eval_add(f, text);
+    fake_eval_add(f, "evalsha_ro %s 0", name);
+    assert_replies(f, "read-only", "-ERR Write commands are not allowed...");
+}
+
+static void the_work_limit_does_not_depend_on_the_cache(void **state)
+{
+    struct fake_eval *f = *state;
+    uint64_t left[2], work[2];
+    char text[16000];
+
+    assert_eval(f, "set n 1 -> +OK");
+    for (int i = 0; i < 2; i++) {
+        eval_head_encode(&f->body, &f->head);
+        eval_add(f, long_script(text, 0));
+        assert_replies(f, "a long script", i == 0 ? ":2" : ":3");
+        work[i] = f->result.work;
+        left[i] = f->run->work_max - f->run->work;
+    }
+    assert_int_equal(left[0], left[1]);
+    assert_true(work[1] < work[0] / 10);
+}
+
+static void the_cache_evicts_the_least_recently_used_script(void **state)
+{
+    struct fake_eval *f = *state;
+    struct eval_cache *cache = &f->run->scripts;
+
+    cache->bytes_max = 256 * 1024;
+    for (int i = 0; i < 30; i++) {
+        assert_eval(f, "eval 'return 0' 0 -> :0");
+        assert_true(i == 0 || f->run->clock.compile_work == 0);
+        fake_eval_add(f, "eval 'return %d > 0' 0", i + 1);
+        assert_replies(f, "a new script", ":1");
+        assert_true(cache->bytes <= cache->bytes_max);
+    }
+    assert_in_range(cache->items.count, 2, 20);
+    cache->bytes_max = 1;
+    assert_eval(f, "eval 'return 99' 0; eval 'return 99' 0 -> :99 :99");
+    assert_int_equal(cache->items.count, 1);
+}
+
+static void an_interrupted_compilation_is_not_cached(void **state)
+{
+    struct fake_eval *f = *state;
+    char text[2000 * 256];
+
+    (void)snprintf(text, sizeof text, "%*s", (int)sizeof text - 1, "return 1");
+    for (int i = 0; i < 2; i++) {
+        f->slow_ms = i == 0;
+        eval_head_encode(&f->body, &f->head);
+        eval_add(f, text);
+        assert_replies(f, "a long script", i == 0 ? TOO_LONG : ":1");
+    }
+}
+
+/* ---- TIME and SCAN ---- */
+
+static void time_increases_strictly_and_follows_the_clock(void **state)
+{
+    struct fake_eval *f = *state;
+
+    assert_eval(f, "time; time -> *2 2000000000 0 *2 2000000000 1");
+    gives(f, "return redis.call('time')", "*2 2000000000 2");
+    fake_eval_advance(f, 5);
+    assert_eval(f, "time -> *2 2000000000 5000");
+    f->world.now_ms -= 5;
+    assert_eval(f, "time -> *2 2000000000 5001");
+    f->world.now_ms -= 2000;
+    assert_eval(f, "time -> *2 1999999998 0");
+}
+
+static void a_scan_returns_pages_and_every_key_once(void **state)
+{
+    struct fake_eval *f = *state;
+    char key[32], cursor[32] = "0";
+    int seen = 0;
+
+    for (int i = 0; i < 3000; i++) {
+        (void)snprintf(key, sizeof key, "{db1}k%05d", i);
+        fake_eval_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                            .kind = ROW_KV,
+                                            .key = kv_bytes_str(key)});
+    }
+    gives(f, "return #redis.call('scan', 0, 'count', 10)[2]", ":10");
+    do {
+        fake_eval_add(
+            f,
+            "eval \"local p = redis.call('scan', tonumber(ARGV[1]) .. '', 'count', 700) "
+            "for i, k in ipairs(p[2]) do assert(k:sub(2) + 1 == ARGV[2] + i) end "
+            "return p[1] .. ' ' .. #p[2]\" 0 %s %d",
+            cursor, seen);
+        (void)snprintf(cursor, sizeof cursor, "%s", fake_eval_run(f));
+        assert_int_not_equal(cursor[0], '-');
+        seen += (int)strtol(strchr(cursor, ' '), NULL, 10);
+        *strchr(cursor, ' ') = '\0';
+    } while (strcmp(cursor, "0") != 0);
+    assert_int_equal(seen, 3000);
+}
+
+static void a_scan_sees_the_changes_of_its_script(void **state)
+{
+    struct fake_eval *f = *state;
+
+    assert_eval(f, "mset b 1 d 1 f 1 h 1; set c 1 px 5 -> +OK +OK");
+    fake_eval_advance(f, 5);
+    gives(f,
+          "redis.call('mset', 'a', 1, 'd', 2, 'e', 1, 'z', 1) redis.call('del', 'f') "
+          "local all, cursor = {}, 0 repeat "
+          "  local page = redis.call('scan', cursor, 'count', 2) cursor = page[1] "
+          "  for _, k in ipairs(page[2]) do all[#all + 1] = k redis.call('del', k) end "
+          "until cursor == '0' table.sort(all) return all",
+          "*6 a b d e h z");
+    assert_eval(f, "set a 1; scan 77; scan x -> +OK *2 0 *1 a -ERR invalid cursor");
+    f->world.may_write = false;
+    assert_eval(f, "scan 77 -> -ERR this node does not know the SCAN cursor...");
 }
 
 /* ---- patterns ---- */
@@ -423,6 +649,16 @@ int main(int argc, char **argv)
         EVAL_TEST(the_buffer_of_cjson_counts_as_memory),
         EVAL_TEST(the_json_decoder_agrees_with_lua_cjson),
         EVAL_TEST(memory_and_depth_have_bounds),
+        EVAL_TEST(the_redis_table_has_the_functions_of_redis_7),
+        EVAL_TEST(settings_of_cjson_last_for_one_run),
+        EVAL_TEST(a_cached_script_finds_nothing_of_its_earlier_runs),
+        EVAL_TEST(a_multi_runs_a_script_many_times),
+        EVAL_TEST(the_work_limit_does_not_depend_on_the_cache),
+        EVAL_TEST(the_cache_evicts_the_least_recently_used_script),
+        EVAL_TEST(an_interrupted_compilation_is_not_cached),
+        EVAL_TEST(time_increases_strictly_and_follows_the_clock),
+        EVAL_TEST(a_scan_returns_pages_and_every_key_once),
+        EVAL_TEST(a_scan_sees_the_changes_of_its_script),
         EVAL_TEST(the_trial_finds_as_many_matches_as_lua),
     };
 

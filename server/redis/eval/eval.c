@@ -36,6 +36,10 @@ int eval_new(struct eval **out)
     buf_init(&r->published, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->audit.report, EVAL_AUDIT_BYTES_MAX);
     arena_init(&r->arena, BATCH_BLOCK_BYTES, BATCH_MEMORY_MAX);
+    r->scripts = (struct eval_cache){.bytes_max = EVAL_SCRIPT_CACHE_BYTES,
+                                     .item_free = script_image_free};
+    r->cursors = (struct eval_cache){.bytes_max = EVAL_CURSOR_CACHE_BYTES,
+                                     .item_free = kv_mem_free};
     *out = r;
     return 0;
 }
@@ -48,6 +52,8 @@ void eval_free(struct eval *r)
         buf_close(&r->published);
         buf_close(&r->audit.report);
         arena_close(&r->arena);
+        eval_cache_close(&r->scripts);
+        eval_cache_close(&r->cursors);
         kv_mem_free(r);
     }
 }
@@ -84,6 +90,10 @@ void eval_begin(struct eval *r)
     r->changes = r->rows = r->filters = 0;
     r->may_write = r->world->may_write;
     r->in_script = false;
+    r->sources = NULL;
+    if (r->scripts.items.count + r->cursors.items.count == 0) {
+        r->scripts.items.seed = r->cursors.items.seed = r->world->seed;
+    }
     r->clock = (struct eval_clock){.begin_work = r->work};
     r->work_max = r->work + EVAL_WORK_MAX;
     r->error = 0;

@@ -30,6 +30,10 @@ enum {
     EVAL_WORK_MAX = 25 * 1000 * 1000, /* Per top-level command. */
     EVAL_CPU_US_MAX = 50 * 1000,      /* Script CPU time that equals EVAL_WORK_MAX. */
     EVAL_SCRIPT_MEMORY_MAX = 16 * 1024 * 1024,
+    EVAL_SCRIPT_CACHE_BYTES = 16 * 1024 * 1024, /* Compiled scripts. */
+    EVAL_CURSOR_CACHE_BYTES = 4 * 1024 * 1024,  /* Cursors of SCAN in scripts. */
+    /* EVALSHA finds a script of at least this size that the batch has run with EVAL. */
+    EVAL_SCRIPT_SHARED_BYTES = 128,
     EVAL_ANSWER_BYTES_MAX = 3 * 1024 * 1024,
     EVAL_EFFECTS_BYTES_MAX = KV_REQUEST_BYTES_MAX,
     EVAL_WRITTEN_BYTES_MAX = 16 * 1024 * 1024, /* The rows that the effects produce. */
@@ -80,8 +84,10 @@ struct eval_world {
     int (*get)(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                struct eval_row *out);
     int (*range)(void *ctx, struct eval_range *io, struct arena *arena);
-    uint32_t (*listeners)(void *ctx, struct kv_bytes channel, uint64_t *io_work);
+    uint32_t (*listeners)(void *ctx, bool is_shard, struct kv_bytes channel,
+                          uint64_t *io_work);
     uint64_t (*wall_ms)(void *ctx);
+    uint64_t (*wall_us)(void *ctx); /* The same clock, for TIME. */
     /* Returns this thread's CPU time. If NULL, CPU time is not limited. */
     uint64_t (*cpu_us)(void *ctx);
     void *ctx;
@@ -132,8 +138,9 @@ struct eval_result {
     struct kv_bytes answers;
     struct kv_bytes effects;
     const struct eval_key *changed; /* The effects as a list of rows. */
-    struct kv_bytes published;      /* Bulk strings: pairs of channel and message. */
-    struct kv_bytes audit;          /* The audit report; empty if there is none. */
+    /* Pairs of channel and message as bulk strings; a nil precedes those of SPUBLISH. */
+    struct kv_bytes published;
+    struct kv_bytes audit; /* The audit report; empty if there is none. */
     uint64_t work;
 };
 
@@ -167,6 +174,10 @@ KV_MUST_CHECK int eval_evaluate(struct eval *r, const struct eval_world *w,
                                 struct kv_bytes body, struct eval_result *out);
 /* Invalidates the result and frees large buffers. */
 void eval_result_release(struct eval *r);
+
+/* Writes the reply of TIME. A node's replies strictly increase, unless its clock is set
+ * back by more than a second. */
+void eval_time_reply(struct eval *r, uint64_t wall_us, struct resp_out out);
 
 /* ---- audit reports (eval_audit.c) ---- */
 

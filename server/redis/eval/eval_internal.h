@@ -13,6 +13,7 @@
 #include "rpc/user.h"
 #include "server/redis/eval/object.h"
 #include "server/redis/eval/eval.h"
+#include "server/redis/eval/eval_cache.h"
 #include "server/redis/eval/eval_table.h"
 
 enum {
@@ -41,6 +42,7 @@ struct eval_clock {
     uint64_t begin_work;   /* The work before the batch's first command. */
     uint64_t begin_cpu_us; /* 0 until the wall clock has advanced once. */
     uint64_t wall_ms;      /* At the last check; 0 before the first. */
+    uint64_t compile_work; /* Counted for the scripts that were not cached. */
 };
 
 struct eval {
@@ -61,7 +63,10 @@ struct eval {
     bool in_script;
     struct prng prng;
     struct eval_clock clock;
-    uint64_t work;     /* Since eval_evaluate() began. */
+    struct script_source *sources;      /* The batch's scripts, for EVALSHA. */
+    struct eval_cache scripts, cursors; /* Outlive the batch. */
+    uint64_t time_us;                   /* The latest reply of TIME. */
+    uint64_t work;                      /* Since eval_evaluate() began. */
     uint64_t work_max; /* The limit for the current top-level command. */
     int error;         /* Aborts the evaluation. */
     char failure[512]; /* Unless "", the top-level command aborts with this error. */
@@ -194,6 +199,10 @@ KV_MUST_CHECK bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_b
 /* Transfers the filter of `from` to `to`. */
 void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
                         const struct eval_key *to);
+
+/* ---- script_image.c ---- */
+
+void script_image_free(void *item);
 
 /* ---- the commands of eval_table.h ---- */
 

@@ -271,21 +271,31 @@ void eval_cmd_ping(struct eval *r, struct resp_args a)
     }
 }
 
-void eval_cmd_time(struct eval *r, struct resp_args a)
+void eval_time_reply(struct eval *r, uint64_t wall_us, struct resp_out out)
 {
-    int64_t ms = (int64_t)r->world->wall_ms(r->world->ctx);
+    const uint64_t second_us = 1000000;
     char space[RESP_NUMBER_BYTES];
 
+    /* After a large step backward, TIME must agree with the clock of EXPIREAT. */
+    r->time_us = wall_us > r->time_us || wall_us + second_us < r->time_us
+                     ? wall_us
+                     : r->time_us + 1;
+    resp_list(out, RESP_ARRAY, 2);
+    resp_bulk(out, resp_print_int((int64_t)(r->time_us / second_us), space));
+    resp_bulk(out, resp_print_int((int64_t)(r->time_us % second_us), space));
+}
+
+void eval_cmd_time(struct eval *r, struct resp_args a)
+{
     (void)a;
-    resp_list(r->out, RESP_ARRAY, 2);
-    resp_bulk(r->out, resp_print_int(ms / 1000, space));
-    resp_bulk(r->out, resp_print_int(ms % 1000 * 1000, space));
+    eval_time_reply(r, r->world->wall_us(r->world->ctx), r->out);
 }
 
 /* The message is published after the effects are applied. */
 void eval_cmd_publish(struct eval *r, struct resp_args a)
 {
     struct resp_out published = {.buf = &r->published};
+    bool is_shard = resp_is(a.v[0], "spublish");
 
     if (a.v[1].len > EVAL_CHANNEL_BYTES_MAX) {
         resp_error(r->out, "ERR a channel name must have at most %d bytes",
@@ -293,9 +303,13 @@ void eval_cmd_publish(struct eval *r, struct resp_args a)
     } else if (!r->may_write) {
         eval_refuse(r, "ERR Write commands are not allowed from read-only scripts.");
     } else if (eval_needs(r, USER_WRITE, a.v[1])) {
+        if (is_shard) {
+            resp_nil(published);
+        }
         resp_bulk(published, a.v[1]);
         resp_bulk(published, a.v[2]);
         r->work += 10 * EVAL_WORK_ROW + a.v[2].len;
-        resp_int(r->out, r->world->listeners(r->world->ctx, a.v[1], &r->work));
+        resp_int(r->out,
+                 r->world->listeners(r->world->ctx, is_shard, a.v[1], &r->work));
     }
 }

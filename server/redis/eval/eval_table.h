@@ -160,7 +160,7 @@ enum {
     X("smismember", -3, CMD_R, 1, 1, 1, "set", has, keyed) \
     X("smove", 4, CMD_W, 1, 2, 1, "set", smove, keyed) \
     X("spop", -2, CMD_W, 1, 1, 1, "set", random, keyed) \
-    X("spublish", 3, CMD_WAITS, 1, 1, 1, "pubsub", none, publish) \
+    X("spublish", 3, CMD_WAITS, 1, 1, 1, "pubsub", publish, publish) \
     X("srandmember", -2, CMD_R, 1, 1, 1, "set", random, keyed) \
     X("srem", -3, CMD_W|CMD_FREES, 1, 1, 1, "set", remove, keyed) \
     X("sscan", -3, CMD_R, 1, 1, 1, "set", members_scan, keyed) \
@@ -172,7 +172,7 @@ enum {
     X("sunsubscribe", -1, CMD_WAITS|CMD_LISTENS, 1, -1, 1, \
       "pubsub", none, unsubscribe) \
     X("sync", -1, CMD_REFUSED, 0, 0, 0, "server", none, replicate) \
-    X("time", 1, 0, 0, 0, 0, "server", time, time) \
+    X("time", 1, CMD_WAITS, 0, 0, 0, "server", time, time) \
     X("touch", -2, CMD_R|CMD_SPREADS, 1, -1, 1, "generic", exists, keyed) \
     X("ttl", 2, CMD_R, 1, 1, 1, "generic", ttl, keyed) \
     X("type", 2, CMD_R, 1, 1, 1, "generic", type, keyed) \

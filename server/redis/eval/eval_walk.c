@@ -1,7 +1,9 @@
 /* server/redis/eval/eval_walk.c - glob matching and key scans: one step of a front end
- * walk, or a whole database inside a script or MULTI. */
+ * walk, or a page or a whole database inside a script or MULTI. */
 #include <strings.h>
 
+#include "common/base/err.h"
+#include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "server/apply/fields.h"
 #include "server/redis/eval/eval_internal.h"
@@ -10,6 +12,8 @@ enum {
     WALK_ROWS = 1000,
     WALK_COUNT_DEFAULT = 10,
     WALK_PATTERN_BYTES_MAX = 1024,
+    WALK_PAGE_WORK_ENOUGH = EVAL_WORK_MAX / 4 * 3,
+    WALK_CURSOR_BITS = 46, /* Lua prints 14 digits of a number. */
 };
 
 /* ---- patterns ---- */
@@ -195,35 +199,51 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
 
 /* ---- inside a script or MULTI ---- */
 
-/* Loads every key of the database that may match into r->keys. */
-static bool database_read(struct eval *r, struct kv_bytes match)
+/* Sets `range` to the database's keys that begin with the pattern's literal prefix. */
+static bool database_range(struct eval *r, struct kv_bytes match,
+                           struct eval_range *range)
 {
-    uint8_t begin[KV_KEY_BYTES_MAX], end[EVAL_PREFIX_BYTES];
-    struct eval_range range = {
-        .kind = ROW_KV, .rows_max = step_size(WALK_ROWS), .more = true};
-    size_t prefix = eval_prefix(r->head.db, (char *)begin).len;
-    struct kv_bytes head = eval_glob_head(match, sizeof begin - prefix);
-    size_t len = prefix + head.len;
+    uint8_t *begin = eval_alloc(r, 2 * (EVAL_PREFIX_BYTES + match.len)), *end;
+    struct kv_bytes head;
+    size_t len;
 
     if (r->head.db == 0) {
         eval_fail(
             r,
             "CROSSSLOT in database 0 a script or MULTI can access only one slot, not "
             "all keys; use one of the databases 1 to 15");
+    }
+    if (begin == NULL || eval_has_failed(r)) {
         return false;
     }
-    range.end = eval_prefix(r->head.db, (char *)end);
-    end[prefix - 1]++;
-    (void)fields_put_bytes(begin + prefix, head);
-    range.begin = kv_bytes(begin, len);
+    len = eval_prefix(r->head.db, (char *)begin).len;
+    head = eval_glob_head(match, KV_KEY_BYTES_MAX - len);
+    end = fields_put_bytes(begin + len, head);
+    len += head.len;
+    *range = (struct eval_range){.kind = ROW_KV,
+                                 .begin = kv_bytes(begin, len),
+                                 .rows_max = step_size(WALK_ROWS),
+                                 .more = true};
+    memcpy(end, begin, len);
+    while (end[len - 1] == UINT8_MAX) { /* The database's prefix stops the loop. */
+        len--;
+    }
+    end[len - 1]++;
+    range->end = kv_bytes(end, len);
+    return true;
+}
+
+/* Loads every key of the database that may match into r->keys. */
+static bool database_read(struct eval *r, struct kv_bytes match)
+{
+    struct eval_range range;
+
+    if (!database_range(r, match, &range)) {
+        return false;
+    }
     while (range.more && eval_spend(r, 0) && range_read(r, &range)) {
         for (uint32_t i = 0; i < range.count && !eval_has_failed(r); i++) {
-            struct kv_bytes key = range.rows[i].key;
-
-            if (key.len < len || memcmp(key.data, begin, len) != 0) {
-                return true;
-            }
-            (void)eval_row(r, ROW_KV, key);
+            (void)eval_row(r, ROW_KV, range.rows[i].key);
             r->work += range.rows[i].value.len / 4;
         }
         range.begin = range.more ? range_next(r, &range, range.count) : range.begin;
@@ -288,17 +308,157 @@ void eval_cmd_keys(struct eval *r, struct resp_args a)
     }
 }
 
-/* Returns all keys at once. */
+/* ---- SCAN inside a script or MULTI ----
+ *
+ * Scripts convert cursors to numbers, which cannot hold a key. A cursor is therefore a
+ * hash of the key to continue from, and r->cursors maps it to that key. Using a cursor
+ * does not remove it, because an evaluation may be discarded and repeated. */
+
+struct cursor {
+    struct eval_cache_item item; /* Its kind is the database, its name `number`. */
+    int64_t number;
+    struct kv_bytes key;
+};
+
+static const struct cursor *cursor_find(struct eval *r, int64_t number)
+{
+    return eval_cache_find(&r->cursors, r->head.db, kv_bytes(&number, sizeof number));
+}
+
+static int64_t cursor_save(struct eval *r, struct kv_bytes key)
+{
+    uint64_t hash = kv_hash64_seed(key.data, key.len, r->cursors.items.seed);
+    int64_t number = (int64_t)(hash >> (64 - WALK_CURSOR_BITS)) + 1;
+    struct cursor *c;
+
+    for (const struct cursor *old; (old = cursor_find(r, number)) != NULL; number++) {
+        if (kv_bytes_equal(old->key, key)) {
+            return number;
+        }
+    }
+    c = kv_mem_zalloc(sizeof *c + key.len);
+    if (c == NULL) {
+        r->error = KV_ENOMEM;
+        return 0;
+    }
+    (void)fields_put_bytes((uint8_t *)(c + 1), key);
+    *c =
+        (struct cursor){.item = {.named = {.kind = r->head.db,
+                                           .name = kv_bytes(&c->number, sizeof number)},
+                                 .bytes = sizeof *c + key.len},
+                        .number = number,
+                        .key = kv_bytes(c + 1, key.len)};
+    eval_cache_add(&r->cursors, &c->item);
+    return number;
+}
+
+/* Advances range->begin to a cursor's key. Returns false after writing an error. */
+static bool cursor_seek(struct eval *r, struct kv_bytes text, struct eval_range *range)
+{
+    const struct cursor *c;
+    int64_t number;
+
+    if (!resp_parse_int(text, &number)) {
+        eval_refuse(r, "ERR invalid cursor");
+        return false;
+    }
+    c = cursor_find(r, number);
+    /* The leader restarts an unknown scan. Any replica may evaluate a read-only batch,
+     * so that a restart at each of them might never end. */
+    if (c == NULL && number != 0 && !r->world->may_write) {
+        eval_refuse(
+            r, "ERR this node does not know the SCAN cursor; start again at 0, and "
+               "use one connection or EVAL");
+        return false;
+    }
+    if (c != NULL && kv_bytes_compare(c->key, range->begin) > 0) {
+        r->error = arena_copy(&r->arena, c->key, &range->begin);
+    }
+    return r->error == 0;
+}
+
+/* Writes the name of a key if it matches and exists. With `is_changed` it considers
+ * only keys that the batch has changed, otherwise only the others. */
+static bool key_list(struct eval *r, const struct eval_scan *scan, struct kv_bytes key,
+                     struct kv_bytes value, bool is_changed)
+{
+    char space[EVAL_PREFIX_BYTES];
+    size_t prefix = eval_prefix(r->head.db, space).len;
+    struct kv_bytes name = kv_bytes(key.data + prefix, key.len - prefix);
+    const struct eval_key *k =
+        row_matches(r, scan, name, value) && eval_may(r, USER_READ, key)
+            ? eval_row(r, ROW_KV, key)
+            : NULL;
+
+    if (k == NULL || !k->exists || k->is_changed != is_changed) {
+        return false;
+    }
+    resp_bulk(r->out, name);
+    return true;
+}
+
+/* Writes the matches among about scan->count stored keys, and among the keys that the
+ * batch has written between them. Returns their number and advances `range`. */
+static size_t page_list(struct eval *r, const struct eval_scan *scan,
+                        struct eval_range *range)
+{
+    uint64_t enough = r->work + WALK_PAGE_WORK_ENOUGH;
+    struct kv_bytes begin = range->begin;
+    size_t found = 0;
+
+    for (uint32_t left = scan->count;
+         range->more && left > 0 && r->work < enough && eval_spend(r, EVAL_WORK_ROW);
+         left -= KV_MIN(left, range->count)) {
+        range->rows_max = KV_MIN(range->rows_max, left);
+        if (!range_read(r, range)) {
+            return 0;
+        }
+        for (uint32_t i = 0; i < range->count && eval_spend(r, 0); i++) {
+            found += key_list(r, scan, range->rows[i].key, range->rows[i].value, false);
+        }
+        range->begin = range->more ? range_next(r, range, range->count) : range->end;
+    }
+    for (struct eval_key *k = r->changed; k != NULL && eval_spend(r, 2);
+         k = k->next_changed) {
+        if (k->exists && k->named.kind == ROW_KV &&
+            kv_bytes_compare(k->named.name, begin) >= 0 &&
+            kv_bytes_compare(k->named.name, range->begin) < 0) {
+            found += key_list(
+                r, scan, k->named.name,
+                scan->type.len > 0 ? eval_key_value(r, k) : kv_bytes(NULL, 0), true);
+        }
+    }
+    return found;
+}
+
 void eval_cmd_scan(struct eval *r, struct resp_args a)
 {
+    size_t mark = buf_mark(&r->answers), found;
+    char space[RESP_NUMBER_BYTES];
+    struct eval_range range;
     struct eval_scan scan;
+    struct kv_bytes names = {0};
 
-    if (eval_scan_options(a, 2, r->out, &scan)) {
-        resp_list(r->out, RESP_ARRAY, 2);
-        resp_str(r->out, "0");
-        database_list(r, &scan);
+    if (!eval_scan_options(a, 2, r->out, &scan) ||
+        !database_range(r, scan.match, &range) || !cursor_seek(r, a.v[1], &range)) {
+        return;
     }
+    found = page_list(r, &scan, &range);
+    if (eval_has_failed(r) || r->answers.error != 0) {
+        return;
+    }
+    /* The cursor precedes the names in the reply, but is known only after them. */
+    r->error = arena_copy(
+        &r->arena, kv_bytes(r->answers.data + mark, r->answers.len - mark), &names);
+    buf_rewind(&r->answers, mark);
+    resp_list(r->out, RESP_ARRAY, 2);
+    resp_bulk(r->out,
+              resp_print_int(range.more ? cursor_save(r, range.begin) : 0, space));
+    resp_list(r->out, RESP_ARRAY, found);
+    buf_append_bytes(&r->answers, names);
 }
+
+/* ---- DBSIZE and FLUSHDB inside a script or MULTI ---- */
 
 void eval_cmd_dbsize(struct eval *r, struct resp_args a)
 {

@@ -1,4 +1,4 @@
-/* server/redis/eval/script.c - EVAL: runs a script in a new, limited Lua state. */
+/* server/redis/eval/script.c - EVAL: runs a script in an unused, limited Lua state. */
 #include "server/redis/eval/script.h"
 
 #include <sha1.h>
@@ -9,13 +9,24 @@ enum {
     SCRIPT_HOOK_COUNT = 100, /* Instructions between two checks. */
     SCRIPT_POLL_COUNT = 32,  /* Allocations, or strings pushed, between two checks. */
     SCRIPT_WORK_INSTRUCTION = 8,
-    SCRIPT_WORK_STATE = 20 * 1000,
-    SCRIPT_QUOTED_BYTES = 64, /* Of a word quoted in an error. */
-    SCRIPT_READ_BYTES = 256,  /* Source bytes compiled between two checks. */
+    SCRIPT_WORK_RUN = 4000,    /* Restoring and closing a state, */
+    SCRIPT_WORK_RUN_BYTES = 8, /* and one unit per this many bytes of it. */
+    SCRIPT_WORK_SHA1 = 3,      /* Per byte. */
+    SCRIPT_QUOTED_BYTES = 64,  /* Of a word quoted in an error. */
+    SCRIPT_READ_BYTES = 256,   /* Source bytes compiled between two checks. */
     /* One instruction may traverse the largest string or table. The hook interval
      * shrinks so that at most this many bytes are traversed between two checks. */
     SCRIPT_HOOK_BYTES = 1024 * 1024,
     SCRIPT_LARGE_BYTES = 4096, /* An allocation of this size triggers a check. */
+};
+
+#define COMPILED_SCRIPT "script" /* The script's function, in Lua's registry. */
+
+/* A script that the batch has run with EVAL. */
+struct script_source {
+    struct script_source *next;
+    struct kv_bytes text;
+    char name[41]; /* "" until an EVALSHA needs it. */
 };
 
 /* ---- limits ---- */
@@ -85,41 +96,57 @@ bool script_memory_check(struct script *s, size_t bytes)
     return true;
 }
 
+/* Counts work. Compiling does not count against the work limit, so that a script's
+ * outcome does not depend on the cache. It gets additional CPU time, up to a bound. */
+static void work_add(struct script *s, uint64_t work)
+{
+    struct eval *r = s->eval;
+
+    r->work += work;
+    if (s->image->contents == NULL) {
+        r->work_max += work;
+        r->clock.compile_work += work;
+        r->clock.begin_work += r->clock.compile_work > EVAL_WORK_MAX ? work : 0;
+    }
+}
+
+/* Shortens the hook interval for a string or table of this size. */
+static void hook_fit(struct script *s, size_t bytes)
+{
+    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
+
+    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
+        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
+    }
+}
+
 /* Checks the limits before an allocation, which also interrupts library functions. */
 static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
 {
-    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
     bool ok = script_memory_check(s, bytes - old_bytes);
 
     if (ok &&
         (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
         ok = limits_check(s, 0);
     }
-    count = ok ? count : 1;
-    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
-        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
-    }
+    hook_fit(s, ok ? bytes : SCRIPT_HOOK_BYTES);
     return ok;
 }
 
 static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
 {
     struct script *s = ctx;
-    void *p = NULL;
+    void *p;
 
     if (bytes > old_bytes && !may_grow(s, old_bytes, bytes)) {
         return NULL;
     }
-    if (bytes == 0) {
-        kv_mem_free(old);
-    } else {
-        p = kv_mem_realloc(old, bytes);
-    }
+    p = script_image_realloc(s->image, old, old_bytes, bytes);
     if (p == NULL && bytes > old_bytes) {
         s->eval->error = KV_ENOMEM;
         return NULL;
     }
-    s->eval->work += bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0;
+    work_add(s, bytes > old_bytes ? EVAL_WORK_MEMBER + bytes / 4 : 0);
     s->memory += bytes - old_bytes;
     return p == NULL && bytes > 0 ? old : p; /* Lua assumes that shrinking succeeds. */
 }
@@ -141,7 +168,8 @@ static const char *script_read(lua_State *lua, void *ctx, size_t *out_len)
 
     (void)lua;
     *out_len = KV_MIN(s->text.len, (size_t)SCRIPT_READ_BYTES);
-    *out_len = limits_check(s, *out_len * EVAL_WORK_MEMBER) ? *out_len : 0;
+    work_add(s, *out_len * EVAL_WORK_MEMBER);
+    *out_len = limits_check(s, 0) ? *out_len : 0;
     s->text = kv_bytes(at + *out_len, s->text.len - *out_len);
     return (const char *)at;
 }
@@ -158,13 +186,11 @@ static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
     lua_setglobal(lua, name);
 }
 
-/* Contains everything that may raise a Lua error. */
-static int script_main(lua_State *lua)
+/* Builds the state that is sealed, which may depend only on the script's text. */
+static int script_compile(lua_State *lua)
 {
     struct script *s = script_of(lua);
 
-    s->lua = lua;
-    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
     /* Lua does not verify bytecode, which could write to any address. */
     if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
         return luaL_error(lua, "Error compiling script: Lua bytecode is not accepted");
@@ -173,13 +199,24 @@ static int script_main(lua_State *lua)
         return luaL_error(lua, "Error compiling script (new function): %s",
                           lua_tostring(lua, -1));
     }
-    script_spend(lua, SCRIPT_WORK_STATE);
-    if (s->only_compiles) {
-        return 0;
-    }
+    lua_setfield(lua, LUA_REGISTRYINDEX, COMPILED_SCRIPT);
+    script_open_library(lua);
+    return 0;
+}
+
+static int script_main(lua_State *lua)
+{
+    struct script *s = script_of(lua);
+
+    s->lua = lua;
+    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
+    hook_fit(s, s->image->item.named.name.len + 1); /* For its string constants. */
+    script_spend(lua,
+                 SCRIPT_WORK_RUN + (s->image->memory + s->image->item.named.name.len) /
+                                       SCRIPT_WORK_RUN_BYTES);
     list_set(lua, "KEYS", s->args.v, s->keys_count);
     list_set(lua, "ARGV", s->args.v + s->keys_count, s->args.count - s->keys_count);
-    script_open_library(lua);
+    lua_getfield(lua, LUA_REGISTRYINDEX, COMPILED_SCRIPT);
     lua_call(lua, 0, 1);
     script_answer(lua, 0);
     return 0;
@@ -215,11 +252,48 @@ static int script_failed(lua_State *lua)
 static int script_guarded(lua_State *lua)
 {
     lua_pushcfunction(lua, script_failed);
-    lua_pushcfunction(lua, script_main);
+    lua_pushcfunction(lua, script_of(lua)->image->contents == NULL ? script_compile
+                                                                   : script_main);
     if (lua_pcall(lua, 0, 0, 0) != 0) {
         lua_call(lua, 1, 0);
     }
     return 0;
+}
+
+/* Compiles the script if its image is not sealed, and runs it otherwise. */
+static void script_enter(struct script *s, lua_State *lua)
+{
+    if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
+        eval_fail(s->eval,
+                  "ERR the script failed for lack of memory; nothing was changed");
+    }
+}
+
+/* Sets s->image from the cache or by compiling, unless the command fails. */
+static void image_load(struct script *s)
+{
+    struct eval *r = s->eval;
+    lua_State *lua;
+
+    s->image = eval_cache_find(&r->scripts, 0, s->text);
+    if (s->image != NULL) {
+        return;
+    }
+    s->image = script_image_new(s->text);
+    if (s->image == NULL) {
+        r->error = KV_ENOMEM;
+        return;
+    }
+    lua = lua_newstate(script_alloc, s);
+    script_enter(s, lua);
+    if (!eval_has_failed(r) && !script_image_seal(s->image, lua)) {
+        r->error = KV_ENOMEM;
+    }
+    if (eval_has_failed(r)) { /* The compiler may have seen only part of the text. */
+        script_image_free(s->image);
+    } else {
+        eval_cache_add(&r->scripts, &s->image->item);
+    }
 }
 
 /* ---- the shebang line ---- */
@@ -312,22 +386,24 @@ static void script_run(struct script *s)
     if (eval_has_failed(r)) {
         return;
     }
-    lua = lua_newstate(script_alloc, s);
     r->in_script = true;
-    if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
-        eval_fail(r, "ERR the script failed for lack of memory; nothing was changed");
-    }
-    s->lua = NULL;
-    if (lua != NULL) {
+    image_load(s);
+    if (!eval_has_failed(r) && !s->only_compiles) {
+        lua = script_image_restore(s->image);
+        lua_setallocf(lua, script_alloc, s);
+        s->memory = s->image->memory;
+        s->allocations = 0;
+        script_enter(s, lua);
+        s->lua = NULL;
         lua_close(lua);
     }
     r->in_script = false;
 }
 
-/* EVAL, EVAL_RO */
-void eval_cmd_eval(struct eval *r, struct resp_args a)
+static void script_call(struct eval *r, struct resp_args a, struct kv_bytes text,
+                        bool writes)
 {
-    struct script s = {.eval = r, .text = a.v[1], .args = {a.v + 3, a.count - 3}};
+    struct script s = {.eval = r, .text = text, .args = {a.v + 3, a.count - 3}};
     bool may_write = r->may_write;
     int64_t keys;
 
@@ -341,16 +417,41 @@ void eval_cmd_eval(struct eval *r, struct resp_args a)
         return;
     }
     s.keys_count = (uint32_t)keys;
-    r->may_write = may_write && resp_is(a.v[0], "eval");
+    r->may_write = may_write && writes;
     script_run(&s);
     r->audit.is_applied = true; /* Unless it fails; an error reply undoes nothing. */
     r->may_write = may_write;
 }
 
-/* The front end rewrites EVALSHA to EVAL for every script that it knows. */
+/* EVAL, EVAL_RO */
+void eval_cmd_eval(struct eval *r, struct resp_args a)
+{
+    struct script_source *source =
+        a.v[1].len < EVAL_SCRIPT_SHARED_BYTES ? NULL : eval_alloc(r, sizeof *source);
+
+    if (source != NULL) {
+        *source = (struct script_source){.next = r->sources, .text = a.v[1]};
+        r->sources = source;
+    }
+    script_call(r, a, a.v[1], resp_is(a.v[0], "eval"));
+}
+
+/* EVALSHA, EVALSHA_RO. The front end rewrites them to EVAL for every script that it
+ * knows, unless an earlier EVAL of the same MULTI carries the text. */
 void eval_cmd_evalsha(struct eval *r, struct resp_args a)
 {
-    (void)a;
+    for (struct script_source *source = r->sources; source != NULL;
+         source = source->next) {
+        r->work += EVAL_WORK_MEMBER;
+        if (source->name[0] == '\0') {
+            r->work += SCRIPT_WORK_SHA1 * source->text.len;
+            eval_script_name(source->text, source->name);
+        }
+        if (resp_is(a.v[1], source->name)) {
+            script_call(r, a, source->text, resp_is(a.v[0], "evalsha"));
+            return;
+        }
+    }
     eval_refuse(r, "NOSCRIPT No matching script. Please use EVAL.");
 }
 

@@ -1,10 +1,12 @@
 /* server/redis/eval/script.h - the execution of one Lua script. Private to
  * server/redis/eval/.
  *
- * Each script gets a new Lua state, so scripts share nothing. A script stops at the
- * first of three limits: counted work (instructions, bytes, calls), CPU time and
- * memory. Library functions that could run long without an instruction or allocation
- * are charged before they are called (script_library.c).
+ * Each run starts from the snapshot of an unused Lua state (script_image.c), so runs
+ * share nothing. Snapshots are cached under the script's whole text, not its hash.
+ *
+ * A script stops at the first of three limits: counted work (instructions, bytes,
+ * calls), CPU time and memory. Library functions that could run long without an
+ * instruction or allocation are charged before they are called (script_library.c).
  *
  * Lua 5.1 interns every string and hashes at most 32 of its bytes. Creating n strings
  * that differ only in other bytes takes time proportional to n * n, which the counted
@@ -24,7 +26,7 @@
  *   CVE-2022-24834  cjson    the work limit bounds the input of cjson.encode; the
  *                            library's decoder is not used (script_json.c)
  *   CVE-2024-46981, CVE-2025-46818
- *                   state    a new state per script; no newproxy, getfenv, setfenv or
+ *                   state    an unused state per run; no newproxy, getfenv, setfenv or
  *                            collectgarbage
  *
  * Bytecode is refused, and bit, struct and cmsgpack are absent. --disable-scripts keeps
@@ -39,8 +41,17 @@
 
 #include "server/redis/eval/eval_internal.h"
 
+struct script_image {
+    struct eval_cache_item item; /* Its name is the script's text. */
+    struct buf blocks;           /* The addresses and sizes of the state's memory. */
+    uint8_t *contents;           /* A copy of the blocks; NULL until it is sealed. */
+    size_t memory;               /* The size of `contents`. */
+    lua_State *lua;
+};
+
 struct script {
     struct eval *eval;
+    struct script_image *image;
     struct kv_bytes text;  /* What the compiler has not read yet. */
     struct resp_args args; /* KEYS, then ARGV. */
     uint32_t keys_count;
@@ -63,6 +74,19 @@ void script_poll(lua_State *lua);
 bool script_memory_check(struct script *s, size_t bytes);
 struct kv_bytes script_text(lua_State *lua, int index);
 
+/* ---- script_image.c ---- */
+
+/* Returns NULL if memory runs out. script_image_free() also frees the Lua state. */
+struct script_image *script_image_new(struct kv_bytes text);
+/* The allocator of the image's state; see lua_Alloc. */
+void *script_image_realloc(struct script_image *image, void *memory, size_t old_bytes,
+                           size_t bytes);
+/* Takes the snapshot of a state that is not running. Returns false without memory. */
+KV_MUST_CHECK bool script_image_seal(struct script_image *image, lua_State *lua);
+/* Returns the state as it was sealed. The caller must close it before the image is
+ * restored again or freed. */
+lua_State *script_image_restore(const struct script_image *image);
+
 /* ---- script_redis.c ---- */
 
 /* Pushes the table `redis`. */
@@ -78,9 +102,10 @@ void script_open_library(lua_State *lua);
 /* ---- script_json.c ---- */
 
 /* Charges the work and memory that lua-cjson needs to encode the value on top of the
- * stack. Raises an error if they exceed the script's limits. */
+ * stack. Raises an error if they exceed the script's limits. The running
+ * function's second upvalue is the library's table. */
 void script_json_reserve(lua_State *lua);
-/* cjson.decode. Its upvalue is cjson.null. */
+/* cjson.decode. Its upvalues are cjson.null and the library's table. */
 int script_json_decode(lua_State *lua);
 
 /* ---- script_pattern.c ---- */

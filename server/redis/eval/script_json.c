@@ -26,7 +26,30 @@ enum {
     JSON_BUFFER_FACTOR = 12,
 };
 
+/* Pushes the `count` values of one of the library's settings. */
+static void setting_push(lua_State *lua, const char *name, int count)
+{
+    lua_getfield(lua, lua_upvalueindex(2), name);
+    lua_call(lua, 0, count);
+}
+
 /* ---- encoding ---- */
+
+/* The library fills an array's holes with nulls if `ratio` is 0, or if the largest
+ * index is at most `safe` or at most `ratio` times the number of elements. */
+struct sparse {
+    double ratio, safe;
+};
+
+/* Returns an upper bound of the nulls in a table with this largest numeric key. */
+static size_t holes_count(struct sparse sparse, double count, double index_max)
+{
+    double limit =
+        sparse.ratio == 0 ? INT32_MAX : KV_MAX(count * sparse.ratio, sparse.safe);
+    double length = KV_MIN(index_max, limit);
+
+    return length > count ? (size_t)(length - count) : 0;
+}
 
 static size_t escaped_bytes(struct kv_bytes text)
 {
@@ -43,10 +66,11 @@ static size_t escaped_bytes(struct kv_bytes text)
 /* Charges the work of encoding the value on top of the stack, and returns an upper
  * bound of its text's size. A table that occurs several times counts each time. */
 /* NOLINTNEXTLINE(misc-no-recursion): JSON_ENCODE_DEPTH_MAX */
-static size_t measure(lua_State *lua, int depth)
+static size_t measure(lua_State *lua, struct sparse sparse, int depth)
 {
     int type = lua_type(lua, -1);
-    size_t bytes = 2 * (size_t)JSON_VALUE_BYTES;
+    size_t bytes = 2 * (size_t)JSON_VALUE_BYTES, count = 0, holes;
+    double index_max = 0;
 
     script_spend(lua,
                  10 * EVAL_WORK_MEMBER + (type == LUA_TSTRING ? 6 * lua_objlen(lua, -1)
@@ -61,20 +85,31 @@ static size_t measure(lua_State *lua, int depth)
     if (depth > JSON_ENCODE_DEPTH_MAX || !lua_checkstack(lua, 4)) {
         (void)luaL_error(lua, "Cannot serialise, excessive nesting (%d)", depth);
     }
-    for (lua_pushnil(lua); lua_next(lua, -2) != 0;) {
-        bytes += measure(lua, depth + 1);
+    for (lua_pushnil(lua); lua_next(lua, -2) != 0; count++) {
+        bytes += measure(lua, sparse, depth + 1);
         lua_pop(lua, 1);
-        bytes += lua_type(lua, -1) == LUA_TSTRING ? measure(lua, depth + 1) : 0;
+        if (lua_type(lua, -1) == LUA_TSTRING) {
+            bytes += measure(lua, sparse, depth + 1);
+        } else if (lua_tonumber(lua, -1) > index_max) {
+            index_max = lua_tonumber(lua, -1);
+        }
     }
-    return bytes;
+    holes = holes_count(sparse, (double)count, index_max);
+    script_spend(lua, holes * EVAL_WORK_MEMBER);
+    return bytes + holes * strlen("null,");
 }
 
 void script_json_reserve(lua_State *lua)
 {
     struct script *s = script_of(lua);
-    size_t bytes = measure(lua, 0);
+    struct sparse sparse;
+    size_t bytes;
     void *trial;
 
+    setting_push(lua, "encode_sparse_array", 3);
+    sparse = (struct sparse){lua_tonumber(lua, -2), lua_tonumber(lua, -1)};
+    lua_pop(lua, 3);
+    bytes = measure(lua, sparse, 0);
     if (bytes <= s->json_bytes) {
         return; /* The library keeps its buffer until the Lua state is closed. */
     }
@@ -94,6 +129,8 @@ void script_json_reserve(lua_State *lua)
 struct decoder {
     lua_State *lua;
     const char *text, *at; /* Lua terminates the text with a NUL, which ends it here. */
+    lua_Integer depth_max;
+    bool accepts_invalid_numbers;
 };
 
 static void decode_fail(const struct decoder *d, const char *expected)
@@ -189,6 +226,14 @@ static void decode_string(struct decoder *d)
     script_poll(d->lua);
 }
 
+/* Returns false for the extensions of strtod(): +1, 01, 0x1, inf and nan. */
+static bool is_json_number(const char *at)
+{
+    at += *at == '-';
+    return *at == '0' ? isdigit((unsigned char)at[1]) == 0 && (at[1] | 0x20) != 'x'
+                      : isdigit((unsigned char)*at) != 0;
+}
+
 static void decode_number(struct decoder *d)
 {
     bool may_be_number = isdigit((unsigned char)*d->at) != 0 || *d->at == '-' ||
@@ -197,7 +242,8 @@ static void decode_number(struct decoder *d)
     char *end = NULL;
     double number = may_be_number ? strtod(d->at, &end) : 0;
 
-    if (end == NULL || end == d->at) {
+    if (end == NULL || end == d->at ||
+        !(d->accepts_invalid_numbers || is_json_number(d->at))) {
         decode_fail(d, "a value");
         return;
     }
@@ -214,7 +260,7 @@ static void decode_table(struct decoder *d, char closing, int depth)
 {
     int count = 0;
 
-    if (depth > JSON_DECODE_DEPTH_MAX || !lua_checkstack(d->lua, LUA_MINSTACK)) {
+    if (depth > d->depth_max || !lua_checkstack(d->lua, LUA_MINSTACK)) {
         decode_fail(d, "fewer nested arrays and objects");
     }
     lua_newtable(d->lua);
@@ -268,6 +314,10 @@ int script_json_decode(lua_State *lua)
 
     luaL_argcheck(lua, len <= KV_VALUE_BYTES_MAX, 1, "more than 1 MiB");
     script_spend(lua, 4 * len);
+    setting_push(lua, "decode_max_depth", 1);
+    d.depth_max = KV_MIN(lua_tointeger(lua, -1), (lua_Integer)JSON_DECODE_DEPTH_MAX);
+    setting_push(lua, "decode_invalid_numbers", 1);
+    d.accepts_invalid_numbers = lua_toboolean(lua, -1) != 0;
     if (len >= 2 && text[1] == '\0') {
         decode_fail(&d, "UTF-8, not UTF-16 or UTF-32,");
     }

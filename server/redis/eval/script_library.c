@@ -161,6 +161,14 @@ static int table_sort(lua_State *lua)
     return call_wrapped(lua);
 }
 
+/* table.foreach and foreachi. Each call of the function is charged as in table.sort,
+ * because a C function executes no instructions. */
+static int table_foreach(lua_State *lua)
+{
+    luaL_checktype(lua, 2, LUA_TFUNCTION);
+    return table_sort(lua);
+}
+
 /* Charges for shifting the elements between the position and the end. The position may
  * be far below 1, and the end of a table with holes far above its size. */
 static int table_moves(lua_State *lua)
@@ -210,18 +218,45 @@ static int json_encode(lua_State *lua)
     return call_wrapped(lua);
 }
 
+/* cjson.encode_keep_buffer only remembers its argument: a buffer that the library does
+ * not keep would leak when a limit stops the script. */
+static int json_keep_buffer(lua_State *lua)
+{
+    if (lua_isboolean(lua, 1)) {
+        lua_pushvalue(lua, 1);
+        lua_replace(lua, lua_upvalueindex(1));
+    }
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    return 1;
+}
+
 static void open_json(lua_State *lua)
 {
+    static const char *const unwrapped[] = {"null",
+                                            "encode_sparse_array",
+                                            "encode_max_depth",
+                                            "decode_max_depth",
+                                            "encode_number_precision",
+                                            "encode_invalid_numbers",
+                                            "decode_invalid_numbers"};
+
     lua_newtable(lua);
     open_with(lua, luaopen_cjson);
     lua_getfield(lua, -1, "encode");
-    lua_pushcclosure(lua, json_encode, 1);
+    lua_pushvalue(lua, -2);
+    lua_pushcclosure(lua, json_encode, 2);
     lua_setfield(lua, -3, "encode");
     lua_getfield(lua, -1, "null");
-    lua_pushcclosure(lua, script_json_decode, 1);
+    lua_pushvalue(lua, -2);
+    lua_pushcclosure(lua, script_json_decode, 2);
     lua_setfield(lua, -3, "decode");
-    lua_getfield(lua, -1, "null");
-    lua_setfield(lua, -3, "null");
+    lua_pushboolean(lua, true);
+    lua_pushcclosure(lua, json_keep_buffer, 1);
+    lua_setfield(lua, -3, "encode_keep_buffer");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(unwrapped); i++) {
+        lua_getfield(lua, -1, unwrapped[i]);
+        lua_setfield(lua, -3, unwrapped[i]);
+    }
     lua_pop(lua, 1);
 }
 
@@ -270,10 +305,10 @@ static int base_unpack(lua_State *lua)
 /* Opens a library on first use, because most scripts need few. */
 static int global_missing(lua_State *lua)
 {
-    static const luaL_Reg tables[] = {{"sort", table_sort},
-                                      {"insert", table_insert},
-                                      {"remove", table_moves},
-                                      {NULL, NULL}};
+    static const luaL_Reg tables[] = {
+        {"sort", table_sort},        {"insert", table_insert},
+        {"remove", table_moves},     {"foreach", table_foreach},
+        {"foreachi", table_foreach}, {NULL, NULL}};
     static const luaL_Reg randoms[] = {
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
     const char *name = luaL_checkstring(lua, 2);
@@ -284,10 +319,6 @@ static int global_missing(lua_State *lua)
     } else if (strcmp(name, "table") == 0) {
         open_with(lua, luaopen_table);
         wrap_all(lua, tables);
-        lua_pushnil(lua);
-        lua_setfield(lua, -2, "foreachi");
-        lua_pushnil(lua);
-        lua_setfield(lua, -2, "foreach");
     } else if (strcmp(name, "math") == 0) {
         open_with(lua, luaopen_math);
         luaL_register(lua, NULL, randoms);
@@ -319,6 +350,8 @@ void script_open_library(lua_State *lua)
     lua_register(lua, "xpcall", base_xpcall);
     lua_register(lua, "unpack", base_unpack);
     open_string(lua);
+    script_open_redis(lua);
+    lua_setglobal(lua, "redis");
     lua_createtable(lua, 0, 2);
     lua_pushboolean(lua, false);
     lua_setfield(lua, -2, "__metatable");

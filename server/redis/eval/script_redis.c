@@ -2,10 +2,13 @@
  * replies and Lua values. */
 #include <math.h>
 
+#include "rpc/slot.h"
+#include "server/apply/fields.h"
 #include "server/redis/eval/script.h"
 
 enum {
     ANSWER_DEPTH_MAX = 64,
+    REPL_ALL = 3, /* The largest argument of redis.set_repl. */
 };
 
 /* Wraps the value on top of the stack: {name = value}. */
@@ -63,15 +66,29 @@ static void push_answer(lua_State *lua, struct kv_bytes *io)
     }
 }
 
+/* Returns why the values on the stack are not a command, or NULL. */
+static const char *args_error(lua_State *lua)
+{
+    for (int i = lua_gettop(lua); i > 0; i--) {
+        if (!lua_isstring(lua, i)) {
+            script_spend(lua, (uint64_t)lua_gettop(lua) * EVAL_WORK_MEMBER);
+            return "Lua redis lib command arguments must be strings or integers";
+        }
+    }
+    return lua_gettop(lua) == 0
+               ? "Please specify at least one argument for this redis lib call"
+               : NULL;
+}
+
 /* Copies the arguments from the stack, because changed keys keep views into them. */
 static struct resp_args call_args(lua_State *lua, struct eval *r)
 {
     struct resp_args a = {.count = (uint32_t)lua_gettop(lua)};
+    const char *error = args_error(lua);
     char space[RESP_NUMBER_BYTES];
 
-    if (a.count == 0) {
-        (void)luaL_error(
-            lua, "Please specify at least one argument for this redis lib call");
+    if (error != NULL) {
+        (void)luaL_error(lua, "%s", error);
     }
     a.v = eval_alloc(r, a.count * sizeof *a.v);
     script_spend(lua, (uint64_t)a.count * EVAL_WORK_MEMBER);
@@ -80,10 +97,6 @@ static struct resp_args call_args(lua_State *lua, struct eval *r)
                                    ? resp_print_double(lua_tonumber(lua, i), space)
                                    : script_text(lua, i);
 
-        if (text.data == NULL) {
-            (void)luaL_error(
-                lua, "Lua redis lib command arguments must be strings or integers");
-        }
         if (text.len > KV_VALUE_BYTES_MAX) {
             eval_fail_too_large(r);
         } else {
@@ -128,7 +141,89 @@ static int redis_call(lua_State *lua)
 
 static int redis_pcall(lua_State *lua)
 {
-    (void)call(lua);
+    const char *error = args_error(lua);
+
+    if (error == NULL) {
+        (void)call(lua);
+    } else {
+        lua_pushfstring(lua, "ERR %s", error);
+        wrap(lua, "err");
+    }
+    return 1;
+}
+
+/* ---- redis.acl_check_cmd ---- */
+
+/* Gives `trial` the batch's view of a key, and the key's slot. */
+static void trial_key_copy(struct eval *r, struct eval *trial, struct kv_bytes name)
+{
+    uint8_t space[KV_KEY_BYTES_MAX];
+    size_t prefix = eval_prefix(r->head.db, (char *)space).len;
+    struct kv_bytes key = kv_bytes(space, KV_MIN(prefix + name.len, sizeof space));
+    struct eval_key *k, *copy;
+
+    (void)fields_put_bytes(space + prefix, kv_bytes(name.data, key.len - prefix));
+    eval_audit_key(r, key); /* The result may depend on the key's value. */
+    trial->head.slot = slot_of(key);
+    k = name_table_find(&r->keys, ROW_KV, key);
+    copy = k != NULL && k->is_changed ? eval_row(trial, ROW_KV, key) : NULL;
+    if (copy != NULL) {
+        copy->exists = k->exists;
+        copy->row = k->row;
+        copy->row.value = eval_key_value(r, k);
+    }
+}
+
+/* Returns true if the command lacks a permission, or is aborted before all permissions
+ * are checked. They depend on its options and on the data, so `trial`, a second
+ * evaluator whose changes are discarded, executes the command. */
+static bool is_denied(struct eval *r, struct eval *trial, const struct eval_command *c,
+                      struct resp_args a)
+{
+    struct eval_keys keys = eval_command_keys(c, a);
+
+    trial->world = r->world;
+    eval_begin(trial);
+    eval_audit_begin(trial);
+    trial->error = trial->error != 0 ? trial->error : buf_grow(&trial->answers, 1);
+    trial->head = r->head;
+    trial->out = (struct resp_out){.buf = &trial->answers};
+    trial->in_script = trial->may_write = true;
+    trial->prng = r->prng;
+    trial->work_max = r->work_max - KV_MIN(r->work, r->work_max);
+    for (uint32_t i = keys.first; i < keys.end && eval_spend(trial, 0);
+         i = eval_keys_next(keys, i)) {
+        trial_key_copy(r, trial, a.v[i]);
+    }
+    eval_call(trial, a);
+    r->work += trial->work;
+    r->error = r->error != 0 ? r->error : trial->error;
+    return trial->failure[0] != '\0' ||
+           (trial->answers.len > 7 && memcmp(trial->answers.data, "-NOPERM", 7) == 0);
+}
+
+static int redis_acl_check_cmd(lua_State *lua)
+{
+    struct eval *r = script_of(lua)->eval, *trial = NULL;
+    struct resp_args a = call_args(lua, r);
+    const struct eval_command *c = eval_command_find(a.v[0]);
+    bool is_allowed = !r->world->has_user;
+
+    if (c == NULL || (c->flags & CMD_OURS) != 0) {
+        return luaL_error(lua, "Invalid command passed to redis.acl_check_cmd()");
+    }
+    if (!eval_arity_fits(c, a)) {
+        return luaL_error(lua, "Wrong number of args for redis.acl_check_cmd()");
+    }
+    if (!is_allowed && c->carry_out != NULL && (c->flags & CMD_SCRIPT) == 0) {
+        r->error = eval_new(&trial);
+    }
+    if (trial != NULL) {
+        is_allowed = !is_denied(r, trial, c, a);
+        eval_free(trial);
+    }
+    script_spend(lua, 4 * EVAL_WORK_ROW);
+    lua_pushboolean(lua, is_allowed);
     return 1;
 }
 
@@ -171,6 +266,15 @@ static int redis_setresp(lua_State *lua)
     return 0;
 }
 
+/* Has no effect: every write is replicated. */
+static int redis_set_repl(lua_State *lua)
+{
+    lua_Number flags = luaL_checknumber(lua, 1);
+
+    luaL_argcheck(lua, flags >= 0 && flags <= REPL_ALL, 1, "Invalid replication flags");
+    return 0;
+}
+
 /* redis.log and redis.replicate_commands: kvd never logs values, and always replicates
  * effects. */
 static int redis_noop(lua_State *lua)
@@ -188,23 +292,31 @@ void script_open_redis(lua_State *lua)
         {"status_reply", redis_status_reply},
         {"sha1hex", redis_sha1hex},
         {"setresp", redis_setresp},
+        {"set_repl", redis_set_repl},
+        {"acl_check_cmd", redis_acl_check_cmd},
         {"log", redis_noop},
         {"replicate_commands", redis_noop},
         {NULL, NULL},
     };
-    static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE",
-                                         "LOG_WARNING"};
+    static const struct {
+        const char *name;
+        int value;
+    } numbers[] = {
+        {"LOG_DEBUG", 0},       {"LOG_VERBOSE", 1},
+        {"LOG_NOTICE", 2},      {"LOG_WARNING", 3},
+        {"REPL_NONE", 0},       {"REPL_AOF", 1},
+        {"REPL_SLAVE", 2},      {"REPL_REPLICA", 2},
+        {"REPL_ALL", REPL_ALL}, {"REDIS_VERSION_NUM", REDIS_VERSION_NUMBER},
+    };
 
-    lua_createtable(lua, 0, 16);
+    lua_createtable(lua, 0, 32);
     luaL_register(lua, NULL, functions);
-    for (int i = 0; i < (int)KV_ARRAY_COUNT(levels); i++) {
-        lua_pushinteger(lua, i);
-        lua_setfield(lua, -2, levels[i]);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(numbers); i++) {
+        lua_pushinteger(lua, numbers[i].value);
+        lua_setfield(lua, -2, numbers[i].name);
     }
     lua_pushliteral(lua, REDIS_VERSION);
     lua_setfield(lua, -2, "REDIS_VERSION");
-    lua_pushinteger(lua, REDIS_VERSION_NUMBER);
-    lua_setfield(lua, -2, "REDIS_VERSION_NUM");
 }
 
 /* ---- Lua values to replies ---- */
@@ -272,10 +384,13 @@ void script_answer(lua_State *lua, int depth)
     size_t mark = buf_mark(out.buf);
     lua_Number number;
 
-    if (depth > ANSWER_DEPTH_MAX || !lua_checkstack(lua, 8) || out.buf->error != 0) {
-        (void)luaL_error(lua, "the script's reply is too large or nested too deeply");
+    if (!lua_checkstack(lua, 8) || out.buf->error != 0) {
+        (void)luaL_error(lua, "the script's reply is too large");
     }
-    switch (lua_type(lua, -1)) {
+    switch (depth > ANSWER_DEPTH_MAX ? LUA_TNONE : lua_type(lua, -1)) {
+    case LUA_TNONE:
+        resp_error(out, "ERR reached lua stack limit");
+        break;
     case LUA_TSTRING:
         resp_bulk(out, script_text(lua, -1));
         break;
