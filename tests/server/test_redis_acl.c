@@ -186,20 +186,22 @@ static void acl_check_cmd_tells_whether_a_command_would_be_denied(void **state)
     user_put(net, "ann", "r:r w:w rw:b");
     c = connect_tls(net, 2, "ann");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        (void)snprintf(
-            line, sizeof line,
-            "eval \"redis.call('hset', 'b', 'f', 1) return redis.acl_check_cmd(%s)\" 1 b",
-            rows[i][0]);
+        (void)snprintf(line, sizeof line,
+                       "eval \"redis.call('hset', 'b', 'f', 1) return "
+                       "redis.acl_check_cmd(%s)\" 1 b",
+                       rows[i][0]);
         assert_asks(c, line, rows[i][1]);
     }
     assert_asks(c, "hgetall b", "*2 f 1");
     assert_asks(
         c,
-        "eval \"redis.call('bf.add', 'b2', 1) return redis.acl_check_cmd('bf.add', 'b2', 2)\" 1 b2",
+        "eval \"redis.call('bf.add', 'b2', 1) return redis.acl_check_cmd('bf.add', "
+        "'b2', 2)\" 1 b2",
         ":1");
     assert_asks(
         c,
-        "eval \"redis.call('hset', 'b3', 'f', 1) return redis.acl_check_cmd('hdel', 'b3', 'f')\" 1 b3",
+        "eval \"redis.call('hset', 'b3', 'f', 1) return redis.acl_check_cmd('hdel', "
+        "'b3', 'f')\" 1 b3",
         "_");
 }
 

@@ -65,13 +65,14 @@ static void a_batch_publishes_only_if_it_is_applied(void **state)
     net_run_ms(net, 10);
     assert_has(
         ask(net, c,
-            "select 1\nmulti\nspublish done 1\nspublish shard 2\npublish shard 3\npublish done 4\nexec"),
+            "select 1\nmulti\nspublish done 1\nspublish shard 2\npublish shard 3\n"
+            "publish done 4\nexec"),
         "*4 :0 :1 :0 :1");
     assert_string_equal(hear(net, sub, 2), "*3 smessage shard 2 *3 message done 4");
-    assert_asks(
-        c,
-        "multi\nspublish shard 5\nexec\neval \"return redis.call('spublish', 'shard', 6)\" 0",
-        "+OK +QUEUED *1 :1 :1");
+    assert_asks(c,
+                "multi\nspublish shard 5\nexec\neval \"return redis.call('spublish', "
+                "'shard', 6)\" 0",
+                "+OK +QUEUED *1 :1 :1");
     assert_string_equal(hear(net, sub, 2), "*3 smessage shard 5 *3 smessage shard 6");
 }
 

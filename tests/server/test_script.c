@@ -164,9 +164,11 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
         "string.gsub(('a'):rep(1e5), '(b*)', ('%1'):rep(60))",
         "string.rep('', 2^31 - 1)",
         "table.insert({}, -2^31, 1)",
-        "local t = {} for i = 1, 1e4 do t[i] = i end for i = 1, 100 do table.foreachi(t, math.randomseed) end",
+        "local t = {} for i = 1, 1e4 do t[i] = i end for i = 1, 100 do "
+        "table.foreachi(t, math.randomseed) end",
         "cjson.encode_sparse_array(false, 0) cjson.encode({[2e6] = 1})",
-        "cjson.encode_sparse_array(false, 2, 3e6) cjson.encode({[2e6] = 1, [2^40] = 1})",
+        "cjson.encode_sparse_array(false, 2, 3e6) cjson.encode({[2e6] = 1, [2^40] = "
+        "1})",
         "local t = {} for i = 1, 50 do t = {t, t} end cjson.encode(t)",
     };
     struct fake_eval *f = *state;
@@ -317,14 +319,14 @@ static void settings_of_cjson_last_for_one_run(void **state)
 static void a_cached_script_finds_nothing_of_its_earlier_runs(void **state)
 {
     for (int i = 0; i < 3; i++) {
-        gives(
-            *state,
-            "local seen = {rawget(_G, 'left') or 0, redis.left or 0, #ARGV, ('a'):len(), "
-            "  redis.call('get', 'none') == false} "
-            "redis.setresp(3) left = 1 redis.left = 1 redis.call = nil ARGV[2] = 1 "
-            "getmetatable('').__index.len = nil "
-            "for i = 1, 3000 do _G['g' .. i] = {} end return seen",
-            "*5 :0 :0 :1 :1 :1");
+        gives(*state,
+              "local seen = {rawget(_G, 'left') or 0, redis.left or 0, #ARGV, "
+              "('a'):len(), "
+              "  redis.call('get', 'none') == false} "
+              "redis.setresp(3) left = 1 redis.left = 1 redis.call = nil ARGV[2] = 1 "
+              "getmetatable('').__index.len = nil "
+              "for i = 1, 3000 do _G['g' .. i] = {} end return seen",
+              "*5 :0 :0 :1 :1 :1");
     }
 }
 
@@ -456,7 +458,8 @@ static void a_scan_returns_pages_and_every_key_once(void **state)
     do {
         fake_eval_add(
             f,
-            "eval \"local p = redis.call('scan', tonumber(ARGV[1]) .. '', 'count', 700) "
+            "eval \"local p = redis.call('scan', tonumber(ARGV[1]) .. '', 'count', "
+            "700) "
             "for i, k in ipairs(p[2]) do assert(k:sub(2) + 1 == ARGV[2] + i) end "
             "return p[1] .. ' ' .. #p[2]\" 0 %s %d",
             cursor, seen);

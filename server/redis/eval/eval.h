@@ -138,7 +138,7 @@ struct eval_result {
     struct kv_bytes answers;
     struct kv_bytes effects;
     const struct eval_key *changed; /* The effects as a list of rows. */
-    /* Pairs of channel and message as bulk strings; a nil precedes those of SPUBLISH. */
+    /* Bulk strings: pairs of channel and message. A nil precedes a SPUBLISH. */
     struct kv_bytes published;
     struct kv_bytes audit; /* The audit report; empty if there is none. */
     uint64_t work;
