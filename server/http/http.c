@@ -11,8 +11,6 @@ enum {
     HTTP_BLANK_LINE = 0x0d0a0d0a,
 };
 
-#define JSON_TYPE "Content-Type: application/json\r\n"
-
 /* ---- life cycle ---- */
 
 static struct http *frontend_new(struct node *n)
@@ -28,6 +26,7 @@ static struct http *frontend_new(struct node *n)
     frontend->dedup_session = (n->env->ops->random(n->env) >> 12) + 1;
     buf_init(&frontend->message, HTTP_BODY_BYTES_MAX);
     buf_init(&frontend->spare, HTTP_BODY_BYTES_MAX);
+    buf_init(&frontend->openapi, KV_RESPONSE_BYTES_MAX);
     buf_init(&frontend->body, CONN_OUTPUT_BYTES_MAX);
     return frontend;
 }
@@ -88,6 +87,7 @@ void http_free(struct http *frontend)
     rpc_decoder_close(&frontend->decoder);
     buf_close(&frontend->message);
     buf_close(&frontend->spare);
+    buf_close(&frontend->openapi);
     buf_close(&frontend->body);
     kv_mem_free(frontend);
 }
@@ -169,13 +169,13 @@ void http_respond_json(struct http_session *s, int status)
 {
     struct buf *body = &s->frontend->body;
     const char *headers =
-        status != 405       ? JSON_TYPE
-        : s->request.is_raw ? JSON_TYPE "Allow: GET, HEAD, PUT, DELETE\r\n"
-        : s->request.method == RPC_UNKNOWN ? JSON_TYPE "Allow: GET, HEAD\r\n"
-                                           : JSON_TYPE "Allow: POST\r\n";
+        status != 405       ? HTTP_JSON_TYPE
+        : s->request.is_raw ? HTTP_JSON_TYPE "Allow: GET, HEAD, PUT, DELETE\r\n"
+        : s->request.method == RPC_UNKNOWN ? HTTP_JSON_TYPE "Allow: GET, HEAD\r\n"
+                                           : HTTP_JSON_TYPE "Allow: POST\r\n";
 
     if (body->error != 0) {
-        http_respond(s, 500, JSON_TYPE,
+        http_respond(s, 500, HTTP_JSON_TYPE,
                      kv_bytes_str("{\"error\":\"UNKNOWN\",\"message\":\"no memory for "
                                   "the response\",\"outcome\":\"unknown\"}\n"));
     } else {

@@ -17,6 +17,7 @@
 #include "server/http/openapi.h"
 #include "server/request/subrequest.h"
 #include "server/times.h"
+#include "server/watch/watch.h"
 
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
 
@@ -200,6 +201,21 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
     submit(s, &frontend->message, is_deduplicated || s->request.dedup != 0);
 }
 
+static void respond_openapi(struct http_session *s)
+{
+    struct buf *document = &s->frontend->openapi;
+
+    if (document->len == 0) {
+        openapi_write(document);
+    }
+    if (document->error != 0) {
+        buf_reset(document);
+        http_refuse(s, 0, KV_EBUSY, "no memory for the response");
+    } else {
+        http_respond(s, 200, HTTP_JSON_TYPE, buf_bytes(document));
+    }
+}
+
 void http_call_begin(struct http_session *s, struct kv_bytes target,
                      struct kv_bytes body)
 {
@@ -214,8 +230,7 @@ void http_call_begin(struct http_session *s, struct kv_bytes target,
     int rc;
 
     if (call.method == RPC_UNKNOWN) {
-        openapi_write(&frontend->body);
-        http_respond_json(s, 200);
+        respond_openapi(s);
         return;
     }
     if (mark != NULL) {
@@ -338,19 +353,22 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
 {
     struct http_session *s = session;
     bool is_numbered = s->request.dedup != 0;
-    struct kv_bytes tail, text = {0};
+    struct kv_bytes tail = {0}, text = {0};
     uint32_t msgid;
     int code;
 
     KV_ASSERT(s->state == HTTP_STATE_CALL);
     dedup_release(s);
-    if (rpc_response_split(response, &msgid, &tail) != 0) {
+    code = rpc_response_split(response, &msgid, &tail) == 0
+               ? rpc_tail_error(tail, &text)
+               : KV_ENOMEM;
+    if (code != 0 && s->request.method == RPC_KV_WATCH) {
+        watches_conn_closed(req->node, s->conn); /* It may be open without a reply. */
+    }
+    if (code == KV_ENOMEM) {
         http_refuse(s, 0, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
                     "no memory for the response");
-        return;
-    }
-    code = rpc_tail_error(tail, &text);
-    if (is_numbered && dedup_is_refused(code, text)) {
+    } else if (is_numbered && dedup_is_refused(code, text)) {
         dedup_undo(s, req);
     } else if (code != 0 || !result_handle(s, tail, is_numbered)) {
         http_respond_json(s,

@@ -12,6 +12,8 @@
 #include "server/http/http.h"
 #include "server/http/json.h"
 
+#define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
+
 enum {
     HTTP_HEAD_BYTES_MAX = PRINCIPAL_INPUT_BYTES_MAX, /* Request line and headers. */
     HTTP_BODY_BYTES_MAX = 3 * 1024 * 1024,           /* Includes chunk framing. */
@@ -90,8 +92,9 @@ struct http {
     uint64_t sweep_ms; /* When the sessions' deadlines are checked next. */
     struct rpc_decoder decoder;
     struct buf message,
-        spare;       /* Scratch space for a request and for its next version, */
-    struct buf body; /* and for a response. */
+        spare;          /* Scratch space for a request and for its next version, */
+    struct buf body;    /* and for a response. */
+    struct buf openapi; /* Generated for the first request. */
 
     /* Write deduplication (http_call.c). */
     uint64_t dedup_session, dedup_seq;

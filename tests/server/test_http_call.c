@@ -1,0 +1,214 @@
+/* tests/server/test_http_call.c - methods over HTTP on three nodes: results, errors,
+ * resending to a new leader, and lock waits. */
+#include "server/http/http_internal.h"
+#include "server/request/request_stats.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_http_fixture.h"
+
+static void methods_work_on_every_node(void **state)
+{
+    static const struct {
+        const char *method, *body;
+        int status;
+        const char *part;
+    } rows[] = {
+        {"kv.put", "{'key':'p/a','value':{'b64':'/w=='}}", 200, "'rev':"},
+        {"kv.get", "{'key':'p/a','level':'quorum'}", 200, "'value':{'b64':'/w=='}"},
+        {"kv.cas", "{'key':'p/a','expected':null,'new':'1'}", 200, "'swapped':false"},
+        {"kv.incr", "{'key':'p/a'}", 400, "'outcome':'not_done'"},
+        {"kv.getset", "{'key':'p/a','value':'5'}", 200, "'found':true"},
+        {"kv.incr", "{'key':'p/a','ttl_ms':90000}", 200, "'value':6"},
+        {"kv.cas", "{'key':'p/a','expected':'6','new':'7','keep_ttl':true}", 200,
+         "'swapped':true"},
+        {"kv.get", "{'key':'p/a'}", 200, "'ttl_ms':8"},
+        {"kv.txn", "{'then':[['incr','p/a',1],['incr','p/b',2],['put','p/c','']]}", 200,
+         "'value':8"},
+        {"kv.range", "{'prefix':'p/b'}", 200, "'items':[{'key':'p/b','value':'2'"},
+        {"kv.put", "{'key':'p/a','value':'','fence':['none',4000000000000000]}", 409,
+         "FENCED"},
+        {"kv.delrange", "{'prefix':'p/'}", 200, "'deleted':3"},
+        {"sem.acquire", "{'name':'s','permits':2,'owner':'a'}", 200, "'acquired':true"},
+        {"sem.release", "{'name':'s','owner':'a'}", 200, "'released':true"},
+        {"election.campaign", "{'name':'e','value':'me','owner':'a'}", 200,
+         "'acquired':true"},
+        {"election.leader", "{'name':'e'}", 200, "'value':'me'"},
+    };
+    struct net *net = *state;
+
+    for (uint32_t node = 1; node <= NODES; node++) {
+        struct net_client *c = net_connect(net, node);
+
+        for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+            assert_response(web_call(net, c, rows[i].method, rows[i].body),
+                            rows[i].status, rows[i].part);
+        }
+        assert_int_equal(request_stats_count(net->nodes[node].node->request_stats,
+                                             RPC_KV_INCR, KV_EBADREQUEST),
+                         1);
+        assert_response(web_call(net, c, "kv.incr", "{'key':'n','idem':'x'}"), 200,
+                        "'value':1,");
+    }
+}
+
+/* Sends a write to a follower, and kills the leader after `delay_us`. */
+static const char *call_across_failover(struct net *net, const char *method,
+                                        const char *body, uint64_t delay_us)
+{
+    uint32_t leader = leader_of(net, "k");
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+    const char *said;
+
+    web_post(net, c, method, "%s", body);
+    net_run_us(net, delay_us);
+    net_kill(net, leader);
+    said = web_hear(net, c);
+    net_disconnect(net, c);
+    assert_int_equal(net_start(net, leader), 0);
+    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+    net_run_ms(net, 300);
+    return said;
+}
+
+static void a_write_survives_its_leader_and_is_applied_once(void **state)
+{
+    struct net *net = *state;
+    uint32_t repeated = 0;
+
+    for (uint32_t i = 1; i <= 12; i++) {
+        char text[64];
+        const char *said;
+
+        (void)snprintf(text, sizeof text,
+                       i % 3 == 0 ? "{'key':'k','idem':'%u'}" : "{'key':'k'}", i);
+        said = call_across_failover(net, "kv.incr", text, (uint64_t)i * net->delay_us);
+        (void)snprintf(text, sizeof text, "'value':%u,", i);
+        assert_response(said, 200, text);
+        repeated += strstr(said, "'repeated':true") != NULL;
+    }
+    assert_in_range(repeated, 1, 11);
+}
+
+static void lost_values_are_reported_instead_of_omitted(void **state)
+{
+    static const char *const rows[][2] = {
+        {"kv.getset", "{'key':'k','value':'old'}"},
+        {"kv.txn", "{'then':[['get','k'],['put','k','old']]}"}};
+    struct net *net = *state;
+
+    assert_int_equal(net_put(net, 1, "k", "old"), 0);
+    for (size_t row = 0; row < KV_ARRAY_COUNT(rows); row++) {
+        const char *said = "";
+
+        for (uint64_t i = 1; i <= 12 && said[0] != '5'; i++) {
+            said = call_across_failover(net, rows[row][0], rows[row][1],
+                                        i * net->delay_us);
+            assert_has(said, said[0] == '2' ? "'value':'old'" : "was applied");
+        }
+        assert_response(said, 500, "'outcome':'unknown'");
+    }
+}
+
+static void without_a_leader_the_outcome_says_whether_the_write_was_sent(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+
+    web_post(net, c, "kv.incr", "{'key':'k','deadline_ms':1000}");
+    net_run_us(net, 2 * (uint64_t)net->delay_us);
+    for (uint32_t node = 1; node <= NODES; node++) {
+        if (node != c->node) {
+            net_kill(net, node);
+        }
+    }
+    assert_response(web_hear(net, c), 500, "read the key");
+    assert_response(web_call(net, c, "kv.incr", "{'key':'k','deadline_ms':300}"), 503,
+                    "'outcome':'not_done'");
+}
+
+static void concurrent_writes_of_one_key_all_succeed(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c[200];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(c); i++) {
+        c[i] = net_connect(net, follower_of(net, "k"));
+        web_post(net, c[i], "kv.incr", "{'key':'k'}");
+    }
+    net_disconnect(net, c[0]);
+    for (size_t i = 1; i < KV_ARRAY_COUNT(c); i++) {
+        assert_response(web_hear(net, c[i]), 200, "'value':");
+    }
+    assert_response(web_call(net, c[1], "kv.get", "{'key':'k'}"), 200, "'value':'200'");
+    for (size_t i = 0; i < (KV_SLOTS + KV_ARRAY_COUNT(c)) / 64; i++) {
+        assert_int_equal(net->nodes[c[1]->node].node->http->dedup_used[i], 0);
+    }
+}
+
+static void a_wrong_stamp_of_the_node_does_not_fail_a_write(void **state)
+{
+    static const uint64_t stamps[] = {1, (uint64_t)1 << 50};
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+    struct node *n = net->nodes[c->node].node;
+
+    assert_response(web_call(net, c, "kv.incr", "{'key':'k'}"), 200, "'value':1,");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(stamps); i++) {
+        web_post(net, c, "kv.incr", "{'key':'k'}");
+        n->http->stamp_ms = stamps[i];
+        n->http->stamp_at_ms = (net->now_us + net->delay_us) / 1000;
+        assert_response(web_hear(net, c), 200, i == 0 ? "'value':2," : "'value':3,");
+        assert_int_equal(request_stats_count(n->request_stats, RPC_KV_INCR,
+                                             i == 0 ? KV_ESESSION : KV_EBUSY),
+                         1);
+    }
+}
+
+static void a_lock_wait_outlasts_the_default_deadline(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
+
+    assert_response(
+        web_call(net, a, "lock.acquire", "{'name':'l','owner':'a','ttl_ms':8000}"), 200,
+        "'acquired':true");
+    assert_response(
+        web_call(net, b, "lock.acquire", "{'name':'l','owner':'b','wait_ms':20000}"),
+        200, "'acquired':true");
+}
+
+static void a_lock_waiter_that_disconnects_leaves_the_queue(void **state)
+{
+    struct net *net = *state;
+    struct net_client *a = net_connect(net, 1);
+
+    assert_response(web_call(net, a, "lock.acquire", "{'name':'l','owner':'a'}"), 200,
+                    "'acquired':true");
+    for (uint32_t node = 1; node <= NODES; node++) {
+        struct net_client *b = net_connect(net, node);
+        const char *body = "{'name':'l','owner':'b','wait_ms':20000}";
+
+        /* The 100 Continue is sent in the turn in which the wait begins. */
+        web_send(net, b,
+                 "POST /v1/lock.acquire" WEB_HOST WEB_JSON
+                 "Expect: 100-continue\r\nContent-Length: %zu\r\n\r\n%s",
+                 strlen(body), body);
+        net_run_ms(net, 100);
+        assert_response(web_call(net, a, "lock.info", "{'name':'l'}"), 200,
+                        "'waiting':1");
+        assert_true(b->reading);
+        net_disconnect(net, b);
+        net_run_ms(net, 300);
+        assert_response(web_call(net, a, "lock.info", "{'name':'l'}"), 200,
+                        "'waiting':0");
+    }
+}
+
+REDIS_TESTS_MAIN(
+    REDIS_TEST(methods_work_on_every_node),
+    REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
+    REDIS_TEST(lost_values_are_reported_instead_of_omitted),
+    REDIS_TEST(without_a_leader_the_outcome_says_whether_the_write_was_sent),
+    REDIS_TEST(concurrent_writes_of_one_key_all_succeed),
+    REDIS_TEST(a_wrong_stamp_of_the_node_does_not_fail_a_write),
+    REDIS_TEST(a_lock_wait_outlasts_the_default_deadline),
+    REDIS_TEST(a_lock_waiter_that_disconnects_leaves_the_queue))

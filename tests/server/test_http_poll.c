@@ -1,0 +1,254 @@
+/* tests/server/test_http_poll.c - kv.watch as a long poll. */
+#include <stdlib.h>
+
+#include "server/watch/watch.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_http_fixture.h"
+#include "tests/lib/node_reshard_fixture.h"
+
+enum {
+    KEYS = 12,
+    POS_BYTES = 1024,
+};
+
+/* Key w/I has the values 1, 2, 3 and so on. */
+struct follower {
+    char pos[POS_BYTES];
+    uint32_t written[KEYS], seen[KEYS];
+};
+
+static void pos_take(char pos[POS_BYTES], const char *response, const char *field)
+{
+    (void)snprintf(pos, POS_BYTES, "%s", web_field(response, field));
+}
+
+static uint32_t open_watches(struct net *net, uint32_t node)
+{
+    struct watches_stats stats;
+
+    watches_stats_get(net->nodes[node].node->watches, &stats);
+    return stats.open;
+}
+
+static void write_next(struct net *net, struct follower *f, uint32_t node, uint32_t i)
+{
+    struct net_client *c = net_connect(net, node);
+
+    web_post(net, c, "kv.incr", "{'key':'w/%u'}", i);
+    assert_response(web_hear(net, c), 200, "");
+    f->written[i]++;
+    net_disconnect(net, c);
+}
+
+/* Polls once, and checks that each event is its key's next one. */
+static void poll_once(struct net *net, struct follower *f, uint32_t node,
+                      uint32_t wait_ms)
+{
+    struct net_client *c = net_connect(net, node);
+    const char *said;
+
+    web_post(net, c, "kv.watch", "{'prefix':'w/','pos':'%s','wait_ms':%u}", f->pos,
+             wait_ms);
+    said = web_hear(net, c);
+    net_disconnect(net, c);
+    if (strtol(said, NULL, 10) == 503) {
+        net_run_ms(net, 20);
+        return;
+    }
+    assert_response(said, 200, "'events':[");
+    for (const char *at = said; (at = strstr(at, "'key':'w/")) != NULL; at++) {
+        unsigned long i = strtoul(at + strlen("'key':'w/"), NULL, 10);
+
+        assert_int_equal(strtoul(web_field(at, "value"), NULL, 10), ++f->seen[i]);
+    }
+    pos_take(f->pos, said, "pos");
+}
+
+static void catch_up(struct net *net, struct follower *f, uint32_t node)
+{
+    for (int i = 0; i < 500 && memcmp(f->seen, f->written, sizeof f->seen) != 0; i++) {
+        poll_once(net, f, node, 50);
+    }
+    assert_memory_equal(f->seen, f->written, sizeof f->seen);
+}
+
+static void follow_from_a_range(struct net *net, struct follower *f)
+{
+    pos_take(f->pos, web_call(net, net_connect(net, 1), "kv.range", "{'prefix':'w/'}"),
+             "token");
+}
+
+static void a_poll_ends_with_the_first_event_or_after_its_wait(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char pos[POS_BYTES];
+    const char *said;
+
+    web_post(net, c, "kv.watch", "{'key':'k','wait_ms':12000}");
+    assert_int_equal(net_put(net, 1, "{k}other", "v"), 0);
+    assert_false(net_run_until(net, web_has_response, c, 11900));
+    assert_true(net_run_until(net, web_has_response, c, 200));
+    said = web_hear(net, c);
+    assert_response(said, 200, "{'events':[],'pos':'");
+    pos_take(pos, said, "pos");
+
+    web_post(net, c, "kv.watch", "{'begin':'k','end':'l','pos':'%s'}", pos);
+    assert_false(net_run_until(net, web_has_response, c, 1000));
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    assert_true(net_run_until(net, web_has_response, c, 5));
+    assert_response(web_hear(net, c), 200, "[{'type':'put','key':'k','value':'v',");
+    assert_int_equal(open_watches(net, 1), 0);
+
+    web_post(net, c, "kv.watch", "{'key':'k','pos':'%s','wait_ms':0}", pos);
+    assert_response(web_hear(net, c), 200, "'value':'v'");
+    web_post(net, c, "kv.watch", "{'key':'k'}");
+    net_run_ms(net, 10);
+    assert_int_equal(open_watches(net, 1), 1);
+    net_disconnect(net, c);
+    net_run_ms(net, 10);
+    assert_int_equal(open_watches(net, 1), 0);
+}
+
+static void polls_miss_and_repeat_nothing_across_a_failure(void **state)
+{
+    struct net *net = *state;
+    struct follower f = {0};
+
+    follow_from_a_range(net, &f);
+    for (uint32_t i = 0; i < 8 * KEYS; i++) {
+        uint32_t nodes = i < 4 * KEYS ? NODES : NODES - 1;
+
+        if (i == 4 * KEYS) {
+            net_kill(net, NODES);
+        }
+        write_next(net, &f, 1 + i % nodes, i % KEYS);
+        if (i % 5 == 4) {
+            poll_once(net, &f, 1 + i / 5 % nodes, i % 2);
+        }
+    }
+    catch_up(net, &f, 1);
+}
+
+static void polls_miss_and_repeat_nothing_across_resharding(void **state)
+{
+    static const char *const layouts[] = {"1-6", "2-6"};
+    struct net *net = *state;
+    struct follower f = {0};
+
+    follow_from_a_range(net, &f);
+    for (size_t job = 0; job < KV_ARRAY_COUNT(layouts); job++) {
+        uint32_t i = 0;
+
+        reshard_start(net, layouts[job]);
+        for (; i < KEYS || reshard_map(net)->job != 0; i++) {
+            assert_true(i < 5000);
+            write_next(net, &f, 1, i % KEYS);
+            catch_up(net, &f, 1 + i % NODES);
+            poll_once(net, &f, 1 + i % NODES, 50);
+        }
+        reshard_finish(net);
+    }
+    write_next(net, &f, 1, 0);
+    catch_up(net, &f, 2);
+}
+
+static int setup_small_history(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
+
+    net->nodes[1].config.history_bytes_max = (size_t)2 * 1024 * 1024;
+    net->nodes[1].config.history_disk_bytes = 0;
+    net_start_ready(net);
+    net_run_ms(net, 500);
+    *state = net;
+    return 0;
+}
+
+static void put_large(struct net *net, struct net_client *c, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        web_post(net, c, "kv.put", "{'key':'k','value':'%050000d'}", 0);
+        assert_response(web_hear(net, c), 200, "");
+    }
+}
+
+static void history_is_kept_between_polls_and_returned_in_portions(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char first[POS_BYTES], pos[POS_BYTES];
+    uint32_t events = 0;
+
+    pos_take(first, web_call(net, c, "kv.watch", "{'key':'k','wait_ms':0}"), "pos");
+    memcpy(pos, first, sizeof pos);
+    net_run_ms(net, 60 * 1000);
+    put_large(net, c, 20); /* More than a group without watches keeps. */
+    while (events < 20) {
+        const char *said;
+
+        web_post(net, c, "kv.watch", "{'key':'k','pos':'%s','wait_ms':0}", pos);
+        said = web_hear(net, c);
+        assert_response(said, 200, "'type':'put'");
+        assert_true(strlen(said) < 2 * (size_t)WATCH_NOTE_BYTES + 1000);
+        for (const char *at = said; (at = strstr(at, "'type'")) != NULL; at++) {
+            events++;
+        }
+        pos_take(pos, said, "pos");
+    }
+    assert_int_equal(events, 20);
+    put_large(net, c, 50);
+    web_post(net, c, "kv.watch", "{'key':'k','pos':'%s'}", first);
+    assert_response(web_hear(net, c), 410, "COMPACTED");
+}
+
+static void empty_polls_advance_the_position(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char pos[POS_BYTES] = "";
+
+    for (int i = 0; i < 8; i++) {
+        const char *said;
+
+        web_post(net, c, "kv.watch", "{'key':'quiet','pos':'%s','wait_ms':0}", pos);
+        said = web_hear(net, c);
+        assert_response(said, 200, "'events':[]");
+        pos_take(pos, said, "pos");
+        put_large(net, c, 10);
+    }
+}
+
+static void a_node_without_a_leader_sends_its_client_elsewhere(void **state)
+{
+    struct net *net = *state;
+    struct follower f = {0};
+    struct net_client *c = net_connect(net, 3);
+
+    follow_from_a_range(net, &f);
+    catch_up(net, &f, 3);
+    net_isolate(net, 3, true);
+    for (int i = 0; i < 2; i++) {
+        const char *said;
+
+        web_post(net, c, "kv.watch", "{'prefix':'w/','pos':'%s','wait_ms':60000}",
+                 f.pos);
+        said = web_hear(net, c);
+        if (i == 0 && said[0] == '2') {
+            pos_take(f.pos, said, "pos");
+        } else {
+            assert_response(said, 503, "another node");
+        }
+    }
+}
+
+#define SMALL_TEST(name) \
+    cmocka_unit_test_setup_teardown(name, setup_small_history, teardown)
+
+REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
+                 REDIS_TEST(polls_miss_and_repeat_nothing_across_a_failure),
+                 REDIS_TEST(polls_miss_and_repeat_nothing_across_resharding),
+                 SMALL_TEST(history_is_kept_between_polls_and_returned_in_portions),
+                 SMALL_TEST(empty_polls_advance_the_position),
+                 REDIS_TEST(a_node_without_a_leader_sends_its_client_elsewhere))
