@@ -145,9 +145,10 @@ static void dedup_undo(struct http_session *s, const struct request *req)
         rpc_option_strip(&frontend->spare, buf_bytes(&frontend->message), names[i]);
         message_replace(frontend);
     }
-    buf_append_bytes(&s->held, buf_bytes(&frontend->message));
-    s->held.error = frontend->message.error != 0 ? KV_ENOMEM : s->held.error;
-    http_buf_reset(&frontend->message);
+    buf_close(&s->held);
+    frontend->message.max = s->held.max;
+    s->held = frontend->message; /* With its error, which submit() reports. */
+    buf_init(&frontend->message, HTTP_BODY_BYTES_MAX);
     s->state = HTTP_STATE_RESEND;
     http_wake(s);
 }

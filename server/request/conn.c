@@ -713,7 +713,7 @@ static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data
     waiting = c->in;
     cs->stats.input_bytes -= waiting.cap;
     buf_init(&c->in, waiting.max);
-    if (!resp_begins(first.data[0]) ||
+    if ((!has_waited && !resp_begins(data.data[0])) ||
         conn_speak(n, c, rc == 0 ? cs->http : cs->resp, first)) {
         conn_feed(n, c, first.data, first.len);
     }
