@@ -63,7 +63,7 @@ static struct kv_bytes first_key(const struct rpc_request *q)
     return q->key;
 }
 
-/* Returns the latest time of this node's groups. After a long outage, a group's time 
+/* Returns the latest time of this node's groups. After a long outage, a group's time
  * can lag so far that it refuses such a stamp; a local replica reveals that. */
 static uint64_t stamp_of(const struct node *n, const struct rpc_request *q)
 {

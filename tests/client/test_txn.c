@@ -1,5 +1,6 @@
 /* tests/client/test_txn.c - what kv_transact() refuses before it costs anything, and
  * what it makes of reads, slots and groups. */
+#include "client/client.h"
 #include "common/base/arena.h"
 #include "rpc/limits.h"
 #include "rpc/token.h"
@@ -282,6 +283,38 @@ static void result_and_token_cover_all_groups(void **state)
     kv_free(client);
 }
 
+static void limit_selects_the_ttl_options(void **state)
+{
+    const struct kv_view k = kv_str("k");
+    const struct kv_txn_op ops[] = {
+        {KV_OP_INCR, k, .ttl_ms = 7},
+        {KV_OP_INCR, k, .limit = KV_TXN_SET_TTL, .ttl_ms = 7},
+        {KV_OP_INCR, k, .limit = KV_TXN_KEEP_TTL, .ttl_ms = 7},
+        {KV_OP_PUT, k, k, .limit = KV_TXN_KEEP_TTL},
+    };
+    const struct kv_bytes key = kv_bytes_str("k");
+    const struct rpc_txn_op sent[] = {
+        {RPC_TXN_INCR, key, .ttl_ms = 0},
+        {RPC_TXN_INCR, key, .ttl_ms = 7},
+        {RPC_TXN_INCR, key, .ttl_ms = 7, .keep_ttl = true},
+        {RPC_TXN_PUT, key, key, .keep_ttl = true},
+    };
+    const char *wrong = NULL;
+    struct kv_view first;
+    struct buf got, want;
+
+    (void)state;
+    buf_init(&got, 4096);
+    buf_init(&want, 4096);
+    assert_int_equal(kv_txn_pack(&(struct kv_txn){.then = ops, .then_count = 4}, &got,
+                                 &first, &wrong),
+                     0);
+    rpc_txn_encode(&want, &(struct rpc_txn){.ops = {sent}, .ops_count = {4}});
+    assert_true(kv_bytes_equal(buf_bytes(&got), buf_bytes(&want)));
+    buf_close(&got);
+    buf_close(&want);
+}
+
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_setup, rig_teardown)
 
 int main(int argc, char **argv)
@@ -289,6 +322,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_RIG(compares_are_checked),
         WITH_RIG(operations_are_checked),
+        cmocka_unit_test(limit_selects_the_ttl_options),
         WITH_RIG(lists_have_a_greatest_size),
         WITH_RIG(one_slot_is_sent_with_keys_of_several),
         WITH_RIG(one_that_only_reads_is_never_unknown),

@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/240_ttl.sh - key expiration with kvctl put --ttl, transactions, watches and a leader change.
 . "$(dirname "$0")/lib.sh"
-plan 23
+plan 29
 
 left() { ctl -o json get "$1" | "$python" -c 'import json, sys; print(json.load(sys.stdin).get("ttl_ms", 0))'; }
 left_is() { # KEY LEAST MOST
@@ -23,6 +23,11 @@ ok "one that is put again without it stays" ctl put --ttl 1s stays v
 ctl put stays w
 ok "one that is counted with, too" ctl put --ttl 1s n 1
 ctl incr n > /dev/null
+is "incr sets a TTL if the key has none" 1 ctl incr hits --ttl 1h --keep-ttl
+is "a second incr counts on" 2 ctl incr hits --ttl 9h --keep-ttl
+ok "cas can keep the TTL" ctl cas hits 2 3 --keep-ttl
+ok "the first TTL remains" left_is hits 3500000 3600000
+ok "cas can set a TTL" ctl cas hits 3 4 --ttl 1s
 exits "a transaction sets it" 0 ctl txn then put '{t}a' 1 ttl 1s then put '{t}b' 2
 exits "and asks for it" 0 ctl txn if lease '{t}a' '>' 0 if lease '{t}b' = 0 then get '{t}b'
 ctl put --ttl 1h moved x
@@ -39,6 +44,7 @@ ok "a watch was told" wait $watcher
 is "that it expired" expire awk 'NR == 2 { print $1 }' "$work/watch.out"
 is "the others stay" "w 2" echo "$(ctl get stays)" "$(ctl get n)"
 exits "what the transaction set ended" 1 ctl get '{t}a'
+exits "the TTL that cas set expired" 1 ctl get hits
 is "and its neighbour stays" 2 ctl get '{t}b'
 
 for i in $(seq 20); do ctl put --ttl 5s "all/$i" x; done

@@ -251,6 +251,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return BYTES("by", 1, USER_BY_BYTES_MAX);
     case RPC_OPT_dry_run:
         return FLAG("dry_run");
+    case RPC_OPT_keep_ttl:
+        return FLAG("keep_ttl");
     case RPC_OPT_one_slot:
         return FLAG("one_slot");
     case RPC_OPT_long_ttl:
@@ -286,7 +288,7 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
         return options | BIT(session) | BIT(seq) | BIT(stamp);
     }
     if ((options & (BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp))) != 0) {
-        return options | BIT(idem) | BIT(stamp);
+        return options | BIT(idem);
     }
     return options;
 #undef BIT

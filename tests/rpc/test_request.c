@@ -485,12 +485,8 @@ static void options_of_exactly_once_need_each_other(void **state)
          "option ack must not exceed seq"},
         {{"session", "seq"},
          {1, 4},
-         "options session and idem need stamp: the cluster time of the "
-         "first attempt, in ms"},
-        {{"idem"},
-         {0},
-         "options session and idem need stamp: the cluster time of the "
-         "first attempt, in ms"},
+         "option session needs stamp: the cluster time of the first attempt, in ms"},
+        {{"idem"}, {0}, NULL},
         {{"idem_ttl_ms"}, {5}, "option idem_ttl_ms needs idem"},
         {{"stamp"}, {5}, "option stamp needs session or idem"},
         {{"idem", "session", "seq", "stamp"},

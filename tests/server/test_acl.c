@@ -173,6 +173,8 @@ static void each_item_of_a_transaction_needs_what_its_method_does(void **state)
     }
     op = (struct rpc_txn_op){.verb = RPC_TXN_PUT, .key = op.key, .ttl_ms = 1000};
     assert_txn_needs(net, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}}, "wd");
+    op.verb = RPC_TXN_INCR;
+    assert_txn_needs(net, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}}, "rwd");
 }
 
 static struct outcome over(struct net *net, struct net_client *c,

@@ -93,6 +93,10 @@ static const struct {
     {"b1 b3 h9 b0 h3 w0 w0 'key", {COMMAND_KV_CAS, 9, .key = B("key")}},
     {"b1 b4 h9 q18446744073709551611 h3 'key",
      {COMMAND_KV_INCR, 9, .key = B("key"), .delta = -5}},
+    {"b1 b52 h9 b1 b0 h3 w0 w0 'key",
+     {COMMAND_KV_CAS_TTL, 9, .key = B("key"), .keep_ttl = true}},
+    {"b2 b53 h9 b16 w7 b0 q5 h3 'key",
+     {COMMAND_KV_INCR_TTL, 9, .key = B("key"), .delta = 5, .ttl_ms = 7}},
     {"b1 b5 h9 " TXN_GET, {COMMAND_KV_TXN, 9, .txn = B("\0\1\0\1\1\0k")}},
     {"b1 b6 h9 h3 w1 'key 'v",
      {COMMAND_KV_GETSET, 9, .key = B("key"), .value = B("v")}},
@@ -238,6 +242,26 @@ static void a_part_is_known_by_all_its_bytes_and_a_decide_by_its_hash(void **sta
 }
 
 /* ---- transactions ---- */
+
+static void ttl_options_of_operations_have_their_own_numbers(void **state)
+{
+    static const struct rpc_txn_op ops[] = {
+        {RPC_TXN_PUT, B("h"), B("v"), .keep_ttl = true},
+        {RPC_TXN_INCR, B("k"), .delta = 24, .ttl_ms = 7},
+        {RPC_TXN_INCR, B("k"), .delta = 24, .ttl_ms = 8, .keep_ttl = true},
+    };
+    const struct rpc_txn txn = {.ops = {ops}, .ops_count = {3}};
+    struct rpc_error error;
+    struct kv_bytes body;
+    struct arena arena;
+    uint16_t slot;
+
+    (void)state;
+    arena_init(&arena, 4096, 0);
+    assert_int_equal(txn_make(&txn, &arena, &body, &slot, &error), 0);
+    expect_spelt(body, "b0 b3 b0 b8 h1 'h w0 w1 'v b9 h1 'k w7 q24 b10 h1 'k w8 q24");
+    arena_close(&arena);
+}
 
 static void a_transaction_has_the_bytes_that_logs_hold(void **state)
 {
@@ -524,6 +548,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_command_that_no_encoder_writes_is_refused),
         cmocka_unit_test(a_part_is_known_by_all_its_bytes_and_a_decide_by_its_hash),
         cmocka_unit_test(a_transaction_has_the_bytes_that_logs_hold),
+        cmocka_unit_test(ttl_options_of_operations_have_their_own_numbers),
         cmocka_unit_test(each_field_of_a_transaction_has_its_limits),
         cmocka_unit_test(an_invalid_transaction_gets_a_reason),
         cmocka_unit_test(an_add_is_a_transaction_of_one_operation),
