@@ -188,8 +188,8 @@ static void the_stamp_suits_a_group_whose_time_lags(void **state)
 
 /* ---- TTL options ---- */
 
-/* Writes "n" in one of four ways: incr, cas, and incr or put in a transaction that spans
- * groups. */
+/* Writes "n" in one of four ways: incr, cas, and incr or put in a transaction that
+ * spans groups. */
 static struct rpc_request update_of(uint32_t way, uint32_t ttl_ms, bool keep_ttl)
 {
     const struct rpc_txn_op ops[] = {{RPC_TXN_DEL, .key = kv_bytes_str("b")},
