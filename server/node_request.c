@@ -17,6 +17,7 @@
 #include "server/request/reply.h"
 #include "server/request/resolve.h"
 #include "server/request/router.h"
+#include "server/request/eval_quorum.h"
 #include "server/request/eval_request.h"
 #include "server/request/waiting.h"
 #include "server/request/coordinator.h"
@@ -279,7 +280,11 @@ static void request_route(struct node *n, struct request *req)
         router_submit(n, req);
         return;
     case RPC_KIND_RUN:
-        eval_request_submit(n, req);
+        if (req->origin == REQ_FROM_REDIS && req->rpc.options.level == RPC_QUORUM) {
+            eval_quorum_submit(n, req);
+        } else {
+            eval_request_submit(n, req);
+        }
         return;
     case RPC_KIND_WATCH:
         watch_submit(n, req);

@@ -6,8 +6,8 @@
 #include "rpc/slot.h"
 #include "rpc/user.h"
 #include "server/redis/eval/eval.h"
+#include "server/request/eval_request.h"
 #include "server/request/quorum_read.h"
-#include "server/request/router.h"
 
 enum {
     EVAL_QUORUM_KEYS_MAX = 100,
@@ -35,7 +35,7 @@ static void leader_submit(struct node *n, struct request *req)
 {
     req->rpc.key = kv_bytes(NULL, 0);
     req->rpc.options.level = RPC_LINEARIZABLE;
-    router_submit(n, req);
+    eval_request_submit(n, req);
 }
 
 /* ---- evaluation ---- */
@@ -107,16 +107,20 @@ static void fetch_next(struct node *n, struct request *req)
 
 void eval_quorum_submit(struct node *n, struct request *req)
 {
-    struct kv_bytes body = req->run.body;
+    struct kv_bytes body = req->rpc.value;
     struct kv_bytes rest =
         kv_bytes(body.data + EVAL_HEAD_BYTES, body.len - EVAL_HEAD_BYTES);
     struct eval_quorum *q = arena_zalloc(&req->arena, sizeof *q);
+    struct eval_head head;
 
-    if (q == NULL || !n->map_known || n->map.level < LEVEL_API || !resp_skip(&rest) ||
+    if (q == NULL || !eval_head_decode(body, &head) || !n->map_known ||
+        n->map.level < LEVEL_API || !resp_skip(&rest) ||
         (n->run == NULL && eval_new(&n->run) != 0)) {
         leader_submit(n, req);
         return;
     }
+    req->slot = head.slot;
+    req->run.body = body;
     req->run.quorum = q;
     q->body = kv_bytes(body.data, body.len - rest.len);
     eval_keys_each(q->body, &req->arena, key_add, req);

@@ -15,7 +15,7 @@
 
 #include "server/request/reply.h"
 
-/* Takes a read-only batch whose body and slot are set. */
+/* Takes a redis.read of this node's front end. */
 void eval_quorum_submit(struct node *n, struct request *req);
 
 /* Continues with the result of the quorum read of req->rpc.key. r->value is in the

@@ -3,7 +3,6 @@
 
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
-#include "server/request/eval_quorum.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/redis/eval/eval.h"
@@ -70,8 +69,7 @@ void eval_request_submit(struct node *n, struct request *req)
             req, KV_EBADREQUEST,
             "%s is reserved for nodes; connect a Redis client to this port instead",
             name);
-    } else if ((req->rpc.options.level == RPC_QUORUM &&
-                req->origin != REQ_FROM_REDIS) ||
+    } else if (req->rpc.options.level == RPC_QUORUM ||
                req->rpc.options.level == RPC_SESSION) {
         reply_error(req, KV_EBADREQUEST,
                     "%s supports only the consistency levels linearizable and stale",
@@ -85,11 +83,7 @@ void eval_request_submit(struct node *n, struct request *req)
     } else {
         req->slot = head.slot;
         req->run.frees = (head.flags & EVAL_FREES) != 0;
-        if (req->rpc.options.level == RPC_QUORUM) {
-            eval_quorum_submit(n, req);
-        } else {
-            router_submit(n, req);
-        }
+        router_submit(n, req);
     }
 }
 
