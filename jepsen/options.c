@@ -274,11 +274,10 @@ static uint32_t node_without(const struct options *o)
 static int protocols_check(const struct options *o, const struct workload *w,
                            char *error, size_t error_bytes)
 {
-    if (o->kvd_old != NULL && w != NULL && w->speaks_redis) {
+    if (o->kvd_old != NULL && w != NULL && (w->speaks_redis || w->speaks_http)) {
         snprintf(error, error_bytes,
-                 "--kvd-old: the workload %s needs the Redis protocol, which kvd 0.1.0 "
-                 "lacks",
-                 o->workload);
+                 "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks",
+                 o->workload, w->speaks_http ? "the HTTP API" : "the Redis protocol");
         return KV_EINVAL;
     }
     if (w != NULL && w->spans_groups && (o->kvd_old != NULL || o->groups < 2)) {

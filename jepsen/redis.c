@@ -13,6 +13,7 @@
 #include "common/base/err.h"
 #include "common/util/address.h"
 #include "common/tls/channel.h"
+#include "jepsen/http.h"
 
 enum {
     REDIS_BYTES = 1024, /* The maximum size of a command or reply. */
@@ -59,6 +60,7 @@ struct redis_client {
     struct buf out;
     struct buf sealed; /* TLS records for the next write. */
     struct kv_request request;
+    struct http_call http; /* Used with o.is_http. */
     enum redis_step step;
     uint64_t end_ms; /* The request's deadline, on the uv_now() clock. */
     uint32_t cas_count;
@@ -155,6 +157,11 @@ static void command_write(struct redis_client *c)
 {
     const struct kv_request *q = &c->request;
 
+    if (c->o.is_http) {
+        buf_reset(&c->out);
+        http_call_write(&c->http, &c->out);
+        return;
+    }
     switch (c->step) {
     case STEP_GET:
     case STEP_WATCHED_GET:
@@ -369,6 +376,26 @@ static void answer_read(struct redis_client *c)
     }
 }
 
+static void http_answer_read(struct redis_client *c)
+{
+    struct kv_bytes all = kv_bytes(c->conn->in, c->conn->in_len);
+    struct http_answer answer;
+    int rc = http_call_read(&c->http, all, &answer);
+
+    if (rc == KV_EAGAIN && all.len < sizeof c->conn->in) {
+        return;
+    }
+    c->conn->in_len = 0;
+    if (rc != 0 || c->step == STEP_NONE) {
+        give_up(c, KV_ERR_PROTOCOL, "invalid response", all);
+        return;
+    }
+    if (answer.is_last) {
+        conn_drop(c);
+    }
+    finish(c, answer.result);
+}
+
 /* ---- the connection ---- */
 
 static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
@@ -381,13 +408,17 @@ static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
                                            (unsigned)(sizeof conn->in - conn->in_len));
 }
 
-/* Continues the TLS handshake, and sends AUTH when it completes. */
+/* Continues the TLS handshake, and sends AUTH or the HTTP request when it completes. */
 static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 {
     int rc = tls_handshake(c->conn->tls, io_in, &c->sealed);
 
     buf_reset(&c->out);
-    if (rc == 0) {
+    if (rc == 0 && c->o.is_http) {
+        c->conn->is_handshaking = false;
+        c->may_be_done = c->step != STEP_GET;
+        command_write(c);
+    } else if (rc == 0) {
         c->conn->is_handshaking = false;
         c->conn->is_logging_in = true;
         command_format(c, "AUTH %s %s", c->o.user, c->o.secret);
@@ -457,7 +488,11 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *unused)
     } else if (!sealed_take(c, kv_bytes(conn->sealed, (size_t)got))) {
         return;
     }
-    answer_read(c);
+    if (c->o.is_http) {
+        http_answer_read(c);
+    } else {
+        answer_read(c);
+    }
 }
 
 static void on_connect(uv_connect_t *connect, int status)
@@ -527,6 +562,8 @@ int redis_client_new(const struct redis_client_options *o, struct redis_client *
     c->o = *o;
     c->address = address;
     memcpy(c->host, host, sizeof host);
+    c->http = (struct http_call){
+        .request = &c->request, .host = c->host, .user = o->user, .secret = o->secret};
     buf_init(&c->out, REDIS_BYTES);
     buf_init(&c->sealed, REDIS_SEALED_BYTES);
     uv_timer_init(o->loop, &c->timer);
@@ -542,14 +579,17 @@ void redis_client_start(struct redis_client *c, struct kv_request request)
     KV_ASSERT(c->step == STEP_NONE);
     if (request.op == KV_OP_CAS) {
         KV_ASSERT(request.expected.data != NULL);
-        c->step = cas_ways[c->cas_count++ % KV_ARRAY_COUNT(cas_ways)];
+        c->step = c->o.is_http ? STEP_IFEQ
+                               : cas_ways[c->cas_count++ % KV_ARRAY_COUNT(cas_ways)];
     } else if (request.op == KV_OP_INCR) {
+        KV_ASSERT(!c->o.is_http);
         c->step = STEP_INCR;
     } else {
         KV_ASSERT(request.op == KV_OP_GET || request.op == KV_OP_PUT);
         c->step = request.op == KV_OP_GET ? STEP_GET : STEP_SET;
     }
     c->request = request;
+    c->http.is_raw = !c->http.is_raw;
     c->end_ms = uv_now(c->o.loop) + request.deadline_ms;
     c->may_be_done = false;
     if (c->conn == NULL) {

@@ -12,6 +12,9 @@
  * connection. An invalid reply gives KV_ERR_PROTOCOL, with the reply's bytes as the
  * value. A rejected login, permission or TLS handshake gives KV_ERR_DENIED.
  *
+ * With `is_http`, the same connections and deadlines carry the requests of http.h
+ * instead, and that header defines their outcomes. Every other request is in raw form.
+ *
  * Threads: the loop's thread only. */
 #ifndef KV_JEPSEN_REDIS_H
 #define KV_JEPSEN_REDIS_H
@@ -29,6 +32,7 @@ struct redis_client_options {
     const char *endpoint; /* An IPv4 address and port, such as "127.0.0.1:7410". */
     uint32_t node;        /* Reported in each result's at.node. */
     uint32_t connect_ms;
+    bool is_http;
     /* For TLS: a directory with ca.crt, and the arguments of AUTH. All are borrowed,
      * and NULL without TLS. */
     const char *tls_dir, *user, *secret;

@@ -26,7 +26,7 @@ enum {
 struct worker {
     struct workers *all;
     struct kv_client *client;
-    struct redis_client *redis; /* In its place, where the workload speaks_redis. */
+    struct redis_client *redis; /* In its place, for Redis and HTTP. */
     struct work work;
     struct kv_watch *watch; /* Open, of an operation HISTORY_WATCH. */
     uint32_t number;        /* 0..workers-1 */
@@ -524,7 +524,7 @@ static int worker_open(struct workers *all, uint32_t number)
     if (all->o.cluster != NULL) {
         auth_options(all->o.cluster, auth_worker(all->o.cluster), &options);
     }
-    if (all->o.workload->speaks_redis) {
+    if (all->o.workload->speaks_redis || all->o.workload->speaks_http) {
         const struct redis_client_options redis = {
             .tls_dir = options.tls_dir,
             .user = options.user,
@@ -533,6 +533,7 @@ static int worker_open(struct workers *all, uint32_t number)
             .endpoint = all->o.endpoints[w->node - 1],
             .node = w->node,
             .connect_ms = WORKER_CONNECT_MS,
+            .is_http = all->o.workload->speaks_http,
             .on_result = worker_on_result,
             .ctx = w,
         };

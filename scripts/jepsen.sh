@@ -50,6 +50,7 @@ lock-set lock-set partition:leaders 3
 watch watch partition 5
 redis-register redis-register partition,pause 3 --kvd-args --redis-deadline-ms=300
 redis-counter redis-counter kill:leaders 3
+http-register http-register partition:leaders,kill:leaders 3 --time 7 --clean 1 --quiet 1
 groups-partition txn-groups partition 5
 groups-swarm txn-groups swarm 3
 groups-kill bank-groups kill:leaders 3
@@ -140,6 +141,7 @@ redis-register-partition redis-register partition 5 --deadline 2000
 redis-register-swarm redis-register swarm 5
 redis-counter-kill redis-counter kill:leaders 5
 redis-counter-swarm redis-counter swarm 5
+http-register-swarm http-register swarm 5
 END
   for workload in txn-groups bank-groups; do
     for shape in kill:leaders partition pause power swarm; do
@@ -159,7 +161,7 @@ END
 reshard_matrix() {
   local workload nodes more
   for workload in register set counter append ids txn bank once session watch watch-ring \
-    lock-set redis-register redis-counter queue txn-groups bank-groups scan; do
+    lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan; do
     for nodes in 3 5; do
       case $workload-$nodes in
         once-* | queue-*) more='--deadline 5000' ;;
@@ -276,7 +278,7 @@ long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
   local -a workloads=(register set counter append ids txn bank once session lock-set watch
-    redis-register redis-counter txn-groups bank-groups scan)
+    redis-register redis-counter http-register txn-groups bank-groups scan)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))

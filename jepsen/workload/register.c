@@ -127,3 +127,19 @@ const struct workload workload_redis_register = {
     .result = register_result,
     .last = register_last,
 };
+
+/* A raw reply's body has no revision, so there is nothing to replay. */
+const struct workload workload_http_register = {
+    .name = "http-register",
+    .what = "register over HTTP: kv.get, kv.put and kv.cas, and raw GET and PUT",
+    .history = HISTORY_REGISTER,
+    .checks = {WORKLOAD_CHECK_LINEAR},
+    .fs = {HISTORY_READ, HISTORY_WRITE, HISTORY_CAS},
+    .fs_count = 3,
+    .speaks_http = true,
+    .takes_level = true,
+    .next = register_next,
+    .request = register_request,
+    .result = register_result,
+    .last = register_last,
+};

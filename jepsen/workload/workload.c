@@ -25,6 +25,7 @@ static const struct workload *const workloads[] = {
     &workload_lockset_unfenced,
     &workload_redis_register,
     &workload_redis_counter,
+    &workload_http_register,
     &workload_queue,
     &workload_txn_groups,
     &workload_bank_groups,

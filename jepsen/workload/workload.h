@@ -137,6 +137,7 @@ struct workload {
                          * process is the value that the read begins with. After an
                          * unknown outcome that is the client's own former process. */
     bool speaks_redis;  /* Its requests go as commands of Redis: jepsen/redis.h. */
+    bool speaks_http;   /* Its requests use the HTTP API: jepsen/http.h. */
     bool spans_groups;  /* Its transactions have keys of several groups. */
     bool takes_level;   /* Its reads are gets or ranges: --read-level is for them. */
     enum kv_level level; /* Of reads, where --read-level does not say another one. */
@@ -263,6 +264,7 @@ void workload_work_close(struct work *w);
 
 extern const struct workload workload_register; /* Both in register.c. */
 extern const struct workload workload_redis_register;
+extern const struct workload workload_http_register;
 extern const struct workload workload_set;
 extern const struct workload workload_counter; /* All three in counter.c. */
 extern const struct workload workload_once;

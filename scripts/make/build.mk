@@ -45,7 +45,8 @@ LIBKV_SO   := $(O)/libkv.so
 PRODUCT      := $(LIBSERVER) $(LIBSTORAGE) $(LIBIO) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBUTIL) $(LIBBASE)
 PRODUCT_LIBS := $(LIBS_lmdb) $(LIBS_isal) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) \
   $(LIBS_llhttp) $(LIBS_lua) $(LIBS_tls) $(LIBS_jansson) -lpthread
-JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_jansson) $(LIBS_hiredis) -lm -lpthread
+JEPSEN_LIBS := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_jansson) $(LIBS_hiredis) \
+  $(LIBS_llhttp) -lm -lpthread
 
 PROGRAMS := $(addprefix $(O)/,kvd kvctl kvsim kvjepsen kvload) $(LIBLAYER) \
   $(if $(filter mutants,$(MODE)),$(O)/kvmutants)
@@ -78,6 +79,7 @@ $(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
 $(O)/jepsen/redis.o: private ALL_CPPFLAGS += $(CFLAGS_hiredis)
 $(O)/jepsen/redis.o: | need-hiredis
+$(O)/jepsen/http.o: | need-llhttp
 
 say = $(if $(V),,@printf '  %-5s %s\n' $(1) $(2))
 
@@ -180,7 +182,7 @@ $(O)/kvsim: $(call obj,tests/sim/main.c) $(LIBSIM) $(LIBTEST) $(PRODUCT)
 $(O)/kvmutants: $(call obj,tests/sim/mutants_main.c) $(LIBSIM) $(LIBTEST) $(PRODUCT)
 	$(call link,$(PRODUCT_LIBS))
 
-$(O)/kvjepsen: $(call obj,jepsen/main.c) $(LIBJEPSEN) $(LIBCLIENT) $(LIBRPC)
+$(O)/kvjepsen: $(call obj,jepsen/main.c) $(LLHTTP_OBJ) $(LIBJEPSEN) $(LIBCLIENT) $(LIBRPC)
 	$(call link,$(JEPSEN_LIBS))
 
 # The disk layer of jepsen is loaded before kvd; it links nothing of ours, and no

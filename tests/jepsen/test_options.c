@@ -74,6 +74,9 @@ static void the_old_kvd_is_refused_for_a_workload_in_resp(void **state)
     o.kvd_old = "old";
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
     assert_non_null(strstr(error, "needs the Redis protocol"));
+    o.workload = "http-register";
+    assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
+    assert_non_null(strstr(error, "needs the HTTP API"));
 }
 
 static void an_environment_is_checked(void **state)

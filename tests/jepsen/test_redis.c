@@ -39,6 +39,7 @@ static void on_result(struct kv_client *none, const struct kv_result *r, void *c
              r->value.len == 0 ? "" : (const char *)r->value.data);
 }
 
+/* Starts an HTTP client if the case has a state. */
 static int begin(void **state)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
@@ -49,9 +50,9 @@ static int begin(void **state)
                                            .endpoint = endpoint,
                                            .node = 2,
                                            .connect_ms = PATIENCE_MS,
+                                           .is_http = *state != NULL,
                                            .on_result = on_result};
 
-    (void)state;
     peer = -1;
     connections = 0;
     listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
@@ -89,14 +90,10 @@ static void start(struct kv_request request)
     start_for(request, PATIENCE_MS);
 }
 
-/* Expects a command that begins with `head` and ends with `tail`, and replies to it. */
-static void serve_like(const char *head, const char *tail, const char *answer)
+/* Waits for the client's next bytes, and returns their count. */
+static size_t receive(char *in, size_t capacity)
 {
-    char in[512], words[512];
-    struct kv_bytes rest;
-    struct resp_item item;
     ssize_t got = 0;
-    size_t len = 0;
 
     while (got <= 0) {
         int fd = accept(listener, NULL, NULL);
@@ -110,9 +107,19 @@ static void serve_like(const char *head, const char *tail, const char *answer)
         }
         uv_run(&loop, UV_RUN_NOWAIT);
         assert_false(has_result);
-        got = peer < 0 ? 0 : recv(peer, in, sizeof in, MSG_DONTWAIT);
+        got = peer < 0 ? 0 : recv(peer, in, capacity, MSG_DONTWAIT);
     }
-    rest = kv_bytes(in, (size_t)got);
+    return (size_t)got;
+}
+
+/* Expects a command that begins with `head` and ends with `tail`, and replies to it. */
+static void serve_like(const char *head, const char *tail, const char *answer)
+{
+    char in[512], words[512];
+    struct kv_bytes rest = kv_bytes(in, receive(in, sizeof in));
+    struct resp_item item;
+    size_t len = 0;
+
     assert_true(resp_next(&rest, &item) && item.type == '*');
     while (resp_next(&rest, &item)) {
         len += (size_t)snprintf(words + len, sizeof words - len, "%s%.*s",
@@ -285,6 +292,34 @@ static void a_request_ends_with_its_client(void **state)
     assert_int_equal(outcome(), KV_NOT_DONE);
 }
 
+/* Starts a put over HTTP, expects a request that begins with `head`, and replies. */
+static void http_put(const char *head, const char *answer)
+{
+    char in[512];
+
+    start(kv_put(kv_str("k"), kv_str("1")));
+    assert_true(receive(in, sizeof in) > strlen(head));
+    assert_memory_equal(in, head, strlen(head));
+    assert_int_equal(write(peer, answer, strlen(answer)), strlen(answer));
+}
+
+static void an_http_write_without_a_whole_reply_is_unknown(void **state)
+{
+    (void)state;
+    http_put("PUT ", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{\"rev\":7}");
+    assert_int_equal(outcome(), KV_DONE);
+    http_put("POST ", "HTTP/1.1 200 OK\r\nConnection: close\r\n"
+                      "Content-Length: 9\r\n\r\n{\"rev\":7}");
+    assert_int_equal(outcome(), KV_DONE);
+    assert_int_equal(connections, 1);
+    http_put("PUT ", "HTTP/1.1 503 X\r\nContent-Length: 9\r\n\r\n{");
+    shutdown(peer, SHUT_RDWR);
+    assert_true(outcome() == KV_UNKNOWN && result.error == KV_ERR_CLOSED);
+    assert_int_equal(connections, 2);
+    http_put("POST ", "+OK\r\n");
+    assert_true(outcome() == KV_UNKNOWN && result.error == KV_ERR_PROTOCOL);
+}
+
 static void redis_workloads_use_only_supported_requests(void **state)
 {
     const struct workload_setup setup = {
@@ -327,6 +362,8 @@ int main(int argc, char **argv)
         CASE(without_a_connection_nothing_is_done),
         CASE(an_invalid_reply_is_reported_with_its_bytes),
         CASE(a_request_ends_with_its_client),
+        cmocka_unit_test_prestate_setup_teardown(
+            an_http_write_without_a_whole_reply_is_unknown, begin, end, "http"),
         cmocka_unit_test(redis_workloads_use_only_supported_requests),
     };
 
