@@ -12,9 +12,9 @@ bench: all $(patsubst %.c,$(O)/%,$(BENCH_SRC)) ## measure failover time and thro
 
 # Load on etcd and redis; the only program that needs nghttp2, so `make all` leaves it out.
 RIVAL_SRC := $(wildcard tests/bench/rival*.c)
-$(call obj,$(RIVAL_SRC)): | need-nghttp2
-$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c client/kvctl/bench/keys.c) $(LIBCLIENT) $(LIBIO) $(LIBRPC) $(LIBUTIL) $(LIBBASE)
-	$(call link,$(LIBS_nghttp2) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) -lm)
+$(call obj,$(RIVAL_SRC)): | need-nghttp2 need-llhttp
+$(O)/kvrival: $(call obj,$(RIVAL_SRC) client/kvctl/bench/hist.c client/kvctl/bench/keys.c) $(LLHTTP_OBJ) $(LIBCLIENT) $(LIBIO) $(LIBRPC) $(LIBUTIL) $(LIBBASE)
+	$(call link,$(LIBS_nghttp2) $(LIBS_llhttp) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) -lm)
 
 $(O)/kvdelay: $(call obj,tests/bench/delay.c) $(LIBBASE)
 	$(call link,)

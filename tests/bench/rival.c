@@ -13,6 +13,8 @@
  *     -W  runs a workload of rival_work.c instead of -m, on etcd or through libkv
  *     -p  the prefix of that workload's keys
  *
+ * The systems etcd-http and kvd-http take -m put and get as JSON (rival_http.c).
+ *
  * Prints one line: done per_s p50_ms p99_ms p99.9_ms max_ms failed.
  */
 #include "tests/bench/rival.h"
@@ -380,8 +382,8 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
 
 static const struct rival_wire *wire_find(const char *name)
 {
-    static const struct rival_wire *const wires[] = {&rival_etcd, &rival_redis,
-                                                     &rival_kvd};
+    static const struct rival_wire *const wires[] = {
+        &rival_etcd, &rival_redis, &rival_kvd, &rival_etcd_http, &rival_kvd_http};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(wires); i++) {
         if (strcmp(wires[i]->name, name) == 0) {

@@ -98,6 +98,7 @@ uint8_t *rival_proto_bytes(uint8_t *at, uint8_t field, const void *data, size_t 
 uint8_t *rival_proto_number(uint8_t *at, uint8_t field, uint64_t number);
 
 extern const struct rival_wire rival_etcd, rival_redis, rival_kvd;
+extern const struct rival_wire rival_etcd_http, rival_kvd_http;
 
 uint64_t rival_now_ns(void);
 _Noreturn void rival_die(const char *what);

@@ -68,6 +68,8 @@ large-get|mixed|1r|get -c 16 -s|$large|gets of 100 KB, 16 clients
 large-put|mixed|5w|put -c 16 -s|$large|puts of 100 KB, 16 clients
 lock|mixed|2w|lock -c 16|-p lock/ -k 1 -v 256|lock hand-offs, 16 clients
 watch|mixed|2w|watch -c 256|-p watch/ -k 1 -v 256|watch events, 256 watchers
+http-get|http|1r|get:64:1|$small|JSON over HTTP: gets
+http-put|http|2w|put:64:1|$small|JSON over HTTP: puts
 five-get|five|1r|get -c 64 -s|$small|five nodes: gets
 five-put|five|2w|put -c 64 -s|$small|five nodes: puts
 rtt-get|rtt|1r|get -c 64 -s|$small|30 ms round trip: gets
@@ -222,7 +224,7 @@ stage_start() {
   etcd_nodes=$nodes peer_host=127.0.0.1 etcd_flags=()
   [ -z "$link" ] || peer_host=127.0.0.2
   # Nothing compacts etcd's history, and large values would exceed its default quota.
-  [ "$1" = plain ] || etcd_flags=(--quota-backend-bytes $((8 << 30)))
+  [[ $1 == @(plain|http) ]] || etcd_flags=(--quota-backend-bytes $((8 << 30)))
   for system in $(systems_of "$1"); do
     # shellcheck disable=SC2086
     [ -z "$link" ] || delay_start "$system" $link
@@ -310,17 +312,19 @@ load_run() {
 # measure SYSTEM NAME STAGE LOAD DATA: appends one result.
 measure() {
   local system=$1 name=$2 stage=$3 warmup=$warmup_ms duration=$seconds elections=-
-  local in_flight to before after result failed
+  local wire=$1 in_flight to before after result failed
   [[ $4 =~ :([0-9]+):([0-9]+)|-c\ ([0-9]+) ]] || die "$name: expected op:clients:in flight"
   in_flight=$((BASH_REMATCH[1] * BASH_REMATCH[2] + BASH_REMATCH[3]))
   # Many clients need the whole second to connect.
   [ $((BASH_REMATCH[1] + BASH_REMATCH[3])) -le 64 ] || warmup=1000
   # A put takes over a second there, so all puts count, from the first to the last.
   [ "$stage" != slow ] || warmup=0 duration=$((seconds < 5 ? 5 : seconds))
+  # Over HTTP, the connections of both systems are spread over all nodes.
+  [ "$stage" != http ] || wire=$system-http in_flight=1024
   to=$(endpoints_of "$system" "$in_flight") || die "$system has no leader for $name"
   [ "$peer_host" = 127.0.0.1 ] || elections=$(elections_of "$system")
   before=$(cpu_of "$system")
-  result=$(load_run "$system" "$to" "$4" "$5" "$warmup" "$duration" 2> "$work/err" < /dev/null)
+  result=$(load_run "$wire" "$to" "$4" "$5" "$warmup" "$duration" 2> "$work/err" < /dev/null)
   after=$(cpu_of "$system")
   [ "$elections" = - ] || elections=$(($(elections_of "$system") - elections))
   [ -n "$result" ] || { cat "$work/err" >&2; die "$system gave no result for $name"; }
