@@ -184,8 +184,22 @@ static int refuse_type(const struct convert *c, const struct http_json_field *fi
     return REFUSE(c, "field %s must be %s", field->name, texts[field->type]);
 }
 
+/* A null here usually comes from an earlier request that failed. Ignoring it would make
+ * the write unconditional. */
+static bool is_condition(const struct http_json_field *field)
+{
+    static const char *const names[] = {"if_rev", "fence", "under", "fill", "compare"};
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        if (strcmp(field->name, names[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Stores a reference to `value`. An optional field that is null counts as absent,
- * except for the bounds of a range. */
+ * except for conditions and the bounds of a range. */
 static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
 {
     uint32_t i = field_find(c, name);
@@ -197,7 +211,8 @@ static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
     if (c->values[i] != NULL) {
         return REFUSE(c, "field %s is given twice", field->name);
     }
-    if (json_is_null(value) && !field->is_required && field->type != FIELD_NULLABLE) {
+    if (json_is_null(value) && !field->is_required && field->type != FIELD_NULLABLE &&
+        !is_condition(field)) {
         return 0;
     }
     if (!value_has_type(value, field->type)) {
@@ -547,7 +562,7 @@ static int query_set(struct convert *c, struct kv_bytes pair)
     if (rc != 0) {
         return rc;
     }
-    /* The text null would remove a condition such as if_rev, so it is a wrong type. */
+    /* A query has no null, so that text is a wrong type. */
     if (type == FIELD_BYTES || type == FIELD_HEX || type == FIELD_WORD ||
         text_parse(c, text, &value) != 0 || json_is_null(value)) {
         value = raw_string(text);
