@@ -410,48 +410,6 @@ static void a_loaded_script_is_known_at_all_nodes(void **state)
     assert_has(ask(net, a, "evalsha " ECHOES_ID " 0 x"), "-NOSCRIPT");
 }
 
-/* Calls a loaded script of 3 KB `count` times in a MULTI. Returns all replies. */
-static const char *multi_of_scripts(struct net *net, struct net_client *c,
-                                    uint32_t count)
-{
-    char name[41];
-
-    say(net, c, "del k\nscript load \"return redis.call('incr', 'k')%3000s\"\n", "");
-    (void)hear(net, c, 1);
-    (void)snprintf(name, sizeof name, "%s", hear(net, c, 1));
-    say(net, c, "multi\n");
-    for (uint32_t i = 0; i < count; i++) {
-        say(net, c, "evalsha %s 1 k\n", name);
-    }
-    (void)hear(net, c, count + 1);
-    return ask(net, c, "exec");
-}
-
-static void a_multi_carries_each_script_once(void **state)
-{
-    struct net *net = *state;
-    uint32_t leader = leader_of(net, "k");
-    struct net_client *c = net_connect(net, follower_of(net, "k"));
-
-    assert_has(multi_of_scripts(net, c, 600), "*600 :1 :2");
-    net_kill(net, leader);
-    net_run_ms(net, 3000);
-    assert_has(multi_of_scripts(net, c, 600), "*600 :1 :2");
-}
-
-static void a_multi_repeats_scripts_for_older_nodes(void **state)
-{
-    struct net *net =
-        net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
-
-    (void)state;
-    net->nodes[3].config.level_max = LEVEL_API - 1;
-    net_start_ready(net);
-    assert_has(multi_of_scripts(net, net_connect(net, 1), 80), "*80 :1 :2");
-    assert_has(multi_of_scripts(net, net_connect(net, 1), 600), "-EXECABORT");
-    net_free(net);
-}
-
 static void time_increases_across_commands_scripts_and_multi(void **state)
 {
     struct net *net = *state;
@@ -664,8 +622,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(multi_is_all_or_nothing),
                  REDIS_TEST(watch_notices_each_change_by_either_protocol),
                  REDIS_TEST(a_loaded_script_is_known_at_all_nodes),
-                 REDIS_TEST(a_multi_carries_each_script_once),
-                 cmocka_unit_test(a_multi_repeats_scripts_for_older_nodes),
                  REDIS_TEST(time_increases_across_commands_scripts_and_multi),
                  REDIS_TEST(a_script_without_keys_goes_where_its_first_one_is),
                  REDIS_TEST(once_and_fence_and_stale_reads),

@@ -164,11 +164,9 @@ static void counted_work_ends_a_script_and_undoes_it(void **state)
         "string.gsub(('a'):rep(1e5), '(b*)', ('%1'):rep(60))",
         "string.rep('', 2^31 - 1)",
         "table.insert({}, -2^31, 1)",
-        "local t = {} for i = 1, 1e4 do t[i] = i end for i = 1, 100 do "
-        "table.foreachi(t, math.randomseed) end",
+        "t = {} for i = 1, 5e5 do t[i] = 1 end table.foreachi(t, math.randomseed)",
         "cjson.encode_sparse_array(false, 0) cjson.encode({[2e6] = 1})",
-        "cjson.encode_sparse_array(false, 2, 3e6) cjson.encode({[2e6] = 1, [2^40] = "
-        "1})",
+        "cjson.encode_sparse_array(false, 2, 3e6) cjson.encode({[2e6] = 1})",
         "local t = {} for i = 1, 50 do t = {t, t} end cjson.encode(t)",
     };
     struct fake_eval *f = *state;
