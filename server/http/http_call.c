@@ -49,6 +49,14 @@ static void option_add(struct http *frontend, const char *name, uint64_t value)
     }
 }
 
+static void option_strip(struct http *frontend, const char *name)
+{
+    if (frontend->message.error == 0) {
+        rpc_option_strip(&frontend->spare, buf_bytes(&frontend->message), name);
+        message_replace(frontend);
+    }
+}
+
 /* Returns an unused index: that of `slot`, or else the lowest one from KV_SLOTS on.
  * Returns CALL_DEDUP_MAX if there is none. */
 static uint32_t dedup_find(const struct http *frontend, uint32_t slot)
@@ -76,21 +84,22 @@ static void dedup_release(struct http_session *s)
     }
 }
 
-/* Receipts contain no values. */
-static bool needs_results(const struct rpc_request *q)
+/* Returns true if `q` is a transaction with an operation other than these two. */
+static bool txn_has_other_verb(const struct rpc_request *q, enum rpc_txn_verb a,
+                               enum rpc_txn_verb b)
 {
-    bool needs = q->method == RPC_KV_GETSET;
-
     for (int list = RPC_TXN_THEN; q->method == RPC_KV_TXN && list < RPC_TXN_LISTS_COUNT;
          list++) {
         for (uint32_t i = 0; i < q->txn[list].count; i++) {
             struct rpc_txn_op op;
 
             rpc_txn_op_get(&q->txn[list], i, &op);
-            needs |= op.verb != RPC_TXN_PUT && op.verb != RPC_TXN_DEL;
+            if (op.verb != a && op.verb != b) {
+                return true;
+            }
         }
     }
-    return needs;
+    return false;
 }
 
 /* Numbers the write `q` in frontend->message, unless this node leads its group: the
@@ -110,7 +119,8 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
     }
     frontend->dedup_used[index / 64] |= (uint64_t)1 << (index % 64);
     s->request.dedup = index + 1;
-    s->request.needs_results = needs_results(q);
+    s->request.needs_results = /* Receipts contain no values. */
+        q->method == RPC_KV_GETSET || txn_has_other_verb(q, RPC_TXN_PUT, RPC_TXN_DEL);
     if (frontend->stamp_at_ms != n->now_ms || frontend->stamp_ms == 0) {
         frontend->stamp_at_ms = n->now_ms;
         frontend->stamp_ms = times_latest_ms(n);
@@ -136,15 +146,13 @@ static bool dedup_is_refused(int code, struct kv_bytes text)
 /* Schedules the write for another attempt without a number. */
 static void dedup_undo(struct http_session *s, const struct request *req)
 {
-    static const char *const names[] = {"session", "seq", "stamp"};
     struct http *frontend = s->frontend;
 
     buf_reset(&frontend->message);
     buf_append_bytes(&frontend->message, req->message);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(names) && frontend->message.error == 0; i++) {
-        rpc_option_strip(&frontend->spare, buf_bytes(&frontend->message), names[i]);
-        message_replace(frontend);
-    }
+    option_strip(frontend, "session");
+    option_strip(frontend, "seq");
+    option_strip(frontend, "stamp");
     buf_close(&s->held);
     frontend->message.max = s->held.max;
     s->held = frontend->message; /* With its error, which submit() reports. */
@@ -195,6 +203,15 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         message_replace(frontend);
     } else if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->wait_ms > 0) {
         buf_append_bytes(&s->held, buf_bytes(&frontend->message));
+    } else if (q->method == RPC_KV_TXN &&
+               (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) &&
+               !txn_has_other_verb(q, RPC_TXN_GET, RPC_TXN_RANGE)) {
+        /* A duplicate would have no results, and reading again is harmless. */
+        dedup_number(s, q);
+        option_strip(frontend, "idem");
+        if ((o->has & BIT(idem_ttl_ms)) != 0) {
+            option_strip(frontend, "idem_ttl_ms");
+        }
     } else if (rpc_method_is_once(q->method) && q->method != RPC_KV_DELRANGE &&
                !is_deduplicated) {
         dedup_number(s, q);

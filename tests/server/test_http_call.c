@@ -23,6 +23,8 @@ static void methods_work_on_every_node(void **state)
         {"kv.get", "{'key':'p/a'}", 200, "'ttl_ms':8"},
         {"kv.txn", "{'then':[['incr','p/a',1],['incr','p/b',2],['put','p/c','']]}", 200,
          "'value':8"},
+        {"kv.txn", "{'then':[['get','p/b']],'idem':'r','idem_ttl_ms':60000}", 200,
+         "'value':'2'"},
         {"kv.range", "{'prefix':'p/b'}", 200, "'items':[{'key':'p/b','value':'2'"},
         {"kv.put", "{'key':'p/a','value':'','fence':['none',4000000000000000]}", 409,
          "FENCED"},
