@@ -177,6 +177,7 @@ bool apply_has_changed(const struct apply *a, const struct claims *claims,
 /* When a key ends, in replicated time. */
 struct ttl {
     uint64_t until_ms; /* 0: it does not. */
+    uint64_t unix_ms;  /* That time as a Redis client gave it; 0: none. */
     uint64_t rev;      /* Of its row. */
     uint16_t ordinal;  /* Among the keys of that revision. */
 };

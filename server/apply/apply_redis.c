@@ -22,14 +22,20 @@ static int value_of(struct apply *a, const struct effect *e, struct kv_bytes *ou
     if (rc != 0 && rc != KV_ENOTFOUND) {
         return rc;
     }
-    return effect_patch(e->value, rc == 0 ? old.value : kv_bytes(NULL, 0), &a->scratch,
-                        out);
+    if (rc == 0 && e->verb == EFFECT_SPLICE && e->kind == ROW_KV &&
+        a->history != NULL) {
+        history_splicing(a->history, old.rev, e->value);
+    }
+    return effect_patch(e, rc == 0 ? old.value : kv_bytes(NULL, 0), &a->scratch, out);
 }
 
 static int apply_effect(struct apply *a, const struct effect *e, struct row *row,
                         uint16_t ordinal)
 {
-    struct ttl ttl = {.until_ms = e->until_ms, .rev = row->rev, .ordinal = ordinal};
+    struct ttl ttl = {.until_ms = e->until_ms,
+                      .unix_ms = e->unix_ms,
+                      .rev = row->rev,
+                      .ordinal = ordinal};
     bool existed;
     int rc;
 
@@ -62,6 +68,9 @@ int apply_run(struct apply *a, const struct command *c, struct apply_result *out
             .kind = e.kind, .slot = c->slot, .rev = out->rev, .key = e.key};
 
         rc = apply_effect(a, &e, &row, ordinal);
+    }
+    if (a->history != NULL && rest.len > 0) {
+        a->history->effects = c->effects;
     }
     return rc;
 }

@@ -2,7 +2,8 @@
  *
  * A key that ends has two rows beside its own, written and deleted with it:
  *
- *   ROW_TTL  key: the key                     value: u64 until, u16 ordinal
+ *   ROW_TTL  key: the key                     value: u64 until, u16 ordinal,
+ *                                                    u64 Unix time unless that is 0
  *   ROW_DUE    key: u64be until, u64be rev,     value: the key
  *                   u16be ordinal
  *
@@ -17,6 +18,7 @@
 
 enum {
     TTL_ROW_BYTES = 8 + 2,
+    TTL_ROW_UNIX_BYTES = TTL_ROW_BYTES + 8,
     TTL_DUE_BYTES = 8 + 8 + 2,
     TTL_EXPIRE_BYTES = 256 * 1024, /* Of ROW_DUE rows, looked at by one entry. */
 };
@@ -40,12 +42,15 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
     if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;
     }
-    if (row.value.len != TTL_ROW_BYTES) {
+    if (row.value.len != TTL_ROW_BYTES && row.value.len != TTL_ROW_UNIX_BYTES) {
         return KV_EFORMAT;
     }
     *out = (struct ttl){.until_ms = kv_get_u64le(row.value.data),
                         .rev = row.rev,
                         .ordinal = kv_get_u16le(row.value.data + 8)};
+    if (row.value.len == TTL_ROW_UNIX_BYTES) {
+        out->unix_ms = kv_get_u64le(row.value.data + TTL_ROW_BYTES);
+    }
     return 0;
 }
 
@@ -62,7 +67,7 @@ static int rows_drop(struct apply *a, struct kv_bytes key, const struct ttl *t)
 
 static int rows_add(struct apply *a, const struct row *kv, const struct ttl *t)
 {
-    uint8_t bytes[TTL_DUE_BYTES];
+    uint8_t bytes[TTL_DUE_BYTES]; /* Also holds the value of the ROW_TTL. */
     struct row row = {
         .kind = ROW_DUE, .slot = kv->slot, .rev = kv->rev, .value = kv->key};
     int rc;
@@ -74,10 +79,11 @@ static int rows_add(struct apply *a, const struct row *kv, const struct ttl *t)
     }
     kv_put_u64le(bytes, t->until_ms);
     kv_put_u16le(bytes + 8, t->ordinal);
+    kv_put_u64le(bytes + TTL_ROW_BYTES, t->unix_ms);
     row.kind = ROW_TTL;
     row.rev = t->rev;
     row.key = kv->key;
-    row.value = kv_bytes(bytes, TTL_ROW_BYTES);
+    row.value = kv_bytes(bytes, t->unix_ms != 0 ? TTL_ROW_UNIX_BYTES : TTL_ROW_BYTES);
     a->has_ttls = true;
     a->due_ms = KV_MIN(a->due_ms, t->until_ms);
     return state_put(a->st, &row);
@@ -132,6 +138,7 @@ int apply_key_put_keep_ttl(struct apply *a, const struct row *row, const struct 
     int rc = apply_ttl_find(a, row->key, &a->scratch, &old);
 
     kept.until_ms = old.until_ms != 0 ? old.until_ms : t->until_ms;
+    kept.unix_ms = old.unix_ms;
     return rc != 0 ? rc : apply_key_put(a, row, &kept);
 }
 

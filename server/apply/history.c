@@ -9,6 +9,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "server/apply/fields.h"
 
 enum {
     HISTORY_BATCH_HEAD = 24,
@@ -18,7 +19,8 @@ enum {
     HISTORY_CHUNK_MAX = 64 * 1024,
     HISTORY_CHUNKS = 16,                        /* In a history, about. */
     HISTORY_BATCH_BYTES_MAX = 64 * 1024 * 1024, /* A txn replaces at most 16 MiB. */
-    HISTORY_SPARE_BYTES = 64 * 1024,            /* Kept for the next batch. */
+    HISTORY_SPLICES_MAX = 256,
+    HISTORY_SPARE_BYTES = 64 * 1024, /* Kept for the next batch. */
 };
 
 struct history_chunk {
@@ -36,6 +38,7 @@ void history_init(struct history *h, size_t bytes_max)
     *h = (struct history){0};
     history_limit(h, bytes_max);
     buf_init(&h->batch, HISTORY_BATCH_BYTES_MAX);
+    buf_init(&h->splices, HISTORY_SPLICES_MAX * sizeof(struct history_splice));
 }
 
 static void drop_first(struct history *h)
@@ -65,6 +68,7 @@ void history_reset(struct history *h, uint64_t rev)
 void history_close(struct history *h)
 {
     history_reset(h, 0);
+    buf_close(&h->splices);
     buf_close(&h->batch);
 }
 
@@ -123,7 +127,16 @@ void history_begin(struct history *h, uint64_t rev, enum history_cause cause)
     h->rev = rev;
     h->cause = cause;
     h->count = 0;
+    h->effects = kv_bytes(NULL, 0);
     buf_reset(&h->batch);
+    buf_reset(&h->splices);
+}
+
+void history_splicing(struct history *h, uint64_t base_rev, struct kv_bytes payload)
+{
+    struct history_splice s = {h->batch.len, base_rev, payload};
+
+    buf_append(&h->splices, &s, sizeof s);
 }
 
 static struct history_change change_read(const uint8_t *p)
@@ -282,7 +295,7 @@ int history_commit(struct history *h)
     uint8_t *p;
 
     KV_ASSERT(h->is_open);
-    if (h->count == 0 && !h->is_lost) {
+    if (h->count == 0 && h->effects.len == 0 && !h->is_lost) {
         history_abort(h);
         return 0;
     }
@@ -299,7 +312,7 @@ int history_commit(struct history *h)
     kv_put_u32le(p + 12, (uint32_t)h->batch.len);
     kv_put_u32le(p + 16, sum);
     kv_put_u32le(p + 20, prev_sum);
-    memcpy(p + HISTORY_BATCH_HEAD, h->batch.data, h->batch.len);
+    (void)fields_put_bytes(p + HISTORY_BATCH_HEAD, buf_bytes(&h->batch));
     c->last_at = c->len;
     c->last_rev = h->rev;
     c->len += bytes;

@@ -53,6 +53,13 @@ struct history_change {
     uint64_t until_ms; /* put: when the key ends, in replicated time; 0: never. */
 };
 
+/* A change of the newest batch whose value is a SPLICE of the previous one. */
+struct history_splice {
+    size_t at;               /* The offset of the change in the batch's changes. */
+    uint64_t base_rev;       /* The revision of the previous value. */
+    struct kv_bytes payload; /* See effect.h. */
+};
+
 /* taken_bytes <= bytes_max, or there is one chunk only. */
 struct history {
     struct history_chunk *first, *last;
@@ -71,6 +78,9 @@ struct history {
     uint32_t count;
     uint64_t until_ms; /* Of the key that is put next; its maker sets it. */
     struct buf batch;
+    /* Views into the batch's entry, valid until the hook batch_applied returns. */
+    struct kv_bytes effects; /* The body of a RUN that has events; otherwise empty. */
+    struct buf splices;      /* struct history_splice, ascending; may lack some. */
 };
 
 /* ---- life ---- */
@@ -94,9 +104,11 @@ void history_begin(struct history *h, uint64_t rev, enum history_cause cause);
 /* A row is about to change (struct state_observer); ctx is the history. Rows that are
  * no keys of clients are passed over. */
 void history_changing(void *ctx, const struct row *before, const struct row *after);
-/* The entry ended. 1: its batch is in; 0: it changed no key; KV_ENOMEM: no memory for
- * the batch. Then all of the history is given up, so that no watch misses the batch
- * unknowingly. */
+/* The next change is a SPLICE of the value with revision `base_rev`. */
+void history_splicing(struct history *h, uint64_t base_rev, struct kv_bytes payload);
+/* The entry ended. 1: its batch is in; 0: it has no change and no event; KV_ENOMEM:
+ * no memory for the batch. Then all of the history is given up, so that no watch misses
+ * the batch unknowingly. */
 int history_commit(struct history *h);
 /* It changed nothing after all. */
 void history_abort(struct history *h);

@@ -6,6 +6,10 @@
 #include "server/apply/fields.h"
 
 enum {
+    ROW_HAS_UNIX = 2, /* In the field `deleted`. */
+};
+
+enum {
     STEP_INBOUND = 1,
     STEP_FORCED = 2,
 };
@@ -93,13 +97,16 @@ void move_step_encode(struct buf *b, const struct move_step *step)
 void move_row_encode(struct buf *b, const struct move_row *row)
 {
     uint8_t head[MOVE_ROW_HEAD_BYTES];
-    uint8_t *p = fields_put_u8(fields_put_u8(head, row->kind), row->is_deleted);
+    uint8_t *p = fields_put_u8(fields_put_u8(head, row->kind),
+                               row->unix_ms != 0 ? ROW_HAS_UNIX : row->is_deleted);
 
     p = fields_put_u64(fields_put_u64(p, row->rev), row->until_ms);
     (void)fields_put_u32(fields_put_u16(p, row->key.len), row->value.len);
     buf_append(b, head, sizeof head);
     buf_append_bytes(b, row->key);
     buf_append_bytes(b, row->value);
+    kv_put_u64le(head, row->unix_ms);
+    buf_append(b, head, row->unix_ms != 0 ? 8 : 0);
 }
 
 /* ---- decoding ---- */
@@ -112,14 +119,16 @@ bool move_row_next(struct kv_bytes *io_rest, struct move_row *out)
     size_t key_len, value_len;
     uint64_t until_ms;
 
-    row.is_deleted = deleted != 0;
+    row.is_deleted = deleted == 1;
     row.rev = fields_u64(&f);
     row.until_ms = fields_u64(&f);
     key_len = fields_u16(&f);
     value_len = fields_u32(&f);
     row.key = fields_bytes(&f, key_len, 1, MOVE_KEY_BYTES_MAX);
     row.value = fields_bytes(&f, value_len, 0, row.is_deleted ? 0 : KV_VALUE_BYTES_MAX);
-    if (f.bad || deleted > 1 || !kind_moves((enum row_kind)row.kind) ||
+    row.unix_ms = deleted == ROW_HAS_UNIX ? fields_u64(&f) : 0;
+    if (f.bad || (deleted > 1 && row.unix_ms == 0) ||
+        !kind_moves((enum row_kind)row.kind) ||
         (row.kind == ROW_RECEIPT && !row.is_deleted &&
          !apply_receipt_until(row.value, &until_ms))) {
         return false;

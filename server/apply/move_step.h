@@ -11,6 +11,9 @@
  *   u8 kind, u8 deleted, u64 revision, u64 expiry ms,
  *   u16 key bytes, u32 value bytes, key, value
  *
+ * If `deleted` is 2, the row is not deleted, and its value is followed by u64 Unix time
+ * of expiry (struct ttl). Only a cluster at LEVEL_API has such rows.
+ *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_MOVE_STEP_H
 #define KV_SERVER_APPLY_MOVE_STEP_H
@@ -27,7 +30,7 @@ enum {
     MOVE_BATCH_ROWS_MAX = 1000,
     MOVE_BATCH_BYTES = 256 * 1024, /* Exceeded only by a batch of one row. */
     MOVE_STEP_BYTES_MAX = MOVE_STEP_HEAD_BYTES + MOVE_ROW_HEAD_BYTES +
-                          MOVE_KEY_BYTES_MAX + KV_VALUE_BYTES_MAX,
+                          MOVE_KEY_BYTES_MAX + KV_VALUE_BYTES_MAX + 8,
     MOVE_PURGE_ROWS_MAX = 1024,
 
     MOVE_SLOT_GROUP = 0xffff, /* In a receipt's key: it belongs to no slot. */
@@ -41,6 +44,7 @@ struct move_row {
     uint64_t rev;
     uint64_t until_ms; /* ROW_KV: when it expires, by the source's clock; 0: never. */
     struct kv_bytes key, value;
+    uint64_t unix_ms; /* As in struct ttl. */
 };
 
 static inline enum command_kind move_step_kind(enum move_verb verb)

@@ -119,7 +119,7 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         rc = KV_ENOTFOUND;
     }
     if (rc == 0) {
-        *out = (struct eval_row){row.value, row.rev, ttl.until_ms};
+        *out = (struct eval_row){row.value, row.rev, ttl.until_ms, ttl.unix_ms};
     }
     return rc;
 }
@@ -205,6 +205,7 @@ static struct eval_world world_of(struct view *s)
         .ctx = s,
         .may_write = s->writes,
         .disable_scripts = n->config.disable_scripts,
+        .has_api_effects = n->map.level >= LEVEL_API,
         .has_moves = g->apply.move.has_begun,
         /* Only times in the log decide expiry: a write uses the time of its own entry,
          * and a read that of the last applied entry. */

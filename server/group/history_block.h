@@ -3,11 +3,16 @@
  * A history file is a sequence of blocks. A block holds all batches (apply/history.h)
  * of one group between two log entries, or states that they are missing.
  *
+ * Every change has its whole value, so a series of small changes to a large hash would
+ * repeat the hash. A block therefore stores repeated bytes as back-references, as LZ77
+ * does. The references come from the SPLICE effects of the log; nothing is searched.
+ *
  * Threads:  any; history_job_run() blocks. */
 #ifndef KV_SERVER_GROUP_HISTORY_BLOCK_H
 #define KV_SERVER_GROUP_HISTORY_BLOCK_H
 
 #include "common/util/buf.h"
+#include "server/apply/history.h"
 #include "server/disk.h"
 
 enum {
@@ -27,12 +32,33 @@ struct history_block {
     uint64_t prev_floor;             /* Batches after it have previous values. */
     struct store_offset at;          /* Not stored. */
     group_id group;
-    uint32_t bytes; /* Of the batches. */
+    uint32_t bytes; /* After the head. */
     bool is_gap;    /* The batches are missing. */
+    bool has_references;
 };
 
+/* The state of a block that is being filled. */
+struct history_encoder {
+    struct buf data;       /* As in struct history_job, without the references. */
+    struct buf references; /* Encoded. */
+    struct buf bases;      /* The values to which later changes may refer. */
+    size_t base_bytes;     /* The part of `data` that is their first versions. */
+    size_t batches_bytes;  /* The size of the batches when they are decoded. */
+};
+
+void history_encoder_init(struct history_encoder *e);
+/* Frees the memory and leaves the encoder empty. */
+void history_encoder_close(struct history_encoder *e);
+/* Adds the newest batch of `h`. After an error (KV_ENOMEM), close the encoder. */
+KV_MUST_CHECK int history_encoder_add(struct history_encoder *e,
+                                      const struct history *h);
+/* Returns true if the block should be written; `bytes` is a block's usual size. */
+bool history_encoder_is_full(const struct history_encoder *e, size_t bytes);
+/* Completes e->data, which the caller may then take. Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int history_encoder_finish(struct history_encoder *e);
+
 /* DISK_HISTORY deletes the files before `first_file` and then writes `block`;
- * DISK_HISTORY_READ reads and verifies it. */
+ * DISK_HISTORY_READ reads and verifies it, and replaces the references in `data`. */
 struct history_job {
     struct disk_job job; /* First member. */
     struct history_job *next;
@@ -43,6 +69,13 @@ struct history_job {
 };
 
 void history_job_run(struct disk_job *job);
+
+/* Returns the batches that a job has read. */
+static inline struct kv_bytes history_job_batches(const struct history_job *j)
+{
+    return kv_bytes(j->data.data + HISTORY_BLOCK_HEAD_BYTES,
+                    j->data.len - HISTORY_BLOCK_HEAD_BYTES);
+}
 
 /* Decodes a head, except for `at`. Returns false if it is not valid. */
 bool history_block_decode(const uint8_t head[HISTORY_BLOCK_HEAD_BYTES],

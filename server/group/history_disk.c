@@ -23,8 +23,8 @@ enum {
 struct chain {
     struct history_block *blocks; /* Ascending and contiguous, up to open.begin. */
     uint32_t count, cap;
-    struct history_block open; /* Empty if it ends where it begins. */
-    struct buf data;           /* Of `open`, as in struct history_job. */
+    struct history_block open;      /* Empty if it ends where it begins. */
+    struct history_encoder encoder; /* Of `open`. */
 };
 
 struct history_file {
@@ -104,7 +104,7 @@ static void chain_trim(struct chain *c, uint64_t first_file)
 static void chain_begin_at(struct chain *c, group_id group, struct history_point at)
 {
     c->open = (struct history_block){.group = group, .begin = at, .end = at};
-    buf_close(&c->data);
+    history_encoder_close(&c->encoder);
 }
 
 /* Returns the index of the first block that ends after `rev`, or the count. */
@@ -380,7 +380,7 @@ int history_disk_new(struct node *n, struct history_disk **out)
     d->node = n;
     d->end_file = 1;
     for (group_id id = 0; id < KV_GROUPS_MAX; id++) {
-        buf_init(&d->chains[id].data, HISTORY_BLOCK_BYTES_MAX);
+        history_encoder_init(&d->chains[id].encoder);
     }
     s->ops->history_list(s, file_found, d);
     d->first_file = d->end_file > FILES_MAX ? d->end_file - FILES_MAX : 1;
@@ -408,7 +408,7 @@ void history_disk_free(struct history_disk *d)
     }
     for (group_id id = 0; id < KV_GROUPS_MAX; id++) {
         kv_mem_free(d->chains[id].blocks);
-        buf_close(&d->chains[id].data);
+        history_encoder_close(&d->chains[id].encoder);
     }
     jobs_free(d->writes);
     jobs_free(d->reading);
@@ -421,7 +421,7 @@ void history_disk_free(struct history_disk *d)
 static void open_block_lose(struct chain *c)
 {
     c->open.is_gap = true;
-    buf_close(&c->data);
+    history_encoder_close(&c->encoder);
 }
 
 static bool is_queue_full(const struct history_disk *d)
@@ -436,20 +436,22 @@ static void open_block_write(struct history_disk *d, struct chain *c)
     if (c->open.end.rev <= c->open.begin.rev) {
         return;
     }
-    if (c->data.len > d->stats.bytes_max || is_queue_full(d)) {
+    if (c->encoder.data.len + c->encoder.references.len > d->stats.bytes_max ||
+        is_queue_full(d)) {
         open_block_lose(c);
     }
     if (d->stats.bytes_max >= HISTORY_BLOCK_HEAD_BYTES &&
-        (c->data.len > 0 || buf_reserve(&c->data, HISTORY_BLOCK_HEAD_BYTES) != NULL)) {
+        history_encoder_finish(&c->encoder) == 0) {
         j = kv_mem_zalloc(sizeof *j);
     }
     if (j == NULL) {
         c->count = 0;
     } else {
-        j->data = c->data;
-        buf_init(&c->data, HISTORY_BLOCK_BYTES_MAX);
+        j->data = c->encoder.data;
+        buf_init(&c->encoder.data, HISTORY_BLOCK_BYTES_MAX);
         j->first_file = files_evict(d, j->data.len);
         j->block = c->open;
+        j->block.has_references = c->encoder.references.len > 0;
         j->block.bytes = (uint32_t)(j->data.len - HISTORY_BLOCK_HEAD_BYTES);
         j->block.at = files_append(d, j->data.len);
         chain_push(c, &j->block);
@@ -495,18 +497,11 @@ void history_disk_add(struct history_disk *d, group_id group, struct history_poi
     }
     c->open.end = at;
     c->open.prev_floor = h->prev_floor;
-    if (!c->open.is_gap) {
-        struct kv_bytes batch = history_newest_bytes(h);
-        size_t head = c->data.len == 0 ? HISTORY_BLOCK_HEAD_BYTES : 0;
-        uint8_t *to = buf_reserve(&c->data, head + batch.len);
-
-        if (to == NULL) {
-            open_block_lose(c);
-        } else {
-            memcpy(to + head, batch.data, batch.len);
-        }
+    if (!c->open.is_gap && history_encoder_add(&c->encoder, h) != 0) {
+        open_block_lose(c);
     }
-    if (!c->open.is_gap && c->data.len < h->chunk_bytes) {
+    if (!c->open.is_gap && !history_encoder_is_full(&c->encoder, h->chunk_bytes) &&
+        c->encoder.base_bytes <= d->stats.bytes_max / FILE_PART) {
         return;
     }
     if (is_queue_full(d)) {
@@ -631,9 +626,7 @@ int history_disk_read(struct history_disk *d, struct history_query q,
     for (const struct history_job *j = d->cache; j != NULL; j = j->next) {
         if (is_same_place(&j->block, b)) {
             d->cache_used_ms = d->node->now_ms;
-            *out = (struct history_span){
-                kv_bytes(j->data.data + HISTORY_BLOCK_HEAD_BYTES, b->bytes),
-                b->end.rev};
+            *out = (struct history_span){history_job_batches(j), b->end.rev};
             return 0;
         }
     }

@@ -189,6 +189,7 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
         out.rev = row.rev;
         out.value = row.value;
         out.until_ms = ttl.until_ms;
+        out.unix_ms = ttl.unix_ms;
     }
     if (kind == ROW_RECEIPT) {
         receipt_add(b, out);

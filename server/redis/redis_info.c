@@ -195,13 +195,14 @@ void redis_cmd_time(struct redis_call *c)
 
 void redis_cmd_config(struct redis_call *c)
 {
-    static const char *const settings[][2] = {
+    char space[RESP_NUMBER_BYTES];
+    const char *const settings[][2] = {
         {"appendfsync", "always"},
         {"appendonly", "yes"},
         {"databases", "16"},
         {"maxmemory", "0"},
         {"maxmemory-policy", "noeviction"},
-        {"notify-keyspace-events", "AKE"},
+        {"notify-keyspace-events", redis_notify_config_get(c->s->frontend, space)},
         {"proto-max-bulk-len", "1048576"},
         {"replica-read-only", "no"},
         {"save", ""},
@@ -211,7 +212,7 @@ void redis_cmd_config(struct redis_call *c)
     size_t count = 0;
 
     if (redis_sub_is(c, "set", 4) && resp_is(c->a.v[2], "notify-keyspace-events")) {
-        resp_simple(c->out, "OK"); /* Notifications are always enabled. */
+        redis_notify_config_set(c, c->a.v[3]);
         return;
     }
     if (!redis_sub_is(c, "get", -3)) {

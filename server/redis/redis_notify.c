@@ -1,14 +1,97 @@
 /* server/redis/redis_notify.c - keyspace notifications.
  *
  * Notifications are not sent between nodes: each node notifies its own subscribers of
- * the changes that its replicas apply. They are taken from the watch history, which
- * never contains the hidden rows of a move. */
+ * the changes that its replicas apply. If the log entry names its events (effect.h),
+ * those are sent. Otherwise the events are inferred from the watch history, which never
+ * contains the hidden rows of a move. */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
 
 #include "server/apply/apply_move.h"
+#include "server/apply/effect.h"
 #include "server/group/group.h"
+
+/* ---- the setting notify-keyspace-events ---- */
+
+/* A flag's position is its bit. "A" stands for the first ten. */
+static const char flag_letters[] = "g$lshzxetdnKEm";
+
+enum {
+    FLAGS_A = (1 << 10) - 1,
+    FLAGS_DEFAULT = FLAGS_A | 1 << 11 | 1 << 12, /* "AKE" */
+};
+
+/* Returns 0 for an unknown letter. */
+static uint32_t flag_of(char letter)
+{
+    const char *at = memchr(flag_letters, letter, sizeof flag_letters - 1);
+
+    return letter == 'A' ? FLAGS_A : at != NULL ? 1u << (at - flag_letters) : 0;
+}
+
+static uint32_t flags_get(const struct redis *frontend)
+{
+    return frontend->notify_toggled ^ FLAGS_DEFAULT;
+}
+
+void redis_notify_config_set(struct redis_call *c, struct kv_bytes letters)
+{
+    uint32_t flags = 0;
+
+    for (size_t i = 0; i < letters.len; i++) {
+        uint32_t flag = flag_of((char)letters.data[i]);
+
+        if (flag == 0) {
+            resp_error(c->out, "ERR Invalid event class character. Use 'A%s'.",
+                       flag_letters);
+            return;
+        }
+        flags |= flag;
+    }
+    /* Client libraries send this command to enable events. It succeeds for every user,
+     * but only an administrator can disable the events that others receive. */
+    if (!principal_may(c->s->principal, USER_ADMIN, kv_bytes(NULL, 0))) {
+        flags |= flags_get(c->s->frontend);
+    }
+    c->s->frontend->notify_toggled = flags ^ FLAGS_DEFAULT;
+    resp_simple(c->out, "OK");
+}
+
+const char *redis_notify_config_get(const struct redis *frontend,
+                                    char space[RESP_NUMBER_BYTES])
+{
+    uint32_t flags = flags_get(frontend);
+    size_t len = 0;
+
+    if ((flags & FLAGS_A) == FLAGS_A) {
+        space[len++] = 'A';
+        flags -= FLAGS_A;
+    }
+    for (size_t i = 0; flags >> i != 0; i++) {
+        space[len] = flag_letters[i];
+        len += flags >> i & 1;
+    }
+    space[len] = '\0';
+    return space;
+}
+
+/* Returns the flag of an event's class. */
+static uint32_t class_of(struct kv_bytes event)
+{
+    uint8_t first = event.data[0];
+
+    if (resp_is(event, "set") || resp_is(event, "setrange") || first == 'i' ||
+        resp_is(event, "append")) {
+        return flag_of('$');
+    }
+    if (first == 'h' || first == 's' || first == 'z') {
+        return flag_of((char)first);
+    }
+    return flag_of(resp_is(event, "expired") ? 'x' : first == 'b' ? 'd' : 'g');
+}
+
+/* ---- events ---- */
 
 static const char *event_of(const struct history_change *change)
 {
@@ -34,24 +117,57 @@ bool redis_is_keyspace_name(struct kv_bytes name)
     return begins_with(name, kv_bytes_str("__key"));
 }
 
-static void change_notify(struct redis *frontend, const struct history_change *change)
+static void notify(struct redis *frontend, struct kv_bytes row_key,
+                   struct kv_bytes event)
 {
-    struct kv_bytes event = kv_bytes_str(event_of(change)), key;
     char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
+    uint32_t flags = flags_get(frontend);
     uint8_t db = EVAL_DATABASES - 1;
+    struct kv_bytes key;
     size_t len;
 
-    while (!begins_with(change->key, eval_prefix(db, name))) {
+    if ((flags & class_of(event)) == 0 ||
+        begins_with(row_key, kv_bytes_str(REDIS_OWN_PREFIX))) {
+        return;
+    }
+    while (!begins_with(row_key, eval_prefix(db, name))) {
         db--;
     }
     len = eval_prefix(db, name).len;
-    key = kv_bytes(change->key.data + len, change->key.len - len);
-    len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
-    memcpy(name + len, key.data, key.len);
-    redis_keyspace_deliver(frontend, change->key, kv_bytes(name, len + key.len), event);
-    (void)snprintf(name, sizeof name, "__keyevent@%u__:%s", db,
-                   (const char *)event.data);
-    redis_keyspace_deliver(frontend, change->key, kv_bytes_str(name), key);
+    key = kv_bytes(row_key.data + len, row_key.len - len);
+    if ((flags & flag_of('K')) != 0) {
+        len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
+        memcpy(name + len, key.data, key.len);
+        redis_keyspace_deliver(frontend, row_key, kv_bytes(name, len + key.len), event);
+    }
+    if ((flags & flag_of('E')) != 0) {
+        (void)snprintf(name, sizeof name, "__keyevent@%u__:%.*s", db, (int)event.len,
+                       (const char *)event.data);
+        redis_keyspace_deliver(frontend, row_key, kv_bytes_str(name), key);
+    }
+}
+
+/* `body` is the valid body of a RUN that has events. */
+static void events_notify(struct node *n, struct kv_bytes body)
+{
+    struct effect_event event;
+    struct effect effect;
+    struct buf keys; /* The key of each effect. */
+
+    buf_init(&keys, EFFECTS_WITH_DELETES_MAX * sizeof effect.key);
+    while (effect_next(&body, &effect)) {
+        buf_append(&keys, &effect.key, sizeof effect.key);
+    }
+    body = kv_bytes(body.data + 1, body.len - 1);
+    while (keys.error == 0 && keys.data != NULL && effect_event_next(&body, &event)) {
+        memcpy(&effect.key, keys.data + event.index * sizeof effect.key,
+               sizeof effect.key);
+        notify(n->redis, effect.key, event.name);
+    }
+    if (keys.error != 0) {
+        redis_on_gap(n);
+    }
+    buf_close(&keys);
 }
 
 void redis_on_batch(struct node *n, const struct history *h)
@@ -63,15 +179,17 @@ void redis_on_batch(struct node *n, const struct history *h)
     if (n->redis == NULL || n->redis->key_subscriptions == 0 || n->map.closed != 0) {
         return;
     }
+    if (h->effects.len > 0) {
+        events_notify(n, h->effects);
+        return;
+    }
     place = history_newest(h);
     if (!history_next(&place, &batch)) {
         return;
     }
     while (history_take(&batch.changes, &change)) {
-        if (!begins_with(change.key, kv_bytes_str(REDIS_OWN_PREFIX))) {
-            if (change.cause != HISTORY_TOUCH) {
-                change_notify(n->redis, &change);
-            }
+        if (change.cause != HISTORY_TOUCH) {
+            notify(n->redis, change.key, kv_bytes_str(event_of(&change)));
         }
     }
 }

@@ -26,7 +26,7 @@ _Static_assert((int)KV_REQUEST_BYTES_MAX < (int)WATCH_BATCH_BYTES_MAX,
 _Static_assert(6 * KV_RANGE_ITEMS_MAX + 64 <= KV_RESPONSE_NODES_MAX,
                "a range that one entry deleted does, too");
 _Static_assert(7 * EFFECTS_MAX + 64 <= KV_RESPONSE_NODES_MAX,
-               "and the keys of one run, with their times");
+               "and so many keys of one run, with their times");
 
 /* ---- what a batch belongs to ---- */
 
@@ -215,8 +215,11 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
     return bytes <= WATCH_BATCH_BYTES_MAX;
 }
 
-static void add_batch(struct rpc_event_writer *out, const struct watch *w,
-                      const struct group *g, const struct history_batch *batch)
+/* Only a bulk delete has more than EFFECTS_MAX events, which exceed a notification. All
+ * of its notifications but the last carry the position before the batch. */
+static void add_batch(struct watches *ws, struct rpc_event_writer *out,
+                      const struct watch *w, const struct group *g,
+                      const struct history_batch *batch)
 {
     static const enum rpc_event_type types[] = {
         [HISTORY_PUT] = RPC_EVENT_PUT,           [HISTORY_TOUCH] = RPC_EVENT_PUT,
@@ -237,6 +240,10 @@ static void add_batch(struct rpc_event_writer *out, const struct watch *w,
                                   .prev = c.prev};
 
         if (is_wanted(w, c.cause) && holds(&w->node, c.key)) {
+            if (out->count == EFFECTS_MAX) {
+                rpc_event_end(out, watch_token(ws, w));
+                rpc_event_begin(out, out->b, w->id);
+            }
             event.ttl_ms =
                 w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
             rpc_event_add(out, &event);
@@ -255,6 +262,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     struct rpc_event_writer out;
     struct history_batch batch;
     struct history_place next;
+    size_t mark = buf_mark(b);
 
     if (span != NULL) {
         part->at = (struct history_place){0};
@@ -275,7 +283,9 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         }
         ws->looked_bytes += batch.changes.len;
         if (batch.rev > part->after) {
-            add_batch(&out, w, g, &batch);
+            part->is_pending = true; /* The position is part->after. */
+            add_batch(ws, &out, w, g, &batch);
+            part->is_pending = false;
             part->after = batch.rev;
         }
         part->at = next;
@@ -291,7 +301,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     }
     rpc_event_end(&out, watch_token(ws, w));
     if (b->error != 0) {
-        buf_rewind(b, out.mark);
+        buf_rewind(b, mark);
         *part = before;
         return false;
     }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "server/apply/effect.h"
 #include "server/apply/txn_locks.h"
 
 enum {
@@ -54,6 +55,22 @@ static void check_claims(const struct command *c, const uint8_t *data, size_t si
     arena_close(&arena);
 }
 
+/* A valid PATCH or SPLICE stays within an old value of any length. */
+static void check_patches(struct kv_bytes rest, struct kv_bytes old)
+{
+    struct kv_bytes value;
+    struct arena arena;
+    struct effect e;
+
+    arena_init(&arena, 1, 0);
+    for (int left = 4; left > 0 && effect_next(&rest, &e); left--) {
+        KV_ASSERT(e.verb < EFFECT_PATCH ||
+                  (effect_patch(&e, old, &arena, &value) == 0 &&
+                   value.len <= KV_VALUE_BYTES_MAX));
+    }
+    arena_close(&arena);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static uint8_t again[FUZZ_BYTES_MAX];
@@ -84,6 +101,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_within(c.step, data, size);
     check_part(c.part, again);
     check_claims(&c, data, size);
+    check_patches(c.effects, kv_bytes(data, size));
     KV_ASSERT(command_bytes(&c) == size);
     command_encode(&c, again);
     KV_ASSERT(memcmp(again, data, size) == 0);

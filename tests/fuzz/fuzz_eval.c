@@ -1,9 +1,9 @@
 /* tests/fuzz/fuzz_eval.c - Redis command batches; eval_fixture.c checks each result.
  *
- * The first byte selects the protocol, deduplication, database 0, and whether the
- * commands form one batch. Inline commands follow, one per line, or raw RESP from a '*'
- * on. A line that starts with '=' sets the raw value of the key "k", as kv.put
- * could. */
+ * The first byte selects the protocol, deduplication, database 0, the feature level,
+ * and whether the commands form one batch. Inline commands follow, one per line, or raw
+ * RESP from a '*' on. A line that starts with '=' sets the raw value of the key "k", as
+ * kv.put could. */
 #include "tests/lib/eval_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
@@ -45,6 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     f.head =
         (struct eval_head){.db = (data[0] & 12) != 12, .flags = data[0] & EVAL_RESP3};
     f.world.lane = data[0] & 2;
+    f.world.has_api_effects = (data[0] & 128) == 0;
     f.slow_ms = 1; /* A script ends after some thousand instructions. */
     eval_head_encode(&f.body, &f.head);
     for (size_t at = 1; at < len && work < WORK_MAX;) {

@@ -55,11 +55,11 @@ void fake_eval_write(struct fake_eval *f, const struct effect *e)
     if (e->value.len > 0) {
         memcpy(memory + e->key.len, e->value.data, e->value.len);
     }
-    f->rows[i] = (struct fake_row){
-        e->kind,
-        kv_bytes(memory, e->key.len),
-        {kv_bytes(memory + e->key.len, e->value.len), f->world.rev, e->until_ms},
-        memory};
+    f->rows[i] = (struct fake_row){e->kind,
+                                   kv_bytes(memory, e->key.len),
+                                   {kv_bytes(memory + e->key.len, e->value.len),
+                                    f->world.rev, e->until_ms, e->unix_ms},
+                                   memory};
 }
 
 int fake_eval_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
@@ -167,11 +167,12 @@ static void fake_eval_apply(struct fake_eval *f)
     KV_ASSERT(effects_are_valid(rest) && (f->world.may_write || rest.len == 0));
     for (const struct eval_key *k = f->result.changed; k != NULL; k = k->next_changed) {
         KV_ASSERT(effect_next(&rest, &e) && kv_bytes_equal(e.key, k->named.name));
-        if (e.verb == EFFECT_PATCH) {
+        KV_ASSERT(f->world.has_api_effects ||
+                  (e.verb != EFFECT_SPLICE && e.unix_ms == 0));
+        if (e.verb >= EFFECT_PATCH) {
             const struct fake_row *old = fake_eval_find(f, e.kind, e.key);
 
-            KV_ASSERT(effect_patch(e.value,
-                                   old != NULL ? old->row.value : kv_bytes(NULL, 0),
+            KV_ASSERT(effect_patch(&e, old != NULL ? old->row.value : kv_bytes(NULL, 0),
                                    &f->arena, &e.value) == 0);
         }
         KV_ASSERT(k->exists == (e.verb != EFFECT_DEL));
@@ -179,7 +180,8 @@ static void fake_eval_apply(struct fake_eval *f)
         fake_eval_write(f, &e);
         arena_reset(&f->arena);
     }
-    KV_ASSERT(rest.len == 0);
+    KV_ASSERT(rest.len == 0 ||
+              (f->world.has_api_effects && rest.data[0] == EFFECT_EVENTS));
     f->world.rev += f->result.effects.len > 0;
 }
 

@@ -504,8 +504,8 @@ static void effect_add(struct buf *b, enum effect_verb verb, uint32_t key,
 {
     char name[16];
 
-    effect_encode(b, &(struct effect){verb, ROW_KV, key_of(key, name), until_ms, value},
-                  old);
+    effect_encode(
+        b, &(struct effect){verb, ROW_KV, key_of(key, name), until_ms, value, 0}, old);
 }
 
 static void a_run_puts_patches_and_deletes_and_each_key_ends_as_it_says(void **state)
@@ -530,7 +530,7 @@ static void a_run_puts_patches_and_deletes_and_each_key_ends_as_it_says(void **s
     effect_add(&b, EFFECT_DEL, 2, 0, v, NULL);
     effect_add(&b, EFFECT_PUT, 3, T0 + 100, v, NULL);
     effect_add(&b, EFFECT_PUT, 4, T0 + 100, v, NULL);
-    effect_encode(&b, &(struct effect){EFFECT_PUT, ROW_BLOOM, v, 0, v}, NULL);
+    effect_encode(&b, &(struct effect){EFFECT_PUT, ROW_BLOOM, v, 0, v, 0}, NULL);
     c.effects = buf_bytes(&b);
     r = run(m, &c);
     assert_int_equal(r.code, 0);

@@ -107,6 +107,32 @@ static void rejects_malformed_batches_with_a_valid_checksum(void **state)
     }
 }
 
+static void rejects_references_outside_the_decoded_batches(void **state)
+{
+    /* The value's last 2 bytes repeat 2 earlier ones: offset, source, length, count. */
+    static const uint32_t rows[][4] = {{50, 44, 2, 1},
+                                       {50, 49, 2, 1},
+                                       {51, 44, 1, 1},
+                                       {50, UINT32_MAX, 2, 1},
+                                       {50, 44, 2, 6}};
+    struct fixture *f = *state;
+    uint8_t batches[50];
+
+    memcpy(batches, history_job_batches(&f->job).data, sizeof batches);
+    f->job.block.has_references = true;
+    f->job.block.bytes = sizeof batches + sizeof rows[0];
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        buf_rewind(&f->job.data, HISTORY_BLOCK_HEAD_BYTES);
+        buf_append(&f->job.data, batches, sizeof batches);
+        buf_append(&f->job.data, rows[i], sizeof rows[i]);
+        assert_int_equal(run(f, DISK_HISTORY), 0);
+        assert_int_equal(run(f, DISK_HISTORY_READ), i == 0 ? 0 : KV_EDAMAGED);
+        if (i == 0) {
+            assert_memory_equal(history_job_batches(&f->job).data + 44, "keyvalke", 8);
+        }
+    }
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -114,6 +140,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(every_flipped_bit_is_detected),
         TEST(rejects_another_block_and_a_torn_one),
+        TEST(rejects_references_outside_the_decoded_batches),
         TEST(rejects_malformed_batches_with_a_valid_checksum),
     };
 

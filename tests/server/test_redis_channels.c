@@ -105,8 +105,8 @@ static void changes_of_keys_are_told_to_who_names_them(void **state)
     (void)ask(net, all, "psubscribe *");
     assert_asks(c, "select 11\nset k v px 100", "+OK +OK");
     assert_string_equal(hear(net, events, 1), "*3 message __keyevent@11__:expired k");
-    assert_has(hear(net, space, 2),
-               "@11__:k set *4 pmessage __keyspace@* __keyspace@11__:k expired");
+    assert_has(hear(net, space, 3),
+               "@11__:k expire *4 pmessage __keyspace@* __keyspace@11__:k expired");
     (void)ask(net, c, "script load return\nhset h a 1");
     assert_has(hear(net, space, 1), "@11__:h hset");
     assert_int_equal(net_put(net, 1, "plain", "v"), 0);

@@ -33,6 +33,7 @@ int eval_new(struct eval **out)
     }
     buf_init(&r->answers, EVAL_ANSWER_BYTES_MAX);
     buf_init(&r->effects, EVAL_EFFECTS_BYTES_MAX);
+    buf_init(&r->events, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->published, EVAL_EFFECTS_BYTES_MAX);
     buf_init(&r->audit.report, EVAL_AUDIT_BYTES_MAX);
     arena_init(&r->arena, BATCH_BLOCK_BYTES, BATCH_MEMORY_MAX);
@@ -49,6 +50,7 @@ void eval_free(struct eval *r)
     if (r != NULL) {
         buf_close(&r->answers);
         buf_close(&r->effects);
+        buf_close(&r->events);
         buf_close(&r->published);
         buf_close(&r->audit.report);
         arena_close(&r->arena);
@@ -71,6 +73,7 @@ static void results_discard(struct eval *r)
 {
     buffer_reset(&r->answers);
     buffer_reset(&r->effects);
+    buffer_reset(&r->events);
     buffer_reset(&r->published);
     arena_reset(&r->arena);
 }
@@ -88,6 +91,8 @@ void eval_begin(struct eval *r)
     r->changed = NULL;
     r->changed_end = &r->changed;
     r->changes = r->rows = r->filters = 0;
+    r->events_count = 0;
+    r->needs_events = false;
     r->may_write = r->world->may_write;
     r->in_script = false;
     r->sources = NULL;
@@ -324,24 +329,38 @@ static size_t effects_encode(struct eval *r, struct eval_key *first)
     size_t written = 0;
 
     for (struct eval_key *k = first; k != NULL && r->error == 0; k = k->next_changed) {
-        struct effect e = {.verb = k->exists ? EFFECT_PUT : EFFECT_DEL,
-                           .kind = k->named.kind,
-                           .key = k->named.name,
-                           .until_ms = k->row.until_ms,
-                           .value = eval_key_value(r, k)};
-
-        k->row.value = e.value;
-        written += e.value.len;
-        effect_encode(&r->effects, &e, k->has_before ? &k->before : NULL);
+        eval_key_encode(r, k);
+        written += k->row.value.len;
     }
     r->work += written / 4;
     return written;
 }
 
+/* Appends the events. If they do not fit, nodes infer events from the effects. */
+static void events_encode(struct eval *r)
+{
+    memory_check(r, &r->events);
+    if (r->needs_events && r->events.error == 0 &&
+        r->effects.len + r->events.len < EVAL_EFFECTS_BYTES_MAX) {
+        buf_append(&r->effects, &(uint8_t){EFFECT_EVENTS}, 1);
+        buf_append_bytes(&r->effects, buf_bytes(&r->events));
+    }
+}
+
+static uint32_t rows_max(const struct eval *r)
+{
+    return r->world->has_api_effects ? EVAL_ROWS_MAX : EFFECTS_MAX - 1;
+}
+
 /* Encodes the effects. Returns true if they and a receipt fit into one entry. */
 static bool effects_fit(struct eval *r)
 {
-    return r->rows < EFFECTS_MAX &&
+    uint32_t puts = 0;
+
+    for (const struct eval_key *k = r->changed; k != NULL; k = k->next_changed) {
+        puts += k->exists;
+    }
+    return puts < EFFECTS_MAX && r->rows <= rows_max(r) &&
            effects_encode(r, r->changed) <=
                EVAL_WRITTEN_BYTES_MAX - BATCH_RECEIPT_BYTES &&
            r->effects.error == 0 &&
@@ -391,10 +410,12 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         }
         most = r->failure[0] != '\0' ? count : count / 2;
     }
-    eval_fail(r,
-              "ERR a command, MULTI or script may change at most %d keys and %d bytes; "
-              "nothing was changed. For bulk loads, use pipeline(transaction=False)",
-              EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
+    eval_fail(
+        r,
+        "ERR a command, MULTI or script may change at most %u keys, write at most "
+        "%d of them, and log %d bytes; nothing was changed; split the keys over "
+        "several commands, and send those without MULTI",
+        rows_max(r), EFFECTS_MAX - 1, EVAL_EFFECTS_BYTES_MAX - BATCH_RECEIPT_BYTES);
     eval_audit_outcome_set(r, 0);
     memcpy(failure, r->failure, sizeof failure);
     begin(r, &head, body);
@@ -453,6 +474,7 @@ int eval_evaluate(struct eval *r, const struct eval_world *w, struct kv_bytes bo
         end = r->changed_end;
         eval_receipt_keep(r, count);
         (void)effects_encode(r, *end);
+        events_encode(r);
     }
     *out = (struct eval_result){.count = count,
                                 .answers = buf_bytes(&r->answers),

@@ -66,6 +66,7 @@ struct eval_row {
     struct kv_bytes value; /* Valid as long as the batch's result. */
     uint64_t rev;
     uint64_t until_ms; /* The expiry time, or 0 for none. */
+    uint64_t unix_ms;  /* With until_ms: the Unix time that the client gave, or 0. */
 };
 
 struct eval_range {
@@ -94,8 +95,9 @@ struct eval_world {
 
     bool may_write;
     bool disable_scripts;
-    bool has_moves;   /* The group has taken part in a move of slots. */
-    bool is_fenced;   /* The fencing token is outdated; nothing is executed. */
+    bool has_api_effects; /* The effects may use what needs LEVEL_API (effect.h). */
+    bool has_moves;       /* The group has taken part in a move of slots. */
+    bool is_fenced;       /* The fencing token is outdated; nothing is executed. */
     uint64_t gone_ms; /* Keys have expired up to this time, which is from the log. */
     uint64_t now_ms;  /* The group's time; >= gone_ms. */
     uint64_t rev;     /* The revision that the batch's entry will have. */
@@ -123,6 +125,7 @@ struct eval_key {
     struct eval_row row;
     bool exists;
     bool is_changed;
+    uint32_t index;  /* If changed: the position of its effect. */
     bool has_before; /* `before` is certain to be the stored value at apply time. */
     struct kv_bytes before;
     uint64_t until_before_ms; /* row.until_ms as it was read. */

@@ -386,6 +386,7 @@ void eval_cmd_bf_reserve(struct eval *r, struct resp_args a)
                        "ERR at this error rate the capacity must be at most %llu",
                        (unsigned long long)f.layers[0].capacity);
         } else if (filter_make(r, k, &f)) {
+            eval_event(r, k, "bf.reserve");
             resp_simple(r->out, "OK");
         }
     }
@@ -398,6 +399,7 @@ void eval_cmd_bf_items(struct eval *r, struct resp_args a)
                        .expansion = BLOOM_EXPANSION_DEFAULT};
     bool adds = (a.v[0].data[a.v[0].len - 1] | 0x20) == 'd';
     struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
+    uint32_t changes = r->changes;
 
     if (k == NULL || (k->exists && !filter_read(r, k, &f))) {
         return;
@@ -415,6 +417,9 @@ void eval_cmd_bf_items(struct eval *r, struct resp_args a)
         } else {
             resp_bool(r->out, filter_has(r, &f, a.v[i]));
         }
+    }
+    if (r->changes != changes) {
+        eval_event(r, k, "bf.add");
     }
 }
 

@@ -27,7 +27,7 @@ void eval_cmd_hset(struct eval *r, struct resp_args a)
         }
     }
     if (added > 0 || !is_nx) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, "hset");
     }
     if (resp_is(a.v[0], "hmset")) {
         resp_simple(r->out, "OK");
@@ -112,7 +112,7 @@ void eval_cmd_hincrby(struct eval *r, struct resp_args a)
         return;
     }
     object_set(o, old, (struct member){.named.name = a.v[2], .value = sum});
-    eval_object_changed(r, k);
+    eval_object_changed(r, k, eval_command_find(a.v[0])->name);
     if (resp_is(a.v[0], "hincrby")) {
         resp_line(r->out, ':', sum);
     } else {

@@ -17,6 +17,9 @@
 #include "server/redis/eval/eval_table.h"
 
 enum {
+    /* Changed rows per batch. Deleting so many keys takes about half of the default
+     * election timeout to evaluate, and less to apply. */
+    EVAL_ROWS_MAX = 25000,
     EVAL_WORK_COMMAND = 300,
     EVAL_WORK_ROW = 500,
     EVAL_WORK_MEMBER = 20,
@@ -52,6 +55,9 @@ struct eval {
     struct kv_bytes rest; /* The commands that remain in the body. */
     struct resp_out out;  /* Into `answers`. */
     struct buf answers, effects, published;
+    struct buf events; /* Keyspace events, encoded as in effect.h. */
+    uint32_t events_count;
+    bool needs_events;  /* The events cannot be inferred from the effects. */
     struct arena arena; /* Holds everything that commands receive. */
     struct name_table keys;
     struct eval_audit audit;
@@ -161,16 +167,22 @@ void eval_key_changed(struct eval *r, struct eval_key *k);
 void eval_key_put(struct eval *r, struct eval_key *k, struct kv_bytes value);
 /* Zero-extends the value to `bytes` and returns it for writing. Keeps the TTL. */
 uint8_t *eval_key_resize(struct eval *r, struct eval_key *k, size_t bytes);
+/* Deletes the row. For a key, eval_key_del() also records the event "del". */
 void eval_key_del(struct eval *r, struct eval_key *k);
+void eval_key_remove(struct eval *r, struct eval_key *k);
+/* Records a keyspace event with Redis's name for it, after the key was changed. */
+void eval_event(struct eval *r, const struct eval_key *k, const char *name);
+/* Appends the effect of a changed row to r->effects, and packs its value. */
+void eval_key_encode(struct eval *r, struct eval_key *k);
 void eval_fail_too_large(struct eval *r);
 
 /* Returns the unpacked members of a key of this type; a missing key has none. */
 struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_type type,
                            struct eval_key **out_key);
-/* Records a change of members. Deletes the key if no members remain. */
-void eval_object_changed(struct eval *r, struct eval_key *k);
-/* Replaces the key's value with `o` and removes its TTL. */
-void eval_object_store(struct eval *r, struct eval_key *k, struct object *o);
+/* Records a change of members and its event. Deletes the key if no members remain. */
+void eval_object_changed(struct eval *r, struct eval_key *k, const char *event);
+/* Replaces the value of the key a.v[1] with `o` and removes its TTL. */
+void eval_object_store(struct eval *r, struct resp_args a, struct object *o);
 /* Returns an empty object that belongs to no key. */
 struct object *eval_object_new(struct eval *r, enum object_type type);
 
@@ -181,10 +193,13 @@ struct eval_time {
     int64_t unit_ms;  /* 1 or 1000 */
     bool is_absolute; /* Unix time, by the leader's wall clock. */
 };
-/* Converts a time argument to an expiry in group time, which may be in the past. */
+struct eval_expiry {
+    int64_t until_ms; /* In group time; may be in the past. */
+    int64_t unix_ms;  /* If the argument was a Unix time; otherwise 0. */
+};
 KV_MUST_CHECK bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
-                              struct eval_time time, int64_t *out_until_ms);
-void eval_key_expire_at(struct eval *r, struct eval_key *k, int64_t until_ms);
+                              struct eval_time time, struct eval_expiry *out);
+void eval_key_expire_at(struct eval *r, struct eval_key *k, struct eval_expiry expiry);
 
 /* ---- eval_string.c ---- */
 

@@ -4,28 +4,31 @@
 /* ---- TTLs ---- */
 
 bool eval_until(struct eval *r, struct kv_bytes command, int64_t number,
-                struct eval_time time, int64_t *out_until_ms)
+                struct eval_time time, struct eval_expiry *out)
 {
     const struct eval_world *w = r->world;
     int64_t now_ms = (int64_t)w->now_ms, ms;
     int64_t base_ms = time.is_absolute ? now_ms - (int64_t)w->wall_ms(w->ctx) : now_ms;
 
     if (number == INT64_MAX || __builtin_mul_overflow(number, time.unit_ms, &ms) ||
-        __builtin_add_overflow(ms, base_ms, out_until_ms)) {
+        __builtin_add_overflow(ms, base_ms, &out->until_ms)) {
         resp_error(r->out, "ERR invalid expire time in '%s' command",
                    eval_command_find(command)->name);
         return false;
     }
+    out->unix_ms = time.is_absolute && w->has_api_effects ? ms : 0;
     return true;
 }
 
-void eval_key_expire_at(struct eval *r, struct eval_key *k, int64_t until_ms)
+void eval_key_expire_at(struct eval *r, struct eval_key *k, struct eval_expiry expiry)
 {
-    if (until_ms <= (int64_t)r->world->now_ms) {
+    if (expiry.until_ms <= (int64_t)r->world->now_ms) {
         eval_key_del(r, k);
     } else {
-        k->row.until_ms = (uint64_t)until_ms;
+        k->row.until_ms = (uint64_t)expiry.until_ms;
+        k->row.unix_ms = (uint64_t)expiry.unix_ms;
         eval_key_changed(r, k);
+        eval_event(r, k, "expire");
     }
 }
 
@@ -68,24 +71,28 @@ void eval_cmd_expire(struct eval *r, struct resp_args a)
     struct eval_time time = {.unit_ms = (a.v[0].data[0] | 0x20) == 'p' ? 1 : 1000,
                              .is_absolute = a.v[0].len > strlen("pexpire")};
     struct conditions c;
-    int64_t number, until_ms, old_ms;
+    struct eval_expiry expiry;
+    int64_t number, new_ms, old_ms;
     struct eval_key *k;
-    bool holds;
+    bool holds, by_unix;
 
     if (!conditions_read(r, a, &c) || !eval_int(r, a.v[2], &number) ||
-        !eval_until(r, a.v[0], number, time, &until_ms)) {
+        !eval_until(r, a.v[0], number, time, &expiry)) {
         return;
     }
     k = eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
     if (k == NULL) {
         return;
     }
-    old_ms = (int64_t)k->row.until_ms;
+    /* Two conversions of one Unix time to group time may differ. */
+    by_unix = k->row.until_ms != 0 && k->row.unix_ms != 0 && expiry.unix_ms != 0;
+    old_ms = (int64_t)(by_unix ? k->row.unix_ms : k->row.until_ms);
+    new_ms = by_unix ? expiry.unix_ms : expiry.until_ms;
     holds = k->exists && (old_ms == 0 ? !c.xx && !c.gt
-                                      : !c.nx && (!c.gt || until_ms > old_ms) &&
-                                            (!c.lt || until_ms < old_ms));
+                                      : !c.nx && (!c.gt || new_ms > old_ms) &&
+                                            (!c.lt || new_ms < old_ms));
     if (holds) {
-        eval_key_expire_at(r, k, until_ms);
+        eval_key_expire_at(r, k, expiry);
     }
     resp_int(r->out, holds);
 }
@@ -105,7 +112,9 @@ void eval_cmd_ttl(struct eval *r, struct resp_args a)
         return;
     }
     ms = k->row.until_ms - KV_MIN(k->row.until_ms, w->now_ms);
-    ms += a.v[0].len > strlen("pttl") ? w->wall_ms(w->ctx) : 0;
+    if (a.v[0].len > strlen("pttl")) {
+        ms = k->row.unix_ms != 0 ? k->row.unix_ms : ms + w->wall_ms(w->ctx);
+    }
     ms = (a.v[0].data[0] | 0x20) == 'p' ? ms : (ms + 500) / 1000;
     resp_int(r->out, (int64_t)KV_MIN(ms, (uint64_t)INT64_MAX));
 }
@@ -121,36 +130,42 @@ void eval_cmd_persist(struct eval *r, struct resp_args a)
     if (k->row.until_ms != 0) {
         k->row.until_ms = 0;
         eval_key_changed(r, k);
+        eval_event(r, k, "persist");
     }
 }
 
 /* ---- keys ---- */
 
-static void count_keys(struct eval *r, struct resp_args a, bool deletes)
+/* Outside of scripts, the fixed cost of a deleted key does not count against the work
+ * limit, because EVAL_ROWS_MAX bounds the number of such keys. */
+void eval_cmd_del(struct eval *r, struct resp_args a)
 {
+    bool is_exempt = r->world->has_api_effects && !r->in_script;
     int64_t count = 0;
 
-    for (uint32_t i = 1; i < a.count && eval_spend(r, 0); i++) {
-        struct eval_key *k = eval_key_for(r, a.v[i], deletes ? USER_DELETE : USER_READ);
+    for (uint32_t i = 1; i < a.count && r->rows <= EVAL_ROWS_MAX && eval_spend(r, 0);
+         i++) {
+        struct eval_key *k = eval_key_for(r, a.v[i], USER_DELETE);
 
         if (k != NULL && k->exists) {
             count++;
-            if (deletes) {
-                eval_key_del(r, k);
-            }
+            r->work_max += is_exempt && !k->is_changed ? 2 * EVAL_WORK_ROW : 0;
+            eval_key_del(r, k);
         }
     }
     resp_int(r->out, count);
 }
 
-void eval_cmd_del(struct eval *r, struct resp_args a)
-{
-    count_keys(r, a, true);
-}
-
 void eval_cmd_exists(struct eval *r, struct resp_args a)
 {
-    count_keys(r, a, false);
+    int64_t count = 0;
+
+    for (uint32_t i = 1; i < a.count && eval_spend(r, 0); i++) {
+        const struct eval_key *k = eval_key(r, a.v[i]);
+
+        count += k != NULL && k->exists;
+    }
+    resp_int(r->out, count);
 }
 
 static const char *type_name(enum object_type type)
@@ -196,6 +211,7 @@ void eval_cmd_memory(struct eval *r, struct resp_args a)
 static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to)
 {
     to->row.until_ms = from->row.until_ms;
+    to->row.unix_ms = from->row.unix_ms;
     eval_key_put(r, to, eval_key_value(r, from));
     from->space = NULL; /* Both keys share the bytes, so neither may write in place. */
     r->work += to->row.value.len / 4;
@@ -219,7 +235,9 @@ void eval_cmd_rename(struct eval *r, struct resp_args a)
     if (moves) {
         eval_bloom_renamed(r, from, to);
         duplicate(r, from, to);
-        eval_key_del(r, from);
+        eval_key_remove(r, from);
+        eval_event(r, from, "rename_from");
+        eval_event(r, to, "rename_to");
     }
     if (is_nx) {
         resp_int(r->out, moves);
@@ -245,6 +263,7 @@ void eval_cmd_copy(struct eval *r, struct resp_args a)
         eval_refuse(r, "ERR a Bloom filter cannot be copied");
     } else if (from->exists && (replaces || !to->exists)) {
         duplicate(r, from, to);
+        eval_event(r, to, "copy_to");
         resp_int(r->out, 1);
     } else {
         resp_int(r->out, 0);

@@ -55,7 +55,7 @@ void eval_cmd_remove(struct eval *r, struct resp_args a)
         }
     }
     if (count > 0) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, eval_command_find(a.v[0])->name);
     }
     resp_int(r->out, count);
 }
@@ -188,6 +188,6 @@ void eval_cmd_random(struct eval *r, struct resp_args a)
         }
     }
     if (o->count < all) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, "spop");
     }
 }

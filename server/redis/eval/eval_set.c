@@ -24,7 +24,7 @@ void eval_cmd_sadd(struct eval *r, struct resp_args a)
         added += set_add(o, a.v[i]);
     }
     if (added > 0) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, "sadd");
     }
     resp_int(r->out, added);
 }
@@ -49,9 +49,10 @@ void eval_cmd_smove(struct eval *r, struct resp_args a)
     m = object_find(from, a.v[3]);
     if (m != NULL && from != to) {
         object_remove(from, m);
-        eval_object_changed(r, from_key);
-        (void)set_add(to, a.v[3]);
-        eval_object_changed(r, to_key);
+        eval_object_changed(r, from_key, "srem");
+        if (set_add(to, a.v[3])) {
+            eval_object_changed(r, to_key, "sadd");
+        }
     }
     resp_int(r->out, m != NULL);
 }
@@ -79,7 +80,6 @@ void eval_cmd_sets(struct eval *r, struct resp_args a)
     struct object *result = a.count == 2 ? eval_object(r, a.v[1], OBJECT_SET, NULL)
                                          : eval_object_new(r, OBJECT_SET);
     struct member **list;
-    struct eval_key *k;
 
     for (uint32_t i = first; result != NULL && a.count > 2 && i < a.count; i++) {
         struct object *other = eval_object(r, a.v[i], OBJECT_SET, NULL);
@@ -94,10 +94,7 @@ void eval_cmd_sets(struct eval *r, struct resp_args a)
     }
     if (first == 2) {
         resp_int(r->out, result->count);
-        k = eval_key_blind(r, a.v[1]);
-        if (k != NULL) {
-            eval_object_store(r, k, result);
-        }
+        eval_object_store(r, a, result);
         return;
     }
     list = object_list(result);

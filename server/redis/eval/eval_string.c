@@ -35,6 +35,7 @@ static void string_replace(struct eval *r, struct eval_key *k, struct kv_bytes t
 {
     k->row.until_ms = 0;
     string_put(r, k, text);
+    eval_event(r, k, "set");
 }
 
 static void answer(struct eval *r, const struct eval_key *k)
@@ -109,7 +110,7 @@ void eval_cmd_getrange(struct eval *r, struct resp_args a)
 struct set_options {
     bool nx, xx, get, keep, persist, has_ifeq, has_time;
     struct kv_bytes ifeq;
-    int64_t until_ms;
+    struct eval_expiry expiry;
 };
 
 static bool time_option(struct kv_bytes word, struct eval_time *out)
@@ -122,12 +123,12 @@ static bool time_option(struct kv_bytes word, struct eval_time *out)
 
 /* Parses a time, which must be positive. */
 static bool time_read(struct eval *r, struct kv_bytes command, struct kv_bytes arg,
-                      struct eval_time time, int64_t *out_until_ms)
+                      struct eval_time time, struct eval_expiry *out)
 {
     int64_t number;
 
     return eval_int(r, arg, &number) &&
-           eval_until(r, command, number > 0 ? number : INT64_MAX, time, out_until_ms);
+           eval_until(r, command, number > 0 ? number : INT64_MAX, time, out);
 }
 
 /* Parses the options of SET (`first` is 3) or GETEX (`first` is 2). */
@@ -166,7 +167,7 @@ static bool options_read(struct eval *r, struct resp_args a, uint32_t first,
         eval_refuse(r, EVAL_SYNTAX_ERROR);
         return false;
     }
-    return !o->has_time || time_read(r, a.v[0], when, time, &o->until_ms);
+    return !o->has_time || time_read(r, a.v[0], when, time, &o->expiry);
 }
 
 static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
@@ -192,8 +193,9 @@ static void set(struct eval *r, struct kv_bytes name, struct kv_bytes value,
     if (holds) {
         k->row.until_ms = o->keep ? k->row.until_ms : 0;
         string_put(r, k, value);
+        eval_event(r, k, "set");
         if (o->has_time) {
-            eval_key_expire_at(r, k, o->until_ms);
+            eval_key_expire_at(r, k, o->expiry);
         }
     }
 }
@@ -212,7 +214,7 @@ void eval_cmd_setex(struct eval *r, struct resp_args a)
     struct eval_time time = {.unit_ms = resp_is(a.v[0], "setex") ? 1000 : 1};
     struct set_options o = {.has_time = true};
 
-    if (time_read(r, a.v[0], a.v[2], time, &o.until_ms)) {
+    if (time_read(r, a.v[0], a.v[2], time, &o.expiry)) {
         set(r, a.v[1], a.v[3], &o);
     }
 }
@@ -259,10 +261,11 @@ void eval_cmd_getex(struct eval *r, struct resp_args a)
     }
     answer(r, k);
     if (k->exists && o.has_time) {
-        eval_key_expire_at(r, k, o.until_ms);
+        eval_key_expire_at(r, k, o.expiry);
     } else if (o.persist && k->row.until_ms != 0) {
         k->row.until_ms = 0;
         eval_key_changed(r, k);
+        eval_event(r, k, "persist");
     }
 }
 
@@ -338,6 +341,7 @@ void eval_cmd_append(struct eval *r, struct resp_args a)
 
     if (k != NULL) {
         overwrite(r, k, string_of(k).len, a.v[2]);
+        eval_event(r, k, "append");
     }
 }
 
@@ -358,6 +362,7 @@ void eval_cmd_setrange(struct eval *r, struct resp_args a)
         resp_int(r->out, (int64_t)string_of(k).len);
     } else if (k != NULL) {
         overwrite(r, k, (uint64_t)at, a.v[3]);
+        eval_event(r, k, "setrange");
     }
 }
 
@@ -437,6 +442,7 @@ void eval_cmd_incr(struct eval *r, struct resp_args a)
         eval_add_int(r, number, is_down ? -delta : delta, &sum)) {
         k->row.until_ms = KV_BUG(*r->world, K118) ? 0 : k->row.until_ms;
         string_put(r, k, sum);
+        eval_event(r, k, "incrby");
         resp_line(r->out, ':', sum);
     }
 }
@@ -449,6 +455,7 @@ void eval_cmd_incrbyfloat(struct eval *r, struct resp_args a)
     if (k != NULL &&
         eval_add_float(r, k->exists ? string_of(k) : kv_bytes_str("0"), a.v[2], &sum)) {
         string_put(r, k, sum);
+        eval_event(r, k, "incrbyfloat");
         resp_bulk(r->out, sum);
     }
 }

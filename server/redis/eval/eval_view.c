@@ -204,10 +204,44 @@ void eval_key_changed(struct eval *r, struct eval_key *k)
     k->row.rev = k->exists ? r->world->rev : 0;
     if (!k->is_changed) {
         k->is_changed = true;
-        r->rows++;
+        k->index = r->rows++;
         r->work += EVAL_WORK_ROW;
         *r->changed_end = k;
         r->changed_end = &k->next_changed;
+    }
+}
+
+/* Without a list of events, a node reports "set" or "del" once for each changed string
+ * or deleted key. Batches for which that is right do not log their events. */
+void eval_event(struct eval *r, const struct eval_key *k, const char *name)
+{
+    if (!r->world->has_api_effects || !k->is_changed || k->named.kind != ROW_KV ||
+        k->index > UINT16_MAX) {
+        return;
+    }
+    r->needs_events |= k->index != r->events_count++ ||
+                       (strcmp(name, "set") != 0 && strcmp(name, "del") != 0);
+    effect_event_encode(&r->events,
+                        (struct effect_event){(uint16_t)k->index, kv_bytes_str(name)});
+}
+
+void eval_key_encode(struct eval *r, struct eval_key *k)
+{
+    struct effect e = {.verb = k->exists ? EFFECT_PUT : EFFECT_DEL,
+                       .kind = k->named.kind,
+                       .key = k->named.name,
+                       .until_ms = k->row.until_ms,
+                       .unix_ms = k->row.unix_ms,
+                       .value = eval_key_value(r, k)};
+
+    k->row.value = e.value;
+    if (r->world->has_api_effects && k->has_before && k->exists && e.kind == ROW_KV &&
+        r->error == 0) {
+        effect_encode_splice(&r->effects, &e, k->before,
+                             k->object != NULL ? object_hints(k->object, k->before)
+                                               : (struct effect_hints){0});
+    } else {
+        effect_encode(&r->effects, &e, k->has_before ? &k->before : NULL);
     }
 }
 
@@ -255,13 +289,19 @@ uint8_t *eval_key_resize(struct eval *r, struct eval_key *k, size_t bytes)
     return space;
 }
 
-void eval_key_del(struct eval *r, struct eval_key *k)
+void eval_key_remove(struct eval *r, struct eval_key *k)
 {
     k->exists = false;
     k->row = (struct eval_row){0};
     k->space = NULL;
     k->object = NULL;
     eval_key_changed(r, k);
+}
+
+void eval_key_del(struct eval *r, struct eval_key *k)
+{
+    eval_key_remove(r, k);
+    eval_event(r, k, "del");
 }
 
 /* ---- objects ---- */
@@ -301,14 +341,17 @@ struct object *eval_object(struct eval *r, struct kv_bytes name, enum object_typ
     return r->error == 0 ? k->object : NULL;
 }
 
-void eval_object_changed(struct eval *r, struct eval_key *k)
+void eval_object_changed(struct eval *r, struct eval_key *k, const char *event)
 {
     if (k->object->count == 0) {
-        eval_key_del(r, k);
+        eval_key_remove(r, k);
+        eval_event(r, k, event);
+        eval_event(r, k, "del");
         return;
     }
     k->exists = true;
     eval_key_changed(r, k);
+    eval_event(r, k, event);
     if (k->object->bytes > KV_VALUE_BYTES_MAX) {
         eval_fail(
             r,
@@ -318,10 +361,18 @@ void eval_object_changed(struct eval *r, struct eval_key *k)
     }
 }
 
-void eval_object_store(struct eval *r, struct eval_key *k, struct object *o)
+void eval_object_store(struct eval *r, struct resp_args a, struct object *o)
 {
-    k->row = (struct eval_row){0};
-    k->space = NULL;
-    k->object = o;
-    eval_object_changed(r, k);
+    struct eval_key *k = o->count > 0
+                             ? eval_key_blind(r, a.v[1])
+                             : eval_key_for(r, a.v[1], USER_WRITE | USER_DELETE);
+
+    if (k != NULL && o->count > 0) {
+        k->row = (struct eval_row){0};
+        k->space = NULL;
+        k->object = o;
+        eval_object_changed(r, k, eval_command_find(a.v[0])->name);
+    } else if (k != NULL && k->exists) {
+        eval_key_del(r, k);
+    }
 }

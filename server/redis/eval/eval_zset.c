@@ -85,7 +85,7 @@ void eval_cmd_zadd(struct eval *r, struct resp_args a)
         }
     }
     if (changed > 0) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, opt.incr ? "zincr" : "zadd");
     }
     if (!opt.incr) {
         resp_int(r->out, opt.ch ? changed : added);
@@ -281,7 +281,8 @@ static void range_answer(struct eval *r, struct object *o, const struct range *g
     }
 }
 
-static void range_remove(struct eval *r, struct eval_key *k, const struct range *g)
+static void range_remove(struct eval *r, struct eval_key *k, const struct range *g,
+                         struct kv_bytes command)
 {
     struct member **list = object_list(k->object);
 
@@ -289,7 +290,7 @@ static void range_remove(struct eval *r, struct eval_key *k, const struct range 
         object_remove(k->object, list[i]);
     }
     if (g->begin < g->end) {
-        eval_object_changed(r, k);
+        eval_object_changed(r, k, eval_command_find(command)->name);
     }
 }
 
@@ -361,7 +362,7 @@ void eval_cmd_zcount(struct eval *r, struct resp_args a)
     }
     resp_int(r->out, g.end - g.begin);
     if ((a.v[0].data[1] | 0x20) == 'r') {
-        range_remove(r, k, &g);
+        range_remove(r, k, &g, a.v[0]);
     }
 }
 
@@ -387,7 +388,7 @@ void eval_cmd_zpop(struct eval *r, struct resp_args a)
     g.begin = g.is_reverse ? o->count - (uint32_t)count : 0;
     g.end = g.begin + (uint32_t)count;
     range_answer(r, o, &g, a.count == 3 && r->out.is_3);
-    range_remove(r, k, &g);
+    range_remove(r, k, &g, a.v[0]);
 }
 
 /* ---- several sets ---- */
@@ -495,9 +496,8 @@ void eval_cmd_zstore(struct eval *r, struct resp_args a)
             store_intersect(result, from);
         }
     }
-    k = result == NULL ? NULL : eval_key_blind(r, a.v[1]);
-    if (k != NULL) {
+    if (result != NULL) {
         resp_int(r->out, result->count);
-        eval_object_store(r, k, result);
+        eval_object_store(r, a, result);
     }
 }

@@ -197,6 +197,27 @@ struct kv_bytes object_pack(struct object *o)
     return kv_bytes(value, o->bytes);
 }
 
+struct effect_hints object_hints(struct object *o, struct kv_bytes old)
+{
+    struct effect_hints hints = {object_alloc(o, (o->count + 1) * sizeof *hints.items),
+                                 0};
+    size_t at = OBJECT_HEAD_BYTES, shift = 0;
+
+    for (uint32_t i = 0; hints.items != NULL && i < o->count; i++) {
+        const struct member *m = o->members[i];
+        size_t from = (uintptr_t)m->named.name.data - (uintptr_t)old.data -
+                      (text_bytes(m->named.name) - m->named.name.len);
+
+        if (from < old.len && from - at != shift) {
+            hints.items[hints.count++] =
+                (struct effect_hint){(uint32_t)at, (uint32_t)from};
+            shift = from - at;
+        }
+        at += member_bytes(o->type, m);
+    }
+    return hints;
+}
+
 /* A value written by a native put may contain a member twice; the first one wins. */
 static void index_make(struct object *o)
 {

@@ -18,6 +18,7 @@
 #define KV_SERVER_REDIS_EVAL_OBJECT_H
 
 #include "common/util/name_table.h"
+#include "server/apply/effect.h"
 
 #define OBJECT_MAGIC "\xff\xfekvd\x00\x01\xfd"
 
@@ -66,6 +67,8 @@ struct kv_bytes object_string(struct kv_bytes value);
 void object_unpack(struct object *o, struct kv_bytes value);
 /* Returns the packed value in the arena; empty if memory runs out. */
 struct kv_bytes object_pack(struct object *o);
+/* After object_pack(): returns where the members that point into `old` have moved. */
+struct effect_hints object_hints(struct object *o, struct kv_bytes old);
 
 struct member *object_find(struct object *o, struct kv_bytes name);
 /* Adds a member or replaces `old`, the result of object_find() for the member's name.
