@@ -2,6 +2,7 @@
  * balancer, and Sentinel's announcements. */
 #include <stdlib.h>
 
+#include "server/peer/peers.h"
 #include "tests/lib/node_fixture.h"
 
 /* Returns the reply's key, or its error, and updates the cursor. */
@@ -119,7 +120,12 @@ static void a_node_in_a_minority_announces_nothing(void **state)
     struct net_client *a = sentinel_subscribe(net, 1), *b = sentinel_subscribe(net, 2);
 
     net_cut(net, 1, 2, true);
-    net_run_ms(net, 1200); /* Node 3 falls silent later than node 2. */
+    while (peers_silent_ms(net->nodes[1].node, 2) < 1800) {
+        net_run_ms(net, 10);
+    }
+    /* Node 3 still counts as reachable when node 2 is due to be announced. */
+    assert_asks(net_connect(net, 3), "publish news 1", ":0");
+    net_run_ms(net, 10);
     net_cut(net, 1, 3, true);
     net_run_ms(net, 5000);
     assert_has(hear(net, b, 1), "mymaster node1 1001 node2 1002");
