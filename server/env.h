@@ -92,6 +92,9 @@ struct env_ops {
     /* Starts to connect to a peer's port. The result comes as node_link_open() or
      * node_link_closed(). Returns the link's id, never reused, never 0. */
     uint64_t (*link_dial)(struct env *e, const char *host, uint16_t port);
+    /* Returns true while a dial resolves the name or runs its TLS handshake, for which
+     * the environment has its own timeouts. May be NULL. */
+    bool (*link_is_preparing)(struct env *e, uint64_t link);
     /* Queues whole frames (rpc/peer/peer.h); the bytes are copied. 0, KV_EBUSY (output
      * bound reached, nothing queued), KV_ECLOSED. */
     int (*link_send)(struct env *e, uint64_t link, struct kv_bytes frames);

@@ -442,8 +442,9 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
 
 /* ---- time ---- */
 
-/* How long a dial may take. The kernel tries again only after a second, so a new dial
- * gets through sooner when a cut has healed. */
+/* How long the TCP connect of a dial may take. The kernel tries again only after a
+ * second, so a new dial gets through sooner when a cut has healed. A new dial would not
+ * speed up name resolution or a TLS handshake, so links_look() does not count those. */
 static uint64_t dial_ms_max(const struct node *n)
 {
     return KV_MAX((uint64_t)PEERS_DIAL_MS_MIN,
@@ -469,6 +470,7 @@ static bool link_is_overdue(const struct node *n, const struct link *l)
 
 void links_look(struct node *n)
 {
+    const struct env_ops *ops = n->env->ops;
     struct peers *ps = n->peers;
     uint32_t cursor, i;
     struct link *l;
@@ -478,6 +480,10 @@ void links_look(struct node *n)
         again = false;
         cursor = 0;
         while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
+            if (l->state == LINK_DIALING && ops->link_is_preparing != NULL &&
+                ops->link_is_preparing(n->env, l->id)) {
+                l->begin_ms = n->now_ms;
+            }
             if (l->is_cut || link_is_overdue(n, l)) {
                 link_drop(n, l); /* Moves others in the table: begin anew. */
                 again = true;

@@ -223,6 +223,11 @@ static uint64_t op_link_queued(struct env *env, uint64_t link)
     return uv_sock_queued(&env_of(env)->net, link, false);
 }
 
+static bool op_link_is_preparing(struct env *env, uint64_t link)
+{
+    return uv_sock_is_preparing(&env_of(env)->net, link);
+}
+
 static void op_link_close(struct env *env, uint64_t link)
 {
     uv_sock_end(&env_of(env)->net, link, false, true);
@@ -282,6 +287,7 @@ static const struct env_ops uv_env_ops = {
     .disk_submit = op_disk_submit,
     .link_dial = op_link_dial,
     .link_send = op_link_send,
+    .link_is_preparing = op_link_is_preparing,
     .link_queued = op_link_queued,
     .link_close = op_link_close,
     .conn_send = op_conn_send,

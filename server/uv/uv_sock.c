@@ -590,6 +590,13 @@ uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client)
     return s == NULL ? 0 : unsent(s);
 }
 
+bool uv_sock_is_preparing(const struct uv_net *net, uint64_t id)
+{
+    const struct uv_sock *s = sock_find(net, id, false);
+
+    return s != NULL && (s->resolving || s->phase == UV_SOCK_SHAKING);
+}
+
 void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now)
 {
     struct uv_sock *s = sock_find(net, id, client);

@@ -140,6 +140,8 @@ void uv_sock_wrote(struct uv_sock *s, size_t mark);
 
 int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes bytes);
 uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client);
+/* Returns true if the link is resolving its name or in its TLS handshake. */
+bool uv_sock_is_preparing(const struct uv_net *net, uint64_t id);
 void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now);
 void uv_sock_read(struct uv_net *net, uint64_t id, bool on);
 /* Gives up links whose bytes the other host does not acknowledge. */

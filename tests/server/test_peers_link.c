@@ -78,6 +78,25 @@ static void a_slow_cluster_dials_for_longer(void **state)
     assert_trace("800 ms, link 101 closed\n");
 }
 
+static bool is_preparing_for_1500_ms(struct env *e, uint64_t link)
+{
+    (void)e;
+    (void)link;
+    return fx.now_ms - fx.zero_ms <= 1500;
+}
+
+/* On a long link, or on a node that is busy with the handshakes of its clients. */
+static void a_slow_tls_handshake_does_not_end_a_dial(void **state)
+{
+    (void)state;
+    fx.ops.link_is_preparing = is_preparing_for_1500_ms;
+    start_formed();
+    advance(1500);
+    assert_trace("");
+    hello(complete_dial(), .from = 1, .flags = USUAL);
+    assert_true(peers_is_up(self, 1));
+}
+
 static void a_link_that_is_silent_ends(void **state)
 {
     (void)state;
@@ -646,6 +665,7 @@ int main(int argc, char **argv)
         PEER_TEST(dials_back_off),
         PEER_TEST(each_state_of_a_link_has_its_time),
         PEER_TEST(a_slow_cluster_dials_for_longer),
+        PEER_TEST(a_slow_tls_handshake_does_not_end_a_dial),
         PEER_TEST(a_link_that_is_silent_ends),
         PEER_TEST(who_is_alone_dials_higher_ids_too),
         PEER_TEST(a_refused_dial_soon_after_a_loss_is_a_death),

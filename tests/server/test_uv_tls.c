@@ -431,7 +431,10 @@ static void a_link_that_was_dialled_has_tls_and_is_not_dialled_again(void **stat
     (void)state;
     tls->auth = RPC_AUTH_OPTIONAL;
     link = ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
+    assert_false(ops->link_is_preparing(stub.env, link)); /* It is connecting. */
+    EDGE_UNTIL(&edge, ops->link_is_preparing(stub.env, link));
     EDGE_UNTIL(&edge, stub.links_open == 2);
+    assert_false(ops->link_is_preparing(stub.env, link));
     assert_int_equal(stub.last_link, link);
     assert_true(stub.from.is_tls && stub.from.name.node == 1);
     uv_env_touch(&edge.e);
