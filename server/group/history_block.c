@@ -81,12 +81,15 @@ static struct base *base_of(struct history_encoder *e, struct kv_bytes key)
 {
     struct base *b = (struct base *)(void *)e->bases.data;
 
-    for (size_t i = 0; e->data.error == 0 && i < e->bases.len / sizeof *b; i++) {
+    if (e->data.error != 0 || e->data.data == NULL) {
+        return NULL;
+    }
+    for (size_t i = 0; i < e->bases.len / sizeof *b; i++) {
         if (kv_bytes_equal(kv_bytes(e->data.data + b[i].key_at, b[i].key_len), key)) {
             return &b[i];
         }
     }
-    b = e->data.error == 0 ? (void *)buf_reserve(&e->bases, sizeof *b) : NULL;
+    b = (void *)buf_reserve(&e->bases, sizeof *b);
     if (b != NULL) {
         *b = (struct base){.key_at = e->data.len - key.len, .key_len = key.len};
     }
