@@ -123,7 +123,7 @@ static struct rpc_events watcher_next(struct net *net, struct watcher *w)
     struct rpc_events events;
 
     for (int ms = 0; first.type == RPC_EVENT_PROGRESS; ms++) {
-        assert_true(ms < PATIENCE_MS);
+        assert_true(ms < 2000);
         if (net_take(w->client, &message)) {
             assert_int_equal(rpc_events_decode(&w->decoder, message, &events), 0);
             rpc_event_get(&events, 0, &first);
@@ -177,9 +177,9 @@ static void the_history_on_disk_stores_a_changed_collection_once(void **state)
         if (i == 0) {
             say_large(net, c, "sadd", "s", MEMBER_BYTES);
         } else if (i % 30 == 1) { /* The second SET makes a base outdated. */
-            say_large(net, c, "set", "t", MEMBER_BYTES);
+            say_large(net, c, "set", "t", 1100);
         } else if (i % 2 == 0) {
-            say(net, c, "setrange t %d %d\n", i * 37, i);
+            say(net, c, "setrange t %d %d\n", i * 17, i);
         } else {
             say(net, c, i % 6 == 1 ? "srem s %d\n" : "sadd s %d\n",
                 i % 6 == 1 ? i - 4 : i);
@@ -189,7 +189,7 @@ static void the_history_on_disk_stores_a_changed_collection_once(void **state)
     hash = watcher_hash(net, &live, CHANGES);
     net_run_ms(net, 2500);
     assert_in_range(history_disk_stats(net->nodes[1].node->history_disk).bytes,
-                    MEMBER_BYTES, 15 * MEMBER_BYTES);
+                    MEMBER_BYTES, 8 * MEMBER_BYTES);
     net_kill(net, 1);
     net_start_ready(net);
     net_run_ms(net, 1000);
