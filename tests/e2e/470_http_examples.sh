@@ -28,11 +28,11 @@ extract() {
 shown() {
   awk -v name=" $1.py" '/^```/ { on = 0 } /^\$ / { on = on || index($0, name); next } on' "$page"
 }
-mask_tokens() { sed -E 's/token [0-9]+/token N/g'; }
+mask_tokens() { sed -E 's/token [0-9]+/token N/g' "$@"; }
 
-# run DIR LANGUAGE PROGRAM ARG...: runs to the end. Failures show in the output.
+# run DIR LANGUAGE PROGRAM ARG...: runs to the end and appends to $out/DIR.PROGRAM.LANGUAGE.
 run() {
-  (cd "$work/$1" && timeout 120 "${interpreter[$2]}" "$3.$2" "${@:4}" || echo "exit status $?") | tee -a "$out/$1.$3.$2"
+  (cd "$work/$1" && timeout 120 "${interpreter[$2]}" "$3.$2" "${@:4}" || echo "exit status $?") >> "$out/$1.$3.$2"
 }
 
 # start ID DIR LANGUAGE PROGRAM ARG...: runs in its own process group and prints to $out/ID.
@@ -56,7 +56,6 @@ has_lines() { [ "$(grep -c -e "$2" "$out/$3")" -ge "$1" ]; }
 printed() { within 20 has_lines "$@" || ! tail "$out/$3"*; }
 
 reset_keys() { ctl txn then del greeting then del version then del visits then put ann 50 then put bob 0 > /dev/null; }
-fence() { run "$1" "$2" fence | mask_tokens; }
 # transfer DIR LANGUAGE ORDER...
 transfer() { for order in "${@:3}"; do run "$1" "$2" transfer "order-$1-$2-$order"; done; }
 
@@ -76,7 +75,7 @@ write_events() {
 import os, sys, time
 from kv import kv
 for i in range(1, 301):
-    time.sleep(0 if i > 150 else 0.01)
+    time.sleep(0 if i > 150 else 0.005)
     while i > 150 and not os.path.exists(sys.argv[1]):
         time.sleep(0.01)
     kv("kv.put", key=f"cfg/{i % 10}", value=str(i))
@@ -84,7 +83,7 @@ END
 }
 
 # Each CAS loop is paused after its first increment, so that all compete during the kill.
-declare -A increments=([sh]=5 [py]=145 [mjs]=50)
+declare -A increments=([sh]=3 [py]=147 [mjs]=50)
 total=0
 ctl put cfg/color red > /dev/null
 for l in "${languages[@]}"; do
@@ -151,9 +150,10 @@ for l in "${languages[@]}"; do
 done
 for l in "${languages[@]}"; do
   reset_keys
-  is "$l: the quorum read returns the write" "$(shown quorum)" run direct "$l" quorum
-  is "$l: a stale token is refused" "$(shown fence | mask_tokens)" fence direct "$l"
-  is "$l: a repeated transfer is applied once" "$(shown transfer)" transfer direct "$l" 1 1 2
+  (run direct "$l" quorum & run direct "$l" fence & transfer direct "$l" 1 1 2; wait)
+  is "$l: the quorum read returns the write" "$(shown quorum)" cat "$out/direct.quorum.$l"
+  is "$l: a stale token is refused" "$(mask_tokens <(shown fence))" mask_tokens "$out/direct.fence.$l"
+  is "$l: a repeated transfer is applied once" "$(shown transfer)" cat "$out/direct.transfer.$l"
 done
 for l in "${languages[@]}"; do
   ok "$l: a paused leader is replaced, and notices it" resume "$l"
@@ -170,10 +170,11 @@ ok "the accounts are in different groups" across_groups
 ok "the proxy starts" printed 1 ready proxy
 for l in "${languages[@]}"; do
   reset_keys
-  is "$l, lost responses: the CAS loop counts once" "$(shown cas)" run lossy "$l" cas 3
-  is "$l, lost responses: a stale token is refused" "$(shown fence | mask_tokens)" fence lossy "$l"
-  is "$l, lost responses: a transfer is applied once" "$(shown transfer | head -n 2)" transfer lossy "$l" 1
   start "lossy.watch.$l" lossy "$l" watch
+  (run lossy "$l" cas 3 & run lossy "$l" fence & transfer lossy "$l" 1; wait)
+  is "$l, lost responses: the CAS loop counts once" "$(shown cas)" cat "$out/lossy.cas.$l"
+  is "$l, lost responses: a stale token is refused" "$(mask_tokens <(shown fence))" mask_tokens "$out/lossy.fence.$l"
+  is "$l, lost responses: a transfer is applied once" "$(shown transfer | head -n 2)" cat "$out/lossy.transfer.$l"
   printed 1 'put cfg/late' "lossy.watch.$l" > /dev/null
   stop lossy
 done
