@@ -195,14 +195,13 @@ void redis_cmd_time(struct redis_call *c)
 
 void redis_cmd_config(struct redis_call *c)
 {
-    char space[RESP_NUMBER_BYTES];
-    const char *const settings[][2] = {
+    static const char *const settings[][2] = {
         {"appendfsync", "always"},
         {"appendonly", "yes"},
         {"databases", "16"},
         {"maxmemory", "0"},
         {"maxmemory-policy", "noeviction"},
-        {"notify-keyspace-events", redis_notify_config_get(c->s->frontend, space)},
+        {"notify-keyspace-events", "AKE"},
         {"proto-max-bulk-len", "1048576"},
         {"replica-read-only", "no"},
         {"save", ""},
@@ -212,7 +211,7 @@ void redis_cmd_config(struct redis_call *c)
     size_t count = 0;
 
     if (redis_sub_is(c, "set", 4) && resp_is(c->a.v[2], "notify-keyspace-events")) {
-        redis_notify_config_set(c, c->a.v[3]);
+        resp_simple(c->out, "OK"); /* Notifications are always enabled. */
         return;
     }
     if (!redis_sub_is(c, "get", -3)) {

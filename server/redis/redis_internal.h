@@ -225,7 +225,6 @@ struct redis {
     struct name_table channels, patterns;
     size_t patterns_bytes;
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
-    uint32_t notify_toggled; /* The flags of notify-keyspace-events, XOR the default. */
     /* Local keyspace patterns. */
     const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX];
     uint32_t key_patterns_count;
@@ -379,10 +378,6 @@ void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
 
 /* Returns true for a channel or pattern of keyspace notifications. */
 bool redis_is_keyspace_name(struct kv_bytes name);
-/* CONFIG SET and GET of this node's notify-keyspace-events. SET writes the reply. */
-void redis_notify_config_set(struct redis_call *c, struct kv_bytes letters);
-const char *redis_notify_config_get(const struct redis *frontend,
-                                    char space[RESP_NUMBER_BYTES]);
 
 /* ---- redis_cluster.c ---- */
 

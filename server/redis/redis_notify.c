@@ -12,87 +12,6 @@
 #include "server/apply/effect.h"
 #include "server/group/group.h"
 
-/* ---- the setting notify-keyspace-events ---- */
-
-/* A flag's position is its bit. "A" stands for the first ten. */
-static const char flag_letters[] = "g$lshzxetdnKEm";
-
-enum {
-    FLAGS_A = (1 << 10) - 1,
-    FLAGS_DEFAULT = FLAGS_A | 1 << 11 | 1 << 12, /* "AKE" */
-};
-
-/* Returns 0 for an unknown letter. */
-static uint32_t flag_of(char letter)
-{
-    const char *at = memchr(flag_letters, letter, sizeof flag_letters - 1);
-
-    return letter == 'A' ? FLAGS_A : at != NULL ? 1u << (at - flag_letters) : 0;
-}
-
-static uint32_t flags_get(const struct redis *frontend)
-{
-    return frontend->notify_toggled ^ FLAGS_DEFAULT;
-}
-
-void redis_notify_config_set(struct redis_call *c, struct kv_bytes letters)
-{
-    uint32_t flags = 0;
-
-    for (size_t i = 0; i < letters.len; i++) {
-        uint32_t flag = flag_of((char)letters.data[i]);
-
-        if (flag == 0) {
-            resp_error(c->out, "ERR Invalid event class character. Use 'A%s'.",
-                       flag_letters);
-            return;
-        }
-        flags |= flag;
-    }
-    /* Client libraries send this command to enable events. It succeeds for every user,
-     * but only an administrator can disable the events that others receive. */
-    if (!principal_may(c->s->principal, USER_ADMIN, kv_bytes(NULL, 0))) {
-        flags |= flags_get(c->s->frontend);
-    }
-    c->s->frontend->notify_toggled = flags ^ FLAGS_DEFAULT;
-    resp_simple(c->out, "OK");
-}
-
-const char *redis_notify_config_get(const struct redis *frontend,
-                                    char space[RESP_NUMBER_BYTES])
-{
-    uint32_t flags = flags_get(frontend);
-    size_t len = 0;
-
-    if ((flags & FLAGS_A) == FLAGS_A) {
-        space[len++] = 'A';
-        flags -= FLAGS_A;
-    }
-    for (size_t i = 0; flags >> i != 0; i++) {
-        space[len] = flag_letters[i];
-        len += flags >> i & 1;
-    }
-    space[len] = '\0';
-    return space;
-}
-
-/* Returns the flag of an event's class. */
-static uint32_t class_of(struct kv_bytes event)
-{
-    uint8_t first = event.data[0];
-
-    if (resp_is(event, "set") || resp_is(event, "setrange") || first == 'i' ||
-        resp_is(event, "append")) {
-        return flag_of('$');
-    }
-    if (first == 'h' || first == 's' || first == 'z') {
-        return flag_of((char)first);
-    }
-    return flag_of(resp_is(event, "expired") ? 'x' : first == 'b' ? 'd' : 'g');
-}
-
-/* ---- events ---- */
-
 static const char *event_of(const struct history_change *change)
 {
     const char *type =
@@ -121,13 +40,11 @@ static void notify(struct redis *frontend, struct kv_bytes row_key,
                    struct kv_bytes event)
 {
     char name[RESP_NUMBER_BYTES + KV_KEY_BYTES_MAX];
-    uint32_t flags = flags_get(frontend);
     uint8_t db = EVAL_DATABASES - 1;
     struct kv_bytes key;
     size_t len;
 
-    if ((flags & class_of(event)) == 0 ||
-        begins_with(row_key, kv_bytes_str(REDIS_OWN_PREFIX))) {
+    if (begins_with(row_key, kv_bytes_str(REDIS_OWN_PREFIX))) {
         return;
     }
     while (!begins_with(row_key, eval_prefix(db, name))) {
@@ -135,16 +52,12 @@ static void notify(struct redis *frontend, struct kv_bytes row_key,
     }
     len = eval_prefix(db, name).len;
     key = kv_bytes(row_key.data + len, row_key.len - len);
-    if ((flags & flag_of('K')) != 0) {
-        len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
-        memcpy(name + len, key.data, key.len);
-        redis_keyspace_deliver(frontend, row_key, kv_bytes(name, len + key.len), event);
-    }
-    if ((flags & flag_of('E')) != 0) {
-        (void)snprintf(name, sizeof name, "__keyevent@%u__:%.*s", db, (int)event.len,
-                       (const char *)event.data);
-        redis_keyspace_deliver(frontend, row_key, kv_bytes_str(name), key);
-    }
+    len = (size_t)snprintf(name, sizeof name, "__keyspace@%u__:", db);
+    memcpy(name + len, key.data, key.len);
+    redis_keyspace_deliver(frontend, row_key, kv_bytes(name, len + key.len), event);
+    (void)snprintf(name, sizeof name, "__keyevent@%u__:%.*s", db, (int)event.len,
+                   (const char *)event.data);
+    redis_keyspace_deliver(frontend, row_key, kv_bytes_str(name), key);
 }
 
 /* `body` is the valid body of a RUN that has events. */
