@@ -314,18 +314,50 @@ static void settings_of_cjson_last_for_one_run(void **state)
 
 /* ---- the cache ---- */
 
-static void a_cached_script_finds_nothing_of_its_earlier_runs(void **state)
+/* The script checks that it finds no mark, and marks every table that it can reach. */
+static void a_script_finds_nothing_of_earlier_runs(void **state)
 {
-    for (int i = 0; i < 3; i++) {
-        gives(*state,
-              "local seen = {rawget(_G, 'left') or 0, redis.left or 0, #ARGV, "
-              "('a'):len(), "
-              "  redis.call('get', 'none') == false} "
-              "redis.setresp(3) left = 1 redis.left = 1 redis.call = nil ARGV[2] = 1 "
-              "getmetatable('').__index.len = nil "
-              "for i = 1, 3000 do _G['g' .. i] = {} end return seen",
-              "*5 :0 :0 :1 :1 :1");
+    static const char script[] =
+        "local seen, count = {}, 0 "
+        "local function mark(t) "
+        "  if type(t) ~= 'table' or seen[t] then return end "
+        "  assert(not rawget(t, 'left') and not getmetatable(t)) "
+        "  seen[t] = true count = count + 1 "
+        "  for _, v in pairs(t) do mark(v) end "
+        "  t.left = 1 pcall(setmetatable, t, {}) end "
+        "assert(not rawget(_G, 'mine') and redis.call('get', 'none') == false) "
+        "assert(cjson.encode(1.26) == '1.26' and ('a'):len() == 1) "
+        "mine = {table, math, server, getmetatable('')} mark(_G) "
+        "redis.setresp(3) cjson.encode_number_precision(2) "
+        "assert = nil redis.call = nil string.len = nil return count";
+    struct fake_eval *f = *state;
+    char name[41];
+
+    eval_script_name(kv_bytes_str(script), name);
+    for (int i = 0; i < 2; i++) {
+        fake_eval_add(f, "kvd.exec 4");
+        for (int j = 0; j < 2; j++) {
+            fake_eval_add(f, "eval \"%s\" 0", script);
+            fake_eval_add(f, "evalsha %s 0", name);
+        }
+        assert_replies(f, "a MULTI", "*4 :11 :11 :11 :11");
+        assert_null(f->run->lua);
     }
+}
+
+static void each_script_of_a_multi_has_the_memory_limit(void **state)
+{
+    struct fake_eval *f = *state;
+
+    /* Each string takes 6 MB, and as much again while it is built. */
+    fake_eval_add(f, "kvd.exec 2");
+    for (int i = 0; i < 2; i++) {
+        fake_eval_add(f,
+                      "eval \"local s = ('%d'):rep(1e3):rep(1e3) "
+                      "return #(s .. s .. s .. s .. s .. s)\" 0",
+                      i);
+    }
+    assert_replies(f, "a MULTI", "*2 :6000000 :6000000");
 }
 
 /* Returns a script of about 15 KB in `text`, which increments a key. */
@@ -388,7 +420,7 @@ static void the_work_limit_does_not_depend_on_the_cache(void **state)
         left[i] = f->run->work_max - f->run->work;
     }
     assert_int_equal(left[0], left[1]);
-    assert_true(work[1] < work[0] / 10);
+    assert_true(work[1] < work[0] / 4);
 }
 
 static void the_cache_evicts_the_least_recently_used_script(void **state)
@@ -396,7 +428,7 @@ static void the_cache_evicts_the_least_recently_used_script(void **state)
     struct fake_eval *f = *state;
     struct eval_cache *cache = &f->run->scripts;
 
-    cache->bytes_max = 256 * 1024;
+    cache->bytes_max = 2048;
     for (int i = 0; i < 30; i++) {
         assert_eval(f, "eval 'return 0' 0 -> :0");
         assert_true(i == 0 || f->run->clock.compile_work == 0);
@@ -652,7 +684,8 @@ int main(int argc, char **argv)
         EVAL_TEST(memory_and_depth_have_bounds),
         EVAL_TEST(the_redis_table_has_the_functions_of_redis_7),
         EVAL_TEST(settings_of_cjson_last_for_one_run),
-        EVAL_TEST(a_cached_script_finds_nothing_of_its_earlier_runs),
+        EVAL_TEST(a_script_finds_nothing_of_earlier_runs),
+        EVAL_TEST(each_script_of_a_multi_has_the_memory_limit),
         EVAL_TEST(a_multi_runs_a_script_many_times),
         EVAL_TEST(the_work_limit_does_not_depend_on_the_cache),
         EVAL_TEST(the_cache_evicts_the_least_recently_used_script),

@@ -38,7 +38,7 @@ int eval_new(struct eval **out)
     buf_init(&r->audit.report, EVAL_AUDIT_BYTES_MAX);
     arena_init(&r->arena, BATCH_BLOCK_BYTES, BATCH_MEMORY_MAX);
     r->scripts = (struct eval_cache){.bytes_max = EVAL_SCRIPT_CACHE_BYTES,
-                                     .item_free = script_image_free};
+                                     .item_free = kv_mem_free};
     r->cursors = (struct eval_cache){.bytes_max = EVAL_CURSOR_CACHE_BYTES,
                                      .item_free = kv_mem_free};
     *out = r;
@@ -291,6 +291,7 @@ static void top_level_execute(struct eval *r)
     } else {
         carry_out(r, c, a);
     }
+    script_state_close(r);
     eval_audit_outcome_set(r, mark);
 }
 

@@ -69,6 +69,8 @@ struct eval {
     bool in_script;
     struct prng prng;
     struct eval_clock clock;
+    struct lua_State *lua; /* Runs the scripts of one top-level command; or NULL. */
+    size_t lua_memory;     /* Its size between two runs. */
     struct script_source *sources;      /* The batch's scripts, for EVALSHA. */
     struct eval_cache scripts, cursors; /* Outlive the batch. */
     uint64_t time_us;                   /* The latest reply of TIME. */
@@ -215,9 +217,10 @@ KV_MUST_CHECK bool eval_add_float(struct eval *r, struct kv_bytes a, struct kv_b
 void eval_bloom_renamed(struct eval *r, const struct eval_key *from,
                         const struct eval_key *to);
 
-/* ---- script_image.c ---- */
+/* ---- script.c ---- */
 
-void script_image_free(void *item);
+/* Closes r->lua, if it exists. */
+void script_state_close(struct eval *r);
 
 /* ---- the commands of eval_table.h ---- */
 

@@ -1,16 +1,17 @@
-/* server/redis/eval/script.c - EVAL: runs a script in an unused, limited Lua state. */
+/* server/redis/eval/script.c - EVAL: compiles a script and runs it within limits. */
 #include "server/redis/eval/script.h"
 
 #include <sha1.h>
 
 #include "common/base/err.h"
+#include "server/apply/fields.h"
 
 enum {
     SCRIPT_HOOK_COUNT = 100, /* Instructions between two checks. */
     SCRIPT_POLL_COUNT = 32,  /* Allocations, or strings pushed, between two checks. */
     SCRIPT_WORK_INSTRUCTION = 8,
-    SCRIPT_WORK_RUN = 4000,    /* Restoring and closing a state, */
-    SCRIPT_WORK_RUN_BYTES = 8, /* and one unit per this many bytes of it. */
+    SCRIPT_WORK_RUN = 4000,    /* Setting up a run, besides its allocations, */
+    SCRIPT_WORK_RUN_BYTES = 8, /* and one unit per this many bytes of its text. */
     SCRIPT_WORK_SHA1 = 3,      /* Per byte. */
     SCRIPT_QUOTED_BYTES = 64,  /* Of a word quoted in an error. */
     SCRIPT_READ_BYTES = 256,   /* Source bytes compiled between two checks. */
@@ -18,9 +19,15 @@ enum {
      * shrinks so that at most this many bytes are traversed between two checks. */
     SCRIPT_HOOK_BYTES = 1024 * 1024,
     SCRIPT_LARGE_BYTES = 4096, /* An allocation of this size triggers a check. */
+    SCRIPT_KEPT_BYTES = 256 * 1024, /* A larger state is closed after its run. */
 };
 
-#define COMPILED_SCRIPT "script" /* The script's function, in Lua's registry. */
+/* An entry of the cache, whose name is the script's text. */
+struct script_code {
+    struct eval_cache_item item;
+    size_t len;      /* Of the output of lua_dump(). */
+    uint8_t bytes[]; /* That output, then the text. */
+};
 
 /* A script that the batch has run with EVAL. */
 struct script_source {
@@ -103,45 +110,43 @@ static void work_add(struct script *s, uint64_t work)
     struct eval *r = s->eval;
 
     r->work += work;
-    if (s->image->contents == NULL) {
+    if (s->is_compiling) {
         r->work_max += work;
         r->clock.compile_work += work;
         r->clock.begin_work += r->clock.compile_work > EVAL_WORK_MAX ? work : 0;
     }
 }
 
-/* Shortens the hook interval for a string or table of this size. */
-static void hook_fit(struct script *s, size_t bytes)
-{
-    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
-
-    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
-        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
-    }
-}
-
 /* Checks the limits before an allocation, which also interrupts library functions. */
 static bool may_grow(struct script *s, size_t old_bytes, size_t bytes)
 {
+    size_t count = KV_MAX(SCRIPT_HOOK_BYTES / bytes, (size_t)1);
     bool ok = script_memory_check(s, bytes - old_bytes);
 
     if (ok &&
         (bytes >= SCRIPT_LARGE_BYTES || ++s->allocations % SCRIPT_POLL_COUNT == 0)) {
         ok = limits_check(s, 0);
     }
-    hook_fit(s, ok ? bytes : SCRIPT_HOOK_BYTES);
+    count = ok ? count : 1;
+    if (s->lua != NULL && count < (size_t)lua_gethookcount(s->lua)) {
+        (void)lua_sethook(s->lua, on_instructions, LUA_MASKCOUNT, (int)count);
+    }
     return ok;
 }
 
 static void *script_alloc(void *ctx, void *old, size_t old_bytes, size_t bytes)
 {
     struct script *s = ctx;
-    void *p;
+    void *p = NULL;
 
     if (bytes > old_bytes && !may_grow(s, old_bytes, bytes)) {
         return NULL;
     }
-    p = script_image_realloc(s->image, old, old_bytes, bytes);
+    if (bytes == 0) {
+        kv_mem_free(old);
+    } else {
+        p = kv_mem_realloc(old, bytes);
+    }
     if (p == NULL && bytes > old_bytes) {
         s->eval->error = KV_ENOMEM;
         return NULL;
@@ -186,10 +191,33 @@ static void list_set(lua_State *lua, const char *name, const struct kv_bytes *v,
     lua_setglobal(lua, name);
 }
 
-/* Builds the state that is sealed, which may depend only on the script's text. */
+/* A lua_Writer that measures the code, and stops at the memory limit. */
+static int code_measure(lua_State *lua, const void *data, size_t len, void *ctx)
+{
+    size_t *total = ctx;
+
+    (void)data;
+    *total += len;
+    return !script_memory_check(script_of(lua), *total);
+}
+
+static int code_write(lua_State *lua, const void *data, size_t len, void *ctx)
+{
+    struct script_code *code = ctx;
+
+    (void)lua;
+    (void)fields_put_bytes(code->bytes + code->len, kv_bytes(data, len));
+    code->len += len;
+    return 0;
+}
+
+/* Compiles the text, adds the code to the cache and sets s->code, or fails. */
 static int script_compile(lua_State *lua)
 {
     struct script *s = script_of(lua);
+    struct kv_bytes text = s->text;
+    struct script_code *code;
+    size_t len = 0;
 
     /* Lua does not verify bytecode, which could write to any address. */
     if (s->text.len > 0 && s->text.data[0] == (uint8_t)LUA_SIGNATURE[0]) {
@@ -199,9 +227,41 @@ static int script_compile(lua_State *lua)
         return luaL_error(lua, "Error compiling script (new function): %s",
                           lua_tostring(lua, -1));
     }
-    lua_setfield(lua, LUA_REGISTRYINDEX, COMPILED_SCRIPT);
-    script_open_library(lua);
+    /* After a failure, the compiler may have seen only part of the text. */
+    if (eval_has_failed(s->eval) || lua_dump(lua, code_measure, &len) != 0) {
+        return 0;
+    }
+    code = kv_mem_zalloc(sizeof *code + len + text.len);
+    if (code == NULL) {
+        s->eval->error = KV_ENOMEM;
+        return 0;
+    }
+    (void)lua_dump(lua, code_write, code);
+    (void)fields_put_bytes(code->bytes + len, text);
+    code->item.named.name = kv_bytes(code->bytes + len, text.len);
+    code->item.bytes = sizeof *code + len + text.len;
+    eval_cache_add(&s->eval->scripts, &code->item);
+    s->code = code;
     return 0;
+}
+
+/* Pushes the script's function. The registry keeps it under the address of the text,
+ * which is valid for the whole batch and the same for every EVALSHA of the script. */
+static void function_push(lua_State *lua, const struct script *s)
+{
+    lua_pushlightuserdata(lua, (void *)(uintptr_t)s->text.data);
+    lua_pushvalue(lua, -1);
+    lua_rawget(lua, LUA_REGISTRYINDEX);
+    if (lua_isnil(lua, -1)) {
+        lua_pop(lua, 1);
+        script_spend(lua, s->code->len);
+        if (luaL_loadbuffer(lua, (const char *)s->code->bytes, s->code->len, "") != 0) {
+            (void)lua_error(lua);
+        }
+        lua_pushvalue(lua, -2);
+        lua_pushvalue(lua, -2);
+        lua_rawset(lua, LUA_REGISTRYINDEX);
+    }
 }
 
 static int script_main(lua_State *lua)
@@ -209,14 +269,18 @@ static int script_main(lua_State *lua)
     struct script *s = script_of(lua);
 
     s->lua = lua;
-    (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
-    hook_fit(s, s->image->item.named.name.len + 1); /* For its string constants. */
-    script_spend(lua,
-                 SCRIPT_WORK_RUN + (s->image->memory + s->image->item.named.name.len) /
-                                       SCRIPT_WORK_RUN_BYTES);
+    /* A shortened interval stays, because the large strings stay interned. */
+    if (lua_gethook(lua) == NULL) {
+        (void)lua_sethook(lua, on_instructions, LUA_MASKCOUNT, SCRIPT_HOOK_COUNT);
+        script_open_library(lua);
+    }
+    script_spend(lua, SCRIPT_WORK_RUN + s->text.len / SCRIPT_WORK_RUN_BYTES);
+    script_globals_new(lua);
     list_set(lua, "KEYS", s->args.v, s->keys_count);
     list_set(lua, "ARGV", s->args.v + s->keys_count, s->args.count - s->keys_count);
-    lua_getfield(lua, LUA_REGISTRYINDEX, COMPILED_SCRIPT);
+    function_push(lua, s);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    (void)lua_setfenv(lua, -2);
     lua_call(lua, 0, 1);
     script_answer(lua, 0);
     return 0;
@@ -252,7 +316,7 @@ static int script_failed(lua_State *lua)
 static int script_guarded(lua_State *lua)
 {
     lua_pushcfunction(lua, script_failed);
-    lua_pushcfunction(lua, script_of(lua)->image->contents == NULL ? script_compile
+    lua_pushcfunction(lua, script_of(lua)->is_compiling ? script_compile
                                                                    : script_main);
     if (lua_pcall(lua, 0, 0, 0) != 0) {
         lua_call(lua, 1, 0);
@@ -260,7 +324,6 @@ static int script_guarded(lua_State *lua)
     return 0;
 }
 
-/* Compiles the script if its image is not sealed, and runs it otherwise. */
 static void script_enter(struct script *s, lua_State *lua)
 {
     if (lua == NULL || lua_cpcall(lua, script_guarded, NULL) != 0) {
@@ -269,30 +332,49 @@ static void script_enter(struct script *s, lua_State *lua)
     }
 }
 
-/* Sets s->image from the cache or by compiling, unless the command fails. */
-static void image_load(struct script *s)
+/* Returns the script's code from the cache or the compiler, unless the command fails. */
+static const struct script_code *code_get(struct eval *r, struct kv_bytes text)
 {
-    struct eval *r = s->eval;
+    struct script s = {.eval = r, .text = text, .is_compiling = true};
     lua_State *lua;
 
-    s->image = eval_cache_find(&r->scripts, 0, s->text);
-    if (s->image != NULL) {
-        return;
+    s.code = eval_cache_find(&r->scripts, 0, text);
+    if (s.code == NULL) {
+        lua = lua_newstate(script_alloc, &s);
+        script_enter(&s, lua);
+        if (lua != NULL) {
+            lua_close(lua);
+        }
     }
-    s->image = script_image_new(s->text);
-    if (s->image == NULL) {
-        r->error = KV_ENOMEM;
-        return;
+    return s.code;
+}
+
+void script_state_close(struct eval *r)
+{
+    struct script s = {.eval = r, .memory = r->lua_memory};
+
+    if (r->lua != NULL) {
+        lua_setallocf(r->lua, script_alloc, &s);
+        lua_close(r->lua);
+        r->lua = NULL;
     }
-    lua = lua_newstate(script_alloc, s);
-    script_enter(s, lua);
-    if (!eval_has_failed(r) && !script_image_seal(s->image, lua)) {
-        r->error = KV_ENOMEM;
-    }
-    if (eval_has_failed(r)) { /* The compiler may have seen only part of the text. */
-        script_image_free(s->image);
+}
+
+/* Runs s->code in the state of the top-level command. */
+static void code_run(struct script *s)
+{
+    struct eval *r = s->eval;
+
+    if (r->lua == NULL) {
+        r->lua = lua_newstate(script_alloc, s);
     } else {
-        eval_cache_add(&r->scripts, &s->image->item);
+        lua_setallocf(r->lua, script_alloc, s);
+        s->memory = r->lua_memory;
+    }
+    script_enter(s, r->lua);
+    r->lua_memory = s->memory;
+    if (eval_has_failed(r) || s->memory > SCRIPT_KEPT_BYTES) {
+        script_state_close(r);
     }
 }
 
@@ -377,7 +459,6 @@ static void shebang_apply(struct script *s)
 static void script_run(struct script *s)
 {
     struct eval *r = s->eval;
-    lua_State *lua;
 
     if (r->world->disable_scripts) { /* Another node has forwarded the script. */
         eval_fail(r, EVAL_SCRIPTS_DISABLED);
@@ -387,15 +468,9 @@ static void script_run(struct script *s)
         return;
     }
     r->in_script = true;
-    image_load(s);
+    s->code = code_get(r, s->text);
     if (!eval_has_failed(r) && !s->only_compiles) {
-        lua = script_image_restore(s->image);
-        lua_setallocf(lua, script_alloc, s);
-        s->memory = s->image->memory;
-        s->allocations = 0;
-        script_enter(s, lua);
-        s->lua = NULL;
-        lua_close(lua);
+        code_run(s);
     }
     r->in_script = false;
 }

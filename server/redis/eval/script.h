@@ -1,8 +1,14 @@
 /* server/redis/eval/script.h - the execution of one Lua script. Private to
  * server/redis/eval/.
  *
- * Each run starts from the snapshot of an unused Lua state (script_image.c), so runs
- * share nothing. Snapshots are cached under the script's whole text, not its hash.
+ * A script is compiled in a Lua state of its own, and the output of lua_dump() is cached
+ * under the script's whole text, not its hash. Scripts always run from that output, so
+ * their work and memory do not depend on the cache. No other bytecode is loaded.
+ *
+ * The scripts of one top-level command, which has one user, share a Lua state. Each run
+ * gets its own globals, library tables and string metatable. Runs have in common only
+ * strings and functions, which a script cannot change without setfenv or debug. At most
+ * SCRIPT_KEPT_BYTES of earlier runs count against a run's memory limit.
  *
  * A script stops at the first of three limits: counted work (instructions, bytes,
  * calls), CPU time and memory. Library functions that could run long without an
@@ -26,11 +32,11 @@
  *   CVE-2022-24834  cjson    the work limit bounds the input of cjson.encode; the
  *                            library's decoder is not used (script_json.c)
  *   CVE-2024-46981, CVE-2025-46818
- *                   state    an unused state per run; no newproxy, getfenv, setfenv or
- *                            collectgarbage
+ *                   state    no state outlives its top-level command; no newproxy,
+ *                            getfenv, setfenv or collectgarbage
  *
- * Bytecode is refused, and bit, struct and cmsgpack are absent. --disable-scripts keeps
- * all Lua code off a node.
+ * Bytecode from clients is refused, and bit, struct and cmsgpack are absent.
+ * --disable-scripts keeps all Lua code off a node.
  *
  * Threads: one owner at a time. */
 #ifndef KV_SERVER_REDIS_EVAL_SCRIPT_H
@@ -41,25 +47,17 @@
 
 #include "server/redis/eval/eval_internal.h"
 
-struct script_image {
-    struct eval_cache_item item; /* Its name is the script's text. */
-    struct buf blocks;           /* The addresses and sizes of the state's memory. */
-    uint8_t *contents;           /* A copy of the blocks; NULL until it is sealed. */
-    size_t memory;               /* The size of `contents`. */
-    lua_State *lua;
-};
-
 struct script {
     struct eval *eval;
-    struct script_image *image;
+    const struct script_code *code; /* In the cache; NULL until it is compiled. */
     struct kv_bytes text;  /* What the compiler has not read yet. */
     struct resp_args args; /* KEYS, then ARGV. */
     uint32_t keys_count;
-    bool only_compiles;
+    bool only_compiles, is_compiling;
     bool is_3;      /* redis.setresp(3) */
-    lua_State *lua; /* NULL while the state is being created or closed. */
+    lua_State *lua; /* NULL until the run begins. */
     size_t memory;
-    size_t json_bytes; /* The part of `memory` that is lua-cjson's buffer. */
+    size_t json_bytes; /* This run's lua-cjson buffer, which is part of `memory`. */
     uint32_t allocations, polls;
 };
 
@@ -74,19 +72,6 @@ void script_poll(lua_State *lua);
 bool script_memory_check(struct script *s, size_t bytes);
 struct kv_bytes script_text(lua_State *lua, int index);
 
-/* ---- script_image.c ---- */
-
-/* Returns NULL if memory runs out. script_image_free() also frees the Lua state. */
-struct script_image *script_image_new(struct kv_bytes text);
-/* The allocator of the image's state; see lua_Alloc. */
-void *script_image_realloc(struct script_image *image, void *memory, size_t old_bytes,
-                           size_t bytes);
-/* Takes the snapshot of a state that is not running. Returns false without memory. */
-KV_MUST_CHECK bool script_image_seal(struct script_image *image, lua_State *lua);
-/* Returns the state as it was sealed. The caller must close it before the image is
- * restored again or freed. */
-lua_State *script_image_restore(const struct script_image *image);
-
 /* ---- script_redis.c ---- */
 
 /* Pushes the table `redis`. */
@@ -96,8 +81,10 @@ void script_answer(lua_State *lua, int depth);
 
 /* ---- script_library.c ---- */
 
-/* Sets up the globals. */
+/* Opens the libraries of a new state, as templates that no script can reach. */
 void script_open_library(lua_State *lua);
+/* Replaces the globals and the string metatable with new copies of the templates. */
+void script_globals_new(lua_State *lua);
 
 /* ---- script_json.c ---- */
 

@@ -111,7 +111,7 @@ void script_json_reserve(lua_State *lua)
     lua_pop(lua, 3);
     bytes = measure(lua, sparse, 0);
     if (bytes <= s->json_bytes) {
-        return; /* The library keeps its buffer until the Lua state is closed. */
+        return; /* The library keeps its buffer for the whole run. */
     }
     if (script_memory_check(s, bytes - s->json_bytes)) {
         s->memory += bytes - s->json_bytes;

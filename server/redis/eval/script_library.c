@@ -12,6 +12,8 @@ enum {
     PATTERN_STEPS_MATCH = 8, /* Per match, excluding its replacement. */
 };
 
+#define GLOBALS_TEMPLATE "globals" /* In Lua's registry. */
+
 /* Calls the wrapped function with the wrapper's arguments. */
 static int call_wrapped(lua_State *lua)
 {
@@ -358,4 +360,44 @@ void script_open_library(lua_State *lua)
     lua_pushcfunction(lua, global_missing);
     lua_setfield(lua, -2, "__index");
     (void)lua_setmetatable(lua, LUA_GLOBALSINDEX);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    lua_setfield(lua, LUA_REGISTRYINDEX, GLOBALS_TEMPLATE);
+}
+
+/* Replaces the table on top of the stack with a shallow copy. */
+static void table_copy(lua_State *lua)
+{
+    lua_createtable(lua, 0, 32);
+    for (lua_pushnil(lua); lua_next(lua, -3) != 0;) {
+        lua_pushvalue(lua, -2);
+        lua_insert(lua, -2);
+        lua_rawset(lua, -4);
+    }
+    if (lua_getmetatable(lua, -2) != 0) { /* Of the globals; scripts cannot get it. */
+        (void)lua_setmetatable(lua, -2);
+    }
+    lua_replace(lua, -2);
+}
+
+/* The template contains three tables: _G, redis and string. */
+void script_globals_new(lua_State *lua)
+{
+    (void)lua_pushthread(lua);
+    lua_getfield(lua, LUA_REGISTRYINDEX, GLOBALS_TEMPLATE);
+    table_copy(lua);
+    (void)lua_setfenv(lua, -2);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    lua_setglobal(lua, "_G");
+    lua_getglobal(lua, "redis");
+    table_copy(lua);
+    lua_setglobal(lua, "redis");
+    lua_pushliteral(lua, "");
+    lua_createtable(lua, 0, 1);
+    lua_getglobal(lua, "string");
+    table_copy(lua);
+    lua_pushvalue(lua, -1);
+    lua_setglobal(lua, "string");
+    lua_setfield(lua, -2, "__index");
+    (void)lua_setmetatable(lua, -2);
+    lua_pop(lua, 2);
 }
