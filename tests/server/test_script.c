@@ -349,15 +349,13 @@ static void each_script_of_a_multi_has_the_memory_limit(void **state)
 {
     struct fake_eval *f = *state;
 
-    /* Each string takes 6 MB, and as much again while it is built. */
+    /* The result and the buffer of lua-cjson take 6 MB each. */
     fake_eval_add(f, "kvd.exec 2");
     for (int i = 0; i < 2; i++) {
-        fake_eval_add(f,
-                      "eval \"local s = ('%d'):rep(1e3):rep(1e3) "
-                      "return #(s .. s .. s .. s .. s .. s)\" 0",
-                      i);
+        fake_eval_add(
+            f, "eval 'return #cjson.encode(string.char(1):rep(1e3):rep(1e3))' 0");
     }
-    assert_replies(f, "a MULTI", "*2 :6000000 :6000000");
+    assert_replies(f, "a MULTI", "*2 :6000002 :6000002");
 }
 
 /* Returns a script of about 15 KB in `text`, which increments a key. */

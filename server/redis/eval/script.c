@@ -18,7 +18,7 @@ enum {
     /* One instruction may traverse the largest string or table. The hook interval
      * shrinks so that at most this many bytes are traversed between two checks. */
     SCRIPT_HOOK_BYTES = 1024 * 1024,
-    SCRIPT_LARGE_BYTES = 4096, /* An allocation of this size triggers a check. */
+    SCRIPT_LARGE_BYTES = 4096,      /* An allocation of this size triggers a check. */
     SCRIPT_KEPT_BYTES = 256 * 1024, /* A larger state is closed after its run. */
 };
 
@@ -316,8 +316,7 @@ static int script_failed(lua_State *lua)
 static int script_guarded(lua_State *lua)
 {
     lua_pushcfunction(lua, script_failed);
-    lua_pushcfunction(lua, script_of(lua)->is_compiling ? script_compile
-                                                                   : script_main);
+    lua_pushcfunction(lua, script_of(lua)->is_compiling ? script_compile : script_main);
     if (lua_pcall(lua, 0, 0, 0) != 0) {
         lua_call(lua, 1, 0);
     }
@@ -332,7 +331,7 @@ static void script_enter(struct script *s, lua_State *lua)
     }
 }
 
-/* Returns the script's code from the cache or the compiler, unless the command fails. */
+/* Returns the code from the cache or the compiler, unless the command fails. */
 static const struct script_code *code_get(struct eval *r, struct kv_bytes text)
 {
     struct script s = {.eval = r, .text = text, .is_compiling = true};

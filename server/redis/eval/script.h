@@ -1,8 +1,8 @@
 /* server/redis/eval/script.h - the execution of one Lua script. Private to
  * server/redis/eval/.
  *
- * A script is compiled in a Lua state of its own, and the output of lua_dump() is cached
- * under the script's whole text, not its hash. Scripts always run from that output, so
+ * A script is compiled in a Lua state of its own, and the output of lua_dump() is
+ * cached under the whole text, not its hash. Scripts always run from that output, so
  * their work and memory do not depend on the cache. No other bytecode is loaded.
  *
  * The scripts of one top-level command, which has one user, share a Lua state. Each run
@@ -50,8 +50,8 @@
 struct script {
     struct eval *eval;
     const struct script_code *code; /* In the cache; NULL until it is compiled. */
-    struct kv_bytes text;  /* What the compiler has not read yet. */
-    struct resp_args args; /* KEYS, then ARGV. */
+    struct kv_bytes text;           /* What the compiler has not read yet. */
+    struct resp_args args;          /* KEYS, then ARGV. */
     uint32_t keys_count;
     bool only_compiles, is_compiling;
     bool is_3;      /* redis.setresp(3) */
