@@ -290,7 +290,7 @@ static const struct figure {
     {"map_epoch", 1, 1},
     {"level", LEVEL_NEWEST, LEVEL_NEWEST},
     {"groups_led", 2, 2},
-    {"requests_in_use", 1, 1},
+    {"requests_in_use", 2, 2}, /* The waiting acquire and its subrequest. */
     {"memory_bytes{purpose=\"requests\"}", 1, 10000},
     {"memory_bytes{purpose=\"client_input\"}", 1, 10000},
     {"memory_bytes{purpose=\"client_output\"}", 1200100, 1200100},
@@ -332,7 +332,7 @@ static const struct figure {
     {"connections_refused_total", 1, 1},
     {"client_protocol_errors_total", 1, 1},
     {"client_bytes_total{direction=\"in\"}", 600334, 600334},
-    {"client_bytes_total{direction=\"out\"}", 1200694, 1200694},
+    {"client_bytes_total{direction=\"out\"}", 1200741, 1200741},
     {"watches", 1, 1},
     {"watches_bytes", 1, 1000},
     {"watch_events_total", 2, 2},
@@ -389,7 +389,7 @@ static struct net *eventful(void)
     (void)ask(net, RPC_LOCK_ACQUIRE, "l", 0);
     (void)ask(net, RPC_LOCK_ACQUIRE, "l", 2000);
     net_send(net, net_connect(net, 1), "\x94\x00\x01\xa6kv", 6); /* And no more. */
-    net_send(net, net_connect(net, 1), "GET / HTTP/1.1\r\n", 16);
+    net_send(net, net_connect(net, 1), "*not a command\r\n", 16);
     net_run_ms(net, 1);
     net_stall(c, true);
     for (int i = 0; i < 3; i++) { /* It is read no more: more is unread than may be. */
