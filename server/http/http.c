@@ -107,15 +107,44 @@ static void append_text(struct buf *b, const char *text)
     buf_append_bytes(b, kv_bytes_str(text));
 }
 
+static const char *status_reason(int status)
+{
+    static const struct {
+        int status;
+        const char *reason;
+    } reasons[] = {
+        {400, "Bad Request"},
+        {401, "Unauthorized"},
+        {403, "Forbidden"},
+        {404, "Not Found"},
+        {405, "Method Not Allowed"},
+        {408, "Request Timeout"},
+        {409, "Conflict"},
+        {410, "Gone"},
+        {413, "Content Too Large"},
+        {415, "Unsupported Media Type"},
+        {422, "Unprocessable Content"},
+        {429, "Too Many Requests"},
+        {431, "Request Header Fields Too Large"},
+        {503, "Service Unavailable"},
+        {507, "Insufficient Storage"},
+    };
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(reasons); i++) {
+        if (reasons[i].status == status) {
+            return reasons[i].reason;
+        }
+    }
+    return "Internal Server Error";
+}
+
 static void append_status(struct buf *b, int status)
 {
     char line[64];
 
     if (status != 200) {
         (void)snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\n", status,
-                       status == 404  ? "Not Found"
-                       : status < 500 ? "Client Error"
-                                      : "Server Error");
+                       status_reason(status));
     }
     append_text(b, status == 200 ? "HTTP/1.1 200 OK\r\n" : line);
     if (status == 401) {
@@ -247,7 +276,10 @@ static int chunks_feed(struct http_session *s, struct kv_bytes in, size_t *out_p
     *out_part =
         rc == HPE_OK ? in.len : (size_t)(llhttp_get_error_pos(&s->chunks) - text);
     if (*out_part > HTTP_BODY_BYTES_MAX - s->request.scanned_bytes) {
-        return framing_error(s, 413, "the body exceeds 3 MiB; send less at a time");
+        return framing_error(s, 413,
+                             s->request.is_raw
+                                 ? "the value exceeds 1 MiB; store it in several keys"
+                                 : "the body exceeds 3 MiB; send less at a time");
     }
     s->request.scanned_bytes += (uint32_t)*out_part;
     return rc == HPE_OK ? KV_EAGAIN : 0;

@@ -103,6 +103,9 @@ static int on_header_field(llhttp_t *parser, const char *at, size_t len)
         [HTTP_EXPECT] = "expect",
         [HTTP_ORIGIN] = "origin",
         [HTTP_SEC_FETCH_SITE] = "sec-fetch-site",
+        [HTTP_IF_MATCH] = "if-match",
+        [HTTP_IF_NONE_MATCH] = "if-none-match",
+        [HTTP_IF_UNMODIFIED_SINCE] = "if-unmodified-since",
     };
     struct head_parse *p = parser->data;
 
@@ -317,6 +320,11 @@ static int route(struct http_session *s, const struct http_head *h,
         *out_target = path;
     } else if (is_api && (r->method = http_json_method(path)) != RPC_UNKNOWN) {
         is_allowed = h->verb == HTTP_POST;
+    } else if (is_api && http_json_method(text_before(path, '?')) != RPC_UNKNOWN) {
+        http_refuse(s, 0, KV_EBADREQUEST,
+                    "%s has a query; POST the parameters and options as JSON instead",
+                    text_quote(h->path, quoted));
+        return KV_EBADREQUEST;
     } else if (!is_api || !kv_bytes_equal(path, kv_bytes_str("openapi.json"))) {
         http_refuse(s, 404, KV_EBADREQUEST,
                     "no path %s; this port serves /v1/kv/KEY and the methods in "
@@ -355,6 +363,27 @@ static int body_check(struct http_session *s, const struct http_head *h)
     return 0;
 }
 
+/* Ignoring a condition in a header or body would make a write unconditional. */
+static int conditions_check(struct http_session *s, const struct http_head *h)
+{
+    const char *what = NULL;
+
+    if (h->verb == HTTP_DELETE && (h->is_chunked || h->body_bytes > 0)) {
+        what = "DELETE takes no body";
+    } else if (h->verb != HTTP_GET && h->verb != HTTP_HEAD &&
+               (h->headers[HTTP_IF_MATCH].data != NULL ||
+                h->headers[HTTP_IF_NONE_MATCH].data != NULL ||
+                h->headers[HTTP_IF_UNMODIFIED_SINCE].data != NULL)) {
+        what = "If-Match, If-None-Match and If-Unmodified-Since are not supported";
+    }
+    if (what == NULL) {
+        return 0;
+    }
+    http_refuse(s, 0, KV_EBADREQUEST, "%s; use the option if_rev, as in ?if_rev=7",
+                what);
+    return KV_EBADREQUEST;
+}
+
 int http_head_admit(struct http_session *s, const struct http_head *h,
                     struct kv_bytes *out_target)
 {
@@ -372,6 +401,7 @@ int http_head_admit(struct http_session *s, const struct http_head *h,
     rc = rc != 0 ? rc : authenticate(s, h);
     rc = rc != 0 ? rc : route(s, h, out_target);
     rc = rc != 0 ? rc : body_check(s, h);
+    rc = rc != 0 ? rc : conditions_check(s, h);
     if (rc == 0) {
         r->keeps_alive = h->keeps_alive;
         r->body_bytes = (uint32_t)h->body_bytes;

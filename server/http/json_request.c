@@ -310,6 +310,10 @@ static int pack_field(struct convert *c, uint32_t i)
     if (c->fields[i].type != FIELD_HEX) {
         return pack_value(c, c->fields[i].name, c->values[i]);
     }
+    /* An empty variable must not make a watch skip to the present. */
+    if (text.len == 0 && strcmp(c->fields[i].name, "pos") == 0) {
+        return refuse_type(c, &c->fields[i]);
+    }
     room = scratch_reserve(c, text.len / 2);
     if (room == NULL) {
         return refuse_memory(c);

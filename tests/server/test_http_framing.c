@@ -187,6 +187,11 @@ static void malformed_and_oversized_requests_are_refused_at_once(void **state)
         {PUT "Expect: 100-continue\r\nContent-Length: 1048577\r\n\r\n", 413, "1048576"},
         {"POST /v1/kv.put" WEB_HOST WEB_JSON "Content-Length: 4294967297\r\n\r\n", 413,
          "TOO_LARGE"},
+        {PUT "If-Match: \"1\"\r\nContent-Length: 1\r\n\r\nv", 400, "if_rev"},
+        {PUT "If-None-Match: *\r\nContent-Length: 1\r\n\r\nv", 400, "400 Bad Request"},
+        {"DELETE /v1/kv/k" WEB_HOST "Content-Length: 2\r\n\r\n{}", 400, "no body"},
+        {"POST /v1/kv.get?level=quorum" WEB_HOST WEB_JSON "Content-Length: 2\r\n\r\n{}",
+         400, "has a query"},
         /* The body of a refused request is neither a command nor a request. */
         {"POST /" WEB_HOST "Content-Length: 9\r\n\r\nset k v\r\n", 404, "close"},
         {"POST /" WEB_HOST "Content-Length: 50\r\n\r\n" PUT "\r\n", 404, "close"},
@@ -209,7 +214,7 @@ static void malformed_and_oversized_requests_are_refused_at_once(void **state)
     c = net_connect(net, 1);
     web_send(net, c, CHUNKED "fffffff\r\n");
     net_send(net, c, chunk, sizeof chunk);
-    assert_response(web_hear(net, c), 413, "3 MiB");
+    assert_response(web_hear(net, c), 413, "1 MiB");
     assert_closed(net, c);
     assert_response(web_ask(net, net_connect(net, 1), "GET /v1/kv/k", "", ""), 404, "");
 }

@@ -207,8 +207,10 @@ static void empty_polls_advance_the_position(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
-    char pos[POS_BYTES] = "";
+    char pos[POS_BYTES];
 
+    web_post(net, c, "kv.watch", "{'key':'quiet','wait_ms':0}");
+    pos_take(pos, web_hear(net, c), "pos");
     for (int i = 0; i < 8; i++) {
         const char *said;
 

@@ -238,6 +238,7 @@ static void a_refusal_names_the_cause(void **state)
         {"kv.get", "{'key':null}", "field key must be a string or"},
         {"kv.del", "{'key':'k','if_rev':null}", "field if_rev must be"},
         {"kv.del", "{'key':'k','fence':null}", "field fence must be an array"},
+        {"kv.watch", "{'key':'k','pos':''}", "field pos must be a string of hex"},
         {"kv.txn", "{'compare':null}", "field compare must be an array"},
         {"kv.get", "{'key':{'b64':'aw==','x':1}}", "field key must be a string or"},
         {"kv.get", "{'key':{'b64':'aw'}}", "field key: b64 must be"},
