@@ -119,8 +119,8 @@ static const char *const filters[] = {
     "bf.exists f a; bf.add f a; bf.add f a; type f -> :0 :1 :0 +MBbloom--",
     "bf.dump f x; bf.load none '' -> _ -ERR the key does not hold a Bloom filter...",
     "bf.madd f a b; bf.mexists f b c; bf.info f items -> *2 :0 :1 *2 :1 :0 *1 :2",
-    "bf.reserve f 0.1 5; copy f g -> -ERR item exists -ERR a Bloom filter cannot be "
-    "copied",
+    "bf.reserve f 0.1 5 -> -ERR item exists",
+    "copy f g -> -ERR a Bloom filter cannot be copied",
     "bf.reserve g 1 5 -> -ERR the error rate must be...",
     "bf.reserve g 0.1 1 nonscaling -> +OK",
     "bf.madd g a b -> *2 :1 -ERR non scaling filter is full",
