@@ -62,7 +62,7 @@ static void check_patches(struct kv_bytes rest, struct kv_bytes old)
     struct arena arena;
     struct effect e;
 
-    arena_init(&arena, 1, 0);
+    arena_init(&arena, 64, 0);
     for (int left = 4; left > 0 && effect_next(&rest, &e); left--) {
         KV_ASSERT(e.verb < EFFECT_PATCH ||
                   (effect_patch(&e, old, &arena, &value) == 0 &&
