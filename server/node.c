@@ -134,10 +134,12 @@ static void on_batch_applied(struct node *n, struct group *g)
     redis_on_batch(n, group_history(g));
 }
 
-static void on_history_reset(struct node *n, struct group *g)
+static void on_history_reset(struct node *n, struct group *g, bool has_gap)
 {
     history_disk_open(n->history_disk, group_id_get(g), group_history_point(g));
-    redis_on_reset(n, g);
+    if (has_gap) {
+        redis_on_reset(n, g);
+    }
     watches_on_reset(n, g);
 }
 

@@ -187,8 +187,9 @@ struct node_hooks {
 
     /* The group has applied an entry that changed keys: its history's newest batch. */
     void (*batch_applied)(struct node *n, struct group *g);
-    /* The group's history has a gap, for example after a snapshot was installed. */
-    void (*history_reset)(struct node *n, struct group *g);
+    /* The group's history starts anew. `has_gap`: changes may have been skipped, for
+     * example by a snapshot; it is false when the group gets its first slots. */
+    void (*history_reset)(struct node *n, struct group *g, bool has_gap);
     /* The group has applied RELEASE or ACQUIRE (group_move_state()->last). */
     void (*handoff_applied)(struct node *n, struct group *g);
     /* The node has adopted a map with another layout or other groups. */

@@ -390,11 +390,11 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     if (out->result.is_change) {
         g->node->hooks->batch_applied(g->node, g);
     } else if (out->result.is_change_lost) {
-        g->node->hooks->history_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g, true);
     }
     if (out->result.is_founded) { /* No position from before leads on from here. */
         history_reset(&g->history, group_rev(g));
-        g->node->hooks->history_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g, !out->result.is_slots);
         group_write_bootstrapped(g);
     }
     if (out->result.is_handoff) {

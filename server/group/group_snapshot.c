@@ -308,7 +308,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     history_disk_jump(g, from, rev_offset);
     history_reset(&g->history, group_rev(g));
     if (!KV_BUG(g->node->config, K53)) {
-        g->node->hooks->history_reset(g->node, g);
+        g->node->hooks->history_reset(g->node, g, true);
     }
     group_state_replaced(g);
     group_write_lost(g, g->install.last.pos.index);

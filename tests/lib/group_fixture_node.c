@@ -246,8 +246,9 @@ static void fake_ignore(struct node *n, struct group *g)
     (void)g;
 }
 
-static void traced_history_reset(struct node *n, struct group *g)
+static void traced_history_reset(struct node *n, struct group *g, bool has_gap)
 {
+    (void)has_gap;
     if (trace_line(n)) {
         trace_add("history reset at %llu", (ull)group_rev(g));
     }

@@ -113,7 +113,7 @@ static void changes_of_keys_are_told_to_who_names_them(void **state)
     assert_has(hear(net, space, 1), "@0__:plain set");
     assert_false(has_answer(net, all));
 
-    n->hooks->history_reset(n, node_group(n, 1));
+    n->hooks->history_reset(n, node_group(n, 1), true);
     net_run_ms(net, 100);
     assert_true(!space->open && all->open);
 }

@@ -42,6 +42,25 @@ static void every_node_sends_the_events_of_all_classes(void **state)
     }
 }
 
+static void a_subscriber_stays_connected_while_the_groups_bootstrap(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = NODES, .groups = 4, .replicas = 3});
+    struct net_client *subscriber;
+
+    (void)state;
+    net_start_all(net);
+    subscriber = net_connect(net, 3);
+    assert_has(ask(net, subscriber, "psubscribe __keyspace@*"), "psubscribe");
+    assert_false(net_is_ready(net, NULL));
+    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    net_run_ms(net, 1000);
+    assert_true(subscriber->open);
+    assert_asks(net_connect(net, 1), "sadd k 1", ":1");
+    assert_messages(net, subscriber, "sadd");
+    net_free(net);
+}
+
 static void below_level_api_events_are_named_by_type(void **state)
 {
     struct net *net =
@@ -240,8 +259,10 @@ static void a_watch_receives_a_bulk_delete_in_parts(void **state)
     rpc_decoder_close(&w.decoder);
 }
 
-REDIS_TESTS_MAIN(REDIS_TEST(every_node_sends_the_events_of_all_classes),
-                 cmocka_unit_test(below_level_api_events_are_named_by_type),
-                 REDIS_TEST(a_unix_expiry_time_survives_a_failover_and_a_move),
-                 cmocka_unit_test(the_history_on_disk_stores_a_changed_collection_once),
-                 ALONE_TEST(a_watch_receives_a_bulk_delete_in_parts))
+REDIS_TESTS_MAIN(
+    REDIS_TEST(every_node_sends_the_events_of_all_classes),
+    cmocka_unit_test(a_subscriber_stays_connected_while_the_groups_bootstrap),
+    cmocka_unit_test(below_level_api_events_are_named_by_type),
+    REDIS_TEST(a_unix_expiry_time_survives_a_failover_and_a_move),
+    cmocka_unit_test(the_history_on_disk_stores_a_changed_collection_once),
+    ALONE_TEST(a_watch_receives_a_bulk_delete_in_parts))
