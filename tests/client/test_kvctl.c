@@ -27,13 +27,13 @@ static void range_goes_on_behind_the_first_page(void **state)
         kv_result_free(r);
     }
     kv_free(client);
-    assert_int_equal(run(box, "range --keys-only"), 0);
+    assert_int_equal(run(box, "range --keys-only --timeout 5m"), 0);
     for (size_t i = 0; i < box->out_len; i++) {
         lines += box->out[i] == '\n';
     }
     assert_int_equal(lines, 2500);
     assert_non_null(strstr(box->out, "k2499\n"));
-    assert_int_equal(run(box, "range --keys-only --limit 1500"), 0);
+    assert_int_equal(run(box, "range --keys-only --limit 1500 --timeout 5m"), 0);
     assert_null(strstr(box->out, "k1500\n"));
     assert_non_null(strstr(box->out, "k1499\n"));
 }

@@ -1,8 +1,8 @@
 /* tests/client/test_kvctl_load.c - load against fake servers: what is counted. */
+#include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
-#include <stdatomic.h>
 #include <stddef.h>
 #include <string.h>
 #include <unistd.h>
@@ -205,40 +205,34 @@ static void what_never_began_is_said(void **state)
     assert_in_range(result.missed, 100, 400);
 }
 
-/* Sends SIGINT to this process once the server has got so many puts; on and on if
- * `again`, until the load has ended. */
+/* Raises SIGINT `signals` times once the server has received `puts` puts. A signal
+ * after the load's end would kill the test, as libuv restores the default action. */
 struct interrupt {
     struct fake_server *server;
-    uint32_t puts;
-    bool again;
-    atomic_bool has_ended;
+    uint32_t puts, signals;
 };
 
 static void interrupt_send(void *ctx)
 {
-    struct interrupt *i = ctx;
+    const struct interrupt *i = ctx;
 
     while (fake_server_requests(i->server, RPC_KV_PUT) < i->puts) {
         (void)usleep(1000);
     }
-    do {
-        (void)kill(getpid(), SIGINT);
-        (void)usleep(20000);
-    } while (i->again && !atomic_load(&i->has_ended));
+    for (uint32_t sent = 0; sent < i->signals; sent++) {
+        (void)pthread_kill(pthread_self(), SIGINT); /* Delivered before it returns. */
+    }
 }
 
 /* The load, interrupted. Returns what load_run() does. */
-static int run_interrupted(struct bed *bed, uint32_t puts, bool again)
+static int run_interrupted(struct bed *bed, uint32_t puts, uint32_t signals)
 {
-    static const struct sigaction ignore = {.sa_handler = SIG_IGN};
-    struct interrupt i = {.server = bed->server, .puts = puts, .again = again};
+    struct interrupt i = {.server = bed->server, .puts = puts, .signals = signals};
     uv_thread_t thread;
     int rc;
 
-    (void)sigaction(SIGINT, &ignore, NULL); /* One that comes behind the end. */
     assert_int_equal(uv_thread_create(&thread, interrupt_send, &i), 0);
     rc = load_run(&bed->o, &result);
-    atomic_store(&i.has_ended, true);
     (void)uv_thread_join(&thread);
     return rc;
 }
@@ -249,7 +243,7 @@ static void an_interrupt_ends_it_with_numbers(void **state)
 
     bed->o.count = 0;
     bed->o.duration_ns = 60000 * (uint64_t)MS;
-    assert_int_equal(run_interrupted(bed, 20, false), 0);
+    assert_int_equal(run_interrupted(bed, 20, 1), 0);
     assert_true(result.interrupted);
     assert_true(result.kinds[LOAD_PUT].done >= 20);
     assert_int_equal(result.kinds[LOAD_PUT].not_done, 0);
@@ -258,7 +252,7 @@ static void an_interrupt_ends_it_with_numbers(void **state)
     /* While it fills there are none. */
     bed->o.fill = true;
     bed->o.keys_count = 1000 * 1000;
-    assert_int_equal(run_interrupted(bed, 2000, false), KV_ERR_CLOSED);
+    assert_int_equal(run_interrupted(bed, 2000, 1), KV_ERR_CLOSED);
     assert_true(result.interrupted);
     assert_int_equal(result.kinds[LOAD_PUT].done, 0);
 }
@@ -267,14 +261,16 @@ static void an_interrupt_ends_it_with_numbers(void **state)
 static void a_second_interrupt_ends_it_at_once(void **state)
 {
     struct bed *bed = *state;
+    uint64_t begin = uv_hrtime();
 
     fake_server_script(bed->server, (struct fake_step){.method = RPC_KV_PUT,
                                                        .action = FAKE_SILENT,
                                                        .times = FAKE_FOREVER});
     bed->o.deadline_ms = 60000;
-    assert_int_equal(run_interrupted(bed, 1, true), 0);
+    assert_int_equal(run_interrupted(bed, 1, 2), 0);
     assert_true(result.interrupted);
     assert_int_equal(result.kinds[LOAD_PUT].done, 0);
+    assert_true(uv_hrtime() - begin < (uint64_t)bed->o.deadline_ms * MS);
 }
 
 static void the_warm_up_is_not_counted(void **state)

@@ -105,17 +105,17 @@ int rig_teardown(void **state)
 
 void rig_run(struct rig *rig, struct probe *probes, size_t count)
 {
-    uint64_t begin = uv_hrtime() / 1000000;
     size_t done = 0;
 
-    while (done < count) {
+    /* Counts sleeps instead of reading the clock, which some tests speed up. */
+    for (uint32_t slept_ms = 0; done < count; slept_ms++) {
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
         uv_sleep(1);
         done = 0;
         for (size_t i = 0; i < count; i++) {
             done += probes[i].calls > 0;
         }
-        assert_true(uv_hrtime() / 1000000 - begin < PROBE_WAIT_MS);
+        assert_true(slept_ms < PROBE_WAIT_MS);
     }
     for (int i = 0; i < 5; i++) {
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);

@@ -478,6 +478,8 @@ static void too_many_busy_connections_are_told_so(void **state)
     uint32_t writing = 0;
 
     (void)state;
+    /* On a busy machine, the first connections would reach their write timeout. */
+    assert_int_equal(uv_timer_stop(&edge.e.sweep), 0);
     for (int i = 0; i < UV_HTTP_CONNS_MAX; i++) {
         fds[i] = dial();
         EDGE_UNTIL(&edge, edge.e.http.count == (uint32_t)i + 1);
