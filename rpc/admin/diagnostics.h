@@ -120,7 +120,7 @@ struct diag {
     const char *data_dir;
     const char *fs; /* "ext4", "xfs", "btrfs", "nfs", "tmpfs", "overlay", ... */
     bool is_cow;    /* btrfs, and the files lack NOCOW. */
-    uint64_t disk_bytes, disk_free_bytes; /* Of the file system. */
+    uint64_t disk_bytes, disk_free_bytes; /* Without blocks reserved for root. */
     uint64_t log_bytes, log_quota_bytes, state_bytes, state_quota_bytes;
     bool is_full;            /* Ordinary writes are refused. */
     bool is_reserve_gone;    /* The space reserved for deletes is used up. */

@@ -119,8 +119,11 @@ static void disk_fill(int dir, struct diag *out)
     struct stat ballast; /* storage/ballast.h */
 
     if (fstatfs(dir, &fs) == 0) {
+        /* Blocks reserved for root are neither used nor free, as in df's percentage. */
+        uint64_t used = fs.f_blocks - KV_MIN(fs.f_bfree, fs.f_blocks);
+
         out->fs = fs_name((uint32_t)fs.f_type);
-        out->disk_bytes = (uint64_t)fs.f_blocks * (uint64_t)fs.f_frsize;
+        out->disk_bytes = (used + fs.f_bavail) * (uint64_t)fs.f_frsize;
         out->disk_free_bytes = (uint64_t)fs.f_bavail * (uint64_t)fs.f_frsize;
         out->is_cow = strcmp(out->fs, "btrfs") == 0 &&
                       (is_copied_on_write(dir, "log") ||

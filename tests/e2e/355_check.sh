@@ -2,7 +2,7 @@
 # tests/e2e/355_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 45
+plan 46
 
 # prints STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 prints() {
@@ -29,10 +29,12 @@ fails() { ! "$@"; }
 
 export KVD_ARGS="--replicas 5"
 SECURE=1 NGROUPS=2 up 5 > "$work/up.out" 2>&1 || cat "$work/up.out"
+# Disk usage is a note above 80 % and a passed check otherwise, so only --all always shows it.
 ok "a new cluster has no warnings" within 60 prints 0 \
-  "*ok * more: clocks within * ms, disks * % full, certificates * days, ...   (all: kvctl check --all)
+  "*ok * more: clocks within * ms, *certificates * days, ...   (all: kvctl check --all)
 This cluster can lose 2 more nodes." ctl check
 ok "--all lists the checks that pass" within 60 prints 0 "*ok 5 nodes up*ok authentication is required*" ctl check --all
+ok "--all reports disk usage" within 60 prints 0 "*disk* % full*" ctl check --all
 ok "status ends with the same number" within 60 prints 0 "*
 This cluster can lose 2 more nodes." ctl status
 ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays available without node 2." \

@@ -53,7 +53,7 @@ static void tells_the_file_system_and_an_empty_reserve(void **state)
     (void)state;
     assert_non_null(mkdtemp(dir));
     assert_int_equal(statvfs(dir, &fs), 0);
-    assert_int_equal(diag_of(dir).disk_bytes, fs.f_blocks * fs.f_frsize);
+    assert_in_range(diag_of(dir).disk_bytes, 1, fs.f_blocks * fs.f_frsize);
     assert_non_null(diag_of(dir).fs);
     (void)snprintf(path, sizeof path, "%s/ballast", dir);
     fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -150,7 +150,7 @@ static void tells_memory_boot_clock_and_sizes_as_linux_does(void **state)
     assert_int_equal(f.memory_bytes, 1234 * 1024);
     assert_int_equal(f.swap_bytes, 56 * 1024);
     assert_int_equal(f.machine, kv_hash64("b", 1));
-    assert_int_equal(f.disk_bytes, 51200);
+    assert_int_equal(f.disk_bytes, 46080); /* Without the 10 reserved blocks. */
     assert_int_equal(f.disk_free_bytes, 20480);
     assert_int_equal(f.files_open, files);
     assert_string_equal(f.data_dir, ".");
