@@ -303,6 +303,22 @@ void raft_election_settle(struct raft *r)
     }
 }
 
+/* After a hint, all followers campaign within half a heartbeat, so pre-votes often
+ * cross. If both sides granted and then voted for themselves, the group would wait for
+ * an election timeout. A follower therefore waits for the rival, and of two
+ * pre-candidates the one with the higher id withdraws. Only once per hint, because the
+ * rival may be unable to receive replies. */
+void raft_election_yield(struct raft *r, raft_id rival)
+{
+    if (!r->hint || r->has_yielded || r->role == RAFT_CANDIDATE ||
+        (r->role == RAFT_PRE_CANDIDATE && r->o.id < rival)) {
+        return;
+    }
+    r->has_yielded = true;
+    raft_election_follow(r, r->term, r->leader);
+    timer_set_soon(r, r->now_ms + r->o.heartbeat_ms + r->trip_ms);
+}
+
 void raft_election_peer_down(struct raft *r, raft_id peer)
 {
     if (raft_leads(r)) {
@@ -318,6 +334,7 @@ void raft_election_peer_down(struct raft *r, raft_id peer)
         uint64_t at_ms = r->election_at_ms;
 
         r->hint = true;
+        r->has_yielded = false;
         timer_set_soon(r, r->now_ms);
         r->election_at_ms = KV_MIN(r->election_at_ms, at_ms);
     }

@@ -39,6 +39,10 @@ void raft_election_heard(struct raft *r);
 /* A voter said yes to the current pre-vote or vote. */
 void raft_election_granted(struct raft *r, raft_id voter);
 
+/* Called after granting a pre-vote to `rival`. If the leader is known to be dead, this
+ * replica may postpone or abandon its own campaign, to avoid a split vote. */
+void raft_election_yield(struct raft *r, raft_id rival);
+
 /* RAFT_EV_PEER_DOWN. */
 void raft_election_peer_down(struct raft *r, raft_id peer);
 

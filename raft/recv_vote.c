@@ -25,11 +25,14 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     struct raft_msg *reply;
 
     raft_rollback_on_vote_request(r, m);
-    /* Nothing of ours changes, whatever we answer: no term, no vote, no timer. */
+    /* Our term and vote do not change, whatever we answer. */
     granted = m->term >= r->term && !raft_election_leased(r) && would_grant(r, m);
     if (r->impaired || (!granted && r->term_durable != r->term) ||
         (KV_BUG(r->o, B27) && m->term < r->term)) {
         return 0;
+    }
+    if (granted) {
+        raft_election_yield(r, m->from);
     }
     if (granted && KV_BUG(r->o, B17)) {
         r->vote = 0;

@@ -135,6 +135,7 @@ struct raft {
     bool state_lost;        /* The state is damaged: only a snapshot helps. */
     raft_index state_least; /* state_lost: an older snapshot is of no use. */
     bool hint;              /* Our leader's process is said to be dead. */
+    bool has_yielded;       /* To another pre-candidate, since that hint. */
     struct prng prng;
     uint64_t election_at_ms;        /* Campaign then, unless a leader is heard. */
     uint64_t heard_ms;              /* When the leader was heard last. */

@@ -445,6 +445,55 @@ static void peer_down_hint_shortens_timeouts_until_elected(void **state)
     SENT(PRE_VOTE, "7 t5 11/4, 9 t5 11/4");
 }
 
+/* Starts replica 5, whose leader 7 is reported dead at 1000 ms. */
+static void start_with_dead_leader(void)
+{
+    solo_start();
+    RECV(RAFT_MSG_HEARTBEAT, .from = 7, .term = 3);
+    FEED(RAFT_EV_PEER_DOWN, .u.peer = 7);
+}
+
+static void a_hinted_follower_yields_once_to_a_pre_candidate(void **state)
+{
+    uint64_t deadline_ms;
+
+    (void)state;
+    start_with_dead_leader();
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {9, 3});
+    SENT(PRE_VOTE_REPLY, "9 t3 no");
+    assert_in_range(solo.up.deadline_ms, 1000, 1025);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    SENT(PRE_VOTE_REPLY, "9 t4 yes");
+    deadline_ms = solo.up.deadline_ms;
+    assert_in_range(deadline_ms, 1050, 1075);
+
+    /* A replica that never receives our replies must not delay us again. */
+    solo.now_ms = 1049;
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {10, 3});
+    assert_int_equal(solo.up.deadline_ms, deadline_ms);
+}
+
+static void crossing_pre_votes_after_a_hint_do_not_split_the_vote(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+    struct raft_event ev = {.kind = RAFT_EV_PEER_DOWN, .u.peer = 1};
+    raft_term term;
+
+    (void)state;
+    elect(c, 1);
+    term = c->nodes[2].term;
+    raft_cluster_crash(c, 1, 0);
+    for (raft_id id = 2; id <= 3; id++) {
+        assert_int_equal(raft_cluster_step(c, id, &ev), 0);
+        raft_cluster_time_out(c, id);
+        assert_int_equal(c->nodes[id].role, RAFT_PRE_CANDIDATE);
+    }
+    raft_cluster_settle(c);
+    assert_int_equal(c->nodes[2].role, RAFT_LEADER);
+    assert_int_equal(c->nodes[2].term, term + 1);
+    raft_cluster_free(c);
+}
+
 static void a_lease_lasts_one_timeout(void **state)
 {
     (void)state;
@@ -521,6 +570,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_change_of_role_draws_a_timeout),
         cmocka_unit_test(election_timeout_grows_with_disk_latency),
         cmocka_unit_test(peer_down_hint_shortens_timeouts_until_elected),
+        cmocka_unit_test(a_hinted_follower_yields_once_to_a_pre_candidate),
+        cmocka_unit_test(crossing_pre_votes_after_a_hint_do_not_split_the_vote),
         cmocka_unit_test(a_lease_lasts_one_timeout),
         cmocka_unit_test(damage_and_rollback_cancel_an_unsent_vote),
         cmocka_unit_test(a_new_term_resets_match_and_round),
