@@ -216,6 +216,12 @@ void peers_tick(struct node *n)
         if (p->dials && p->link == NULL && n->now_ms >= p->dial_ms) {
             link_dial(n, p, false);
         }
+        if (p->probe_ms != 0 && n->now_ms >= p->probe_ms) {
+            p->probe_ms = 0;
+            if (p->lost_ms != 0 && p->link == NULL) {
+                link_dial(n, p, true);
+            }
+        }
     }
     if (n->now_ms >= ps->look_ms) {
         ps->look_ms = n->now_ms + PEERS_LOOK_MS;
@@ -254,6 +260,9 @@ uint64_t peers_deadline_ms(const struct peers *ps)
 
         if (p->dials && p->link == NULL) {
             first = KV_MIN(first, p->dial_ms);
+        }
+        if (p->probe_ms != 0) {
+            first = KV_MIN(first, p->probe_ms);
         }
     }
     return first;

@@ -146,6 +146,18 @@ static void peer_lost(struct node *n, struct peer *p)
     peers_cut(n, p);
 }
 
+/* A dying process can close its connections before its listening socket, so a probe
+ * that was not refused is repeated at doubling intervals. After an election timeout the
+ * groups no longer need the hint. */
+static void probe_schedule(struct node *n, struct peer *p)
+{
+    uint64_t since_ms = n->now_ms - p->lost_ms;
+
+    if (p->lost_ms != 0 && since_ms < n->timing.election_timeout_ms) {
+        p->probe_ms = n->now_ms + KV_MAX(since_ms, (uint64_t)PEERS_PROBE_PAUSE_MS_MIN);
+    }
+}
+
 /* The link is no more. refused: nobody listens at the other end. */
 static void link_gone(struct node *n, struct link *l, bool refused)
 {
@@ -176,6 +188,8 @@ static void link_gone(struct node *n, struct link *l, bool refused)
         link_dial(n, p, false);
     } else if (is_current && was_up) {
         link_dial(n, p, true);
+    } else if (is_probe) {
+        probe_schedule(n, p);
     }
 }
 
@@ -225,7 +239,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
         return;
     }
     if (l->state == LINK_PROBE) {
-        link_drop(n, l); /* Somebody listens: no reason to believe that it died. */
+        link_drop(n, l); /* The port is open, so the process may be alive. */
         return;
     }
     KV_ASSERT(l->state == LINK_DIALING);

@@ -26,6 +26,7 @@ enum {
     PEERS_STATE_MS = 1000,      /* Between STATE frames. */
     PEERS_LOOK_MS = 100,        /* Between looks at silent links. */
     PEERS_TRIPS = 4,            /* Round trips of which the shortest counts. */
+    PEERS_PROBE_PAUSE_MS_MIN = 5, /* Before a probe is repeated. */
     PEERS_BACKOFF_MS_MIN = 20,
     PEERS_BACKOFF_MS_MAX = 250,
     PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
@@ -127,6 +128,7 @@ struct peer {
     uint32_t backoff_ms;
     uint32_t failures; /* Of dials, since its last link. */
     uint64_t lost_ms;  /* When its link was lost; 0 since then nothing is to be told. */
+    uint64_t probe_ms; /* When to repeat a probe; 0: never. */
     uint64_t up_since_ms; /* 0: down. */
     uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;

@@ -117,7 +117,8 @@ static void a_link_that_is_silent_ends(void **state)
                  "5000 ms, link 102 dials h3:301\n");
     (void)complete_dial(); /* That dial only probed for a listener. */
     advance(500);
-    assert_trace("link 102 closed\n");
+    assert_trace("link 102 closed\n"
+                 "5005 ms, link 103 dials h3:301\n");
     assert_int_equal(peers_silent_ms(self, 3), PEERS_SILENT_MS_MAX + 500);
 }
 
@@ -157,6 +158,53 @@ static void a_refused_dial_soon_after_a_loss_is_a_death(void **state)
     fx.now_ms += PEERS_RECONNECT_MS + 1;
     close_link(fx.dials, true);
     assert_trace("");
+}
+
+/* The kernel may close a dying process's connections before its listening socket. */
+static void a_probe_that_connects_is_repeated(void **state)
+{
+    (void)state;
+    start_linked();
+    fx.shown = 0;
+    close_link(1, false);
+    (void)complete_dial();
+    trace_restart();
+    advance(PEERS_PROBE_PAUSE_MS_MIN);
+    close_link(103, true);
+    assert_trace("5 ms, link 103 dials h3:301\n"
+                 "info: peer=3 node=2 process=gone\n");
+}
+
+static void probes_end_after_an_election_timeout(void **state)
+{
+    uint64_t first;
+
+    (void)state;
+    start_linked();
+    close_link(1, false);
+    first = complete_dial();
+    for (int i = 0; i < 1000; i++) {
+        uint64_t dials = fx.dials;
+
+        advance(1);
+        if (fx.dials != dials) {
+            (void)complete_dial();
+        }
+    }
+    assert_int_equal(fx.dials - first, 7); /* At 5, 10, 20, ... 320 ms. */
+}
+
+static void probes_end_when_the_peer_reconnects(void **state)
+{
+    uint64_t first;
+
+    (void)state;
+    start_linked();
+    close_link(1, false);
+    first = complete_dial();
+    hello(accept_link(), .from = 3, .flags = USUAL);
+    advance(1000);
+    assert_int_equal(fx.dials, first);
 }
 
 /* ---- HELLO ---- */
@@ -457,6 +505,7 @@ static void a_map_ends_links_to_who_is_gone(void **state)
     advance(PEERS_REFUSED_MS);
     assert_trace("link 102 closed\n"
                  "0 ms, notes folder\n"
+                 "5 ms, link 103 dials h3:301\n"
                  "600 ms, link 101 to 1: HELLO epoch=21 stored formed\n"
                  "1000 ms, link 2 closed\n");
     fx.map.epoch++;
@@ -669,6 +718,9 @@ int main(int argc, char **argv)
         PEER_TEST(a_link_that_is_silent_ends),
         PEER_TEST(who_is_alone_dials_higher_ids_too),
         PEER_TEST(a_refused_dial_soon_after_a_loss_is_a_death),
+        PEER_TEST(a_probe_that_connects_is_repeated),
+        PEER_TEST(probes_end_after_an_election_timeout),
+        PEER_TEST(probes_end_when_the_peer_reconnects),
         PEER_TEST(a_hello_is_answered_if_there_is_something_to_say),
         PEER_TEST(each_refusal_says_why),
         PEER_TEST(a_second_process_is_refused_while_the_first_is_heard),
