@@ -50,7 +50,8 @@ struct node_config {
     uint32_t nodes_count;
     char zone[32];
     char advertise[KV_HOST_BYTES_MAX + 1]; /* --advertise; "" if it is not given. */
-    bool never_bootstraps;                 /* --initial-cluster-state existing */
+    char allowed_hosts[1024];    /* --allowed-hosts; separated by commas and spaces. */
+    bool never_bootstraps;       /* --initial-cluster-state existing */
     bool election_timeout_given; /* Otherwise it grows with the round-trip time. */
     bool groups_given;           /* --groups */
     uint32_t groups;             /* Data groups to form the cluster with; default 8. */

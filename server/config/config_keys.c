@@ -62,6 +62,11 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "host at which clients and other nodes reach this node; default: this node's "
      "entry in --initial-cluster, otherwise the --listen host unless it is a wildcard "
      "address"},
+    {"allowed-hosts", CONFIG_TEXT, AT(node.allowed_hosts), 1,
+     sizeof((struct node_config){0}.allowed_hosts) - 1, "HOST,...",
+     "additional host names, such as a load balancer's, that HTTP clients without TLS "
+     "may use for the client port; default: only IP addresses, localhost and the "
+     "names of the nodes"},
     {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
      "enable TLS on all ports and require authentication; DIR is this node's "
      "directory from kvctl cert create, and is reloaded when it changes and on "

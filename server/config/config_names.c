@@ -17,6 +17,7 @@ static const struct {
      "listen"},
     {" peer-port peer-addr listen-peer-urls initial-advertise-peer-urls ", "peer"},
     {" http-port http-addr metrics metrics-port health listen-metrics-urls ", "http"},
+    {" host-whitelist ", "allowed-hosts"},
     {" peers nodes cluster members retry-join seeds endpoints ", "initial-cluster"},
     {" ssl certs certs-dir tls-dir cert-file key-file trusted-ca-file "
      "tls-cert-file tls-key-file tls-ca-cert-file requirepass ",

@@ -187,6 +187,19 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
 
 /* ---- browsers ---- */
 
+static bool host_is_listed(struct kv_bytes host, const char *list)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ", ");
+
+        if (len == host.len && strncasecmp((const char *)host.data, list, len) == 0) {
+            return true;
+        }
+        list += len + strspn(list + len, ", ");
+    }
+    return false;
+}
+
 /* Returns true if the owner of a foreign domain cannot make `value`, a Host header,
  * resolve to this node. Any port is accepted, for tunnels and containers. */
 static bool host_is_trusted(const struct node *n, struct kv_bytes value)
@@ -202,6 +215,7 @@ static bool host_is_trusted(const struct node *n, struct kv_bytes value)
     }
     if (digits == host.len || host.data[0] == '[' || text_is(host, local + 1) ||
         text_is(host, n->config.advertise) ||
+        host_is_listed(host, n->config.allowed_hosts) ||
         (host.len >= sizeof local &&
          text_is(kv_bytes(host.data + host.len - strlen(local), strlen(local)),
                  local))) {
@@ -231,8 +245,8 @@ static int browser_check(struct http_session *s, const struct http_head *h)
         !host_is_trusted(s->frontend->node, h->headers[HTTP_HOST])) {
         http_refuse(
             s, 403, KV_EDENIED,
-            "host %s is not a name of this cluster; use an IP address, localhost "
-            "or the name in --advertise, send Host: localhost, or use TLS",
+            "host %s is not a name of this cluster; add it to --allowed-hosts, use an "
+            "IP address or localhost, or use TLS",
             text_quote(h->headers[HTTP_HOST], quoted));
         return KV_EDENIED;
     }

@@ -15,6 +15,9 @@
 #include "common/base/err.h"
 #include "server/config/config_keys.h"
 
+#define NO_NAMES                                                                      \
+    ": not a list of host names; separate them with commas, without scheme, port or " \
+    "wildcard"
 #define NO_HOST                                 \
     ": not a host that others can connect to; " \
     "give a host name or an IP address, without a port"
@@ -113,6 +116,9 @@ static void each_mistake_has_its_line(void **state)
          "--initial-cluster-state old: must be new or existing"},
         {ONE "--advertise 0.0.0.0", "--advertise 0.0.0.0" NO_HOST},
         {ONE "--advertise db:7410", "--advertise db:7410" NO_HOST},
+        {ONE "--allowed-hosts kvd,lb-1.Example_2", ""},
+        {ONE "--allowed-hosts kvd,lb:7410", "--allowed-hosts kvd,lb:7410" NO_NAMES},
+        {ONE "--allowed-hosts *.example", "--allowed-hosts *.example" NO_NAMES},
         {TWO "--insecure --replicas 2", ""},
         {TWO "--insecure --replicas 3",
          "--replicas 3: --initial-cluster lists only 2 nodes; set --replicas 2 or list "

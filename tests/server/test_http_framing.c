@@ -283,12 +283,21 @@ static void web_pages_can_neither_read_nor_write(void **state)
         {"Host: [::1]:7410", 200},
         {"Host: db.example:7410", 200},
         {"Host: node.example", 200},
+        {"Host: kvd", 200},
+        {"Host: KVD.default.svc:7410", 200},
+        {"Host: lb.example", 200},
+        {"Host: kvd.default", 403},
+        {"Host: default.svc", 403},
+        {"Host: kvd.page.example", 403},
+        {"Host: kvd\r\nOrigin: http://kvd", 403},
     };
     struct net *net = *state;
     struct node *n = net->nodes[1].node;
     struct net_client *c = net_connect(net, 1);
 
     (void)snprintf(n->config.advertise, sizeof n->config.advertise, "db.example");
+    (void)snprintf(n->config.allowed_hosts, sizeof n->config.allowed_hosts,
+                   "kvd,kvd.default.svc, lb.example");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         char value[64];
         bool is_found;
@@ -304,7 +313,7 @@ static void web_pages_can_neither_read_nor_write(void **state)
         assert_int_equal(is_found, rows[i].status == 403);
     }
     web_send(net, c, "GET http://page.example/v1/kv/k" WEB_HOST "\r\n");
-    assert_response(web_hear(net, c), 403, "--advertise");
+    assert_response(web_hear(net, c), 403, "--allowed-hosts");
     assert_null(strstr(web_ask(net, c, "OPTIONS /v1/kv/k", "Origin: null\r\n", ""),
                        "Access-Control"));
 }
