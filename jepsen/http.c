@@ -16,21 +16,6 @@ static bool is_raw(const struct http_call *call)
 
 /* ---- requests ---- */
 
-static void append(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
-
-static void append(struct buf *out, const char *format, ...)
-{
-    char text[HTTP_CALL_BYTES];
-    va_list args;
-    int len;
-
-    va_start(args, format);
-    len = vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    KV_ASSERT(len >= 0 && (size_t)len < sizeof text);
-    buf_append(out, text, (size_t)len);
-}
-
 /* The arguments of "%.*s". */
 #define TEXT(v) (int)(v).len, (const char *)(v).data
 
@@ -47,35 +32,35 @@ void http_call_write(const struct http_call *call, struct buf *out)
 
     buf_init(&body, HTTP_CALL_BYTES);
     if (is_raw(call) && q->op == KV_OP_GET) {
-        append(out, "GET /v1/kv/%.*s?deadline_ms=%u&level=%s", TEXT(q->key), ms,
-               levels[q->level]);
+        buf_printf(out, "GET /v1/kv/%.*s?deadline_ms=%u&level=%s", TEXT(q->key), ms,
+                   levels[q->level]);
     } else if (is_raw(call)) {
-        append(out, "PUT /v1/kv/%.*s?deadline_ms=%u", TEXT(q->key), ms);
-        append(&body, "%.*s", TEXT(q->value));
+        buf_printf(out, "PUT /v1/kv/%.*s?deadline_ms=%u", TEXT(q->key), ms);
+        buf_printf(&body, "%.*s", TEXT(q->value));
     } else {
-        append(&body, "{\"key\":\"%.*s\",\"deadline_ms\":%u,", TEXT(q->key), ms);
+        buf_printf(&body, "{\"key\":\"%.*s\",\"deadline_ms\":%u,", TEXT(q->key), ms);
         if (q->op == KV_OP_GET) {
-            append(out, "POST /v1/kv.get");
-            append(&body, "\"level\":\"%s\"}", levels[q->level]);
+            buf_printf(out, "POST /v1/kv.get");
+            buf_printf(&body, "\"level\":\"%s\"}", levels[q->level]);
         } else if (q->op == KV_OP_PUT) {
-            append(out, "POST /v1/kv.put");
-            append(&body, "\"value\":\"%.*s\"}", TEXT(q->value));
+            buf_printf(out, "POST /v1/kv.put");
+            buf_printf(&body, "\"value\":\"%.*s\"}", TEXT(q->value));
         } else {
-            append(out, "POST /v1/kv.cas");
-            append(&body, "\"expected\":\"%.*s\",\"new\":\"%.*s\"}", TEXT(q->expected),
-                   TEXT(q->value));
+            buf_printf(out, "POST /v1/kv.cas");
+            buf_printf(&body, "\"expected\":\"%.*s\",\"new\":\"%.*s\"}",
+                       TEXT(q->expected), TEXT(q->value));
         }
     }
-    append(out, " HTTP/1.1\r\nHost: %s\r\n%s", call->host,
-           is_raw(call) ? "" : "Content-Type: application/json\r\n");
+    buf_printf(out, " HTTP/1.1\r\nHost: %s\r\n%s", call->host,
+               is_raw(call) ? "" : "Content-Type: application/json\r\n");
     if (call->user != NULL) {
         char login[256], encoded[BASE64_LEN(sizeof login) + 1];
 
         snprintf(login, sizeof login, "%s:%s", call->user, call->secret);
         base64_encode(kv_bytes_str(login), encoded);
-        append(out, "Authorization: Basic %s\r\n", encoded);
+        buf_printf(out, "Authorization: Basic %s\r\n", encoded);
     }
-    append(out, "Content-Length: %zu\r\n\r\n", body.len);
+    buf_printf(out, "Content-Length: %zu\r\n\r\n", body.len);
     buf_append_bytes(out, buf_bytes(&body));
     out->error = body.error != 0 ? body.error : out->error;
     buf_close(&body);

@@ -1,6 +1,9 @@
 /* common/util/buf.c - growing by doubling, up to the cap. */
 #include "common/util/buf.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
@@ -53,4 +56,23 @@ int buf_grow(struct buf *b, size_t bytes)
     b->data = data;
     b->cap = cap;
     return 0;
+}
+
+void buf_printf(struct buf *b, const char *format, ...)
+{
+    va_list args;
+    uint8_t *at;
+    int len;
+
+    va_start(args, format);
+    len = vsnprintf(NULL, 0, format, args);
+    va_end(args);
+    KV_ASSERT(len >= 0);
+    at = buf_reserve(b, (size_t)len + 1);
+    if (at != NULL) {
+        va_start(args, format);
+        (void)vsnprintf((char *)at, (size_t)len + 1, format, args);
+        va_end(args);
+        b->len--;
+    }
 }

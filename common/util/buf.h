@@ -82,6 +82,10 @@ static inline void buf_append_bytes(struct buf *b, struct kv_bytes bytes)
     buf_append(b, bytes.data, bytes.len);
 }
 
+/* Appends formatted text without a NUL; does nothing after an error. Needs room for one
+ * more byte than it appends. */
+void buf_printf(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
+
 /* Where the next byte goes: for buf_rewind(). */
 static inline size_t buf_mark(const struct buf *b)
 {

@@ -18,7 +18,6 @@
 #include "server/admin/metrics.h"
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
-#include "server/admin/print.h"
 #include "server/admin/readiness.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -133,7 +132,7 @@ static void auth_warnings_print(const struct node *n, struct buf *out)
     }
     for (uint32_t i = 0; has_tls && i < n->map.nodes_count; i++) {
         if (peers_auth(n, n->map.nodes[i].id, &auth) && auth != RPC_AUTH_REQUIRED) {
-            print_text(
+            buf_printf(
                 out, "[-]authentication is not required at node %u: %s\n",
                 n->map.nodes[i].id,
                 auth == RPC_AUTH_OFF
@@ -159,15 +158,15 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
 
     for (i = 0; i < ADMIN_CHECKS && tells; i++) {
         if (checks[i].ok) {
-            print_text(out, "[+]%s ok\n", checks[i].name);
+            buf_printf(out, "[+]%s ok\n", checks[i].name);
         } else {
-            print_text(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
+            buf_printf(out, "[-]%s failed: %s\n", checks[i].name, checks[i].reason);
         }
     }
     if (tells && expiry.has_ended) {
-        print_text(out, "[-]certificates failed: %s\n", expiry.words);
+        buf_printf(out, "[-]certificates failed: %s\n", expiry.words);
     } else if (tells && has_tls) {
-        print_text(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
+        buf_printf(out, "[+]certificates ok%s%s\n", expiry.words[0] != '\0' ? ", " : "",
                    expiry.words);
     }
     /* They are the cluster's trouble, and no reason to send clients elsewhere. */
@@ -176,14 +175,14 @@ static int get_readyz(struct node *n, const char *query, struct buf *out)
     }
     while (verbose && moves_next(n, &group, &move)) {
         if (move.state == MOVE_STUCK) {
-            print_text(out, "[-]move of group %u is stuck: %s\n", move.told.group,
+            buf_printf(out, "[-]move of group %u is stuck: %s\n", move.told.group,
                        move.why);
         }
     }
     if (verbose && reshard_status_get(n, &reshard) == 0 && reshard.is_stuck) {
-        print_text(out, "[-]resharding is stuck: %s\n", reshard.why);
+        buf_printf(out, "[-]resharding is stuck: %s\n", reshard.why);
     }
-    print_text(out, "%s\n",
+    buf_printf(out, "%s\n",
                ready ? (verbose ? "readyz check passed" : "ok")
                      : "readyz check failed");
     return ready ? HTTP_OK : HTTP_UNAVAILABLE;
@@ -274,11 +273,11 @@ static int get_status(struct node *n, struct buf *b)
 static bool is_in_cluster(const struct node *n, struct buf *b)
 {
     if (n->phase == NODE_STOPPING || n->phase == NODE_HALTED) {
-        print_text(b, "node %u is stopping\n", n->config.id);
+        buf_printf(b, "node %u is stopping\n", n->config.id);
         return false;
     }
     if (!n->map_known) {
-        print_text(b, "node %u is waiting: %s\n", n->config.id, n->waiting_for);
+        buf_printf(b, "node %u is waiting: %s\n", n->config.id, n->waiting_for);
     }
     return n->map_known;
 }
@@ -331,7 +330,7 @@ static int get_slot(struct node *n, const char *query, struct buf *b,
     json_t *o;
 
     if (slot == KV_SLOTS) {
-        print_text(b, "n must be a slot from 0 to %d, as in /v1/slot?n=12182\n",
+        buf_printf(b, "n must be a slot from 0 to %d, as in /v1/slot?n=12182\n",
                    KV_SLOTS - 1);
         return HTTP_BAD_REQUEST;
     }
@@ -358,12 +357,12 @@ static int get_failpoints(const char *query, struct buf *b)
     struct failpoint_about about;
 
     if (query != NULL && query[0] != '\0' && !failpoint_arm(query)) {
-        print_text(b,
+        buf_printf(b,
                    "unknown failpoint or unsupported action; see kvd --failpoints\n");
         return HTTP_NOT_FOUND;
     }
     for (size_t i = 0; failpoint_about(i, &about); i++) {
-        print_text(b, "%s %" PRIu64 "\n", about.name, about.hits);
+        buf_printf(b, "%s %" PRIu64 "\n", about.name, about.hits);
     }
     return HTTP_OK;
 }
@@ -378,7 +377,7 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
 
     *out_type = "text/plain; charset=utf-8";
     if (strcmp(path, "/livez") == 0) {
-        print_text(out, "ok\n");
+        buf_printf(out, "ok\n");
         status = HTTP_OK;
     } else if (strcmp(path, "/readyz") == 0 || strcmp(path, "/health") == 0) {
         status = get_readyz(n, query, out);
@@ -402,14 +401,14 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
         status = get_failpoints(query, out);
 #endif
     } else {
-        print_text(out, "not found; try /livez, /readyz?verbose, /metrics, /v1/status, "
+        buf_printf(out, "not found; try /livez, /readyz?verbose, /metrics, /v1/status, "
                         "/v1/cluster, or / in a browser\n");
         status = HTTP_NOT_FOUND;
     }
     if (out->error != 0) {
         buf_reset(out);
         *out_type = "text/plain; charset=utf-8";
-        print_text(out, "out of memory for the response\n");
+        buf_printf(out, "out of memory for the response\n");
         status = HTTP_ERROR;
     }
     return status;

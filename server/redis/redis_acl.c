@@ -135,17 +135,17 @@ static void permissions_print(struct buf *b, const struct user *row)
     struct user_permission right;
 
     for (uint32_t i = 0; i < row->roles_count; i++) {
-        redis_print(b, "%slike:", b->len > 0 ? " " : "");
+        buf_printf(b, "%slike:", b->len > 0 ? " " : "");
         buf_append_bytes(b, row->likes[i]);
     }
     while (user_permission_next(&rest, &right)) {
         const char *between = b->len > 0 ? " " : "";
 
         for (uint32_t left = right.actions; left != 0; left &= left - 1) {
-            redis_print(b, "%s%s", between, user_action_word(left));
+            buf_printf(b, "%s%s", between, user_action_word(left));
             between = ",";
         }
-        redis_print(b, "%s", right.actions == USER_ADMIN ? "" : ":");
+        buf_printf(b, "%s", right.actions == USER_ADMIN ? "" : ":");
         buf_append_bytes(b, right.prefix);
     }
 }
@@ -166,7 +166,7 @@ static void user_write(struct redis_call *c, const struct user_item *item)
                              : "off");
         resp_str(c->out, "rights");
     } else {
-        redis_print(&line, "%s", resp_is(c->a.v[1], "list") ? "user " : "");
+        buf_printf(&line, "%s", resp_is(c->a.v[1], "list") ? "user " : "");
         buf_append_bytes(&line, item->name);
     }
     if (!resp_is(c->a.v[1], "users")) {

@@ -165,7 +165,7 @@ void redis_cmd_hello(struct redis_call *c)
 
 static void client_line(struct redis_call *c, const struct redis_session *s)
 {
-    redis_print(
+    buf_printf(
         c->out.buf,
         "id=%llu addr=?:0 name=%s age=%llu idle=%llu flags=%s db=%u sub=%u psub=%u "
         "ssub=%u multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 obl=0 oll=%u omem=%zu "

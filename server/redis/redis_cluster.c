@@ -158,17 +158,17 @@ static void cluster_nodes(struct redis_call *c, const struct topology *f)
         const struct map_node *m = f->nodes[i];
 
         redis_node_name(c->n, m->id, name);
-        redis_print(c->out.buf, "%s %s:%u@%u %smaster - 0 0 %u connected %u-%u\n", name,
-                    m->host, m->client_port, m->peer_port,
-                    m->id == c->n->config.id ? "myself," : "", m->id, first_slot(f, i),
-                    first_slot(f, i + 1) - 1);
+        buf_printf(c->out.buf, "%s %s:%u@%u %smaster - 0 0 %u connected %u-%u\n", name,
+                   m->host, m->client_port, m->peer_port,
+                   m->id == c->n->config.id ? "myself," : "", m->id, first_slot(f, i),
+                   first_slot(f, i + 1) - 1);
     }
     redis_reply_text(c);
 }
 
 static void cluster_info(struct redis_call *c, const struct topology *f)
 {
-    redis_print(
+    buf_printf(
         c->out.buf,
         "cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\n"
         "cluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\ncluster_known_nodes:%u\r\n"

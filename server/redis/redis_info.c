@@ -1,26 +1,12 @@
 /* server/redis/redis_info.c - server commands such as INFO, CONFIG and COMMAND. */
 #include "server/redis/redis_internal.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-
 #include "server/group/group.h"
 #include "server/request/conn.h"
 
 enum {
-    LINE_BYTES = 1024,
+    PATTERN_BYTES_MAX = 1024, /* Of CONFIG GET. */
 };
-
-void redis_print(struct buf *b, const char *format, ...)
-{
-    char line[LINE_BYTES];
-    va_list args;
-
-    va_start(args, format);
-    (void)vsnprintf(line, sizeof line, format, args);
-    va_end(args);
-    buf_append_bytes(b, kv_bytes_str(line));
-}
 
 void redis_reply_text(struct redis_call *c)
 {
@@ -54,7 +40,7 @@ static bool section(struct redis_call *c, const char *word, const char *title)
         !is_named(c, "default") && !is_named(c, "everything")) {
         return false;
     }
-    redis_print(c->out.buf, "%s# %s\r\n", c->out.buf->len > 0 ? "\r\n" : "", title);
+    buf_printf(c->out.buf, "%s# %s\r\n", c->out.buf->len > 0 ? "\r\n" : "", title);
     return true;
 }
 
@@ -69,7 +55,7 @@ static void info_node(struct redis_call *c)
     conns_stats_get(n->conns, &conns);
     redis_node_name(n, n->config.id, name);
     if (section(c, "server", "Server")) {
-        redis_print(
+        buf_printf(
             c->out.buf,
             "redis_version:" REDIS_VERSION "\r\nkvd_version:" KV_VERSION_STRING
             "\r\nredis_mode:standalone\r\narch_bits:%zu\r\nrun_id:%.24s%016llx\r\n"
@@ -78,12 +64,12 @@ static void info_node(struct redis_call *c)
             redis_own_address(n, &space)->client_port, up_s, up_s / 86400);
     }
     if (section(c, "clients", "Clients")) {
-        redis_print(c->out.buf,
-                    "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
-                    c->s->frontend->sessions_count, n->config.max_connections);
+        buf_printf(c->out.buf,
+                   "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
+                   c->s->frontend->sessions_count, n->config.max_connections);
     }
     if (section(c, "stats", "Stats")) {
-        redis_print(
+        buf_printf(
             c->out.buf,
             "total_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n"
             "total_net_input_bytes:%llu\r\ntotal_net_output_bytes:%llu\r\n"
@@ -109,9 +95,9 @@ static void info_commands(struct redis_call *c)
     }
     for (uint32_t i = 0; i < eval_commands_count; i++) {
         if (calls[i] > 0) {
-            redis_print(c->out.buf,
-                        "cmdstat_%s:calls=%llu,usec=0,usec_per_call=0.00\r\n",
-                        eval_commands[i].name, (unsigned long long)calls[i]);
+            buf_printf(c->out.buf,
+                       "cmdstat_%s:calls=%llu,usec=0,usec_per_call=0.00\r\n",
+                       eval_commands[i].name, (unsigned long long)calls[i]);
         }
     }
 }
@@ -145,29 +131,29 @@ void redis_cmd_info(struct redis_call *c)
     }
     info_node(c);
     if (section(c, "memory", "Memory")) {
-        redis_print(c->out.buf,
-                    "used_memory:%llu\r\nused_memory_human:%.2fM\r\nmaxmemory:0\r\n"
-                    "maxmemory_policy:noeviction\r\n",
-                    (unsigned long long)rows_bytes(c->n),
-                    (double)rows_bytes(c->n) / (1 << 20));
+        buf_printf(c->out.buf,
+                   "used_memory:%llu\r\nused_memory_human:%.2fM\r\nmaxmemory:0\r\n"
+                   "maxmemory_policy:noeviction\r\n",
+                   (unsigned long long)rows_bytes(c->n),
+                   (double)rows_bytes(c->n) / (1 << 20));
     }
     if (section(c, "persistence", "Persistence")) {
-        redis_print(c->out.buf,
-                    "loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:1\r\n"
-                    "aof_rewrite_in_progress:0\r\n");
+        buf_printf(c->out.buf,
+                   "loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:1\r\n"
+                   "aof_rewrite_in_progress:0\r\n");
     }
     if (section(c, "replication", "Replication")) {
-        redis_print(c->out.buf, "role:master\r\nconnected_slaves:0\r\n");
+        buf_printf(c->out.buf, "role:master\r\nconnected_slaves:0\r\n");
     }
     info_commands(c);
     if (section(c, "cluster", "Cluster")) {
-        redis_print(c->out.buf, "cluster_enabled:1\r\n");
+        buf_printf(c->out.buf, "cluster_enabled:1\r\n");
     }
     if (section(c, "keyspace", "Keyspace")) {
         for (uint32_t db = 0; db < EVAL_DATABASES; db++) {
             if (keys[db] > 0) {
-                redis_print(c->out.buf, "db%u:keys=%llu,expires=0,avg_ttl=0\r\n", db,
-                            (unsigned long long)keys[db]);
+                buf_printf(c->out.buf, "db%u:keys=%llu,expires=0,avg_ttl=0\r\n", db,
+                           (unsigned long long)keys[db]);
             }
         }
     }
@@ -224,7 +210,7 @@ void redis_cmd_config(struct redis_call *c)
     for (size_t i = 0; i < KV_ARRAY_COUNT(settings); i++) {
         for (uint32_t k = 2; k < c->a.count; k++) {
             if (resp_is(c->a.v[k], settings[i][0]) ||
-                (c->a.v[k].len < LINE_BYTES &&
+                (c->a.v[k].len < PATTERN_BYTES_MAX &&
                  eval_glob(c->a.v[k], kv_bytes_str(settings[i][0])))) {
                 resp_str(c->out, settings[i][0]);
                 resp_str(c->out, settings[i][1]);

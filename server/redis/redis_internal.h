@@ -392,8 +392,6 @@ const struct map_node *redis_own_address(const struct node *n, struct map_node *
 
 /* ---- redis_info.c ---- */
 
-/* Appends formatted text, truncated at 1 KiB. */
-void redis_print(struct buf *b, const char *format, ...) KV_PRINTF(2, 3);
 /* Converts the call's output into one verbatim string. */
 void redis_reply_text(struct redis_call *c);
 

@@ -99,7 +99,28 @@ static void survives_a_length_that_would_overflow(void **state)
     buf_close(&b);
 }
 
+static void printf_appends_all_of_its_text_or_nothing(void **state)
+{
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 3000);
+    buf_printf(&b, "%s=%d", "a", 12);
+    buf_printf(&b, "%s", "");
+    buf_printf(&b, "%2000s", "end");
+    assert_int_equal(b.error, 0);
+    assert_int_equal(b.len, 2004);
+    assert_memory_equal(b.data, "a=12 ", 5);
+    assert_memory_equal(b.data + 2000, " end", 4);
+    buf_printf(&b, "%1000s", "");
+    buf_printf(&b, "x");
+    assert_int_equal(b.error, KV_ENOMEM);
+    assert_int_equal(b.len, 2004);
+    buf_close(&b);
+}
+
 static const struct CMUnitTest tests[] = {
+    cmocka_unit_test(printf_appends_all_of_its_text_or_nothing),
     cmocka_unit_test(keeps_what_was_appended_over_many_growths),
     cmocka_unit_test(takes_exactly_its_cap_and_not_a_byte_more),
     cmocka_unit_test(takes_nothing_after_an_error_until_it_is_reset),

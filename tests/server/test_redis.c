@@ -582,17 +582,17 @@ static void the_manual_lists_the_table(void **state)
     (void)fclose(f);
     buf_init(&table, sizeof page);
     for (size_t i = 0; i < KV_ARRAY_COUNT(families); i++) {
-        redis_print(&table, "| %s |", families[i]);
+        buf_printf(&table, "| %s |", families[i]);
         for (const struct eval_command *c = eval_commands;
              c < eval_commands + eval_commands_count; c++) {
             bool is_here = strcmp(c->family, families[i]) == 0;
 
             listed += is_here;
             if (is_here && (c->flags & (CMD_OURS | CMD_REFUSED)) == 0) {
-                redis_print(&table, " %s", c->name);
+                buf_printf(&table, " %s", c->name);
             }
         }
-        redis_print(&table, " |\n");
+        buf_printf(&table, " |\n");
     }
     buf_append(&table, "", 1);
     assert_int_equal(listed, eval_commands_count);

@@ -18,7 +18,6 @@
 enum {
     REPORT_FILE_BYTES_MAX = 64 * 1024 * 1024,
     PLAN_BYTES_MAX = 8 * 1024 * 1024,
-    LINE_BYTES_MAX = 512,
 };
 
 /* ---- reading reports ---- */
@@ -291,32 +290,18 @@ static int lost_read(struct ctl *ctl, uint32_t *out, uint32_t *out_count)
 
 /* ---- the plan ---- */
 
-KV_PRINTF(2, 3)
-static void plan_printf(struct buf *b, const char *format, ...)
-{
-    char text[LINE_BYTES_MAX];
-    va_list args;
-    int len;
-
-    va_start(args, format);
-    len = vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    KV_ASSERT(len >= 0 && (size_t)len < sizeof text);
-    buf_append(b, text, (size_t)len);
-}
-
 static void sharding_write(struct buf *b, const struct rescue_plan *p,
                            const struct rescue_report *reports, uint32_t count)
 {
-    plan_printf(b, "resharded %" PRIu64 " %u\n", p->rev_least, p->last_group);
+    buf_printf(b, "resharded %" PRIu64 " %u\n", p->rev_least, p->last_group);
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t k = 0; k < reports[i].logs_count; k++) {
             const struct rescue_log *log = &reports[i].logs[k];
 
             if (rescue_drops(p, log)) {
-                plan_printf(b, "drop %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 "\n",
-                            log->group, reports[i].self.id, log->end_index,
-                            log->end_term, log->hash);
+                buf_printf(b, "drop %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 "\n",
+                           log->group, reports[i].self.id, log->end_index,
+                           log->end_term, log->hash);
             }
         }
     }
@@ -327,35 +312,35 @@ static void plan_write(struct buf *b, const struct rescue_plan *p,
                        const struct rescue_report *reports, uint32_t reports_count,
                        const uint32_t *lost, uint32_t lost_count)
 {
-    plan_printf(b, "kvd-rescue 1\ncluster %016" PRIx64 "\nmap ", p->newest->cluster);
+    buf_printf(b, "kvd-rescue 1\ncluster %016" PRIx64 "\nmap ", p->newest->cluster);
     buf_append_bytes(b, kv_bytes_str(p->newest->map));
-    plan_printf(b, "\n");
+    buf_printf(b, "\n");
     for (uint32_t i = 0; i < lost_count; i++) {
-        plan_printf(b, "lost %u\n", lost[i]);
+        buf_printf(b, "lost %u\n", lost[i]);
     }
     for (uint32_t i = 0; i < reports_count; i++) {
-        plan_printf(b, "left %u %016" PRIx64 "\n", reports[i].self.id,
-                    reports[i].self.incarnation);
+        buf_printf(b, "left %u %016" PRIx64 "\n", reports[i].self.id,
+                   reports[i].self.incarnation);
     }
     for (uint32_t i = 0; i < p->groups_count; i++) {
         const struct rescue_group *g = &p->groups[i];
 
         if (g->way == RESCUE_RECREATE) {
-            plan_printf(b, "new %u %u\n", g->id, g->node);
+            buf_printf(b, "new %u %u\n", g->id, g->node);
         } else if (g->way == RESCUE_CONTINUE) {
-            plan_printf(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64,
-                        g->id, g->node, g->log->end_index, g->log->end_term,
-                        g->log->hash, g->term);
+            buf_printf(b, "log %u %u %" PRIu64 " %" PRIu64 " %016" PRIx64 " %" PRIu64,
+                       g->id, g->node, g->log->end_index, g->log->end_term,
+                       g->log->hash, g->term);
             for (uint32_t v = 0; v < g->voters.count; v++) {
-                plan_printf(b, " %u", g->voters.ids[v]);
+                buf_printf(b, " %u", g->voters.ids[v]);
             }
-            plan_printf(b, "\n");
+            buf_printf(b, "\n");
         }
     }
     if (p->rev_least != 0) {
         sharding_write(b, p, reports, reports_count);
     }
-    plan_printf(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
+    buf_printf(b, "check %016" PRIx64 "\n", kv_hash64(b->data, b->len));
 }
 
 /* ---- the explanation on stderr ---- */
