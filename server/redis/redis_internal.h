@@ -103,7 +103,7 @@ enum channel_kind {
     CHANNEL_PATTERN,
     CHANNEL_SHARD,
     CHANNEL_KINDS,
-    /* Records of a CHANNELS frame that are not about channels (redis_walk.c). */
+    /* Records of a CHANNELS frame that are not about channels (redis_scan.c). */
     CHANNEL_CURSOR_ASK,
     CHANNEL_CURSOR_REPLY,
 };
@@ -347,6 +347,9 @@ void redis_scripts_free(struct redis *frontend);
  * `waits`, always recounts and defers the call until then. */
 void redis_key_count_refresh(struct redis_call *c, bool waits);
 void redis_walk_free(struct redis_walk *w);
+
+/* ---- redis_scan.c ---- */
+
 void redis_cursors_free(struct redis *frontend);
 /* Processes a CHANNEL_CURSOR_* record from `node`. Returns 0 or KV_EPROTO. */
 KV_MUST_CHECK int redis_cursor_take(struct redis *frontend, uint32_t node,

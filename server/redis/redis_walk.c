@@ -3,16 +3,10 @@
  * In each group, a walk visits the spans of keys that belong to its databases. Database
  * 0 consists of the keys outside the other databases' prefixes.
  *
- * A SCAN cursor must be a number, so it cannot hold a key. The node therefore stores
- * each scan's position, and the cursor identifies that entry and the node. Another
- * node asks that node for the position. If the position is lost, the scan restarts,
- * which SCAN's guarantees allow. The cursor counts these restarts, so that a scan that
- * keeps losing its position ends with an error.
- *
  * Groups at the versions of one map own each slot exactly once. A walk therefore
  * accepts only replies at the versions of the map with which it started. It repeats a
  * step that was served at another version, and restarts when the layout changes. */
-#include "server/redis/redis_internal.h"
+#include "server/redis/redis_walk_internal.h"
 
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
@@ -20,85 +14,12 @@
 #include "server/request/quorum_rule.h"
 
 enum {
-    WALK_OWN = EVAL_DATABASES, /* The internal keys, as an extra database. */
-    /* A cursor has the 53 bits of a JavaScript number. From the lowest: 14 of the
-     * entry's index, 2 of restarts, 6 of the node's id, 30 random ones, and a 1. */
-    CURSOR_INDEX_BITS = 14,
-    CURSOR_RESTARTS_MAX = 3,
-    CURSOR_NODE_SHIFT = 16,
-    CURSOR_NODES = 64,
-    CURSOR_RANDOM_SHIFT = 22,
-    CURSOR_RANDOM_BITS = 30,
-    CURSOR_MARK_SHIFT = 52,
-    POSITION_HEAD_BYTES = 12,
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
     WALK_PAUSE_MS = 10,          /* Before a step is repeated. */
     KEY_COUNT_PAUSE_MS = 1000,   /* The minimum pause between key counts. */
     KEY_COUNT_PAUSE_FACTOR = 20, /* Times the duration of the last count. */
 };
-
-_Static_assert(REDIS_SCANS_MAX == 1 << CURSOR_INDEX_BITS,
-               "a cursor can index every entry");
-
-enum walk_kind {
-    WALK_KEYS,
-    WALK_COUNT,
-    WALK_DELETE,
-    WALK_WAIT,
-};
-
-struct bound {
-    size_t len;
-    uint8_t bytes[KV_BOUND_BYTES_MAX];
-};
-
-struct redis_cursor {
-    uint64_t cursor;
-    uint64_t layout;
-    group_id group;
-    bool is_taken; /* Another node has asked for the position. */
-    struct bound from;
-};
-
-struct redis_walk {
-    struct redis *frontend;
-    struct redis_session *session; /* NULL for a background key count. */
-    enum walk_kind kind;
-    uint32_t databases;     /* A bitmap. */
-    uint32_t needs;         /* Skips keys on which the user lacks this permission. */
-    bool only_led;          /* Skips groups that this node does not lead. */
-    struct bound low, high; /* Enclose all matches; an empty `high` is unbounded. */
-    struct buf filter;      /* KEYS: pattern and type, as bulk strings. */
-    uint64_t wanted;        /* KEYS: keys to examine; WAIT: replicas. */
-    uint64_t examined;      /* KEYS */
-    uint64_t begin_ms, end_ms;
-
-    uint64_t cursor; /* SCAN */
-    uint32_t restarts;
-    struct redis_walk *next_asking;
-
-    uint64_t layout;
-    uint64_t outdated_ms; /* Since when this step is being repeated; 0: it is not. */
-    group_id group;       /* Groups with lower ids are done. */
-    struct bound from, to;
-    uint32_t db; /* Of the current span. */
-
-    uint64_t counts[EVAL_DATABASES + 1]; /* WAIT: [0] is the replica count. */
-    struct buf found;                    /* Bulk strings. */
-    bool is_complete;
-};
-
-static struct kv_bytes bytes_of(const struct bound *b)
-{
-    return kv_bytes(b->bytes, b->len);
-}
-
-static void bound_set(struct bound *b, struct kv_bytes bytes)
-{
-    b->len = KV_MIN(bytes.len, sizeof b->bytes);
-    (void)fields_put_bytes(b->bytes, kv_bytes(bytes.data, b->len));
-}
 
 /* Advances `b` past all keys with prefix `b`; empties it if no key follows them. */
 static void bound_after_prefix(struct bound *b)
@@ -113,7 +34,7 @@ static void bound_after_prefix(struct bound *b)
 
 static void bound_lower(struct bound *end, struct kv_bytes to)
 {
-    if (to.len > 0 && (end->len == 0 || kv_bytes_compare(to, bytes_of(end)) < 0)) {
+    if (to.len > 0 && (end->len == 0 || kv_bytes_compare(to, bound_bytes(end)) < 0)) {
         bound_set(end, to);
     }
 }
@@ -149,11 +70,11 @@ static void span_at(struct redis_walk *w, group_id group)
         }
         bound_set(&after, prefix);
         bound_after_prefix(&after);
-        if (kv_bytes_compare(bytes_of(&w->from), prefix) < 0) {
+        if (kv_bytes_compare(bound_bytes(&w->from), prefix) < 0) {
             bound_lower(&w->to, prefix);
-        } else if (kv_bytes_compare(bytes_of(&w->from), bytes_of(&after)) < 0) {
+        } else if (kv_bytes_compare(bound_bytes(&w->from), bound_bytes(&after)) < 0) {
             w->db = db;
-            bound_lower(&w->to, bytes_of(&after));
+            bound_lower(&w->to, bound_bytes(&after));
         }
     }
 }
@@ -170,12 +91,12 @@ static bool span_is_permitted(struct redis_walk *w)
         return true;
     }
     is_permitted =
-        user_span_find(permissions, w->needs, bytes_of(&w->from), space, &until);
+        user_span_find(permissions, w->needs, bound_bytes(&w->from), space, &until);
     bound_lower(&w->to, until);
     return is_permitted;
 }
 
-static void group_advance(struct redis_walk *w)
+void redis_walk_next_group(struct redis_walk *w)
 {
     w->group++;
     w->from = w->low;
@@ -183,8 +104,8 @@ static void group_advance(struct redis_walk *w)
 
 static void span_advance(struct redis_walk *w)
 {
-    if (kv_bytes_equal(bytes_of(&w->to), bytes_of(&w->high))) {
-        group_advance(w);
+    if (kv_bytes_equal(bound_bytes(&w->to), bound_bytes(&w->high))) {
+        redis_walk_next_group(w);
     } else {
         w->from = w->to;
     }
@@ -238,7 +159,7 @@ static const struct map_group *span_next(struct redis_walk *w)
             w->from = w->low;
         }
         if (g->id == w->group && !is_wanted(w, g)) {
-            group_advance(w);
+            redis_walk_next_group(w);
         }
         while (g->id == w->group) {
             span_at(w, g->id);
@@ -277,8 +198,7 @@ static void key_count_store(struct redis_walk *w)
                         KEY_COUNT_PAUSE_FACTOR * (now_ms - w->begin_ms));
 }
 
-/* `failed` is NULL on success. */
-static void walk_end(struct redis_walk *w, const struct rpc_reply *failed)
+void redis_walk_end(struct redis_walk *w, const struct rpc_reply *failed)
 {
     struct redis_session *s = w->session;
 
@@ -317,13 +237,13 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     eval_head_encode(body, &(struct eval_head){.db = (uint8_t)w->db});
     resp_list(out, RESP_ARRAY, 6);
     resp_str(out, "kvd.keys");
-    resp_bulk(out, bytes_of(&w->from));
-    resp_bulk(out, bytes_of(&w->to));
+    resp_bulk(out, bound_bytes(&w->from));
+    resp_bulk(out, bound_bytes(&w->to));
     resp_bulk(out, resp_print_int((int64_t)count, space));
     buf_append_bytes(body, buf_bytes(&w->filter));
 }
 
-static void step(struct redis_walk *w)
+void redis_walk_step(struct redis_walk *w)
 {
     static const enum rpc_method methods[] = {[WALK_KEYS] = RPC_REDIS_READ,
                                               [WALK_COUNT] = RPC_KV_COUNT,
@@ -338,7 +258,7 @@ static void step(struct redis_walk *w)
 
     if (g == NULL ||
         (w->kind == WALK_KEYS && (w->examined >= w->wanted || w->found.error != 0))) {
-        walk_end(w, NULL);
+        redis_walk_end(w, NULL);
         return;
     }
     buf_init(&body, KV_RUN_BYTES_MAX);
@@ -355,12 +275,13 @@ static void step(struct redis_walk *w)
         deadline_ms = KV_MAX(w->end_ms, n->now_ms + 1);
     }
     q.value = buf_bytes(&body);
-    q.begin = bytes_of(&w->from);
-    q.end = bytes_of(&w->to);
+    q.begin = bound_bytes(&w->from);
+    q.end = bound_bytes(&w->to);
     if (body.error != 0 || w->filter.error != 0 || n->phase != NODE_RUNNING) {
-        walk_end(w, &(struct rpc_reply){.error = KV_EBUSY,
-                                        .error_detail = kv_bytes_str(
-                                            "the node is stopping or out of memory")});
+        redis_walk_end(
+            w, &(struct rpc_reply){.error = KV_EBUSY,
+                                   .error_detail = kv_bytes_str(
+                                       "the node is stopping or out of memory")});
     } else {
         subrequest_group_later(n, g->id, &q,
                                w->outdated_ms != 0 ? n->now_ms + WALK_PAUSE_MS : 0,
@@ -402,14 +323,14 @@ static void wait_done(struct redis_walk *w, const struct rpc_reply *reply)
 
         w->counts[0] = KV_MIN(w->counts[0], (uint64_t)replicas);
     }
-    group_advance(w);
-    step(w);
+    redis_walk_next_group(w);
+    redis_walk_step(w);
 }
 
 static void walk_restart(struct redis_walk *w)
 {
     if (w->session == NULL) { /* The next INFO starts another count. */
-        walk_end(w, NULL);
+        redis_walk_end(w, NULL);
         return;
     }
     w->layout = w->frontend->node->map.layout;
@@ -421,7 +342,7 @@ static void walk_restart(struct redis_walk *w)
     if (w->kind != WALK_DELETE) {
         memset(w->counts, 0, sizeof w->counts);
     }
-    step(w);
+    redis_walk_step(w);
 }
 
 /* Repeats the step until the group and the map agree, or the deadline passes. */
@@ -431,14 +352,15 @@ static void step_repeat(struct redis_walk *w)
 
     w->outdated_ms = w->outdated_ms != 0 ? w->outdated_ms : n->now_ms;
     if (n->now_ms - w->outdated_ms < n->config.redis_deadline_ms) {
-        step(w);
+        redis_walk_step(w);
         return;
     }
-    walk_end(w, &(struct rpc_reply){
-                    .error = KV_ETIMEOUT,
-                    .error_detail = kv_bytes_str(
-                        "slots were still moving between groups at the deadline; try "
-                        "again, or see: kvctl moves")});
+    redis_walk_end(
+        w, &(struct rpc_reply){
+               .error = KV_ETIMEOUT,
+               .error_detail = kv_bytes_str(
+                   "slots were still moving between groups at the deadline; try "
+                   "again, or see: kvctl moves")});
 }
 
 static void step_done(struct node *n, void *owner, const struct rpc_reply *reply)
@@ -458,7 +380,7 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
         return;
     }
     if (reply->error != 0 || g == NULL) {
-        walk_end(w, reply);
+        redis_walk_end(w, reply);
         return;
     }
     if (reply->at.version != g->version) {
@@ -476,13 +398,13 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
     } else {
         span_advance(w);
     }
-    step(w);
+    redis_walk_step(w);
 }
 
 /* ---- commands ---- */
 
-/* Returns a walk for the caller to configure and start with step(), or NULL after
- * writing an error reply. */
+/* Returns a walk for the caller to configure and start with redis_walk_step(), or
+ * NULL after writing an error reply. */
 static struct redis_walk *walk_new(struct redis_call *c, enum walk_kind kind,
                                    uint32_t databases)
 {
@@ -514,8 +436,8 @@ static void walk_forget(struct redis_session *s)
     s->walk = NULL;
 }
 
-static struct redis_walk *keys_walk_new(struct redis_call *c,
-                                        const struct eval_scan *scan)
+struct redis_walk *redis_walk_keys_new(struct redis_call *c,
+                                       const struct eval_scan *scan)
 {
     struct redis_walk *w = walk_new(c, WALK_KEYS, 1u << c->s->db);
     struct kv_bytes match = scan->match, head;
@@ -535,7 +457,7 @@ static struct redis_walk *keys_walk_new(struct redis_call *c,
     return w;
 }
 
-static void keys_answer(struct redis_call *c)
+void redis_walk_keys_answer(struct redis_call *c)
 {
     struct redis_walk *w = c->s->walk;
 
@@ -559,12 +481,12 @@ void redis_cmd_keys(struct redis_call *c)
     struct redis_walk *w;
 
     if (c->s->has_fetched) {
-        keys_answer(c);
+        redis_walk_keys_answer(c);
     } else if (eval_scan_options((struct resp_args){words, 3}, 1, c->out, &scan)) {
-        w = keys_walk_new(c, &scan);
+        w = redis_walk_keys_new(c, &scan);
         if (w != NULL) {
             w->wanted = UINT64_MAX;
-            step(w);
+            redis_walk_step(w);
         }
     }
 }
@@ -573,13 +495,14 @@ void redis_cmd_keys(struct redis_call *c)
 void redis_cmd_randomkey(struct redis_call *c)
 {
     struct eval_scan scan = {.match = kv_bytes_str("*"), .count = WALK_STEP_KEYS};
-    struct redis_walk *w = c->s->has_fetched ? c->s->walk : keys_walk_new(c, &scan);
+    struct redis_walk *w =
+        c->s->has_fetched ? c->s->walk : redis_walk_keys_new(c, &scan);
     struct resp_item item = {0};
     struct kv_bytes rest;
 
     if (!c->s->has_fetched) {
         if (w != NULL) {
-            step(w);
+            redis_walk_step(w);
         }
         return;
     }
@@ -597,249 +520,6 @@ void redis_cmd_randomkey(struct redis_call *c)
     walk_forget(c->s);
 }
 
-void redis_cursors_free(struct redis *frontend)
-{
-    for (uint32_t i = 0; frontend->cursors != NULL && i < REDIS_SCANS_MAX; i++) {
-        kv_mem_free(frontend->cursors[i]);
-    }
-    kv_mem_free(frontend->cursors);
-}
-
-static struct redis_cursor **cursor_find(struct redis *frontend, uint64_t cursor)
-{
-    struct redis_cursor **at =
-        frontend->cursors == NULL ? NULL : &frontend->cursors[cursor % REDIS_SCANS_MAX];
-
-    return at != NULL && *at != NULL && (*at)->cursor == cursor ? at : NULL;
-}
-
-/* Returns the entry for a new cursor, or NULL if memory runs out. */
-static struct redis_cursor **cursor_alloc(struct redis *frontend)
-{
-    struct redis_cursor **at;
-
-    if (frontend->cursors == NULL) {
-        frontend->cursors =
-            kv_mem_zalloc(REDIS_SCANS_MAX * sizeof(struct redis_cursor *));
-        if (frontend->cursors == NULL) {
-            return NULL;
-        }
-    }
-    while (frontend->cursors_taken_count > 0) {
-        at = &frontend
-                  ->cursors[frontend->cursors_taken[--frontend->cursors_taken_count]];
-        if (*at != NULL && (*at)->is_taken) {
-            return at;
-        }
-    }
-    at = &frontend->cursors[frontend->cursor_next++ % REDIS_SCANS_MAX];
-    *at = *at != NULL ? *at : kv_mem_zalloc(sizeof **at);
-    return *at != NULL ? at : NULL;
-}
-
-/* Saves the walk's position and returns its cursor, or 0 if memory runs out. A scan
- * reuses its entry, so that a fast scan does not evict slow ones. */
-static uint64_t cursor_save(struct redis *frontend, struct redis_cursor **at,
-                            const struct redis_walk *w)
-{
-    const struct node *n = frontend->node;
-
-    at = at != NULL ? at : cursor_alloc(frontend);
-    if (at == NULL) {
-        return 0;
-    }
-    **at = (struct redis_cursor){
-        .cursor = (uint64_t)1 << CURSOR_MARK_SHIFT |
-                  n->env->ops->random(n->env) >> (64 - CURSOR_RANDOM_BITS)
-                                                     << CURSOR_RANDOM_SHIFT |
-                  (uint64_t)(n->config.id % CURSOR_NODES) << CURSOR_NODE_SHIFT |
-                  (uint64_t)w->restarts << CURSOR_INDEX_BITS |
-                  (uint64_t)(at - frontend->cursors),
-        .layout = w->layout,
-        .group = w->group,
-        .from = w->from};
-    return (*at)->cursor;
-}
-
-static void scan_answer(struct redis_call *c, struct redis_cursor **at)
-{
-    const struct redis_walk *w = c->s->walk;
-    uint64_t cursor = w->is_complete ? 0 : cursor_save(c->s->frontend, at, w);
-    char space[RESP_NUMBER_BYTES];
-
-    if (w->is_complete && at != NULL) {
-        kv_mem_free(*at);
-        *at = NULL;
-    }
-    resp_list(c->out, RESP_ARRAY, 2);
-    resp_bulk(c->out, resp_print_int((int64_t)cursor, space));
-    c->out.buf->error = cursor == 0 && !w->is_complete ? KV_ENOMEM : c->out.buf->error;
-    keys_answer(c);
-}
-
-static void scan_continue(struct redis_walk *w, const struct redis_cursor *at)
-{
-    if (at->layout == w->layout || KV_BUG(w->frontend->node->config, K184)) {
-        w->group = at->group;
-        /* The pattern may have changed since the last call. */
-        if (w->high.len > 0 &&
-            kv_bytes_compare(bytes_of(&at->from), bytes_of(&w->high)) >= 0) {
-            group_advance(w);
-        } else if (kv_bytes_compare(bytes_of(&at->from), bytes_of(&w->low)) > 0) {
-            w->from = at->from;
-        }
-    }
-    step(w);
-}
-
-/* The cursor's position is lost. */
-static void scan_restart(struct redis_walk *w)
-{
-    if (w->restarts == CURSOR_RESTARTS_MAX) {
-        walk_end(w, &(struct rpc_reply){
-                        .error = KV_EBADREQUEST,
-                        .error_detail = kv_bytes_str(
-                            "invalid cursor: the scan has lost its position four "
-                            "times; start again at cursor 0 and stay on one node")});
-        return;
-    }
-    w->restarts++;
-    step(w);
-}
-
-/* Asks the nodes that may have issued the cursor. Returns false if none was asked. */
-static bool cursor_ask(struct redis_walk *w)
-{
-    struct redis *frontend = w->frontend;
-    struct node *n = frontend->node;
-    uint8_t name[sizeof w->cursor];
-    bool is_asked = false;
-
-    kv_put_u64le(name, w->cursor);
-    for (uint32_t i = 0; n->map.level >= LEVEL_API && i < n->map.nodes_count; i++) {
-        uint32_t id = n->map.nodes[i].id;
-
-        if (id % CURSOR_NODES == (w->cursor >> CURSOR_NODE_SHIFT) % CURSOR_NODES &&
-            id != n->config.id) {
-            is_asked |=
-                redis_record_send(n, id, CHANNEL_CURSOR_ASK,
-                                  kv_bytes(name, sizeof name), kv_bytes_str(""));
-        }
-    }
-    if (is_asked) {
-        w->end_ms = n->now_ms + n->config.redis_deadline_ms / 2;
-        *frontend->asking_end = w;
-        frontend->asking_end = &w->next_asking;
-    }
-    return is_asked;
-}
-
-static struct redis_walk *asking_remove(struct redis *frontend,
-                                        struct redis_walk **link)
-{
-    struct redis_walk *w = *link;
-
-    *link = w->next_asking;
-    frontend->asking_end = *link == NULL ? link : frontend->asking_end;
-    return w;
-}
-
-/* A position is u64le layout, u32le group, and the key to continue from. A node that
- * lacks the cursor does not reply, because another node may have it. */
-static void cursor_reply(struct redis *frontend, uint32_t node, struct kv_bytes name)
-{
-    struct redis_cursor **at = cursor_find(frontend, kv_get_u64le(name.data));
-    uint8_t bytes[POSITION_HEAD_BYTES + KV_BOUND_BYTES_MAX];
-
-    if (at == NULL) {
-        return;
-    }
-    kv_put_u64le(bytes, (*at)->layout);
-    kv_put_u32le(bytes + sizeof(uint64_t), (*at)->group);
-    (void)fields_put_bytes(bytes + POSITION_HEAD_BYTES, bytes_of(&(*at)->from));
-    (void)redis_record_send(frontend->node, node, CHANNEL_CURSOR_REPLY, name,
-                            kv_bytes(bytes, POSITION_HEAD_BYTES + (*at)->from.len));
-    if (!(*at)->is_taken && frontend->cursors_taken_count < REDIS_SCANS_TAKEN_MAX) {
-        (*at)->is_taken = true;
-        frontend->cursors_taken[frontend->cursors_taken_count++] =
-            (uint16_t)(at - frontend->cursors);
-    }
-}
-
-int redis_cursor_take(struct redis *frontend, uint32_t node, enum channel_kind kind,
-                      struct kv_bytes name, struct kv_bytes position)
-{
-    struct redis_walk **link = &frontend->asking;
-    struct redis_cursor at = {0};
-
-    if (name.len != sizeof at.cursor ||
-        (kind == CHANNEL_CURSOR_REPLY && position.len < POSITION_HEAD_BYTES)) {
-        return KV_EPROTO;
-    }
-    if (kind == CHANNEL_CURSOR_ASK) {
-        cursor_reply(frontend, node, name);
-        return 0;
-    }
-    while (*link != NULL && (*link)->cursor != kv_get_u64le(name.data)) {
-        link = &(*link)->next_asking;
-    }
-    if (*link != NULL) {
-        at.layout = kv_get_u64le(position.data);
-        at.group = kv_get_u32le(position.data + sizeof(uint64_t));
-        bound_set(&at.from, kv_bytes(position.data + POSITION_HEAD_BYTES,
-                                     position.len - POSITION_HEAD_BYTES));
-        (*link)->layout = frontend->node->map.layout; /* It may have changed. */
-        scan_continue(asking_remove(frontend, link), &at);
-    }
-    return 0;
-}
-
-uint64_t redis_cursors_deadline_ms(const struct redis *frontend)
-{
-    return frontend->asking != NULL ? frontend->asking->end_ms : UINT64_MAX;
-}
-
-void redis_cursors_tick(struct redis *frontend)
-{
-    while (redis_cursors_deadline_ms(frontend) <= frontend->node->now_ms) {
-        frontend->asking->layout = frontend->node->map.layout;
-        scan_restart(asking_remove(frontend, &frontend->asking));
-    }
-}
-
-void redis_cmd_scan(struct redis_call *c)
-{
-    struct redis_cursor **at;
-    struct redis_walk *w;
-    struct eval_scan scan;
-    int64_t cursor;
-    bool is_marked;
-
-    if (!resp_parse_int(c->a.v[1], &cursor) || cursor < 0) {
-        resp_error(c->out, "ERR invalid cursor");
-        return;
-    }
-    at = cursor_find(c->s->frontend, (uint64_t)cursor);
-    if (c->s->has_fetched) {
-        scan_answer(c, at);
-        return;
-    }
-    w = eval_scan_options(c->a, 2, c->out, &scan) ? keys_walk_new(c, &scan) : NULL;
-    if (w == NULL) {
-        return;
-    }
-    w->cursor = (uint64_t)cursor;
-    is_marked = w->cursor >> CURSOR_MARK_SHIFT == 1;
-    w->restarts = is_marked ? w->cursor >> CURSOR_INDEX_BITS & CURSOR_RESTARTS_MAX : 0;
-    if (cursor == 0) {
-        step(w);
-    } else if (at != NULL) {
-        scan_continue(w, *at);
-    } else if (!is_marked || !cursor_ask(w)) {
-        scan_restart(w);
-    }
-}
-
 /* In database 0, counts only the groups that this node leads, because cluster clients
  * add up the replies of all nodes. */
 void redis_cmd_dbsize(struct redis_call *c)
@@ -852,7 +532,7 @@ void redis_cmd_dbsize(struct redis_call *c)
         walk_forget(c->s);
     } else if (w != NULL) {
         w->only_led = c->s->db == 0;
-        step(w);
+        redis_walk_step(w);
     }
 }
 
@@ -881,7 +561,7 @@ void redis_key_count_refresh(struct redis_call *c, bool waits)
         w->session = NULL;
         frontend->key_count_walk = w;
     }
-    step(w);
+    redis_walk_step(w);
 }
 
 /* FLUSHDB, FLUSHALL, SCRIPT FLUSH */
@@ -905,7 +585,7 @@ void redis_cmd_flush(struct redis_call *c)
                                                       : 1u << c->s->db);
         if (w != NULL) {
             w->needs = is_script ? 0 : w->needs;
-            step(w);
+            redis_walk_step(w);
         }
     }
 }
@@ -935,7 +615,7 @@ void redis_cmd_wait(struct redis_call *c)
             w->end_ms = c->n->now_ms + (uint64_t)(ms == 0 || ms > NODE_DEADLINE_MS_MAX
                                                       ? NODE_DEADLINE_MS_MAX
                                                       : ms);
-            step(w);
+            redis_walk_step(w);
         }
     }
 }
