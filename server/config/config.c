@@ -2,7 +2,6 @@
 #include "server/config/config.h"
 
 #include <arpa/inet.h>
-#include <ctype.h>
 #include <getopt.h>
 #include <string.h>
 
@@ -317,20 +316,6 @@ static int advertise_settle(struct config *c, char *error, size_t error_bytes)
     return 0;
 }
 
-static int allowed_hosts_check(const struct config *c, char *error, size_t error_bytes)
-{
-    for (const char *at = c->node.allowed_hosts; *at != '\0'; at++) {
-        if (!isalnum((unsigned char)*at) && strchr("._-, ", *at) == NULL) {
-            return config_fail(error, error_bytes,
-                               "--allowed-hosts %.254s: not a list of host names; "
-                               "separate them with commas, without scheme, port or "
-                               "wildcard",
-                               c->node.allowed_hosts);
-        }
-    }
-    return 0;
-}
-
 static int cluster_state_settle(struct config *c, char *error, size_t error_bytes)
 {
     c->node.never_bootstraps = strcmp(c->cluster_state, "existing") == 0;
@@ -372,7 +357,6 @@ static int config_settle(struct config *c, char *error, size_t error_bytes)
     }
     rc = addresses_settle(c, error, error_bytes);
     rc = rc != 0 ? rc : advertise_settle(c, error, error_bytes);
-    rc = rc != 0 ? rc : allowed_hosts_check(c, error, error_bytes);
     rc = rc != 0 ? rc : cluster_state_settle(c, error, error_bytes);
     if (rc != 0) {
         return rc;

@@ -1,6 +1,7 @@
 /* server/config/config_keys.c - the settings, and how each is set from text. */
 #include "server/config/config_keys.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,11 +63,11 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "host at which clients and other nodes reach this node; default: this node's "
      "entry in --initial-cluster, otherwise the --listen host unless it is a wildcard "
      "address"},
-    {"allowed-hosts", CONFIG_TEXT, AT(node.allowed_hosts), 1,
+    {"allowed-hosts", CONFIG_HOSTS, AT(node.allowed_hosts), 1,
      sizeof((struct node_config){0}.allowed_hosts) - 1, "HOST,...",
      "additional host names, such as a load balancer's, that HTTP clients without TLS "
-     "may use for the client port; default: only IP addresses, localhost and the "
-     "names of the nodes"},
+     "may use for the client port; give all names in one list, without ports; default: "
+     "only IP addresses, localhost and the names of the nodes"},
     {"tls", CONFIG_PATH, AT(tls_dir), 1, CONFIG_PATH_BYTES - 1, "DIR",
      "enable TLS on all ports and require authentication; DIR is this node's "
      "directory from kvctl cert create, and is reloaded when it changes and on "
@@ -232,6 +233,23 @@ int config_path_settle(const char *flag, const char *value, char *bare,
     return 0;
 }
 
+/* A name that begins with a dot is a wildcard in other programs. */
+static bool is_host_list(const char *list)
+{
+    bool is_in_label = false;
+
+    for (; *list != '\0'; list++) {
+        bool is_letter = isalnum((unsigned char)*list) || *list == '-' || *list == '_';
+
+        if (!is_letter && *list != ',' && *list != ' ' &&
+            (*list != '.' || !is_in_label)) {
+            return false;
+        }
+        is_in_label = is_letter;
+    }
+    return true;
+}
+
 static int switch_set(const struct config_key *key, const char *value, bool *at,
                       char *error, size_t error_bytes)
 {
@@ -277,7 +295,14 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
         }
         /* fall through */
     case CONFIG_NAME:
+    case CONFIG_HOSTS:
     case CONFIG_TEXT:
+        if (key->type == CONFIG_HOSTS && !is_host_list(bare)) {
+            return config_fail(error, error_bytes,
+                               "--%s %.254s: not a list of host names; separate them "
+                               "with commas, without scheme, port or wildcard",
+                               key->name, bare);
+        }
         if (key->type == CONFIG_NAME && !text_is_name(kv_bytes_str(bare), SIZE_MAX)) {
             return config_fail(
                 error, error_bytes,

@@ -19,14 +19,15 @@ enum {
 
 enum config_key_type {
     CONFIG_U32,
-    CONFIG_REV,  /* Digits into a uint64_t. */
-    CONFIG_MS,   /* A time into a uint32_t; a number alone is in ms, */
-    CONFIG_S,    /* in s. */
-    CONFIG_U64,  /* Bytes; may end in K, M or G. */
-    CONFIG_SIZE, /* The same into a size_t. */
-    CONFIG_TEXT, /* min..max: bytes without the NUL. */
-    CONFIG_NAME, /* The same, of printable ASCII without blanks. */
-    CONFIG_PATH, /* The same, of a folder. */
+    CONFIG_REV,   /* Digits into a uint64_t. */
+    CONFIG_MS,    /* A time into a uint32_t; a number alone is in ms, */
+    CONFIG_S,     /* in s. */
+    CONFIG_U64,   /* Bytes; may end in K, M or G. */
+    CONFIG_SIZE,  /* The same into a size_t. */
+    CONFIG_TEXT,  /* min..max: bytes without the NUL. */
+    CONFIG_NAME,  /* The same, of printable ASCII without blanks. */
+    CONFIG_HOSTS, /* As CONFIG_TEXT; host names, separated by commas or spaces. */
+    CONFIG_PATH,  /* The same, of a folder. */
     CONFIG_ADDRESS,
     CONFIG_SWITCH,
     CONFIG_LEVEL,

@@ -247,7 +247,7 @@ static int browser_check(struct http_session *s, const struct http_head *h)
             s, 403, KV_EDENIED,
             "host %s is not a name of this cluster; add it to --allowed-hosts, use an "
             "IP address or localhost, or use TLS",
-            text_quote(h->headers[HTTP_HOST], quoted));
+            text_quote(text_before(h->headers[HTTP_HOST], ':'), quoted));
         return KV_EDENIED;
     }
     return 0;

@@ -6,9 +6,9 @@
 . "$(dirname "$0")/lib.sh"
 
 if [ -z "${KVD_PODS:-}" ]; then
-  plan 6
+  plan 7
   if ! unshare -mn true 2> /dev/null || ! command -v ip > /dev/null; then
-    for i in 1 2 3 4 5 6; do skip "kubernetes $i" "no network namespaces here"; done
+    for i in 1 2 3 4 5 6 7; do skip "kubernetes $i" "no network namespaces here"; done
     done_testing
     exit
   fi
@@ -55,6 +55,8 @@ all_ready() { ready 0 && ready 1 && ready 2; }
 ok "all pods become ready once they are connected" within 30 all_ready
 ok "clients write by the pods' names" "$BIN/kvctl" put greeting hello
 is "and read" hello "$BIN/kvctl" get greeting
+is "HTTP clients read by the service's name" hello \
+  curl -fsS --max-time 60 --resolve "$domain:7410:10.77.0.10" "http://$domain:7410/v1/kv/greeting"
 mkdir -p "$work/pod3/join"
 "$BIN/kvctl" node add 4 --listen "kvd-3.$domain:7410" | sed -n 's/.*--join //p' > "$work/pod3/join/kvd-3"
 pod 3

@@ -119,6 +119,7 @@ static void each_mistake_has_its_line(void **state)
         {ONE "--allowed-hosts kvd,lb-1.Example_2", ""},
         {ONE "--allowed-hosts kvd,lb:7410", "--allowed-hosts kvd,lb:7410" NO_NAMES},
         {ONE "--allowed-hosts *.example", "--allowed-hosts *.example" NO_NAMES},
+        {ONE "--allowed-hosts kvd,.svc", "--allowed-hosts kvd,.svc" NO_NAMES},
         {TWO "--insecure --replicas 2", ""},
         {TWO "--insecure --replicas 3",
          "--replicas 3: --initial-cluster lists only 2 nodes; set --replicas 2 or list "

@@ -312,8 +312,10 @@ static void web_pages_can_neither_read_nor_write(void **state)
         assert_int_equal(net_get(net, 1, "k", &is_found, value), 0);
         assert_int_equal(is_found, rows[i].status == 403);
     }
-    web_send(net, c, "GET http://page.example/v1/kv/k" WEB_HOST "\r\n");
-    assert_response(web_hear(net, c), 403, "--allowed-hosts");
+    web_send(net, c, "GET http://page.example:80/v1/kv/k" WEB_HOST "\r\n");
+    assert_response(web_hear(net, c), 403, /* The name as the setting takes it. */
+                    "page.example\\' is not a name of this cluster; add it to "
+                    "--allowed-hosts");
     assert_null(strstr(web_ask(net, c, "OPTIONS /v1/kv/k", "Origin: null\r\n", ""),
                        "Access-Control"));
 }
