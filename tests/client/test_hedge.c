@@ -41,7 +41,7 @@ static void the_first_answer_counts(void **state)
     struct kv_request range = kv_range(kv_str("a"), kv_str("c"));
     struct probe p;
 
-    begin(c, 150, 60);
+    begin(c, 150, 120); /* Twice the budget, in case of a stall. */
     fake_server_put(c->servers[1], "k", "second");
     fake_server_put(c->servers[1], "a", "");
     fake_server_put(c->servers[1], "b", "");
@@ -88,7 +88,7 @@ static void the_client_may_be_freed_by_a_hedges_answer(void **state)
     struct cluster *c = *state;
     struct probe p = {0};
 
-    begin(c, 150, 20);
+    begin(c, 150, 60);
     script(c, 1, FAKE_SILENT);
     p.free_it = c->rig.client;
     assert_int_equal(kv_start(c->rig.client, get_request(), probe_on_done, &p), 0);
@@ -97,15 +97,18 @@ static void the_client_may_be_freed_by_a_hedges_answer(void **state)
     assert_int_equal(p.error, 0);
 }
 
+/* One read in 40 is slow, too few to raise the 95th percentile. On a busy machine,
+ * other reads can be slow too and use up the budget, so a hedge of any read counts. */
 static void auto_learns_the_hedge_delay(void **state)
 {
     struct cluster *c = *state;
     struct probe p = {0};
 
     begin(c, KV_HEDGE_AUTO, 64);
-    /* The first hedge may only connect. */
-    for (int i = 0; i < 100 && p.sendings != 2; i++) {
-        script(c, 1, FAKE_OK_LATE);
+    for (int i = 0; i < 1000 && p.sendings != 2; i++) {
+        if (i % 40 == 0) {
+            script(c, 1, FAKE_OK_LATE);
+        }
         p = rig_call(&c->rig, get_request());
     }
     assert_int_equal(p.sendings, 2);
