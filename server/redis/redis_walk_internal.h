@@ -63,8 +63,8 @@ static inline void bound_set(struct bound *b, struct kv_bytes bytes)
     (void)fields_put_bytes(b->bytes, kv_bytes(bytes.data, b->len));
 }
 
-/* Defers the call and returns a walk over the keys that match `scan`, which the session
- * owns. Returns NULL after writing an error reply. */
+/* Defers the call and returns a walk over the keys that match `scan`. The session owns
+ * the walk. Returns NULL after writing an error reply. */
 struct redis_walk *redis_walk_keys_new(struct redis_call *c,
                                        const struct eval_scan *scan);
 
