@@ -5,13 +5,13 @@ plan 7
 
 ok "three nodes start" up 3
 load_begin --writers 16
-load_goes_on 1000
+must load_goes_on 1000
 victim=$(busiest)
 ok "node ${victim:-?} leads most groups and is killed" cluster kill "${victim:-0}"
 ok "the others go on serving" ctl put while-one-is-dead yes
-load_goes_on 1000
+must load_goes_on 1000
 ok "the killed node is started again and every group has a leader" up 3
-load_goes_on 1000
+must load_goes_on 1000
 load_end
 ok "the writers went on" test $? -eq 0
 ok "every acknowledged write is there" load verify

@@ -33,14 +33,14 @@ counts_more() {
   done
 }
 counts_more 1 2 3
-load_goes_on 1000
+must load_goes_on 1000
 victim=$(busiest)
 pid=$(cat "$CLUSTER_DIR/n${victim:-1}/pid")
 kill -STOP "$pid"
 sleep 3
 kill -CONT "$pid"
 counts_more 1 2 3
-load_goes_on 1000
+must load_goes_on 1000
 touch "$work/stop"
 wait "${counters[@]}"
 load_end

@@ -8,7 +8,7 @@ ok "three nodes with a short log start" up 3
 ok "a key is written before" ctl put before yes
 cluster stop 3
 load_begin --bytes 200
-load_goes_on 8000
+must load_goes_on 8000
 load_end
 ok "several windows of writes go by without node 3" test "$(wc -l < "$work/acked")" -gt 2400
 sleep 2
@@ -16,7 +16,7 @@ load_begin --writers 16
 ok "node 3 comes back while the others serve" up 3
 installed() { [ "$(grep -c 'snapshot=installed' "$CLUSTER_DIR/n3/log")" -ge 8 ]; }
 ok "node 3 installed a snapshot of every group" within 20 installed
-load_goes_on 1000
+must load_goes_on 1000
 load_end
 ok "they served without a gap of a second" test "$(load_gap)" -lt 1000
 cluster stop 1

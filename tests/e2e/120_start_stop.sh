@@ -99,9 +99,9 @@ wait $few
 # A node that stops cleanly hands its groups over: nobody waits for an election.
 victim=$(busiest)
 load_begin --writers 16
-load_goes_on 1000
+must load_goes_on 1000
 ok "the busiest node stops" cluster stop "${victim:-1}"
-load_goes_on 1000
+must load_goes_on 1000
 load_end
 ok "no group was without a write for 500 ms" test "$(load_gap)" -lt 500
 ok "it comes back" up 3

@@ -66,7 +66,7 @@ exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
 
 "$BIN/kvjepsen" "${run[@]}" --time 60 --name ended > "$work/ended.out" 2>&1 &
 pid=$!
-within 20 grep -q 'ops/s' "$work/ended.out"
+must within 20 grep -q 'ops/s' "$work/ended.out"
 kill -INT $pid
 wait $pid
 is "Ctrl-C ends a run as the harness' failure" 3 echo $?
@@ -74,7 +74,7 @@ is "and leaves no process" "" left
 
 "$BIN/kvjepsen" "${run[@]}" --time 60 --name killed > "$work/killed.out" 2>&1 &
 pid=$!
-within 20 grep -q 'ops/s' "$work/killed.out"
+must within 20 grep -q 'ops/s' "$work/killed.out"
 kill -KILL $pid
 wait $pid 2> /dev/null
 nothing_left() { [ -z "$(left)" ]; }

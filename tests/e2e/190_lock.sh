@@ -74,24 +74,24 @@ export work
 "$kvctl" lock g --wait 20s -- sh -c 'echo "${KVCTL_FENCE##*:}" > "$work/token"
   sleep 60 & echo $! > "$work/started"; wait' 2> /dev/null &
 holder=$!
-within 20 test -s "$work/started" > /dev/null
+must within 20 test -s "$work/started"
 gone() { ! kill -0 "$(cat "$work/started")" 2> /dev/null; }
 ends_all() { steal g && { wait "$holder"; [ $? -eq 143 ]; } && gone; }
 ok "a command ends with all that it started when its lock is lost" ends_all
 "$kvctl" lock g --wait 20s -- sh -c 'sleep 60 & echo $! > "$work/started"; echo $$ > "$work/ready"; wait' &
 holder=$!
-within 20 test -s "$work/ready" > /dev/null
+must within 20 test -s "$work/ready"
 told_to_end() { kill "$holder" && { wait "$holder"; [ $? -eq 143 ]; } && within 5 gone; }
 ok "and when kvctl is told to end" told_to_end
 "$kvctl" lock g --wait 20s -- sh -c 'echo $$ > "$work/started"; exec sleep 60' &
 holder=$!
 sleep 0.1
-within 20 sh -c 'ps -o args= -p "$(cat "$work/started")" | grep -q "^sleep"' > /dev/null
+must within 20 sh -c 'ps -o args= -p "$(cat "$work/started")" | grep -q "^sleep"'
 kill -9 $holder
 ok "and when kvctl is killed" within 10 gone
 
 "$kvctl" lock q --wait 20s -- sh -c 'echo > "$work/held"; sleep 3' &
-within 20 test -e "$work/held" > /dev/null
+must within 20 test -e "$work/held"
 "$kvctl" lock q --ttl 1s --wait 20s -- sh -c 'printf first >> "$work/order"' &
 first=$!
 sleep 0.5
@@ -103,7 +103,7 @@ is "and first to who came first" "first second" cat "$work/order"
 "$kvctl" lock w --wait 20s -- sleep 60 &
 holder=$!
 waiting() { [ "$(ctl -o json lock info w | sed 's/.*"waiting"://; s/[,}].*//')" = "$1" ]; }
-within 20 ctl lock info w > /dev/null # It has an owner.
+must within 20 ctl lock info w # It has an owner.
 "$kvctl" lock w -- true &
 waiter=$!
 ok "another one waits" within 20 waiting 1
@@ -116,7 +116,7 @@ wait $holder
 # A session of its own: not in the foreground of the terminal that runs this test.
 setsid env --default-signal=INT "$kvctl" lock w --wait 20s -- sh -c 'echo > "$work/int"; exec sleep 60' &
 holder=$!
-within 20 test -e "$work/int" > /dev/null
+must within 20 test -e "$work/int"
 kill -INT $holder
 interrupted() { ! kill -0 "$holder" 2> /dev/null; }
 ok "SIGINT to kvctl alone ends the command" within 20 interrupted
@@ -127,7 +127,7 @@ ok "an election shows who leads" leader
 
 ctl lock l --ttl 5s --wait 20s -- sh -c 'trap "exit 9" TERM; echo > "$work/trapped"; while :; do sleep 0.1; done' 2> /dev/null &
 holder=$!
-within 20 test -e "$work/trapped" > /dev/null
+must within 20 test -e "$work/trapped"
 cluster kill 1 2
 lost() { wait "$holder"; [ $? -eq 9 ]; }
 ok "a command ends when nobody confirms its lock" lost

@@ -69,7 +69,7 @@ ctl del --prefix "a'b'" > /dev/null
 seq 200000 | sed 's/.*/{"key":"seq\/&","value":"&"}/' > "$work/long.jsonl"
 "$BIN/kvctl" --endpoints "$(endpoints)" import "$work/long.jsonl" 2> "$work/long.err" &
 importer=$!
-within 20 ctl get seq/500 > /dev/null
+must within 20 ctl get seq/500
 kill -INT $importer 2> /dev/null; kill -TERM $importer
 ended() { wait "$importer"; [ $? -ge 130 ]; }
 ok "an import ends by a signal" ended

@@ -128,7 +128,7 @@ says "another cluster's CA" 6 "kvctl: the certificate of 127.0.0.2 *" \
 kvd --id 1 --data-dir lone --tls prod/node1 --http "127.0.0.1:$(http_port 4)" \
   --initial-cluster "1=127.0.0.9:$(client_port 4):$(peer_port 4)" < /dev/null > log4 2>&1 &
 lone=$!
-within 30 curl -fs "http://127.0.0.1:$(http_port 4)/livez"
+must within 30 curl -fs "http://127.0.0.1:$(http_port 4)/livez"
 says "a name that the certificate lacks" 6 \
   "kvctl: the certificate of 127.0.0.9 is valid for 127.0.0.2 *; add this host with: kvctl cert node prod 1 127.0.0.2+127.0.0.9" \
   kvctl --endpoints "kvds://127.0.0.9:$(client_port 4)/?ca=prod/ca.crt" get a

@@ -49,11 +49,11 @@ py rows 6000 | slow import - --flight 256 2> /dev/null
 
 "$python" -B "$e2e/backup.py" write "$(endpoints)" > "$work/acked" &
 writers=$!
-within 60 has_lines "$work/acked" 50
+must within 60 has_lines "$work/acked" 50
 stalled moving
 # kvctl contacts node 1 first.
 cluster kill 1 > /dev/null
-within 60 has_lines "$work/acked" $(($(wc -l < "$work/acked") + 300))
+must within 60 has_lines "$work/acked" $(($(wc -l < "$work/acked") + 300))
 ok "a backup waits for its pipe, and outlives a node" kill -0 $saver
 flows moving
 is "the backup succeeds" 0 echo $?

@@ -77,7 +77,7 @@ slow put --token "$work/token" seen 1 > /dev/null
 rev=$(slow get -o json seen | sed 's/.*"rev":\([0-9]*\).*/\1/')
 fence=$(slow lock job --wait 1m -- sh -c 'echo "$KVCTL_FENCE"')
 "$BIN/kvctl" --endpoints "$(endpoints)" watch --pos --prefix user/ > /dev/null 2> "$work/pos" &
-within 60 test -s "$work/pos"
+must within 60 test -s "$work/pos"
 kill $! && wait $! 2> /dev/null
 pos=$(grep -oE '[0-9a-f]{16,}' "$work/pos" | tail -n 1)
 if command -v redis-cli > /dev/null; then
@@ -90,7 +90,7 @@ if command -v redis-cli > /dev/null; then
   script=$(redis_at 1 script load 'return 42')
 fi
 load_begin --writers 2
-load_goes_on 100 > /dev/null
+must load_goes_on 100
 head -n -1 "$work/acked" > "$work/before"
 
 # kvctl is paused during its scan, while keys that it has read change and a node is killed.

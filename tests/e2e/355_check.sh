@@ -40,9 +40,9 @@ This cluster can lose 2 more nodes." ctl status
 ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays available without node 2." \
   ctl check --without 2
 ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet * kvctl backup FILE*" ctl check
-within 60 ctl backup "$work/kvd.jsonl"
+must within 60 ctl backup "$work/kvd.jsonl"
 ok "a backup clears the note" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
-within 60 ctl user add shop all:shop/
+must within 60 ctl user add shop all:shop/
 "$BIN/kvctl" cert user "$CLUSTER_DIR/tls" shop > /dev/null
 ok "any user can run check" within 60 prints 0 "*can lose 2 more nodes." as_shop check
 
@@ -94,11 +94,11 @@ cluster start 1 > /dev/null
 cluster start 5 > /dev/null
 ok "the findings clear when the nodes return" within 60 prints 0 "*can lose 2 more nodes." ctl check
 
-within 60 ctl cluster set-w 5
+must within 60 ctl cluster set-w 5
 ok "where each write needs all nodes, none may fail" within 60 prints 0 \
   "*-  no fault tolerance: *This cluster cannot lose another node." ctl check
 ok "no node may be stopped either" within 60 prints 1 "!  group 1 would lose quorum without node 3*" ctl check --without 3
-within 60 ctl cluster set-w majority
+must within 60 ctl cluster set-w majority
 cluster stop 3 > /dev/null
 rm -rf "$CLUSTER_DIR/n3/data"
 cluster start 3 > /dev/null

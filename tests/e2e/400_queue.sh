@@ -100,16 +100,16 @@ kvctl queue push idle wake > /dev/null
 ok "and is woken" within 20 grep wake "$OUTSIDE/began"
 is "its job is at work" "ready 0  at work 1  later 0  dead 0" counts idle
 kill -TERM $worker
-within 30 grep 'exiting after job' "$work/idle.err"
+must within 30 grep 'exiting after job' "$work/idle.err"
 touch "$OUTSIDE/go"
 wait $worker 2> /dev/null
 is "a signal lets it finish" "143 0" echo "$? $(keys_left idle)"
 kvctl queue push idle long > /dev/null
 kvctl queue work idle -- sh -c 'cat > "$OUTSIDE/began"; sleep 100' 2> "$work/idle.err" &
 worker=$!
-within 30 grep long "$OUTSIDE/began"
+must within 30 grep long "$OUTSIDE/began"
 kill -TERM $worker
-within 30 grep 'exiting after job' "$work/idle.err"
+must within 30 grep 'exiting after job' "$work/idle.err"
 kill -TERM $worker
 wait $worker 2> /dev/null
 is "a second signal returns the job without counting the attempt" 1 run kvctl queue work idle --drain -- sh -c 'echo $KVCTL_TRY'
@@ -163,7 +163,7 @@ ok "a dead worker's lease expires, which wakes the next worker" timeout 25 kvctl
 kvctl queue push kill late > /dev/null
 kvctl queue work kill --count 1 -- sh -c '"$0"; kill -STOP "${KVCTL_AT_END%%:*}"; touch "$OUTSIDE/stopped"' "$work/job.sh" 2> "$work/late.err" &
 worker=$!
-within 30 test -e "$OUTSIDE/stopped"
+must within 30 test -e "$OUTSIDE/stopped"
 kvctl del --prefix '{kill}w/' > /dev/null
 run kvctl queue work kill --drain -- "$work/job.sh"
 kill -CONT $worker
@@ -174,7 +174,7 @@ ok "a worker that resumes after losing its lease completes nothing" grep 'anothe
 kvctl queue push kill unanswered > /dev/null
 kvctl queue work kill -- sh -c '"$0"; kill -STOP $1; touch "$OUTSIDE/frozen"' "$work/job.sh" "$(nodes)" &
 worker=$!
-within 30 test -e "$OUTSIDE/frozen"
+must within 30 test -e "$OUTSIDE/frozen"
 unread() { awk -v ports="$(printf ':%04X|' "$(client_port 1)" "$(client_port 2)" "$(client_port 3)")" '
   index(ports, substr($2, length($2) - 4)) && $4 == "01" && $5 !~ /:00000000$/ { f = 1 } END { exit !f }' /proc/net/tcp; }
 ok "a worker sends a job's completion to paused nodes" within 30 unread

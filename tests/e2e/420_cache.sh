@@ -36,7 +36,7 @@ crowd_end() {
 printed() { sort "$work/$1.out" | uniq -c | xargs; }
 
 crowd herd 100
-within 60 has_runs herd 1
+must within 60 has_runs herd 1
 exits "a caller with --wait 0 fails while the command runs" 1 cache herd --ttl 5m --wait 0 -- true
 exits "a command may take longer than its token's 5 s" 1 cache herd --ttl 5m --wait 6s -- true
 crowd_end herd
@@ -73,10 +73,10 @@ is "by one of them" 1 runs stale
 
 "$BIN/kvctl" cache killed --ttl 5m -- "$work/job" killed value > /dev/null &
 filler=$!
-within 30 has_runs killed 1
+must within 30 has_runs killed 1
 crowd killed 5
 { kill -9 "$filler" && wait "$filler"; } 2> /dev/null
-within 60 has_runs killed 2
+must within 60 has_runs killed 2
 crowd_end killed
 is "a filler that is killed is replaced" "5 value" printed killed
 is "by one" 2 runs killed
@@ -104,8 +104,8 @@ print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int
     [ "$leader" -gt 0 ]
 }
 crowd '{herd}lost' 10
-within 30 has_runs '{herd}lost' 1
-within 30 leader_find # Only now: in a new cluster leaders still move.
+must within 30 has_runs '{herd}lost' 1
+must within 30 leader_find # Only now: in a new cluster leaders still move.
 cluster kill "$leader" > /dev/null
 ok "the next leader lets another one run it" within 60 has_runs '{herd}lost' 2
 crowd_end '{herd}lost'

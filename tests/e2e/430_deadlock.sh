@@ -65,7 +65,7 @@ party z 'lock z' 'lock x'
 party behind 'lock other' 'lock x'
 go x
 go y
-within 60 waiting 2 && within 60 aged
+must within 60 waiting 2 && must within 60 aged
 go z
 go behind
 is "a cycle of three has one victim, whose error lists the cycle" '0 0 1
@@ -77,7 +77,7 @@ party s2 'sem s 2' 'lock m'
 party m 'lock m' 'sem s 2'
 go m
 go s1
-within 60 waiting 2 && within 60 aged
+must within 60 waiting 2 && must within 60 aged
 ok "a semaphore with a holder that is not waiting is no deadlock" waiting 2
 go s2
 is "it is one when all its holders wait" "0 0 1" statuses s1 s2 m
@@ -95,17 +95,17 @@ campaign() {
 }
 "$kvctl" election web --follow --count 5 > "$work/follow" 2> "$work/follow.err" &
 follower=$!
-within 60 lines 1
+must within 60 lines 1
 campaign ann
 ok "a follower sees the first leader" within 60 lines 2
 campaign bob
-within 60 waiting 1
+must within 60 waiting 1
 
 meta_leader() { grep -h 'group=0 .*became=leader' "$CLUSTER_DIR"/n*/log | sort | sed -n '$s/.* leader=//p'; }
 party p 'lock p' 'lock q'
 party q 'lock q' 'lock p'
 go p
-within 60 waiting 2 && within 60 aged
+must within 60 waiting 2 && must within 60 aged
 dead=$(meta_leader)
 ok "the leader of meta is killed" cluster kill "$dead"
 go q
@@ -116,7 +116,7 @@ ok "the follower sees the next leader" within 60 lines 3
 ok "the node is back" up 3
 ok "another one is killed" cluster kill $((dead % 3 + 1))
 campaign cat
-within 60 waiting 1
+must within 60 waiting 1
 go bob
 ok "the follower sees the third leader" within 60 lines 4
 go cat

@@ -21,8 +21,8 @@ all_found() {
   all=$(ctl_to "${first:?}" status | grep -o '127\.[0-9.]*:[0-9]*' | head -n 3 | paste -sd ,)
   [[ $all == *,*,* ]]
 }
-within 120 grep -aq 'endpoints [0-9.]*:[0-9]* status' "$work/screen"
-within 60 all_found
+must within 120 grep -aq 'endpoints [0-9.]*:[0-9]* status' "$work/screen"
+must within 60 all_found
 second=$(cut -d, -f2 <<< "$all")
 # states_are WORDS TIMEOUT
 states_are() {

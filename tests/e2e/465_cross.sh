@@ -124,7 +124,7 @@ for down in itertools.combinations(voters[group("ann")], 2):
         break
 PY
 }
-within 60 choose
+must within 60 choose
 read -r one two near far < "$work/within.out"
 lost=$(group_of ann)
 ok "three keys are set" txn then put ann 10 then put "$near" 10 then put "$far" 10

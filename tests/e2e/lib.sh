@@ -1,9 +1,13 @@
 #!/bin/bash
 # tests/e2e/lib.sh - what the end-to-end scripts share: a cluster of their own, and TAP.
 #
-# Sourced. Gives a temporary folder $work, a cluster in $CLUSTER_DIR with free ports
+# Sourced. Gives a temporary folder $work, a cluster in $CLUSTER_DIR with the 100 ports
 # from $PORT_BASE on, and cleans up both at the end, also when the script is ended. A
 # script says `plan N` first; when it ends early, the missing tests count as failed.
+#
+# A numbered script runs in its own network namespace, so that no other process can take
+# its ports. Without the privilege for that, or with KV_TEST_NETNS=0, it uses the
+# machine's loopback interface.
 #
 # kvctl looks for cluster/endpoints in the current directory and beside its build
 # directory. So that it never finds the user's cluster, a script runs in $work/.checkout,
@@ -11,6 +15,10 @@
 # Run it by hand with BIN=build (release) or another build; needs `make` before.
 
 set -u
+if [[ ${0##*/} == [0-9]*.sh && ${KV_TEST_NETNS:-1} = 1 ]] && unshare -n ip link set lo up 2> /dev/null; then
+  # shellcheck disable=SC2016  # for the shell in the namespace
+  KV_TEST_NETNS=entered exec unshare -n bash -c 'ip link set lo up && exec "$0" "$@"' "$0" "$@"
+fi
 export LC_ALL=C.UTF-8 # Scripts write characters as \u.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 . tests/lib/hermetic.sh
@@ -35,7 +43,6 @@ export XDG_CONFIG_HOME=$work/config # kvctl keeps its contexts there.
 export KVD_CONF=$work/no-kvd.conf   # An installed kvctl would read /etc/kvd/kvd.conf.
 python=/usr/bin/python3 # Debian's modules belong to this one, whatever PATH finds first.
 
-processors=$(nproc)
 test_number=0
 test_failed=0
 
@@ -48,19 +55,20 @@ ports_taken() {
       END { exit !f }'
 }
 
-# Scripts that run side by side have different slots (scripts/rung.sh), so they never
-# choose the same ports. Drills and demos take lower ones.
-pick_ports() {
-  local base i
-  for i in $(seq 50); do
-    base=$((23000 + 100 * ((${RUNG_SLOT:-0} + 10 * (BASHPID + 7 * i)) % 90)))
-    ports_taken $((base + 10)) $((base + 79)) && continue
-    echo $base
-    return
+# Sets PORT_BASE. The ports are below those that the kernel gives to outgoing connections;
+# drills and demos take still lower ones. Scripts that share a network, of any user or
+# checkout, exclude each other by listening on the first port until they end.
+reserve_ports() {
+  local attempt
+  for attempt in {0..89}; do
+    PORT_BASE=$((23000 + 100 * (($$ + attempt) % 90)))
+    ! ports_taken $PORT_BASE $((PORT_BASE + 99)) && "$python" -S "$e2e/hold_port.py" $PORT_BASE $$ && return
   done
-  echo 23000
+  echo "no block of 100 ports is free between 23000 and 31999; stop the programs that use them" >&2
+  exit 1
 }
-PORT_BASE=$(pick_ports)
+PORT_BASE=23000
+[ "${KV_TEST_NETNS:-}" = entered ] || reserve_ports
 export PORT_BASE
 
 # strays DIR: names what the data folder of a node that has ended must not hold: unfinished
@@ -132,16 +140,22 @@ ok() {
   fi
 }
 
-# is "sentence" WANT COMMAND...: the command's output is WANT.
+# is "sentence" WANT COMMAND...: the command succeeds, and its output is WANT.
 is() {
-  local sentence=$1 want=$2 got
-  shift 2
+  exits_with "$1" 0 "${@:2}"
+}
+
+# exits_with "sentence" STATUS WANT COMMAND...: the command ends with STATUS, and its output is WANT.
+exits_with() {
+  local sentence=$1 want_status=$2 want=$3 got status
+  shift 3
   got=$("$@" 2> "$work/is.err")
+  status=$?
   test_number=$((test_number + 1))
-  if [ "$got" = "$want" ]; then
+  if [ "$got" = "$want" ] && [ $status -eq "$want_status" ]; then
     echo "ok $test_number - $sentence"
   else
-    echo "# $*"
+    echo "# $*: exit status $status, want $want_status"
     echo "# want: $want" | head -n 20
     echo "# got:  $got" | head -n 20
     sed 's/^/# stderr: /' "$work/is.err" | head -n 20
@@ -294,19 +308,29 @@ busiest() {
     awk '$1 > 0 && $2 > 0 { n[$2]++ } END { for (i in n) if (n[i] > max || n[i] == max && i < best) { max = n[i]; best = i } print best }'
 }
 
-# within SECONDS COMMAND...: tries a command every 0.2 s until it succeeds. SECONDS is the
-# limit on an idle machine; it grows with the load per processor.
+# within SECONDS COMMAND...: tries a command every 0.1 s until it succeeds. SECONDS is ample
+# for an idle machine. The limit is far longer, because it only ends a hang: no check may
+# rely on it.
 within() {
-  local began=$SECONDS limit=$1 load
+  local deadline=$((SECONDS + 60 + 3 * $1))
   shift
   until "$@" > "$work/within.out" 2>&1; do
-    read -r load _ < /proc/loadavg
-    if [ $((SECONDS - began)) -ge $((limit * (1 + ${load%.*} / processors))) ]; then
+    if [ $SECONDS -ge $deadline ]; then
       cat "$work/within.out"
       return 1
     fi
-    sleep 0.2
+    sleep 0.1
   done
+}
+
+# must COMMAND...: a step that the following checks depend on. It counts as no test, but its
+# failure fails and ends the script. Not for subshells or the commands of ok, is and exits.
+must() {
+  "$@" > "$work/must.out" 2>&1 && return
+  sed 's/^/# /' "$work/must.out" | tail -n 40
+  echo "not ok $((test_number + 1)) - line ${BASH_LINENO[0]}: $*"
+  test_failed=1
+  done_testing
 }
 
 load() {
