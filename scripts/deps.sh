@@ -6,7 +6,7 @@
 #   build      the compiler and the libraries
 #   up         build without kvjepsen's hiredis; for root also redis-cli and curl, for the README
 #   test       build, and what `make test` needs
-#   ci         test, and what the longer stages need: clang, linters, shells, clients
+#   ci         test, and what the longer stages need: clang, linters, shells, clients, a browser
 #   old        what kvd 0.1.0 needs, for the mixed-version tests
 #   deb        what `make deb` needs
 #   deb-test   what tests in empty Debian roots need
@@ -28,8 +28,10 @@ jepsen_packages="libhiredis-dev"
 test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils procps"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim ca-certificates iproute2 nftables openssl redis-tools python3-redis
-  jq zstd btrfs-progs mandoc zsh fish systemd mypy"
-npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1"
+  jq zstd btrfs-progs mandoc zsh fish systemd mypy pyflakes3 libnghttp2-dev
+  chromium-headless-shell|chromium"
+npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
+  eslint@9.39.5 @eslint/js@9.39.5 globals@17.15.1"
 
 want=
 want_tools=
@@ -159,7 +161,7 @@ fi
 
 missing=
 for p in $npm_packages; do
-  grep -qsF "\"version\": \"${p#*@}\"" "$tools/npm/node_modules/${p%@*}/package.json" || missing="$missing $p"
+  grep -qsF "\"version\": \"${p##*@}\"" "$tools/npm/node_modules/${p%@*}/package.json" || missing="$missing $p"
 done
 if [ -n "$missing" ]; then
   # All in one call: npm removes what it is not told of.

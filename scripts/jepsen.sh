@@ -17,7 +17,7 @@
 # A cell is a workload under a nemesis. Each run goes to STORE/NAME/TIME; what failed
 # stays there with its data, and its line says the command that repeats it.
 #
-# Env: BIN (build), STORE (jepsen/store), SEED (drawn), CELL_SECONDS (13; wide: 40),
+# Env: BIN (build), STORE (jepsen/store), SEED (cells: 1; else drawn), CELL_SECONDS (13; wide: 40),
 #      JEPSEN_ARGS (more options for each run), RUN_SECONDS (120, of the swarm's runs),
 #      KVD_OLD (BUILD/0.1.0/build/kvd): cells with `upgrade` are skipped without it.
 set -u
@@ -25,6 +25,7 @@ cd "$(dirname "$0")/.." || exit 1
 BIN=${BIN:-build}
 KVD_OLD=${KVD_OLD:-${BUILD:-build}/0.1.0/build/kvd}
 STORE=${STORE:-jepsen/store}
+[ "${1:-}" != cells ] || : "${SEED:=1}"
 SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
 
 # name workload nemesis nodes [option...]

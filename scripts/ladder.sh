@@ -1,170 +1,224 @@
 #!/bin/bash
 # scripts/ladder.sh - runs one tier of the tests, stage by stage, and adds up the results.
 #
-#   ladder.sh check    before each commit: format, build, tidy, unit tests
-#   ladder.sh test     `make test`: the debug build and a sample of each kind of test
-#   ladder.sh longer   what .ci/run adds to `test`; it continues that table
-#   ladder.sh long     `make test-long`: what is too slow for CI
+#   ladder.sh check            before each commit: format, build, tidy, unit tests
+#   ladder.sh test             `make test`: the debug build and a sample of each kind of test
+#   ladder.sh ci [STAGE...]    .ci/run, or only these of its stages
+#   ladder.sh long [PART...]   `make test-long`, or only these of its parts
 #
-# A stage is a make target that appends its counts to $BUILD/ladder.tsv. A stage that fails
-# without counting anything, such as a build, counts as one failure. Stages have no time
-# limit: scripts/limit.sh stops a single test that hangs. The last line is the sum.
+# A stage is one call of make. If it fails without counting a test, as a build does, it
+# counts as one failure. The first failed stage ends the run, except in `long`. Stages have
+# no time limit: scripts/limit.sh stops a single test that hangs. The last line is the sum.
 #
-# Env: BUILD (build); WERROR (0 for `test`, else 1); SINCE (HEAD~50): CI lints, and tests
-#      the tests of, only what changed after this commit.
+# Env: BUILD (build); WERROR (0 for `test`, else 1); SEED, for `long` (drawn), which
+#      repeats a run. The other tiers have fixed seeds.
 set -u
 cd "$(dirname "$0")/.." || exit 1
-
 export BUILD=${BUILD:-build}
-ladder=$BUILD/ladder.tsv
-since=${SINCE:-HEAD~50}
-unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C SINCE
+unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C
 
-# stage NAME MAKE-ARGUMENTS...: a build, which counts no tests, gets a row for its time.
-stage() {
-  local name=$1 start=$SECONDS rows status failed=0
-  shift
-  rows=$(wc -l < "$ladder")
-  make --no-print-directory -j"$(nproc)" BUILD="$BUILD" LADDER="$ladder" STAGE="$name" "$@" < /dev/null
-  status=$?
-  tail -n +$((rows + 1)) "$ladder" | awk -F'\t' '$3 > 0 { f = 1 } END { exit !f }' && return 1
-  if [ $status -ne 0 ]; then
-    echo "== $name: failed (make $*: exit status $status)"
-    failed=1
-  elif [ "$(wc -l < "$ladder")" -gt "$rows" ]; then
-    return 0
-  fi
-  printf '%s\t0\t%d\t0\t%d\tmake %s\n' "$name" $failed $((SECONDS - start)) "$*" >> "$ladder"
-  return $failed
-}
-
-# background FUNCTION: runs its stages at the lowest priority, with a table and a log of
-# their own. They use the CPU time that tests with real processes leave idle, so they must
-# not depend on real time.
-declare -A lanes=()
-background() {
-  : > "$BUILD/$1.tsv"
-  set -m # A process group, so that all of it can be stopped.
-  (
-    renice -n 19 -p $BASHPID > /dev/null
-    ladder=$BUILD/$1.tsv "$1"
-  ) > "$BUILD/$1.log" 2>&1 &
-  lanes[$1]=-$!
-  set +m
-  trap 'kill -- "${lanes[@]}" 2> /dev/null' EXIT
-  trap 'exit 143' TERM INT HUP
-}
-
-# join FUNCTION: waits for it, prints its log and adds its table.
-join() {
-  echo "== waiting for the stages in $BUILD/$1.log"
-  wait "${lanes[$1]#-}"
-  unset "lanes[$1]"
-  grep -vE '^  (CC|AR|LD) ' "$BUILD/$1.log"
-  sed 's/\t/ \&\t/' "$BUILD/$1.tsv" >> "$ladder"
-}
-
-# changed PATH...: true also if git does not know the commit.
-changed() {
-  ! git diff --quiet "$since" -- "$@" 2> /dev/null
-}
-
-# Prints the table; its last line is the sum. Fails when something did or nothing ran.
-total() {
-  echo
-  awk -F'\t' '
-    BEGIN { printf "%-20s %8s %7s %8s %8s\n", "stage", "passed", "failed", "skipped", "seconds" }
-    { printf "%-20s %8d %7d %8d %8d\n", $1, $2, $3, $4, $5; p += $2; f += $3; s += $4 }
-    $1 ~ /&$/ { note = "&: ran in the background, beside other stages\n" }
-    $3 > 0 { which = which "failed in " $1 ": " $6 "\n" }
-    END {
-      if (p + f == 0) { print "nothing ran"; f = 1 }
-      printf "%s\n%s", note, which
-      printf "%d passed, %d failed, %d skipped\n", p, f, s
-      exit f > 0
-    }' "$ladder"
-}
+# ---- the tiers: stage NAME BUDGET MAKE-ARGUMENTS... ----
+#
+# BUDGET is in seconds on two idle cores, from a fresh clone; - is none. The budgets of `test`
+# add up to at most 6 minutes, and those of `ci` to at most 30.
 
 tier_check() {
-  stage format fmt-check
-  stage build all
-  stage tidy tidy
-  stage unit unit
+  stage format - fmt-check
+  stage build - all
+  stage tidy - tidy
+  stage unit - unit
 }
 
 tier_test() {
-  stage build MODE=debug all tests || return
-  stage tidy tidy-source
-  KV_TEST_SAMPLE=10 stage unit unit UNITS=quick
-  stage scenario scenario
-  stage sim sim SIM_SEEDS="${SIM_SEEDS:-200}" SIM_LMDB_SEEDS=10
-  stage e2e MODE=debug e2e T='020 030 045 050 190 196'
-  stage jepsen MODE=debug jepsen T='^partition-quick$$'
+  stage build 175 MODE=debug all tests
+  stage tidy-source 10 tidy-source
+  stage unit 105 unit UNITS=quick KV_TEST_SAMPLE=10
+  stage scenario 5 scenario
+  stage sim 30 sim SIM_SEEDS="${SIM_SEEDS:-200}" SIM_LMDB_SEEDS=10
+  stage e2e 20 MODE=debug e2e T='020 030 045 050 190 196'
+  stage jepsen 15 MODE=debug jepsen T='^partition-quick$$'
 }
 
-sanitizer_builds() {
-  stage build-asan MODE=asan all tests
-  stage build-tsan MODE=tsan unit-programs UNITS=quick
-  stage build-fuzz MODE=fuzz fuzzers
-}
-
-deterministic() {
-  stage mutants mutants-quick EVERY=4
-  stage format fmt-check
-  stage tidy-release tidy
-  LINT_SINCE=$since stage lint lint
-  ! changed tests/tidy .clang-tidy .shellcheckrc || stage selftest selftest
-  stage sim-long sim MODE=release SIM_FIRST=10001 SIM_SEEDS="${SIM_LONG_SEEDS:-100}" \
-    SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=50
-}
-
-tier_longer() {
-  stage build-release all released || return
-  background sanitizer_builds
-  background deterministic
-  stage unit-slow unit UNITS=slow
-  stage e2e-all e2e
-  stage jepsen-all jepsen
-  stage deb deb-test
-  stage debian-13 debian-test DEBIAN=13
-  join sanitizer_builds
+tier_ci() {
+  stage packages 90 deps-ci
+  stage format 30 fmt-check
+  stage lint 90 lint LINT=changed
+  stage build-release 120 all
+  stage tidy 20 tidy
+  test_beside_cluster
+  stage build-latest 50 released
+  stage e2e-release 300 e2e E2E=quick
+  stage jepsen-release 60 jepsen T='^(partition|groups-kill|power|member|reshard|secure-certs)$$'
   # With KV_PORTION all work is done in small steps (common/base/step_size.h).
-  KV_PORTION=1 stage sim-asan MODE=asan sim SIM_SEEDS=100
-  KV_PORTION=1 KV_TEST_SAMPLE=10 stage unit-asan MODE=asan unit UNITS=quick
-  KV_PORTION=1 stage scenario-asan MODE=asan scenario
-  KV_PORTION=3 KV_TEST_SAMPLE=10 stage unit-tsan MODE=tsan unit UNITS=quick
-  KV_PORTION=2 stage e2e-asan MODE=asan e2e T='0[3478]'
-  stage tools-asan MODE=asan e2e T='3[01] 4[126]'
-  stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-5}"
-  MUTANTS_SINCE=$since stage mutants-unit mutants-unit
-  join deterministic
-  [ ! -d "$BUILD/canary" ] || stage hermetic canary-check
+  stage build-asan 300 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
+  stage unit-asan 180 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
+  stage scenario-asan 10 MODE=asan scenario KV_PORTION=1
+  stage sim-asan 40 MODE=asan sim SIM_SEEDS=50 KV_PORTION=1
+  stage corpora-asan 10 MODE=asan fuzz-replay
+  stage e2e-asan 60 MODE=asan e2e T='020 030 045 050 080 190 196 300' KV_PORTION=2
+  stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
 }
 
+# Runs `make test` as in README.md: beside a cluster of `make up`, which must see no request,
+# and without network namespaces, which an ordinary user lacks.
+test_beside_cluster() {
+  if ! is_selected hermetic; then
+    tier_test
+    return
+  fi
+  trap 'tests/e2e/canary.sh stop' EXIT
+  only='' stage make-up 10 canary-start
+  # shellcheck disable=SC1091  # written just now
+  (. "$BUILD/canary/environment" && KV_TEST_NETNS=0 LADDER_OUTER=$table make test < /dev/null) || {
+    has_failure || record make-test 0 1 0 0 - "make test failed before its first stage"
+    finish
+  }
+  stage hermetic 5 canary-check
+  tests/e2e/canary.sh stop
+}
+
+# Each part takes at most 25 minutes from a fresh clone. tests/README.md says when to run it.
 tier_long() {
-  stage build all tests released || return
-  stage lint lint
-  stage selftest selftest
-  stage mutants-unit mutants-unit
-  stage mutants mutants-quick
-  stage sim-more sim SIM_FIRST=201 SIM_SEEDS=1300
-  SIM_ARGS=--reshard stage sim-reshard sim MODE=release SIM_SEEDS=5000 SIM_LMDB_SEEDS=10
-  stage sim-long sim MODE=release SIM_FIRST=20001 SIM_SEEDS=1000 SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=600
-  KV_PORTION=1 stage unit-asan MODE=asan unit
-  KV_PORTION=3 stage unit-tsan MODE=tsan unit
-  stage fuzz fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-60}"
-  stage debian-12 debian-test DEBIAN=12 FULL=1
-  stage debian-13 debian-test DEBIAN=13 FULL=1
+  if part readme; then
+    stage debian-13 - debian-test DEBIAN=13 FULL=1
+  fi
+  if part debian-12; then
+    stage debian-12 - debian-test DEBIAN=12 FULL=1 AS=root
+  fi
+  if part packages; then
+    stage deb - deb-test
+  fi
+  if part lint; then
+    stage lint - lint
+    stage selftest - selftest
+  fi
+  if part unit; then
+    stage unit - unit
+    stage unit-tsan - MODE=tsan unit KV_PORTION=3 KV_TEST_SAMPLE=10
+  fi
+  if part asan; then
+    stage unit-asan - MODE=asan unit KV_PORTION=1
+    stage sim-asan - MODE=asan sim SIM_FIRST="$SEED" SIM_SEEDS=100 KV_PORTION=1
+    stage e2e-asan - MODE=asan e2e T='0[3478] 3[01] 4[126]' KV_PORTION=2
+  fi
+  if part sim; then
+    stage sim - sim SIM_FIRST="$SEED" SIM_SEEDS=1000
+    stage sim-long - sim MODE=release SIM_FIRST="$SEED" SIM_SEEDS=1000 SIM_TIME=60s SIM_BLOCK=1000 SIM_LMDB_SEEDS=300
+  fi
+  if part sim-reshard; then
+    stage sim-reshard - sim MODE=release SIM_ARGS=--reshard SIM_FIRST="$SEED" SIM_SEEDS=2000 SIM_LMDB_SEEDS=10
+  fi
+  if part fuzz; then
+    stage fuzz - fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-30}"
+  fi
+  if part mutants-unit; then
+    stage build - MODE=debug tests
+    stage mutants-unit - mutants-unit
+  fi
+  if part mutants-sim; then
+    stage mutants-sim - mutants-quick
+  fi
+  if part processes; then
+    stage build-released - released KV_TEST_RELEASES="$releases"
+    stage e2e - e2e KV_TEST_LONG=1 KV_TEST_RELEASES="$releases"
+    stage jepsen - jepsen
+  fi
 }
 
-case ${1:-} in
-  check) : "${WERROR:=1}" ;;
-  test) : "${WERROR:=0}" && scripts/deps.sh test || exit 2 ;;
-  longer | long) : "${WERROR:=1}" && scripts/deps.sh ci old deb deb-test tools || exit 2 ;;
-  *) echo "usage: ladder.sh check|test|longer|long" >&2 && exit 2 ;;
+# ---- running them ----
+
+# is_selected NAME: was this stage or part asked for? While listing, it prints NAME instead.
+is_selected() {
+  [ -z "$listing" ] || { echo "$1" && return 1; }
+  [[ -z $only || " $only " == *" $1 "* ]]
+}
+
+part() {
+  is_selected "$1" && current_part=$1
+}
+
+# record NAME PASSED FAILED SKIPPED SECONDS BUDGET WHAT-FAILED
+record() {
+  (IFS=$'\t' && echo "$*") >> "$table"
+}
+
+has_failure() {
+  awk -F'\t' '$3 > 0 { found = 1 } END { exit !found }' "$table"
+}
+
+stage() {
+  local name=$1 budget=$2 start=$SECONDS counts=$BUILD/stage.$$.tsv status passed failed skipped which
+  shift 2
+  [ -n "$current_part" ] || is_selected "$name" || return 0
+  : > "$counts"
+  make --no-print-directory -j"$(nproc)" BUILD="$BUILD" LADDER="$counts" STAGE="$name" "$@" < /dev/null
+  status=$?
+  read -r passed failed skipped which < <(awk -F'\t' '
+    { passed += $2; failed += $3; skipped += $4; which = which " " $6 }
+    END { print passed + 0, failed + 0, skipped + 0, which }' "$counts")
+  rm "$counts"
+  if [ $status -ne 0 ] && [ "$failed" -eq 0 ]; then
+    failed=1 which="make $*: exit status $status"
+  fi
+  record "${current_part:+$current_part/}$name" "$passed" "$failed" "$skipped" $((SECONDS - start)) "$budget" "$which"
+  [ "$failed" -eq 0 ] || [ "$tier" = long ] || finish
+}
+
+# Prints the table, whose last line is the sum, and exits. Inside CI, `make test` only exits.
+finish() {
+  if [ -n "$outer" ]; then
+    ! has_failure
+    exit
+  fi
+  echo
+  awk -F'\t' -v tier="$tier" -v only="$only" -v seed="${SEED:-}" '
+    BEGIN { format = "%-26s %7s %7s %8s %8s %7s%s\n"; printf format, "stage", "passed", "failed", "skipped", "seconds", "budget", "" }
+    {
+      printf format, $1, $2, $3, $4, $5, $6, ($6 != "-" && $5 > $6 ? "  over budget" : "")
+      passed += $2; failed += $3; skipped += $4; seconds += $5
+    }
+    $3 > 0 {
+      which = which "failed in " $1 ": " $7 "\n"
+      sub(/\/.*/, "", $1)
+      sub(/^make-.*/, "hermetic", $1)
+      if (tier == "ci") which = which "repeat it with: .ci/run " $1 "\n"
+      if (tier == "long") which = which "repeat it with: make test-long PART=" $1 " SEED=" seed "\n"
+    }
+    END {
+      if (passed + failed == 0 && only == "") { which = "nothing ran\n"; failed = 1 }
+      printf "\n%d min %d s in all\n%s", seconds / 60, seconds % 60, which
+      printf "%d passed, %d failed, %d skipped\n", passed, failed, skipped
+      exit failed > 0
+    }' "$table"
+  exit
+}
+
+tier=${1:-} only=${*:2} listing='' current_part='' outer=${LADDER_OUTER:-}
+table=${outer:-$BUILD/ladder.tsv}
+unset LADDER_OUTER
+case $tier/$only in
+  check/ | ci/* | long/*) export WERROR=${WERROR:-1} ;;
+  test/) export WERROR=${WERROR:-0} ;;
+  *) echo "usage: ladder.sh check | test | ci [STAGE...] | long [PART...]" >&2 && exit 2 ;;
 esac
-export WERROR
-mkdir -p "$BUILD" && touch "$ladder" || exit 1
-[ "$1" = longer ] || : > "$ladder"
-"tier_$1"
-total
+for name in $only; do
+  names=$(listing=1 "tier_$tier" | paste -sd ' ')
+  [[ " $names " == *" $name "* ]] || { echo "$name is not one of: $names" >&2 && exit 2; }
+done
+
+if [ "$tier" = long ]; then
+  export SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
+  [[ $SEED =~ ^[1-9][0-9]{0,9}$ ]] || { echo "SEED=$SEED is not a positive number of up to ten digits" >&2 && exit 2; }
+  export KV_TEST_SEED=$SEED
+  echo "SEED=$SEED"
+  releases=$(tests/e2e/released.sh list | paste -sd ' ')
+  scripts/deps.sh ci old tools || exit 2
+else
+  unset SEED KV_TEST_SEED KV_TEST_LONG KV_TEST_RELEASES
+  [ "$tier" != test ] || scripts/deps.sh test || exit 2
+fi
+trap 'exit 143' TERM INT HUP
+mkdir -p "$BUILD" || exit 1
+[ -n "$outer" ] || : > "$table"
+"tier_$tier"
+finish

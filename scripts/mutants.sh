@@ -12,8 +12,6 @@
 # one copy, so that each test is run once without a bug.
 #
 # Env: BUILD (build): its debug objects are copied, so that little is built again.
-#      MUTANTS_SINCE, a commit: only new bugs, bugs that no longer apply, and bugs whose
-#      file or test changed after that commit (scripts/changed.py).
 set -u
 list=tests/mutants.tsv
 work=$(mktemp -d)
@@ -28,22 +26,6 @@ trap finish EXIT
 trap 'exit 143' TERM INT HUP
 
 mapfile -t rows < <(grep -v '^#' "$list" | awk -F'\t' -v want=" $* " 'NF >= 4 && (want == "  " || index(want, " " $1 " "))')
-if [ -n "${MUTANTS_SINCE:-}" ] && changes=$(scripts/changed.py "$MUTANTS_SINCE"); then
-  old_names=$(git show "$MUTANTS_SINCE:$list" | cut -f 1)
-  mapfile -t rows < <(for row in "${rows[@]}"; do
-    IFS=$'\t' read -r name file expression test _ <<< "$row"
-    test=${test#scenario } stem=${test##*/}
-    # A test is a directory (raft) or one file in it (server/watch, server/test_watch).
-    if grep -qE "^($file$|tests/(scenarios/)?$test/|tests/${test%/*}/test_${stem#test_}\.c$)" <<< "$changes" ||
-      ! grep -qxF -e "$name" <<< "$old_names" || sed -E "$expression" "$file" | cmp -s - "$file"; then
-      echo "$row"
-    fi
-  done)
-  if [ ${#rows[@]} -eq 0 ]; then
-    printf '1..1\nok 1 # SKIP no file with a planted bug, and none of their tests, has changed\n'
-    exit 0
-  fi
-fi
 echo "1..${#rows[@]}"
 [ ${#rows[@]} -gt 0 ] || exit 1
 

@@ -117,7 +117,7 @@ echo "== $name"
 start=$(date +%s)
 if [ $# -gt 0 ]; then
   export RUNG_DIR=$dir RUNG_OUT=$out RUNG_TIME=$limit
-  printf '%s\0' "$@" | xargs -0 -P "$jobs" -n 1 --process-slot-var=RUNG_SLOT "$0" --one
+  printf '%s\0' "$@" | xargs -0 -P "$jobs" -n 1 "$0" --one
 fi
 spent=$(($(date +%s) - start))
 read -r ok bad skip n <<< "$(cat "$dir"/*.count 2> /dev/null |

@@ -1,9 +1,9 @@
 #!/bin/bash
 # scripts/sim.sh - runs the simulator over many seeds and reports as TAP.
 #
-# Seeds SIM_FIRST .. SIM_FIRST+SIM_SEEDS-1 in blocks, then the seed of the commit, then
-# one seed twice: both runs must print the same bytes. A block that fails prints what
-# was violated and the command that repeats it.
+# Seeds SIM_FIRST .. SIM_FIRST+SIM_SEEDS-1 in blocks, then one seed twice: both runs
+# must print the same bytes. A block that fails prints what was violated and the
+# command that repeats it.
 # Env: KVSIM (build/kvsim), SIM_FIRST (1), SIM_SEEDS (300), SIM_TIME (20s), SIM_ARGS,
 # SIM_JOBS (processes at a time; all processors), SIM_BLOCK (seeds in one run, 50; 1000 of
 # 60 s must also make everything happen that a run can).
@@ -41,17 +41,14 @@ say() {
   fi
 }
 
-commit=$(git rev-parse --short=7 HEAD 2> /dev/null) || commit=0
 last=$((first + seeds - 1))
-echo "1..$(((seeds + block - 1) / block + 2))"
+echo "1..$(((seeds + block - 1) / block + 1))"
 for ((from = first; from <= last; from += block)); do
   to=$((from + block - 1))
   [ "$to" -gt "$last" ] && to=$last
   run "$from..$to" "$work/out" --quiet --jobs "$jobs"
   say $? "seeds $from to $to" "$work/out" "$from..$to"
 done
-run $((16#$commit)) "$work/out" --quiet
-say $? "the commit's seed $((16#$commit))" "$work/out" $((16#$commit))
 run "$first" "$work/a" --quiet --trace
 run "$first" "$work/b" --quiet --trace
 cmp -s "$work/a" "$work/b" && [ "$(wc -l < "$work/a")" -gt 200 ]

@@ -8,10 +8,10 @@ tidy: $(PRODUCT) $(LIBJEPSEN) ## check includes, layers, the purity of raft/, ba
 
 tidy-source: ## run the checks of tidy that need no release build
 	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes text size head readmes paths' \
-	  'tests/tidy/tidy.sh memory banned mirror scripts'
+	  'tests/tidy/tidy.sh memory banned mirror scripts waits mutants'
 
 selftest: $(LIBRAFT) ## plant one violation of each rule and check that tidy finds it
-	@BIN='$(O)' $(RUNG) -n selftest -t 3600 -j 1 tests/tidy/selftest.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n selftest -t 3600 -j 1 tests/tidy/selftest.sh
 
 fmt: ## format all C files in place
 	@clang-format-14 -i $(C_FILES)
@@ -19,8 +19,9 @@ fmt: ## format all C files in place
 fmt-check: ## list the C files that are not formatted
 	@$(RUNG) -n format -t 3600 -j 1 tests/tidy/format.sh
 
-lint: ## run shellcheck on all scripts, clang-tidy on all C files and mypy
-	@LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh
+lint: ## run the linters on all files; LINT=changed: on those changed since the latest release
+	@BUILD='$(BUILD)' LINT_SINCE='$(if $(filter changed,$(LINT)),$(shell tests/e2e/released.sh commit))' \
+	  LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh
 
 check: ## run the checks for each commit: format, tidy, build and unit tests
 	@BUILD='$(BUILD)' scripts/ladder.sh check
@@ -28,10 +29,10 @@ check: ## run the checks for each commit: format, tidy, build and unit tests
 test: ## install missing packages and run the quick tests (about 6 minutes on two cores)
 	@BUILD='$(BUILD)' scripts/ladder.sh test
 
-test-long: ## run the tests that are too slow for CI, before a release
-	@BUILD='$(BUILD)' scripts/ladder.sh long
+test-long: ## run the tests that are too slow for CI; PART=name runs one part (tests/README.md)
+	@BUILD='$(BUILD)' scripts/ladder.sh long $(PART)
 
-ci: ## run .ci/run: make test and the longer stages (tests/README.md)
+ci: ## run .ci/run: lint, make test and the longer stages (tests/README.md)
 	@BUILD='$(BUILD)' .ci/run
 
 .PHONY: docs stats

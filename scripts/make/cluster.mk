@@ -3,8 +3,11 @@
 CLUSTER = BIN='$(O)' NODES='$(NODES)' NODES_ORIGIN='$(origin NODES)' NGROUPS='$(NGROUPS)' \
   NGROUPS_ORIGIN='$(origin NGROUPS)' PORT_BASE='$(PORT_BASE)' PORT_BASE_ORIGIN='$(origin PORT_BASE)' \
   SECURE='$(SECURE)' LEAD='$(LEAD)' REPLICAS='$(REPLICAS)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
-.PHONY: deps deps-build deps-bench up down wipe
+.PHONY: deps deps-ci deps-build deps-bench up down wipe
 deps: ## install the Debian packages and tools for building and for all tests
+	@BUILD='$(BUILD)' scripts/deps.sh ci old deb deb-test tools
+
+deps-ci:
 	@BUILD='$(BUILD)' scripts/deps.sh ci tools
 
 deps-build:

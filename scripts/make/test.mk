@@ -72,14 +72,18 @@ ifeq ($(MODE)$(T),tsan)
     $(filter-out $(UNIT_ONE_THREAD) \
       $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
 endif
-# `make test` runs UNITS=quick. UNITS=slow adds what that lacks: the tests that start real
-# nodes, and the storage sweeps in full.
+# `make test` runs UNITS=quick, which lacks the tests that start real nodes. CI runs
+# UNITS=sanitized. ASan then leaves out the programs that only repeat a search or a model,
+# and TSan takes only the code in which kvd starts threads.
 UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
-UNIT_SWEEPS := $(addprefix tests/storage/test_,crash.c damage.c fault.c)
-ifeq ($(UNITS),quick)
+UNIT_SEARCHES := %_model.c %/test_random.c %/test_linear_search.c %/test_quorum_rule.c
+ifneq ($(filter quick sanitized,$(UNITS)),)
   UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
-else ifeq ($(UNITS),slow)
-  UNIT_SRC := $(filter $(UNIT_NODES) $(UNIT_SWEEPS),$(UNIT_SRC))
+endif
+ifeq ($(UNITS)-$(MODE),sanitized-asan)
+  UNIT_SRC := $(filter-out $(UNIT_SEARCHES),$(UNIT_SRC))
+else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
+  UNIT_SRC := $(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
@@ -88,9 +92,9 @@ SCENARIO_BIN := $(patsubst %.c,$(O)/%,$(filter $(IS_SCENARIO),$(T_SRC)))
 
 # One more than there are processors: tests with real nodes wait for most of their time.
 JOBS_WAITING := $(shell echo $$(($(JOBS) + 1)))
-# Ten scripts have ports of their own (tests/e2e/lib.sh).
-JOBS_E2E := $(shell echo $$(($(JOBS) < 10 ? $(JOBS) + 1 : 10)))
-RUNG := LADDER='$(or $(LADDER),$(BUILD)/ladder.tsv)' JOBS='$(JOBS)' CASE='$(C)' scripts/rung.sh -o '$(O)'
+# End-to-end scripts wait even more.
+JOBS_E2E := $(shell echo $$(($(JOBS) < 8 ? 3 * $(JOBS) : 24)))
+RUNG := LADDER='$(LADDER)' JOBS='$(JOBS)' CASE='$(C)' scripts/rung.sh -o '$(O)'
 # The name of a stage; scripts/ladder.sh passes its own as STAGE.
 in_mode = $(or $(STAGE),$(if $(filter release debug,$(MODE)),$(1),$(1)-$(MODE)))
 
@@ -149,14 +153,24 @@ endif
 
 FUZZ_SRC := $(wildcard tests/fuzz/fuzz_*.c)
 FUZZ_BIN := $(patsubst %.c,$(O)/%,$(FUZZ_SRC))
+# tests/fuzz/replay_NAME is the target of fuzz_NAME without libFuzzer, for any mode.
+REPLAY_BIN := $(patsubst tests/fuzz/fuzz_%.c,$(O)/tests/fuzz/replay_%,$(FUZZ_SRC))
+fuzz_programs = $(O)/tests/fuzz/fuzz_$(1) $(O)/tests/fuzz/replay_$(1)
 define fuzz_rule
-$(O)/$(1:.c=): $(O)/$(1:.c=.o) $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LIBCLIENT)) $(LIBTEST) $(LIBJEPSEN) $(PRODUCT)
-	$$(call link,-fsanitize=fuzzer $(PRODUCT_LIBS) -lm)
+$(call fuzz_programs,$(1)): $(O)/tests/fuzz/fuzz_$(1).o $(if $(findstring kvctl,$(1)),$(KVCTL_PARTS) $(LIBCLIENT)) \
+  $(LIBTEST) $(LIBJEPSEN) $(PRODUCT)
+	$$(call link,$$(if $$(filter fuzz_%,$$(@F)),-fsanitize=fuzzer) $(PRODUCT_LIBS) -lm)
 endef
-$(foreach f,$(FUZZ_SRC),$(eval $(call fuzz_rule,$(f))))
-$(O)/tests/fuzz/fuzz_eval: $(call obj,tests/lib/eval_fixture.c)
-$(O)/tests/fuzz/fuzz_http: $(call obj,tests/lib/uv_fixture_node.c)
-.PHONY: fuzz fuzzers
+$(foreach f,$(FUZZ_SRC:tests/fuzz/fuzz_%.c=%),$(eval $(call fuzz_rule,$(f))))
+$(REPLAY_BIN): $(call obj,tests/fuzz/replay.c)
+$(call fuzz_programs,eval): $(call obj,tests/lib/eval_fixture.c)
+$(call fuzz_programs,http): $(call obj,tests/lib/uv_fixture_node.c)
+.PHONY: fuzz fuzzers fuzz-replay fuzz-replays
+fuzz-replays: $(REPLAY_BIN)
+fuzz-replay: $(REPLAY_BIN) ## run each fuzz target on its stored corpus only; CI uses MODE=asan
+	@$(RUNG) -n $(call in_mode,corpora) \
+	  $(foreach f,$(REPLAY_BIN),'$(f) $(f:$(O)/tests/fuzz/replay_%=tests/fuzz/corpus/%)/*')
+
 ifeq ($(MODE),fuzz)
 fuzzers: $(FUZZ_BIN)
 fuzz: $(FUZZ_BIN) ## run each fuzzer for FUZZ_SECONDS over its corpus (T=name picks one)
@@ -169,15 +183,21 @@ fuzz fuzzers:
 endif
 
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
-E2E_LONG := tests/e2e/010_% tests/e2e/150_%
-.PHONY: e2e released canary-check
+# CI runs E2E=quick, which leaves out the tests of the benchmark tools and of the test runner.
+ifeq ($(E2E),quick)
+  E2E_SRC := $(filter-out $(patsubst %,tests/e2e/%,170_% 270_%),$(E2E_SRC))
+endif
+.PHONY: e2e released canary-start canary-check
 e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number)
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
-	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) \
-	  $(filter $(E2E_LONG),$(E2E_SRC)) $(filter-out $(E2E_LONG),$(E2E_SRC))
+	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) $(E2E_SRC)
 
-released: ## build the released versions from the git history, for the mixed-version tests
-	@for v in 0.1.0 0.2.0; do BUILD='$(BUILD)' tests/e2e/released.sh build $$v || [ $$? -eq 77 ] || exit 1; done
+released: ## build the latest release, or those in KV_TEST_RELEASES, for the mixed-version tests
+	@for v in $(or $(KV_TEST_RELEASES),$$(tests/e2e/released.sh list | tail -n 1)); do \
+	  BUILD='$(BUILD)' tests/e2e/released.sh build $$v || [ $$? -eq 77 ] || exit 1; done
+
+canary-start:
+	@BUILD='$(BUILD)' tests/e2e/canary.sh start
 
 canary-check:
 	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'

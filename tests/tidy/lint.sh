@@ -1,42 +1,60 @@
 #!/bin/bash
-# tests/tidy/lint.sh - runs shellcheck, clang-tidy and mypy, and prints TAP.
+# tests/tidy/lint.sh - runs each language's linter, and prints TAP.
 #
-# .shellcheckrc and .clang-tidy say which checks are on. Headers are seen through the
-# C files that include them.
+# .shellcheckrc, .clang-tidy and tests/tidy/eslint.config.js say which checks are on. Python
+# outside tests/ must also pass mypy --strict.
 # Env: LINT_FLAGS, the compiler's flags, quoted for a shell; TIDY_ROOT (.), the tree;
-#      LINT_SINCE, a commit: only the C files that scripts/changed.py prints for it.
+#      LINT_SINCE, a commit: only the files that differ from it, if git knows the commit;
+#      BUILD (build), whose tools/ has ESLint.
 set -u
+here=$(cd "$(dirname "$0")" && pwd)
+export NODE_PATH
+NODE_PATH=$(realpath -m "${BUILD:-build}/tools/npm/node_modules")
+PATH=$PATH:$NODE_PATH/.bin
 cd "${TIDY_ROOT:-.}" || exit 1
-failed=0
 
-# lint NUMBER TOOL FILES-AT-ONCE ARGUMENTS...: TOOL over the files that stdin names.
+# Runs clang-tidy on a file, unless it has passed before with the same input: the linter's
+# version and settings, the file, and every header that it includes.
+clang_tidy_cached() {
+  local file=$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/kvd-lint key
+  eval "set -- ${LINT_FLAGS:-}"
+  key=$({ clang-tidy --version && echo "$@" && cat .clang-tidy "$file" && clang -E -C -dD "$@" "$file"; } 2>&1 | sha256sum)
+  key=${key%% *}
+  [ ! -e "$cache/$key" ] || return 0
+  # Its standard error only counts the warnings in system headers.
+  clang-tidy --quiet "$file" -- "$@" 2> /dev/null || return 1
+  { mkdir -p "$cache" && : > "$cache/$key"; } 2> /dev/null || true
+}
+export -f clang_tidy_cached
+
+files=$(find .ci common raft rpc storage server client jepsen tests scripts ops debian docs -type f 2> /dev/null | sort)
+if [ -n "${LINT_SINCE:-}" ] && changed=$(git diff --name-only "$LINT_SINCE" -- && git ls-files --others --exclude-standard); then
+  files=$(grep -xFf <(echo "$changed") <<< "$files")
+fi
+
+n=0
+failed=0
+# lint TOOL PATTERN FILES-AT-ONCE COMMAND...: runs COMMAND on the files that match PATTERN.
 lint() {
-  local n=$1 tool=$2 some=$3
+  local tool=$1 some=$3 matching
+  mapfile -t matching < <(grep -P "$2" <<< "$files")
   shift 3
+  n=$((n + 1))
   if ! command -v "$tool" > /dev/null; then
-    echo "ok $n # SKIP $tool is not installed"
-  elif xargs -r -n "$some" -P "$(nproc)" sh -c "$*" "$tool"; then
-    echo "ok $n - $tool"
+    echo "not ok $n - $tool is not installed; run: make deps"
+    failed=1
+  elif [ ${#matching[@]} -eq 0 ] || printf '%s\0' "${matching[@]}" | xargs -0 -n "$some" -P "$(nproc)" "$@"; then
+    echo "ok $n - $tool: ${#matching[@]} files"
   else
     echo "not ok $n - $tool"
     failed=1
   fi
 }
 
-# rival_etcd.c wants a library that only `make bench-versus` needs.
-c_files() {
-  if [ -z "${LINT_SINCE:-}" ] || ! scripts/changed.py "$LINT_SINCE"; then
-    find common raft rpc storage server client jepsen tests -name '*.c'
-  fi | grep '\.c$' | grep -v '/rival_etcd\.c$'
-}
-
-echo "1..3"
-lint 1 shellcheck 20 'exec "$0" -f gcc "$@"' \
-  < <(find scripts tests .ci ops debian docs -name '*.sh' -o -path .ci/run -o -name 'kvd.p*inst' -o -name 'kvd.p*rm' 2> /dev/null)
-# What it says on stderr is a count of warnings in system headers.
-lint 2 clang-tidy 4 'exec "$0" --quiet "$@" --' "${LINT_FLAGS:-}" '2> /dev/null' \
-  < <(c_files)
-# Python files with type annotations must have them everywhere.
-lint 3 mypy 100 'exec "$0" --strict --cache-dir=/dev/null --no-error-summary "$@"' \
-  < <(grep -rlE --include='*.py' '^def .* -> ' ops scripts docs 2> /dev/null)
+echo "1..5"
+lint shellcheck '\.sh$|^\.ci/run$|^debian/.*\.p(re|ost)(inst|rm)$' 10 shellcheck -f gcc
+lint clang-tidy '\.[ch]$' 1 bash -c 'clang_tidy_cached "$0"'
+lint pyflakes3 '\.py$' 100 pyflakes3
+lint mypy '^(?!tests/).*\.py$' 100 env MYPYPATH=scripts mypy --strict --cache-dir=/dev/null --no-error-summary
+lint eslint '\.[cm]?js$' 100 eslint --config "$here/eslint.config.js"
 exit $failed

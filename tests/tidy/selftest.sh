@@ -76,7 +76,6 @@ plant_call() {
     TIDY_ROOT=$work/calls BIN=$work/calls "$here/tidy.sh" layers
 }
 
-echo "1..68"
 fresh
 touch "$work/tree/raft/README.md" "$work/tree/tests/README.md"
 plant includes raft/zz.c '#include "storage/store.h"\n' 'may not include' 'the core looks up to storage'
@@ -153,34 +152,53 @@ plant paths raft/zz/README.md 'see `raft/nothing.c`\n' 'does not exist' 'a READM
 spare paths raft/zz/README.md 'see `raft/raft.h`, `raft/zz/README.md` and `tests/zz_<file>.c`\n' 'paths that exist, and patterns'
 plant mirror rpc/zz.c 'int x;\n' 'has no tests/rpc/test_zz.c' 'a source without a test'
 plant scripts scripts/zz.sh '#!/bin/bash\n# something\nif\n' '(executable|parse|say)' 'a script without its name'
+plant waits tests/e2e/999_zz.sh 'within 5 test -e x\n' 'must' 'a wait whose timeout is discarded'
+spare waits tests/e2e/999_zz.sh 'must within 5 test -e x\nwithin 5 test -e x || exit\n' 'waits whose timeout counts'
+plant mutants tests/mutants.tsv 'zz\traft/raft.h\ts/no such text//\traft\tnothing\n' 'changes nothing' 'an edit that does not apply'
 mkdir -p "$work/tree/tests/zz"
 tidy readmes | grep -q '^tests/zz:'
 say $? "readmes: a test folder that tests/README.md does not list"
 "$tree/scripts/mistakes.py" > "$work/out"
 say $? "mutate: the mistakes that it makes in a little text$(sed 's/^/; /' "$work/out" | tr -d '\n')"
 
-mkdir "$work/git"
-(
-  cd "$work/git" && git init -q || exit
-  echo 'int f(int a, int b) { return g("x", a) + b; }' | tee renamed.c swapped.c number.c > type.c
-  git add . && git -c user.name=test -c user.email=test@example.org commit -q -m first
-  echo 'int h(int c, int b) { /* A comment. */ return g("y" "z", c) + b; }' > renamed.c
-  sed -i 's/a) + b/b) + a/' swapped.c && sed -i 's/+ b/+ 1/' number.c && sed -i 's/int/char/g' type.c
-  [ "$("$tree/scripts/changed.py" HEAD | xargs)" = "number.c swapped.c type.c" ]
-)
-say $? "changed.py: prints changed code, but not changed names, strings or comments"
-
-# lint says what it finds on a line of its own, and then `not ok`.
+# Each linter names the file on a line of its own, and then comes `not ok`.
 rm -rf "$work/tree"
-mkdir -p "$work/tree/raft" "$work/tree/scripts"
+mkdir -p "$work/tree/"{raft,scripts,tests}
 cp "$tree/.clang-tidy" "$tree/.shellcheckrc" "$work/tree"
-printf 'int zz(void);\nint zz(void)\n{\n    int *p = 0;\n\n    return *p;\n}\n' > "$work/tree/raft/zz.c"
-printf '#!/bin/bash\nrm -- $1\n' > "$work/tree/scripts/zz.sh"
-TIDY_ROOT=$work/tree "$here/lint.sh" > "$work/out" 2> /dev/null
+build=$(realpath -m "${BUILD:-build}")
+cd "$work/tree" || exit 1
+lint() { BUILD=$build XDG_CACHE_HOME=$work/cache "$here/lint.sh" > "$work/out" 2>&1; }
+finds() { grep -q "$1" "$work/out" && grep -q "^not ok . - $2" "$work/out"; }
+
+printf '#define ZZ_POINTER (&value)\n' > raft/zz.h
+printf '#include "zz.h"\nint zz(int value)\n{\n    int *p = ZZ_POINTER;\n\n    return *p;\n}\n' > raft/zz.c
+lint && [ -n "$(ls "$work/cache/kvd-lint")" ]
+say $? "lint: clean files pass and are cached"
+printf '#define ZZ_POINTER 0\n' > raft/zz.h
+printf 'static inline int zy(int a)\n{\n    if (a)\n        return 1;\n    return 0;\n}\n' > raft/zy.h
+printf '#!/bin/bash\nrm -- $1\n' > scripts/zz.sh
+printf 'def zz(a):\n    return a\n' > scripts/zz.py
+echo 'print(missing)' > tests/zz.py
+echo 'missing();' > tests/zz.js
+lint
 say $((! $?)) "lint: its exit status"
-grep -q '^scripts/zz.sh:2:.*SC2086' "$work/out" && grep -q '^not ok 1' "$work/out"
+finds '^scripts/zz.sh:2:.*SC2086' shellcheck
 say $? "lint: a word that is not quoted"
-grep -q 'raft/zz.c:6:.*NullDereference' "$work/out" && grep -q '^not ok 2' "$work/out"
-say $? "lint: a null pointer that is read"
-[ $n -eq 68 ] || echo "# planned 68, did $n"
+finds 'raft/zz.c:6:.*NullDereference' clang-tidy
+say $? "lint: a cached file reads a null pointer after its header has changed"
+finds 'raft/zy.h:3:.*braces' clang-tidy
+say $? "lint: a header that nothing includes"
+finds '^scripts/zz.py:1:.*no-untyped-def' mypy
+say $? "lint: Python without type annotations"
+finds '^tests/zz.py:1:.*missing' pyflakes3
+say $? "lint: an undefined name in Python"
+finds 'no-undef' eslint
+say $? "lint: an undefined name in JavaScript"
+
+commit() { git add . && git -c user.name=test -c user.email=test@example.org commit -q -m "$1"; }
+git init -q && commit released && cp scripts/zz.sh scripts/committed.sh && commit later && cp scripts/zz.sh scripts/untracked.sh
+LINT_SINCE=HEAD~1 lint
+[ "$(sed -n 's/:2:.*SC2086.*//p' "$work/out" | xargs)" = "scripts/committed.sh scripts/untracked.sh" ]
+say $? "lint: LINT_SINCE selects the committed and the untracked changes"
+echo "1..$n"
 exit $failed

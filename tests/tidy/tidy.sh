@@ -230,7 +230,21 @@ check_scripts() { # scripts are executable, say what they are, and pass bash -n
   done
 }
 
-all="includes layers purity base memory banned text size head globals release bugs readmes paths mirror scripts"
+check_waits() { # no end-to-end script discards the timeout of a wait
+  grep -nE '^(within|load_goes_on)\b' /dev/null tests/e2e/[0-9]*.sh | grep -vF '||' |
+    sed -E 's/^([^:]*:[0-9]*):.*/\1: a timeout here goes unnoticed, put `must` in front/'
+}
+
+check_mutants() { # each edit of tests/mutants.tsv still changes its file
+  local line name file expression
+  grep -nv '^#' tests/mutants.tsv | sed 's/:/\t/' | while IFS=$'\t' read -r line name file expression _; do
+    [ -n "$name" ] || continue
+    sed -E "$expression" "$file" > "$work/mutant" && ! cmp -s "$work/mutant" "$file" ||
+      echo "tests/mutants.tsv:$line: $name changes nothing in $file"
+  done
+}
+
+all="includes layers purity base memory banned text size head globals release bugs readmes paths mirror scripts waits mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0
