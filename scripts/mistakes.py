@@ -5,13 +5,31 @@
 #
 # What it knows of C is enough for files that clang-format has formatted.
 import bisect
-import collections
 import re
 import sys
+from collections.abc import Iterator
+from typing import NamedTuple
+
+Ends = dict[int, int]  # The offset of each opening bracket, and that of its closing bracket.
+Swap = tuple[int, int, int, int]  # Start and end of an argument, then of the argument before it.
+Edit = tuple[str, int, int, str | Swap]  # Kind, start, end, replacement.
+
 
 # put replaces text[start:end]; old and new are the whole lines around it. Its statement
 # begins in the line `probe`, the first one of its function in `entry`.
-Place = collections.namedtuple("Place", "file function line kind old new start end put probe entry")
+class Place(NamedTuple):
+    file: str
+    function: str
+    line: int
+    kind: str
+    old: str
+    new: str
+    start: int
+    end: int
+    put: str
+    probe: int
+    entry: int
+
 
 LEXEMES = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])*\'|^[ \t]*#(?:\\\n|[^\n])*', re.S | re.M)
 APART = re.compile(r"\b(KV_ASSERT\w*|_Static_assert|KV_UNREACHABLE|KV_FAILPOINT\w*|KV_BUG|pthread_mutex_(?:init|destroy)"
@@ -29,7 +47,7 @@ IS_ZERO = re.compile(r"\s[!=]= 0\b")
 TURNED = {"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "=="}
 
 
-def blank(match):
+def blank(match: re.Match[str]) -> str:
     """The same length without meaning: strings stay one word, the rest becomes blanks."""
     text = match.group()
     if text[0] in "\"'":
@@ -37,7 +55,7 @@ def blank(match):
     return re.sub(r"[^\n]", " ", text)
 
 
-def pairs(code):
+def pairs(code: str) -> Ends:
     """Maps each opening bracket to its closing one."""
     ends, stack = {}, []
     for match in re.finditer(r"[][(){}]", code):
@@ -48,7 +66,7 @@ def pairs(code):
     return ends
 
 
-def split(code, ends, start, end, separator):
+def split(code: str, ends: Ends, start: int, end: int, separator: re.Pattern[str]) -> Iterator[tuple[int, int]]:
     """Yields the parts between separators that are in no inner brackets, without blanks."""
     at = first = start
     while at <= end:
@@ -61,7 +79,7 @@ def split(code, ends, start, end, separator):
             at = ends.get(at, at) + 1
 
 
-def statements(code, ends, at, end, level=0):
+def statements(code: str, ends: Ends, at: int, end: int, level: int = 0) -> Iterator[tuple[int, str, int, int]]:
     """Yields (level, word, start, end): a head as `if (...)` with its word, others with ''."""
     while at < end:
         if code[at].isspace():
@@ -82,18 +100,18 @@ def statements(code, ends, at, end, level=0):
             at += 1
 
 
-def functions(code, ends):
+def functions(code: str, ends: Ends) -> Iterator[tuple[str, bool, int, int]]:
     """Yields (name, returns nothing, start, end) of each function's body."""
     at = 0
     while (at := code.find("{", at)) >= 0:
         head = code[max(code.rfind(";", 0, at), code.rfind("}", 0, at)) + 1 : at]
         if head.rstrip().endswith(")"):
             name = re.search(r"\b([a-z]\w*)\(", re.sub(r"__attribute__\(\(.*?\)\)", "", head))
-            yield name and name.group(1), re.match(r"\s*(?:\w+\s+)*?void\s+\w+\(", head) is not None, at + 1, ends[at]
+            yield name.group(1) if name else "", re.match(r"\s*(?:\w+\s+)*?void\s+\w+\(", head) is not None, at + 1, ends[at]
         at = ends[at] + 1
 
 
-def edits_of_statements(code, ends, void, start, end):
+def edits_of_statements(code: str, ends: Ends, void: bool, start: int, end: int) -> Iterator[Edit]:
     """Yields (kind, start, end, new text) for conditions, left out statements and early ends."""
     for level, word, a, b in statements(code, ends, start, end):
         text = code[a:b]
@@ -109,13 +127,13 @@ def edits_of_statements(code, ends, void, start, end):
             yield "return", a, a, "return; "
 
 
-def asks_equality(code, ends, call):
+def asks_equality(code: str, ends: Ends, call: re.Match[str]) -> bool:
     """Whether a call says if its first two arguments are equal: then their order does not matter."""
     compares = re.fullmatch(r"(?:str|strn|mem)cmp\(|kv_bytes_compare\(", call.group())
     return call.group() == "kv_bytes_equal(" or bool(compares and IS_ZERO.match(code, ends[call.end() - 1] + 1))
 
 
-def edits_of_words(code, ends, start, end):
+def edits_of_words(code: str, ends: Ends, start: int, end: int) -> Iterator[Edit]:
     """Yields (kind, start, end, new text) for bounds, comparisons and arguments."""
     for match in COMPARE.finditer(code, start, end):
         yield "bound", *match.span(), TURNED[match.group()]
@@ -133,7 +151,7 @@ def edits_of_words(code, ends, start, end):
             yield "arguments", a, d, (c, d, a, b)
 
 
-def edit(text, start, end, new):
+def edit(text: str, start: int, end: int, new: str | Swap) -> str:
     """The new text for an edit; it has as many lines, so that __LINE__ stays."""
     if isinstance(new, tuple):
         c, d, a, b = new
@@ -142,7 +160,7 @@ def edit(text, start, end, new):
     return new + "\n" * (text.count("\n", start, end) - new.count("\n"))
 
 
-def probes(code, ends, first, last):
+def probes(code: str, ends: Ends, first: int, last: int) -> Iterator[tuple[int, int, str]]:
     """Yields (where its statement begins, where a probe fits, what ends it) for a function."""
     for _, word, a, b in statements(code, ends, first, last):
         if word in ("if", "while"):
@@ -151,7 +169,7 @@ def probes(code, ends, first, last):
             yield a, a, "; "
 
 
-def probed(text, base):
+def probed(text: str, base: int) -> tuple[str, list[int]]:
     """Returns a text in which each statement sets probe_reached[base + its line], and those lines."""
     code = LEXEMES.sub(blank, text)
     ends, parts, lines, done, line = pairs(code), [], set(), 0, 1
@@ -164,7 +182,7 @@ def probed(text, base):
     return "extern char probe_reached[]; " + "".join(parts) + text[done:], sorted(lines)
 
 
-def places(file, text):
+def places(file: str, text: str) -> Iterator[Place]:
     """Yields every mistake that can be made in a file."""
     code = LEXEMES.sub(blank, text)
     ends = pairs(code)
@@ -237,11 +255,11 @@ probe_reached[111] = 1; break;
 """
 
 
-def selftest():
+def selftest() -> int:
     """Says whether the mistakes of a little text are the expected ones; returns the exit status."""
-    made = "".join(f"{p.line} {p.kind} {p.new.strip()}\n" for p in places("sample.c", SAMPLE))
-    made += "".join(probed(SAMPLE, 100)[0].splitlines()[line - 1].strip() + "\n" for line in (6, 9, 11))
-    made, expected = set(made.splitlines()), set(EXPECTED.splitlines())
+    text = "".join(f"{p.line} {p.kind} {p.new.strip()}\n" for p in places("sample.c", SAMPLE))
+    text += "".join(probed(SAMPLE, 100)[0].splitlines()[line - 1].strip() + "\n" for line in (6, 9, 11))
+    made, expected = set(text.splitlines()), set(EXPECTED.splitlines())
     for line in sorted(made ^ expected):
         print("not expected:" if line in made else "missing:", line)
     return 0 if made == expected else 1

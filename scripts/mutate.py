@@ -40,11 +40,13 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from mistakes import places
+from mistakes import Place, places
 from mutate_build import House, check_namespaces, make
-from mutate_reach import OUT, SOURCES, Reach, directories, own_names, read, sources, tests_for
+from mutate_reach import OUT, SOURCES, Reach, Test, directories, own_names, read, sources, tests_for
 
 LISTED = "tests/mutate.tsv"
 # The rounds, and the seconds of tests after which each gives up.
@@ -56,20 +58,27 @@ SLOWEST = 10  # So many seconds more, if nothing quicker reaches the line.
 START = 0.2  # Seconds to link and start a test.
 SANITIZED = {"KV_PORTION": "1", "ASAN_OPTIONS": "max_allocation_size_mb=4096"}
 
-Trial = collections.namedtuple("Trial", "seconds test cases")
+Key = tuple[str, str, str, str]  # File, function, old text, new text.
+Result = tuple[int, Place, str]  # A mistake's number, place and outcome.
 
 
-def key(file, function, old, new):
+class Trial(NamedTuple):
+    seconds: float
+    test: Test
+    cases: list[int]
+
+
+def key(file: str, function: str, old: str, new: str) -> Key:
     """What tests/mutate.tsv knows a mistake by: no line number, blanks do not matter."""
     return file, function, " ".join(old.split()), " ".join(new.split())
 
 
-def listed():
+def listed() -> set[Key]:
     """The mistakes that no test could notice."""
     return {key(*row.split("\t")[:4]) for row in read(LISTED).splitlines() if row.strip() and row[0] != "#"}
 
 
-def trials(tests, file, line, seconds):
+def trials(tests: list[Test], file: str, line: int, seconds: float) -> Iterator[Trial]:
     """The cases that reach a line, as many as fit into so many seconds, the quickest first."""
     found = []
     for test in tests:
@@ -84,7 +93,7 @@ def trials(tests, file, line, seconds):
         yield trial
 
 
-def rounds(place, tests, limits):
+def rounds(place: Place, tests: list[Test], limits: dict[str, int]) -> Iterator[tuple[str, list[Trial]]]:
     """Yields (round, its trials) for a mistake."""
     names, of = own_names(place.file), collections.defaultdict(list)
     for test in tests:
@@ -104,12 +113,12 @@ def rounds(place, tests, limits):
 class Judge:
     """Says what notices a mistake."""
 
-    def __init__(self, houses, tests, limits, work):
+    def __init__(self, houses: dict[str, House], tests: list[Test], limits: dict[str, int], work: str) -> None:
         self.houses, self.tests, self.limits, self.work = houses, tests, limits, work
         self.known, self.stop = listed(), threading.Event()
-        self.originals = {}
+        self.originals: dict[str, bytes | None] = {}
 
-    def fails(self, trial, mode, mistake, directory):
+    def fails(self, trial: Trial, mode: str, mistake: tuple[str, str], directory: str) -> str | None:
         """What fails of a trial, with an object (file, path) in the place of that file's."""
         program = f"{directory}/{os.path.basename(trial.test.program)}"
         env = {"PROBE_CASES": f",{','.join(map(str, trial.cases))},", **(SANITIZED if mode == "asan" else {})}
@@ -119,7 +128,7 @@ class Judge:
         os.remove(program)
         return problem
 
-    def notices(self, trial, mode, file, directory):
+    def notices(self, trial: Trial, mode: str, file: str, directory: str) -> str | None:
         """What fails with the mistake in a file, twice, and not without it."""
         problem = self.fails(trial, mode, (file, f"{directory}/{mode}.o"), directory)
         if not problem or not self.fails(trial, mode, (file, f"{directory}/{mode}.o"), directory):
@@ -130,7 +139,7 @@ class Judge:
             return None
         return problem
 
-    def verdict(self, place, directory):
+    def verdict(self, place: Place, directory: str) -> tuple[str, str] | None:
         """Returns (outcome, what noticed it) of a mistake, None when it does not compile."""
         text, debug, reached = read(place.file), self.houses["debug"], False
         wrong = text[: place.start] + place.put + text[place.end :]
@@ -154,11 +163,11 @@ class Judge:
                     return name, f"{trial.test.name} ({problem})"
         return SURVIVED[not reached], ""
 
-    def all(self, found, numbers, seed, jobs):
+    def all(self, found: list[Place], numbers: Iterable[int], seed: int, jobs: int) -> list[Result]:
         """Returns (number, place, outcome) of each wanted mistake, when interrupted of those that are done."""
-        results = []
+        results: list[Result] = []
 
-        def one(number):
+        def one(number: int) -> None:
             start, place, draws = time.monotonic(), found[(number - 1) % len(found)], random.Random(f"{seed} {number}")
             with tempfile.TemporaryDirectory(dir=self.work) as directory:
                 os.chmod(directory, 0o755)
@@ -178,7 +187,7 @@ class Judge:
         return sorted(results)
 
 
-def report(results):
+def report(results: list[Result]) -> None:
     """Prints the share that was noticed per directory, and the survivors."""
     outcomes = (*ROUNDS, *SURVIVED, *NO_MISTAKE)
     count = collections.Counter((place.file.split("/")[0], outcome) for _, place, outcome in results)
@@ -197,7 +206,7 @@ def report(results):
     print(read(f"{OUT}/survivors.diff"))
 
 
-def options():
+def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description="Puts small mistakes into the sources and counts those that tests notice.")
     parser.add_argument("where", nargs="*", help="directories or C files; all without")
     parser.add_argument("--count", type=int, default=40)
@@ -215,7 +224,7 @@ def options():
     return given
 
 
-def main():
+def main() -> None:
     given = options()
     files = sources(given.where)
     found = [] if given.unreached else [place for file in files for place in places(file, read(file))]

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterable
 
 BUILD = os.environ.get("BUILD") or "build"
 BYTES_MAX = 4 << 30  # Of memory or of a file, for a mistake that never stops.
@@ -22,7 +23,7 @@ INSIDE = 'ip link set lo up && mount $1 "$TMPDIR" && mount -o remount,bind,ro / 
 LINKER = [f"-fuse-ld={name}" for name in ("lld", "gold") if shutil.which(f"ld.{name}")][:1]
 
 
-def make(mode, *arguments):
+def make(mode: str, *arguments: str) -> str:
     """Runs make, without what the make above it was told."""
     env = {k: v for k, v in os.environ.items() if k not in ("MAKEFLAGS", "MFLAGS", "MAKELEVEL", "MODE", "T", "C", "LADDER")}
     done = subprocess.run(["make", f"MODE={mode}", f"BUILD={BUILD}", *arguments], env=env, stdout=subprocess.PIPE, text=True)
@@ -34,9 +35,10 @@ def make(mode, *arguments):
 class House:
     """A build: how its objects are compiled and its programs linked. Brings the objects up to date."""
 
-    def __init__(self, mode, programs, jobs):
+    def __init__(self, mode: str, programs: Iterable[str], jobs: int) -> None:
         self.mode, self.out = mode, f"{BUILD}/{mode}"
-        self.compilers, self.linkers = {}, {}
+        self.compilers: dict[str, list[str]] = {}
+        self.linkers: dict[str, list[str]] = {}
         self.probe = f"{self.out}/tests/lib/probe.o"
         for line in make(mode, "-n", "-B", "V=1", *(f"{self.out}/{name}" for name in programs)).splitlines():
             words = shlex.split(line) if " -o " in line else []
@@ -48,11 +50,11 @@ class House:
         self.parts = sorted({w for words in self.linkers.values() for w in words if w.endswith((".o", ".a"))})
         make(mode, f"-j{jobs}", self.probe, *self.parts)
 
-    def source(self, path):
+    def source(self, path: str) -> str:
         """The source of an object of this build."""
         return re.sub(r"^pic/", "", path[len(self.out) + 1 : -2]) + ".c"
 
-    def compile(self, file, text, out):
+    def compile(self, file: str, text: str, out: str) -> bytes | None:
         """Compiles a text in the place of a file; returns the object's bytes, None when it does not compile."""
         command = [*self.compilers[file], "-x", "c", "-c", "-", "-o", out]
         if subprocess.run(command, input=f'#line 1 "{file}"\n{text}'.encode(), capture_output=True).returncode != 0:
@@ -60,7 +62,7 @@ class House:
         with open(out, "rb") as stream:
             return stream.read()
 
-    def link(self, program, out, instead=None, before=None):
+    def link(self, program: str, out: str, instead: dict[str, str] | None = None, before: tuple[str, str] | None = None) -> bool:
         """Links a program with other parts `instead` of some, and an object `before` the archives: (file, path)."""
         words = [(instead or {}).get(w, w) for w in self.linkers[program]]
         words[words.index("-o") + 1] = out
@@ -71,7 +73,7 @@ class House:
         return subprocess.run(words, capture_output=True).returncode == 0
 
 
-def failure(log, code):
+def failure(log: bytes, code: int | None) -> str | None:
     """What a log of cmocka or TAP and an exit code say against a test; None when nothing does."""
     if match := re.search(rb"\[  FAILED  \] ([a-z]\w*|\d+_\w+)|^not ok \d+ - (?!.*# SKIP)(.{1,60}).*\n", log, re.M):
         return (match.group(1) or match.group(2)).decode(errors="replace")
@@ -86,7 +88,7 @@ def failure(log, code):
     return None if whole else "ended early"
 
 
-def run(command, seconds, stop, on_disk=False, **env):
+def run(command: list[str], seconds: float, stop: Callable[[], bool], env: dict[str, str], on_disk: bool = False) -> str | None:
     """Runs a test up to its first failure; returns what failed, None when it passed or stop() said so."""
     tmp = "/var/tmp" if os.path.abspath(BUILD).startswith("/tmp/") or os.getcwd().startswith("/tmp/") else "/tmp"
     limits = ["prlimit", "--core=0", f"--fsize={BYTES_MAX}", *([] if "ASAN_OPTIONS" in env else [f"--data={BYTES_MAX}"])]
@@ -107,6 +109,6 @@ def run(command, seconds, stop, on_disk=False, **env):
     return problem
 
 
-def check_namespaces():
+def check_namespaces() -> None:
     if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
         sys.exit("mutate.py: unshare cannot make the namespaces in which mistakes do no harm; run it as root")

@@ -3,7 +3,6 @@
 #
 # The sources are built once more, with a probe before each statement (scripts/mistakes.py,
 # tests/lib/probe.c). What was measured stays in BUILD/mutate/reach/ while the program is the same.
-import collections
 import concurrent.futures
 import functools
 import glob
@@ -17,9 +16,11 @@ import sys
 import tempfile
 import time
 import zlib
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 from mistakes import probed
-from mutate_build import BUILD, run
+from mutate_build import BUILD, House, run
 
 OUT = f"{BUILD}/mutate"
 SOURCES = ("common", "raft", "rpc", "storage", "server", "client")
@@ -28,26 +29,29 @@ LINES = 1024  # Of a file; tidy allows fewer.
 SEEDS = {"memory": ["--seeds", "1..60"], "lmdb": ["--seeds", "1..10", "--store", "lmdb"]}
 BESIDE_KVCTL = ("kvd", "kvload", "kvjepsen", "libkv.a", "libkvlayer.so", "flags")  # What scripts find in $BIN.
 
-Case = collections.namedtuple("Case", "seconds reached")  # reached: for each file a bit per line.
+
+class Case(NamedTuple):
+    seconds: float
+    reached: dict[str, int]  # For each file a bit per line.
 
 
-def read(path):
+def read(path: str) -> str:
     with open(path) as stream:
         return stream.read()
 
 
-def digest(paths):
+def digest(paths: Iterable[str]) -> bytes:
     """One hash of what files hold."""
     return hashlib.sha256(b"".join(map(digest_of, paths))).digest()
 
 
 @functools.cache
-def digest_of(path):
+def digest_of(path: str) -> bytes:
     with open(path, "rb") as stream:
         return hashlib.sha256(stream.read()).digest()
 
 
-def sources(wanted=""):
+def sources(wanted: str = "") -> list[str]:
     """The C files of a directory, or those that a pattern names; all without. main() is in no test program."""
     files = [f for directory in SOURCES for f in sorted(glob.glob(f"{directory}/**/*.c", recursive=True))]
     files = [f for f in files if os.path.basename(f) != "main.c" and "/examples/" not in f and f not in CHECKS]
@@ -55,14 +59,14 @@ def sources(wanted=""):
     return [f for f in files if not wanted or f in named]
 
 
-def directories(file):
+def directories(file: str) -> list[str]:
     """The directories below tests/ that test a source."""
     return ["common", "raft"] if file.startswith("common/base/") else [file.split("/")[0]]
 
 
-def own_names(file):
+def own_names(file: str) -> list[str]:
     """Patterns of a file's own tests: by its name, by tests/tested_by.tsv; one runs all of kvctl's commands."""
-    stem, directory = os.path.basename(file)[:-2], directories(file)[0]
+    stem = os.path.basename(file)[:-2]
     names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in directories(file) for end in ("", "_*")]
     for row in read("tests/tested_by.tsv").splitlines():
         source, _, tests = row.partition("\t")
@@ -74,27 +78,28 @@ def own_names(file):
 class Test:
     """A program of unit tests (storage/test_row), seeds of the simulator (sim/lmdb), or a script that runs kvctl."""
 
-    def __init__(self, name):
-        self.name, self.directory, self.cases = name, name.split("/")[0], []
+    def __init__(self, name: str) -> None:
+        self.name, self.directory = name, name.split("/")[0]
+        self.cases: list[Case] = []
         self.program = {"sim": "kvsim", "e2e": "kvctl"}.get(self.directory, f"tests/{name}")
 
-    def reaching(self, file, line):
+    def reaching(self, file: str, line: int) -> list[int]:
         return [number for number, case in enumerate(self.cases) if case.reached.get(file, 0) >> line & 1]
 
-    def run(self, program, seconds, stop, **env):
+    def run(self, program: str, seconds: float, stop: Callable[[], bool], **env: str) -> str | None:
         """Runs it with that program, which is alone in its directory; returns what failed."""
         if self.directory == "sim":
             seeds = [*SEEDS[self.name[len("sim/") :]], "--time", "20s", "--quiet"]
-            return run(["sh", "-c", '"$@" && echo 1..0', "sh", program, *seeds], seconds, stop, **env)
+            return run(["sh", "-c", '"$@" && echo 1..0', "sh", program, *seeds], seconds, stop, env)
         if self.directory == "e2e":
             for name in BESIDE_KVCTL:
                 if not os.path.lexists(link := f"{os.path.dirname(program)}/{name}"):
                     os.symlink(os.path.abspath(f"{BUILD}/{name}"), link)
-            return run([f"tests/{self.name}.sh"], seconds, stop, BIN=os.path.dirname(program), **env)
+            return run([f"tests/{self.name}.sh"], seconds, stop, {"BIN": os.path.dirname(program), **env})
         # With a filter no case runs beside another. Files are in memory, unless the test would skip there.
-        return run([program, "*"], seconds, stop, on_disk="TMPFS_MAGIC" in read(f"tests/{self.name}.c"), **env)
+        return run([program, "*"], seconds, stop, env, on_disk="TMPFS_MAGIC" in read(f"tests/{self.name}.c"))
 
-    def inputs(self):
+    def inputs(self) -> list[str]:
         """The files that say what it does, beside its program."""
         paths = glob.glob(f"tests/{self.name}.sh")
         for source in glob.glob(f"tests/{self.name}.c"):
@@ -103,7 +108,7 @@ class Test:
         return paths
 
 
-def tests_for(files, quick):
+def tests_for(files: list[str], quick: bool) -> list[Test]:
     """The tests that are asked about these files."""
     wanted = sorted({directory for file in (files if quick else sources()) for directory in directories(file)})
     names = [test[len("tests/") : -2] for directory in wanted for test in sorted(glob.glob(f"tests/{directory}/test_*.c"))]
@@ -116,23 +121,24 @@ def tests_for(files, quick):
 class Reach:
     """The debug build with probes."""
 
-    def __init__(self, house, work, jobs):
+    def __init__(self, house: House, work: str, jobs: int) -> None:
         self.house, self.work, self.jobs = house, work, jobs
         self.files = sources()
-        self.lines, self.instead = {}, {}  # A file's lines with a probe; parts with probes in the place of the build's.
+        self.lines: dict[str, list[int]] = {}  # A file's lines with a probe.
+        self.instead: dict[str, str] = {}  # Parts with probes in the place of the build's.
         members = {part: read(f"{part}.list").split() if part.endswith(".a") else [part] for part in house.parts}
         used = sorted({house.source(member) for some in members.values() for member in some} & set(self.files))
         with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
             objects = dict(zip(used, pool.map(self.compile, used)))
-        self.members = {}  # The objects in each part, with probes.
+        self.members: dict[str, list[str]] = {}  # The objects in each part, with probes.
         for part, some in members.items():
             others = self.members[part] = [objects.get(house.source(member), member) for member in some]
             if others != some:
                 self.instead[part] = f"{work}/{os.path.basename(part)}" if part.endswith(".a") else others[0]
             if others != some and part.endswith(".a"):
-                subprocess.run(["ar", "qcsT", self.instead[part], *map(os.path.abspath, others)], check=True)
+                subprocess.run(["ar", "qcsT", self.instead[part], *(os.path.abspath(path) for path in others)], check=True)
 
-    def compile(self, file):
+    def compile(self, file: str) -> str:
         text, self.lines[file] = probed(read(file), LINES * (1 + self.files.index(file)))
         text, source, out = f'#line 1 "{file}"\n{text}', f"{OUT}/probed/{file}", f"{OUT}/probed/{file[:-2]}.o"
         plain = max(map(os.path.getmtime, glob.glob(f"{self.house.out}/{file[:-2]}.o") + glob.glob(f"{self.house.out}/pic/{file[:-2]}.o")))
@@ -143,7 +149,7 @@ class Reach:
             subprocess.run([*(w for w in self.house.compilers[file] if not re.match("-W[a-z]", w)), "-w", "-c", source, "-o", out], check=True)
         return out
 
-    def case(self, path, until):
+    def case(self, path: str, until: float) -> tuple[float, Case]:
         """Reads what tests/lib/probe.c has noted; returns when the case began, and the case."""
         with open(path, "rb") as stream:
             noted = stream.read()
@@ -154,9 +160,10 @@ class Reach:
                 reached[file] = int(lines.translate(digits)[::-1], 2)
         return began, Case(until - began, reached)
 
-    def cases(self, test, program):
+    def cases(self, test: Test, program: str) -> list[Case]:
         """Runs a test; returns its cases, none when it fails without a mistake."""
-        noted, cases = f"{os.path.dirname(program)}/noted", []
+        noted = f"{os.path.dirname(program)}/noted"
+        cases: list[Case] = []
         os.mkdir(noted)
         if problem := test.run(program, 600, lambda: False, PROBE_DIR=noted):
             print(f"left out: {test.name} fails without a mistake, too ({problem})", flush=True)
@@ -167,14 +174,15 @@ class Reach:
             cases.insert(0, case)
         return cases
 
-    def measure(self, test):
+    def measure(self, test: Test) -> None:
         """Gives a test its cases. It is linked if one of its parts is new, and run if the program is."""
-        cache, known = f"{OUT}/reach/{test.name.replace('/', '-')}", (None, None)
+        cache = f"{OUT}/reach/{test.name.replace('/', '-')}"
+        known: list[bytes | None] = [None, None]
         if os.path.exists(cache):
             with open(cache, "rb") as stream:
                 *known, test.cases = pickle.loads(zlib.decompress(stream.read()))
-        parts = [member for word in self.house.linkers[test.program] for member in self.members.get(word, [])]
-        if (parts := digest([self.house.probe, *parts, *test.inputs()])) == known[0] and test.cases:
+        objects = [member for word in self.house.linkers[test.program] for member in self.members.get(word, [])]
+        if (parts := digest([self.house.probe, *objects, *test.inputs()])) == known[0] and test.cases:
             return
         with tempfile.TemporaryDirectory(dir=self.work) as directory:
             os.chmod(directory, 0o755)  # Scripts run kvctl as other users, too.
@@ -188,11 +196,11 @@ class Reach:
             stream.write(zlib.compress(pickle.dumps((parts, whole, test.cases)), 1))
         os.rename(f"{cache}.new", cache)
 
-    def measure_all(self, tests):
+    def measure_all(self, tests: list[Test]) -> None:
         with concurrent.futures.ThreadPoolExecutor(self.jobs) as pool:
             list(pool.map(self.measure, tests))
 
-    def print_unreached(self, files, tests):
+    def print_unreached(self, files: list[str], tests: list[Test]) -> None:
         """Prints the statements that no test reaches."""
         missed = total = 0
         for file in files:
