@@ -41,13 +41,16 @@ count() {
 # Runs one command; leaves its counts in DIR/SLUG.count.
 one() {
   local cmd=$1 slug log rc start spent
-  slug=$(printf '%s' "$cmd" | sed -e "s|^$RUNG_OUT/||" -e 's|[^A-Za-z0-9_.-]|_|g' | cut -c 1-200)
+  slug=${cmd#"$RUNG_OUT"/}
+  slug=${slug//[^A-Za-z0-9_.-]/_}
+  slug=${slug:0:200}
   log=$RUNG_DIR/$slug.log
-  start=$(date +%s.%N)
+  start=${EPOCHREALTIME//[^0-9]/}
   # shellcheck disable=SC2086
-  "$(dirname "$0")/limit.sh" "$RUNG_TIME" "$log" $cmd ${CASE:+"$CASE"}
+  "${0%/*}/limit.sh" "$RUNG_TIME" "$log" $cmd ${CASE:+"$CASE"}
   rc=$?
-  spent=$(awk -v a="$start" -v b="$(date +%s.%N)" 'BEGIN { printf "%.1f", b - a }')
+  spent=$(((${EPOCHREALTIME//[^0-9]/} - start) / 100000))
+  spent=$((spent / 10)).$((spent % 10))
   read -r ok bad skip <<< "$(count "$log" $rc)"
   printf '%s %s %s\n' "$ok" "$bad" "$skip" > "$RUNG_DIR/$slug.count"
   if [ "$bad" -eq 0 ]; then

@@ -21,8 +21,8 @@ STRICT := $(if $(filter 1,$(or $(WERROR),$(WERROR_DEFAULT))),-Werror)
 CHECKED := -DKV_DEBUG_CHECKS=1 -fno-omit-frame-pointer
 FAILPOINTS := -DKV_FAILPOINTS=1
 CFLAGS_release := -O2 -g -D_FORTIFY_SOURCE=2 -fstack-protector-strong
-CFLAGS_debug   := -O1 -g $(CHECKED) $(FAILPOINTS)
-# Reports need only line tables (-g1), which compile faster.
+# Backtraces need only line tables (-g1), which compile faster. For gdb, add CFLAGS='-O0 -g'.
+CFLAGS_debug   := -O1 -g1 $(CHECKED) $(FAILPOINTS)
 CFLAGS_asan    := -O1 -g1 $(CHECKED) $(FAILPOINTS) -fsanitize=address,undefined -fno-sanitize-recover=all
 CFLAGS_tsan    := -O1 -g1 $(CHECKED) -fsanitize=thread
 CFLAGS_fuzz    := -O1 -g1 $(CHECKED) -fsanitize=fuzzer-no-link,address,undefined \
