@@ -390,8 +390,6 @@ static void on_check(uv_check_t *check)
 
     stream_set_read(&e->net.streams);
     uv_pace_renew(&e->net.pace, clock_us());
-    uv_net_accept_more(&e->net);
-    uv_http_accept_more(&e->http);
     if (e->http.has_asking) {
         uv_http_ask_again(&e->http);
     }

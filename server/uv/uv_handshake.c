@@ -91,7 +91,6 @@ static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
 {
     struct tcp_info info;
     socklen_t len = sizeof info;
-    uv_os_fd_t fd;
 
     if (kind == UV_SOCK_CLIENT &&
         uv_env_now_ms(net->e) < net->e->handshakes.grace_until_ms) {
@@ -99,9 +98,9 @@ static uint64_t stall_limit_ms(const struct uv_net *net, enum uv_sock_kind kind)
     }
     /* For a listening socket, tcpi_unacked is the length of the accept backlog and
      * tcpi_sacked is its limit. */
-    return kind == UV_SOCK_CLIENT &&
-                   uv_fileno((const uv_handle_t *)&net->clients.tcp, &fd) == 0 &&
-                   getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+    return kind == UV_SOCK_CLIENT && net->clients.open &&
+                   getsockopt(net->clients.fd, IPPROTO_TCP, TCP_INFO, &info, &len) ==
+                       0 &&
                    info.tcpi_unacked < info.tcpi_sacked / 8 * 7
                ? UV_HANDSHAKE_GRACE_MS
                : UV_HANDSHAKE_STALL_MS;

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
@@ -57,8 +58,6 @@ static const char *status_text(int status)
 
 /* ---- the end of a connection ---- */
 
-static void on_connection(uv_stream_t *stream, int status);
-
 static void on_closed(uv_handle_t *handle)
 {
     struct uv_http_conn *c = handle->data;
@@ -72,9 +71,7 @@ static void on_closed(uv_handle_t *handle)
     secret_wipe(c->login, sizeof c->login);
     c->used = false;
     h->count--;
-    if (h->open && h->blocked) {
-        on_connection((uv_stream_t *)&h->listener, 0);
-    }
+    uv_listener_resume(&h->listener);
 }
 
 void uv_http_conn_close(struct uv_http_conn *c)
@@ -694,27 +691,17 @@ static bool conn_make_room(struct uv_http *h, const struct uv_http_conn *c)
     return true;
 }
 
-static void on_connection(uv_stream_t *stream, int status)
+static bool on_connection(struct uv_listener *l, int fd)
 {
-    struct uv_http *h = stream->data;
-    struct uv_http_conn *c;
+    struct uv_http *h = &l->net->e->http;
+    struct uv_http_conn *c = conn_take(h);
 
-    if (status < 0) {
-        uv_net_accept_failed(&h->e->net, status);
-        return;
-    }
-    h->is_paced = !h->blocked && ++h->burst > h->e->net.pace.accepts_max;
-    if (h->is_paced) {
-        return;
-    }
-    c = conn_take(h);
-    h->blocked = c == NULL; /* libuv holds it until a place is free. */
-    if (h->blocked) {
+    if (c == NULL) {
         c = conn_useless(h, true);
         if (c != NULL) {
             uv_http_conn_close(c);
         }
-        return;
+        return false;
     }
     memset(c, 0, sizeof *c);
     c->magic = UV_HTTP_MAGIC;
@@ -725,17 +712,20 @@ static void on_connection(uv_stream_t *stream, int status)
     llhttp_init(&c->parser, HTTP_REQUEST, &h->settings);
     c->parser.data = c;
     if (uv_tcp_init(&h->e->loop, &c->tcp) != 0) {
-        return;
+        return false;
     }
     c->tcp.data = c;
     c->used = true;
     c->used_at = ++h->uses;
     h->count++;
-    if (uv_accept(stream, (uv_stream_t *)&c->tcp) != 0 ||
-        !uv_net_has_files(&h->e->net) ||
-        uv_read_start((uv_stream_t *)&c->tcp, uv_env_alloc, on_read) != 0) {
+    if (!uv_net_has_files(l->net) || uv_tcp_open(&c->tcp, fd) != 0) {
+        close(fd);
         uv_http_conn_close(c);
-        return;
+        return true;
+    }
+    if (uv_read_start((uv_stream_t *)&c->tcp, uv_env_alloc, on_read) != 0) {
+        uv_http_conn_close(c);
+        return true;
     }
     uv_tcp_nodelay(&c->tcp, 1);
     c->deadline_ms = uv_env_now_ms(h->e) + UV_HTTP_HEAD_MS;
@@ -745,14 +735,7 @@ static void on_connection(uv_stream_t *stream, int status)
         answer(c, 503, "text/plain; charset=utf-8", kv_bytes(NULL, 0));
         uv_http_conn_flush(c);
     }
-}
-
-void uv_http_accept_more(struct uv_http *h)
-{
-    h->burst = 0;
-    if (h->open && h->is_paced) {
-        on_connection((uv_stream_t *)&h->listener, 0);
-    }
+    return true;
 }
 
 /* ---- life ---- */
@@ -786,12 +769,11 @@ int uv_http_listen(struct uv_http *h, const struct config_address *at,
     size_t name_bytes = sizeof name;
     int rc;
 
-    KV_ASSERT(!h->open);
-    rc = uv_net_bind(h->e, &h->listener, "http", at, on_connection, out_port, error,
-                     error_bytes);
+    KV_ASSERT(!h->listener.open);
+    h->listener = (struct uv_listener){
+        .net = &h->e->net, .kind = UV_SOCK_CLIENT, .take = on_connection};
+    rc = uv_listener_open(&h->listener, "http", at, out_port, error, error_bytes);
     if (rc == 0) {
-        h->listener.data = h;
-        h->open = true;
         h->port = *out_port;
         h->names_count = 0;
         uv_http_name_add(h, at->host);
@@ -817,14 +799,12 @@ void uv_http_sweep(struct uv_http *h, uint64_t now_ms)
             uv_http_conn_close(c);
         }
     }
+    uv_listener_resume(&h->listener);
 }
 
 void uv_http_stop(struct uv_http *h)
 {
-    if (h->open) {
-        h->open = false;
-        uv_close((uv_handle_t *)&h->listener, NULL);
-    }
+    uv_listener_close(&h->listener);
     for (uint32_t i = 0; h->conns != NULL && i < UV_HTTP_PLACES; i++) {
         if (h->conns[i].used) {
             uv_http_conn_close(&h->conns[i]);

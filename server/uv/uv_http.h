@@ -27,6 +27,7 @@
 #include "common/base/check.h"
 #include "common/util/buf.h"
 #include "server/config/config.h"
+#include "server/uv/uv_net.h"
 
 struct tls;
 struct uv_step;
@@ -117,14 +118,10 @@ struct uv_http_conn {
 
 struct uv_http {
     struct uv_env *e;
-    uv_tcp_t listener;
-    bool open;
-    bool blocked;    /* A connection waits to be accepted: all places are taken. */
-    bool is_paced;   /* It waits for the next quota instead; see uv_pace.h. */
-    uint32_t burst;  /* Connections that count in this iteration's quota. */
-    bool has_asking; /* A connection may be ASKING. */
-    uint32_t count;  /* Of conns in use. */
-    uint64_t uses;   /* Counts accepts and requests. */
+    struct uv_listener listener;
+    bool has_asking;            /* A connection may be ASKING. */
+    uint32_t count;             /* Of conns in use. */
+    uint64_t uses;              /* Counts accepts and requests. */
     struct uv_http_conn *conns; /* UV_HTTP_PLACES */
     llhttp_settings_t settings;
     uint16_t port;
@@ -144,8 +141,6 @@ KV_MUST_CHECK int uv_http_listen(struct uv_http *h, const struct config_address 
 void uv_http_name_add(struct uv_http *h, const char *name);
 /* Looks after deadlines. */
 void uv_http_sweep(struct uv_http *h, uint64_t now_ms);
-/* As uv_net_accept_more(). */
-void uv_http_accept_more(struct uv_http *h);
 /* Stops listening and closes everything. Done when `count` is 0. */
 void uv_http_stop(struct uv_http *h);
 /* Gives memory back; `count` must be 0. */

@@ -30,21 +30,21 @@ bool uv_net_has_files(struct uv_net *net)
     return all;
 }
 
-void uv_net_accept_failed(struct uv_net *net, int status)
+/* Frees one descriptor. Returns false if no spare is left. */
+static bool spare_file_close(struct uv_net *net)
 {
-    net->stats.turned_away++;
-    uv_env_log(net->e, LOG_WARN, "accept=failed cause=\"%s\"", uv_strerror(status));
     for (size_t i = 0; i < UV_NET_SPARE_FILES; i++) {
-        if ((status == UV_EMFILE || status == UV_ENFILE) && net->spare_files[i] >= 0) {
+        if (net->spare_files[i] >= 0) {
             close(net->spare_files[i]);
             net->spare_files[i] = -1;
-            return;
+            return true;
         }
     }
+    return false;
 }
 
-/* Can one more file be opened? If not, libuv turns clients away without a word, and the
- * disk's next file fails. */
+/* Can one more file be opened? If not, clients are turned away, and the disk's next
+ * file fails. */
 static void files_look(struct uv_net *net, uint64_t now_ms)
 {
     int fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -59,6 +59,100 @@ static void files_look(struct uv_net *net, uint64_t now_ms)
             "open_files=used_up clients=%u next=\"raise ulimit -n or the service's "
             "LimitNOFILE=, then restart\"",
             net->counts[UV_SOCK_CLIENT]);
+    }
+}
+
+/* ---- listeners ---- */
+
+static void listener_block(struct uv_listener *l)
+{
+    l->blocked = true;
+    (void)uv_poll_stop(&l->poll);
+}
+
+/* Returns the next connection of the backlog, or -1. */
+static int listener_accept(struct uv_listener *l)
+{
+    int fd, error;
+
+    /* Without a free descriptor, a spare one serves to turn the connection away. */
+    do {
+        fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        error = fd < 0 ? errno : 0;
+    } while ((error == EMFILE || error == ENFILE) && spare_file_close(l->net));
+    if (error != 0 && error != EAGAIN && error != ECONNABORTED) {
+        uv_env_log(l->net->e, LOG_WARN, "accept=failed cause=\"%s\"",
+                   uv_strerror(uv_translate_sys_error(error)));
+        listener_block(l); /* The socket stays readable, so polling it would spin. */
+    }
+    return fd;
+}
+
+static void on_listener_readable(uv_poll_t *poll, int status, int events)
+{
+    struct uv_listener *l = poll->data;
+    const struct uv_pace *pace = &l->net->pace;
+    uint32_t max = l->kind == UV_SOCK_CLIENT ? pace->accepts_max : UV_NET_LINKS_IN_MAX;
+    int fd;
+
+    (void)events;
+    if (status < 0) {
+        listener_block(l);
+    }
+    /* libuv polls several times in an iteration in which many sockets are ready. */
+    if (l->round != pace->round) {
+        l->round = pace->round;
+        l->accepts = 0;
+    }
+    while (l->open && !l->blocked && l->accepts < max &&
+           (fd = listener_accept(l)) >= 0) {
+        l->accepts++;
+        if (!l->take(l, fd)) {
+            l->waiting_fd = fd;
+            listener_block(l);
+        }
+    }
+}
+
+void uv_listener_resume(struct uv_listener *l)
+{
+    if (l->blocked && (l->waiting_fd < 0 || l->take(l, l->waiting_fd))) {
+        l->waiting_fd = -1;
+        l->blocked = uv_poll_start(&l->poll, UV_READABLE, on_listener_readable) != 0;
+    }
+}
+
+/* Moves the listening socket from `tcp` to `poll`. Returns 0 or a libuv code. */
+static int listener_start(struct uv_listener *l)
+{
+    int rc = uv_fileno((uv_handle_t *)&l->tcp, &l->fd);
+
+    KV_ASSERT(rc == 0);
+    l->fd = fcntl(l->fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    if (l->fd < 0) {
+        return uv_translate_sys_error(errno);
+    }
+    rc = uv_poll_init_socket(&l->net->e->loop, &l->poll, l->fd);
+    if (rc != 0) {
+        close(l->fd);
+        return rc;
+    }
+    l->poll.data = l;
+    l->waiting_fd = -1;
+    l->open = true;
+    return uv_poll_start(&l->poll, UV_READABLE, on_listener_readable);
+}
+
+void uv_listener_close(struct uv_listener *l)
+{
+    if (!l->open) {
+        return;
+    }
+    l->open = l->blocked = false;
+    uv_close((uv_handle_t *)&l->poll, NULL);
+    close(l->fd);
+    if (l->waiting_fd >= 0) {
+        close(l->waiting_fd);
     }
 }
 
@@ -89,23 +183,7 @@ static void away_log(struct uv_listener *l, uint32_t max, bool has_files)
     l->away_ms = now_ms + UV_NET_AWAY_MS;
 }
 
-/* Takes a connection only to close it at once. */
-static void accept_and_close(struct uv_listener *l)
-{
-    struct uv_sock *s = uv_sock_new(l->net, l->kind);
-
-    l->blocked = s == NULL; /* Without memory: the sweep tries again. */
-    if (s == NULL) {
-        return;
-    }
-    l->net->unplaced++;
-    l->net->stats.turned_away++;
-    s->phase = UV_SOCK_OPEN;
-    (void)uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->stream.tcp);
-    uv_sock_close(s);
-}
-
-static void accept_one(struct uv_listener *l)
+static bool sock_take(struct uv_listener *l, int fd)
 {
     struct uv_net *net = l->net;
     bool client = l->kind == UV_SOCK_CLIENT;
@@ -114,29 +192,29 @@ static void accept_one(struct uv_listener *l)
     bool has_files = uv_net_has_files(net);
     struct uv_sock *s;
 
-    l->blocked = has_tls && !uv_handshakes_make_room(&net->e->handshakes, l->kind, max);
-    if (l->blocked) {
-        return;
+    if (has_tls && !uv_handshakes_make_room(&net->e->handshakes, l->kind, max)) {
+        return false;
     }
     if (net->e->node == NULL || net->e->halted || !has_files ||
         net->counts[l->kind] >= max) {
         away_log(l, max, has_files);
-        accept_and_close(l);
-        return;
+        net->stats.turned_away++;
+        close(fd);
+        return true;
     }
     s = uv_sock_new(net, l->kind);
     if (s == NULL || !uv_sock_place(net, s)) {
-        l->blocked = true;
         if (s != NULL) {
             net->unplaced++;
             s->phase = UV_SOCK_OPEN;
             uv_sock_close(s);
         }
-        return;
+        return false;
     }
     s->phase = has_tls ? UV_SOCK_LISTENING : UV_SOCK_OPEN;
     s->is_wary = true;
-    if (uv_accept((uv_stream_t *)&l->tcp, (uv_stream_t *)&s->stream.tcp) != 0) {
+    if (uv_tcp_open(&s->stream.tcp, fd) != 0) {
+        close(fd);
         uv_sock_close(s);
     } else if (uv_sock_connected(s) != 0) {
         /* It got the last free descriptor, and stream_open() needs another. */
@@ -148,41 +226,13 @@ static void accept_one(struct uv_listener *l)
     } else {
         uv_sock_open(s);
     }
+    return true;
 }
 
 void uv_net_accept_again(struct uv_net *net)
 {
-    if (net->clients.blocked) {
-        accept_one(&net->clients);
-    }
-    if (net->peers.blocked) {
-        accept_one(&net->peers);
-    }
-}
-
-static void on_connection(uv_stream_t *stream, int status)
-{
-    struct uv_listener *l = stream->data;
-
-    if (status < 0) {
-        uv_net_accept_failed(l->net, status);
-        return;
-    }
-    /* libuv stops accepting while a connection has not been taken. */
-    l->is_paced = l->kind == UV_SOCK_CLIENT && ++l->burst > l->net->pace.accepts_max;
-    if (!l->is_paced) {
-        accept_one(l);
-    }
-}
-
-void uv_net_accept_more(struct uv_net *net)
-{
-    struct uv_listener *l = &net->clients;
-
-    l->burst = 0;
-    if (l->open && l->is_paced) {
-        on_connection((uv_stream_t *)&l->tcp, 0);
-    }
+    uv_listener_resume(&net->clients);
+    uv_listener_resume(&net->peers);
 }
 
 /* Resolves a host name to an address, IPv4 first. 0 or a libuv code. */
@@ -255,10 +305,12 @@ static const char *bind_hint(int rc)
     }
 }
 
-int uv_net_bind(struct uv_env *e, uv_tcp_t *tcp, const char *flag,
-                const struct config_address *at, uv_connection_cb on_conn,
-                uint16_t *out_port, char *error, size_t error_bytes)
+int uv_listener_open(struct uv_listener *l, const char *flag,
+                     const struct config_address *at, uint16_t *out_port, char *error,
+                     size_t error_bytes)
 {
+    struct uv_env *e = l->net->e;
+    uv_tcp_t *tcp = &l->tcp;
     struct sockaddr_storage address;
     char text[ADDRESS_TEXT_BYTES];
     int length = sizeof address;
@@ -270,16 +322,20 @@ int uv_net_bind(struct uv_env *e, uv_tcp_t *tcp, const char *flag,
         rc = uv_tcp_bind(tcp, (const struct sockaddr *)&address, 0);
     }
     if (rc == 0) {
-        rc = uv_listen((uv_stream_t *)tcp, UV_NET_BACKLOG, on_conn);
+        rc = uv_listen((uv_stream_t *)tcp, UV_NET_BACKLOG, NULL);
     }
     if (rc == 0) {
         rc = uv_tcp_getsockname(tcp, (struct sockaddr *)&address, &length);
     }
+    if (rc == 0) {
+        rc = listener_start(l);
+    }
+    uv_close((uv_handle_t *)tcp, NULL);
     if (rc != 0) {
         snprintf(error, error_bytes, "--%s %s: cannot listen: %s; %s", flag,
                  address_print(at->host, at->port, text), uv_strerror(rc),
                  bind_hint(rc));
-        uv_close((uv_handle_t *)tcp, NULL);
+        uv_listener_close(l);
         return KV_ECONNECT;
     }
     *out_port = ntohs(address.ss_family == AF_INET
@@ -294,17 +350,11 @@ int uv_net_listen(struct uv_net *net, enum uv_sock_kind kind,
 {
     bool client = kind == UV_SOCK_CLIENT;
     struct uv_listener *l = client ? &net->clients : &net->peers;
-    int rc;
 
     KV_ASSERT(kind != UV_SOCK_LINK_OUT && !l->open);
-    *l = (struct uv_listener){.net = net, .kind = kind};
-    rc = uv_net_bind(net->e, &l->tcp, client ? "listen" : "peer", at, on_connection,
-                     out_port, error, error_bytes);
-    if (rc == 0) {
-        l->tcp.data = l;
-        l->open = true;
-    }
-    return rc;
+    *l = (struct uv_listener){.net = net, .kind = kind, .take = sock_take};
+    return uv_listener_open(l, client ? "listen" : "peer", at, out_port, error,
+                            error_bytes);
 }
 
 /* ---- dial ---- */
@@ -498,15 +548,8 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
 
 void uv_net_listen_stop(struct uv_net *net)
 {
-    struct uv_listener *listeners[] = {&net->clients, &net->peers};
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(listeners); i++) {
-        if (listeners[i]->open) {
-            listeners[i]->open = false;
-            listeners[i]->blocked = false;
-            uv_close((uv_handle_t *)&listeners[i]->tcp, NULL);
-        }
-    }
+    uv_listener_close(&net->clients);
+    uv_listener_close(&net->peers);
 }
 
 void uv_net_stop(struct uv_net *net)

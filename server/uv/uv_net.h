@@ -38,18 +38,27 @@ enum {
     UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
     UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
-    UV_NET_SPARE_FILES = 4,         /* See uv_net_accept_failed(). */
+    UV_NET_SPARE_FILES = 4,         /* To turn connections away when none is free. */
     UV_NET_AWAY_MS = 60000,         /* Between two lines on connections turned away. */
 };
 
+/* A listening socket. libuv only binds it and reports readiness, because uv_listen()
+ * cannot follow a quota: it accepts all waiting connections in one iteration up to
+ * libuv 1.44, and one since 1.45. */
 struct uv_listener {
     struct uv_net *net;
-    enum uv_sock_kind kind;
-    uv_tcp_t tcp;
+    enum uv_sock_kind kind; /* UV_SOCK_CLIENT has the quota of uv_pace.h. */
+    /* Takes ownership of an accepted socket and returns true, or returns false to block
+     * the listener. uv_listener_resume() then offers the same socket again. */
+    bool (*take)(struct uv_listener *l, int fd);
+    uv_tcp_t tcp; /* Only during uv_listener_open(). */
+    uv_poll_t poll;
+    int fd;
+    int waiting_fd; /* What take() has refused, or -1. */
     bool open;
-    bool blocked;   /* A connection waits, for memory or for a place to shake hands. */
-    bool is_paced;  /* It waits for the next quota instead. */
-    uint32_t burst; /* Connections that count in this iteration's quota. */
+    bool blocked;     /* Accepts nothing until uv_listener_resume(). */
+    uint32_t accepts; /* In the iteration `round` of uv_pace. */
+    uint64_t round;
     uint64_t away_ms; /* When a line may tell of connections turned away; */
     uint32_t away;    /* so many since the last one. */
 };
@@ -121,8 +130,6 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
 void uv_net_connect(struct uv_sock *s);
 /* Tries again what had to wait at the listeners. */
 void uv_net_accept_again(struct uv_net *net);
-/* Once per iteration of the loop: goes on accepting, after uv_pace_renew(). */
-void uv_net_accept_more(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */
 void uv_net_sweep(struct uv_net *net, uint64_t now_ms);
 /* Sockets that are not yet given back, those turned away included. */
@@ -130,18 +137,17 @@ uint32_t uv_net_count(const struct uv_net *net);
 
 /* ---- shared with uv_http.c ---- */
 
-/* Resolves (blocks), binds and listens; the handle is initialised here. After an
- * error the handle is closing: wait for the loop before reusing it.
- * 0, or KV_ECONNECT with one clear line in `error`. */
-KV_MUST_CHECK int uv_net_bind(struct uv_env *e, uv_tcp_t *tcp, const char *flag,
-                              const struct config_address *at,
-                              uv_connection_cb on_connection, uint16_t *out_port,
-                              char *error, size_t error_bytes);
-/* A listener's callback got an error instead of a connection. Without a free descriptor
- * libuv would ask again at once, and for ever: a spare one is given up for it. */
-void uv_net_accept_failed(struct uv_net *net, int status);
-/* Are all spare descriptors there? If not, connections must be closed as they come:
- * that empties the backlog, and libuv is content. */
+/* Resolves (blocks), binds and listens. The caller has zeroed `l` and set `net`, `kind`
+ * and `take`. Run the loop before reusing `l` after an error or uv_listener_close().
+ * Returns 0, or KV_ECONNECT with one line in `error`. */
+KV_MUST_CHECK int uv_listener_open(struct uv_listener *l, const char *flag,
+                                   const struct config_address *at, uint16_t *out_port,
+                                   char *error, size_t error_bytes);
+/* Retries a blocked listener. Call it when take() may succeed, and in each sweep. */
+void uv_listener_resume(struct uv_listener *l);
+/* Does nothing unless the listener is open. */
+void uv_listener_close(struct uv_listener *l);
+/* Reopens the spare descriptors. If that fails, new connections must be closed. */
 bool uv_net_has_files(struct uv_net *net);
 
 #endif

@@ -36,6 +36,7 @@ void uv_pace_renew(struct uv_pace *p, uint64_t now_us)
     uint64_t clients = (now_us - KV_MIN(p->renewed_us, now_us)) / UV_PACE_CLIENT_US;
 
     clients = KV_MAX(clients, (uint64_t)UV_PACE_CLIENTS_MIN);
+    p->round++;
     p->renewed_us = now_us;
     p->accepts_max = (uint32_t)KV_MIN(clients, (uint64_t)UV_PACE_CLIENTS_MAX);
     p->reads_left = p->accepts_max * UV_PACE_NEW_READS;

@@ -25,6 +25,7 @@ enum {
 };
 
 struct uv_pace {
+    uint64_t round; /* Counts calls of uv_pace_renew(). */
     uint64_t renewed_us;
     uint32_t accepts_max; /* Of each listener in this iteration. */
     uint32_t reads_left;

@@ -211,7 +211,6 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
     struct uv_handshake *places =
         &all->places[(size_t)UV_SOCK_CLIENT * UV_HANDSHAKE_SLOTS];
     int fds[UV_HANDSHAKE_SLOTS];
-    uv_os_fd_t listener;
     struct remote g;
 
     (void)state;
@@ -226,8 +225,7 @@ static void a_crowd_that_gets_through_is_no_flood(void **state)
         fds[i] = fd_dial(edge.client_port);
     }
     EDGE_UNTIL(&edge, all->counts[UV_SOCK_CLIENT] == UV_HANDSHAKE_SLOTS);
-    assert_int_equal(uv_fileno((uv_handle_t *)&edge.e.net.clients.tcp, &listener), 0);
-    assert_int_equal(listen(listener, 0), 0); /* Its backlog is full. */
+    assert_int_equal(listen(edge.e.net.clients.fd, 0), 0); /* Its backlog is full. */
     for (uint32_t is_flood = 0; is_flood < 2; is_flood++) {
         for (size_t i = 0; i < UV_HANDSHAKE_SLOTS; i++) {
             places[i].waited_ms = UV_HANDSHAKE_STALL_MS;

@@ -204,28 +204,49 @@ static int spare_files(void)
     return count;
 }
 
-static void a_spare_file_goes_for_each_accept_that_found_none(void **state)
+static void files_limit(rlim_t count)
 {
-    static const struct {
-        int status, left;
-    } rows[] = {{UV_ECONNABORTED, 4}, {UV_EMFILE, 3}, {UV_ENFILE, 2},
-                {UV_EMFILE, 1},       {UV_EMFILE, 0}, {UV_EMFILE, 0}};
+    struct rlimit limit;
+
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    limit.rlim_cur = count;
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
+}
+
+static void without_descriptors_connections_are_closed_or_wait(void **state)
+{
+    const uint16_t ports[] = {edge.client_port, edge.peer_port, edge.http_port};
+    const struct uv_listener *listeners[] = {&net->clients, &net->peers,
+                                             &edge.e.http.listener};
+    struct rlimit limit;
 
     (void)state;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        uv_tcp_t *listener = i % 2 == 0 ? &net->clients.tcp : &edge.e.http.listener;
-        char want[128];
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(ports); i++) {
+        int fd = fd_dial(ports[i]), lowest_free = dup(fd);
 
-        listener->connection_cb((uv_stream_t *)listener, rows[i].status);
-        snprintf(want, sizeof want, "<4>accept=failed cause=\"%s\"\n",
-                 uv_strerror(rows[i].status));
-        assert_string_equal(logged(), want);
-        assert_int_equal(spare_files(), rows[i].left);
-        assert_int_equal(net->stats.turned_away, i + 1);
-        assert_int_equal(uv_net_count(net) + edge.e.http.count, 0);
+        close(lowest_free);
+        files_limit((rlim_t)lowest_free); /* A spare descriptor can be reused. */
+        EDGE_UNTIL(&edge, fd_is_closed(fd));
+        files_limit(limit.rlim_cur);
+        close(fd);
+        assert_int_equal(strstr(logged(), RAISE) != NULL, i < 2);
+        sweep_after(1);
+        assert_int_equal(spare_files(), UV_NET_SPARE_FILES);
+
+        fd = fd_dial(ports[i]);
+        files_limit(1);
+        EDGE_UNTIL(&edge, listeners[i]->blocked);
+        rounds();
+        files_limit(limit.rlim_cur);
+        assert_string_equal(logged(),
+                            "<4>accept=failed cause=\"too many open files\"\n");
+        sweep_after(1);
+        assert_int_equal(uv_net_count(net) + edge.e.http.count, 1);
+        close(fd);
+        EDGE_UNTIL(&edge, uv_net_count(net) + edge.e.http.count == 0);
     }
-    sweep_after(1);
-    assert_int_equal(spare_files(), UV_NET_SPARE_FILES);
+    assert_int_equal(net->stats.turned_away, 2);
 }
 
 static void descriptor_exhaustion_is_logged_once_a_minute(void **state)
@@ -253,20 +274,22 @@ static void an_accept_without_memory_waits_for_the_sweep(void **state)
     int fds[4];
 
     (void)state;
-    /* Two clients, one too many, and a peer. */
     for (uint64_t i = 0; i < 4; i++) {
-        struct uv_listener *l = i < 3 ? &net->clients : &net->peers;
+        const uint16_t ports[] = {edge.client_port, edge.client_port, edge.peer_port,
+                                  edge.http_port};
+        const struct uv_listener *l = i < 2    ? &net->clients
+                                      : i == 2 ? &net->peers
+                                               : &edge.e.http.listener;
 
         sys_fail("uv_tcp_init", 0, UV_ENOMEM);
-        fds[i] = fd_dial(i < 3 ? edge.client_port : edge.peer_port);
+        fds[i] = fd_dial(ports[i]);
         EDGE_UNTIL(&edge, l->blocked);
-        assert_int_equal(stub.conns_open + stub.links_open + net->stats.turned_away, i);
+        assert_int_equal(stub.conns_open + stub.links_open + edge.e.http.count, i);
         sweep_after(1);
         assert_false(l->blocked);
-        assert_int_equal(stub.conns_open + stub.links_open + net->stats.turned_away,
-                         i + 1);
+        assert_int_equal(stub.conns_open + stub.links_open + edge.e.http.count, i + 1);
     }
-    assert_int_equal(net->stats.turned_away, 1);
+    assert_int_equal(net->stats.turned_away, 0);
     for (int i = 0; i < 4; i++) {
         close(fds[i]);
     }
@@ -678,7 +701,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(a_port_that_cannot_be_had_is_explained),
         T(rejected_clients_are_counted_and_logged_once_a_minute),
-        T(a_spare_file_goes_for_each_accept_that_found_none),
+        T(without_descriptors_connections_are_closed_or_wait),
         T(descriptor_exhaustion_is_logged_once_a_minute),
         T(an_accept_without_memory_waits_for_the_sweep),
         T(an_unreadable_socket_is_reported_only_if_dialled),
