@@ -507,6 +507,11 @@ static bool settings_make(SSL_CTX *ssl)
     (void)SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                        SSL_OP_NO_COMPRESSION |
                                        SSL_OP_CIPHER_SERVER_PREFERENCE);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+    /* Since OpenSSL 3.2 a compressed chain could exceed TLS_HANDSHAKE_BYTES_MAX. */
+    (void)SSL_CTX_set_options(ssl, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION |
+                                       SSL_OP_NO_TX_CERTIFICATE_COMPRESSION);
+#endif
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN |
                                     SSL_MODE_AUTO_RETRY);
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
@@ -525,6 +530,13 @@ static int load(struct load *l)
                         "it with: kvctl cert create");
     }
     l->context->ssl = SSL_CTX_new(TLS_method());
+#ifdef SSL_R_ERROR_IN_SYSTEM_DEFAULT_CONFIG /* Since OpenSSL 3.4. */
+    if (l->context->ssl == NULL &&
+        ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_ERROR_IN_SYSTEM_DEFAULT_CONFIG) {
+        return wrong(l, "OpenSSL rejects the system's TLS policy; correct "
+                        "system_default in openssl.cnf");
+    }
+#endif
     if (l->context->ssl == NULL || !settings_make(l->context->ssl)) {
         return KV_ENOMEM;
     }

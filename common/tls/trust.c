@@ -303,9 +303,26 @@ static const char *reason_text(const struct tls *t, int reason)
     }
 }
 
+/* Empties the error queue and returns its newest error that names a cause. */
+static unsigned long cause_take(void)
+{
+    unsigned long cause = 0, error;
+
+    while ((error = ERR_get_error()) != 0) {
+#ifdef SSL_R_RECORD_LAYER_FAILURE /* OpenSSL 3.2 and later add it after the cause. */
+        if (ERR_GET_LIB(error) == ERR_LIB_SSL &&
+            ERR_GET_REASON(error) == SSL_R_RECORD_LAYER_FAILURE) {
+            continue;
+        }
+#endif
+        cause = error;
+    }
+    return cause;
+}
+
 void tls_trust_explain(struct tls *t)
 {
-    unsigned long error = ERR_peek_last_error();
+    unsigned long error = cause_take();
     int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
     const char *theirs = ERR_reason_error_string(error);
     /* server/uv/uv_handshake.c matches the prefix "it does not speak TLS". */

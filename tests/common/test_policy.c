@@ -67,17 +67,24 @@ static bool role_accepts(enum tls_role role, const struct offer *offer)
     return is_accepted;
 }
 
-/* Returns the number of wrong outcomes. */
-static int offers_try(const char *policy, const struct offer *offers, size_t count)
+static void policy_write(const char *policy)
 {
     FILE *file = made_open(".", "openssl.cnf", "w");
-    struct made ca;
-    int wrong = 0;
 
     (void)fprintf(file,
+                  "config_diagnostics=1\n"
                   "openssl_conf=a\n[a]\nssl_conf=b\n[b]\nsystem_default=c\n[c]\n%s\n",
                   policy);
     KV_ASSERT(fclose(file) == 0 && setenv("OPENSSL_CONF", "openssl.cnf", 1) == 0);
+}
+
+/* Returns the number of wrong outcomes. */
+static int offers_try(const char *policy, const struct offer *offers, size_t count)
+{
+    struct made ca;
+    int wrong = 0;
+
+    policy_write(policy);
     ca = made_authority();
     made_dir("n", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/node/1,DNS:db"});
     made_free(ca);
@@ -163,6 +170,31 @@ static void uses_the_higher_security_level(void **state)
     policy_check("CipherString=ALL:@SECLEVEL=0", lax, KV_ARRAY_COUNT(lax));
 }
 
+/* OpenSSL ignores an invalid line before 3.4. */
+static void an_invalid_policy_is_ignored_or_named(void **state)
+{
+    int status = -1;
+    pid_t child;
+
+    (void)state;
+    made_enter();
+    child = fork();
+    if (child == 0) {
+        struct tls_context *c;
+        char why[TLS_WHY_BYTES];
+        int rc;
+
+        policy_write("MinProtocol=TLSv9");
+        rc = tls_context_new(&(struct tls_source){0}, &c, why);
+        _exit(OPENSSL_version_major() == 3 && OPENSSL_version_minor() < 4
+                  ? rc != 0
+                  : rc != KV_EINVAL || strstr(why, "openssl.cnf") == NULL);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    made_leave();
+    assert_int_equal(status, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -170,6 +202,7 @@ int main(void)
         cmocka_unit_test(keeps_a_restricted_list_for_tls_1_2),
         cmocka_unit_test(disables_tls_1_2_if_the_policy_has_no_aead_for_it),
         cmocka_unit_test(uses_the_higher_security_level),
+        cmocka_unit_test(an_invalid_policy_is_ignored_or_named),
     };
 
     return cmocka_run_group_tests_name("common/policy", tests, NULL, NULL);

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <openssl/err.h>
 
 #include "common/base/step_size.h"
 #include "tests/common/certs.h"
@@ -71,16 +72,9 @@ static void carry(struct pair *p)
     }
 }
 
-/* As a server, libssl sends session tickets, as a proxy would. */
-static void pair_init(struct pair *p, const char *suite, bool we_serve, uint8_t shorter)
+/* Takes ownership of `c`. */
+static void pair_handshake(struct pair *p, SSL_CTX *c, bool we_serve)
 {
-    SSL_CTX *c = SSL_CTX_new(TLS_method());
-
-    assert_true(SSL_CTX_set_ciphersuites(c, suite) == 1 &&
-                SSL_CTX_set_tlsext_max_fragment_length(c, shorter) == 1);
-    assert_true(we_serve ||
-                (SSL_CTX_use_certificate_chain_file(c, "n/tls.crt") == 1 &&
-                 SSL_CTX_use_PrivateKey_file(c, "n/tls.key", SSL_FILETYPE_PEM) == 1));
     *p = (struct pair){.ssl = SSL_new(c)};
     SSL_CTX_free(c);
     SSL_set_bio(p->ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
@@ -94,6 +88,19 @@ static void pair_init(struct pair *p, const char *suite, bool we_serve, uint8_t 
         carry(p);
         end_step(&p->ours, &p->theirs, SIZE_MAX);
     }
+}
+
+/* As a server, libssl sends session tickets, as a proxy would. */
+static void pair_init(struct pair *p, const char *suite, bool we_serve, uint8_t shorter)
+{
+    SSL_CTX *c = SSL_CTX_new(TLS_method());
+
+    assert_true(SSL_CTX_set_ciphersuites(c, suite) == 1 &&
+                SSL_CTX_set_tlsext_max_fragment_length(c, shorter) == 1);
+    assert_true(we_serve ||
+                (SSL_CTX_use_certificate_chain_file(c, "n/tls.crt") == 1 &&
+                 SSL_CTX_use_PrivateKey_file(c, "n/tls.key", SSL_FILETYPE_PEM) == 1));
+    pair_handshake(p, c, we_serve);
     assert_int_equal(p->ours.rc, 0);
     assert_string_equal(SSL_get_cipher(p->ssl), suite);
     assert_int_equal(p->theirs.out.len > 0, !we_serve);
@@ -249,6 +256,12 @@ static void limits_the_peers_key_updates(void **state)
     }
 }
 
+static void assert_reason(const struct end *e, int reason)
+{
+    assert_non_null(strstr(tls_why(e->tls),
+                           ERR_reason_error_string(ERR_PACK(ERR_LIB_SSL, 0, reason))));
+}
+
 static void both_sides_report_a_damaged_record(void **state)
 {
     struct end client, server;
@@ -261,10 +274,29 @@ static void both_sides_report_a_damaged_record(void **state)
     client.out.data[9] ^= 1;
     assert_int_equal(end_open(&server, &client, &plain), KV_EDENIED);
     assert_int_equal(end_open(&client, &server, &plain), KV_EDENIED);
-    assert_non_null(strstr(tls_why(server.tls), "bad record mac"));
-    assert_non_null(strstr(tls_why(client.tls), "alert bad record mac"));
+    assert_reason(&server, SSL_R_DECRYPTION_FAILED_OR_BAD_RECORD_MAC);
+    assert_reason(&client, SSL_R_SSLV3_ALERT_BAD_RECORD_MAC);
     end_close(&client);
     end_close(&server);
+}
+
+/* A chain of equal certificates is short after compression (RFC 8879). */
+static void compression_does_not_lift_the_handshake_limit(void **state)
+{
+    struct pair p;
+    SSL_CTX *c = SSL_CTX_new(TLS_method());
+
+    (void)state;
+    assert_int_equal(SSL_CTX_use_certificate_chain_file(c, "n/tls.crt"), 1);
+    assert_int_equal(SSL_CTX_use_PrivateKey_file(c, "n/tls.key", SSL_FILETYPE_PEM), 1);
+    for (int bytes = 0; bytes <= TLS_HANDSHAKE_BYTES_MAX;) {
+        assert_int_equal(SSL_CTX_add1_chain_cert(c, SSL_CTX_get0_certificate(c)), 1);
+        bytes += i2d_X509(SSL_CTX_get0_certificate(c), NULL);
+    }
+    pair_handshake(&p, c, true);
+    assert_int_equal(p.ours.rc, KV_EDENIED);
+    assert_non_null(strstr(tls_why(p.ours.tls), "handshake is longer"));
+    pair_close(&p);
 }
 
 /* The peer must not see later data after a part was lost. */
@@ -352,6 +384,7 @@ int main(void)
         cmocka_unit_test(answers_an_update_request_before_its_next_data),
         cmocka_unit_test(limits_the_peers_key_updates),
         cmocka_unit_test(both_sides_report_a_damaged_record),
+        cmocka_unit_test(compression_does_not_lift_the_handshake_limit),
         cmocka_unit_test(a_failed_write_ends_the_connection),
         cmocka_unit_test(an_idle_connection_holds_no_record_buffer),
     };
