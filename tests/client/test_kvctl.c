@@ -343,7 +343,41 @@ static void a_signal_ends_an_import_that_waits_for_room(void **state)
     (void)unlink("lines");
 }
 
+/* Writes one line to the pipe, and closes it after the server has seen a retry. */
+static void *import_feed(void *server)
+{
+    static const char line[] = "{\"key\":\"k\",\"value\":\"v\"}\n";
+    int fd = open("pipe", O_WRONLY | O_CLOEXEC);
+    bool is_retried = false;
+
+    KV_ASSERT(write(fd, line, sizeof line - 1) == sizeof line - 1);
+    for (int ms = 0; ms < 60000 && !is_retried; ms++) {
+        (void)usleep(1000);
+        is_retried = fake_server_requests(server, RPC_KV_PUT) == 2;
+    }
+    (void)close(fd);
+    return is_retried ? server : NULL;
+}
+
+static void an_import_retries_while_its_input_is_silent(void **state)
+{
+    struct box *box = *state;
+    pthread_t feeder;
+    void *retried;
+
+    fake_server_script(
+        box->server,
+        (struct fake_step){.action = FAKE_ERROR, .code = KV_EBUSY, .text = "later"});
+    assert_int_equal(mkfifo("pipe", 0600), 0);
+    assert_int_equal(pthread_create(&feeder, NULL, import_feed, box->server), 0);
+    assert_int_equal(run(box, "import pipe --timeout 10m"), CTL_OK);
+    assert_int_equal(pthread_join(feeder, &retried), 0);
+    assert_int_equal(unlink("pipe"), 0);
+    assert_non_null(retried);
+}
+
 static const struct CMUnitTest tests[] = {
+    WITH_BOX(an_import_retries_while_its_input_is_silent),
     WITH_BOX(a_signal_ends_an_import_that_waits_for_room),
     WITH_BOX(range_goes_on_behind_the_first_page),
     WITH_BOX(status_reaches_a_node_as_its_user_does),
