@@ -81,7 +81,8 @@ int http_detect(struct kv_bytes first)
 
 struct head_parse {
     struct http_head *head;
-    struct kv_bytes *value; /* Of the current header; NULL if it is ignored. */
+    struct kv_bytes *value;  /* Of the current header; NULL if it is ignored. */
+    const uint8_t *replaced; /* The byte for which head_execute() feeds another. */
     bool is_repeated, is_complete;
 };
 
@@ -89,7 +90,10 @@ static int on_url(llhttp_t *parser, const char *at, size_t len)
 {
     struct head_parse *p = parser->data;
 
-    p->head->path = kv_bytes(at, len);
+    if (p->head->path.data == NULL) {
+        p->head->path.data = p->replaced != NULL ? p->replaced : (const uint8_t *)at;
+    }
+    p->head->path.len += len;
     return 0;
 }
 
@@ -145,6 +149,27 @@ static int on_headers_complete(llhttp_t *parser)
     return -1;
 }
 
+/* llhttp 9 refuses bytes outside ASCII in the target, which clients such as curl send.
+ * The parser sees an underscore for each; the path still refers to the original. */
+static llhttp_errno_t head_execute(llhttp_t *parser, struct kv_bytes bytes)
+{
+    struct head_parse *p = parser->data;
+    const char *text = (const char *)bytes.data;
+    size_t from = 0;
+
+    for (size_t i = 0; i < bytes.len && text[i] != '\r'; i++) {
+        if (bytes.data[i] >= 0x80) {
+            /* After an error, each later call returns that error again. */
+            (void)llhttp_execute(parser, text + from, i - from);
+            p->replaced = bytes.data + i;
+            (void)llhttp_execute(parser, "_", 1);
+            p->replaced = NULL;
+            from = i + 1;
+        }
+    }
+    return llhttp_execute(parser, text + from, bytes.len - from);
+}
+
 const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
 {
     static const llhttp_settings_t settings = {.on_url = on_url,
@@ -159,7 +184,7 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
     *out = (struct http_head){0};
     llhttp_init(&parser, HTTP_REQUEST, &settings);
     parser.data = &p;
-    if (llhttp_execute(&parser, (const char *)bytes.data, bytes.len) == HPE_OK) {
+    if (head_execute(&parser, bytes) == HPE_OK) {
         return "the head is incomplete";
     }
     if (!p.is_complete || parser.http_major != 1) {

@@ -64,6 +64,19 @@ static void raw_values_are_stored_and_never_served_as_html(void **state)
     assert_memory_equal(c->in.data + c->in.len - 13, "Length: 5\r\n\r\n", 13);
 }
 
+/* curl sends a query as it was typed. llhttp 8 accepts that, and llhttp 9 does not. */
+static void a_target_may_have_bytes_outside_ascii(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    assert_response(web_ask(net, c, "PUT /v1/kv/\xc3\xa9t\xc3\xa9", "", "summer"), 200,
+                    "'rev':");
+    assert_string_equal(web_body(web_ask(net, c, "GET /v1/kv/%C3%A9t%C3%A9", "", "")),
+                        "summer");
+    assert_response(web_ask(net, c, "GET \xc3\xa9/v1/kv/k", "", ""), 400, "malformed");
+}
+
 static void the_first_line_selects_the_protocol_in_any_pieces(void **state)
 {
     struct net *net = *state;
@@ -321,6 +334,7 @@ static void web_pages_can_neither_read_nor_write(void **state)
 }
 
 REDIS_TESTS_MAIN(ALONE_TEST(raw_values_are_stored_and_never_served_as_html),
+                 ALONE_TEST(a_target_may_have_bytes_outside_ascii),
                  ALONE_TEST(the_first_line_selects_the_protocol_in_any_pieces),
                  ALONE_TEST(pipelined_requests_run_in_order_in_any_pieces),
                  ALONE_TEST(connection_options_are_honored),

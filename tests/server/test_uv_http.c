@@ -195,6 +195,18 @@ static void an_answer_that_comes_later_keeps_its_place(void **state)
     close(fd);
 }
 
+static void answers_a_probe_with_bare_line_feeds(void **state)
+{
+    int fd = dial();
+    const char *get = "GET /livez HTTP/1.0\nHost: x\n\n";
+
+    (void)state;
+    send_all(fd, get, strlen(get));
+    assert_true(receive(fd, NULL));
+    assert_memory_equal(answer, "HTTP/1.1 200 OK", 15);
+    close(fd);
+}
+
 static void answers_head_without_a_body(void **state)
 {
     int fd = dial();
@@ -586,6 +598,7 @@ int main(int argc, char **argv)
         T(answers_get_and_keeps_the_connection),
         T(only_a_browser_gets_the_page_at_the_root),
         T(an_answer_that_comes_later_keeps_its_place),
+        T(answers_a_probe_with_bare_line_feeds),
         T(answers_head_without_a_body),
         T(answers_byte_by_byte),
         T(answers_pipelined_requests_in_order),
