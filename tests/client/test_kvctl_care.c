@@ -462,15 +462,18 @@ static bool run_prepare(struct runner *s, const char *verb, char *first, char *r
 
 static void emit_requests(struct runner *s)
 {
+    size_t begin = s->got.len;
+
     if (!s->counts_only) {
         buf_append_bytes(&s->got, buf_bytes(&model.log));
     }
     for (int i = 0; s->counts_only && i < RPC_METHODS_COUNT; i++) {
         if (model.requests[i] > 0 && i != RPC_CLUSTER_MAP && i != RPC_KV_UNWATCH) {
-            emit(&s->got, "> %u of %s\n", model.requests[i],
-                 rpc_method_name((enum rpc_method)i));
+            emit(&s->got, "%s %u of %s", s->got.len == begin ? ">" : ",",
+                 model.requests[i], rpc_method_name((enum rpc_method)i));
         }
     }
+    EMIT_IF(s->counts_only && s->got.len > begin, &s->got, "\n");
 }
 
 /* Masks the duration of a drill, which depends on the machine. */
@@ -488,9 +491,10 @@ static void seconds_blur(struct box *box, const char *before)
 }
 
 /* Releases model_lock while kvctl runs. */
-static void run_line(struct runner *s, const char *words)
+static void run_line(struct runner *s, const char *words, const char *filter)
 {
     struct box *box = s->box;
+    size_t begin = s->got.len;
     bool is_drill = strstr(words, " drill ") != NULL;
     const char *secret;
     int status;
@@ -520,6 +524,7 @@ static void run_line(struct runner *s, const char *words)
     emit_lines(s, '!', kv_bytes_str(box->err));
     EMIT_IF(fake_clock.elapsed_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
             (uint64_t)fake_clock.elapsed_ms);
+    filter_apply(&s->got, begin, filter);
     EMIT_IF(status != 0, &s->got, "= %d\n",
             fake_os.raised != 0 ? -fake_os.raised : status);
 
@@ -555,7 +560,9 @@ static void run_text(struct runner *s, struct golden *file)
             continue;
         }
         if (is_word(verb, "kvctl")) {
-            run_line(s, (const char *)bytes_of(rest).data);
+            const char *filter = filter_cut(rest);
+
+            run_line(s, (const char *)bytes_of(rest).data, filter);
             continue;
         }
         first = word_next(&rest);

@@ -738,8 +738,9 @@ static void send_noop(struct buf *b, const struct rpc_request *q)
     buf_append(b, note, sizeof note);
 }
 
-static void run_line(struct runner *runner, const char *words)
+static void run_line(struct runner *runner, char *words)
 {
+    const char *filter = filter_cut(words);
     struct box *box = runner->box;
     size_t begin = runner->got.len;
     int status;
@@ -768,6 +769,10 @@ static void run_line(struct runner *runner, const char *words)
         mask_times(box->err, runner->time_places);
         box->out_len = strlen(box->out);
     }
+    if (strstr(words, "version") != NULL) {
+        mask_version(box->out);
+        box->out_len = strlen(box->out);
+    }
     emit_requests(runner);
     if (runner->has_secret) {
         mask_secret(&runner->got, begin);
@@ -777,6 +782,7 @@ static void run_line(struct runner *runner, const char *words)
     }
     emit_output(runner, '|', box->out, box->out_len);
     emit_output(runner, '!', box->err, strlen(box->err));
+    filter_apply(&runner->got, begin, filter);
     if (status != 0) {
         emit(&runner->got, "= %d\n", status);
     }

@@ -1,5 +1,7 @@
-/* tests/lib/kvctl_fixture_golden.c - binary replies and masks for golden tests. */
+/* tests/lib/kvctl_fixture_golden.c - filters, replies and masks for golden tests. */
 #include "tests/lib/kvctl_fixture_golden.h"
+
+#include <regex.h>
 
 #include "rpc/waits.h"
 #include "tests/rpc/diagnostics_sample.h"
@@ -28,6 +30,48 @@ uint64_t number_next(char **rest)
 
     assert_non_null(word);
     return strtoull(word, NULL, 0);
+}
+
+/* ---- filters ---- */
+
+const char *filter_cut(char *line)
+{
+    static const char mark[] = " | only ";
+    char *at = strstr(line, mark);
+
+    if (at == NULL) {
+        return NULL;
+    }
+    *at = '\0';
+    return at + strlen(mark);
+}
+
+void filter_apply(struct buf *lines, size_t begin, const char *regex)
+{
+    size_t end = begin;
+    regex_t compiled;
+
+    if (regex == NULL) {
+        return;
+    }
+    assert_int_equal(regcomp(&compiled, regex, REG_EXTENDED | REG_NOSUB), 0);
+    for (size_t at = begin, len; at < lines->len; at += len) {
+        char *line = (char *)lines->data + at;
+        char *newline = memchr(line, '\n', lines->len - at);
+        bool is_kept;
+
+        KV_ASSERT(newline != NULL);
+        len = (size_t)(newline - line) + 1;
+        *newline = '\0';
+        is_kept = regexec(&compiled, line, 0, NULL, 0) == 0;
+        *newline = '\n';
+        if (is_kept) {
+            memmove(lines->data + end, line, len);
+            end += len;
+        }
+    }
+    regfree(&compiled);
+    buf_rewind(lines, end);
 }
 
 /* ---- reports ---- */
@@ -226,5 +270,14 @@ void mask_times(char *text, size_t places)
             at[2 + digits + places] != '.') {
             replace_span(at + 1, digits + 1 + places, "T");
         }
+    }
+}
+
+void mask_version(char *text)
+{
+    char *at = strstr(text, KV_VERSION_STRING);
+
+    if (at != NULL) {
+        replace_span(at, strlen(KV_VERSION_STRING), "X.Y.Z");
     }
 }

@@ -12,6 +12,12 @@ void emit(struct buf *out, const char *format, ...) KV_PRINTF(2, 3);
 /* Parses the next word as a number. */
 uint64_t number_next(char **rest);
 
+/* Cuts " | only REGEX" off a command line. Returns REGEX, or NULL if there is none. */
+const char *filter_cut(char *line);
+/* Of the lines from offset `begin` on, keeps those that match the extended regular
+ * expression, or all if it is NULL. */
+void filter_apply(struct buf *lines, size_t begin, const char *regex);
+
 /* ---- binary replies, built from the arguments of a directive ---- */
 
 /* `world`, `facts` and `report`: create, change and encode a diagnostics report. */
@@ -41,5 +47,7 @@ void mask_secret(struct buf *requests, size_t begin);
 /* In output, turns durations into T: numbers with `places` decimals, JSON fields *_ms
  * and nonzero JSON fields *_us. Collapses runs of spaces. */
 void mask_times(char *text, size_t places);
+/* In output, turns KV_VERSION_STRING into X.Y.Z. */
+void mask_version(char *text);
 
 #endif
