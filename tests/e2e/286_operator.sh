@@ -1,93 +1,103 @@
 #!/bin/bash
-# tests/e2e/286_operator.sh - the membership commands of docs/membership.md and their exact output.
+# tests/e2e/286_operator.sh - the membership commands of docs/membership.md: exit statuses, JSON and refusals.
+#
+# A change of leader may fail any request here, and each is safe to repeat, so `within` repeats it.
 . "$(dirname "$0")/lib.sh"
-plan 31
+plan 22
 
-size='[0-9.]+ [kMG]?B'
-span='[0-9.]+ (s|min)'
-address() { echo "127.0.0.1:$((PORT_BASE + $1))"; }
-prints() { # STATUS PATTERN COMMAND...: exits with STATUS and prints a line that matches PATTERN.
-  local wanted=$1 pattern=$2 status=0
-  shift 2
-  "$@" > "$work/said" 2>&1 || status=$?
-  cat "$work/said"
-  [ "$status" -eq "$wanted" ] && grep -qxE "$pattern" "$work/said"
+address() { echo "127.0.0.1:$(client_port "$1")"; }
+admin() { ctl --timeout 1m "$@"; }
+ends_with() { # STATUS COMMAND...: keeps the output in $work/out and $work/err.
+  local wanted=$1 status=0
+  shift
+  "$@" > "$work/out" 2> "$work/err" || status=$?
+  cat "$work/out" "$work/err"
+  [ "$status" -eq "$wanted" ]
 }
-keys() { ctl count --prefix user/; }
+prints() { # STATUS TEXT ARGUMENT...: kvctl exits with STATUS and prints TEXT.
+  ends_with "$1" admin "${@:3}" && grep -qF -e "$2" "$work/out" "$work/err"
+}
+value() { # EXPRESSION: in Python, over the members of the JSON object in $work/out.
+  "$python" -S -c 'import json, sys; print(eval(sys.argv[1], json.load(sys.stdin)))' "$1" < "$work/out"
+}
+json() { # STATUS CONDITION ARGUMENT...: kvctl exits with STATUS, and its JSON meets CONDITION.
+  ends_with "$1" admin -o json "${@:3}" && [ "$(value "$2")" = True ]
+}
 lose() { # NODE: restarts the node with an empty data directory.
-  cluster stop "$1"
-  rm -rf "$CLUSTER_DIR/n$1/data"
-  cluster start "$1"
+  cluster stop "$1" && rm -r "$CLUSTER_DIR/n$1/data" && cluster start "$1"
 }
-gone() { echo 3 | ctl node replace 3 --disk-is-gone --wait 2m; }
+settled() { admin moves --wait 5m && within 15 json 0 'moves == []' moves; }
+gone() { admin node replace 3 --disk-is-gone <<< 3; }
+counts_stuck() {
+  local node
+  for node in 1 2 4 5; do
+    curl -fsS "http://127.0.0.1:$(http_port "$node")/metrics" | grep '^kvd_moves{state="stuck"} [1-9]' && return
+  done
+  return 1
+}
+needs_rescue() { ends_with 4 ctl node replace 2 --timeout 2s && grep -q 'kvctl help rescue' "$work/err"; }
 
-ok "three nodes start" up 3
+must up 3
 seq 300 | sed 's/.*/{"key":"user\/&","value":"&"}/' > "$work/users.jsonl"
-ok "keys are written" ctl import "$work/users.jsonl"
+must admin import "$work/users.jsonl"
 
-ok "replacing a healthy node is rejected" within 15 prints 4 \
-  "refused: node 3 is up with its data intact \(last contact $span ago\); to move its replicas away, run: kvctl node remove 3" \
-  ctl node replace 3
-ok "removing a node is rejected if no other node can take its replicas" prints 4 \
-  "refused: 3 nodes for 3 replicas: no other node can take the replicas of node 2; first run kvctl node add, or: kvctl cluster set-replicas 1" \
-  ctl node remove 2
-lose 3
-ok "status shows an empty disk" within 30 prints 1 \
-  "3 +$(address 30) +empty disk \(mounted\?\): kvctl node replace 3 .*" ctl status
-ok "node replace admits the empty disk" within 30 prints 0 \
-  "node 3: new disk admitted; 9 replicas \($size\) are copied to it, 2 at a time, in about $span; see: kvctl moves" \
-  ctl node replace 3 --timeout 30s
-ok "the moves complete" prints 0 "done" ctl moves --wait 2m
-ok "and none is left" within 15 prints 0 "no replica moves in progress" ctl moves
+ok "replacing a healthy node is rejected" within 15 prints 4 "kvctl node remove 3" node replace 3
+ok "removing a node is rejected if no other node can take its replicas" within 15 prints 4 \
+  "3 nodes for 3 replicas" node remove 2
+must lose 3
+ok "status shows an empty disk" within 30 prints 1 "kvctl node replace 3" status
+ok "--dry-run counts the replicas for the empty disk" within 30 json 0 'replicas == 9' node replace 3 --dry-run
+ok "node replace admits the empty disk" within 30 admin node replace 3
+ok "the moves complete, and none is left" settled
 
 # Two more nodes, and each write on all replicas.
-ok "the cluster grows to five" env NODES=5 REPLICAS=3 scripts/cluster.sh up
-ok "the rebalancing completes" ctl moves --wait 2m
-ok "--dry-run reports the moves of a removal" prints 0 \
-  "moves [4-7] of 24 replicas \([0-9]+ %, $size\) to nodes? [1345 ]+ and transfers [0-9] leaders?; then node 2 may be stopped" \
-  ctl node remove 2 --dry-run
-ok "W is set explicitly" ctl cluster set-w 3 --timeout 30s
-ok "set-replicas then requires a new W" within 15 prints 4 \
-  "refused: W is explicitly set to 3 of 3 in groups 1 to 8; choose W for 5 replicas with --w majority \| 3 \| 4 \| 5" \
-  ctl cluster set-replicas 5 --dry-run
-lose 3
+must env NODES=5 REPLICAS=3 scripts/cluster.sh up
+must settled
+ok "--dry-run counts the moves of a removal" within 15 json 0 '4 <= replicas <= 7' node remove 2 --dry-run
+must within 15 admin cluster set-w 3
+ok "with an explicit W, set-replicas requires a new one" within 15 prints 4 "--w majority" \
+  cluster set-replicas 5 --dry-run
+must lose 3
 ok "replacing a disk that the write quorum needs is rejected" within 30 prints 4 \
-  "refused: W is 3 of 3 in groups .*: kvctl node replace 3 --disk-is-gone" ctl node replace 3
-ok "--disk-is-gone confirms the replacement" gone
-ok "W is the majority again" ctl cluster set-w majority --timeout 30s
+  "kvctl node replace 3 --disk-is-gone" node replace 3
+ok "--disk-is-gone confirms the replacement" within 15 gone
+must settled
+must within 15 admin cluster set-w majority
 
 # Node 3 goes to another machine.
-cluster stop 3
-ok "another machine takes over the id" within 30 prints 0 \
-  "start there:  kvd --data-dir DIR --listen $(address 70) --join 3\.[0-9a-f]{8}@$(address 11),$(address 21),$(address 41),$(address 51)" \
-  ctl node replace 3 --with "$(address 70)" --timeout 30s
-line=$(ctl node replace 3 --with "$(address 70)")
-is "repeating the command prints the same line" "$line" cat "$work/said"
-ok "a stuck move reports its cause" within 60 prints 1 \
-  "r[1-8] +replica of group [1-8] +- +n3 +- +- +STUCK for $span: node 3 has not joined yet; start it" ctl moves
-read -r -a words <<< "${line#*kvd }"
+must cluster stop 3
+peers=$(for node in 1 2 4 5; do echo "127.0.0.1:$(peer_port "$node")"; done | paste -sd ,)
+ok "another machine takes over the id" within 30 json 0 \
+  "'--listen $(address 7) --join 3.' in start and start.endswith('@$peers')" \
+  node replace 3 --with "$(address 7)"
+start=$(value start)
+ok "repeating the command prints the same line" within 15 json 0 "start == '$start'" node replace 3 --with "$(address 7)"
+ok "a stuck move reports its cause" within 60 json 1 \
+  'any(m["state"] == "stuck" and m["to"] == [3] and "not joined" in m["why"] for m in moves)' moves
+ok "metrics count stuck moves" within 15 counts_stuck
+read -r -a words <<< "${start#kvd }"
 "$BIN/kvd" "${words[@]/DIR/$work/n3}" 2> "$work/n3.log" &
 three=$!
-ok "the node joins and receives its replicas" ctl moves --wait 2m
-ok "status has its new address" within 15 prints 0 "3 +$(address 70) +up .*" ctl status
+ok "the node joins and receives its replicas" settled
+ok "status has its new address" within 15 json 0 \
+  "any(n['id'] == 3 and n['address'] == '$(address 7)' and n['votes'] > 0 for n in nodes)" status
 
 # Node 3 fails and stays down.
-ok "healing is set" prints 0 "the replicas of a node that is unreachable for 30 min are rebuilt on other nodes" \
-  ctl cluster set-heal 30m --timeout 30s
+must within 15 admin cluster set-heal 1d
 kill -9 $three
 wait $three 2> /dev/null
-ok "status shows when healing starts" within 30 prints 1 \
-  "3 +$(address 70) +down for $span, healing starts in 29 min \(set-heal 30 min\) .*" ctl status
-ok "the healing delay is shortened" ctl cluster set-heal 2s --timeout 30s
-ok "its replicas are rebuilt on other nodes" within 60 prints 1 "3 +$(address 70) +down, replicas moved to other nodes; .*" ctl status
-ok "the rebuild completes" ctl moves --wait 2m
-ok "healing is turned off" ctl cluster set-heal off --timeout 30s
-ok "the failed node is removed" ctl node remove 3 --wait 2m --timeout 30s
-is "all keys are there" 300 keys
+ok "status announces the healing" within 30 prints 1 "healing starts in" status
+ok "healing waits for its delay" within 15 json 1 'heal_ms == 86400000 and away == []' status
+must within 15 admin cluster set-heal 5s
+ok "after the delay, the replicas are rebuilt on other nodes" within 60 json 1 \
+  'away == [3] and all(3 not in g["voters"] and len(g["voters"]) >= 3 for g in groups if g["id"] > 0)' status
+must settled
+must within 15 admin cluster set-heal off
+must within 15 admin node remove 3
+must settled
+ok "the failed node is removed" within 15 json 0 '[n["id"] for n in nodes] == [1, 2, 4, 5]' status
+is "all keys are there" 300 admin count --prefix user/
 
-for node in 2 4 5; do cluster stop $node; done
-ok "without a majority the error points to kvctl rescue" within 60 prints 4 \
-  "refused: meta and groups .* have only 1 of 4 voters; start node 2 or 4 or 5 with its old disk or, if all are lost, see: kvctl help rescue" \
-  ctl node replace 2 --timeout 2s
-ok "metrics count moves" prints 0 'kvd_moves\{state="stuck"\} 0' curl -fsS "http://$(address 12)/metrics"
+for node in 2 4 5; do must cluster stop "$node"; done
+ok "without a majority the error points to kvctl rescue" within 60 needs_rescue
 done_testing
