@@ -418,13 +418,14 @@ static void names_a_host_that_does_not_resolve(void **state)
     struct kv_options options = rig_options(rig);
     struct probe p;
 
-    options.endpoints = "no-such-host.invalid:7410";
+    /* With an empty label, no name server is asked. */
+    options.endpoints = "no-such-host..invalid:7410";
     options.connect_rounds = 1;
     rig_client(rig, &options);
     p = rig_call(rig, put_request());
     assert_int_equal(p.error, KV_ERR_CONNECT);
     assert_int_equal(p.outcome, KV_NOT_DONE);
-    assert_non_null(strstr(p.text, "no-such-host.invalid"));
+    assert_non_null(strstr(p.text, "no-such-host..invalid"));
 }
 
 static void carries_the_largest_value_both_ways(void **state)

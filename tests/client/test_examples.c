@@ -115,10 +115,8 @@ static void the_readme_shows_the_blocking_example(void **state)
     const char *code;
 
     (void)state;
-    if (slurp("client/README.md", readme, sizeof readme) == 0 ||
-        slurp("client/examples/sync.c", source, sizeof source) == 0) {
-        skip(); /* Not run from the root of the tree. */
-    }
+    assert_true(slurp("client/README.md", readme, sizeof readme) > 0);
+    assert_true(slurp("client/examples/sync.c", source, sizeof source) > 0);
     shown = strstr(readme, "```c\n#include <kv.h>\n");
     code = strstr(source, "#include <kv.h>\n");
     assert_non_null(shown);

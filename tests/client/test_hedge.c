@@ -41,7 +41,7 @@ static void the_first_answer_counts(void **state)
     struct kv_request range = kv_range(kv_str("a"), kv_str("c"));
     struct probe p;
 
-    begin(c, 150, 120); /* Twice the budget, in case of a stall. */
+    begin(c, 150, 60);
     fake_server_put(c->servers[1], "k", "second");
     fake_server_put(c->servers[1], "a", "");
     fake_server_put(c->servers[1], "b", "");
@@ -97,21 +97,16 @@ static void the_client_may_be_freed_by_a_hedges_answer(void **state)
     assert_int_equal(p.error, 0);
 }
 
-/* One read in 40 is slow, too few to raise the 95th percentile. On a busy machine,
- * other reads can be slow too and use up the budget, so a hedge of any read counts. */
 static void auto_learns_the_hedge_delay(void **state)
 {
     struct cluster *c = *state;
-    struct probe p = {0};
 
-    begin(c, KV_HEDGE_AUTO, 64);
-    for (int i = 0; i < 1000 && p.sendings != 2; i++) {
-        if (i % 40 == 0) {
-            script(c, 1, FAKE_OK_LATE);
-        }
-        p = rig_call(&c->rig, get_request());
-    }
-    assert_int_equal(p.sendings, 2);
+    begin(c, KV_HEDGE_AUTO, 128);
+    script(c, 1, FAKE_OK_LATE); /* The first hedge only connects. */
+    assert_int_equal(rig_call(&c->rig, get_request()).error, 0);
+    assert_int_equal(rig_call(&c->rig, get_request()).sendings, 1);
+    script(c, 1, FAKE_OK_LATE);
+    assert_int_equal(rig_call(&c->rig, get_request()).sendings, 2);
 }
 
 int main(int argc, char **argv)

@@ -11,7 +11,7 @@
 #include <uv.h>
 
 #include "client/kvctl/bench/load.h"
-#include "tests/lib/fake_server.h"
+#include "tests/lib/fake_server_fixture.h"
 
 enum {
     MS = 1000 * 1000,
@@ -242,7 +242,7 @@ static void an_interrupt_ends_it_with_numbers(void **state)
     struct bed *bed = *state;
 
     bed->o.count = 0;
-    bed->o.duration_ns = 60000 * (uint64_t)MS;
+    bed->o.duration_ns = 3600 * 1000 * (uint64_t)MS;
     assert_int_equal(run_interrupted(bed, 20, 1), 0);
     assert_true(result.interrupted);
     assert_true(result.kinds[LOAD_PUT].done >= 20);
@@ -266,7 +266,7 @@ static void a_second_interrupt_ends_it_at_once(void **state)
     fake_server_script(bed->server, (struct fake_step){.method = RPC_KV_PUT,
                                                        .action = FAKE_SILENT,
                                                        .times = FAKE_FOREVER});
-    bed->o.deadline_ms = 60000;
+    bed->o.deadline_ms = 3600 * 1000; /* The signals come in real time. */
     assert_int_equal(run_interrupted(bed, 1, 2), 0);
     assert_true(result.interrupted);
     assert_int_equal(result.kinds[LOAD_PUT].done, 0);

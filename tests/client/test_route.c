@@ -659,8 +659,9 @@ static void all_go_to_the_endpoint(struct cluster *c)
 static void no_call_waits_for_an_address_that_leads_nowhere(void **state)
 {
     struct cluster *c = *state;
-    const uint16_t ports[NODES] = {fake_server_port(c->servers[0]), 1,
-                                   fake_server_port(c->servers[2])};
+    uint16_t ports[NODES] = {fake_server_port(c->servers[0]), 0,
+                             fake_server_port(c->servers[2])};
+    int fd = port_hold(&ports[1]);
 
     /* One refuses connections, one takes them and says nothing. */
     fake_server_script(c->servers[2], (struct fake_step){.method = RPC_HELLO,
@@ -670,6 +671,7 @@ static void no_call_waits_for_an_address_that_leads_nowhere(void **state)
     for (int i = 0; i < 5; i++) {
         all_go_to_the_endpoint(c);
     }
+    (void)close(fd);
 }
 
 /* The endpoint is a port forward to another host. What listens here at the addresses

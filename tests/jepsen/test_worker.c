@@ -9,7 +9,7 @@
 
 #include "jepsen/worker.h"
 #include "common/base/err.h"
-#include "tests/lib/fake_server.h"
+#include "tests/lib/fake_server_fixture.h"
 
 static struct fake_server *server;
 static struct history history;
@@ -101,7 +101,7 @@ static void operations_come_at_the_rate_and_end_once(void **state)
     (void)state;
     open_workers("register", 8, 1000);
     work_for(1000);
-    assert_in_range(rows_of(HISTORY_INVOKE), 200, 1200);
+    assert_in_range(rows_of(HISTORY_INVOKE), 800, 1200);
     assert_int_equal(rows_of(HISTORY_INVOKE),
                      rows_of(HISTORY_OK) + rows_of(HISTORY_FAIL));
     sent = fake_server_requests(server, RPC_KV_GET) +

@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "common/base/arena.h"
@@ -21,6 +22,7 @@ enum {
     FAKE_IN_BYTES_MAX = KV_REQUEST_BYTES_MAX + 2 * FAKE_READ_BYTES,
     FAKE_BACKLOG = 128,
     FAKE_OPTIONS_KEPT = 512,
+    FAKE_PORTS_KEPT = 16,
 };
 
 /* One accepted connection; lives until the server stops. */
@@ -49,6 +51,7 @@ struct fake_write {
 struct fake_server {
     uint32_t node;
     uint16_t port;
+    int port_fd; /* Bound to `port`; never listens. */
     char endpoint[32];
     uv_loop_t loop;
     uv_tcp_t listener;
@@ -615,15 +618,58 @@ static void run(void *ctx)
 
 /* ---- life ---- */
 
+static uint32_t servers_count;
+static int kept_fds[FAKE_PORTS_KEPT];
+static uint32_t kept_count;
+
+/* Binds a socket to `addr`, and fills in the port if it was 0. */
+static int port_reserve(struct sockaddr_in *addr)
+{
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+    socklen_t len = sizeof *addr;
+
+    rc |= bind(fd, (struct sockaddr *)addr, len);
+    rc |= getsockname(fd, (struct sockaddr *)addr, &len);
+    KV_ASSERT(rc == 0);
+    return fd;
+}
+
+static void ports_release(void)
+{
+    for (uint32_t i = 0; i < kept_count && i < FAKE_PORTS_KEPT; i++) {
+        (void)close(kept_fds[i]);
+    }
+}
+
+/* Keeps a stopped server's port from other processes, so that it refuses clients. */
+static void port_keep(int fd)
+{
+    int *slot = &kept_fds[kept_count % FAKE_PORTS_KEPT];
+
+    if (kept_count == 0) {
+        (void)atexit(ports_release);
+    } else if (kept_count >= FAKE_PORTS_KEPT) {
+        (void)close(*slot);
+    }
+    *slot = fd;
+    kept_count++;
+}
+
+uint32_t fake_server_count(void)
+{
+    return servers_count;
+}
+
 struct fake_server *fake_server_start(uint32_t node, uint16_t port)
 {
     struct fake_server *s = kv_mem_zalloc(sizeof *s);
     struct sockaddr_in addr;
-    int addr_len = sizeof addr;
     int rc;
 
     KV_ASSERT(s != NULL);
     (void)uv_ip4_addr("127.0.0.1", port, &addr);
+    s->port_fd = port_reserve(&addr);
     (void)uv_mutex_init(&s->lock);
     arena_init(&s->tails, 4096, FAKE_TAILS_BYTES_MAX);
     (void)uv_loop_init(&s->loop);
@@ -638,9 +684,6 @@ struct fake_server *fake_server_start(uint32_t node, uint16_t port)
         rc = uv_listen((uv_stream_t *)&s->listener, FAKE_BACKLOG, on_connection);
     }
     if (rc == 0) {
-        rc = uv_tcp_getsockname(&s->listener, (struct sockaddr *)&addr, &addr_len);
-    }
-    if (rc == 0) {
         rc = rpc_decoder_init(&s->decoder);
     }
     KV_ASSERT(rc == 0);
@@ -651,6 +694,7 @@ struct fake_server *fake_server_start(uint32_t node, uint16_t port)
     s->leaders[0] = node;
     rc = uv_thread_create(&s->thread, run, s);
     KV_ASSERT(rc == 0);
+    servers_count++;
     return s;
 }
 
@@ -664,6 +708,8 @@ void fake_server_stop(struct fake_server *s)
     uv_mutex_unlock(&s->lock);
     (void)uv_async_send(&s->async);
     (void)uv_thread_join(&s->thread);
+    servers_count--;
+    port_keep(s->port_fd);
     KV_ASSERT(uv_loop_close(&s->loop) == 0);
     while (s->conns != NULL) {
         struct fake_conn *next = s->conns->next;

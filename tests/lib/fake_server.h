@@ -67,8 +67,12 @@ struct fake_lock {
 /* Starts a node; port 0: a free one. NULL when the port is taken. */
 struct fake_server *fake_server_start(uint32_t node, uint16_t port);
 
-/* Stops it, closes its connections and frees it. NULL is fine. */
+/* Stops it, closes its connections and frees it. NULL is fine. The ports of the last 16
+ * stopped servers stay bound, and refuse connections. */
 void fake_server_stop(struct fake_server *s);
+
+/* Returns the number of servers that are running. */
+uint32_t fake_server_count(void);
 
 /* ---- what it is ---- */
 

@@ -107,7 +107,7 @@ void rig_run(struct rig *rig, struct probe *probes, size_t count)
 {
     size_t done = 0;
 
-    /* Counts sleeps instead of reading the clock, which some tests speed up. */
+    /* Counts sleeps instead of reading the clock, which stops during a lookup. */
     for (uint32_t slept_ms = 0; done < count; slept_ms++) {
         (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
         uv_sleep(1);

@@ -1,5 +1,9 @@
 /* tests/lib/fake_server_fixture.h - a libkv client on a real event loop, connected
- * to a fake_server over loopback. Use it from the test's thread only. */
+ * to a fake_server over loopback. Use it from the test's thread only.
+ *
+ * Programs that include this header run on a virtual clock, which passes only while the
+ * test waits and all servers are idle (fake_server_fixture_clock.c). Deadlines and
+ * measured times therefore do not depend on the machine's speed. */
 #ifndef KV_TESTS_LIB_FAKE_SERVER_FIXTURE_H
 #define KV_TESTS_LIB_FAKE_SERVER_FIXTURE_H
 
@@ -19,7 +23,7 @@
 #include "tests/lib/fake_server.h"
 
 enum {
-    PROBE_WAIT_MS = 20000 /* No test waits longer than this for callbacks. */
+    PROBE_WAIT_MS = 60000 /* No test waits longer than this for callbacks. */
 };
 
 /* Records the result of one call. */
