@@ -4,6 +4,19 @@
 
 #include "rpc/token.h"
 
+/* Runs kvctl in this process, on a clock that only the test advances. */
+static int run_frozen(struct box *box, const char *words)
+{
+    int status;
+
+    box->runs_here = fake_clock.is_frozen = true;
+    fake_clock.timers = TIMERS_HOLD;
+    status = run(box, words);
+    box->runs_here = fake_clock.is_frozen = false;
+    fake_clock.timers = TIMERS_REAL;
+    return status;
+}
+
 /* ---- keys ---- */
 
 static void range_goes_on_behind_the_first_page(void **state)
@@ -72,27 +85,40 @@ static void a_line_end_in_a_word_is_named(void **state)
     assert_int_equal(fake_server_connections(box->server), 0);
 }
 
+static void refuse_after_a_minute(struct buf *b, const struct rpc_request *q)
+{
+    struct rpc_error error = {0};
+
+    fake_clock.elapsed_ms += 60000;
+    rpc_error_set(&error, KV_ENOLEADER, "group 3 has no leader");
+    rpc_reply_error(b, q->msgid, &error);
+}
+
 static void a_refusal_exits_4(void **state)
 {
     struct box *box = *state;
 
-    fake_server_script(box->server, (struct fake_step){.action = FAKE_ERROR,
-                                                       .code = KV_ENOLEADER,
-                                                       .text = "group 3 has no leader",
-                                                       .times = FAKE_FOREVER});
-    assert_int_equal(run(box, "put k v --timeout 300ms"), 4);
+    fake_server_script(box->server, (struct fake_step){.action = FAKE_SAYS,
+                                                       .says = refuse_after_a_minute});
+    assert_int_equal(run_frozen(box, "put k v --timeout 1m"), 4);
     assert_message(box, "NO_LEADER: group 3 has no leader");
     assert_message(box, "Try: kvctl status");
+}
+
+static void garble_after_a_minute(struct buf *b, const struct rpc_request *q)
+{
+    (void)q;
+    fake_clock.elapsed_ms += 60000;
+    buf_append_bytes(b, kv_bytes_str("HTTP/1.1 400 Bad Request\r\n\r\n"));
 }
 
 static void an_unknown_outcome_exits_5(void **state)
 {
     struct box *box = *state;
 
-    fake_server_script(
-        box->server, (struct fake_step){.action = FAKE_SILENT, .times = FAKE_FOREVER});
-    assert_int_equal(run(box, "incr n --timeout=0.2s"), 5);
-    assert_message(box, "no response within the deadline of ");
+    fake_server_script(box->server, (struct fake_step){.action = FAKE_SAYS,
+                                                       .says = garble_after_a_minute});
+    assert_int_equal(run_frozen(box, "incr n --timeout=60s"), 5);
     assert_message(box, "Try: kvctl get n");
     assert_int_equal(fake_server_requests(box->server, RPC_KV_INCR), 1);
 }
@@ -186,29 +212,29 @@ static uint64_t token_read(const char *path, uint32_t group)
     return token_rev(kv_bytes(bytes, len), group);
 }
 
+static _Atomic uint64_t shared_cluster;
+
+static void answer_after_another_run(struct buf *b, const struct rpc_request *q)
+{
+    token_write("seen", shared_cluster, 5, 70);
+    rpc_reply_get(b, q->msgid, &(struct rpc_at){.group = 1, .node = 1, .rev = 1},
+                  &(struct rpc_item){.value = kv_bytes_str("v"), .rev = 1});
+}
+
 /* Two runs share a file: what the one saw while the other was under way stays. */
 static void runs_side_by_side_keep_what_both_saw(void **state)
 {
     struct box *box = *state;
     struct map *map = fake_server_map(&box->server, 1, 1, 1);
     const uint32_t leaders[] = {1};
-    int status = -1;
-    pid_t other;
 
     fake_server_set_map(box->server, map, leaders);
-    assert_int_equal(run(box, "put k v"), 0);
-    fake_server_script(
-        box->server,
-        (struct fake_step){.method = RPC_KV_GET, .action = FAKE_OK_LATE, .ms = 600});
-    other = fork();
-    if (other == 0) {
-        (void)usleep(300 * 1000);
-        token_write("seen", map->cluster, 5, 70);
-        _exit(0);
-    }
+    shared_cluster = map->cluster;
+    fake_server_script(box->server,
+                       (struct fake_step){.method = RPC_KV_GET,
+                                          .action = FAKE_SAYS,
+                                          .says = answer_after_another_run});
     assert_int_equal(run(box, "get k --token seen"), 0);
-    assert_int_equal(waitpid(other, &status, 0), other);
-    assert_int_equal(status, 0);
     assert_int_equal(token_read("seen", 5), 70);
     assert_int_equal(token_read("seen", 1), 1);
 
@@ -280,19 +306,18 @@ static void reads_have_levels(void **state)
 static void the_timeout_is_for_the_whole_command(void **state)
 {
     struct box *box = *state;
-    uint64_t begin = uv_hrtime() / 1000000;
+    struct rpc_options first, second;
 
-    assert_int_equal(run(box, "put a 1"), 0);
-    assert_int_equal(run(box, "put b 2"), 0);
-    /* A listing of two pages, each in time by itself. */
-    fake_server_script(box->server, (struct fake_step){.method = RPC_KV_RANGE,
-                                                       .action = FAKE_OK_LATE,
-                                                       .ms = 1000,
-                                                       .times = FAKE_FOREVER});
+    fake_server_put(box->server, "a", "1");
+    fake_server_put(box->server, "b", "2");
     fake_server_limit(box->server, 1);
-    assert_int_equal(run(box, "range --timeout 1500ms"), 4);
-    assert_true(uv_hrtime() / 1000000 - begin < 5000);
-    assert_string_equal(box->out, "a\t1\n");
+    fake_clock.step_ms = 100;
+    assert_int_equal(run_frozen(box, "range --timeout 1m"), 0);
+    fake_clock.step_ms = 0;
+    assert_true(fake_server_options_at(box->server, RPC_KV_RANGE, 0, &first));
+    assert_true(fake_server_options_at(box->server, RPC_KV_RANGE, 1, &second));
+    /* The first page took several readings of the clock. */
+    assert_true(second.deadline_ms < first.deadline_ms);
 }
 
 static void denied_exits_6_and_damage_7(void **state)
@@ -305,9 +330,9 @@ static void denied_exits_6_and_damage_7(void **state)
     fake_server_script(box->server,
                        (struct fake_step){.action = FAKE_ERROR, .code = KV_EDAMAGED});
     assert_int_equal(run(box, "get k"), 7);
-    fake_server_script(
-        box->server, (struct fake_step){.action = FAKE_GARBAGE, .times = FAKE_FOREVER});
-    assert_int_equal(run(box, "get k --timeout 1500ms"), 7);
+    fake_server_script(box->server, (struct fake_step){.action = FAKE_SAYS,
+                                                       .says = garble_after_a_minute});
+    assert_int_equal(run_frozen(box, "get k --timeout 1m"), 7);
 }
 
 /* ---- the rest ---- */

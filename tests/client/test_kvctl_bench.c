@@ -83,7 +83,7 @@ static void the_report_has_all_options_and_counts(void **state)
         box,
         "bench --clients 3 --flight 2 --rate 5000 --count 20 --warmup 10ms --keys 7 "
         "--mix get=3,cas=2,range --spread hot:50 --bytes 1k --session on --routing "
-        "endpoints --connections shared --seed 9 --timeout 3s -o json",
+        "endpoints --connections shared --seed 9 --timeout 1m -o json",
         "{\"mix\":{\"get\":3,\"cas\":2,\"range\":1},\"clients\":3,\"flight\":2,"
         "\"rate\":5000.0,\"keys\":7,\"spread\":\"hot:50\",\"bytes\":1024,"
         "\"warmup_s\":0.01,\"session\":\"on\",\"routing\":\"endpoints\","

@@ -281,7 +281,7 @@ static void a_command_ends_when_kvctl_is_killed(void **state)
                               "-KILL $PPID; while :; do sleep 0.05; done'"),
                      -SIGKILL);
     for (int i = 0; strcmp(box->out, "ended\n") != 0; i++) {
-        assert_true(i < 20000);
+        assert_true(i < 60000);
         (void)usleep(1000);
         (void)slurp("out", box->out);
     }

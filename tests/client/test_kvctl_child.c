@@ -4,8 +4,10 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -23,11 +25,26 @@ enum {
 static int from_script[2], to_script[2];
 static struct arena scratch;
 
+/* If set, the clock of this process and of the supervisors that it starts. */
+static _Atomic uint64_t *frozen_ms;
+
+uint64_t uv_hrtime(void)
+{
+    struct timespec now;
+
+    if (frozen_ms != NULL) {
+        return *frozen_ms * 1000000;
+    }
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
 static int setup(void **state)
 {
     static const struct sigaction usual = {.sa_handler = SIG_DFL};
 
     (void)state;
+    frozen_ms = NULL;
     (void)alarm(HANG_SECONDS);
     (void)sigaction(SIGINT, &usual, NULL);
     (void)sigaction(SIGHUP, &usual, NULL);
@@ -197,17 +214,21 @@ static void a_process_that_missed_the_signal_gets_it_as_an_orphan(void **state)
 
 static void sigkill_comes_at_the_latest_time(void **state)
 {
-    struct ctl_child c =
-        start(LONG_LEASE_MS, "trap '' TERM; sleep 600 & echo ready >&8; read line");
-    uint64_t began_ms;
+    struct ctl_child c;
 
     (void)state;
+    frozen_ms = mmap(NULL, sizeof *frozen_ms, PROT_READ | PROT_WRITE,
+                     MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    assert_true(frozen_ms != MAP_FAILED);
+    c = start(LONG_LEASE_MS, "trap '' TERM; sleep 600 & echo ready >&8; read line");
     expect_line("ready");
-    began_ms = uv_hrtime() / 1000000;
-    ctl_child_stop(&c, began_ms + 100);
+    ctl_child_stop(&c, 100);
+    *frozen_ms = 99;
+    expect_running(&c);
+    *frozen_ms = 100;
     assert_int_equal(status_of(&c), 137);
-    assert_in_range(uv_hrtime() / 1000000 - began_ms, 100, 4999);
     expect_line("");
+    assert_int_equal(munmap((void *)frozen_ms, sizeof *frozen_ms), 0);
 }
 
 #define BACKGROUND_JOB(launcher) \

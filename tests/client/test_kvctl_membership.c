@@ -6,32 +6,35 @@
 
 #include "common/base/err.h"
 
-enum {
-    TIMEOUT_MS = 50,
-    TIMEOUT_MS_MAX = 20000,
-};
+static _Atomic int refusal;
 
-/* Runs the words against a server that always answers with this error. What may pass is
- * tried until the deadline; if that comes before an answer, then once more with twice
- * the time, as the machine may do other work. */
+static void refuse_at_the_deadline(struct buf *b, const struct rpc_request *q)
+{
+    struct rpc_error error = {0};
+
+    /* `cluster upgrade` gives its status request a quarter of the time. */
+    fake_clock.elapsed_ms += q->options.deadline_ms < 20000 ? 20000 : 60000;
+    rpc_error_set(&error, refusal, "not (now): why");
+    rpc_reply_error(b, q->msgid, &error);
+}
+
+/* Runs the words against a server that always answers with this error. Only that answer
+ * advances the clock, and it leaves no time for a retry. */
 static int run_refused(struct box *box, int error, const char *words)
 {
-    int status = CTL_UNKNOWN;
-    bool is_late = true;
+    char line[80];
+    int status;
 
-    fake_server_script(box->server, (struct fake_step){.action = FAKE_ERROR,
-                                                       .code = error,
-                                                       .text = "not (now): why",
+    refusal = error;
+    fake_server_script(box->server, (struct fake_step){.action = FAKE_SAYS,
+                                                       .says = refuse_at_the_deadline,
                                                        .times = FAKE_FOREVER});
-    for (int ms = TIMEOUT_MS; ms < TIMEOUT_MS_MAX && is_late; ms *= 2) {
-        char line[80];
-
-        snprintf(line, sizeof line, "%s --timeout %dms", words, ms);
-        status = run(box, line);
-        is_late = status == CTL_CONNECT ||
-                  strstr(box->err, "within the deadline") != NULL ||
-                  (status == CTL_UNKNOWN && error != KV_EUNKNOWN);
-    }
+    snprintf(line, sizeof line, "%s --timeout 1m", words);
+    fake_clock.is_frozen = true;
+    fake_clock.timers = TIMERS_HOLD;
+    status = run(box, line);
+    fake_clock.is_frozen = false;
+    fake_clock.timers = TIMERS_REAL;
     fake_server_forget_script(box->server);
     return status;
 }

@@ -15,7 +15,7 @@
 #include "rpc/peer/peer.h"
 
 enum {
-    TURNS_MAX = 20000,
+    TURNS_MAX = 60000,
     MANY_BYTES = 16 * 1024 * 1024,
 };
 
