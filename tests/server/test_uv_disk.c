@@ -27,7 +27,8 @@ struct fixture {
     uint32_t delivered;
     uint64_t last_group[DISK_LANES_COUNT];
     bool in_order;
-    bool slow; /* Jobs take a while. */
+    bool slow;      /* Jobs take a while. */
+    uv_sem_t *gate; /* If set, each job outside the log lane waits for it. */
 };
 
 static struct fixture f;
@@ -48,6 +49,9 @@ void disk_job_run(struct disk_job *job)
     KV_ASSERT(__atomic_add_fetch(&f.running[lane], 1, __ATOMIC_SEQ_CST) == 1);
     if (f.slow) {
         uv_sleep(20);
+    }
+    if (f.gate != NULL && lane != DISK_LANE_LOG) {
+        uv_sem_wait(f.gate);
     }
     job->result = (int)job->group;
     f.ran[lane]++;
@@ -100,9 +104,7 @@ static struct disk_job *submit(uint32_t number, enum disk_kind kind)
 
 static void run_until_delivered(uint32_t count)
 {
-    uint64_t end = uv_hrtime() + 10000000000ull;
-
-    while (f.delivered < count && uv_hrtime() < end) {
+    while (f.delivered < count) {
         uv_run(&f.loop, UV_RUN_ONCE);
     }
     assert_int_equal(f.delivered, count);
@@ -134,8 +136,11 @@ static void nothing_is_delivered_from_within_submit(void **state)
 
 static void slow_jobs_of_other_lanes_do_not_hold_up_the_log(void **state)
 {
+    static uv_sem_t gate;
+
     (void)state;
-    f.slow = true;
+    assert_int_equal(uv_sem_init(&gate, 0), 0);
+    f.gate = &gate;
     for (uint32_t i = 1; i <= 10; i++) {
         submit(i, i % 2 == 0 ? DISK_CHECKPOINT : DISK_WARM);
     }
@@ -143,8 +148,12 @@ static void slow_jobs_of_other_lanes_do_not_hold_up_the_log(void **state)
     while (f.last_group[DISK_LANE_LOG] == 0) {
         uv_run(&f.loop, UV_RUN_ONCE);
     }
-    assert_true(f.delivered <= 5);
+    assert_int_equal(f.delivered, 1);
+    for (uint32_t i = 1; i <= 10; i++) {
+        uv_sem_post(&gate);
+    }
     run_until_delivered(11);
+    uv_sem_destroy(&gate);
 }
 
 static void stopping_runs_what_is_queued(void **state)
@@ -163,23 +172,6 @@ static void stopping_runs_what_is_queued(void **state)
     assert_int_equal(f.delivered, 0);
 }
 
-/* Not judged, printed: what one job costs on top of its work, there and back. */
-static void a_round_trip_is_measured(void **state)
-{
-    enum {
-        ROUNDS = 1000
-    };
-    uint64_t begin = uv_hrtime();
-
-    (void)state;
-    for (uint32_t i = 1; i <= ROUNDS; i++) {
-        submit(i, DISK_LOG);
-        run_until_delivered(i);
-    }
-    print_message("waking the thread and the loop: %.1f us\n",
-                  (double)(uv_hrtime() - begin) / 1000 / ROUNDS);
-}
-
 int main(int argc, char **argv)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -188,7 +180,6 @@ int main(int argc, char **argv)
         T(nothing_is_delivered_from_within_submit),
         T(slow_jobs_of_other_lanes_do_not_hold_up_the_log),
         T(stopping_runs_what_is_queued),
-        T(a_round_trip_is_measured),
     };
 
     if (argc > 1) {

@@ -18,6 +18,7 @@ static int setup(void **state)
     made_dir("n", ca, ca, (struct cert_spec){.names = NODE_1});
     made_dir("root", ca, ca, (struct cert_spec){.names = "URI:kvd://prod/root"});
     root = made_context((struct tls_source){.dir = "root"});
+    sys.now_ms = FIXTURE_BEGIN_MS; /* No deadline passes by itself. */
     edge_open(&edge, 1000, 30000, -1);
     return uv_tls_start(&edge.e, "n", 1, RPC_AUTH_REQUIRED, why);
 }
@@ -192,6 +193,9 @@ static void a_flood_evicts_the_oldest_handshake(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(fds); i++) {
         fds[i] = fd_dial(edge.peer_port);
     }
+    EDGE_UNTIL(&edge,
+               edge.e.handshakes.counts[UV_SOCK_LINK_IN] == UV_HANDSHAKE_PEER_SLOTS);
+    sys.now_ms += UV_HANDSHAKE_MS - 1;
     remote_handshake(&g, node, edge.peer_port);
     EDGE_UNTIL(&edge, remote_pump(&g) != NULL && stub.links_open == 1);
     assert_int_equal(stub.from.name.node, 1);
@@ -281,7 +285,9 @@ static void removing_a_ca_closes_only_its_connections(void **state)
     old = made_context((struct tls_source){.dir = "old"});
     made_write_cert("n", "ca.crt", "a", foreign);
     edge.e.tls.rest_ms = 0;
-    EDGE_UNTIL(&edge, edge.e.tls.reloads == 1);
+    sweep_after(UV_TLS_POLL_MS);
+    sweep_after(UV_TLS_POLL_MS);
+    assert_int_equal(edge.e.tls.reloads, 1);
     remote_handshake(&stays, root, edge.client_port);
     remote_handshake(&goes, old, edge.client_port);
     remote_send(&stays);

@@ -13,6 +13,7 @@ static size_t answer_len;
 static int setup(void **state)
 {
     (void)state;
+    sys.now_ms = FIXTURE_BEGIN_MS; /* No deadline passes by itself. */
     edge_open(&edge, 100, 30000, -1);
     return 0;
 }
@@ -80,10 +81,10 @@ static void assert_whole(void)
 }
 
 /* Reads into `answer` until `end` stands in it, or the connection ends. True when it
- * ended. At most five seconds. */
+ * ended. At most a minute. */
 static bool receive(int fd, const char *end)
 {
-    uint64_t until = uv_hrtime() + 5000000000ull;
+    uint64_t until = uv_hrtime() + 60000000000ull;
 
     answer_len = 0;
     while (uv_hrtime() < until) {
@@ -428,7 +429,7 @@ static void trickling_bytes_do_not_buy_time(void **state)
     edge_spin(&edge, 5);
     deadline = edge.e.http.conns[0].deadline_ms;
     for (int i = 0; i < 5; i++) {
-        edge_spin(&edge, 10);
+        sys.now_ms += 10;
         send_all(fd, "x", 1);
     }
     edge_spin(&edge, 5);
@@ -490,8 +491,6 @@ static void too_many_busy_connections_are_told_so(void **state)
     uint32_t writing = 0;
 
     (void)state;
-    /* On a busy machine, the first connections would reach their write timeout. */
-    assert_int_equal(uv_timer_stop(&edge.e.sweep), 0);
     for (int i = 0; i < UV_HTTP_CONNS_MAX; i++) {
         fds[i] = dial();
         EDGE_UNTIL(&edge, edge.e.http.count == (uint32_t)i + 1);

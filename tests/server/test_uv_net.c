@@ -6,9 +6,12 @@
 
 #include "tests/lib/uv_fixture.h"
 
+/* The node's clock is frozen, so no deadline passes unless a test advances the clock or
+ * sets sys.now_ms to 0. It is behind the real clock. */
 static int setup(void **state)
 {
     (void)state;
+    sys.now_ms = 1000;
     edge_open(&edge, 100, 30000, -1);
     return 0;
 }
@@ -71,7 +74,7 @@ static void give(int fd, const char *data, size_t len)
 static void expect(int fd, char *out, size_t len)
 {
     size_t have = 0;
-    uint64_t end = uv_hrtime() + 5000000000ull;
+    uint64_t end = uv_hrtime() + 60000000000ull;
 
     while (have < len && uv_hrtime() < end) {
         ssize_t got = take(fd, out + have, len - have);
@@ -132,10 +135,11 @@ static void events_of_one_round_are_one_turn(void **state)
  * its deadline, a timer's rounding later at most, and never in one before. */
 static void ticks_come_when_the_node_wants_them(void **state)
 {
-    uint64_t end_ns = uv_hrtime() + 10000000000ull;
+    uint64_t end_ns = uv_hrtime() + 60000000000ull;
     uint64_t early = 0, late = 0;
 
     (void)state;
+    sys.now_ms = 0;
     EDGE_UNTIL(&edge, stub.ticks >= 1);
     stub.ticks = 0;
     while (stub.ticks < 10 && uv_hrtime() < end_ns) {
@@ -170,6 +174,7 @@ static void ticks_come_under_load_too(void **state)
     struct disk_job job = {.kind = DISK_LOG};
 
     (void)state;
+    sys.now_ms = 0;
     EDGE_UNTIL(&edge, stub.ticks >= 1);
     stub.at_turn_end = work_for_two_ms;
     stub.ticks = 0;
@@ -218,12 +223,14 @@ static void random_numbers_differ_and_clocks_agree(void **state)
     const struct env_ops *ops = edge.e.env.ops;
     uint64_t a = ops->random(&edge.e.env);
     uint64_t b = ops->random(&edge.e.env);
-    uint64_t ms = ops->now_ms(&edge.e.env);
-    uint64_t us = ops->now_us(&edge.e.env);
+    uint64_t before_ms, us;
 
     (void)state;
     assert_int_not_equal(a, b);
-    assert_true(us / 1000 >= ms && us / 1000 - ms < 1000);
+    sys.now_ms = 0;
+    before_ms = ops->now_ms(&edge.e.env);
+    us = ops->now_us(&edge.e.env);
+    assert_in_range(us / 1000, before_ms, ops->now_ms(&edge.e.env));
     assert_true(ops->wall_ms(&edge.e.env) > 1600000000000ull);
 }
 
@@ -414,6 +421,7 @@ static void the_loop_turns_without_a_descriptor(void **state)
     while (count < 16 && (taken[count] = open("/dev/null", O_RDONLY)) >= 0) {
         count++;
     }
+    sys.now_ms = 0;
     (void)alarm(120);
     if (uv_version() < 0x012d00) {
         EDGE_UNTIL(&edge, is_ended(fd));
@@ -509,6 +517,7 @@ static void a_client_that_stops_reading_is_closed_in_the_end(void **state)
                      0);
     assert_int_equal(write(fd, "x", 1),
                      1); /* Opens a turn, at whose end it is written. */
+    sys.now_ms = 0;
     EDGE_UNTIL(&edge, stub.conns_closed == 1);
     assert_int_equal(edge.e.net.stats.stalled, 1);
     close(fd);
@@ -552,6 +561,7 @@ static void lingering_ends_even_if_the_client_stays(void **state)
     (void)state;
     EDGE_UNTIL(&edge, stub.conns_open == 1);
     edge.e.env.ops->conn_close(&edge.e.env, stub.last_conn, false);
+    sys.now_ms = 0;
     EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == 0);
     close(fd);
 }
@@ -668,10 +678,11 @@ static void a_peer_that_stands_still_keeps_its_link(void **state)
     EDGE_UNTIL(&edge, stub.links_open == 1);
     fd = accept(listener, NULL, NULL);
     assert_int_equal(fcntl(fd, F_SETFL, O_NONBLOCK), 0);
+    sys.now_ms = 0;
     assert_int_equal(ops->link_send(&edge.e.env, link, kv_bytes(bytes, BYTES)), 0);
     edge_spin(&edge, 1300);
     assert_int_equal(stub.links_closed, 0);
-    for (uint64_t end = uv_hrtime() + 20000000000ull;
+    for (uint64_t end = uv_hrtime() + 60000000000ull;
          have < BYTES && uv_hrtime() < end;) {
         ssize_t n = take(fd, got, sizeof got);
 
@@ -686,16 +697,19 @@ static void a_peer_that_stands_still_keeps_its_link(void **state)
 
 static void a_refused_dial_says_so_later(void **state)
 {
-    const struct env_ops *ops = edge.e.env.ops;
-    uint16_t port = edge.peer_port;
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t length = sizeof at;
+    int fd = socket(AF_INET, SOCK_STREAM, 0); /* Holds the port and never listens. */
 
     (void)state;
-    uv_net_listen_stop(&edge.e.net);
-    edge_spin(&edge, 5);
-    (void)ops->link_dial(&edge.e.env, "127.0.0.1", port);
+    assert_int_equal(bind(fd, (struct sockaddr *)&at, sizeof at), 0);
+    assert_int_equal(getsockname(fd, (struct sockaddr *)&at, &length), 0);
+    (void)edge.e.env.ops->link_dial(&edge.e.env, "127.0.0.1", ntohs(at.sin_port));
     assert_int_equal(stub.links_closed, 0);
     EDGE_UNTIL(&edge, stub.links_closed == 1);
     assert_true(stub.last_refused);
+    close(fd);
 }
 
 static void names_are_resolved(void **state)
@@ -734,7 +748,6 @@ static void a_dial_that_nobody_answers_ends_in_time(void **state)
     socklen_t length = sizeof at;
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     int full[8];
-    uint64_t begin = uv_hrtime();
 
     (void)state;
     /* A backlog of one, filled: further SYNs are dropped. */
@@ -746,9 +759,11 @@ static void a_dial_that_nobody_answers_ends_in_time(void **state)
         (void)connect(full[i], (struct sockaddr *)&at, sizeof at);
     }
     (void)edge.e.env.ops->link_dial(&edge.e.env, "127.0.0.1", ntohs(at.sin_port));
-    EDGE_UNTIL(&edge, stub.links_closed == 1);
+    sweep_after(UV_NET_DIAL_MS - 1);
+    assert_int_equal(stub.links_closed, 0);
+    sweep_after(1);
+    assert_int_equal(stub.links_closed, 1);
     assert_false(stub.last_refused);
-    assert_in_range((uv_hrtime() - begin) / 1000000, 900, 2000);
     for (int i = 0; i < 8; i++) {
         close(full[i]);
     }
@@ -796,14 +811,12 @@ static void stopping_waits_for_the_node(void **state)
 
 static void stopping_does_not_wait_for_ever(void **state)
 {
-    uint64_t begin = uv_hrtime();
-
     (void)state;
     stub.stop_at_once = false;
     uv_env_stop(&edge.e);
-    edge.e.stop_deadline_ms = uv_env_now_ms(&edge.e) + 300;
+    assert_int_equal(edge.e.stop_deadline_ms, sys.now_ms + UV_ENV_STOP_MS);
+    sys.now_ms += UV_ENV_STOP_MS;
     assert_int_equal(uv_env_run(&edge.e), 0);
-    assert_in_range((uv_hrtime() - begin) / 1000000, 290, 1500);
     stub.empty_turns = 0; /* The sweep's: it looks whether patience ended. */
 }
 

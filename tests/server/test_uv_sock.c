@@ -38,7 +38,7 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
 {
     (void)name, (void)service, (void)hints, (void)out;
     uv_sem_post(&asked);
-    for (int i = 0; i < 5000 && uv_sem_trywait(&answers) != 0; i++) {
+    for (int i = 0; i < 60000 && uv_sem_trywait(&answers) != 0; i++) {
         uv_sleep(1);
     }
     return EAI_NONAME;
@@ -295,6 +295,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_crowd_that_never_stops_does_not_hold_the_turn),
     };
 
+    sys.now_ms = FIXTURE_BEGIN_MS; /* No deadline passes by itself. */
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
