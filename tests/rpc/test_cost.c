@@ -1,62 +1,38 @@
-/* tests/rpc/test_cost.c - what the codec costs per operation, printed in nanoseconds.
- *
- * A put may cost a node 10 us of CPU in all; the codec's share is measured here. `make
- * MODE=release unit T=rpc/cost` gives figures that mean something. The bounds are wide,
- * so that only work of another order (a copy, a malloc, a quadratic scan) breaks them.
- */
+/* tests/rpc/test_cost.c - once its buffers exist, the codec allocates no memory for a
+ * put or an append, and copies no value while decoding. */
 #include "tests/rpc/rpc_test.h"
-
-#include <time.h>
 
 #include "raft/record.h"
 #include "rpc/msg.h"
 #include "rpc/peer/peer.h"
 #include "rpc/scan.h"
-#include "rpc/slot.h"
+#include "tests/lib/fault_malloc.h"
 
-/* Under a sanitizer it only has to run: figures mean nothing there, none is judged. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-enum {
-    ROUNDS = 500,
-    TRIES = 2,
-    IS_JUDGED = 0
-};
-#else
-enum {
-    ROUNDS = 20000,
-    TRIES = 5,
-    IS_JUDGED = 1
-};
-#endif
+static uint64_t allocations;
 
-/* Best of a few tries of `work` for ROUNDS, in ns per round. */
-static double cost_ns(void (*work)(void *ctx), void *ctx)
+static bool malloc_fails(void)
 {
-    double best = 1e18;
-
-    for (int t = 0; t < TRIES; t++) {
-        struct timespec begin, end;
-        double ns;
-
-        clock_gettime(CLOCK_MONOTONIC, &begin);
-        for (int i = 0; i < ROUNDS; i++) {
-            work(ctx);
-        }
-        clock_gettime(CLOCK_MONOTONIC, &end);
-        ns = 1e9 * (double)(end.tv_sec - begin.tv_sec) +
-             (double)(end.tv_nsec - begin.tv_nsec);
-        best = ns / ROUNDS < best ? ns / ROUNDS : best;
-    }
-    return best;
+    allocations++;
+    return false;
 }
 
-static void report(const char *what, void (*work)(void *ctx), void *ctx,
-                   double at_most_ns)
+static uint64_t allocations_of(void (*work)(void *ctx), void *ctx)
 {
-    double ns = cost_ns(work, ctx);
+    uint64_t before;
 
-    print_message("%-46s %8.0f ns\n", what, ns);
-    assert_true(!IS_JUDGED || ns < at_most_ns);
+    work(ctx);
+    assert_true(allocations > 0); /* Setup has allocated, so the counter works. */
+    before = allocations;
+    for (int i = 0; i < 1000; i++) {
+        work(ctx);
+    }
+    return allocations - before;
+}
+
+static void assert_borrowed(struct kv_bytes part, const struct buf *whole)
+{
+    assert_in_range((uintptr_t)part.data, (uintptr_t)whole->data,
+                    (uintptr_t)whole->data + whole->len - part.len);
 }
 
 /* ---- a put ---- */
@@ -70,7 +46,6 @@ struct put {
     struct buf request;
     struct buf out;
     struct scan scan;
-    uint32_t sum;
 };
 
 static void scan_put(void *ctx)
@@ -81,7 +56,6 @@ static void scan_put(void *ctx)
     if (scan_feed(&p->scan, p->request.data, p->request.len, &used) != 0) {
         abort();
     }
-    p->sum += (uint32_t)used;
 }
 
 static void scan_and_decode_put(void *ctx)
@@ -123,17 +97,10 @@ static void decode_put_reply(void *ctx)
     }
 }
 
-static void slot_of_key(void *ctx)
-{
-    struct put *p = ctx;
-
-    p->sum += slot_of(p->q.key);
-}
-
-static void a_put_costs_well_below_a_microsecond(void **state)
+static void a_put_needs_no_allocation_or_copy(void **state)
 {
     static uint8_t value[256];
-    struct put p = {.sum = 0};
+    struct put p = {0};
 
     (void)state;
     assert_int_equal(rpc_decoder_init(&p.decoder), 0);
@@ -144,17 +111,16 @@ static void a_put_costs_well_below_a_microsecond(void **state)
     p.q.key = kv_bytes_str("user:0000012345");
     p.q.value = kv_bytes(value, sizeof value);
     rpc_request_encode(&p.request, &p.q);
-    report("kv.put of 256 bytes: client encodes", encode_put, &p, 20000);
-    report("kv.put of 256 bytes: scan", scan_put, &p, 20000);
-    report("kv.put of 256 bytes: scan and decode", scan_and_decode_put, &p, 20000);
-    report("slot of a key of 15 bytes", slot_of_key, &p, 20000);
-    report("reply to kv.put: encode", encode_put_reply, &p, 20000);
-    report("reply to kv.put: client decodes", decode_put_reply, &p, 20000);
+    assert_int_equal(allocations_of(encode_put, &p), 0);
+    assert_int_equal(allocations_of(scan_and_decode_put, &p), 0);
+    assert_borrowed(p.got.value, &p.request);
+    assert_int_equal(allocations_of(encode_put_reply, &p), 0);
+    assert_int_equal(allocations_of(decode_put_reply, &p), 0);
     p.q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     p.q.options.deadline_ms = 5000;
     buf_reset(&p.request);
     rpc_request_encode(&p.request, &p.q);
-    report("kv.put with a deadline: scan and decode", scan_and_decode_put, &p, 20000);
+    assert_int_equal(allocations_of(scan_and_decode_put, &p), 0);
     rpc_decoder_close(&p.decoder);
     buf_close(&p.request);
     buf_close(&p.out);
@@ -207,7 +173,7 @@ static void decode_append(void *ctx)
     }
 }
 
-static void an_append_costs_a_few_microseconds(void **state)
+static void an_append_needs_no_allocation_or_copy(void **state)
 {
     static struct append a;
     static uint8_t payload[ENTRY_BYTES];
@@ -236,24 +202,25 @@ static void an_append_costs_a_few_microseconds(void **state)
                                      .round = 1000,
                                      .entries_count = ENTRIES},
                              .records = a.views};
-    report("frame with 16 entries of 300 bytes: encode", encode_append, &a, 100000);
-    report("frame with 16 entries of 300 bytes: decode", decode_append, &a, 100000);
+    assert_int_equal(allocations_of(encode_append, &a), 0);
+    assert_int_equal(allocations_of(decode_append, &a), 0);
+    assert_borrowed(a.got->msg.entries[ENTRIES - 1].payload, &a.out);
     a.m.msg = (struct raft_msg){.type = RAFT_MSG_HEARTBEAT,
                                 .from = 1,
                                 .to = 2,
                                 .term = 7,
                                 .commit = 90,
                                 .round = 9};
-    report("frame with a heartbeat: encode", encode_append, &a, 100000);
-    report("frame with a heartbeat: decode", decode_append, &a, 100000);
+    assert_int_equal(allocations_of(encode_append, &a), 0);
+    assert_int_equal(allocations_of(decode_append, &a), 0);
     arena_close(&a.arena);
     rpc_decoder_close(&a.decoder);
     buf_close(&a.out);
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(a_put_costs_well_below_a_microsecond),
-    cmocka_unit_test(an_append_costs_a_few_microseconds),
+    cmocka_unit_test(a_put_needs_no_allocation_or_copy),
+    cmocka_unit_test(an_append_needs_no_allocation_or_copy),
 };
 
 TEST_MAIN("rpc/cost", tests)
