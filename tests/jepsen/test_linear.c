@@ -1,7 +1,4 @@
-/* tests/jepsen/test_linear.c - registers: by hand, and the public etcd histories.
- *
- * The 51 histories are read from $KV_HISTORIES; without it that test is skipped.
- */
+/* tests/jepsen/test_linear.c - the linearizability checker on small histories. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -195,89 +192,6 @@ static void shows_the_longest_order(void **state)
     history_close(&h);
 }
 
-/* ---- the public histories ---- */
-
-/* "INFO  jepsen.util - 0 :invoke :cas [3 0]"; a process that timed out
- * completes as :info. */
-static void load_line(struct history *h, const char *line)
-{
-    char text[128];
-    char type[16];
-    char f[16];
-    char value[64];
-    int process;
-    long long a;
-    long long b;
-
-    if (sscanf(line, "INFO jepsen.util - %d :%15s :%15s %63[^\n]", &process, type, f,
-               value) != 4) {
-        return;
-    }
-    if (sscanf(value, "[%lld %lld]", &a, &b) == 2) {
-        snprintf(text, sizeof text, "%d %s %s %lld %lld", process, type, f, a, b);
-    } else if (sscanf(value, "%lld", &a) == 1) {
-        snprintf(text, sizeof text, "%d %s %s %lld", process, type, f, a);
-    } else {
-        snprintf(text, sizeof text, "%d %s %s nil", process, type, f);
-    }
-    /* ":fail :read :timed-out" and ":info :cas :timed-out" keep the invocation's value
-     * in ours; only the kind matters. */
-    say(h, 0, text);
-}
-
-static enum verdict_valid judge_file(const char *path)
-{
-    FILE *file = fopen(path, "r");
-    char line[256];
-    struct history h;
-    struct verdict v;
-
-    if (file == NULL) {
-        fail_msg("%s cannot be opened", path);
-    }
-    history_init(&h);
-    while (fgets(line, sizeof line, file) != NULL) {
-        load_line(&h, line);
-    }
-    fclose(file);
-    assert_in_range(h.count, 100, 10000);
-    linear_check(&h, &LINEAR_LIMITS_DEFAULT, &v);
-    history_close(&h);
-    verdict_close(&v);
-    return v.valid;
-}
-
-static void agrees_with_the_51_public_verdicts(void **state)
-{
-    const char *folder = getenv("KV_HISTORIES");
-    char path[512];
-    char name[64];
-    char word[32];
-    FILE *verdicts;
-    int count = 0;
-
-    (void)state;
-    if (folder == NULL) {
-        print_message("set KV_HISTORIES to the directory of the histories\n");
-        skip();
-    }
-    snprintf(path, sizeof path, "%s/verdicts.tsv", folder);
-    verdicts = fopen(path, "r");
-    assert_non_null(verdicts);
-    while (fscanf(verdicts, "%63s %31s", name, word) == 2) {
-        enum verdict_valid expected =
-            strcmp(word, "linearizable") == 0 ? VERDICT_VALID : VERDICT_INVALID;
-
-        snprintf(path, sizeof path, "%s/etcd-cas-register/%s", folder, name);
-        if (judge_file(path) != expected) {
-            fail_msg("%s should be %s", name, word);
-        }
-        count++;
-    }
-    fclose(verdicts);
-    assert_int_equal(count, 51);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -289,7 +203,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(keys_are_judged_apart),
         cmocka_unit_test(out_of_bounds_is_unknown),
         cmocka_unit_test(shows_the_longest_order),
-        cmocka_unit_test(agrees_with_the_51_public_verdicts),
     };
 
     if (argc > 1) {

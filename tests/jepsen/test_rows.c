@@ -230,9 +230,7 @@ static void a_full_device_is_an_error(void **state)
     FILE *full = fopen("/dev/full", "w");
 
     (void)state;
-    if (full == NULL) {
-        skip();
-    }
+    assert_non_null(full);
     make_register(&h);
     assert_true(rows_write(full, &h, HISTORY_REGISTER, ROWS_EDN) != 0);
     fclose(full);
