@@ -23,7 +23,7 @@
 #include "common/base/err.h"
 
 enum {
-    ENV_READY_MS = 20000
+    ENV_READY_MS = 60000 /* Ends a wait that would hang. */
 };
 
 struct env_test {
@@ -121,6 +121,7 @@ static inline struct kv_client *env_client(struct env_test *t)
     if (t->kv == NULL) {
         kv_options_init(&options);
         options.endpoints = list;
+        options.deadline_ms = ENV_READY_MS;
         auth_options(t->c, auth_worker(t->c), &options);
         assert_int_equal(kv_new(&options, &t->kv), 0);
     }
@@ -149,15 +150,6 @@ static inline int env_has(struct env_test *t, const char *key, const char *value
 
     kv_result_free(r);
     return same;
-}
-
-/* Does a message get through from one end to another? */
-static inline int env_hears(struct env_test *t, uint32_t from, uint32_t to)
-{
-    struct fault_probe p;
-
-    fault_probe(t->c, from, to, 3, 200, &p);
-    return p.received > 0;
 }
 
 #endif

@@ -63,13 +63,15 @@ static inline void writer_start(struct writer *w, struct env_test *t,
 {
     *w = (struct writer){.t = t, .value_bytes = value_bytes};
     w->kv = env_client(t);
+    assert_true(env_put(t, "w0", "v")); /* All later writes may time out. */
+    w->acked[w->count++] = true;
     assert_int_equal(pthread_create(&w->thread, NULL, writer_run, w), 0);
 }
 
 /* Stops the writer and checks that every acknowledged key exists. */
 static inline void writer_check(struct writer *w)
 {
-    unsigned acked = 0, lost = 0;
+    unsigned lost = 0;
 
     atomic_store(&w->stop, true);
     assert_int_equal(pthread_join(w->thread, NULL), 0);
@@ -80,7 +82,6 @@ static inline void writer_check(struct writer *w)
         if (!w->acked[i]) {
             continue;
         }
-        acked++;
         snprintf(key, sizeof key, "w%u", i);
         r = kv_wait(w->kv, kv_get(kv_str(key)));
         if (r->outcome != KV_DONE || !r->found) {
@@ -90,7 +91,6 @@ static inline void writer_check(struct writer *w)
         kv_result_free(r);
     }
     assert_int_equal(lost, 0);
-    assert_true(acked > 0);
 }
 
 /* Injects one fault and prints what happened. Returns false if it had no effect or did

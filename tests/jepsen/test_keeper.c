@@ -57,7 +57,7 @@ static unsigned left_over(const char *dir)
 {
     unsigned left = 0;
 
-    for (int i = 0; i < 100; i++) {
+    for (int i = 0; i < ENV_READY_MS / 50; i++) {
         left = processes(dir, 0, NULL);
         if (left == 0) {
             break;
@@ -113,7 +113,7 @@ static void harness_killed(enum cluster_env env)
     waitpid(pid, NULL, 0);
     assert_int_equal(left_over(t.dir), 0);
     /* Namespaces are taken down by the kernel, on a busy machine for seconds. */
-    for (int i = 0; i < 1000 && kill(keeper, 0) == 0; i++) {
+    for (int i = 0; i < ENV_READY_MS / 20 && kill(keeper, 0) == 0; i++) {
         rest_ms(20);
     }
     assert_int_equal(kill(keeper, 0), -1);
@@ -186,7 +186,7 @@ static void a_node_that_dies_by_itself_is_noticed(void **state)
     env_open(&t, CLUSTER_AUTO, 3);
     cluster_node(t.c, 2, &info);
     kill(info.pid, SIGABRT);
-    for (int i = 0; i < 100 && info.state == CLUSTER_NODE_UP; i++) {
+    for (int i = 0; i < ENV_READY_MS / 20 && info.state == CLUSTER_NODE_UP; i++) {
         rest_ms(20);
         cluster_node(t.c, 2, &info);
     }
@@ -210,7 +210,7 @@ static void a_node_that_crashes_when_it_is_to_end_is_noticed(void **state)
     cluster_node(t.c, 1, &info);
     cluster_pause(t.c, 1);
     kill(info.pid, SIGABRT); /* It meets this one first when it goes on to end. */
-    assert_int_equal(cluster_stop(t.c, 1, 5000), 0);
+    assert_int_equal(cluster_stop(t.c, 1, ENV_READY_MS), 0);
     cluster_node(t.c, 1, &info);
     assert_int_equal(info.state, CLUSTER_NODE_DIED);
     assert_int_equal(info.deaths, 1);

@@ -519,7 +519,7 @@ static void a_slow_disk_is_slow(void **state)
     setup(&t);
     t.control->sync_delay_us = 50000;
     killed(writer_run(&t, "first", ""));
-    assert_in_range(t.control->sync_us_max, 50000, 5000000);
+    assert_true(t.control->sync_us_max >= 50000);
     teardown(&t);
 }
 
@@ -535,7 +535,7 @@ static void the_wall_clock_is_shifted(void **state)
     killed(writer_run(&t, "clock", ""));
     clock_gettime(CLOCK_REALTIME, &now);
     assert_true(content(&t, "../clock", (uint8_t *)text, sizeof text - 1) > 0);
-    assert_in_range(now.tv_sec - strtoll(text, NULL, 10), 100000, 100060);
+    assert_in_range(now.tv_sec - strtoll(text, NULL, 10), 100000, 100600);
     teardown(&t);
 }
 

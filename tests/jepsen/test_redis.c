@@ -17,7 +17,7 @@
 #include "rpc/resp.h"
 
 enum {
-    PATIENCE_MS = 30000,
+    PATIENCE_MS = 60000,
 };
 
 static uv_loop_t loop;

@@ -211,7 +211,9 @@ void damage_check(struct damage *d, const char *what)
         }
         (void)setrlimit(RLIMIT_CORE, &none);
         (void)dup2(null, STDERR_FILENO);
-        (void)alarm(20); /* A damaged tree can cause an endless loop. */
+        /* A damaged tree can cause an endless loop. */
+        (void)setrlimit(RLIMIT_CPU, &(struct rlimit){20, 20});
+        (void)alarm(300);
         _exit(child_run(d));
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);
