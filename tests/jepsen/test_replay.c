@@ -11,10 +11,9 @@
 #include "jepsen/checker/replay.h"
 #include "tests/jepsen/edn_test.h"
 #include "tests/lib/history_gen.h"
+#include "tests/lib/fault_sample.h"
 
-enum {
-    SEEDS = 3000,
-};
+#define SEEDS fault_sample_count(3000)
 
 /* An operation and its reply; `value` of the reply where it reads. */
 struct pair {
@@ -214,7 +213,7 @@ static void finds_all_that_a_search_for_an_order_finds(void **state)
         history_close(&h);
     }
     for (enum gen_bug bug = GEN_NONE + 1; bug < GEN_BUGS; bug++) {
-        print_message("bug %d: search %u, replay %u of %d\n", bug, searched[bug],
+        print_message("bug %d: search %u, replay %u of %u\n", bug, searched[bug],
                       replayed[bug], SEEDS / GEN_BUGS);
         assert_true(replayed[bug] >= searched[bug]);
         assert_true(replayed[bug] > SEEDS / GEN_BUGS / 10);

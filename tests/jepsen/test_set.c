@@ -15,10 +15,9 @@
 #include "jepsen/format/read.h"
 #include "common/base/prng.h"
 #include "tests/lib/naive_order.h"
+#include "tests/lib/fault_sample.h"
 
-enum {
-    SEEDS = 20000,
-};
+#define SEEDS fault_sample_count(20000)
 
 static void load(struct history *h, enum history_workload workload, const char *text)
 {

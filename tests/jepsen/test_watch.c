@@ -10,6 +10,7 @@
 
 #include "jepsen/checker/watch.h"
 #include "common/base/prng.h"
+#include "tests/lib/fault_sample.h"
 
 enum {
     INTS_MAX = 4096,
@@ -414,7 +415,7 @@ static void agrees_with_a_naive_judge(void **state)
     uint32_t bad = 0;
 
     (void)state;
-    for (uint64_t seed = 1; seed <= 4000; seed++) {
+    for (uint64_t seed = 1; seed <= fault_sample_count(4000); seed++) {
         const int64_t *scope = scopes[seed % KV_ARRAY_COUNT(scopes)];
         int64_t again[5] = {scope[0], scope[1], scope[2], scope[3], 1};
         struct prng p;
@@ -439,7 +440,7 @@ static void agrees_with_a_naive_judge(void **state)
         verdict_close(&v);
         history_close(&h);
     }
-    assert_true(good > 500 && bad > 1500);
+    assert_true(good > fault_sample_count(500) && bad > fault_sample_count(1500));
 }
 
 enum {

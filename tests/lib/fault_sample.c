@@ -41,6 +41,11 @@ uint64_t fault_sample_ratio(void)
     return ratio;
 }
 
+uint32_t fault_sample_count(uint32_t count)
+{
+    return (uint32_t)((count + fault_sample_ratio() - 1) / fault_sample_ratio());
+}
+
 bool fault_sample_has(uint64_t point)
 {
     uint64_t window = point / fault_sample_ratio();

@@ -15,6 +15,9 @@
 /* Returns N, or 1 if every point runs. The first call prints the sample's settings. */
 uint64_t fault_sample_ratio(void);
 
+/* Returns the number of seeds or rounds to run of a random test that has `count`. */
+uint32_t fault_sample_count(uint32_t count);
+
 /* Returns whether the point with this sequence number is in the sample. */
 bool fault_sample_has(uint64_t point);
 

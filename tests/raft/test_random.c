@@ -20,6 +20,7 @@
 #include "common/base/prng.h"
 #include "raft/quorum.h"
 #include "tests/lib/raft_cluster.h"
+#include "tests/lib/fault_sample.h"
 
 enum {
     NODES = 7
@@ -604,7 +605,8 @@ static void run_seed(uint64_t seed, uint64_t events, struct totals *totals)
 static void every_seed_is_safe_and_recovers(void **state)
 {
     uint64_t first = number_from("SEED", 1);
-    uint64_t count = number_from("SEEDS", getenv("SEED") != NULL ? 1 : 1000);
+    uint64_t count =
+        number_from("SEEDS", getenv("SEED") != NULL ? 1 : fault_sample_count(1000));
     uint64_t events = number_from("EVENTS", 8000);
     struct totals t = {0};
 

@@ -9,6 +9,7 @@
 
 #include "common/base/prng.h"
 #include "tests/lib/raft_cluster_fixture.h"
+#include "tests/lib/fault_sample.h"
 
 static const uint8_t some_bytes[64];
 
@@ -201,7 +202,7 @@ static void survives_random_messages(void **state)
 {
     const char *only = getenv("SEED");
     uint64_t first = only != NULL ? strtoull(only, NULL, 10) : 1;
-    uint64_t count = only != NULL ? 1 : 1500;
+    uint64_t count = only != NULL ? 1 : fault_sample_count(1500);
     uint64_t refused = 0;
     uint64_t leading = 0;
 
@@ -212,8 +213,8 @@ static void survives_random_messages(void **state)
     }
     fprintf(stderr, "\r");
     if (only == NULL) {
-        assert_true(refused > 1000); /* Both happened, and often. */
-        assert_true(leading > 1000);
+        assert_true(refused > fault_sample_count(1000)); /* Both happened, and often. */
+        assert_true(leading > fault_sample_count(1000));
     }
 }
 

@@ -5,6 +5,7 @@
 #include "rpc/admin/health.h"
 #include "rpc/pack.h"
 #include "tests/rpc/spoil.h"
+#include "tests/lib/fault_sample.h"
 
 #define LITERAL(text) kv_bytes(text, sizeof(text) - 1)
 
@@ -160,7 +161,7 @@ static void a_decoded_report_can_be_checked(void **state)
     test_seed(&p, 7);
     world_make_joint(4, 3, 3, 1);
     there_and_back();
-    for (int round = 0; round < 3000; round++) {
+    for (uint32_t round = 0; round < fault_sample_count(3000); round++) {
         size_t at = prng_below(&p, bytes.len);
         uint8_t was = bytes.data[at];
 
@@ -177,7 +178,7 @@ static void a_decoded_report_can_be_checked(void **state)
             there_and_back();
         }
     }
-    assert_true(judged > 1000);
+    assert_true(judged > fault_sample_count(1000));
 }
 
 static void reports_allocation_failures(void **state)

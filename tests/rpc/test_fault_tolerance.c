@@ -2,6 +2,7 @@
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "rpc/admin/fault_tolerance.h"
+#include "tests/lib/fault_sample.h"
 
 static int32_t spare_now(void)
 {
@@ -196,7 +197,7 @@ static void agrees_with_brute_force(void **state)
 
     (void)state;
     test_seed(&p, 22);
-    for (int round = 0; round < 3000; round++) {
+    for (uint32_t round = 0; round < fault_sample_count(3000); round++) {
         struct truth t = truth_draw(&p);
         uint32_t without = 1 + (uint32_t)prng_below(&p, t.nodes);
         struct fault_tolerance s = fault_tolerance_find(&world.r, 0);

@@ -13,6 +13,7 @@
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
 #include "tests/lib/machine.h"
+#include "tests/lib/fault_sample.h"
 
 enum {
     KEYS = 12,
@@ -474,7 +475,7 @@ static void random_writes_and_time_do_what_the_model_says(void **state)
     struct prng p;
 
     prng_init(&p, 23);
-    for (uint32_t round = 0; round < 20000; round++) {
+    for (uint32_t round = 0; round < fault_sample_count(20000); round++) {
         uint32_t ends = 0;
 
         random_write(m, &p);

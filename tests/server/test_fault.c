@@ -14,6 +14,7 @@
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_net.h"
+#include "tests/lib/fault_sample.h"
 
 static struct net *net;
 static uint32_t taken;   /* Allocations by nodes since fail_next(). */
@@ -171,6 +172,9 @@ static void the_first_requests_may_meet_it_too(void **state)
 
     (void)state;
     for (uint32_t nth = 1; failed; nth++) {
+        if (!fault_sample_has(nth)) {
+            continue;
+        }
         net = net_ready(3, 2);
         fail_next(nth);
         for (int method = RPC_UNKNOWN + 1; method < RPC_METHODS_COUNT; method++) {

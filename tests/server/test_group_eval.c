@@ -2,6 +2,7 @@
  * concurrent writes. */
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
+#include "tests/lib/fault_sample.h"
 
 static struct group *leading(struct net *net, const char *key)
 {
@@ -109,6 +110,9 @@ static void batch_results_do_not_depend_on_apply_progress(void **state)
         assert_asks(clients[i], "select 1", "+OK");
     }
     for (size_t i = 0; i < KV_ARRAY_COUNT(firsts) * count * count; i++) {
+        if (!fault_sample_has(i)) {
+            continue;
+        }
         lines[0] = firsts[i / count / count];
         lines[1] = thens[i / count % count];
         lines[2] = thens[i % count];

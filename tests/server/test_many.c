@@ -20,6 +20,7 @@
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
 #include "tests/lib/node_net.h"
+#include "tests/lib/fault_sample.h"
 
 enum {
     GROUPS = 8,
@@ -377,7 +378,7 @@ static void a_place_in_meta_is_taken_and_lost(void **state)
     struct net *net = make(20, 20);
 
     (void)state;
-    for (uint32_t round = 0; round < 2; round++) {
+    for (uint32_t round = 0; round < fault_sample_count(2); round++) {
         remove_node(net, 20, 2);
         assert_true(has_meta(net, 16));
         assert_meta(net, 5, 10);
@@ -447,7 +448,10 @@ static void a_node_without_a_place_starts_alone(void **state)
     net_run_ms(net, 10); /* It tries. */
     assert_false(has_noted(net, &w));
     net->notes_fail = false;
-    assert_true(net_run_until(net, has_noted, &w, WAIT_MS));
+    for (uint32_t ms = 0; !has_noted(net, &w); ms += 50) { /* As in settle(). */
+        assert_true(ms < WAIT_MS);
+        net_run_ms(net, 50);
+    }
     net_isolate(net, w.node, true);
     restart(net, w.node);
     assert_true(has_epoch(net, &w));
@@ -821,6 +825,8 @@ int main(int argc, char **argv)
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
+    } else if (fault_sample_ratio() > 1) { /* It takes longer than all others. */
+        cmocka_set_skip_filter("sixty_four_*");
     }
     return cmocka_run_group_tests_name("server/many", tests, NULL, NULL);
 }
