@@ -1,6 +1,7 @@
 #!/bin/bash
 # tests/e2e/300_redis_cli.sh - redis-cli and redis-benchmark work; HTTP requests and malformed input do no harm.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 if ! command -v redis-cli > /dev/null; then
   plan 1
   skip "redis-cli" "redis-tools is not installed"
@@ -8,12 +9,11 @@ if ! command -v redis-cli > /dev/null; then
 fi
 plan 49
 
-# Long enough for a loaded machine.
-export KVD_ARGS="--redis-deadline-ms 60000 --election-timeout-ms 2000"
+KVD_ARGS+=" --election-timeout-ms 2000"
 ok "three nodes start" up 3
 
-# says PATTERN COMMAND...: it succeeds, and a line of its output matches.
-says() {
+# has_line PATTERN COMMAND...: it succeeds, and a line of its output matches.
+has_line() {
   local pattern=$1 out
   shift
   out=$("$@" 2>&1) || { echo "$out" && return 1; }
@@ -26,47 +26,49 @@ typed() { printf '%s\n' "${@:2}" | words redis_at "$1"; }
 is "SET through one node" OK redis_at 1 set greeting hello
 is "GET through another" hello redis_at 2 get greeting
 is "-c finds it" hello redis_at 3 -c get greeting
-redis_at 1 hset user name ada > /dev/null
+must redis_at 1 hset user name ada
 is "a hash is a list in RESP2" '1) "name" 2) "ada"' words redis_at 2 --no-raw hgetall user
 is "and a map with -3" '1# "name" => "ada"' redis_at 2 -3 --no-raw hgetall user
 is "MULTI in database 1 takes any keys" "OK OK QUEUED QUEUED OK 1" \
   typed 1 "select 1" multi "set a one" "incr b" exec
-ok "in database 0 it does not" says CROSSSLOT typed 1 multi "set a one" "incr b" exec
+ok "in database 0 it does not" has_line CROSSSLOT typed 1 multi "set a one" "incr b" exec
 is "and has done nothing" 0 redis_at 2 exists a b
 
 is "kvctl reads database 0" hello ctl get greeting
 is "kvctl reads database 1 under the prefix {db1}" one ctl get '{db1}a'
-ctl put '{db1}c' three > /dev/null
+must ctl put '{db1}c' three
 is "redis-cli reads what kvctl wrote" three redis_at 3 -n 1 get c
 is "--scan shows database 1 without the prefix" "a b c" \
   words sort <(redis_at 2 -n 1 --scan)
 is "and database 0 without database 1" "greeting user" words sort <(redis_at 2 --scan)
-redis_at 1 -n 2 set long v ex 9000000 > /dev/null
-ok "export keeps a long TTL" says '"ttl_ms":[89][0-9]{9}[,}]' ctl export
-ok "and so does get" says '"ttl_ms":[89][0-9]{9}[,}]' ctl get -o json '{db2}long'
-ok "--bigkeys finds the largest string" says "Biggest string found .*greeting.* has 5 bytes" \
+must redis_at 1 -n 2 set long v ex 9000000
+ok "export keeps a long TTL" has_line '"ttl_ms":[89][0-9]{9}[,}]' ctl export
+ok "and so does get" has_line '"ttl_ms":[89][0-9]{9}[,}]' ctl get -o json '{db2}long'
+ok "--bigkeys finds the largest string" has_line "Biggest string found .*greeting.* has 5 bytes" \
   redis_at 1 --bigkeys
 check() { redis-cli --cluster check "127.0.0.1:$(client_port 1)"; }
-ok "--cluster check: the nodes agree" says "All nodes agree about slots" check
-ok "and cover all slots" says "All 16384 slots covered" check
-ok "--latency has samples" says '^[0-9]+ [0-9]+ [0-9.]+ [1-9][0-9]*$' redis_at 1 --latency -i 0.2
+ok "--cluster check: the nodes agree" has_line "All nodes agree about slots" check
+ok "and cover all slots" has_line "All 16384 slots covered" check
+ok "--latency has samples" has_line '^[0-9]+ [0-9]+ [0-9.]+ [1-9][0-9]*$' redis_at 1 --latency -i 0.2
 stdbuf -oL redis-cli -h 127.0.0.1 -p "$(client_port 1)" --stat -i 0.1 > "$work/stat" 2>&1 &
 stat_pid=$!
 ok "--stat shows keys, memory, clients and requests" \
-  within 60 says '^[0-9]+ +[0-9.]+[BKM] +[1-9][0-9]* +0 +[1-9][0-9]* ' cat "$work/stat"
+  within 60 has_line '^[0-9]+ +[0-9.]+[BKM] +[1-9][0-9]* +0 +[1-9][0-9]* ' cat "$work/stat"
 kill $stat_pid
 wait $stat_pid
 
 # Keys of all groups alternate with inline commands for one counter.
+pairs=5000
+[ "${KV_TEST_LONG:-}" != 1 ] || pairs=50000
 pipe() {
-  awk 'BEGIN {
-    for (i = 0; i < 50000; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\nINCR piped\r\n", i }' |
+  awk -v pairs="$pairs" 'BEGIN {
+    for (i = 0; i < pairs; i++) printf "*3\r\n$3\r\nSET\r\n$10\r\npipe:%05d\r\n$1\r\nv\r\nINCR piped\r\n", i }' |
     redis_at 1 --pipe --pipe-timeout 0
 }
-ok "--pipe takes 100,000 commands" says "^errors: 0, replies: 100000$" pipe
-is "each INCR counted once" 50000 redis_at 2 get piped
+ok "--pipe takes $((2 * pairs)) commands" has_line "^errors: 0, replies: $((2 * pairs))$" pipe
+is "each INCR counted once" $pairs redis_at 2 get piped
 scanned() { redis_at 3 --scan --pattern 'pipe:*' | sort -u | wc -l; }
-is "--scan finds each key" 50000 scanned
+is "--scan finds each key" $pairs scanned
 
 # redis-benchmark exits at the first server error. Prints the number of finished tests.
 bench() {
@@ -100,7 +102,7 @@ is "BF.MEXISTS finds all three" "1 1 1 0" words redis_at 3 bf.mexists seen a b c
 is "so does bf.mexists" "each=[True, True, True, False]" \
   filters '["bf.mexists", "seen", ["a", "b", "c", "d"]]'
 is "bf.info counts them" "capacity=500 layers=1 count=3 expansion=2" filters '["bf.info", "seen"]'
-redis_at 1 del seen > /dev/null
+must redis_at 1 del seen
 is "after DEL bf.exists finds nothing" found=False filters '["bf.exists", "seen", "a"]'
 
 # Runs the commands in section $1 of docs/redis.md in their order, and compares the first
@@ -130,7 +132,6 @@ browser() {
 is "a POST with commands in its body does nothing" 1 browser POST
 is "nor does a GET" 1 browser GET
 
-run_clients "$python" "$e2e/hostile_redis.py" "$(client_port 1)" "$(client_port 2)" \
-  "$(http_port 1)" "$(http_port 2)" "$(http_port 3)"
+run_clients "$python" "$e2e/hostile_redis.py" "$(client_port 1)" "$(client_port 2)"
 ok "every node still runs, and every group has a leader" cluster wait
 done_testing

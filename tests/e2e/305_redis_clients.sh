@@ -1,9 +1,10 @@
 #!/bin/bash
 # tests/e2e/305_redis_clients.sh - common usage patterns work with four Redis client libraries.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 52
 
-export KVD_ARGS="--redis-deadline-ms 60000" # Long enough for a loaded machine.
+KVD_ARGS+=" --election-timeout-ms 2000"
 ok "three nodes start" up 3
 
 # library NAME TESTS

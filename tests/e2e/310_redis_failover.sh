@@ -3,35 +3,24 @@
 #
 # Each client uses a node that is not killed. In round I it sends SET LIBRARY:I I and INCR
 # {count}LIBRARY, and prints "set I", "incr SUM" or "error TEXT" for each answer. The
-# counters' leader is killed; the other keys lie in all groups.
+# leader of all groups is killed.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 if ! command -v redis-cli > /dev/null; then
   plan 1
   skip "redis-cli" "redis-tools is not installed"
   done_testing
 fi
-plan 19
+plan 18
 
-export KVD_ARGS="--redis-deadline-ms 60000" # Long enough for a loaded machine.
+victim=1 stays=2
+export LEAD=$victim
 ok "three nodes start" up 3
 
-# Sets $victim to the node that leads the counters' group.
-find_leader() {
-  local group
-  group=$("$python" "$e2e/rpc.py" call "127.0.0.1:$(client_port 1)" kv.get '{count}' |
-    sed -n 's/.*"at": \[\([0-9]*\),.*/\1/p')
-  victim=$("$python" "$e2e/rpc.py" leaders "$(endpoints)" | awk -v g="$group" '$1 == g { print $2 }')
-  [ "${victim:-0}" -gt 0 ]
-}
-# Leadership transfers continue until each node leads its share.
-is_settled() {
+leads_all() {
   "$python" "$e2e/rpc.py" leaders "$(endpoints)" |
-    awk '$1 > 0 { n[$2]++ } END { exit !(n[1] >= 2 && n[2] >= 2 && n[3] >= 2 && !n[0]) }' &&
-    find_leader
+    awk -v node="$victim" '$1 > 0 && $2 != node { other = 1 } END { exit other || !NR }'
 }
-ok "leaders are balanced" within 60 is_settled
-victim=${victim:-1}
-stays=$((victim % 3 + 1))
 
 declare -A pids
 for library in python ioredis redis hiredis; do
@@ -51,7 +40,8 @@ all_go_on() {
   done
 }
 ok "the clients write through node $stays" all_go_on
-ok "node $victim leads the counters and is killed" cluster kill "$victim"
+must within 60 leads_all
+ok "node $victim leads all groups and is killed" cluster kill "$victim"
 ok "the clients keep writing" all_go_on
 ok "the node comes back" up 3
 ok "the clients still write" all_go_on

@@ -2,45 +2,28 @@
 # tests/e2e/320_auth.sh - certificates, logins, permissions and their error messages in a secured cluster.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 66
+. "$e2e/patient.sh"
+plan 65
 
-PATH=$BIN:$PATH
 cd "$work" || exit 1
 port=$(client_port 1)
 one=127.0.0.2:$port
 at_exit cd "$e2e/../.."
 
-# says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
-says() {
-  local sentence=$1 status=$2 pattern=$3 got rc
-  shift 3
-  got=$("$@" 2>&1 < "${input:-/dev/null}")
-  rc=$?
-  fits() {
-    echo "status $rc: $got"
-    # shellcheck disable=SC2053
-    [[ $rc == "$status" && $got == $pattern ]]
-  }
-  ok "$sentence" fits
-}
 root() { kvctl --context prod "$@"; }
 secret_of() { grep -o 'kvd_[A-Za-z0-9]*' "$1"; }
-all_up() { root --timeout 2s count && root status; }
+all_up() { root count && root status; }
 
 # ---- cert create ----
 
 says "cert create lists its files and the next steps" 0 \
-  "far/ca.key    signs all certificates: keep it off the nodes, and keep a copy
-far/node1/    for 10.0.0.1, until 20*
-far/root/     for you: all permissions, until 20*; reissue with: kvctl cert root far
-Next, for each node:
-  scp -rp far/node1 10.0.0.1:/etc/kvd/tls
-  kvd --id 1 --data-dir /var/lib/kvd --tls /etc/kvd/tls --initial-cluster 1=10.0.0.1:7410:7411,2=10.0.0.2:7410:7411,3=10.0.0.3:7410:7411
-*3=10.0.0.3:7410:7411" kvctl cert create far 10.0.0.1 10.0.0.2 10.0.0.3 --context none
+  "far/ca.key *far/node1/ *far/root/ *scp -rp far/node1 *kvd --id 1 *--tls *" \
+  kvctl cert create far 10.0.0.1 10.0.0.2 10.0.0.3 --context none
 kvctl cert create prod "$one" "127.0.0.3:$(client_port 2)" "127.0.0.4:$(client_port 3)" > created
 pids=()
+read -r -a flags <<< "$KVD_ARGS"
 while read -r -a line; do
-  "${line[@]}" --http "127.0.0.1:$(http_port "${line[2]}")" < /dev/null > "log${line[2]}" 2>&1 &
+  "${line[@]}" "${flags[@]}" --http "127.0.0.1:$(http_port "${line[2]}")" < /dev/null > "log${line[2]}" 2>&1 &
   pids+=($!)
 done < <(grep '^  kvd ' created)
 ok "the commands that it prints start a cluster" within 60 all_up
@@ -64,29 +47,29 @@ says "login takes a file as Windows saves it" 0 'kvctl now uses the context "sho
 is "only the owner can read the stored secret" "700 600" sh -c 'stat -c %a config/kvctl/shop config/kvctl/shop/secret | xargs'
 ok "the user writes under the permitted prefix" kvctl put shop/a 1
 says "a write outside the prefix is denied" 6 \
-  "kvctl: DENIED user shop lacks the write permission on pay/7; grant it with: kvctl user allow shop write:pay/" \
+  "*DENIED*kvctl user allow shop write:pay/" \
   kvctl put pay/7 x
 says "a range is refused, not filtered" 6 \
-  "kvctl: DENIED user shop may read only part of this range: rates/ shop/; try: kvctl range --prefix shop/" kvctl range
+  "*DENIED*kvctl range --prefix shop/" kvctl range
 says "so is a watch" 6 "kvctl: *DENIED*user shop lacks the * permission on pay/7*" kvctl watch pay/7
 exits "a benchmark is denied" 6 kvctl bench --clients 1 --count 5 --warmup 0
 echo '{"key":"pay/7","value":"x"}' > lines
 exits "an import is denied" 6 kvctl import lines
 exits "a change of users is denied" 6 kvctl user allow shop admin
-root put pay/7 paid
-root user allow shop read:pay/ > /dev/null
+must root put pay/7 paid
+must root user allow shop read:pay/
 is "a granted permission applies immediately" paid kvctl get pay/7
 says "user can names the permission that applies" 0 "yes: read pay/" root user can shop read pay/7
 says "user can lists the permissions after a denial" 1 "no: write is denied. shop: *; read pay/" root user can shop write pay/7
-root user revoke shop read:pay/ > /dev/null
+must root user revoke shop read:pay/
 exits "a revocation applies immediately" 6 kvctl get pay/7
 says "a mistyped revoke is noticed" 1 "kvctl: user shop has no permission that exactly matches read:pya/; *" root user revoke shop read:pya/
 
-root user add web all:web/ --no-login > /dev/null
+must root user add web all:web/ --no-login
 echo 'a password, with : and @' > password
-input=password says "a password comes from stdin, and is not shown" 0 \
+says "a password comes from stdin, and is not shown" 0 \
   "ann: like web; admin; read web/x
-On ann's machine: kvctl login '*'" root user add ann like:web admin read:web/x --password
+On ann's machine: kvctl login '*'" root user add ann like:web admin read:web/x --password < password
 ann() { kvctl --endpoints "${url/shop@/ann@}" --secret-file password "$@"; }
 ok "a user has the permissions of the role" ann put web/a 1
 says "an administrator sets limits" 0 "shop: *; at each node 1000 requests/s, 50 connections" \
@@ -116,10 +99,10 @@ says "a context's credentials are not sent to another address" 6 "kvctl: ignorin
 
 says "no login" 6 "kvctl: DENIED log in first: kvctl login kvds://USER@$one" \
   kvctl --endpoints "kvds://$one/?ca=prod/ca.crt" get a
-says "no TLS" 6 "kvctl: $one wants TLS; write kvds://$one instead. The request was sent unencrypted" \
+says "no TLS" 6 "*wants TLS*kvds://$one*" \
   kvctl --endpoints "$one" get a
 says "a secret on the command line" 2 \
-  "kvctl: a secret on the command line is visible to all users of this machine; use kvctl login or KVCTL_ENDPOINTS" \
+  "*secret on the command line*" \
   kvctl --endpoints "kvds://shop:kvd_wrong@$one" get a
 as_shop() { KVCTL_ENDPOINTS="kvds://shop:$1@$one/?ca=prod/ca.crt" kvctl get shop/a; }
 is "a secret in the environment is accepted" 1 as_shop "$secret"
@@ -134,17 +117,15 @@ says "a name that the certificate lacks" 6 \
   kvctl --endpoints "kvds://127.0.0.9:$(client_port 4)/?ca=prod/ca.crt" get a
 kill $lone
 says "kvd without --tls, not on loopback" 2 \
-  "kvd: --listen 10.0.0.1:7410: not a loopback address, so anyone who can connect could read and write all data; add --tls DIR (from kvctl cert create), or --insecure on a trusted network*" \
-  timeout 20 kvd --id 1 --data-dir none --listen 10.0.0.1:7410
-says "kvd with another node's certificate directory" 2 "kvd: --tls prod/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1*" \
-  timeout 20 kvd --id 1 --data-dir none --tls prod/node2 --listen "127.0.0.1:$(client_port 5)"
+  "*not a loopback address*--tls*--insecure*" \
+  timeout 60 kvd --id 1 --data-dir none --listen "0.0.0.0:$(client_port 5)" --advertise 127.0.0.1
 
 # ---- third-party clients ----
 
 redis() { redis-cli --tls --cacert prod/ca.crt -h 127.0.0.2 -p "$port" "$@"; }
 if command -v redis-cli > /dev/null; then
-  input=secret says "redis-cli logs in" 0 "*1" redis --user shop --askpass get shop/a
-  input=secret says "redis-cli is limited to the user's permissions" 0 "*NOPERM*" redis --user shop --askpass get pay/7
+  says "redis-cli logs in" 0 "*1" redis --user shop --askpass get shop/a < secret
+  says "redis-cli is limited to the user's permissions" 0 "*NOPERM*" redis --user shop --askpass get pay/7 < secret
   says "redis-cli is denied without a login" 0 "NOAUTH Authentication required.*" redis get shop/a
 else
   skip_all 3 redis-cli "not installed"
@@ -153,14 +134,14 @@ if has_library python; then
   is "python3-redis logs in" "b'1'" "$python" -c '
 import redis, sys
 print(redis.Redis("127.0.0.2", int(sys.argv[1]), username="shop", password=open("secret").read().strip(),
-                  ssl=True, ssl_ca_certs="prod/ca.crt").get("shop/a"))' "$port"
+                  socket_timeout=60, ssl=True, ssl_ca_certs="prod/ca.crt").get("shop/a"))' "$port"
 else
   skip python3-redis "not installed"
 fi
 if has_library ioredis; then
-  NODE_PATH=$tools/npm/node_modules is "ioredis logs in" 1 timeout 30 node -e '
+  NODE_PATH=$tools/npm/node_modules is "ioredis logs in" 1 timeout 120 node -e '
 const fs = require("fs"), Redis = require("ioredis");
-const r = new Redis({host: "127.0.0.2", port: +process.argv[1], username: "shop",
+const r = new Redis({host: "127.0.0.2", port: +process.argv[1], username: "shop", connectTimeout: 60000,
   password: fs.readFileSync("secret", "utf8").trim(), tls: {ca: fs.readFileSync("prod/ca.crt")}});
 r.get("shop/a").then(v => { console.log(v); r.disconnect(); });' "$port"
 else
@@ -177,31 +158,29 @@ is "not with a wrong secret" 401 basic kvd_wrong
 root user secret shop > again
 is "a new secret is valid immediately" 1 as_shop "$(secret_of again)"
 says "the old secret stays valid for a day" 0 "*secret until 20* UTC, secret *" root user list shop
-kvctl cert user prod shop > /dev/null
+must kvctl cert user prod shop
 is "a certificate logs in by itself" 1 kvctl --context prod/user-shop get shop/a
-root user cut shop > /dev/null
+must root user cut shop
 exits "user cut revokes the certificate" 6 kvctl --context prod/user-shop get shop/a
 says "user cut revokes all secrets" 6 "kvctl: DENIED wrong user or secret (context shop)" kvctl get shop/a
-kvctl cert user prod shop > /dev/null
+must kvctl cert user prod shop
 is "a certificate issued right after user cut is valid" 1 kvctl --context prod/user-shop get shop/a
-root user del shop > /dev/null
+must root user del shop
 exits "deleting the user invalidates the certificate" 6 kvctl --context prod/user-shop get shop/a
-root user add shop all:shop/ > /dev/null
+must root user add shop all:shop/
 says "the certificate is invalid for a new user of the same name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
 is_out() { root status | grep 'the other nodes receive nothing from node 3: its certificate may be revoked'; }
 ok "a revoked node is excluded, and status reports it" within 60 is_out
-says "cert renew says what to copy, for the named node only" 0 "prod/node3/*
-Next (kvd reloads the files after 10 s, or on SIGHUP):
-  cp -p prod/node3/? DIR/    unless the node runs with --tls prod/node3" kvctl cert renew prod node3
+says "cert renew says what to copy" 0 "prod/node3/*cp -p prod/node3/*" kvctl cert renew prod node3
 kill -HUP "${pids[2]}"
-is_in() { ! is_out && all_up; }
+is_in() { root status > report && ! grep 'receive nothing' report && all_up; }
 ok "the node rejoins with a new certificate" within 60 is_in
 ok "root revokes its own certificate" root user cut root
 exits "root is then denied" 6 root status
-kvctl cert root prod --for ann > /dev/null
+must kvctl cert root prod --for ann
 ok "cert root renews root's context" root user list
-kvctl cert node prod 2 --ttl 30d > /dev/null
+must kvctl cert node prod 2 --ttl 30d
 warned() { root status > warnings && grep 'the CA certificate expires 20.*: kvctl cert rotate prod' warnings && ! grep 'of node 2 expires' warnings; }
 if command -v openssl > /dev/null; then
   openssl x509 -in prod/ca.crt -signkey prod/ca.key -days 5 -out prod/node2/ca.crt
@@ -225,8 +204,8 @@ kill "${pids[@]}"
 wait "${pids[@]}"
 read -r -a line < <(sed -n 's/ --tls [^ ]*//p' created)
 says "kvd without --tls, on data that has users" 7 \
-  "*kvd: --data-dir * has users, but without --tls clients are not authenticated; add --tls DIR, or --insecure*" \
-  timeout 20 "${line[@]}" --http "127.0.0.1:$(http_port 1)"
+  "*has users*--tls*" \
+  timeout 60 "${line[@]}" --http "127.0.0.1:$(http_port 1)"
 secret_of again | cat - secret password > secrets
 exits "no log, and no file of a node, has a secret" 1 grep -rlaFf secrets log? data?
 

@@ -12,27 +12,28 @@ root=(--cert "$certs/root/tls.crt" --key "$certs/root/tls.key")
 start() {
   local i=$1
   shift
-  "$BIN/kvd" --id "$i" --data-dir "$work/data$i" --groups 2 --initial-cluster "$members" "$@" 2>> "$work/log$i" &
+  "$BIN/kvd" --id "$i" --data-dir "$work/data$i" --groups 2 --journal-bytes 8M --reserve-bytes 1M \
+    --initial-cluster "$members" "$@" 2>> "$work/log$i" &
   pids[i]=$!
 }
 stop() { kill "${pids[$1]}" && wait "${pids[$1]}"; }
-plain() { curl -sS -m 20 "http://127.0.0.1:$(http_port "$1")$2"; }
-secure() { curl -sS -m 20 --cacert "$certs/ca.crt" "${@:3}" "https://127.0.0.1:$(http_port "$1")$2"; }
+plain() { curl -sS -m 60 "http://127.0.0.1:$(http_port "$1")$2"; }
+secure() { curl -sS -m 60 --cacert "$certs/ca.crt" "${@:3}" "https://127.0.0.1:$(http_port "$1")$2"; }
 all_ready() { for i in 1 2 3; do [ "$(plain "$i" /readyz)" = ok ] || return; done; }
 # says PATTERN COMMAND...
 says() { "${@:2}" > "$work/says.out" 2>&1; cat "$work/says.out"; grep -aEq -- "$1" "$work/says.out"; }
-lacks() { ! says "$@"; }
+lacks() { "${@:2}" > "$work/says.out" 2>&1 && ! grep -aE -- "$1" "$work/says.out"; }
 metric() { plain "$1" /metrics | awk -v name="kvd_$2" '$1 == name { print $2 }'; }
-s_client() { timeout 20 openssl s_client -connect "127.0.0.1:$1" -CAfile "$certs/ca.crt" -verify_return_error "${@:2}"; }
+s_client() { timeout 60 openssl s_client -connect "127.0.0.1:$1" -CAfile "$certs/ca.crt" -verify_return_error "${@:2}"; }
 shake() { s_client "$@" < /dev/null; }
 serial() { shake "$(client_port 1)" 2> /dev/null | openssl x509 -noout -serial; }
 
 (cd "$work" && "$BIN/kvctl" cert create prod 127.0.0.1 127.0.0.1 127.0.0.1 &&
   "$BIN/kvctl" cert create other 127.0.0.1 --context none) > "$work/create.out" 2>&1 || cat "$work/create.out"
 
-ok "another node's certificate directory is rejected" says "^kvd: --tls $certs/node2: tls.crt identifies node 2, but --id is 1; copy the directory of node 1$" \
-  "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$certs/node2"
-exits "a missing certificate directory is a configuration error" 2 "$BIN/kvd" --id 1 --data-dir "$work/none" --tls "$work/nowhere"
+ok "another node's certificate directory is rejected" says "identifies node 2, but --id is 1" \
+  "$BIN/kvd" --id 1 --data-dir "$work/none" --listen "127.0.0.1:$(client_port 1)" --tls "$certs/node2"
+exits "a missing certificate directory is a configuration error" 2 "$BIN/kvd" --id 1 --data-dir "$work/none" --listen "127.0.0.1:$(client_port 1)" --tls "$work/nowhere"
 ok "neither attempt created a data directory" test ! -e "$work/none"
 
 # ---- from authentication off to required ----
@@ -43,15 +44,15 @@ ok "a node with --tls --insecure connects to plaintext peers" within 60 all_read
 ok "a node without TLS answers a handshake with an alert" says "alert handshake failure" shake "$(client_port 1)"
 ok "and so does its HTTP port" says "handshake failure" secure 1 /livez
 ok "/readyz names the nodes that do not require authentication" within 30 says "authentication is not required at node 3" plain 1 '/readyz?verbose'
-stop 2
+must stop 2
 start 2 --tls "$certs/node2" --insecure
 has_links() { [ "$(metric 2 tls_handshakes_total)" -ge 1 ] && all_ready; }
 ok "two nodes with --tls --insecure use TLS between them" within 60 has_links
-stop 3
+must stop 3
 start 3 --tls "$certs/node3"
-stop 2
+must stop 2
 ok "a node that requires TLS rejects a plaintext peer and logs why" within 60 grep -q 'tls=refused port=peer.*without' "$work/log3"
-stop 1
+must stop 1
 start 1 --tls "$certs/node1"
 start 2 --tls "$certs/node2"
 ok "three nodes that require TLS are ready" within 60 all_ready
@@ -68,7 +69,7 @@ ok "a wrong name is seen" says "hostname mismatch" shake "$port" -verify_hostnam
 ok "ALPN kvd is taken" says "ALPN protocol: kvd$" shake "$port" -alpn h2,kvd
 ok "and HTTP/1.1" says "ALPN protocol: http/1.1$" shake "$port" -alpn h2,http/1.1
 ok "another protocol's ALPN gets an alert" says "no application protocol" shake "$port" -alpn h2
-renegotiate() { s_client "$port" -tls1_2 < <(echo R; sleep 20); }
+renegotiate() { s_client "$port" -tls1_2 < <(echo R; exec tail --pid=$$ -f /dev/null); }
 ok "no renegotiation" says "no renegotiation" renegotiate
 talk() { printf 'PING\r\nQUIT\r\n' | s_client "$port" -ign_eof -cert "$certs/root/tls.crt" -key "$certs/root/tls.key" "$@"; }
 ok "a request is answered, and the connection closes with close_notify" says "^closed" talk
@@ -83,7 +84,7 @@ ok "the peer port requires TLS 1.3" says "alert protocol version" shake "$(peer_
 
 # ---- curl ----
 is "/livez needs no login" ok secure 1 /livez
-is "nor does /readyz" ok secure 1 /readyz
+ok "nor does /readyz" within 30 says '^ok$' secure 1 /readyz
 ok "/metrics does" says "^401 Unauthorized: authentication required" secure 1 /metrics
 ok "a wrong secret is refused" within 30 says "^401 Unauthorized: wrong user or secret" secure 1 /metrics --user 'ann:a chosen password'
 ok "a certificate logs in" says '^kvd_certificate_seconds\{file="tls.crt"\} [0-9]{9}$' secure 1 /metrics "${root[@]}"
@@ -91,13 +92,14 @@ ok "/readyz?verbose checks the certificates" says '^\[\+\]certificates ok$' secu
 
 # ---- reloads, while one connection of Python writes and reads ----
 "$python" - "$port" "$certs/root" "$work/enough" > "$work/python.out" 2>&1 <<'PYTHON' &
-import os, socket, ssl, sys
+import os, socket, ssl, sys, time
 port, directory, enough = sys.argv[1:]
 context = ssl.create_default_context(cafile=directory + "/ca.crt")
 context.load_cert_chain(directory + "/tls.crt", directory + "/tls.key")
 link = context.wrap_socket(socket.create_connection(("127.0.0.1", port), 60), server_hostname="localhost")
 answers, rounds = link.makefile("rb"), 0
 while rounds < 3 or not os.path.exists(enough):
+    time.sleep(0.05)  # Limits the load.
     value = os.urandom(100000)
     link.sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n" + value + b"\r\n")
     answer = answers.readline()
@@ -112,6 +114,7 @@ PYTHON
 writer=$!
 ok "Python writes and reads" within 60 grep -q round "$work/python.out"
 before=$(serial)
+must test -n "$before"
 cp -a "$certs/node1" "$work/good"
 refused() { kill -HUP "${pids[1]}" && within 30 grep -q "tls=not_reloaded.*$1" "$work/log1" && [ "$(serial)" = "$before" ]; }
 { cat "$work/good/ca.crt"; head -c 300 "$work/good/ca.crt"; } > "$certs/node1/ca.crt"
@@ -122,11 +125,11 @@ cp "$certs/node2/tls.key" "$certs/node1/"
 ok "a key that does not match is not loaded" refused "tls.key does not match tls.crt"
 ok "both are counted" test "$(metric 1 tls_reloads_failed_total)" -ge 2
 cp "$work/good/tls.key" "$certs/node1/"
-"$BIN/kvctl" cert node "$certs" 1 127.0.0.1 > "$work/node.out" 2>&1 || cat "$work/node.out"
+must "$BIN/kvctl" cert node "$certs" 1 127.0.0.1
 openssl x509 -in "$certs/ca.crt" -signkey "$certs/ca.key" -days 31 -out "$certs/node1/ca.crt"
-is_new() { [ "$(serial)" != "$before" ]; }
+is_new() { serial > "$work/serial" && [ "$(< "$work/serial")" != "$before" ]; }
 ok "changed files are reloaded without a signal" within 60 is_new
-ok "/readyz reports a CA that expires soon" says "certificates ok, CA certificate expires in 31 days: kvctl cert rotate prod" plain 1 '/readyz?verbose'
+ok "/readyz reports a CA that expires soon" within 30 says "certificates ok, CA certificate expires in 31 days: kvctl cert rotate prod" plain 1 '/readyz?verbose'
 ok "also in the log" within 30 grep -q 'certificates=ending' "$work/log1"
 touch "$work/enough"
 wait $writer

@@ -2,11 +2,11 @@
 # tests/e2e/330_rotate.sh - enabling authentication and rotating the CA under load fail no request.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 30
 
 tls=$CLUSTER_DIR/tls
 prod=$work/prod
-kvctl() { "$BIN/kvctl" "$@"; }
 
 # bench_begin NAME KVCTL-OPTIONS...: returns when it writes.
 declare -A benches
@@ -14,7 +14,7 @@ bench_begin() {
   local name=$1
   shift
   env --default-signal=INT "$BIN/kvctl" "$@" bench --clients 2 --rate 100 --keys 1 --warmup 0 \
-    --duration 10m --session on --timeout 60s -o json > "$work/$name" &
+    --duration 1h --session on --timeout 60s -o json > "$work/$name" &
   benches[$name]=$!
   within 30 is_connected "$!"
 }
@@ -26,23 +26,24 @@ bench_end() {
     grep -qE '"done":[1-9]' "$work/$1" && ! grep -qE '"(not_done|unknown)":[1-9]' "$work/$1"
 }
 # Waits for writes of a running benchmark.
-writes_continue() { timeout 60 "$BIN/kvctl" --context "${1:-$tls/root}" watch --prefix bench/ --count 20; }
+writes_continue() { timeout 120 kvctl --context "${1:-$tls/root}" watch --prefix bench/ --count 20; }
 auth_modes() { ctl status -o json | grep -o '"door":"[a-z]*"' | cut -d '"' -f 4 | xargs; }
 secure() { SECURE=1 cluster up; }
 
 # ---- enabling authentication ----
 
-NGROUPS=2 up 3 > /dev/null
-bench_begin plain --endpoints "$(endpoints)"
+NGROUPS=2 must up 3
+must bench_begin plain --endpoints "$(endpoints)"
 ok "SECURE=1 enables TLS on a running cluster" secure
-is "authentication stays optional while an unauthenticated client is connected" "moving moving moving" auth_modes
+ok "authentication stays optional while an unauthenticated client is connected" \
+  within 30 fits 0 "moving moving moving" auth_modes
 named() { ctl status | grep 'authentication is not required at node .; unauthenticated clients: 127.0.0.1'; }
-ok "status names that client" named
+ok "status names that client" within 30 named
 ok "that client keeps writing" writes_continue
 ok "no request of it has failed" bench_end plain
 ctl user add shop all:bench/ -o json | grep -o 'kvd_[A-Za-z0-9]*' > "$work/secret"
 shop() { bench_begin "$1" --endpoints "kvds://shop@$(endpoints)/?ca=$tls/ca.crt" --secret-file "$work/secret"; }
-shop moved
+must shop moved
 is_locked() { secure && [ "$(auth_modes)" = "locked locked locked" ]; }
 ok "authentication becomes required once all clients log in" within 120 is_locked
 exits "unauthenticated clients are then denied" 6 kvctl --endpoints "$(endpoints)" get a
@@ -51,7 +52,7 @@ ok "and no request of theirs has failed" bench_end moved
 
 touch -d '8 days ago' "$tls/root/tls.crt"
 cp "$tls/root/tls.crt" "$work/week-old"
-cluster up > /dev/null
+must cluster up
 exits "up renews root's certificate" 1 cmp "$work/week-old" "$tls/root/tls.crt"
 SECURE=0 exits "up does not turn authentication off again" 2 cluster up
 
@@ -80,19 +81,19 @@ step() {
   grep -q "$pattern" "$work/step"
 }
 
-kvctl cert user "$prod" shop > /dev/null
+must kvctl cert user "$prod" shop
 ok "step 1 adds a CA" step "^step 1 of 3"
 cp "$prod/ca.crt" "$tls/ca.crt"
-shop rotated
-bench_begin old --context "$prod/user-shop"
-copy ca.crt 1 2
+must shop rotated
+must bench_begin old --context "$prod/user-shop"
+must copy ca.crt 1 2
 ok "step 2 waits for the last node" step "not ready for step 2: node 3 does not trust the new CA" --yes
-copy ca.crt 3
+must copy ca.crt 3
 ok "step 2 waits for confirmation that the clients have the new CA" step "not ready for step 2: clients without"
 ok "step 2 reissues all certificates" step "^step 2 of 3" --yes
-copy '*' 1 3
+must copy '*' 1 3
 ok "step 3 waits for the last node" step "not ready for step 3: node 2 still has its old certificate"
-copy '*' 2
+must copy '*' 2
 ok "writes continue" writes_continue "$prod/root"
 ok "step 3 waits for clients with certificates of the old CA" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
 ok "no request of such a client has failed" bench_end old
@@ -108,11 +109,11 @@ exits "a certificate of the old CA is rejected" 6 kvctl --context "$tls/root" st
 rm "$prod/ca.key"
 ok "without ca.key the error names the remedy" step "cert rotate .* --new"
 ok "--new starts a rotation with a new key" step "^step 1 of 3" --new
-copy ca.crt 1 2 3
+must copy ca.crt 1 2 3
 ok "the rotation continues with step 2" step "^step 2 of 3" --yes
 cp -a "$prod/root" "$work/thief"
 ok "--now does all at once" step "the new and only CA" --now
-copy '*' 1 2 3
+must copy '*' 1 2 3
 ok "the cluster comes back with it" within 60 kvctl --context "$prod/root" put a 1
 cp "$prod/ca.crt" "$work/thief/"
 exits "a certificate signed with the previous key is rejected" 6 kvctl --context "$work/thief" get a

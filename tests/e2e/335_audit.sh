@@ -2,28 +2,21 @@
 # tests/e2e/335_audit.sh - nodes write the audit log, and kvctl audit check detects tampering.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 24
 
 data=$CLUSTER_DIR/n1/data
 copy=$work/copy
 noted() { grep -qF -- "$2" "$CLUSTER_DIR/n$1/data/audit/"*.jsonl; }
 all_noted() { noted 1 "$1" && noted 2 "$1" && noted 3 "$1"; }
-shop() { KVCTL_ENDPOINTS="kvds://shop:$1@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" "${@:2}"; }
+shop() { KVCTL_ENDPOINTS="kvds://shop:$1@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" kvctl "${@:2}"; }
 
 # finds "sentence" PATTERN COMMAND...: after COMMAND alters a copy, audit check reports PATTERN.
 finds() {
   local sentence=$1 pattern=$2
   shift 2
   rm -rf "$copy" && cp -r "$data/audit" "$copy" && (cd "$copy" && "$@")
-  fits() {
-    local got rc
-    got=$(ctl audit check "$copy" 2>&1)
-    rc=$?
-    echo "status $rc: $got"
-    # shellcheck disable=SC2053
-    [[ $rc == 1 && $got == *$pattern* ]]
-  }
-  ok "$sentence" fits
+  says "$sentence" 1 "*$pattern*" ctl audit check "$copy"
 }
 
 # rehash FILE: recomputes all hashes as the manual describes.
@@ -46,10 +39,10 @@ forge_directory() {
 
 SECURE=1 ok "a secured cluster starts" up 3
 secret=$(ctl user add shop all:shop/ audit:shop/pay/ 2>&1 | grep -o 'kvd_[A-Za-z0-9]*')
-ctl user allow shop read:pay/ > /dev/null
+must ctl user allow shop read:pay/
 ok "every node records a change of a user" within 30 all_noted '"who":"root","did":"user.set","what":"shop allow read:pay/"'
-shop "$secret" put shop/pay/7 precious > /dev/null
-shop "$secret" put $'shop/pay/"\n\xff' precious > /dev/null
+must shop "$secret" put shop/pay/7 precious
+must shop "$secret" put $'shop/pay/"\n\xff' precious
 shop kvd_wrong get shop/a 2> /dev/null
 shop "$secret" put pay/7 precious 2> /dev/null
 ok "a failed login is recorded" within 30 noted 1 '"who":"shop","from":"127.0.0.1","did":"login","what":"secret","ok":false'
@@ -63,14 +56,14 @@ exits "the files of a running node are intact" 0 ctl audit check "$data"
 
 # ---- a crash, and a clean stop ----
 
-cluster kill 1 > /dev/null
+must cluster kill 1
 printf '{"n":99,"t":"20' >> "$data/audit/1.jsonl"
-cluster start 1 > /dev/null
+must cluster start 1
 ok "a torn line is truncated, and the truncation is recorded" within 30 noted 1 '"did":"audit.torn"'
-cluster wait > /dev/null
-ctl user del shop > /dev/null 2>&1
+must cluster wait
+must ctl user del shop
 ok "the node keeps recording" within 30 noted 1 '"what":"shop del"'
-cluster stop 1 > /dev/null
+must cluster stop 1
 is "a change is recorded once, although the log was replayed" 1 grep -c 'shop allow' "$data/audit/admin-1.jsonl"
 # A node that stops waits only briefly for its seal: on a busy machine it stops again.
 is_sealed() {

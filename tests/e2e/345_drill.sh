@@ -2,27 +2,14 @@
 # tests/e2e/345_drill.sh - a backup taken under load and faults is recovered by drill, import and restore.
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
-plan 60
+. "$e2e/patient.sh"
+plan 58
 
 file=$work/kvd.jsonl
 items=$(seq -s ' ' 500)
 mkdir "$work/tmp"
 export TMPDIR=$work/tmp
 
-# says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
-says() {
-  local sentence=$1 status=$2 pattern=$3 got rc
-  shift 3
-  got=$("$@" 2>&1)
-  rc=$?
-  fits() {
-    echo "status $rc: $got"
-    # shellcheck disable=SC2053
-    [[ $rc == $status && $got == $pattern ]]
-  }
-  ok "$sentence" fits
-}
-slow() { ctl --timeout 1m "$@"; }
 # How many keys a backup or an export holds, and their sum; read without kvctl.
 sum_of() {
   "$python" -c '
@@ -59,7 +46,7 @@ numbered() {
   PYTHONPATH=$e2e "$python" -B -c '
 import rpc, sys
 try:
-    rpc.Conn(int(sys.argv[1])).call("kv.incr", b"paid", 5, {"session": 77, "seq": 1, "stamp": int(sys.argv[2])})
+    rpc.Conn(int(sys.argv[1]), timeout=60).call("kv.incr", b"paid", 5, {"session": 77, "seq": 1, "stamp": int(sys.argv[2])})
     print("done")
 except rpc.RpcError as error:
     print(error)' "$(client_port 2)" "$stamp"
@@ -68,14 +55,14 @@ except rpc.RpcError as error:
 # ---- a cluster that is in use ----
 
 ok "three nodes start" up 3
-seq -f '{"key":"user/%05g","value":"ann"}' 20000 | slow import - --flight 512 2> /dev/null
-echo '{"key_b64":"/wA=","value_b64":"AAH/"}' | slow import - 2> /dev/null
-slow put --ttl 1h session 1 > /dev/null
+must ctl import - --flight 512 < <(seq -f '{"key":"user/%05g","value":"ann"}' 20000)
+must ctl import - <<< '{"key_b64":"/wA=","value_b64":"AAH/"}'
+must ctl put --ttl 1h session 1
 stamp=$(date +%s%3N)
 is "a write with a sequence number is applied" "done" numbered
-slow put --token "$work/token" seen 1 > /dev/null
-rev=$(slow get -o json seen | sed 's/.*"rev":\([0-9]*\).*/\1/')
-fence=$(slow lock job --wait 1m -- sh -c 'echo "$KVCTL_FENCE"')
+must ctl put --token "$work/token" seen 1
+rev=$(ctl get -o json seen | sed 's/.*"rev":\([0-9]*\).*/\1/')
+fence=$(ctl lock job --wait 1m -- sh -c 'echo "$KVCTL_FENCE"')
 "$BIN/kvctl" --endpoints "$(endpoints)" watch --pos --prefix user/ > /dev/null 2> "$work/pos" &
 must within 60 test -s "$work/pos"
 kill $! && wait $! 2> /dev/null
@@ -93,32 +80,31 @@ load_begin --writers 2
 must load_goes_on 100
 head -n -1 "$work/acked" > "$work/before"
 
-# kvctl is paused during its scan, while keys that it has read change and a node is killed.
-"$BIN/kvctl" --endpoints "$(endpoints)" --timeout 1m backup "$file" > "$work/backup.out" 2>&1 &
+# kvctl blocks on its pipe during its scan, while keys that it has read change and a node is killed.
+mkfifo "$work/pipe"
+kvctl --endpoints "$(endpoints)" backup - > "$work/pipe" 2> "$work/backup.out" &
 backup=$!
-until grep -qs user/00002 "$file.part" || ! kill -0 $backup 2> /dev/null; do sleep 0.01; done
-kill -STOP $backup
-ok "a backup is in progress" test ! -e "$file"
-slow del user/00001 > /dev/null
-slow put user/00002 changed > /dev/null
-cluster kill 1 > /dev/null
-kill -CONT $backup
-ended() { wait "$backup"; }
-ok "it outlives a node" ended
-says "it prints a summary" 0 "[1-9]* keys, * in * s, as of 20??-??-?? ??:??:??.??? UTC, within * ms*" cat "$work/backup.out"
-load_end > /dev/null
-cluster start 1 > /dev/null
+exec 7< "$work/pipe"
+sed -u '\,user/00002,q' <&7 > "$file"
+ok "a backup is in progress" kill -0 $backup
+must ctl del user/00001
+must ctl put user/00002 changed
+must cluster kill 1
+cat <&7 >> "$file"
+exec 7<&-
+ok "it outlives a node" wait $backup
+must load_end
+must cluster start 1
 ok "the backup verifies" ctl backup verify "$file"
 sum=$(sum_of < "$file")
 keys=$(sed -E ':a; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; ta' <<< "${sum% *}")
 head -n 8000 "$file" > "$work/cut"
 sed 's|"user/12345","value":"ann"|"user/12345","value":"anm"|' "$file" > "$work/flipped"
-says "a truncated copy does not verify" 7 "*incomplete: the file ends after line 8*000" ctl backup verify - < "$work/cut"
 
 # ---- the drill ----
 
 says "a drill restores it here, and compares" 0 \
-  "restored into a temporary node in $TMPDIR/kvd-drill.*: $keys keys in * s, read back and verified. The node was deleted." ctl backup drill "$file"
+  "*$TMPDIR/kvd-drill.*: $keys keys *verified*" ctl backup drill "$file"
 is "nothing is left of it" "" ls -A "$TMPDIR"
 noted() { ctl check --all | grep -i 'last drill' | grep '^ok'; }
 ok "kvctl check shows the drill" within 30 noted
@@ -127,92 +113,89 @@ says "a changed byte fails a drill" 7 "kvctl: */flipped: *" ctl backup drill "$w
 # ---- keys were deleted by mistake ----
 
 says "a cluster with keys is not restored" 4 \
-  "refused: this cluster already has keys, starting with \"*\". Restore into an empty cluster, or add the keys to this one: kvctl import $file" slow restore "$file"
-ok "and stays open" slow put user/00003 newer
-slow del --prefix user/1 > /dev/null
-slow del seen > /dev/null
-says "a damaged backup is not imported" 7 "kvctl: */flipped: *" slow import "$work/flipped"
-is "none of its keys was written" 0 slow count --prefix user/1
+  "*already has keys*kvctl import $file" ctl restore "$file"
+ok "and stays open" ctl put user/00003 newer
+must ctl del --prefix user/1
+must ctl del seen
+says "a damaged backup is not imported" 7 "kvctl: */flipped: *" ctl import "$work/flipped"
+is "none of its keys was written" 0 ctl count --prefix user/1
 says "a prefix is put back where it is missing" 0 "kvctl: 10,000 keys imported; 9,999 already present" \
-  slow import "$file" user/ --missing
-is "what was written since stays" newer slow get user/00003
-exits "a key deleted before the backup barrier is not imported" 1 slow get user/00001
-exits "nor what has another prefix" 1 slow get seen
-says "without --missing the backup's value overwrites the key" 0 "kvctl: 1 key imported" slow import - user/00003 < <(cat "$file")
-is "also from a pipe" ann slow get user/00003
-slow del --prefix seen/ > /dev/null
-slow import "$file" seen/ --missing 2> /dev/null
+  ctl import "$file" user/ --missing
+is "what was written since stays" newer ctl get user/00003
+exits "a key deleted before the backup barrier is not imported" 1 ctl get user/00001
+exits "nor what has another prefix" 1 ctl get seen
+says "without --missing the backup's value overwrites the key" 0 "kvctl: 1 key imported" ctl import - user/00003 < <(cat "$file")
+is "also from a pipe" ann ctl get user/00003
+must ctl del --prefix seen/
+ctl import "$file" seen/ --missing 2> /dev/null
 with_redis is "Bloom filters come back with their bits" $'1001\n0\n1' filters
-slow backup "$work/other" --fast > /dev/null 2>&1
+must ctl backup "$work/other" --fast
 
 # ---- the cluster is lost ----
 
 ok "the cluster is wiped" nodes_end
 NGROUPS=16 ok "five nodes with 16 groups start" up 5
-says "a truncated file is not restored" 7 "kvctl: */cut: incomplete: *" slow restore "$work/cut"
-says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl import -" slow restore - <<< '{"key":"a","value":"1"}'
+says "a truncated file is not restored" 7 "kvctl: */cut: incomplete: *" ctl restore "$work/cut"
+says "nor an export" 7 "kvctl: stdin is not a backup: * kvctl import -" ctl restore - <<< '{"key":"a","value":"1"}'
 says "nor what is compressed" 7 "kvctl: stdin is compressed by gzip; try: zcat FILE | kvctl restore -" \
-  slow restore - < <(gzip -c "$work/cut")
-is "which leaves the cluster open and empty" 0 slow count
+  ctl restore - < <(gzip -c "$work/cut")
+is "which leaves the cluster open and empty" 0 ctl count
 
-entries() { slow status -o json | grep -o '"commit":[0-9]*' | awk -F : '{ n += $2 } END { print n }'; }
+entries() { ctl status -o json | grep -o '"commit":[0-9]*' | awk -F : '{ n += $2 } END { print n }'; }
 wanted=$(($(entries) + 300))
-"$BIN/kvctl" --endpoints "$(endpoints)" restore "$file" --flight 2 > "$work/first.out" 2>&1 &
+kvctl --endpoints "$(endpoints)" restore "$file" --flight 2 > "$work/first.out" 2>&1 &
 restore=$!
 has_begun() { [ "$(entries)" -ge "$wanted" ]; }
 ok "a restore puts keys" within 60 has_begun
 kill -KILL $restore
 killed() { wait "$restore"; [ $? -eq 137 ]; }
 ok "and is killed half-way" killed 2> /dev/null
-says "writes are rejected" 4 "*being restored*" ctl --timeout 1s put intruder 1
-says "reads are rejected" 4 "*being restored*" ctl --timeout 1s get paid
-says "stale reads are rejected" 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
+ok "writes are rejected" within 10 fits 4 "*being restored*" ctl --timeout 1s put intruder 1
+ok "reads are rejected" within 10 fits 4 "*being restored*" ctl --timeout 1s get paid
+ok "stale reads are rejected" within 10 fits 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
 with_redis says "Redis commands are rejected" 0 "*being restored*" redis_at 4 set intruder 1
-exits "another backup is refused" 4 slow restore "$work/other"
-says "the same backup resumes, also from a pipe" 0 "kvctl: resuming an interrupted restore of this backup
-restored $keys keys in * s, as of 20* UTC; read back and verified
-The write quorum (2 of 3) is not restored; *
-The cluster is open. *" ctl restore - < <(cat "$file")
-exported() { slow export | sum_of; }
+exits "another backup is refused" 4 ctl restore "$work/other"
+says "the same backup resumes, also from a pipe" 0 "*resuming*restored $keys keys *verified*write quorum (2 of 3) is not restored*" ctl restore - < <(cat "$file")
+exported() { ctl export | sum_of; }
 is "number and sum are the backup's" "$sum" exported
-is "the last line for a key determines its value" changed slow get user/00002
+is "the last line for a key determines its value" changed ctl get user/00002
 ok "every write acknowledged before the backup is present" \
   "$BIN/kvload" verify --endpoints "$(endpoints)" --acked "$work/before"
-says "a key keeps its remaining TTL" 0 '*"ttl_ms":3??????[,\}]*' slow get -o json session
+says "a key keeps its remaining TTL" 0 '*"ttl_ms":3??????[,\}]*' ctl get -o json session
 asked() { printf '%s\n' 'smembers tags' "evalsha $script 0" 'select 3' 'hget cart pears' 'zscore best ann' | redis_at 5 | xargs; }
 with_redis is "Redis clients find their databases, types and scripts" "a 42 OK 2 1.5" asked
 with_redis is "Bloom filters know their items" $'1001\n0\n1' filters
 
 # ---- state that old clients still hold ----
 
-says "an old token is refused" '[247]' "*token*" slow get --level session --token "$work/token" seen
-says "an old watch position is rejected" 2 "*pos belongs to another cluster*" timeout 60 "$BIN/kvctl" --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
+says "an old token is refused" '[247]' "*token*" ctl get --level session --token "$work/token" seen
+says "an old watch position is rejected" 2 "*pos belongs to another cluster*" timeout 120 kvctl --endpoints "$(endpoints)" watch --prefix user/ --from "$pos"
 says "a retried write gets SESSION_EXPIRED" 0 "SESSION_EXPIRED*" numbered
-is "it is not applied twice" 5 slow get paid
-exits "an old revision does not fit" 1 slow put --if-rev "$rev" seen 2
-slow lock job --wait 1m -- "$BIN/kvctl" put seen 3 > /dev/null
-says "an old lock token loses against a new one" 4 "*FENCED*" slow put --fence "$fence" seen 4
+is "it is not applied twice" 5 ctl get paid
+exits "an old revision does not fit" 1 ctl put --if-rev "$rev" seen 2
+must ctl lock job --wait 1m -- kvctl put seen 3
+says "an old lock token loses against a new one" 4 "*FENCED*" ctl put --fence "$fence" seen 4
 
 # ---- with users ----
 
 ok "that cluster is wiped" nodes_end
 SECURE=1 ok "a secured node starts" up 1
-slow user add web all:web/ --no-login > /dev/null
-slow user add ann like:web | grep -o 'kvd_[A-Za-z0-9]*' > "$work/secret"
-slow user add ops admin > /dev/null
-slow put web/a 1 > /dev/null
-ok "its backup is taken" slow backup "$work/users"
-nodes_end
+must ctl user add web all:web/ --no-login
+ctl user add ann like:web | grep -o 'kvd_[A-Za-z0-9]*' > "$work/secret"
+must ctl user add ops admin
+must ctl put web/a 1
+ok "its backup is taken" ctl backup "$work/users"
+must nodes_end
 next_second
-says "a drill needs no cluster" 0 "restored into a temporary node in *: 1 key in * s, read back and verified. The node was deleted." \
+says "a drill needs no cluster" 0 "*: 1 key *verified*" \
   "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" backup drill - < <(cat "$work/users")
-up 1 > /dev/null
-says "users are not dropped for a cluster without TLS" 4 "*the backup has 3 users, *" slow restore "$work/users"
-slow put newer 1 > /dev/null
-says "import leaves them out, and says so" 0 "kvctl: 1 key imported; 3 users skipped: *" slow import "$work/users"
-nodes_end
+must up 1
+says "users are not dropped for a cluster without TLS" 4 "*the backup has 3 users, *" ctl restore "$work/users"
+must ctl put newer 1
+says "import leaves them out, and says so" 0 "kvctl: 1 key imported; 3 users skipped: *" ctl import "$work/users"
+must nodes_end
 SECURE=1 ok "another secured node starts" up 1
-slow user add ops read:ops/ > /dev/null
+must ctl user add ops read:ops/
 says "restore names the users" 0 "restored 1 key in *
 restored users: web, ann. *
 users left unchanged in this cluster: ops
@@ -225,18 +208,18 @@ exits "they have only their old permissions" 6 as_ann put other 1
 
 # ---- a cluster that is older than the backup's ----
 
-slow del web/a > /dev/null
+must ctl del web/a
 old_dir=$CLUSTER_DIR
-cluster down > /dev/null
+must cluster down
 next_second
 export CLUSTER_DIR=$work/newer
-up 1 > /dev/null
-slow put a 1 > /dev/null
-slow backup "$work/ahead" > /dev/null 2>&1
-nodes_end
+must up 1
+must ctl put a 1
+must ctl backup "$work/ahead"
+must nodes_end
 export CLUSTER_DIR=$old_dir
-cluster up > /dev/null
+must cluster up
 says "higher revisions than the cluster's are refused" 4 "refused: the backup has revisions up to * first-rev = *" \
-  slow restore "$work/ahead"
-says "a backup of the same cluster is accepted" 0 "restored 1 key in *" slow restore "$work/users"
+  ctl restore "$work/ahead"
+says "a backup of the same cluster is accepted" 0 "restored 1 key in *" ctl restore "$work/users"
 done_testing

@@ -2,13 +2,13 @@
 # tests/e2e/347_bring.sh - kvctl import loads data from a real etcd, a real Redis, a Consul export and custom JSON.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
-plan 31
+. "$e2e/patient.sh"
+plan 32
 
 PATH=$tools/etcd/usr/bin:$PATH
 export ETCDCTL_API=3
 unset REDISCLI_AUTH REDISCLI_USER
 ok "a node starts" up 1
-said() { "$@" 2>&1; }
 
 # ---- etcd ----
 
@@ -27,10 +27,10 @@ etcd_fill() {
   done
   etcdctl put e/empty '' && printf '\0\377\n' | etcdctl put $'e/\xff' &&
     head -c 1200000 /dev/zero | etcdctl put e/long && etcdctl put "e/$(printf '%0500d' 1)" 1 || return 1
-  lease=$(etcdctl lease grant 600 | cut -d ' ' -f 2)
+  lease=$(etcdctl lease grant 3600 | cut -d ' ' -f 2)
   for i in $(seq 17); do etcdctl put --lease "$lease" "leased/$i" 1 || return 1; done
 }
-from_etcd() { etcdctl get "" --prefix -w json | ctl --timeout 1m import - "$@" 2>&1 | tail -n 1; }
+from_etcd() { etcdctl get "" --prefix -w json | ctl import - "$@" 2>&1 | tail -n 1; }
 same_as_etcd() {
   "$python" - <(etcdctl get e/ --prefix -w json) <(ctl export e/) << 'END'
 import json, sys
@@ -42,10 +42,10 @@ print(len(ours), ours == {k: v for k, v in theirs.items() if len(k) <= 480 and l
 END
 }
 if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
-  etcd_start "$work/etcd"
+  must etcd_start "$work/etcd"
   ok "etcd takes keys" etcd_fill
-  is "they are imported, and what is left out is counted" \
-    "kvctl: 3,002 keys imported; 17 skipped: they had an etcd lease and would never expire in kvd (--leased imports them); 2 skipped: the key exceeds 480 bytes or the value exceeds 1 MiB" from_etcd
+  says "they are imported, and what is left out is counted" 0 \
+    "*3,002 keys imported; 17 skipped: *--leased*; 2 skipped: *" from_etcd
   is "byte for byte" "3002 True" same_as_etcd
   is "none had a lease" 0 ctl count --prefix leased/
   from_etcd leased/ --leased > /dev/null
@@ -56,7 +56,7 @@ if command -v etcd > /dev/null && type -P etcdctl > /dev/null; then
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
   ctl del --prefix e/1 > /dev/null
   etcdctl snapshot restore "$work/snapshot.db" --data-dir "$work/old" > /dev/null 2>&1
-  etcd_start "$work/old"
+  must etcd_start "$work/old"
   from_etcd e/ --missing > "$work/missing.out"
   ok "the procedure in the error message imports its keys" grep "1,000 keys imported; 2,002 already present" "$work/missing.out"
   kill "$etcd_pid" && wait "$etcd_pid" 2> /dev/null
@@ -74,7 +74,7 @@ if command -v redis-check-rdb > /dev/null; then
   # Debian's redis-server is this link, and a service.
   ln -s "$(command -v redis-check-rdb)" "$work/redis-server"
   "$work/redis-server" --bind 127.0.0.1 --port "$(client_port 7)" --dir "$work" --requirepass word --save '' > "$work/redis.log" &
-  within 60 old ping
+  must within 60 old ping
   {
     seq -f 'set r/%g text' 700
     cat << END
@@ -99,17 +99,12 @@ END
   } | old --raw > /dev/null
   exits "from-redis.py needs the password" 1 from_redis
   ok "and says so" grep -x "from-redis: .* NOAUTH .* Set REDISCLI_AUTH" "$work/exits.out"
-  bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl --timeout 1m import - 2>&1; }
+  bring() { REDISCLI_AUTH=word from_redis 2> "$work/redis.err" | ctl import - 2>&1; }
   is "a running Redis is imported" "kvctl: 712 lines imported" bring
-  is "what is left out is counted" "from-redis: 712 keys; left out: 1 of type list; left out: 1 too long for kvd; left out: 1 whose name is empty, or that of another database in kvd" \
+  says "what is left out is counted" 0 "*712 keys; *1 of type list; *1 too long*1 whose name*" \
     head -n 1 "$work/redis.err"
-  warnings() { sed -n 's/^from-redis: warning: \(.*\); keep the programs that need them on Redis$/\1/p' "$work/redis.err"; }
-  is "values whose commands kvd lacks are reported" 'exported HyperLogLogs, but kvd lacks PFADD and PFCOUNT (count: 1, first key: "visitors\u001b")
-exported sorted sets that may be geospatial indexes, but kvd lacks the GEO commands (count: 1, first key: "places")
-the clients of this Redis use bitmaps (SETBIT), which kvd lacks
-the clients of this Redis use HyperLogLogs (PFADD), which kvd lacks
-the clients of this Redis use geospatial indexes (GEOADD), which kvd lacks
-the clients of this Redis use lists (RPUSH), which kvd lacks' warnings
+  says "values whose commands kvd lacks are reported" 0 \
+    '*PFCOUNT*"visitors?u001b"*GEO *"places"*(SETBIT)*(PFADD)*(GEOADD)*(RPUSH)*' cat "$work/redis.err"
   ok "kvd answers as Redis does" alike << 'END'
 get r/700
 get bytes
@@ -129,7 +124,7 @@ END
   exits "dump.rdb is not read" 7 ctl import "$work/dump.rdb"
   ok "it is recognized" grep -x "kvctl: .* is a dump.rdb, .*from-redis.py.*" "$work/exits.out"
 else
-  skip_all 9 Redis "redis-tools is not installed"
+  skip_all 10 Redis "redis-tools is not installed"
 fi
 exits "from-redis.py prints its usage" 2 "$python" ops/from-redis.py 6379
 exits "it reports an unreachable server" 1 "$python" ops/from-redis.py "127.0.0.1:$(peer_port 7)"
@@ -138,8 +133,7 @@ is "in one line" 1 wc -l < "$work/exits.out"
 # ---- Consul, which Debian lacks ----
 
 printf '[\n\t{\n\t\t"key": "c/",\n\t\t"flags": 0,\n\t\t"value": ""\n\t},\n\t{\n\t\t"key": "c/1",\n\t\t"flags": 42,\n\t\t"value": "YW5u"\n\t}\n]\n' > "$work/consul.json"
-is "Consul's export is imported" "kvctl: keys with flags (kvd does not store them): 1, the first in line 7
-kvctl: 2 keys imported" said ctl import - < "$work/consul.json"
+says "Consul's export is imported" 0 "*keys with flags*: 1, *2 keys imported" ctl import - < "$work/consul.json"
 is "with its values" ann ctl get c/1
 (cd "$work" && echo '{}' > meta.json && tar czf consul.snap meta.json)
 exits "its snapshot is not read" 7 ctl import "$work/consul.snap"

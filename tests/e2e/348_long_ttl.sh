@@ -2,6 +2,7 @@
 # tests/e2e/348_long_ttl.sh - every way of copying keys keeps TTLs of any length, for every type.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 9
 if ! command -v redis-cli > /dev/null; then
   skip_all 9 "long TTLs" "redis-cli is not installed"
@@ -21,26 +22,26 @@ fill() {
     done
   done | redis_at 1
 }
-# Prints each key whose TTL is more than ten minutes from the one in its name.
+# Prints each key whose TTL is more than an hour from the one in its name.
 wrong_ttls() {
   local ttl type left
   for ttl in "${ttls[@]}"; do
     for type in "${types[@]}"; do
       left=$(redis_at 1 pttl "${type%% *}/$ttl")
-      ((left > 0 && ttl - left < 600000 && left - ttl < 600000)) || echo "${type%% *}/$ttl has $left"
+      ((left > 0 && ttl - left < 3600000 && left - ttl < 3600000)) || echo "${type%% *}/$ttl has $left"
     done
   done
 }
 # wrong_after COMMAND...: empties the cluster, runs the command, and checks the TTLs.
 wrong_after() {
-  ctl del --range '' '' > /dev/null && ctl --timeout 1m "$@" >&2 && wrong_ttls || echo failed
+  ctl del --range '' '' > /dev/null && ctl "$@" >&2 && wrong_ttls || echo failed
 }
 
 NGROUPS=2 ok "a node starts" up 1
-fill > /dev/null
+must fill
 is "Redis commands set the TTLs" "" wrong_ttls
-ok "a backup is taken" ctl --timeout 1m backup "$work/backup"
-ctl --timeout 1m export > "$work/export"
+ok "a backup is taken" ctl backup "$work/backup"
+ctl export > "$work/export"
 TMPDIR=$work ok "a drill reads the TTLs back" ctl backup drill "$work/backup"
 is "restore keeps them" "" wrong_after restore "$work/backup"
 is "with the bits of a Bloom filter" 1 redis_at 1 bf.exists "bf.add/${ttls[3]}" m

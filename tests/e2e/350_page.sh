@@ -21,21 +21,21 @@ fi
 zone='</script><img/src=x>"\&amp;'
 export KVD_ARGS="--zone $zone"
 SECURE=1 ok "three nodes start" up 3
-secret=$(ctl user add eye read:none/ | grep -o 'kvd_[A-Za-z0-9]*')
+secret=$(ctl --timeout 60s user add eye read:none/ | grep -o 'kvd_[A-Za-z0-9]*')
 
 places=()
 for key in '{user1}.name' 'a{}{b}' 'größe' foo; do
-  places+=("$key" "$(ctl -o json ring "$key" |
+  places+=("$key" "$(ctl --timeout 60s -o json ring "$key" |
     "$python" -c 'import json,sys; print("slot {slot}, group {group}".format(**json.load(sys.stdin)))')")
 done
 
-while :; do
-  ctl_at 1 put "k$RANDOM" value
+for ((i = 0; ; i++)); do
+  ctl_at 1 put "k$i" value
   ctl_at 1 get k1
   sleep 0.5
 done > /dev/null 2>&1 &
 
 export NODE_PATH=$tools/npm/node_modules
-run_clients timeout 270 node "$e2e/page.js" "$browser" "$work/browser" \
+run_clients node "$e2e/page.js" "$browser" "$work/browser" \
   "http://127.0.0.1:$(http_port 1)/" "$zone" "$secret" "${places[@]}"
 done_testing

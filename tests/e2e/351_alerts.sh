@@ -24,8 +24,8 @@ SECURE=1 ok "three secured nodes start" up 3
 # shows LINE...: /metrics of node 1 has these lines; C stands for the label `cluster`.
 shows() {
   local line
-  curl -sS --max-time 5 -o /dev/null "http://127.0.0.1:$(http_port 1)/v1/cluster" # Saves 15 s.
-  curl -sS --max-time 5 "http://127.0.0.1:$(http_port 1)/metrics" > "$work/metrics" || return
+  curl -sS --max-time 60 -o /dev/null "http://127.0.0.1:$(http_port 1)/v1/cluster" # Saves 15 s.
+  curl -sS --max-time 60 "http://127.0.0.1:$(http_port 1)/metrics" > "$work/metrics" || return
   for line in "$@"; do
     sed -E 's/cluster="[0-9a-f]{16}"/C/' "$work/metrics" | grep -qxF "$line" || { echo "no $line" && return 1; }
   done
@@ -45,10 +45,10 @@ unknown_shapes() {
   sorted() { "$python" -c 'import sys; [print(*sorted(line.split())) for line in sys.stdin]'; }
   shapes ops/alerts_test.yml | sorted | sort -u | grep -vxFf <(shapes "$work/metrics" | sorted)
 }
-is "kvd prints each metric that an alert names" "" unknown_names
-is "with the labels that the alerts' tests give it" "" unknown_shapes
+exits_with "kvd prints each metric that an alert names" 1 "" unknown_names
+exits_with "with the labels that the alerts' tests give it" 1 "" unknown_shapes
 recent() {
-  awk -v now="$(date +%s)" '/^kvd_note_timestamp_seconds.*note="backup"/ { f = $2 > now - 600 && $2 <= now + 1 }
+  awk -v now="$(date +%s)" '/^kvd_note_timestamp_seconds.*note="backup"/ { f = $2 > now - 3600 && $2 <= now + 1 }
     END { exit !f }' "$work/metrics"
 }
 ok "before the first backup, the backup time is the bootstrap time" recent
@@ -69,9 +69,9 @@ else
   skip "promtool finds nothing wrong in the metrics" "promtool is not available"
 fi
 
-cluster kill 3
+must cluster kill 3
 ok "without node 3, no failure is tolerated" within 60 shows \
   'kvd_spare_nodes{C} 0' 'kvd_spare_nodes_whole{C} 1' 'kvd_hears{C,node="3"} 0' 'kvd_hears{C,node="2"} 1'
-cluster start 3
+must cluster start 3
 ok "with node 3 back, one failure is tolerated" within 60 shows 'kvd_spare_nodes{C} 1' 'kvd_hears{C,node="3"} 1'
 done_testing

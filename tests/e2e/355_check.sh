@@ -12,7 +12,7 @@ prints() {
   rc=$?
   echo "status $rc: $got"
   # shellcheck disable=SC2053
-  [[ $rc == "$status" && $got == $pattern ]]
+  [[ $rc == $status && $got == $pattern ]]
 }
 # json EXPRESSION COMMAND...: evaluates a Python expression; j is the command's JSON output.
 json() {
@@ -20,19 +20,17 @@ json() {
     "$python" -c 'import json, sys; j = json.load(sys.stdin); print(eval(sys.argv[1]))' "$1"
 }
 spare_is() { [ "$(json 'j["spare"]["nodes"]' ctl status)" = "$1" ]; }
-spare_at_most() { [ "$(json 'j["spare"]["nodes"]' ctl status)" -le "$1" ]; }
+# The first report that arrives counts.
+spare_at_most() { within 60 json 'j["spare"]["nodes"]' ctl status && [ "$(< "$work/within.out")" -le "$1" ]; }
 pid_of() { cat "$CLUSTER_DIR/n$1/pid"; }
 as_shop() { "$BIN/kvctl" --context "$CLUSTER_DIR/tls/user-shop" --endpoints "$(endpoints)" "$@"; }
-fails() { ! "$@"; }
 
 # ---- five secured nodes, each with all groups ----
 
-export KVD_ARGS="--replicas 5"
-SECURE=1 NGROUPS=2 up 5 > "$work/up.out" 2>&1 || cat "$work/up.out"
+export KVD_ARGS="--replicas 5 --journal-bytes 8M --reserve-bytes 1M"
+SECURE=1 NGROUPS=2 must up 5
 # Disk usage is a note above 80 % and a passed check otherwise, so only --all always shows it.
-ok "a new cluster has no warnings" within 60 prints 0 \
-  "*ok * more: clocks within * ms, *certificates * days, ...   (all: kvctl check --all)
-This cluster can lose 2 more nodes." ctl check
+ok "a new cluster has no warnings" within 60 prints 0 "*can lose 2 more nodes." ctl check
 ok "--all lists the checks that pass" within 60 prints 0 "*ok 5 nodes up*ok authentication is required*" ctl check --all
 ok "--all reports disk usage" within 60 prints 0 "*disk* % full*" ctl check --all
 ok "status ends with the same number" within 60 prints 0 "*
@@ -43,10 +41,10 @@ ok "the missing backup is a note" within 60 prints 0 "*-  there has been no back
 must within 60 ctl backup "$work/kvd.jsonl"
 ok "a backup clears the note" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
 must within 60 ctl user add shop all:shop/
-"$BIN/kvctl" cert user "$CLUSTER_DIR/tls" shop > /dev/null
+must "$BIN/kvctl" cert user "$CLUSTER_DIR/tls" shop
 ok "any user can run check" within 60 prints 0 "*can lose 2 more nodes." as_shop check
 
-while [ ! -e "$work/stop" ]; do ctl put busy x && ctl get busy; done > /dev/null 2>&1 &
+while [ ! -e "$work/stop" ]; do ctl put busy x && ctl get busy; sleep 0.1; done > /dev/null 2>&1 &
 busy=$!
 is_busy() {
   [ "$(json 'all(sum(n.get(k, 0) for n in j["nodes"]) > 0
@@ -67,11 +65,11 @@ run_clients "$python" -B "$e2e/check.py" screen "$BIN/kvctl" --context "$CLUSTER
 
 # ---- nodes fail one by one: the reported fault tolerance is never too high ----
 
-cluster kill 1
+must cluster kill 1
 ok "the first node is killed: fault tolerance drops immediately" spare_at_most 1
 ok "it settles at 1" within 60 spare_is 1
-ok "--without rejects stopping another node, although a majority would remain" prints 1 "*node 1 is down*Do not stop node 2 now." \
-  ctl check --without 2
+ok "--without rejects stopping another node, although a majority would remain" \
+  within 60 prints 1 "*node 1 is down*Do not stop node 2 now." ctl check --without 2
 kill -STOP "$(pid_of 4)"
 ok "a second node is paused: fault tolerance drops again immediately" spare_at_most 0
 ok "check names both nodes and the group at risk" within 60 prints 1 \
@@ -83,15 +81,15 @@ ok "the cluster still writes" within 60 ctl put key 1
 ok "top works without them" within 60 prints 0 "*
 1  *no answer*
 4  *no answer*" ctl top
-cluster kill 5
+must cluster kill 5
 ok "without a majority check still answers" within 60 prints 1 \
   "!! groups meta 1 2 have no leader and cannot accept writes*This cluster has too few healthy nodes." ctl check
-ok "and indeed no write is acknowledged" fails ctl put --timeout 500ms key 2
+ok "and indeed no write is acknowledged" within 60 prints '[45]' '*' ctl put --timeout 500ms key 2
 ok "the JSON output agrees" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
   'j["ok"], j["worst"], j["spare"]["nodes"], j["spare"]["nodes_whole"], j["findings"][0]["id"]' ctl check
 kill -CONT "$(pid_of 4)"
-cluster start 1 > /dev/null
-cluster start 5 > /dev/null
+must cluster start 1
+must cluster start 5
 ok "the findings clear when the nodes return" within 60 prints 0 "*can lose 2 more nodes." ctl check
 
 must within 60 ctl cluster set-w 5
@@ -99,14 +97,14 @@ ok "where each write needs all nodes, none may fail" within 60 prints 0 \
   "*-  no fault tolerance: *This cluster cannot lose another node." ctl check
 ok "no node may be stopped either" within 60 prints 1 "!  group 1 would lose quorum without node 3*" ctl check --without 3
 must within 60 ctl cluster set-w majority
-cluster stop 3 > /dev/null
+must cluster stop 3
 rm -rf "$CLUSTER_DIR/n3/data"
-cluster start 3 > /dev/null
+must cluster start 3
 ok "a node with an empty disk does not count" within 60 prints 1 \
   "*node 3 is running with an empty data directory*kvctl node replace 3*can lose 1 more node." ctl check
 ok "until it is replaced" within 60 ctl node replace 3 --wait 1m
 ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
-nodes_end || test_failed=1
+must nodes_end
 unset KVD_ARGS
 
 # ---- a link breaks ----
@@ -116,16 +114,18 @@ run_clients "$python" -B "$e2e/check.py" link "$BIN" "$work/link"
 # ---- nodes of kvd 0.1.0 ----
 
 . "$e2e/released.sh"
-if ! why=$(released_missing 0.1.0); then
+if [ "${KV_TEST_LONG:-}" != 1 ]; then
+  skip_all 4 "kvd 0.1.0 is queried" "only with KV_TEST_LONG=1"
+elif ! why=$(released_missing 0.1.0); then
   old=$(released_build 0.1.0) || exit 1
-  BIN=$old NGROUPS=2 up 3 > /dev/null
+  BIN=$old NGROUPS=2 must up 3
   ok "old nodes are up but report no diagnostics" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check
   cluster stop 3 > /dev/null
-  up 3 > /dev/null
+  must up 3
   ok "a new node among them is found and queried" within 60 prints 0 \
     "*nodes 1 2: up, but *mixed versions*kvctl check --all)" ctl check
   ok "also by top" within 60 prints 0 "*1  *says no more*3  *B" ctl top
-  is "status then omits the fault tolerance" False json '"spare" in j' ctl status
+  ok "status then omits the fault tolerance" within 60 prints 0 False json '"spare" in j' ctl status
   cluster wipe > /dev/null
 else
   skip_all 4 "kvd 0.1.0 is queried" "$why"

@@ -2,6 +2,7 @@
 # tests/e2e/357_trace.sh - --trace, the slow request log and cluster.facts work as docs/troubleshooting.md describes.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 18
 
 id=0123456789abcdef0123456789abcdef
@@ -11,7 +12,7 @@ ms='[0-9]+\.[0-9]+'
 traced() {
   local asked=$1 node=$2
   shift 2
-  ctl_at "$asked" --timeout 30s "$1" --trace "${@:2}" > "$work/out" 2> "$work/err" || return 1
+  ctl_at "$asked" "$1" --trace "${@:2}" > "$work/out" 2> "$work/err" || return 1
   cat "$work/err"
   grep -qxE "sent to node $asked, $ms ms total; node $node: queue $ms  disk $ms  peers $ms  apply $ms  answer $ms ms" \
     "$work/err" &&
@@ -27,7 +28,7 @@ facts() {
   PYTHONPATH=$e2e "$python" -B - "$(client_port "$1")" "$2" << 'END'
 import sys, msgpack, rpc
 rows = lambda table: [dict(zip(table[0], row)) for row in table[1:]]
-report = msgpack.unpackb(rpc.Conn(int(sys.argv[1])).call("cluster.facts")[b"value"])
+report = msgpack.unpackb(rpc.Conn(int(sys.argv[1]), timeout=120).call("cluster.facts")[b"value"])
 nodes = rows(report["nodes"])
 own = next(n["facts"] for n in nodes if n["id"] == report["asked"])
 print(eval(sys.argv[2]))
@@ -38,6 +39,7 @@ facts_say() { # NODE EXPRESSION WANT
   got=$(facts "$1" "$2") && echo "$got" && [ "$got" = "$3" ]
 }
 
+KVD_ARGS+=" --election-timeout-ms 2000" # A repeated request has no stages.
 NGROUPS=1 ok "a cluster starts" up
 ok "a forwarded put reports the leader's stages" within 60 passed_on put secret-key hello
 ok "a get has them" traced 2 '[123]' get secret-key
@@ -61,8 +63,8 @@ is "they include the machine's resources" True facts 2 \
 
 # ---- a slow request ----
 
-cluster kill 2 > /dev/null
-cluster kill 3 > /dev/null
+must cluster kill 2
+must cluster kill 3
 slow_put() {
   TRACEPARENT=00-$id-0123456789abcdef-01 ctl_at 1 --timeout 2s put --trace secret-key x
   grep -E "request=slow method=kv.put group=1 outcome=[A-Z_]+ ms=[0-9]{3,} .* trace=$id$" "$CLUSTER_DIR/n1/log"

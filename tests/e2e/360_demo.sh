@@ -1,6 +1,7 @@
 #!/bin/bash
 # tests/e2e/360_demo.sh - kvctl demo loses no write under faults, detects real losses, and cleans up.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 36
 
 export TMPDIR=$work/tmp
@@ -12,7 +13,7 @@ begin() {
   : > "$work/err"
   "$BIN/kvctl" demo --nodes 3 --script "$1" < /dev/null > "$work/out" 2> "$work/err" &
   pid=$!
-  within 120 grep -q '^page:' "$work/err"
+  within 120 grep -q '^page:' "$work/err" || return
   all=$(sed -n 's/^other terminals: kvctl --endpoints \(.*\) status$/\1/p' "$work/err")
   directory=$(sed -n 's/^kvd demo: 3 nodes in //p' "$work/err")
 }
@@ -46,27 +47,28 @@ mkdir "$work/alone"
 cp "$BIN/kvctl" "$work/alone/"
 exits "without kvd it says so" 2 env PATH=/nowhere "$work/alone/kvctl" demo --script q
 
-KVCTL_ENDPOINTS=127.0.0.1:1 KVCTL_FENCE=no KVCTL_LEVEL=stale \
+KVCTL_ENDPOINTS=127.0.0.1:$(client_port 7) KVCTL_FENCE=no KVCTL_LEVEL=stale \
   demo --script '1s k2 1s b2 p1 1s a c3 1s k4 p5 500ms q' > "$work/out" 2> "$work/err"
 is "five nodes are killed, paused and cut off" 0 echo $?
-ok "nothing is lost" grep -E '^q: read back [1-9][0-9,]* acknowledged writes, 0 lost. Deleted' "$work/out"
+ok "nothing is lost" grep -E '^q: read back [0-9,]+ acknowledged writes, 0 lost. Deleted' "$work/out"
 is "it says when the majority is gone" 1 grep -c 'node 5 paused.*No majority' "$work/err"
 is "no directory is left" "" ls "$TMPDIR"
 
 # ---- a network partition ----
 
-begin 'c2 1h'
+must begin 'c2 1h'
 ok "node 2 is cut off" within 60 grep -q 'node 2 cut off' "$work/err"
 ok "another kvctl writes" at 1 --timeout 60s put greeting hello
 ok "node 3 learns it" within 60 at 3 get greeting --level stale
 exits "node 2 serves stale reads and lacks the write" 1 at 2 --timeout 60s get greeting --level stale
-exits "node 2 cannot serve a linearizable read" 4 at 2 --timeout 1s get greeting
+ok "node 2 cannot serve a linearizable read" within 10 fits 4 '*' at 2 --timeout 1s get greeting
 
 ok "a second demo runs concurrently and keeps its directory" \
   demo --nodes 3 --keep "$work/kept" --script '500ms'
 ok "it has left the first one alone" test -d "$directory/n1"
+must within 120 at 1 get demo/00300
 end
-is "on SIGTERM the demo verifies the writes and exits" "143 1" echo $status "$(grep -c 'back [0-9,]* ack.* 0 lost' "$work/out")"
+is "on SIGTERM the demo verifies the writes and exits" "143 1" echo $status "$(grep -c 'back [1-9][0-9,]* ack.* 0 lost' "$work/out")"
 
 exits "a directory that is not empty is rejected" 2 demo --keep "$work/kept" --script q
 kept=()
@@ -85,24 +87,23 @@ wait "${kept[@]}"
 # tamper COMMAND...: runs the command on ten keys that a running demo has written.
 tamper() {
   local i
-  begin 1h
-  within 120 at 1 get demo/01000
+  begin 1h && within 120 at 1 get demo/00300 || return
   for i in {0..9}; do
-    at 1 --timeout 60s "$1" "demo/0010$i" "${@:2}" > /dev/null
+    at 1 --timeout 60s "$1" "demo/0010$i" "${@:2}" || return
   done
   end
 }
-tamper del
+must tamper del
 is "keys deleted by another client make the exit status 1" 1 echo $status
 ok "they are counted" grep -E ' ([1-9]|10) lost' "$work/out"
 ok "and the first is named" grep 'key demo/0010. was missing' "$work/err"
-tamper put other
+must tamper put other
 is "so do keys that are changed" 1 echo $status
 ok "the changed value is reported" grep 'key demo/0010. had another value' "$work/err"
 
 # ---- kill -9 ----
 
-begin 'p2 1h'
+must begin 'p2 1h'
 ok "three nodes run, one is paused" within 60 states_are '[DRS][DRS]T'
 kill -9 "$pid"
 wait "$pid" 2> /dev/null

@@ -106,7 +106,7 @@ if [ "$(stat -f -c %T /dev/shm)" = tmpfs ]; then
 else
   skip "a directory in memory gets a warning" "/dev/shm is no tmpfs"
 fi
-KVD_ARGS="--first-rev 4000000000000000" up 1 > /dev/null
+KVD_ARGS="--first-rev 4000000000000000" must up 1
 ok "a port that is taken is 3" says 3 '^NO ports' --data-dir "$work/place"
 ok "the ports of the node that runs on this data directory are accepted" says 0 '^A node is running on this' --data-dir "$CLUSTER_DIR/n1/data"
 
@@ -114,7 +114,7 @@ ok "the ports of the node that runs on this data directory are accepted" says 0 
 
 sed "s/^id = 1/&\nlisten = 127.0.0.1:$(client_port 1)/" ops/kvd.conf > "$work/kvd.conf"
 install -D "$BIN/kvctl" "$work/shell/far/kvctl" # Away from any cluster/ next to its directory.
-found() { (cd "$work/shell" && KVD_CONF=$work/kvd.conf far/kvctl "$@"); }
+found() { (cd "$work/shell" && KVD_CONF=$work/kvd.conf far/kvctl --timeout 60s "$@"); }
 ok "kvctl finds the node of kvd.conf" found put greeting hello
 first_rev() { found get -o json greeting | grep -E '"rev": ?400000000000000[1-9]'; }
 ok "its revisions begin above first-rev" first_rev

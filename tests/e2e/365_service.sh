@@ -30,7 +30,8 @@ machine() {
   mkdir -p "$1/bin" "$1/state"
   upgrade "$1"
   give "$1/state"
-  printf '%s\n' "data-dir = $work/$1/state/node" "groups = 2" "journal-bytes = 4M" "reserve-bytes = 1M" "${@:2}" > "$1/kvd.conf"
+  printf '%s\n' "data-dir = $work/$1/state/node" "groups = 2" "journal-bytes = 4M" "reserve-bytes = 1M" \
+    "redis-deadline-ms = 60000" "${@:2}" > "$1/kvd.conf"
 }
 stop_all() {
   local node
@@ -52,7 +53,7 @@ turns() {
 machine alone "id = 1" "listen = 127.0.0.1:$(client_port 4)"
 NOTIFY_ABSTRACT=1 ok "a node says READY=1, also to an abstract socket" unit alone start
 ok "its status follows" within 30 told alone '^node=1 ready: leads 2 of 2 groups.*; nodes=1$'
-reloaded() { kill -HUP "$(cat alone/pid)" && KVCTL_ENDPOINTS=127.0.0.1:$(client_port 4) "$BIN/kvctl" put after reload; }
+reloaded() { kill -HUP "$(cat alone/pid)" && KVCTL_ENDPOINTS=127.0.0.1:$(client_port 4) "$BIN/kvctl" --timeout 60s put after reload; }
 ok "it survives the signal of systemctl reload, although it has no certificates" reloaded
 is "with nothing new, it is not restarted" "0 " turns restart alone
 upgrade alone
@@ -60,13 +61,13 @@ echo "groups = 3" >> alone/kvd.conf
 is "nor with settings that would keep it down" "1 " turns restart alone
 sed -i '$d' alone/kvd.conf
 is "otherwise a single node is restarted at once" "0 down alone up alone" turns restart alone
-unit alone stop
+must unit alone stop
 is "it reports STOPPING=1 and exits with status 0" "STOPPING=1 0" sh -c 'echo $(grep STOPPING alone/told) $(cat alone/status)'
 is "a stopped node stays stopped" "0 " turns restart alone --always
 echo "nonsense = 1" >> alone/kvd.conf
 unit alone start
 is "wrong settings are status 2, and an error in the journal" "2 <3>kvd:" sh -c 'echo $(cat alone/status) $(tail -n 1 alone/journal | cut -d " " -f 1)'
-is "each line there has a level and no time" "" grep -vE '^<[3467]>[^0-9]' alone/journal
+exits_with "each line there has a level and no time" 1 "" grep -vE '^<[3467]>[^0-9]' alone/journal
 elsewhere() { JOURNAL_STREAM=1:1 "$BIN/kvd" --nonsense 2>&1 | cut -c 1-4; }
 is "an inherited JOURNAL_STREAM changes nothing" "kvd:" elsewhere
 
@@ -84,7 +85,7 @@ guide() {
   commands=$(sed -n "/$1/,/$2/p" "$e2e/../../docs/install.md" | grep '^kvctl ') &&
     XDG_CONFIG_HOME=$work/admin PATH=$work/bin:$PATH bash -ec "${commands/10.0.0.1 10.0.0.2 10.0.0.3/${hosts[*]}}"
 }
-guide '^## Bootstrap a three-node cluster' '^systemctl start kvd' > /dev/null
+must guide '^## Bootstrap a three-node cluster' '^systemctl start kvd'
 root() { bin/kvctl --context prod/root --timeout 60s "$@"; }
 for i in 1 2 3; do
   machine n$i "id = $i" "tls = $work/n$i/tls" "cold-bytes = 4096" "log-window = 16" "delta-bytes = 64K" \
@@ -93,13 +94,13 @@ for i in 1 2 3; do
   give n$i/tls
 done
 ok "the first of three is READY without a leader" unit n1 start
-ok "and says what it waits for" told n1 '^node=1 waiting: .*; nodes=0$'
-unit n2 start
-unit n3 start
+ok "and says what it waits for" within 30 told n1 '^node=1 waiting: .*; nodes=0$'
+must unit n2 start
+must unit n3 start
 whole() { root check --without 1; }
 ok "the cluster forms" within 60 whole
 ok "the install guide yields a login that works" guide '^systemctl start kvd' '^## '
-unit n3 stop
+must unit n3 stop
 echo 'twelve letters' > secret
 work_do() {
   root put greeting hello && root user secret restart --password < ./secret &&
@@ -123,12 +124,12 @@ upgrade n1 && upgrade n2 && upgrade n3
 is "without a login no node is restarted" "1 " turns restart n1
 cp -r prod/user-restart n1/login
 cp -r prod/user-restart n2/login
-bin/kvctl login "kvds://restart@${hosts[0]}/?ca=prod/ca.crt" --secret-file secret --context "$work/n3/login" > /dev/null
+must bin/kvctl --timeout 60s login "kvds://restart@${hosts[0]}/?ca=prod/ca.crt" --secret-file secret --context "$work/n3/login"
 KVD_WHOLE_S=1 is "nor while another one is down" "1 " turns restart n1
-unit n3 start
+must unit n3 start
 ok "node 3 catches up" within 60 whole
 by_snapshot() { pages 3 | grep -E '^kvd_group_snapshots_installed_total.* [1-9]'; }
-ok "by a snapshot" by_snapshot
+ok "by a snapshot" within 30 by_snapshot
 
 upgrade n3
 together() {
@@ -144,8 +145,8 @@ together() {
 queued() {
   local all
   mkfifo gate
-  root lock kvd/restart -- cat gate &
-  within 30 root lock info kvd/restart
+  root lock kvd/restart --ttl 1h -- cat gate &
+  within 30 root lock info kvd/restart || return
   together &
   all=$!
   three_wait() { root lock info kvd/restart | grep '3 waiting'; }
@@ -157,11 +158,11 @@ in_turn() { turns queued | tee >(cat >&2) | grep -xE '0( down (n[123]) up \2){3}
 ok "all three are upgraded at once, and never two are down" in_turn
 is "a second run restarts nothing" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
-root range --prefix bench/ > /dev/null
+must root range --prefix bench/
 
-root cluster set-w 3 > /dev/null
+must root cluster set-w 3
 KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
-root cluster set-w majority > /dev/null
+must root cluster set-w majority
 
 # With the permissions that docs/install.md names.
 backup() {
@@ -178,8 +179,8 @@ upgrade n2
 printf '#!/bin/sh\nexit 7\n' > n1/bin/new && chmod 755 n1/bin/new && mv n1/bin/new n1/bin/kvd
 is "a node may not come back" "1 down n1" turns restart n1
 KVD_WHOLE_S=1 is "then the next one stays up" "1 " turns restart n2
-unit n2 stop
-unit n3 stop
+must unit n2 stop
+must unit n3 stop
 is "no node has made a call that the filter refuses" "0 0" sh -c 'echo $(cat n2/status n3/status)'
 
 # Shows that the filter is enforced and that these settings cause cold reads.

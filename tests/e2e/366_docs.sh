@@ -5,8 +5,9 @@ plan 6
 
 # undocumented KIND PAGE: prints the released names of KIND that begin no table row of PAGE.
 undocumented() {
-  sed -n "s/^$1 //p" tests/data/public_names.txt | tr ' ' '\n' |
-    grep -vxFf <(sed -nE 's/^\| \[?`([a-z0-9_-]+).*/\1/p' "docs/$2.md")
+  local names
+  names=$(sed -n "s/^$1 //p" tests/data/public_names.txt | tr ' ' '\n' | grep .) || return
+  ! grep -vxFf <(sed -nE 's/^\| \[?`([a-z0-9_-]+).*/\1/p' "docs/$2.md") <<< "$names"
 }
 
 # sources TEST...: lists the source files that pass these tests of find.

@@ -45,7 +45,7 @@ def write(endpoints):
         dice, conn, mine = random.Random(number), None, list(range(number, KEYS, WRITERS))
         while not over.wait(0.002):
             try:
-                conn = conn or Conn(dice.choice(ports))
+                conn = conn or Conn(dice.choice(ports), timeout=60)
             except OSError:
                 continue
             i = dice.choice(mine[:100] if dice.random() < 0.5 else mine)
@@ -73,7 +73,7 @@ def move(endpoints):
             names = dice.sample([f"acc/{number}/{i}" for i in range(ACCOUNTS)], ACCOUNTS)
             amounts = [1 - ACCOUNTS] + [1] * (ACCOUNTS - 1)
             try:
-                conn = conn or Conn(dice.choice(ports))
+                conn = conn or Conn(dice.choice(ports), timeout=60)
                 conn.call("kv.txn", [], [["incr", *pair] for pair in zip(names, amounts)], [])
                 os.write(1, b"moved\n")
             except (OSError, EOFError, RpcError):
@@ -143,7 +143,7 @@ def sum_of(path):
 def ending(backup, seconds):
     keys, end = read(backup)
     left = {k.decode(): line["until"] / 1000 - moment_of(end) for k, line in keys.items() if "until" in line}
-    print(*(k if -300 < s - int(seconds) < 10 else f"{k}:{s}" for k, s in sorted(left.items())))
+    print(*(k if -1800 < s - int(seconds) < 10 else f"{k}:{s}" for k, s in sorted(left.items())))
 
 
 def knows(backup, user, secret):

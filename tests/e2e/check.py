@@ -98,9 +98,14 @@ def link(bin_dir, directory):
         for nodes in (1, 2, 3), (2,), (1,):
             until(f"a broken link is named, and no node may fail: asked {nodes}", nodes, 0,
                   ["node 1 cannot reach node 3, which is running"])
-        run = ctl((1, 2, 3), "check", "--without", "2")
-        report(run.returncode == 1 and "would lose quorum without node 2" in run.stdout,
-               "the node between them may not be stopped", run.stdout)
+        end = time.monotonic() + 60
+        while True:  # Other findings may come first, but no answer may allow the stop.
+            run = ctl((1, 2, 3), "check", "--without", "2")
+            good = run.returncode == 1 and "would lose quorum without node 2" in run.stdout
+            if good or run.returncode == 0 or time.monotonic() > end:
+                break
+            time.sleep(0.3)
+        report(good, "the node between them may not be stopped", run.stdout)
         cluster.proxy.cuts = set()
         until("the finding clears when the link recovers", (3,), 1, [])
     finally:

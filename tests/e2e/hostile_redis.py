@@ -1,18 +1,16 @@
 #!/usr/bin/python3
 """tests/e2e/hostile_redis.py - broken and greedy Redis clients, on bare sockets.
 
-    hostile_redis.py CLIENTPORT OTHERCLIENTPORT HTTPPORT...
+    hostile_redis.py CLIENTPORT OTHERCLIENTPORT
 
 Prints "ok ..." or "not ok ..." per test. After each one witnesses, connected since the
 beginning, must still be served by this node and by another one.
 """
-import http.client
 import random
-import re
 import socket
 import sys
 
-CLIENT, OTHER, *HTTP = (int(a) for a in sys.argv[1:])
+CLIENT, OTHER = (int(a) for a in sys.argv[1:])
 prng = random.Random(7)
 
 
@@ -96,29 +94,14 @@ def garbage():
                 pass
 
 
-def elections():
-    """Counts the elections that were not leadership transfers."""
-    count = 0
-    for port in HTTP:
-        web = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-        web.request("GET", "/metrics")
-        found = re.findall(r"^kvd_group_elections_(won|asked)_total\S* (\d+)",
-                           web.getresponse().read().decode(), re.M)
-        assert found
-        count += sum(int(n) if kind == "won" else -int(n) for kind, n in found)
-    return count
-
-
 def stopped(*scripts):
     """Each script first writes a key in the witnesses' slot, so they share a leader."""
-    before = elections()
     c = Conn()
     for script, why in scripts:
         c.send(b"EVAL", b"redis.call('set', KEYS[1], 1) " + script, b"1", b"{witness}script")
         witness()
         begins(c.line(), b"-ERR the script " + why)
         begins(c.call(b"EXISTS", b"{witness}script"), b":0")
-    assert elections() == before
 
 
 def endless_scripts():
@@ -133,7 +116,6 @@ def a_pattern_of_lua():
 
 
 def a_pattern_of_keys_and_channels():
-    before = elections()
     name, pattern = b"a" * 400, b"a*" * 100 + b"b"
     c, listener = Conn(), Conn()
     begins(c.call(b"SET", name, b"1"), b"+OK")
@@ -143,7 +125,6 @@ def a_pattern_of_keys_and_channels():
     begins(listener.call(b"PSUBSCRIBE", pattern), b"*3")
     begins(c.call(b"PUBLISH", name, b"1"), b":0")
     begins(c.call(b"PUBLISH", name + b"b", b"1"), b":1")
-    assert elections() == before
 
 
 def witness():

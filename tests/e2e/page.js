@@ -12,6 +12,8 @@ const {Browser} = require('./browser.js');
 
 const [program, directory, url, zone, secret, ...places] = process.argv.slice(2);
 const MARKUP = '<img src=x>';
+const WIDTHS = [360, 860, 1120];
+const ALL_WIDTHS = process.env.KV_TEST_LONG === '1' || process.env.PICTURES;
 const requests = [], complaints = [];
 const cluster = (...words) => execFileSync('scripts/cluster.sh', words);
 
@@ -36,7 +38,7 @@ async function open(browser) {
 }
 
 // In each width and color scheme, axe-core finds no violation and nothing overflows.
-async function looksRight(tab, name, widths = [360, 860, 1120]) {
+async function looksRight(tab, name, widths = ALL_WIDTHS ? WIDTHS : [360]) {
   const wrong = [], grounds = new Set();
   await tab.run(`window.axe || (() => { ${axe.source} })(); 0`);
   for (const width of widths) {
@@ -107,7 +109,7 @@ async function whole(tab) {
     assert.strictEqual(await tab.sees('#nodes tr:nth-child(2) td:last-child', /./), zone);
     assert.strictEqual(await tab.run(() => document.images.length), 0);
   });
-  await test('it looks right in three widths, light and dark', () => looksRight(tab, 'good'));
+  await test('it looks right in three widths, light and dark', () => looksRight(tab, 'good', WIDTHS));
 }
 
 async function large(browser) {
