@@ -1,27 +1,29 @@
 #!/bin/bash
 # tests/e2e/410_service.sh - kvctl service and touch work as docs/recipes.md describes.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 
 listed() { [ "$(ctl service list "$1" | cut -d' ' -f1 | paste -sd' ')" = "$2" ]; }
+is_empty() { fits 1 '*' ctl service list "$1"; }
 heard() { [ "$(tail -n 1 "$work/heard")" = "$1" ]; }
 lists() { grep -c '' "$work/heard"; }
 ends_with() { wait "$1"; [ $? -eq "$2" ]; }
 rev_of() { ctl get -o json "$1" | jq .rev; }
-is_gone() { ! ctl get "$1"; }
+is_gone() { fits 1 '*' ctl get "$1"; }
 has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A missing key has revision 0.
 touched() { [ "$(ctl get -o json "$1" | jq .ttl_ms)" -gt "$2" ]; }
 
-plan 32
+plan 35
 ok "three nodes start" up 3
-kvctl=("$BIN/kvctl" --endpoints "$(endpoints)")
+kvctl=(kvctl --endpoints "$(endpoints)")
 
-ctl put --ttl 1h k v
+must ctl put --ttl 1h k v
 rev=$(rev_of k)
 ok "a key is touched" ctl touch k 2h
 ok "its TTL is extended" touched k 3600000
 is "and has its revision" "$rev" rev_of k
 exits "not with another revision" 1 ctl touch k 1s --if-rev 5
-ctl touch k 100ms
+must ctl touch k 100ms
 ok "the key expires after its new TTL" within 20 is_gone k
 exits "a missing key cannot be touched" 1 ctl touch k 1s
 
@@ -33,11 +35,11 @@ exits "an address with a newline is rejected" 2 ctl service join web $'a\nb'
 follower=$!
 ok "a follower receives the empty list" within 20 heard '[]'
 
-"${kvctl[@]}" service join web 10.0.0.7:80 --ttl 15s -- sleep 600 &
+"${kvctl[@]}" service join web 10.0.0.7:80 --ttl 1h -- sleep 600 &
 first=$!
 ok "an instance joins" within 20 heard '[10.0.0.7:80]'
 ok "list says since when" grep -E '^10.0.0.7:80  since [0-9]' <(ctl service list web)
-ctl put $'{svc/web}/x\nevil' 1
+must ctl put $'{svc/web}/x\nevil' 1
 "${kvctl[@]}" service join web 10.0.0.8:80 --ttl 3s --check "test -e '$work/well'" 2> "$work/second.err" &
 second=$!
 ok "an instance whose health check never succeeded reports that" within 20 grep 'is not registered yet' "$work/second.err"
@@ -53,19 +55,23 @@ ok "a killed instance expires after its TTL" within 20 heard '[10.0.0.7:80]'
 
 before=$(lists)
 rev=$(rev_of '{svc/web}/10.0.0.7:80')
+"${kvctl[@]}" service join api a:80 --ttl 3s &
+renewer=$!
+# After a touch, only a renewal makes the TTL short again.
+has_renewed() { ctl get -o json '{svc/api}/a:80' | jq -en 'input | .ttl_ms > 0 and .ttl_ms <= 3000'; }
+renews() { within 20 ctl touch '{svc/api}/a:80' 1h && within 20 has_renewed; }
 for i in 1 2 3; do
-  cluster kill "$i"
-  ctl touch --timeout 20s '{svc/web}/10.0.0.7:80' 8s
-  within 20 touched '{svc/web}/10.0.0.7:80' 8000 || echo "not touched without node $i" >> "$work/heard"
-  up 3 > /dev/null
+  must cluster kill "$i"
+  ok "an instance renews its TTL without node $i" renews
+  must up 3
 done
 is "each node is killed in turn: the instance was never away" "$rev" rev_of '{svc/web}/10.0.0.7:80'
 is "and the follower was not woken" "$before" lists
-ctl del '{svc/web}/10.0.0.7:80'
-ok "a deleted key is registered again" within 20 has_changed '{svc/web}/10.0.0.7:80' "$rev"
+must within 20 ctl del '{svc/api}/a:80'
+ok "a deleted key is registered again" within 20 has_renewed
+kill $renewer
 
-rev=$(rev_of '{svc/web}/10.0.0.7:80')
-"${kvctl[@]}" service join web 10.0.0.7:80 &
+"${kvctl[@]}" service join web 10.0.0.7:80 --ttl 1h &
 second=$!
 ok "another takes the address over" within 20 has_changed '{svc/web}/10.0.0.7:80' "$rev"
 kill $first
@@ -73,12 +79,14 @@ ok "a signal terminates join and its command" ends_with $first 143
 ok "the other stays" listed web 10.0.0.7:80
 kill $second
 ok "the other instance exits on a signal" ends_with $second 143
-ok "then it is gone at once" listed web ''
+ok "then it is gone at once" is_empty web
 ok "the follower receives the change" within 20 heard '[]'
 kill $follower
 ok "a signal terminates the follower" ends_with $follower 143
 
-exits "join exits with its command's status" 9 ctl service join job here -- sh -c 'sleep 0.3; exit 9'
-ok "and has left" listed job ''
+# shellcheck disable=SC2016
+exits "join exits with its command's status" 9 ctl service join job here --ttl 1h -- \
+  sh -c 'until kvctl --endpoints "$0" service list job; do sleep 0.05; done; exit 9' "$(endpoints)"
+ok "and has left" is_empty job
 is "follow prints lists as JSON" '{"instances":[]}' ctl service follow job --count 1 -o json
 done_testing

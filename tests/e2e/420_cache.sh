@@ -1,6 +1,7 @@
 #!/bin/bash
 # tests/e2e/420_cache.sh - kvctl cache and kv_fill() compute a value once for many concurrent callers.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 29
 
 # Runs are counted on a single node, because each leader change may cause another run.
@@ -16,7 +17,7 @@ while [ ! -e "$work/\$1.go" ] && [ -d "$work" ]; do sleep 0.05; done
 echo "\$2"
 EOF
 chmod +x "$work/job"
-cache() { "$BIN/kvctl" --timeout 20s cache "$@"; }
+cache() { kvctl cache "$@"; }
 runs() { wc -l < "$work/$1.runs"; }
 has_runs() { [ -e "$work/$1.runs" ] && [ "$(runs "$1")" -ge "$2" ]; }
 holds() { [ "$(ctl get --raw "$1")" = "$2" ]; }
@@ -25,7 +26,7 @@ holds() { [ "$(ctl get --raw "$1")" = "$2" ]; }
 crowd() {
   pids=()
   for _ in $(seq "$2"); do
-    cache "$1" --ttl 5m -- "$work/job" "$1" value >> "$work/$1.out" &
+    cache "$1" --ttl 1h -- "$work/job" "$1" value >> "$work/$1.out" &
     pids+=($!)
   done
 }
@@ -35,31 +36,33 @@ crowd_end() {
 }
 printed() { sort "$work/$1.out" | uniq -c | xargs; }
 
-crowd herd 100
+herd=20
+[ "${KV_TEST_LONG:-}" != 1 ] || herd=100
+crowd herd $herd
 must within 60 has_runs herd 1
-exits "a caller with --wait 0 fails while the command runs" 1 cache herd --ttl 5m --wait 0 -- true
-exits "a command may take longer than its token's 5 s" 1 cache herd --ttl 5m --wait 6s -- true
+exits "a caller with --wait 0 fails while the command runs" 1 cache herd --ttl 1h --wait 0 -- true
+exits "a command may take longer than its token's 5 s" 1 cache herd --ttl 1h --wait 6s -- true
 crowd_end herd
-is "100 processes print the output" "100 value" printed herd
+is "$herd processes print the output" "$herd value" printed herd
 is "and one has run the command" 1 runs herd
-is "the next one runs nothing" value cache herd --ttl 5m -- false
-ctl del herd > /dev/null
-is "until the key is deleted" new cache herd --ttl 5m -- echo new
+is "the next one runs nothing" value cache herd --ttl 1h -- false
+must ctl del herd
+is "until the key is deleted" new cache herd --ttl 1h -- echo new
 
-exits "a command's exit status is passed through" 7 cache bad --ttl 5m -- sh -c 'echo half; exit 7'
+exits "a command's exit status is passed through" 7 cache bad --ttl 1h -- sh -c 'echo half; exit 7'
 exits "it has stored nothing" 1 ctl get bad
-is "and the next one does not wait" good cache bad --ttl 5m --wait 0 -- echo good
-exits "a command that does not exist" 127 cache none --ttl 5m -- /no/such/command
-bytes() { cache bytes --ttl 5m -- "$@" | od -An -tx1 | xargs; }
+is "and the next one does not wait" good cache bad --ttl 1h --wait 0 -- echo good
+exits "a command that does not exist" 127 cache none --ttl 1h -- /no/such/command
+bytes() { cache bytes --ttl 1h -- "$@" | od -An -tx1 | xargs; }
 bytes printf 'a\0\377' > /dev/null
 is "any bytes are kept" "61 00 ff" bytes false
-long() { cache long --ttl 5m -- head -c 3000000 /dev/zero 2> /dev/null | wc -c; }
+long() { cache long --ttl 1h -- head -c 3000000 /dev/zero 2> /dev/null | wc -c; }
 is "a long output is printed in full" 3000000 long
 exits "and not kept" 1 ctl get long
 exits "without --ttl it says so" 2 cache k -- true
 
 is "a value that was invalidated meanwhile is printed" old \
-  cache race --ttl 5m -- sh -c '"$0" del race > /dev/null 2>&1; echo old' "$BIN/kvctl"
+  cache race --ttl 1h -- sh -c 'kvctl del race > /dev/null 2>&1; echo old'
 exits "and not kept" 1 ctl get race
 
 stale() { cache stale --ttl 100ms --stale 1h -- "$work/job" stale second; }
@@ -71,7 +74,7 @@ touch "$work/stale.go"
 ok "the value is refreshed in the background" within 30 holds stale second
 is "by one of them" 1 runs stale
 
-"$BIN/kvctl" cache killed --ttl 5m -- "$work/job" killed value > /dev/null &
+kvctl cache killed --ttl 1h -- "$work/job" killed value > /dev/null &
 filler=$!
 must within 30 has_runs killed 1
 crowd killed 5
@@ -93,10 +96,10 @@ done
 crowd_end program
 is "33 calls in six processes compute once" "1 computed 33 value" printed program
 
-nodes_end
+must nodes_end
 ok "three nodes start" up 3
 KVCTL_ENDPOINTS=$(endpoints)
-ctl put herd value > /dev/null
+must ctl put herd value
 group=$(ctl get herd -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["at"]["group"])')
 leader_find() {
   leader=$(ctl status -o json | "$python" -c 'import json, sys
@@ -106,7 +109,7 @@ print(next(g["leader"] for g in json.load(sys.stdin)["groups"] if g["id"] == int
 crowd '{herd}lost' 10
 must within 30 has_runs '{herd}lost' 1
 must within 30 leader_find # Only now: in a new cluster leaders still move.
-cluster kill "$leader" > /dev/null
+must cluster kill "$leader"
 ok "the next leader lets another one run it" within 60 has_runs '{herd}lost' 2
 crowd_end '{herd}lost'
 is "all print the output" "10 value" printed '{herd}lost'

@@ -1,24 +1,14 @@
 #!/bin/bash
 # tests/e2e/465_cross.sh - cross-group transactions with kvctl, libkv and Redis clients, and under node failures.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 plan 37
 
 # Two of five nodes are the majority of some groups, and not of others.
-export KVD_ARGS="--replicas 3 --redis-deadline-ms 60000"
+KVD_ARGS+=" --replicas 3"
 ok "five nodes start" up 5
-txn() { ctl --timeout 60s txn "$@"; }
-group_of() { ctl --timeout 60s get --explain "$1" 2>&1 | sed -n 's/.* group=\([0-9]*\) .*/\1/p'; }
-
-# says "sentence" STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
-says() { ok "$1" fits "${@:2}"; }
-fits() {
-  local got rc
-  got=$("${@:3}" 2>&1)
-  rc=$?
-  echo "status $rc: $got"
-  # shellcheck disable=SC2053
-  [[ $rc == "$1" && $got == $2 ]]
-}
+txn() { ctl txn "$@"; }
+group_of() { ctl get --explain "$1" 2>&1 | sed -n 's/.* group=\([0-9]*\) .*/\1/p'; }
 
 # ---- kvctl ----
 
@@ -42,7 +32,7 @@ says "JSON lists the groups after the single-slot fields" 0 \
   txn -o json then get ann then get bob
 twice() { for _ in 1 2; do txn --idem pay-1 --token "$work/seen" then incr ann -5 then incr bob 5 || return; done; }
 says "with --idem it is done once" 0 '*has already applied*' twice
-seen() { for key in ann bob; do ctl_at 5 --timeout 60s get --level session --token "$work/seen" "$key"; done; }
+seen() { for key in ann bob; do ctl_at 5 get --level session --token "$work/seen" "$key"; done; }
 is "and its token stands for both groups" $'65\n85' seen
 
 # ---- kv_atomic() ----
@@ -56,13 +46,13 @@ ok "the example aborts on insufficient funds" within 30 fits 1 'refused in run 1
 ok "it aborts on a missing account" within 30 fits 1 'refused in run 1' "$work/transfer" "$nodes" nobody bob 1
 # Pays from the pot to a key that is missing at first, until it is refused.
 drain() {
-  local rc=0
-  while [[ $rc == [045] && $SECONDS -lt 200 ]]; do
+  local rc=0 end=$((SECONDS + 300))
+  while [[ $rc == [045] && $SECONDS -lt $end ]]; do
     "$work/transfer" "$nodes" pot "$1" 1
     rc=$?
   done
 }
-txn then put pot 40 > /dev/null
+must txn then put pot 40
 pids=()
 for key in left right left right; do
   drain $key >> "$work/drained" 2>&1 &
@@ -77,7 +67,7 @@ is "and nothing is paid twice, or lost" 40 sum < <(txn then get left then get ri
 
 # ---- a bank, and Redis clients beside it ----
 
-"$python" "$e2e/bank.py" 200 "$(for i in 1 2 3 4 5; do client_port $i; done | paste -sd ,)" bank/ > "$work/bank" 2>&1 &
+"$python" "$e2e/bank.py" 3600 "$(for i in 1 2 3 4 5; do client_port $i; done | paste -sd ,)" bank/ > "$work/bank" 2>&1 &
 bank=$!
 goes_on() {
   local want=$(($(grep -c going "$work/bank") + 3))
@@ -97,7 +87,7 @@ if command -v redis-cli > /dev/null; then
 else
   skip_all 2 "redis-cli" "redis-tools is not installed"
 fi
-cluster kill "$(busiest)"
+must cluster kill "$(busiest)"
 ok "transfers continue when a node is killed" goes_on
 ok "which comes back" up 5
 ok "transfers still continue" goes_on
@@ -113,7 +103,7 @@ is "so is the last" 800 sum < <(txn "${accounts[@]}")
 choose() {
   PYTHONPATH=$e2e "$python" - "$(client_port 1)" << 'PY'
 import itertools, sys, rpc
-conn = rpc.Conn(int(sys.argv[1]))
+conn = rpc.Conn(int(sys.argv[1]), timeout=60)
 voters = {g[b"id"]: set(g[b"voters"]) for g in conn.call("cluster.status")[b"groups"]}
 group = lambda key: conn.call("kv.get", key)[b"at"][0]
 keys = {group(f"k{i}"): f"k{i}" for i in range(40)}
@@ -128,7 +118,7 @@ must within 60 choose
 read -r one two near far < "$work/within.out"
 lost=$(group_of ann)
 ok "three keys are set" txn then put ann 10 then put "$near" 10 then put "$far" 10
-cluster kill "$one" "$two"
+must cluster kill "$one" "$two"
 ok "without two nodes, other groups stay available" txn then incr "$near" 1 then incr "$far" -1
 # Use one node: a client that fails over from a silent node cannot know the outcome.
 living=$(seq 5 | grep -vxm 1 -e "$one" -e "$two")
@@ -140,10 +130,10 @@ is "all three keys have the right values" $'10\n11\n9' txn then get ann then get
 
 # ---- permissions ----
 
-secure() { nodes_end && SECURE=1 KVD_ARGS='' up 1; }
+secure() { nodes_end && SECURE=1 KVD_ARGS=${KVD_ARGS% --replicas 3} up 1; }
 ok "a secured node starts" secure
-secret=$(ctl --timeout 60s user add shop all:ann read:bob | grep -o 'kvd_[A-Za-z0-9]*')
-shop() { KVCTL_ENDPOINTS="kvds://shop:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" "$BIN/kvctl" --timeout 60s txn "$@"; }
+secret=$(ctl user add shop all:ann read:bob | grep -o 'kvd_[A-Za-z0-9]*')
+shop() { KVCTL_ENDPOINTS="kvds://shop:$secret@127.0.0.1:$(client_port 1)/?ca=$CLUSTER_DIR/tls/ca.crt" kvctl txn "$@"; }
 ok "a user writes one key and compares another" within 30 shop if exists bob = false then put ann 1
 says "the transaction is denied if one key is not writable" 6 '*DENIED user shop lacks the write permission on bob*' shop then put ann 2 then put bob 2
 is "and nothing is written" $'1\n(not found)' txn then get ann then get bob

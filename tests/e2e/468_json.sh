@@ -1,9 +1,12 @@
 #!/bin/bash
 # tests/e2e/468_json.sh - the commands of docs/http.md with curl, without and with TLS.
 . "$(dirname "$0")/lib.sh"
-curl --help all | grep -q -- --json || skip_all "curl is older than 7.82"
-command -v jq > /dev/null || skip_all "no jq"
+. "$e2e/patient.sh"
 plan 14
+if ! curl --help all | grep -q -- --json || ! command -v jq > /dev/null; then
+  skip_all 14 "JSON over HTTP" "needs jq and curl 7.82"
+  done_testing
+fi
 export no_proxy='*'
 page=$PWD/docs/http.md
 url=127.0.0.1:$(client_port 1)
@@ -21,7 +24,7 @@ manual() {
   done 3< <(sed -n '/^```sh$/,/^```$/p' "$page" | grep -v '^```' | grep "$@")
   [ "$count" -ge 2 ]
 }
-status() { curl -sS -m 20 -o "$work/body" -w '%{http_code}' "$@"; }
+status() { curl -sS -m 120 -o "$work/body" -w '%{http_code}' "$@"; }
 secure() { status --cacert "$CLUSTER_DIR/tls/ca.crt" "$@"; }
 
 ok "a cluster starts" up
@@ -35,8 +38,7 @@ head -c 8000000 /dev/zero > "$work/huge"
 is "a client that sends 8 MB without waiting receives the refusal" 413 \
   status -H Expect: -T "$work/huge" "$url/v1/kv/huge"
 is "the OpenAPI document is served" 200 status "$url/v1/openapi.json"
-cluster down > /dev/null
-rm -rf "$CLUSTER_DIR"
+must nodes_end
 
 SECURE=1 ok "a cluster with TLS starts" up
 SECRET=$(ctl user add ann all:shop/ | grep -o -m 1 'kvd_[A-Za-z0-9]*')

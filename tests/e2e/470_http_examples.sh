@@ -5,6 +5,7 @@
 # try first, is killed while the elections, watches and CAS loops run, and is down for the
 # short programs. TRANSCRIPT=FILE keeps the output of all programs.
 . "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
 
 page=$PWD/docs/http-examples.md
 out=$work/out
@@ -12,7 +13,7 @@ export no_proxy=127.0.0.1 PYTHONUNBUFFERED=1
 declare -A interpreter=([sh]=sh [py]=$python [mjs]=node) pid
 languages=(sh py)
 ! command -v node > /dev/null || languages+=(mjs)
-plan $((9 + 12 * ${#languages[@]}))
+plan $((8 + 13 * ${#languages[@]}))
 if command -v node > /dev/null; then ok "Node runs" node --version; else skip "Node runs" "node is not installed"; fi
 
 # extract DIR PORT1 PORT2 PORT3: saves each block under the name in its first line.
@@ -85,7 +86,7 @@ END
 # Each CAS loop is paused after its first increment, so that all compete during the kill.
 declare -A increments=([sh]=3 [py]=147 [mjs]=50)
 total=0
-ctl put cfg/color red > /dev/null
+must ctl put cfg/color red
 for l in "${languages[@]}"; do
   start "watch.$l" direct "$l" watch
   start "election.$l.a" direct "$l" election "$l" a
@@ -93,22 +94,23 @@ done
 for l in "${languages[@]}"; do
   start "cas.$l" direct "$l" cas "${increments[$l]}"
   total=$((total + increments[$l]))
-  printed 1 visits "cas.$l"
+  must printed 1 visits "cas.$l"
   signal STOP "cas.$l"
-  printed 1 have "watch.$l"
-  printed 1 leads "election.$l.a"
+  must printed 1 have "watch.$l"
+  must printed 1 leads "election.$l.a"
   start "election.$l.b" direct "$l" election "$l" b
 done
-ctl put cfg/color green > /dev/null
+must ctl put cfg/color green
 write_events &
-for l in "${languages[@]}"; do printed 2 put "watch.$l"; done
+writer=$!
+for l in "${languages[@]}"; do must printed 2 put "watch.$l"; done
 for l in "${languages[@]}"; do signal CONT "cas.$l"; done
 ok "node 1 is killed" cluster kill 1
 touch "$work/killed"
-wait
+must wait $writer
 
 visits() {
-  for l in "${languages[@]}"; do printed "${increments[$l]}" visits "cas.$l"; done
+  for l in "${languages[@]}"; do printed "${increments[$l]}" visits "cas.$l" || return; done
   sort -k 3n "$out"/cas.* && ctl get visits
 }
 is "the CAS loops counted each of $total visits once" "$(seq -f 'visits is %g' $total; echo $total)" visits
@@ -117,7 +119,7 @@ is "the CAS loops counted each of $total visits once" "$(seq -f 'visits is %g' $
 events() { printed 300 'put cfg/[0-9]' "watch.$1" && grep 'cfg/[0-9]' "$out/watch.$1" | sort -s -k 2,2; }
 others() { printed 1 del "watch.$1" && grep -v 'cfg/[0-9]' "$out/watch.$1"; }
 written=$(seq 300 | awk '{ print "put cfg/" $1 % 10, $1 }' | sort -s -k 2,2)
-ctl del cfg/color > /dev/null
+must ctl del cfg/color
 for l in "${languages[@]}"; do
   is "$l: the watch prints what the page shows" "$(shown watch)" others "$l"
   is "$l: the watch delivers 300 of 300 events, in order" "$written" events "$l"
@@ -149,7 +151,7 @@ for l in "${languages[@]}"; do
   signal STOP "election.$l.${paused[$l]}"
 done
 for l in "${languages[@]}"; do
-  reset_keys
+  must reset_keys
   (run direct "$l" quorum & run direct "$l" fence & transfer direct "$l" 1 1 2; wait)
   is "$l: the quorum read returns the write" "$(shown quorum)" cat "$out/direct.quorum.$l"
   is "$l: a stale token is refused" "$(mask_tokens <(shown fence))" mask_tokens "$out/direct.fence.$l"
@@ -169,17 +171,16 @@ ok "the accounts are in different groups" across_groups
 "$python" "$e2e/lossy_proxy.py" "$(client_port 7)" "$(client_port 2)" >> "$out/proxy" 2> /dev/null &
 ok "the proxy starts" printed 1 ready proxy
 for l in "${languages[@]}"; do
-  reset_keys
+  must reset_keys
   start "lossy.watch.$l" lossy "$l" watch
   (run lossy "$l" cas 3 & run lossy "$l" fence & transfer lossy "$l" 1; wait)
   is "$l, lost responses: the CAS loop counts once" "$(shown cas)" cat "$out/lossy.cas.$l"
   is "$l, lost responses: a stale token is refused" "$(mask_tokens <(shown fence))" mask_tokens "$out/lossy.fence.$l"
   is "$l, lost responses: a transfer is applied once" "$(shown transfer | head -n 2)" cat "$out/lossy.transfer.$l"
-  printed 1 'put cfg/late' "lossy.watch.$l" > /dev/null
+  ok "$l, lost responses: the watch reports a write between its read and its first poll" \
+    printed 1 'put cfg/late' "lossy.watch.$l"
   stop lossy
 done
-missed_late_write() { for l in "${languages[@]}"; do grep -L 'put cfg/late' "$out/lossy.watch.$l"; done; }
-is "the watches report a write between their read and their first poll" "" missed_late_write
 
 # ---- nodes that restart without history answer the paused watches with 410 ----
 
@@ -187,7 +188,7 @@ reread() { printed 1 blue "watch.$1" && grep -e snapshot -e blue "$out/watch.$1"
 both_applied() { for i in 2 3; do ctl_at "$i" get --level stale cfg/color | grep blue || return 1; done; }
 restart() {
   ctl put cfg/color blue && within 10 both_applied && cluster down || return 1
-  for i in 2 3; do KVD_ARGS="--watch-history-bytes 0" cluster start "$i" || return 1; done
+  for i in 2 3; do KVD_ARGS+=" --watch-history-bytes 0" cluster start "$i" || return 1; done
 }
 ok "nodes 2 and 3 restart" restart
 for l in "${languages[@]}"; do signal CONT "watch.$l"; done

@@ -92,8 +92,9 @@ def main(argv):
     if len(argv) not in (3, 4):
         raise SystemExit(__doc__)
     ports = [int(p) for p in argv[2].split(",")]
-    conn = rpc.Conn(ports[0])
-    conn.call("kv.txn", [], [["put", key(i), b"%d" % EACH] for i in range(ACCOUNTS)], [])
+    conn = rpc.Conn(ports[0], timeout=60)
+    conn.call("kv.txn", [], [["put", key(i), b"%d" % EACH] for i in range(ACCOUNTS)], [],
+              {"deadline_ms": 60000})
     bank = Bank(ports, float(argv[1]))
     signal.signal(signal.SIGTERM, lambda *_: setattr(bank, "end", 0))
     threads = [threading.Thread(target=bank.run, args=(bank.transfer, i))

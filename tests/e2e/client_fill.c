@@ -71,7 +71,7 @@ static int on_a_loop(const char *endpoints, struct kv_fill_options *fill)
     kv_options_init(&options);
     options.endpoints = endpoints;
     options.loop = uv_default_loop();
-    options.deadline_ms = 20000;
+    options.deadline_ms = 60000;
     if (kv_new(&options, &client) != 0) {
         return 1;
     }

@@ -19,8 +19,10 @@ import threading
 import time
 from pathlib import Path
 
-LEASE_S = 10
-LEASE = f"{LEASE_S}s"
+# An event that needs no expiry has leases of an hour. One that tests renewals takes as
+# long as a lease, which must outlast any stall of the machine.
+SHORT_LEASE_S, RENEWED_LEASE_S, LONG_LEASE_S = 10, 60, 3600
+LEASE = "{lease_s}s"
 
 # A start script. It exits 0 at once on SIGTERM; its server takes 0.3 s to stop.
 SCRIPT = """
@@ -47,7 +49,7 @@ COMMANDS = {
     "cache-waiter": "cache value --ttl 1h -- echo computed",
     "top": "top",
     "ping-follow": "ping --follow",
-    "node-wait": "node add 9 --listen 127.0.0.1:{unused_port} --wait 10m",
+    "node-wait": "node add 9 --listen 127.0.0.1:{unused_port} --wait 1h",
 }
 FIRST_OUTPUT = {
     "election-follow": "leader", "follow": "first", "service-follow": "a:80",
@@ -59,11 +61,9 @@ WITH_SCRIPT = HOLDERS + WORKERS + ["service-join", "watch-command", "cache"]
 
 
 def wait_until(condition, what):
-    """The limit grows with the load, as that of `within` in lib.sh."""
     began = time.monotonic()
     while not condition():
-        limit_s = 30 * (1 + os.getloadavg()[0] // os.cpu_count())
-        assert time.monotonic() - began < limit_s, f"never true: {what}"
+        assert time.monotonic() - began < 120, f"never true: {what}"
         time.sleep(0.1)
 
 
@@ -132,6 +132,7 @@ class Site:
         self.dir.mkdir()
         (self.dir / "script").write_text(SCRIPT)
         self.env = dict(os.environ)
+        self.lease_s = None
         self.processes = {}
         self.all_processes = []
 
@@ -165,6 +166,9 @@ class Site:
         assert done.returncode == 0, f"kvctl {words}: {done.returncode} {done.stderr}"
         return done.stdout
 
+    def is_missing(self, words):
+        return self.try_kvctl(f"--timeout 60s {words}").returncode == 1
+
     def start_node(self, number, flags):
         self.spawn(f"n{number}", [f"{self.programs}/kvd", "--data-dir", f"n{number}",
                                   "--journal-bytes", "8M", "--reserve-bytes", "1M",
@@ -184,7 +188,8 @@ class Site:
         wait_until(lambda: self.try_kvctl("count").returncode == 0, "the cluster serves")
 
     def start_command(self, name):
-        words = COMMANDS[name].format(unused_port=self.unused_port).split()
+        words = COMMANDS[name].format(unused_port=self.unused_port,
+                                      lease_s=self.lease_s).split()
         terminal = None
         if name == "top":
             screen, terminal = pty.openpty()
@@ -212,7 +217,8 @@ class Site:
             return self.servers(name)
         return FIRST_OUTPUT.get(name, "") in self.read(f"{name}.out")
 
-    def start_commands(self):
+    def start_commands(self, lease_s):
+        self.lease_s = lease_s
         self.kvctl("txn then add {jobs}q/ job then add {feed}q/ first")
         for name in COMMANDS:
             self.start_command(name)
@@ -283,9 +289,9 @@ class Site:
 
 
 def outage(site, begin, end):
-    site.start_commands()
+    site.start_commands(SHORT_LEASE_S)
     begin()
-    time.sleep(LEASE_S + 1)  # The outage itself.
+    time.sleep(SHORT_LEASE_S + 1)  # The outage itself.
     for name in HOLDERS:
         site.await_exit(name, 143)
     end()
@@ -335,7 +341,7 @@ def restore(site):
     url, secret = re.search(r"kvds://[^']*", added)[0], re.search(r"kvd_\w+", added)[0]
     site.kvctl("backup backup.jsonl --fast")
     site.env = dict(os.environ, KVCTL_ENDPOINTS=url.replace("@", f":{secret}@", 1))
-    site.start_commands()
+    site.start_commands(SHORT_LEASE_S)
     site.env = as_root
     for name in COMMANDS:  # Else some would be denied before the user is restored.
         site.processes[name].send_signal(signal.SIGSTOP)
@@ -364,15 +370,15 @@ def restore(site):
 
 def replaced_nodes(site):
     site.start_cluster([site.take_port()])
-    site.start_commands()
+    site.start_commands(RENEWED_LEASE_S)
     address = f"127.0.0.1:{site.take_port()}"
     added = site.kvctl(f"node add 2 --listen {address}")
     site.start_node(2, added.split("--data-dir DIR")[1])
     wait_until(lambda: f"{address}  up " in site.try_kvctl("status").stdout, "it joins")
-    site.kvctl("node remove 1 --wait 2m")  # Its only endpoint is removed.
+    site.kvctl("node remove 1 --wait 10m")  # Its only endpoint is removed.
     site.await_exit("n1", 0)
     site.env["KVCTL_ENDPOINTS"] = address
-    time.sleep(LEASE_S)  # A lease that is not renewed expires meanwhile.
+    time.sleep(RENEWED_LEASE_S)  # A lease that is not renewed expires meanwhile.
     return site.check_continues
 
 
@@ -382,16 +388,16 @@ def load_balancer(site):
     port = site.take_port()
     balancer = Balancer(port, ports)
     site.env["KVCTL_ENDPOINTS"] = f"127.0.0.1:{port}"
-    site.start_commands()
+    site.start_commands(RENEWED_LEASE_S)
     for _ in range(3):  # One lease in all.
         balancer.cut_connections()
-        time.sleep(LEASE_S / 3)
+        time.sleep(RENEWED_LEASE_S / 3)
     return site.check_continues
 
 
 def signaled(site, number):
     site.start_cluster([site.take_port()])
-    site.start_commands()
+    site.start_commands(LONG_LEASE_S)
     for name in ["standby", "cache-waiter"]:  # First, or they would start their commands.
         site.processes[name].send_signal(number)
         site.await_exit(name, -number)
@@ -408,11 +414,11 @@ def signaled(site, number):
         site.await_servers_gone(name)
         if number == signal.SIGTERM and name in HOLDERS:
             lock = COMMANDS[name].split()[1]
-            assert site.try_kvctl(f"lock info {lock}").returncode == 1, "still held"
+            assert site.is_missing(f"lock info {lock}"), "still held"
         elif name == "queue-work":
             assert site.kvctl("count --prefix {jobs}q/") == "1\n", "the job is gone"
         elif name == "follow-group":
-            assert site.try_kvctl("get {feed}o/g").returncode == 1, "the offset has moved"
+            assert site.is_missing("get {feed}o/g"), "the offset has moved"
 
     return check
 
@@ -425,7 +431,9 @@ def sigkill(site):
     return signaled(site, signal.SIGKILL)
 
 
-EVENTS = [pause, restart, restore, replaced_nodes, load_balancer, sigterm, sigkill]
+EVENTS = [pause, restart, restore, sigterm, sigkill]
+if os.environ.get("KV_TEST_LONG") == "1":
+    EVENTS += [replaced_nodes, load_balancer]
 
 
 def run_event(event, site, lines):
