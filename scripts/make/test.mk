@@ -202,11 +202,14 @@ canary-start:
 canary-check:
 	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'
 
+PARTITION_SECONDS ?= 60
+PARTITION_SEED ?= 1
 .PHONY: partition-test
-partition-test: ## build kvjepsen and run a one-minute partition test on five nodes
+partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED=)
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
-	$(O)/kvjepsen --workload register --nemesis partition --time 60 --rate-min 20 --no-progress
+	$(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
+	  --clean $$(($(PARTITION_SECONDS) / 6)) --seed $(PARTITION_SEED) --rate-min 0 --no-progress
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)

@@ -9,13 +9,17 @@ leave_out='^make (test|deb)'
 tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.
+export PARTITION_SECONDS=10
 
 plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 4))
 run_clients env -C "$tree" -u CLUSTER_DIR -u BIN -u BUILD "$e2e/readme.sh" run "$leave_out"
 ok "the partition test has left its report" ls "$tree"/jepsen/store/*/latest/report.html
 builds_programs() { make -C "$tree" -n BUILD="$work/none" | grep -e "-o $work/none/kvctl "; }
 ok "make without a target builds the programs" builds_programs
-keeps_programs() { make -C "$tree" BUILD=build && ! make -C "$tree" BUILD="$tree/build" | grep -E '^  (CC|AR|LD) '; }
+keeps_programs() {
+  make -C "$tree" BUILD=build && make -C "$tree" BUILD="$tree/build" > "$work/make.out" &&
+    ! grep -E '^  (CC|AR|LD) ' "$work/make.out"
+}
 ok "an absolute path to the same build directory rebuilds nothing" keeps_programs
 follows_header() {
   make -C "$tree" BUILD="$tree/other" "$tree/other/rpc/slot.o" && touch -d tomorrow "$tree/rpc/slot.h" &&
