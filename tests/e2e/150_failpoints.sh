@@ -1,11 +1,13 @@
 #!/bin/bash
-# tests/e2e/150_failpoints.sh - a node crashes at each failpoint of a test build and recovers.
+# tests/e2e/150_failpoints.sh - a node crashes at the failpoints of a test build and recovers.
 #
-#   150_failpoints.sh [PATTERN]    only points whose names match: 'log_*'
+#   150_failpoints.sh [PATTERN]    the points whose names match: 'log_*'
 #
-# Env: FAILPOINT_NAMES (such a pattern), SEED (which of the times that a point is reached;
-# the commit's by default). Points exist in test builds only: with a release BIN, kvd comes
-# from MODE=debug beside it.
+# Without a pattern it takes one point of each situation, or all with KV_TEST_LONG=1.
+#
+# Env: FAILPOINT_NAMES (such a pattern), SEED (1; chooses the points, and at which hit a node
+# crashes). Points exist in test builds only: with a release BIN, kvd comes from MODE=debug
+# beside it.
 . "$(dirname "$0")/lib.sh"
 
 kvd=$BIN/kvd
@@ -21,7 +23,5 @@ if ! "$kvd" --failpoints > /dev/null 2>&1; then
   }
   kvd=$(cd "${BUILD:-build}/debug" && pwd)/kvd
 fi
-: "${SEED:=$((16#$(git rev-parse --short=4 HEAD 2> /dev/null || echo 1)))}"
-export SEED
 KVD=$kvd KVLOAD=$BIN/kvload WORK=$work FAILPOINTS=${1:-${FAILPOINT_NAMES:-}} "$python" "$e2e/failpoints.py" &
 wait $!

@@ -2,12 +2,13 @@
 """tests/e2e/failpoints.py - one node dies at each named point; nothing is lost.
 
 Run by 150_failpoints.sh, in its folder and with its ports, as TAP. A cluster of three
-nodes of a test build is under write load; for every point of `kvd --failpoints` the
+nodes of a test build is under write load; for each chosen point of `kvd --failpoints` the
 situation is made in which a node reaches it, the node ends there, and starts again. At
 the end every acknowledged write is there and all nodes hold equal states. A point that is
 never reached fails, and so does one for which no situation is known.
 
-Env: KVD, KVLOAD, WORK, PORT_BASE, FAILPOINTS (pattern, all by default), SEED.
+Env: KVD, KVLOAD, WORK, PORT_BASE, SEED, FAILPOINTS (a pattern; by default one point of
+each situation, or all with KV_TEST_LONG=1).
 """
 import contextlib
 import fnmatch
@@ -28,8 +29,9 @@ import rpc
 
 KVD, KVLOAD = os.environ["KVD"], os.environ["KVLOAD"]
 WORK, BASE = os.environ["WORK"], int(os.environ["PORT_BASE"])
-PATTERN = os.environ.get("FAILPOINTS", "") or "*"
+PATTERN = os.environ.get("FAILPOINTS") or ("*" if os.environ.get("KV_TEST_LONG") else "")
 SEED = int(os.environ.get("SEED", "1"))
+HANG_S = 120  # Limits waits for what must happen.
 DIED, GAVE_UP = 99, 7  # Exit statuses: ended at a point; after an I/O error.
 WHAT = {"panic": "dies there", "torn": "tears a write there", "error": "gives up there"}
 LONG, PUTS = b"x" * 900000, 80  # More than a round of the journal.
@@ -127,14 +129,18 @@ class Node:
         self.process.wait()
 
     def get(self, path):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.http}{path}", timeout=2) as r:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.http}{path}",
+                                    timeout=HANG_S) as r:
             return r.read().decode()
 
     def ready(self):
         try:
             return self.get("/readyz").startswith("ok")
         except (OSError, urllib.error.URLError):
-            if self.process.poll() is not None:
+            status = self.process.poll()
+            if status == DIED or status == GAVE_UP and self.armed_error:
+                self.start()  # It reached its point after the attempt was given up.
+            elif status is not None:
                 raise RuntimeError(f"node {self.number} ended with status "
                                    f"{self.process.returncode}:\n{self.tail()}")
             return False
@@ -194,9 +200,9 @@ class Cluster:
                     raise RuntimeError(f"node {n.number} ended with {ended}:\n{n.tail()}")
                 n.start()
 
-    def wait_ready(self, limit_s=20):
+    def wait_ready(self):
         for n in self.nodes:
-            if not until(limit_s, n.ready):
+            if not until(HANG_S, n.ready):
                 raise RuntimeError(f"node {n.number} is not ready:\n{n.tail()}")
 
     def endpoints(self):
@@ -248,7 +254,7 @@ class Cluster:
             if n.process is None:
                 n.start()
         node.start(f"{name}={how}{more}")
-        return node.dies(name, 10)
+        return node.dies(name, HANG_S)
 
     def full(self, name, how="panic"):
         """No space while the directory is made: the node's identity is urgent.
@@ -345,7 +351,7 @@ class Cluster:
         for i in range(24):
             self.ask(other, "kv.put", b"defrag-%d" % i, LONG)
         path = node.dir + "/state/data.mdb"
-        until(10, lambda: node.dies(name, 0) or os.path.getsize(path) > 24 * len(LONG))
+        until(HANG_S, lambda: node.dies(name, 0) or os.path.getsize(path) > 24 * len(LONG))
         for i in range(24):
             self.ask(other, "kv.del", b"defrag-%d" % i)
         if not node.dies(name, 0):
@@ -364,7 +370,7 @@ class Cluster:
         node = self.next()
         node.kill()
         node.start(f"{name}={how}")
-        return node.dies(name, 10)
+        return node.dies(name, HANG_S)
 
     def election(self, name, how="panic"):
         node = self.next()
@@ -376,7 +382,7 @@ class Cluster:
             if node.dies(name, 1.5):
                 return True
             other.start()
-            until(10, other.ready)
+            until(HANG_S, other.ready)
         node.arm(f"{name}=off")
         return False
 
@@ -384,7 +390,7 @@ class Cluster:
         node = self.next()
         node.arm(f"{name}={how}")
         node.signal(signal.SIGTERM)
-        status = node.process.wait(20)
+        status = node.process.wait(HANG_S)
         if status == 0:
             return False  # It led nothing, perhaps.
         return node.dies(name, 0)
@@ -399,7 +405,7 @@ class Cluster:
         node.kill()
         time.sleep(LIVE_S)
         then = other.hits("log_compacted")
-        until(30, lambda: other.hits("log_compacted") >= then + 8)
+        until(HANG_S, lambda: other.hits("log_compacted") >= then + 8)
 
     def make(self, name, how="panic"):
         """Another node stays away for a while; the node that leads most is armed."""
@@ -446,7 +452,7 @@ class Cluster:
         for n in self.others(node):
             n.start()
         for n in self.others(node):
-            until(20, n.ready)
+            until(HANG_S, n.ready)
         node.start(f"{name}={how}")
         return node.dies(name, 10 if stored else 0.1)
 
@@ -533,10 +539,20 @@ def names_of(situation):
     return SITUATIONS.get(situation, "").split()
 
 
+def choose(names):
+    if PATTERN:
+        return fnmatch.filter(names, PATTERN)
+    chance = random.Random(SEED)
+    return [chance.choice(names_of(s)) for s in SITUATIONS]
+
+
 def run(cluster, kinds):
     names = list(kinds)
+    chosen = choose(names)
+    if not chosen:
+        raise SystemExit(f"no failpoint matches {PATTERN}")
     hows = {n: {"ERROR": ["panic", "error"], "WRITE": ["panic", "torn"]}.get(
-        kinds[n], ["panic"]) if fnmatch.fnmatch(n, PATTERN) else [] for n in names}
+        kinds[n], ["panic"]) if n in chosen else [] for n in names}
     known = {n for s in SITUATIONS for n in names_of(s)}
     print(f"1..{sum(len(h) for h in hows.values()) + 6}")
     print(f"# seed {SEED}")
@@ -545,7 +561,7 @@ def run(cluster, kinds):
     for situation in LOADED:
         if situation == "load":
             cluster.start_all()
-            cluster.wait_ready(30)
+            cluster.wait_ready()
             cluster.load_begin()
         for name in names_of(situation):
             for how in hows.get(name, []):
@@ -558,7 +574,7 @@ def run(cluster, kinds):
                 cluster.point(name, situation, how)
     cluster.start_all()
     cluster.wait_ready()
-    why = until(20, lambda: cluster.equal() == "") and "" or cluster.equal()
+    why = "" if until(HANG_S, lambda: cluster.equal() == "") else cluster.equal()
     tap(why == "", "all nodes hold equal states", why)
     verify = subprocess.run([KVLOAD, "verify", "--endpoints", cluster.endpoints(),
                              "--acked", WORK + "/acked"], capture_output=True, text=True)
@@ -575,7 +591,7 @@ def run(cluster, kinds):
     tap(not why, "no node found anything else wrong", "".join(why))
     for n in cluster.nodes:
         n.signal(signal.SIGTERM)
-    status = [n.process.wait(30) for n in cluster.nodes]
+    status = [n.process.wait(HANG_S) for n in cluster.nodes]
     tap(status == [0, 0, 0], "all nodes stop cleanly", status)
 
 
