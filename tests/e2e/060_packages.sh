@@ -15,12 +15,12 @@ SH
 printf '#!/bin/bash\necho 1000\n' > "$work/bin/id"
 chmod +x "$work/bin/"*
 chmod 755 "$work" "$work/bin"
-is "without root it prints the one line for root" \
+exits_with "without root it prints the one line for root" 2 \
   "sudo $(printf %q "$(realpath scripts/deps.sh)") build" \
   env PATH="$work/bin:$PATH" scripts/deps.sh build
-exits "and exits 2" 2 env PATH="$work/bin:$PATH" scripts/deps.sh build
-ok "and names the package" grep -q 'not installed: liblmdb-dev$' "$work/exits.out"
+ok "and names the package" grep -q 'not installed: liblmdb-dev$' "$work/is.err"
 exits "make up stops with 2 there" 2 env PATH="$work/bin:$PATH" make up CLUSTER_DIR="$CLUSTER_DIR" PORT_BASE="$PORT_BASE"
+ok "and prints that line" grep '^sudo .*deps.sh' "$work/exits.out"
 
 # A system whose pkg-config does not know LMDB.
 printf '#!/bin/bash\n[[ $* != *lmdb* ]] && exec pkg-config "$@"\n' > "$work/without-lmdb"

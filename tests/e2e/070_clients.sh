@@ -3,6 +3,8 @@
 . "$(dirname "$0")/lib.sh"
 plan 17
 
+# These clients do not retry, so leaders must stay.
+export KVD_ARGS="--election-timeout-ms 2000"
 ok "three nodes start" up 3
 if "$python" -c 'import msgpack' 2> /dev/null; then
   run_clients "$python" "$e2e/client_msgpack.py" "$(client_port 1)" "$(client_port 2)"

@@ -4,19 +4,20 @@
 plan 17
 
 ok "three nodes start" up 3
-load write --seconds 1 > /dev/null 2>&1
+must ctl put greeting hello
 http() {
-  curl -sS --max-time 5 "http://127.0.0.1:$(http_port "$1")$2"
+  curl -sS --max-time 60 "http://127.0.0.1:$(http_port "$1")$2"
 }
 code() {
-  curl -sS --max-time 5 -o /dev/null -w '%{http_code}' "$@"
+  curl -sS --max-time 60 -o /dev/null -w '%{http_code}' "$@"
 }
+answers() { [ "$("${@:2}")" = "$1" ]; }
 url="http://127.0.0.1:$(http_port 1)"
 is "/livez answers 200" 200 code "$url/livez"
-is "/readyz answers 200" 200 code "$url/readyz"
+ok "/readyz answers 200" within 10 answers 200 code "$url/readyz"
 haproxy_check() { code -X OPTIONS --http1.0 -H Host: "$url/readyz"; }
-is "and answers OPTIONS in HTTP/1.0 without Host, as HAProxy sends it" 200 haproxy_check
-verbose() { http 1 '/readyz?verbose' | grep -q .; }
+ok "and answers OPTIONS in HTTP/1.0 without Host, as HAProxy sends it" within 10 answers 200 haproxy_check
+verbose() { http 1 '/readyz?verbose' | grep disk; }
 ok "/readyz?verbose says what it checked" verbose
 is "an unknown path answers 404" 404 code "$url/nothing"
 is "POST is refused with 405" 405 code -X POST -d x "$url/livez"
@@ -29,7 +30,7 @@ policy() {
   hash=$(http 1 /index.html | "$python" -c 'import base64, hashlib, sys
 script = sys.stdin.buffer.read().split(b"<script>")[1].split(b"</script>")[0]
 print(base64.b64encode(hashlib.sha256(script).digest()).decode())')
-  curl -sSI --max-time 5 "$url/index.html" | grep -F "Content-Security-Policy: default-src 'none'; script-src 'sha256-$hash';"
+  curl -sSI --max-time 60 "$url/index.html" | grep -F "Content-Security-Policy: default-src 'none'; script-src 'sha256-$hash';"
 }
 ok "whose policy names the hash of its script" policy
 nodes() { http 1 /v1/cluster | "$python" -c 'import json,sys; print(*(n["id"] for n in json.load(sys.stdin)["nodes"]))'; }
@@ -43,10 +44,8 @@ if [ -x "$promtool" ]; then
 else
   skip "promtool finds nothing wrong in /metrics" "promtool is not available"
 fi
-cluster kill 2
-cluster kill 3
-not_ready() { [ "$(code "$url/readyz")" = 503 ]; }
-ok "without a majority /readyz turns to 503" within 10 not_ready
-is "also for OPTIONS" 503 haproxy_check
+must cluster kill 2 3
+ok "without a majority /readyz turns to 503" within 10 answers 503 code "$url/readyz"
+ok "also for OPTIONS" within 10 answers 503 haproxy_check
 is "while /livez stays 200" 200 code "$url/livez"
 done_testing

@@ -1,9 +1,11 @@
 #!/bin/bash
 # tests/e2e/110_install.sh - make install, and a program that uses the installed libkv.
 . "$(dirname "$0")/lib.sh"
+set -o pipefail
 plan 25
 
 dest=$work/dest
+export NOBODY=127.0.0.1:$((PORT_BASE + 10)) # No node listens there.
 linked=$(stat -L -c %y "$BUILD/kvd" "$BUILD/kvctl")
 ok "make install into DESTDIR" make install DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv
 for f in /usr/bin/kvd /usr/bin/kvctl /usr/lib/kv/libkv.a /usr/lib/kv/libkv.so.0 \
@@ -14,11 +16,12 @@ done
 cat > "$work/use.c" << 'C'
 #include <kv.h>
 #include <stdio.h>
+#include <stdlib.h>
 int main(void)
 {
     struct kv_client *c = NULL;
     const struct kv_result *r;
-    if (kv_open("127.0.0.1:1", &c) != 0) {
+    if (kv_open(getenv("NOBODY"), &c) != 0) {
         return 1;
     }
     r = kv_wait(c, kv_get(kv_str("greeting")));
@@ -32,18 +35,19 @@ pc() { PKG_CONFIG_PATH=$dest/usr/lib/kv/pkgconfig PKG_CONFIG_SYSROOT_DIR=$dest p
 use_shared() {
   # shellcheck disable=SC2046
   gcc -Wall -Wextra -Werror $(pc --cflags libkv) "$work/use.c" -o "$work/shared" $(pc --libs libkv) &&
-    LD_LIBRARY_PATH=$dest/usr/lib/kv "$work/shared" | grep -qF "$(pc --modversion libkv) "
+    LD_LIBRARY_PATH=$dest/usr/lib/kv "$work/shared" | grep -F "$(pc --modversion libkv) "
 }
 use_static() {
   # shellcheck disable=SC2046
   gcc -Wall -Wextra -Werror $(pc --cflags libkv) "$work/use.c" -o "$work/static" \
-    "$dest/usr/lib/kv/libkv.a" $(pc --libs --static libkv | sed 's/-lkv//') && "$work/static" | grep -qF "$(pc --modversion libkv) "
+    "$dest/usr/lib/kv/libkv.a" $(pc --libs --static libkv | sed 's/-lkv//') && "$work/static" | grep -F "$(pc --modversion libkv) "
 }
 ok "a program links with the shared library" use_shared
 ok "and with the static one" use_static
 # Compiled when struct kv_options ended before `user`: nothing behind it may be written.
 cat > "$work/old.c" << 'C'
 #include <kv.h>
+#include <stdlib.h>
 #undef kv_options_init
 int main(void)
 {
@@ -51,7 +55,7 @@ int main(void)
     struct kv_client *c = NULL;
     options.user = options.secret = options.tls_dir = "not of this struct";
     kv_options_init(&options);
-    options.endpoints = "127.0.0.1:1";
+    options.endpoints = getenv("NOBODY");
     if (options.size != offsetof(struct kv_options, user) || options.user == NULL) {
         return 1;
     }
@@ -92,12 +96,14 @@ ok "the static library defines what the shared one exports, and nothing else" st
 use_names() {
   # shellcheck disable=SC2046
   gcc -Wall -Wextra -Werror $(pc --cflags libkv) "$work/use.c" "$work/names.c" -o "$work/names" \
-    "$dest/usr/lib/kv/libkv.a" $(pc --libs --static libkv | sed 's/-lkv//') && "$work/names" | grep -qF "$(pc --modversion libkv) "
+    "$dest/usr/lib/kv/libkv.a" $(pc --libs --static libkv | sed 's/-lkv//') && "$work/names" | grep -F "$(pc --modversion libkv) "
 }
 ok "names of the program's own do not disturb it" use_names
-exports() { ! nm -D --defined-only "$dest/usr/lib/kv/libkv.so.0" | awk '{ print $3 }' | grep -vE '^(kv_|LIBKV_)'; }
+exports() {
+  nm -D --defined-only "$dest/usr/lib/kv/libkv.so.0" | awk '$3 !~ /^(kv_|LIBKV_)/ { print; bad = 1 } END { exit bad }'
+}
 ok "the shared library exports kv_* only" exports
-used_soname() { objdump -p "$work/shared" | grep -q 'NEEDED.*libkv.so.0'; }
+used_soname() { objdump -p "$work/shared" | grep 'NEEDED.*libkv.so.0'; }
 ok "its soname is libkv.so.0" used_soname
 uninstalled() { make uninstall DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv && [ -z "$(find "$dest" -type f)" ]; }
 ok "make uninstall leaves no file" uninstalled

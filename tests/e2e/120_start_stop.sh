@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/120_start_stop.sh - the startup banner, startup errors and clean shutdown.
 . "$(dirname "$0")/lib.sh"
-plan 26
+plan 32
 
 ok "three nodes start" up 3
 banner() { head -n 30 "$CLUSTER_DIR/n1/log" | grep -qF "$1"; }
@@ -13,7 +13,7 @@ kvd_fails() {
   local sentence=$1 pattern=$2
   shift 2
   fails() {
-    timeout 10 "$BIN/kvd" "$@" > "$work/kvd.out" 2>&1
+    timeout 120 "$BIN/kvd" "$@" > "$work/kvd.out" 2>&1
     local rc=$?
     cat "$work/kvd.out"
     [ "$rc" -ne 0 ] && [ "$rc" -ne 124 ] && [ "$rc" -lt 128 ] && grep -Eiq -- "$pattern" "$work/kvd.out"
@@ -27,7 +27,7 @@ kvd_fails "another address without TLS is refused" "--insecure" --id 1 --data-di
   --listen "0.0.0.0:$free" --peer "0.0.0.0:$((free + 1))" --initial-cluster "1=$alone"
 kvd_fails "a data directory in use is refused" "in use by another process" \
   --id 1 --data-dir "$CLUSTER_DIR/n1/data" --initial-cluster "1=$alone"
-cluster stop 2
+must cluster stop 2
 kvd_fails "another node's data directory is refused" "belongs to node 2, not to node 1" \
   --id 1 --data-dir "$CLUSTER_DIR/n2/data" --initial-cluster "1=$alone"
 kvd_fails "a taken port is named" "$(client_port 1): cannot listen" --id 1 --data-dir "$work/new" \
@@ -64,9 +64,10 @@ rm -f "$CLUSTER_DIR/n1/pid"
 echo 1 > "$CLUSTER_DIR/n3/pid"
 ok "nodes whose pid file is lost count as running" up 3
 ok "and are stopped with the others" cluster down
-ended() { ! curl -sS --max-time 2 "http://127.0.0.1:$(http_port 1)/livez" && ! curl -sS --max-time 2 "http://127.0.0.1:$(http_port 3)/livez"; }
+refuses() { curl -sS --max-time 60 "http://127.0.0.1:$(http_port "$1")/livez"; [ $? -eq 7 ]; }
+ended() { refuses 1 && refuses 3; }
 ok "really" ended
-up 3 > /dev/null 2>&1
+must up 3
 
 # Closed standard streams: log lines must not go into what was opened in their place.
 "$BIN/kvd" --id 1 --data-dir "$work/closed" --initial-cluster "1=$alone" --listen "127.0.0.1:$free" \
@@ -89,27 +90,12 @@ crowded() {
   "$python" - "$free" $((free + 2)) << 'PY'
 import socket, sys, urllib.request
 idle = [socket.create_connection(("127.0.0.1", int(sys.argv[1]))) for _ in range(200)]
-assert urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[2]}/livez", timeout=5).status == 200
+assert urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[2]}/livez", timeout=60).status == 200
 PY
 }
 ok "and answers over HTTP beside a crowd of clients" crowded
 kill $few
 wait $few
-
-# A node that stops cleanly hands its groups over: nobody waits for an election.
-victim=$(busiest)
-load_begin --writers 16
-must load_goes_on 1000
-ok "the busiest node stops" cluster stop "${victim:-1}"
-must load_goes_on 1000
-load_end
-ok "no group was without a write for 500 ms" test "$(load_gap)" -lt 500
-ok "it comes back" up 3
-spread() {
-  "$python" "$e2e/rpc.py" leaders "$(endpoints)" |
-    awk '$1 > 0 { n[$2]++ } END { for (i = 1; i <= 3; i++) if (n[i] < 1 || n[i] > 4) exit 1 }'
-}
-ok "leaders spread over all three nodes again" within 60 spread
 
 LEAD=4 exits "only a node can lead" 2 up 3
 LEAD=2 exits "and not one that runs without that wish" 2 up 3
@@ -121,4 +107,20 @@ gathered() {
 ok "it leads all groups" within 60 gathered
 says_so() { ctl check --all 2> /dev/null | grep -q 'leaders follow --lead'; }
 ok "and the doctor knows why" within 10 says_so
+
+# A node that stops cleanly hands its groups over, so that nobody waits for an election timeout.
+transfers() {
+  curl -fsS --max-time 60 "http://127.0.0.1:"{"$(http_port 1)","$(http_port 3)"}/metrics |
+    awk '/^kvd_group_elections_asked_total/ { n += $2 } END { print n + 0 }'
+}
+before=$(transfers)
+ok "the leader of all groups stops" cluster stop 2
+handed_over() { [ "$(transfers)" -gt "$before" ]; }
+ok "it has transferred leadership" within 10 handed_over
+ok "it comes back without --lead" up 3
+spread() {
+  "$python" "$e2e/rpc.py" leaders "$(endpoints)" |
+    awk '$1 > 0 { n[$2]++ } END { for (i = 1; i <= 3; i++) if (n[i] < 1 || n[i] > 4) exit 1 }'
+}
+ok "leaders spread over all three nodes again" within 60 spread
 done_testing

@@ -4,7 +4,6 @@
 . "$(dirname "$0")/lib.sh"
 plan 11
 
-# `within` counts whole seconds, so "within 2" allows at least one.
 disk=$work/disk
 export NGROUPS=2 KVD_ARGS="--reserve-bytes 1M --journal-bytes 4M"
 
@@ -13,12 +12,12 @@ start() {
   # shellcheck disable=SC2086
   "$BIN/kvd" --id 1 --data-dir "$1" --listen "127.0.0.1:$(client_port 5)" $KVD_ARGS > "$2" 2>&1 &
   pid=$!
-  within 30 ctl_at 5 put key value --timeout 1s
+  within 30 ctl_at 5 put key value
 }
 has_exited() { ! kill -0 "$1"; }
 
-# exits_with STATUS TEXT: the single node exits with STATUS, and has logged TEXT.
-exits_with() {
+# node_exits STATUS TEXT: the single node exits with STATUS, and has logged TEXT.
+node_exits() {
   within 2 has_exited "$pid" || kill -KILL "$pid"
   wait "$pid"
   [ $? -eq "$1" ] && grep -F "$2" "$work/log" && return
@@ -27,7 +26,7 @@ exits_with() {
 }
 
 ok "three nodes start" up 3
-cluster stop 3 > /dev/null
+must cluster stop 3
 ok "two of them take writes" within 30 ctl put key value
 removed() {
   local node
@@ -37,20 +36,22 @@ removed() {
 }
 is_gone() { ! grep -q . "/proc/$1/cmdline"; }
 ok "a node exits when its data directory is removed, and names the remedy" removed
-refused() { ! ctl put key other --timeout 300ms; }
-ok "no write is acknowledged with one copy" refused
-cluster kill 1 > /dev/null
+# unacknowledged I: a write through node I is refused, or its outcome is unknown.
+unacknowledged() { ctl_at "$1" put other value --timeout 2s; [[ $? == [45] ]]; }
+ok "no write is acknowledged with one copy" unacknowledged 1
+must cluster kill 1
 
 renamed() {
   start "$work/data" "$work/log" && mv "$work/data" "$work/away" &&
     within 2 grep -F data_dir=moved "$work/log" && ctl_at 5 put key value
 }
 ok "a node whose directory is only renamed warns and continues" renamed
-replaced() { mkdir "$work/data" && exits_with 7 "data/ was replaced"; }
+replaced() { mkdir "$work/data" && node_exits 7 "data/ was replaced"; }
 ok "it exits when another directory takes the name" replaced
 stopped() {
-  start "$work/data" "$work/log" && rm "$work"/data/log/*.journal && kill -TERM "$pid" &&
-    exits_with 7 ".journal was removed"
+  start "$work/data" "$work/log" && rm "$work"/data/log/*.journal || return
+  kill -TERM "$pid" # It may have noticed the removal already.
+  node_exits 7 ".journal was removed"
 }
 ok "a stop right after a removal is not clean" stopped
 
@@ -72,11 +73,11 @@ at_exit unmount
 frozen() {
   local path
   KVD_ARGS+=" --log-level debug" start "$disk/data" "$disk/log" && fsfreeze -f "$disk" &&
-    ! ctl_at 5 put other value --timeout 300ms || return 1
+    unacknowledged 5 || return 1
   for path in livez metrics; do
-    curl -fsS --noproxy '*' --max-time 20 "http://127.0.0.1:$(http_port 5)/$path" || return 1
+    curl -fsS --noproxy '*' --max-time 60 "http://127.0.0.1:$(http_port 5)/$path" || return 1
   done
-  [ "$(ctl_at 5 get key --level stale --timeout 20s)" = value ]
+  [ "$(ctl_at 5 get key --level stale --timeout 1m)" = value ]
 }
 thawed() { fsfreeze -u "$disk" && within 30 ctl_at 5 put other value; }
 if command -v curl > /dev/null && mount_image ext4 64M; then

@@ -1,30 +1,28 @@
 #!/bin/bash
 # tests/e2e/160_jepsen.sh - kvjepsen's verdicts, exit statuses, cleanup and HTML report.
 . "$(dirname "$0")/lib.sh"
-plan 18
+plan 19
 
 store=$work/store
-jepsen() {
-  "$BIN/kvjepsen" "$@" > "$work/out" 2>&1
-}
+# Prints the processes that use the store.
+users() { pgrep -af -- "$store"; }
 
-# Processes that run a kvd of ours and its store.
-left() {
-  local p
-  for p in /proc/[0-9]*; do
-    tr '\0' ' ' < "$p/cmdline" 2> /dev/null | grep -F "$store" | grep -F kvd
-  done
-}
-
-run=(--nodes 3 --time 6 --clean 2 --interval 1 --quiet 1 --store "$store" --seed 11 --rate-min 20)
+run=(--nodes 3 --interval 1 --quiet 1 --store "$store" --seed 1 --rate-min 0 --workload register)
+no_faults=("${run[@]}" --time 2 --clean 1 --deadline 60000)
 
 # ---- a run ----
 
-jepsen "${run[@]}" --workload register --nemesis kill --name good
-rc=$?
-sed 's/^/# /' "$work/out"
-is "a run on a sound cluster ends with 0" 0 echo $rc
-ok "it says VALID and how to repeat it" grep -qE '^VALID|--seed 11' "$work/out"
+# Without root, kvjepsen cannot create namespaces and falls back on its proxy.
+unprivileged() (
+  mkdir -m 777 "$work/user" "$store" && chmod 755 "$work" && cd "$work/user" || exit 1
+  cp "$BIN/kvd" "$BIN/kvjepsen" "$BIN/libkvlayer.so" . && chmod 755 ./* || exit 1
+  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
+  "${as[@]}" ./kvjepsen "${run[@]}" --time 6 --clean 1 --nemesis partition --name good
+)
+ok "an ordinary user's partition test ends with 0" unprivileged
+cp "$work/ok.out" "$work/out"
+ok "it says VALID" grep '^VALID' "$work/out"
+ok "and how to repeat it" grep -E '^  repeat .*--seed 1( |$)' "$work/out"
 ok "it prints a status line while it works" grep -q 'ops/s' "$work/out"
 good=$store/good/latest
 ok "it leaves history, results and logs" \
@@ -32,23 +30,15 @@ ok "it leaves history, results and logs" \
   "$good/run.json" "$good/report.html" "$good/n1/log" "$store/index.html" \
   "$good"/independent/0/history.edn
 ok "the data of a valid run is not kept" test ! -e "$good/n1/data"
-is "no process is left" "" left
+exits_with "no process is left" 1 "" users
 exits "its stored history is judged valid again" 0 \
   "$BIN/kvjepsen" check "$good/history.edn" --workload register
 
-# Without root, kvjepsen cannot create namespaces and falls back on its proxy.
-unprivileged() (
-  mkdir -m 777 "$work/user" && chmod 755 "$work" && cd "$work/user" || exit 1
-  cp "$BIN/kvd" "$BIN/kvjepsen" "$BIN/libkvlayer.so" . && chmod 755 ./* || exit 1
-  [ "$(id -u)" -ne 0 ] || as=(setpriv --reuid nobody --regid nogroup --clear-groups)
-  "${as[@]}" ./kvjepsen "${run[@]}" --store store --workload register --nemesis partition
-)
-ok "an ordinary user runs a partition test" unprivileged
 if [ "$(id -u)" -eq 0 ] && [ -d /dev/net ] && unshare -m true 2> /dev/null; then
-  ok "so does root without /dev/net/tun" unshare -m sh -c 'mount -t tmpfs tmpfs /dev/net && exec "$@"' - \
-    "$BIN/kvjepsen" "${run[@]}" --workload register --nemesis partition --name no-tun
+  ok "it runs as root without /dev/net/tun" unshare -m sh -c 'mount -t tmpfs tmpfs /dev/net && exec "$@"' - \
+    "$BIN/kvjepsen" "${no_faults[@]}" --name no-tun
 else
-  skip "so does root without /dev/net/tun" "not root, or no mount namespaces"
+  skip "it runs as root without /dev/net/tun" "not root, or no mount namespaces"
 fi
 
 # ---- other ends ----
@@ -57,27 +47,29 @@ exits "a bad history is judged invalid" 1 \
   "$BIN/kvjepsen" check tests/jepsen/histories/stale_read.edn --workload register \
   --store "$store" --name bad
 exits "a rate that is not reached makes a run unknown" 2 \
-  "$BIN/kvjepsen" "${run[@]}" --rate 100 --rate-min 500 --name slow
+  "$BIN/kvjepsen" "${no_faults[@]}" --rate 100 --rate-min 500 --name slow
+ok "and is named as the reason" grep -e "--rate-min is 500" "$work/exits.out"
 exits "a kvd that does not start is the harness' failure" 3 \
-  "$BIN/kvjepsen" "${run[@]}" --kvd /bin/false --name broken
+  "$BIN/kvjepsen" "${no_faults[@]}" --kvd /bin/false --name broken
 exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
 
 # ---- Ctrl-C ----
 
-"$BIN/kvjepsen" "${run[@]}" --time 60 --name ended > "$work/ended.out" 2>&1 &
+"$BIN/kvjepsen" "${run[@]}" --time 600 --name ended > "$work/ended.out" 2>&1 &
 pid=$!
 must within 20 grep -q 'ops/s' "$work/ended.out"
+must pgrep -f -- "--data-dir $store/"
 kill -INT $pid
 wait $pid
 is "Ctrl-C ends a run as the harness' failure" 3 echo $?
-is "and leaves no process" "" left
+exits_with "and leaves no process" 1 "" users
 
-"$BIN/kvjepsen" "${run[@]}" --time 60 --name killed > "$work/killed.out" 2>&1 &
+"$BIN/kvjepsen" "${run[@]}" --time 600 --name killed > "$work/killed.out" 2>&1 &
 pid=$!
 must within 20 grep -q 'ops/s' "$work/killed.out"
 kill -KILL $pid
 wait $pid 2> /dev/null
-nothing_left() { [ -z "$(left)" ]; }
+nothing_left() { users; [ $? -eq 1 ]; }
 ok "a harness that is killed leaves no process either" within 10 nothing_left
 
 # ---- the page ----
@@ -89,7 +81,7 @@ done
 
 # page FILE: what a browser makes of it, in $work/dom.
 page() {
-  timeout 60 "$browser" --headless --no-sandbox --disable-gpu --enable-logging=stderr \
+  timeout 300 "$browser" --headless --no-sandbox --disable-gpu --enable-logging=stderr \
     --user-data-dir="$work/browser" --virtual-time-budget=2000 --dump-dom \
     "file://$(readlink -f "$1")" > "$work/dom" 2> "$work/dom.err"
 }

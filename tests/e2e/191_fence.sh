@@ -15,7 +15,7 @@ writes=(
 )
 plan $((8 + 2 * ${#writes[@]}))
 
-ok "three nodes start" up 3
+ok "a node starts" up 1 # A refusal is definite only while leaders stay.
 PATH=$BIN:$PATH
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
@@ -24,15 +24,16 @@ here() { (cd "$work" && timeout 120 "$@"); }
 state() { kvctl export; }
 
 dead=00000000000000a100
-kvctl txn then put a old then put b old then put c old then put d old then add '{jobs}q/' job \
-  then add '{feed}q/' item then put "{retried}d/$dead" x then put "{dropped}d/$dead" x > /dev/null
+must kvctl txn then put a old then put b old then put c old then put d old then add '{jobs}q/' job \
+  then add '{feed}q/' item then put "{retried}d/$dead" x then put "{dropped}d/$dead" x
 echo '{"key":"a","value":"new"}' > "$work/lines.jsonl"
 echo 'until kvctl service list web; do sleep 0.1; done' > "$work/listed.sh"
-kvctl backup "$work/backup.jsonl" --fast > /dev/null 2>&1
+must kvctl backup "$work/backup.jsonl" --fast
 
 former=$(kvctl lock outer -- sh -c 'echo "$KVCTL_FENCE"')
 ok "a newer holder reads all groups under a nested lock" kvctl lock outer -- kvctl lock inner -- kvctl count
 before=$(state)
+must test -n "$before"
 
 refusal='acquire the lock again'
 # is_refused WORDS...: the command is rejected under the former holder's lock, with and without two nested locks.
@@ -42,8 +43,8 @@ is_refused() {
     [ "$(state)" = "$before" ]
 }
 is_applied() {
-  ! here kvctl lock outer -- kvctl lock middle -- kvctl sem inner 2 -- sh -c 'kvctl "$@" || echo FAILED' - "$@" 2>&1 |
-    grep "FAILED\|$refusal"
+  here kvctl lock outer -- kvctl lock middle -- kvctl sem inner 2 -- kvctl "$@" 2>&1 | tee "$work/said"
+  [ "${PIPESTATUS[0]}" -eq 0 ] && ! grep "$refusal" "$work/said"
 }
 for words in "${writes[@]}"; do
   read -r -a argv <<< "$words"
@@ -60,8 +61,8 @@ for words in "${writes[@]}"; do
 done
 
 former=$(kvctl lock outer -- sh -c 'echo "$KVCTL_FENCE"')
-kvctl lock outer -- kvctl lock inner -- kvctl txn then put a 1 then put x 2 then put y 3 then put z 4 > /dev/null
-all_refused() { for key in a x y z; do ! kvctl put "$key" old --fence "$former" || return 1; done; }
+must kvctl lock outer -- kvctl lock inner -- kvctl txn then put a 1 then put x 2 then put y 3 then put z 4
+all_refused() { for key in a x y z; do kvctl put "$key" old --fence "$former"; [ $? -eq 4 ] || return 1; done; }
 ok "a write under an inner lock fences the outer lock's former holder" all_refused
 is "the fenced writes changed nothing" $'1\n2\n3\n4' kvctl txn then get a then get x then get y then get z
 done_testing

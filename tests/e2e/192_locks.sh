@@ -2,6 +2,7 @@
 # tests/e2e/192_locks.sh - kvctl locks lists held locks, and releases a stuck one.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
+set -o pipefail
 plan 18
 
 NGROUPS=4 ok "a node with four groups starts" up 1
@@ -14,7 +15,7 @@ for l in map(json.loads, sys.stdin):
 }
 is "an empty list prints nothing" "" ctl locks
 
-"$python" -c '
+must "$python" -c '
 import sys
 sys.path.insert(0, sys.argv[1])
 import rpc
@@ -24,14 +25,14 @@ for i in range(300):
 for owner in b"ann", b"bob":
     conn.call("sem.acquire", b"cpu", 3, {"owner": owner, "ttl_ms": 600000})' "$e2e" "$(client_port 1)"
 is "more locks than one page holds are listed in order" "$(seq -f 'many/%03g' 0 299)" field many/ 'l["name"]'
-row_fits() { ctl locks cpu | tee /dev/stderr | grep -E '^cpu +bob +[0-9]+ +[0-9]+ m.* +2/3 +0$'; }
+row_fits() { ctl locks cpu | grep -E '^cpu +bob +[0-9]+ +[0-9]+ m.* +2/3 +0$'; }
 ok "a semaphore has a row for each holder" row_fits
 is "the list shows the remaining lease" True field many/299 '0 < l["holders"][0]["left_ms"] < 600000'
 exits "releasing one of several holders needs the token" 2 ctl locks release cpu
 ok "with the token it is released" ctl locks release cpu "$(field cpu 'l["holders"][0]["token"]')"
 is "and the other holder stays" "['bob']" field cpu '[h["owner"] for h in l["holders"]]'
 
-hold() { exec "$BIN/kvctl" --endpoints "$(endpoints)" lock deploy --ttl 3s --wait 1m -- sleep 600 2> /dev/null; }
+hold() { exec "$BIN/kvctl" --endpoints "$(endpoints)" lock deploy --ttl 15s --wait 1m -- sleep 600 2> /dev/null; }
 has_waiters() { [ "$(field deploy 'l["waiting"]')" = "$1" ]; }
 hold &
 stuck=$!

@@ -1,6 +1,7 @@
 #!/bin/bash
 # tests/e2e/196_tokens.sh - read consistency levels, and session tokens passed between clients while a replica lags.
 . "$(dirname "$0")/lib.sh"
+set -o pipefail
 plan 14
 
 ok "three nodes start" up 3
@@ -19,30 +20,29 @@ default_of() {
 is "KVCTL_LEVEL is the level of reads that name none" "level=stale" default_of range greet gs
 exits "too small an r is refused" 4 ctl get --level quorum --r 1 greeting
 
-# A node that does not lead the key's group stands still while it is written 20 times.
+# A node that does not lead the key's group is paused while the key is written 300 times.
 leader=$(ctl put --explain greeting hello 2>&1 > /dev/null | sed 's/.*node=\([0-9]*\).*/\1/')
+must test -n "$leader"
 lags=$((leader % 3 + 1))
 read_there() {
-  ctl_at "$lags" get --level session --token "$work/theirs" greeting
+  ctl_at "$lags" --timeout 1m get --level session --token "$work/theirs" greeting
 }
-round() {
-  local i=$1 pid
-  pid=$(cat "$CLUSTER_DIR/n$lags/pid")
-  kill -STOP "$pid"
-  "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port "$leader")" bench --mix put=1 --clients 4 \
-    --count 1000 --warmup 0 > /dev/null
-  ctl_at "$leader" put --token "$work/mine" greeting "hello $i" || echo "put failed"
-  cp "$work/mine" "$work/theirs"
-  kill -CONT "$pid"
-  [ "$(read_there)" = "hello $i" ] || echo "round $i: $(read_there)"
+writes() {
+  seq 300 | sed 's/.*/{"key":"greeting","value":"&"}/' | ctl_at "$leader" --timeout 1m import - &&
+    ctl_at "$leader" --timeout 1m put --token "$work/mine" greeting "$1" && cp "$work/mine" "$work/theirs"
 }
 rounds() {
-  local i
-  for i in 1 2 3 4 5; do
-    round "$i"
+  local i rc pid
+  pid=$(< "$CLUSTER_DIR/n$lags/pid")
+  for i in 1 2 3; do
+    kill -STOP "$pid"
+    writes "hello $i" >&2
+    rc=$?
+    kill -CONT "$pid"
+    [ "$rc" -eq 0 ] && read_there || return
   done
 }
-is "what the token stands for is read from the node that stood still" "" rounds
+is "what the token stands for is read from the node that was paused" "$(seq -f 'hello %g' 3)" rounds
 ok "the token is a line of hex" grep -qE '^[0-9a-f]{22,}$' "$work/theirs"
 sed -i 's/^../02/' "$work/theirs"
 exits "a token that was changed is refused" 7 read_there
@@ -53,10 +53,10 @@ ok "without a token the read is served as well, and begins one" read_there
 side_by_side() {
   local i pids=()
   for i in $(seq 24); do
-    ctl put --token "$work/ours" "key$i" "$i" &
+    ctl --timeout 1m put --token "$work/ours" "key$i" "$i" &
     pids+=($!)
   done
-  wait "${pids[@]}"
+  for i in "${pids[@]}"; do wait "$i" || return; done
 }
 ok "24 runs share a token file" side_by_side
 seen_by_all() {

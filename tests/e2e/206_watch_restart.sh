@@ -7,7 +7,6 @@ plan 12
 if ! /usr/bin/python3 -c 'import msgpack' 2> /dev/null; then
   skip_all 12 "resuming a watch" "python3-msgpack is not installed"
   done_testing
-  exit
 fi
 
 export NGROUPS=2
@@ -19,13 +18,13 @@ mark() {
   local key
   marks=$((marks + 1))
   for key in a b c d; do
-    ctl put "w/$key" "$marks" > /dev/null || return 1
+    ctl --timeout 1m put "w/$key" "$marks" > /dev/null || return 1
   done
 }
 
 # Writes more to one other key than a node keeps in memory.
 flood() {
-  ctl bench --count $((writes / 2)) --bytes "${BYTES:-1000}" --keys 1 --clients 8 --flight 16 --warmup 0s > /dev/null && mark
+  ctl --timeout 1m bench --count $((writes / 2)) --bytes "${BYTES:-1000}" --keys 1 --clients 8 --flight 16 --warmup 0s > /dev/null && mark
 }
 
 roll() { # stop|kill
@@ -41,7 +40,7 @@ replay() {
   /usr/bin/python3 -B - "$(client_port "$1")" "$(cat "$work/pos")" $((4 * marks)) << 'END'
 import socket, sys, msgpack
 port, pos, count = int(sys.argv[1]), bytes.fromhex(sys.argv[2]), int(sys.argv[3])
-link = socket.create_connection(("127.0.0.1", port), 30)
+link = socket.create_connection(("127.0.0.1", port), 120)
 link.sendall(msgpack.packb([0, 1, "kv.watch", ["w/", {"prefix": True, "pos": pos}]]))
 last, wrong = {}, 0
 for message in msgpack.Unpacker(link.makefile("rb", 0)):
@@ -72,12 +71,13 @@ ok "the nodes restart one by one after SIGKILL" roll kill
 for i in 1 2 3; do
   is "node $i sends each change since the position, once and in order" "$((4 * marks)) 0" replay "$i"
 done
-ok "the history is on disk" test "$(history_bytes 1)" -gt $((writes * ${BYTES:-1000}))
-cluster stop 1 > /dev/null
-KVD_ARGS="--watch-history-bytes 0" up > /dev/null
+on_disk() { [ "$(history_bytes 1)" -gt $((writes * ${BYTES:-1000})) ]; }
+ok "the history is on disk" within 10 on_disk
+must cluster stop 1
+KVD_ARGS="--watch-history-bytes 0" must up
 is "--watch-history-bytes 0 deletes it" 0 history_bytes 1
 from_node_1() {
-  timeout 30 "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" watch --from "$(cat "$work/pos")" \
+  timeout 120 "$BIN/kvctl" --endpoints "127.0.0.1:$(client_port 1)" watch --from "$(cat "$work/pos")" \
     --count $((4 * marks)) --prefix w/ | wc -l
 }
 is "kvctl then resumes on another node" $((4 * marks)) from_node_1

@@ -10,7 +10,7 @@ write() { # PREFIX: writes keys with this prefix and waits for each acknowledgme
     within 60 ctl put "$1/$i" x || return 1
   done
 }
-count() { ctl range --prefix "$1/" --keys-only | wc -l; }
+count() { ctl --timeout 1m count --prefix "$1/"; }
 # put_back FROM I: replaces node I's data directory with a copy of FROM.
 put_back() { rm -rf "$CLUSTER_DIR/n$2/data" && cp -a "$1" "$CLUSTER_DIR/n$2/data"; }
 # whole I...: these nodes have logged that they caught up after a suspected rollback.
@@ -23,7 +23,7 @@ whole() {
 
 ok "three nodes start" up 3
 ok "keys are written" write moved
-cluster down > /dev/null
+must cluster down
 for i in 1 2 3; do
   mv "$CLUSTER_DIR/n$i/data" "$work/disk$i"
   put_back "$work/disk$i" $i
@@ -35,41 +35,46 @@ ok "all three clear the suspected rollback" within 60 whole 1 2 3
 
 # The same command with another --data-dir.
 mapfile -d '' -t command < "/proc/$(cat "$CLUSTER_DIR/n2/pid")/cmdline"
-cluster stop 2
+must cluster stop 2
 mv "$CLUSTER_DIR/n2/data" "$work/old2"
 cp -a "$work/old2" "$work/disk2"
+: > "$CLUSTER_DIR/n2/log"
 "${command[@]/#$CLUSTER_DIR\/n2\/data/$work/disk2}" > "$CLUSTER_DIR/n2/log" 2>&1 &
 moved=$!
 ok "a node continues from another disk" within 60 whole 2
-cluster stop 1
+must cluster stop 1
 ok "and its vote and its disk count: two nodes take writes" write disk
 kill $moved
 wait $moved
-put_back "$work/disk2" 2
+must put_back "$work/disk2" 2
 ok "its data directory moves back" up 3
 is "everything is there" $keys count disk
 ok "it clears the suspected rollback again" within 60 whole 2
 
 # Node 3 is rolled back and loses writes that only node 1 also has.
-cluster stop 3
+must cluster stop 3
 cp -a "$CLUSTER_DIR/n3/data" "$work/backup"
 ok "node 3 has a backup" up 3
-cluster stop 2
+must cluster stop 2
 ok "nodes 1 and 3 take writes" write acked
-cluster stop 3
-cluster stop 1
-put_back "$work/backup" 3
-cluster start 3
-cluster start 2
+must cluster stop 3
+must cluster stop 1
+must put_back "$work/backup" 3
+must cluster start 3
+must cluster start 2
 # Reads may fail while node 1 is down, but a result must be complete.
-missing() {
-  local i got
-  for i in $(seq 6); do
-    got=$(ctl --timeout 1s range --prefix acked/ --keys-only) || continue
-    [ "$(grep -c . <<< "$got")" -eq "$keys" ] || { echo "missing"; return; }
+never_incomplete() {
+  local got
+  for _ in 1 2 3; do
+    got=$(ctl --timeout 1s range --prefix acked/ --keys-only)
+    case $? in
+      0) [ "$(grep -c . <<< "$got")" -eq "$keys" ] || return ;;
+      3 | 4) ;;
+      *) return 1 ;;
+    esac
   done
 }
-is "a rolled-back node and a lagging node never serve an incomplete result" "" missing
+ok "a rolled-back node and a lagging node never serve an incomplete result" never_incomplete
 ok "all three are back" up 3
 is "everything is there" $keys count acked
 ok "and the cluster takes writes" write after

@@ -21,7 +21,7 @@ awk '/^ *- \|$/ { on = 1; next } on && !/^          / { exit } on { sub(/^ +/, "
   docs/kubernetes.md > "$work/command"
 domain=kvd.default.svc.cluster.local
 for i in 0 1 2 3; do echo "10.77.0.1$i kvd-$i.$domain"; done > "$work/hosts"
-mount --bind "$work/hosts" /etc/hosts
+must mount --bind "$work/hosts" /etc/hosts
 ip link add br0 type bridge
 ip addr add 10.77.0.1/24 dev br0
 ip link set br0 up
@@ -38,28 +38,28 @@ pod() {
     pod "$work/pod$1" "10.77.0.1$1" "$work/command" > "$work/log$1" 2>&1 &
   pods[$1]=$!
   in_pod() { [ "$(readlink "/proc/${pods[$1]}/ns/net")" != "$(readlink /proc/self/ns/net)" ]; }
-  within 10 in_pod "$1" > /dev/null
+  within 10 in_pod "$1" || return
   ip link add "pod$1" master br0 type veth peer name eth0 netns "${pods[$1]}"
   ip link set "pod$1" up
 }
-ready() { curl -fsS --max-time 2 "http://kvd-$1.$domain:7412/readyz"; }
-lives() { curl -fsS --max-time 2 "http://kvd-$1.$domain:7412/livez"; }
+ready() { curl -fsS --max-time 60 "http://kvd-$1.$domain:7412/readyz"; }
+lives() { curl -fsS --max-time 60 "http://kvd-$1.$domain:7412/livez"; }
 export KVCTL_ENDPOINTS=kvd-0.$domain:7410,kvd-1.$domain:7410,kvd-2.$domain:7410
 
-pod 0
+must pod 0
 ok "the first pod is live" within 20 lives 0
 exits "it is not ready alone, which is why the pods must start in Parallel" 22 ready 0
-pod 1
-pod 2
+must pod 1
+must pod 2
 all_ready() { ready 0 && ready 1 && ready 2; }
 ok "all pods become ready once they are connected" within 30 all_ready
-ok "clients write by the pods' names" "$BIN/kvctl" put greeting hello
-is "and read" hello "$BIN/kvctl" get greeting
+ok "clients write by the pods' names" "$BIN/kvctl" --timeout 1m put greeting hello
+is "and read" hello "$BIN/kvctl" --timeout 1m get greeting
 is "HTTP clients read by the service's name" hello \
   curl -fsS --max-time 60 --resolve "$domain:7410:10.77.0.10" "http://$domain:7410/v1/kv/greeting"
 mkdir -p "$work/pod3/join"
-"$BIN/kvctl" node add 4 --listen "kvd-3.$domain:7410" | sed -n 's/.*--join //p' > "$work/pod3/join/kvd-3"
-pod 3
+"$BIN/kvctl" --timeout 1m node add 4 --listen "kvd-3.$domain:7410" | sed -n 's/.*--join //p' > "$work/pod3/join/kvd-3"
+must pod 3
 ok "a fourth pod joins with the same command" within 30 ready 3
 [ $test_failed -eq 0 ] || for i in 0 1 2; do tail -n 5 "$work/log$i" | sed "s/^/# pod $i: /"; done
 kill "${pods[@]}"

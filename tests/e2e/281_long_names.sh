@@ -17,7 +17,7 @@ label=$(printf '%061d' 0 | tr 0 n)
 name() { echo "kvd-$1.$label.$label.$label.$label"; }
 address() { echo "$(name "$1"):$((PORT_BASE + 10 * $1))"; }
 for i in 1 2 3; do echo "127.0.0.1 $(name $i)"; done > "$work/hosts"
-mount --bind "$work/hosts" /etc/hosts
+must mount --bind "$work/hosts" /etc/hosts
 export KVCTL_ENDPOINTS=127.0.0.1:$((PORT_BASE + 10))
 pids=()
 start() { # NODE FLAGS...
@@ -32,12 +32,12 @@ for i in 1 2; do
 done
 ok "two nodes form a cluster" within 30 "$BIN/kvctl" put greeting hello
 ok "status shows the full names" within 30 status_has 2
-line=$("$BIN/kvctl" node add --timeout 30s --listen "$(address 3)" | sed -n 's/^start there:  kvd --data-dir DIR //p')
+line=$("$BIN/kvctl" node add --timeout 1m --listen "$(address 3)" | sed -n 's/^start there:  kvd --data-dir DIR //p')
 read -r -a words <<< "$line"
 start 3 "${words[@]}"
 ok "a third one joins" "$BIN/kvctl" moves --wait 2m
 ok "under its name" within 30 status_has 3
-is "and serves" hello "$BIN/kvctl" --endpoints "$(address 3)" get greeting
+is "and serves" hello "$BIN/kvctl" --endpoints "$(address 3)" --timeout 1m get greeting
 kill "${pids[@]}"
 wait
 done_testing

@@ -15,7 +15,7 @@ told() { # PREFIX: runs the documented command with this prefix.
   line=$(sed -n '/^## Quorum loss/,/^## /p' docs/recovery.md | grep -m 1 "^$1") || return 1
   here bash -c "${line//DIR/\"$DIR\"}"
 }
-keys() { ctl count --prefix user/; }
+keys() { ctl --timeout 1m count --prefix user/; }
 token() { ctl lock l -- sh -c 'echo ${KVCTL_FENCE##*:}'; }
 rev() { ctl get -o json "$1" | "$python" -c 'import json, sys; print(json.load(sys.stdin)["rev"])'; }
 replace() { # NODE: replaces the node's disk with an empty one.
@@ -24,12 +24,14 @@ replace() { # NODE: replaces the node's disk with an empty one.
 
 ok "three nodes start" up $nodes
 seq 300 | sed 's/.*/{"key":"user\/&","value":"&"}/' > "$work/users.jsonl"
-ok "keys are written" ctl import "$work/users.jsonl"
+ok "keys are written" ctl --timeout 1m import "$work/users.jsonl"
 ok "and one more" ctl put last 1
 old_rev=$(rev last)
 old_token=$(token)
-sleep 1 # Followers store what is acknowledged.
-for i in 1 2 3; do cluster stop $i; done
+must test "$old_rev" -gt 0
+must test "$old_token" -gt 0
+must within 20 "$python" "$e2e/rpc.py" caught-up "$(endpoints)"
+must cluster down
 rm -rf "$CLUSTER_DIR"/n[23]/data
 
 ok "the third node reports what it has" told "kvd --data-dir DIR --report"
@@ -42,7 +44,7 @@ ok "kvctl warns about lost writes" grep -q 'Acknowledged writes that only the lo
 ok "the plan is applied" told "kvd --data-dir DIR --rescue"
 ok "applying it again succeeds" told "kvd --data-dir DIR --rescue"
 
-cluster start 1
+must cluster start 1
 ok "one node is enough" within 15 ctl put now 1
 is "all keys are there" 300 keys
 ok "revisions jump to higher values" test "$(rev now)" -gt $((old_rev + 1000000))
@@ -51,11 +53,11 @@ ok "a new holder writes" ctl lock l -- "$BIN/kvctl" --endpoints "$(endpoints)" p
 exits "an old holder is fenced" 4 ctl put last 3 --fence "l:$old_token"
 ok "the first lost disk is replaced" replace 2
 ok "the second lost disk is replaced" replace 3
-cluster stop 1
+must cluster stop 1
 is "the new disks have all keys" 300 keys
-ok "and accept writes" ctl put user/301 301
+ok "and accept writes" ctl --timeout 1m put user/301 301
 exits "the plan is rejected after the node has run" 7 told "kvd --data-dir DIR --rescue"
-cluster start 1
+must cluster start 1
 ok "the cluster is healthy" within 15 ctl status
 is "with every key" 301 keys
 done_testing

@@ -84,7 +84,7 @@ def numbers_of_every_form():
 
     def ask(form, seq):
         opts = b"\x84" + b"".join(msgpack.packb(n) + form(v) for n, v in (
-            ("seq", seq), ("session", 4711), ("deadline_ms", 4000), ("stamp", stamp)))
+            ("seq", seq), ("session", 4711), ("deadline_ms", 60000), ("stamp", stamp)))
         c.send_raw(b"\x94" + form(0) + form(9) + method + b"\x93" + key + form(1) + opts)
         return c.receive()
 

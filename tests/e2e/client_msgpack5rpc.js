@@ -8,7 +8,7 @@ const Session = require('msgpack5rpc')
 const socket = net.connect(Number(process.argv[2]), '127.0.0.1')
 const session = new Session()
 session.attach(socket, socket)
-setTimeout(() => { console.log('not ok npm msgpack5rpc: in time'); process.exit(1) }, 20000).unref()
+setTimeout(() => { console.log('not ok npm msgpack5rpc: in time'); process.exit(1) }, 180000).unref()
 
 const call = (method, ...params) => new Promise((resolve, reject) =>
   session.request(method, params, (error, result) => error ? reject(error) : resolve(result)))

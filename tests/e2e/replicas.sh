@@ -21,10 +21,10 @@ groups_of_keys() {
 # Fills `keys`, in the order of their groups.
 keys_find() {
   local i count group
-  count=$(groups_of_ring | wc -l)
+  count=$(groups_of_ring | grep -c .) || return
   keys=() keys_written=0
   for ((i = 0; ${#keys[@]} < count && i < 500; i++)); do
-    group=$(group_of_key "key$i")
+    group=$(group_of_key "key$i" | grep .) || return
     keys[group]=key$i
   done
 }
@@ -32,9 +32,10 @@ keys_find() {
 # groups_have "W of N": `kvctl status` shows this write quorum and number of voters for
 # every data group.
 groups_have() {
-  local status
+  local status count
+  count=$(groups_of_ring | grep -c .) || return
   status=$(ctl --timeout 60s status | tee /dev/stderr | sed -n '/^GROUP/,$p')
-  [ "$(grep -cE "^[0-9]+ .* $1 " <<< "$status")" -eq "$(groups_of_ring | wc -l)" ]
+  [ "$(grep -cE "^[0-9]+ .* $1 " <<< "$status")" -eq "$count" ]
 }
 
 # key_serves KEY: it still has its previous value, takes a new one, and returns that.

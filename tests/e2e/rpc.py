@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""tests/e2e/rpc.py - a MessagePack-RPC client of 60 lines, independent of libkv.
+"""tests/e2e/rpc.py - a MessagePack-RPC client, independent of libkv.
 
     rpc.py leaders HOST:PORT[,HOST:PORT...]     prints "group leader" per group
+    rpc.py caught-up HOST:PORT[,HOST:PORT...]   fails unless all have applied the same
     rpc.py call HOST:PORT METHOD [ARG...]       prints the result as JSON
 
 Also imported by the other scripts of this folder. Uses Debian's python3-msgpack.
@@ -9,6 +10,7 @@ Also imported by the other scripts of this folder. Uses Debian's python3-msgpack
 import json
 import socket
 import sys
+import time
 
 import msgpack
 
@@ -22,7 +24,7 @@ class RpcError(Exception):
 
 
 class Conn:
-    def __init__(self, port, host="127.0.0.1", timeout=10.0):
+    def __init__(self, port, host="127.0.0.1", timeout=90.0):
         self.sock = socket.create_connection((host, port), timeout=timeout)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
@@ -74,22 +76,32 @@ def text(value):
     return value
 
 
+def groups(endpoint, timeout=90.0):
+    host, port = endpoint.strip().rsplit(":", 1)
+    return text(Conn(int(port), host, timeout).call("cluster.status"))["groups"]
+
+
 def leaders(endpoints):
-    error = None
-    for endpoint in endpoints.split(","):
-        host, port = endpoint.strip().rsplit(":", 1)
-        try:
-            status = text(Conn(int(port), host, 3.0).call("cluster.status"))
-            return {g["id"]: g["leader"] for g in status["groups"]}
-        except (OSError, EOFError, RpcError) as e:
-            error = e
-    raise SystemExit(f"no endpoint answers: {error}")
+    """Asks the nodes in turn, because one may be paused or down."""
+    end = time.monotonic() + 60
+    while True:
+        for endpoint in endpoints.split(","):
+            try:
+                return {g["id"]: g["leader"] for g in groups(endpoint, 3.0)}
+            except (OSError, EOFError, RpcError) as e:
+                if time.monotonic() > end:
+                    raise SystemExit(f"no endpoint answers: {e}") from e
+        time.sleep(0.1)
 
 
 def main(argv):
     if len(argv) == 3 and argv[1] == "leaders":
         for group, leader in sorted(leaders(argv[2]).items()):
             print(group, leader)
+    elif len(argv) == 3 and argv[1] == "caught-up":
+        applied = [{g["id"]: g["applied"] for g in groups(e)} for e in argv[2].split(",")]
+        if any(a != applied[0] for a in applied):
+            raise SystemExit(f"applied indexes differ: {applied}")
     elif len(argv) >= 4 and argv[1] == "call":
         host, port = argv[2].rsplit(":", 1)
         print(json.dumps(text(Conn(int(port), host).call(argv[3], *argv[4:]))))

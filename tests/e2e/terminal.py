@@ -22,7 +22,8 @@ def piped(*words, stdin=b""):
 def shown(*words):
     """What the command writes to a terminal that is both its stdout and its stderr."""
     master, slave = pty.openpty()
-    with subprocess.Popen([*KVCTL, *words], stdin=subprocess.DEVNULL, stdout=slave, stderr=slave):
+    with subprocess.Popen([*KVCTL, *words], stdin=subprocess.DEVNULL, stdout=slave,
+                          stderr=slave) as process:
         os.close(slave)
         out = b""
         try:
@@ -31,6 +32,7 @@ def shown(*words):
         except OSError:  # EIO: the command has closed the terminal.
             pass
     os.close(master)
+    assert 0 <= process.returncode < 128, (process.returncode, out)
     return out.replace(b"\r\n", b"\n")
 
 

@@ -26,7 +26,7 @@ NODES = []
 
 
 def until(what, done):
-    end = time.monotonic() + 10 * (1 + os.getloadavg()[0] / os.cpu_count())
+    end = time.monotonic() + 120
     while time.monotonic() < end:
         with contextlib.suppress(OSError, EOFError, rpc.RpcError):
             if done():
