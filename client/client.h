@@ -267,8 +267,8 @@ struct kv_held_map {
 /* Of one client, or of several that were made beside each other. */
 struct kv_io {
     uint32_t clients_count;
-    uv_prepare_t before_poll; /* Active while calls wait to be written: the loop */
-    uv_check_t after_poll;    /* writes them before it polls, or when it has. */
+    uv_idle_t before_poll; /* Active while calls wait to be written: the loop */
+    uv_check_t after_poll; /* writes them before it polls, or when it has. */
     struct kv_client *writers;
     uv_idle_t pacer;         /* Active while TLS connections are being started. */
     struct call_link paced;  /* Connections that wait to be started, oldest first. */

@@ -54,7 +54,7 @@ void kv_io_free(struct kv_io *io)
 void kv_io_join(struct kv_io *io, struct kv_client *c)
 {
     if (io->clients_count == 0) {
-        (void)uv_prepare_init(c->loop, &io->before_poll);
+        (void)uv_idle_init(c->loop, &io->before_poll);
         (void)uv_check_init(c->loop, &io->after_poll);
         (void)uv_idle_init(c->loop, &io->pacer);
         io->pacer.data = io;
@@ -212,11 +212,14 @@ static void conn_fetch(const struct kv_conn *conn)
 
 /* ---- turns ---- */
 
-static void on_before_poll(uv_prepare_t *prepare)
+/* This is an idle handle, because an active one makes uv_backend_timeout() 0. Since
+ * libuv 1.45 timers run last in an iteration, and a program that embeds the loop would
+ * otherwise sleep before the calls that a timer has queued are written. */
+static void on_before_poll(uv_idle_t *idle)
 {
-    struct kv_io *io = prepare->data;
+    struct kv_io *io = idle->data;
 
-    (void)uv_prepare_stop(&io->before_poll);
+    (void)uv_idle_stop(&io->before_poll);
     (void)uv_check_stop(&io->after_poll);
     io_write(io);
 }
@@ -226,7 +229,7 @@ static void on_after_poll(uv_check_t *check)
     struct kv_io *io = check->data;
 
     stream_set_read(&io->streams);
-    (void)uv_prepare_stop(&io->before_poll);
+    (void)uv_idle_stop(&io->before_poll);
     (void)uv_check_stop(&io->after_poll);
     io_write(io);
 }
@@ -241,7 +244,7 @@ void kv_io_write_soon(struct kv_client *c)
     c->is_writer = true;
     c->next_writer = io->writers;
     io->writers = c;
-    (void)uv_prepare_start(&io->before_poll, on_before_poll);
+    (void)uv_idle_start(&io->before_poll, on_before_poll);
     (void)uv_check_start(&io->after_poll, on_after_poll);
 }
 

@@ -100,10 +100,8 @@ struct client_fixture {
     uv_loop_t loop;
     struct fx_timer timers[FX_HANDLES];
     uint64_t timers_order;
-    uv_prepare_t *prepare;
-    uv_prepare_cb on_prepare;
-    uv_idle_t *idle;
-    uv_idle_cb on_idle;
+    uv_idle_t *idles[2]; /* The client's TLS pacer and its writer; NULL if stopped. */
+    uv_idle_cb on_idles[2];
     uv_handle_t *closing[FX_HANDLES];
     uv_close_cb on_closed[FX_HANDLES];
     uint32_t closing_count, handles;

@@ -276,24 +276,11 @@ void uv_unref(uv_handle_t *handle)
     (void)handle;
 }
 
-int uv_prepare_init(uv_loop_t *loop, uv_prepare_t *prepare)
+static size_t idle_index(const uv_idle_t *idle)
 {
-    (void)loop;
-    return handle_init(prepare, UV_PREPARE);
-}
+    const struct kv_io *io = idle->data;
 
-int uv_prepare_start(uv_prepare_t *prepare, uv_prepare_cb callback)
-{
-    fx.prepare = prepare;
-    fx.on_prepare = callback;
-    return 0;
-}
-
-int uv_prepare_stop(uv_prepare_t *prepare)
-{
-    (void)prepare;
-    fx.prepare = NULL;
-    return 0;
+    return idle == &io->pacer ? 0 : 1;
 }
 
 int uv_idle_init(uv_loop_t *loop, uv_idle_t *idle)
@@ -304,15 +291,14 @@ int uv_idle_init(uv_loop_t *loop, uv_idle_t *idle)
 
 int uv_idle_start(uv_idle_t *idle, uv_idle_cb callback)
 {
-    fx.idle = idle;
-    fx.on_idle = callback;
+    fx.idles[idle_index(idle)] = idle;
+    fx.on_idles[idle_index(idle)] = callback;
     return 0;
 }
 
 int uv_idle_stop(uv_idle_t *idle)
 {
-    (void)idle;
-    fx.idle = NULL;
+    fx.idles[idle_index(idle)] = NULL;
     return 0;
 }
 
@@ -344,10 +330,8 @@ void uv_close(uv_handle_t *handle, uv_close_cb callback)
     KV_ASSERT(fx.closing_count < FX_HANDLES);
     if (handle->type == UV_TIMER) {
         (void)uv_timer_stop((uv_timer_t *)handle);
-    } else if (handle->type == UV_PREPARE) {
-        fx.prepare = NULL;
     } else if (handle->type == UV_IDLE) {
-        fx.idle = NULL;
+        (void)uv_idle_stop((uv_idle_t *)handle);
     } else if (n != fx.nodes) {
         n->reader = NULL;
         if (fx.traces_sockets) {
@@ -399,13 +383,11 @@ static bool fx_run_one(void)
         t.callback(t.timer);
         return true;
     }
-    if (fx.idle != NULL) {
-        fx.on_idle(fx.idle);
-        return true;
-    }
-    if (fx.prepare != NULL) {
-        fx.on_prepare(fx.prepare);
-        return true;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(fx.idles); i++) {
+        if (fx.idles[i] != NULL) {
+            fx.on_idles[i](fx.idles[i]);
+            return true;
+        }
     }
     for (uint32_t node = 1; node <= FX_NODES; node++) {
         struct fx_node *n = &fx.nodes[node];

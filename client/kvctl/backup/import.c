@@ -26,7 +26,6 @@ enum {
     IO_BUFFER_BYTES = 64 * 1024,
     IO_FLIGHT = 64, /* Puts under way. */
     IO_FLIGHT_MAX = 1024,
-    IO_WAIT_MS_MAX = 10, /* See input_wait(). */
 };
 
 /* ---- puts under way ---- */
@@ -245,14 +244,7 @@ static bool input_wait(struct import *im)
                            {.fd = uv_backend_fd(im->loop), .events = POLLIN}};
 
     while (fds[0].revents == 0 && !im->is_ended) {
-        int timeout_ms = uv_backend_timeout(im->loop);
-
-        /* Since libuv 1.45 timers run last in an iteration. A retry that one of them
-         * queues is written in the next iteration, which the timeout does not show. */
-        if (im->flight > 0 && (timeout_ms < 0 || timeout_ms > IO_WAIT_MS_MAX)) {
-            timeout_ms = IO_WAIT_MS_MAX;
-        }
-        (void)poll(fds, 2, timeout_ms);
+        (void)poll(fds, 2, uv_backend_timeout(im->loop));
         (void)uv_run(im->loop, UV_RUN_NOWAIT);
         import_look(im);
     }
