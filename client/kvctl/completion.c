@@ -61,9 +61,11 @@ static bool takes_file(const struct help_option *o)
 /* Returns the first clause of an option's help, which fits in a completion menu. */
 static const char *brief_text(struct ctl *ctl, const struct help_option *o)
 {
-    int len = (int)strcspn(o->text, ";(");
+    size_t len = strcspn(o->text, ";");
+    const char *aside = memmem(o->text, len, " (", 2);
 
-    return ctl_text(ctl, "%.*s", len - (o->text[len] == '('), o->text);
+    return ctl_text(ctl, "%.*s",
+                    (int)(aside != NULL ? aside - o->text : (ptrdiff_t)len), o->text);
 }
 
 /* Returns an option's long and short form, separated by `between`: "--output|-o". */
