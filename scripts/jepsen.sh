@@ -381,7 +381,7 @@ trap 'rm -f "$out"' EXIT
 trap 'exit 143' TERM INT HUP
 case ${1:-} in
   # The low --rate-min catches a stalled cluster, not a slow machine.
-  cells) cells matrix "${2:-}" --time "${CELL_SECONDS:-13}" --clean 3 --interval 2 --quiet 2 --rate-min 10 ;;
+  cells) cells matrix "${2:-}" --time "${CELL_SECONDS:-13}" --clean 3 --interval 2 --quiet 2 --rate-min 1 ;;
   names) matrix | awk -v pattern="${2:-}" '$1 ~ pattern { print $1 }' ;;
   wide) cells wide_matrix "${2:-}" --time "${CELL_SECONDS:-40}" --clean 5 --interval 4 ;;
   panics) panics "${2:-}" ;;

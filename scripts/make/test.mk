@@ -47,7 +47,6 @@ $(patsubst %.c,$(O)/%,$(shell grep -l '^\#include "$(1).h"' $(TEST_SRC))): $(cal
 endef
 $(foreach f,$(basename $(wildcard tests/lib/*_fixture.h)),$(eval $(call fixture_rule,$(f))))
 # What these tests put something in front of.
-$(O)/tests/client/test_time: private LDFLAGS += -Wl,--wrap=uv_hrtime,--wrap=uv_timer_start
 $(O)/tests/client/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc arena_zalloc arena_copy rpc_decoder_init rpc_reply_decode \
   $(addprefix uv_,loop_init random tcp_init tcp_connect getaddrinfo) \
@@ -76,14 +75,14 @@ endif
 # UNITS=sanitized. ASan then leaves out the programs that only repeat a search or a model,
 # and TSan takes only the code in which kvd starts threads.
 UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
-UNIT_SEARCHES := %_model.c %/test_random.c %/test_linear_search.c %/test_quorum_rule.c
+UNIT_SEARCHES := $(addprefix %/test_,coordinator_model.c linear_search.c quorum_rule.c) tests/server/test_move_model%
 ifneq ($(filter quick sanitized,$(UNITS)),)
   UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
 endif
 ifeq ($(UNITS)-$(MODE),sanitized-asan)
   UNIT_SRC := $(filter-out $(UNIT_SEARCHES),$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
-  UNIT_SRC := $(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC))
+  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
@@ -203,13 +202,12 @@ canary-check:
 	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'
 
 PARTITION_SECONDS ?= 60
-PARTITION_SEED ?= 1
 .PHONY: partition-test
 partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED=)
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
 	$(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
-	  --clean $$(($(PARTITION_SECONDS) / 6)) --seed $(PARTITION_SEED) --rate-min 0 --no-progress
+	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)

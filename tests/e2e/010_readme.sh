@@ -9,7 +9,7 @@ leave_out='^make (test|deb)'
 tree=$work/tree
 copy_tree "$tree"
 CLUSTER_DIR=$tree/cluster # Cleaned up at the end; the commands find it by themselves.
-export PARTITION_SECONDS=10
+export PARTITION_SECONDS=10 PARTITION_SEED=${SEED:-1}
 
 plan $(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 4))
 run_clients env -C "$tree" -u CLUSTER_DIR -u BIN -u BUILD "$e2e/readme.sh" run "$leave_out"

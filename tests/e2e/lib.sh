@@ -253,11 +253,11 @@ client_port() { echo $((PORT_BASE + 10 * $1)); }
 peer_port() { echo $((PORT_BASE + 10 * $1 + 1)); }
 http_port() { echo $((PORT_BASE + 10 * $1 + 2)); }
 
-# ctl_to ENDPOINTS ...
+# ctl_to ENDPOINTS ...: a check that expects a timeout passes its own --timeout, which wins.
 ctl_to() {
   local context=()
   [ ! -f "$CLUSTER_DIR/tls/root/url" ] || context=(--context "$CLUSTER_DIR/tls/root")
-  "$BIN/kvctl" "${context[@]}" --endpoints "$@"
+  "$BIN/kvctl" "${context[@]}" --timeout 60s --endpoints "$@"
 }
 
 ctl() {
@@ -362,9 +362,4 @@ load_end() {
   rc=$?
   sed 's/^/# /' "$work/load.out"
   return $rc
-}
-
-# The longest time that a group was without a write, in ms.
-load_gap() {
-  sed -n 's/^gap_ms=\([0-9]*\).*/\1/p' "$work/load.out"
 }

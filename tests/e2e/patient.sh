@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/patient.sh - timeouts that only end hangs, and checks of output by pattern.
 #
-# Sourced after lib.sh. `ctl` and the `kvctl` in PATH wait a minute instead of 5 s, and so do
+# Sourced after lib.sh. The `kvctl` in PATH waits a minute instead of 5 s, as `ctl` does, and so do
 # the nodes. A check that expects a timeout passes its own --timeout, which takes precedence.
 # shellcheck disable=SC2154  # $work is from lib.sh
 
@@ -11,9 +11,6 @@ printf '#!/bin/sh\nexec "%s/kvctl" --timeout 60s "$@"\n' "$BIN" > "$work/.patien
 chmod +x "$work/.patient/kvctl"
 PATH=$work/.patient:$BIN:$PATH
 export KVD_ARGS="--request-deadline-ms 60000 --redis-deadline-ms 60000 --journal-bytes 8M --reserve-bytes 1M"
-
-ctl() { ctl_to "$(endpoints)" --timeout 60s "$@"; }
-ctl_at() { ctl_to "127.0.0.1:$(client_port "$1")" --timeout 60s "${@:2}"; }
 
 # fits STATUS PATTERN COMMAND...: its exit status and all that it prints fit these shell patterns.
 fits() {
