@@ -5,6 +5,9 @@
     fill.py many PORT             keys of one group, more than its log keeps
     fill.py all PORT              the rest; prints what clients must see afterwards
     fill.py more PORT             what kvd 0.2.0 added; prints read-only requests that a restored backup passes, too
+    fill.py options PORT          the same for the TTL options and Redis effects of kvd 0.3.0
+    fill.py reshard PORT          adds group 4; prints what clients must see afterwards
+    fill.py cancel PORT PID       cancels a job during a move, which waits while node 3 (PID) is paused
     fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
 
 What is printed has a line per request: what it shows, [method, params], and what the answer
@@ -25,6 +28,7 @@ import rpc  # noqa: E402
 
 HOUR, DAY = 3600 * 1000, 24 * 3600 * 1000
 TAGS = "{a}", "{b}", "{c}"  # One for each of three groups; begin() looks.
+MOVED = "{i}"  # The job moves it to group 4; reshard() checks that.
 
 
 def pause():
@@ -158,7 +162,8 @@ def everything(c):
         c.call("kv.put", t + "hour", "x", {"ttl_ms": HOUR})
         lines.append((f"a key for an hour has its time, {t}", ["kv.get", t + "hour"],
                       {"value": "x", "ttl_ms": ["above", HOUR // 2]}))
-    lines.append(("W is what was set", ["cluster.status"], {"groups": [{"w": 3}, {"w": 2}, {"w": 3}]}))
+    quorums = [{"w": 3 if group["id"] in (1, 3) else 2} for group in c.call("cluster.status")["groups"]]
+    lines.append(("W is what was set", ["cluster.status"], {"groups": quorums}))
     for t in TAGS:
         found = c.call("kv.range", t, t + "~", {"limit": 10000})
         lines.insert(0, (f"every key has its value and revision, {t}", ["kv.range", t, t + "~", {"limit": 10000}],
@@ -215,6 +220,122 @@ def more(c):
         print(json.dumps(line))
 
 
+def ttl_options(c):
+    """Writes the entries of feature levels 11 and 14, and yields the expected replies."""
+    t, year = MOVED, 365 * DAY
+    c.call("kv.put", t + "year", "x", {"long_ttl_ms": year})
+    c.call("kv.incr", t + "incr", 1, {"ttl_ms": DAY})
+    c.call("kv.cas", t + "incr", "1", "2", {"keep_ttl": True})
+    c.call("kv.txn", [["number", t + "incr", "<", 10]],
+           [["incr", t + "incr", 1, None, True], ["incr", t + "txn", 5, DAY], ["put", t + "txn", "kept", None, True]], [])
+    yield "a TTL of a year", ["kv.get", t + "year", {"long_ttl": True}], {"ttl_ms": ["above", year - DAY]}
+    for key, value in (("incr", "3"), ("txn", "kept")):
+        yield "a TTL was kept", ["kv.get", t + key], {"value": value, "ttl_ms": ["above", DAY - HOUR]}
+    # The second HSET changes the length of the first field, so its entry moves the others.
+    for command in (f"HSET {t}hash a x b {'y' * 200} c {'z' * 200}", f"HSET {t}hash a longer",
+                    f"PEXPIREAT {t}hash {c.stamp + year}", f"BF.MADD {t}r:bloom a b"):
+        c.call("redis", 0, *command.split())
+    for command, want in ((f"HMGET {t}hash a b c", ["longer", "y" * 200, "z" * 200]),
+                          (f"BF.MEXISTS {t}r:bloom a b other", [1, 1, 0])):
+        yield "a Redis key has moved", ["redis", 0, *command.split()], want
+
+
+def options(c):
+    for line in ttl_options(c):
+        print(json.dumps(line))
+
+
+def hot_key(c):
+    """Transactions contend for their second key, so that its group decides most of them."""
+    requests = [["kv.txn", [], [["incr", f"{{a}}cold/{i}", 1], ["incr", "{b}hot", 1]], [],
+                 c.idem(f"hot{i}", idem_ttl_ms=DAY)] for i in range(16)]
+    for method, *params in requests:
+        c.conn.conn.send(method, params)
+    for _ in requests:
+        assert c.conn.conn.receive()[2] is None
+    for request in requests:
+        yield "a transaction on a hot key comes again", request, {"repeated": True}
+    yield "each was applied once", ["kv.get", "{b}hot"], {"value": "16"}
+
+
+def nested_locks(c):
+    """Takes an outer and an inner lock twice. Returns the options for writes below each pair."""
+    pairs = []
+    for owner in ("first", "second"):
+        outer, inner = ([name, c.call("lock.acquire", name, {"owner": owner, "ttl_ms": 7 * DAY})["token"]]
+                        for name in (MOVED + "outer", "{b}inner"))
+        pairs.append({"fence": inner, "under": [outer]})
+        c.call("kv.put", MOVED + "fenced", owner, pairs[-1])
+        if owner == "first":
+            c.call("lock.release", *inner)
+            c.call("lock.release", *outer)
+    return pairs
+
+
+def replaced_holder(c):
+    """Sends a write of a semaphore's former holder, whose token is above the oldest one held."""
+    tokens = [c.call("sem.acquire", "{b}replaced", 2, {"owner": o, "ttl_ms": 7 * DAY})["token"] for o in "xy"]
+    c.call("sem.release", "{b}replaced", tokens[1])
+    request = ["kv.put", MOVED + "fenced", "late", {"fence": ["{b}replaced", tokens[1]]}]
+    assert old_data.ask(c.conn, request) == "FENCED"
+    yield "a semaphore's former holder is refused", request, "FENCED"
+
+
+def job_ends(c):
+    c.until(lambda a: not a.get("jobs"), "cluster.moves")
+
+
+def reshard(c):
+    t, tags = MOVED, (*TAGS, MOVED)
+    start = c.conn.call("kv.range", "watched/", "watched0", {"token": b""})[b"token"].hex()
+    for tag in tags:
+        c.call("kv.put", "watched/" + tag, "before the job")
+    lines = list(hot_key(c))
+    former, current = nested_locks(c)
+    for once in (c.session(1, 1), c.idem("moved", idem_ttl_ms=DAY)):
+        request = ["kv.incr", t + "once", 1, once]
+        answer = c.call(*request)
+        lines.append(("a write from before the job comes again", request,
+                      {"value": answer["value"], "rev": answer["rev"], "repeated": True}))
+
+    c.call("cluster.set_groups", "1-4", 3)
+    job_ends(c)
+    groups = [c.call("kv.get", tag)["at"][0] for tag in tags]
+    if sorted(groups) != [1, 2, 3, 4] or groups[-1] != 4:
+        raise SystemExit(f"the tags {tags} lie in groups {groups}")
+
+    c.call("kv.txn", [], [["put", "watched/" + tag, "after the job"] for tag in tags], [], c.idem("after"))
+    c.call("kv.del", "watched/" + t)
+    watch = ["watch", "watched/", start, 2 * len(tags) + 1]
+    expiry = ["redis", 0, "PEXPIRETIME", t + "hash"]
+    outer, token = current["under"][0]
+    lines += [
+        ("a watch resumes from before the job", watch, c.call(*watch)),
+        ("a key has its Unix expiry time", expiry, c.call(*expiry)),
+        ("each write was applied once", ["kv.get", t + "once"], {"value": "2"}),
+        *replaced_holder(c),
+        ("a former outer lock is refused", ["kv.put", t + "fenced", "late", {**current, "under": former["under"]}], "FENCED"),
+        ("the current one passes", ["kv.get", t + "fenced", {"fence": [outer, token]}], {"value": "second"}),
+        ("a lock that moved is held", ["lock.info", outer], {"holders": [{"token": token, "owner": "second"}]}),
+        ("it is released", ["lock.release", outer, token], {"released": True}),
+        ("its next token is higher", ["lock.acquire", outer, {"owner": "third"}], {"token": ["above", token]})]
+    for line in lines:
+        print(json.dumps(line))
+
+
+def cancel(c, pid):
+    """Group 5 is retired without having owned a slot."""
+    os.kill(int(pid), signal.SIGSTOP)
+    try:
+        c.call("cluster.set_groups", "1-5", 4)
+        c.until(lambda a: a["jobs"][0]["from"] != 0, "cluster.moves")
+        c.call("cluster.cancel_groups")
+    finally:
+        os.kill(int(pid), signal.SIGCONT)
+    job_ends(c)
+    print(json.dumps(["the map is resharded", ["cluster.map"], {"sharding": c.call("cluster.map")["sharding"]}]))
+
+
 def prepare(c, *pids):
     """Needs node 3 down and node 1 leading: groups 1 and 3 have W=3 and cannot commit.
 
@@ -251,5 +372,6 @@ def prepare(c, *pids):
 
 
 if __name__ == "__main__":
-    steps = {"begin": begin, "many": many, "all": everything, "more": more, "prepare": prepare}
+    steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options,
+             "reshard": reshard, "cancel": cancel, "prepare": prepare}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

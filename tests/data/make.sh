@@ -6,6 +6,7 @@
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
 # the one group that node 2 got as a snapshot. Node 1 writes its state at once, and keeps a
 # short log. From kvd 0.2.0 on the cluster uses TLS, and VERSION/backup.jsonl.gz is made, too.
+# From 0.3.0 on it is resharded.
 # Needs unshare(1) and faketime(1). Check the result with `make unit T=server/old_data`.
 # Env: PORT_BASE (22900).
 set -eu -o pipefail
@@ -15,7 +16,8 @@ set -eu -o pipefail
 # random boot id in a private mount namespace stops them for every later reader. The wall
 # clock is set back because a restore refuses users who were created in the future.
 [ -n "${IN_NAMESPACE:-}" ] ||
-  IN_NAMESPACE=1 exec unshare --map-root-user --mount faketime -m --exclude-monotonic 2020-01-01 "$0" "$@"
+  IN_NAMESPACE=1 exec unshare --map-root-user --mount sh -c \
+    'mount -t tmpfs tmpfs /dev/shm && exec faketime -m --exclude-monotonic 2020-01-01 "$@"' - "$0" "$@"
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 export BIN=$work/bin CLUSTER_DIR=$work/cluster NODES=3 NGROUPS=3 PORT_BASE=${PORT_BASE:-22900}
@@ -23,13 +25,19 @@ trap 'scripts/cluster.sh wipe > /dev/null; rm -rf "$work"' EXIT
 cat /proc/sys/kernel/random/uuid > "$work/boot_id"
 mount --bind "$work/boot_id" /proc/sys/kernel/random/boot_id
 mkdir "$BIN"
-ln -s "$(realpath "$1")" "$BIN/kvd"
+# Processes below faketime share a semaphore. A node gets its own, since it may hold the
+# semaphore when it is killed.
+printf '#!/bin/sh\nexec env -u FAKETIME_SHARED %q "$@"\n' "$(realpath "$1")" > "$BIN/kvd"
+chmod +x "$BIN/kvd"
 ln -s "$(realpath "$2")" "$BIN/kvctl"
 version=$("$BIN/kvd" --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+')
 
+# since VERSION: is the old kvd at least that new?
+since() { printf '%s\n' "$1" "$version" | sort -CV; }
+
 small="--quota-bytes 64M --reserve-bytes 256K --scrub-bytes-per-s 0"
 login=()
-if [ "$version" != 0.1.0 ]; then
+if since 0.2.0; then
   small="$small --journal-bytes 1M"
   export SECURE=1 LEAD=1
   login=(--context "$CLUSTER_DIR/tls/root")
@@ -42,6 +50,9 @@ fill() { /usr/bin/python3 -B tests/data/fill.py "$1" $((PORT_BASE + 10)) "${@:2}
 ctl() { "$BIN/kvctl" "${login[@]}" --endpoints "127.0.0.1:$((PORT_BASE + 10))" "$@"; }
 # metric NODE NAME: its values, one a group.
 metric() { curl -sf "http://127.0.0.1:$((PORT_BASE + 10 * $1 + 2))/metrics" | awk -v n="kvd_$2" 'index($1, n "{") == 1 { print $2 }'; }
+# each COMMAND...: the distinct lines of its output.
+each() { "$@" | sort -u; }
+leads_data_groups() { metric 1 group_is_leader | tail -n +2; }
 # until_is WANT COMMAND...: waits for it.
 until_is() {
   local want=$1 i
@@ -99,20 +110,30 @@ until_is "0 0 1 0" metric 2 group_snapshots_installed_total
 up "$later"
 
 files=(n1 n2 n3 keys.jsonl requests.jsonl)
-if [ "$version" != 0.1.0 ]; then
+# A job checkpoints group 0 on every node, so it comes before the users' entries.
+if since 0.3.0; then
+  fill options > "$work/reads.jsonl"
+  fill reshard > "$work/resharded.jsonl"
+  fill cancel "$(< "$CLUSTER_DIR/n3/pid")" >> "$work/resharded.jsonl"
+  ctl ring -o json > "$work/ring.json"
+  files+=(resharded.jsonl ring.json)
+  scripts/cluster.sh stop 1 # It seals its audit log.
+  NGROUPS=4 up "$soon"
+fi
+if since 0.2.0; then
   users_add > "$work/secrets"
   ctl user list -o json > "$work/users.json"
   queues_fill > /dev/null
-  fill more > "$work/reads.jsonl"
+  fill more >> "$work/reads.jsonl"
   files+=(secrets users.json reads.jsonl pending.jsonl)
-  until_is "1 1 1 1" metric 1 group_is_leader
+  until_is 1 each leads_data_groups
 fi
 
 fill all > "$work/requests.jsonl"
 began=$SECONDS # From here on the last keys have ten seconds.
 ctl export | grep -v '"ttl_ms"' > "$work/keys.jsonl"
 [ "$version" = 0.1.0 ] || ctl backup "$work/backup.jsonl" --fast
-until_is "0 0 0 0" metric 1 group_delta_bytes
+until_is 0 each metric 1 group_delta_bytes
 for i in 2 3; do
   until_is "$(metric 1 group_applied_index | xargs)" metric $i group_applied_index
 done

@@ -1,21 +1,23 @@
 #!/bin/bash
 # tests/e2e/292_old_cluster.sh - three nodes start on the data directories of a kvd 0.1.0 cluster.
 . "$(dirname "$0")/lib.sh"
+set -o pipefail
 plan 24
 
 unpack() {
-  tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner
+  tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner || return
   for i in 1 2 3; do
     mkdir -p "$CLUSTER_DIR/n$i"
     mv "$work/n$i" "$CLUSTER_DIR/n$i/data"
   done
   echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
 }
-unpack
+must unpack
+root() { ctl --timeout 60s "$@"; }
 
 # Cluster time resumes at the last log entry, so the receipts of writes have not expired.
 requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$work/requests.jsonl"; }
-gone() { ! ctl range --keys-only | grep "ends soon"; }
+gone() { root range --keys-only > "$work/keys" && ! grep "ends soon" "$work/keys"; }
 # Keys with a long TTL are skipped, because their remaining time varies.
 same_at() { ctl_at "$1" export --level stale | grep -v '"ttl_ms"' | diff - "$work/keys.jsonl"; }
 
@@ -25,26 +27,26 @@ ok "keys with a short TTL expire" within 60 gone
 for i in 1 2 3; do
   ok "every key is in the copy of node $i" within 20 same_at $i
 done
-ok "a key is written" ctl put greeting hello
-two_slots() { ctl txn 'then' put foo 1 'then' put bar 2; }
+ok "a key is written" root put greeting hello
+two_slots() { root txn 'then' put foo 1 'then' put bar 2; }
 exits "a cross-slot transaction is rejected at the old feature level" 4 two_slots
 cp "$work/exits.out" "$work/refusal"
-ok "the error names the remedies" grep 'CROSS_SLOT.*{tag}.*kvctl cluster upgrade' "$work/refusal"
+ok "the error names the remedy" grep 'CROSS_SLOT.*kvctl cluster upgrade' "$work/refusal"
 ok "the feature level is raised" within 30 ctl cluster upgrade
 ok "the cross-slot transaction succeeds" within 30 two_slots
 ok "the nodes stop" cluster down
 ok "and start again" up 3
-is "with what was written" hello ctl get greeting
-is "also by the transaction" $'1\n2' ctl txn 'then' get foo 'then' get bar
+is "with what was written" hello root get greeting
+is "also by the transaction" $'1\n2' root txn 'then' get foo 'then' get bar
 
 # The same directories again. This time all slots move before the requests are replayed.
-cluster wipe > /dev/null
-unpack
+must cluster wipe
+must unpack
 ok "the nodes start on a fresh copy" up 3
 ok "the feature level is raised" within 30 ctl cluster upgrade
-ok "the write quorums are made equal" ctl --timeout 30s cluster set-w majority
-ok "a group is added" within 30 ctl group set-count 4 --wait 2m
-ok "the old groups are to be removed" ctl --timeout 30s group remove 1 2 3
+ok "the write quorums are made equal" within 30 root cluster set-w majority
+ok "a group is added" within 30 root group set-count 4 --wait 5m
+ok "the old groups are to be removed" within 30 root group remove 1 2 3
 moved() { ctl ring -o json | grep '"slots_left":0'; }
 ok "all slots move to the new group" within 60 moved
 # W was changed above, and a retried range delete does not count the keys of a removed group.

@@ -1,15 +1,19 @@
 #!/bin/bash
 # tests/e2e/293_cluster_0.2.sh - the data directories and the backup of kvd 0.2.0 are read without loss.
 #
+#   293_cluster_0.2.sh [RELEASE]    the same for a later release
+#
 # tests/data/README.md describes the data. Each cluster gets new certificates.
 . "$(dirname "$0")/lib.sh"
-plan 37
+set -o pipefail
+release=${1:-0.2.0}
+if [ "$release" = 0.2.0 ]; then plan 37; else plan 39; fi
 
 data=$work/data
 mkdir "$data"
-tar xzf tests/data/0.2.0/three.tar.gz -C "$data" --no-same-owner
-gzip -dc tests/data/0.2.0/backup.jsonl.gz > "$data/backup.jsonl"
-export SECURE=1 NGROUPS=3
+must tar xzf "tests/data/$release/three.tar.gz" -C "$data" --no-same-owner
+gzip -dc "tests/data/$release/backup.jsonl.gz" > "$data/backup.jsonl"
+export SECURE=1
 
 root() { ctl --timeout 60s "$@"; }
 requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$data/$1.jsonl"; }
@@ -21,9 +25,9 @@ user() { login "$1" "$(sed -n "s/^$1 //p" "$data/secrets")" "${@:2}"; }
 # A restore assigns new revisions. A Bloom filter's value contains one; `reads` tests filters.
 without_revs() { sed 's/,"rev":[0-9]*//; s/r:bloom",.*/r:bloom"}/'; }
 # same_keys FILTER COMMAND...: the command's export, without keys that expire, is keys.jsonl.
-same_keys() { diff <("${@:2}" | grep -v '"ttl_ms"' | "$1") <("$1" < "$data/keys.jsonl"); }
+same_keys() { "${@:2}" | grep -v '"ttl_ms"' | "$1" | diff - <("$1" < "$data/keys.jsonl"); }
 without_pending() { grep -v '^{"key":"pending/'; }
-same_users() { diff <(root user list -o json | without_revs) <(without_revs < "$data/users.json"); }
+same_users() { root user list -o json | without_revs | diff - <(without_revs < "$data/users.json"); }
 queue_counts() { root queue list mail | sed 's/  oldest.*//'; }
 
 # Checks what both the data directories and the backup hold.
@@ -51,6 +55,13 @@ echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
 ok "three nodes start on the data directories" up 3
 ok "one prepared transaction commits and one aborts, each atomically" requests pending
 ok "keys, locks, fencing tokens and sessions are as they were" requests requests
+slot_counts() { grep -oE '"id":[0-9]+,"slots":[0-9]+'; }
+same_ring() { root ring -o json | slot_counts | diff - <(slot_counts < "$data/ring.json"); }
+if [ "$release" != 0.2.0 ]; then
+  # The requests go to node 1, whose log is too short to rebuild the watch history.
+  ok "moved keys, locks and receipts are there, and a watch resumes across the job" requests resharded
+  ok "each group has its slots" same_ring
+fi
 for i in 1 2 3; do
   ok "node $i has every key and revision" within 30 same_keys without_pending ctl_at $i export --level stale
 done

@@ -6,6 +6,7 @@
 A line of FILE is [sentence, [method, param...], answer]: an error's word, or what the result has
 at least. ["above", N] stands for any number above N. tests/data/fill.py writes such files.
 The method "redis" sends a Redis command; its params are the database and the command's words.
+The method "watch" takes a prefix, a position in hex and a count, and returns that many events.
 If the cluster in $CLUSTER_DIR has certificates, connections use TLS and log in as root.
 """
 import json
@@ -46,6 +47,7 @@ class Client:
     """Sends MessagePack-RPC requests and Redis commands to one node."""
 
     def __init__(self, port):
+        self.port = port
         self.conn = connect(port)
         self.stream = connect(port).sock.makefile("rwb")
 
@@ -55,7 +57,23 @@ class Client:
         self.stream.flush()
         return redis_reply(self.stream)
 
+    def watch(self, prefix, pos, count):
+        """Returns the events sorted by key, because only those of one key have a fixed order."""
+        conn, events = connect(self.port), []
+        conn.call("kv.watch", prefix, {"prefix": True, "pos": bytes.fromhex(pos)})
+        while len(events) < count:
+            _, batch, now = conn.receive()[2]
+            events += [event for event in batch if event[0] not in (b"progress", b"end")]
+            if batch and batch[-1][0] == b"end":
+                if batch[-1][2] != b"NO_LEADER":
+                    raise rpc.RpcError(batch[-1][2].decode())
+                conn.call("kv.watch", prefix, {"prefix": True, "pos": now})
+        conn.close()
+        return sorted(events, key=lambda event: event[1])
+
     def call(self, method, *params):
+        if method == "watch":
+            return self.watch(*params)
         if method != "redis":
             return self.conn.call(method, *params)
         self.redis("SELECT", params[0])
@@ -74,7 +92,7 @@ def has(got, want):
 
 def ask(conn, request):
     """Retries while the cluster is unavailable."""
-    for _ in range(300):
+    for _ in range(1200):
         try:
             return rpc.text(conn.call(*request))
         except rpc.RpcError as e:

@@ -1,8 +1,7 @@
 /* tests/server/test_old_data.c - tests/data/VERSION/three.tar.gz contains every kind of
  * row and log entry that the release writes.
  *
- * tests/e2e/292_old_cluster.sh and 293_cluster_0.2.sh check what clients read from
- * it. */
+ * The end-to-end scripts 292 to 294 check what clients read from it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,32 +12,67 @@
 
 #include "raft/record.h"
 #include "server/apply/command.h"
+#include "server/apply/effect.h"
+#include "server/apply/move_step.h"
 #include "server/apply/txn_message.h"
 #include "storage/lmdb_env.h"
 #include "tests/lib/store_dir.h"
 
 enum {
     NODES = 3,
-    GROUPS = 4,     /* With group 0. */
+    GROUPS_MAX = 8,
     KINDS_MAX = 64, /* Of rows, commands, entries. */
     READ_BYTES = 1024 * 1024,
-    IDS_MAX = 64,
+    IDS_MAX = 256,
 };
 
-/* Optional fields of a command, each of which is part of the format. */
-#define PARTS(X)                          \
-    X(session, c->session.session != 0)   \
-    X(idem, c->idem.key.len > 0)          \
-    X(fence, c->fence.lock.len > 0)       \
-    X(fence_oldest, c->fence.oldest != 0) \
-    X(if_rev, c->has_if_rev)              \
-    X(ttl, command_is(c->kind, COMMAND_TTL) && c->ttl_ms != 0)
+/* X(name, feature level, test of the command `c` and its `body`): optional fields, each
+ * of which is part of the format. */
+#define PARTS(X)                                                                      \
+    X(session, 1, c->session.session != 0)                                            \
+    X(idem, 1, c->idem.key.len > 0)                                                   \
+    X(fence, 1, c->fence.lock.len > 0)                                                \
+    X(fence_oldest, 1, c->fence.oldest != 0)                                          \
+    X(if_rev, 1, c->has_if_rev)                                                       \
+    X(ttl, 1, command_is(c->kind, COMMAND_TTL) && c->ttl_ms != 0)                     \
+    X(long_ttl, LEVEL_NUMBERS, c->ttl_ms > UINT32_MAX)                                \
+    X(outer_fence, LEVEL_NUMBERS, c->fence.outer.len > 0)                             \
+    X(number_compare, LEVEL_NUMBERS, body.number)                                     \
+    X(fence_not_held, LEVEL_RESHARD, c->fence.oldest == COMMAND_FENCE_NOT_HELD)       \
+    X(other_hash, LEVEL_RESHARD, c->kind == COMMAND_TXN_DECIDE && c->other_hash != 0) \
+    X(delegated, LEVEL_WAN,                                                           \
+      c->kind == COMMAND_TXN_PREPARE && (part_of(c->part).flags & PART_FIRST) != 0)   \
+    X(keep_ttl, LEVEL_API, c->keep_ttl)                                               \
+    X(txn_put_keep_ttl, LEVEL_API, body.put_keep_ttl)                                 \
+    X(txn_incr_ttl, LEVEL_API, body.incr_ttl)                                         \
+    X(txn_incr_keep_ttl, LEVEL_API, body.incr_keep_ttl)                               \
+    X(splice, LEVEL_API, body.splice)                                                 \
+    X(unix_time, LEVEL_API, body.unix_time)                                           \
+    X(events, LEVEL_API, body.events)                                                 \
+    X(moved_unix_time, LEVEL_API, body.moved_unix_time)
 
 enum command_part {
-#define PART_ENUM(name, test) PART_##name,
+#define PART_ENUM(name, since, test) PART_##name,
     PARTS(PART_ENUM)
 #undef PART_ENUM
     PARTS_COUNT,
+};
+
+/* X(name, feature level, test of the row `r`): forms of rows within their kind. */
+#define ROW_FORMS(X)                                                               \
+    X(move_state, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'm')    \
+    X(handoff, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'h')       \
+    X(group_wide_receipt, LEVEL_RESHARD,                                           \
+      r->kind == ROW_RECEIPT && move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP) \
+    X(moved_filter, LEVEL_RESHARD,                                                 \
+      r->kind == ROW_BLOOM && move_row_slot(r->kind, r->key) != MOVE_SLOT_NONE)    \
+    X(ttl_with_unix_time, LEVEL_API, r->kind == ROW_TTL && r->value.len == 8 + 2 + 8)
+
+enum row_form {
+#define FORM_ENUM(name, since, test) FORM_##name,
+    ROW_FORMS(FORM_ENUM)
+#undef FORM_ENUM
+    FORMS_COUNT,
 };
 
 /* Ids of cross-group transactions. */
@@ -49,8 +83,11 @@ struct ids {
 
 /* Counts of each kind, over all data directories. */
 struct found {
-    uint32_t level; /* The release's newest feature level. */
+    const char *version;
+    uint32_t level;  /* The release's newest feature level. */
+    group_id groups; /* With group 0. */
     uint32_t rows[KINDS_MAX];
+    uint32_t forms[FORMS_COUNT];
     uint32_t receipts[256]; /* By the type letter in their keys. */
     /* Entries that are not yet in the state, and that a start applies. */
     uint32_t entries[KINDS_MAX];
@@ -60,8 +97,8 @@ struct found {
     struct ids prepared; /* In a state: their PREPARE was committed and applied. */
     struct ids decided;  /* By a DECIDE entry or a decision row. */
     struct ids ended;    /* By an END entry. */
-    uint64_t log_entries[NODES];  /* In the journal or in LMDB. */
-    uint64_t lmdb_entries[NODES]; /* In LMDB before the store was opened. */
+    bool has_lmdb_entries[NODES];
+    bool has_journal_entries[NODES]; /* That LMDB lacks. */
 };
 
 static void ids_add(struct ids *ids, struct kv_bytes encoded_part)
@@ -83,24 +120,78 @@ static bool ids_contain(const struct ids *ids, const struct try_id *id)
     return false;
 }
 
+/* Fields inside the body of a command. */
+struct body {
+    bool number, put_keep_ttl, incr_ttl, incr_keep_ttl; /* Of a transaction. */
+    bool splice, unix_time, events;                     /* Of Redis commands. */
+    bool moved_unix_time;
+};
+
+static void txn_scan(struct body *b, struct kv_bytes txn)
+{
+    struct txn_reader reader;
+
+    txn_reader_init(&reader, txn);
+    for (uint32_t i = 0; i < reader.counts[RPC_TXN_COMPARES]; i++) {
+        struct rpc_txn_compare compare;
+
+        txn_next_compare(&reader, &compare);
+        b->number |= compare.what == RPC_TXN_NUMBER;
+    }
+    for (uint32_t i = 0; i < reader.counts[RPC_TXN_THEN]; i++) {
+        struct rpc_txn_op op;
+
+        txn_next_op(&reader, &op);
+        b->put_keep_ttl |= op.verb == RPC_TXN_PUT && op.keep_ttl;
+        b->incr_ttl |= op.verb == RPC_TXN_INCR && !op.keep_ttl && op.ttl_ms != 0;
+        b->incr_keep_ttl |= op.verb == RPC_TXN_INCR && op.keep_ttl;
+    }
+}
+
+static struct body body_scan(const struct command *c)
+{
+    struct body b = {0};
+    struct kv_bytes rest = c->effects;
+    struct effect effect;
+    struct move_step step;
+    struct move_row row;
+
+    if (c->kind == COMMAND_KV_TXN) {
+        txn_scan(&b, c->txn);
+    }
+    while (effect_next(&rest, &effect)) {
+        b.splice |= effect.verb == EFFECT_SPLICE;
+        b.unix_time |= effect.unix_ms != 0;
+    }
+    b.events = rest.len > 0;
+    if (c->kind == COMMAND_MOVE_IMPORT) {
+        assert_true(move_step_decode(c->step, &step));
+        while (move_row_next(&step.data, &row)) {
+            b.moved_unix_time |= row.unix_ms != 0;
+        }
+    }
+    return b;
+}
+
 static void command_count(struct found *f, struct kv_bytes payload)
 {
     struct command decoded;
     const struct command *c = &decoded;
+    struct body body;
 
     assert_int_equal(command_decode(payload, &decoded), 0);
+    body = body_scan(c);
     f->commands[c->kind]++;
     if (c->kind == COMMAND_TXN_DECIDE || c->kind == COMMAND_TXN_END) {
         ids_add(c->kind == COMMAND_TXN_END ? &f->ended : &f->decided, c->part);
     }
-#define PART_COUNT(name, test) f->parts[PART_##name] += (test);
+#define PART_COUNT(name, since, test) f->parts[PART_##name] += (test);
     PARTS(PART_COUNT)
 #undef PART_COUNT
 }
 
-/* Returns the length of the group's log. */
-static uint64_t log_count(struct found *f, struct store *s, group_id group,
-                          raft_index applied)
+static struct log_state log_count(struct found *f, struct store *s, group_id group,
+                                  raft_index applied)
 {
     struct log_state log;
     struct arena arena;
@@ -128,7 +219,7 @@ static uint64_t log_count(struct found *f, struct store *s, group_id group,
         next += count;
     }
     arena_close(&arena);
-    return log.last.pos.index - log.base.pos.index;
+    return log;
 }
 
 static void rows_count(struct found *f, struct store *s, group_id group)
@@ -145,6 +236,13 @@ static void rows_count(struct found *f, struct store *s, group_id group)
                                              &count),
                          0);
         f->rows[kind] += count;
+        for (uint32_t i = 0; i < count; i++) {
+            const struct row *r = &rows[i];
+
+#define FORM_COUNT(name, since, test) f->forms[FORM_##name] += (test);
+            ROW_FORMS(FORM_COUNT)
+#undef FORM_COUNT
+        }
         for (uint32_t i = 0; kind == ROW_RECEIPT && i < count; i++) {
             f->receipts[rows[i].key.data[2]]++; /* server/apply/apply_receipt.h */
         }
@@ -157,14 +255,16 @@ static void rows_count(struct found *f, struct store *s, group_id group)
     arena_close(&arena);
 }
 
-/* Counts the log entries in LMDB without the store, which may move entries at open. */
-static uint64_t lmdb_entries_count(const char *data_dir)
+/* Finds each group's last log entry in LMDB without the store, which may move entries
+ * at open. storage/log_rows.h has the key. */
+static void lmdb_last_find(const char *data_dir, raft_index out_last[GROUPS_MAX])
 {
     char path[3 * STORE_DIR_BYTES];
     MDB_env *env;
     MDB_txn *txn;
     MDB_dbi dbi;
-    MDB_stat stat;
+    MDB_cursor *cursor;
+    MDB_val key, value;
 
     snprintf(path, sizeof path, "%s/log", data_dir);
     assert_int_equal(mdb_env_create(&env), 0);
@@ -172,55 +272,72 @@ static uint64_t lmdb_entries_count(const char *data_dir)
     assert_int_equal(mdb_env_open(env, path, MDB_RDONLY | MDB_NOLOCK, 0), 0);
     assert_int_equal(mdb_txn_begin(env, NULL, MDB_RDONLY, &txn), 0);
     assert_int_equal(mdb_dbi_open(txn, "entries", 0, &dbi), 0);
-    assert_int_equal(mdb_stat(txn, dbi, &stat), 0);
+    assert_int_equal(mdb_cursor_open(txn, dbi, &cursor), 0);
+    while (mdb_cursor_get(cursor, &key, &value, MDB_NEXT) == 0) {
+        const uint8_t *bytes = key.mv_data;
+
+        if (kv_get_u32be(bytes) < GROUPS_MAX) { /* Other keys are not entries. */
+            out_last[kv_get_u32be(bytes)] = kv_get_u64be(bytes + 4);
+        }
+    }
+    mdb_cursor_close(cursor);
     mdb_txn_abort(txn);
     mdb_env_close(env);
-    return stat.ms_entries;
 }
 
-static void dirs_read(struct found *f, const char *version)
+static void dirs_read(struct found *f)
 {
     char dir[STORE_DIR_BYTES], text[2 * STORE_DIR_BYTES];
 
     store_dir_make(dir);
-    snprintf(text, sizeof text, "tar xzf tests/data/%s/three.tar.gz -C %s", version,
+    snprintf(text, sizeof text, "tar xzf tests/data/%s/three.tar.gz -C %s", f->version,
              dir);
     assert_int_equal(system(text), 0);
     for (int node = 1; node <= NODES; node++) {
+        /* Unlike store_dir_open(), this has room for the id of a retired group. */
+        const struct store_options options = {.dir = text,
+                                              .map_bytes = 64 * 1024 * 1024,
+                                              .journal_bytes = 1024 * 1024,
+                                              .reserve_bytes = 64 * 1024,
+                                              .step_bytes = 16 * 1024,
+                                              .groups_max = GROUPS_MAX,
+                                              .incarnation_seed = 1};
+        raft_index lmdb_last[GROUPS_MAX] = {0};
+        char error[400];
         struct store *s;
 
         snprintf(text, sizeof text, "%s/n%d", dir, node);
         if (f->level > LEVEL_FIRST) { /* kvd 0.1.0 has no log in LMDB. */
-            f->lmdb_entries[node - 1] = lmdb_entries_count(text);
+            lmdb_last_find(text, lmdb_last);
         }
-        assert_int_equal(store_dir_open(text, &s), 0);
-        for (group_id group = 0; group < GROUPS; group++) {
+        assert_int_equal(store_dir_open_as(&options, &s, error, sizeof error), 0);
+        for (group_id group = 0; group < f->groups; group++) {
             struct state_meta meta;
+            struct log_state log;
 
             assert_int_equal(s->ops->state_load(s, group, &meta), 0);
             rows_count(f, s, group);
-            f->log_entries[node - 1] += log_count(f, s, group, meta.applied.pos.index);
+            log = log_count(f, s, group, meta.applied.pos.index);
+            f->has_lmdb_entries[node - 1] |= lmdb_last[group] > log.base.pos.index;
+            f->has_journal_entries[node - 1] |=
+                log.last.pos.index > KV_MAX(lmdb_last[group], log.base.pos.index);
         }
         s->ops->close(s);
     }
     store_dir_remove(dir);
 }
 
-static int read_0_1_0(void **state)
+static struct found releases[] = {
+    {.version = "0.1.0", .level = LEVEL_FIRST, .groups = 4},
+    {.version = "0.2.0", .level = LEVEL_CROSS, .groups = 4},
+    {.version = "0.3.0", .level = LEVEL_API, .groups = 5},
+};
+static struct found *release; /* Of the running group of tests. */
+
+static int release_read(void **state)
 {
-    static struct found found = {.level = LEVEL_FIRST};
-
-    dirs_read(&found, "0.1.0");
-    *state = &found;
-    return 0;
-}
-
-static int read_0_2_0(void **state)
-{
-    static struct found found = {.level = LEVEL_CROSS};
-
-    dirs_read(&found, "0.2.0");
-    *state = &found;
+    dirs_read(release);
+    *state = release;
     return 0;
 }
 
@@ -247,12 +364,16 @@ static void each_kind_of_command_is_still_to_be_applied(void **state)
 {
     const struct found *f = *state;
     const struct want wants[] = {
-/* Only a rescue writes REFOUND. */
-#define WANT(name, number, since, keys, flags) \
-    {#name, (since) <= f->level && name != COMMAND_RESCUE ? f->commands[number] : 1},
+/* Only a rescue writes RESCUE and MOVE_ADOPT. */
+#define WANT(name, number, since, keys, flags)                                   \
+    {#name,                                                                      \
+     (since) <= f->level && name != COMMAND_RESCUE && name != COMMAND_MOVE_ADOPT \
+         ? f->commands[number]                                                   \
+         : 1},
         COMMAND_KINDS(WANT)
 #undef WANT
-#define WANT(name, test) {#name, f->parts[PART_##name]},
+#define WANT(name, since, test) \
+    {#name, (since) <= f->level ? f->parts[PART_##name] : 1},
             PARTS(WANT)
 #undef WANT
     };
@@ -287,6 +408,10 @@ static void each_kind_of_row_is_in_a_state(void **state)
         {"ROW_TTL", f->rows[ROW_TTL]},
         {"ROW_DUE", f->rows[ROW_DUE]},
         {"log that goes on from a snapshot or a checkpoint", f->snapshots},
+#define WANT(name, since, test) \
+    {#name, (since) <= f->level ? f->forms[FORM_##name] : 1},
+        ROW_FORMS(WANT)
+#undef WANT
     };
 
     check(wants, KV_ARRAY_COUNT(wants));
@@ -308,22 +433,26 @@ static void rows_added_by_0_2_0_are_in_a_state(void **state)
 static void one_prepared_transaction_is_undecided_and_one_decided(void **state)
 {
     const struct found *f = *state;
-    uint32_t decided = 0;
+    uint32_t open = 0, decided = 0;
 
-    assert_int_equal(f->prepared.count, 2);
     for (uint32_t i = 0; i < f->prepared.count; i++) {
-        assert_false(ids_contain(&f->ended, &f->prepared.all[i]));
-        decided += ids_contain(&f->decided, &f->prepared.all[i]);
+        /* An earlier checkpoint may hold a part that ends later in the log. */
+        if (!ids_contain(&f->ended, &f->prepared.all[i])) {
+            open++;
+            decided += ids_contain(&f->decided, &f->prepared.all[i]);
+        }
     }
+    assert_int_equal(open, 2);
     assert_int_equal(decided, 1);
 }
 
-static void each_log_has_entries_in_lmdb_and_in_the_journal(void **state)
+static void long_logs_have_entries_in_lmdb_and_in_the_journal(void **state)
 {
     const struct found *f = *state;
 
-    for (int i = 0; i < NODES; i++) {
-        assert_in_range(f->lmdb_entries[i], 1, f->log_entries[i] - 1);
+    for (int i = 1; i < NODES; i++) { /* Node 1's short log is all in its journal. */
+        assert_true(f->has_lmdb_entries[i]);
+        assert_true(f->has_journal_entries[i]);
     }
 }
 
@@ -334,20 +463,27 @@ int main(int argc, char **argv)
         cmocka_unit_test(so_is_each_type_of_entry),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
     };
-    const struct CMUnitTest tests_0_2_0[] = {
+    const struct CMUnitTest tests_since_0_2_0[] = {
         cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
         cmocka_unit_test(so_is_each_type_of_entry),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
         cmocka_unit_test(rows_added_by_0_2_0_are_in_a_state),
         cmocka_unit_test(one_prepared_transaction_is_undecided_and_one_decided),
-        cmocka_unit_test(each_log_has_entries_in_lmdb_and_in_the_journal),
+        cmocka_unit_test(long_logs_have_entries_in_lmdb_and_in_the_journal),
     };
+    int failed = 0;
 
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    return cmocka_run_group_tests_name("server/old_data 0.1.0", tests, read_0_1_0,
-                                       NULL) +
-           cmocka_run_group_tests_name("server/old_data 0.2.0", tests_0_2_0, read_0_2_0,
-                                       NULL);
+    for (release = releases; release < releases + KV_ARRAY_COUNT(releases); release++) {
+        char name[64];
+
+        snprintf(name, sizeof name, "server/old_data %s", release->version);
+        failed += release->level == LEVEL_FIRST
+                      ? cmocka_run_group_tests_name(name, tests, release_read, NULL)
+                      : cmocka_run_group_tests_name(name, tests_since_0_2_0,
+                                                    release_read, NULL);
+    }
+    return failed;
 }
