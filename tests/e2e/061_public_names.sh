@@ -1,15 +1,16 @@
 #!/bin/bash
 # tests/e2e/061_public_names.sh - every name in tests/data/public_names.txt still exists.
 . "$(dirname "$0")/lib.sh"
-plan 13
+set -o pipefail
+plan 16
 
-# missing KIND COMMAND...: prints the released names of KIND that COMMAND does not print.
-missing() {
-  local kind=$1
-  shift
-  sed -n "s/^$kind //p" tests/data/public_names.txt | tr ' ' '\n' > "$work/names"
-  [ -s "$work/names" ] || echo "no names of the kind $kind"
-  "$@" | grep -oE '[[:alnum:]_./-]+' | grep -vxFf - "$work/names"
+# has_all KIND COMMAND...: COMMAND succeeds and prints each released name of KIND. It may
+# read the names from $work/names.
+has_all() {
+  sed -n "s/^$1 //p" tests/data/public_names.txt | tr ' ' '\n' | grep . > "$work/names" &&
+    "${@:2}" | grep -oE '[[:alnum:]_./-]+' > "$work/found" || return
+  grep -vxFf "$work/found" "$work/names" | sed 's/^/missing: /'
+  [ "${PIPESTATUS[0]}" -eq 1 ]
 }
 
 # Seven parameters are too many for every method, so no request is carried out.
@@ -18,7 +19,7 @@ methods() {
 import sys, rpc
 for method in open(sys.argv[2]).read().split():
     try:
-        rpc.Conn(int(sys.argv[1])).call(method, *[None] * 7)
+        rpc.Conn(int(sys.argv[1]), timeout=60).call(method, *[None] * 7)
     except rpc.RpcError as error:
         if "unknown method" not in str(error):
             print(method)
@@ -31,16 +32,27 @@ import socket, sys
 for name in open(sys.argv[2], "rb").read().split():
     with socket.create_connection(("127.0.0.1", int(sys.argv[1])), timeout=60) as conn:
         conn.sendall(name + b"\r\n")
-        if b"unknown command" not in conn.makefile("rb").readline():
+        reply = conn.makefile("rb").readline()
+        if reply and b"unknown command" not in reply:
             print(name.decode())
 END
 }
 
-# Prints the functions of kv.h that libkv.so does not export.
-unexported() {
+# Does libkv.so export each function of kv.h?
+all_exported() {
   sed -nE 's/^(KV_API|KV_INLINE|static inline) [^(]*\b(kv_[a-z_]+)\(.*/\2/p' client/kv.h > "$work/functions"
-  grep -qx kv_get "$work/functions" || echo "no functions found"
-  nm -D --defined-only "$BIN/libkv.so" | grep -oE '\bkv_[a-z_]+' | grep -vxFf - "$work/functions" || true
+  grep -qx kv_get "$work/functions" &&
+    nm -D --defined-only "$BIN/libkv.so" | grep -oE '\bkv_[a-z_]+' > "$work/exported" &&
+    ! grep -vxFf "$work/exported" "$work/functions"
+}
+
+# Prints STRUCT/BYTES for each struct.
+sizes() {
+  {
+    printf '%s\n' '#include <stdio.h>' '#include "client/kv.h"' 'int main(void) {'
+    sed -E 's|(.*)/.*|printf("\1/%zu\\n", sizeof(struct \1));|' "$work/names"
+    echo '}'
+  } | cc -I. -x c - -o "$work/sizes" && "$work/sizes"
 }
 
 # Calls inline functions through dlsym().
@@ -61,48 +73,65 @@ END
   cc -I. "$work/by_name.c" -o "$work/by_name" -ldl && "$work/by_name" "$BIN/libkv.so"
 }
 
+# A name is COMMAND, or COMMAND/WORD for a word in the command's usage line.
 commands() {
-  local name
+  local name usage
   while read -r name; do
-    "$BIN/kvctl" help "$name" > /dev/null 2>&1 && echo "$name"
+    usage=$("$BIN/kvctl" help "${name%/*}" | grep '^usage: ') || continue
+    ! grep -qE "[ |[]${name#*/}([] |]|$)" <<< "$usage" || echo "$name"
   done < "$work/names"
 }
 
 options() {
   local option
-  "$BIN/kvctl" completion bash
+  "$BIN/kvctl" completion bash || return
   for option in --help --version; do
-    "$BIN/kvctl" "$option" > /dev/null && echo "$option"
+    "$BIN/kvctl" "$option" > /dev/null || return
+    echo "$option"
   done
 }
 
+# routes PORT: a name is METHOD/PATH. An unknown path gets status 404, and a wrong method 405.
 routes() {
-  local path
-  while read -r path; do
-    curl -sS -o /dev/null -w '%{http_code}' -H 'Accept: text/html' "http://127.0.0.1:$(http_port 1)$path" |
-      grep -qx '200\|400' && echo "$path"
+  local name how
+  while read -r name; do
+    case ${name%%/*} in
+      HEAD) how=(--head) ;;
+      POST) how=(-H 'Content-Type: application/json' --data '[') ;;
+      *) how=(-X "${name%%/*}") ;;
+    esac
+    case $(curl -sS -o /dev/null -w '%{http_code}' -H 'Accept: text/html' "${how[@]}" "http://127.0.0.1:$1/${name#*/}") in
+      000 | 404 | 405 | 501) ;;
+      *) echo "$name" ;;
+    esac
   done < "$work/names"
 }
 
-# tests/server/test_metrics.c compares this list with the metrics that a node reports.
-metrics() { sed 's/^/kvd_/' tests/server/metrics.txt; }
-targets() { make -qpRr help 2> /dev/null | sed -n 's/^\([a-z0-9-]*\):.*/\1/p'; }
+# 366_docs.sh compares this page with the metrics that the nodes of a secured cluster report.
+metrics() { cut -d '|' -f 2 docs/metrics.md; }
+# With -q, make exits with status 1 because the target is out of date.
+targets() { { make -qpRr help 2> /dev/null || [ $? -eq 1 ]; } | sed -n 's/^\([a-z0-9-]*\):.*/\1/p'; }
 
-ok "a node starts" up 1
-is "kv.h declares its names" "" missing header cc -E -dD -P client/kv.h
-is "libkv.so exports its symbols" "" missing symbol nm -D --defined-only "$BIN/libkv.so"
-is "libkv.so exports every function of kv.h" "" unexported
-if ldd "$BIN/libkv.so" | grep -q 'lib.san'; then
+NGROUPS=1 must up 1
+must ctl --timeout 60s put KEY value
+ok "kv.h declares its names" has_all header cc -E -dD -P client/kv.h
+ok "its structs have their sizes" has_all size sizes
+ok "libkv.so exports its symbols" has_all symbol nm -D --defined-only "$BIN/libkv.so"
+ok "libkv.so exports every function of kv.h" all_exported
+if [[ $(ldd "$BIN/libkv.so") == *lib?san* ]]; then
   skip "inline functions can be loaded by name" "a sanitizer's runtime cannot be loaded late"
 else
   ok "inline functions can be loaded by name" by_name
 fi
-is "the node knows the methods" "" missing method methods
-is "the node knows the Redis commands" "" missing redis redis_commands
-is "kvctl has its commands" "" missing command commands
-is "kvctl has its options" "" missing option options
-is "kvd has its settings" "" missing setting "$BIN/kvd" --help
-is "kvd has its metrics" "" missing metric metrics
-is "the HTTP port serves its paths" "" missing route routes
-is "make has its targets" "" missing target targets
+ok "the node knows the methods" has_all method methods
+ok "the node knows the Redis commands" has_all redis redis_commands
+ok "kvctl has its commands" has_all command commands
+ok "kvctl has its subcommands" has_all subcommand commands
+ok "kvctl has its options" has_all option options
+ok "kvd has its settings" has_all setting "$BIN/kvd" --help
+ok "kvd has its modes" has_all mode "$BIN/kvd" --help
+ok "kvd has its metrics" has_all metric metrics
+ok "the HTTP port serves its routes" has_all route routes "$(http_port 1)"
+ok "the client port serves its routes" has_all api routes "$(client_port 1)"
+ok "make has its targets" has_all target targets
 done_testing
