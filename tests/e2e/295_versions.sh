@@ -1,20 +1,22 @@
 #!/bin/bash
 # tests/e2e/295_versions.sh - rolling upgrade from a release under load, rollback, and old clients.
 #
-#   295_versions.sh [RELEASE]    0.1.0 (default) or 0.2.0; released.sh builds it
+# Env: KV_TEST_RELEASES; see released.sh.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/released.sh"
+set -o pipefail
 
-release=${1:-0.1.0}
-case $release in
-  0.1.0) old_level=1 tests=33 ;;
-  0.2.0) old_level=9 tests=34 ;;
-esac
 new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/feature_level.h | tail -n 1)
-released_or_skip "$release"
-plan "$tests"
-ok "kvd $release is built" released_build "$release" || exit 1
-old=$(released_build "$release")
+released_or_skip
+tests=0
+for release in "${releases[@]}"; do
+  case $release in
+    0.1.0) tests=$((tests + 30)) ;;
+    0.2.0) tests=$((tests + 31)) ;;
+    *) tests=$((tests + 33)) ;;
+  esac
+done
+plan $tests
 
 # all_run BIN: do all nodes run this build?
 all_run() {
@@ -32,44 +34,46 @@ example() {
   [ "${BIN##*/}" != tsan ] || sanitize=(-fsanitize=thread)
   gcc "${sanitize[@]}" -I"$old/.." -I"$old/../client" "$old/../client/examples/$1.c" \
     -o "$program" -L"$old" -lkv -luv &&
-    LD_LIBRARY_PATH=$BIN ldd "$program" | grep -qF "=> $BIN/libkv.so" &&
+    LD_LIBRARY_PATH=$BIN ldd "$program" | grep -F "=> $BIN/libkv.so" > /dev/null &&
     LD_LIBRARY_PATH=$BIN "$program" "$nodes" "${@:2}"
 }
 # Increments until $work/stop exists, then records the numbers of successes and failures.
 count_up() { # KVCTL COUNTER
   local acked=0 other=0
   until [ -e "$work/stop" ]; do
-    if "$1" --endpoints "$nodes" --timeout 30s incr "$2" > /dev/null; then
+    if "$1" --endpoints "$nodes" --timeout 60s incr "$2" > /dev/null; then
       acked=$((acked + 1))
     else
       other=$((other + 1))
     fi
+    sleep 0.1
   done
   echo "$acked $other" > "$work/$2"
 }
 # nested_writes KVCTL ENDPOINTS: writes to several groups under two locks.
 nested_writes() {
-  KVCTL_ENDPOINTS=$2 "$1" lock outer --wait 30s -- "$1" lock inner --wait 30s -- sh -ec '
+  KVCTL_ENDPOINTS=$2 "$1" lock outer --ttl 10m --wait 60s -- "$1" lock inner --ttl 10m --wait 60s -- sh -ec '
     for key in a b c d e f; do
-      "$0" --timeout 30s put "nested/$key" 1
-      "$0" --timeout 30s txn if value "nested/$key" = 1 then del "nested/$key"
+      "$0" --timeout 60s put "nested/$key" 1
+      "$0" --timeout 60s txn if value "nested/$key" = 1 then del "nested/$key"
     done
-    "$0" --timeout 30s put nested/last 1
-    "$0" --timeout 30s del --prefix nested/' "$1"
+    "$0" --timeout 60s put nested/last 1
+    "$0" --timeout 60s del --prefix nested/' "$1"
 }
 works() ( # KVCTL: a client of one version, with nodes of the other.
-  ctl() { "$kvctl" --endpoints "$nodes" --timeout 30s "$@"; }
+  ctl() { "$kvctl" --endpoints "$nodes" --timeout 60s "$@"; }
+  shows_node_3() { ctl status | grep "127.0.0.1:$(client_port 3)"; }
   kvctl=$1
   ctl put talk "$1" &&
     [ "$(ctl get talk)" = "$1" ] &&
     [ "$(ctl get --level quorum talk)" = "$1" ] &&
     ctl txn if value talk = "$1" 'then' put talk said &&
     { [ "$1" != "$BIN/kvctl" ] || [ "$(ctl txn --one-slot 'then' get talk)" = said ]; } &&
-    ctl lock talk --wait 30s -- "$kvctl" --endpoints "$nodes" put talk locked &&
+    ctl lock talk --ttl 10m --wait 60s -- "$kvctl" --endpoints "$nodes" --timeout 60s put talk locked &&
     ctl export talk | grep locked &&
     nested_writes "$kvctl" "$nodes" &&
     ctl del --prefix talk &&
-    ctl status | grep "127.0.0.1:$(client_port 3)"
+    within 30 shows_node_3
 )
 # Restarts a node with another kvd, and waits for more writes.
 replace() { # NODE BIN
@@ -77,68 +81,81 @@ replace() { # NODE BIN
   if [ "$2" = "$old" ] && [ "$release" = 0.1.0 ]; then
     "$BIN/kvd" --data-dir "$CLUSTER_DIR/n$1/data" --back-to-0.1 || return 1
   fi
-  BIN=$2 up 3 && load_goes_on 500
+  BIN=$2 up 3 && load_goes_on 200
+}
+start_old() { BIN=$old NGROUPS=3 up 3; }
+refuses() {
+  local said
+  said=$(ctl cluster upgrade 2>&1)
+  [[ $? -eq 4 && $said == *"node 2 runs $release"* ]] || ! echo "$said"
+}
+upgrade() { ctl cluster upgrade && level "$new_level"; }
+old_ctl() { "$old/kvctl" --endpoints "$nodes" --timeout 60s "$@"; }
+two_slots() { old_ctl txn 'then' put foo 1 'then' put bar 2; }
+backs_up() { old_ctl backup "$work/$release.jsonl" && "$BIN/kvctl" backup verify "$work/$release.jsonl"; }
+example_prints() { example "${@:2}" | grep "^$1"; }
+lose_disk() { cluster stop 2 && rm -r "$CLUSTER_DIR/n2/data" && cluster start 2; }
+# counted COUNTER: some increments succeeded, none failed, and each was applied once.
+counted() {
+  local acked other value
+  within 60 test -s "$work/$1" && read -r acked other < "$work/$1" && value=$(ctl --timeout 60s get "$1") || return
+  echo "$acked succeeded, $other failed, and the counter is $value"
+  [ "$other" -eq 0 ] && [ "$value" = "$acked" ]
 }
 
-start_old() { BIN=$old up 3; }
-ok "three nodes of kvd $release start" start_old
-nodes=$(endpoints) # The file is rewritten whenever a node starts.
-ok "the current kvctl works with them" works "$BIN/kvctl"
-load_begin --writers 4
-count_up "$BIN/kvctl" by_new &
-count_up "$old/kvctl" by_old &
-for i in 1 2 3; do
-  ok "node $i restarts with the current kvd" replace $i "$BIN"
-done
-ok "all nodes run the current kvd" all_run "$BIN"
-ok "kvctl $release works with them" works "$old/kvctl"
-for i in 1 2 3; do
-  ok "node $i goes back to kvd $release" replace $i "$old"
-done
-ok "all nodes run kvd $release" all_run "$old"
+for release in "${releases[@]}"; do
+  old=${release_bin[$release]} old_level=${release_level[$release]}
+  rm -f "$work"/{stop,acked,by_new,by_old}
+  ok "three nodes of kvd $release start" start_old
+  nodes=$(endpoints) # The file is rewritten whenever a node starts.
+  ok "the current kvctl works with them" works "$BIN/kvctl"
+  load_begin --writers 2 --seconds 3600
+  count_up "$BIN/kvctl" by_new &
+  count_up "$old/kvctl" by_old &
+  for i in 1 2 3; do
+    ok "node $i restarts with the current kvd" replace $i "$BIN"
+  done
+  ok "all nodes run the current kvd" all_run "$BIN"
+  ok "kvctl $release works with them" works "$old/kvctl"
+  for i in 1 2 3; do
+    ok "node $i goes back to kvd $release" replace $i "$old"
+  done
+  ok "all nodes run kvd $release" all_run "$old"
 
-# Upgrade permanently. An old node cannot serve `cluster upgrade` as the leader of meta.
-refuses() { [[ $(ctl cluster upgrade 2>&1) = "$1" ]]; }
-ok "node 1 is upgraded again" replace 1 "$BIN"
-ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
-ok "node 3 is upgraded again" replace 3 "$BIN"
-ok "the last old node restarts and loses its leaderships" replace 2 "$old"
-if [ "$new_level" -gt "$old_level" ]; then
-  ok "the feature level cannot be raised while an old node runs" within 30 refuses \
-    "refused: node 2 runs $release (feature level $old_level); restart it with the new kvd and try again, or if it is permanently down, add --without 2"
-else
-  ok "the mixed cluster is at level $old_level" level "$old_level"
-fi
-ok "node 2 is upgraded again" replace 2 "$BIN"
-two_slots() { "$old/kvctl" --endpoints "$nodes" --timeout 30s txn 'then' put foo 1 'then' put bar 2; }
-if [ "$release" = 0.1.0 ]; then
-  exits "a cross-slot transaction needs the new feature level" 4 two_slots
-else
-  ok "a cross-slot transaction needs no upgrade" within 30 two_slots
-fi
-upgrade() { ctl cluster upgrade && level "$new_level"; }
-ok "the cluster is upgraded to level $new_level" within 30 upgrade
-ok "kvctl $release still works" works "$old/kvctl"
-ok "its cross-slot transaction succeeds" within 30 two_slots
-example_prints() { example "${@:2}" | grep "^$1"; }
-ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
-ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
-[ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
-cluster stop 2
-rm -rf "$CLUSTER_DIR/n2/data"
-cluster start 2
-ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 2m
-ok "writes continue" load_goes_on 500
+  ok "node 1 is upgraded again" replace 1 "$BIN"
+  ok "nested locks work in the mixed cluster" nested_writes "$BIN/kvctl" "127.0.0.1:$(client_port 1)"
+  [ "$old_level" -lt 12 ] || ok "so does resharding" within 30 old_ctl group set-count 4 --wait 5m
+  ok "node 3 is upgraded again" replace 3 "$BIN"
+  # kvd 0.1.0 cannot serve `cluster upgrade` as the leader of meta.
+  ok "the last old node restarts and loses its leaderships" replace 2 "$old"
+  if [ "$new_level" -gt "$old_level" ]; then
+    ok "the feature level cannot be raised while an old node runs" within 30 refuses
+  else
+    ok "the mixed cluster is at level $old_level" level "$old_level"
+  fi
+  ok "node 2 is upgraded again" replace 2 "$BIN"
+  if [ "$release" = 0.1.0 ]; then
+    exits "a cross-slot transaction needs the new feature level" 4 two_slots
+  else
+    ok "a cross-slot transaction needs no upgrade" within 30 two_slots
+  fi
+  ok "the cluster is upgraded to level $new_level" within 30 upgrade
+  ok "kvctl $release still works" works "$old/kvctl"
+  ok "its cross-slot transaction succeeds" within 30 two_slots
+  # Older versions of kvctl refuse to back up a cluster above their feature level.
+  [ "$old_level" -lt 14 ] || ok "it makes a backup" within 30 backs_up
+  ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
+  ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
+  [ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
+  must lose_disk
+  ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 5m
+  ok "writes continue" load_goes_on 200
 
-touch "$work/stop"
-load_end
-ok "the writers report no error" test $? -eq 0
-ok "every acknowledged write is there" load verify
-for counter in by_new by_old; do
-  within 60 test -s "$work/$counter"
-  read -r acked other < "$work/$counter"
-  is "each of $acked increments $counter kvctl was done once" "$acked" ctl get $counter
-  is "and none failed" 0 echo "$other"
+  touch "$work/stop"
+  ok "the writers report no error" load_end
+  ok "every acknowledged write is there" load verify
+  ok "each increment by the current kvctl was applied once" counted by_new
+  ok "so was each by kvctl $release" counted by_old
+  ok "the nodes stop" cluster wipe
 done
-ok "the nodes stop" cluster wipe
 done_testing

@@ -1,32 +1,43 @@
 #!/bin/bash
 # tests/e2e/released.sh - builds released versions of kvd from the git history.
 #
+#   released.sh list                prints the versions, oldest first
 #   released.sh build RELEASE...    builds each release and prints its bin directory
 #
-# RELEASE is a version or its commit: 0.1.0 (14880c8) or 0.2.0 (62f777f). Its sources go
-# to $BUILD/VERSION; kvd, kvctl, libkv.a and libkv.so go to $BUILD/VERSION/build, compiled
-# with -O0. A finished build is reused, and concurrent callers wait for each other.
+# RELEASE is a version or its commit. Its sources go to $BUILD/VERSION; kvd, kvctl, libkv.a
+# and libkv.so go to $BUILD/VERSION/build, compiled with -O0. A finished build is reused,
+# and concurrent callers wait for each other.
 # Exit status: 0 built, 1 failed, 2 wrong usage, 77 git history or packages are missing.
 #
-# Test scripts source this file after lib.sh:
-#
-#   released_or_skip 62f777f        # before `plan`
-#   old=$(released_build 62f777f) || exit 1
+# Test scripts source this file after lib.sh, and call released_or_skip before `plan`.
+# KV_TEST_RELEASES names the releases that they test; the default is the latest.
 
-# released_find RELEASE: prints "VERSION COMMIT".
+# Prints "VERSION COMMIT FEATURE_LEVEL" for each release, oldest first.
+released_table() {
+  cat << 'END'
+0.1.0 14880c8a9f338167dd069d316c82ccf57ac652b6 1
+0.2.0 62f777f3cf09235c7b06dbdba6c7a93e725a0d96 9
+0.3.0 52c0f7606976f00becb9c5d52d157a16dc14d730 14
+END
+}
+
+released_list() {
+  released_table | cut -d ' ' -f 1
+}
+
+# released_find RELEASE: prints its row of the table.
 released_find() {
-  case $1 in
-    0.1.0 | 14880c8*) echo 0.1.0 14880c8a9f338167dd069d316c82ccf57ac652b6 ;;
-    0.2.0 | 62f777f*) echo 0.2.0 62f777f3cf09235c7b06dbdba6c7a93e725a0d96 ;;
-    *) echo "released.sh: $1 is not a release; use 0.1.0 or 0.2.0" >&2 && return 2 ;;
-  esac
+  released_table | awk -v name="$1" '$1 == name || length(name) >= 7 && index($2, name) == 1 { print; found = 1 }
+    END { exit !found }' && return
+  echo "released.sh: $1 is not a release; use one of: $(released_list | xargs)" >&2
+  return 2
 }
 
 # released_build RELEASE: prints the absolute path of the release's bin directory.
 # Returns the exit statuses listed above, with the reason on standard error.
 released_build() (
   found=$(released_find "$1") || exit
-  read -r version commit <<< "$found"
+  read -r version commit _ <<< "$found"
   dir=$(realpath -m "${BUILD:-build}/$version")
   mkdir -p "$dir" && exec 9> "$dir/lock" && flock 9 || exit 1
   if [ ! -e "$dir/built" ]; then
@@ -49,7 +60,7 @@ released_build() (
 # yet and cannot be built here.
 released_missing() {
   local version commit
-  read -r version commit < <(released_find "$1") || return 1
+  read -r version commit _ < <(released_find "$1") || return 1
   if [ -e "${BUILD:-build}/$version/built" ]; then
     return 1
   elif ! git cat-file -e "$commit^{commit}" 2> /dev/null; then
@@ -61,23 +72,38 @@ released_missing() {
   fi
 }
 
-# released_or_skip RELEASE: ends the calling script as skipped if released_missing.
+# Sets `releases` to the versions that KV_TEST_RELEASES names, oldest first, and the maps
+# `release_bin` and `release_level` by version. Builds the releases if necessary, and ends
+# the calling script as skipped if one is released_missing.
+# shellcheck disable=SC2034  # The caller uses the variables.
 released_or_skip() {
-  local reason
-  reason=$(released_missing "$1") || return 0
-  plan 1
-  skip "tests with release $1" "$reason"
-  exit 0
+  local name row version level reason
+  declare -gA release_bin=() release_level=()
+  for name in ${KV_TEST_RELEASES:-$(released_list | tail -n 1)}; do
+    row=$(released_find "$name") || exit
+    read -r version _ level <<< "$row"
+    if reason=$(released_missing "$version"); then
+      plan 1
+      skip "tests with release $version" "$reason"
+      exit 0
+    fi
+    release_bin[$version]=$(released_build "$version") || exit
+    release_level[$version]=$level
+  done
+  mapfile -t releases < <(printf '%s\n' "${!release_bin[@]}" | sort -V)
 }
 
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -u
   cd "$(dirname "$0")/../.." || exit 1
-  if [ $# -lt 2 ] || [ "$1" != build ]; then
-    echo "usage: released.sh build 0.1.0|14880c8|0.2.0|62f777f ..." >&2
+  if [ "$*" = list ]; then
+    released_list
+  elif [ $# -ge 2 ] && [ "$1" = build ]; then
+    for release in "${@:2}"; do
+      released_build "$release" || exit
+    done
+  else
+    echo "usage: released.sh list | released.sh build RELEASE..." >&2
     exit 2
   fi
-  for release in "${@:2}"; do
-    released_build "$release" || exit
-  done
 fi
