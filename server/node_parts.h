@@ -12,10 +12,6 @@
 #include "server/node.h"
 #include "common/util/timers.h"
 
-#ifndef KV_VERSION_STRING
-#define KV_VERSION_STRING "0.3.0"
-#endif
-
 enum {
     NODE_HAND_OVER_MS = 50, /* How often a stopping node tries to hand over. */
     NODE_EXPIRE_MS = 20,    /* How often deadlines inside groups are looked at. */
