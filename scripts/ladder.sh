@@ -209,12 +209,12 @@ done
 if [ "$tier" = long ]; then
   export SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
   [[ $SEED =~ ^[1-9][0-9]{0,9}$ ]] || { echo "SEED=$SEED is not a positive number of up to ten digits" >&2 && exit 2; }
-  export KV_TEST_SEED=$SEED
+  export KV_TEST_SEED=$SEED KV_SEED=$SEED
   echo "SEED=$SEED"
   releases=$(tests/e2e/released.sh list | paste -sd ' ')
   scripts/deps.sh ci old tools || exit 2
 else
-  unset SEED KV_TEST_SEED KV_TEST_LONG KV_TEST_RELEASES
+  unset SEED KV_SEED KV_TEST_SEED KV_TEST_LONG KV_TEST_RELEASES
   [ "$tier" != test ] || scripts/deps.sh test || exit 2
 fi
 trap 'exit 143' TERM INT HUP

@@ -2,7 +2,7 @@
 # tests/e2e/355_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan 46
+plan $((${KV_TEST_LONG:-0} == 1 ? 46 : 42))
 
 # prints STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 prints() {
@@ -114,9 +114,8 @@ run_clients "$python" -B "$e2e/check.py" link "$BIN" "$work/link"
 # ---- nodes of kvd 0.1.0 ----
 
 . "$e2e/released.sh"
-if [ "${KV_TEST_LONG:-}" != 1 ]; then
-  skip_all 4 "kvd 0.1.0 is queried" "only with KV_TEST_LONG=1"
-elif ! why=$(released_missing 0.1.0); then
+[ "${KV_TEST_LONG:-}" = 1 ] || done_testing
+if ! why=$(released_missing 0.1.0); then
   old=$(released_build 0.1.0) || exit 1
   BIN=$old NGROUPS=2 must up 3
   ok "old nodes are up but report no diagnostics" within 60 prints 0 "-  nodes 1 2 3: up, but *" ctl check

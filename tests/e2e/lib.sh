@@ -342,7 +342,7 @@ load() {
 # load_begin FLAGS...: writers in the background, until load_end.
 load_begin() {
   touch "$work/acked"
-  "$BIN/kvload" write --endpoints "$(endpoints)" --acked "$work/acked" --seconds 200 "$@" \
+  "$BIN/kvload" write --endpoints "$(endpoints)" --acked "$work/acked" --seconds 3600 "$@" \
     > "$work/load.out" 2> "$work/load.err" &
   writers=$!
 }

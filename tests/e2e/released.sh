@@ -2,6 +2,7 @@
 # tests/e2e/released.sh - builds released versions of kvd from the git history.
 #
 #   released.sh list                prints the versions, oldest first
+#   released.sh commit              prints the commit of the latest release
 #   released.sh build RELEASE...    builds each release and prints its bin directory
 #
 # RELEASE is a version or its commit. Its sources go to $BUILD/VERSION; kvd, kvctl, libkv.a
@@ -98,12 +99,14 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   cd "$(dirname "$0")/../.." || exit 1
   if [ "$*" = list ]; then
     released_list
+  elif [ "$*" = commit ]; then
+    released_table | tail -n 1 | cut -d ' ' -f 2
   elif [ $# -ge 2 ] && [ "$1" = build ]; then
     for release in "${@:2}"; do
       released_build "$release" || exit
     done
   else
-    echo "usage: released.sh list | released.sh build RELEASE..." >&2
+    echo "usage: released.sh list | commit | build RELEASE..." >&2
     exit 2
   fi
 fi
