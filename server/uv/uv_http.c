@@ -710,9 +710,8 @@ static bool on_connection(struct uv_listener *l, int fd)
     buf_init(&c->flying, OUT_BYTES_MAX);
     buf_init(&c->held, UV_TLS_PLAIN_BYTES);
     llhttp_init(&c->parser, HTTP_REQUEST, &h->settings);
-#if LLHTTP_VERSION_MAJOR >= 9 /* It needs both for a bare LF, which 8 accepts. */
+#if LLHTTP_VERSION_MAJOR >= 9 /* Version 8 accepts a bare LF by default. */
     llhttp_set_lenient_optional_cr_before_lf(&c->parser, 1);
-    llhttp_set_lenient_optional_lf_after_cr(&c->parser, 1);
 #endif
     c->parser.data = c;
     if (uv_tcp_init(&h->e->loop, &c->tcp) != 0) {

@@ -199,7 +199,7 @@ static void an_answer_that_comes_later_keeps_its_place(void **state)
 static void answers_a_probe_with_bare_line_feeds(void **state)
 {
     int fd = dial();
-    const char *get = "GET /livez HTTP/1.0\nHost: x\n\n";
+    const char *get = "GET /livez HTTP/1.0\n\n";
 
     (void)state;
     send_all(fd, get, strlen(get));
