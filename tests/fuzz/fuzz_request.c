@@ -124,7 +124,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     KV_ASSERT(rc == 0);
     rc = rpc_request_decode(&decoder, kv_bytes(data, used), &q, &error);
     if (rc == 0) {
-        (void)rpc_options_refuse(&q.options, 1u << RPC_LINEARIZABLE, &error);
+        rc = rpc_options_refuse(&q.options, 1u << RPC_LINEARIZABLE, &error);
+        KV_ASSERT(rc == 0 || error.code == rc);
         round_trip(&q);
     } else {
         KV_ASSERT(error.code == rc && error.len > 0 && error.len <= KV_ERROR_TEXT_MAX);
