@@ -157,7 +157,7 @@ stage() {
     { passed += $2; failed += $3; skipped += $4; which = which " " $6 }
     END { print passed + 0, failed + 0, skipped + 0, which }' "$counts")
   rm "$counts"
-  if [ $status -ne 0 ] && [ "$failed" -eq 0 ]; then
+  if [ "$status" -ne 0 ] && [ "$failed" -eq 0 ]; then
     failed=1 which="make $*: exit status $status"
   fi
   record "${current_part:+$current_part/}$name" "$passed" "$failed" "$skipped" $((SECONDS - start)) "$budget" "$which"
