@@ -11,8 +11,6 @@
 
 enum {
     SHORT_TIMER_MS = 20, /* libkv's timers below this are not deadlines. */
-    /* libkv's longer timers never fire, so that a stalled server fails no test. */
-    DEADLINE_MS_MIN = 900,
     NEVER_MS = RUN_SECONDS_MAX * 1000,
 };
 
@@ -104,7 +102,7 @@ static uint64_t real_timeout_ms(const uv_timer_t *timer, uint64_t ms)
     enum fake_timers mode = fake_clock.timers;
 
     if (mode == TIMERS_REAL) {
-        return timer->data != NULL && ms >= DEADLINE_MS_MIN ? NEVER_MS : ms;
+        return ms;
     }
     if (timer->data != NULL) {
         return ms < SHORT_TIMER_MS ? ms : NEVER_MS;
