@@ -561,8 +561,6 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
 
     buf_init(&bytes, TEXT_BYTES);
     if (strcmp(line, "jobs") == 0) {
-        assert_true(readlink("/proc/self/exe", text, sizeof text - 1) > 0);
-        assert_int_equal(setenv("SELF", text, 1), 0);
         runner->has_jobs = true;
     } else if (strcmp(line, "watches") == 0) {
         runner->shows_watches = true;
@@ -816,9 +814,12 @@ static void run_text(struct runner *runner)
 static void run_file(void **state)
 {
     struct runner *runner = kv_mem_zalloc(sizeof *runner);
+    char own[PATH_MAX] = "";
     void *box = NULL;
     bool matches;
 
+    assert_true(readlink("/proc/self/exe", own, sizeof own - 1) > 0);
+    assert_int_equal(setenv("SELF", own, 1), 0);
     assert_non_null(runner);
     golden_open(&runner->file, *state);
     assert_int_equal(box_setup(&box), 0);
@@ -900,6 +901,10 @@ int main(int argc, char **argv)
 {
     if (argc > 1 && strcmp(argv[1], "kvctl") == 0) {
         return kvctl_main(argc - 1, argv + 1);
+    }
+    if (argc > 2 && strcmp(argv[1], "sleep") == 0) {
+        uv_sleep((unsigned)strtoul(argv[2], NULL, 10));
+        return 0;
     }
     if (argc > 2 && strcmp(argv[1], "--file") == 0) {
         const struct CMUnitTest tests[] = {

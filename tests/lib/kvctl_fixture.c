@@ -3,6 +3,15 @@
 
 #include <sys/resource.h>
 
+#include "tests/lib/kvctl_fixture_clock.h"
+
+enum {
+    /* The kernel may deliver a packet late, so one observation skips no more. */
+    STEP_MS = 100,
+    SIGNAL_STEP_MS = 5,     /* Between repeated signals. */
+    SIGNAL_REQUESTS = 1000, /* After so many more, a busy kvctl is signaled too. */
+};
+
 size_t slurp(const char *path, char *out)
 {
     FILE *file = fopen(path, "re");
@@ -70,21 +79,30 @@ static void streams_set(const struct box *box, const char *terminal,
     }
 }
 
-/* Waits for the child and returns its status as run() does. Sends box->signal once the
- * server has received `before` + signal_after requests. */
+/* Drives the clock until the child exits, and returns its status as run() does. Sends
+ * box->signal once the server has received `before` + signal_after requests and kvctl
+ * has handled the replies. */
 static int run_wait(const struct box *box, pid_t pid, uint32_t before)
 {
+    uint32_t wanted = before + box->signal_after;
     int status = -1;
-    bool is_sent = box->signal == 0;
+    bool is_sent = false;
 
-    while (waitpid(pid, &status, is_sent && !box->signals_again ? 0 : WNOHANG) != pid) {
-        if (fake_server_requests(box->server, box->signal_at) >=
-            before + box->signal_after) {
+    while (waitpid(pid, &status, WNOHANG) != pid) {
+        enum run_state state = run_clock_observe(pid);
+        uint32_t requests = fake_server_requests(box->server, box->signal_at);
+        bool signals = box->signal != 0 && (!is_sent || box->signals_again) &&
+                       requests >= wanted + (state == RUN_BUSY ? SIGNAL_REQUESTS : 0);
+
+        if (state == RUN_IDLE && (is_sent || !signals)) {
+            run_clock_advance(signals ? SIGNAL_STEP_MS : STEP_MS);
+        }
+        if (signals) {
             (void)kill(pid, box->signal);
             is_sent = true;
         }
-        (void)usleep(5000);
     }
+    run_clock_end();
     return WIFSIGNALED(status) ? -WTERMSIG(status) : WEXITSTATUS(status);
 }
 
@@ -131,12 +149,41 @@ void streams_restore(const int saved[3])
     }
 }
 
+static void *clock_drive(void *is_done)
+{
+    while (!*(_Atomic bool *)is_done) {
+        if (run_clock_observe(getpid()) == RUN_IDLE) {
+            run_clock_advance(STEP_MS);
+        }
+    }
+    return NULL;
+}
+
+/* Runs kvctl on the virtual clock, unless the test controls time with fake_clock. */
+static int run_clocked(int argc, char **argv)
+{
+    _Atomic bool is_done = false;
+    pthread_t driver;
+    int status;
+
+    if (fake_clock.is_frozen || fake_clock.timers != TIMERS_REAL) {
+        return ctl_run(argc, argv);
+    }
+    run_clock_begin();
+    assert_int_equal(pthread_create(&driver, NULL, clock_drive, &is_done), 0);
+    status = ctl_run(argc, argv);
+    is_done = true;
+    (void)pthread_join(driver, NULL);
+    run_clock_end();
+    return status;
+}
+
 static int run_here(const struct box *box, int argc, char **argv)
 {
     int saved[3], status;
 
     streams_redirect(box->stdin_path != NULL ? box->stdin_path : "in", saved);
-    status = ctl_run(argc, argv);
+    status = run_clocked(argc, argv);
     streams_restore(saved);
     return status;
 }
@@ -192,6 +239,7 @@ int run(struct box *box, const char *words)
         pipe_end = ends[1];
         (void)posix_spawn_file_actions_adddup2(&actions, pipe_end, 1);
     }
+    run_clock_begin();
     files_limit(box->file_bytes_max);
     assert_int_equal(posix_spawn(&pid, own, &actions, NULL, argv, environ), 0);
     files_limit(0);

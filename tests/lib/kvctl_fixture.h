@@ -127,9 +127,10 @@ enum fake_timers {
     TIMERS_WAIT, /* Wait in real time and advance the clock. */
 };
 
-/* With all fields zero, time is real. Then, if KV_TEST_AHEAD is set at startup, the
- * monotonic clock is ahead by 1 ms per byte of the file "ahead", so that a command run
- * by kvctl can advance it. Timers ignore that offset. */
+/* With all fields zero, time is virtual during run() (kvctl_fixture_clock.h) and real
+ * otherwise. Then, if KV_TEST_AHEAD is set at startup, the monotonic clock is ahead by
+ * 1 ms per byte of the file "ahead", so that a command run by kvctl can make it jump.
+ * Timers ignore that offset. */
 struct fake_clock {
     _Atomic uint64_t elapsed_ms; /* Add to this to advance time. */
     _Atomic uint64_t date_ms;    /* Wall clock at elapsed_ms 0; 0: use the real one. */

@@ -6,8 +6,10 @@
 #include <limits.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 
 #include "client/client.h"
+#include "tests/lib/kvctl_fixture_clock.h"
 
 enum {
     SHORT_TIMER_MS = 20, /* libkv's timers below this are not deadlines. */
@@ -41,6 +43,12 @@ int clock_gettime(clockid_t clock_id, struct timespec *tp)
 {
     uint64_t ms = fake_clock.date_ms + fake_clock.elapsed_ms;
 
+    if (clock_id == CLOCK_MONOTONIC || clock_id == CLOCK_MONOTONIC_COARSE) {
+        uint64_t ns = run_clock_ns();
+
+        *tp = (struct timespec){(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+        return 0;
+    }
     if (clock_id != CLOCK_REALTIME || fake_clock.date_ms == 0) {
         return (int)syscall(SYS_clock_gettime, clock_id, tp);
     }
@@ -63,7 +71,6 @@ time_t fake_time(time_t *out)
 
 uint64_t uv_hrtime(void)
 {
-    struct timespec now;
     struct stat st;
     uint64_t ms;
 
@@ -72,8 +79,7 @@ uint64_t uv_hrtime(void)
         return (FROZEN_BEGIN_MS + ms) * 1000000;
     }
     ms = may_be_ahead && stat("ahead", &st) == 0 ? (uint64_t)st.st_size : 0;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec + ms * 1000000;
+    return run_clock_ns() + ms * 1000000;
 }
 
 uint64_t uv_now(const uv_loop_t *loop)
@@ -86,14 +92,42 @@ uint64_t uv_now(const uv_loop_t *loop)
 
 void uv_sleep(unsigned msec)
 {
-    void (*real)(unsigned);
-
-    next_symbol("uv_sleep", &real);
     if (fake_clock.timers == TIMERS_REAL) {
-        real(msec);
+        (void)run_clock_poll(-1, NULL, 0, (int)msec, NULL);
     } else {
         fake_clock.elapsed_ms += msec;
     }
+}
+
+int epoll_pwait(int epfd, struct epoll_event *events, int maxevents, int timeout,
+                const sigset_t *ss)
+{
+    return run_clock_poll(epfd, events, maxevents, timeout, ss);
+}
+
+int epoll_wait(int epfd, struct epoll_event *events, int maxevents, int timeout)
+{
+    return run_clock_poll(epfd, events, maxevents, timeout, NULL);
+}
+
+int fake_poll(struct pollfd *fds, nfds_t count, int timeout_ms) __asm__("poll");
+int fake_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
+{
+    return run_clock_poll_fds(fds, count, timeout_ms);
+}
+
+/* kvctl sets only relative timers that expire once. */
+int timerfd_settime(int ufd, int flags, const struct itimerspec *utmr,
+                    struct itimerspec *otmr)
+{
+    static const struct itimerspec disarmed;
+
+    if (run_clock_is_virtual()) {
+        run_clock_arm(ufd, (uint64_t)utmr->it_value.tv_sec * 1000000000 +
+                               (uint64_t)utmr->it_value.tv_nsec);
+        utmr = &disarmed;
+    }
+    return (int)syscall(SYS_timerfd_settime, ufd, flags, utmr, otmr);
 }
 
 /* Returns how long a timer waits in real time. Only libkv's timers have `data`. */
