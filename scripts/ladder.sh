@@ -197,7 +197,8 @@ tier=${1:-} only=${*:2} listing='' current_part='' outer=${LADDER_OUTER:-}
 table=${outer:-$BUILD/ladder.tsv}
 unset LADDER_OUTER
 case $tier/$only in
-  check/ | ci/* | long/*) export WERROR=${WERROR:-1} ;;
+  check/) export WERROR=${WERROR:-1} ;;
+  ci/* | long/*) export WERROR=${WERROR:-1} DEBUG_INFO=${DEBUG_INFO:--g1} ;;
   test/) export WERROR=${WERROR:-0} ;;
   *) echo "usage: ladder.sh check | test | ci [STAGE...] | long [PART...]" >&2 && exit 2 ;;
 esac

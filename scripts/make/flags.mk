@@ -20,7 +20,9 @@ WERROR_DEFAULT := $(if $(filter release,$(MODE)),0,1)
 STRICT := $(if $(filter 1,$(or $(WERROR),$(WERROR_DEFAULT))),-Werror)
 CHECKED := -DKV_DEBUG_CHECKS=1 -fno-omit-frame-pointer
 FAILPOINTS := -DKV_FAILPOINTS=1
-CFLAGS_release := -O2 -g -D_FORTIFY_SOURCE=2 -fstack-protector-strong
+# CI sets -g1, which gives the same machine code in less time.
+DEBUG_INFO ?= -g
+CFLAGS_release := -O2 $(DEBUG_INFO) -D_FORTIFY_SOURCE=2 -fstack-protector-strong
 # Backtraces need only line tables (-g1), which compile faster. For gdb, add CFLAGS='-O0 -g'.
 CFLAGS_debug   := -O1 -g1 $(CHECKED) $(FAILPOINTS)
 CFLAGS_asan    := -O1 -g1 $(CHECKED) $(FAILPOINTS) -fsanitize=address,undefined -fno-sanitize-recover=all

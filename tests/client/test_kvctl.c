@@ -9,10 +9,12 @@ static int run_frozen(struct box *box, const char *words)
 {
     int status;
 
-    box->runs_here = fake_clock.is_frozen = true;
+    box->runs_here = true;
+    fake_clock.is_frozen = true;
     fake_clock.timers = TIMERS_HOLD;
     status = run(box, words);
-    box->runs_here = fake_clock.is_frozen = false;
+    box->runs_here = false;
+    fake_clock.is_frozen = false;
     fake_clock.timers = TIMERS_REAL;
     return status;
 }

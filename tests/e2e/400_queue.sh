@@ -180,7 +180,8 @@ unread() { awk -v ports="$(printf ':%04X|' "$(client_port 1)" "$(client_port 2)"
 ok "a worker sends a job's completion to paused nodes" within 30 unread
 { kill -9 $worker && wait $worker; } 2> /dev/null
 nodes | xargs kill -CONT
-must kvctl del --prefix '{kill}w/'
+# No lease is left, and the status is 1, if a node has applied the completion.
+must fits '[01]' '*' kvctl del --prefix '{kill}w/'
 must run kvctl queue work kill --drain -- "$work/job.sh"
 ok "the worker is killed, and every job is still done once" once 5
 

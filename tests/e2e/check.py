@@ -71,7 +71,7 @@ def balanced(bin_dir, cluster):
 
 
 def link(bin_dir, directory):
-    cluster = Cluster(f"{bin_dir}/kvd", directory)
+    cluster = Cluster(f"{bin_dir}/kvd", directory, int(os.environ["PORT_BASE"]) + 80)
 
     def ctl(nodes, *words):
         ends = ",".join(f"{back(i)}:{cluster.client[i]}" for i in nodes)

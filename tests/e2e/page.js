@@ -3,6 +3,7 @@
 //   page.js BROWSER DIRECTORY URL ZONE SECRET KEY PLACE [KEY PLACE ...]
 //
 // It kills nodes 3, 2 and 1, and starts 1 again. Pictures go to $PICTURES, if that is set.
+/* global document, getComputedStyle -- for the functions that run in the browser */
 'use strict';
 const assert = require('assert');
 const {execFileSync} = require('child_process');
