@@ -9,7 +9,6 @@
 #include "common/base/err.h"
 #include "server/times.h"
 #include "tests/lib/node_net.h"
-#include "tests/lib/fault_sample.h"
 
 enum {
     HOUR_MS = 3600 * 1000,
@@ -222,7 +221,7 @@ static void a_stamp_of_any_node_serves_for_each_group(void **state)
             assert_int_equal(stamped_put(net, 1 + i % 3, key), 0);
         }
         put_for(net, 1, "one group has keys that end", HOUR_MS);
-        net_run_ms(net, fault_sample_count(HOUR_MS / 4));
+        net_run_ms(net, HOUR_MS / 4);
         away_ms(net, DAY_MS, round == 0);
     }
     net_free(net);
