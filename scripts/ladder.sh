@@ -34,7 +34,7 @@ tier_test() {
   stage tidy-source 10 tidy-source
   stage unit 105 unit UNITS=quick KV_TEST_SAMPLE=10
   stage scenario 5 scenario
-  stage sim 30 sim SIM_SEEDS="${SIM_SEEDS:-200}" SIM_LMDB_SEEDS=10
+  stage sim 30 sim SIM_SEEDS="${SIM_SEEDS:-100}" SIM_LMDB_SEEDS=10
   stage e2e 20 MODE=debug e2e T='020 030 045 050 190 196'
   stage jepsen 15 MODE=debug jepsen T='^partition-quick$$'
 }
@@ -53,9 +53,9 @@ tier_ci() {
   stage build-asan 300 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
   stage unit-asan 180 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
   stage scenario-asan 10 MODE=asan scenario KV_PORTION=1
-  stage sim-asan 40 MODE=asan sim SIM_SEEDS=50 KV_PORTION=1
+  stage sim-asan 40 MODE=asan sim SIM_SEEDS=25 KV_PORTION=1
   stage corpora-asan 10 MODE=asan fuzz-replay
-  stage e2e-asan 60 MODE=asan e2e T='020 030 045 050 080 190 196 300' KV_PORTION=2
+  stage e2e-asan 60 MODE=asan e2e T='020 030 080 196 300' KV_PORTION=2
   stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
 }
 

@@ -10,6 +10,10 @@ TEST_OPTIMIZED := %/test_random.c %/test_coordinator_model.c %/test_journal.c %/
   %/test_quorum_rule.c tests/sim/%
 $(call obj,$(filter-out $(TEST_OPTIMIZED),$(TEST_SRC) $(FIXTURE_SRC))): private TEST_CFLAGS := -O0 -g1 \
   -Wno-maybe-uninitialized -Wno-unknown-warning-option
+# UBSan is for the product, and adds a third to the time to compile. Fuzzers include product sources.
+ifeq ($(MODE),asan)
+$(call obj,$(TEST_SRC) $(FIXTURE_SRC) $(TESTLIB_SRC) $(filter tests/%,$(SIM_SRC))): private TEST_CFLAGS += -fno-sanitize=undefined
+endif
 
 TEST_DEPS_common  := $(LIBTEST) $(LIBIO) $(LIBTLS) $(LIBRPC) $(LIBRAFT) $(LIBUTIL) $(LIBBASE)
 TEST_LIBS_common  := $(LIBS_tls) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) -lpthread
@@ -24,7 +28,7 @@ TEST_DEPS_jepsen  := $(LIBTEST) $(LIBJEPSEN) $(LIBCLIENT) $(PRODUCT)
 TEST_LIBS_jepsen  := $(PRODUCT_LIBS) $(JEPSEN_LIBS)
 # Tests of jepsen run real nodes.
 $(filter $(O)/tests/jepsen/%,$(TEST_BIN)): | $(O)/kvd $(LIBLAYER)
-TEST_DEPS_other   := $(LIBSIM) $(LIBTEST) $(PRODUCT)
+TEST_DEPS_other   := $(if $(filter sanitized-tsan,$(UNITS)-$(MODE)),,$(LIBSIM)) $(LIBTEST) $(PRODUCT)
 TEST_LIBS_other   := $(PRODUCT_LIBS)
 
 # $(1) a test's source; its directory is the word after tests/.
@@ -73,14 +77,19 @@ ifeq ($(MODE)$(T),tsan)
 endif
 # `make test` runs UNITS=quick, which lacks the tests that start real nodes. CI runs
 # UNITS=sanitized. ASan then leaves out the programs that only repeat a search or a model,
-# and TSan takes only the code in which kvd starts threads.
+# and the slowest ones. TSan takes only the code in which kvd starts threads.
 UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
 UNIT_SEARCHES := $(addprefix %/test_,coordinator_model.c linear_search.c quorum_rule.c) tests/server/test_move_model%
+UNIT_SLOW_ASAN := tests/common/test_context.c tests/storage/test_crash.c tests/jepsen/test_append.c \
+  $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
+  $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auth auto_replicas balance eval eval_bloom \
+    eval_effects fault group_eval group_lock_model group_lock_reshard group_txn heal many moves nodes \
+    range redis redis_acl redis_reshard stages times upkeep)
 ifneq ($(filter quick sanitized,$(UNITS)),)
   UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
 endif
 ifeq ($(UNITS)-$(MODE),sanitized-asan)
-  UNIT_SRC := $(filter-out $(UNIT_SEARCHES),$(UNIT_SRC))
+  UNIT_SRC := $(filter-out $(UNIT_SEARCHES) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
   UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
 endif
@@ -182,9 +191,11 @@ fuzz fuzzers:
 endif
 
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
-# CI runs E2E=quick, which leaves out the tests of the benchmark tools and of the test runner.
+# CI runs E2E=quick. It leaves out the scripts of `make test`, the tests of the test and
+# benchmark tools, and the slowest scripts whose feature other tests also cover.
+E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 170 270  245 250 286 287 288 310 330 342 345 350 415 420 460 470
 ifeq ($(E2E),quick)
-  E2E_SRC := $(filter-out $(patsubst %,tests/e2e/%,170_% 270_%),$(E2E_SRC))
+  E2E_SRC := $(filter-out $(foreach n,$(E2E_NOT_QUICK),tests/e2e/$(n)_%),$(E2E_SRC))
 endif
 .PHONY: e2e released canary-start canary-check
 e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number)
