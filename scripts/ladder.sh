@@ -30,32 +30,34 @@ tier_check() {
 }
 
 tier_test() {
-  stage build 175 MODE=debug all tests
+  stage build 180 MODE=debug all unit-programs UNITS=quick
   stage tidy-source 10 tidy-source
-  stage unit 105 unit UNITS=quick KV_TEST_SAMPLE=10
+  stage unit 110 unit UNITS=quick KV_TEST_SAMPLE=10
   stage scenario 5 scenario
-  stage sim 30 sim SIM_SEEDS="${SIM_SEEDS:-100}" SIM_LMDB_SEEDS=10
-  stage e2e 20 MODE=debug e2e T='020 030 045 050 190 196'
-  stage jepsen 15 MODE=debug jepsen T='^partition-quick$$'
+  stage sim 15 sim SIM_SEEDS="${SIM_SEEDS:-50}" SIM_LMDB_SEEDS=5
+  stage e2e 25 MODE=debug e2e T='020 030 045 050 190 196'
+  stage jepsen 15 MODE=debug jepsen T='^partition-quick$$' CELL_SECONDS=9
 }
 
 tier_ci() {
-  stage packages 90 deps-ci
-  stage format 30 fmt-check
-  stage lint 90 lint LINT=changed
-  stage build-release 120 all
-  stage tidy 20 tidy
+  stage packages 60 deps-ci
+  stage format 20 fmt-check
+  stage lint 120 lint LINT=changed
+  stage build-release 145 all
+  stage tidy 35 tidy
   test_beside_cluster
+  stage unit-slow 45 unit UNITS=slow KV_TEST_SAMPLE=10
+  stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=200 SIM_LMDB_SEEDS=20
   stage build-latest 50 released
-  stage e2e-release 300 e2e E2E=quick
+  stage e2e-release 270 e2e E2E=quick
   stage jepsen-release 60 jepsen T='^(partition|groups-kill|power|member|reshard|secure-certs)$$'
   # With KV_PORTION all work is done in small steps (common/base/step_size.h).
-  stage build-asan 300 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
-  stage unit-asan 180 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
-  stage scenario-asan 10 MODE=asan scenario KV_PORTION=1
-  stage sim-asan 40 MODE=asan sim SIM_SEEDS=25 KV_PORTION=1
-  stage corpora-asan 10 MODE=asan fuzz-replay
-  stage e2e-asan 60 MODE=asan e2e T='020 030 080 196 300' KV_PORTION=2
+  stage build-asan 275 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
+  stage unit-asan 160 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
+  stage scenario-asan 5 MODE=asan scenario KV_PORTION=1
+  stage sim-asan 15 MODE=asan sim SIM_SEEDS=25 KV_PORTION=1
+  stage corpora-asan 5 MODE=asan fuzz-replay
+  stage e2e-asan 45 MODE=asan e2e T='020 030 080 196 300' KV_PORTION=2
   stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
 }
 
@@ -67,13 +69,13 @@ test_beside_cluster() {
     return
   fi
   trap 'tests/e2e/canary.sh stop' EXIT
-  only='' stage make-up 10 canary-start
+  only='' stage make-up 7 canary-start
   # shellcheck disable=SC1091  # written just now
   (. "$BUILD/canary/environment" && KV_TEST_NETNS=0 LADDER_OUTER=$table make test < /dev/null) || {
     has_failure || record make-test 0 1 0 0 - "make test failed before its first stage"
     finish
   }
-  stage hermetic 5 canary-check
+  stage hermetic 3 canary-check
   tests/e2e/canary.sh stop
 }
 

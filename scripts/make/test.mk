@@ -75,21 +75,25 @@ ifeq ($(MODE)$(T),tsan)
     $(filter-out $(UNIT_ONE_THREAD) \
       $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
 endif
-# `make test` runs UNITS=quick, which lacks the tests that start real nodes. CI runs
-# UNITS=sanitized. ASan then leaves out the programs that only repeat a search or a model,
-# and the slowest ones. TSan takes only the code in which kvd starts threads.
-UNIT_NODES  := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
-UNIT_SEARCHES := $(addprefix %/test_,coordinator_model.c linear_search.c quorum_rule.c) tests/server/test_move_model%
-UNIT_SLOW_ASAN := tests/common/test_context.c tests/storage/test_crash.c tests/jepsen/test_append.c \
-  $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
-  $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auth auto_replicas balance eval eval_bloom \
-    eval_effects fault group_eval group_lock_model group_lock_reshard group_txn heal many moves nodes \
-    range redis redis_acl redis_reshard stages times upkeep)
-ifneq ($(filter quick sanitized,$(UNITS)),)
-  UNIT_SRC := $(filter-out $(UNIT_NODES),$(UNIT_SRC))
-endif
-ifeq ($(UNITS)-$(MODE),sanitized-asan)
-  UNIT_SRC := $(filter-out $(UNIT_SEARCHES) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
+# UNITS selects a sample; make test-long runs everything.
+#   quick      for `make test`: all but the tests that start real nodes, and the slow ones
+#   slow       those slow ones, which CI adds
+#   sanitized  for CI. ASan takes the quick ones, except those that it slows down most.
+#              TSan takes only the code in which kvd starts threads.
+UNIT_NODES := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
+UNIT_SLOW := $(patsubst %,tests/client/test_kvctl_%.c,care rescue_move restore rotate) \
+  $(addprefix tests/server/test_,apply_txn_hashes.c balance.c coordinator_model.c many.c move_model% \
+    quorum_rule.c times.c)
+UNIT_SLOW_ASAN := tests/common/test_context.c tests/storage/test_crash.c \
+  $(patsubst %,tests/jepsen/test_%.c,append linear_search) $(patsubst %,tests/client/test_kvctl_%.c,backup_file rescue) \
+  $(patsubst %,tests/server/test_%.c,audit auth auto_replicas eval eval_bloom eval_effects fault group_eval \
+    group_lock_model group_lock_reshard group_txn heal moves nodes range redis redis_acl redis_reshard stages upkeep)
+ifeq ($(UNITS),quick)
+  UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW),$(UNIT_SRC))
+else ifeq ($(UNITS),slow)
+  UNIT_SRC := $(filter $(UNIT_SLOW),$(UNIT_SRC))
+else ifeq ($(UNITS)-$(MODE),sanitized-asan)
+  UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
   UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
 endif
