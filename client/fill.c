@@ -316,8 +316,8 @@ static int get_start(struct kv_filling *f)
     uint64_t until_at = UINT64_MAX;
 
     for (struct call_link *l = f->callers.next; l != &f->callers; l = l->next) {
-        /* NOLINTNEXTLINE(clang-analyzer-core.*): a list head is never in another
-         * list. */
+        /* The analyzer does not know that a list head is never in another list. */
+        /* NOLINTNEXTLINE(clang-analyzer-core.*) */
         until_at = KV_MIN(until_at, ((struct caller *)l)->until_at);
     }
     f->options = ((struct caller *)f->callers.next)->options;
