@@ -336,7 +336,7 @@ measure() {
   awk -v OFS='\t' -v head="$round\t$system\t$name" -v before="$before" -v after="$after" \
     -v ms=$((warmup + 1000 * duration)) -v elections="$elections" \
     -v load="$(cut -d ' ' -f 1 /proc/loadavg)" \
-    -v setup="$etcd_version\t$seconds\t$keys\t$bytes\t$processors\t$(date -u +%Y-%m-%dT%H:%MZ)" '{
+    -v setup="$etcd_version\t$seconds\t$keys\t$bytes\t$(nproc)\t$(date -u +%Y-%m-%dT%H:%MZ)" '{
       requests = NF > 7 ? $8 : $2 * ms / 1000
       if (requests < 1) requests = 1
       split(before, old, " ")

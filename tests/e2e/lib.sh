@@ -253,11 +253,16 @@ client_port() { echo $((PORT_BASE + 10 * $1)); }
 peer_port() { echo $((PORT_BASE + 10 * $1 + 1)); }
 http_port() { echo $((PORT_BASE + 10 * $1 + 2)); }
 
-# ctl_to ENDPOINTS ...: a check that expects a timeout passes its own --timeout, which wins.
+# Tests wait a minute; a check that expects a timeout passes its own, which takes precedence.
+# Benchmarks keep kvctl's default.
+ctl_options=()
+[[ ${0##*/} != [0-9]*.sh ]] || ctl_options=(--timeout 60s)
+
+# ctl_to ENDPOINTS ...
 ctl_to() {
   local context=()
   [ ! -f "$CLUSTER_DIR/tls/root/url" ] || context=(--context "$CLUSTER_DIR/tls/root")
-  "$BIN/kvctl" "${context[@]}" --timeout 60s --endpoints "$@"
+  "$BIN/kvctl" "${context[@]}" "${ctl_options[@]}" --endpoints "$@"
 }
 
 ctl() {
