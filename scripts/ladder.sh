@@ -85,7 +85,7 @@ tier_long() {
     stage debian-13 - debian-test DEBIAN=13 FULL=1
   fi
   if part debian-12; then
-    stage debian-12 - debian-test DEBIAN=12 FULL=1 AS=root
+    stage debian-12 - debian-test DEBIAN=12 FULL=1 README_USER=root
   fi
   if part packages; then
     stage deb - deb-test

@@ -65,7 +65,7 @@ deb-test: ## install, upgrade, remove and purge the Debian packages in an empty 
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
 
-debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb; AS=root
+debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb; README_USER=root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n debian-$(or $(DEBIAN),13) -t 3600 -j 1 \
-	  'tests/e2e/debian.sh $(or $(DEBIAN),13) $(or $(AS),sudo) $(if $(FULL),full,smoke)'
+	  'tests/e2e/debian.sh $(or $(DEBIAN),13) $(or $(README_USER),sudo) $(if $(FULL),full,smoke)'
