@@ -523,11 +523,26 @@ static int on_message_complete(llhttp_t *parser)
 
 /* ---- bytes in ---- */
 
+/* Returns the length of the next piece: the bytes before an LF, or that LF. The parser
+ * gets a CR before a bare LF, which probes send. llhttp 8 accepts some lines without
+ * it; llhttp 9 refuses them, or in its lenient mode misses the end of the request. */
+static size_t piece_begin(struct uv_http_conn *c, const char *data, size_t len)
+{
+    const char *lf = memchr(data, '\n', len);
+    size_t piece = lf == NULL ? len : lf == data ? 1 : (size_t)(lf - data);
+
+    if (lf == data && !c->is_after_cr) {
+        (void)llhttp_execute(&c->parser, "\r", 1); /* The next call repeats an error. */
+    }
+    c->is_after_cr = piece > 0 && data[piece - 1] == '\r';
+    return piece;
+}
+
 /* Feeds one piece; returns how many bytes of it were used, 0 to stop. */
 static size_t conn_feed(struct uv_http_conn *c, const char *data, size_t len)
 {
     size_t room = UV_HTTP_HEAD_BYTES_MAX + 1 - c->head_bytes;
-    size_t piece = KV_MIN(len, room);
+    size_t piece = piece_begin(c, data, KV_MIN(len, room));
     llhttp_errno_t rc = llhttp_execute(&c->parser, data, piece);
     size_t used;
 
@@ -710,9 +725,6 @@ static bool on_connection(struct uv_listener *l, int fd)
     buf_init(&c->flying, OUT_BYTES_MAX);
     buf_init(&c->held, UV_TLS_PLAIN_BYTES);
     llhttp_init(&c->parser, HTTP_REQUEST, &h->settings);
-#if LLHTTP_VERSION_MAJOR >= 9 /* Version 8 accepts a bare LF by default. */
-    llhttp_set_lenient_optional_cr_before_lf(&c->parser, 1);
-#endif
     c->parser.data = c;
     if (uv_tcp_init(&h->e->loop, &c->tcp) != 0) {
         return false;

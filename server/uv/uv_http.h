@@ -90,6 +90,7 @@ struct uv_http_conn {
     uint32_t url_bytes;
     uint32_t path_at, query_at; /* In `url`, once the request is whole. */
     bool url_too_long;
+    bool is_after_cr; /* The last byte that the parser got was a CR. */
     bool has_body;
     bool is_health;  /* The request is for a health route. */
     bool is_head;    /* The response must have no content. */

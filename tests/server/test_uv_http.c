@@ -198,14 +198,19 @@ static void an_answer_that_comes_later_keeps_its_place(void **state)
 
 static void answers_a_probe_with_bare_line_feeds(void **state)
 {
-    int fd = dial();
-    const char *get = "GET /livez HTTP/1.0\n\n";
+    static const char *const probes[] = {"GET /livez HTTP/1.0\n\n",
+                                         "GET /livez HTTP/1.0\nHost: x\n\n",
+                                         "GET /livez HTTP/1.0\r\nHost: x\r\n\n"};
 
     (void)state;
-    send_all(fd, get, strlen(get));
-    assert_true(receive(fd, NULL));
-    assert_memory_equal(answer, "HTTP/1.1 200 OK", 15);
-    close(fd);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(probes); i++) {
+        int fd = dial();
+
+        send_all(fd, probes[i], strlen(probes[i]));
+        assert_true(receive(fd, NULL));
+        assert_memory_equal(answer, "HTTP/1.1 200 OK", 15);
+        close(fd);
+    }
 }
 
 static void answers_head_without_a_body(void **state)
