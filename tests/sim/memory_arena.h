@@ -29,7 +29,7 @@ static void *memory_realloc(void *old, size_t bytes)
 #define malloc  memory_malloc
 #define calloc  memory_calloc
 #define realloc memory_realloc
-#include "common/base/arena.c"
+#include "common/base/arena.c" /* NOLINT(bugprone-suspicious-include) */
 #undef malloc
 #undef calloc
 #undef realloc
