@@ -40,13 +40,13 @@ tier_test() {
 }
 
 tier_ci() {
-  stage packages 60 deps-ci
+  stage packages 45 deps-ci
   stage format 20 fmt-check
   stage lint 120 lint LINT=changed
   stage build-release 145 all
   stage tidy 35 tidy
   test_beside_cluster
-  stage unit-slow 45 unit UNITS=slow KV_TEST_SAMPLE=10
+  stage unit-slow 60 unit UNITS=slow KV_TEST_SAMPLE=10
   stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=200 SIM_LMDB_SEEDS=20
   stage build-latest 50 released
   stage e2e-release 270 e2e E2E=quick

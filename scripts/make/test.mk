@@ -81,13 +81,13 @@ endif
 #   sanitized  for CI. ASan takes the quick ones, except those that it slows down most.
 #              TSan takes only the code in which kvd starts threads.
 UNIT_NODES := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
-UNIT_SLOW := $(patsubst %,tests/client/test_kvctl_%.c,care rescue_move restore rotate) \
-  $(addprefix tests/server/test_,apply_txn_hashes.c balance.c coordinator_model.c many.c move_model% \
-    quorum_rule.c times.c)
-UNIT_SLOW_ASAN := tests/common/test_context.c tests/storage/test_crash.c \
-  $(patsubst %,tests/jepsen/test_%.c,append linear_search) $(patsubst %,tests/client/test_kvctl_%.c,backup_file rescue) \
-  $(patsubst %,tests/server/test_%.c,audit auth auto_replicas eval eval_bloom eval_effects fault group_eval \
-    group_lock_model group_lock_reshard group_txn heal moves nodes range redis redis_acl redis_reshard stages upkeep)
+UNIT_SLOW := tests/storage/test_crash.c tests/jepsen/test_linear_search.c \
+  $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
+  $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
+    group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
+  tests/server/test_move_model%
+UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c \
+  $(patsubst %,tests/server/test_%.c,auth eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
 ifeq ($(UNITS),quick)
   UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW),$(UNIT_SRC))
 else ifeq ($(UNITS),slow)
