@@ -101,7 +101,8 @@ tier_long() {
   if part asan; then
     stage unit-asan - MODE=asan unit KV_PORTION=1
     stage sim-asan - MODE=asan sim SIM_FIRST="$SEED" SIM_SEEDS=100 KV_PORTION=1
-    stage e2e-asan - MODE=asan e2e T='0[3478] 3[01] 4[126]' KV_PORTION=2
+    stage e2e-asan - MODE=asan e2e T='0[3478] 3[01] 4[16]' KV_PORTION=2
+    stage cache-asan - MODE=asan e2e T=42 # KV_PORTION would limit its waiting readers.
   fi
   if part sim; then
     stage sim - sim SIM_FIRST="$SEED" SIM_SEEDS=1000

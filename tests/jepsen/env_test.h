@@ -75,6 +75,8 @@ static inline void env_open_as(struct env_test *t, enum cluster_env env, uint32_
                                 .secure = secure,
                                 .kvd_args = args};
 
+    /* Nodes that copy one row at a time would exceed the harness's time limits. */
+    assert_int_equal(unsetenv("KV_PORTION"), 0);
     env_needs_root(env);
     *t = (struct env_test){.c = NULL};
     snprintf(t->dir, sizeof t->dir, "/tmp/kvj-test.XXXXXX");
