@@ -549,13 +549,15 @@ int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id grou
 /* What a checkpoint does inside its transaction. */
 static int checkpoint_apply(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                             const struct state_meta *meta, const struct row *rows,
-                            size_t count, uint32_t *out_generation)
+                            size_t count, uint32_t *out_generation,
+                            bool *out_was_dropped)
 {
     struct state_meta old;
     struct state_meta next = *meta;
     uint32_t generation;
     int rc = lmdb_state_meta(ls, txn, group, &old, &generation);
 
+    *out_was_dropped = rc == 0 && old.rows_count == STATE_ROWS_DROPPED;
     if (rc == 0 && meta->applied.pos.index < old.applied.pos.index) {
         rc = KV_EINVAL; /* The state never goes back. */
     }
@@ -726,6 +728,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     uint32_t none = 0;
     uint64_t never = 0;
     uint64_t id;
+    bool was_dropped = false;
     MDB_txn *txn;
     int rc;
 
@@ -744,7 +747,8 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     if (rc != 0) {
         return rc;
     }
-    rc = checkpoint_apply(ls, txn, group, &meta, rows, count, &generation);
+    rc =
+        checkpoint_apply(ls, txn, group, &meta, rows, count, &generation, &was_dropped);
     if (rc == 0) {
         rc = KV_FAILPOINT(checkpoint_rows);
     }
@@ -758,6 +762,9 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
         /* The group's first: from now on there is something to read. */
         (void)atomic_compare_exchange_strong(&ls->generations[group], &none,
                                              generation);
+        if (was_dropped) {
+            atomic_store(&ls->damaged[group], 0);
+        }
     }
     return rc;
 }

@@ -680,10 +680,12 @@ static void a_state_that_was_dropped_can_begin_empty(void **state)
     assert_int_equal(b->s->ops->state_load(b->s, 2, &meta), KV_EDAMAGED);
     empty.applied = meta.applied;
     assert_int_equal(b->s->ops->checkpoint(b->s, 2, &empty, NULL, 0), 0);
-    assert_int_equal(fixture_reopen(b), 0);
-    assert_int_equal(b->s->ops->state_load(b->s, 2, &meta), 0);
-    assert_int_equal(meta.rows_count, 0);
-    assert_int_equal(meta.applied.pos.index, 30);
+    for (int opens = 0; opens < 2; opens++) {
+        assert_int_equal(b->s->ops->state_load(b->s, 2, &meta), 0);
+        assert_int_equal(meta.rows_count, 0);
+        assert_int_equal(meta.applied.pos.index, 30);
+        assert_int_equal(fixture_reopen(b), 0);
+    }
 }
 
 /* Between the steps the group is written and the sweeper comes by. */
