@@ -320,8 +320,9 @@ static enum linear_verdict search_run(struct search *s, uint64_t steps_max,
     return LINEAR_VALID;
 }
 
-enum linear_verdict linear_check(const struct linear_op *const *ops, size_t count,
-                                 uint64_t steps_max, const struct linear_op **out_op)
+static enum linear_verdict order_find(const struct linear_op *const *ops, size_t count,
+                                      uint64_t steps_max,
+                                      const struct linear_op **out_op)
 {
     struct search s;
     enum linear_verdict verdict = LINEAR_TOO_HARD;
@@ -330,5 +331,73 @@ enum linear_verdict linear_check(const struct linear_op *const *ops, size_t coun
         verdict = search_run(&s, steps_max, out_op);
     }
     search_close(&s);
+    return verdict;
+}
+
+/* Reduces an operation of the other protocol to what it has written, if it may have met
+ * an overdue key. Returns false if nothing remains. */
+static bool view_reduce(struct linear_op *io, bool is_redis_view, uint64_t overdue_us)
+{
+    bool is_ok = io->outcome == LINEAR_OK;
+
+    if (io->is_redis == is_redis_view || (is_ok && io->return_us < overdue_us)) {
+        return true;
+    }
+    if (io->kind == LINEAR_READ) {
+        return io->is_redis && io->value != 0;
+    }
+    if (io->kind != LINEAR_CAS && io->kind != LINEAR_DELETE) {
+        return true;
+    }
+    if (is_ok && !io->condition) {
+        return false;
+    }
+    if (!io->is_redis) {
+        io->value = io->kind == LINEAR_DELETE ? 0 : io->value;
+        io->kind = LINEAR_WRITE;
+    }
+    return true;
+}
+
+static enum linear_verdict view_check(const struct linear_op *const *ops, size_t count,
+                                      uint64_t steps_max, bool is_redis_view)
+{
+    struct linear_op *view = kv_mem_zalloc(count * sizeof *view);
+    const struct linear_op **list = kv_mem_zalloc(count * sizeof *list);
+    enum linear_verdict verdict = LINEAR_TOO_HARD;
+    const struct linear_op *bad = NULL;
+    uint64_t overdue_us = UINT64_MAX;
+    size_t kept = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i]->kind == LINEAR_EXPIRE && ops[i]->call_us < overdue_us) {
+            overdue_us = ops[i]->call_us;
+        }
+    }
+    if (overdue_us == UINT64_MAX) {
+        verdict = LINEAR_INVALID; /* The views do not differ from the history. */
+    } else if (view != NULL && list != NULL) {
+        for (size_t i = 0; i < count; i++) {
+            view[kept] = *ops[i];
+            list[kept] = &view[kept];
+            kept += view_reduce(&view[kept], is_redis_view, overdue_us);
+        }
+        verdict = order_find(list, kept, steps_max, &bad);
+    }
+    kv_mem_free(view);
+    kv_mem_free((void *)list);
+    return verdict;
+}
+
+enum linear_verdict linear_check(const struct linear_op *const *ops, size_t count,
+                                 uint64_t steps_max, const struct linear_op **out_op)
+{
+    enum linear_verdict verdict = order_find(ops, count, steps_max, out_op);
+
+    if (verdict == LINEAR_INVALID &&
+        view_check(ops, count, steps_max, false) == LINEAR_VALID &&
+        view_check(ops, count, steps_max, true) == LINEAR_VALID) {
+        return LINEAR_VALID;
+    }
     return verdict;
 }

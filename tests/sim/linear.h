@@ -38,8 +38,9 @@ struct linear_op {
     uint32_t process;
     enum linear_kind kind;
     enum linear_outcome outcome;
-    bool condition;    /* CAS: it swapped; DELETE: there was a value. */
-    bool has_shown;    /* CAS that did not swap: the reply said what the value was. */
+    bool condition; /* CAS: it swapped; DELETE: there was a value. */
+    bool has_shown; /* CAS that did not swap: the reply said what the value was. */
+    bool is_redis;
     uint64_t expected; /* CAS; ADD: what is added, as int64_t. */
     uint64_t value;    /* WRITE, CAS: new one. READ: the one that was read. ADD: sum. */
     uint64_t shown;    /* has_shown */
@@ -64,7 +65,9 @@ static inline int64_t linear_number(uint64_t value)
     return (int64_t)(value ^ 0x9e3779b97f4a7c15u);
 }
 
-/* Checks the ops of one key, in any order.
+/* Checks the ops of one key, in any order. A key that is overdue but not yet deleted is
+ * missing for Redis commands only (docs/redis.md), so a history is also valid if each
+ * protocol's view of it is.
  * steps_max   bound of the search; beyond it: LINEAR_TOO_HARD.
  * out_op      [out] on INVALID: an operation that could not be placed. */
 enum linear_verdict linear_check(const struct linear_op *const *ops, size_t count,

@@ -544,6 +544,7 @@ static void command_end(struct sim *s, struct sim_client *c,
     c->method = method_of(m->verb);
     c->op = m->op;
     c->op.node = c->node;
+    c->op.is_redis = true;
     c->ttl_ms = m->ttl_ms;
     c->in_history = m->verb <= REDIS_EXEC;
     ask_finish(s, c, outcome, 0);

@@ -221,6 +221,28 @@ static void decides_also_with_many_that_may_have_ended(void **ctx)
     assert_int_equal(linear_check(list, n, 100000, &bad), LINEAR_VALID);
 }
 
+static void only_redis_may_miss_a_key_that_is_overdue(void **ctx)
+{
+    struct linear_op ops[] = {
+        {.kind = LINEAR_WRITE, .value = 1, .return_us = 10},
+        {.kind = LINEAR_EXPIRE,
+         .outcome = LINEAR_UNKNOWN,
+         .expected = 1,
+         .call_us = 20},
+        {.kind = LINEAR_READ, .call_us = 30, .return_us = 40},
+        {.kind = LINEAR_READ, .value = 1, .call_us = 50, .return_us = 60},
+    };
+
+    (void)ctx;
+    for (uint32_t i = 0; i < 8; i++) {
+        ops[2].is_redis = (i & 1) != 0;
+        ops[3].is_redis = (i & 2) != 0;
+        ops[1].call_us = (i & 4) != 0 ? 45 : 20;
+        assert_int_equal(check(ops, KV_ARRAY_COUNT(ops)),
+                         i == 1 ? LINEAR_VALID : LINEAR_INVALID);
+    }
+}
+
 static void refuses_a_sum_that_does_not_fit(void **ctx)
 {
     const struct linear_op ops[] = {
@@ -254,6 +276,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(finds_a_stale_read),
         cmocka_unit_test(lets_an_unknown_write_happen_late_or_never),
         cmocka_unit_test(decides_also_with_many_that_may_have_ended),
+        cmocka_unit_test(only_redis_may_miss_a_key_that_is_overdue),
         cmocka_unit_test(refuses_a_sum_that_does_not_fit),
         cmocka_unit_test(agrees_with_trying_every_order),
     };
