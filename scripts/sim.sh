@@ -35,6 +35,7 @@ say() {
   if [ "$1" -eq 0 ]; then
     echo "ok $n - $2"
   else
+    grep -A 2 '^seed .* FAILED' "$3" # The report below shows only the last failures.
     tail -n 120 "$3"
     echo "not ok $n - $2 ($kvsim --seeds $4 --time $duration ${SIM_ARGS:-})"
     failed=1

@@ -243,33 +243,40 @@ int node_meta_open(struct node *n)
     return node_group_open(n, NODE_META_GROUP);
 }
 
-/* May the group still count on a replica here that the map does not list? On a whole
- * one that was open when the node ended, and on a founder's that has nothing yet. */
+/* True unless replica_gc.h has deleted the replica. One whose rows are damaged still
+ * stores entries and votes. */
+static bool has_replica(const struct node *n, group_id id)
+{
+    struct state_meta state;
+    int rc = n->store->ops->state_load(n->store, id, &state);
+
+    return rc == 0 || (rc == KV_EDAMAGED && state.rows_count != STATE_ROWS_DROPPED);
+}
+
+/* May the group still count on a replica here that the map does not list? On one that
+ * was open when the node ended, and on a founder's that has nothing yet. */
 static bool may_be_needed(const struct node *n, const struct map_group *g)
 {
     struct log_state log;
-    struct state_meta state;
 
     return n->map.level >= LEVEL_NODES && !reconcile_is_confirmed(n, g->id) &&
            n->store->ops->log_load(n->store, g->id, &log) == 0 &&
            (log.last.pos.index > 0 ||
             members_list_has(g->bootstrap_nodes, g->bootstrap_nodes_count,
                              node_own_replica(n, g->id))) &&
-           n->store->ops->state_load(n->store, g->id, &state) == 0;
+           has_replica(n, g->id);
 }
 
 /* Opens what is left of retired groups, so that replica_gc.h deletes it. */
 static int retired_open(struct node *n)
 {
     struct log_state log;
-    struct state_meta state;
     int rc = 0;
 
     for (group_id id = 1; rc == 0 && id <= n->map.last_group; id++) {
         if (map_group_is_retired(&n->map, id) && n->groups[id] == NULL &&
             n->store->ops->log_load(n->store, id, &log) == 0 &&
-            log.last.pos.index > 0 &&
-            n->store->ops->state_load(n->store, id, &state) == 0) {
+            log.last.pos.index > 0 && has_replica(n, id)) {
             rc = node_group_open(n, id);
         }
     }

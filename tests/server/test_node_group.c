@@ -25,7 +25,7 @@ enum {
 
 struct group {
     group_id id;
-    bool is_busy, is_clean, halts, is_going, has_followed;
+    bool is_busy, is_clean, halts, is_going, has_followed, is_dropped;
     uint32_t requests, watches, leader;
     uint64_t deadline_ms, log_index;
     enum raft_role role;
@@ -273,7 +273,9 @@ static int log_load(struct store *s, group_id group, struct log_state *out)
 
 static int state_load(struct store *s, group_id group, struct state_meta *out)
 {
-    (void)s, (void)out;
+    (void)s;
+    *out = (struct state_meta){.rows_count =
+                                   groups[group].is_dropped ? STATE_ROWS_DROPPED : 0};
     return groups[group].state_error;
 }
 
@@ -502,22 +504,24 @@ static void replicas_are_opened_that_the_map_wants_or_a_group_may_need(void **st
     groups[2].is_going = true;
     map_has(3, "13", "13");
     map_has(4, "13", "21");
-    for (group_id id = 5; id <= 8; id++) {
+    for (group_id id = 5; id <= 9; id++) {
         map_has(id, "13", "13");
         groups[id].log_index = 1;
     }
     groups[6].has_followed = true;
-    groups[7].log_error = groups[8].state_error = KV_EDAMAGED;
+    groups[7].log_error = groups[8].state_error = groups[9].state_error = KV_EDAMAGED;
+    groups[8].is_dropped = true;
     self->map.level = LEVEL_MEMBERS;
     assert_int_equal(node_groups_open(self, false), 0);
     assert_trace("open 0 as 12 w=0 voters=[]\nopen 1 as 12 w=0 voters=[]\n");
     self->map.level = LEVEL_NODES;
     assert_int_equal(node_groups_open(self, true), 0);
     assert_trace("announce 1\nopen 4 as 12 w=2 voters=[11 12]\nannounce 4\n"
-                 "open 5 as 12 w=0 voters=[]\nannounce 5\n");
+                 "open 5 as 12 w=0 voters=[]\nannounce 5\n"
+                 "open 9 as 12 w=0 voters=[]\nannounce 9\n");
     holds(LAST);
     node_groups_close(self);
-    assert_trace("close 1023\nclose 5\nclose 4\nclose 1\nclose 0\n");
+    assert_trace("close 1023\nclose 9\nclose 5\nclose 4\nclose 1\nclose 0\n");
 }
 
 static void opening_ends_at_the_first_group_that_fails(void **state)
