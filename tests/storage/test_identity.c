@@ -33,10 +33,11 @@ static void notes_are_kept_by_name(void **state)
 {
     struct fixture *b = *state;
     uint64_t place = b->s->ops->place(b->s);
-    static const uint8_t large[STORE_NOTE_BYTES_MAX] = {[STORE_NOTE_BYTES_MAX - 1] = 7};
+    static uint8_t large[STORE_NOTE_BYTES_MAX];
     static uint8_t out[STORE_NOTE_BYTES_MAX];
     size_t len;
 
+    large[sizeof large - 1] = 7; /* With an initializer, clang-tidy takes minutes. */
     assert_int_equal(b->s->ops->note_load(b->s, "one", out, sizeof out, &len),
                      KV_ENOTFOUND);
     assert_int_equal(b->s->ops->note_save(b->s, "one", kv_bytes_str("first")), 0);
