@@ -73,6 +73,7 @@ class Tab {
   // Waits until the text of the first such element matches.
   async sees(selector, pattern) {
     for (const end = Date.now() + PATIENCE_MS; ;) {
+    /* global document */
       const text = await this.run(s => document.querySelector(s)?.textContent, selector).catch(() => undefined);
       if (text !== undefined && pattern.test(text)) return text;
       if (Date.now() > end) throw new Error(`${selector} says "${text}", not ${pattern}`);
