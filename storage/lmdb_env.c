@@ -774,24 +774,24 @@ static int databases_open(struct lmdb_env *e, const struct lmdb_env_options *o)
  * system is frozen, and raises SIGBUS if it is a full copy-on-write file system.
  *
  * With MDB_NOSUBDIR the lock file is data.mdb-lock, which is a link to a memfd during
- * the call. Without /proc or symbolic links, LMDB uses lock.mdb, as its tools do. */
+ * the call. Without /proc, or if the link cannot be created or followed, LMDB uses lock.mdb, as its tools do. */
 static int files_open(struct lmdb_env *e, const struct lmdb_env_options *o)
 {
     char data[PATH_MAX], lock[PATH_MAX], target[32];
+    bool fits =
+        snprintf(lock, sizeof lock, "%s/data.mdb-lock", o->path) < (int)sizeof lock;
     int fd = memfd_create("lock.mdb", MFD_CLOEXEC);
     int rc;
 
     (void)snprintf(target, sizeof target, "/proc/self/fd/%d", fd);
     (void)snprintf(data, sizeof data, "%s/data.mdb", o->path);
-    e->is_lock_in_memory =
-        snprintf(lock, sizeof lock, "%s/data.mdb-lock", o->path) < (int)sizeof lock &&
-        (unlink(lock) == 0 || errno == ENOENT) &&
-        faccessat(AT_FDCWD, target, W_OK, AT_EACCESS) == 0 &&
-        symlink(target, lock) == 0;
+    e->is_lock_in_memory = fits && (unlink(lock) == 0 || errno == ENOENT) &&
+                           symlink(target, lock) == 0 &&
+                           faccessat(AT_FDCWD, lock, W_OK, AT_EACCESS) == 0;
     rc = mdb_env_open(e->env, e->is_lock_in_memory ? data : o->path,
                       MDB_NOTLS | o->flags | (e->is_lock_in_memory ? MDB_NOSUBDIR : 0),
                       0600);
-    if (e->is_lock_in_memory) {
+    if (fits) {
         (void)unlink(lock);
     }
     if (fd >= 0) {

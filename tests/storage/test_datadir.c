@@ -52,6 +52,13 @@ int fstatfs(int fd, struct statfs *out)
     return (int)rc;
 }
 
+static bool are_links_refused; /* As on a file system with the option nosymfollow. */
+
+int symlink(const char *target, const char *path)
+{
+    return symlinkat(are_links_refused ? path : target, AT_FDCWD, path); /* ELOOP */
+}
+
 int ioctl(int fd, unsigned long request, ...)
 {
     unsigned *flags;
@@ -485,6 +492,12 @@ static void no_file_is_mapped_for_writing_unless_a_warning_says_so(void **state)
     assert_int_equal(open_it(f, false), 0);
     assert_false(is_lock_file_mapped(f));
     assert_string_equal(f->text, "");
+    close_it(f);
+
+    are_links_refused = true;
+    assert_int_equal(open_it(f, false), 0);
+    are_links_refused = false;
+    assert_non_null(strstr(f->text, "lock files are on disk"));
     close_it(f);
 
     assert_int_equal(mkdir(path_of(f, "state/data.mdb-lock"), 0700), 0);
