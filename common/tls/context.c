@@ -192,7 +192,8 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
 }
 
 /* A client sends the names of its CAs, so that a node can choose between tls.crt and
- * public.crt. It sends none if they would take too much of the handshake. */
+ * public.crt. A node sends them so that a client does not offer a certificate for another
+ * service. None are sent if they would take too much of the handshake. */
 static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
 {
     long bytes = 0;
@@ -201,7 +202,11 @@ static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
         bytes += i2d_X509_NAME(X509_get_subject_name(sk_X509_value(certs, i)), NULL);
     }
     for (int i = 0; bytes <= CA_NAMES_BYTES_MAX && i < sk_X509_num(certs); i++) {
-        if (SSL_CTX_add1_to_CA_list(l->context->ssl, sk_X509_value(certs, i)) != 1) {
+        X509 *cert = sk_X509_value(certs, i);
+
+        if ((l->source->node != 0
+                 ? SSL_CTX_add_client_CA(l->context->ssl, cert)
+                 : SSL_CTX_add1_to_CA_list(l->context->ssl, cert)) != 1) {
             return KV_ENOMEM;
         }
     }
@@ -216,7 +221,7 @@ static int authorities_read(struct load *l, const char *path, const char *name)
     for (int i = 0; rc == 0 && i < sk_X509_num(certs); i++) {
         rc = authority_add(l, name, sk_X509_value(certs, i));
     }
-    if (rc == 0 && l->source->node == 0) {
+    if (rc == 0) {
         rc = authorities_announce(l, certs);
     }
     sk_X509_pop_free(certs, X509_free);

@@ -378,6 +378,12 @@ void uv_sock_open(struct uv_sock *s)
         s->links_next = s->net->links;
         s->net->links = s;
     }
+    if (s->tls != NULL) {
+        /* No message follows the client's last one in a TLS 1.3 handshake. Without this
+         * ACK, Nagle's algorithm holds its first request back for 40 ms. */
+        (void)setsockopt(s->stream.fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1},
+                         sizeof(int));
+    }
     s->tell = true;
     uv_sock_read_begin(s);
     if (s->phase == UV_SOCK_CLOSING) {

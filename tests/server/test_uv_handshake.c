@@ -2,6 +2,9 @@
  * HTTP. */
 #include "tests/lib/uv_fixture.h"
 
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+
 #define NODE_1 "URI:kvd://prod/node/1,IP:10.0.0.1,DNS:localhost,IP:127.0.0.1,IP:::1"
 
 static struct made ca, foreign;
@@ -55,6 +58,36 @@ static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
     uv_env_touch(&edge.e);
     stub.env->ops->conn_close(stub.env, stub.last_conn, false);
     EDGE_UNTIL(&edge, remote_pump(&g)->end.rc == KV_ECLOSED);
+    remote_close(&g);
+}
+
+/* A client with a certificate for another service offers it if no CA is named. */
+static void the_certificate_request_names_the_ca(void **state)
+{
+    const STACK_OF(X509_NAME) * names;
+    struct remote g;
+
+    (void)state;
+    remote_handshake(&g, root, edge.client_port);
+    names = SSL_get0_peer_CA_list(g.end.tls->ssl);
+    assert_int_equal(sk_X509_NAME_num(names), 1);
+    assert_int_equal(
+        X509_NAME_cmp(sk_X509_NAME_value(names, 0), X509_get_subject_name(ca.cert)), 0);
+    remote_close(&g);
+}
+
+/* With Nagle's algorithm, a client sends its first request only after this ACK. */
+static void the_end_of_a_handshake_is_acknowledged_at_once(void **state)
+{
+    struct remote g;
+    int unacknowledged = -1;
+
+    (void)state;
+    remote_handshake(&g, root, edge.client_port);
+    remote_send(&g);
+    EDGE_UNTIL(&edge, stub.conns_open == 1);
+    assert_int_equal(ioctl(g.fd, SIOCOUTQ, &unacknowledged), 0);
+    assert_int_equal(unacknowledged, 0);
     remote_close(&g);
 }
 
@@ -368,6 +401,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(the_node_hears_who_it_is_and_then_plain_bytes),
+        T(the_certificate_request_names_the_ca),
+        T(the_end_of_a_handshake_is_acknowledged_at_once),
         T(plain_clients_pass_and_plain_links_only_if_tls_is_optional),
         T(silent_sockets_close_unless_tls_is_optional),
         T(the_newest_is_first_and_ports_take_turns),
