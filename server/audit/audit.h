@@ -41,9 +41,9 @@ void audit_login(struct auth *d, const struct env_from *from, struct kv_bytes us
 /* Logs a disconnection because the credential has expired or was revoked. */
 void audit_thrown_out(const struct principal *g);
 
-/* Reports the result of permissions_check(). Sets req->note if the request's outcome
- * must be logged. */
-void audit_request(struct request *req, int code);
+/* Reports the result of permissions_check(), and the key whose check failed, if any.
+ * Sets req->note if the request's outcome must be logged. */
+void audit_request(struct request *req, int code, struct kv_bytes denied);
 /* Logs the outcome of a request that has req->note, given as a decoded reply or as the
  * tail of an encoded response. */
 void audit_answered(const struct request *req, const struct rpc_reply *reply);
@@ -54,6 +54,10 @@ void audit_answered_tail(const struct request *req, struct kv_bytes tail);
  * `command` is NULL for an unknown command. */
 void audit_command(const struct principal *g, const struct eval_command *command,
                    uint32_t action, struct kv_bytes name, int code);
+/* Logs a subscription to the channel or pattern `name` if it can deliver something
+ * about an audited key: `key` itself or, with `is_prefix`, one that begins with it. */
+void audit_subscription(const struct principal *g, const struct eval_command *command,
+                        struct kv_bytes name, struct kv_bytes key, bool is_prefix);
 /* Logs the audited keys of the Redis command `a`, which was refused with `code` before
  * it was sent to a group. `g` is NULL on a node without authentication. */
 void audit_command_refused(const struct principal *g, struct resp_args a, uint8_t db,

@@ -241,7 +241,7 @@ static enum audit_chain admin_chain(const struct principal *g)
     return principal_name(g).len > 0 ? AUDIT_ADMIN : AUDIT_USE;
 }
 
-void audit_request(struct request *req, int code)
+void audit_request(struct request *req, int code, struct kv_bytes denied)
 {
     const struct rpc_request *q = &req->rpc;
     const char *did = rpc_method_name(q->method);
@@ -250,11 +250,8 @@ void audit_request(struct request *req, int code)
 
     if (code != 0) {
         struct audit_who who = audit_who_of(req->principal);
-        bool names_user = q->method == RPC_USER_SET || q->method == RPC_USER_LIST;
-        struct kv_bytes key = q->key.len > 0 ? q->key : q->begin;
 
-        refusal_count(audit_of(req), &who, did, names_user ? kv_bytes(NULL, 0) : key,
-                      code);
+        refusal_count(audit_of(req), &who, did, denied, code);
     } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
         char *what = arena_alloc(&req->arena, WHAT_BYTES);
 
@@ -515,6 +512,21 @@ void audit_command(const struct principal *g, const struct eval_command *command
         audit_put_outcome(b, 0);
         audit_queue(g->auth->audit, action == USER_ADMIN ? admin_chain(g) : AUDIT_USE,
                     (struct audit_record){0});
+    }
+}
+
+void audit_subscription(const struct principal *g, const struct eval_command *command,
+                        struct kv_bytes name, struct kv_bytes key, bool is_prefix)
+{
+    struct audit_who who;
+    struct unit u = {.who = &who};
+
+    if (g != NULL && principal_permissions(g, &u.permissions) &&
+        (is_prefix ? has_audited(u.permissions, key)
+                   : is_audited(u.permissions, key))) {
+        who = audit_who_of(g);
+        u.audit = g->auth->audit;
+        key_log(&u, command->name, name);
     }
 }
 

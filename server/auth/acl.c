@@ -22,6 +22,7 @@ struct acl_check {
     struct kv_bytes name, permissions;
     struct rpc_error *error;
     const struct node *node;
+    struct kv_bytes *denied; /* Gets the key, lock or first bound that is refused. */
 };
 
 /* ---- keys and ranges ---- */
@@ -49,6 +50,7 @@ static int refuse_key(const struct acl_check *a, uint32_t lacking, struct kv_byt
                                   ? kv_bytes(key.data, prefix)
                                   : kv_bytes_str("PREFIX");
 
+    *a->denied = key;
     shown = key.len == 0 ? kv_bytes_str("all keys") : shown;
     return rpc_error_set(
         a->error, KV_EDENIED,
@@ -104,6 +106,7 @@ static int refuse_part(const struct acl_check *a, uint32_t action,
         len += (size_t)snprintf(list + len, sizeof list - len, " %.*s", (int)last.len,
                                 (const char *)last.data);
     }
+    *a->denied = begin;
     last = last.len > 0 ? last : kv_bytes_str("PREFIX");
     return rpc_error_set(
         a->error, KV_EDENIED,
@@ -301,11 +304,13 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
         d->node->config.id);
 }
 
-static int principal_check(struct node *n, struct request *req, struct rpc_error *error)
+static int principal_check(struct node *n, struct request *req, struct rpc_error *error,
+                           struct kv_bytes *denied)
 {
     const struct rpc_request *q = &req->rpc;
     struct principal *g = req->principal;
-    struct acl_check a = {.name = principal_name(g), .error = error, .node = n};
+    struct acl_check a = {
+        .name = principal_name(g), .error = error, .node = n, .denied = denied};
     int rc;
 
     if (g == NULL) {
@@ -345,6 +350,7 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
 bool permissions_check(struct node *n, struct request *req)
 {
     enum rpc_method method = req->rpc.method;
+    struct kv_bytes denied = {0};
     struct rpc_error error;
     int rc = 0;
 
@@ -357,14 +363,14 @@ bool permissions_check(struct node *n, struct request *req)
                                                        : rpc_method_name(method));
     } else if (n->auth != NULL &&
                !(KV_BUG(n->config, K131) && req->principal == NULL)) {
-        rc = principal_check(n, req, &error);
+        rc = principal_check(n, req, &error, &denied);
     }
     if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0 &&
         !KV_BUG(n->config, K136)) {
         rc = refuse_anonymous(n, &error);
     }
     if (req->principal != NULL) {
-        audit_request(req, rc);
+        audit_request(req, rc, denied);
     }
     req->principal = method == RPC_HELLO && rc == 0 ? req->principal : NULL;
     if (rc != 0) {

@@ -308,32 +308,41 @@ bool auth_takes_certificate(const struct auth *d, const struct tls_name *name)
            name->until_ms > auth_wall_ms(d) && !auth_is_revoked(d->node, name);
 }
 
+void auth_certificate_log(struct auth *d, const struct env_from *from, const char *how,
+                          int code)
+{
+    if (from->name.kind == TLS_ROOT || from->name.kind == TLS_USER) {
+        audit_login(
+            d, from,
+            kv_bytes_str(from->name.kind == TLS_ROOT ? USER_ROOT : from->name.user),
+            how, code);
+    }
+}
+
 int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
               struct kv_bytes secret)
 {
     struct user_secret which;
     struct login_error error;
     struct auth *d = n->auth;
+    int rc = KV_ENOLEADER;
 
     if (d == NULL || !from->is_tls) {
         return n->config.auth != RPC_AUTH_REQUIRED || from->is_loopback ? 0
                                                                         : KV_EDENIED;
     }
     if (user.len > 0) {
-        int rc = auth_login(d, from, user, secret, &which, &error);
-
+        rc = auth_login(d, from, user, secret, &which, &error);
         if (rc != KV_EAGAIN) {
             audit_login(d, from, user, "http", rc);
         }
         return rc;
     }
-    if (n->config.auth == RPC_AUTH_OPTIONAL) {
-        return 0;
+    if (from->name.kind != TLS_USER || !auth_table_is_stale(d)) {
+        rc = auth_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
+        auth_certificate_log(d, from, "http", rc);
     }
-    if (from->name.kind == TLS_USER && auth_table_is_stale(d)) {
-        return KV_ENOLEADER;
-    }
-    return auth_takes_certificate(d, &from->name) ? 0 : KV_EDENIED;
+    return n->config.auth == RPC_AUTH_OPTIONAL ? 0 : rc;
 }
 
 /* ---- user.list, cluster.door ---- */

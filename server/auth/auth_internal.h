@@ -100,6 +100,9 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
                struct login_error *out_error);
 /* Returns true if the certificate authenticates a user or root. */
 bool auth_takes_certificate(const struct auth *d, const struct tls_name *name);
+/* Audits a login with the certificate of `from`, if that names a user or root. */
+void auth_certificate_log(struct auth *d, const struct env_from *from, const char *how,
+                          int code);
 
 /* ---- principal.c ---- */
 

@@ -138,9 +138,8 @@ static void certificate_try(struct principal *g)
     } else {
         become(g, PRINCIPAL_USER, a);
     }
-    audit_login(d, &g->from,
-                kv_bytes_str(principal_is_root(g) ? USER_ROOT : name->user),
-                "certificate", g->state == PRINCIPAL_REFUSED ? KV_EBUSY : 0);
+    auth_certificate_log(d, &g->from, "certificate",
+                         g->state == PRINCIPAL_REFUSED ? KV_EBUSY : 0);
 }
 
 struct principal *principal_new(struct node *n, uint64_t conn,
@@ -158,6 +157,9 @@ struct principal *principal_new(struct node *n, uint64_t conn,
     list_join(g, PRINCIPALS_INSIDE);
     list_update(g);
     certificate_try(g);
+    if (g->state == PRINCIPAL_ANONYMOUS && !auth_table_is_stale(n->auth)) {
+        auth_certificate_log(n->auth, &g->from, "certificate", KV_EDENIED);
+    }
     if (outside->count > outside_max(n->auth)) {
         disconnect(outside->head);
     }

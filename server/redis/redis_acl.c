@@ -1,6 +1,8 @@
 /* server/redis/redis_acl.c - AUTH, ACL and the front end's permission checks. */
 #include "server/redis/redis_internal.h"
 
+#include <stdio.h>
+
 #include "common/base/err.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
@@ -48,12 +50,11 @@ bool redis_admits(struct redis_call *c)
     return false;
 }
 
-void redis_refuse(struct redis_call *c, uint32_t action)
+void redis_refuse(struct redis_call *c, uint32_t action, struct kv_bytes name)
 {
     struct kv_bytes user = redis_user(c->s);
 
-    audit_command(c->s->principal, c->command, action,
-                  action == USER_WRITE ? c->a.v[1] : kv_bytes(NULL, 0), KV_EDENIED);
+    audit_command(c->s->principal, c->command, action, name, KV_EDENIED);
     resp_error(
         c->out,
         "NOPERM user %.*s lacks the %s permission%s; grant it with: kvctl user allow",
@@ -68,12 +69,42 @@ bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name)
     bool may = principal_may(c->s->principal, action, name);
 
     if (!may) {
-        redis_refuse(c, action);
+        redis_refuse(c, action, name);
     } else if (!c->s->is_begun) {
         audit_command(c->s->principal, c->command, action,
                       action == USER_ADMIN ? c->a.v[1] : name, 0);
     }
     return may;
+}
+
+void redis_audit_subscription(const struct redis_call *c, struct kv_bytes name,
+                              bool is_pattern)
+{
+    struct kv_bytes head = is_pattern ? eval_glob_head(name, name.len) : name;
+    char key[EVAL_PREFIX_BYTES + KV_KEY_BYTES_MAX];
+
+    if (c->s->principal == NULL) {
+        return;
+    }
+    if (!redis_is_keyspace_name(name)) {
+        audit_subscription(c->s->principal, c->command, name, head, is_pattern);
+        return;
+    }
+    for (unsigned db = 0; db < EVAL_DATABASES; db++) {
+        size_t skip = (size_t)snprintf(key, sizeof key, "__keyspace@%u__:", db);
+
+        if (head.len >= skip && memcmp(head.data, key, skip) == 0) {
+            size_t at = eval_prefix((uint8_t)db, key).len;
+            size_t len = KV_MIN(head.len - skip, (size_t)KV_KEY_BYTES_MAX);
+
+            memcpy(key + at, head.data + skip, len);
+            audit_subscription(c->s->principal, c->command, name,
+                               kv_bytes(key, at + len), is_pattern);
+            return;
+        }
+    }
+    /* Other notifications can name any key. */
+    audit_subscription(c->s->principal, c->command, name, kv_bytes(NULL, 0), true);
 }
 
 bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes secret)

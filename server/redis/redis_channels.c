@@ -596,7 +596,7 @@ void redis_cmd_subscribe(struct redis_call *c)
             name_table_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;
 
         if (!may_subscribe(c->s, (uint8_t)kind, c->a.v[i])) {
-            redis_refuse(c, USER_WATCH);
+            redis_refuse(c, USER_WATCH, c->a.v[i]);
             return;
         }
         if (is_new && !has_capacity(c->s->frontend, kind, c->a.v[i])) {
@@ -612,6 +612,7 @@ void redis_cmd_subscribe(struct redis_call *c)
             resp_error(c->out, "TRYAGAIN no memory for the subscription");
             return;
         }
+        redis_audit_subscription(c, c->a.v[i], kind == CHANNEL_PATTERN);
         confirm(c, &c->a.v[i], 0);
     }
 }

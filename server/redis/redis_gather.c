@@ -162,7 +162,7 @@ static void spread(struct redis_call *c, struct eval_head head)
     /* Checks all keys first, so that a denied command deletes nothing. */
     for (uint32_t i = 1; c->is_write && s->spread_at == 0 && i < c->a.count; i++) {
         if (!principal_may(s->principal, USER_DELETE, c->a.v[i])) {
-            redis_refuse(c, USER_DELETE);
+            redis_refuse(c, USER_DELETE, c->a.v[i]);
             return;
         }
     }

@@ -280,7 +280,10 @@ bool redis_admits(struct redis_call *c);
 /* Authorizes and audits an action on a channel, or USER_ADMIN. Returns false after
  * writing an error reply. */
 bool redis_may(struct redis_call *c, uint32_t action, struct kv_bytes name);
-void redis_refuse(struct redis_call *c, uint32_t action);
+void redis_refuse(struct redis_call *c, uint32_t action, struct kv_bytes name);
+/* Audits a permitted subscription to a channel or pattern. */
+void redis_audit_subscription(const struct redis_call *c, struct kv_bytes name,
+                              bool is_pattern);
 /* Returns false if the call has an error reply or is deferred. */
 bool redis_login(struct redis_call *c, struct kv_bytes user, struct kv_bytes secret);
 struct kv_bytes redis_user(const struct redis_session *s);

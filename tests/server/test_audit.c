@@ -6,6 +6,7 @@
 #include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
+#include "tests/lib/node_http_fixture.h"
 
 enum {
     FILE_BYTES = 16 * 1024,
@@ -296,6 +297,82 @@ static void the_same_line_comes_once_a_minute(void **state)
 
     user_store(net, "shop", (struct user){0}, NULL);
     assert_use(1, "'who':'shop','from':'10.0.0.7','did':'thrown_out'");
+}
+
+static void a_denial_names_the_key_whose_check_failed(void **state)
+{
+    static const char *const requests[][2] = {
+        {"kv.txn", "{'then':[['del','shop/1'],['del','pay/1']]}"},
+        {"kv.txn", "{'compare':[['exists','pay/2','=',true]]}"},
+        {"kv.put", "{'key':'shop/1','value':'','fence':['pay/3',1]}"},
+        {"lock.acquire", "{'name':'shop/l','owner':'a','under':[['pay/4',1]]}"},
+    };
+    struct net *net = *state;
+    struct net_client *c;
+
+    user_put(net, "shop", "*:shop/");
+    c = connect_tls(net, 1, "shop");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(requests); i++) {
+        assert_response(web_call(net, c, requests[i][0], requests[i][1]), 403, "");
+        assert_use(1, "'did':'%s','key':'pay/%zu','ok':false", requests[i][0], i + 1);
+    }
+    c = connect_tls(net, 1, "shop");
+    assert_has(ask(net, c, "del shop/1 pay/5"), "-NOPERM");
+    assert_has(ask(net, c, "subscribe pay/6"), "-NOPERM");
+    assert_use(1, "'did':'del','key':'pay/5','ok':false");
+    assert_use(1, "'did':'subscribe','key':'pay/6','ok':false");
+    assert_use(0, "'key':'shop/");
+}
+
+static void certificates_are_logged_on_both_ports(void **state)
+{
+    struct net *net = *state;
+    struct env_from from = from_of(net, "shop");
+    struct node *n = net->nodes[1].node;
+    struct kv_bytes none = {0};
+
+    user_put(net, "shop", "r:a/");
+    assert_int_equal(auth_http(n, &from, none, none), 0);
+    assert_use(1,
+               "'who':'shop','from':'10.0.0.7','did':'login','what':'http','ok':true");
+
+    user_store(net, "shop", (struct user){.certificates_from_ms = wall_of(net) + 1},
+               "r:a/");
+    assert_int_equal(auth_http(n, &from, none, none), KV_EDENIED);
+    assert_use(1, "'did':'login','what':'http','ok':false");
+    (void)net_connect_from(net, 1, &from);
+    assert_use(1, "'did':'login','what':'certificate','ok':false");
+}
+
+static void subscriptions_that_reach_audited_keys_are_logged(void **state)
+{
+    static const struct {
+        const char *command, *name;
+        uint32_t lines;
+    } rows[] = {
+        {"psubscribe", "__keyspace@0__:pay/*", 1},
+        {"psubscribe", "__keyspace@0__:p?y/1", 1},
+        {"psubscribe", "__keyspace@*__:shop/*", 1},
+        {"subscribe", "__keyspace@0__:pay/7", 1},
+        {"subscribe", "__keyevent@0__:del", 1},
+        {"subscribe", "pay/news", 1},
+        {"psubscribe", "pa*", 1},
+        {"psubscribe", "__keyspace@0__:shop/*", 0},
+        {"subscribe", "__keyspace@0__:pay", 0},
+        {"subscribe", "__keyspace@1__:pay/7", 0},
+        {"subscribe", "shop/news", 0},
+    };
+    struct net *net = *state;
+
+    user_put(net, "shop", "*: U:pay/");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net_client *c = connect_tls(net, 1, "shop");
+
+        say(net, c, "%s %s\n", rows[i].command, rows[i].name);
+        assert_has(hear(net, c, 1), ":1");
+        assert_use(rows[i].lines, "'did':'%s','key':'%s','ok':true", rows[i].command,
+                   rows[i].name);
+    }
 }
 
 static void refusals_are_bounded_and_crowd_no_login_out(void **state)
@@ -754,6 +831,9 @@ REDIS_TESTS_MAIN(AUTH_TEST(each_node_says_what_has_changed_of_a_user),
                  AUTH_TEST(resharding_requests_are_logged_with_their_groups),
                  AUTH_TEST(requests_of_administrators_have_files_of_their_own),
                  AUTH_TEST(the_same_line_comes_once_a_minute),
+                 AUTH_TEST(a_denial_names_the_key_whose_check_failed),
+                 AUTH_TEST(certificates_are_logged_on_both_ports),
+                 AUTH_TEST(subscriptions_that_reach_audited_keys_are_logged),
                  AUTH_TEST(refusals_are_bounded_and_crowd_no_login_out),
                  AUTH_TEST(audited_keys_are_noted_with_their_revision),
                  AUTH_TEST(of_a_txn_the_branch_that_was_taken_is_noted),
