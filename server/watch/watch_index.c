@@ -29,6 +29,16 @@ static uint64_t hash_of(struct kv_bytes key)
     return kv_hash64(key.data, key.len);
 }
 
+static void bucket_push(struct watch_node **bucket, struct watch_node *node)
+{
+    node->next = *bucket;
+    node->link = bucket;
+    if (node->next != NULL) {
+        node->next->link = &node->next;
+    }
+    *bucket = node;
+}
+
 static void table_grow(struct watch_index *x)
 {
     uint32_t count = 2 * (x->buckets_mask + 1);
@@ -42,8 +52,7 @@ static void table_grow(struct watch_index *x)
             struct watch_node *node = x->buckets[i];
 
             x->buckets[i] = node->next;
-            node->next = buckets[node->weight & (count - 1)];
-            buckets[node->weight & (count - 1)] = node;
+            bucket_push(&buckets[node->weight & (count - 1)], node);
         }
     }
     kv_mem_free(x->buckets);
@@ -53,27 +62,21 @@ static void table_grow(struct watch_index *x)
 
 static void key_add(struct watch_index *x, struct watch_node *node)
 {
-    struct watch_node **at;
-
     if (x->keys_count > x->buckets_mask) {
         table_grow(x);
     }
     node->weight = hash_of(node->begin);
-    at = &x->buckets[node->weight & x->buckets_mask];
-    node->next = *at;
-    *at = node;
+    bucket_push(&x->buckets[node->weight & x->buckets_mask], node);
     x->keys_count++;
 }
 
 static void key_remove(struct watch_index *x, struct watch_node *node)
 {
-    struct watch_node **at = &x->buckets[node->weight & x->buckets_mask];
-
-    while (*at != node) {
-        KV_ASSERT(*at != NULL);
-        at = &(*at)->next;
+    KV_ASSERT(*node->link == node);
+    *node->link = node->next;
+    if (node->next != NULL) {
+        node->next->link = node->link;
     }
-    *at = node->next;
     x->keys_count--;
 }
 

@@ -27,7 +27,8 @@ struct watch_node {
     uint64_t weight; /* From the number: the treap's chance, the table's hash. */
     struct watch_node *left, *right;
     struct watch_node *farthest; /* Range: of its subtree the one that ends last. */
-    struct watch_node *next;     /* Key: of its bucket. */
+    struct watch_node *next;     /* Key: of its bucket, */
+    struct watch_node **link;    /* and the pointer to this node. */
 };
 
 struct watch_index {

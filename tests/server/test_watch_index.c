@@ -183,11 +183,34 @@ static void ranges_that_come_in_order_make_a_flat_tree(void **state)
     watch_index_close(&x);
 }
 
+/* Removal may touch only a watch's neighbors. The others are made unusable, so that a
+ * search through them would fail. */
+static void a_watch_of_a_key_is_removed_without_a_search(void **state)
+{
+    static struct watch_node nodes[NODES];
+    struct watch_index x;
+
+    (void)state;
+    assert_int_equal(watch_index_init(&x), 0);
+    for (uint32_t i = 0; i < NODES; i++) {
+        nodes[i] = (struct watch_node){
+            .begin = kv_bytes_str("k"), .is_key = true, .number = i};
+        watch_index_add(&x, &nodes[i]);
+    }
+    nodes[NODES - 1].next = NULL;
+    for (uint32_t i = 0; i < NODES / 2; i++) {
+        watch_index_remove(&x, &nodes[i]);
+    }
+    assert_int_equal(x.keys_count, NODES / 2);
+    watch_index_close(&x);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(finds_what_a_look_at_all_finds),
         cmocka_unit_test(the_table_grows_with_its_keys_where_there_is_memory),
+        cmocka_unit_test(a_watch_of_a_key_is_removed_without_a_search),
         cmocka_unit_test(ranges_that_come_in_order_make_a_flat_tree),
     };
 
