@@ -393,6 +393,54 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     return w;
 }
 
+static bool group_had_keys(const struct node *n, group_id id)
+{
+    uint32_t slot = 0;
+
+    while (slot < KV_SLOTS && n->map.slots[slot] != id) {
+        slot++;
+    }
+    return slot < KV_SLOTS || map_group_find(&n->map, (uint16_t)id)->version != 0;
+}
+
+/* A position says nothing about a group that it omits, as the token of a get does for
+ * all groups but one. Returns false after completing the request with an error. */
+static bool part_has_start(const struct node *n, struct request *req,
+                           const struct watch_part *part)
+{
+    if (part->after != 0 || req->rpc.options.pos.len == 0 ||
+        !group_had_keys(n, part->group)) {
+        return true;
+    }
+    reply_error(
+        req, KV_ECOMPACTED,
+        "the watch position does not cover group %u; read the watched keys with "
+        "kv.range and watch from its token",
+        part->group);
+    return false;
+}
+
+/* A client that polls would otherwise never learn that its node has no news. Returns
+ * false after completing the request with an error. */
+static bool watch_has_news(const struct node *n, struct request *req,
+                           const struct watch *w)
+{
+    uint64_t rev;
+
+    for (uint32_t i = 0; i < w->parts_count; i++) {
+        if (w->parts[i].is_pending) {
+            return true;
+        }
+    }
+    if (!watch_is_cut_off(n, w, &rev)) {
+        return true;
+    }
+    reply_error(req, KV_ENOLEADER,
+                "node %u has lost contact with the leader of a group; try another node",
+                n->config.id);
+    return false;
+}
+
 /* Fills in the groups; false: it was answered. */
 static bool watch_begin_parts(struct node *n, struct request *req,
                               const struct watched *what, struct watch *w)
@@ -409,7 +457,7 @@ static bool watch_begin_parts(struct node *n, struct request *req,
 
         part->after = token_rev(req->rpc.options.pos, part->group);
         if ((n->map.last_group != 0 && !watch_handoff_begin(n, req, w, part)) ||
-            !part_begin(n, req, part)) {
+            !part_has_start(n, req, part) || !part_begin(n, req, part)) {
             return false;
         }
     }
@@ -519,7 +567,7 @@ void watch_submit(struct node *n, struct request *req)
     if (w->wants_prev) {
         watches_prev_wanted(n);
     }
-    if (!watch_begin_parts(n, req, &what, w)) {
+    if (!watch_begin_parts(n, req, &what, w) || !watch_has_news(n, req, w)) {
         kv_mem_free(w);
         return;
     }

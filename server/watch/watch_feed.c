@@ -471,9 +471,7 @@ static void watch_progress(struct watches *ws, struct watch *w)
     watch_told(ws, w);
 }
 
-/* A replica that stopped, lost its state, is cut off from its leader or is to be closed
- * has no news. */
-static bool is_cut_off(const struct node *n, const struct watch *w, uint64_t *out_rev)
+bool watch_is_cut_off(const struct node *n, const struct watch *w, uint64_t *out_rev)
 {
     if (n->now_ms < n->start_ms + WATCH_CUT_OFF_MS) {
         return false;
@@ -503,7 +501,7 @@ static void sweep(struct watches *ws)
             ws->is_sweeping = false;
             return;
         }
-        if (w->end_code == 0 && is_cut_off(ws->node, w, &rev)) {
+        if (w->end_code == 0 && watch_is_cut_off(ws->node, w, &rev)) {
             watch_over(ws, w, KV_ENOLEADER, rev);
         }
         watch_progress(ws, w);

@@ -143,6 +143,9 @@ void watch_told(struct watches *ws, struct watch *w);
 
 /* Ends the watch at the next flush, without sending its pending events. */
 void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor);
+/* True if a replica of the watch has stopped, has lost its state or its leader, or is
+ * to be closed. *out_rev is then that replica's revision. */
+bool watch_is_cut_off(const struct node *n, const struct watch *w, uint64_t *out_rev);
 
 /* ---- watch_handoff.c ---- */
 

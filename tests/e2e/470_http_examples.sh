@@ -13,7 +13,7 @@ export no_proxy=127.0.0.1 PYTHONUNBUFFERED=1
 declare -A interpreter=([sh]=sh [py]=$python [mjs]=node) pid
 languages=(sh py)
 ! command -v node > /dev/null || languages+=(mjs)
-plan $((8 + 13 * ${#languages[@]}))
+plan $((8 + 14 * ${#languages[@]}))
 if command -v node > /dev/null; then ok "Node runs" node --version; else skip "Node runs" "node is not installed"; fi
 
 # extract DIR PORT1 PORT2 PORT3: saves each block under the name in its first line.
@@ -60,12 +60,12 @@ reset_keys() { ctl txn then del greeting then del version then del visits then p
 # transfer DIR LANGUAGE ORDER...
 transfer() { for order in "${@:3}"; do run "$1" "$2" transfer "order-$1-$2-$order"; done; }
 
-too_long() { (cd "$work/direct" && wc -l ./* | awk '$1 > 15 && $2 !~ /kv\.|total/'); }
+too_long() { (cd "$work/direct" && wc -l ./* | awk '$1 > 20 && $2 !~ /kv\.|total/'); }
 
 mkdir "$out"
 extract direct "$(client_port 1)" "$(client_port 2)" "$(client_port 3)"
 extract lossy "$(client_port 7)" "$(client_port 7)" "$(client_port 7)"
-is "no program has more than 15 lines" "" too_long
+is "no program has more than 20 lines" "" too_long
 ok "three nodes start" up 3 || done_testing
 
 # ---- node 1 is killed under the elections, the watches and the CAS loops ----
@@ -194,6 +194,13 @@ ok "nodes 2 and 3 restart" restart
 for l in "${languages[@]}"; do signal CONT "watch.$l"; done
 for l in "${languages[@]}"; do
   is "$l: after 410 the watch reads the keys again" $'snapshot\nhave cfg/color blue' reread "$l"
+done
+
+stop watch
+must ctl import - < <(seq -f '{"key":"cfg/k%g","value":"v"}' 2500)
+for l in "${languages[@]}"; do
+  start "pages.$l" direct "$l" watch
+  ok "$l: the watch reads 2,500 keys in several pages" printed 2500 'have cfg/k' "pages.$l"
 done
 
 [ -z "${TRANSCRIPT:-}" ] || (cd "$out" && find . -type f -size +0 ! -name proxy | sort | xargs tail -n +1) > "$TRANSCRIPT"

@@ -93,7 +93,7 @@ static void a_poll_ends_with_the_first_event_or_after_its_wait(void **state)
     assert_response(said, 200, "{'events':[],'pos':'");
     pos_take(pos, said, "pos");
 
-    web_post(net, c, "kv.watch", "{'begin':'k','end':'l','pos':'%s'}", pos);
+    web_post(net, c, "kv.watch", "{'key':'k','pos':'%s'}", pos);
     assert_false(net_run_until(net, web_has_response, c, 1000));
     assert_int_equal(net_put(net, 1, "k", "v"), 0);
     assert_true(net_run_until(net, web_has_response, c, 5));
@@ -108,6 +108,39 @@ static void a_poll_ends_with_the_first_event_or_after_its_wait(void **state)
     net_disconnect(net, c);
     net_run_ms(net, 10);
     assert_int_equal(open_watches(net, 1), 0);
+}
+
+static void a_position_that_omits_a_watched_group_is_refused(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char pos[POS_BYTES], other[] = "a";
+
+    while (group_of(net, other) == group_of(net, "k")) {
+        other[0]++;
+    }
+    pos_take(pos, web_call(net, c, "kv.get", "{'key':'k','token':''}"), "token");
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    web_post(net, c, "kv.watch", "{'prefix':'','pos':'%s','wait_ms':0}", pos);
+    assert_response(web_hear(net, c), 410, "kv.range");
+    web_post(net, c, "kv.watch", "{'key':'%s','pos':'%s','wait_ms':0}", other, pos);
+    assert_response(web_hear(net, c), 410, "kv.range");
+    web_post(net, c, "kv.watch", "{'key':'k','pos':'%s'}", pos);
+    assert_response(web_hear(net, c), 200, "'value':'v'");
+}
+
+static void a_node_without_a_majority_refuses_every_poll(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    net_isolate(net, 1, true);
+    net_run_ms(net, 11000);
+    for (int i = 0; i < 20; i++) {
+        assert_response(web_call(net, c, "kv.watch", "{'prefix':'','wait_ms':0}"), 503,
+                        "another node");
+        net_run_ms(net, 300);
+    }
 }
 
 static void polls_miss_and_repeat_nothing_across_a_failure(void **state)
@@ -249,6 +282,8 @@ static void a_node_without_a_leader_sends_its_client_elsewhere(void **state)
     cmocka_unit_test_setup_teardown(name, setup_small_history, teardown)
 
 REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
+                 ALONE_TEST(a_position_that_omits_a_watched_group_is_refused),
+                 REDIS_TEST(a_node_without_a_majority_refuses_every_poll),
                  REDIS_TEST(polls_miss_and_repeat_nothing_across_a_failure),
                  REDIS_TEST(polls_miss_and_repeat_nothing_across_resharding),
                  SMALL_TEST(history_is_kept_between_polls_and_returned_in_portions),

@@ -25,13 +25,13 @@ static int setup_job(void **state)
     return rc;
 }
 
-/* A position in groups 1 and 3; 0 leaves a group out. */
+/* A position in groups 1 and 3, and the start of FAR; 0 leaves a group out. */
 static struct kv_bytes pos(uint64_t rev1, uint64_t rev3)
 {
     static uint8_t token[KV_TOKEN_BYTES_MAX];
-    const uint64_t revs[] = {0, rev1, 0, rev3};
+    const uint64_t revs[] = {0, rev1, 0, rev3, [FAR] = 7000};
 
-    return kv_bytes(token, token_pack(token_fold(CLUSTER), revs, 4, token));
+    return kv_bytes(token, token_pack(token_fold(CLUSTER), revs, FAR + 1, token));
 }
 
 static void handoff(group_id id, struct move_handoff h, const char *key)
