@@ -96,10 +96,11 @@ $(O)/pic/%.o: %.c $(O)/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(filter-out -fPIE,$(ALL_CFLAGS)) $(STRICT) -fPIC -fvisibility=hidden $(DEPFLAGS) -c $< -o $@
 
-$(O)/llhttp/%.o: $(LLHTTP_DIR)/%.c $(O)/flags
+# Without strict mode, llhttp 8 does not check the line ends of a chunked body.
+$(O)/llhttp/%.o: $(LLHTTP_DIR)/%.c $(O)/flags scripts/make/build.mk
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(filter-out $(WARN),$(ALL_CFLAGS)) -w $(DEPFLAGS) -c $< -o $@
+	$(Q)$(CC) $(filter-out $(WARN),$(ALL_CFLAGS)) -w -DLLHTTP_STRICT_MODE=1 $(DEPFLAGS) -c $< -o $@
 
 # $(1) archive, $(2) its objects. The list omits $(O), so it holds however BUILD is spelled.
 define archive

@@ -348,6 +348,15 @@ static void session_dropped(void *session, const char *busy)
     http_refuse(s, 0, KV_EBUSY, "%s", busy);
 }
 
+static void session_refuse(void *session, int code, const char *why)
+{
+    struct http_session *s = session;
+
+    s->request.keeps_alive = false;
+    http_refuse(s, code == KV_ETIMEOUT ? 408 : 0,
+                code == KV_ETIMEOUT ? KV_EBADREQUEST : code, "%s", why);
+}
+
 /* Keeps `bytes` for `state`. Returns false after it has refused the request. */
 static bool hold(struct http_session *s, enum http_state state, struct kv_bytes bytes)
 {
@@ -378,8 +387,9 @@ static bool head_execute(struct http_session *s, struct kv_bytes bytes)
     if (rc == KV_EAGAIN) {
         (void)hold(s, HTTP_STATE_LOGIN, bytes);
     } else if (rc == 0 && !h.is_chunked && h.body_bytes == 0) {
-        http_call_begin(s, target, kv_bytes(NULL, 0));
-    } else if (rc == 0 && hold(s, HTTP_STATE_BODY, target)) {
+        http_call_begin(s, h.headers[HTTP_IDEMPOTENCY_KEY], target, kv_bytes(NULL, 0));
+    } else if (rc == 0 && hold(s, HTTP_STATE_BODY, h.headers[HTTP_IDEMPOTENCY_KEY]) &&
+               hold(s, HTTP_STATE_BODY, target)) {
         http_wake_at(s, n->now_ms + CONN_PARTIAL_MS_MAX);
         if (h.is_chunked) {
             chunks_begin(&s->chunks, NULL);
@@ -393,11 +403,16 @@ static bool head_execute(struct http_session *s, struct kv_bytes bytes)
 
 static void body_execute(struct http_session *s, struct kv_bytes bytes)
 {
+    struct kv_bytes idem = kv_bytes(s->held.data, s->request.idem_bytes);
+    struct kv_bytes target = buf_bytes(&s->held);
     struct buf joined;
 
+    if (idem.len > 0) {
+        target = kv_bytes(target.data + idem.len, target.len - idem.len);
+    }
     s->request.deadline_ms = 0;
     if (!s->request.is_chunked) {
-        http_call_begin(s, buf_bytes(&s->held), bytes);
+        http_call_begin(s, idem, target, bytes);
         return;
     }
     buf_init(&joined, HTTP_BODY_BYTES_MAX);
@@ -406,7 +421,7 @@ static void body_execute(struct http_session *s, struct kv_bytes bytes)
     if (joined.error != 0) {
         session_dropped(s, "no memory for the request; try again");
     } else {
-        http_call_begin(s, buf_bytes(&s->held), buf_bytes(&joined));
+        http_call_begin(s, idem, target, buf_bytes(&joined));
     }
     buf_close(&joined);
 }
@@ -465,6 +480,7 @@ const struct conn_protocol http_protocol = {
     .reject = session_reject,
     .execute = session_execute,
     .dropped = session_dropped,
+    .refuse = session_refuse,
     .is_full = session_is_full,
     .has_room = session_has_room,
     .pauses_on_input = true,

@@ -234,12 +234,12 @@ static void respond_openapi(struct http_session *s)
     }
 }
 
-void http_call_begin(struct http_session *s, struct kv_bytes target,
-                     struct kv_bytes body)
+void http_call_begin(struct http_session *s, struct kv_bytes idem,
+                     struct kv_bytes target, struct kv_bytes body)
 {
     struct http *frontend = s->frontend;
     struct buf *message = &frontend->message;
-    struct http_json_call call = {.method = s->request.method};
+    struct http_json_call call = {.method = s->request.method, .idem = idem};
     const uint8_t *mark = target.len > 0 ? memchr(target.data, '?', target.len) : NULL;
     size_t key_len = mark != NULL ? (size_t)(mark - target.data) : target.len;
     struct kv_bytes query = {0};

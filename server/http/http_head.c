@@ -110,9 +110,17 @@ static int on_header_field(llhttp_t *parser, const char *at, size_t len)
         [HTTP_IF_MATCH] = "if-match",
         [HTTP_IF_NONE_MATCH] = "if-none-match",
         [HTTP_IF_UNMODIFIED_SINCE] = "if-unmodified-since",
+        [HTTP_CONTENT_RANGE] = "content-range",
+        [HTTP_CONTENT_ENCODING] = "content-encoding",
+        [HTTP_METHOD_OVERRIDE] = "x-http-method-override",
+        [HTTP_IDEMPOTENCY_KEY] = "idempotency-key",
     };
     struct head_parse *p = parser->data;
 
+    if (text_is(kv_bytes(at, len), "x-idempotency-key")) { /* Go accepts both names. */
+        at += 2;
+        len -= 2;
+    }
     p->value = NULL;
     for (size_t i = 0; i < HTTP_HEADERS_COUNT && p->value == NULL; i++) {
         if ((at[0] | 0x20) == names[i][0] && text_is(kv_bytes(at, len), names[i])) {
@@ -178,7 +186,7 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
                                                .on_headers_complete =
                                                    on_headers_complete};
     struct head_parse p = {.head = out};
-    struct kv_bytes *headers = out->headers;
+    struct kv_bytes *headers = out->headers, *idem = &headers[HTTP_IDEMPOTENCY_KEY];
     llhttp_t parser;
 
     *out = (struct http_head){0};
@@ -200,6 +208,10 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
                             (parser.flags & F_CONTENT_LENGTH) != 0 || out->is_1_0)) {
         return "Transfer-Encoding must be chunked, in HTTP/1.1 and without "
                "Content-Length";
+    }
+    /* The key is a structured field, which has quotes, but most clients omit them. */
+    if (idem->len >= 2 && idem->data[0] == '"' && idem->data[idem->len - 1] == '"') {
+        *idem = kv_bytes(idem->data + 1, idem->len - 2);
     }
     /* A host in the target replaces the header (RFC 9112, 3.2.2). */
     if (prefix_take(&out->path, "http://") || prefix_take(&out->path, "https://")) {
@@ -402,24 +414,40 @@ static int body_check(struct http_session *s, const struct http_head *h)
     return 0;
 }
 
-/* Ignoring a condition in a header or body would make a write unconditional. */
-static int conditions_check(struct http_session *s, const struct http_head *h)
+/* Refuses what would change the meaning of a write if it were ignored. */
+static int meaning_check(struct http_session *s, const struct http_head *h)
 {
-    const char *what = NULL;
+    const struct kv_bytes *headers = h->headers;
+    struct kv_bytes encoding = headers[HTTP_CONTENT_ENCODING];
+    struct kv_bytes idem = headers[HTTP_IDEMPOTENCY_KEY];
+    const char *why = NULL;
+    int status = 400;
 
-    if (h->verb == HTTP_DELETE && (h->is_chunked || h->body_bytes > 0)) {
-        what = "DELETE takes no body";
-    } else if (h->verb != HTTP_GET && h->verb != HTTP_HEAD &&
-               (h->headers[HTTP_IF_MATCH].data != NULL ||
-                h->headers[HTTP_IF_NONE_MATCH].data != NULL ||
-                h->headers[HTTP_IF_UNMODIFIED_SINCE].data != NULL)) {
-        what = "If-Match, If-None-Match and If-Unmodified-Since are not supported";
-    }
-    if (what == NULL) {
+    if (h->verb == HTTP_GET || h->verb == HTTP_HEAD) {
         return 0;
     }
-    http_refuse(s, 0, KV_EBADREQUEST, "%s; use the option if_rev, as in ?if_rev=7",
-                what);
+    if (h->verb == HTTP_DELETE && (h->is_chunked || h->body_bytes > 0)) {
+        why = "DELETE takes no body; use the option if_rev, as in ?if_rev=7";
+    } else if (headers[HTTP_IF_MATCH].data != NULL ||
+               headers[HTTP_IF_NONE_MATCH].data != NULL ||
+               headers[HTTP_IF_UNMODIFIED_SINCE].data != NULL) {
+        why = "If-Match, If-None-Match and If-Unmodified-Since are not supported; use "
+              "the option if_rev, as in ?if_rev=7";
+    } else if (headers[HTTP_CONTENT_RANGE].data != NULL) {
+        why = "Content-Range is not supported; send the whole value";
+    } else if (encoding.len > 0 && !text_is(encoding, "identity")) {
+        why = "Content-Encoding is not supported; send the body uncompressed, or "
+              "without this header to store it as it is";
+        status = 415;
+    } else if (headers[HTTP_METHOD_OVERRIDE].data != NULL &&
+               !text_is(headers[HTTP_METHOD_OVERRIDE], llhttp_method_name(h->verb))) {
+        why = "X-HTTP-Method-Override is not supported; use that method itself";
+    } else if (idem.data != NULL && idem.len == 0) {
+        why = "Idempotency-Key is empty; send an idempotency key or remove the header";
+    } else {
+        return 0;
+    }
+    http_refuse(s, status, KV_EBADREQUEST, "%s", why);
     return KV_EBADREQUEST;
 }
 
@@ -440,10 +468,11 @@ int http_head_admit(struct http_session *s, const struct http_head *h,
     rc = rc != 0 ? rc : authenticate(s, h);
     rc = rc != 0 ? rc : route(s, h, out_target);
     rc = rc != 0 ? rc : body_check(s, h);
-    rc = rc != 0 ? rc : conditions_check(s, h);
+    rc = rc != 0 ? rc : meaning_check(s, h);
     if (rc == 0) {
         r->keeps_alive = h->keeps_alive;
         r->body_bytes = (uint32_t)h->body_bytes;
+        r->idem_bytes = (uint32_t)h->headers[HTTP_IDEMPOTENCY_KEY].len;
     }
     return rc;
 }

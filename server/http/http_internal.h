@@ -29,7 +29,7 @@ enum {
 enum http_state {
     HTTP_STATE_HEAD,
     HTTP_STATE_LOGIN,  /* A password is being hashed. `held` is the head. */
-    HTTP_STATE_BODY,   /* `held` is the key and query of a raw request. */
+    HTTP_STATE_BODY,   /* `held` is the idempotency key, then a raw target. */
     HTTP_STATE_CALL,   /* `held` is the request if it waits for a lock. */
     HTTP_STATE_RESEND, /* `held` is the request. */
     HTTP_STATE_POLL,   /* A watch is open. `held` has its notifications. */
@@ -46,6 +46,10 @@ enum http_header {
     HTTP_IF_MATCH,
     HTTP_IF_NONE_MATCH,
     HTTP_IF_UNMODIFIED_SINCE,
+    HTTP_CONTENT_RANGE,
+    HTTP_CONTENT_ENCODING,
+    HTTP_METHOD_OVERRIDE,
+    HTTP_IDEMPOTENCY_KEY,
     HTTP_HEADERS_COUNT,
 };
 
@@ -68,6 +72,7 @@ struct http_request {
     uint32_t scanned_bytes; /* Of the head or the body. */
     uint32_t last_four;     /* The last bytes scanned of the head. */
     uint32_t body_bytes;
+    uint32_t idem_bytes; /* Of the header Idempotency-Key; 0 without it. */
     /* Not 0 if the node has numbered the write: 1 + the index in http.dedup_used. */
     uint32_t dedup;
     uint64_t deadline_ms; /* Of BODY and POLL; otherwise 0. */
@@ -136,9 +141,9 @@ KV_MUST_CHECK int http_head_admit(struct http_session *s, const struct http_head
 
 /* ---- http_call.c ---- */
 
-/* Executes an admitted request. */
-void http_call_begin(struct http_session *s, struct kv_bytes target,
-                     struct kv_bytes body);
+/* Executes an admitted request. `idem` is empty without an Idempotency-Key. */
+void http_call_begin(struct http_session *s, struct kv_bytes idem,
+                     struct kv_bytes target, struct kv_bytes body);
 /* Implements conn_protocol.reply. */
 void http_call_reply(void *session, const struct request *req,
                      struct kv_bytes response);

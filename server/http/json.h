@@ -23,6 +23,7 @@ struct http_json_call {
     /* Set by the caller. */
     enum rpc_method method; /* From http_json_method(). */
     uint32_t msgid;
+    struct kv_bytes idem; /* The header Idempotency-Key; empty without it. */
     /* Set by the conversion. */
     bool has_wait;    /* The request has the field wait_ms. */
     uint32_t wait_ms; /* For kv.watch, it is not part of the converted request. */

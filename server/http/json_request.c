@@ -24,6 +24,7 @@ struct convert {
     struct rpc_error *error;
     struct buf scratch; /* The bytes that were decoded last. */
     bool is_prefix;     /* The request is a watch of a prefix. */
+    bool writes_nulls;  /* `key` or `prefix` is null, so a null bound is unset too. */
     uint32_t count;
     struct http_json_field fields[HTTP_JSON_FIELDS_MAX];
     json_t *values[HTTP_JSON_FIELDS_MAX]; /* Owned; NULL if the field is absent. */
@@ -213,6 +214,8 @@ static int field_set(struct convert *c, struct kv_bytes name, json_t *value)
     }
     if (json_is_null(value) && !field->is_required && field->type != FIELD_NULLABLE &&
         !is_condition(field)) {
+        c->writes_nulls |=
+            strcmp(field->name, "key") == 0 || strcmp(field->name, "prefix") == 0;
         return 0;
     }
     if (!value_has_type(value, field->type)) {
@@ -335,6 +338,12 @@ static bool is_given(const json_t *value)
     return value != NULL && !json_is_null(value);
 }
 
+/* A null bound means unbounded, unless the client writes all unset fields as null. */
+static bool has_bound(const struct convert *c, const json_t *bound)
+{
+    return c->writes_nulls ? is_given(bound) : bound != NULL;
+}
+
 static int pack_watched(struct convert *c)
 {
     const json_t *key = field_get(c, "key");
@@ -344,7 +353,7 @@ static int pack_watched(struct convert *c)
     int forms = (key != NULL) + (prefix != NULL) + (is_given(begin) || is_given(end));
     int rc;
 
-    if (forms > 1 || (forms == 0 && begin == NULL && end == NULL)) {
+    if (forms > 1 || (forms == 0 && !has_bound(c, begin) && !has_bound(c, end))) {
         return REFUSE(c, "give exactly one of %s", "key, prefix, or begin and end");
     }
     if (key != NULL) {
@@ -369,11 +378,11 @@ static int pack_params(struct convert *c, uint32_t count)
     }
     /* A forgotten bound must not delete all keys. */
     if (c->call->method == RPC_KV_DELRANGE && field_get(c, "prefix") == NULL &&
-        (c->values[0] == NULL || c->values[1] == NULL)) {
+        !(has_bound(c, c->values[0]) && has_bound(c, c->values[1]))) {
         return REFUSE(c,
                       "field %s is missing; give prefix, or both begin and end "
-                      "(null is unbounded)",
-                      c->values[0] == NULL ? "begin" : "end");
+                      "(an empty string is unbounded)",
+                      has_bound(c, c->values[0]) ? "end" : "begin");
     }
     for (uint32_t i = 0; i < count && rc == 0; i++) {
         if (c->values[i] == NULL && row->params[i] == P_DELTA) {
@@ -415,6 +424,31 @@ static int pack_options(struct convert *c)
 
 /* ---- the request ---- */
 
+/* Sets `idem` from the header Idempotency-Key. A read may be repeated without one. */
+static int idem_set(struct convert *c)
+{
+    struct kv_bytes key = c->call->idem, given = {0};
+    uint32_t i = field_find(c, kv_bytes_str("idem"));
+    int rc;
+
+    if (key.len == 0 || !rpc_method_is_write(c->call->method)) {
+        return 0;
+    }
+    if (i == c->count) {
+        return REFUSE(c, "this method takes no %s; remove the header",
+                      "Idempotency-Key");
+    }
+    if (c->values[i] == NULL) {
+        c->values[i] = json_stringn_nocheck((const char *)key.data, key.len);
+        return c->values[i] != NULL ? 0 : refuse_memory(c);
+    }
+    rc = value_bytes(c, "idem", c->values[i], &given);
+    return rc != 0 || kv_bytes_equal(given, key)
+               ? rc
+               : REFUSE(c, "%s differs from the field idem; send only one of them",
+                        "Idempotency-Key");
+}
+
 static int pack_request(struct convert *c)
 {
     uint32_t params_count = method_params_count(c->call->method);
@@ -446,7 +480,7 @@ static void convert_begin(struct convert *c, struct http_json_call *call,
     c->call = call;
     c->out = out;
     c->error = error;
-    c->is_prefix = false;
+    c->is_prefix = c->writes_nulls = false;
     c->count = http_json_fields(call->method, c->fields);
     memset((void *)c->values, 0, sizeof c->values);
     buf_init(&c->scratch, SIZE_MAX / 2); /* It needs at most the input's size. */
@@ -460,6 +494,7 @@ static int convert_end(struct convert *c, int rc)
     struct buf *out = c->out;
     size_t mark = buf_mark(out);
 
+    rc = rc != 0 ? rc : idem_set(c);
     rc = rc != 0 ? rc : pack_request(c);
     if (rc == 0 && out->error != 0 && out->is_starved) {
         rc = refuse_memory(c);

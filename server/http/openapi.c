@@ -16,9 +16,13 @@
 #define STRING    "{'type':'string'}"
 #define HEX       "{'type':'string','pattern':'^([0-9a-fA-F]{2})*$'}"
 
-#define LIST(item)     "{'type':'array','items':" item "}"
-#define OBJECT(fields) "{'type':'object','properties':{" fields "}}"
-#define TUPLE(form)    "{'type':'array','items':{},'description':'" form "'}"
+#define LIST(item) "{'type':'array','items':" item "}"
+#define OBJECT(required, fields) \
+    "{'type':'object','required':[" required "],'properties':{" fields "}}"
+#define WORDS(words) "{'type':'string','enum':[" words "]}"
+#define TUPLE(least, items) \
+    "{'type':'array','minItems':" #least ",'items':false,'prefixItems':[" items "]}"
+#define OPERATION(verb, least, items) TUPLE(least, "{'const':'" verb "'}," items)
 
 /* clang-format off */
 static const char head[] =
@@ -33,7 +37,8 @@ static const char head[] =
     "'Bytes':{'description':'UTF-8 as a string, or any bytes in base64.','oneOf':["
     STRING ",{'type':'object','required':['b64'],'additionalProperties':false,"
     "'properties':{'b64':{'type':'string','contentEncoding':'base64'}}}]},"
-    "'At':" OBJECT("'group':" UINT ",'rev':" UINT ",'term':" UINT ",'node':" UINT
+    "'At':" OBJECT("'group','rev','term','node','level','age_ms'",
+                   "'group':" UINT ",'rev':" UINT ",'term':" UINT ",'node':" UINT
                    ",'level':" STRING ",'age_ms':" UINT) "}}}";
 
 static const char *const type_schemas[] = {
@@ -42,9 +47,17 @@ static const char *const type_schemas[] = {
     [FIELD_INT] = INT,  [FIELD_BOOL] = BOOL,   [FIELD_LIST] = LIST("{}"),
 };
 
-#define OPERATIONS LIST(TUPLE("[get, key], [put, key, value, ttl_ms?, keep_ttl?], " \
+#define TTL "{'type':['integer','null'],'minimum':0}"
+#define OPERATIONS LIST("{'anyOf':[" \
+    OPERATION("get", 2, BYTES) "," \
+    OPERATION("put", 3, BYTES "," BYTES "," TTL "," BOOL) "," \
+    OPERATION("del", 2, BYTES) "," \
+    OPERATION("incr", 3, BYTES "," INT "," TTL "," BOOL) "," \
+    OPERATION("range", 3, NULLABLE "," NULLABLE "," UINT) "," \
+    OPERATION("add", 3, BYTES "," BYTES "," UINT) "]," \
+    "'description':'[get, key], [put, key, value, ttl_ms?, keep_ttl?], " \
     "[del, key], [incr, key, delta, ttl_ms?, keep_ttl?], " \
-    "[range, begin, end, limit?] or [add, prefix, value, ttl_ms?]"))
+    "[range, begin, end, limit?] or [add, prefix, value, ttl_ms?]'}")
 
 /* The fields about which more is known than their type. */
 static const char *const field_schemas[][2] = {
@@ -52,48 +65,63 @@ static const char *const field_schemas[][2] = {
     {"only", "{'type':'string','enum':['put','del']}"},
     {"trace", "{'type':['boolean','string']}"},
     {"delta", "{'type':'integer','format':'int64','default':1}"},
-    {"fence", TUPLE("[lock name, token, oldest token?]")},
-    {"under", LIST(TUPLE("[lock name, token]"))},
-    {"compare",
-     LIST(TUPLE("[value|number|rev|exists|lock|lease, key, =|!=|<|>|<=|>=, operand]"))},
+    {"fence", TUPLE(2, BYTES "," UINT "," UINT)},
+    {"under", LIST(TUPLE(2, BYTES "," UINT))},
+    {"compare", LIST(TUPLE(4,
+        WORDS("'value','number','rev','exists','lock','lease'") "," BYTES ","
+        WORDS("'=','!=','<','>','<=','>='") ",{'anyOf':[" BYTES "," INT "," BOOL "]}"))},
     {"then", OPERATIONS},
     {"else", OPERATIONS},
 };
 
-#define AT      "'at':" REF("At")
-#define KEY     AT ",'rev':" UINT ",'token':" HEX
-#define WRITTEN KEY ",'repeated':" BOOL ",'replicas':" UINT ",'swapped':" BOOL
-#define PAGE    "'at':" LIST(REF("At")) ",'token':" HEX ",'more':" BOOL \
-                ",'next':" NULLABLE
+#define TRACE   "'trace':{'type':'object','additionalProperties':" UINT "}"
+#define AT      "'at':" REF("At") "," TRACE
+#define KEY     AT ",'rev':" UINT ",'token':" HEX ",'group_version':" UINT
+#define ONCE    ",'repeated':" BOOL ",'replicas':" UINT
+#define WRITTEN KEY ONCE ",'swapped':" BOOL ",'ttl_ms':" UINT
+#define MORE    "'more':" BOOL ",'next':" NULLABLE
+#define PAGE    "'at':" LIST(REF("At")) ",'token':" HEX ",'group_version':" UINT "," \
+                TRACE "," MORE
 #define ITEM    "'key':" BYTES ",'rev':" UINT ",'ttl_ms':" UINT
-#define ITEMS   PAGE ",'items':" LIST(OBJECT(ITEM ",'value':" BYTES))
+#define ITEMS   "'items':" LIST(OBJECT("'key','value','rev'", ITEM ",'value':" BYTES))
+
+/* The result of each operation of a transaction has some of these fields. */
+#define OPERATION_RESULT "{'type':'object','properties':{'rev':" UINT \
+    ",'found':" BOOL ",'value':{'anyOf':[" NULLABLE "," INT "]},'deleted':" BOOL \
+    ",'key':" BYTES "," MORE "," ITEMS "}}"
 
 /* Semaphores and elections have the results of the matching lock methods. */
 static const char *const result_schemas[RPC_METHODS_COUNT] = {
-    [RPC_KV_GET] = OBJECT(KEY ",'found':" BOOL ",'value':" NULLABLE ",'ttl_ms':" UINT
-                          ",'fill':" UINT),
-    [RPC_KV_PUT] = OBJECT(WRITTEN),
-    [RPC_KV_DEL] = OBJECT(WRITTEN ",'deleted':" BOOL),
-    [RPC_KV_CAS] = OBJECT(WRITTEN ",'value':" NULLABLE),
-    [RPC_KV_TOUCH] = OBJECT(WRITTEN),
-    [RPC_KV_INCR] = OBJECT(WRITTEN ",'value':" INT),
-    [RPC_KV_GETSET] = OBJECT(WRITTEN ",'found':" BOOL ",'value':" NULLABLE),
-    [RPC_KV_ADD] = OBJECT(WRITTEN ",'key':" BYTES),
-    [RPC_KV_TXN] = OBJECT(WRITTEN ",'succeeded':" BOOL
-                          ",'results':" LIST("{'type':'object'}")),
-    [RPC_KV_RANGE] = OBJECT(ITEMS),
-    [RPC_LOCK_LIST] = OBJECT(ITEMS),
-    [RPC_KV_COUNT] = OBJECT(PAGE ",'count':" UINT),
-    [RPC_KV_DELRANGE] = OBJECT(PAGE ",'deleted':" UINT),
-    [RPC_KV_WATCH] = OBJECT("'pos':" HEX ",'events':" LIST(OBJECT(
-        "'type':{'type':'string','enum':['put','del','delrange','expire']}," ITEM
+    [RPC_KV_GET] = OBJECT("'at','found','rev','value'",
+        KEY ",'found':" BOOL ",'value':" NULLABLE ",'ttl_ms':" UINT ",'fill':" UINT),
+    [RPC_KV_PUT] = OBJECT("'at','rev'", WRITTEN),
+    [RPC_KV_DEL] = OBJECT("'at','rev','deleted'", WRITTEN ",'deleted':" BOOL),
+    [RPC_KV_CAS] = OBJECT("'at','rev','swapped','value'", WRITTEN ",'value':" NULLABLE),
+    [RPC_KV_TOUCH] = OBJECT("'at','rev','swapped'", WRITTEN ",'value':" NULLABLE),
+    [RPC_KV_INCR] = OBJECT("'at','rev','value'", WRITTEN ",'value':" INT),
+    [RPC_KV_GETSET] = OBJECT("'at','rev','found','value'",
+        WRITTEN ",'found':" BOOL ",'value':" NULLABLE),
+    [RPC_KV_ADD] = OBJECT("'at','rev','key'", WRITTEN ",'key':" BYTES),
+    [RPC_KV_TXN] = OBJECT("'at','rev','succeeded','results'",
+        WRITTEN ",'succeeded':" BOOL ",'results':" LIST(OPERATION_RESULT)
+        ",'ats':" LIST(REF("At")) ",'tries':" UINT ",'waited_ms':" UINT),
+    [RPC_KV_RANGE] = OBJECT("'at','more','next','items','token'", PAGE "," ITEMS),
+    [RPC_LOCK_LIST] = OBJECT("'at','more','next','items'", PAGE "," ITEMS),
+    [RPC_KV_COUNT] = OBJECT("'at','more','next','count'", PAGE ",'count':" UINT),
+    [RPC_KV_DELRANGE] = OBJECT("'at','more','next','deleted'",
+        PAGE ONCE ",'deleted':" UINT),
+    [RPC_KV_WATCH] = OBJECT("'pos','events'", "'pos':" HEX ",'events':" LIST(OBJECT(
+        "'type','key','value','rev','prev'",
+        "'type':" WORDS("'put','del','delrange','expire'") "," ITEM
         ",'value':" NULLABLE ",'prev':" NULLABLE))),
-    [RPC_LOCK_ACQUIRE] = OBJECT(AT ",'acquired':" BOOL ",'token':" UINT
-        ",'ttl_ms':" UINT ",'place':" UINT ",'oldest':" UINT ",'deadlock':" STRING),
-    [RPC_LOCK_KEEPALIVE] = OBJECT(AT ",'ttl_ms':" UINT),
-    [RPC_LOCK_RELEASE] = OBJECT(AT ",'released':" BOOL),
-    [RPC_LOCK_INFO] = OBJECT(AT ",'permits':" UINT ",'last_token':" UINT
-        ",'waiting':" UINT ",'holders':" LIST(OBJECT(
+    [RPC_LOCK_ACQUIRE] = OBJECT("'at','acquired','token','ttl_ms','place'",
+        AT ",'acquired':" BOOL ",'token':" UINT ",'ttl_ms':" UINT ",'place':" UINT
+        ",'oldest':" UINT ",'deadlock':" STRING),
+    [RPC_LOCK_KEEPALIVE] = OBJECT("'at','ttl_ms'", AT ",'ttl_ms':" UINT),
+    [RPC_LOCK_RELEASE] = OBJECT("'at','released'", AT ",'released':" BOOL),
+    [RPC_LOCK_INFO] = OBJECT("'at','permits','last_token','waiting','holders'",
+        AT ",'permits':" UINT ",'last_token':" UINT ",'waiting':" UINT ",'holders':"
+        LIST(OBJECT("'token','owner','value','left_ms'",
             "'token':" UINT ",'owner':" BYTES ",'value':" BYTES ",'left_ms':" UINT))),
 };
 /* clang-format on */
@@ -101,7 +129,7 @@ static const char *const result_schemas[RPC_METHODS_COUNT] = {
 /* Parses one of the texts above. */
 static json_t *parse(const char *quoted)
 {
-    char text[2048];
+    char text[4096];
     size_t len = strlen(quoted);
 
     KV_ASSERT(len <= sizeof text);
@@ -131,7 +159,7 @@ static json_t *result_content(enum rpc_method method)
     enum rpc_method lock = rpc_method_lock(method);
     const char *schema = result_schemas[lock != RPC_UNKNOWN ? lock : method];
 
-    return json_content(parse(schema != NULL ? schema : OBJECT("")));
+    return json_content(parse(schema != NULL ? schema : OBJECT("", "")));
 }
 
 static json_t *responses(json_t *content)

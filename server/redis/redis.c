@@ -287,6 +287,18 @@ static void redis_dropped(void *session, const char *busy)
                 : "-TRYAGAIN the node's memory for input is used up\r\n"));
 }
 
+/* The error must not be taken for the reply to an earlier command. */
+static void redis_refuse_input(void *session, int code, const char *why)
+{
+    struct redis_session *s = session;
+
+    (void)code;
+    if (s->head == NULL && waiting_bytes(s) == 0) {
+        resp_error((struct resp_out){.buf = conn_resp_out(s->frontend->node, s->conn)},
+                   "ERR %s", why);
+    }
+}
+
 static bool redis_command(void *session, struct kv_bytes command)
 {
     struct redis_session *s = session;
@@ -349,6 +361,7 @@ const struct conn_protocol redis_protocol = {
     .reject = redis_reject,
     .execute = redis_command,
     .dropped = redis_dropped,
+    .refuse = redis_refuse_input,
     .is_full = redis_is_full,
     .has_room = redis_has_room,
     .drained = redis_drained,

@@ -471,11 +471,16 @@ static const char *rpc_reject(void *session, int code)
     return conn_rpc_why(&c->rpc);
 }
 
-static void rpc_dropped(void *session, const char *busy)
+static void rpc_refuse(void *session, int code, const char *why)
 {
     struct conn *c = session;
 
-    conn_rpc_refuse(&c->rpc, KV_EBUSY, busy, conn_out(c->node->conns, c));
+    conn_rpc_refuse(&c->rpc, code, why, conn_out(c->node->conns, c));
+}
+
+static void rpc_dropped(void *session, const char *busy)
+{
+    rpc_refuse(session, KV_EBUSY, busy);
 }
 
 static bool rpc_execute(void *session, struct kv_bytes message)
@@ -525,6 +530,7 @@ static const struct conn_protocol rpc_protocol = {
     .reject = rpc_reject,
     .execute = rpc_execute,
     .dropped = rpc_dropped,
+    .refuse = rpc_refuse,
     .is_full = rpc_is_full,
     .has_room = rpc_has_room,
 };
@@ -896,7 +902,10 @@ void conns_tick(struct node *n)
         cs->stats.closed_slow++;
         node_log(n, LOG_INFO, "conn=%llu node=%u closed=slow_sender bytes=%u",
                  (unsigned long long)c->id, n->config.id, conn_rpc_seen(&c->rpc));
-        conn_end(n, c, true);
+        partial_end(cs, c);
+        c->protocol->refuse(c->session, KV_ETIMEOUT,
+                            "the request did not arrive completely within 30 s");
+        conn_finish(n, c->id, false);
     }
     if (cs->slow != NULL && n->now_ms >= cs->look_ms) {
         cs->look_ms = n->now_ms + CONN_LOOK_MS;

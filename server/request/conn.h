@@ -56,6 +56,9 @@ struct conn_protocol {
     /* Replaces execute() for a message that was not kept. `busy` is the text of a
      * KV_EBUSY error; a protocol may send its own. */
     void (*dropped)(void *session, const char *busy);
+    /* Tells the client why its current message is not executed, if the protocol allows
+     * that. The connection is then closed. */
+    void (*refuse)(void *session, int code, const char *why);
 
     /* Backpressure: reading stops when is_full() and resumes when has_room(). */
     bool (*is_full)(const void *session);

@@ -184,11 +184,13 @@ static void half_a_message_waits_as_long_as_it_is_not_read(void **state)
     sends(1, "session", 7);
     clients.unread[1] = 0;
     advance_linked(CONN_PARTIAL_MS_MAX + 100);
-    assert_trace("#1 {at [0 0 0 2 linearizable 0], closed true}\n"
-                 "conn 1 is not read\n"
-                 "35020 ms, conn 1 is read\n"
-                 "65020 ms, info: conn=1 node=2 closed=slow_sender bytes=11\n"
-                 "65020 ms, conn 1 closed at once\n");
+    assert_trace(
+        "#1 {at [0 0 0 2 linearizable 0], closed true}\n"
+        "conn 1 is not read\n"
+        "35020 ms, conn 1 is read\n"
+        "65020 ms, info: conn=1 node=2 closed=slow_sender bytes=11\n"
+        "65020 ms, #7 TIMEOUT the request did not arrive completely within 30 s\n"
+        "65020 ms, conn 1 closed\n");
 }
 
 /* ---- watches ---- */

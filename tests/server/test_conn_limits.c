@@ -116,9 +116,10 @@ static void half_a_message_has_thirty_seconds(void **state)
     assert_trace(
         "conn 4, #7 {at [0 0 0 2 linearizable 0], closed true}\n"
         "30000 ms, info: conn=1 node=2 closed=slow_sender bytes=2\n"
-        "30000 ms, conn 1 closed at once\n"
+        "30000 ms, conn 1 closed\n"
         "30020 ms, info: conn=3 node=2 closed=slow_sender bytes=3\n"
-        "30020 ms, conn 3 closed at once\n"
+        "30020 ms, conn 3, #7 TIMEOUT the request did not arrive completely within 30 s\n"
+        "30020 ms, conn 3 closed\n"
         "open=1 paused=0 accepted=4 refused=0 protocol=0 slow=2 busy=0 unread=0\n");
     conns_stats_get(self->conns, &s);
     assert_int_equal(s.bytes_in, 1 + 2 + 3 + 4 + 1 + 15);

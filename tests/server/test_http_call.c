@@ -1,11 +1,77 @@
 /* tests/server/test_http_call.c - methods over HTTP on three nodes: results, errors,
  * resending to a new leader, and lock waits. */
+#include <jansson.h>
+
 #include "server/http/http_internal.h"
 #include "server/request/request_stats.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
 
-static void methods_work_on_every_node(void **state)
+static json_t *body_parse(const char *response)
+{
+    char *text = strdup(web_body(response));
+    json_t *json;
+
+    for (char *quote = text; (quote = strchr(quote, '\'')) != NULL;) {
+        *quote = '"';
+    }
+    json = json_loads(text, 0, NULL);
+    assert_non_null(json);
+    free(text);
+    return json;
+}
+
+/* Checks that `value` has the required fields of `schema`, and only declared ones. */
+/* NOLINTNEXTLINE(misc-no-recursion): results are three levels deep. */
+static void assert_conforms(json_t *schemas, json_t *schema, json_t *value)
+{
+    const char *name = json_string_value(json_object_get(schema, "$ref"));
+    json_t *fields, *one;
+    size_t i;
+
+    schema = name != NULL ? json_object_get(schemas, strrchr(name, '/') + 1) : schema;
+    fields = json_object_get(schema, "properties");
+    json_array_foreach(value, i, one)
+    {
+        assert_conforms(schemas, json_object_get(schema, "items"), one);
+    }
+    if (!json_is_object(value) || json_object_get(value, "b64") != NULL) {
+        return;
+    }
+    json_array_foreach(json_object_get(schema, "required"), i, one)
+    {
+        if (json_object_get(value, json_string_value(one)) == NULL) {
+            fail_msg("the required field %s is missing", json_string_value(one));
+        }
+    }
+    json_object_foreach(value, name, one)
+    {
+        if (json_object_get(fields, name) == NULL) {
+            fail_msg("the field %s is not declared", name);
+        }
+        if (strcmp(name, "trace") != 0) {
+            assert_conforms(schemas, json_object_get(fields, name), one);
+        }
+    }
+}
+
+static void assert_documented(json_t *api, const char *method, const char *response)
+{
+    json_t *result = body_parse(response), *schemas, *schema;
+    char path[64];
+
+    (void)snprintf(path, sizeof path, "/v1/%s", method);
+    assert_int_equal(json_unpack(api, "{s{so}s{s{s{s{s{s{s{so}}}}}}}}", "components",
+                                 "schemas", &schemas, "paths", path, "post",
+                                 "responses", "200", "content", "application/json",
+                                 "schema", &schema),
+                     0);
+    assert_true(json_array_size(json_object_get(schema, "required")) >= 2);
+    assert_conforms(schemas, schema, result);
+    json_decref(result);
+}
+
+static void methods_work_on_every_node_as_openapi_describes(void **state)
 {
     static const struct {
         const char *method, *body;
@@ -25,6 +91,15 @@ static void methods_work_on_every_node(void **state)
          "'value':8"},
         {"kv.txn", "{'then':[['get','p/b']],'idem':'r','idem_ttl_ms':60000}", 200,
          "'value':'2'"},
+        {"kv.txn",
+         "{'then':[['range','{t}','{t}z'],['add','{t}q','v'],['del','x']],'trace':true}",
+         200, "'key':'{t}q"},
+        {"kv.add", "{'prefix':'{t}q','value':'v'}", 200, "'key':'{t}q"},
+        {"kv.touch", "{'key':'p/c','ttl_ms':90000}", 200, "'swapped':true"},
+        {"kv.del", "{'key':'x','if_rev':1}", 200, "'deleted':false"},
+        {"kv.count", "{'prefix':'p/'}", 200, "'count':3"},
+        {"kv.watch", "{'prefix':'p/','wait_ms':0}", 200, "'events':[]"},
+        {"lock.list", "{}", 200, "'items':["},
         {"kv.range", "{'prefix':'p/b'}", 200, "'items':[{'key':'p/b','value':'2'"},
         {"kv.put", "{'key':'p/a','value':'','fence':['none',4000000000000000]}", 409,
          "FENCED"},
@@ -36,13 +111,19 @@ static void methods_work_on_every_node(void **state)
         {"election.leader", "{'name':'e'}", 200, "'value':'me'"},
     };
     struct net *net = *state;
+    json_t *api =
+        body_parse(web_ask(net, net_connect(net, 1), "GET /v1/openapi.json", "", ""));
 
     for (uint32_t node = 1; node <= NODES; node++) {
         struct net_client *c = net_connect(net, node);
 
         for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-            assert_response(web_call(net, c, rows[i].method, rows[i].body),
-                            rows[i].status, rows[i].part);
+            const char *said = web_call(net, c, rows[i].method, rows[i].body);
+
+            assert_response(said, rows[i].status, rows[i].part);
+            if (rows[i].status == 200) {
+                assert_documented(api, rows[i].method, said);
+            }
         }
         assert_int_equal(request_stats_count(net->nodes[node].node->request_stats,
                                              RPC_KV_INCR, KV_EBADREQUEST),
@@ -50,6 +131,34 @@ static void methods_work_on_every_node(void **state)
         assert_response(web_call(net, c, "kv.incr", "{'key':'n','idem':'x'}"), 200,
                         "'value':1,");
     }
+    json_decref(api);
+}
+
+static void the_header_idempotency_key_is_the_option_idem(void **state)
+{
+    static const char *const headers[] = {
+        WEB_JSON "Idempotency-Key: order-7\r\n",
+        WEB_JSON "idempotency-key: 'order-7'\r\n",
+        WEB_JSON "X-Idempotency-Key: order-7\r\nContent-Encoding: identity\r\n",
+    };
+    struct net *net = *state;
+    struct net_client *c = NULL;
+
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(headers); i++) {
+        c = net_connect(net, 1 + i);
+        assert_response(web_ask(net, c, "POST /v1/kv.incr", headers[i], "{'key':'n'}"),
+                        200, "'value':1,");
+    }
+    assert_response(
+        web_ask(net, c, "POST /v1/kv.incr", headers[0], "{'key':'n','idem':'order-7'}"),
+        200, "'repeated':true");
+    assert_response(web_call(net, c, "kv.incr", "{'key':'n'}"), 200, "'value':2,");
+    assert_response(web_ask(net, c, "PUT /v1/kv/k?idem=p", "", "v"), 200, "'rev':");
+    assert_response(web_ask(net, c, "PUT /v1/kv/k", "Idempotency-Key: p\r\n", "v"), 200,
+                    "'repeated':true");
+    assert_response(web_ask(net, c, "DELETE /v1/kv/k?idem=d", "", ""), 200, "");
+    assert_response(web_ask(net, c, "DELETE /v1/kv/k", "Idempotency-Key: d\r\n", ""),
+                    200, "'repeated':true");
 }
 
 /* Sends a write to a follower, and kills the leader after `delay_us`. */
@@ -206,7 +315,8 @@ static void a_lock_waiter_that_disconnects_leaves_the_queue(void **state)
 }
 
 REDIS_TESTS_MAIN(
-    REDIS_TEST(methods_work_on_every_node),
+    REDIS_TEST(methods_work_on_every_node_as_openapi_describes),
+    REDIS_TEST(the_header_idempotency_key_is_the_option_idem),
     REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
     REDIS_TEST(lost_values_are_reported_instead_of_omitted),
     REDIS_TEST(without_a_leader_the_outcome_says_whether_the_write_was_sent),

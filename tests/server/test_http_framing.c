@@ -163,6 +163,12 @@ static void wrong_requests_get_their_cause_and_keep_the_connection(void **state)
         {"POST /v1/kv.get", WEB_JSON, "{'key':", 400, "invalid JSON"},
         {"POST /v1/kv.get", WEB_JSON, "[[[[[[[[[[[[[[[[[[[[", 400, "nested"},
         {"POST /v1/kv.get", WEB_JSON, "{'key':''}", 400, "'outcome':'not_done'"},
+        {"PUT /v1/kv/k?idem=a", "Idempotency-Key: b\r\n", "", 400, "differs"},
+        {"PUT /v1/kv/k", "Idempotency-Key:\r\n", "", 400, "idem"},
+        {"POST /v1/lock.revoke", WEB_JSON "Idempotency-Key: a\r\n",
+         "{'name':'l','token':1}", 400, "Idempotency-Key"},
+        {"GET /v1/kv/k", "Idempotency-Key: a\r\nContent-Encoding: gzip\r\n", "", 404,
+         "NOT_FOUND"},
         {"GET /v1/kv/k?nope=1", "", "", 400, "nope"},
         {"GET /v1/kv/k?fill_ms=100", "", "", 400, "change state"},
         {"GET /v1/kv/k?fence=%5B%22l%22,1%5D", "", "", 400, "change state"},
@@ -197,6 +203,13 @@ static void malformed_and_oversized_requests_are_refused_at_once(void **state)
          "Length"},
         {PUT "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", 400, "chunked"},
         {CHUNKED "zz\r\n", 400, "chunked"},
+        {CHUNKED "3\r\nhello0\r\n\r\n", 400, "chunked"},
+        {CHUNKED "3\rXhel\r\n0\r\n\r\n", 400, "chunked"},
+        {PUT "Content-Range: bytes 5-5/6\r\nContent-Length: 1\r\n\r\nv", 400, "whole"},
+        {PUT "Content-Encoding: gzip\r\nContent-Length: 1\r\n\r\nv", 415, "compress"},
+        {PUT "X-HTTP-Method-Override: DELETE\r\nContent-Length: 1\r\n\r\nv", 400,
+         "itself"},
+        {PUT "Idempotency-Key: a\r\nX-Idempotency-Key: b\r\n\r\n", 400, "repeated"},
         {PUT "Expect: 100-continue\r\nContent-Length: 1048577\r\n\r\n", 413, "1048576"},
         {"POST /v1/kv.put" WEB_HOST WEB_JSON "Content-Length: 4294967297\r\n\r\n", 413,
          "TOO_LARGE"},
@@ -247,7 +260,9 @@ static void slow_senders_are_disconnected(void **state)
     assert_int_equal(stats_of(net).open, KV_ARRAY_COUNT(texts));
     net_run_ms(net, 200);
     assert_int_equal(stats_of(net).open, 0);
-    assert_response(web_hear(net, c[2]), 408, "30 s");
+    for (size_t i = 1; i < KV_ARRAY_COUNT(texts); i++) {
+        assert_response(web_hear(net, c[i]), 408, "30 s");
+    }
     assert_null(net->nodes[1].node->http->sessions);
 }
 

@@ -195,6 +195,12 @@ static void destructive_parameters_have_no_default(void **state)
     assert_refused(post("kv.delrange", "{'begin':'a'}"), "field end is missing");
     assert_refused(post("kv.delrange", "{'end':'a'}"), "field begin is missing");
     assert_refused(post("kv.delrange", "{'prefix':null}"), "field begin is missing");
+    assert_refused(post("kv.delrange", "{'prefix':null,'begin':null,'end':null}"),
+                   "field begin is missing");
+    assert_refused(post("kv.delrange", "{'begin':'a','end':null,'prefix':null}"),
+                   "field end is missing");
+    assert_int_equal(post("kv.delrange", "{'prefix':null,'begin':'a','end':''}"), 0);
+    assert_int_equal(post("kv.delrange", "{'prefix':'p/','begin':null,'end':null}"), 0);
     assert_refused(post("kv.delrange", "{'prefix':false}"), "field prefix must be");
     assert_int_equal(post("kv.delrange", "{'prefix':'p/'}"), 0);
     assert_int_equal(post("kv.delrange", "{'begin':null,'end':null}"), 0);
@@ -219,6 +225,8 @@ static void a_watch_takes_a_key_a_prefix_or_bounds(void **state)
     assert_int_equal(post("kv.watch", "{'begin':'a'}"), 0);
     assert_true(q.is_range && q.begin.len == 1 && q.end.len == 0);
     assert_refused(post("kv.watch", "{}"), "exactly one of");
+    assert_refused(post("kv.watch", "{'key':null,'begin':null,'end':null}"),
+                   "exactly one of");
     assert_refused(post("kv.watch", "{'key':'k','prefix':'p'}"), "exactly one of");
     assert_refused(post("kv.watch", "{'end':'k','prefix':'p'}"), "exactly one of");
 }
