@@ -21,6 +21,7 @@
 #include "server/admin/service.h"
 #include "server/cluster/rescue.h"
 #include "server/node.h"
+#include "server/request/conn.h"
 #include "server/uv/uv_env.h"
 #include "server/uv/uv_log.h"
 #include "server/uv/uv_machine.h"
@@ -627,7 +628,9 @@ static int kvd_main(struct kvd *k, enum config_action action)
 
     k->files_short = files_raise(&k->config);
     files_reserve(k->config.node.max_connections + OTHER_FILES);
-    o.max_connections = k->config.node.max_connections;
+    o.max_connections = KV_MIN(k->config.node.max_connections +
+                                   (k->files_short != 0 ? 0 : CONN_EXCESS_MAX),
+                               (uint32_t)KV_CONNECTIONS_MAX);
     o.files_short = k->files_short != 0;
     signals_prepare();
     log_sink_init(&k->log, STDERR_FILENO, k->config.log_level);

@@ -592,6 +592,7 @@ void node_turn_end(struct node *n)
         watches_flush(n);
         leader_cache_flush(n);
         conns_flush(n);
+        http_turn_end(n);
         (void)KV_FAILPOINT(turn_done);
     }
     n->in_turn_end = false;

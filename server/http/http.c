@@ -22,6 +22,7 @@ static struct http *frontend_new(struct node *n)
         return NULL;
     }
     frontend->node = n;
+    frontend->ready_end = &frontend->ready;
     frontend->sweep_ms = UINT64_MAX;
     frontend->dedup_session = (n->env->ops->random(n->env) >> 12) + 1;
     buf_init(&frontend->message, HTTP_BODY_BYTES_MAX);
@@ -496,8 +497,9 @@ void http_wake(struct http_session *s)
 {
     if (!s->is_ready) {
         s->is_ready = true;
-        s->next_ready = s->frontend->ready;
-        s->frontend->ready = s;
+        s->next_ready = NULL;
+        *s->frontend->ready_end = s;
+        s->frontend->ready_end = &s->next_ready;
     }
 }
 
@@ -544,6 +546,8 @@ static void session_step(struct http_session *s)
         login_resume(s);
     } else if (s->state == HTTP_STATE_RESEND) {
         http_call_resend(s);
+    } else if (s->state == HTTP_STATE_REPLY) {
+        http_call_convert(s);
     } else if (s->state == HTTP_STATE_POLL) {
         http_poll_step(s);
     } else if (s->state == HTTP_STATE_BODY &&
@@ -555,7 +559,8 @@ static void session_step(struct http_session *s)
 void http_flush(struct node *n)
 {
     struct http *frontend = n->http;
-    struct http_session *s, *next;
+    struct http_session **end;
+    bool is_last = false;
 
     if (frontend == NULL) {
         return;
@@ -564,12 +569,27 @@ void http_flush(struct node *n)
         sweep(frontend);
     }
     /* Sessions that wake during this pass run in the next one. */
-    s = frontend->ready;
-    frontend->ready = NULL;
-    for (; s != NULL; s = next) {
-        next = s->next_ready;
+    end = frontend->ready_end;
+    while (!is_last && frontend->ready != NULL &&
+           work_budget_lasts(&frontend->budget)) {
+        struct http_session *s = frontend->ready;
+        uint64_t begin_us = node_clock_us(n);
+
+        is_last = end == &s->next_ready;
+        frontend->ready = s->next_ready;
+        if (frontend->ready == NULL) {
+            frontend->ready_end = &frontend->ready;
+        }
         s->is_ready = false;
         session_step(s);
+        work_budget_charge(&frontend->budget, n, begin_us);
+    }
+}
+
+void http_turn_end(struct node *n)
+{
+    if (n->http != NULL) {
+        n->http->budget.spent_us = 0;
     }
 }
 

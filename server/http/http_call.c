@@ -299,6 +299,9 @@ void http_call_cancel(struct http_session *s)
     struct rpc_error error;
 
     dedup_release(s);
+    if (s->state == HTTP_STATE_REPLY) {
+        conn_output_hold(n, -(int64_t)s->held.len);
+    }
     if (s->state == HTTP_STATE_CALL && s->held.len > 0 &&
         rpc_request_decode(&s->frontend->decoder, buf_bytes(&s->held), &q, &error) ==
             0) {
@@ -367,6 +370,32 @@ static bool result_handle(struct http_session *s, struct kv_bytes tail,
     return true;
 }
 
+/* A large result is converted in http_flush(), within the work budget. */
+static void respond_converted(struct http_session *s, struct kv_bytes tail)
+{
+    if (tail.len > CONN_OUTPUT_SMALL_BYTES) {
+        buf_reset(&s->held);
+        buf_append_bytes(&s->held, tail);
+        if (s->held.error == 0) {
+            conn_output_hold(s->frontend->node, (int64_t)tail.len);
+            s->state = HTTP_STATE_REPLY;
+            http_wake(s);
+            return;
+        }
+    }
+    http_respond_json(s, http_json_reply(s->request.method, tail, &s->frontend->body));
+}
+
+void http_call_convert(struct http_session *s)
+{
+    struct buf *body = &s->frontend->body;
+    int status = http_json_reply(s->request.method, buf_bytes(&s->held), body);
+
+    conn_output_hold(s->frontend->node, -(int64_t)s->held.len);
+    conn_output_add(s->frontend->node, body->len);
+    http_respond_json(s, status);
+}
+
 void http_call_reply(void *session, const struct request *req, struct kv_bytes response)
 {
     struct http_session *s = session;
@@ -389,7 +418,6 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
     } else if (is_numbered && dedup_is_refused(code, text)) {
         dedup_undo(s, req);
     } else if (code != 0 || !result_handle(s, tail, is_numbered)) {
-        http_respond_json(s,
-                          http_json_reply(s->request.method, tail, &s->frontend->body));
+        respond_converted(s, tail);
     }
 }

@@ -11,6 +11,7 @@
 #include "server/auth/principal.h"
 #include "server/http/http.h"
 #include "server/http/json.h"
+#include "server/work_budget.h"
 
 #define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
 
@@ -23,7 +24,7 @@ enum {
  * are separate messages for conn.c, so that no body is buffered before its request is
  * authenticated. Every state returns to HEAD when the response is written.
  *
- *   HEAD ──► BODY ──► CALL ──► POLL
+ *   HEAD ──► BODY ──► CALL ──► POLL, REPLY
  *    ▲ ▼               ▲ ▼
  *   LOGIN             RESEND */
 enum http_state {
@@ -33,6 +34,7 @@ enum http_state {
     HTTP_STATE_CALL,   /* `held` is the request if it waits for a lock. */
     HTTP_STATE_RESEND, /* `held` is the request. */
     HTTP_STATE_POLL,   /* A watch is open. `held` has its notifications. */
+    HTTP_STATE_REPLY,  /* `held` is the tail of a response that awaits conversion. */
 };
 
 enum http_header {
@@ -96,8 +98,9 @@ struct http_session {
 
 struct http {
     struct node *node;
-    struct http_session *sessions, *ready;
-    uint64_t sweep_ms; /* When the sessions' deadlines are checked next. */
+    struct http_session *sessions, *ready, **ready_end;
+    struct work_budget budget; /* For conversions to JSON. */
+    uint64_t sweep_ms;         /* When the sessions' deadlines are checked next. */
     struct rpc_decoder decoder;
     struct buf message,
         spare;          /* Scratch space for a request and for its next version, */
@@ -147,6 +150,8 @@ void http_call_begin(struct http_session *s, struct kv_bytes idem,
 /* Implements conn_protocol.reply. */
 void http_call_reply(void *session, const struct request *req,
                      struct kv_bytes response);
+/* Continues a session in state REPLY. */
+void http_call_convert(struct http_session *s);
 /* Continues a session in state RESEND. */
 void http_call_resend(struct http_session *s);
 /* Releases what the request of a disconnected client holds. */

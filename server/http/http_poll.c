@@ -16,6 +16,7 @@
 enum {
     /* After wait_ms, a poll without events may read the history for this long. */
     POLL_CATCH_UP_MS = 1000,
+    POLL_ROOM_MS = 20, /* Between two checks whether there is memory for a response. */
 };
 
 /* What the notifications contain. */
@@ -73,6 +74,10 @@ void http_poll_step(struct http_session *s)
     bool is_open = watches_conn_position(n, s->conn, &result.pos, &is_behind);
     int rc;
 
+    if (s->held.len > conn_output_room(n)) {
+        http_wake_at(s, n->now_ms + POLL_ROOM_MS);
+        return;
+    }
     http_json_events_begin(body);
     rc = notifications_convert(s, &result);
     if (rc == 0 && is_open && result.events_count == 0 &&
@@ -83,6 +88,7 @@ void http_poll_step(struct http_session *s)
         return;
     }
     http_json_events_end(result.pos, body);
+    conn_output_add(n, body->len);
     watches_conn_closed(n, s->conn);
     /* A watch that has ended may have advanced, for example up to a handoff of slots.
      * The client then gets the new position, and its next poll any error that

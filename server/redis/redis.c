@@ -364,6 +364,7 @@ const struct conn_protocol redis_protocol = {
     .refuse = redis_refuse_input,
     .is_full = redis_is_full,
     .has_room = redis_has_room,
+    .queues_input = true,
     .drained = redis_drained,
     .reauthorize = redis_reauthorize,
 };

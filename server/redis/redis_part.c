@@ -108,6 +108,7 @@ static void write_out(struct redis_session *s, struct kv_bytes answer)
 {
     if (!s->is_closing && answer.len > 0) {
         buf_append_bytes(conn_resp_out(s->frontend->node, s->conn), answer);
+        conn_output_add(s->frontend->node, answer.len);
     }
 }
 
@@ -433,6 +434,8 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     }
     if (reply->error != 0) {
         part_refuse(p, p->count, reply->error, reply->error_detail);
+    } else if (!p->is_write && reply->value.len > conn_output_room(n)) {
+        part_refuse(p, count, KV_EBUSY, kv_bytes_str(CONN_OUTPUT_FULL_TEXT));
     } else if (reply->value.len > PART_SMALL_BYTES && p != s->head &&
                s->frontend->held_bytes > 2 * s->frontend->bytes_max) {
         part_refuse(

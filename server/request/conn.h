@@ -6,7 +6,7 @@
  * bounds everything: requests in flight, bytes of a partial message, bytes not yet
  * read by a slow client. An idle conn holds no buffer.
  *
- *   OPEN ──► PAUSED (too much in flight or unread; the rest waits in its buffer)
+ *   OPEN ──► PAUSED (too much in flight or unread, or the turn's work budget is spent)
  *     │ ◄──────┘
  *     └─────► CLOSING (protocol broken: written out, then closed)
  *
@@ -25,6 +25,13 @@ enum {
     CONN_OUTPUT_BYTES_MAX = 32 * 1024 * 1024,
     /* A message that was begun must be whole after this. */
     CONN_PARTIAL_MS_MAX = 30 * 1000,
+    /* Output up to this size fits into an empty socket buffer, and never waits. */
+    CONN_OUTPUT_SMALL_BYTES = 16 * 1024,
+    /* While memory for output is short, a client that reads nothing for so long is
+     * disconnected. */
+    CONN_STALLED_MS = 10 * 1000,
+    /* So many clients above the limit are accepted, to be told the reason. */
+    CONN_EXCESS_MAX = 64,
 };
 
 /* A wire protocol of the client port: MessagePack-RPC (conn.c), RESP (server/redis/) or
@@ -66,6 +73,8 @@ struct conn_protocol {
     /* Reading stops only when input arrives for a full session, so that a disconnect is
      * noticed while a request waits. */
     bool pauses_on_input;
+    /* execute() only queues a message, and the protocol has its own work budget. */
+    bool queues_input;
     /* The client may have read some of its output. May be NULL. */
     void (*drained)(void *session);
     /* The client's permissions may have changed, or its login may have completed. May
@@ -91,7 +100,7 @@ void conns_free(struct conns *cs);
 
 /* ---- events (server/node.c hands them on) ---- */
 
-/* False when there are too many. */
+/* False when there are too many, even to tell them so. */
 bool conn_open(struct node *n, uint64_t id, const struct env_from *from);
 void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len);
 void conn_closed(struct node *n, uint64_t id);
@@ -115,6 +124,18 @@ bool conn_reply_has_room(const struct node *n, const struct request *req);
 /* The answer is complete, or there was nobody to answer. Counts it.
  * code  0 or the KV_E* it was answered with. */
 void conn_reply_end(struct node *n, const struct request *req, int code);
+
+/* ---- the memory for unread output ---- */
+
+/* Returns how many bytes a reply or notification may have that can wait or be refused:
+ * SIZE_MAX, or CONN_OUTPUT_SMALL_BYTES while clients have too much left to read. */
+size_t conn_output_room(const struct node *n);
+/* Counts output of this turn towards that limit. */
+void conn_output_add(struct node *n, size_t bytes);
+/* Counts replies that a front end keeps beyond this turn; `bytes` is negative when it
+ * releases them. */
+void conn_output_hold(struct node *n, int64_t bytes);
+#define CONN_OUTPUT_FULL_TEXT "the node's clients have too much left to read; try again"
 
 /* ---- notifications (server/watch/) ---- */
 

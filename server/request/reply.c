@@ -350,6 +350,26 @@ static void tell_audit(const struct request *req, int code,
                                                         .succeeded = r->succeeded});
 }
 
+/* Replaces the large reply to a read, from `mark` on, with BUSY while the node's clients
+ * have too much left to read. Returns the code that the client gets. */
+static int output_admit(const struct request *req, struct buf *b, size_t mark, int code)
+{
+    struct rpc_error error;
+
+    if (b->len - mark <= CONN_OUTPUT_SMALL_BYTES) {
+        return code;
+    }
+    if (req->is_write || req->lane == LANE_URGENT ||
+        b->len - mark <= conn_output_room(req->node)) {
+        conn_output_add(req->node, b->len - mark);
+        return code;
+    }
+    buf_rewind(b, mark);
+    (void)rpc_error_set(&error, KV_EBUSY, CONN_OUTPUT_FULL_TEXT);
+    rpc_reply_error(b, req->rpc.msgid, &error);
+    return KV_EBUSY;
+}
+
 static void send_answer(struct request *req, int code, const struct answer *a)
 {
     struct buf *b;
@@ -368,7 +388,10 @@ static void send_answer(struct request *req, int code, const struct answer *a)
         }
         b = conn_reply_begin(req->node, req);
         if (b != NULL && req->rpc.type == RPC_REQUEST) {
+            size_t mark = buf_mark(b);
+
             encode_answer(b, req, a);
+            code = output_admit(req, b, mark, code);
         }
         conn_reply_end(req->node, req, code);
     }
@@ -495,6 +518,7 @@ void reply_tail(struct request *req, struct kv_bytes tail)
             if (b->error != 0) {
                 encode_without_room(b, mark, req, code);
             }
+            code = output_admit(req, b, mark, code);
         }
         conn_reply_end(req->node, req, code);
     }

@@ -488,6 +488,7 @@ static int watch_add(struct watches *ws, struct watch *w)
         struct watch_group *wg = &ws->groups[w->parts[i].group];
 
         wg->count++;
+        wg->is_all_pending = false;
         if (!wg->is_wide) {
             wg->is_wide = true;
             history_limit(group_history(node_group(ws->node, w->parts[i].group)),

@@ -83,10 +83,11 @@ bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_p
 
 struct watches_stats {
     uint32_t open;
-    uint32_t behind;        /* Not told everything yet. */
-    uint64_t events;        /* Sent, without progress. */
-    uint64_t overflows;     /* Ended because they were too slow. */
-    size_t bytes;           /* That the watches take. */
+    uint32_t behind;    /* Not told everything yet. */
+    uint64_t events;    /* Sent, without progress. */
+    uint64_t overflows; /* Ended because they were too slow. */
+    uint64_t matches;   /* Pairs of a change and a watch that the index has found. */
+    size_t bytes;       /* That the watches take. */
     uint64_t history_bytes; /* On disk. */
 };
 /* Part of node_check(). */

@@ -18,7 +18,9 @@ enum {
     WATCH_EVENT_BYTES = 48,       /* Of one event, beside key and values, at most. */
     WATCH_NOTE_EVENTS = 4096,     /* In a notification, but for a larger batch alone. */
     WATCH_CUT_OFF_MS = 10 * 1000, /* Without a leader: others know more. */
-    WATCH_SWEEP_COUNT = 512,      /* Positions told in a turn. */
+    WATCH_WRITE_COST = 1024,      /* Serving a watch costs as much as so many bytes. */
+    WATCH_MATCHES_MAX = 256 * 1024, /* Of changes and watches, in a turn. */
+    WATCH_SWEEP_COUNT = 512,        /* Positions told in a turn. */
 };
 
 _Static_assert((int)KV_REQUEST_BYTES_MAX < (int)WATCH_BATCH_BYTES_MAX,
@@ -46,14 +48,10 @@ static bool is_wanted(const struct watch *w, enum history_cause cause)
     return w->only == 0 || (w->only == RPC_ONLY_PUT) == (cause == HISTORY_PUT);
 }
 
-static void on_found(struct watch_node *node, void *ctx)
+static void part_mark(const struct watch_found *f, struct watch *w,
+                      struct watch_part *part)
 {
-    const struct watch_found *f = ctx;
-    struct watch *w = (struct watch *)node;
-    struct watch_part *part = watch_part_of(w, f->group);
-
-    if (part == NULL || part->is_pending || f->rev <= part->after ||
-        !is_wanted(w, f->cause)) {
+    if (part == NULL || part->is_pending || f->rev <= part->after) {
         return;
     }
     part->is_pending = true;
@@ -61,6 +59,39 @@ static void on_found(struct watch_node *node, void *ctx)
     part->at = f->place;
     if (w->list == WATCH_IDLE) {
         watch_move(f->ws, w, WATCH_READY);
+    }
+}
+
+static void on_found(struct watch_node *node, void *ctx)
+{
+    const struct watch_found *f = ctx;
+    struct watch *w = (struct watch *)node;
+
+    f->ws->stats.matches++;
+    if (is_wanted(w, f->cause)) {
+        part_mark(f, w, watch_part_of(w, f->group));
+    }
+}
+
+static bool has_matched_enough(const struct watches *ws)
+{
+    return ws->stats.matches - ws->matches_before > WATCH_MATCHES_MAX;
+}
+
+/* Replaces the index when too many changes match too many watches: every watch of the
+ * group then reads the history for itself, over several turns. */
+static void parts_mark_all(const struct watch_found *f)
+{
+    bool *is_marked = &f->ws->groups[f->group].is_all_pending;
+    uint32_t cursor = 0;
+    struct watch *w;
+
+    *is_marked = true;
+    while ((w = idmap_next(&f->ws->table, &cursor)) != NULL) {
+        struct watch_part *part = watch_part_of(w, f->group);
+
+        part_mark(f, w, part);
+        *is_marked &= part == NULL || part->is_pending;
     }
 }
 
@@ -99,7 +130,11 @@ void watches_on_batch(struct node *n, struct group *g)
         return;
     }
     f.rev = batch.rev;
-    while (history_take(&batch.changes, &change)) {
+    while (!wg->is_all_pending && history_take(&batch.changes, &change)) {
+        if (has_matched_enough(ws)) {
+            parts_mark_all(&f);
+            break;
+        }
         f.cause = change.cause;
         watch_index_match(&ws->index, change.key, on_found, &f);
         batch.changes.len = KV_BUG(n->config, K52) ? 0 : batch.changes.len;
@@ -252,7 +287,7 @@ static void add_batch(struct watches *ws, struct rpc_event_writer *out,
 }
 
 /* Writes batches of one group behind the part's place, from `span` or, if that is NULL,
- * from memory. False: nothing fitted. */
+ * from memory. False: nothing fitted, or the node has no memory for more output. */
 static bool part_write(struct watches *ws, struct watch *w, struct watch_part *part,
                        struct history_span *span, struct buf *b)
 {
@@ -262,7 +297,8 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     struct rpc_event_writer out;
     struct history_batch batch;
     struct history_place next;
-    size_t mark = buf_mark(b);
+    size_t mark = buf_mark(b), room = conn_output_room(ws->node);
+    bool has_room = true;
 
     if (span != NULL) {
         part->at = (struct history_place){0};
@@ -275,9 +311,12 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     while ((span != NULL ? history_batch_take(&span->batches, &batch)
                          : history_next(&next, &batch)) &&
            (part->limit == 0 || batch.rev <= part->limit)) {
-        if (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
-                              b->len - out.mark + batch.bytes + batch.prev_bytes >
-                                  step_size(WATCH_NOTE_BYTES))) {
+        has_room =
+            b->len + batch.bytes + (w->wants_prev ? batch.prev_bytes : 0) <= room;
+        if (!has_room ||
+            (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
+                               b->len - out.mark + batch.bytes + batch.prev_bytes >
+                                   step_size(WATCH_NOTE_BYTES)))) {
             part->is_pending = true;
             break;
         }
@@ -308,8 +347,9 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     if (out.count > 0) {
         watch_told(ws, w);
     }
+    conn_output_add(ws->node, b->len - mark);
     ws->stats.events += out.count;
-    return true;
+    return has_room;
 }
 
 /* Tells that it is over, and removes it. False: the buffer took nothing. */
@@ -554,10 +594,15 @@ void watches_flush(struct node *n)
     struct watches *ws = n->watches;
     struct watch *w = ws->lists[WATCH_READY].head;
 
+    for (group_id id = 0; has_matched_enough(ws) && id < n->groups_end; id++) {
+        ws->groups[id].is_all_pending = false;
+    }
+    ws->matches_before = ws->stats.matches;
     ws->looked_bytes = 0;
     while (w != NULL && ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
         struct watch *next = w->next;
 
+        ws->looked_bytes += WATCH_WRITE_COST;
         watch_write(ws, w);
         w = next;
     }

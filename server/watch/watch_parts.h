@@ -81,7 +81,8 @@ struct watch {
 /* Of a group: how many watches cover it, and since when none does. */
 struct watch_group {
     uint32_t count;
-    bool is_wide; /* Its history has the large bound. */
+    bool is_wide;        /* Its history has the large bound. */
+    bool is_all_pending; /* In this turn no further change can wake a watch. */
     uint64_t idle_ms;
     uint64_t marked_bytes; /* Of its history, when positions were told last. */
 };
@@ -102,6 +103,7 @@ struct watches {
     uint64_t progress_ms;       /* When positions are told next. */
     uint64_t marked_disk_bytes; /* Written to disk when positions were told last. */
     size_t looked_bytes;        /* Of histories, in this turn. */
+    uint64_t matches_before;    /* stats.matches when this turn began. */
     bool is_sweeping;           /* They are being told, */
     uint32_t sweep;             /* from here on. */
     uint32_t hints;             /* Rotates the nodes that redirects name. */

@@ -428,6 +428,17 @@ bool peers_forward_has_room(const struct node *n, const struct request_asker *to
     return true;
 }
 
+size_t conn_output_room(const struct node *n)
+{
+    (void)n;
+    return SIZE_MAX;
+}
+
+void conn_output_add(struct node *n, size_t bytes)
+{
+    (void)n, (void)bytes;
+}
+
 struct buf *conn_reply_begin(struct node *n, const struct request *req)
 {
     struct fake_node *f = fake_of(n);

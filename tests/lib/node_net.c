@@ -99,7 +99,10 @@ static struct net_node *of_env(struct env *e)
 
 static uint64_t env_now_us(struct env *e)
 {
-    return of_env(e)->net->now_us;
+    struct net *net = of_env(e)->net;
+
+    net->worked_us += net->reading_us;
+    return net->now_us + net->worked_us;
 }
 
 static uint64_t env_now_ms(struct env *e)

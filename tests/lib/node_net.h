@@ -119,6 +119,8 @@ struct net {
     bool (*hold)(struct net *net, const struct peer_frame *frame);
     struct net_event *held;
     uint32_t held_count;
+    /* Each reading of a node's now_us adds `reading_us`, so that work takes time. */
+    uint64_t reading_us, worked_us;
 };
 
 struct net_options {

@@ -528,37 +528,6 @@ static void half_a_message_waits_while_nothing_is_read(void **state)
     buf_close(&b);
 }
 
-/* Together they hold more than there is for all: the one with most is closed, and the
- * others go on in any order. */
-static void the_slowest_of_many_slow_readers_is_closed(void **state)
-{
-    enum {
-        COUNT = 9
-    };
-    struct net *net = *state;
-    struct net_client *clients[COUNT];
-
-    big_put(net, net_connect(net, 1));
-    for (uint32_t i = 0; i < COUNT; i++) {
-        clients[i] = net_connect(net, 1);
-        net_stall(clients[i], true);
-        ask_for_big(net, clients[i], i == 0 ? 2 : 1);
-        net_run_ms(net, 3);
-    }
-    net_run_ms(net, 50);
-    for (uint32_t i = 0; i < COUNT; i++) {
-        assert_int_equal(clients[i]->open, i != 0);
-    }
-    assert_int_equal(stats(net).closed_slow, 1);
-    for (uint32_t i = 1; i < COUNT; i++) {
-        net_stall(clients[1 + i * 3 % (COUNT - 1)], false);
-        net_run_ms(net, 30);
-        assert_int_equal(stats(net).output_bytes / (900 * 1000), COUNT - 1 - i);
-    }
-    assert_int_equal(stats(net).output_bytes, 0);
-    assert_int_equal(stats(net).closed_slow, 1);
-}
-
 struct served {
     size_t most;    /* In one turn. */
     uint32_t turns; /* In which something was served. */
@@ -739,7 +708,6 @@ int main(int argc, char **argv)
         T(a_pause_needs_no_room_of_others),
         T(stops_reading_from_who_does_not_read),
         T(half_a_message_waits_while_nothing_is_read),
-        T(the_slowest_of_many_slow_readers_is_closed),
         T(a_turn_gives_readers_so_much_and_no_more),
         T(tells_a_slow_reader_busy),
         T(a_slow_reader_replaces_nothing_unseen),

@@ -56,15 +56,25 @@ static void connections_above_the_limit_are_refused(void **state)
     (void)state;
     fx.config.max_connections = 2;
     begin(2);
-    assert_false(node_conn_open(self, 3, NULL));
+    for (uint64_t conn = 3; conn <= 4; conn++) {
+        assert_true(node_conn_open(self, conn, NULL));
+    }
+    ask_on(3, "kv.put [k v]");
+    run_loop();
+    advance_linked(2000);
     node_conn_closed(self, 1);
     node_conn_closed(self, 1);
     sends(1, "\xc1", 1);
-    assert_true(node_conn_open(self, 4, NULL));
+    assert_true(node_conn_open(self, 5, NULL));
     trace_conns();
     assert_trace(
-        "warn: conn=3 node=2 refused=too_many open=2\n"
-        "open=2 paused=0 accepted=3 refused=1 protocol=0 slow=0 busy=0 unread=0\n");
+        "warn: conn=3 node=2 refused=too_many open=2 next=\"raise --max-connections\"\n"
+        "warn: conn=4 node=2 refused=too_many open=2 next=\"raise --max-connections\"\n"
+        "conn 3, #1 BUSY max number of clients reached; try another node, or raise "
+        "--max-connections\n"
+        "conn 3 closed\n"
+        "2000 ms, conn 4 closed at once\n"
+        "open=2 paused=0 accepted=3 refused=2 protocol=0 slow=0 busy=0 unread=0\n");
 }
 
 static void garbage_is_warned_of_once_a_minute(void **state)

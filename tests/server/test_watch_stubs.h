@@ -180,6 +180,17 @@ struct buf *conn_notify_begin(struct node *n, uint64_t conn)
     return &world.conns[conn];
 }
 
+size_t conn_output_room(const struct node *n)
+{
+    (void)n;
+    return SIZE_MAX;
+}
+
+void conn_output_add(struct node *n, size_t bytes)
+{
+    (void)n, (void)bytes;
+}
+
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {
     (void)n;

@@ -1,0 +1,314 @@
+/* server/request/conn_input.c - splits a client's bytes into messages and executes them.
+ *
+ * Bytes are scanned where they lie; only the rest of a message that did not
+ * arrive whole is copied. A message that finds no memory is scanned to its end
+ * without being kept and answered BUSY. A conn that is paused keeps what had been
+ * read already, unscanned, and goes on with it when there is room again. If the turn's
+ * work budget is spent, conns with more than a little input are paused too, and take
+ * turns in the order of their arrival.
+ */
+#include "server/request/conn_internal.h"
+
+#include "common/base/err.h"
+#include "common/base/prefetch.h"
+#include "rpc/resp.h"
+#include "server/request/admission.h"
+
+/* Must the message that begins here wait? With all its requests open a conn is still
+ * read, until one comes that is not urgent. What is too short to tell is taken. */
+static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t len)
+{
+    struct kv_bytes head;
+
+    if (conn_is_full(c)) {
+        return true;
+    }
+    if (c->inflight < KV_INFLIGHT_PER_CONN_MAX) {
+        return false;
+    }
+    head = kv_bytes(data, KV_MIN(len, (size_t)CONN_HEAD_BYTES));
+    return lane_of_message(head) != LANE_URGENT &&
+           (len >= CONN_HEAD_BYTES || rpc_head_method(head) != RPC_UNKNOWN);
+}
+
+static void conn_blame(struct node *n, const struct conn *c, const char *why)
+{
+    if (n->now_ms >= n->conns->broken_ms) { /* Rarely: there may be many. */
+        n->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
+        node_log(n, LOG_WARN, "client=closed node=%u why=\"%s\" speaks=\"%s\"",
+                 n->config.id, why, conn_rpc_guess_protocol(&c->rpc));
+    }
+    n->conns->stats.closed_protocol++;
+    node_log(n, LOG_DEBUG, "conn=%llu node=%u closed=protocol why=\"%s\"",
+             (unsigned long long)c->id, n->config.id, why);
+}
+
+/* The client broke the protocol: what was answered is written, then it is closed. */
+static void conn_break(struct node *n, struct conn *c, const char *why)
+{
+    conn_blame(n, c, why);
+    c->is_closing = true;
+    conn_mark(n->conns, c);
+}
+
+/* ---- input ---- */
+
+static bool conn_append(struct conns *cs, struct buf *b, const uint8_t *data,
+                        size_t len)
+{
+    size_t before = b->cap;
+
+    buf_append(b, data, len);
+    cs->stats.input_bytes += b->cap - before;
+    return b->error == 0;
+}
+
+/* Keeps bytes of the message at hand; false when there is no memory for them. As many
+ * as an urgent request has are kept for each conn, whatever the others hold. */
+static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
+{
+    return (cs->stats.input_bytes + len <= cs->input_bytes_max ||
+            c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
+           conn_append(cs, &c->in, data, len);
+}
+
+/* Keeps what was read before a pause reached the socket: a read or two, even if others
+ * have used up the memory for input. Only conns with much under way are paused, and
+ * what is under way has a bound of its own. */
+static void conn_keep_rest(struct node *n, struct conn *c, const uint8_t *data,
+                           size_t len)
+{
+    if (!conn_append(n->conns, &c->rest, data, len)) {
+        conn_break(n, c, "too much input while the connection was paused");
+    }
+}
+
+static void conn_in_release(struct conns *cs, struct conn *c)
+{
+    cs->stats.input_bytes -= c->in.cap;
+    buf_close(&c->in);
+}
+
+/* libkv takes any reply to `hello` as proof that the node serves it, and would send
+ * writes whose outcome then stays unknown. */
+static void excess_refuse(struct node *n, struct conn *c)
+{
+    if (rpc_head_method(kv_bytes(c->rpc.head, c->rpc.head_len)) != RPC_HELLO) {
+        c->protocol->refuse(c->session, KV_EBUSY,
+                            "max number of clients reached; try another node, or raise "
+                            "--max-connections");
+    }
+    conn_finish(n, c->id, false);
+}
+
+/* A message is whole: `data` holds its last `len` bytes, c->in what came before. */
+static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size_t len)
+{
+    struct conns *cs = n->conns;
+
+    partial_end(cs, c);
+    if (c->in.len > 0 && !c->is_dropping && !conn_keep(cs, c, data, len)) {
+        c->is_dropping = true;
+    }
+    if (c->is_excess) {
+        excess_refuse(n, c);
+    } else if (c->is_dropping) {
+        struct rpc_error error;
+
+        cs->stats.busy++;
+        admission_error(n, LANE_ORDINARY, cs->stats.input_bytes / 1024,
+                        "the node's memory for input is used up; try again later",
+                        &error);
+        c->protocol->dropped(c->session, error.text);
+    } else if (!c->protocol->execute(c->session, c->in.len > 0 ? buf_bytes(&c->in)
+                                                               : kv_bytes(data, len))) {
+        conn_break(n, c, "not a request");
+    }
+    conn_in_release(cs, c);
+    c->is_dropping = false;
+}
+
+/* Pauses a conn whose input must wait, and keeps that input. Returns false if it need
+ * not wait. `is_its_turn`: it has waited for the conns that were deferred before it. */
+static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
+                       bool is_its_turn)
+{
+    struct conns *cs = n->conns;
+
+    if (c->is_partial || c->is_excess || !conn_holds_back(c, input.data, input.len)) {
+        if (c->in.len + input.len <= WORK_SMALL_BYTES || c->protocol->queues_input ||
+            c->is_dropping || c->is_excess ||
+            (work_budget_lasts(&cs->budget) &&
+             (is_its_turn || cs->deferred_head == NULL))) {
+            return false;
+        }
+        if (cs->stats.input_bytes + input.len > cs->input_bytes_max) {
+            c->is_dropping = true;
+            return false;
+        }
+        deferred_begin(cs, c);
+    }
+    conn_pause(n, c);
+    conn_keep_rest(n, c, input.data, input.len);
+    return true;
+}
+
+/* Scans bytes that nobody has seen yet. */
+static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_t len,
+                      bool is_its_turn)
+{
+    struct conns *cs = n->conns;
+
+    while (len > 0 && !c->is_closing &&
+           !conn_waits(n, c, kv_bytes(data, len), is_its_turn)) {
+        bool is_timed = c->in.len + len > WORK_SMALL_BYTES;
+        uint64_t begin_us = is_timed ? node_recent_us(n) : 0;
+        size_t part;
+        int rc;
+
+        rc = c->protocol->feed(c->session, data, len, &part, &c->is_dropping);
+        if (c->principal != NULL &&
+            !principal_takes(c->principal, rc == 0 ? part : len, rc == 0)) {
+            conn_break(n, c, "too much input before authentication");
+            return;
+        }
+        if (rc == KV_EAGAIN) {
+            partial_begin(n, c);
+            if (c->is_dropping || c->is_excess || !conn_keep(cs, c, data, len)) {
+                c->is_dropping = true;
+                conn_in_release(cs, c);
+            }
+            return;
+        }
+        if (rc != 0) {
+            const char *why = c->protocol->reject(c->session, rc);
+
+            if (why != NULL) {
+                conn_blame(n, c, why);
+            }
+            return;
+        }
+        conn_whole(n, c, data, part);
+        if (is_timed) {
+            work_budget_charge(&cs->budget, n, begin_us);
+        }
+        data += part;
+        len -= part;
+    }
+}
+
+/* ---- events ---- */
+
+/* Returns false if the protocol's session cannot be created. */
+static bool conn_speak(struct node *n, struct conn *c, const struct conn_protocol *p,
+                       struct kv_bytes first)
+{
+    void *session = p->open(n, c->id, c->principal);
+
+    conn_rpc_keep_head(&c->rpc, first);
+    if (session == NULL) {
+        conn_finish(n, c->id, false);
+        return false;
+    }
+    c->protocol = p;
+    c->session = session;
+    return true;
+}
+
+/* Selects the protocol. `GET ` begins both an HTTP request and an inline Redis command,
+ * so such input waits in c->in until its first line is complete. */
+static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data)
+{
+    struct conns *cs = n->conns;
+    bool has_waited = c->in.len > 0;
+    bool is_kept = !has_waited || conn_append(cs, &c->in, data.data, data.len);
+    struct kv_bytes first = has_waited ? buf_bytes(&c->in) : data;
+    int rc = cs->http->detect(first);
+    struct buf waiting;
+
+    if (rc == KV_EAGAIN && !has_waited) {
+        is_kept = conn_append(cs, &c->in, data.data, data.len);
+    }
+    if (!is_kept) {
+        conn_finish(n, c->id, false);
+        return;
+    }
+    if (rc == KV_EAGAIN) {
+        partial_begin(n, c);
+        return;
+    }
+    c->has_spoken = true;
+    partial_end(cs, c);
+    waiting = c->in;
+    cs->stats.input_bytes -= waiting.cap;
+    buf_init(&c->in, waiting.max);
+    if ((!has_waited && !resp_begins(data.data[0])) ||
+        conn_speak(n, c, rc == 0 ? cs->http : cs->resp, first)) {
+        conn_feed(n, c, first.data, first.len, false);
+    }
+    buf_close(&waiting);
+}
+
+void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
+{
+    struct conns *cs = n->conns;
+    struct conn *c = idmap_find(&cs->table, id);
+
+    kv_prefetch(c, sizeof *c);
+    if (c == NULL || c->is_closing) {
+        return;
+    }
+    KV_ASSERT(c->magic == CONN_MAGIC);
+    principal_prefetch(c->principal);
+    kv_prefetch(c->session, c->protocol->prefetch_bytes);
+    cs->stats.bytes_in += len;
+    if (!c->has_spoken && len > 0) {
+        conn_first_data(n, c, kv_bytes(data, len));
+        return;
+    }
+    if (c->rest.len > 0) {
+        conn_keep_rest(n, c, data, len); /* Behind what waits already. */
+        return;
+    }
+    conn_feed(n, c, data, len, false);
+}
+
+static void conn_resume(struct node *n, struct conn *c)
+{
+    struct conns *cs = n->conns;
+    struct buf waiting = c->rest;
+    bool is_its_turn = c->is_deferred;
+
+    deferred_end(cs, c);
+    c->is_paused = false;
+    cs->stats.paused--;
+    n->env->ops->conn_read(n->env, c->id, true);
+    if (c->is_partial) { /* Its time begins anew: it could not be read. */
+        partial_end(cs, c);
+        partial_begin(n, c);
+    }
+    cs->stats.input_bytes -= waiting.cap;
+    buf_init(&c->rest, waiting.max);
+    conn_feed(n, c, waiting.data, waiting.len, is_its_turn);
+    buf_close(&waiting);
+}
+
+void conns_resume(struct node *n)
+{
+    struct conns *cs = n->conns;
+    uint32_t cursor = 0;
+    struct conn *c;
+
+    while (cs->deferred_head != NULL && work_budget_lasts(&cs->budget)) {
+        conn_resume(n, cs->deferred_head);
+    }
+    if (cs->resumable == 0) {
+        return;
+    }
+    cs->resumable = 0;
+    while (cs->stats.paused > 0 && (c = idmap_next(&cs->table, &cursor)) != NULL) {
+        if (c->is_paused && !c->is_deferred && !c->is_closing && conn_has_room(c)) {
+            conn_resume(n, c);
+        }
+    }
+}

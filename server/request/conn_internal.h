@@ -1,0 +1,170 @@
+/* server/request/conn_internal.h - the state of client connections. Private to conn.c
+ * and conn_input.c.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_REQUEST_CONN_INTERNAL_H
+#define KV_SERVER_REQUEST_CONN_INTERNAL_H
+
+#include "common/util/idmap.h"
+#include "server/auth/principal.h"
+#include "server/request/conn.h"
+#include "server/request/conn_rpc.h"
+#include "server/request/request.h"
+#include "server/work_budget.h"
+
+enum {
+    CONN_MAGIC = 0x434f4e4e,
+    CONN_STALE_BYTES_MAX = 2 * 1024 * 1024, /* Unscanned bytes of a paused conn. */
+    CONN_SPARE_BUFS = 64,                   /* Output buffers kept for the next turn. */
+    CONN_SPARE_BYTES_MAX = 64 * 1024,
+    CONN_OUTPUT_LEAST = 256 * 1024, /* Room for answers, however much is unread. */
+    CONN_HEAD_BYTES = 64,   /* So many of a request hold the name of its method. */
+    CONN_LOOK_MS = 20,      /* How often slow readers are looked at. */
+    CONN_BROKEN_MS = 60000, /* Between two lines about what is no request. */
+    CONN_EXCESS_MS = 2000,  /* For the first request of a client above the limit. */
+};
+
+struct conn {
+    uint32_t magic;
+    uint64_t id;
+    struct node *node;
+    struct conn *prev_partial, *next_partial; /* Oldest begun message first. */
+    struct conn *next_dirty;                  /* List of this turn. */
+    struct conn *prev_slow, *next_slow;       /* Unread output. */
+    struct conn *prev_deferred, *next_deferred;
+    struct conn_rpc rpc;
+    const struct conn_protocol *protocol;
+    void *session;
+    struct principal *principal; /* NULL if authentication is off. */
+    bool has_spoken;
+    struct buf in;   /* The message at hand, scanned. */
+    struct buf rest; /* Paused: what follows, unscanned. */
+    struct buf out;  /* Replies of this turn. */
+    bool is_dirty, is_partial, is_slow;
+    bool is_dropping; /* The message at hand is scanned, but not kept. */
+    bool is_paused;   /* Reading is off. */
+    bool is_deferred; /* Paused until a later turn has time for it. */
+    bool is_excess;   /* Above the limit of connections: it executes nothing. */
+    bool is_closing;  /* Nothing is read any more; closed at the turn's end. */
+    uint32_t inflight;
+    struct read_defaults reads;
+    size_t queued;       /* Unread output when last looked at. */
+    uint64_t partial_ms; /* When the message at hand was begun. */
+    uint64_t read_ms;    /* is_slow: when it last read some of its output. */
+};
+
+struct conns {
+    const struct conn_protocol *resp, *http;
+    struct buf response; /* On its way to conn_protocol.reply(). */
+    struct idmap table;
+    struct conn *dirty;
+    struct conn *partial_head, *partial_tail;
+    struct conn *deferred_head, *deferred_tail;
+    struct work_budget budget;
+    struct conn *excess[CONN_EXCESS_MAX]; /* Oldest first, by partial_ms. */
+    uint32_t excess_count;
+    size_t turn_bytes, held_bytes; /* Output that is not in stats.output_bytes. */
+    struct conn *slow;
+    uint32_t slow_count;
+    size_t input_bytes_max, output_bytes_max;
+    uint64_t look_ms;   /* When slow ones are looked at next. */
+    uint64_t broken_ms; /* When a line may say again what is no request. */
+    uint32_t resumable; /* Paused ones that may go on. */
+    struct buf spare[CONN_SPARE_BUFS];
+    uint32_t spare_count;
+    struct conns_stats stats;
+};
+
+/* ---- lists ---- */
+
+static inline void conn_mark(struct conns *cs, struct conn *c)
+{
+    if (!c->is_dirty) {
+        c->is_dirty = true;
+        c->next_dirty = cs->dirty;
+        cs->dirty = c;
+    }
+}
+
+static inline void partial_begin(struct node *n, struct conn *c)
+{
+    struct conns *cs = n->conns;
+
+    if (c->is_partial || c->is_excess) {
+        return;
+    }
+    c->is_partial = true;
+    c->partial_ms = n->now_ms;
+    c->prev_partial = cs->partial_tail;
+    c->next_partial = NULL;
+    if (cs->partial_tail == NULL) {
+        cs->partial_head = c;
+    } else {
+        cs->partial_tail->next_partial = c;
+    }
+    cs->partial_tail = c;
+}
+
+static inline void partial_end(struct conns *cs, struct conn *c)
+{
+    if (!c->is_partial) {
+        return;
+    }
+    c->is_partial = false;
+    if (c->prev_partial == NULL) {
+        cs->partial_head = c->next_partial;
+    } else {
+        c->prev_partial->next_partial = c->next_partial;
+    }
+    if (c->next_partial == NULL) {
+        cs->partial_tail = c->prev_partial;
+    } else {
+        c->next_partial->prev_partial = c->prev_partial;
+    }
+}
+
+static inline void deferred_begin(struct conns *cs, struct conn *c)
+{
+    c->is_deferred = true;
+    c->prev_deferred = cs->deferred_tail;
+    c->next_deferred = NULL;
+    *(cs->deferred_tail == NULL ? &cs->deferred_head
+                                : &cs->deferred_tail->next_deferred) = c;
+    cs->deferred_tail = c;
+}
+
+static inline void deferred_end(struct conns *cs, struct conn *c)
+{
+    if (c->is_deferred) {
+        c->is_deferred = false;
+        *(c->prev_deferred == NULL ? &cs->deferred_head
+                                   : &c->prev_deferred->next_deferred) =
+            c->next_deferred;
+        *(c->next_deferred == NULL ? &cs->deferred_tail
+                                   : &c->next_deferred->prev_deferred) =
+            c->prev_deferred;
+    }
+}
+
+/* ---- pausing ---- */
+
+static inline bool conn_has_room(const struct conn *c)
+{
+    return c->protocol->has_room(c->session);
+}
+
+static inline bool conn_is_full(const struct conn *c)
+{
+    return c->protocol->is_full(c->session);
+}
+
+static inline void conn_pause(struct node *n, struct conn *c)
+{
+    if (!c->is_paused) {
+        c->is_paused = true;
+        n->conns->stats.paused++;
+        n->env->ops->conn_read(n->env, c->id, false);
+    }
+}
+
+#endif
