@@ -60,6 +60,10 @@ void rpc_event_add(struct rpc_event_writer *w, const struct rpc_event *event);
  * buffer's error. */
 void rpc_event_end(struct rpc_event_writer *w, struct kv_bytes pos);
 
+/* Appends the result of a kv.watch that a node has sent (server/watch/watch_poll.c). */
+void rpc_reply_poll(struct buf *b, const struct rpc_at *at, struct kv_bytes notes,
+                    struct kv_bytes pos, bool more);
+
 /* ---- the client's side ---- */
 
 struct rpc_events {

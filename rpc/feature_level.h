@@ -27,13 +27,14 @@
     X(LEVEL_NUMBERS, 11, "numeric compares, long TTLs, lock list, nested fences")     \
     X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")         \
     X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")    \
-    X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")
+    X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
+    X(LEVEL_ATTEMPTS, 15, "polls of watches for other nodes")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_API,
+    LEVEL_NEWEST = LEVEL_ATTEMPTS,
 };
 
 #endif

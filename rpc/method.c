@@ -61,7 +61,7 @@ enum {
 #define OPTIONS_LOAD     (OPTIONS_ANY | BIT(restore))
 #define OPTIONS_WATCH                                                            \
     (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group) | \
-     BIT(ttl) | BIT(long_ttl) | BIT(layout))
+     BIT(ttl) | BIT(long_ttl) | BIT(layout) | BIT(wait_ms))
 
 /* ---- the table ---- */
 

@@ -1,6 +1,7 @@
 /* rpc/reply.c - replies as servers send them. */
 #include "rpc/reply.h"
 
+#include "rpc/event.h"
 #include "rpc/map.h"
 #include "rpc/pack.h"
 #include "rpc/resp.h"
@@ -192,6 +193,19 @@ void rpc_reply_incr(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_str(b, "value");
     pack_int(b, value);
     reply_pack_rev(b, rev);
+}
+
+void rpc_reply_poll(struct buf *b, const struct rpc_at *at, struct kv_bytes notes,
+                    struct kv_bytes pos, bool more)
+{
+    reply_begin_at(b, 0, 5, at);
+    reply_pack_number(b, "watch", 0);
+    pack_str(b, "value");
+    pack_bin(b, notes);
+    pack_str(b, "pos");
+    pack_bin(b, pos);
+    pack_str(b, "more");
+    pack_bool(b, more);
 }
 
 void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,

@@ -149,6 +149,13 @@ static void on_handoff_applied(struct node *n, struct group *g)
     redis_on_handoff(n, g);
 }
 
+static bool on_peer_reply(struct node *n, uint32_t from, uint64_t id,
+                          struct kv_bytes tail)
+{
+    return watches_on_peer_reply(n, from, id, tail) ||
+           diag_collect_on_reply(n, from, id, tail);
+}
+
 static const struct node_hooks hooks = {
     .dispatch = node_request,
     .hello_resume = node_answer,
@@ -164,7 +171,7 @@ static const struct node_hooks hooks = {
     .subscribers_count = redis_listeners,
     .publish = redis_publish_all,
     .peer_channels = redis_channels_take,
-    .peer_reply = diag_collect_on_reply,
+    .peer_reply = on_peer_reply,
     .peer_lost = redis_link_lost,
 };
 
@@ -304,6 +311,7 @@ void node_free(struct node *n)
     }
     KV_ASSERT(n->magic == NODE_MAGIC);
     n->phase = NODE_HALTED;
+    watches_close(n->watches);
     if (n->groups != NULL) {
         node_groups_close(n);
     }
@@ -589,7 +597,9 @@ void node_turn_end(struct node *n)
         redis_flush_peers(n);
         peers_flush(n);
         (void)KV_FAILPOINT(turn_clients);
-        watches_flush(n);
+        if (watches_flush(n)) {
+            peers_flush(n);
+        }
         leader_cache_flush(n);
         conns_flush(n);
         http_turn_end(n);

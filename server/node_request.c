@@ -124,7 +124,8 @@ static bool request_decode(struct node *n, struct request *req)
     }
     asked = req->rpc.options;
     if (rc == 0) {
-        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN || fill_is_asked(req)) {
+        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN || fill_is_asked(req) ||
+            (req->rpc.method == RPC_KV_WATCH && req->origin == REQ_FROM_PEER)) {
             asked.has &= ~RPC_OPT_BIT(RPC_OPT_wait_ms);
         }
         rc = rpc_options_refuse(&asked, NODE_LEVELS, &error);

@@ -175,6 +175,11 @@ void leader_cache_subscribe(struct node *n, uint64_t conn)
     walk_begin(ns);
 }
 
+bool leader_cache_is_subscribed(const struct node *n, uint64_t conn)
+{
+    return idmap_find(&n->leaders->listeners, conn) != NULL;
+}
+
 void leader_cache_conn_closed(struct node *n, uint64_t conn)
 {
     kv_mem_free(idmap_remove(&n->leaders->listeners, conn));

@@ -40,6 +40,7 @@ void leader_cache_missed(struct node *n, group_id group, uint32_t node, uint32_t
 /* The connection wants to hear; it hears at once what is known. Without memory for it
  * nothing is promised. */
 void leader_cache_subscribe(struct node *n, uint64_t conn);
+bool leader_cache_is_subscribed(const struct node *n, uint64_t conn);
 void leader_cache_conn_closed(struct node *n, uint64_t conn);
 
 /* Turn end, before conns_flush(): tells those that have not heard yet. */

@@ -85,7 +85,7 @@ uint32_t http_json_fields(enum rpc_method method,
     } else if (row->kind == RPC_KIND_RANGE) {
         options &= ~RPC_OPTIONS_RESERVED;
     } else if (row->kind == RPC_KIND_WATCH) {
-        options &= ~BIT(prefix); /* On the wire it is a flag for the key. */
+        options &= ~(BIT(prefix) | BIT(wait_ms)); /* These mean something else here. */
         out[count++] = (struct http_json_field){.name = "prefix", .type = FIELD_BYTES};
         out[count++] = params[P_BEGIN];
         out[count++] = params[P_END];

@@ -6,6 +6,7 @@
 #include "rpc/slot.h"
 #include "server/audit/audit.h"
 #include "server/request/conn.h"
+#include "server/watch/watch.h"
 
 enum {
     RECORD_HEAD_BYTES = 5,
@@ -586,6 +587,7 @@ void redis_flush(struct node *n)
     if (n->now_ms >= frontend->sentinel_next_ms) {
         redis_sentinel_tick(frontend);
     }
+    redis_keyspace_flush(frontend);
     end = frontend->ready_end;
     /* Sessions that wake during this pass run in the next one. */
     while (!is_last && frontend->ready != NULL &&
@@ -608,7 +610,8 @@ uint64_t redis_deadline_ms(const struct node *n)
     if (frontend == NULL) {
         return UINT64_MAX;
     }
-    return frontend->ready != NULL || frontend->broadcast.len > 0
+    return frontend->ready != NULL || frontend->broadcast.len > 0 ||
+                   watch_mirror_has_news(n)
                ? 0
                : KV_MIN(frontend->sentinel_next_ms,
                         redis_cursors_deadline_ms(frontend));

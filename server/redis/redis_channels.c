@@ -591,6 +591,11 @@ void redis_cmd_subscribe(struct redis_call *c)
 {
     enum channel_kind kind = kind_of(c->command->name);
 
+    for (uint32_t i = 1; i < c->a.count; i++) {
+        if (redis_is_keyspace_name(c->a.v[i]) && !redis_keyspace_is_ready(c)) {
+            return;
+        }
+    }
     for (uint32_t i = 1; i < c->a.count && name_fits(c, c->a.v[i]); i++) {
         bool is_new =
             name_table_find(&c->s->subscriptions, (uint8_t)kind, c->a.v[i]) == NULL;

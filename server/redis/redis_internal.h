@@ -225,6 +225,8 @@ struct redis {
     struct name_table channels, patterns;
     size_t patterns_bytes;
     uint32_t subscriptions, key_subscriptions; /* Of this node's clients. */
+    bool awaits_mirror;       /* A keyspace subscription waits for it to open. */
+    uint64_t mirror_retry_ms; /* It has failed; until then subscriptions are refused. */
     /* Local keyspace patterns. */
     const struct channel *key_patterns[REDIS_KEY_PATTERNS_MAX];
     uint32_t key_patterns_count;
@@ -383,6 +385,11 @@ void redis_keyspace_deliver(struct redis *frontend, struct kv_bytes key,
 /* ---- redis_notify.c ---- */
 
 /* Returns true for a channel or pattern of keyspace notifications. */
+/* Returns true if a keyspace subscription would get the changes of all groups. Otherwise
+ * the call is deferred or has an error reply. */
+bool redis_keyspace_is_ready(struct redis_call *c);
+/* Delivers the changes in the groups that this node has no replica of. */
+void redis_keyspace_flush(struct redis *frontend);
 bool redis_is_keyspace_name(struct kv_bytes name);
 
 /* ---- redis_cluster.c ---- */

@@ -1,16 +1,23 @@
 /* server/redis/redis_notify.c - keyspace notifications.
  *
- * Notifications are not sent between nodes: each node notifies its own subscribers of
- * the changes that its replicas apply. If the log entry names its events (effect.h),
+ * Each node notifies its own subscribers of the changes that its replicas apply. If the log entry names its events (effect.h),
  * those are sent. Otherwise the events are inferred from the watch history, which never
- * contains the hidden rows of a move. */
+ * contains the hidden rows of a move. So are those of groups without a local replica,
+ * which come from the mirror (server/watch/watch_mirror.c). */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>
 
+#include "rpc/event.h"
+#include "rpc/scan.h"
 #include "server/apply/apply_move.h"
 #include "server/apply/effect.h"
 #include "server/group/group.h"
+#include "server/watch/watch.h"
+
+enum {
+    MIRROR_RETRY_MS = 100,
+};
 
 static const char *event_of(const struct history_change *change)
 {
@@ -104,6 +111,95 @@ void redis_on_batch(struct node *n, const struct history *h)
         if (change.cause != HISTORY_TOUCH) {
             notify(n->redis, change.key, kv_bytes_str(event_of(&change)));
         }
+    }
+}
+
+/* Returns false if a notification cannot be decoded. */
+static bool mirror_notify(struct redis *frontend, struct kv_bytes notes)
+{
+    struct scan scan;
+
+    scan_init(&scan, &scan_limits_response);
+    while (notes.len > 0) {
+        struct kv_bytes one = notes;
+        struct rpc_events events;
+
+        if (scan_feed(&scan, notes.data, notes.len, &one.len) != 0 ||
+            rpc_events_decode(&frontend->node->decoder, one, &events) != 0) {
+            return false;
+        }
+        for (uint32_t i = 0; i < events.events.count; i++) {
+            struct history_change change = {0};
+            struct rpc_event event;
+
+            rpc_event_get(&events, i, &event);
+            change.value = event.value;
+            change.cause = event.type == RPC_EVENT_PUT      ? HISTORY_PUT
+                           : event.type == RPC_EVENT_EXPIRE ? HISTORY_EXPIRE
+                                                            : HISTORY_DEL;
+            if (event.key.len > 0) {
+                notify(frontend, event.key, kv_bytes_str(event_of(&change)));
+            }
+        }
+        notes = kv_bytes(notes.data + one.len, notes.len - one.len);
+    }
+    return true;
+}
+
+/* As watch_mirror_open(). Subscribers are disconnected unless it is open, because they
+ * would miss changes. */
+static int mirror_open(struct redis *frontend)
+{
+    struct node *n = frontend->node;
+    int rc =
+        n->now_ms < frontend->mirror_retry_ms ? KV_ENOLEADER : watch_mirror_open(n);
+
+    if (rc != 0) {
+        redis_on_gap(n);
+    }
+    if (rc == KV_ENOLEADER && frontend->awaits_mirror) {
+        frontend->mirror_retry_ms = n->now_ms + MIRROR_RETRY_MS;
+    }
+    if (rc != KV_EAGAIN && frontend->awaits_mirror) {
+        frontend->awaits_mirror = false;
+        for (struct redis_session *s = frontend->sessions; s != NULL; s = s->next) {
+            if (s->is_begun) {
+                redis_wake(s);
+            }
+        }
+    }
+    return rc;
+}
+
+bool redis_keyspace_is_ready(struct redis_call *c)
+{
+    int rc = mirror_open(c->s->frontend);
+
+    if (rc == KV_EAGAIN) {
+        c->is_deferred = c->s->frontend->awaits_mirror = true;
+    } else if (rc != 0) {
+        resp_error(c->out,
+                   "CLUSTERDOWN node %u cannot follow all groups; try another node",
+                   c->n->config.id);
+    }
+    return rc == 0;
+}
+
+void redis_keyspace_flush(struct redis *frontend)
+{
+    struct node *n = frontend->node;
+    struct buf *notes = watch_mirror_notes(n);
+
+    if (notes != NULL) {
+        if (!mirror_notify(frontend, buf_bytes(notes))) {
+            redis_on_gap(n);
+        }
+        buf_close(notes);
+    }
+    if (frontend->key_subscriptions > 0 || frontend->awaits_mirror) {
+        (void)mirror_open(frontend);
+    } else if (frontend->ready == NULL) {
+        watch_mirror_close(n);
     }
 }
 

@@ -53,21 +53,36 @@ static struct request *subrequest_begin(struct node *n, const struct rpc_request
     return req;
 }
 
-/* If `group` is NULL, the key determines the group. */
-static void subrequest_send(struct node *n, const group_id *group,
-                            const struct rpc_request *q, uint64_t start_ms,
-                            uint64_t deadline_ms, request_done *done, void *owner)
+struct request *subrequest_create(struct node *n, const struct rpc_request *q,
+                                  uint64_t deadline_ms, request_done *done, void *owner)
 {
     struct request *req = subrequest_begin(n, q, done, owner);
     struct rpc_error error;
     int rc;
 
     if (req == NULL) {
-        return;
+        return NULL;
     }
     rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
     req->is_write = rpc_method_is_write(q->method);
+    req->deadline_ms = deadline_ms;
+    if (rc != 0) {
+        reply_error(req, KV_EBUSY, "no memory to decode the request");
+    }
+    return rc == 0 ? req : NULL;
+}
+
+/* If `group` is NULL, the key determines the group. */
+static void subrequest_send(struct node *n, const group_id *group,
+                            const struct rpc_request *q, uint64_t start_ms,
+                            uint64_t deadline_ms, request_done *done, void *owner)
+{
+    struct request *req = subrequest_create(n, q, deadline_ms, done, owner);
+
+    if (req == NULL) {
+        return;
+    }
     req->is_part = group != NULL;
     if (req->is_part) {
         req->group = *group;
@@ -75,10 +90,7 @@ static void subrequest_send(struct node *n, const group_id *group,
         req->slot = slot_of(q->key);
     }
     req->retry_ms = start_ms;
-    req->deadline_ms = deadline_ms;
-    if (rc != 0) {
-        reply_error(req, KV_EBUSY, "no memory to decode the request");
-    } else if (request_is_redis_batch(req)) {
+    if (request_is_redis_batch(req)) {
         eval_request_submit(n, req);
     } else if (group_fence_take_outer(n, req)) {
         router_submit(n, req);

@@ -27,6 +27,11 @@ void subrequest_group_later(struct node *n, group_id group, const struct rpc_req
 /* As subrequest_group(), to the group that owns the request's key or lock. */
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner);
+/* Returns a decoded copy of `q` for the caller to execute, or NULL after calling `done`
+ * with an error. */
+struct request *subrequest_create(struct node *n, const struct rpc_request *q,
+                                  uint64_t deadline_ms, request_done *done,
+                                  void *owner);
 /* As subrequest_key(), but validates, authorizes and audits the request as if
  * `principal` had sent it. `principal` is NULL if authentication is off. The deadline
  * is the request's option deadline_ms. */

@@ -1,6 +1,7 @@
 /* server/watch/watch.c - watches come and go; where they stand. */
 #include "common/base/err.h"
 #include "common/util/encoding.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/cluster/bootstrap.h"
 #include "server/group/group.h"
@@ -22,6 +23,7 @@ int watches_new(struct node *n, size_t bytes_max, struct watches **out)
     }
     ws->node = n;
     ws->bytes_max = bytes_max;
+    buf_init(&ws->mirror.notes, 2 * (size_t)KV_RESPONSE_BYTES_MAX);
     rc = idmap_init(&ws->table, WATCHES_MAX);
     rc = rc != 0 ? rc : idmap_init(&ws->by_conn, n->config.max_connections);
     rc = rc != 0 ? rc : watch_index_init(&ws->index);
@@ -31,6 +33,18 @@ int watches_new(struct node *n, size_t bytes_max, struct watches **out)
     }
     *out = ws;
     return 0;
+}
+
+void watches_close(struct watches *ws)
+{
+    if (ws == NULL) {
+        return;
+    }
+    watch_mirror_close(ws->node);
+    while (ws->relays != NULL) {
+        watch_remove(ws, ws->relays);
+    }
+    watch_polls_expire(ws, UINT64_MAX);
 }
 
 void watches_free(struct watches *ws)
@@ -45,6 +59,8 @@ void watches_free(struct watches *ws)
         kv_mem_free(w);
     }
     watch_index_close(&ws->index);
+    idmap_close(&ws->polls);
+    idmap_close(&ws->asks);
     idmap_close(&ws->by_conn);
     idmap_close(&ws->table);
     kv_mem_free(ws);
@@ -108,9 +124,24 @@ static void conn_remove(struct watches *ws, struct watch *w)
 
 void watch_remove(struct watches *ws, struct watch *w)
 {
+    struct request *req = NULL;
+    struct rpc_error error;
+
+    if (w->relay != NULL) {
+        w->end_code = w->end_code != 0 ? w->end_code : KV_ENOLEADER;
+        watch_relay_why(w, ws->node, &error);
+        req = watch_relay_free(ws, w);
+    }
     watch_move(ws, w, WATCH_IDLE);
-    watch_index_remove(&ws->index, &w->node);
-    conn_remove(ws, w);
+    if (w->parts_count > 0) {
+        watch_index_remove(&ws->index, &w->node);
+    }
+    if (w->conn != 0) {
+        conn_remove(ws, w);
+    }
+    if (w->sink != NULL) {
+        w->sink->watch = NULL;
+    }
     (void)idmap_remove(&ws->table, w->id);
     for (uint32_t i = 0; i < w->parts_count; i++) {
         struct watch_group *wg = &ws->groups[w->parts[i].group];
@@ -122,6 +153,9 @@ void watch_remove(struct watches *ws, struct watch *w)
     ws->stats.open--;
     ws->stats.bytes -= w->bytes;
     kv_mem_free(w);
+    if (req != NULL) {
+        reply_error(req, error.code, "%s", error.text);
+    }
 }
 
 void watches_conn_closed(struct node *n, uint64_t conn)
@@ -207,6 +241,9 @@ uint64_t watch_floor(struct node *n, group_id group, bool wants_prev)
 
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
 {
+    if (w->relay != NULL) {
+        return watch_relay_state(w).pos;
+    }
     for (uint32_t i = 0; i < w->parts_count; i++) {
         const struct watch_part *part = &w->parts[i];
 
@@ -223,13 +260,17 @@ bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_p
 
     if (w != NULL) {
         *out_pos = watch_token(n->watches, w);
-        *out_is_behind = w->list != WATCH_IDLE;
+        *out_is_behind = w->list != WATCH_IDLE ||
+                         (w->relay != NULL && watch_relay_state(w).is_behind);
     }
     return w != NULL;
 }
 
 void watch_told(struct watches *ws, struct watch *w)
 {
+    if (w->relay != NULL) {
+        watch_relay_told(w);
+    }
     for (uint32_t i = 0; i < w->parts_count; i++) {
         w->parts[i].told = watch_position(ws->node, &w->parts[i]);
     }
@@ -290,6 +331,25 @@ static bool is_of(const struct node *n, const struct watched *what, group_id id)
     return id != NODE_META_GROUP &&
            (!what->has_slot || n->map.slots[what->slot] == id) &&
            (what->group == 0 || what->group == id);
+}
+
+/* A client that subscribes to the leaders, like libkv, or that forbids forwarding
+ * chooses its nodes itself, which is cheaper than a relay. */
+static bool needs_relay(const struct node *n, const struct request *req,
+                        const struct watched *what)
+{
+    bool lacks_group = false;
+
+    if (n->map.level < LEVEL_ATTEMPTS || req->origin != REQ_FROM_CONN ||
+        what->group != 0 || !req->rpc.options.forward) {
+        return false;
+    }
+    for (uint32_t i = 0; i < n->map.groups_count && !lacks_group; i++) {
+        group_id id = n->map.groups[i].id;
+
+        lacks_group = is_of(n, what, id) && node_replica_on(n, id, n->config.id) == 0;
+    }
+    return lacks_group && !leader_cache_is_subscribed(n, req->conn);
 }
 
 /* Is there a replica here that can serve the group? Otherwise answers. */
@@ -382,7 +442,7 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->node.is_key = what->is_key;
     w->bytes = bytes;
     w->parts_count = parts;
-    w->conn = req->conn;
+    w->conn = req->origin == REQ_FROM_CONN ? req->conn : 0;
     w->wants_prev = req->rpc.options.prev;
     w->wants_ttl = req->rpc.options.ttl;
     w->wants_long_ttl = req->rpc.options.long_ttl;
@@ -472,7 +532,7 @@ static int watch_add(struct watches *ws, struct watch *w)
     if (idmap_add(&ws->table, w->id, w) != 0) {
         return KV_EBUSY;
     }
-    if (conn_add(ws, w) != 0) {
+    if (w->conn != 0 && conn_add(ws, w) != 0) {
         (void)idmap_remove(&ws->table, w->id);
         return KV_EBUSY;
     }
@@ -481,7 +541,9 @@ static int watch_add(struct watches *ws, struct watch *w)
     if (w->wants_prev && ws->prev_count == 1) {
         peers_tell_state(ws->node);
     }
-    watch_index_add(&ws->index, &w->node);
+    if (w->parts_count > 0) {
+        watch_index_add(&ws->index, &w->node);
+    }
     ws->stats.open++;
     ws->stats.bytes += w->bytes;
     for (uint32_t i = 0; i < w->parts_count; i++) {
@@ -501,7 +563,21 @@ static int watch_add(struct watches *ws, struct watch *w)
     return 0;
 }
 
-static void watch_reply(struct watches *ws, struct request *req, struct watch *w)
+struct watch *watch_add_bare(struct watches *ws)
+{
+    struct watch *w = kv_mem_zalloc(sizeof *w);
+
+    if (w != NULL) {
+        w->bytes = sizeof *w;
+    }
+    if (w != NULL && watch_add(ws, w) != 0) {
+        kv_mem_free(w);
+        w = NULL;
+    }
+    return w;
+}
+
+void watch_reply(struct watches *ws, struct request *req, struct watch *w)
 {
     struct rpc_at at = {.node = ws->node->config.id, .level = RPC_STALE};
     struct buf b;
@@ -526,6 +602,24 @@ static void watch_reply(struct watches *ws, struct request *req, struct watch *w
     buf_close(&b);
 }
 
+static void relay_submit(struct watches *ws, struct request *req,
+                         const struct watched *what)
+{
+    struct watch *w = watch_new(ws, req, what, 0);
+
+    if (w == NULL) {
+        return;
+    }
+    if (watch_add(ws, w) != 0) {
+        kv_mem_free(w);
+    } else if (watch_relay_new(ws, w, req) != 0) {
+        watch_remove(ws, w);
+    } else {
+        return;
+    }
+    reply_error(req, KV_EBUSY, "too many watches");
+}
+
 void watch_submit(struct node *n, struct request *req)
 {
     struct watches *ws = n->watches;
@@ -533,12 +627,16 @@ void watch_submit(struct node *n, struct request *req)
     struct watch *w;
     uint32_t parts = 0;
 
-    if (req->origin != REQ_FROM_CONN || !n->map_known) {
+    if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; try again");
         return;
     }
     watched_of(&req->rpc, &what);
     if (!watch_handoff_admit(n, req, what.scope)) {
+        return;
+    }
+    if (needs_relay(n, req, &what)) {
+        relay_submit(ws, req, &what);
         return;
     }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
@@ -575,9 +673,11 @@ void watch_submit(struct node *n, struct request *req)
     if (watch_add(ws, w) != 0) {
         kv_mem_free(w);
         reply_error(req, KV_EBUSY, "too many watches");
-        return;
+    } else if (w->conn == 0) {
+        watch_poll_begin(ws, req, w);
+    } else {
+        watch_reply(ws, req, w);
     }
-    watch_reply(ws, req, w);
 }
 
 void watch_end_submit(struct node *n, struct request *req)
@@ -589,6 +689,11 @@ void watch_end_submit(struct node *n, struct request *req)
 
     if (is_there) {
         watch_remove(n->watches, w);
+    } else if (req->origin == REQ_FROM_PEER) {
+        struct request_asker poll = req->asker;
+
+        poll.id = req->rpc.watch;
+        watch_poll_cancel(n->watches, &poll);
     }
     buf_init(&b, 4096);
     rpc_reply_unwatch(&b, 0, &at, is_there);
@@ -616,12 +721,12 @@ void watches_check(const struct watches *ws, bool is_quiet)
         sum.bytes += w->bytes;
         sum.behind += w->list != WATCH_IDLE;
         prev += w->wants_prev;
-        keys += w->node.is_key;
+        keys += w->node.is_key && w->parts_count > 0;
         for (uint32_t i = 0; i < w->parts_count; i++) {
             parts[w->parts[i].group]++;
         }
-        conns += w->prev_of_conn == NULL; /* The first of its conn. */
-        KV_ASSERT_IMPLIES(w->prev_of_conn == NULL,
+        conns += w->conn != 0 && w->prev_of_conn == NULL; /* The first of its conn. */
+        KV_ASSERT_IMPLIES(w->conn != 0 && w->prev_of_conn == NULL,
                           idmap_find(&ws->by_conn, w->conn) == w);
     }
     for (uint32_t i = WATCH_IDLE + 1; i < WATCH_LISTS_COUNT; i++) {

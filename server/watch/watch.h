@@ -36,11 +36,13 @@ enum {
 
 /* bytes_max  of all watches together. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watches_new(struct node *n, size_t bytes_max, struct watches **out);
+/* Completes the requests that watches hold. Call it before the connections are freed. */
+void watches_close(struct watches *ws);
 void watches_free(struct watches *ws);
 
 /* ---- requests ---- */
 
-/* kv.watch and kv.unwatch: answered at once, here. */
+/* kv.watch and kv.unwatch, from a client or as a poll from a node. */
 void watch_submit(struct node *n, struct request *req);
 void watch_end_submit(struct node *n, struct request *req);
 
@@ -63,12 +65,29 @@ bool watches_want_prev(const struct node *n);
 /* Ends the watches of a client that he may not have any more. */
 void watches_reauthorize(struct node *n, uint64_t conn,
                          const struct principal *principal);
+/* Takes a node's answer to a poll. Returns false if `id` is not that of a poll. */
+bool watches_on_peer_reply(struct node *n, uint32_t from, uint64_t id,
+                           struct kv_bytes tail);
 /* A client has gone. */
 void watches_conn_closed(struct node *n, uint64_t conn);
-/* Turn end, before conns_flush(): writes what clients have room for. */
-void watches_flush(struct node *n);
+/* Turn end, before conns_flush(): writes what clients have room for. Returns true if it
+ * may have sent something to other nodes. */
+bool watches_flush(struct node *n);
 void watches_tick(struct node *n);
 uint64_t watches_deadline_ms(const struct node *n);
+
+/* ---- the mirror: all changes in the groups that this node has no replica of ---- */
+
+/* Starts the mirror if it is needed. Returns 0 if every change from now on is applied
+ * here or mirrored, KV_EAGAIN while the mirror opens, or KV_ENOLEADER once after it has
+ * failed or ended. */
+KV_MUST_CHECK int watch_mirror_open(struct node *n);
+/* Returns the mirror's notifications, which the caller removes, or NULL. */
+struct buf *watch_mirror_notes(const struct node *n);
+/* True if the mirror has notifications, or has opened or ended since the last call of
+ * watch_mirror_open(). */
+bool watch_mirror_has_news(const struct node *n);
+void watch_mirror_close(struct node *n);
 
 /* ---- looking in ---- */
 

@@ -223,6 +223,14 @@ void watches_reauthorize(struct node *n, uint64_t conn,
 
 /* ---- writing ---- */
 
+struct buf *watch_out(struct watches *ws, struct watch *w)
+{
+    if (w->sink == NULL) {
+        return conn_notify_begin(ws->node, w->conn);
+    }
+    return w->sink->notes.len < step_size(WATCH_NOTE_BYTES) ? &w->sink->notes : NULL;
+}
+
 static bool holds(const struct watch_node *node, struct kv_bytes key)
 {
     if (node->is_key) {
@@ -374,6 +382,13 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
               "another node",
         kv_err_word(w->end_code), ws->node->config.id,
         (unsigned long long)w->end_floor);
+    if (w->relay != NULL) {
+        struct rpc_error why;
+
+        watch_relay_why(w, ws->node, &why);
+        (void)snprintf(text, sizeof text, "%s %.*s", kv_err_word(why.code),
+                       KV_ERROR_TEXT_MAX - 20, why.text);
+    }
     event.value = kv_bytes_str(
         w->end_code == KV_EDENIED
             ? "DENIED the user has lost the permission to watch these keys; resume "
@@ -422,7 +437,7 @@ static enum watch_list_id part_drain(struct watches *ws, struct watch *w,
             watch_over(ws, w, rc, watch_floor(n, part->group, w->wants_prev));
             break;
         }
-        if (conn_notify_begin(n, w->conn) == NULL ||
+        if (watch_out(ws, w) == NULL ||
             !part_write(ws, w, part, is_on_disk ? &span : NULL, b)) {
             return WATCH_BLOCKED;
         }
@@ -447,12 +462,40 @@ static enum watch_list_id parts_write(struct watches *ws, struct watch *w,
 
 static void watch_progress(struct watches *ws, struct watch *w);
 
+/* Returns false if the relay has ended and its client must still be told. */
+static bool relay_write(struct watches *ws, struct watch *w)
+{
+    struct request *opened = NULL;
+    enum watch_list_id wait;
+
+    watch_move(ws, w, WATCH_IDLE);
+    wait = watch_relay_step(ws, w, &opened);
+    if (w->end_code != 0 && watch_relay_state(w).is_open) {
+        return false;
+    }
+    if (w->end_code != 0) {
+        watch_remove(ws, w);
+        return true;
+    }
+    if (w->list == WATCH_IDLE) { /* Otherwise a local replica has already answered. */
+        watch_move(ws, w, wait);
+    }
+    if (opened != NULL) {
+        watch_reply(ws, opened, w);
+    }
+    return true;
+}
+
 /* Tells a watch what it has not heard, as far as there is room. */
 static void watch_write(struct watches *ws, struct watch *w)
 {
     struct node *n = ws->node;
-    struct buf *b = conn_notify_begin(n, w->conn);
+    struct buf *b;
 
+    if (w->relay != NULL && relay_write(ws, w)) {
+        return;
+    }
+    b = watch_out(ws, w);
     if (b == NULL ||
         n->map.closed != 0) { /* It hears of a restore when that is whole. */
         watch_move(ws, w, WATCH_BLOCKED);
@@ -486,7 +529,8 @@ static void watch_progress(struct watches *ws, struct watch *w)
 {
     struct rpc_event event = {.type = RPC_EVENT_PROGRESS};
     struct rpc_event_writer out;
-    bool has_moved = false;
+    bool has_moved = w->relay != NULL && watch_relay_state(w).is_open &&
+                     watch_relay_state(w).has_moved;
     struct buf *b;
 
     for (uint32_t i = 0; i < w->parts_count; i++) {
@@ -496,7 +540,7 @@ static void watch_progress(struct watches *ws, struct watch *w)
     if (!has_moved || w->list != WATCH_IDLE) {
         return;
     }
-    b = conn_notify_begin(ws->node, w->conn);
+    b = watch_out(ws, w);
     if (b == NULL) {
         return; /* It will hear with the next round. */
     }
@@ -544,7 +588,9 @@ static void sweep(struct watches *ws)
         if (w->end_code == 0 && watch_is_cut_off(ws->node, w, &rev)) {
             watch_over(ws, w, KV_ENOLEADER, rev);
         }
-        watch_progress(ws, w);
+        if (w->sink == NULL) {
+            watch_progress(ws, w);
+        }
         count++;
     }
 }
@@ -573,6 +619,10 @@ void watches_tick(struct node *n)
     if (ws->stats.open == 0 && n->now_ms < ws->progress_ms) {
         return;
     }
+    watch_polls_expire(ws, n->phase == NODE_RUNNING ? n->now_ms : UINT64_MAX);
+    if (n->now_ms >= ws->relays_ms) {
+        watch_relays_tick(ws);
+    }
     if (n->now_ms >= ws->progress_ms) {
         ws->progress_ms = n->now_ms + WATCH_PROGRESS_MS;
         /* A round under way goes on to its end, or the last watches starve. */
@@ -589,37 +639,49 @@ void watches_tick(struct node *n)
     }
 }
 
-void watches_flush(struct node *n)
+bool watches_flush(struct node *n)
 {
     struct watches *ws = n->watches;
-    struct watch *w = ws->lists[WATCH_READY].head;
+    bool has_peers = ws->relays != NULL || ws->polls_head != NULL;
+    struct watch *w;
 
     for (group_id id = 0; has_matched_enough(ws) && id < n->groups_end; id++) {
         ws->groups[id].is_all_pending = false;
     }
     ws->matches_before = ws->stats.matches;
     ws->looked_bytes = 0;
-    while (w != NULL && ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
-        struct watch *next = w->next;
+    while ((w = ws->lists[WATCH_READY].head) != NULL &&
+           ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
+        struct watch_sink *poll = w->relay == NULL ? w->sink : NULL;
 
         ws->looked_bytes += WATCH_WRITE_COST;
         watch_write(ws, w);
-        w = next;
+        if (poll != NULL) {
+            watch_poll_written(ws, poll);
+        }
+    }
+    while ((w = ws->lists[WATCH_NEXT_TURN].head) != NULL) {
+        watch_move(ws, w, WATCH_READY);
     }
     if (ws->is_sweeping) {
         sweep(ws);
     }
+    return has_peers;
 }
 
 uint64_t watches_deadline_ms(const struct node *n)
 {
     const struct watches *ws = n->watches;
+    uint64_t first = watch_polls_deadline_ms(ws);
 
     if (ws->lists[WATCH_READY].head != NULL || ws->is_sweeping) {
         return n->now_ms;
     }
     if (ws->lists[WATCH_BLOCKED].head != NULL) {
-        return KV_MIN(ws->look_ms, ws->progress_ms);
+        first = KV_MIN(first, ws->look_ms);
     }
-    return ws->stats.open > 0 ? ws->progress_ms : UINT64_MAX;
+    if (ws->relays != NULL) {
+        first = KV_MIN(first, ws->relays_ms);
+    }
+    return ws->stats.open > 0 ? KV_MIN(first, ws->progress_ms) : UINT64_MAX;
 }

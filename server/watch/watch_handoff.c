@@ -419,6 +419,9 @@ void watches_on_layout(struct node *n)
     }
     watches_prev_look(ws);
     while ((w = idmap_next(&ws->table, &cursor)) != NULL) {
+        if (w->relay != NULL) {
+            continue;
+        }
         /* Ids are never reused, so a new group has the highest one. */
         if (may_omit_group(n, w->scope) ||
             (w->scope == WATCH_ALL &&

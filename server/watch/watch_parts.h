@@ -3,6 +3,9 @@
  *   watch.c          life, requests, lists
  *   watch_feed.c     events and marks of progress into clients' buffers
  *   watch_handoff.c  moves of slots between groups
+ *   watch_relay.c    watches that poll the replicas on other nodes
+ *   watch_poll.c     the replicas' side of those polls
+ *   watch_mirror.c   the relay for Redis keyspace notifications
  *
  * Threads:  loop thread.
  */
@@ -13,6 +16,7 @@
 #include "server/apply/history.h"
 #include "server/group/history_disk.h"
 #include "common/util/idmap.h"
+#include "server/request/request.h"
 #include "server/watch/watch.h"
 #include "server/watch/watch_index.h"
 
@@ -20,6 +24,7 @@ enum {
     WATCH_KEEP_MS = 10 * 60 * 1000, /* What watches need, behind the last one. */
     WATCH_START_MS = 10 * 1000,     /* After a start watches come back, and others tell
                                      * of theirs. */
+    POLL_WAIT_MS = 4000,
 };
 
 /* A watch's place in one group. Not pending: it was told everything that the group has
@@ -50,13 +55,23 @@ enum watch_list_id {
     WATCH_READY,
     WATCH_BLOCKED,
     WATCH_READING,
+    WATCH_NEXT_TURN,
     WATCH_LISTS_COUNT,
+};
+
+/* Takes the notifications of a watch that has no connection. */
+struct watch_sink {
+    struct watch *watch; /* NULL after it has ended. */
+    struct buf notes;
 };
 
 struct watch {
     struct watch_node node; /* First member; its bytes lie behind the parts. */
     uint64_t id;
-    uint64_t conn;
+    uint64_t conn;           /* 0 for a poll and for the mirror, */
+    struct watch_sink *sink; /* which have this instead. */
+    struct watch_relay
+        *relay; /* Not NULL: it has no `parts`, and is not in the index. */
     struct watch *prev_of_conn, *next_of_conn;
     struct watch *prev, *next; /* Of its list. */
     enum watch_list_id list;
@@ -107,6 +122,14 @@ struct watches {
     bool is_sweeping;           /* They are being told, */
     uint32_t sweep;             /* from here on. */
     uint32_t hints;             /* Rotates the nodes that redirects name. */
+    struct idmap polls;         /* Those that this node serves; made for the first. */
+    struct watch_poll *polls_head, *polls_tail;
+    struct idmap asks; /* The polls of this node's relays; made for the first. */
+    struct watch *relays;
+    uint64_t relays_ms; /* When they are checked next. */
+    struct watch_sink mirror;
+    bool has_mirror, was_mirror_open;
+    uint64_t complete_epoch; /* Of the latest map for which no mirror was needed. */
     struct watches_stats stats;
     struct watch_group groups[KV_GROUPS_MAX];
     struct token_at ats[KV_GROUPS_MAX];
@@ -127,6 +150,8 @@ static inline bool watch_has_layout(const struct rpc_request *q)
 
 /* Moves a watch to a list. */
 void watch_move(struct watches *ws, struct watch *w, enum watch_list_id list);
+/* Adds a watch of all keys without parts or a connection. Returns NULL without memory. */
+struct watch *watch_add_bare(struct watches *ws);
 /* Takes it out of everything. */
 void watch_remove(struct watches *ws, struct watch *w);
 /* Its place in a group; NULL: it does not cover it. */
@@ -137,12 +162,16 @@ uint64_t watch_position(const struct node *n, const struct watch_part *part);
 void watches_prev_look(struct watches *ws);
 /* Returns the oldest revision from which memory and disk have all changes. */
 uint64_t watch_floor(struct node *n, group_id group, bool wants_prev);
+/* Completes the request that has opened the watch. This may remove the watch. */
+void watch_reply(struct watches *ws, struct request *req, struct watch *w);
 /* All positions as a token, in ws->token; once it is on its way, they were told. */
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w);
 void watch_told(struct watches *ws, struct watch *w);
 
 /* ---- watch_feed.c ---- */
 
+/* Returns the buffer for the watch's notifications, or NULL if it has no room. */
+struct buf *watch_out(struct watches *ws, struct watch *w);
 /* Ends the watch at the next flush, without sending its pending events. */
 void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor);
 /* True if a replica of the watch has stopped, has lost its state or its leader, or is
@@ -171,5 +200,42 @@ bool watch_handoff_advance(struct watches *ws, struct watch *w);
 /* Ends a watch whose position survives a snapshot that may have skipped a handoff. */
 void watch_handoff_on_reset(struct watches *ws, struct watch *w,
                             struct watch_part *part);
+
+/* ---- watch_relay.c ---- */
+
+/* Makes `w`, which has no parts, a relay. It takes `req`, which is NULL for the mirror.
+ * Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int watch_relay_new(struct watches *ws, struct watch *w,
+                                  struct request *req);
+/* Returns the request of a relay that has not opened, or NULL. */
+struct request *watch_relay_free(struct watches *ws, struct watch *w);
+/* Continues a relay, and returns the list in which it must wait. If it has just opened,
+ * the caller completes *out_opened. It may have ended: see end_code. */
+enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
+                                    struct request **out_opened);
+/* Describes why it has ended. */
+void watch_relay_why(const struct watch *w, const struct node *n,
+                     struct rpc_error *out);
+/* Wakes the relays whose map has changed or whose replica does not respond. */
+void watch_relays_tick(struct watches *ws);
+
+struct watch_relay_state {
+    struct kv_bytes pos;
+    bool is_open, is_behind;
+    bool has_moved; /* Since watch_relay_told() or the last event. */
+};
+struct watch_relay_state watch_relay_state(const struct watch *w);
+void watch_relay_told(struct watch *w);
+
+/* ---- watch_poll.c ---- */
+
+/* Takes a node's request and the watch that it has opened. */
+void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w);
+/* Answers the poll if its watch has sent something, or has caught up and need not wait. */
+void watch_poll_written(struct watches *ws, struct watch_sink *sink);
+/* Answers this poll now, if it is still open. */
+void watch_poll_cancel(struct watches *ws, const struct request_asker *asker);
+void watch_polls_expire(struct watches *ws, uint64_t now_ms);
+uint64_t watch_polls_deadline_ms(const struct watches *ws);
 
 #endif

@@ -186,6 +186,175 @@ static void polls_miss_and_repeat_nothing_across_resharding(void **state)
     catch_up(net, &f, 2);
 }
 
+/* ---- nodes that lack groups ---- */
+
+enum {
+    MANY = 6,
+};
+
+static int setup_many(void **state)
+{
+    struct net *net = net_new(&(struct net_options){MANY, 6, 3, {0}});
+
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    *state = net;
+    return 0;
+}
+
+/* Returns a node without a replica of the key's group. */
+static uint32_t stranger_to(struct net *net, const char *key)
+{
+    uint32_t node = 1;
+
+    while (node_replica_on(net->nodes[1].node, group_of(net, key), node) != 0) {
+        node++;
+    }
+    return node;
+}
+
+static void assert_no_watches(struct net *net)
+{
+    net_run_ms(net, 20);
+    for (uint32_t node = 1; node <= MANY; node++) {
+        assert_true(!net->nodes[node].up || open_watches(net, node) == 0);
+    }
+}
+
+static void any_node_returns_the_events_of_all_groups_in_one_poll(void **state)
+{
+    struct net *net = *state;
+    struct follower f = {0};
+
+    follow_from_a_range(net, &f);
+    for (uint32_t node = 1; node <= MANY; node++) {
+        for (uint32_t i = 0; i < KEYS; i++) {
+            write_next(net, &f, node, i);
+        }
+        net_run_ms(net, 100);
+        poll_once(net, &f, node, 0);
+        assert_memory_equal(f.seen, f.written, sizeof f.seen);
+    }
+    assert_no_watches(net);
+}
+
+static void a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind(void **state)
+{
+    static const char *const bodies[] = {"{'key':'k','prev':true,'only':'put'}",
+                                         "{'prefix':'k','prev':true,'only':'put'}"};
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, stranger_to(net, "k"));
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(bodies); i++) {
+        assert_int_equal(net_put(net, 1, "k", "old"), 0);
+        net_run_ms(net, 100);
+        web_post(net, c, "kv.watch", "%s", bodies[i]);
+        assert_false(net_run_until(net, web_has_response, c, 15000));
+        assert_int_equal(net_put(net, 1, "k", "new"), 0);
+        assert_true(net_run_until(net, web_has_response, c, 60));
+        assert_response(web_hear(net, c), 200, "'prev':'old'");
+        assert_no_watches(net);
+    }
+    web_post(net, c, "kv.watch", "{'prefix':''}");
+    net_run_ms(net, 100);
+    net_disconnect(net, c);
+    assert_no_watches(net);
+}
+
+static void relayed_polls_miss_and_repeat_nothing_across_failures(void **state)
+{
+    struct net *net = *state;
+    struct follower f = {0};
+
+    follow_from_a_range(net, &f);
+    for (uint32_t down = 2; down <= MANY; down++) {
+        struct net_client *c = net_connect(net, 1);
+
+        catch_up(net, &f, 1);
+        web_post(net, c, "kv.watch", "{'prefix':'w/','pos':'%s'}", f.pos);
+        net_run_ms(net, 50);
+        net_isolate(net, down, true);
+        net_run_ms(net, 2000);
+        write_next(net, &f, 1, down);
+        assert_true(net_run_until(net, web_has_response, c, 1000));
+        assert_response(web_hear(net, c), 200, "'key':'w/");
+        for (uint32_t i = 0; i < KEYS; i++) {
+            write_next(net, &f, 1, i);
+        }
+        catch_up(net, &f, 1);
+        net_isolate(net, down, false);
+        net_run_ms(net, 2000);
+    }
+}
+
+static void relayed_polls_miss_and_repeat_nothing_across_resharding(void **state)
+{
+    static const char *const layouts[] = {"1-7", "2-7"};
+    struct net *net = *state;
+    struct follower f = {0};
+
+    follow_from_a_range(net, &f);
+    for (size_t job = 0; job < KV_ARRAY_COUNT(layouts); job++) {
+        reshard_start(net, layouts[job]);
+        for (uint32_t i = 0; i < KEYS || reshard_map(net)->job != 0; i++) {
+            assert_true(i < 5000);
+            write_next(net, &f, 1, i % KEYS);
+            write_next(net, &f, 1, i * 5 % KEYS);
+            catch_up(net, &f, 1 + i % MANY);
+            poll_once(net, &f, 1 + i % MANY, 50);
+        }
+        reshard_finish(net);
+    }
+    write_next(net, &f, 1, 0);
+    catch_up(net, &f, 2);
+}
+
+static void a_relay_says_when_it_cannot_deliver(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = stranger_to(net, "k");
+    struct net_client *c = net_connect(net, node);
+    char pos[POS_BYTES];
+    const char *said;
+
+    pos_take(pos, web_call(net, c, "kv.get", "{'key':'k','token':''}"), "token");
+    web_post(net, c, "kv.watch", "{'prefix':'','pos':'%s'}", pos);
+    assert_response(web_hear(net, c), 410, "kv.range");
+
+    web_post(net, c, "kv.watch", "{'key':'k','pos':'%s','wait_ms':600000}", pos);
+    net_run_ms(net, 100);
+    net_isolate(net, node, true);
+    assert_true(net_run_until(net, web_has_response, c, 12000));
+    said = web_hear(net, c);
+    assert_response(said, 503, "another node");
+    assert_response(web_call(net, c, "kv.watch", "{'prefix':'','wait_ms':0}"), 503,
+                    "another node");
+}
+
+static void keyspace_notifications_cover_all_groups_or_end(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = stranger_to(net, "k");
+    struct net_client *c = net_connect(net, node), *writer = net_connect(net, 1);
+
+    assert_asks(c, "subscribe __keyevent@0__:set",
+                "*3 subscribe __keyevent@0__:set :1");
+    for (uint32_t i = 0; i < 3 * KEYS; i++) {
+        say(net, writer, "set k%u v\n", i);
+        assert_no_errors(net, writer, 1);
+        assert_formatted(hear(net, c, 1), "*3 message __keyevent@0__:set k%u", i);
+    }
+    net_run_ms(net, 20000);
+    assert_true(c->open && c->at == c->in.len);
+    net_isolate(net, node, true);
+    net_run_ms(net, 12000);
+    assert_false(c->open);
+    assert_has(ask(net, net_connect(net, node), "subscribe __keyevent@0__:set"),
+               "-CLUSTERDOWN");
+    net_run_ms(net, 5000);
+    assert_no_watches(net);
+}
+
 static int setup_small_history(void **state)
 {
     struct net *net =
@@ -281,11 +450,19 @@ static void a_node_without_a_leader_sends_its_client_elsewhere(void **state)
 #define SMALL_TEST(name) \
     cmocka_unit_test_setup_teardown(name, setup_small_history, teardown)
 
+#define MANY_TEST(name) cmocka_unit_test_setup_teardown(name, setup_many, teardown)
+
 REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
                  ALONE_TEST(a_position_that_omits_a_watched_group_is_refused),
                  REDIS_TEST(a_node_without_a_majority_refuses_every_poll),
                  REDIS_TEST(polls_miss_and_repeat_nothing_across_a_failure),
                  REDIS_TEST(polls_miss_and_repeat_nothing_across_resharding),
+                 MANY_TEST(any_node_returns_the_events_of_all_groups_in_one_poll),
+                 MANY_TEST(a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind),
+                 MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_failures),
+                 MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_resharding),
+                 MANY_TEST(a_relay_says_when_it_cannot_deliver),
+                 MANY_TEST(keyspace_notifications_cover_all_groups_or_end),
                  SMALL_TEST(history_is_kept_between_polls_and_returned_in_portions),
                  SMALL_TEST(empty_polls_advance_the_position),
                  REDIS_TEST(a_node_without_a_leader_sends_its_client_elsewhere))

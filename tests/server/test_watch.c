@@ -848,7 +848,7 @@ static void all_groups_are_watched_and_each_in_order(void **state)
     net_free(net);
 }
 
-static void a_node_without_a_replica_says_who_has_one(void **state)
+static void without_forwarding_a_node_says_who_has_a_replica(void **state)
 {
     struct net *net = net_ready(5, 8);
     struct watcher *all = watcher_new(net, "", true);
@@ -856,6 +856,10 @@ static void a_node_without_a_replica_says_who_has_one(void **state)
     uint32_t served = 0;
 
     (void)state;
+    assert_int_equal(watcher_open(all, 1), 0);
+    all->request.options.forward = tag->request.options.forward = false;
+    all->request.options.has |= RPC_OPT_BIT(RPC_OPT_forward);
+    tag->request.options.has |= RPC_OPT_BIT(RPC_OPT_forward);
     assert_int_equal(watcher_open(all, 1), KV_EBADREQUEST);
     for (uint32_t node = 1; node <= 5; node++) {
         int rc = watcher_open(tag, node);
@@ -953,7 +957,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(what_others_replaced_does_not_hide_a_value_before),
         cmocka_unit_test(a_restarted_node_says_what_it_does_not_keep),
         cmocka_unit_test(a_slow_reader_is_told_where_it_was_left_behind),
-        cmocka_unit_test(a_node_without_a_replica_says_who_has_one),
+        cmocka_unit_test(without_forwarding_a_node_says_who_has_a_replica),
         cmocka_unit_test(groups_are_watched_one_by_one),
         cmocka_unit_test(a_snapshot_ends_a_watch_and_another_node_goes_on),
         cmocka_unit_test(a_history_that_nobody_reads_shrinks),

@@ -12,6 +12,7 @@
 #include "common/base/err.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
+#include "server/cluster/leader_cache.h"
 #include "server/watch/watch_parts.h"
 #include "tests/lib/node_net.h"
 
@@ -242,6 +243,9 @@ static void a_node_says_why_it_cannot_serve_a_watch(void **state)
         outsider++;
     }
     connect_to(outsider);
+    leader_cache_subscribe(n, client->conn); /* As libkv, which chooses its nodes. */
+    net_run_ms(net, 10);
+    client->at = client->in.len;
     is_refused(
         watch_of("k", "*"), KV_EBADREQUEST,
         "node %u has no replica of group 1, and a watch over several groups needs a "

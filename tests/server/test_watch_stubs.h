@@ -5,6 +5,8 @@
 #ifndef KV_TESTS_SERVER_TEST_WATCH_STUBS_H
 #define KV_TESTS_SERVER_TEST_WATCH_STUBS_H
 
+#include <stdlib.h>
+
 #include <msgpack.h>
 
 #include "common/base/step_size.h"
@@ -18,6 +20,7 @@
 #include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
+#include "server/request/subrequest.h"
 #include "server/request/token_check.h"
 #include "server/cluster/leader_cache.h"
 #include "server/watch/watch_parts.h"
@@ -190,6 +193,29 @@ void conn_output_add(struct node *n, size_t bytes)
 {
     (void)n, (void)bytes;
 }
+
+/* The stub node is below the feature level of relays. */
+#define NOT_CALLED(signature, ...) \
+    signature                      \
+    {                              \
+        __VA_ARGS__;               \
+        abort();                   \
+    }
+NOT_CALLED(void conn_output_hold(struct node *n, int64_t bytes), (void)n, (void)bytes)
+NOT_CALLED(void request_move(struct request *req, enum request_phase to), (void)req,
+           (void)to)
+NOT_CALLED(bool peers_is_responsive(const struct node *n, uint32_t node), (void)n,
+           (void)node)
+NOT_CALLED(bool leader_cache_is_subscribed(const struct node *n, uint64_t conn),
+           (void)n, (void)conn)
+NOT_CALLED(uint64_t router_ask(struct node *n, uint32_t node, struct kv_bytes message,
+                               uint32_t deadline_ms),
+           (void)n, (void)node, (void)message, (void)deadline_ms)
+NOT_CALLED(struct request *subrequest_create(struct node *n,
+                                             const struct rpc_request *q,
+                                             uint64_t deadline_ms, request_done *done,
+                                             void *owner),
+           (void)n, (void)q, (void)deadline_ms, (void)done, (void)owner)
 
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {

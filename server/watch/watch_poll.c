@@ -1,0 +1,127 @@
+/* server/watch/watch_poll.c - serves the polls of relayed watches (watch_relay.c).
+ *
+ * A poll is a kv.watch that a node sends. It opens an ordinary watch, and is answered as
+ * soon as that watch has sent something, or after POLL_WAIT_MS. Without the option
+ * wait_ms it is answered as soon as the watch has caught up. The watch is then removed,
+ * so a replica keeps no state for a relay between polls. The result has
+ *
+ *   value  the notifications, one after the other
+ *   pos    the position after them; empty if the watch has ended
+ *   more   whether further changes are pending */
+#include "common/base/hash.h"
+#include "rpc/event.h"
+#include "server/request/reply.h"
+#include "server/watch/watch_parts.h"
+
+enum {
+    POLL_REPLY_HEAD_BYTES = KV_TOKEN_BYTES_MAX + 256,
+    POLLS_SHARE = 4, /* Polls may take a quarter of the node's requests. */
+};
+
+struct watch_poll {
+    struct watch_sink sink; /* First member. */
+    struct request *req;
+    uint64_t key;
+    uint64_t end_ms;
+    struct watch_poll *prev, *next; /* Oldest first. */
+};
+
+static uint64_t key_of(const struct request_asker *asker)
+{
+    const uint64_t words[] = {asker->node, asker->nonce, asker->id};
+
+    return kv_hash64(words, sizeof words) | 1;
+}
+
+/* Frees the poll and its watch, and returns its request. */
+static struct request *poll_end(struct watches *ws, struct watch_poll *p)
+{
+    struct request *req = p->req;
+
+    *(p->prev == NULL ? &ws->polls_head : &p->prev->next) = p->next;
+    *(p->next == NULL ? &ws->polls_tail : &p->next->prev) = p->prev;
+    (void)idmap_remove(&ws->polls, p->key);
+    if (p->sink.watch != NULL) {
+        watch_remove(ws, p->sink.watch);
+    }
+    buf_close(&p->sink.notes);
+    kv_mem_free(p);
+    return req;
+}
+
+static void poll_answer(struct watches *ws, struct watch_poll *p)
+{
+    const struct watch *w = p->sink.watch;
+    struct buf b;
+
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_poll(
+        &b, &(struct rpc_at){.node = ws->node->config.id, .level = RPC_STALE},
+        buf_bytes(&p->sink.notes), w != NULL ? watch_token(ws, w) : kv_bytes(NULL, 0),
+        w == NULL || w->list != WATCH_IDLE);
+    reply_encoded(poll_end(ws, p), &b);
+    buf_close(&b);
+}
+
+void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
+{
+    struct node *n = ws->node;
+    uint64_t key = key_of(&req->asker);
+    struct watch_poll *p = NULL;
+
+    if (ws->polls.cells != NULL ||
+        idmap_init(&ws->polls, KV_MAX(n->config.requests_max / POLLS_SHARE, 1u)) == 0) {
+        p = kv_mem_zalloc(sizeof *p);
+    }
+    if (p == NULL || idmap_find(&ws->polls, key) != NULL ||
+        idmap_add(&ws->polls, key, p) != 0) {
+        kv_mem_free(p);
+        watch_remove(ws, w);
+        reply_error(req, KV_EBUSY, "node %u serves too many watches for other nodes",
+                    n->config.id);
+        return;
+    }
+    *p = (struct watch_poll){.sink.watch = w,
+                             .req = req,
+                             .key = key,
+                             .end_ms = n->now_ms + POLL_WAIT_MS,
+                             .prev = ws->polls_tail};
+    buf_init(&p->sink.notes, KV_RESPONSE_BYTES_MAX - POLL_REPLY_HEAD_BYTES);
+    *(p->prev == NULL ? &ws->polls_head : &p->prev->next) = p;
+    ws->polls_tail = p;
+    w->sink = &p->sink;
+    request_move(req, REQ_WAITING);
+    watch_move(ws, w, WATCH_READY);
+}
+
+void watch_poll_written(struct watches *ws, struct watch_sink *sink)
+{
+    struct watch_poll *p = (struct watch_poll *)sink;
+
+    if (sink->notes.len > 0 ||
+        (p->req->rpc.options.wait_ms == 0 && sink->watch->list != WATCH_READING)) {
+        poll_answer(ws, p);
+    }
+}
+
+void watch_poll_cancel(struct watches *ws, const struct request_asker *asker)
+{
+    struct watch_poll *p =
+        ws->polls_head != NULL ? idmap_find(&ws->polls, key_of(asker)) : NULL;
+
+    if (p != NULL) {
+        poll_answer(ws, p);
+    }
+}
+
+void watch_polls_expire(struct watches *ws, uint64_t now_ms)
+{
+    while (ws->polls_head != NULL && ws->polls_head->end_ms <= now_ms) {
+        poll_answer(ws, ws->polls_head);
+    }
+}
+
+uint64_t watch_polls_deadline_ms(const struct watches *ws)
+{
+    return ws->polls_head != NULL ? ws->polls_head->end_ms : UINT64_MAX;
+}
