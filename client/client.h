@@ -321,6 +321,9 @@ struct kv_session {
     uint64_t seq_next;
     bool has_time;     /* A node has told the cluster's time, */
     uint64_t ahead_ms; /* which is the client's clock plus this (it may wrap). */
+    bool has_attempts; /* The cluster knows the option attempt. */
+    uint64_t attempt;  /* The highest one that this client has used or was told. */
+    uint64_t attempt_skew_us; /* Added to the wall clock for them (it may wrap). */
     struct kv_session_bucket buckets[SESSION_BUCKETS];
 };
 

@@ -11,6 +11,7 @@
 #include "client/share.h"
 
 #include <stdio.h>
+#include "rpc/feature_level.h"
 
 enum {
     /* An empty conn->in above this size is freed. */
@@ -45,6 +46,7 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
+    c->session.has_attempts |= reply->cluster_level >= LEVEL_ATTEMPTS;
     if (!conn->is_failing) {
         (void)uv_timer_stop(&conn->timer);
     }
@@ -91,6 +93,7 @@ void kv_conn_open_member(struct kv_conn *conn)
     conn->heard_at = kv_client_now(owner);
     conn->is_suspect = false;
     conn->is_local = socket->is_local;
+    hello.cluster_level = owner->session.has_attempts ? LEVEL_ATTEMPTS : 0;
     if (owner->session.has_time) {
         hello.time_ms = conn->heard_at + owner->session.ahead_ms;
     }

@@ -10,11 +10,14 @@
  */
 #include "client/client.h"
 
+#include "rpc/error_detail.h"
 #include "rpc/slot.h"
+
+#define SESSION_TIME_MS_MAX 999999999999999ull
 
 enum {
     SESSION_WINDOW = 128, /* Results that a server keeps (RECEIPT_RESULTS_MAX there). */
-    SESSION_TIME_DIGITS_MAX = 15,
+    ATTEMPT_RESTAMPS_MAX = 3,
     SESSION_DELRANGES = KV_SLOTS, /* A slot of their own: servers keep them apart. */
 };
 
@@ -68,7 +71,10 @@ int kv_session_init(struct kv_client *c)
 void kv_session_join(struct kv_call *call)
 {
     if (!call->is_write || !rpc_method_is_once(call->request.method)) {
-        return; /* Reads; locks know their owners again by themselves. */
+        /* A token ends once. Other lock requests depend on the owner's later ones. */
+        call->is_repeatable =
+            call->op == KV_OP_LOCK_RELEASE && call->request.token != 0;
+        return;
     }
     if ((call->request.options.has & RPC_OPT_BIT(RPC_OPT_idem)) != 0) {
         call->is_repeatable = true;
@@ -83,7 +89,7 @@ void kv_session_join(struct kv_call *call)
 /* Its number comes from the session, not from the user's idempotency key. */
 static bool is_numbered(const struct kv_call *call)
 {
-    return call->is_repeatable &&
+    return call->is_repeatable && rpc_method_is_once(call->request.method) &&
            (call->request.options.has & RPC_OPT_BIT(RPC_OPT_idem)) == 0;
 }
 
@@ -115,11 +121,60 @@ bool kv_session_admit(struct kv_call *call)
     return true;
 }
 
+static uint64_t wall_us(void)
+{
+    uv_timeval64_t now = {0};
+
+    (void)uv_gettimeofday(&now);
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec;
+}
+
+/* Gives an acquire, or a release by owner, the stamp of all its sendings. */
+static void attempt_stamp(struct kv_call *call)
+{
+    struct kv_session *s = &call->client->session;
+    struct rpc_options *o = &call->request.options;
+
+    if (s->has_attempts && o->attempt == 0 && call->request.token == 0 &&
+        (call->op == KV_OP_LOCK || call->op == KV_OP_LOCK_RELEASE)) {
+        s->attempt = KV_MAX(s->attempt + 1, wall_us() + s->attempt_skew_us);
+        o->attempt = s->attempt;
+        o->has |= RPC_OPT_BIT(RPC_OPT_attempt);
+        call->is_repeatable = call->op == KV_OP_LOCK_RELEASE;
+    }
+}
+
+/* Corrects the clock of attempts after a refusal. Returns false if a later call of this
+ * client has superseded the attempt. */
+static bool attempt_restamp(struct kv_call *call, struct rpc_error_detail detail)
+{
+    struct kv_session *s = &call->client->session;
+    uint64_t skew_us = detail.number - wall_us();
+
+    if (call->restamps == ATTEMPT_RESTAMPS_MAX ||
+        (detail.cause == RPC_CAUSE_ATTEMPT_SUPERSEDED && detail.number <= s->attempt)) {
+        return false;
+    }
+    if (detail.cause == RPC_CAUSE_ATTEMPT_AHEAD) {
+        s->attempt = detail.number;
+        s->attempt_skew_us = skew_us;
+    } else {
+        s->attempt = KV_MAX(s->attempt, detail.number);
+    }
+    call->restamps++;
+    call->request.options.attempt = 0;
+    return true;
+}
+
 void kv_session_stamp(struct kv_call *call)
 {
     struct kv_client *c = call->client;
     struct rpc_options *o = &call->request.options;
 
+    if (!rpc_method_is_once(call->request.method)) {
+        attempt_stamp(call);
+        return;
+    }
     if (!call->is_repeatable) {
         return;
     }
@@ -173,24 +228,6 @@ void kv_session_time(struct kv_client *c, uint64_t time_ms)
     }
 }
 
-/* The number that a refusal of a stamp begins with; 0 when it is none. */
-static uint64_t time_parse(struct kv_bytes detail)
-{
-    static const char mark[] = " is the group's time";
-    uint64_t time_ms = 0;
-    size_t i = 0;
-
-    while (i < detail.len && i < SESSION_TIME_DIGITS_MAX && detail.data[i] >= '0' &&
-           detail.data[i] <= '9') {
-        time_ms = time_ms * 10 + (uint64_t)(detail.data[i] - '0');
-        i++;
-    }
-    return detail.len - i >= sizeof mark - 1 &&
-                   memcmp(detail.data + i, mark, sizeof mark - 1) == 0
-               ? time_ms
-               : 0;
-}
-
 /* A stamp is replaced once. If the slot then moves to a group with a different clock,
  * it is replaced once more. */
 static bool may_restamp(const struct kv_call *call, uint64_t time_ms)
@@ -204,11 +241,15 @@ static bool may_restamp(const struct kv_call *call, uint64_t time_ms)
 bool kv_session_restamp(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
-    uint64_t time_ms = time_parse(reply->error_detail);
+    struct rpc_error_detail detail =
+        rpc_error_detail_parse(reply->error, reply->error_detail);
+    uint64_t time_ms = detail.number;
 
+    if (detail.cause >= RPC_CAUSE_ATTEMPT_SUPERSEDED) {
+        return attempt_restamp(call, detail);
+    }
     if (!call->is_repeatable || call->is_unknown || !may_restamp(call, time_ms) ||
-        c->options.retries == 0 || time_ms == 0 ||
-        (reply->error != KV_ESESSION && reply->error != KV_EBUSY)) {
+        c->options.retries == 0 || time_ms == 0 || time_ms > SESSION_TIME_MS_MAX) {
         return false;
     }
     c->session.has_time = false;

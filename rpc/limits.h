@@ -47,8 +47,9 @@ enum {
 
     /* Exactly once. The retention is part of the state machine: every node of a cluster
      * must have the same. */
-    KV_RETENTION_MS = 5 * 60 * 1000,        /* A retry is safe so long. */
-    KV_IDEM_TTL_MS_MAX = 24 * 3600 * 1000,  /* Option idem_ttl_ms. */
+    KV_RETENTION_MS = 5 * 60 * 1000,         /* A retry is safe so long. */
+    KV_IDEM_TTL_MS_MAX = 24 * 3600 * 1000,   /* Option idem_ttl_ms. */
+    KV_ATTEMPT_AHEAD_MS_MAX = 2 * 60 * 1000, /* Option attempt, before a node's time. */
     KV_STAMP_AHEAD_MS_MAX = 60 * 60 * 1000, /* Option stamp, before the group's time. */
 
     /* The Redis protocol. */

@@ -40,11 +40,10 @@ enum {
 #define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
 #define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit) | BIT(prefix))
 #define OPTIONS_UPDATE   (OPTIONS_WRITE | BIT(ttl_ms) | BIT(keep_ttl))
-#define OPTIONS_CAMPAIGN \
-    (OPTIONS_ANY | BIT(ttl_ms) | BIT(wait_ms) | BIT(owner) | BIT(under))
-#define OPTIONS_INFO    (OPTIONS_ANY | BIT(wait_ms) | BIT(after))
-#define OPTIONS_ACQUIRE (OPTIONS_CAMPAIGN | BIT(value))
-#define OPTIONS_RELEASE (OPTIONS_ANY | BIT(owner))
+#define OPTIONS_CAMPAIGN (OPTIONS_RELEASE | BIT(ttl_ms) | BIT(wait_ms) | BIT(under))
+#define OPTIONS_INFO     (OPTIONS_ANY | BIT(wait_ms) | BIT(after))
+#define OPTIONS_ACQUIRE  (OPTIONS_CAMPAIGN | BIT(value))
+#define OPTIONS_RELEASE  (OPTIONS_ANY | BIT(owner) | BIT(attempt) | BIT(waiter))
 #define OPTIONS_HELLO \
     (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders) | BIT(user) | BIT(secret))
 #define OPTIONS_CHANGE  (OPTIONS_ANY | BIT(dry_run))

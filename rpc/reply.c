@@ -458,7 +458,7 @@ void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 {
     char hex[TEXT_HEX64_BYTES];
 
-    reply_begin_at(b, msgid, hello->user.len > 0 ? 10 : 9, at);
+    reply_begin_at(b, msgid, 9u + (hello->user.len > 0) + (hello->level > 0), at);
     if (hello->user.len > 0) {
         pack_str(b, "user");
         pack_str_bytes(b, hello->user);
@@ -479,6 +479,9 @@ void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_uint(b, hello->time_ms);
     pack_str(b, "clock");
     pack_uint(b, hello->clock_ms);
+    if (hello->level > 0) {
+        reply_pack_number(b, "level", hello->level);
+    }
 }
 
 void rpc_reply_session(struct buf *b, uint32_t msgid, const struct rpc_at *at,

@@ -193,6 +193,7 @@ struct rpc_hello {
     uint64_t time_ms;     /* Of the cluster, as far as the node knows. */
     uint64_t clock_ms;    /* The node's wall clock. */
     struct kv_bytes user; /* Who is logged in; empty: nobody. */
+    uint32_t level;       /* The cluster's feature level; 0: left out. */
 };
 void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      const struct rpc_hello *hello);

@@ -315,6 +315,10 @@ static uint64_t *number_of(struct rpc_options *options, uint32_t option)
         return &options->long_ttl_ms;
     case RPC_OPT_layout:
         return &options->layout;
+    case RPC_OPT_attempt:
+        return &options->attempt;
+    case RPC_OPT_waiter:
+        return &options->waiter;
     default:
         return &options->restore;
     }
@@ -371,6 +375,8 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_restore:
     case RPC_OPT_long_ttl_ms:
     case RPC_OPT_layout:
+    case RPC_OPT_attempt:
+    case RPC_OPT_waiter:
         return option_u64(p, option, o, number_of(options, option));
     case RPC_OPT_max_age_ms:
     case RPC_OPT_wait_ms:
@@ -621,6 +627,11 @@ static int request_lock_check(const struct request_parse *p)
             "%s: option owner is required: a name that is unique among holders and "
             "unchanged on retries",
             request_name(p));
+    }
+    if ((o->has & BIT(attempt)) != 0 && o->attempt == 0) {
+        return rpc_error_set(p->error, KV_EBADREQUEST,
+                             "%s: option attempt must be the time in microseconds",
+                             request_name(p));
     }
     if (q->method == RPC_LOCK_REVOKE && q->token == 0) {
         return rpc_error_set(p->error, KV_EBADREQUEST,

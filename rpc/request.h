@@ -61,7 +61,9 @@
     X(long_ttl_ms)        \
     X(layout)             \
     X(limit_bytes)        \
-    X(keep_ttl)
+    X(keep_ttl)           \
+    X(attempt)            \
+    X(waiter)
 
 enum rpc_option {
 #define RPC_OPTION_ENUM(name) RPC_OPT_##name,
@@ -134,6 +136,8 @@ struct rpc_options {
     uint64_t layout;      /* 0: of the cluster map from which the client planned. */
     uint32_t limit_bytes; /* 0: a page of a range ends once it has so many bytes. */
     bool keep_ttl;        /* false: incr and cas keep the key's TTL, if it has one. */
+    uint64_t attempt;     /* 0: orders an owner's lock requests; wall clock in us. */
+    uint64_t waiter;      /* 0: names a lock wait, so that a node can cancel it. */
     /* NULL: option `prefix` of a range is a bool. Otherwise the bytes that it gives. */
     struct kv_bytes prefix_bytes;
 };

@@ -115,6 +115,10 @@ static uint64_t number_of(const struct rpc_options *o, enum rpc_option option)
         return o->long_ttl_ms;
     case RPC_OPT_layout:
         return o->layout;
+    case RPC_OPT_attempt:
+        return o->attempt;
+    case RPC_OPT_waiter:
+        return o->waiter;
     case RPC_OPT_limit_bytes:
         return o->limit_bytes;
     case RPC_OPT_wait_ms:
@@ -151,6 +155,8 @@ static void encode_option(struct buf *b, const struct rpc_options *o,
     case RPC_OPT_ttl_ms:
     case RPC_OPT_long_ttl_ms:
     case RPC_OPT_layout:
+    case RPC_OPT_attempt:
+    case RPC_OPT_waiter:
     case RPC_OPT_limit_bytes:
     case RPC_OPT_wait_ms:
     case RPC_OPT_deadline_ms:

@@ -141,6 +141,10 @@ struct env_ops {
     /* The same after each entry that a group has applied. */
     void (*applied)(struct env *e, struct group *g, const struct raft_entry *entry,
                     const struct apply_result *result);
+
+    /* Returns how long ago a client sent its last bytes if it has closed the connection
+     * since, although the node has not been told yet; otherwise 0. May be NULL. */
+    uint64_t (*conn_abandoned_ms)(struct env *e, uint64_t conn);
 };
 
 /* First member of every implementation. */

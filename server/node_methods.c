@@ -75,6 +75,7 @@ static void request_hello(struct node *n, struct request *req)
         hello.cluster = bootstrap_cluster_for_clients(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
+        hello.level = n->map_known ? n->map.level : 0;
         hello.user = principal_name(req->principal);
         if (o->leaders && req->origin == REQ_FROM_CONN) {
             leader_cache_subscribe(n, req->conn);

@@ -372,6 +372,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
+    case COMMAND_ATTEMPT_ACQUIRE:
+    case COMMAND_ATTEMPT_CANCEL:
         return apply_lock(a, c, out);
     case COMMAND_FENCE_MARK:
         return do_fence_mark(a, c, out);
@@ -436,8 +438,10 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
             return rc;
         }
     }
-    if (c->kind == COMMAND_TXN_PREPARE && (part_of(c->part).flags & PART_FIRST) != 0) {
-        return do_write(a, c, keep, out); /* It only reserves its receipt. */
+    if (c->part.len > 0 && (part_of(c->part).flags &
+                            (c->kind == COMMAND_TXN_PREPARE ? PART_FIRST | PART_GUARD
+                                                            : PART_GUARD)) != 0) {
+        return do_write(a, c, keep, out); /* At most, it reserves a receipt. */
     }
     rc = apply_receipt_begin(a, c, a->time_ms, keep, &receipt, out);
     if (rc != 0 || receipt.is_answered) {

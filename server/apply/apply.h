@@ -16,6 +16,7 @@
 #include "common/base/bug.h"
 #include "common/base/check.h"
 #include "rpc/msg.h"
+#include "server/apply/apply_attempt.h"
 #include "server/apply/apply_move.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"
@@ -119,10 +120,11 @@ struct apply_result {
     uint64_t version;    /* Of the group, after this entry. */
     bool is_users;       /* A user has changed: */
     struct apply_user user;
-    bool is_founded;           /* Revisions begin anew, from higher up. */
-    bool is_lock;              /* A lock's command: */
-    struct kv_bytes lock_name; /* a view into the entry, */
-    struct lock_change lock;   /* views that live until the next call. */
+    bool is_founded;               /* Revisions begin anew, from higher up. */
+    bool is_lock;                  /* A lock's command: */
+    struct kv_bytes lock_name;     /* a view into the entry, */
+    struct lock_change lock;       /* views that live until the next call. */
+    struct attempt_result attempt; /* Of ATTEMPT_ACQUIRE and ATTEMPT_CANCEL. */
 };
 
 /* ---- life ---- */

@@ -8,7 +8,7 @@
  *
  *   'p', id, u8 piece   a prepared part in one or two rows; a->locks caches these
  *   'd', id             a decision that some participant may not have applied yet
- *   'k', id             not a part: the key of the receipt that PART_FIRST has reserved
+ *   'k', id             not a part: the key of the part's pending receipt
  *
  * Votes are not stored. A prepared part's keys stay locked, so evaluating the part
  * again at END gives the result that PREPARE reported. */
@@ -182,16 +182,18 @@ int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
     return rc;
 }
 
-/* ---- the receipt of a delegated transaction ---- */
+/* ---- pending receipts ---- */
 
-/* Sets out->code if the transaction has a receipt, or must not get one. */
+/* Sets out->code or the vote if the transaction has a receipt, or must not get one. */
 static int receipt_reserve(struct apply *a, const struct command *c,
-                           const struct try_id *id, struct apply_result *out)
+                           const struct part *p, struct apply_result *out)
 {
     uint8_t room[CROSS_KEY_BYTES];
     struct row row = {
-        .kind = ROW_TXN, .rev = a->entry_rev, .key = reserved_key(id, room)};
-    int rc = apply_receipt_reserve(a, c, out, &row.value);
+        .kind = ROW_TXN, .rev = a->entry_rev, .key = reserved_key(&p->id, room)};
+    int rc = (p->flags & PART_GUARD) != 0
+                 ? apply_receipt_guard(a, c, out, &row.value)
+                 : apply_receipt_reserve(a, c, out, &row.value);
 
     return rc != 0 || row.value.len == 0 ? rc : state_put(a->st, &row);
 }
@@ -257,9 +259,9 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
         out->code = KV_ENOSPACE;
         return 0;
     }
-    if (held == NULL && (p.flags & PART_FIRST) != 0) {
-        rc = receipt_reserve(a, c, &p.id, out);
-        if (rc != 0 || out->code != 0) {
+    if (held == NULL && (p.flags & (PART_FIRST | PART_GUARD)) != 0) {
+        rc = receipt_reserve(a, c, &p, out);
+        if (rc != 0 || out->code != 0 || out->vote.word != VOTE_DONE) {
             return rc;
         }
     }
@@ -314,6 +316,12 @@ int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
         out->code = KV_EFENCED;
         return 0;
     }
+    if ((p.flags & PART_GUARD) != 0) {
+        rc = receipt_reserve(a, c, &p, out);
+        if (rc != 0 || out->code != 0 || out->vote.word != VOTE_DONE) {
+            return rc;
+        }
+    }
     txn_eval_init(&e, a, p.txn, keep);
     if ((p.flags & PART_FAILS) == 0) {
         rc = txn_eval_compares(&e, &out->succeeded);
@@ -343,6 +351,8 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     }
     if (rc == 0 && (held->part.flags & PART_FIRST) != 0) {
         rc = receipt_resolve(a, &held->part, p.list);
+    } else if (rc == 0 && (held->part.flags & PART_GUARD) != 0) {
+        rc = receipt_resolve(a, &held->part, RPC_TXN_COMPARES);
     }
     rc = rc != 0 ? rc : pieces_del(a, &held->part);
     if (rc == 0) {

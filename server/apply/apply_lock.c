@@ -45,6 +45,7 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
 
     switch ((int)c->kind) {
     case COMMAND_LOCK_ACQUIRE:
+    case COMMAND_ATTEMPT_ACQUIRE:
         ask.claim.owner = c->owner;
         ask.claim.value = c->value;
         ask.claim.ttl_ms = (uint32_t)c->ttl_ms;
@@ -55,7 +56,7 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
         lock_release(l, c->token, rev, out);
         return;
     default:
-        KV_ASSERT(c->kind == COMMAND_LOCK_CANCEL);
+        KV_ASSERT(c->kind == COMMAND_LOCK_CANCEL || c->kind == COMMAND_ATTEMPT_CANCEL);
         lock_cancel(l, c->owner, c->give_back, rev, out);
         return;
     }
@@ -66,15 +67,28 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     struct lock l;
     int rc = apply_lock_read(a->st, c->key, &a->scratch, &l);
 
+    if (rc == 0 && c->attempt != 0) {
+        rc = apply_attempt_judge(a, c, &out->attempt);
+    }
     if (rc != 0) {
         return rc;
     }
-    lock_do(&l, c, KV_BUG(*a, K44) ? l.last_token + 1 : out->rev, &out->lock);
+    if (out->attempt.verdict == ATTEMPT_NEW ||
+        (out->attempt.verdict == ATTEMPT_REPEATED && c->acts_again)) {
+        lock_do(&l, c, KV_BUG(*a, K44) ? l.last_token + 1 : out->rev, &out->lock);
+    } else if (out->attempt.verdict == ATTEMPT_REPEATED) {
+        lock_look(&l, c->owner, &out->lock);
+    } else {
+        out->lock = (struct lock_change){.code = KV_ESESSION};
+    }
     if (out->lock.changed) {
         rc = lock_write(a, c, &l, out->rev);
-        if (rc != 0) {
-            return rc;
-        }
+    }
+    if (rc == 0 && c->attempt != 0 && out->lock.code == 0) {
+        rc = apply_attempt_record(a, c);
+    }
+    if (rc != 0) {
+        return rc;
     }
     out->is_lock = true;
     out->lock_name = c->key;

@@ -211,6 +211,49 @@ static int find_result(struct apply *a, const struct command *c,
     return 0;
 }
 
+/* Sets *io if a slot of the transaction has a result for its idempotency key. */
+static int other_use_find(struct apply *a, const struct command *c,
+                          struct apply_result *io, bool *out_found)
+{
+    struct command other = *c;
+    struct txn_reader r;
+    struct kv_bytes key;
+    struct row row;
+
+    *out_found = false;
+    txn_reader_init(&r, c->txn);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++) {
+            int rc;
+
+            (void)txn_next_item(&r, list, &other.slot);
+            rc = key_of(a, &other, &key);
+            rc = rc != 0 ? rc : state_get(a->st, ROW_RECEIPT, key, &a->scratch, &row);
+            if (rc == KV_ENOTFOUND) {
+                continue;
+            }
+            if (rc != 0 || !value_fits(row.value)) {
+                return rc != 0 ? rc : KV_EFORMAT;
+            }
+            if (count_of(row.value) == 0 ||
+                kv_get_u64le(row.value.data + 1) < a->time_ms) {
+                continue;
+            }
+            *out_found = true;
+            if (result_at(row.value, 0)[16] != RECEIPT_CODE_PENDING) {
+                io->code = KV_EEXIST;
+            } else if (c->part.len > 0) {
+                io->vote.word =
+                    VOTE_VOID; /* An attempt that holds locks must not wait. */
+            } else {
+                io->code = KV_ENOTFOUND;
+            }
+            return 0;
+        }
+    }
+    return 0;
+}
+
 /* Results that stay when the floor is `floor`. */
 static uint32_t count_kept(struct kv_bytes old, uint64_t floor)
 {
@@ -289,6 +332,9 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
     if (rc == 0 && !out->is_answered) {
         io->code = refusal(a, c, time_ms, out);
         out->is_answered = io->code != 0;
+    }
+    if (rc == 0 && !out->is_answered && c->idem.is_wide && c->txn.len > 0) {
+        rc = other_use_find(a, c, io, &out->is_answered);
     }
     return rc;
 }
@@ -372,6 +418,34 @@ void apply_receipt_note(struct apply *a, const struct row *row)
     }
 }
 
+int apply_receipt_floor_get(struct apply *a, struct kv_bytes key, uint64_t *out_floor)
+{
+    struct row row;
+    int rc = state_get(a->st, ROW_RECEIPT, key, &a->scratch, &row);
+
+    if (rc == 0 && !value_fits(row.value)) {
+        return KV_EFORMAT;
+    }
+    *out_floor = rc == 0 ? kv_get_u64le(row.value.data + 9) : 0;
+    return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+int apply_receipt_floor_put(struct apply *a, struct kv_bytes key, uint64_t floor,
+                            uint64_t until_ms)
+{
+    uint8_t value[RECEIPT_HEAD_BYTES] = {RECEIPT_VERSION};
+    struct row row = {.kind = ROW_RECEIPT,
+                      .slot = (uint16_t)(key.data[0] << 8 | key.data[1]),
+                      .rev = a->entry_rev,
+                      .key = key,
+                      .value = kv_bytes(value, sizeof value)};
+
+    kv_put_u64le(value + 1, until_ms);
+    kv_put_u64le(value + 9, floor);
+    apply_receipt_note(a, &row);
+    return state_put(a->st, &row);
+}
+
 /* ---- pending results ---- */
 
 int apply_receipt_reserve(struct apply *a, const struct command *c,
@@ -392,6 +466,23 @@ int apply_receipt_reserve(struct apply *a, const struct command *c,
     rec.is_pending = true;
     *out_key = rec.key;
     return apply_receipt_end(a, &decide, &rec, &result);
+}
+
+int apply_receipt_guard(struct apply *a, const struct command *c,
+                        struct apply_result *io, struct kv_bytes *out_key)
+{
+    struct apply_result result = {.rev = a->entry_rev, .entry_rev = a->entry_rev};
+    struct apply_receipt rec = {
+        .is_used = true, .is_pending = true, .until_ms = a->time_ms + c->idem.ttl_ms};
+    int rc = c->idem.key.len == 0 ? 0 : other_use_find(a, c, io, &rec.is_answered);
+
+    if (rc != 0 || rec.is_answered || c->idem.key.len == 0 ||
+        c->kind != COMMAND_TXN_PREPARE) {
+        return rc;
+    }
+    rc = key_of(a, c, &rec.key);
+    *out_key = rec.key;
+    return rc != 0 ? rc : apply_receipt_end(a, c, &rec, &result);
 }
 
 /* Returns the index of a part's pending result, or count_of(value). */
@@ -572,7 +663,9 @@ int apply_receipt_sweep(struct apply *a, const struct command *c, uint64_t time_
             return KV_EFORMAT;
         }
         if (until_ms < time_ms || KV_BUG(*a, K28)) {
-            rc = state_del(a->st, ROW_RECEIPT, rows[i].key, &existed);
+            rc = apply_attempt_is_record(rows[i].key)
+                     ? apply_attempt_forget(a, &rows[i])
+                     : state_del(a->st, ROW_RECEIPT, rows[i].key, &existed);
         }
     }
     return rc;

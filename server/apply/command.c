@@ -23,6 +23,7 @@ enum {
     COMMAND_PREFIX_LONG_TTL = 64,
     COMMAND_PREFIX_OUTER = 128, /* The last bit: another prefix needs version 3. */
     COMMAND_SESSION_BYTES = 4 * 8,
+    COMMAND_IDEM_WIDE = 0x8000,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
     COMMAND_IF_REV_BYTES = 8,
@@ -121,12 +122,14 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_KV_INCR_TTL:
         return 8 + 2 + c->key.len;
     case COMMAND_LOCK_ACQUIRE:
+    case COMMAND_ATTEMPT_ACQUIRE:
         return 1 + 2 + 4 + 2 + 1 + 2 + c->key.len + c->owner.len + c->value.len;
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         return 8 + 2 + c->key.len;
     case COMMAND_LOCK_CANCEL:
+    case COMMAND_ATTEMPT_CANCEL:
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:
@@ -168,10 +171,15 @@ static bool has_ttl_flag(enum command_kind kind)
     return kind == COMMAND_KV_CAS_TTL || kind == COMMAND_KV_INCR_TTL;
 }
 
+static bool has_attempt(enum command_kind kind)
+{
+    return kind == COMMAND_ATTEMPT_ACQUIRE || kind == COMMAND_ATTEMPT_CANCEL;
+}
+
 size_t command_bytes(const struct command *c)
 {
     return COMMAND_HEAD_BYTES + prefix_bytes(c) + (has_ttl_flag(c->kind) ? 1u : 0u) +
-           body_bytes(c);
+           (has_attempt(c->kind) ? 8u + 1 : 0u) + body_bytes(c);
 }
 
 static uint8_t *write_cas(uint8_t *p, const struct command *c)
@@ -203,6 +211,7 @@ static uint8_t *write_lock(uint8_t *p, const struct command *c)
     KV_ASSERT(c->owner.len <= KV_LOCK_OWNER_BYTES_MAX);
     switch (c->kind) {
     case COMMAND_LOCK_ACQUIRE:
+    case COMMAND_ATTEMPT_ACQUIRE:
         KV_ASSERT(c->permits >= 1 && c->permits <= KV_LOCK_PERMITS_MAX);
         KV_ASSERT(c->value.len <= KV_LOCK_VALUE_BYTES_MAX);
         *p++ = c->may_wait ? COMMAND_LOCK_WAIT : 0;
@@ -215,6 +224,7 @@ static uint8_t *write_lock(uint8_t *p, const struct command *c)
         p = fields_put_bytes(p, c->owner);
         return fields_put_bytes(p, c->value);
     case COMMAND_LOCK_CANCEL:
+    case COMMAND_ATTEMPT_CANCEL:
         *p++ = c->give_back ? COMMAND_LOCK_GIVE_BACK : 0;
         p = fields_put_u16(p, c->key.len);
         p = fields_put_u8(p, c->owner.len);
@@ -271,9 +281,11 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_KV_INCR_TTL:
         return write_incr(p, c);
     case COMMAND_LOCK_ACQUIRE:
+    case COMMAND_ATTEMPT_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
+    case COMMAND_ATTEMPT_CANCEL:
     case COMMAND_FENCE_MARK:
         return write_lock(p, c);
     case COMMAND_KV_TXN:
@@ -344,7 +356,8 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
         KV_ASSERT(c->idem.key.len <= KV_IDEM_BYTES_MAX && c->idem.ttl_ms > 0);
         p = fields_put_u64(p, c->idem.stamp_ms);
         p = fields_put_u32(p, c->idem.ttl_ms);
-        p = fields_put_u16(p, c->idem.key.len);
+        p = fields_put_u16(p, c->idem.key.len |
+                                  (c->idem.is_wide ? COMMAND_IDEM_WIDE : 0u));
         p = fields_put_bytes(p, c->idem.key);
     }
     if ((mask & COMMAND_PREFIX_FENCE) != 0) {
@@ -393,6 +406,8 @@ void command_encode(const struct command *c, uint8_t *out)
     end = write_prefixes(out + COMMAND_HEAD_BYTES, c);
     if (has_ttl_flag(c->kind)) {
         *end++ = c->keep_ttl;
+    } else if (has_attempt(c->kind)) {
+        end = fields_put_u8(fields_put_u64(end, c->attempt), c->acts_again);
     }
     end = write_body(end, c);
     KV_ASSERT((size_t)(end - out) == command_bytes(c));
@@ -458,6 +473,16 @@ static void read_acquire(struct fields *r, struct command *c)
     c->key = read_name(r, name_len);
     c->owner = read_owner(r, owner_len);
     c->value = fields_bytes(r, value_len, 0, KV_LOCK_VALUE_BYTES_MAX);
+}
+
+static void read_attempt(struct fields *r, struct command *c)
+{
+    uint8_t flags;
+
+    c->attempt = fields_u64(r);
+    flags = fields_u8(r);
+    c->acts_again = flags == 1;
+    r->bad = r->bad || flags > 1 || c->attempt == 0;
 }
 
 static void read_token(struct fields *r, struct command *c)
@@ -584,6 +609,7 @@ static int read_body(struct fields *r, struct command *c)
         c->key = read_key(r, fields_u16(r));
         return 0;
     case COMMAND_LOCK_ACQUIRE:
+    case COMMAND_ATTEMPT_ACQUIRE:
         read_acquire(r, c);
         return 0;
     case COMMAND_LOCK_RELEASE:
@@ -592,6 +618,7 @@ static int read_body(struct fields *r, struct command *c)
         read_token(r, c);
         return 0;
     case COMMAND_LOCK_CANCEL:
+    case COMMAND_ATTEMPT_CANCEL:
         read_cancel(r, c);
         return 0;
     case COMMAND_KV_TXN:
@@ -647,9 +674,13 @@ static void read_session(struct fields *r, struct command_session *s)
 
 static void read_idem(struct fields *r, struct command_idem *i)
 {
+    uint16_t len;
+
     i->stamp_ms = fields_u64(r);
     i->ttl_ms = fields_u32(r);
-    i->key = fields_bytes(r, fields_u16(r), 1, KV_IDEM_BYTES_MAX);
+    len = fields_u16(r);
+    i->is_wide = len >= COMMAND_IDEM_WIDE;
+    i->key = fields_bytes(r, len % COMMAND_IDEM_WIDE, 1, KV_IDEM_BYTES_MAX);
     r->bad = r->bad || i->ttl_ms == 0;
 }
 
@@ -754,6 +785,8 @@ static int read_command(struct fields *r, bool is_prefixed, struct command *c)
 
         c->keep_ttl = flags == 1;
         r->bad = r->bad || flags > 1;
+    } else if (has_attempt(c->kind)) {
+        read_attempt(r, c);
     }
     rc = read_body(r, c);
     if (rc != 0) {

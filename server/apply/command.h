@@ -13,7 +13,8 @@
  *
  *   1  SESSION  u64 session, u64 seq, u64 ack, u64 stamp ms: exactly once by a session
  *   2  IDEM     u64 stamp ms, u32 ttl ms, u16 key bytes, key: exactly once by a key of
- *               the client's; not together with SESSION
+ *               the client's; not together with SESSION. The top bit of the length is
+ *               `is_wide`
  *   4  FENCE    u64 token, u16 lock bytes, lock: only where no higher token was seen
  *
  *   8  IF_REV   u64 revision: only where the key has it; 0: no such key
@@ -41,6 +42,9 @@
  *                 u64 token, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
+ *   ATTEMPT_ACQUIRE, ATTEMPT_CANCEL
+ *                 u64 attempt, u8 flags (1: a repeated attempt acts again), then as
+ *                 LOCK_ACQUIRE or LOCK_CANCEL
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
  *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
@@ -164,7 +168,12 @@ enum {
     X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                       \
     /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                           \
     X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL) \
-    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL)
+    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE,                            \
+      COMMAND_SLOT | COMMAND_TTL)                                                      \
+    /* As LOCK_ACQUIRE and LOCK_CANCEL, but by the rules of attempt_rule.h. */         \
+    X(COMMAND_ATTEMPT_ACQUIRE, 54, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE, COMMAND_SLOT)    \
+    X(COMMAND_ATTEMPT_CANCEL, 55, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE,                   \
+      COMMAND_SLOT | COMMAND_URGENT)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -191,6 +200,8 @@ struct command_idem {
     struct kv_bytes key; /* 1..KV_IDEM_BYTES_MAX bytes; empty: no such prefix. */
     uint64_t stamp_ms;   /* As above. */
     uint32_t ttl_ms;     /* >= 1: how long the receipt lives behind its use. */
+    /* From LEVEL_ATTEMPTS on: a receipt in any slot of the transaction counts. */
+    bool is_wide;
 };
 
 /* As the oldest token of a fence: the leader has found that the token is not held. Only
@@ -254,7 +265,9 @@ struct command {
     /* TXN_WIDE, TXN_DECIDE: the request's hash in the other of these two forms, which a
      * receipt from before a handoff may have; 0: none. */
     uint64_t other_hash;
-    bool has_if_rev; /* PUT, DEL, GETSET: the prefix is there. */
+    uint64_t attempt; /* ATTEMPT_*; > 0. */
+    bool acts_again;  /* ATTEMPT_*: the leader repeats a request that is unanswered. */
+    bool has_if_rev;  /* PUT, DEL, GETSET: the prefix is there. */
     uint64_t if_rev;
     struct command_session session;
     struct command_idem idem;

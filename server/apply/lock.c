@@ -152,6 +152,16 @@ static void tell_claim(const struct lock *l, uint32_t i, struct lock_change *out
     out->place = out->held ? 0 : i - l->holders_count + 1;
 }
 
+void lock_look(const struct lock *l, struct kv_bytes owner, struct lock_change *out)
+{
+    uint32_t i = find_owner(l, owner);
+
+    *out = (struct lock_change){0};
+    if (i != LOCK_NOWHERE) {
+        tell_claim(l, i, out);
+    }
+}
+
 static void claim_remove(struct lock *l, uint32_t i)
 {
     uint32_t count = claims_count(l);

@@ -102,6 +102,9 @@ void lock_cancel(struct lock *l, struct kv_bytes owner, bool give_back, uint64_t
 
 /* ---- looking in ---- */
 
+/* Tells the owner's token or place, if it has one, and changes nothing. */
+void lock_look(const struct lock *l, struct kv_bytes owner, struct lock_change *out);
+
 /* The holder with this token; NULL: none. */
 const struct lock_claim *lock_holder(const struct lock *l, uint64_t token);
 /* The i-th waiter, i < waiters_count; 0 is the next. */

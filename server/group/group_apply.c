@@ -104,20 +104,12 @@ static void reply_record(struct group *g, struct request *req,
         return;
     case KV_ESESSION:
         g->stats.not_done++;
-        reply_error(
-            req, r->code,
-            "%llu is the group's time in ms: the request is too old or duplicates a "
-            "completed one, and its result is no longer stored; this attempt changed "
-            "nothing",
-            (unsigned long long)r->time_ms);
+        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_OLD, r->time_ms},
+                     0);
         return;
     case KV_EAGAIN:
-        reply_error(
-            req, KV_EBUSY,
-            "%llu is the group's time in ms, and the request's stamp is %llu s ahead "
-            "of it; check the clocks of the nodes",
-            (unsigned long long)r->time_ms,
-            (unsigned long long)(req->rpc.options.stamp - r->time_ms) / 1000);
+        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_AHEAD, r->time_ms},
+                     (req->rpc.options.stamp - r->time_ms) / 1000);
         return;
     default:
         KV_ASSERT(r->code == KV_EBUSY);
@@ -200,7 +192,7 @@ static void reply_done(struct group *g, struct done *d)
         return;
     }
     if (r->is_lock) {
-        group_lock_refused(d->req, r->code);
+        group_lock_refused(d->req, r);
         return;
     }
     if (d->req->is_part && rpc_method_kind(d->req->rpc.method) == RPC_KIND_PART &&

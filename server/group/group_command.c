@@ -1,4 +1,5 @@
 /* server/group/group_command.c - translates a request into a log command. */
+#include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
 
@@ -81,6 +82,8 @@ struct command group_command_of(const struct group *g, const struct request *req
     struct command c = {.slot = req->slot, .key = q->key};
 
     prefixes_of(&q->options, &c);
+    c.idem.is_wide = c.idem.key.len > 0 && g->node->map.level >= LEVEL_ATTEMPTS &&
+                     (req->is_wide || rpc_method_kind(q->method) == RPC_KIND_PART);
     c.has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
     c.if_rev = q->options.if_rev;
     group_fence_command(req, &c);

@@ -712,7 +712,7 @@ uint64_t group_ttl_deadline_ms(const struct group *g);
 void group_lock_applied(struct group *g, const struct raft_entry *entry,
                         struct apply_result *r, struct request **io_req);
 /* Answers a lock's command that changed nothing: KV_EBADREQUEST, KV_EBUSY. */
-void group_lock_refused(struct request *req, int code);
+void group_lock_refused(struct request *req, const struct apply_result *r);
 /* A read of this group was taken: a keepalive counts from here. */
 void group_lock_arrived(struct group *g, const struct request *req);
 /* Ends a request whose lock or token could not be read: `rc` says why. */

@@ -245,6 +245,7 @@ static void wait_begin(struct group *g, struct lease *l, struct request *req,
     }
     request_move(req, REQ_WAITING);
     l->req = req;
+    l->waiter = req->rpc.options.waiter;
     l->gave_up = false;
     if (!l->deciding) {
         (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
@@ -264,8 +265,15 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
     struct lease *l =
         is_active(g) ? leases_find(&g->locks.leases, r->lock_name, c->own.id) : NULL;
 
+    req->is_first_copy |=
+        req->rpc.options.attempt != 0 && r->attempt.verdict == ATTEMPT_NEW;
     if (c->held && l != NULL && l->deciding) {
         wait_begin(g, l, req, 0); /* Asks again behind the end that was proposed. */
+    } else if ((c->held || c->place > 0) && req->rpc.value.len > 0 &&
+               !kv_bytes_equal(c->own.value, req->rpc.value)) {
+        reply_error(req, KV_EBADREQUEST,
+                    "this owner already holds or awaits the lock with another value; "
+                    "release or resign by owner first");
     } else if (c->held && !c->changed && !is_active(g)) {
         /* An end of the lease that an older term proposed may stand behind this. */
         req->may_be_held = true;
@@ -285,9 +293,37 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
     }
 }
 
-void group_lock_refused(struct request *req, int code)
+/* Ends the wait that the request names, unless another one has taken its place. */
+static void cancel_applied(struct group *g, struct request *req)
 {
-    if (code == KV_EBADREQUEST) {
+    struct lock_change found = {0};
+    struct lease *l = NULL;
+    struct lock lock;
+
+    if (is_active(g) && apply_lock_read(g->st, req->rpc.key, &req->arena, &lock) == 0) {
+        lock_look(&lock, req->rpc.options.owner, &found);
+    }
+    if (found.place > 0) {
+        l = leases_find(&g->locks.leases, req->rpc.key, found.own.id);
+    }
+    if (l != NULL && !l->deciding && l->waiter == req->rpc.options.waiter) {
+        leases_set(&g->locks.leases, l, g->now_ms);
+    }
+    answer_release(g, req, false);
+}
+
+void group_lock_refused(struct request *req, const struct apply_result *r)
+{
+    int code = r->code;
+
+    if (code == KV_ESESSION) {
+        reply_detail(req,
+                     (struct rpc_error_detail){r->attempt.verdict == ATTEMPT_SUPERSEDED
+                                                   ? RPC_CAUSE_ATTEMPT_SUPERSEDED
+                                                   : RPC_CAUSE_ATTEMPT_OLD,
+                                               r->attempt.bound},
+                     0);
+    } else if (code == KV_EBADREQUEST) {
         reply_error(
             req, code,
             "the lock is held with a different number of permits; nothing was changed");
@@ -368,6 +404,8 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
     *io_req = NULL;
     if (rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
         acquire_applied(g, r, req);
+    } else if (req->rpc.options.waiter != 0) {
+        cancel_applied(g, req);
     } else {
         answer_release(g, req, c->changed);
     }
@@ -680,17 +718,23 @@ void group_lock_command(const struct request *req, struct command *out)
 
     out->owner = q->options.owner;
     if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE) {
-        out->kind = COMMAND_LOCK_ACQUIRE;
+        out->kind =
+            q->options.attempt != 0 ? COMMAND_ATTEMPT_ACQUIRE : COMMAND_LOCK_ACQUIRE;
+        out->attempt = q->options.attempt;
+        out->acts_again = req->is_first_copy;
         out->value = q->value;
         out->permits = q->permits;
         out->ttl_ms = ttl_of(req);
         out->may_wait = q->options.wait_ms > 0;
-    } else if (q->token != 0) {
+    } else if (q->token != 0 || q->options.waiter != 0) {
+        /* A cancellation changes no state. Its entry only orders it after its acquire. */
         out->kind = COMMAND_LOCK_RELEASE;
-        out->token = q->token;
+        out->token = q->options.waiter != 0 ? UINT64_MAX : q->token;
         out->owner = kv_bytes(NULL, 0);
     } else {
-        out->kind = COMMAND_LOCK_CANCEL;
+        out->kind =
+            q->options.attempt != 0 ? COMMAND_ATTEMPT_CANCEL : COMMAND_LOCK_CANCEL;
+        out->attempt = q->options.attempt;
         out->give_back = true;
     }
 }

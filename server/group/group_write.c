@@ -73,7 +73,12 @@ static void write_refuse(struct group *g, struct request *req, int code,
 static bool is_from_before(const struct group *g, const struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
+    struct part p;
 
+    if (rpc_method_kind(req->rpc.method) == RPC_KIND_PART &&
+        part_decode(req->rpc.value, &p) && (p.flags & PART_GUARD) != 0) {
+        return false; /* The group with the receipt judges the stamp. */
+    }
     return (o->session != 0 || o->idem.len > 0) && o->stamp < g->apply.created_ms &&
            group_time_ms(g) >= g->apply.created_ms;
 }

@@ -25,6 +25,7 @@ struct lease {
     uint64_t id;          /* The claim's: token, or revision of its arrival. */
     uint64_t deadline_ms; /* When something is to be done about it. */
     struct request *req;  /* Waiter: the request that waits here; NULL: none. */
+    uint64_t waiter;      /* Option waiter of the request that waited here last. */
     uint32_t ttl_ms;
     uint16_t slot;  /* Of the lock. */
     bool is_holder; /* Else it waits. */

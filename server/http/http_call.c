@@ -12,10 +12,11 @@
 #include <stdio.h>
 
 #include "common/base/hash.h"
+#include "rpc/error_detail.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
-#include "server/request/subrequest.h"
+#include "server/request/waiting.h"
 #include "server/times.h"
 #include "server/watch/watch.h"
 
@@ -136,11 +137,8 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
  * been applied, or the error would be UNKNOWN (server/request/reply.c). */
 static bool dedup_is_refused(int code, struct kv_bytes text)
 {
-    static const char ahead[] = "stamp is";
-
     return code == KV_ESESSION ||
-           (code == KV_EBUSY &&
-            memmem(text.data, text.len, ahead, strlen(ahead)) != NULL);
+           rpc_error_detail_parse(code, text).cause == RPC_CAUSE_STAMP_AHEAD;
 }
 
 /* Schedules the write for another attempt without a number. */
@@ -202,6 +200,11 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         rpc_request_encode(&frontend->spare, q);
         message_replace(frontend);
     } else if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->wait_ms > 0) {
+        uint64_t waiter = waiting_waiter_new(frontend->node);
+
+        if (waiter != 0) {
+            option_add(frontend, "waiter", waiter);
+        }
         buf_append_bytes(&s->held, buf_bytes(&frontend->message));
     } else if (q->method == RPC_KV_TXN &&
                (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) &&
@@ -282,16 +285,7 @@ void http_call_resend(struct http_session *s)
     buf_close(&message);
 }
 
-static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    (void)n;
-    (void)owner;
-    (void)reply;
-}
-
-/* An acquire that waits for 1 ms replaces the waiting request and then leaves the
- * queue, as in redis_lock_cancel(). The waiting request has been authorized, because a
- * denial would have completed it at once. */
+/* A waiting acquire has been authorized, because a denial would have completed it. */
 void http_call_cancel(struct http_session *s)
 {
     struct node *n = s->frontend->node;
@@ -305,10 +299,7 @@ void http_call_cancel(struct http_session *s)
     if (s->state == HTTP_STATE_CALL && s->held.len > 0 &&
         rpc_request_decode(&s->frontend->decoder, buf_bytes(&s->held), &q, &error) ==
             0) {
-        q.options.wait_ms = 1;
-        q.options.deadline_ms = n->config.request_deadline_ms;
-        q.options.has |= BIT(deadline_ms);
-        subrequest_key(n, &q, n->now_ms + q.options.deadline_ms, cancel_on_done, NULL);
+        waiting_cancel(n, &q);
     }
 }
 

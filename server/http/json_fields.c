@@ -50,6 +50,7 @@ static const enum http_json_type option_types[RPC_OPTIONS_COUNT] = {
     [RPC_OPT_restore] = FIELD_UINT,     [RPC_OPT_fill] = FIELD_UINT,
     [RPC_OPT_fill_ms] = FIELD_UINT,     [RPC_OPT_early_ms] = FIELD_UINT,
     [RPC_OPT_after] = FIELD_UINT,       [RPC_OPT_long_ttl_ms] = FIELD_UINT,
+    [RPC_OPT_attempt] = FIELD_UINT,
 };
 
 bool http_json_is_offered(enum rpc_method method)
@@ -71,7 +72,7 @@ uint32_t http_json_fields(enum rpc_method method,
                           struct http_json_field out[HTTP_JSON_FIELDS_MAX])
 {
     const struct method_row *row = &method_rows[method];
-    uint64_t options = row->options & ~BIT(by); /* Only nodes send `by`. */
+    uint64_t options = row->options & ~(BIT(by) | BIT(waiter)); /* Only for nodes. */
     uint32_t count = method_params_count(method);
 
     for (uint32_t i = 0; i < count; i++) {

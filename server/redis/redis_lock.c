@@ -11,6 +11,7 @@
 #include "server/audit/audit.h"
 #include "server/request/request_stats.h"
 #include "server/request/subrequest.h"
+#include "server/request/waiting.h"
 
 enum {
     LOCK_REQUEST_WAIT_MS_MAX = 5000, /* Of one request of a series. */
@@ -216,11 +217,16 @@ static void acquire_begin(struct redis_call *c)
 {
     struct resp_args a = c->a;
     struct redis_lock_call *call;
-    int64_t ttl_ms = 0, wait_ms = 0;
+    int64_t ttl_ms = 0, wait_ms = 0, attempt = 0;
 
+    if (a.count >= 7 && resp_is(a.v[a.count - 2], "attempt") &&
+        number_parse(a.v[a.count - 1], 1, INT64_MAX, &attempt)) {
+        a.count -= 2;
+    }
     if (a.count != 5 && (a.count != 7 || !resp_is(a.v[5], "wait"))) {
-        resp_error(c->out,
-                   "ERR syntax error; use KVD LOCK name owner ttl-ms [WAIT ms]");
+        resp_error(
+            c->out,
+            "ERR syntax error; use KVD LOCK name owner ttl-ms [WAIT ms] [ATTEMPT microseconds]");
     } else if (a.v[3].len == 0 || a.v[3].len > KV_LOCK_OWNER_BYTES_MAX) {
         resp_error(c->out, "ERR the owner must have 1 to %d bytes",
                    KV_LOCK_OWNER_BYTES_MAX);
@@ -239,6 +245,10 @@ static void acquire_begin(struct redis_call *c)
         o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
         call->wait_end_ms =
             wait_ms == 0 || c->s->is_closing ? 0 : c->n->now_ms + (uint64_t)wait_ms;
+        o->attempt = (uint64_t)attempt;
+        o->waiter = call->wait_end_ms != 0 ? waiting_waiter_new(c->n) : 0;
+        o->has |= (o->attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0) |
+                  (o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0);
         request_send(c);
     }
 }
@@ -333,22 +343,9 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
 
 /* ---- disconnects ---- */
 
-static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    (void)n;
-    (void)owner;
-    (void)reply;
-}
-
-/* An acquire that waits for 1 ms replaces the waiting request and then leaves the
- * queue. A release by owner would also end a grant, which the client may already have
- * received by repeating the command on a new connection. A grant that nobody receives
- * therefore lasts until its TTL expires. */
 void redis_lock_cancel(struct redis_session *s)
 {
     struct redis_lock_call *call = s->lock_call;
-    struct node *n = s->frontend->node;
-    struct rpc_request request;
 
     if (call == NULL || call->wait_end_ms == 0 || call->is_cancelled) {
         return;
@@ -357,8 +354,5 @@ void redis_lock_cancel(struct redis_session *s)
     if (!s->is_waiting && call->place == 0) {
         return; /* The reply has arrived, and shows no place in the queue. */
     }
-    request = call->request;
-    request.options.wait_ms = 1;
-    subrequest_key(n, &request, n->now_ms + request.options.deadline_ms, cancel_on_done,
-                   NULL);
+    waiting_cancel(s->frontend->node, &call->request);
 }

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "rpc/feature_level.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group.h"
 #include "server/node.h"
@@ -40,6 +41,10 @@ static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
     RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
     RPC_OPT_BIT(RPC_OPT_under);
+
+static const uint64_t cross_guard_options = RPC_OPT_BIT(RPC_OPT_idem) |
+                                            RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+                                            RPC_OPT_BIT(RPC_OPT_stamp);
 
 /* ---- life cycle ---- */
 
@@ -391,6 +396,16 @@ static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
     step_end(x);
 }
 
+/* Sets PART_GUARD if the part needs it, and returns the options that it then inherits. */
+static uint64_t guard_set(const struct cross *x, struct part *p)
+{
+    if (x->req->rpc.options.idem.len == 0 || x->node->map.level < LEVEL_ATTEMPTS) {
+        return 0;
+    }
+    p->flags |= PART_GUARD;
+    return cross_guard_options;
+}
+
 /* Sends txn.prepare to `alone` or, if that is NULL, to all that have not voted. */
 static void prepares_send(struct cross *x, const struct share *alone)
 {
@@ -414,6 +429,8 @@ static void prepares_send(struct cross *x, const struct share *alone)
             p.flags |= PART_FIRST;
             p.hash = kv_hash64(x->req->txn.data, x->req->txn.len);
             options = cross_once_options;
+        } else {
+            options |= guard_set(x, &p);
         }
         if (alone == NULL ? !s->has_vote : s == alone) {
             s->is_sent = true;
@@ -546,6 +563,7 @@ static void decision_send(struct cross *x)
                      .hash = kv_hash64(whole.data, whole.len),
                      .age = x->age,
                      .txn = x->shares[0].txn};
+    uint64_t options;
 
     if (x->node->map.last_group != 0 && !KV_BUG(x->node->config, K70)) {
         p.rev = part_hash_as_wide(whole);
@@ -562,9 +580,8 @@ static void decision_send(struct cross *x)
     }
     p.members = kv_bytes(members, (size_t)(end - members));
     step_begin(x, CROSS_DECIDE);
-    share_send(x->shares, RPC_TXN_DECIDE, &p,
-               x->req->is_write && x->place == 0 ? cross_once_options : 0,
-               x->req->deadline_ms);
+    options = x->req->is_write && x->place == 0 ? cross_once_options : guard_set(x, &p);
+    share_send(x->shares, RPC_TXN_DECIDE, &p, options, x->req->deadline_ms);
     step_end(x);
 }
 

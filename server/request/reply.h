@@ -8,6 +8,7 @@
 #ifndef KV_SERVER_REQUEST_REPLY_H
 #define KV_SERVER_REQUEST_REPLY_H
 
+#include "rpc/error_detail.h"
 #include "common/base/check.h"
 #include "server/apply/txn_message.h"
 #include "server/request/request.h"
@@ -58,5 +59,15 @@ void reply_tail(struct request *req, struct kv_bytes tail);
 /* Completes the request with the whole response that is encoded in `b`, or with
  * KV_EBUSY if b->error is set. The caller still owns `b`. */
 void reply_encoded(struct request *req, struct buf *b);
+
+/* As reply_error(), for an error that programs act on. */
+static inline void reply_detail(struct request *req, struct rpc_error_detail detail,
+                                uint64_t ahead_s)
+{
+    struct rpc_error error;
+
+    rpc_error_detail_format(detail, ahead_s, &error);
+    reply_error(req, error.code, "%s", error.text);
+}
 
 #endif

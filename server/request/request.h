@@ -139,6 +139,7 @@ struct request {
     bool is_local;    /* A read that this replica answers without leading. */
     bool may_resend;  /* A deduplicated write that the router sends to a new leader. */
     bool may_be_held; /* A write that is sent again: another node may have done it. */
+    bool is_first_copy;   /* Of a lock attempt: this very request was applied as new. */
     uint64_t deadline_ms; /* On the node's clock. */
     uint64_t begin_us;
     struct request_stages stages;

@@ -10,12 +10,14 @@
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
+#include "server/times.h"
 
 enum {
     WAITING_BYTES_MAX = 1024 * 1024, /* A longer reply is truncated. */
     SERIES_STEP_MS = 5000, /* A disconnected client is noticed within this time. */
     SERIES_EARLY_MS = 500, /* A reply this long before the deadline is not due to it. */
     SERIES_LEAVE_MS = 1000, /* The least time for removing a waiter from the queue. */
+    ABANDONED_MS = 200,     /* A client that closes sooner did not wait for a reply. */
 };
 
 /* Allocated in the request's arena. */
@@ -112,10 +114,91 @@ static void series_begin(struct node *n, struct request *req)
     series_send(n, s);
 }
 
+/* ---- attempts ---- */
+
+/* Returns false if it has completed `req` with an error. */
+static bool attempt_admit(struct node *n, struct request *req)
+{
+    uint64_t attempt = req->rpc.options.attempt;
+    uint64_t now_ms;
+
+    if (!n->map_known || n->map.level < LEVEL_ATTEMPTS) {
+        /* The node that has forwarded it may have a newer map. */
+        reply_error(req,
+                    n->map_known && req->origin != REQ_FROM_PEER ? KV_EBADREQUEST
+                                                                 : KV_ENOLEADER,
+                    "option attempt needs feature level %d, the cluster has %u; run: "
+                    "kvctl cluster upgrade",
+                    LEVEL_ATTEMPTS, n->map.level);
+        return false;
+    }
+    if (req->origin == REQ_FROM_PEER) {
+        return true;
+    }
+    /* A stamp from the future would raise the floor above other clients' clocks. */
+    now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
+    if (attempt / 1000 > now_ms + KV_ATTEMPT_AHEAD_MS_MAX) {
+        reply_detail(req,
+                     (struct rpc_error_detail){RPC_CAUSE_ATTEMPT_AHEAD, now_ms * 1000},
+                     (attempt / 1000 - now_ms) / 1000);
+        return false;
+    }
+    return true;
+}
+
+/* True for an acquire, or a release by owner, that has waited in the socket of a paused
+ * node until its client gave up. Without the option attempt, nothing else shows that the
+ * client may have sent later requests through another node. */
+static bool is_abandoned(struct node *n, const struct request *req)
+{
+    return req->origin == REQ_FROM_CONN && req->is_write && req->rpc.token == 0 &&
+           n->env->ops->conn_abandoned_ms != NULL &&
+           n->env->ops->conn_abandoned_ms(n->env, req->conn) >= ABANDONED_MS;
+}
+
+uint64_t waiting_waiter_new(const struct node *n)
+{
+    return n->map_known && n->map.level >= LEVEL_ATTEMPTS
+               ? n->env->ops->random(n->env) | 1
+               : 0;
+}
+
+static void cancel_on_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n, (void)owner, (void)reply;
+}
+
+void waiting_cancel(struct node *n, const struct rpc_request *acquire)
+{
+    struct rpc_request q = *acquire;
+
+    if (acquire->options.waiter != 0) {
+        rpc_request_init(&q, RPC_LOCK_RELEASE, 0);
+        q.key = acquire->key;
+        q.options.owner = acquire->options.owner;
+        q.options.waiter = acquire->options.waiter;
+        q.options.has = RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_waiter);
+    }
+    /* Below LEVEL_ATTEMPTS, an acquire replaces the wait and then leaves the queue. */
+    q.options.wait_ms = 1;
+    q.options.deadline_ms = n->config.request_deadline_ms;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    subrequest_key(n, &q, n->now_ms + q.options.deadline_ms, cancel_on_done, NULL);
+}
+
 void waiting_lock_submit(struct node *n, struct request *req)
 {
     struct rpc_options *o = &req->rpc.options;
 
+    if (is_abandoned(n, req)) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "the client closed its connection before the node read this request");
+        return;
+    }
+    if (o->attempt != 0 && !attempt_admit(n, req)) {
+        return;
+    }
     if ((o->has & RPC_OPT_BIT(RPC_OPT_under)) != 0 &&
         !level_allows(n, req, "option under")) {
         return;

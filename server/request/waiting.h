@@ -16,6 +16,12 @@
 
 /* Routes a request of kind RPC_KIND_LOCK that has just been decoded. */
 void waiting_lock_submit(struct node *n, struct request *req);
+/* Returns a value for the option waiter, with which a front end can cancel an acquire
+ * whose client disconnects. It is 0 below LEVEL_ATTEMPTS. */
+uint64_t waiting_waiter_new(const struct node *n);
+/* Takes the owner of this acquire out of the queue, unless another request has taken
+ * over its wait. A grant stays: the client may have learned of it by asking again. */
+void waiting_cancel(struct node *n, const struct rpc_request *acquire);
 /* Executes cluster.waits. With the option `by`, lists only the locks for which that
  * user has the lock permission. */
 void waiting_list_submit(struct node *n, struct request *req);

@@ -255,6 +255,11 @@ static void op_conn_read(struct env *env, uint64_t conn, bool on)
     uv_sock_read(&env_of(env)->net, conn, on);
 }
 
+static uint64_t op_conn_abandoned_ms(struct env *env, uint64_t conn)
+{
+    return uv_sock_abandoned_ms(&env_of(env)->net, conn);
+}
+
 static void op_certificates(struct env *env, struct rpc_auth *out)
 {
     uv_tls_auth(&env_of(env)->tls, out);
@@ -294,6 +299,7 @@ static const struct env_ops uv_env_ops = {
     .conn_queued = op_conn_queued,
     .conn_close = op_conn_close,
     .conn_read = op_conn_read,
+    .conn_abandoned_ms = op_conn_abandoned_ms,
     .certificates = op_certificates,
     .tls = op_tls,
     .machine = op_machine,

@@ -596,6 +596,19 @@ uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client)
     return s == NULL ? 0 : unsent(s);
 }
 
+uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id)
+{
+    const struct uv_sock *s = sock_find(net, id, true);
+    struct tcp_info info;
+    socklen_t len = sizeof info;
+
+    return s != NULL &&
+                   getsockopt(s->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+                   info.tcpi_state != TCP_ESTABLISHED
+               ? info.tcpi_last_data_recv
+               : 0;
+}
+
 bool uv_sock_is_preparing(const struct uv_net *net, uint64_t id)
 {
     const struct uv_sock *s = sock_find(net, id, false);

@@ -149,4 +149,7 @@ void uv_sock_look_all(struct uv_net *net, uint64_t now_ms);
 /* Writes what this turn queued. */
 void uv_sock_flush_all(struct uv_net *net);
 
+/* Implements env_ops.conn_abandoned_ms. */
+uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id);
+
 #endif

@@ -1,6 +1,7 @@
 /* tests/client/test_session.c - writes that are sent again and done once, and what
  * tokens of sessions say. */
 #include "common/base/arena.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/client/twice.h"
@@ -280,6 +281,61 @@ static void without_sessions_or_retries_nothing_is_numbered(void **state)
         assert_int_equal(options_at(rig->server, i).has,
                          RPC_OPT_BIT(RPC_OPT_deadline_ms));
     }
+}
+
+/* ---- lock attempts ---- */
+
+static uint64_t attempt_at(struct rig *rig, enum rpc_method method, uint32_t i)
+{
+    struct rpc_options o;
+
+    assert_true(fake_server_options_at(rig->server, method, i, &o));
+    return o.attempt;
+}
+
+static void error_script(struct rig *rig, int code, const char *text)
+{
+    fake_server_script(
+        rig->server,
+        (struct fake_step){.action = FAKE_ERROR, .code = code, .text = text});
+}
+
+/* The fake store refuses every lock request, which ends each call. */
+static void attempts_rise_and_a_lost_release_is_sent_again(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_request acquire = kv_lock(kv_str("l"), kv_str("o"));
+    struct kv_request release = kv_lock_release(kv_str("l"), 0);
+
+    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    release.owner = acquire.owner;
+    (void)rig_call(rig, acquire);
+    error_script(rig, KV_EUNKNOWN, NULL);
+    assert_true(rig_call(rig, release).sendings >= 2);
+    assert_int_not_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 0);
+    assert_true(attempt_at(rig, RPC_LOCK_RELEASE, 0) >
+                attempt_at(rig, RPC_LOCK_ACQUIRE, 0));
+    assert_int_equal(attempt_at(rig, RPC_LOCK_RELEASE, 1),
+                     attempt_at(rig, RPC_LOCK_RELEASE, 0));
+
+    error_script(rig, KV_ESESSION, "9000000000000000 is the latest forgotten attempt");
+    assert_int_equal(rig_call(rig, acquire).sendings, 2);
+    assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 2), 9000000000000001);
+    error_script(rig, KV_EBUSY, "5000000 is the node's time in microseconds");
+    assert_int_equal(rig_call(rig, acquire).sendings, 2);
+    assert_in_range(attempt_at(rig, RPC_LOCK_ACQUIRE, 4), 5000001,
+                    5000000 + 1000ull * PROBE_WAIT_MS);
+    error_script(rig, KV_ESESSION, "5000001 is a later attempt");
+    assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
+}
+
+static void an_older_cluster_gets_no_attempt(void **state)
+{
+    struct rig *rig = *state;
+
+    fake_server_level(rig->server, LEVEL_API);
+    (void)rig_call(rig, kv_lock(kv_str("l"), kv_str("o")));
+    assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 0);
 }
 
 /* ---- stamps ---- */
@@ -584,6 +640,8 @@ int main(int argc, char **argv)
         WITH_RIG(who_waits_for_a_number_ends_by_its_deadline),
         WITH_RIG(an_idempotency_key_is_sent_instead_of_a_number),
         WITH_RIG(an_idempotency_key_is_checked),
+        WITH_RIG(attempts_rise_and_a_lost_release_is_sent_again),
+        WITH_RIG(an_older_cluster_gets_no_attempt),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };
 

@@ -921,6 +921,13 @@ void fake_server_heard(struct fake_server *s, enum rpc_method method, struct buf
     uv_mutex_unlock(&s->lock);
 }
 
+void fake_server_level(struct fake_server *s, uint32_t level)
+{
+    uv_mutex_lock(&s->lock);
+    s->store.level = level;
+    uv_mutex_unlock(&s->lock);
+}
+
 void fake_server_time(struct fake_server *s, uint64_t time_ms)
 {
     uv_mutex_lock(&s->lock);

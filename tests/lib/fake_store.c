@@ -285,7 +285,8 @@ void fake_store_answer(struct fake_store *s, const struct rpc_request *q,
                                     .proto = RPC_PROTO,
                                     .node = at->node,
                                     .cluster = s->cluster,
-                                    .time_ms = s->time_ms};
+                                    .time_ms = s->time_ms,
+                                    .level = s->level};
     struct rpc_error error = {0};
     bool deleted;
 

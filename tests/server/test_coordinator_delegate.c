@@ -18,6 +18,13 @@ static void heat(uint32_t node, const char *name)
     }
 }
 
+static void level_set(uint32_t level)
+{
+    for (uint32_t node = 1; node <= NODES; node++) {
+        the_net->nodes[node].node->map.level = level;
+    }
+}
+
 static uint64_t entries(uint32_t node, const char *name)
 {
     return stats(node, name).proposals;
@@ -227,6 +234,58 @@ static void the_receipt_follows_the_outcome_if_the_delegate_fails(void **state)
     assert_get(1, "B1", "52");
 }
 
+/* ---- one idempotency key, with the keys in two orders ---- */
+
+static void the_keys_in_another_order_are_not_written_again(void **state)
+{
+    static const char *const orders[][2] = {
+        {"incr A1 1 incr B1 1", "incr B1 1 incr A1 1"},
+        {"incr A1 1 incr a1 1", "incr a1 1 incr A1 1"},
+        {"incr A1 1 incr B1 1 incr C1 1", "incr C1 1 incr B1 1 incr A1 1"},
+        {"incr A1 1 incr a1 1 incr B1 1", "incr a1 1 incr B1 1 incr A1 1"},
+        {"if A9 = x then get B1 else incr A1 1",
+         "if B9 = x then get B1 else incr A1 1"},
+    };
+    enum {
+        PLAIN,
+        DELEGATED,
+        UPGRADED,
+        WAYS_COUNT
+    };
+    char idem[16];
+
+    (void)state;
+    for (uint32_t i = 0; i < WAYS_COUNT * KV_ARRAY_COUNT(orders); i++) {
+        const char *const *order = orders[i / WAYS_COUNT];
+
+        (void)snprintf(idem, sizeof idem, "order-%u", i);
+        level_set(i % WAYS_COUNT == UPGRADED ? LEVEL_API : LEVEL_ATTEMPTS);
+        assert_null(strstr(run(1, once(idem, txn(order[0]))), "BAD_REQUEST"));
+        level_set(LEVEL_ATTEMPTS);
+        for (uint32_t node = 2; node <= NODES && i % WAYS_COUNT == DELEGATED; node++) {
+            heat(node, "A1");
+        }
+        assert_has(run(2, once(idem, txn(order[1]))), "used for a different request");
+        assert_has(run(3, once(idem, txn(order[0]))), "repeated");
+        assert_formatted(run(1, on(RPC_KV_GET, "A1", "")), "%u", 101 + i);
+    }
+}
+
+/* Each order only reads in the other's first group, so no key lock is between them. */
+static void two_orders_at_once_write_once(void **state)
+{
+    struct net_client *one =
+        stop_at(hold_votes, once("k", txn("if A1 = 100 if B1 = 50 then incr A2 1")));
+    struct net_client *two =
+        begin(2, once("k", txn("if B1 = 50 if A1 = 100 then incr B2 1")));
+
+    assert_waits(two, 60);
+    net_release(*state);
+    assert_ends(one, "then 1");
+    assert_has(end(two), "used for a different request");
+    assert_txn(3, "get A2 get B2", "then 1 -");
+}
+
 static bool first_node_has_map(struct net *net, void *ctx)
 {
     (void)ctx;
@@ -257,5 +316,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(a_hot_key_named_second_takes_at_most_twice_as_long),
                  CROSS_TEST(a_retry_finds_the_receipt_whichever_group_decides),
                  CROSS_TEST(a_failure_is_recorded_in_the_receipt),
                  CROSS_TEST(no_write_passes_a_reserved_receipt),
+                 CROSS_TEST(the_keys_in_another_order_are_not_written_again),
+                 CROSS_TEST(two_orders_at_once_write_once),
                  CROSS_TEST(the_receipt_follows_the_outcome_if_the_delegate_fails),
                  CROSS_TEST(a_reservation_survives_a_restart_of_the_first_group))

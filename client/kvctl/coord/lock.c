@@ -31,7 +31,7 @@ enum {
     LOCK_TTL_MS_MIN = 1000,
     LOCK_PAUSE_MS = 200, /* Behind an answer that did not help. */
     LOCK_CALL_MS_MAX = 60000,
-    LOCK_LEAVE_MS = 2000,  /* For giving back what a lease would end anyway. */
+    LOCK_LEAVE_MS = 2000,  /* For giving back a place in the queue. */
     LOCK_OWNER_BYTES = 33, /* 128 bits in hex. */
     NS_PER_MS = 1000 * 1000,
 };
@@ -182,9 +182,15 @@ static bool lock_leave(struct ctl_lock *l)
     bool had_nothing;
 
     q.owner = l->token == 0 ? kv_str(l->owner) : kv_mem("", 0);
-    q.deadline_ms =
-        KV_MIN(KV_MIN(l->ctl->timeout_ms, l->ttl_ms), (uint32_t)LOCK_LEAVE_MS);
+    q.deadline_ms = KV_MIN(l->ctl->timeout_ms, l->ttl_ms);
+    if (l->token == 0) {
+        q.deadline_ms = KV_MIN(q.deadline_ms, (uint32_t)LOCK_LEAVE_MS);
+    }
     (void)ctl_loop_call(l->ctl, q, &r);
+    if (l->token != 0 && r != NULL && r->error != 0) {
+        ctl_say("warning: the lock %s may stay held until its lease expires: %s",
+                l->name, r->text);
+    }
     had_nothing = r != NULL && r->error == 0 && !r->released && r->sendings == 1;
     kv_result_free(r);
     l->ctl->ended_by = ended_by != 0 ? ended_by : l->ctl->ended_by;

@@ -1,0 +1,67 @@
+/* rpc/error_detail.c - one table formats and parses the details. */
+#include "rpc/error_detail.h"
+
+#include <stdio.h>
+
+/* Released clients and nodes know the phrases of option stamp. */
+static const struct {
+    int code;
+    const char
+        *phrase; /* Follows the number, and identifies the cause with the code. */
+    const char *before_ahead;
+    const char *rest;
+} rows[RPC_CAUSES_COUNT] = {
+    [RPC_CAUSE_STAMP_OLD] =
+        {KV_ESESSION, " is the group's time", NULL,
+         " in ms: the request is too old or duplicates a completed one, "
+         "and its result is no longer stored; this attempt changed "
+         "nothing"},
+    [RPC_CAUSE_STAMP_AHEAD] = {KV_EBUSY, " is the group's time",
+                               " in ms, and the request's stamp is ",
+                               " s ahead of it; check the clocks of the nodes"},
+    [RPC_CAUSE_ATTEMPT_SUPERSEDED] =
+        {KV_ESESSION, " is a later attempt", NULL,
+         " of this owner, so this request changed nothing; "
+         "give each client its own owner"},
+    [RPC_CAUSE_ATTEMPT_OLD] = {KV_ESESSION, " is the latest forgotten attempt", NULL,
+                               ", and this request is older, so it changed nothing; "
+                               "check the client's clock"},
+    [RPC_CAUSE_ATTEMPT_AHEAD] = {KV_EBUSY, " is the node's time in microseconds",
+                                 ", and the option attempt is ",
+                                 " s ahead of it; check the client's clock"},
+};
+
+void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
+                             struct rpc_error *out)
+{
+    char ahead[64] = "";
+
+    KV_ASSERT(detail.cause != RPC_CAUSE_OTHER);
+    if (rows[detail.cause].before_ahead != NULL) {
+        (void)snprintf(ahead, sizeof ahead, "%s%llu", rows[detail.cause].before_ahead,
+                       (unsigned long long)ahead_s);
+    }
+    (void)rpc_error_set(out, rows[detail.cause].code, "%llu%s%s%s",
+                        (unsigned long long)detail.number, rows[detail.cause].phrase,
+                        ahead, rows[detail.cause].rest);
+}
+
+struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
+{
+    uint64_t number = 0;
+    size_t at = 0;
+
+    for (; at < text.len && at < 19 && text.data[at] >= '0' && text.data[at] <= '9';
+         at++) {
+        number = number * 10 + (uint64_t)(text.data[at] - '0');
+    }
+    for (int cause = RPC_CAUSE_OTHER + 1; cause < RPC_CAUSES_COUNT && at > 0; cause++) {
+        size_t len = strlen(rows[cause].phrase);
+
+        if (rows[cause].code == code && text.len - at >= len &&
+            memcmp(text.data + at, rows[cause].phrase, len) == 0) {
+            return (struct rpc_error_detail){(enum rpc_cause)cause, number};
+        }
+    }
+    return (struct rpc_error_detail){RPC_CAUSE_OTHER, 0};
+}

@@ -1,0 +1,36 @@
+/* rpc/error_detail.h - the details of errors that programs act on.
+ *
+ * On the wire an error is a code and a text. These texts begin with a number and a fixed
+ * phrase; only this module formats or parses them.
+ *
+ * Threads:  any. */
+#ifndef KV_RPC_ERROR_DETAIL_H
+#define KV_RPC_ERROR_DETAIL_H
+
+#include "rpc/msg.h"
+
+enum rpc_cause {
+    RPC_CAUSE_OTHER,
+    /* Option stamp. The number is the group's time in ms. */
+    RPC_CAUSE_STAMP_OLD,
+    RPC_CAUSE_STAMP_AHEAD,
+    /* Option attempt. The number is the owner's latest attempt, the highest one that the
+     * group has forgotten, or the node's clock in microseconds. */
+    RPC_CAUSE_ATTEMPT_SUPERSEDED,
+    RPC_CAUSE_ATTEMPT_OLD,
+    RPC_CAUSE_ATTEMPT_AHEAD,
+    RPC_CAUSES_COUNT,
+};
+
+struct rpc_error_detail {
+    enum rpc_cause cause;
+    uint64_t number;
+};
+
+/* Sets the code and text for a cause other than RPC_CAUSE_OTHER. `ahead_s` is shown if
+ * the request's stamp or attempt is ahead. */
+void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
+                             struct rpc_error *out);
+struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text);
+
+#endif
