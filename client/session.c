@@ -129,13 +129,13 @@ static uint64_t wall_us(void)
     return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec;
 }
 
-/* Gives an acquire, or a release by owner, the stamp of all its sendings. */
+/* Gives an acquire or release the stamp of all its sendings. */
 static void attempt_stamp(struct kv_call *call)
 {
     struct kv_session *s = &call->client->session;
     struct rpc_options *o = &call->request.options;
 
-    if (s->has_attempts && o->attempt == 0 && call->request.token == 0 &&
+    if (s->has_attempts && o->attempt == 0 &&
         (call->op == KV_OP_LOCK || call->op == KV_OP_LOCK_RELEASE)) {
         s->attempt = KV_MAX(s->attempt + 1, wall_us() + s->attempt_skew_us);
         o->attempt = s->attempt;

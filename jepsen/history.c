@@ -368,8 +368,9 @@ const char *history_mark_name(enum history_mark_kind kind)
 
 const char *history_f_name(enum history_f f)
 {
-    static const char *const names[] = {"read",     "write",    "cas",   "add",  "txn",
-                                        "generate", "transfer", "watch", "fault"};
+    static const char *const names[] = {"read",    "write",    "cas",      "add",
+                                        "txn",     "generate", "transfer", "watch",
+                                        "acquire", "release",  "fault"};
 
     _Static_assert(KV_ARRAY_COUNT(names) == HISTORY_F_COUNT, "a name per f");
     KV_ASSERT((unsigned)f < KV_ARRAY_COUNT(names));
@@ -377,7 +378,7 @@ const char *history_f_name(enum history_f f)
 }
 
 static const char *const workload_names[] = {"register", "set",  "counter", "append",
-                                             "unique",   "bank", "watch"};
+                                             "unique",   "bank", "watch",   "lock"};
 _Static_assert(KV_ARRAY_COUNT(workload_names) == HISTORY_WORKLOADS, "a name each");
 
 const char *history_workload_name(enum history_workload workload)
@@ -390,7 +391,7 @@ enum history_workload history_workload_find(const char *name)
 {
     static const char *const others[] = {"cas-register", "set-full",   "counter",
                                          "list-append",  "unique-ids", "bank",
-                                         "watch"};
+                                         "watch",        "lock"};
 
     _Static_assert(KV_ARRAY_COUNT(others) == HISTORY_WORKLOADS, "a name each");
     for (unsigned i = 0; i < HISTORY_WORKLOADS; i++) {

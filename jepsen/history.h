@@ -46,6 +46,8 @@ enum history_f {
     HISTORY_GENERATE, /* unique ids: nil, completed with the id */
     HISTORY_TRANSFER, /* bank: list (from, to, amount) */
     HISTORY_WATCH,    /* watch: list; what it holds is in checker/watch.h */
+    HISTORY_ACQUIRE,  /* lock: the owner */
+    HISTORY_RELEASE,  /* lock: the owner */
     HISTORY_FAULT,    /* nemesis: `text` says which */
     HISTORY_F_COUNT,
 };
@@ -59,6 +61,7 @@ enum history_workload {
     HISTORY_UNIQUE,   /* generate */
     HISTORY_BANK,     /* transfer, read: list of balances */
     HISTORY_WATCHES,  /* write, watch: lists, see checker/watch.h */
+    HISTORY_LOCKS,    /* acquire, release */
     HISTORY_WORKLOADS,
 };
 
@@ -195,11 +198,11 @@ const char *history_type_name(enum history_type type);
 /* "at", "r", "w". Static. */
 const char *history_mark_name(enum history_mark_kind kind);
 
-/* "read", "write", "cas", "add", "txn", "generate", "transfer", "watch", "fault".
- * Static. */
+/* "read", "write", "cas", "add", "txn", "generate", "transfer", "watch",
+ * "acquire", "release", "fault". Static. */
 const char *history_f_name(enum history_f f);
 
-/* "register", "set", "counter", "append", "unique", "bank", "watch". Static. */
+/* "register", "set", "counter", "append", "unique", "bank", "watch", "lock". Static. */
 const char *history_workload_name(enum history_workload workload);
 
 /* Finds a workload by that name, or by the one that elle-cli gives it ("cas-register",

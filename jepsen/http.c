@@ -3,21 +3,110 @@
 
 #include <jansson.h>
 #include <llhttp.h>
+#include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
+#include <uv.h>
 
+#include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/tls/base64.h"
 
 static bool is_raw(const struct http_call *call)
 {
-    return call->is_raw && call->request->op != KV_OP_CAS;
+    return call->is_raw && call->watch == NULL &&
+           (call->request->op == KV_OP_GET || call->request->op == KV_OP_PUT);
 }
 
 /* ---- requests ---- */
 
 /* The arguments of "%.*s". */
 #define TEXT(v) (int)(v).len, (const char *)(v).data
+
+static const char *poll_write(const struct kv_watch_options *o, uint32_t wait_ms,
+                              struct buf *body)
+{
+    buf_printf(body, "\"wait_ms\":%u,\"prev\":%s,", wait_ms,
+               o->prev ? "true" : "false");
+    if (o->only != KV_WATCH_ALL) {
+        buf_printf(body, "\"only\":\"%s\",", o->only == KV_WATCH_PUTS ? "put" : "del");
+    }
+    if (o->pos.len > 0) {
+        buf_printf(body, "\"pos\":\"");
+        for (size_t i = 0; i < o->pos.len; i++) {
+            buf_printf(body, "%02x", ((const uint8_t *)o->pos.data)[i]);
+        }
+        buf_printf(body, "\",");
+    }
+    if (o->what == KV_WATCH_RANGE) {
+        buf_printf(body, "\"begin\":\"%.*s\",\"end\":\"%.*s\"", TEXT(o->key),
+                   TEXT(o->end));
+    } else {
+        buf_printf(body, "\"%s\":\"%.*s\"", o->what == KV_WATCH_KEY ? "key" : "prefix",
+                   TEXT(o->key));
+    }
+    return "kv.watch";
+}
+
+static const char *txn_write(const struct kv_txn *t, struct buf *body)
+{
+    KV_ASSERT(t->then_count <= HTTP_TXN_OPS_MAX);
+    buf_printf(body, "\"then\":[");
+    for (size_t i = 0; i < t->then_count; i++) {
+        const struct kv_txn_op *op = &t->then[i];
+
+        buf_append(body, ",", i > 0);
+        if (op->op == KV_OP_DEL) {
+            buf_printf(body, "[\"del\",\"%.*s\"]", TEXT(op->key));
+        } else {
+            buf_printf(body, "[\"put\",\"%.*s\",\"%.*s\"]", TEXT(op->key),
+                       TEXT(op->value));
+        }
+    }
+    buf_printf(body, "]");
+    return "kv.txn";
+}
+
+static const char *lock_write(const struct kv_request *q, struct buf *body)
+{
+    uv_timeval64_t now = {0};
+
+    (void)uv_gettimeofday(&now);
+    buf_printf(body, "\"name\":\"%.*s\",\"owner\":\"%.*s\",\"attempt\":%lld",
+               TEXT(q->key), TEXT(q->owner),
+               (long long)now.tv_sec * 1000000 + now.tv_usec);
+    if (q->op == KV_OP_LOCK_RELEASE) {
+        return "lock.release";
+    }
+    buf_printf(body, ",\"ttl_ms\":%llu", (unsigned long long)q->ttl_ms);
+    return "lock.acquire";
+}
+
+/* Appends the fields of the JSON form, and returns the method. */
+static const char *fields_write(const struct kv_request *q, const char *level,
+                                uint32_t ms, struct buf *body)
+{
+    if (q->op == KV_OP_TXN || q->op == KV_OP_LOCK || q->op == KV_OP_LOCK_RELEASE) {
+        buf_printf(body, "\"deadline_ms\":%u,", ms);
+        return q->op == KV_OP_TXN ? txn_write(q->txn, body) : lock_write(q, body);
+    }
+    buf_printf(body, "\"key\":\"%.*s\",\"deadline_ms\":%u", TEXT(q->key), ms);
+    if (q->op == KV_OP_GET) {
+        buf_printf(body, ",\"level\":\"%s\"", level);
+        return "kv.get";
+    }
+    if (q->op == KV_OP_PUT) {
+        buf_printf(body, ",\"value\":\"%.*s\"", TEXT(q->value));
+        return "kv.put";
+    }
+    if (q->op == KV_OP_DEL) {
+        return "kv.del";
+    }
+    KV_ASSERT(q->op == KV_OP_CAS);
+    buf_printf(body, ",\"expected\":\"%.*s\",\"new\":\"%.*s\"", TEXT(q->expected),
+               TEXT(q->value));
+    return "kv.cas";
+}
 
 void http_call_write(const struct http_call *call, struct buf *out)
 {
@@ -38,18 +127,11 @@ void http_call_write(const struct http_call *call, struct buf *out)
         buf_printf(out, "PUT /v1/kv/%.*s?deadline_ms=%u", TEXT(q->key), ms);
         buf_printf(&body, "%.*s", TEXT(q->value));
     } else {
-        buf_printf(&body, "{\"key\":\"%.*s\",\"deadline_ms\":%u,", TEXT(q->key), ms);
-        if (q->op == KV_OP_GET) {
-            buf_printf(out, "POST /v1/kv.get");
-            buf_printf(&body, "\"level\":\"%s\"}", levels[q->level]);
-        } else if (q->op == KV_OP_PUT) {
-            buf_printf(out, "POST /v1/kv.put");
-            buf_printf(&body, "\"value\":\"%.*s\"}", TEXT(q->value));
-        } else {
-            buf_printf(out, "POST /v1/kv.cas");
-            buf_printf(&body, "\"expected\":\"%.*s\",\"new\":\"%.*s\"}",
-                       TEXT(q->expected), TEXT(q->value));
-        }
+        buf_printf(&body, "{");
+        buf_printf(out, "POST /v1/%s",
+                   call->watch != NULL ? poll_write(call->watch, q->wait_ms, &body)
+                                       : fields_write(q, levels[q->level], ms, &body));
+        buf_printf(&body, "}");
     }
     buf_printf(out, " HTTP/1.1\r\nHost: %s\r\n%s", call->host,
                is_raw(call) ? "" : "Content-Type: application/json\r\n");
@@ -72,11 +154,10 @@ static int on_body(llhttp_t *parser, const char *data, size_t len)
 {
     struct http_answer *a = parser->data;
 
-    if (len > sizeof a->body - a->body_len) {
+    if (a->received.len > 0) { /* kvd does not send chunks. */
         return -1;
     }
-    memcpy(a->body + a->body_len, data, len);
-    a->body_len += len;
+    a->received = kv_bytes(data, len);
     return 0;
 }
 
@@ -88,6 +169,29 @@ static int on_complete(llhttp_t *parser)
     return HPE_PAUSED;
 }
 
+/* Takes the result of a delete or a transaction. */
+static bool write_take(json_t *body, struct http_answer *a)
+{
+    const json_t *results = json_object_get(body, "results");
+    struct kv_result *r = &a->result;
+
+    r->deleted = json_is_true(json_object_get(body, "deleted"));
+    r->succeeded = json_is_true(json_object_get(body, "succeeded"));
+    if (json_is_array(results) && json_is_true(json_object_get(body, "repeated"))) {
+        r->error =
+            KV_ERR_UNKNOWN; /* A checker needs to know which keys were deleted. */
+        r->outcome = KV_UNKNOWN;
+        r->text = "the node has resent the transaction, whose results are lost";
+    }
+    r->results = a->results;
+    r->results_count = KV_MIN(json_array_size(results), (size_t)HTTP_TXN_OPS_MAX);
+    for (size_t i = 0; i < r->results_count; i++) {
+        a->results[i].deleted =
+            json_is_true(json_object_get(json_array_get(results, i), "deleted"));
+    }
+    return json_is_array(results) || json_is_boolean(json_object_get(body, "deleted"));
+}
+
 /* Takes the body of status 200. Returns false if it is not the request's result. */
 static bool result_take(enum kv_op op, json_t *body, struct http_answer *a)
 {
@@ -95,8 +199,19 @@ static bool result_take(enum kv_op op, json_t *body, struct http_answer *a)
     const json_t *swapped = json_object_get(body, "swapped");
     const json_t *value = json_object_get(body, "value");
 
+    if (op == KV_OP_LOCK || op == KV_OP_LOCK_RELEASE) {
+        a->result.held = json_is_true(json_object_get(body, "acquired"));
+        return json_is_boolean(
+            json_object_get(body, op == KV_OP_LOCK ? "acquired" : "released"));
+    }
     if (!json_is_integer(json_object_get(body, "rev"))) {
         return false;
+    }
+    a->result.rev = (uint64_t)json_integer_value(json_object_get(body, "rev"));
+    a->result.at.group = (uint32_t)json_integer_value(
+        json_object_get(json_object_get(body, "at"), "group"));
+    if (op == KV_OP_DEL || op == KV_OP_TXN) {
+        return write_take(body, a);
     }
     if (op != KV_OP_GET) {
         a->result.swapped = json_is_true(swapped);
@@ -151,15 +266,67 @@ int http_call_read(const struct http_call *call, struct kv_bytes in,
     if (rc != HPE_PAUSED || llhttp_get_error_pos(&parser) != text + in.len) {
         return rc == HPE_OK ? KV_EAGAIN : KV_EPROTO;
     }
-    if (is_raw_get && parser.status_code == 200) {
+    if (call->watch == NULL && answer->received.len > sizeof answer->body) {
+        return KV_EPROTO;
+    }
+    if ((is_raw_get || call->watch != NULL) && parser.status_code == 200) {
         answer->result.found = true;
-        answer->result.value = kv_mem(answer->body, answer->body_len);
+        answer->result.value = kv_mem(answer->received.data, answer->received.len);
         return 0;
     }
-    body = json_loadb(answer->body, answer->body_len, JSON_REJECT_DUPLICATES, NULL);
+    body = json_loadb((const char *)answer->received.data, answer->received.len,
+                      JSON_REJECT_DUPLICATES, NULL);
     is_valid = parser.status_code == 200
                    ? result_take(call->request->op, body, answer)
                    : error_take(parser.status_code, is_raw_get, body, answer);
     json_decref(body);
     return is_valid ? 0 : KV_EPROTO;
+}
+
+static struct kv_view view_of(const json_t *object, const char *name)
+{
+    const json_t *text = json_object_get(object, name);
+
+    return json_is_string(text)
+               ? kv_mem(json_string_value(text), json_string_length(text))
+               : kv_nil();
+}
+
+bool http_poll_read(struct kv_view json,
+                    void (*on_batch)(const struct kv_watch_batch *batch, void *ctx),
+                    void *ctx)
+{
+    json_t *body = json_loadb(json.data, json.len, JSON_REJECT_DUPLICATES, NULL);
+    const json_t *list = json_object_get(body, "events");
+    struct kv_view hex = view_of(body, "pos");
+    struct kv_event *events =
+        kv_mem_zalloc((json_array_size(list) + 1) * sizeof *events);
+    uint8_t pos[HTTP_CALL_BYTES / 4];
+    struct kv_watch_batch batch = {.text = "",
+                                   .events = events,
+                                   .events_count = json_array_size(list),
+                                   .pos = kv_mem(pos, 0)};
+    bool is_valid =
+        events != NULL && json_is_array(list) && hex.len > 0 &&
+        OPENSSL_hexstr2buf_ex(pos, sizeof pos, &batch.pos.len, hex.data, '\0') == 1;
+
+    for (size_t i = 0; is_valid && i < batch.events_count; i++) {
+        const json_t *e = json_array_get(list, i);
+        const char *type = view_of(e, "type").data;
+
+        is_valid =
+            type != NULL && (strcmp(type, "put") == 0 || strcmp(type, "del") == 0);
+        events[i] = (struct kv_event){
+            .type = is_valid && type[0] == 'p' ? KV_EVENT_PUT : KV_EVENT_DEL,
+            .key = view_of(e, "key"),
+            .value = view_of(e, "value"),
+            .prev = view_of(e, "prev"),
+            .rev = (uint64_t)json_integer_value(json_object_get(e, "rev"))};
+    }
+    if (is_valid) {
+        on_batch(&batch, ctx);
+    }
+    kv_mem_free(events);
+    json_decref(body);
+    return is_valid;
 }

@@ -4,6 +4,9 @@
  *   put   POST /v1/kv.put, or PUT /v1/kv/KEY in the raw form
  *   cas   POST /v1/kv.cas
  *
+ * Deletes, transactions of puts and deletes, acquires and releases by owner use their JSON
+ * methods. Lock requests carry the wall clock as `attempt`. A watch is one long poll.
+ *
  * Outcomes follow docs/http.md. Status 200 is KV_DONE, and so is a raw get's 404 with
  * NOT_FOUND. Any other 4xx, 503 and 507 are KV_NOT_DONE; 500 is KV_UNKNOWN. A reply is
  * invalid if it has another status, or if its "outcome" contradicts its status.
@@ -20,12 +23,16 @@
 
 enum {
     HTTP_CALL_BYTES = 1024, /* The maximum size of a request or of a reply's body. */
+    HTTP_POLL_BYTES = 1024 * 1024, /* Of the reply to a poll. */
+    HTTP_TXN_OPS_MAX = 8,
 };
 
 /* One request. Its key and values are ASCII that needs no escaping in a URL. */
 struct http_call {
-    const struct kv_request *request; /* A get, put or cas. */
-    bool is_raw;                      /* Ignored for a cas. */
+    const struct kv_request *request;
+    /* Not NULL: polls for request->wait_ms instead, and the result's value is the JSON. */
+    const struct kv_watch_options *watch;
+    bool is_raw; /* For a get or put. */
     const char *host;
     const char *user, *secret; /* For Basic authentication, or NULL. */
 };
@@ -33,7 +40,8 @@ struct http_call {
 struct http_answer {
     struct kv_result result; /* Its value and text point into `body`. */
     bool is_last;            /* The server closes the connection after this reply. */
-    size_t body_len;
+    struct kv_txn_result results[HTTP_TXN_OPS_MAX];
+    struct kv_bytes received; /* The reply's body. */
     char body[HTTP_CALL_BYTES];
 };
 
@@ -45,5 +53,11 @@ void http_call_write(const struct http_call *call, struct buf *out);
  * incomplete, or KV_EPROTO if it is invalid or followed by more bytes. */
 KV_MUST_CHECK int http_call_read(const struct http_call *call, struct kv_bytes in,
                                  struct http_answer *answer);
+
+/* Calls `on_batch` with the JSON result of a poll as a batch. Returns false instead if
+ * the result is invalid or memory runs out. */
+bool http_poll_read(struct kv_view json,
+                    void (*on_batch)(const struct kv_watch_batch *batch, void *ctx),
+                    void *ctx);
 
 #endif

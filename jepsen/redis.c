@@ -48,7 +48,8 @@ struct redis_conn {
     uint8_t sealed[REDIS_BYTES];
     redisReader *reader;
     size_t in_len, in_fed; /* Bytes received, and bytes passed to `reader`. */
-    uint8_t in[REDIS_BYTES];
+    size_t in_cap;
+    uint8_t in[];
 };
 
 struct redis_client {
@@ -363,7 +364,7 @@ static void answer_read(struct redis_client *c)
         is_valid = redisReaderFeed(conn->reader, next, 1) == REDIS_OK &&
                    redisReaderGetReply(conn->reader, &reply) == REDIS_OK;
     }
-    if (is_valid && reply == NULL && all.len < sizeof conn->in) {
+    if (is_valid && reply == NULL && all.len < conn->in_cap) {
         return;
     }
     is_valid = reply != NULL && conn->in_fed == all.len;
@@ -382,7 +383,7 @@ static void http_answer_read(struct redis_client *c)
     struct http_answer answer;
     int rc = http_call_read(&c->http, all, &answer);
 
-    if (rc == KV_EAGAIN && all.len < sizeof c->conn->in) {
+    if (rc == KV_EAGAIN && all.len < c->conn->in_cap) {
         return;
     }
     c->conn->in_len = 0;
@@ -391,7 +392,7 @@ static void http_answer_read(struct redis_client *c)
         return;
     }
     if (answer.is_last) {
-        conn_drop(c);
+        conn_drop(c); /* Its input stays allocated until the next loop iteration. */
     }
     finish(c, answer.result);
 }
@@ -405,7 +406,7 @@ static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
     (void)wanted;
     *out = conn->tls != NULL ? uv_buf_init((char *)conn->sealed, sizeof conn->sealed)
                              : uv_buf_init((char *)conn->in + conn->in_len,
-                                           (unsigned)(sizeof conn->in - conn->in_len));
+                                           (unsigned)(conn->in_cap - conn->in_len));
 }
 
 /* Continues the TLS handshake, and sends AUTH or the HTTP request when it completes. */
@@ -436,11 +437,10 @@ static bool sealed_take(struct redis_client *c, struct kv_bytes in)
     char why[TLS_WHY_BYTES];
     size_t len = 1;
 
-    while (rc == 0 && !conn->is_handshaking && len > 0 &&
-           conn->in_len < sizeof conn->in) {
+    while (rc == 0 && !conn->is_handshaking && len > 0 && conn->in_len < conn->in_cap) {
         len = 0;
         rc = tls_open(conn->tls, &in, conn->in + conn->in_len,
-                      sizeof conn->in - conn->in_len, &len, &c->sealed);
+                      conn->in_cap - conn->in_len, &len, &c->sealed);
         conn->in_len += len;
     }
     if (rc != 0) {
@@ -521,7 +521,8 @@ static void on_connect(uv_connect_t *connect, int status)
 
 static void conn_open(struct redis_client *c)
 {
-    struct redis_conn *conn = kv_mem_zalloc(sizeof *conn);
+    size_t in_cap = c->o.is_http ? (size_t)HTTP_POLL_BYTES : (size_t)REDIS_BYTES;
+    struct redis_conn *conn = kv_mem_zalloc(sizeof *conn + in_cap);
     uint64_t ms = 0;
 
     if (conn != NULL && (conn->reader = redisReaderCreate()) == NULL) {
@@ -533,6 +534,7 @@ static void conn_open(struct redis_client *c)
         uv_tcp_nodelay(&conn->tcp, 1);
         conn->tcp.data = conn;
         conn->client = c;
+        conn->in_cap = in_cap;
         c->conn = conn;
         if (uv_tcp_connect(&conn->connect, &conn->tcp,
                            (const struct sockaddr *)&c->address, on_connect) == 0) {
@@ -572,7 +574,7 @@ int redis_client_new(const struct redis_client_options *o, struct redis_client *
     return 0;
 }
 
-void redis_client_start(struct redis_client *c, struct kv_request request)
+static void request_start(struct redis_client *c, struct kv_request request)
 {
     static const enum redis_step cas_ways[] = {STEP_IFEQ, STEP_EVAL, STEP_WATCH};
 
@@ -585,7 +587,7 @@ void redis_client_start(struct redis_client *c, struct kv_request request)
         KV_ASSERT(!c->o.is_http);
         c->step = STEP_INCR;
     } else {
-        KV_ASSERT(request.op == KV_OP_GET || request.op == KV_OP_PUT);
+        KV_ASSERT(c->o.is_http || request.op == KV_OP_GET || request.op == KV_OP_PUT);
         c->step = request.op == KV_OP_GET ? STEP_GET : STEP_SET;
     }
     c->request = request;
@@ -598,6 +600,22 @@ void redis_client_start(struct redis_client *c, struct kv_request request)
     }
     uv_timer_start(&c->timer, on_timeout, request.deadline_ms, 0);
     command_send(c, c->step);
+}
+
+void redis_client_start(struct redis_client *c, struct kv_request request)
+{
+    c->http.watch = NULL;
+    request_start(c, request);
+}
+
+void redis_client_poll(struct redis_client *c, const struct kv_watch_options *watch,
+                       uint32_t wait_ms, uint32_t deadline_ms)
+{
+    KV_ASSERT(c->o.is_http);
+    c->http.watch = watch;
+    request_start(c, (struct kv_request){.op = KV_OP_GET,
+                                         .wait_ms = wait_ms,
+                                         .deadline_ms = deadline_ms});
 }
 
 void redis_client_free(struct redis_client *c)

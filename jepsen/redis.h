@@ -51,6 +51,10 @@ KV_MUST_CHECK int redis_client_new(const struct redis_client_options *o,
  * called before this function returns. */
 void redis_client_start(struct redis_client *c, struct kv_request request);
 
+/* Starts one long poll over HTTP. The options must stay valid until on_result. */
+void redis_client_poll(struct redis_client *c, const struct kv_watch_options *watch,
+                       uint32_t wait_ms, uint32_t deadline_ms);
+
 /* Fails any request in flight and closes the client. The next loop iteration frees the
  * memory. Accepts NULL. */
 void redis_client_free(struct redis_client *c);

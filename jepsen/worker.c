@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "jepsen/http.h"
 #include "jepsen/redis.h"
 #include "common/base/arena.h"
 #include "common/base/check.h"
@@ -28,16 +29,19 @@ struct worker {
     struct kv_client *client;
     struct redis_client *redis; /* In its place, for Redis and HTTP. */
     struct work work;
-    struct kv_watch *watch; /* Open, of an operation HISTORY_WATCH. */
-    uint32_t number;        /* 0..workers-1 */
-    uint32_t node;          /* 1..nodes */
-    int32_t process;        /* Grows by the number of workers after each info. */
-    int32_t former;         /* The one before, until a read has taken it over; -1. */
-    uint64_t end_ns;        /* Deadline of the operation under way. */
-    uint64_t paused_ns;     /* Begins nothing before. */
-    uint64_t wake_ns;       /* Sleeps until then, between two requests; 0: does not. */
-    uint32_t final_at;      /* Final read in hand. */
-    bool final_has;         /* There is one in hand. */
+    struct kv_watch *watch;       /* Open, of an operation HISTORY_WATCH. */
+    struct kv_watch_options poll; /* The same over HTTP; its position is in `pos`. */
+    uint8_t pos[WORKLOAD_POS_BYTES];
+    enum work_step poll_step;
+    uint32_t number;    /* 0..workers-1 */
+    uint32_t node;      /* 1..nodes */
+    int32_t process;    /* Grows by the number of workers after each info. */
+    int32_t former;     /* The one before, until a read has taken it over; -1. */
+    uint64_t end_ns;    /* Deadline of the operation under way. */
+    uint64_t paused_ns; /* Begins nothing before. */
+    uint64_t wake_ns;   /* Sleeps until then, between two requests; 0: does not. */
+    uint32_t final_at;  /* Final read in hand. */
+    bool final_has;     /* There is one in hand. */
     bool busy;
 };
 
@@ -178,7 +182,7 @@ static void watch_over(struct worker *w, enum work_step step)
 
     kv_watch_stop(w->watch);
     w->watch = NULL;
-    w->all->sleeping--;
+    w->all->sleeping -= w->wake_ns != 0;
     w->wake_ns = 0;
     if (step == WORK_OK) {
         worker_end(w, HISTORY_OK, NULL, NULL);
@@ -209,12 +213,68 @@ static void worker_on_watch(struct kv_client *client, struct kv_watch *watch,
     }
 }
 
+/* A poll without a position returns at once, with the position at which it began. */
+static void poll_send(struct worker *w, uint64_t now)
+{
+    uint32_t wait_ms =
+        w->poll.pos.len == 0 ? 0 : (uint32_t)((w->end_ns - now) / NS_PER_MS);
+
+    redis_client_poll(w->redis, &w->poll, wait_ms, wait_ms + w->all->o.deadline_ms);
+}
+
+static void poll_on_batch(const struct kv_watch_batch *batch, void *ctx)
+{
+    struct worker *w = ctx;
+    struct workers *all = w->all;
+
+    if (w->work.stage++ == 0 && w->poll.pos.len > 0) { /* As libkv does on resuming. */
+        w->poll_step = all->o.workload->heard(
+            &all->state, &w->work,
+            &(struct kv_watch_batch){.text = "", .pos = w->poll.pos});
+    }
+    if (w->poll_step == WORK_MORE) {
+        w->poll_step = all->o.workload->heard(&all->state, &w->work, batch);
+    }
+    memcpy(w->pos, batch->pos.data, batch->pos.len);
+    w->poll.pos = kv_mem(w->pos, batch->pos.len);
+}
+
+static void poll_on_result(struct worker *w, const struct kv_result *r)
+{
+    struct workers *all = w->all;
+    uint64_t now = uv_hrtime();
+
+    w->poll_step = WORK_MORE;
+    if (r->error == 0 && !http_poll_read(r->value, poll_on_batch, w)) {
+        w->poll_step = WORK_BAD;
+    }
+    if (w->poll_step != WORK_MORE) {
+        watch_over(w, w->poll_step);
+    } else if (r->error != 0 || now >= w->end_ns) {
+        watch_over(w, all->o.workload->heard(
+                          &all->state, &w->work,
+                          r->error != 0 ? &(struct kv_watch_batch){.error = r->error,
+                                                                   .text = r->text}
+                                        : NULL));
+    } else {
+        poll_send(w, now);
+    }
+}
+
 static void watch_begin(struct worker *w)
 {
     struct workers *all = w->all;
     struct kv_watch_options options = all->o.workload->watch(&all->state, &w->work);
     int error;
 
+    if (w->redis != NULL) {
+        uint64_t now = uv_hrtime();
+
+        w->poll = options;
+        w->end_ns = now + w->work.watch_ms * NS_PER_MS;
+        poll_send(w, now);
+        return;
+    }
     options.callback = worker_on_watch;
     options.ctx = w;
     w->wake_ns = uv_hrtime() + w->work.watch_ms * NS_PER_MS;
@@ -267,6 +327,10 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
     if ((w->redis != NULL && r->error == KV_ERR_PROTOCOL) ||
         r->error == KV_ERR_DENIED) {
         worker_end_bad(w, r);
+        return;
+    }
+    if (w->work.f == HISTORY_WATCH) {
+        poll_on_result(w, r);
         return;
     }
     if (r->error != 0 || r->outcome != KV_DONE) {

@@ -52,6 +52,11 @@ watch watch partition 5
 redis-register redis-register partition,pause 3 --kvd-args --redis-deadline-ms=300
 redis-counter redis-counter kill:leaders 3
 http-register http-register partition:leaders,kill:leaders 3 --time 7 --clean 1 --quiet 1
+lock-pause lock pause:one 3 --deadline 200
+http-lock-pause http-lock pause:one 3 --deadline 200
+http-lock-six http-lock pause:one 6 --replicas 3 --deadline 200
+http-watch-pause http-watch pause:one 3
+http-watch-six http-watch pause:one 6 --replicas 3
 groups-partition txn-groups partition 5
 groups-swarm txn-groups swarm 3
 groups-kill bank-groups kill:leaders 3

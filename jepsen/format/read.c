@@ -217,6 +217,7 @@ static int value_read(struct reading *r, const struct history_op *op,
     }
     if (n->kind == EDN_INT &&
         (op->f == HISTORY_WRITE || op->f == HISTORY_ADD || op->f == HISTORY_GENERATE ||
+         r->workload == HISTORY_LOCKS ||
          (op->f == HISTORY_READ && r->workload != HISTORY_SET &&
           r->workload != HISTORY_BANK))) {
         *out_kind = HISTORY_INT;
@@ -292,6 +293,7 @@ static int f_read(struct reading *r, const struct edn_node *n, enum history_f *o
         [HISTORY_UNIQUE] = 1u << HISTORY_GENERATE,
         [HISTORY_BANK] = 1u << HISTORY_READ | 1u << HISTORY_TRANSFER,
         [HISTORY_WATCHES] = 1u << HISTORY_WRITE | 1u << HISTORY_WATCH,
+        [HISTORY_LOCKS] = 1u << HISTORY_ACQUIRE | 1u << HISTORY_RELEASE,
     };
 
     for (enum history_f f = HISTORY_READ; f < HISTORY_FAULT; f++) {

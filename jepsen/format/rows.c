@@ -30,7 +30,8 @@ struct writer {
 
 bool rows_are_keyed(const struct history *h, enum history_workload workload)
 {
-    if (workload == HISTORY_REGISTER || workload == HISTORY_WATCHES) {
+    if (workload == HISTORY_REGISTER || workload == HISTORY_WATCHES ||
+        workload == HISTORY_LOCKS) {
         return true;
     }
     if (workload != HISTORY_SET && workload != HISTORY_COUNTER) {

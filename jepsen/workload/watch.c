@@ -403,33 +403,28 @@ static bool watch_last(struct workload_state *s, uint32_t at, struct work *w)
     return true;
 }
 
+#define WATCH_WORKLOAD                                                            \
+    .history = HISTORY_WATCHES, .checks = {WORKLOAD_CHECK_WATCH},                 \
+    .fs = {HISTORY_WRITE, HISTORY_WATCH}, .fs_count = 2, .next = watch_work_next, \
+    .request = watch_request, .watch = watch_options, .heard = watch_heard,       \
+    .result = watch_result, .last = watch_last
+
 const struct workload workload_watch = {
     .name = "watch",
     .what = "writers, and watchers that disconnect and resume on other nodes",
-    .history = HISTORY_WATCHES,
-    .checks = {WORKLOAD_CHECK_WATCH},
-    .fs = {HISTORY_WRITE, HISTORY_WATCH},
-    .fs_count = 2,
-    .next = watch_work_next,
-    .request = watch_request,
-    .watch = watch_options,
-    .heard = watch_heard,
-    .result = watch_result,
-    .last = watch_last,
+    WATCH_WORKLOAD,
 };
 
 const struct workload workload_watch_ring = {
     .name = "watch-ring",
     .what = "watch with clients that know all nodes, for clusters with --replicas 3",
-    .history = HISTORY_WATCHES,
-    .checks = {WORKLOAD_CHECK_WATCH},
-    .fs = {HISTORY_WRITE, HISTORY_WATCH},
-    .fs_count = 2,
     .knows_all = true,
-    .next = watch_work_next,
-    .request = watch_request,
-    .watch = watch_options,
-    .heard = watch_heard,
-    .result = watch_result,
-    .last = watch_last,
+    WATCH_WORKLOAD,
+};
+
+const struct workload workload_http_watch = {
+    .name = "http-watch",
+    .what = "watch with long polls over HTTP, on clusters of any size",
+    .speaks_http = true,
+    WATCH_WORKLOAD,
 };

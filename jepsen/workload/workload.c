@@ -31,6 +31,9 @@ static const struct workload *const workloads[] = {
     &workload_bank_groups,
     &workload_scan,
     &workload_large,
+    &workload_lock,
+    &workload_http_lock,
+    &workload_http_watch,
 };
 
 const struct workload *workload_at(uint32_t at)

@@ -39,7 +39,8 @@ enum {
     WORKLOAD_BANK_TOTAL = 50,          /* In all accounts of a bank, always. */
     WORKLOAD_LARGE_BYTES = 256 * 1024, /* Of a value of the workload `large`. */
     WORKLOAD_WATCHERS = 15,
-    WORKLOAD_POS_BYTES = 2048, /* Of a position; more groups than a run has. */
+    WORKLOAD_OWNERS_MAX = 1024, /* One per worker. */
+    WORKLOAD_POS_BYTES = 2048,  /* Of a position; more groups than a run has. */
 };
 
 /* What checkers a workload wants; judge.c knows how to call them. */
@@ -58,6 +59,7 @@ enum workload_check {
     WORKLOAD_CHECK_VERSIONS, /* Cycles among revisions read and written. */
     WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
     WORKLOAD_CHECK_SCAN,     /* Each scan finds every key once. */
+    WORKLOAD_CHECK_LEASES,   /* No two owners hold a lock within their leases. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -197,6 +199,12 @@ struct workload_watcher {
     struct workload_place now; /* Of the one under way. */
 };
 
+struct workload_owner {
+    bool is_busy;   /* With an operation of `worker`. */
+    bool has_asked; /* Its last operation was an acquire. */
+    uint32_t worker;
+};
+
 struct workload_state {
     struct workload_setup setup;
     struct workload_lane lanes[WORKLOAD_LANES_MAX];
@@ -206,6 +214,7 @@ struct workload_state {
     uint32_t
         groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
+    struct workload_owner owners[WORKLOAD_OWNERS_MAX];
     uint64_t acked[KV_GROUPS_MAX]; /* watch: the last revision of a group that a writer
                                     * knows of. */
 };
@@ -279,8 +288,11 @@ extern const struct workload workload_txn_groups;
 extern const struct workload workload_bank; /* Both in bank.c. */
 extern const struct workload workload_bank_groups;
 extern const struct workload workload_session;
-extern const struct workload workload_watch; /* Both in watch.c. */
+extern const struct workload workload_watch; /* All three in watch.c. */
+extern const struct workload workload_http_watch;
 extern const struct workload workload_watch_ring;
+extern const struct workload workload_lock; /* Both in lock.c. */
+extern const struct workload workload_http_lock;
 extern const struct workload workload_lockset; /* Both in lockset.c. */
 extern const struct workload workload_lockset_unfenced;
 

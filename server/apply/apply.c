@@ -370,6 +370,7 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return apply_delrange(a, c, keep, out);
     case COMMAND_LOCK_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
+    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
     case COMMAND_ATTEMPT_ACQUIRE:

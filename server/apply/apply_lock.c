@@ -52,6 +52,7 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
         lock_acquire(l, &ask, rev, out);
         return;
     case COMMAND_LOCK_RELEASE:
+    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
         lock_release(l, c->token, rev, out);
         return;
@@ -62,11 +63,33 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
     }
 }
 
+/* Makes a release by token an attempt of the token's owner, whose name it copies to
+ * `room`. It is no attempt if the token has ended. */
+static struct command owner_add(const struct lock *l, struct command c,
+                                uint8_t room[KV_LOCK_OWNER_BYTES_MAX])
+{
+    for (uint32_t i = 0; i < l->holders_count; i++) {
+        if (l->claims[i].id == c.token) {
+            memcpy(room, l->claims[i].owner.data, l->claims[i].owner.len);
+            c.owner = kv_bytes(room, l->claims[i].owner.len);
+            return c;
+        }
+    }
+    c.attempt = 0;
+    return c;
+}
+
 int apply_lock(struct apply *a, const struct command *c, struct apply_result *out)
 {
+    uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
+    struct command owned;
     struct lock l;
     int rc = apply_lock_read(a->st, c->key, &a->scratch, &l);
 
+    if (rc == 0 && c->kind == COMMAND_ATTEMPT_RELEASE) {
+        owned = owner_add(&l, *c, owner);
+        c = &owned;
+    }
     if (rc == 0 && c->attempt != 0) {
         rc = apply_attempt_judge(a, c, &out->attempt);
     }

@@ -1,6 +1,6 @@
 /* server/apply/attempt_rule.h - which attempts to acquire or release a lock take effect.
  *
- * An owner stamps each acquire, and each release by owner, with a number that is higher
+ * An owner stamps each acquire and each release with a number that is higher
  * than all its earlier ones. A group records the highest stamp of each lock and owner. A
  * request that its client has abandoned is therefore recognized, however late it comes.
  *

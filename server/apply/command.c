@@ -125,6 +125,7 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_ATTEMPT_ACQUIRE:
         return 1 + 2 + 4 + 2 + 1 + 2 + c->key.len + c->owner.len + c->value.len;
     case COMMAND_LOCK_RELEASE:
+    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         return 8 + 2 + c->key.len;
@@ -173,7 +174,8 @@ static bool has_ttl_flag(enum command_kind kind)
 
 static bool has_attempt(enum command_kind kind)
 {
-    return kind == COMMAND_ATTEMPT_ACQUIRE || kind == COMMAND_ATTEMPT_CANCEL;
+    return kind == COMMAND_ATTEMPT_ACQUIRE || kind == COMMAND_ATTEMPT_CANCEL ||
+           kind == COMMAND_ATTEMPT_RELEASE;
 }
 
 size_t command_bytes(const struct command *c)
@@ -283,6 +285,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_LOCK_ACQUIRE:
     case COMMAND_ATTEMPT_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
+    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
     case COMMAND_ATTEMPT_CANCEL:
@@ -613,6 +616,7 @@ static int read_body(struct fields *r, struct command *c)
         read_acquire(r, c);
         return 0;
     case COMMAND_LOCK_RELEASE:
+    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         read_token(r, c);

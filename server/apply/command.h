@@ -42,9 +42,9 @@
  *                 u64 token, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
- *   ATTEMPT_ACQUIRE, ATTEMPT_CANCEL
+ *   ATTEMPT_ACQUIRE, ATTEMPT_CANCEL, ATTEMPT_RELEASE
  *                 u64 attempt, u8 flags (1: a repeated attempt acts again), then as
- *                 LOCK_ACQUIRE or LOCK_CANCEL
+ *                 LOCK_ACQUIRE, LOCK_CANCEL or LOCK_RELEASE
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
  *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
@@ -173,6 +173,8 @@ enum {
     /* As LOCK_ACQUIRE and LOCK_CANCEL, but by the rules of attempt_rule.h. */         \
     X(COMMAND_ATTEMPT_ACQUIRE, 54, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE, COMMAND_SLOT)    \
     X(COMMAND_ATTEMPT_CANCEL, 55, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE,                   \
+      COMMAND_SLOT | COMMAND_URGENT)                                                   \
+    X(COMMAND_ATTEMPT_RELEASE, 56, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE,                  \
       COMMAND_SLOT | COMMAND_URGENT)
 
 enum command_kind {

@@ -213,16 +213,27 @@ static bool number_parse(struct kv_bytes text, int64_t min, int64_t max, int64_t
     return resp_parse_int(text, out) && *out >= min && *out <= max;
 }
 
+/* Removes a final ATTEMPT that follows at least `least` arguments. Returns its number, or
+ * 0. */
+static uint64_t attempt_take(struct resp_args *io, uint32_t least)
+{
+    int64_t attempt;
+
+    if (io->count < least + 2 || !resp_is(io->v[io->count - 2], "attempt") ||
+        !number_parse(io->v[io->count - 1], 1, INT64_MAX, &attempt)) {
+        return 0;
+    }
+    io->count -= 2;
+    return (uint64_t)attempt;
+}
+
 static void acquire_begin(struct redis_call *c)
 {
     struct resp_args a = c->a;
     struct redis_lock_call *call;
-    int64_t ttl_ms = 0, wait_ms = 0, attempt = 0;
+    int64_t ttl_ms = 0, wait_ms = 0;
+    uint64_t attempt = attempt_take(&a, 5);
 
-    if (a.count >= 7 && resp_is(a.v[a.count - 2], "attempt") &&
-        number_parse(a.v[a.count - 1], 1, INT64_MAX, &attempt)) {
-        a.count -= 2;
-    }
     if (a.count != 5 && (a.count != 7 || !resp_is(a.v[5], "wait"))) {
         resp_error(
             c->out,
@@ -245,7 +256,7 @@ static void acquire_begin(struct redis_call *c)
         o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
         call->wait_end_ms =
             wait_ms == 0 || c->s->is_closing ? 0 : c->n->now_ms + (uint64_t)wait_ms;
-        o->attempt = (uint64_t)attempt;
+        o->attempt = attempt;
         o->waiter = call->wait_end_ms != 0 ? waiting_waiter_new(c->n) : 0;
         o->has |= (o->attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0) |
                   (o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0);
@@ -255,6 +266,9 @@ static void acquire_begin(struct redis_call *c)
 
 static void command_begin(struct redis_call *c, enum rpc_method method)
 {
+    struct resp_args a = c->a;
+    uint64_t attempt = method == RPC_LOCK_RELEASE ? attempt_take(&a, 4) : 0;
+    struct redis_lock_call *call;
     int64_t token;
 
     if (c->a.v[2].len == 0 || c->a.v[2].len > KV_LOCK_NAME_BYTES_MAX) {
@@ -262,12 +276,14 @@ static void command_begin(struct redis_call *c, enum rpc_method method)
                    KV_LOCK_NAME_BYTES_MAX);
     } else if (method == RPC_LOCK_ACQUIRE) {
         acquire_begin(c);
-    } else if (c->a.count != 4 || !number_parse(c->a.v[3], 1, INT64_MAX, &token)) {
+    } else if (a.count != 4 || !number_parse(a.v[3], 1, INT64_MAX, &token)) {
         resp_error(c->out,
                    "ERR syntax error; use KVD %s name token, with the token "
                    "that KVD LOCK returned",
                    method == RPC_LOCK_KEEPALIVE ? "RENEW" : "UNLOCK");
-    } else if (call_begin(c, method, c->a.v[2], (uint64_t)token) != NULL) {
+    } else if ((call = call_begin(c, method, a.v[2], (uint64_t)token)) != NULL) {
+        call->request.options.attempt = attempt;
+        call->request.options.has |= attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0;
         request_send(c);
     }
 }

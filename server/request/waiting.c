@@ -146,12 +146,16 @@ static bool attempt_admit(struct node *n, struct request *req)
     return true;
 }
 
-/* True for an acquire, or a release by owner, that has waited in the socket of a paused
- * node until its client gave up. Without the option attempt, nothing else shows that the
- * client may have sent later requests through another node. */
+/* True for an acquire or release that has waited in the socket of a paused node until its
+ * client gave up. The client may have sent later requests through another node. A release
+ * with the option attempt is safe to execute. */
 static bool is_abandoned(struct node *n, const struct request *req)
 {
-    return req->origin == REQ_FROM_CONN && req->is_write && req->rpc.token == 0 &&
+    bool is_acquire = rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE;
+
+    return req->origin == REQ_FROM_CONN && req->is_write &&
+           req->rpc.method != RPC_LOCK_REVOKE &&
+           (is_acquire || req->rpc.options.attempt == 0) &&
            n->env->ops->conn_abandoned_ms != NULL &&
            n->env->ops->conn_abandoned_ms(n->env, req->conn) >= ABANDONED_MS;
 }

@@ -96,6 +96,25 @@ static void a_copy_reports_the_grant_and_never_takes_another(void **state)
     assert_int_equal(info_of(net).holders.count, 0);
 }
 
+static void a_late_release_by_token_does_not_end_the_renewed_grant(void **state)
+{
+    struct net *net = *state;
+    uint64_t t = wall_of(net) * 1000;
+    struct rpc_request release = request_of(RPC_LOCK_RELEASE, "", t + 1);
+
+    release.options.has = BIT(attempt);
+    release.token = deliver(net, request_of(RPC_LOCK_ACQUIRE, "o", t)).reply.lock_token;
+    assert_int_equal(
+        deliver(net, request_of(RPC_LOCK_ACQUIRE, "o", t + 2)).reply.lock_token,
+        release.token);
+    assert_refused(deliver(net, release), RPC_CAUSE_ATTEMPT_SUPERSEDED, t + 2);
+    release.options.attempt = t + 4;
+    assert_true(deliver(net, release).reply.released);
+    assert_refused(deliver(net, request_of(RPC_LOCK_ACQUIRE, "o", t + 3)),
+                   RPC_CAUSE_ATTEMPT_SUPERSEDED, t + 4);
+    assert_int_equal(deliver(net, release).error, 0);
+}
+
 static void an_attempt_older_than_a_forgotten_one_is_refused(void **state)
 {
     struct net *net = *state;
@@ -178,7 +197,7 @@ static void a_late_disconnect_does_not_cancel_the_wait_of_a_retry(void **state)
     assert_int_equal(info_of(net).waiting, 0);
 }
 
-static void redis_orders_acquires_by_their_attempts(void **state)
+static void redis_orders_commands_by_their_attempts(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -188,15 +207,18 @@ static void redis_orders_acquires_by_their_attempts(void **state)
     say(net, c, "KVD LOCK a o 60000 ATTEMPT %llu\n", (unsigned long long)t);
     assert_has(hear(net, c, 1), "is a later attempt");
     say(net, c, "KVD LOCK a o 60000 WAIT 5 ATTEMPT %llu\n", (unsigned long long)t + 2);
-    assert_no_errors(net, c, 1);
+    say(net, c, "KVD UNLOCK a %s ATTEMPT %llu\n", hear(net, c, 1) + 1,
+        (unsigned long long)t + 1);
+    assert_has(hear(net, c, 1), "is a later attempt");
     assert_int_equal(info_of(net).holders.count, 1);
 }
 
 REDIS_TESTS_MAIN(REDIS_TEST(a_superseded_attempt_changes_nothing),
                  REDIS_TEST(a_copy_reports_the_grant_and_never_takes_another),
+                 REDIS_TEST(a_late_release_by_token_does_not_end_the_renewed_grant),
                  REDIS_TEST(an_attempt_older_than_a_forgotten_one_is_refused),
                  REDIS_TEST(an_attempt_from_the_future_or_below_the_level_is_refused),
                  REDIS_TEST(a_campaign_with_another_value_is_refused),
                  REDIS_TEST(a_request_whose_client_has_given_up_is_not_executed),
                  REDIS_TEST(a_late_disconnect_does_not_cancel_the_wait_of_a_retry),
-                 REDIS_TEST(redis_orders_acquires_by_their_attempts))
+                 REDIS_TEST(redis_orders_commands_by_their_attempts))

@@ -200,6 +200,30 @@ static void client_send(struct sim *s, struct sim_client *c, uint64_t at,
                                     .arg = CLIENT_DEADLINE});
 }
 
+void client_send_late(struct sim *s, struct sim_client *c, const struct buf *b)
+{
+    struct sim_event ev = {.at_us = s->now_us + prng_between(&c->prng, 1, 2000000),
+                           .kind = EV_CONN_OPEN,
+                           .node = c->node,
+                           .life = s->nodes[c->node].life,
+                           .id = ++s->next_id,
+                           .data = client_from(s, c)};
+
+    heap_push(s, ev);
+    ev.at_us++;
+    ev.kind = EV_CONN_DATA;
+    ev.len = (uint32_t)b->len;
+    ev.data = kv_mem_zalloc(b->len);
+    KV_ASSERT(ev.data != NULL);
+    memcpy(ev.data, b->data, b->len);
+    heap_push(s, ev);
+    ev.at_us += prng_between(&c->prng, 1, 200000);
+    ev.kind = EV_CONN_CLOSED;
+    ev.len = 0;
+    ev.data = NULL;
+    heap_push(s, ev);
+}
+
 /* Sends a client that reads or watches to a node that has missed a handoff, if any. */
 static uint32_t node_choose(struct sim *s, struct sim_client *c)
 {

@@ -169,6 +169,14 @@ void holders_given_up(struct sim *s, uint32_t lock, uint64_t token)
     find_or_add(&s->holders->locks[lock], token)->given_up = true;
 }
 
+void holders_regained(struct sim *s, uint32_t lock, uint64_t token)
+{
+    struct holder *h = find_or_add(&s->holders->locks[lock], token);
+
+    h->until_us = h->given_up ? 0 : h->until_us;
+    h->given_up = false;
+}
+
 bool holders_is_promised(const struct sim *s, uint32_t lock, uint64_t token)
 {
     const struct holder *h = find(&s->holders->locks[lock], token);

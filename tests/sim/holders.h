@@ -41,6 +41,8 @@ uint64_t holders_until_us(uint64_t sent_us, uint64_t ttl_ms);
 void holders_told(struct sim *s, uint32_t lock, uint64_t token, uint64_t until_us);
 /* The client wants it no more: nothing is promised from here on. */
 void holders_given_up(struct sim *s, uint32_t lock, uint64_t token);
+/* The client has been granted a token that it had given up, by a later attempt. */
+void holders_regained(struct sim *s, uint32_t lock, uint64_t token);
 /* May its client still count on it? */
 bool holders_is_promised(const struct sim *s, uint32_t lock, uint64_t token);
 /* Was it seen, at this time or before, that the token had ended? */

@@ -6,6 +6,8 @@
  * unknown outcome the client does nothing more with that token: the write may come
  * later. Each round is another owner. Ended tokens are shown again on purpose, and
  * so are made-up ones: none of them may get a holder refused (fenced()).
+ * In half of the rounds the requests carry the option attempt. Some of these are
+ * abandoned and arrive late, while the client goes on as the same owner.
  * In one seed of four all of them take pairs of locks instead (pairs.c).
  */
 #include <inttypes.h>
@@ -55,6 +57,8 @@ struct locker {
     bool is_typo;    /* A holder reads with a token a little above its own. */
     uint32_t lock, ttl_ms, wait_ms, rounds, owners;
     char owner[ASK_NAME_BYTES];
+    bool has_attempts;
+    char left[ASK_NAME_BYTES]; /* The last owner whose final attempt was a release. */
     uint64_t token;
     uint64_t sent_us;    /* The request under way. */
     uint64_t renewed_us; /* What the lease counts from. */
@@ -105,6 +109,7 @@ static void round_begin(struct sim *s, struct sim_client *c, struct locker *l)
                                        dice < 5 ? 500 : LOCKER_TTL_MS_MAX);
     l->wait_ms = dice % 2 == 0 ? 0 : (uint32_t)prng_between(&c->prng, 1, 3000);
     l->rounds = 0;
+    l->has_attempts = ask_chance(c, 2);
     /* A token should stay in use until its key has moved. */
     l->keeps_old = s->shards != NULL && l->old_token != 0 && !ask_chance(c, 4);
     l->asleep_until_us = 0;
@@ -189,6 +194,13 @@ static enum rpc_method method_of(uint32_t lock, enum locker_wish wish)
     return methods[lock < HOLDERS_SEM ? 0 : lock - HOLDERS_SEM + 1][wish];
 }
 
+static bool is_attempt(const struct locker *l)
+{
+    return l->has_attempts && !l->is_old &&
+           (l->wish == LOCKER_ACQUIRE || l->wish == LOCKER_CANCEL ||
+            l->wish == LOCKER_RELEASE);
+}
+
 static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
                      struct buf *b)
 {
@@ -212,6 +224,10 @@ static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
         q.options.ttl_ms = l->ttl_ms;
         q.options.wait_ms = l->wait_ms;
         q.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms);
+    }
+    if (is_attempt(l)) {
+        q.options.attempt = s->now_us;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
     }
     if (l->wish == LOCKER_RELEASE) {
         holders_given_up(s, lock, q.token); /* It does not count on it any more. */
@@ -328,6 +344,15 @@ static bool locker_choose(struct sim *s, struct sim_client *c, struct buf *b)
     } else {
         ask_lock(s, c, l, b);
     }
+    if (is_attempt(l) && !s->healed && ask_chance(c, 4)) {
+        client_send_late(s, c, b);
+        ask_finish(s, c, LINEAR_UNKNOWN, 0);
+        if (l->wish != LOCKER_ACQUIRE) {
+            l->stage = LOCKER_ASKS;
+            l->token = 0;
+        }
+        return false;
+    }
     return true;
 }
 
@@ -346,6 +371,9 @@ static void acquired(struct sim *s, struct locker *l, const struct rpc_reply *r)
         l->token = r->lock_token;
         l->ttl_ms = KV_MIN((uint32_t)r->ttl_ms, (uint32_t)LOCKER_TTL_MS_MAX);
         l->renewed_us = l->sent_us;
+        if (l->has_attempts) {
+            holders_regained(s, l->lock, l->token);
+        }
         holders_told(s, l->lock, l->token, holders_until_us(l->sent_us, r->ttl_ms));
         return;
     }
@@ -444,6 +472,10 @@ static void info_answered(struct sim *s, struct locker *l, const struct rpc_repl
         struct rpc_lock_holder h;
 
         rpc_reply_holder_get(r, i, &h);
+        if (kv_bytes_equal(h.owner, kv_bytes_str(l->left))) {
+            judge_fail(&s->judge, JUDGE_LOCK, "lock %u: %s holds it after its release",
+                       l->lock, l->left);
+        }
         if (holders_had_ended(s, l->lock, h.token, l->sent_us)) {
             judge_fail(&s->judge, JUDGE_LOCK,
                        "lock %u: token %" PRIu64 " is shown, it has ended", l->lock,
@@ -472,6 +504,9 @@ static void success(struct sim *s, struct locker *l, const struct rpc_reply *r)
     case LOCKER_RELEASE:
     case LOCKER_CANCEL:
         s->counts.locks_released += r->released;
+        if (is_attempt(l) && l->wish == LOCKER_CANCEL) {
+            memcpy(l->left, l->owner, sizeof l->left);
+        }
         if (!l->is_old) {
             forget(l);
         }

@@ -583,6 +583,8 @@ void client_node_down(struct sim *s, uint32_t node);
 bool client_all_idle(const struct sim *s);
 /* It has no request under way: its connection ends, the next one goes elsewhere. */
 void client_hang_up(struct sim *s, struct sim_client *c);
+/* Delivers a request up to two seconds late, on a connection that nobody reads. */
+void client_send_late(struct sim *s, struct sim_client *c, const struct buf *b);
 /* An idle client writes to this group, through a node of the core. */
 void client_probe(struct sim *s, struct peace *p, uint32_t group);
 void client_free_all(struct sim *s);
