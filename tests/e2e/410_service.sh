@@ -13,7 +13,7 @@ is_gone() { fits 1 '*' ctl get "$1"; }
 has_changed() { [ "$(rev_of "$1")" -gt "$2" ]; } # A missing key has revision 0.
 touched() { [ "$(ctl get -o json "$1" | jq .ttl_ms)" -gt "$2" ]; }
 
-plan 35
+plan 36
 ok "three nodes start" up 3
 kvctl=(kvctl --endpoints "$(endpoints)")
 
@@ -52,6 +52,16 @@ touch "$work/well"
 ok "and comes back" within 20 heard '[10.0.0.7:80 10.0.0.8:80]'
 { kill -9 $second && wait $second; } 2> /dev/null
 ok "a killed instance expires after its TTL" within 20 heard '[10.0.0.7:80]'
+
+# As `pkill -9 -f 'kvctl.*election'`, but only among the processes of this command.
+# shellcheck disable=SC2016
+"${kvctl[@]}" election e a -- sh -c 'sleep 600 & echo $! > "$0"; wait' "$work/server" &
+leader=$!
+must within 20 test -s "$work/server"
+# shellcheck disable=SC2046
+{ kill -9 $(pgrep -P $leader -f 'kvctl.*election') $leader && wait $leader; } 2> /dev/null
+server_is_gone() { ! kill -0 "$(cat "$work/server")" 2> /dev/null; }
+ok "a kvctl that is killed by its command line stops what its command has started" within 20 server_is_gone
 
 before=$(lists)
 rev=$(rev_of '{svc/web}/10.0.0.7:80')
