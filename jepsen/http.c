@@ -3,8 +3,8 @@
 
 #include <jansson.h>
 #include <llhttp.h>
-#include <openssl/crypto.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <uv.h>
 
@@ -292,6 +292,21 @@ static struct kv_view view_of(const json_t *object, const char *name)
                : kv_nil();
 }
 
+static bool hex_decode(struct kv_view hex, uint8_t *out, size_t capacity)
+{
+    const char *text = hex.data;
+
+    if (hex.len == 0 || hex.len % 2 != 0 || hex.len / 2 > capacity ||
+        strspn(text, "0123456789abcdef") != hex.len) {
+        return false;
+    }
+    for (size_t i = 0; i < hex.len / 2; i++) {
+        out[i] =
+            (uint8_t)strtoul((char[]){text[2 * i], text[2 * i + 1], '\0'}, NULL, 16);
+    }
+    return true;
+}
+
 bool http_poll_read(struct kv_view json,
                     void (*on_batch)(const struct kv_watch_batch *batch, void *ctx),
                     void *ctx)
@@ -305,10 +320,9 @@ bool http_poll_read(struct kv_view json,
     struct kv_watch_batch batch = {.text = "",
                                    .events = events,
                                    .events_count = json_array_size(list),
-                                   .pos = kv_mem(pos, 0)};
+                                   .pos = kv_mem(pos, hex.len / 2)};
     bool is_valid =
-        events != NULL && json_is_array(list) && hex.len > 0 &&
-        OPENSSL_hexstr2buf_ex(pos, sizeof pos, &batch.pos.len, hex.data, '\0') == 1;
+        events != NULL && json_is_array(list) && hex_decode(hex, pos, sizeof pos);
 
     for (size_t i = 0; is_valid && i < batch.events_count; i++) {
         const json_t *e = json_array_get(list, i);

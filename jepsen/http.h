@@ -4,8 +4,9 @@
  *   put   POST /v1/kv.put, or PUT /v1/kv/KEY in the raw form
  *   cas   POST /v1/kv.cas
  *
- * Deletes, transactions of puts and deletes, acquires and releases by owner use their JSON
- * methods. Lock requests carry the wall clock as `attempt`. A watch is one long poll.
+ * Deletes, transactions of puts and deletes, acquires and releases by owner use their
+ * JSON methods. Lock requests carry the wall clock as `attempt`. A watch is one long
+ * poll.
  *
  * Outcomes follow docs/http.md. Status 200 is KV_DONE, and so is a raw get's 404 with
  * NOT_FOUND. Any other 4xx, 503 and 507 are KV_NOT_DONE; 500 is KV_UNKNOWN. A reply is
@@ -30,7 +31,8 @@ enum {
 /* One request. Its key and values are ASCII that needs no escaping in a URL. */
 struct http_call {
     const struct kv_request *request;
-    /* Not NULL: polls for request->wait_ms instead, and the result's value is the JSON. */
+    /* Not NULL: polls for request->wait_ms instead, and the result's value is the
+     * JSON. */
     const struct kv_watch_options *watch;
     bool is_raw; /* For a get or put. */
     const char *host;

@@ -1,7 +1,7 @@
 /* rpc/error_detail.h - the details of errors that programs act on.
  *
- * On the wire an error is a code and a text. These texts begin with a number and a fixed
- * phrase; only this module formats or parses them.
+ * On the wire an error is a code and a text. These texts begin with a number and a
+ * fixed phrase; only this module formats or parses them.
  *
  * Threads:  any. */
 #ifndef KV_RPC_ERROR_DETAIL_H
@@ -14,8 +14,8 @@ enum rpc_cause {
     /* Option stamp. The number is the group's time in ms. */
     RPC_CAUSE_STAMP_OLD,
     RPC_CAUSE_STAMP_AHEAD,
-    /* Option attempt. The number is the owner's latest attempt, the highest one that the
-     * group has forgotten, or the node's clock in microseconds. */
+    /* Option attempt. The number is the owner's latest attempt, the highest one that
+     * the group has forgotten, or the node's clock in microseconds. */
     RPC_CAUSE_ATTEMPT_SUPERSEDED,
     RPC_CAUSE_ATTEMPT_OLD,
     RPC_CAUSE_ATTEMPT_AHEAD,

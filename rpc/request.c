@@ -335,7 +335,9 @@ static uint32_t *span_of(struct rpc_options *options, uint32_t option)
 
 static uint32_t *limit_of(struct rpc_options *options, uint32_t option)
 {
-    return option == RPC_OPT_limit         ? &options->limit
+    return option == RPC_OPT_r             ? &options->r
+           : option == RPC_OPT_w           ? &options->w
+           : option == RPC_OPT_limit       ? &options->limit
            : option == RPC_OPT_limit_bytes ? &options->limit_bytes
            : option == RPC_OPT_ttl_ms      ? &options->ttl_ms
            : option == RPC_OPT_idem_ttl_ms ? &options->idem_ttl_ms
@@ -356,9 +358,7 @@ static int option_value(const struct request_parse *p, uint32_t option,
     case RPC_OPT_level:
         return option_level(p, o);
     case RPC_OPT_r:
-        return option_u32(p, option, o, 1, &options->r);
     case RPC_OPT_w:
-        return option_u32(p, option, o, 1, &options->w);
     case RPC_OPT_limit:
     case RPC_OPT_limit_bytes:
     case RPC_OPT_deadline_ms:

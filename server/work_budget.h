@@ -1,9 +1,9 @@
-/* server/work_budget.h - bounds the time that one turn spends on one kind of client work.
+/* server/work_budget.h - bounds a turn's time for one kind of client work.
  *
- * Heartbeats leave only at the end of a turn, so a long turn causes elections. Work whose
- * cost a client chooses is therefore started only while its budget lasts, and the rest
- * waits for later turns in order of arrival. A piece of work is never interrupted. Each
- * kind has its own budget, so that input cannot starve the replies.
+ * Heartbeats leave only at the end of a turn, so a long turn causes elections. Work
+ * whose cost a client chooses is therefore started only while its budget lasts, and the
+ * rest waits for later turns in order of arrival. A piece of work is never interrupted.
+ * Each kind has its own budget, so that input cannot starve the replies.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_WORK_BUDGET_H

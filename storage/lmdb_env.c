@@ -774,7 +774,8 @@ static int databases_open(struct lmdb_env *e, const struct lmdb_env_options *o)
  * system is frozen, and raises SIGBUS if it is a full copy-on-write file system.
  *
  * With MDB_NOSUBDIR the lock file is data.mdb-lock, which is a link to a memfd during
- * the call. Without /proc, or if the link cannot be created or followed, LMDB uses lock.mdb, as its tools do. */
+ * the call. Without /proc, or if the link cannot be created or followed, LMDB uses
+ * lock.mdb, as its tools do. */
 static int files_open(struct lmdb_env *e, const struct lmdb_env_options *o)
 {
     char data[PATH_MAX], lock[PATH_MAX], target[32];

@@ -192,8 +192,8 @@ static int authority_add(struct load *l, const char *name, X509 *cert)
 }
 
 /* A client sends the names of its CAs, so that a node can choose between tls.crt and
- * public.crt. A node sends them so that a client does not offer a certificate for another
- * service. None are sent if they would take too much of the handshake. */
+ * public.crt. A node sends them so that a client does not offer a certificate for
+ * another service. None are sent if they would take too much of the handshake. */
 static int authorities_announce(struct load *l, STACK_OF(X509) * certs)
 {
     long bytes = 0;

@@ -1,9 +1,9 @@
 /* jepsen/checker/leases.h - checks that no two owners hold a lock within their leases.
  *
  * A row's key is the lock, and its value the owner, whose operations do not overlap. An
- * owner holds the lock from the completion of an `acquire` until it invokes a `release`,
- * but at most for nine tenths of the TTL from that acquire's invocation. Fencing tokens
- * are not used.
+ * owner holds the lock from the completion of an `acquire` until it invokes a
+ * `release`, but at most for nine tenths of the TTL from that acquire's invocation.
+ * Fencing tokens are not used.
  *
  * Threads:  any; the history is only read. */
 #ifndef KV_JEPSEN_CHECKER_LEASES_H

@@ -1,8 +1,9 @@
-/* jepsen/workload/lock.c - owners that acquire and release locks through changing nodes.
+/* jepsen/workload/lock.c - owners that use locks through changing nodes.
  *
  * There are as many owners as workers, and each has one lock. Any worker performs an
- * owner's next operation, so the owner goes on through another node when a request times
- * out. That request may still arrive later. Releases name the owner, not a token. */
+ * owner's next operation, so the owner goes on through another node when a request
+ * times out. That request may still arrive later. Releases name the owner, not a
+ * token. */
 #include <stdio.h>
 
 #include "jepsen/checker/leases.h"

@@ -29,10 +29,11 @@
  * END, with the PREPARE's revision. Any write that finds a pending result changes
  * nothing and is tried again, so at most one copy of the transaction can commit.
  *
- * A transaction's receipt is in the slot of its first key, and a retry may list the keys
- * in another order. Each group therefore looks for the idempotency key in all its slots
- * of the transaction. A participant also holds a pending result while it is prepared, so
- * that two orders cannot pass each other between this check and their decisions.
+ * A transaction's receipt is in the slot of its first key, and a retry may list the
+ * keys in another order. Each group therefore looks for the idempotency key in all its
+ * slots of the transaction. A participant also holds a pending result while it is
+ * prepared, so that two orders cannot pass each other between this check and their
+ * decisions.
  *
  * Threads:  loop thread.
  * Source:   diss. §6.3.
@@ -99,9 +100,10 @@ KV_MUST_CHECK int apply_receipt_end(struct apply *a, const struct command *c,
 KV_MUST_CHECK int apply_receipt_reserve(struct apply *a, const struct command *c,
                                         struct apply_result *io,
                                         struct kv_bytes *out_key);
-/* For a PREPARE or DECIDE with PART_GUARD. Sets io->code to KV_EEXIST if one of its slots
- * has a result for the idempotency key, or votes VOTE_VOID if that is pending. Otherwise
- * a PREPARE stores a pending result, and sets *out_key. Errors as apply_receipt_begin(). */
+/* For a PREPARE or DECIDE with PART_GUARD. Sets io->code to KV_EEXIST if one of its
+ * slots has a result for the idempotency key, or votes VOTE_VOID if that is pending.
+ * Otherwise a PREPARE stores a pending result, and sets *out_key. Errors as
+ * apply_receipt_begin(). */
 KV_MUST_CHECK int apply_receipt_guard(struct apply *a, const struct command *c,
                                       struct apply_result *io,
                                       struct kv_bytes *out_key);

@@ -1,8 +1,9 @@
-/* server/apply/attempt_rule.h - which attempts to acquire or release a lock take effect.
+/* server/apply/attempt_rule.h - which acquires and releases take effect.
  *
  * An owner stamps each acquire and each release with a number that is higher
- * than all its earlier ones. A group records the highest stamp of each lock and owner. A
- * request that its client has abandoned is therefore recognized, however late it comes.
+ * than all its earlier ones. A group records the highest stamp of each lock and owner.
+ * A request that its client has abandoned is therefore recognized, however late it
+ * comes.
  *
  * Records expire. Deleting one raises its slot's floor to its stamp, and an attempt
  * without a record must be above that floor. Clients take their stamps from the wall
@@ -19,8 +20,8 @@
 
 enum attempt_verdict {
     ATTEMPT_NEW,
-    /* It reports the owner's token or place, but changes nothing: its client may already
-     * have acted on the result of the first copy. */
+    /* It reports the owner's token or place, but changes nothing: its client may
+     * already have acted on the result of the first copy. */
     ATTEMPT_REPEATED,
     ATTEMPT_SUPERSEDED,
     ATTEMPT_FORGOTTEN, /* It may be superseded by one whose record is gone. */

@@ -262,6 +262,16 @@ static uint8_t *write_delrange(uint8_t *p, const struct command *c)
     return fields_put_bytes(p, c->end);
 }
 
+static uint8_t *write_map(uint8_t *p, const struct command *c)
+{
+    KV_ASSERT(c->map.len > 0 && c->map.len <= COMMAND_MAP_BYTES_MAX);
+    KV_ASSERT(c->epoch > c->epoch_replaced);
+    p = fields_put_u64(p, c->epoch_replaced);
+    p = fields_put_u64(p, c->epoch);
+    p = fields_put_u32(p, c->map.len);
+    return fields_put_bytes(p, c->map);
+}
+
 static uint8_t *write_body(uint8_t *p, const struct command *c)
 {
     switch (c->kind) {
@@ -315,12 +325,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
         p = fields_put_u16(p, c->key.len);
         return fields_put_bytes(p, c->key);
     case COMMAND_MAP_SET:
-        KV_ASSERT(c->map.len > 0 && c->map.len <= COMMAND_MAP_BYTES_MAX);
-        KV_ASSERT(c->epoch > c->epoch_replaced);
-        p = fields_put_u64(p, c->epoch_replaced);
-        p = fields_put_u64(p, c->epoch);
-        p = fields_put_u32(p, c->map.len);
-        return fields_put_bytes(p, c->map);
+        return write_map(p, c);
     case COMMAND_OWN_SLOTS:
         KV_ASSERT(c->slots.len == COMMAND_SLOTS_BYTES);
         p = fields_put_u64(p, c->rev_offset);
@@ -565,6 +570,13 @@ static void read_user(struct fields *r, struct command *c)
     r->bad = r->bad || (row_len > 0 && !user_decode(c->value, &row));
 }
 
+static void read_sweep(struct fields *r, struct command *c)
+{
+    c->rows_max = fields_u16(r);
+    c->key = c->kind == COMMAND_EXPIRE ? c->key : read_key(r, fields_u16(r));
+    r->bad = r->bad || c->rows_max == 0;
+}
+
 static void read_txn(struct fields *r, struct command *c)
 {
     struct kv_bytes rest = fields_bytes(r, r->left, 0, RAFT_RECORD_PAYLOAD_MAX);
@@ -643,9 +655,7 @@ static int read_body(struct fields *r, struct command *c)
         return 0;
     case COMMAND_EXPIRE:
     case COMMAND_RECEIPT_SWEEP:
-        c->rows_max = fields_u16(r);
-        c->key = c->kind == COMMAND_EXPIRE ? c->key : read_key(r, fields_u16(r));
-        r->bad = r->bad || c->rows_max == 0;
+        read_sweep(r, c);
         return 0;
     case COMMAND_MAP_SET:
         read_map(r, c);

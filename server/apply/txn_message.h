@@ -52,8 +52,8 @@ enum {
     /* From LEVEL_WAN on. */
     PART_FIRST = 8,  /* PREPARE: the first group's part. It reserves the receipt. */
     PART_WHOLE = 16, /* txn.decide, never an entry: coordinate all of `txn`. */
-    /* From LEVEL_ATTEMPTS on. PREPARE, DECIDE: another group stores the receipt, and this
-     * one only looks for other uses of the idempotency key (apply_receipt.h). */
+    /* From LEVEL_ATTEMPTS on. PREPARE, DECIDE: another group stores the receipt, and
+     * this one only looks for other uses of the idempotency key (apply_receipt.h). */
     PART_GUARD = 32,
 };
 

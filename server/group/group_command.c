@@ -4,8 +4,11 @@
 #include "server/group/group_internal.h"
 
 /* Sets the session or idempotency prefix. node_request() has validated the options. */
-static void prefixes_of(const struct rpc_options *o, struct command *c)
+static void prefixes_of(const struct group *g, const struct request *req,
+                        struct command *c)
 {
+    const struct rpc_options *o = &req->rpc.options;
+
     if (o->session != 0) {
         c->session = (struct command_session){
             .session = o->session,
@@ -19,6 +22,9 @@ static void prefixes_of(const struct rpc_options *o, struct command *c)
             .key = o->idem,
             .stamp_ms = o->stamp,
             .ttl_ms = o->idem_ttl_ms != 0 ? o->idem_ttl_ms : (uint32_t)KV_RETENTION_MS,
+            .is_wide =
+                g->node->map.level >= LEVEL_ATTEMPTS &&
+                (req->is_wide || rpc_method_kind(req->rpc.method) == RPC_KIND_PART),
         };
     }
 }
@@ -81,9 +87,7 @@ struct command group_command_of(const struct group *g, const struct request *req
     const struct rpc_request *q = &req->rpc;
     struct command c = {.slot = req->slot, .key = q->key};
 
-    prefixes_of(&q->options, &c);
-    c.idem.is_wide = c.idem.key.len > 0 && g->node->map.level >= LEVEL_ATTEMPTS &&
-                     (req->is_wide || rpc_method_kind(q->method) == RPC_KIND_PART);
+    prefixes_of(g, req, &c);
     c.has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
     c.if_rev = q->options.if_rev;
     group_fence_command(req, &c);

@@ -727,7 +727,8 @@ void group_lock_command(const struct request *req, struct command *out)
         out->ttl_ms = ttl_of(req);
         out->may_wait = q->options.wait_ms > 0;
     } else if (q->token != 0 || q->options.waiter != 0) {
-        /* A cancellation changes no state. Its entry only orders it after its acquire. */
+        /* A cancellation changes no state. Its entry only orders it after its
+         * acquire. */
         out->attempt = q->options.waiter == 0 ? q->options.attempt : 0;
         out->kind = out->attempt != 0 ? COMMAND_ATTEMPT_RELEASE : COMMAND_LOCK_RELEASE;
         out->token = q->options.waiter != 0 ? UINT64_MAX : q->token;

@@ -69,7 +69,8 @@ static const char *const field_schemas[][2] = {
     {"under", LIST(TUPLE(2, BYTES "," UINT))},
     {"compare", LIST(TUPLE(4,
         WORDS("'value','number','rev','exists','lock','lease'") "," BYTES ","
-        WORDS("'=','!=','<','>','<=','>='") ",{'anyOf':[" BYTES "," INT "," BOOL "]}"))},
+        WORDS("'=','!=','<','>','<=','>='")
+         ",{'anyOf':[" BYTES "," INT "," BOOL "]}"))},
     {"then", OPERATIONS},
     {"else", OPERATIONS},
 };

@@ -213,8 +213,8 @@ static bool number_parse(struct kv_bytes text, int64_t min, int64_t max, int64_t
     return resp_parse_int(text, out) && *out >= min && *out <= max;
 }
 
-/* Removes a final ATTEMPT that follows at least `least` arguments. Returns its number, or
- * 0. */
+/* Removes a final ATTEMPT that follows at least `least` arguments. Returns its number,
+ * or 0. */
 static uint64_t attempt_take(struct resp_args *io, uint32_t least)
 {
     int64_t attempt;
@@ -235,9 +235,8 @@ static void acquire_begin(struct redis_call *c)
     uint64_t attempt = attempt_take(&a, 5);
 
     if (a.count != 5 && (a.count != 7 || !resp_is(a.v[5], "wait"))) {
-        resp_error(
-            c->out,
-            "ERR syntax error; use KVD LOCK name owner ttl-ms [WAIT ms] [ATTEMPT microseconds]");
+        resp_error(c->out, "ERR syntax error; use KVD LOCK name owner ttl-ms [WAIT ms] "
+                           "[ATTEMPT microseconds]");
     } else if (a.v[3].len == 0 || a.v[3].len > KV_LOCK_OWNER_BYTES_MAX) {
         resp_error(c->out, "ERR the owner must have 1 to %d bytes",
                    KV_LOCK_OWNER_BYTES_MAX);

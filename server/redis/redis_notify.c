@@ -1,9 +1,10 @@
 /* server/redis/redis_notify.c - keyspace notifications.
  *
- * Each node notifies its own subscribers of the changes that its replicas apply. If the log entry names its events (effect.h),
- * those are sent. Otherwise the events are inferred from the watch history, which never
- * contains the hidden rows of a move. So are those of groups without a local replica,
- * which come from the mirror (server/watch/watch_mirror.c). */
+ * Each node notifies its own subscribers of the changes that its replicas apply. If the
+ * log entry names its events (effect.h), those are sent. Otherwise the events are
+ * inferred from the watch history, which never contains the hidden rows of a move. So
+ * are those of groups without a local replica, which come from the mirror
+ * (server/watch/watch_mirror.c). */
 #include "server/redis/redis_internal.h"
 
 #include <stdio.h>

@@ -1,7 +1,8 @@
 /* server/request/conn.c - clients' connections: messages in, replies out, all bounded.
  *
  * The first byte selects the protocol; the first line if it may be an HTTP request.
- * conn_rpc.c, server/redis/ and server/http/ interpret the bytes. conn_input.c has the input. */
+ * conn_rpc.c, server/redis/ and server/http/ interpret the bytes. conn_input.c has the
+ * input. */
 #include "server/request/conn_internal.h"
 
 #include <stdio.h>
@@ -239,8 +240,8 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
            (unread == 0 || cs->stats.output_bytes <= cs->output_bytes_max / 2);
 }
 
-/* A conn that has unread output gets more only up to half of the memory, so a single one
- * cannot reach this limit. */
+/* A conn that has unread output gets more only up to half of the memory, so a single
+ * one cannot reach this limit. */
 size_t conn_output_room(const struct node *n)
 {
     const struct conns *cs = n->conns;
@@ -550,7 +551,8 @@ static void conns_look(struct node *n)
         }
         c = next;
     }
-    /* Only output that cannot wait exceeds the limit: replies to writes, and Pub/Sub. */
+    /* Only output that cannot wait exceeds the limit: replies to writes, and
+     * Pub/Sub. */
     if (stalled != NULL || cs->stats.output_bytes <= cs->output_bytes_max) {
         worst = conn_output_room(n) == SIZE_MAX ? NULL : stalled;
     }

@@ -1,4 +1,4 @@
-/* server/request/conn_input.c - splits a client's bytes into messages and executes them.
+/* server/request/conn_input.c - finds and executes the messages of a client.
  *
  * Bytes are scanned where they lie; only the rest of a message that did not
  * arrive whole is copied. A message that finds no memory is scanned to its end

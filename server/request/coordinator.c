@@ -6,7 +6,6 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
-#include "rpc/feature_level.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group.h"
 #include "server/node.h"
@@ -41,10 +40,6 @@ static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
     RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
     RPC_OPT_BIT(RPC_OPT_under);
-
-static const uint64_t cross_guard_options = RPC_OPT_BIT(RPC_OPT_idem) |
-                                            RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
-                                            RPC_OPT_BIT(RPC_OPT_stamp);
 
 /* ---- life cycle ---- */
 
@@ -396,16 +391,6 @@ static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
     step_end(x);
 }
 
-/* Sets PART_GUARD if the part needs it, and returns the options that it then inherits. */
-static uint64_t guard_set(const struct cross *x, struct part *p)
-{
-    if (x->req->rpc.options.idem.len == 0 || x->node->map.level < LEVEL_ATTEMPTS) {
-        return 0;
-    }
-    p->flags |= PART_GUARD;
-    return cross_guard_options;
-}
-
 /* Sends txn.prepare to `alone` or, if that is NULL, to all that have not voted. */
 static void prepares_send(struct cross *x, const struct share *alone)
 {
@@ -430,7 +415,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
             p.hash = kv_hash64(x->req->txn.data, x->req->txn.len);
             options = cross_once_options;
         } else {
-            options |= guard_set(x, &p);
+            options |= cross_guard_set(x, &p);
         }
         if (alone == NULL ? !s->has_vote : s == alone) {
             s->is_sent = true;
@@ -580,7 +565,8 @@ static void decision_send(struct cross *x)
     }
     p.members = kv_bytes(members, (size_t)(end - members));
     step_begin(x, CROSS_DECIDE);
-    options = x->req->is_write && x->place == 0 ? cross_once_options : guard_set(x, &p);
+    options =
+        x->req->is_write && x->place == 0 ? cross_once_options : cross_guard_set(x, &p);
     share_send(x->shares, RPC_TXN_DECIDE, &p, options, x->req->deadline_ms);
     step_end(x);
 }

@@ -91,6 +91,8 @@ static inline bool share_is_first(const struct share *s)
 /* Splits a request's items by group. Returns NULL if memory runs out. The `place` of a
  * delegated request is 0 if this node's map does not make its group a participant. */
 struct cross *cross_split(struct node *n, struct request *req);
+/* Sets PART_GUARD if the part needs it, and returns the options that it inherits. */
+uint64_t cross_guard_set(const struct cross *x, struct part *p);
 /* Returns true if the map routes an item of x->req to another group than `x` does. */
 bool cross_is_outdated(const struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */

@@ -277,6 +277,16 @@ struct cross *cross_split(struct node *n, struct request *req)
     return x;
 }
 
+uint64_t cross_guard_set(const struct cross *x, struct part *p)
+{
+    if (x->req->rpc.options.idem.len == 0 || !has_level(x->node, LEVEL_ATTEMPTS)) {
+        return 0;
+    }
+    p->flags |= PART_GUARD;
+    return RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+           RPC_OPT_BIT(RPC_OPT_stamp);
+}
+
 bool cross_is_outdated(const struct cross *x)
 {
     const struct map *map = &x->node->map;

@@ -350,8 +350,8 @@ static void tell_audit(const struct request *req, int code,
                                                         .succeeded = r->succeeded});
 }
 
-/* Replaces the large reply to a read, from `mark` on, with BUSY while the node's clients
- * have too much left to read. Returns the code that the client gets. */
+/* Replaces the large reply to a read, from `mark` on, with BUSY while the node's
+ * clients have too much left to read. Returns the code that the client gets. */
 static int output_admit(const struct request *req, struct buf *b, size_t mark, int code)
 {
     struct rpc_error error;

@@ -146,9 +146,9 @@ static bool attempt_admit(struct node *n, struct request *req)
     return true;
 }
 
-/* True for an acquire or release that has waited in the socket of a paused node until its
- * client gave up. The client may have sent later requests through another node. A release
- * with the option attempt is safe to execute. */
+/* True for an acquire or release that has waited in the socket of a paused node until
+ * its client gave up. The client may have sent later requests through another node. A
+ * release with the option attempt is safe to execute. */
 static bool is_abandoned(struct node *n, const struct request *req)
 {
     bool is_acquire = rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE;

@@ -36,7 +36,8 @@ enum {
 
 /* bytes_max  of all watches together. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watches_new(struct node *n, size_t bytes_max, struct watches **out);
-/* Completes the requests that watches hold. Call it before the connections are freed. */
+/* Completes the requests that watches hold. Call it before the connections are
+ * freed. */
 void watches_close(struct watches *ws);
 void watches_free(struct watches *ws);
 

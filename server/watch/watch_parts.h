@@ -150,7 +150,8 @@ static inline bool watch_has_layout(const struct rpc_request *q)
 
 /* Moves a watch to a list. */
 void watch_move(struct watches *ws, struct watch *w, enum watch_list_id list);
-/* Adds a watch of all keys without parts or a connection. Returns NULL without memory. */
+/* Adds a watch of all keys without parts or a connection. Returns NULL without
+ * memory. */
 struct watch *watch_add_bare(struct watches *ws);
 /* Takes it out of everything. */
 void watch_remove(struct watches *ws, struct watch *w);
@@ -231,7 +232,8 @@ void watch_relay_told(struct watch *w);
 
 /* Takes a node's request and the watch that it has opened. */
 void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w);
-/* Answers the poll if its watch has sent something, or has caught up and need not wait. */
+/* Answers the poll if its watch has sent something, or has caught up and need not
+ * wait. */
 void watch_poll_written(struct watches *ws, struct watch_sink *sink);
 /* Answers this poll now, if it is still open. */
 void watch_poll_cancel(struct watches *ws, const struct request_asker *asker);

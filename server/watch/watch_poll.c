@@ -1,7 +1,7 @@
 /* server/watch/watch_poll.c - serves the polls of relayed watches (watch_relay.c).
  *
- * A poll is a kv.watch that a node sends. It opens an ordinary watch, and is answered as
- * soon as that watch has sent something, or after POLL_WAIT_MS. Without the option
+ * A poll is a kv.watch that a node sends. It opens an ordinary watch, and is answered
+ * as soon as that watch has sent something, or after POLL_WAIT_MS. Without the option
  * wait_ms it is answered as soon as the watch has caught up. The watch is then removed,
  * so a replica keeps no state for a relay between polls. The result has
  *

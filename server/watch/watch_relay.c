@@ -1,4 +1,4 @@
-/* server/watch/watch_relay.c - watches on a node that lacks a replica of a watched group.
+/* server/watch/watch_relay.c - watches of groups that have no replica here.
  *
  * A relay has one part per group. Each part polls one of the group's replicas
  * (watch_poll.c), and the relay passes the notifications on with the merged position of
@@ -9,12 +9,12 @@
  *                    └──the replica does not respond─────────────┘
  *
  * The position advances only with what the client was sent. Any answer may therefore be
- * dropped, and no poll is sent while the client has no room for events. A part tries the
- * replicas in turn. The watch ends with COMPACTED if all of them lack the position, and
- * with NO_LEADER if a part makes no progress for RELAY_STUCK_MS.
+ * dropped, and no poll is sent while the client has no room for events. A part tries
+ * the replicas in turn. The watch ends with COMPACTED if all of them lack the position,
+ * and with NO_LEADER if a part makes no progress for RELAY_STUCK_MS.
  *
- * kv.watch is answered when every part has had one answer, so that a refused position is
- * an error, and a short poll over HTTP returns the events of all groups. */
+ * kv.watch is answered when every part has had one answer, so that a refused position
+ * is an error, and a short poll over HTTP returns the events of all groups. */
 #include <stdio.h>
 
 #include "rpc/event.h"

@@ -358,13 +358,6 @@ static void env_conn_read(struct env *e, uint64_t conn, bool on)
     }
 }
 
-static uint64_t env_conn_abandoned_ms(struct env *e, uint64_t conn)
-{
-    const struct net_client *c = client_of(of_env(e)->net, conn);
-
-    return c != NULL ? c->abandoned_ms : 0;
-}
-
 static void env_log(struct env *e, enum log_level level, const char *line)
 {
     struct net_node *n = of_env(e);
@@ -404,7 +397,6 @@ static const struct env_ops net_ops = {
     .conn_queued = env_conn_queued,
     .conn_close = env_conn_close,
     .conn_read = env_conn_read,
-    .conn_abandoned_ms = env_conn_abandoned_ms,
     .log = env_log,
     .halt = env_halt,
 };

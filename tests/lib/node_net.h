@@ -65,7 +65,6 @@ struct net_client {
     size_t at;       /* Read so far. */
     uint64_t queued; /* Bytes that the client does not read: see net_stall(). */
     bool stalled;
-    uint64_t abandoned_ms; /* For env_ops.conn_abandoned_ms. */
     uint32_t msgid;
 };
 

@@ -231,6 +231,10 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return NUMBER("early_ms", 0, KV_TTL_MS_MAX);
     case RPC_OPT_restore:
         return ANY_INT("restore");
+    case RPC_OPT_attempt:
+        return NUMBER("attempt", 1, UINT64_MAX);
+    case RPC_OPT_waiter:
+        return ANY_INT("waiter");
     case RPC_OPT_layout:
         return ANY_INT("layout");
     case RPC_OPT_under:

@@ -363,7 +363,7 @@ static void the_stamp_floor_does_not_end_an_idempotency_key(void **state)
     struct apply_result r;
 
     c.delta = 5;
-    c.idem = (struct command_idem){kv_bytes_str("job"), HOUR_MS, HOUR_MS};
+    c.idem = (struct command_idem){kv_bytes_str("job"), HOUR_MS, HOUR_MS, false};
     assert_int_equal(machine_run(p->to, &c).number, 5);
     begin_there(p, ATTEMPT);
     (void)acquire(p, OFFSET);

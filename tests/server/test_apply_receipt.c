@@ -112,7 +112,7 @@ static void a_fence_does_not_use_an_idempotency_key_up(void **state)
     memset(m->apply.slots, 0, sizeof m->apply.slots);
     command_slot_set(m->apply.slots, c.slot);
     c.session.session = 0;
-    c.idem = (struct command_idem){kv_bytes_str("job-1"), T0, RETENTION};
+    c.idem = (struct command_idem){kv_bytes_str("job-1"), T0, RETENTION, false};
     c.fence = (struct command_fence){kv_bytes_str("lock"), 9, 0, {0}};
     assert_int_equal(machine_run(m, &c).code, 0);
     c.idem.key = kv_bytes_str("job-2");
@@ -428,7 +428,7 @@ static void an_idempotency_key_is_over_before_it_is_swept(void **state)
     struct command c = incr(0, 0, 3);
 
     c.session.session = 0;
-    c.idem = (struct command_idem){kv_bytes_str("click"), T0, 10000};
+    c.idem = (struct command_idem){kv_bytes_str("click"), T0, 10000, false};
     assert_int_equal(machine_run(m, &c).number, 3);
     m->time_ms += 10001;
     assert_int_equal(machine_run(m, &c).code, KV_ESESSION); /* A late copy. */
@@ -445,7 +445,7 @@ static void an_idempotency_key_keeps_its_result_for_its_own_time(void **state)
     struct apply_result r;
 
     c.session.session = 0;
-    c.idem = (struct command_idem){kv_bytes_str("order-1"), T0, 5 * RETENTION};
+    c.idem = (struct command_idem){kv_bytes_str("order-1"), T0, 5 * RETENTION, false};
     (void)machine_run(m, &c);
     m->time_ms += 5 * RETENTION;
     sweep(m, "\1");
@@ -513,7 +513,7 @@ static void the_key_of_a_row_is_as_the_header_says(void **state)
         c.rows_max = 10;
         c.session.session = rows[i].session;
         if (c.session.session == 0) {
-            c.idem = (struct command_idem){kv_bytes_str("order"), T0, RETENTION};
+            c.idem = (struct command_idem){kv_bytes_str("order"), T0, RETENTION, false};
         }
         assert_int_equal(machine_run(m, &c).code, 0);
         assert_int_equal(state_range(m->st, ROW_RECEIPT, kv_bytes(NULL, 0),

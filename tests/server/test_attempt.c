@@ -1,4 +1,4 @@
-/* tests/server/test_attempt.c - lock requests that arrive late or twice, on three nodes. */
+/* tests/server/test_attempt.c - lock requests that arrive late or twice. */
 #include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
 #include "tests/lib/node_fixture.h"
@@ -161,18 +161,30 @@ static void a_campaign_with_another_value_is_refused(void **state)
     assert_int_equal(info_of(net).holders.count, 1);
 }
 
+static uint64_t abandoned_ms;
+
+static uint64_t conn_abandoned_ms(struct env *e, uint64_t conn)
+{
+    (void)e, (void)conn;
+    return abandoned_ms;
+}
+
 static void a_request_whose_client_has_given_up_is_not_executed(void **state)
 {
+    static struct env_ops ops;
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
     struct rpc_request q = request_of(RPC_LOCK_ACQUIRE, "o", 0);
 
-    c->abandoned_ms = 1000;
+    ops = *net->nodes[c->node].env.ops;
+    ops.conn_abandoned_ms = conn_abandoned_ms;
+    net->nodes[c->node].env.ops = &ops;
+    abandoned_ms = 1000;
     assert_int_equal(call(net, c, &q).error, KV_ETIMEOUT);
     assert_int_equal(info_of(net).holders.count, 0);
-    c->abandoned_ms = 1; /* A half-close right after the request. */
+    abandoned_ms = 1; /* A half-close right after the request. */
     assert_true(call(net, c, &q).reply.acquired);
-    c->abandoned_ms = 1000;
+    abandoned_ms = 1000;
     q = request_of(RPC_LOCK_RELEASE, "o", 0);
     assert_int_equal(call(net, c, &q).error, KV_ETIMEOUT);
     assert_int_equal(info_of(net).holders.count, 1);

@@ -1,7 +1,7 @@
 /* tests/server/test_attempt_rule.c - an exhaustive model of lock attempts.
  *
- * One owner sends up to ATTEMPTS requests, each an acquire or a release. It may abandon a
- * request and send the next. Every request that was ever sent can be applied at any
+ * One owner sends up to ATTEMPTS requests, each an acquire or a release. It may abandon
+ * a request and send the next. Every request that was ever sent can be applied at any
  * later time and any number of times, which covers delays without bound, duplicates and
  * closed connections. A rival takes and frees the lock, leases expire, and records are
  * deleted, also with the stamps of other owners in the slot. */

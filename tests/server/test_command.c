@@ -46,7 +46,7 @@ static const struct command *examples(size_t *out_count)
     c[7] = c[0];
     c[7].session = (struct command_session){UINT64_MAX, 9, 9, 1234};
     c[8] = c[1];
-    c[8].idem = (struct command_idem){kv_bytes_str("order-1"), 77, 60000};
+    c[8].idem = (struct command_idem){kv_bytes_str("order-1"), 77, 60000, false};
     c[9] = c[4];
     c[9].fence = (struct command_fence){kv_bytes_str("lock"), 3, 0, {0}};
     c[10] = c[2];
@@ -366,7 +366,7 @@ static void a_session_and_an_idempotency_key_exclude_each_other(void **state)
 
     (void)state;
     c.key = kv_bytes_str("k");
-    c.idem = (struct command_idem){kv_bytes_str("i"), 1, 1};
+    c.idem = (struct command_idem){kv_bytes_str("i"), 1, 1, false};
     len = command_bytes(&c);
     command_encode(&c, out);
     memmove(out + 5 + 32, out + 5, len - 5);
@@ -475,7 +475,7 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     c.delta = 1;
     c.permits = 1;
     c.ttl_ms = KV_LOCK_TTL_MS_MIN;
-    c.token = 1;
+    c.token = c.attempt = 1;
     c.owner = kv_bytes_str("me");
     c.rows_max = 1;
     c.epoch = 1;

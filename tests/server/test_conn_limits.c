@@ -128,7 +128,8 @@ static void half_a_message_has_thirty_seconds(void **state)
         "30000 ms, info: conn=1 node=2 closed=slow_sender bytes=2\n"
         "30000 ms, conn 1 closed\n"
         "30020 ms, info: conn=3 node=2 closed=slow_sender bytes=3\n"
-        "30020 ms, conn 3, #7 TIMEOUT the request did not arrive completely within 30 s\n"
+        "30020 ms, conn 3, #7 TIMEOUT the request did not arrive completely "
+        "within 30 s\n"
         "30020 ms, conn 3 closed\n"
         "open=1 paused=0 accepted=4 refused=0 protocol=0 slow=2 busy=0 unread=0\n");
     conns_stats_get(self->conns, &s);

@@ -92,7 +92,8 @@ static void methods_work_on_every_node_as_openapi_describes(void **state)
         {"kv.txn", "{'then':[['get','p/b']],'idem':'r','idem_ttl_ms':60000}", 200,
          "'value':'2'"},
         {"kv.txn",
-         "{'then':[['range','{t}','{t}z'],['add','{t}q','v'],['del','x']],'trace':true}",
+         "{'then':[['range','{t}','{t}z'],['add','{t}q','v'],['del','x']],"
+         "'trace':true}",
          200, "'key':'{t}q"},
         {"kv.add", "{'prefix':'{t}q','value':'v'}", 200, "'key':'{t}q"},
         {"kv.touch", "{'key':'p/c','ttl_ms':90000}", 200, "'swapped':true"},

@@ -399,7 +399,7 @@ static struct net *eventful(void)
         net_run_ms(net, 1);
     }
     assert_non_null(net_connect(net, 1));
-    assert_null(net_connect(net, 1));
+    assert_non_null(net_connect(net, 1)); /* Its first request would get BUSY. */
     return net;
 }
 

@@ -63,7 +63,7 @@ static void what_no_encoder_writes_is_refused(void **state)
         uint8_t byte;
     } wrong[] = {
         {1, KV_GROUPS_MAX >> 8},
-        {AT_FLAGS, 32},
+        {AT_FLAGS, 64},
         {AT_LIST, RPC_TXN_LISTS_COUNT},
         {AT_SUMS, 4},
         {AT_SUMS + 3, 0x20},

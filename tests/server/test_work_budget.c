@@ -1,5 +1,6 @@
-/* tests/server/test_work_budget.c - clients can neither prolong a turn nor fill the memory
- * for output, on any protocol. Turns are measured by the work that they complete. */
+/* tests/server/test_work_budget.c - clients can neither prolong a turn nor fill the
+ * memory for output, on any protocol. Turns are measured by the work that they
+ * complete. */
 #include <stdlib.h>
 
 #include "server/watch/watch_parts.h"

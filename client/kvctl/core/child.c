@@ -476,7 +476,7 @@ static _Noreturn void supervise(struct supervisor *s, char **env, const sigset_t
     (void)sigfillset(&all);
     (void)sigaction(SIGCHLD, &usual, NULL);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
-    (void)prctl(PR_SET_NAME, "kv-supervisor"); /* `pkill -9 kvctl` must spare it, */
+    (void)prctl(PR_SET_NAME, "kv-supervisor");   /* `pkill -9 kvctl` must spare it, */
     (void)uv_set_process_title("kv-supervisor"); /* also with -f. */
     s->signals = signalfd(-1, &all, SFD_NONBLOCK | SFD_CLOEXEC);
     s->command = s->signals < 0 ? -1 : fork();
