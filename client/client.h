@@ -601,6 +601,8 @@ KV_MUST_CHECK bool kv_session_admit(struct kv_call *call);
 
 /* Sets the options by which the server knows the call again. For each sending. */
 void kv_session_stamp(struct kv_call *call);
+/* Gives a call that has not been sent the caller's own attempt. */
+void kv_session_attempt_set(struct kv_call *call, uint64_t attempt);
 
 /* The call ends. */
 void kv_session_leave(struct kv_call *call);

@@ -1,9 +1,8 @@
 /* client/jitter.c - retry backoff with jitter; see jitter.h. */
 #include "client/jitter.h"
 
-#include <string.h>
-
 #include "common/base/check.h"
+#include "rpc/error_detail.h"
 
 uint32_t kv_jitter_ms(enum kv_jitter kind, uint32_t failures, uint32_t last_ms,
                       struct prng *prng)
@@ -35,10 +34,10 @@ uint32_t kv_jitter_around_ms(enum kv_jitter kind, uint32_t ms, struct prng *prng
 
 uint32_t kv_jitter_asked_ms(const char *text)
 {
-    uint32_t ms = 0;
+    struct rpc_error_detail detail =
+        rpc_error_detail_parse(KV_EBUSY, kv_bytes_str(text));
 
-    for (; *text >= '0' && *text <= '9'; text++) {
-        ms = KV_MIN(10 * ms + (uint32_t)(*text - '0'), JITTER_ASKED_MS_MAX);
-    }
-    return strncmp(text, " ms:", 4) == 0 ? ms : 0;
+    return detail.cause == RPC_CAUSE_OVERLOAD
+               ? (uint32_t)KV_MIN(detail.number, (uint64_t)JITTER_ASKED_MS_MAX)
+               : 0;
 }

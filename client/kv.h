@@ -211,6 +211,7 @@ enum {
     KV_CHANGE_LONG_TTL = 16,
     KV_CHANGE_OUTER_FENCES = 32, /* Set by kv_outer_fences(). */
     KV_CHANGE_KEEP_TTL = 64,     /* Set by kv_keep_ttl(). */
+    KV_CHANGE_EXTENDED = 128,    /* Set by kv_extend(). */
 };
 
 /* The consistency level of a read. */
@@ -369,6 +370,23 @@ struct kv_request {
     struct kv_view idem;
     uint32_t idem_ttl_ms;
 };
+
+/* Further fields of a request, because struct kv_request cannot grow. Later versions
+ * append members. A library that is older than the program refuses a request in which a
+ * member that it does not know is not zero. */
+struct kv_extension {
+    size_t size;              /* Set by kv_extend(). */
+    const struct kv_txn *txn; /* Set by kv_extend(). */
+    /* For kv_lock() and kv_lock_release(): the option `attempt` (docs/locks.md), for
+     * processes that share an owner and order its requests themselves. It is never
+     * replaced after a refusal. 0 lets the library choose. Needs feature level 15. */
+    uint64_t attempt;
+};
+
+/* Attaches `extension`, whose unused members must be zero, to a request that has none.
+ * `size` is sizeof *extension. The extension is borrowed until the call has started. */
+KV_API struct kv_request kv_extend(struct kv_request request,
+                                   struct kv_extension *extension, size_t size);
 
 KV_INLINE struct kv_request kv_request_make(enum kv_op op, struct kv_view key)
 {

@@ -129,6 +129,19 @@ static uint64_t wall_us(void)
     return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec;
 }
 
+static void attempt_set(struct kv_call *call, uint64_t attempt)
+{
+    call->request.options.attempt = attempt;
+    call->request.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
+    call->is_repeatable = call->op == KV_OP_LOCK_RELEASE;
+}
+
+void kv_session_attempt_set(struct kv_call *call, uint64_t attempt)
+{
+    attempt_set(call, attempt);
+    call->restamps = ATTEMPT_RESTAMPS_MAX;
+}
+
 /* Gives an acquire or release the stamp of all its sendings. */
 static void attempt_stamp(struct kv_call *call)
 {
@@ -138,9 +151,7 @@ static void attempt_stamp(struct kv_call *call)
     if (s->has_attempts && o->attempt == 0 &&
         (call->op == KV_OP_LOCK || call->op == KV_OP_LOCK_RELEASE)) {
         s->attempt = KV_MAX(s->attempt + 1, wall_us() + s->attempt_skew_us);
-        o->attempt = s->attempt;
-        o->has |= RPC_OPT_BIT(RPC_OPT_attempt);
-        call->is_repeatable = call->op == KV_OP_LOCK_RELEASE;
+        attempt_set(call, s->attempt);
     }
 }
 
@@ -248,8 +259,9 @@ bool kv_session_restamp(struct kv_call *call, const struct rpc_reply *reply)
     if (detail.cause >= RPC_CAUSE_ATTEMPT_SUPERSEDED) {
         return attempt_restamp(call, detail);
     }
-    if (!call->is_repeatable || call->is_unknown || !may_restamp(call, time_ms) ||
-        c->options.retries == 0 || time_ms == 0 || time_ms > SESSION_TIME_MS_MAX) {
+    if (!rpc_cause_is_stamp(detail.cause) || !call->is_repeatable || call->is_unknown ||
+        !may_restamp(call, time_ms) || c->options.retries == 0 || time_ms == 0 ||
+        time_ms > SESSION_TIME_MS_MAX) {
         return false;
     }
     c->session.has_time = false;

@@ -288,6 +288,46 @@ static int held_pack(struct kv_client *c, struct kv_request *q,
                                                      : 0;
 }
 
+/* Not inline, so that its callers do not link with a library that would ignore it. */
+struct kv_request kv_extend(struct kv_request request, struct kv_extension *extension,
+                            size_t size)
+{
+    extension->size = size;
+    extension->txn = request.txn;
+    request.txn = (const void *)extension;
+    request.change |= KV_CHANGE_EXTENDED;
+    return request;
+}
+
+/* Moves the request's extension, if it has one, to *out. */
+static int extension_take(struct kv_client *c, struct kv_request *q,
+                          struct kv_extension *out)
+{
+    const struct kv_extension *given = (const void *)q->txn;
+
+    if ((q->change & KV_CHANGE_EXTENDED) == 0) {
+        return 0;
+    }
+    if (given == NULL || given->size <= offsetof(struct kv_extension, attempt)) {
+        return refuse(c, KV_EINVAL, "kv_extend() needs an extension and its size");
+    }
+    for (size_t i = sizeof *out; i < given->size; i++) {
+        if (((const uint8_t *)given)[i] != 0) {
+            return refuse(c, KV_EINVAL,
+                          "the request uses a member of struct kv_extension that this "
+                          "libkv lacks; upgrade the library");
+        }
+    }
+    memcpy(out, given, KV_MIN(given->size, sizeof *out));
+    if (out->attempt != 0 && q->op != KV_OP_LOCK && q->op != KV_OP_LOCK_RELEASE) {
+        return refuse(c, KV_EINVAL,
+                      "only kv_lock() and kv_lock_release() take an attempt");
+    }
+    q->txn = out->txn;
+    q->change &= (uint8_t)~KV_CHANGE_EXTENDED;
+    return 0;
+}
+
 /* The common part. */
 static int start(struct kv_client *c, const struct kv_request *request,
                  kv_callback callback, void *ctx)
@@ -297,6 +337,7 @@ static int start(struct kv_client *c, const struct kv_request *request,
         .callback = callback,
         .ctx = ctx,
     };
+    struct kv_extension extension = {0};
     const char *wrong = NULL;
     struct kv_call *call;
     uint8_t under[RPC_UNDER_BYTES_MAX];
@@ -304,22 +345,23 @@ static int start(struct kv_client *c, const struct kv_request *request,
     int rc;
 
     level_take(&c->options, &spec.request);
-    rc = request_check(c, &spec.request);
+    rc = extension_take(c, &spec.request, &extension);
+    rc = rc != 0 ? rc : request_check(c, &spec.request);
     rc = rc != 0 ? rc : held_pack(c, &spec.request, under);
     if (rc != 0) {
         return rc;
     }
     buf_init(&packed, KV_REQUEST_BYTES_MAX);
     if (request->op == KV_OP_TXN) {
-        rc = kv_txn_pack(request->txn, &packed, &spec.request.key, &wrong);
+        rc = kv_txn_pack(spec.request.txn, &packed, &spec.request.key, &wrong);
         if (rc != 0) {
             buf_close(&packed);
             return refuse(c, rc, wrong);
         }
         spec.request.value = kv_mem(packed.data, packed.len);
-        spec.only_reads = kv_txn_only_reads(request);
+        spec.only_reads = kv_txn_only_reads(&spec.request);
         if ((request->change & KV_CHANGE_ONE_SLOT) != 0 &&
-            kv_txn_is_of_slot(request->txn, kv_slot(spec.request.key))) {
+            kv_txn_is_of_slot(spec.request.txn, kv_slot(spec.request.key))) {
             /* Older nodes would refuse the option. */
             spec.request.change &= (uint8_t)~KV_CHANGE_ONE_SLOT;
         }
@@ -333,6 +375,9 @@ static int start(struct kv_client *c, const struct kv_request *request,
     }
     if ((request->change & KV_CHANGE_FILL) != 0) {
         fill_take(request, &call->request.options);
+    }
+    if (extension.attempt != 0) {
+        kv_session_attempt_set(call, extension.attempt);
     }
     kv_route_refresh(c);
     return 0;

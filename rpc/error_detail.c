@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-/* Released clients and nodes know the phrases of option stamp. */
+/* Released clients and nodes know the phrases of overload and of option stamp. */
 static const struct {
     int code;
     const char
@@ -11,6 +11,10 @@ static const struct {
     const char *before_ahead;
     const char *rest;
 } rows[RPC_CAUSES_COUNT] = {
+    [RPC_CAUSE_OVERLOAD] = {KV_EBUSY, " ms:", NULL, ""},
+    [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
+        {KV_ESESSION, " is the group's time in ms: the request predates", NULL,
+         " the cluster's bootstrap; this attempt changed nothing"},
     [RPC_CAUSE_STAMP_OLD] =
         {KV_ESESSION, " is the group's time", NULL,
          " in ms: the request is too old or duplicates a completed one, "
@@ -46,14 +50,20 @@ void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
                         ahead, rows[detail.cause].rest);
 }
 
+void rpc_error_overload_format(uint32_t retry_ms, const char *why,
+                               struct rpc_error *out)
+{
+    (void)rpc_error_set(out, KV_EBUSY, "%u%s %s", retry_ms,
+                        rows[RPC_CAUSE_OVERLOAD].phrase, why);
+}
+
 struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
 {
     uint64_t number = 0;
     size_t at = 0;
 
-    for (; at < text.len && at < 19 && text.data[at] >= '0' && text.data[at] <= '9';
-         at++) {
-        number = number * 10 + (uint64_t)(text.data[at] - '0');
+    for (; at < text.len && text.data[at] >= '0' && text.data[at] <= '9'; at++) {
+        number = at < 19 ? number * 10 + (uint64_t)(text.data[at] - '0') : UINT64_MAX;
     }
     for (int cause = RPC_CAUSE_OTHER + 1; cause < RPC_CAUSES_COUNT && at > 0; cause++) {
         size_t len = strlen(rows[cause].phrase);

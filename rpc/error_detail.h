@@ -11,7 +11,9 @@
 
 enum rpc_cause {
     RPC_CAUSE_OTHER,
+    RPC_CAUSE_OVERLOAD, /* The number is the time in ms to wait before a retry. */
     /* Option stamp. The number is the group's time in ms. */
+    RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP,
     RPC_CAUSE_STAMP_OLD,
     RPC_CAUSE_STAMP_AHEAD,
     /* Option attempt. The number is the owner's latest attempt, the highest one that
@@ -27,10 +29,17 @@ struct rpc_error_detail {
     uint64_t number;
 };
 
-/* Sets the code and text for a cause other than RPC_CAUSE_OTHER. `ahead_s` is shown if
- * the request's stamp or attempt is ahead. */
+static inline bool rpc_cause_is_stamp(enum rpc_cause cause)
+{
+    return cause >= RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP && cause <= RPC_CAUSE_STAMP_AHEAD;
+}
+
+/* Sets the code and text for a cause of a stamp or an attempt. `ahead_s` is shown if
+ * that is ahead. */
 void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
                              struct rpc_error *out);
+void rpc_error_overload_format(uint32_t retry_ms, const char *why,
+                               struct rpc_error *out);
 struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text);
 
 #endif

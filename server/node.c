@@ -41,6 +41,7 @@
 #include "server/redis/redis.h"
 #include "server/redis/eval/eval.h"
 #include "server/stages.h"
+#include "server/request/once.h"
 #include "server/times.h"
 #include "server/upkeep.h"
 #include "server/warm.h"
@@ -226,6 +227,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
     rc = rc != 0 ? rc : times_new(n, &n->times);
+    rc = rc != 0 ? rc : once_new(&n->once);
     rc = rc != 0 ? rc : bootstrap_new(n, &n->bootstrap);
     rc = rc != 0 ? rc : cluster_map_new(n, bootstrap_cluster(n), &n->cluster_map);
     return rc;
@@ -328,6 +330,7 @@ void node_free(struct node *n)
     rollback_detect_free(n->rollback_detect);
     upkeep_free(n->upkeep);
     times_free(n->times);
+    once_free(n->once);
     balance_free(n->balance);
     reconcile_free(n->reconcile);
     moves_free(n->moves);

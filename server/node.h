@@ -124,6 +124,7 @@ struct index_reads;
 struct lock_views;
 struct timers;
 struct times;
+struct once;
 struct upkeep;
 struct watches;
 struct history_disk;
@@ -276,6 +277,7 @@ struct node {
     struct watches *watches;         /* server/watch/watch.c */
     struct leaders *leaders;         /* server/cluster/leader_cache.c */
     struct timers *timers;           /* common/util/timers.c: deadlines of the groups */
+    struct once *once;               /* server/request/once.c: numbers of writes */
     struct times *times;             /* server/times.c: what time it is in them */
     struct auth *auth;               /* server/auth/: NULL without --tls */
     struct redis *redis; /* server/redis/: NULL until somebody speaks RESP */

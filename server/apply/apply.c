@@ -370,11 +370,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
         return apply_delrange(a, c, keep, out);
     case COMMAND_LOCK_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
-    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
-    case COMMAND_ATTEMPT_ACQUIRE:
-    case COMMAND_ATTEMPT_CANCEL:
         return apply_lock(a, c, out);
     case COMMAND_FENCE_MARK:
         return do_fence_mark(a, c, out);

@@ -45,19 +45,17 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
 
     switch ((int)c->kind) {
     case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_ATTEMPT_ACQUIRE:
         ask.claim.owner = c->owner;
         ask.claim.value = c->value;
         ask.claim.ttl_ms = (uint32_t)c->ttl_ms;
         lock_acquire(l, &ask, rev, out);
         return;
     case COMMAND_LOCK_RELEASE:
-    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
         lock_release(l, c->token, rev, out);
         return;
     default:
-        KV_ASSERT(c->kind == COMMAND_LOCK_CANCEL || c->kind == COMMAND_ATTEMPT_CANCEL);
+        KV_ASSERT(c->kind == COMMAND_LOCK_CANCEL);
         lock_cancel(l, c->owner, c->give_back, rev, out);
         return;
     }
@@ -86,7 +84,7 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     struct lock l;
     int rc = apply_lock_read(a->st, c->key, &a->scratch, &l);
 
-    if (rc == 0 && c->kind == COMMAND_ATTEMPT_RELEASE) {
+    if (rc == 0 && c->kind == COMMAND_LOCK_RELEASE && c->attempt != 0) {
         owned = owner_add(&l, *c, owner);
         c = &owned;
     }

@@ -21,9 +21,11 @@ enum {
     COMMAND_PREFIX_TTL = 16,
     COMMAND_PREFIX_OLDEST = 32,
     COMMAND_PREFIX_LONG_TTL = 64,
-    COMMAND_PREFIX_OUTER = 128, /* The last bit: another prefix needs version 3. */
+    COMMAND_PREFIX_OUTER = 128,
+    COMMAND_PREFIX_ATTEMPT = 256,
+    COMMAND_PREFIX_WIDE_IDEM = 512,
+    COMMAND_PREFIXES_KNOWN = 1023,
     COMMAND_SESSION_BYTES = 4 * 8,
-    COMMAND_IDEM_WIDE = 0x8000,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
     COMMAND_IF_REV_BYTES = 8,
@@ -31,6 +33,7 @@ enum {
     COMMAND_OLDEST_BYTES = 8,
     COMMAND_LONG_TTL_BYTES = 8,
     COMMAND_OUTER_BYTES = 2,
+    COMMAND_ATTEMPT_BYTES = 8 + 1,
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
@@ -48,36 +51,49 @@ const struct command_traits *command_traits(enum command_kind kind)
 }
 
 /* The prefixes that `c` has; 0: it is written as version 1. */
-static uint8_t prefix_mask(const struct command *c)
+static uint32_t prefix_mask(const struct command *c)
 {
-    return (uint8_t)((c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
-                     (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
-                     (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
-                     (c->idem.key.len > 0 ? COMMAND_PREFIX_IDEM : 0) |
-                     (c->fence.lock.len > 0 ? COMMAND_PREFIX_FENCE : 0) |
-                     (c->has_if_rev ? COMMAND_PREFIX_IF_REV : 0) |
-                     (!command_is(c->kind, COMMAND_TTL) || c->ttl_ms == 0 ? 0
-                      : c->ttl_ms <= UINT32_MAX ? COMMAND_PREFIX_TTL
-                                                : COMMAND_PREFIX_LONG_TTL));
+    return (uint32_t)((c->attempt != 0 ? COMMAND_PREFIX_ATTEMPT : 0) |
+                      (c->idem.is_wide ? COMMAND_PREFIX_WIDE_IDEM : 0) |
+                      (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
+                      (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
+                      (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
+                      (c->idem.key.len > 0 ? COMMAND_PREFIX_IDEM : 0) |
+                      (c->fence.lock.len > 0 ? COMMAND_PREFIX_FENCE : 0) |
+                      (c->has_if_rev ? COMMAND_PREFIX_IF_REV : 0) |
+                      (!command_is(c->kind, COMMAND_TTL) || c->ttl_ms == 0 ? 0
+                       : c->ttl_ms <= UINT32_MAX ? COMMAND_PREFIX_TTL
+                                                 : COMMAND_PREFIX_LONG_TTL));
+}
+
+static uint8_t version_of(uint32_t mask)
+{
+    return mask == 0           ? COMMAND_VERSION
+           : mask <= UINT8_MAX ? COMMAND_VERSION_PREFIXED
+                               : COMMAND_VERSION_WIDE_MASK;
 }
 
 /* ---- writing ---- */
 
 /* May a command of this kind have these prefixes? */
-static bool prefixes_fit(enum command_kind kind, uint8_t mask)
+static bool prefixes_fit(enum command_kind kind, uint32_t mask)
 {
     if (kind == COMMAND_FENCE_MARK) {
         return mask == COMMAND_PREFIX_OLDEST;
     }
     return command_is(kind, COMMAND_SLOT) &&
+           ((mask & COMMAND_PREFIX_ATTEMPT) == 0 ||
+            command_is(kind, COMMAND_ATTEMPT)) &&
+           ((mask & COMMAND_PREFIX_WIDE_IDEM) == 0 ||
+            (mask & COMMAND_PREFIX_IDEM) != 0) &&
            ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER)) == 0 ||
             (mask & COMMAND_PREFIX_FENCE) != 0);
 }
 
 static size_t prefix_bytes(const struct command *c)
 {
-    uint8_t mask = prefix_mask(c);
-    size_t bytes = mask != 0 ? 1 : 0;
+    uint32_t mask = prefix_mask(c);
+    size_t bytes = mask == 0 ? 0 : mask <= UINT8_MAX ? 1 : 4;
 
     if ((mask & COMMAND_PREFIX_SESSION) != 0) {
         bytes += COMMAND_SESSION_BYTES;
@@ -103,6 +119,9 @@ static size_t prefix_bytes(const struct command *c)
     if ((mask & COMMAND_PREFIX_OUTER) != 0) {
         bytes += COMMAND_OUTER_BYTES + c->fence.outer.len;
     }
+    if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
+        bytes += COMMAND_ATTEMPT_BYTES;
+    }
     return bytes;
 }
 
@@ -122,15 +141,12 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_KV_INCR_TTL:
         return 8 + 2 + c->key.len;
     case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_ATTEMPT_ACQUIRE:
         return 1 + 2 + 4 + 2 + 1 + 2 + c->key.len + c->owner.len + c->value.len;
     case COMMAND_LOCK_RELEASE:
-    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         return 8 + 2 + c->key.len;
     case COMMAND_LOCK_CANCEL:
-    case COMMAND_ATTEMPT_CANCEL:
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:
@@ -172,16 +188,10 @@ static bool has_ttl_flag(enum command_kind kind)
     return kind == COMMAND_KV_CAS_TTL || kind == COMMAND_KV_INCR_TTL;
 }
 
-static bool has_attempt(enum command_kind kind)
-{
-    return kind == COMMAND_ATTEMPT_ACQUIRE || kind == COMMAND_ATTEMPT_CANCEL ||
-           kind == COMMAND_ATTEMPT_RELEASE;
-}
-
 size_t command_bytes(const struct command *c)
 {
     return COMMAND_HEAD_BYTES + prefix_bytes(c) + (has_ttl_flag(c->kind) ? 1u : 0u) +
-           (has_attempt(c->kind) ? 8u + 1 : 0u) + body_bytes(c);
+           body_bytes(c);
 }
 
 static uint8_t *write_cas(uint8_t *p, const struct command *c)
@@ -213,7 +223,6 @@ static uint8_t *write_lock(uint8_t *p, const struct command *c)
     KV_ASSERT(c->owner.len <= KV_LOCK_OWNER_BYTES_MAX);
     switch (c->kind) {
     case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_ATTEMPT_ACQUIRE:
         KV_ASSERT(c->permits >= 1 && c->permits <= KV_LOCK_PERMITS_MAX);
         KV_ASSERT(c->value.len <= KV_LOCK_VALUE_BYTES_MAX);
         *p++ = c->may_wait ? COMMAND_LOCK_WAIT : 0;
@@ -226,7 +235,6 @@ static uint8_t *write_lock(uint8_t *p, const struct command *c)
         p = fields_put_bytes(p, c->owner);
         return fields_put_bytes(p, c->value);
     case COMMAND_LOCK_CANCEL:
-    case COMMAND_ATTEMPT_CANCEL:
         *p++ = c->give_back ? COMMAND_LOCK_GIVE_BACK : 0;
         p = fields_put_u16(p, c->key.len);
         p = fields_put_u8(p, c->owner.len);
@@ -293,12 +301,9 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_KV_INCR_TTL:
         return write_incr(p, c);
     case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_ATTEMPT_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
-    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
-    case COMMAND_ATTEMPT_CANCEL:
     case COMMAND_FENCE_MARK:
         return write_lock(p, c);
     case COMMAND_KV_TXN:
@@ -345,13 +350,13 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
 
 static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
 {
-    uint8_t mask = prefix_mask(c);
+    uint32_t mask = prefix_mask(c);
 
     if (mask == 0) {
         return p;
     }
     KV_ASSERT(prefixes_fit(c->kind, mask));
-    *p++ = mask;
+    p = mask <= UINT8_MAX ? fields_put_u8(p, mask) : fields_put_u32(p, mask);
     if ((mask & COMMAND_PREFIX_SESSION) != 0) {
         KV_ASSERT(c->session.ack <= c->session.seq);
         KV_ASSERT((mask & COMMAND_PREFIX_IDEM) == 0);
@@ -364,8 +369,7 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
         KV_ASSERT(c->idem.key.len <= KV_IDEM_BYTES_MAX && c->idem.ttl_ms > 0);
         p = fields_put_u64(p, c->idem.stamp_ms);
         p = fields_put_u32(p, c->idem.ttl_ms);
-        p = fields_put_u16(p, c->idem.key.len |
-                                  (c->idem.is_wide ? COMMAND_IDEM_WIDE : 0u));
+        p = fields_put_u16(p, c->idem.key.len);
         p = fields_put_bytes(p, c->idem.key);
     }
     if ((mask & COMMAND_PREFIX_FENCE) != 0) {
@@ -391,6 +395,9 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
         p = fields_put_u16(p, c->fence.outer.len);
         p = fields_put_bytes(p, c->fence.outer);
     }
+    if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
+        p = fields_put_u8(fields_put_u64(p, c->attempt), c->acts_again);
+    }
     return p;
 }
 
@@ -408,14 +415,12 @@ void command_encode(const struct command *c, uint8_t *out)
 
     KV_ASSERT(c->slot < KV_SLOTS);
     KV_ASSERT(c->key.len <= KV_KEY_BYTES_MAX);
-    out[0] = prefix_mask(c) == 0 ? COMMAND_VERSION : COMMAND_VERSION_PREFIXED;
+    out[0] = version_of(prefix_mask(c));
     out[1] = (uint8_t)c->kind;
     kv_put_u16le(out + 2, c->slot);
     end = write_prefixes(out + COMMAND_HEAD_BYTES, c);
     if (has_ttl_flag(c->kind)) {
         *end++ = c->keep_ttl;
-    } else if (has_attempt(c->kind)) {
-        end = fields_put_u8(fields_put_u64(end, c->attempt), c->acts_again);
     }
     end = write_body(end, c);
     KV_ASSERT((size_t)(end - out) == command_bytes(c));
@@ -624,17 +629,14 @@ static int read_body(struct fields *r, struct command *c)
         c->key = read_key(r, fields_u16(r));
         return 0;
     case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_ATTEMPT_ACQUIRE:
         read_acquire(r, c);
         return 0;
     case COMMAND_LOCK_RELEASE:
-    case COMMAND_ATTEMPT_RELEASE:
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         read_token(r, c);
         return 0;
     case COMMAND_LOCK_CANCEL:
-    case COMMAND_ATTEMPT_CANCEL:
         read_cancel(r, c);
         return 0;
     case COMMAND_KV_TXN:
@@ -688,13 +690,9 @@ static void read_session(struct fields *r, struct command_session *s)
 
 static void read_idem(struct fields *r, struct command_idem *i)
 {
-    uint16_t len;
-
     i->stamp_ms = fields_u64(r);
     i->ttl_ms = fields_u32(r);
-    len = fields_u16(r);
-    i->is_wide = len >= COMMAND_IDEM_WIDE;
-    i->key = fields_bytes(r, len % COMMAND_IDEM_WIDE, 1, KV_IDEM_BYTES_MAX);
+    i->key = fields_bytes(r, fields_u16(r), 1, KV_IDEM_BYTES_MAX);
     r->bad = r->bad || i->ttl_ms == 0;
 }
 
@@ -735,12 +733,15 @@ static void read_outer_fences(struct fields *r, struct command_fence *f)
     }
 }
 
-static int read_prefixes(struct fields *r, struct command *c)
+static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
 {
-    uint8_t mask = fields_u8(r);
+    uint32_t mask = version == COMMAND_VERSION_PREFIXED ? fields_u8(r) : fields_u32(r);
 
     if (r->bad) {
         return KV_ECORRUPT;
+    }
+    if (mask > COMMAND_PREFIXES_KNOWN) {
+        return KV_EFORMAT;
     }
     if ((mask & COMMAND_PREFIX_SESSION) != 0) {
         read_session(r, &c->session);
@@ -771,14 +772,18 @@ static int read_prefixes(struct fields *r, struct command *c)
     if ((mask & COMMAND_PREFIX_OUTER) != 0) {
         read_outer_fences(r, &c->fence);
     }
-    r->bad = r->bad || mask == 0 || !prefixes_fit(c->kind, mask) ||
+    if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
+        read_attempt(r, c);
+    }
+    c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
+    r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==
                  (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM);
     return 0;
 }
 
 /* All behind the version. */
-static int read_command(struct fields *r, bool is_prefixed, struct command *c)
+static int read_command(struct fields *r, uint8_t version, struct command *c)
 {
     int rc;
 
@@ -787,8 +792,8 @@ static int read_command(struct fields *r, bool is_prefixed, struct command *c)
     if (r->bad) {
         return KV_ECORRUPT;
     }
-    if (is_prefixed) {
-        rc = read_prefixes(r, c);
+    if (version != COMMAND_VERSION) {
+        rc = read_prefixes(r, version, c);
         if (rc != 0) {
             return rc;
         }
@@ -799,8 +804,6 @@ static int read_command(struct fields *r, bool is_prefixed, struct command *c)
 
         c->keep_ttl = flags == 1;
         r->bad = r->bad || flags > 1;
-    } else if (has_attempt(c->kind)) {
-        read_attempt(r, c);
     }
     rc = read_body(r, c);
     if (rc != 0) {
@@ -825,10 +828,10 @@ int command_decode(struct kv_bytes payload, struct command *out)
     if (r.bad) {
         return KV_ECORRUPT;
     }
-    if (version != COMMAND_VERSION && version != COMMAND_VERSION_PREFIXED) {
+    if (version < COMMAND_VERSION || version > COMMAND_VERSION_WIDE_MASK) {
         return KV_EFORMAT;
     }
-    rc = read_command(&r, version == COMMAND_VERSION_PREFIXED, &c);
+    rc = read_command(&r, version, &c);
     if (rc == 0) {
         *out = c;
     }

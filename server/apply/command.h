@@ -3,18 +3,17 @@
  *
  * All integers little-endian. Every command begins with
  *
- *   0  u8   format version: 1, or 2 where prefixes follow
+ *   0  u8   format version: 1, or 2 or 3 where prefixes follow
  *   1  u8   kind
  *   2  u16  slot; 0 for kinds without slots
  *
- * In version 2 a mask of prefixes comes next, u8 and never 0, and then each prefix
- * whose bit is set, in the order of the bits. Only kinds with a slot have them, and
- * FENCE_MARK the last one:
+ * A mask of prefixes comes next: a u8 that is not 0 in version 2, and a u32 above 255
+ * in version 3. Each prefix whose bit is set follows, in the order of the bits. Only
+ * kinds with a slot have prefixes, and FENCE_MARK has OLDEST:
  *
  *   1  SESSION  u64 session, u64 seq, u64 ack, u64 stamp ms: exactly once by a session
  *   2  IDEM     u64 stamp ms, u32 ttl ms, u16 key bytes, key: exactly once by a key of
- *               the client's; not together with SESSION. The top bit of the length is
- *               `is_wide`
+ *               the client's; not together with SESSION
  *   4  FENCE    u64 token, u16 lock bytes, lock: only where no higher token was seen
  *
  *   8  IF_REV   u64 revision: only where the key has it; 0: no such key
@@ -23,6 +22,9 @@
  *   64 LONG_TTL u64 ms: in place of TTL, above UINT32_MAX (from LEVEL_NUMBERS on)
  *   128 OUTER   u16 bytes, and that many of further fences, each as u64 oldest token,
  *               then as FENCE; only with FENCE, from feature level 11 on
+ *   256 ATTEMPT u64 attempt, u8 flags (1: a repeated attempt acts again): the rules of
+ *               attempt_rule.h apply. From LEVEL_ATTEMPTS on
+ *   512 WIDE_IDEM  no bytes: command_idem.is_wide; only with IDEM
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -42,9 +44,6 @@
  *                 u64 token, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
- *   ATTEMPT_ACQUIRE, ATTEMPT_CANCEL, ATTEMPT_RELEASE
- *                 u64 attempt, u8 flags (1: a repeated attempt acts again), then as
- *                 LOCK_ACQUIRE, LOCK_CANCEL or LOCK_RELEASE
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
  *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
@@ -82,6 +81,7 @@
 enum {
     COMMAND_VERSION = 1,
     COMMAND_VERSION_PREFIXED = 2,
+    COMMAND_VERSION_WIDE_MASK = 3,
     COMMAND_SLOTS_BYTES = KV_SLOTS / 8,
     COMMAND_MAP_BYTES_MAX = KV_VALUE_BYTES_MAX, /* An encoded map is one row. */
 };
@@ -105,6 +105,7 @@ enum {
     COMMAND_BLIND = 8,  /* What it does to the key does not depend on its value. */
     /* It frees space or keeps the cluster working: it may use the disk's reserve. */
     COMMAND_URGENT = 16,
+    COMMAND_ATTEMPT = 32, /* It may have the prefix ATTEMPT. */
 };
 
 /* X(name, number, feature level since which it exists, keys, what else). Numbers are
@@ -121,13 +122,15 @@ enum {
       COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL)                                     \
     /* The first keys of a range, in all slots of the group. */                        \
     X(COMMAND_KV_DELRANGE, 7, 1, COMMAND_KEYS_ALL, COMMAND_SLOT | COMMAND_URGENT)      \
-    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE, COMMAND_SLOT)                     \
+    X(COMMAND_LOCK_ACQUIRE, 8, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_ATTEMPT)   \
     /* By the holder. */                                                               \
-    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    X(COMMAND_LOCK_RELEASE, 9, 1, COMMAND_KEYS_NONE,                                   \
+      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
     /* By the leader: the lease has run out. */                                        \
     X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
     /* A waiter gives up, or is gone. */                                               \
-    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE,                                   \
+      COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
     /* A read that brings a higher token of a lock, whose slot is another group's. */  \
     X(COMMAND_FENCE_MARK, 12, 1, COMMAND_KEYS_NONE, COMMAND_URGENT)                    \
     /* A transaction of several slots of this group. */                                \
@@ -168,14 +171,7 @@ enum {
     X(COMMAND_AUDIT_SEAL, 49, LEVEL_USERS, COMMAND_KEYS_NONE, 0)                       \
     /* As KV_CAS and KV_INCR, but they set or keep a TTL. */                           \
     X(COMMAND_KV_CAS_TTL, 52, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL) \
-    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE,                            \
-      COMMAND_SLOT | COMMAND_TTL)                                                      \
-    /* As LOCK_ACQUIRE and LOCK_CANCEL, but by the rules of attempt_rule.h. */         \
-    X(COMMAND_ATTEMPT_ACQUIRE, 54, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE, COMMAND_SLOT)    \
-    X(COMMAND_ATTEMPT_CANCEL, 55, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE,                   \
-      COMMAND_SLOT | COMMAND_URGENT)                                                   \
-    X(COMMAND_ATTEMPT_RELEASE, 56, LEVEL_ATTEMPTS, COMMAND_KEYS_NONE,                  \
-      COMMAND_SLOT | COMMAND_URGENT)
+    X(COMMAND_KV_INCR_TTL, 53, LEVEL_API, COMMAND_KEYS_ONE, COMMAND_SLOT | COMMAND_TTL)
 
 enum command_kind {
 #define COMMAND_ENUM(name, number, since, keys, flags) name = (number),
@@ -267,8 +263,8 @@ struct command {
     /* TXN_WIDE, TXN_DECIDE: the request's hash in the other of these two forms, which a
      * receipt from before a handoff may have; 0: none. */
     uint64_t other_hash;
-    uint64_t attempt; /* ATTEMPT_*; > 0. */
-    bool acts_again;  /* ATTEMPT_*: the leader repeats a request that is unanswered. */
+    uint64_t attempt; /* 0: no such prefix. */
+    bool acts_again;  /* The leader repeats an attempt that is unanswered. */
     bool has_if_rev;  /* PUT, DEL, GETSET: the prefix is there. */
     uint64_t if_rev;
     struct command_session session;

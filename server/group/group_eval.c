@@ -257,12 +257,10 @@ static void refuse(struct group *g, struct request *req, int rc)
     }
     g->stats.not_done++;
     if (rc == KV_ESESSION) {
-        reply_error(
-            req, rc,
-            "%llu is the group's time in ms: the request is too old or duplicates a "
-            "completed one; this attempt changed nothing",
-            (unsigned long long)move_rule_stamp_time(group_time_ms(g),
-                                                     g->apply.move.stamp_floor_ms));
+        uint64_t time_ms =
+            move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms);
+
+        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_OLD, time_ms}, 0);
     } else if (rc == KV_EPROTO) {
         reply_error(req, KV_EBADREQUEST,
                     "the request does not contain valid Redis commands");

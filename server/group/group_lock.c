@@ -718,8 +718,7 @@ void group_lock_command(const struct request *req, struct command *out)
 
     out->owner = q->options.owner;
     if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE) {
-        out->kind =
-            q->options.attempt != 0 ? COMMAND_ATTEMPT_ACQUIRE : COMMAND_LOCK_ACQUIRE;
+        out->kind = COMMAND_LOCK_ACQUIRE;
         out->attempt = q->options.attempt;
         out->acts_again = req->is_first_copy;
         out->value = q->value;
@@ -730,12 +729,11 @@ void group_lock_command(const struct request *req, struct command *out)
         /* A cancellation changes no state. Its entry only orders it after its
          * acquire. */
         out->attempt = q->options.waiter == 0 ? q->options.attempt : 0;
-        out->kind = out->attempt != 0 ? COMMAND_ATTEMPT_RELEASE : COMMAND_LOCK_RELEASE;
+        out->kind = COMMAND_LOCK_RELEASE;
         out->token = q->options.waiter != 0 ? UINT64_MAX : q->token;
         out->owner = kv_bytes(NULL, 0);
     } else {
-        out->kind =
-            q->options.attempt != 0 ? COMMAND_ATTEMPT_CANCEL : COMMAND_LOCK_CANCEL;
+        out->kind = COMMAND_LOCK_CANCEL;
         out->attempt = q->options.attempt;
         out->give_back = true;
     }

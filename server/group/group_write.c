@@ -86,11 +86,10 @@ static bool is_from_before(const struct group *g, const struct request *req)
 static void refuse_from_before(struct group *g, struct request *req)
 {
     g->stats.not_done++;
-    reply_error(
-        req, KV_ESESSION,
-        "%llu is the group's time in ms: the request predates the cluster's bootstrap; "
-        "this attempt changed nothing",
-        (unsigned long long)group_time_ms(g));
+    reply_detail(
+        req,
+        (struct rpc_error_detail){RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP, group_time_ms(g)},
+        0);
 }
 
 void group_write_bootstrapped(struct group *g)

@@ -24,7 +24,7 @@ static struct http *frontend_new(struct node *n)
     frontend->node = n;
     frontend->ready_end = &frontend->ready;
     frontend->sweep_ms = UINT64_MAX;
-    frontend->dedup_session = (n->env->ops->random(n->env) >> 12) + 1;
+    frontend->salt = n->env->ops->random(n->env);
     buf_init(&frontend->message, HTTP_BODY_BYTES_MAX);
     buf_init(&frontend->spare, HTTP_BODY_BYTES_MAX);
     buf_init(&frontend->openapi, KV_RESPONSE_BYTES_MAX);

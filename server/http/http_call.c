@@ -1,23 +1,16 @@
 /* server/http/http_call.c - submits a request to the node and converts its response.
  *
- * A write that another node executes gets a session and a sequence number, unless the
- * client has supplied its own or an idempotency key. The router can then resend the
- * write to a new leader, and the group applies it at most once (diss. §6.3).
- *
- * A session has at most one write in flight per slot. Groups store one receipt per slot
- * and session, so the first write of each slot uses session 0. Only transactions and
- * concurrent writes of one slot need further sessions. */
+ * A write that another node executes is numbered (server/request/once.h), unless the
+ * client has supplied a session or an idempotency key. */
 #include "server/http/http_internal.h"
 
 #include <stdio.h>
 
 #include "common/base/hash.h"
-#include "rpc/error_detail.h"
-#include "rpc/slot.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
-#include "server/request/waiting.h"
-#include "server/times.h"
+#include "server/request/lock_wait.h"
+#include "server/request/resolve.h"
 #include "server/watch/watch.h"
 
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
@@ -25,7 +18,6 @@
 enum {
     CALL_WATCH_WAIT_MS = 30 * 1000, /* Default of wait_ms. */
     CALL_DEDUP_BYTES = 64,          /* Of the options session, seq and stamp. */
-    CALL_DEDUP_MAX = KV_SLOTS + KV_CONNECTIONS_MAX,
 };
 
 /* ---- deduplication ---- */
@@ -58,30 +50,22 @@ static void option_strip(struct http *frontend, const char *name)
     }
 }
 
-/* Returns an unused index: that of `slot`, or else the lowest one from KV_SLOTS on.
- * Returns CALL_DEDUP_MAX if there is none. */
-static uint32_t dedup_find(const struct http *frontend, uint32_t slot)
-{
-    const uint64_t *used = frontend->dedup_used;
-
-    if ((used[slot / 64] >> (slot % 64) & 1) == 0) {
-        return slot;
-    }
-    for (uint32_t word = KV_SLOTS / 64; word < CALL_DEDUP_MAX / 64; word++) {
-        if (used[word] != UINT64_MAX) {
-            return word * 64 + (uint32_t)__builtin_ctzll(~used[word]);
-        }
-    }
-    return CALL_DEDUP_MAX;
-}
-
 static void dedup_release(struct http_session *s)
 {
-    if (s->request.dedup != 0) {
-        uint32_t index = s->request.dedup - 1;
+    (void)once_end(s->frontend->node, &s->request.once, 0, kv_bytes(NULL, 0));
+}
 
-        s->frontend->dedup_used[index / 64] &= ~((uint64_t)1 << (index % 64));
-        s->request.dedup = 0;
+/* Numbers the write in frontend->message, if a session is free. */
+static void dedup_begin(struct http_session *s)
+{
+    struct http_request *r = &s->request;
+
+    if (once_begin(s->frontend->node,
+                   r->method == RPC_KV_TXN ? ONCE_ANY_SLOT : ONCE_SLOT, r->slot,
+                   &r->once)) {
+        option_add(s->frontend, "session", r->once.session);
+        option_add(s->frontend, "seq", r->once.seq);
+        option_add(s->frontend, "stamp", r->once.stamp_ms);
     }
 }
 
@@ -109,40 +93,23 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
 {
     struct http *frontend = s->frontend;
     struct node *n = frontend->node;
-    uint32_t index = q->method == RPC_KV_TXN ? KV_SLOTS : slot_of(q->key);
-    const struct group *g =
-        index < KV_SLOTS && n->map_known ? node_group(n, n->map.slots[index]) : NULL;
+    uint16_t slot = resolve_first_slot(q);
+    const struct group *g = q->method != RPC_KV_TXN && n->map_known
+                                ? node_group(n, n->map.slots[slot])
+                                : NULL;
 
-    index = dedup_find(frontend, index);
-    if ((g != NULL && group_is_leader(g)) || index == CALL_DEDUP_MAX ||
+    if ((g != NULL && group_is_leader(g)) ||
         frontend->message.len > KV_REQUEST_BYTES_MAX - CALL_DEDUP_BYTES) {
         return;
     }
-    frontend->dedup_used[index / 64] |= (uint64_t)1 << (index % 64);
-    s->request.dedup = index + 1;
+    s->request.slot = slot;
     s->request.needs_results = /* Receipts contain no values. */
         q->method == RPC_KV_GETSET || txn_has_other_verb(q, RPC_TXN_PUT, RPC_TXN_DEL);
-    if (frontend->stamp_at_ms != n->now_ms || frontend->stamp_ms == 0) {
-        frontend->stamp_at_ms = n->now_ms;
-        frontend->stamp_ms = times_latest_ms(n);
-    }
-    option_add(frontend, "session",
-               frontend->dedup_session + (index < KV_SLOTS ? 0 : index));
-    option_add(frontend, "seq", ++frontend->dedup_seq);
-    option_add(frontend, "stamp", frontend->stamp_ms);
+    dedup_begin(s);
 }
 
-/* Returns true if a numbered write was refused only because of its number or stamp, for
- * example because the group's time differs from this node's. No copy of the write has
- * been applied, or the error would be UNKNOWN (server/request/reply.c). */
-static bool dedup_is_refused(int code, struct kv_bytes text)
-{
-    return code == KV_ESESSION ||
-           rpc_error_detail_parse(code, text).cause == RPC_CAUSE_STAMP_AHEAD;
-}
-
-/* Schedules the write for another attempt without a number. */
-static void dedup_undo(struct http_session *s, const struct request *req)
+/* Schedules the write for another attempt with a new number and stamp. */
+static void dedup_renumber(struct http_session *s, const struct request *req)
 {
     struct http *frontend = s->frontend;
 
@@ -151,6 +118,7 @@ static void dedup_undo(struct http_session *s, const struct request *req)
     option_strip(frontend, "session");
     option_strip(frontend, "seq");
     option_strip(frontend, "stamp");
+    dedup_begin(s);
     buf_close(&s->held);
     frontend->message.max = s->held.max;
     s->held = frontend->message; /* With its error, which submit() reports. */
@@ -200,7 +168,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         rpc_request_encode(&frontend->spare, q);
         message_replace(frontend);
     } else if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE && o->wait_ms > 0) {
-        uint64_t waiter = waiting_waiter_new(frontend->node);
+        uint64_t waiter = lock_wait_waiter_new(frontend->node);
 
         if (waiter != 0) {
             option_add(frontend, "waiter", waiter);
@@ -219,7 +187,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
                !is_deduplicated) {
         dedup_number(s, q);
     }
-    submit(s, &frontend->message, is_deduplicated || s->request.dedup != 0);
+    submit(s, &frontend->message, is_deduplicated || s->request.once.session != 0);
 }
 
 static void respond_openapi(struct http_session *s)
@@ -281,7 +249,7 @@ void http_call_resend(struct http_session *s)
     struct buf message = s->held;
 
     buf_init(&s->held, message.max);
-    submit(s, &message, false);
+    submit(s, &message, s->request.once.session != 0);
     buf_close(&message);
 }
 
@@ -299,7 +267,7 @@ void http_call_cancel(struct http_session *s)
     if (s->state == HTTP_STATE_CALL && s->held.len > 0 &&
         rpc_request_decode(&s->frontend->decoder, buf_bytes(&s->held), &q, &error) ==
             0) {
-        waiting_cancel(n, &q);
+        lock_wait_cancel(n, &q);
     }
 }
 
@@ -390,24 +358,23 @@ void http_call_convert(struct http_session *s)
 void http_call_reply(void *session, const struct request *req, struct kv_bytes response)
 {
     struct http_session *s = session;
-    bool is_numbered = s->request.dedup != 0;
+    bool is_numbered = s->request.once.session != 0;
     struct kv_bytes tail = {0}, text = {0};
     uint32_t msgid;
     int code;
 
     KV_ASSERT(s->state == HTTP_STATE_CALL);
-    dedup_release(s);
     code = rpc_response_split(response, &msgid, &tail) == 0
                ? rpc_tail_error(tail, &text)
                : KV_ENOMEM;
     if (code != 0 && s->request.method == RPC_KV_WATCH) {
         watches_conn_closed(req->node, s->conn); /* It may be open without a reply. */
     }
-    if (code == KV_ENOMEM) {
+    if (once_end(req->node, &s->request.once, code, text) == ONCE_RESEND) {
+        dedup_renumber(s, req);
+    } else if (code == KV_ENOMEM) {
         http_refuse(s, 0, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
                     "no memory for the response");
-    } else if (is_numbered && dedup_is_refused(code, text)) {
-        dedup_undo(s, req);
     } else if (code != 0 || !result_handle(s, tail, is_numbered)) {
         respond_converted(s, tail);
     }

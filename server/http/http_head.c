@@ -309,7 +309,7 @@ static int login(struct http_session *s, struct kv_bytes value,
         s->has_login = false;
         return 0;
     }
-    secret_hash(kv_bytes(&s->frontend->dedup_session, sizeof(uint64_t)), value, hash);
+    secret_hash(kv_bytes(&s->frontend->salt, sizeof(uint64_t)), value, hash);
     if (s->has_login && secret_equal(hash, s->login_hash)) {
         return 0;
     }

@@ -11,6 +11,7 @@
 #include "server/auth/principal.h"
 #include "server/http/http.h"
 #include "server/http/json.h"
+#include "server/request/once.h"
 #include "server/work_budget.h"
 
 #define HTTP_JSON_TYPE "Content-Type: application/json\r\n"
@@ -75,8 +76,8 @@ struct http_request {
     uint32_t last_four;     /* The last bytes scanned of the head. */
     uint32_t body_bytes;
     uint32_t idem_bytes; /* Of the header Idempotency-Key; 0 without it. */
-    /* Not 0 if the node has numbered the write: 1 + the index in http.dedup_used. */
-    uint32_t dedup;
+    uint16_t slot;       /* Of a write that the node numbers. */
+    struct once_ticket once;
     uint64_t deadline_ms; /* Of BODY and POLL; otherwise 0. */
     uint64_t wait_end_ms; /* Of a watch. */
     uint64_t pos_hash;    /* Of a watch's option pos. */
@@ -106,11 +107,7 @@ struct http {
         spare;          /* Scratch space for a request and for its next version, */
     struct buf body;    /* and for a response. */
     struct buf openapi; /* Generated for the first request. */
-
-    /* Write deduplication (http_call.c). */
-    uint64_t dedup_session, dedup_seq;
-    uint64_t stamp_ms, stamp_at_ms;
-    uint64_t dedup_used[(KV_SLOTS + KV_CONNECTIONS_MAX) / 64];
+    uint64_t salt;      /* Of http_session.login_hash. */
 };
 
 /* ---- http.c ---- */

@@ -59,9 +59,6 @@ struct redis *redis_frontend(struct node *n)
     frontend->slots[EVAL_DATABASES] = slot_of(kv_bytes_str(REDIS_OWN_PREFIX));
     arena_init(&frontend->scratch, REDIS_SCRATCH_BLOCK_BYTES, 0);
     buf_init(&frontend->text, REDIS_ANSWER_BYTES_MAX);
-    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_init(&frontend->dedup[group].idle, SIZE_MAX / 2);
-    }
     buf_init(&frontend->broadcast, KV_PEER_BODY_BYTES_MAX);
     buf_init(&frontend->push, KV_RESPONSE_BYTES_MAX);
     n->redis = frontend;
@@ -151,9 +148,6 @@ void redis_free(struct redis *frontend)
     kv_mem_free(frontend->sentinel);
     arena_close(&frontend->scratch);
     buf_close(&frontend->text);
-    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        buf_close(&frontend->dedup[group].idle);
-    }
     buf_close(&frontend->broadcast);
     buf_close(&frontend->push);
     kv_mem_free(frontend);
@@ -645,7 +639,7 @@ void redis_check(const struct node *n, bool is_quiet)
 {
     const struct redis *frontend = n->redis;
     uint32_t open = 0, dedup = 0, subscriptions = 0;
-    size_t in = 0, held = 0, taken = 0;
+    size_t in = 0, held = 0;
 
     if (frontend == NULL) {
         return;
@@ -660,11 +654,7 @@ void redis_check(const struct node *n, bool is_quiet)
     KV_ASSERT(open == frontend->sessions_count &&
               subscriptions == frontend->subscriptions);
     KV_ASSERT(in == frontend->in_bytes && held == frontend->held_bytes);
-    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
-        taken += frontend->dedup[group].count -
-                 frontend->dedup[group].idle.len / sizeof(uint32_t);
-    }
-    KV_ASSERT(dedup <= taken); /* An id leaks if memory ran out on its release. */
+    KV_ASSERT(dedup <= once_in_flight(n));
     KV_ASSERT_IMPLIES(frontend->sessions == NULL, frontend->gathered_bytes == 0);
     KV_ASSERT_IMPLIES(is_quiet, frontend->sessions == NULL || frontend->ready != NULL ||
                                     frontend->asking != NULL);

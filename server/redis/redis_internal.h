@@ -15,6 +15,7 @@
 #include "server/redis/redis.h"
 #include "server/redis/eval/eval.h"
 #include "server/redis/eval/eval_table.h"
+#include "server/request/once.h"
 
 /* The prefix of the front end's internal keys, which belong to no database. */
 #define REDIS_OWN_PREFIX "{redis}"
@@ -89,10 +90,8 @@ struct redis_part {
     uint32_t count; /* Top-level commands in `body` that have no reply yet. */
     uint32_t own;   /* How many of the first commands reply through this part. */
     uint32_t tries;
-    uint32_t max_age_ms; /* For a stale read; 0 if linearizable. */
-    group_id group;      /* The pool of `dedup_id`; another group may reply. */
-    uint32_t dedup_id;   /* Of a write in flight. */
-    uint64_t skew_ms;    /* For a retry with a corrected timestamp; otherwise 0. */
+    uint32_t max_age_ms;     /* For a stale read; 0 if linearizable. */
+    struct once_ticket once; /* Of a write. */
     uint64_t begin_us;
     uint64_t token; /* The token of KVD FENCE, or 0. */
     struct buf lock, body, answer;
@@ -176,13 +175,6 @@ struct redis_session {
     char name[REDIS_NAME_BYTES], library[REDIS_NAME_BYTES], version[REDIS_NAME_BYTES];
 };
 
-/* One group's deduplication sessions. Each has at most one write in flight. */
-struct redis_dedup_pool {
-    struct buf idle; /* A stack of unused ids, u32 each. */
-    uint32_t count;
-    uint64_t skew_ms; /* Group time minus now_ms; 0 if unknown. */
-};
-
 struct redis {
     struct node *node;
     struct redis_session *sessions, *ready, **ready_end;
@@ -201,12 +193,8 @@ struct redis {
     uint32_t inputs_count;
     struct buf inputs[REDIS_SPARE_INPUTS]; /* Unused buffers for redis_session.in. */
 
-    /* Unused parts, and write deduplication (server/redis/eval/eval_receipt.c). */
-    struct redis_part *spare;
+    struct redis_part *spare; /* Unused parts. */
     uint32_t spare_count;
-    uint64_t seq;
-    uint64_t latest_ms, latest_at_ms;
-    struct redis_dedup_pool dedup[KV_GROUPS_MAX];
 
     struct name_table scripts;
     struct redis_script *scripts_oldest, *scripts_newest;

@@ -2,39 +2,25 @@
  *
  * Each command becomes a native lock request on behalf of the session's user, so
  * permissions, auditing and retries are those of the native methods. The command is
- * deferred while its request is in flight, and later commands wait for it.
- *
- * A long WAIT is a series of requests. A request that reaches its deadline keeps the
- * owner's place in the queue, and the next request finds that place or the grant. */
+ * deferred while its request is in flight, and later commands wait for it. */
 #include "server/redis/redis_internal.h"
 
 #include "server/audit/audit.h"
+#include "server/request/lock_wait.h"
 #include "server/request/request_stats.h"
 #include "server/request/subrequest.h"
-#include "server/request/waiting.h"
 
-enum {
-    LOCK_REQUEST_WAIT_MS_MAX = 5000, /* Of one request of a series. */
-    /* A reply that comes this long before the deadline was not caused by it. */
-    LOCK_EARLY_MS = 500,
-    LOCK_EXTRA_REQUESTS_MAX = 8,
-    /* A leader needs this much of a deadline to take a waiter out of the queue. */
-    LOCK_LEAVE_MS = 250,
-};
-
-/* The state of the session's current command, from its first request to its reply. */
+/* The state of the session's current command, from its request to its reply. */
 struct redis_lock_call {
     struct rpc_request request; /* Its name and owner are views into this struct. */
     uint8_t name[KV_LOCK_NAME_BYTES_MAX];
     uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
     uint64_t wait_end_ms; /* 0 if the command does not wait. */
-    uint64_t deadline_ms; /* Of the latest request. */
     uint64_t begin_us;
-    uint32_t extra_requests; /* Beyond those that the length of WAIT needs. */
-    bool may_be_held;        /* An earlier request may have queued the owner. */
+    struct request *in_flight; /* NULL after the reply. */
     bool is_cancelled;
 
-    /* The reply to the latest request. */
+    /* The reply. */
     struct rpc_error error;
     uint32_t place;
     int64_t result; /* The token, the TTL, or 1 if released or held; otherwise 0. */
@@ -62,6 +48,7 @@ static void request_on_done(struct node *n, void *owner, const struct rpc_reply 
     enum rpc_method method = call->request.method;
     uint64_t now_us = node_clock_us(n);
 
+    call->in_flight = NULL;
     call->error.code = 0;
     if (reply->error != 0) {
         (void)rpc_error_set(
@@ -84,27 +71,21 @@ static void request_send(struct redis_call *c)
 {
     struct redis_lock_call *call = c->s->lock_call;
     struct rpc_options *o = &call->request.options;
-    uint64_t now_ms = c->n->now_ms;
 
-    if (call->wait_end_ms != 0) {
-        /* After the wait is over, a last request gives up the place in the queue. */
-        o->wait_ms =
-            call->wait_end_ms > now_ms ? (uint32_t)(call->wait_end_ms - now_ms) : 1;
-        o->has |= RPC_OPT_BIT(RPC_OPT_wait_ms);
+    if (o->wait_ms == 0) { /* Without a deadline, lock_wait.h executes the wait. */
+        o->deadline_ms =
+            KV_MIN(c->n->config.redis_deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
+        o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     }
-    o->deadline_ms = KV_MIN(o->wait_ms, (uint32_t)LOCK_REQUEST_WAIT_MS_MAX) +
-                     KV_MAX(c->n->config.redis_deadline_ms, (uint32_t)LOCK_LEAVE_MS);
-    o->deadline_ms = KV_MIN(o->deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
-    o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
-    call->deadline_ms = now_ms + o->deadline_ms;
     call->begin_us = node_clock_us(c->n);
     c->s->is_waiting = true;
     c->is_deferred = true;
     if (call->request.method == RPC_LOCK_INFO) {
-        subrequest_key(c->n, &call->request, call->deadline_ms, request_on_done, c->s);
+        subrequest_key(c->n, &call->request, c->n->now_ms + o->deadline_ms,
+                       request_on_done, c->s);
     } else {
-        subrequest_as_user(c->n, c->s->principal, &call->request, request_on_done,
-                           c->s);
+        subrequest_as_user(c->n, c->s->principal, &call->request, request_on_done, c->s,
+                           &call->in_flight);
     }
 }
 
@@ -255,9 +236,11 @@ static void acquire_begin(struct redis_call *c)
         o->has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
         call->wait_end_ms =
             wait_ms == 0 || c->s->is_closing ? 0 : c->n->now_ms + (uint64_t)wait_ms;
+        o->wait_ms = call->wait_end_ms != 0 ? (uint32_t)wait_ms : 0;
         o->attempt = attempt;
-        o->waiter = call->wait_end_ms != 0 ? waiting_waiter_new(c->n) : 0;
-        o->has |= (o->attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0) |
+        o->waiter = o->wait_ms != 0 ? lock_wait_waiter_new(c->n) : 0;
+        o->has |= (o->wait_ms != 0 ? RPC_OPT_BIT(RPC_OPT_wait_ms) : 0) |
+                  (o->attempt != 0 ? RPC_OPT_BIT(RPC_OPT_attempt) : 0) |
                   (o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0);
         request_send(c);
     }
@@ -287,42 +270,21 @@ static void command_begin(struct redis_call *c, enum rpc_method method)
     }
 }
 
-/* Examines the reply to an acquire. Returns true if another request is needed;
- * otherwise `call` holds the command's result. */
-static bool acquire_continues(struct redis_lock_call *call, uint64_t now_ms)
+/* KVD LOCK cannot report a place in the queue, so that result becomes an error. */
+static void acquire_explain(struct redis_lock_call *call, uint64_t now_ms)
 {
-    int code = call->error.code;
-    bool is_early = now_ms + LOCK_EARLY_MS < call->deadline_ms;
-
-    if (code == 0 && call->place == 0) {
-        return false;
-    }
-    call->may_be_held |= code == 0 || kv_err_outcome(code) != KV_OUTCOME_NOT_DONE;
-    if (code == 0) {
-        /* Two connections of one owner displace each other's requests at once, and a
-         * slow group may keep the place after WAIT. Neither may go on without end. */
-        call->extra_requests += is_early || now_ms >= call->wait_end_ms ? 1 : 0;
-        if (!call->is_cancelled && call->extra_requests <= LOCK_EXTRA_REQUESTS_MAX) {
-            return true;
-        }
+    if (call->error.code == KV_EUNKNOWN) {
         (void)rpc_error_set(&call->error, KV_EUNKNOWN, "%s",
-                            is_early ? "another request waits for the lock as the same "
-                                       "owner; give each client its own owner"
-                                     : "the owner is still in the lock's queue; repeat "
-                                       "KVD LOCK with the same owner");
-        return false;
+                            "the owner may hold the lock or wait for it; repeat "
+                            "KVD LOCK with the same owner");
+    } else if (call->error.code == 0 && call->place != 0) {
+        (void)rpc_error_set(&call->error, KV_EUNKNOWN, "%s",
+                            now_ms < call->wait_end_ms
+                                ? "another request waits for the lock as the same "
+                                  "owner; give each client its own owner"
+                                : "the owner is still in the lock's queue; repeat "
+                                  "KVD LOCK with the same owner");
     }
-    if (!is_early && !call->is_cancelled && now_ms < call->wait_end_ms &&
-        (code == KV_EUNKNOWN || code == KV_ENOLEADER || code == KV_ETIMEOUT)) {
-        return true;
-    }
-    if (call->may_be_held) {
-        (void)rpc_error_set(&call->error, KV_EUNKNOWN,
-                            "the owner may hold the lock or wait for it (%s); repeat "
-                            "KVD LOCK with the same owner",
-                            kv_err_word(code));
-    }
-    return false;
 }
 
 void redis_lock_command(struct redis_call *c, enum rpc_method method)
@@ -338,9 +300,8 @@ void redis_lock_command(struct redis_call *c, enum rpc_method method)
         }
         return;
     }
-    if (method == RPC_LOCK_ACQUIRE && acquire_continues(call, c->n->now_ms)) {
-        request_send(c);
-        return;
+    if (method == RPC_LOCK_ACQUIRE) {
+        acquire_explain(call, c->n->now_ms);
     }
     if (call->error.code != 0) {
         error_write(c, &call->error);
@@ -366,8 +327,10 @@ void redis_lock_cancel(struct redis_session *s)
         return;
     }
     call->is_cancelled = true;
-    if (!s->is_waiting && call->place == 0) {
+    if (call->in_flight != NULL) {
+        call->in_flight->is_cancelled = true;
+    } else if (call->place == 0) {
         return; /* The reply has arrived, and shows no place in the queue. */
     }
-    waiting_cancel(s->frontend->node, &call->request);
+    lock_wait_cancel(s->frontend->node, &call->request);
 }

@@ -3,14 +3,13 @@
 
 #include "server/request/conn.h"
 #include "server/request/request_stats.h"
-#include "server/times.h"
 #include "server/stages.h"
 #include "server/request/admission.h"
 #include "common/base/prefetch.h"
 
 enum {
     PARTS_SPARE_MAX = 1024,
-    PART_TRIES_MAX = 2, /* Retries with a corrected timestamp or slot. */
+    PART_TRIES_MAX = 2, /* Retries with a corrected slot. */
     PART_LARGE_BYTES = 64 * 1024,
     PART_SMALL_BYTES = 1024, /* A reply up to this size is always kept. */
 };
@@ -360,41 +359,26 @@ static bool number_after(struct kv_bytes text, const char *word, int64_t *out)
            resp_parse_int(kv_bytes(text.data + begin, end - begin), out);
 }
 
-static group_id slot_owner(const struct node *n, const struct redis_part *p)
-{
-    return n->map.slots[p->head.slot] % KV_GROUPS_MAX;
-}
-
 /* Returns true if the batch had no effect and should be sent again. Corrects its
- * timestamp or slot if necessary. */
+ * slot if necessary. */
 static bool part_prepare_retry(struct node *n, struct redis_part *p,
                                const struct rpc_reply *reply)
 {
     struct redis_session *s = p->session;
-    group_id group = slot_owner(n, p);
     int64_t number;
 
+    if (once_end(n, &p->once, reply->error, reply->error_detail) == ONCE_RESEND) {
+        return true;
+    }
     if (!p->is_write &&
         (reply->error == 0
              ? reply->value.len > PART_SMALL_BYTES && !has_room(s, p == s->head)
              : reply->error == KV_EBUSY && p != s->head)) {
         return true;
     }
-    if (p->is_write && group != p->group) {
-        p->tries = 0; /* The slot has moved to a group with another clock. */
-    }
-    if (p->tries++ >= PART_TRIES_MAX) {
-        return false;
-    }
-    if (reply->error == KV_ESESSION && number_after(reply->error_detail, "", &number)) {
-        /* The part keeps its own copy: until this node learns of a handoff, two groups
-         * reply to the batches of one pool. */
-        p->skew_ms = (uint64_t)number - n->now_ms;
-        s->frontend->dedup[group].skew_ms = p->skew_ms;
-        return true;
-    }
-    if ((p->head.flags & EVAL_LOOSE) != 0 && reply->error == 0 &&
-        number_after(reply->value, "-" EVAL_ELSEWHERE, &number) && number < KV_SLOTS) {
+    if (p->tries++ < PART_TRIES_MAX && (p->head.flags & EVAL_LOOSE) != 0 &&
+        reply->error == 0 && number_after(reply->value, "-" EVAL_ELSEWHERE, &number) &&
+        number < KV_SLOTS) {
         p->head.slot = (uint16_t)number;
         p->head.flags &= (uint8_t)~EVAL_LOOSE;
         return true;
@@ -418,12 +402,10 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
                       reply->error, now_us - KV_MIN(now_us, p->begin_us));
     stages_commands(n, p->is_write, count, now_us - KV_MIN(now_us, p->begin_us));
     if (p->is_write) {
-        struct buf *idle = &s->frontend->dedup[p->group].idle;
-        group_id group = reply->error == 0 ? reply->at.group % KV_GROUPS_MAX : p->group;
+        group_id group =
+            reply->error == 0 ? reply->at.group % KV_GROUPS_MAX : p->once.group;
 
         s->written[group / 64] |= (uint64_t)1 << (group % 64);
-        buf_append(idle, &p->dedup_id, sizeof p->dedup_id);
-        buf_rewind(idle, idle->len);
     }
     s->window = reply->value.len > PART_LARGE_BYTES
                     ? 0
@@ -458,29 +440,12 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
 /* ---- sending ---- */
 
 /* Gives a write a session and sequence number, so that the router can retry it. */
-static void part_number(struct redis *frontend, struct redis_part *p,
-                        struct rpc_options *o)
+static void part_number(struct node *n, struct redis_part *p, struct rpc_options *o)
 {
-    struct node *n = frontend->node;
-    group_id group = slot_owner(n, p);
-    struct redis_dedup_pool *dedup = &frontend->dedup[group];
-    uint64_t skew_ms = p->skew_ms != 0 ? p->skew_ms : dedup->skew_ms;
-
-    p->group = group;
-    p->skew_ms = 0;
-    if (dedup->idle.len > 0) {
-        buf_rewind(&dedup->idle, dedup->idle.len - sizeof p->dedup_id);
-        memcpy(&p->dedup_id, dedup->idle.data + dedup->idle.len, sizeof p->dedup_id);
-    } else {
-        p->dedup_id = dedup->count++;
-    }
-    if (frontend->latest_at_ms != n->now_ms || frontend->latest_ms == 0) {
-        frontend->latest_at_ms = n->now_ms;
-        frontend->latest_ms = times_latest_ms(n);
-    }
-    o->session = (frontend->seed >> 1) + 1 + ((uint64_t)group << 32 | p->dedup_id);
-    o->seq = ++frontend->seq;
-    o->stamp = skew_ms != 0 ? n->now_ms + skew_ms : frontend->latest_ms;
+    (void)once_begin(n, ONCE_GROUP, p->head.slot, &p->once);
+    o->session = p->once.session;
+    o->seq = p->once.seq;
+    o->stamp = p->once.stamp_ms;
     o->has |= RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) |
               RPC_OPT_BIT(RPC_OPT_stamp);
 }
@@ -512,7 +477,7 @@ static void part_send(struct redis_part *p)
     o->deadline_ms = n->config.redis_deadline_ms;
     o->has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
     if (p->is_write) {
-        part_number(s->frontend, p, o);
+        part_number(n, p, o);
     } else if (p->is_quorum) {
         o->level = RPC_QUORUM;
         o->has |= RPC_OPT_BIT(RPC_OPT_level);

@@ -13,7 +13,7 @@ void admission_error(struct node *n, enum lane lane, uint64_t length, const char
                      struct rpc_error *out)
 {
     request_pool_refusals(n->requests)[lane]++;
-    (void)rpc_error_set(out, KV_EBUSY, "%u ms: %s", lane_wait_ms(lane, length), cause);
+    rpc_error_overload_format(lane_wait_ms(lane, length), cause, out);
 }
 
 void admission_pool_error(struct node *n, enum lane lane, struct rpc_error *out)

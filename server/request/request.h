@@ -133,12 +133,14 @@ struct request {
     enum lane lane;
     uint8_t passed; /* By so many urgent writes, in its group's queue. */
     bool is_write;
-    bool is_part;     /* Part of a range: `group` is asked, not the key. */
-    bool is_wide;     /* A transaction of several slots, */
-    bool is_cross;    /* and of several groups (coordinator.h). */
-    bool is_local;    /* A read that this replica answers without leading. */
-    bool may_resend;  /* A deduplicated write that the router sends to a new leader. */
-    bool may_be_held; /* A write that is sent again: another node may have done it. */
+    bool is_part;      /* Part of a range: `group` is asked, not the key. */
+    bool is_wide;      /* A transaction of several slots, */
+    bool is_cross;     /* and of several groups (coordinator.h). */
+    bool is_local;     /* A read that this replica answers without leading. */
+    bool may_resend;   /* A deduplicated write that the router sends to a new leader. */
+    bool may_be_held;  /* A write that is sent again: another node may have done it. */
+    bool is_cancelled; /* FROM_INTERNAL: its owner's client has disconnected. */
+    uint8_t restamps_left; /* Not 0 only if this node chose the stamp (once.h). */
     bool is_first_copy;   /* Of a lock attempt: this very request was applied as new. */
     uint64_t deadline_ms; /* On the node's clock. */
     uint64_t begin_us;

@@ -4,13 +4,16 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
-#include "server/apply/apply_move.h"
 #include "server/apply/txn.h"
-#include "server/group/group.h"
+#include "server/node.h"
+#include "server/request/once.h"
 #include "server/request/reply.h"
-#include "server/times.h"
 
 #define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
+
+enum {
+    RESOLVE_RESTAMPS_MAX = 2
+};
 
 /* Narrows [begin, end) to the keys that begin with the prefix. */
 static int bounds_narrow(struct request *req, struct rpc_error *out_error)
@@ -46,40 +49,20 @@ static int bounds_narrow(struct request *req, struct rpc_error *out_error)
     return 0;
 }
 
-/* Returns the key whose group stores the result, or an empty key for a range. */
-static struct kv_bytes first_key(const struct rpc_request *q)
+uint16_t resolve_first_slot(const struct rpc_request *q)
 {
     struct rpc_txn_compare compare;
     struct rpc_txn_op op;
 
     if (q->txn[RPC_TXN_COMPARES].count > 0) {
         rpc_txn_compare_get(&q->txn[RPC_TXN_COMPARES], 0, &compare);
-        return compare.key;
+        return slot_of(compare.key);
     }
     if (q->txn[RPC_TXN_THEN].count > 0) {
         rpc_txn_op_get(&q->txn[RPC_TXN_THEN], 0, &op);
-        return op.key;
+        return slot_of(op.key);
     }
-    return q->key;
-}
-
-/* Returns the latest time of this node's groups. After a long outage, a group's time
- * can lag so far that it refuses such a stamp; a local replica reveals that. */
-static uint64_t stamp_of(const struct node *n, const struct rpc_request *q)
-{
-    struct kv_bytes key = first_key(q);
-    uint16_t id = n->map_known && key.len > 0 ? n->map.slots[slot_of(key)]
-                                              : (uint16_t)RING_NO_GROUP;
-    const struct group *g = id == RING_NO_GROUP ? NULL : node_group(n, id);
-    uint64_t latest_ms = times_latest_ms(n);
-    raft_term term;
-    uint64_t time_ms = g == NULL ? 0 : clock_at(group_clock(g, &term), n->now_ms);
-
-    if (time_ms == 0) {
-        return latest_ms;
-    }
-    time_ms = move_rule_stamp_time(time_ms, group_move_state(g)->stamp_floor_ms);
-    return KV_MIN(latest_ms, time_ms + KV_STAMP_AHEAD_MS_MAX / 2);
+    return slot_of(q->key);
 }
 
 int resolve_options(const struct node *n, struct request *req,
@@ -99,7 +82,8 @@ int resolve_options(const struct node *n, struct request *req,
         return rc;
     }
     if (needs_stamp) {
-        o->stamp = stamp_of(n, &req->rpc);
+        o->stamp = once_stamp(n, resolve_first_slot(&req->rpc));
+        req->restamps_left = RESOLVE_RESTAMPS_MAX;
         o->has |= BIT(stamp);
     }
     o->has &= ~BIT(prefix);

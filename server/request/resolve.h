@@ -18,6 +18,9 @@
 KV_MUST_CHECK int resolve_options(const struct node *n, struct request *req,
                                   struct rpc_error *out_error);
 
+/* Returns the slot of the first key, whose group stores a write's result. */
+uint16_t resolve_first_slot(const struct rpc_request *q);
+
 /* Completes the request with an error, and returns true, if it has TTL options that
  * need LEVEL_API and this node's map is below that level. */
 bool resolve_refuse_ttl_options(const struct node *n, struct request *req);

@@ -15,6 +15,7 @@
 #include "server/cluster/leader_cache.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
+#include "server/request/once.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
 #include "server/request/admission.h"
@@ -609,6 +610,8 @@ void router_forward_done(struct node *n, uint32_t from_node, uint64_t forward_id
         /* A leader says so, too, when the deadline passes. A node without a replica
          * that forgot him would know none until the next STATE. */
         req->may_be_held = true;
+        forward_later(n, req);
+    } else if (once_restamp(n, req, code, text)) {
         forward_later(n, req);
     } else if (!range_resubmit(n, req)) {
         reply_tail(req, tail);

@@ -117,11 +117,13 @@ void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadli
 }
 
 void subrequest_as_user(struct node *n, struct principal *principal,
-                        const struct rpc_request *q, request_done *done, void *owner)
+                        const struct rpc_request *q, request_done *done, void *owner,
+                        struct request **out_req)
 {
     struct request *req = subrequest_begin(n, q, done, owner);
 
     if (req != NULL) {
+        *out_req = req;
         req->principal = principal;
         n->hooks->dispatch(n, req);
     }

@@ -34,8 +34,10 @@ struct request *subrequest_create(struct node *n, const struct rpc_request *q,
                                   void *owner);
 /* As subrequest_key(), but validates, authorizes and audits the request as if
  * `principal` had sent it. `principal` is NULL if authentication is off. The deadline
- * is the request's option deadline_ms. */
+ * is the request's option deadline_ms. *out_req is set before `done` is called, and is
+ * valid until then. */
 void subrequest_as_user(struct node *n, struct principal *principal,
-                        const struct rpc_request *q, request_done *done, void *owner);
+                        const struct rpc_request *q, request_done *done, void *owner,
+                        struct request **out_req);
 
 #endif

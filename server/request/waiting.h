@@ -1,13 +1,6 @@
 /* server/request/waiting.h - requests about lock waits: the options `under` and
  * `after`, and `cluster.waits`, which merges the wait lists of all groups.
  *
- * An acquire with wait_ms and without deadline_ms is executed as a series of
- * subrequests, each with the remaining wait and a short deadline. Only the receiving
- * node knows when the wait ends, so it survives leader changes and may exceed
- * NODE_DEADLINE_MS_MAX. The series ends when the leader has granted the lock or removed
- * the waiter. It also ends, with the place in the result, if the client has
- * disconnected, the node stops, or another request of the same owner takes over.
- *
  * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_WAITING_H
 #define KV_SERVER_REQUEST_WAITING_H
@@ -16,12 +9,6 @@
 
 /* Routes a request of kind RPC_KIND_LOCK that has just been decoded. */
 void waiting_lock_submit(struct node *n, struct request *req);
-/* Returns a value for the option waiter, with which a front end can cancel an acquire
- * whose client disconnects. It is 0 below LEVEL_ATTEMPTS. */
-uint64_t waiting_waiter_new(const struct node *n);
-/* Takes the owner of this acquire out of the queue, unless another request has taken
- * over its wait. A grant stays: the client may have learned of it by asking again. */
-void waiting_cancel(struct node *n, const struct rpc_request *acquire);
 /* Executes cluster.waits. With the option `by`, lists only the locks for which that
  * user has the lock permission. */
 void waiting_list_submit(struct node *n, struct request *req);

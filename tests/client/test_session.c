@@ -329,6 +329,37 @@ static void attempts_rise_and_a_lost_release_is_sent_again(void **state)
     assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
 }
 
+static void on_unexpected(struct kv_client *c, const struct kv_result *result,
+                          void *ctx)
+{
+    (void)c, (void)ctx;
+    fail_msg("a refused call completed: %s", result->text);
+}
+
+static void an_extension_carries_the_callers_attempt(void **state)
+{
+    struct rig *rig = *state;
+    struct {
+        struct kv_extension known;
+        uint64_t later; /* A member of a later version. */
+    } e = {.known.attempt = 7};
+    struct kv_request acquire =
+        kv_extend(kv_lock(kv_str("l"), kv_str("o")), &e.known, sizeof e);
+
+    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    error_script(rig, KV_ESESSION, "9 is the latest forgotten attempt");
+    assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
+    assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 7);
+    e.later = 1;
+    assert_int_equal(kv_start(rig->client, acquire, on_unexpected, NULL), KV_EINVAL);
+    assert_non_null(strstr(kv_last_error(rig->client), "upgrade the library"));
+    assert_int_equal(kv_start(rig->client,
+                              kv_extend(kv_get(kv_str("k")), &e.known, sizeof e.known),
+                              on_unexpected, NULL),
+                     KV_EINVAL);
+    assert_non_null(strstr(kv_last_error(rig->client), "take an attempt"));
+}
+
 static void an_older_cluster_gets_no_attempt(void **state)
 {
     struct rig *rig = *state;
@@ -641,6 +672,7 @@ int main(int argc, char **argv)
         WITH_RIG(an_idempotency_key_is_sent_instead_of_a_number),
         WITH_RIG(an_idempotency_key_is_checked),
         WITH_RIG(attempts_rise_and_a_lost_release_is_sent_again),
+        WITH_RIG(an_extension_carries_the_callers_attempt),
         WITH_RIG(an_older_cluster_gets_no_attempt),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };

@@ -179,7 +179,7 @@ static void unknown_version_and_kind_are_told_apart_from_damage(void **state)
     c.key = kv_bytes_str("k");
     len = command_bytes(&c);
     command_encode(&c, out);
-    out[0] = COMMAND_VERSION_PREFIXED + 1;
+    out[0] = COMMAND_VERSION_WIDE_MASK + 1;
     assert_int_equal(command_decode(kv_bytes(out, len), &back), KV_EFORMAT);
     out[0] = COMMAND_VERSION;
     out[1] = 99;
@@ -410,7 +410,7 @@ static void random_bytes_never_reach_outside(void **state)
                 (uint8_t)(prng_below(&p, 3) == 0 ? prng_next(&p) : prng_below(&p, 6));
         }
         if (len > 0) {
-            bytes[0] = i % 2 == 0 ? COMMAND_VERSION : COMMAND_VERSION_PREFIXED;
+            bytes[0] = (uint8_t)(COMMAND_VERSION + i % COMMAND_VERSION_WIDE_MASK);
         }
         if (command_decode(kv_bytes(bytes, len), &c) == 0 && c.key.len > 0) {
             assert_true(c.key.data >= bytes && c.key.data + c.key.len <= bytes + len);
@@ -475,7 +475,7 @@ static struct command command_of_kind(enum command_kind kind, uint64_t rev,
     c.delta = 1;
     c.permits = 1;
     c.ttl_ms = KV_LOCK_TTL_MS_MIN;
-    c.token = c.attempt = 1;
+    c.token = 1;
     c.owner = kv_bytes_str("me");
     c.rows_max = 1;
     c.epoch = 1;

@@ -127,7 +127,7 @@ static struct command command_of_kind(struct fixture *f, enum command_kind kind)
     c.has_expected = c.has_replacement = true;
     c.permits = 1;
     c.ttl_ms = is_lock(kind) ? KV_LOCK_TTL_MS_MIN : 0;
-    c.token = c.attempt = 1;
+    c.token = 1;
     c.owner = kv_bytes_str("o");
     c.rows_max = 1;
     c.epoch = 1;

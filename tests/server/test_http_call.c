@@ -251,28 +251,7 @@ static void concurrent_writes_of_one_key_all_succeed(void **state)
         assert_response(web_hear(net, c[i]), 200, "'value':");
     }
     assert_response(web_call(net, c[1], "kv.get", "{'key':'k'}"), 200, "'value':'200'");
-    for (size_t i = 0; i < (KV_SLOTS + KV_ARRAY_COUNT(c)) / 64; i++) {
-        assert_int_equal(net->nodes[c[1]->node].node->http->dedup_used[i], 0);
-    }
-}
-
-static void a_wrong_stamp_of_the_node_does_not_fail_a_write(void **state)
-{
-    static const uint64_t stamps[] = {1, (uint64_t)1 << 50};
-    struct net *net = *state;
-    struct net_client *c = net_connect(net, follower_of(net, "k"));
-    struct node *n = net->nodes[c->node].node;
-
-    assert_response(web_call(net, c, "kv.incr", "{'key':'k'}"), 200, "'value':1,");
-    for (size_t i = 0; i < KV_ARRAY_COUNT(stamps); i++) {
-        web_post(net, c, "kv.incr", "{'key':'k'}");
-        n->http->stamp_ms = stamps[i];
-        n->http->stamp_at_ms = (net->now_us + net->delay_us) / 1000;
-        assert_response(web_hear(net, c), 200, i == 0 ? "'value':2," : "'value':3,");
-        assert_int_equal(request_stats_count(n->request_stats, RPC_KV_INCR,
-                                             i == 0 ? KV_ESESSION : KV_EBUSY),
-                         1);
-    }
+    assert_int_equal(once_in_flight(net->nodes[c[1]->node].node), 0);
 }
 
 static void a_lock_wait_outlasts_the_default_deadline(void **state)
@@ -322,6 +301,5 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(lost_values_are_reported_instead_of_omitted),
     REDIS_TEST(without_a_leader_the_outcome_says_whether_the_write_was_sent),
     REDIS_TEST(concurrent_writes_of_one_key_all_succeed),
-    REDIS_TEST(a_wrong_stamp_of_the_node_does_not_fail_a_write),
     REDIS_TEST(a_lock_wait_outlasts_the_default_deadline),
     REDIS_TEST(a_lock_waiter_that_disconnects_leaves_the_queue))

@@ -229,7 +229,7 @@ static void writes_pass_a_stamp_floor_that_is_hours_ahead(void **state)
 
     leader->apply.move.stamp_floor_ms = floor_ms;
     assert_asks(c, "incr k", ":1");
-    assert_in_range(n->redis->dedup[group].skew_ms + n->now_ms, floor_ms,
+    assert_in_range(once_stamp(n, slot_of(kv_bytes_str("k"))), floor_ms,
                     floor_ms + 1000);
     net_run_ms(net, 2 * (uint64_t)RETENTION_MS);
     assert_asks(c, "incr k", ":2");
