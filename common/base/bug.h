@@ -248,7 +248,9 @@
     X(K195, "the election timeout ignores the round trip", "")                        \
     X(K196, "a read is confirmed by the next follower, not the nearest", "")          \
     X(K197, "the timeout of a follower read ignores the round trip", "")              \
-    X(K198, "the timeouts of a transaction ignore the round trip", "")
+    X(K198, "the timeouts of a transaction ignore the round trip", "")                \
+    X(LATE_ATTEMPT, "a lock attempt leaves no record", "")                            \
+    X(RELAY_GAP, "a relay drops events but passes their position", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

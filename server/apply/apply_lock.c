@@ -105,7 +105,8 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     if (out->lock.changed) {
         rc = lock_write(a, c, &l, out->rev);
     }
-    if (rc == 0 && c->attempt != 0 && out->lock.code == 0) {
+    if (rc == 0 && c->attempt != 0 && out->lock.code == 0 &&
+        !KV_BUG(*a, LATE_ATTEMPT)) {
         rc = apply_attempt_record(a, c);
     }
     if (rc != 0) {

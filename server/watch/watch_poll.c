@@ -15,7 +15,8 @@
 
 enum {
     POLL_REPLY_HEAD_BYTES = KV_TOKEN_BYTES_MAX + 256,
-    POLLS_SHARE = 4, /* Polls may take a quarter of the node's requests. */
+    POLLS_SHARE = 4,   /* Polls may take a quarter of the node's requests, */
+    POLL_BYTES = 1024, /* and of their memory, which is half of the node's. */
 };
 
 struct watch_poll {
@@ -67,10 +68,13 @@ void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
 {
     struct node *n = ws->node;
     uint64_t key = key_of(&req->asker);
+    size_t most = KV_MIN((size_t)n->config.requests_max,
+                         n->config.memory_bytes_max / 2 / POLL_BYTES) /
+                  POLLS_SHARE;
     struct watch_poll *p = NULL;
 
     if (ws->polls.cells != NULL ||
-        idmap_init(&ws->polls, KV_MAX(n->config.requests_max / POLLS_SHARE, 1u)) == 0) {
+        (most > 0 && idmap_init(&ws->polls, (uint32_t)most) == 0)) {
         p = kv_mem_zalloc(sizeof *p);
     }
     if (p == NULL || idmap_find(&ws->polls, key) != NULL ||

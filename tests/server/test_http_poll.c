@@ -261,6 +261,24 @@ static void a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind(void **s
     assert_no_watches(net);
 }
 
+static void polls_take_at_most_a_quarter_of_the_memory_for_requests(void **state)
+{
+    struct net *net = *state;
+    uint32_t relay = stranger_to(net, "k"), polls = 0;
+
+    for (uint32_t node = 1; node <= MANY; node++) {
+        net->nodes[node].node->config.memory_bytes_max = (size_t)2 * 8 * 1024;
+    }
+    for (int i = 0; i < 20; i++) {
+        web_post(net, net_connect(net, relay), "kv.watch", "{'key':'k'}");
+    }
+    net_run_ms(net, 1000);
+    for (uint32_t node = 1; node <= MANY; node++) {
+        polls += node == relay ? 0 : open_watches(net, node);
+    }
+    assert_int_equal(polls, 3 * 2); /* Two at each replica. */
+}
+
 static void relayed_polls_miss_and_repeat_nothing_across_failures(void **state)
 {
     struct net *net = *state;
@@ -461,6 +479,7 @@ REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
                  MANY_TEST(a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind),
                  MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_failures),
                  MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_resharding),
+                 MANY_TEST(polls_take_at_most_a_quarter_of_the_memory_for_requests),
                  MANY_TEST(a_relay_says_when_it_cannot_deliver),
                  MANY_TEST(keyspace_notifications_cover_all_groups_or_end),
                  SMALL_TEST(history_is_kept_between_polls_and_returned_in_portions),

@@ -8,7 +8,8 @@
  * Where slots move, the order holds per slot: a position includes a slot up to
  * shards_reached(), and all its changes up to there must have been told. Half of those
  * clients send option `layout`, and the others behave like a libkv that lacks it. Both
- * also watch in parts, one for each group of the map that they last fetched.
+ * also watch in parts, one for each group of the map that they last fetched. A node
+ * that lacks a group relays a watch like a client with parts and `layout`.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -51,10 +52,11 @@ struct watcher {
     char begin[BANK_NAME_BYTES], end[BANK_NAME_BYTES];
     bool prev;
     uint8_t only;
-    bool is_wide;   /* Its keys may be in any slot, */
-    bool in_parts;  /* and each group has its own watch. */
-    bool has_begun; /* Each part has had a position. */
-    uint32_t part;  /* The group whose part is being opened. */
+    bool is_wide;        /* Its keys may be in any slot, */
+    bool in_parts;       /* and each group has its own watch. */
+    bool may_be_relayed; /* The node lacked a group while the watch was opened. */
+    bool has_begun;      /* Each part has had a position. */
+    uint32_t part;       /* The group whose part is being opened. */
     struct watcher_part parts[SIM_GROUPS_MAX];
     uint64_t revs[SIM_GROUPS_MAX]; /* Told up to these; 0: not a group of it. */
     uint8_t pos[SIM_TOKEN_BYTES];
@@ -172,6 +174,19 @@ static void part_ask(struct watcher *w, struct rpc_options *o,
     o->has |= RPC_OPT_BIT(RPC_OPT_pos);
 }
 
+static bool node_lacks_group(const struct sim *s, const struct sim_client *c)
+{
+    const struct node *n = s->nodes[c->node].node;
+    bool lacks = n == NULL;
+
+    for (uint32_t i = 0; !lacks && i < n->map.groups_count; i++) {
+        group_id id = n->map.groups[i].id;
+
+        lacks = id != NODE_META_GROUP && node_replica_on(n, id, c->node) == 0;
+    }
+    return lacks;
+}
+
 static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
                       struct buf *b)
 {
@@ -193,6 +208,7 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
         c->asking = &kind_plain;
         return kind_plain.choose(s, c, b);
     }
+    w->may_be_relayed = !w->in_parts && node_lacks_group(s, c);
     ask_begin(s, c, &q, RPC_KV_WATCH, LINEAR_READ);
     c->op.key = ASK_OTHER_KEYS;
     if (w->what == WATCHER_RANGE) {
@@ -418,7 +434,8 @@ static void judge_groups(struct sim *s, const struct sim_client *c)
 {
     const struct watcher *w = c->own;
 
-    if (!w->is_wide || !w->has_begun || (w->in_parts && w->sends_layout)) {
+    if (!w->is_wide || !w->has_begun || w->may_be_relayed ||
+        (w->in_parts && w->sends_layout)) {
         return;
     }
     for (uint32_t i = 0; i < shards_handoffs_count(s); i++) {
@@ -479,11 +496,8 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
 /* Has the node really dropped what lies behind the position? Floors only rise while its
  * process lives. A watch that is under way also ends when its replica takes over a
  * snapshot of just what it has told (ends). */
-static bool is_dropped(const struct sim *s, const struct sim_client *c, bool ends)
+static bool is_dropped(const struct node *n, const struct watcher *w, bool ends)
 {
-    const struct node *n = s->nodes[c->node].node;
-    const struct watcher *w = c->own;
-
     for (uint32_t g = 1; n != NULL && g < SIM_GROUPS_MAX; g++) {
         struct group *group = w->revs[g] == 0 ? NULL : node_group(n, g);
 
@@ -519,7 +533,14 @@ static bool is_before_handoff(const struct sim *s, const struct watcher *w)
 static void judge_dropped(struct sim *s, const struct sim_client *c, int error,
                           bool ends)
 {
-    if (!is_dropped(s, c, ends) && !is_before_handoff(s, c->own)) {
+    const struct watcher *w = c->own;
+    bool has_reason =
+        is_dropped(s->nodes[c->node].node, w, ends) || is_before_handoff(s, w);
+
+    for (uint32_t node = 1; w->may_be_relayed && node <= s->swarm.nodes; node++) {
+        has_reason = has_reason || is_dropped(s->nodes[node].node, w, true);
+    }
+    if (!has_reason) {
         judge_fail(
             &s->judge, JUDGE_WATCHES,
             "node %u: %s for client %u, although the node has all changes after its "
@@ -609,6 +630,8 @@ static void watcher_answer(struct sim *s, struct sim_client *c,
     struct watcher *w = c->own;
     struct heard nothing = {.part = w->part};
 
+    w->may_be_relayed |=
+        c->method == RPC_KV_WATCH && !w->in_parts && node_lacks_group(s, c);
     if (r->error != 0) {
         if (c->method == RPC_KV_WATCH) {
             watcher_refused(s, c, r->error);
