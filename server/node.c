@@ -584,6 +584,9 @@ void node_turn_end(struct node *n)
     }
     n->in_turn_end = true;
     n->served_bytes = 0;
+    n->apply_budget = (struct work_budget){0};
+    n->apply_ticket_first = n->apply_ticket_lowest;
+    n->apply_ticket_lowest = 0;
     if (n->unserved != 0) {
         n->flush_first = n->unserved;
         n->unserved = 0;

@@ -17,6 +17,7 @@
 #include "rpc/user.h"
 #include "server/disk.h"
 #include "server/env.h"
+#include "server/work_budget.h"
 #include "server/group/group_limits.h"
 #include "storage/store.h"
 
@@ -306,6 +307,10 @@ struct node {
     group_id served_last;      /* By this group the last of them. */
     group_id unserved;         /* The first group whose readers got nothing; 0: none. */
     group_id flush_first;      /* The group that this turn begins with. */
+    /* For costly log entries and Redis writes. Groups that must wait take tickets, and
+     * the lowest one of a turn goes first in the next. 0 means none. */
+    struct work_budget apply_budget;
+    uint64_t apply_ticket_last, apply_ticket_lowest, apply_ticket_first;
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
 

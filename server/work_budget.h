@@ -3,13 +3,16 @@
  * Heartbeats leave only at the end of a turn, so a long turn causes elections. Work
  * whose cost a client chooses is therefore started only while its budget lasts, and the
  * rest waits for later turns in order of arrival. A piece of work is never interrupted.
- * Each kind has its own budget, so that input cannot starve the replies.
+ * Input, log entries and replies each have a budget, so that none starves the others.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_WORK_BUDGET_H
 #define KV_SERVER_WORK_BUDGET_H
 
-#include "server/node.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/step_size.h"
 
 enum {
     WORK_BUDGET_US = 7000,
@@ -23,14 +26,14 @@ struct work_budget {
 
 static inline bool work_budget_lasts(const struct work_budget *b)
 {
-    return b->spent_us < WORK_BUDGET_US;
+    return b->spent_us < step_size(WORK_BUDGET_US);
 }
 
-/* Charges the time since `begin_us`, a result of node_clock_us(). */
-static inline void work_budget_charge(struct work_budget *b, struct node *n,
-                                      uint64_t begin_us)
+/* Rounds up, so that work counts in the simulator, whose turns take no time. */
+static inline void work_budget_charge(struct work_budget *b, uint64_t begin_us,
+                                      uint64_t end_us)
 {
-    b->spent_us += node_clock_us(n) - begin_us;
+    b->spent_us += end_us - begin_us + 1;
 }
 
 #endif

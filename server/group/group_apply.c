@@ -329,19 +329,47 @@ static bool may_apply(const struct group *g)
            g->damage.index != group_applied(g) + 1 && g->node->phase != NODE_HALTED;
 }
 
+/* True if applying the entry may take much longer than a put. */
+static bool is_costly(const struct raft_entry *entry)
+{
+    enum command_keys keys;
+
+    if (entry->payload.len > GROUP_COSTLY_BYTES) {
+        return true;
+    }
+    if (entry->type != RAFT_ENTRY_COMMAND || entry->payload.len < 2) {
+        return false;
+    }
+    keys = command_traits((enum command_kind)entry->payload.data[1])->keys;
+    return keys == COMMAND_KEYS_ALL || keys == COMMAND_KEYS_WIDE;
+}
+
+bool group_budget_admit(struct group *g)
+{
+    struct node *n = g->node;
+
+    if (n->apply_ticket_first != 0 ? n->apply_ticket_first == g->apply_ticket
+                                   : work_budget_lasts(&n->apply_budget)) {
+        n->apply_ticket_first = g->apply_ticket = 0;
+        return true;
+    }
+    g->apply_ticket = g->apply_ticket != 0 ? g->apply_ticket : ++n->apply_ticket_last;
+    if (n->apply_ticket_lowest == 0 || g->apply_ticket < n->apply_ticket_lowest) {
+        n->apply_ticket_lowest = g->apply_ticket;
+    }
+    group_wake(g);
+    return false;
+}
+
 /* Applies one entry; *out gets a request when one waits for it. *io_bytes grows by what
  * was read for it. */
-static bool apply_one(struct group *g, raft_index index, struct done *out,
-                      size_t *io_bytes)
+static bool apply_one(struct group *g, raft_index index, struct raft_entry entry,
+                      struct done *out, size_t *io_bytes)
 {
-    struct raft_entry entry;
     struct arena *keep;
     size_t kept;
     int rc;
 
-    if (!next_entry(g, index, &entry) || group_cold_delays(g, &entry)) {
-        return false;
-    }
     out->req = match(g, &entry);
     if (KV_BUG(g->node->config, K116) && index % 64 == 0 && !group_is_leader(g) &&
         entry.type == RAFT_ENTRY_COMMAND) {
@@ -405,6 +433,31 @@ static bool apply_one(struct group *g, raft_index index, struct done *out,
     return true;
 }
 
+/* Returns false if the entry cannot be applied in this turn. */
+static bool apply_next(struct group *g, raft_index index, struct done *out,
+                       size_t *io_bytes)
+{
+    struct raft_entry entry;
+    uint64_t begin_us = 0;
+    bool is_charged, is_applied;
+
+    if (!next_entry(g, index, &entry) || group_cold_delays(g, &entry)) {
+        return false;
+    }
+    is_charged = is_costly(&entry);
+    if (is_charged) {
+        if (!group_budget_admit(g)) {
+            return false;
+        }
+        begin_us = node_clock_us(g->node);
+    }
+    is_applied = apply_one(g, index, entry, out, io_bytes);
+    if (is_charged) {
+        work_budget_charge(&g->node->apply_budget, begin_us, node_clock_us(g->node));
+    }
+    return is_applied;
+}
+
 /* Applies up to `max` entries and answers for them. Returns how many. *io_bytes:
  * what was read for them; it ends when that is enough. */
 static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
@@ -419,7 +472,7 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
         raft_index index = group_applied(g) + 1;
 
         if (index > (KV_BUG(g->node->config, K09) ? g->last.index : g->commit) ||
-            !apply_one(g, index, &done[done_count], io_bytes)) {
+            !apply_next(g, index, &done[done_count], io_bytes)) {
             break;
         }
         count++;

@@ -355,6 +355,13 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
            !warm_is_done(g->node, req->warm) || group_share_is_used(g);
 }
 
+/* A committed entry that waits for the budget goes first, and wakes the group. */
+static bool may_start_costly(struct group *g)
+{
+    return (g->apply_ticket == 0 || group_applied(g) >= g->commit) &&
+           group_budget_admit(g);
+}
+
 /* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
  * are applied, so apply will reach the same verdict. */
 static int fence_check(struct group *g, const struct request *req, struct command *c,
@@ -417,6 +424,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     struct node *n = g->node;
     struct view s = {.g = g, .req = req, .writes = true, .before = before};
     struct eval_world w = world_of(&s);
+    bool is_costly = req->run.body.len > GROUP_COSTLY_BYTES;
     struct eval_result result;
     int rc;
 
@@ -425,7 +433,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         eval_request_refuse_level(n, req);
         return KV_EBADREQUEST;
     }
-    if (must_wait(g, req, before)) {
+    if (must_wait(g, req, before) || (is_costly && !may_start_costly(g))) {
         return KV_EAGAIN;
     }
     *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
@@ -440,9 +448,14 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     rc = apply_owns(&g->apply, out->slot) ? fence_check(g, req, out, &w) : KV_ENOTFOUND;
     rc = rc != 0 || n->run != NULL ? rc : eval_new(&n->run);
     if (rc == 0) {
+        uint64_t begin_us = is_costly ? node_clock_us(n) : 0;
+
         rc = evaluate(g, req, &w, &result);
         rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
         eval_result_release(n->run);
+        if (is_costly) {
+            work_budget_charge(&n->apply_budget, begin_us, node_clock_us(n));
+        }
     }
     if (rc == KV_EAGAIN) {
         g->runs.wait_for = before;

@@ -61,9 +61,10 @@
 
 enum {
     GROUP_MAGIC = 0x47524f50,
-    GROUP_RING_CAP = 4096,    /* Proposed and not yet applied indexes with requests. */
-    GROUP_READ_BATCHES = 128, /* ReadIndex rounds asked for and not yet served. */
-    GROUP_APPLY_BATCH = 64,   /* Entries between two rounds of replies. */
+    GROUP_RING_CAP = 4096,     /* Proposed and not yet applied indexes with requests. */
+    GROUP_READ_BATCHES = 128,  /* ReadIndex rounds asked for and not yet served. */
+    GROUP_APPLY_BATCH = 64,    /* Entries between two rounds of replies. */
+    GROUP_COSTLY_BYTES = 4096, /* Larger entries and batches take of apply_budget. */
     GROUP_APPLY_BYTES = 1024 * 1024,        /* Read for entries applied in one go. */
     GROUP_HELD_BYTES_MAX = 8 * 1024 * 1024, /* Results that wait for more replicas. */
     GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
@@ -336,6 +337,7 @@ struct group {
     uint64_t tag_begin;  /* Batches in use: [tag_begin, tag_end). */
     uint64_t tag_end;
     uint32_t reads_waiting; /* Requests in batches. */
+    uint64_t apply_ticket;  /* Not 0 while it waits for the node's apply_budget. */
     bool local_first;       /* Which reads are served first. */
     bool reads_blocked;     /* The core takes no more rounds; wait for one to end. */
 
@@ -481,6 +483,9 @@ void group_write_end_all(struct group *g, const char *why);
 /* ---- group_apply.c ---- */
 
 void group_apply_flush(struct group *g);
+/* Returns false, and wakes the group, if costly work must wait for a later turn. The
+ * caller charges the work to the node's apply_budget. */
+bool group_budget_admit(struct group *g);
 /* Forgets records read ahead: the log changed underneath. */
 void group_apply_forget(struct group *g);
 

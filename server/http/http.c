@@ -582,7 +582,7 @@ void http_flush(struct node *n)
         }
         s->is_ready = false;
         session_step(s);
-        work_budget_charge(&frontend->budget, n, begin_us);
+        work_budget_charge(&frontend->budget, begin_us, node_clock_us(n));
     }
 }
 

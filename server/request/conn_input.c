@@ -190,7 +190,7 @@ static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_
         }
         conn_whole(n, c, data, part);
         if (is_timed) {
-            work_budget_charge(&cs->budget, n, begin_us);
+            work_budget_charge(&cs->budget, begin_us, node_clock_us(n));
         }
         data += part;
         len -= part;

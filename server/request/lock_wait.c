@@ -26,7 +26,7 @@ static void series_send(struct node *n, struct series *s)
 {
     struct rpc_request q = s->req->rpc;
     struct rpc_options *o = &q.options;
-    /* Only the Redis front end submits waits that come from no connection. */
+    /* A wait that comes from no connection is that of a Redis client. */
     uint32_t default_ms = s->req->origin == REQ_FROM_CONN ? n->config.request_deadline_ms
                                                           : n->config.redis_deadline_ms;
 

@@ -126,6 +126,43 @@ static void large_input_takes_turns_and_small_input_does_not_wait(void **state)
     assert_int_equal(stats_of(net).input_bytes, 0);
 }
 
+struct backlog {
+    uint64_t revs[2]; /* Of the two groups, before the range deletes. */
+    uint64_t applied;
+};
+
+/* Checks one step of the node. Returns true when all deletes are applied. */
+static bool backlog_is_applied(struct net *net, void *ctx)
+{
+    struct backlog *b = ctx;
+    uint64_t first = group_rev(node_group(net->nodes[1].node, 1)) - b->revs[0];
+    uint64_t second = group_rev(node_group(net->nodes[1].node, 2)) - b->revs[1];
+
+    assert_in_range(first + second, b->applied, b->applied + 1);
+    assert_true(KV_MAX(first, second) - KV_MIN(first, second) <= 2);
+    b->applied = first + second;
+    return b->applied == (uint64_t)2 * CLIENTS;
+}
+
+/* Each entry uses up a turn's budget. */
+static void costly_entries_take_turns_among_the_groups(void **state)
+{
+    struct net *net = *state;
+    struct node *n = net->nodes[1].node;
+    struct net_client *c = net_connect(net, 1);
+    struct backlog b = {{group_rev(node_group(n, 1)), group_rev(node_group(n, 2))}, 0};
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_DELRANGE, 0);
+    q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    for (uint32_t i = 0; i < CLIENTS; i++) {
+        (void)net_ask(net, c, &q);
+    }
+    net->reading_us = WORK_BUDGET_US;
+    assert_true(net_run_until(net, backlog_is_applied, &b, PATIENCE_MS));
+}
+
 static void large_results_are_converted_in_turns(void **state)
 {
     struct net *net = *state;
@@ -279,6 +316,7 @@ static void clients_above_the_limit_are_told_the_reason(void **state)
 
 REDIS_TESTS_MAIN(
     ALONE_TEST(large_input_takes_turns_and_small_input_does_not_wait),
+    ALONE_TEST(costly_entries_take_turns_among_the_groups),
     ALONE_TEST(large_results_are_converted_in_turns),
     SMALL_TEST(steady_watchers_wait_and_are_not_disconnected),
     SMALL_TEST(large_reads_get_busy_until_stalled_clients_are_disconnected),
