@@ -26,9 +26,10 @@ static void series_send(struct node *n, struct series *s)
 {
     struct rpc_request q = s->req->rpc;
     struct rpc_options *o = &q.options;
+    const struct node_config *c = &n->config;
     /* A wait that comes from no connection is that of a Redis client. */
-    uint32_t default_ms = s->req->origin == REQ_FROM_CONN ? n->config.request_deadline_ms
-                                                          : n->config.redis_deadline_ms;
+    uint32_t default_ms =
+        s->req->origin == REQ_FROM_CONN ? c->request_deadline_ms : c->redis_deadline_ms;
 
     s->is_last = n->now_ms >= s->wait_end_ms;
     o->wait_ms = s->is_last ? 1 : (uint32_t)(s->wait_end_ms - n->now_ms);
