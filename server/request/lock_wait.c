@@ -26,17 +26,15 @@ static void series_send(struct node *n, struct series *s)
 {
     struct rpc_request q = s->req->rpc;
     struct rpc_options *o = &q.options;
-    const struct node_config *c = &n->config;
-    /* A wait that comes from no connection is that of a Redis client. */
+    bool is_redis = s->req->origin != REQ_FROM_CONN;
     uint32_t default_ms =
-        s->req->origin == REQ_FROM_CONN ? c->request_deadline_ms : c->redis_deadline_ms;
+        is_redis ? n->config.redis_deadline_ms : n->config.request_deadline_ms;
 
     s->is_last = n->now_ms >= s->wait_end_ms;
     o->wait_ms = s->is_last ? 1 : (uint32_t)(s->wait_end_ms - n->now_ms);
     o->deadline_ms = o->wait_ms > SERIES_STEP_MS
                          ? SERIES_STEP_MS
-                         : o->wait_ms + KV_MAX(default_ms,
-                                               (uint32_t)SERIES_LEAVE_MS);
+                         : o->wait_ms + KV_MAX(default_ms, (uint32_t)SERIES_LEAVE_MS);
     o->deadline_ms = KV_MIN(o->deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     s->req->deadline_ms = n->now_ms + o->deadline_ms;

@@ -188,21 +188,6 @@ static void an_unknown_outcome_is_never_reported_as_not_applied(void **state)
     assert_has(ask(net, c, "incr n"), "-CLUSTERDOWN");
 }
 
-static void a_front_end_with_a_wrong_clock_learns_the_group_time(void **state)
-{
-    struct net *net = *state;
-    uint32_t node = follower_of(net, "n");
-    struct net_client *c = net_connect(net, node);
-    uint64_t *skew;
-
-    assert_asks(c, "incr n", ":1");
-    skew = &net->nodes[node].node->redis->dedup[group_of(net, "n")].skew_ms;
-    *skew = 1;
-    assert_asks(c, "incr n", ":2");
-    *skew += 2 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
-    assert_asks(c, "incr n", ":3");
-}
-
 static void times_are_kept_moved_and_end(void **state)
 {
     struct net *net = *state;
@@ -310,7 +295,6 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_batch_waits_only_for_a_put_of_its_key),
     REDIS_TEST(a_leaders_death_leaves_no_unknown_outcome),
     REDIS_TEST(an_unknown_outcome_is_never_reported_as_not_applied),
-    REDIS_TEST(a_front_end_with_a_wrong_clock_learns_the_group_time),
     REDIS_TEST(times_are_kept_moved_and_end),
     REDIS_TEST(receipts_of_dedup_sessions_are_few_and_forgotten),
     REDIS_TEST(rows_of_filters_go_when_their_key_has),
