@@ -19,6 +19,7 @@ static void lock_next(struct workload_state *s, struct work *w)
     uint32_t at = (uint32_t)prng_below(w->prng, count);
     struct workload_owner *owner;
 
+    KV_ASSERT(count > 0);
     for (uint32_t i = 0; i < count; i++) { /* The worker's last operation is over. */
         s->owners[i].is_busy &= s->owners[i].worker != w->worker;
     }

@@ -48,6 +48,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
                 id,
                 supported == LEVEL_FIRST   ? "0.1.0"
                 : supported == LEVEL_CROSS ? "0.2.0"
+                : supported == LEVEL_API   ? "0.3.0"
                                            : "an older kvd",
                 supported, id);
             return 0;

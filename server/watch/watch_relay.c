@@ -262,7 +262,7 @@ static void parts_free(struct watches *ws, struct watch *w)
 {
     struct watch_relay *r = w->relay;
 
-    for (uint32_t i = 0; i < r->parts_count; i++) {
+    for (uint32_t i = 0; r->parts != NULL && i < r->parts_count; i++) {
         part_reset(ws, &r->parts[i]);
     }
     ws->stats.bytes -= r->parts_count * sizeof *r->parts;
@@ -330,7 +330,7 @@ static bool pos_set(struct watch_relay *r, struct kv_bytes pos)
         buf_rewind(&r->pos, r->pos.len);
         return false;
     }
-    r->has_moved |= !kv_bytes_equal(pos, buf_bytes(&r->pos));
+    r->has_moved |= r->pos.data != NULL && !kv_bytes_equal(pos, buf_bytes(&r->pos));
     buf_reset(&r->pos);
     buf_append_bytes(&r->pos, pos);
     return true;

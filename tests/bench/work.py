@@ -217,7 +217,7 @@ def main():
     longest = multiprocessing.Value("d", 0.0, lock=False)
     prepare()
     multiprocessing.get_context("fork").Process(target=ping_forever, args=(longest,), daemon=True).start()
-    print(f"| Operation | Longest ping, one client | {CLIENTS} clients at once |\n|---|---|---|")
+    print(f"| Operation | Longest wait, one client | {CLIENTS} clients at once |\n|---|---|---|")
     for name, make in OPERATIONS:
         if sys.argv[4] in name:
             cells = [statistics.median(operation_ms(longest, name, make, clients) for _ in range(ROUNDS))

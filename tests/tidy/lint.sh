@@ -4,7 +4,8 @@
 # .shellcheckrc, .clang-tidy and tests/tidy/eslint.config.js say which checks are on. Python
 # outside tests/ must also pass mypy --strict.
 # Env: LINT_FLAGS, the compiler's flags, quoted for a shell; TIDY_ROOT (.), the tree;
-#      LINT_SINCE, a commit: only the files that differ from it, if git knows the commit;
+#      LINT_SINCE, a commit: only the files that differ from it, if git knows the commit,
+#      and without clang's static analyzer, which takes most of the time;
 #      BUILD (build), whose tools/ has ESLint.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
@@ -16,13 +17,13 @@ cd "${TIDY_ROOT:-.}" || exit 1
 # Runs clang-tidy on a file, unless it has passed before with the same input: the linter's
 # version and settings, the file, and every header that it includes.
 clang_tidy_cached() {
-  local file=$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/kvd-lint key
+  local file=$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/kvd-lint key checks=${LINT_SINCE:+-clang-analyzer-*}
   eval "set -- ${LINT_FLAGS:-}"
-  key=$({ clang-tidy --version && echo "$@" && cat .clang-tidy "$file" && clang -E -C -dD "$@" "$file"; } 2>&1 | sha256sum)
+  key=$({ clang-tidy --version && echo "$@" ${checks:+"$checks"} && cat .clang-tidy "$file" && clang -E -C -dD "$@" "$file"; } 2>&1 | sha256sum)
   key=${key%% *}
   [ ! -e "$cache/$key" ] || return 0
   # Its standard error only counts the warnings in system headers.
-  clang-tidy --quiet "$file" -- "$@" 2> /dev/null || return 1
+  clang-tidy --quiet --checks="$checks" "$file" -- "$@" 2> /dev/null || return 1
   { mkdir -p "$cache" && : > "$cache/$key"; } 2> /dev/null || true
 }
 export -f clang_tidy_cached
