@@ -12,8 +12,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/base/step_size.h"
-
 enum {
     WORK_BUDGET_US = 7000,
     WORK_SMALL_BYTES = 1024, /* A message up to this size never waits. */
@@ -26,14 +24,13 @@ struct work_budget {
 
 static inline bool work_budget_lasts(const struct work_budget *b)
 {
-    return b->spent_us < step_size(WORK_BUDGET_US);
+    return b->spent_us < WORK_BUDGET_US;
 }
 
-/* Rounds up, so that work counts in the simulator, whose turns take no time. */
 static inline void work_budget_charge(struct work_budget *b, uint64_t begin_us,
                                       uint64_t end_us)
 {
-    b->spent_us += end_us - begin_us + 1;
+    b->spent_us += end_us - begin_us;
 }
 
 #endif

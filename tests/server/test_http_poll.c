@@ -1,6 +1,7 @@
 /* tests/server/test_http_poll.c - kv.watch as a long poll. */
 #include <stdlib.h>
 
+#include "common/base/step_size.h"
 #include "server/watch/watch.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
@@ -226,6 +227,7 @@ static void any_node_returns_the_events_of_all_groups_in_one_poll(void **state)
     struct net *net = *state;
     struct follower f = {0};
 
+    step_size_set(UINT32_MAX); /* A smaller step would end a poll early. */
     follow_from_a_range(net, &f);
     for (uint32_t node = 1; node <= MANY; node++) {
         for (uint32_t i = 0; i < KEYS; i++) {
@@ -236,6 +238,7 @@ static void any_node_returns_the_events_of_all_groups_in_one_poll(void **state)
         assert_memory_equal(f.seen, f.written, sizeof f.seen);
     }
     assert_no_watches(net);
+    step_size_set(0);
 }
 
 static void a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind(void **state)

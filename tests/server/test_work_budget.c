@@ -3,6 +3,7 @@
  * complete. */
 #include <stdlib.h>
 
+#include "common/base/step_size.h"
 #include "server/watch/watch_parts.h"
 #include "server/work_budget.h"
 #include "tests/lib/node_fixture.h"
@@ -153,6 +154,7 @@ static void costly_entries_take_turns_among_the_groups(void **state)
     struct backlog b = {{group_rev(node_group(n, 1)), group_rev(node_group(n, 2))}, 0};
     struct rpc_request q;
 
+    step_size_set(UINT32_MAX); /* Both groups get their whole backlog at once. */
     rpc_request_init(&q, RPC_KV_DELRANGE, 0);
     q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
     q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
@@ -161,6 +163,7 @@ static void costly_entries_take_turns_among_the_groups(void **state)
     }
     net->reading_us = WORK_BUDGET_US;
     assert_true(net_run_until(net, backlog_is_applied, &b, PATIENCE_MS));
+    step_size_set(0);
 }
 
 static void large_results_are_converted_in_turns(void **state)
