@@ -208,8 +208,8 @@ static void watch_ask(struct kv_watch *w)
     if (w->refused_count > 0 && kv_watch_keepers(w, &spec.conn, names) == 0) {
         kv_watch_fail(
             w, KV_ECOMPACTED,
-            "COMPACTED: no node retains the events after this watch's position; read "
-            "the keys again and watch from there");
+            "COMPACTED: no node retains the events after this watch's position, or it "
+            "covers fewer keys; read the keys again and watch from there");
         return;
     }
     w->turn++;

@@ -7,7 +7,7 @@
 #define CLOSED "CLOSED \"CLOSED: the client was closed\""
 #define COMPACTED                                                           \
     "COMPACTED \"COMPACTED: no node retains the events after this watch's " \
-    "position; read the keys again and watch from there\""
+    "position, or it covers fewer keys; read the keys again and watch from there\""
 #define WAITING(names)                                                         \
     "OK \"waiting for " names ": no other node retains the events after this " \
     "watch's position\""
