@@ -145,6 +145,9 @@ struct env_ops {
     /* Returns how long ago a client sent its last bytes if it has closed the connection
      * since, although the node has not been told yet; otherwise 0. May be NULL. */
     uint64_t (*conn_abandoned_ms)(struct env *e, uint64_t conn);
+    /* Returns the memory of all clients' output, which conn_send() limits to a quarter
+     * of the node's budget. A buffer counts until it is fully written. May be NULL. */
+    uint64_t (*conns_held)(struct env *e);
 };
 
 /* First member of every implementation. */

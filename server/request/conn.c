@@ -245,9 +245,13 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
 size_t conn_output_room(const struct node *n)
 {
     const struct conns *cs = n->conns;
+    size_t unread = cs->stats.output_bytes;
 
-    return cs->stats.output_bytes + cs->turn_bytes + cs->held_bytes >
-                   cs->output_bytes_max / 4 * 3
+    /* Partly written buffers may take twice the limit for unread output. */
+    if (unread > 0 && n->env->ops->conns_held != NULL) {
+        unread = KV_MAX(unread, (size_t)n->env->ops->conns_held(n->env) / 2);
+    }
+    return unread + cs->turn_bytes + cs->held_bytes > cs->output_bytes_max / 4 * 3
                ? CONN_OUTPUT_SMALL_BYTES
                : SIZE_MAX;
 }

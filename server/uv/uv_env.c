@@ -245,6 +245,11 @@ static uint64_t op_conn_queued(struct env *env, uint64_t conn)
     return uv_sock_queued(&env_of(env)->net, conn, true);
 }
 
+static uint64_t op_conns_held(struct env *env)
+{
+    return env_of(env)->net.clients_queued;
+}
+
 static void op_conn_close(struct env *env, uint64_t conn, bool now)
 {
     uv_sock_end(&env_of(env)->net, conn, true, now);
@@ -300,6 +305,7 @@ static const struct env_ops uv_env_ops = {
     .conn_close = op_conn_close,
     .conn_read = op_conn_read,
     .conn_abandoned_ms = op_conn_abandoned_ms,
+    .conns_held = op_conns_held,
     .certificates = op_certificates,
     .tls = op_tls,
     .machine = op_machine,

@@ -312,6 +312,19 @@ static struct net_client *client_of(struct net *net, uint64_t conn)
     return NULL;
 }
 
+static uint64_t env_conns_held(struct env *e)
+{
+    const struct net_node *n = of_env(e);
+    uint64_t held = 0;
+
+    for (uint32_t i = 0; i < NET_CLIENTS_MAX; i++) {
+        const struct net_client *c = &n->net->clients[i];
+
+        held += c->open && c->node == n->id && c->queued > 0 ? c->held : 0;
+    }
+    return held;
+}
+
 static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
 {
     struct net *net = of_env(e)->net;
@@ -321,6 +334,7 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
         return KV_ECLOSED;
     }
     if (c->stalled) {
+        c->held = (c->queued > 0 ? c->held : 0) + messages.len;
         c->queued += messages.len;
         return 0;
     }
@@ -395,6 +409,7 @@ static const struct env_ops net_ops = {
     .link_close = env_link_close,
     .conn_send = env_conn_send,
     .conn_queued = env_conn_queued,
+    .conns_held = env_conns_held,
     .conn_close = env_conn_close,
     .conn_read = env_conn_read,
     .log = env_log,
@@ -952,48 +967,4 @@ void net_stall(struct net_client *c, bool stalled)
     if (!stalled) {
         c->queued = 0;
     }
-}
-
-/* ---- looking in ---- */
-
-uint32_t net_leader(struct net *net, uint32_t group)
-{
-    uint32_t leader = 0, id;
-    raft_term term = 0;
-
-    for (id = 1; id <= net->nodes_count; id++) {
-        struct group *g =
-            net->nodes[id].up ? node_group(net->nodes[id].node, group) : NULL;
-        struct raft_status status;
-
-        if (g == NULL || !group_is_leader(g)) {
-            continue;
-        }
-        group_raft_status(g, &status);
-        if (status.term > term) {
-            term = status.term;
-            leader = id;
-        }
-    }
-    return leader;
-}
-
-uint32_t net_group_of(const struct net *net, const char *key)
-{
-    uint32_t id = 1;
-
-    while (!net->nodes[id].up) {
-        id++;
-    }
-    return map_group_for_key(&net->nodes[id].node->map, kv_bytes_str(key));
-}
-
-uint32_t net_lines(const struct net *net, const char *part)
-{
-    uint32_t count = 0, i;
-
-    for (i = 0; i < KV_MIN(net->lines_count, (uint32_t)NET_LOG_LINES); i++) {
-        count += strstr(net->lines[i], part) != NULL ? 1 : 0;
-    }
-    return count;
 }

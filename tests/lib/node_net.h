@@ -64,6 +64,7 @@ struct net_client {
     struct buf in;   /* What the node sent. */
     size_t at;       /* Read so far. */
     uint64_t queued; /* Bytes that the client does not read: see net_stall(). */
+    uint64_t held;   /* Bytes sent since `queued` was last 0. */
     bool stalled;
     uint32_t msgid;
 };

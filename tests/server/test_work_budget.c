@@ -187,14 +187,18 @@ static void large_results_are_converted_in_turns(void **state)
     }
 }
 
-/* Each client reads `bytes` of its queue. Returns how many have received the value. */
-static uint32_t read_some(struct net *net, struct net_client **clients, uint64_t *got,
-                          uint64_t bytes)
+/* The kernel takes most of each client's queue at once, and the rest in small parts.
+ * Returns how many have received the value. */
+static uint32_t read_some(struct net *net, struct net_client **clients, uint64_t *got)
 {
+    struct env *env = &net->nodes[1].env;
     uint32_t done = 0;
 
     for (uint32_t i = 0; i < 2 * CLIENTS; i++) {
-        uint64_t taken = KV_MIN(clients[i]->queued, bytes);
+        uint64_t queued = clients[i]->queued;
+        uint64_t taken =
+            KV_MIN(queued, (uint64_t)(queued > BIG_BYTES / 2 ? BIG_BYTES / 10 * 9
+                                                             : BIG_BYTES / 100));
 
         clients[i]->queued -= taken;
         got[i] += taken;
@@ -202,6 +206,7 @@ static uint32_t read_some(struct net *net, struct net_client **clients, uint64_t
     }
     net_run_ms(net, 1000);
     assert_true(stats_of(net).output_bytes <= OUTPUT_BYTES);
+    assert_true(env->ops->conns_held(env) <= (uint64_t)2 * OUTPUT_BYTES);
     return done;
 }
 
@@ -223,7 +228,7 @@ static void steady_watchers_wait_and_are_not_disconnected(void **state)
         net_stall(clients[i], true);
     }
     big_put(net);
-    while (read_some(net, clients, got, BIG_BYTES / 15) < 2 * CLIENTS) {
+    while (read_some(net, clients, got) < 2 * CLIENTS) {
         assert_true(++seconds < 100);
     }
     assert_int_equal(stats_of(net).closed_slow, 0);
