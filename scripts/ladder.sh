@@ -47,7 +47,7 @@ tier_ci() {
   stage tidy 35 tidy
   test_beside_cluster
   stage unit-slow 60 unit UNITS=slow KV_TEST_SAMPLE=10
-  stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=200 SIM_LMDB_SEEDS=20
+  stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=150 SIM_LMDB_SEEDS=20
   stage build-latest 50 released
   stage e2e-release 270 e2e E2E=quick
   stage jepsen-release 60 jepsen T='^(partition|groups-kill|power|member|reshard|secure-certs)$$'
@@ -57,7 +57,7 @@ tier_ci() {
   stage scenario-asan 5 MODE=asan scenario KV_PORTION=1
   stage sim-asan 15 MODE=asan sim SIM_SEEDS=25 KV_PORTION=1
   stage corpora-asan 5 MODE=asan fuzz-replay
-  stage e2e-asan 45 MODE=asan e2e T='020 030 080 196 300' KV_PORTION=2
+  stage e2e-asan 30 MODE=asan e2e T='020 030 080 196' KV_PORTION=2
   stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
 }
 

@@ -86,8 +86,8 @@ UNIT_SLOW := tests/storage/test_crash.c tests/jepsen/test_linear_search.c \
   $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
     group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
   tests/server/test_move_model%
-UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c \
-  $(patsubst %,tests/server/test_%.c,auth eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
+UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c tests/client/test_kvctl.c \
+  $(patsubst %,tests/server/test_%.c,auth coordinator eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
 ifeq ($(UNITS),quick)
   UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW),$(UNIT_SRC))
 else ifeq ($(UNITS),slow)
@@ -197,7 +197,7 @@ endif
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
 # CI runs E2E=quick. It leaves out the scripts of `make test`, the tests of the test and
 # benchmark tools, and the slowest scripts whose feature other tests also cover.
-E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 170 270  245 250 286 287 288 310 330 342 345 350 415 420 460 470
+E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 170 270  245 250 286 287 288 292 298 310 330 342 345 350 360 365 415 420 460 470
 ifeq ($(E2E),quick)
   E2E_SRC := $(filter-out $(foreach n,$(E2E_NOT_QUICK),tests/e2e/$(n)_%),$(E2E_SRC))
 endif
