@@ -330,8 +330,9 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
         outcome = KV_OUTCOME_NOT_DONE;
     }
     call->failures++;
-    call->connect_failures +=
-        error == KV_ECONNECT && call->last != NULL && call->last->is_endpoint;
+    call->connect_failures += error == KV_ECONNECT && call->last != NULL &&
+                              call->last->is_endpoint &&
+                              !kv_conn_has_untried(call->last);
     call->last_error = error;
     (void)snprintf(call->last_cause, sizeof call->last_cause, "%s", cause);
     /* A busy node, or one without a leader, is still the right one to ask. */

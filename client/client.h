@@ -212,6 +212,7 @@ struct kv_conn {
     bool is_handshaking; /* Its TLS handshake is not done. */
     bool is_writing;     /* stream_write is under way over `out`. */
     bool is_failing;     /* The timer will break it with `error`. */
+    bool is_answer_late; /* `addrs` arrived after the attempt that looked them up. */
     bool gai_busy;       /* uv_getaddrinfo has not called back. */
     bool has_timer;      /* `timer` was initialized. */
     bool is_separate;    /* It has left a share, and joins none again. */
@@ -547,6 +548,8 @@ void kv_conn_start(struct kv_conn *conn);
 
 /* Connects if nothing keeps it from that. */
 void kv_conn_wake(struct kv_conn *conn);
+/* Returns true if the host's lookup is in flight, or has addresses left to try. */
+bool kv_conn_has_untried(const struct kv_conn *conn);
 
 /* Has room for one more call of so many bytes. */
 bool kv_conn_has_room(const struct kv_conn *conn, size_t bytes);

@@ -174,8 +174,9 @@ static void on_timer(uv_timer_t *timer)
         kv_conn_break(conn, conn->error, conn->cause);
     } else if (conn->via != NULL) {
         kv_conn_open_member(conn);
-    } else if (conn->state == CONN_CONNECTING || conn->state == CONN_RESOLVING ||
-               conn->state == CONN_GREETING) {
+    } else if (conn->state == CONN_RESOLVING) {
+        kv_conn_break(conn, KV_ECONNECT, "the name server has not answered");
+    } else if (conn->state == CONN_CONNECTING || conn->state == CONN_GREETING) {
         (void)snprintf(cause, sizeof cause, "no %s within %u ms",
                        conn->is_handshaking           ? "TLS handshake"
                        : conn->state == CONN_GREETING ? "response to hello"
@@ -363,15 +364,18 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     char cause[CLIENT_CAUSE_MAX];
 
     conn->gai_busy = false;
-    if (conn->state == CONN_RESOLVING && c->state != CLIENT_ENDING) {
-        conn->addrs_count = 0;
+    if (!has_tcp(conn)) {
+        conn->addrs_count = conn->addr_next = 0;
         for (struct addrinfo *at = list; status == 0 && at != NULL; at = at->ai_next) {
             if (conn->addrs_count < CONN_ADDRS_MAX) {
                 memcpy(&conn->addrs[conn->addrs_count++], at->ai_addr, at->ai_addrlen);
             }
         }
-        conn->addr_next = 0;
+    }
+    conn->is_answer_late = conn->state != CONN_RESOLVING && conn->addrs_count > 0;
+    if (conn->state == CONN_RESOLVING && c->state != CLIENT_ENDING) {
         if (conn->addrs_count > 0) {
+            timer_start(conn, conn->waits_ms); /* The lookup took none of its time. */
             conn_connect_address(conn);
         } else {
             (void)snprintf(cause, sizeof cause, "cannot resolve \"%.*s\": %s",
@@ -436,6 +440,12 @@ static void conn_connect(struct kv_conn *conn)
     }
 }
 
+bool kv_conn_has_untried(const struct kv_conn *conn)
+{
+    return conn->gai_busy || ((conn->addr_next > 0 || conn->is_answer_late) &&
+                              conn->addr_next < conn->addrs_count);
+}
+
 void kv_conn_start(struct kv_conn *conn)
 {
     conn->waits_ms = conn->client->options.connect_ms;
@@ -444,7 +454,8 @@ void kv_conn_start(struct kv_conn *conn)
         conn->state = CONN_RESOLVING;
         return;
     }
-    if (conn->addr_next > 0 && conn->addr_next < conn->addrs_count) {
+    if (kv_conn_has_untried(conn)) {
+        conn->is_answer_late = false;
         conn_connect_address(conn);
     } else {
         conn_resolve(conn);

@@ -7,6 +7,17 @@ enum {
     FAST_RETRIES = 3, /* This many retries are immediate, if the error allows. */
 };
 
+/* Endpoints that fail quickly must not use up the rounds of one that is slow. */
+static bool has_untried(const struct kv_client *c)
+{
+    for (uint32_t i = 0; i < c->endpoints_count; i++) {
+        if (kv_conn_has_untried(c->conns[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool kv_retry_may(const struct kv_call *call, int error)
 {
     const struct kv_client *c = call->client;
@@ -21,7 +32,8 @@ bool kv_retry_may(const struct kv_call *call, int error)
     }
     /* A call that was sent has reached a node, so the endpoints are correct. */
     if (o->connect_rounds != 0 && error == KV_ECONNECT && call->sendings == 0 &&
-        call->connect_failures >= o->connect_rounds * c->endpoints_count) {
+        call->connect_failures >= o->connect_rounds * c->endpoints_count &&
+        !has_untried(c)) {
         return false;
     }
     switch (error) {

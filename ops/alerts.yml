@@ -37,12 +37,37 @@ groups:
       summary: "cluster {{ $labels.cluster }} cannot tolerate another node failure"
       action: "kvctl check"
 
+  - alert: KvdNoWriteQuorum
+    expr: max by (cluster) (kvd_spare_nodes) < 0
+    for: 2m
+    labels: {severity: page}
+    annotations:
+      summary: "a group of cluster {{ $labels.cluster }} has too few healthy replicas for writes"
+      action: "kvctl check"
+
+  # If a restore takes longer than this, silence the alert meanwhile.
+  - alert: KvdClusterClosed
+    expr: max by (cluster) (kvd_cluster_closed * on (job, instance) group_left (cluster) kvd_node_info) == 1
+    for: 15m
+    labels: {severity: page}
+    annotations:
+      summary: "cluster {{ $labels.cluster }} refuses requests until its restore completes"
+      action: "kvctl check; if the restore has ended, repeat it"
+
+  - alert: KvdDiskHung
+    expr: kvd_disk_hung * on (job, instance) group_left (cluster) kvd_node_info == 1
+    for: 1m
+    labels: {severity: page}
+    annotations:
+      summary: "the disk of {{ $labels.instance }} does not complete writes"
+      action: "dmesg; check the volume"
+
   - alert: KvdNoSpace
     expr: kvd_disk_no_space * on (job, instance) group_left (cluster) kvd_node_info == 1
     for: 1m
     labels: {severity: page}
     annotations:
-      summary: "{{ $labels.instance }} is out of space and rejects writes"
+      summary: "{{ $labels.instance }} is out of space and stores only deletes"
       action: "delete keys, add disk space or raise --quota-bytes"
 
   # The second line covers corruption that a node found before its first scrape.
@@ -51,6 +76,7 @@ groups:
       ( increase(kvd_damages_found_total[1h]) > 0
         or (kvd_damages_found_total > 0 and kvd_uptime_seconds < 3600)
         or kvd_groups_differing > 0
+        or kvd_replicas_damaged > 0
       ) * on (job, instance) group_left (cluster) kvd_node_info
     labels: {severity: page}
     annotations:
@@ -63,7 +89,39 @@ groups:
     labels: {severity: ticket}
     annotations:
       summary: "node {{ $labels.node }} is unreachable from all other nodes"
-      action: "start the node; if its disk is lost: kvctl node replace {{ $labels.node }}"
+      action: "start the node; if its disk is lost, follow: kvctl check"
+
+  - alert: KvdRollbackSuspected
+    expr: kvd_rollback_suspected * on (job, instance) group_left (cluster) kvd_node_info == 1
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} does not vote, because its data may be an older copy"
+      action: "start all other nodes; kvctl check"
+
+  - alert: KvdTwin
+    expr: max by (cluster) (kvd_twins * on (job, instance) group_left (cluster) kvd_node_info) > 0
+    for: 1m
+    labels: {severity: ticket}
+    annotations:
+      summary: "a second process runs on a copy of a node of cluster {{ $labels.cluster }}"
+      action: "stop it before that node restarts; kvctl check names its address"
+
+  - alert: KvdCertificateRejected
+    expr: kvd_tls_files_rejected * on (job, instance) group_left (cluster) kvd_node_info == 1
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} could not restart with its certificate files"
+      action: "copy tls.crt, tls.key and ca.crt completely"
+
+  - alert: KvdSlowLookup
+    expr: max_over_time(kvd_slow_lookup_seconds[5m]) > 0
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "host name lookups on {{ $labels.instance }} take over a second"
+      action: "check the name servers in /etc/resolv.conf"
 
   # A partitioned node sees no progress, so the alert fires only if all nodes agree.
   - alert: KvdReshardingStuck

@@ -76,7 +76,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, cluster: c, instance: n1}
       exp_annotations:
-        summary: "n1 is out of space and rejects writes"
+        summary: "n1 is out of space and stores only deletes"
         action: "delete keys, add disk space or raise --quota-bytes"
 
 - name: old corruption; new corruption, corruption found at startup, diverging replicas
@@ -90,6 +90,7 @@ tests:
   - {series: 'kvd_damages_found_total{instance="n2"}', values: '_x10 1x120'}
   - {series: 'kvd_uptime_seconds{instance="n2"}', values: '_x10 20+60x120'}
   - {series: 'kvd_groups_differing{instance="n3"}', values: '0x9 1x5 0x115'}
+  - {series: 'kvd_replicas_damaged{instance="n3"}', values: '0x99 1x30'}
   alert_rule_test:
   - {eval_time: 9m, alertname: KvdDamageFound, exp_alerts: []}
   - eval_time: 11m
@@ -108,6 +109,13 @@ tests:
         summary: "n3 found corrupt data or diverging replicas"
         action: "kvctl check"
   - {eval_time: 80m, alertname: KvdDamageFound, exp_alerts: []}
+  - eval_time: 120m
+    alertname: KvdDamageFound
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c, instance: n3}
+      exp_annotations:
+        summary: "n3 found corrupt data or diverging replicas"
+        action: "kvctl check"
 
 - name: one link is broken, then the node is down
   interval: 1m
@@ -123,7 +131,7 @@ tests:
     - exp_labels: {severity: ticket, cluster: c, node: "3"}
       exp_annotations:
         summary: "node 3 is unreachable from all other nodes"
-        action: "start the node; if its disk is lost: kvctl node replace 3"
+        action: "start the node; if its disk is lost, follow: kvctl check"
 
 - name: a disk fills up; another is nearly full and stays so
   interval: 1m
@@ -268,3 +276,80 @@ tests:
       exp_annotations:
         summary: "tls.crt of n1 expires soon, or has expired"
         action: "kvctl check"
+
+- name: each condition holds at one scrape, and from minute 20 on
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x50'}
+  - {series: 'kvd_spare_nodes{cluster="c",instance="n1"}', values: '0 -1 0x17 -1x30'}
+  - {series: 'kvd_spare_nodes{cluster="c",instance="n2"}', values: '-1x50'}
+  - {series: 'kvd_cluster_closed{instance="n1"}', values: '0 1 0x17 1x30'}
+  - {series: 'kvd_disk_hung{instance="n1"}', values: '0 1 0x17 1x30'}
+  - {series: 'kvd_rollback_suspected{instance="n1"}', values: '0 1 0x17 1x30'}
+  - {series: 'kvd_twins{instance="n1"}', values: '0 1 0x17 1x30'}
+  - {series: 'kvd_tls_files_rejected{instance="n1"}', values: '0 1 0x17 1x30'}
+  - {series: 'kvd_slow_lookup_seconds{cluster="c",instance="n1"}', values: '0 2 0x17 2x30'}
+  alert_rule_test:
+  - {eval_time: 1m, alertname: KvdNoWriteQuorum, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdNoWriteQuorum, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdNoWriteQuorum
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c}
+      exp_annotations:
+        summary: "a group of cluster c has too few healthy replicas for writes"
+        action: "kvctl check"
+  - {eval_time: 1m, alertname: KvdClusterClosed, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdClusterClosed, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdClusterClosed
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c}
+      exp_annotations:
+        summary: "cluster c refuses requests until its restore completes"
+        action: "kvctl check; if the restore has ended, repeat it"
+  - {eval_time: 1m, alertname: KvdDiskHung, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdDiskHung, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdDiskHung
+    exp_alerts:
+    - exp_labels: {severity: page, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "the disk of n1 does not complete writes"
+        action: "dmesg; check the volume"
+  - {eval_time: 1m, alertname: KvdRollbackSuspected, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdRollbackSuspected, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdRollbackSuspected
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 does not vote, because its data may be an older copy"
+        action: "start all other nodes; kvctl check"
+  - {eval_time: 1m, alertname: KvdTwin, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdTwin, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdTwin
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c}
+      exp_annotations:
+        summary: "a second process runs on a copy of a node of cluster c"
+        action: "stop it before that node restarts; kvctl check names its address"
+  - {eval_time: 1m, alertname: KvdCertificateRejected, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdCertificateRejected, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdCertificateRejected
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 could not restart with its certificate files"
+        action: "copy tls.crt, tls.key and ca.crt completely"
+  - {eval_time: 1m, alertname: KvdSlowLookup, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdSlowLookup, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdSlowLookup
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "host name lookups on n1 take over a second"
+        action: "check the name servers in /etc/resolv.conf"

@@ -19,7 +19,9 @@
 #include "server/admin/preflight.h"
 #include "server/cluster/rescue_report.h"
 #include "server/admin/service.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/rescue.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/node.h"
 #include "server/request/conn.h"
 #include "server/uv/uv_env.h"
@@ -287,7 +289,8 @@ static int kvd_store_open_old(struct kvd *k)
 
     snprintf(log, sizeof log, "%s/log", k->config.data_dir);
     if (access(log, F_OK) != 0) { /* Opening the store would make a new one. */
-        fprintf(stderr, "kvd: --data-dir: %s: %s\n", log, strerror(errno));
+        fprintf(stderr, "kvd: --data-dir: %s: %s; name the data directory of a node\n",
+                log, strerror(errno));
         return UV_ENV_EXIT_DATA;
     }
     return kvd_store_open(k);
@@ -417,6 +420,44 @@ static int kvd_rescue(struct kvd *k)
     }
     kv_mem_free(plan);
     return status;
+}
+
+/* --restored and --clone. 0 or an exit status. */
+static int kvd_declare(struct kvd *k, enum config_action action)
+{
+    const char *dir = k->config.data_dir;
+    uint64_t id = 0;
+    int rc = kvd_store_open_old(k);
+
+    if (rc != 0) {
+        return rc;
+    }
+    rc = action == CONFIG_CLONE ? bootstrap_clone(k->store, k->config.clone, &id)
+                                : rollback_detect_declare(k->store);
+    if (rc != 0) {
+        fprintf(stderr, "kvd: %s: %s\n", dir,
+                rc == KV_ENOTFOUND ? "this node has never been part of a cluster"
+                                   : kv_err_text(rc));
+        return UV_ENV_EXIT_DATA;
+    }
+    if (action == CONFIG_CLONE) {
+        fprintf(stderr,
+                "kvd: %s now belongs to cluster %016llx; run --clone %s on all other "
+                "copies before you start any\n",
+                dir, (unsigned long long)id, k->config.clone);
+    } else {
+        fprintf(stderr,
+                "kvd: %s is declared restored; do the same on all other restored nodes "
+                "before you start any\n",
+                dir);
+    }
+    if (level_stored(k->store) < LEVEL_INITIAL_REV) {
+        fprintf(stderr,
+                "kvd: revisions cannot jump below feature level %d, so fencing tokens "
+                "may be reused; see docs/recovery.md\n",
+                LEVEL_INITIAL_REV);
+    }
+    return 0;
 }
 
 /* Reads the certificates. 0 or an exit status. */
@@ -608,6 +649,9 @@ static int kvd_do(struct kvd *k, enum config_action action)
         return kvd_report(k);
     case CONFIG_RESCUE:
         return kvd_rescue(k);
+    case CONFIG_RESTORED:
+    case CONFIG_CLONE:
+        return kvd_declare(k, action);
     default:
         status = kvd_open(k);
         return status != 0 ? status : kvd_run(k);
@@ -643,6 +687,12 @@ static int kvd_main(struct kvd *k, enum config_action action)
     kvd_close(k, status == 0);
     if (status == 0 && action == CONFIG_RUN) {
         fprintf(stderr, "%skvd: stopped\n", mark(LOG_INFO));
+    }
+    if (k->env.is_loop_busy) {
+        /* A thread that waits for a name server still uses the loop, and exit() would
+         * wait for that thread. */
+        (void)fflush(stdout);
+        _exit(status);
     }
     return status;
 }

@@ -19,7 +19,8 @@
 #include "server/cluster/reshard.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
-#include "server/admin/readiness.h"
+#include "server/condition.h"
+#include "server/cluster/revision_jump.h"
 #include "server/cluster/leader_cache.h"
 #include "server/deadlock.h"
 #include "server/audit/audit.h"
@@ -225,6 +226,7 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : reshard_new(&n->reshard);
     rc = rc != 0 ? rc : hash_check_new(&n->hash_check);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
+    rc = rc != 0 ? rc : revision_jump_new(&n->revision_jump);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
     rc = rc != 0 ? rc : times_new(n, &n->times);
     rc = rc != 0 ? rc : once_new(&n->once);
@@ -328,6 +330,7 @@ void node_free(struct node *n)
     cluster_map_free(n->cluster_map);
     bootstrap_free(n->bootstrap);
     rollback_detect_free(n->rollback_detect);
+    revision_jump_free(n->revision_jump);
     upkeep_free(n->upkeep);
     times_free(n->times);
     once_free(n->once);
@@ -479,7 +482,7 @@ void node_tick(struct node *n)
     auth_tick(n);
     cluster_map_tick(n);
     rollback_detect_tick(n);
-    if (readiness_tick(n)) {
+    if (condition_tick(n)) {
         ignored_log(n); /* Before, the map may have been out of date. */
     }
     balance_tick(n);

@@ -42,6 +42,7 @@ struct node_route {
     uint64_t met;               /* Incarnation in the node's last accepted HELLO. */
     struct node_address mapped; /* In the cluster map, as that was received. */
     struct node_address hint;   /* Dialed first: it worked, or a contact reported it. */
+    struct node_address stored; /* In the last map before any node was reached. */
 };
 
 struct node_config {
@@ -132,6 +133,7 @@ struct history_disk;
 struct leaders;
 struct warm;
 struct rollback_detect;
+struct revision_jump;
 struct reconcile;
 struct moves;
 struct status_broadcast;
@@ -237,7 +239,12 @@ struct node {
     struct node_route routes[STORE_NODES_MAX];  /* By the same places. */
     uint32_t nodes_end;                         /* Places below it; id 0: free. */
     bool advertises_listen; /* A node with --join; see cluster/nodes.h. */
-    bool has_caught_up;     /* See admin/readiness.h. */
+    bool is_detached;       /* It does not dial stored addresses; the same. */
+    bool has_caught_up;     /* See condition.h. */
+    bool was_sick;          /* Its disk was full or stuck at the last tick. */
+    bool may_owe_jump;      /* See cluster/revision_jump.h. */
+    uint64_t peer_full_ms;  /* Until then, a peer's disk may be full. */
+    uint64_t damages_found; /* Since the start, by whatever means. */
 
     struct map map; /* Current cluster map; epoch 0 until meta has one. */
     bool map_known;
@@ -253,6 +260,7 @@ struct node {
     struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
+    struct revision_jump *revision_jump;     /* cluster/revision_jump.c */
     struct balance *balance;                 /* server/cluster/balance.c */
     struct hash_check *hash_check;           /* cluster/hash_check.c */
     struct reconcile *reconcile;             /* server/cluster/reconcile.c: who votes */

@@ -2,6 +2,7 @@
 #include "server/upkeep.h"
 
 #include "common/base/err.h"
+#include "server/cluster/hash_check.h"
 #include "server/group/group.h"
 
 enum {
@@ -146,7 +147,6 @@ static void scrub_done(struct node *n, const struct disk_job *job)
     if (!done->found) {
         return;
     }
-    u->stats.damages++;
     node_log(n, LOG_ERROR, "group=%u node=%u damaged=%s index=%llu found_by=scrubber",
              damage->group, n->config.id, damage->in_state ? "state" : "log",
              (unsigned long long)damage->index);
@@ -154,6 +154,8 @@ static void scrub_done(struct node *n, const struct disk_job *job)
     if (g != NULL) {
         node_group_touch(n, damage->group);
         group_on_damage(g, damage);
+    } else {
+        n->damages_found++;
     }
 }
 
@@ -194,6 +196,7 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
         u->scrub_ms = n->now_ms + UPKEEP_SCRUB_MS;
         if (job->result == 0 && job->u.scrub.done.round > u->stats.scrub_rounds) {
             u->scrub_ms += (uint64_t)n->config.scrub_pause_s * 1000;
+            hash_check_sample_all(n);
         }
         if (job->result == 0) {
             scrub_done(n, job);

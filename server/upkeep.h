@@ -2,8 +2,8 @@
  *
  * Sweeping deletes what old snapshots and compaction left, in bounded steps, until
  * nothing is left. Scrubbing reads everything that is stored, a few bytes at a time and
- * with a pause after each round, and tells the group whose entry or row failed its
- * checksum. One job of each at most.
+ * with a pause after each round, and tells the group whose entry or rows are
+ * damaged. One job of each at most.
  *
  * A sweep also flushes the journal into LMDB when the log is quiet: after one interval
  * of UPKEEP_SWEEP_MS without a commit, or after UPKEEP_LIGHT_INTERVALS in a row with
@@ -37,7 +37,7 @@ void upkeep_on_job(struct node *n, struct disk_job *job);
 void upkeep_limits_update(struct node *n);
 
 struct upkeep_stats {
-    uint64_t sweeps, scrubs, scrub_bytes, scrub_rounds, damages;
+    uint64_t sweeps, scrubs, scrub_bytes, scrub_rounds;
     uint64_t defrags; /* Files that were replaced by a defragmented copy. */
 };
 void upkeep_stats_get(const struct upkeep *u, struct upkeep_stats *out);

@@ -2,6 +2,14 @@
  *
  * One round walks the entries of all groups, then all rows that are in use. Each call
  * reads a bounded number of bytes from where the last one stopped.
+ *
+ * A row that the disk did not write keeps its old bytes and a valid checksum. The rows
+ * of each group are therefore summed and compared with the sums in its meta, which
+ * follow from what was applied. Overwriting such a row changes both sides equally, so
+ * the difference stays until the replica is repaired.
+ *
+ * No read transaction outlives a call. Checkpoints run on the same thread between the
+ * calls, and add their changes of rows that the walk has passed to its sums.
  */
 #include "common/base/err.h"
 #include "raft/record.h"
@@ -9,7 +17,7 @@
 #include "storage/lmdb_store.h"
 
 enum {
-    GROUP_KEY_BYTES = 4, /* Each key of a row begins with its group. */
+    PREFIX_BYTES = 8,    /* The key of a row begins with its group and generation. */
     SCRUB_ENTRIES = 256, /* Checked at once. */
 };
 
@@ -69,49 +77,10 @@ static void entries_part(struct scrub_run *r, struct scrub_place *p)
     if (p->group == ls->groups_max) {
         p->group = 0;
         p->in_rows = true;
-        p->key_len = 0;
     }
 }
 
 /* ---- rows ---- */
-
-/* Has the row its right checksum, which covers its group? */
-static bool row_is_whole(const MDB_val *key, const MDB_val *value)
-{
-    group_id group;
-    uint32_t generation;
-    uint8_t kind;
-    struct kv_bytes bytes;
-    struct row row;
-
-    return !lmdb_state_key_split(key, &group, &generation, &kind, &bytes) ||
-           row_decode(group, kind, bytes, lmdb_bytes(value), &row) == 0;
-}
-
-/* The same for rows that are in use: those of their group's generation. */
-static bool row_ok(struct scrub_run *r, const MDB_val *key, const MDB_val *value)
-{
-    struct state_meta meta;
-    uint32_t current, generation;
-    struct kv_bytes bytes;
-    group_id group;
-    uint8_t kind;
-
-    if (!lmdb_state_key_split(key, &group, &generation, &kind, &bytes)) {
-        return true; /* The mark. */
-    }
-    return lmdb_state_meta(r->ls, r->txn, group, &meta, &current) == 0 &&
-           (generation != current || row_is_whole(key, value));
-}
-
-/* ---- walking ---- */
-
-static void round_end(struct scrub_place *p)
-{
-    p->in_rows = false;
-    p->key_len = 0;
-    p->rounds++;
-}
 
 /* Is the leaf page that a key lies on well formed? Looked at once. */
 static bool page_ok(struct scrub_run *r, const void *key)
@@ -126,43 +95,53 @@ static bool page_ok(struct scrub_run *r, const void *key)
     return lmdb_page_leaf_ok(&r->ls->state.pages, key);
 }
 
-static void place_set(struct scrub_place *p, const MDB_val *key)
-{
-    p->key_len = KV_MIN(key->mv_size, sizeof p->key);
-    memcpy(p->key, key->mv_data, p->key_len);
-}
-
 /* Leads the cursor to the row behind the place. */
-static int rows_begin(struct scrub_run *r, const struct scrub_place *p,
-                      MDB_cursor *cursor, MDB_val *key, MDB_val *value)
+static int rows_begin(const struct scrub_place *p, MDB_cursor *cursor, MDB_val *key,
+                      MDB_val *value)
 {
     struct kv_bytes last = kv_bytes(p->key, p->key_len);
     int rc;
 
-    if (p->key_len == 0) {
-        return mdb_cursor_get(cursor, key, value, MDB_FIRST);
-    }
     *key = lmdb_val(last);
     rc = mdb_cursor_get(cursor, key, value, MDB_SET_RANGE);
-    if (rc != 0 || p->key_len == GROUP_KEY_BYTES) {
-        return rc;
-    }
-    if (!kv_bytes_equal(lmdb_bytes(key), last)) {
-        /* It was deleted, or a damaged key before this one led the search astray. */
-        rc = mdb_cursor_get(cursor, key, value, MDB_PREV);
-        if (rc != 0) {
-            return rc == MDB_NOTFOUND ? mdb_cursor_get(cursor, key, value, MDB_FIRST)
-                                      : rc;
-        }
-        if (!page_ok(r, key->mv_data) || !row_ok(r, key, value)) {
-            return MDB_CORRUPTED;
-        }
-    }
-    return mdb_cursor_get(cursor, key, value, MDB_NEXT);
+    return rc == 0 && kv_bytes_equal(lmdb_bytes(key), last)
+               ? mdb_cursor_get(cursor, key, value, MDB_NEXT)
+               : rc;
 }
 
-/* Reads on in the rows. 0, MDB_NOTFOUND at their end, MDB_CORRUPTED with the place in
- * the damaged group, other LMDB codes. */
+/* Checks and sums one row, and moves the place to it. Returns 0, MDB_NOTFOUND if it is
+ * behind the group's rows, or MDB_CORRUPTED. */
+static int row_visit(struct scrub_run *r, struct scrub_place *p, const MDB_val *key,
+                     const MDB_val *value)
+{
+    size_t size = key->mv_size + value->mv_size;
+    struct kv_bytes bytes;
+    uint32_t generation;
+    group_id group;
+    struct row row;
+    uint8_t kind;
+
+    if (!page_ok(r, key->mv_data) ||
+        kv_bytes_compare(lmdb_bytes(key), kv_bytes(p->key, p->key_len)) <= 0) {
+        return MDB_CORRUPTED;
+    }
+    if (!lmdb_state_key_split(key, &group, &generation, &kind, &bytes) ||
+        group != p->group || generation != p->generation) {
+        return MDB_NOTFOUND; /* If this key is damaged, the sums will differ. */
+    }
+    if (row_decode(group, kind, bytes, lmdb_bytes(value), &row) != 0) {
+        return MDB_CORRUPTED;
+    }
+    row_sums_add(&p->sums, &row, 1);
+    p->key_len = key->mv_size;
+    memcpy(p->key, key->mv_data, p->key_len);
+    r->out->bytes += size;
+    r->bytes_left -= KV_MIN(r->bytes_left, size);
+    return 0;
+}
+
+/* Reads on in the group's rows. Returns 0 if the bytes are used up, MDB_NOTFOUND at the
+ * end of the rows, MDB_CORRUPTED, or another LMDB code. */
 static int rows_walk(struct scrub_run *r, struct scrub_place *p)
 {
     MDB_val key;
@@ -173,66 +152,40 @@ static int rows_walk(struct scrub_run *r, struct scrub_place *p)
     if (rc != 0) {
         return rc;
     }
-    rc = rows_begin(r, p, cursor, &key, &value);
-    while (rc == 0) {
-        MDB_val before = key;
-        MDB_val before_value = value;
-        size_t size = key.mv_size + value.mv_size;
-        bool is_ok;
-
-        place_set(p, &key);
-        if (!page_ok(r, key.mv_data)) {
-            rc = MDB_CORRUPTED; /* Rows may be hidden. */
-            break;
-        }
-        is_ok = row_ok(r, &key, &value);
-        r->out->bytes += size;
-        r->bytes_left -= KV_MIN(r->bytes_left, size);
+    rc = rows_begin(p, cursor, &key, &value);
+    while (rc == 0 && (rc = row_visit(r, p, &key, &value)) == 0 && r->bytes_left > 0) {
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
-        if (rc == 0 && kv_bytes_compare(lmdb_bytes(&key), lmdb_bytes(&before)) <= 0) {
-            /* One of the two has a damaged key, and may name a wrong group. */
-            place_set(p, row_is_whole(&before, &before_value) ? &before : &key);
-            is_ok = false;
-        }
-        if (!is_ok) {
-            rc = MDB_CORRUPTED;
-        } else if (r->bytes_left == 0) {
-            rc = 0;
-            break;
-        }
     }
     mdb_cursor_close(cursor);
     return rc;
 }
 
-/* The group of the place is damaged, and by a page that LMDB will not take perhaps the
- * next one. Goes on behind it, and behind `begun`, where this call began: a damaged key
- * leads searches back. */
-static void group_lost(struct scrub_run *r, struct scrub_place *p, uint64_t begun)
+/* As rows_walk(), but begins the group anew if a snapshot has replaced its rows, and
+ * compares the sums at their end. */
+static int group_walk(struct scrub_run *r, struct scrub_place *p)
 {
-    group_id group = p->key_len >= GROUP_KEY_BYTES ? kv_get_u32be(p->key) : 0;
-    uint64_t next = KV_MAX((uint64_t)group + 1, begun);
+    struct state_meta meta;
+    uint32_t generation;
+    int rc = lmdb_state_meta(r->ls, r->txn, p->group, &meta, &generation);
 
-    damage_found(r, group, true, 0);
-    if (next >= r->ls->groups_max) {
-        round_end(p);
-    } else {
-        kv_put_u32be(p->key, (uint32_t)next);
-        p->key_len = GROUP_KEY_BYTES;
+    if (rc != 0) {
+        return rc == KV_EDAMAGED || rc == KV_EFORMAT ? MDB_CORRUPTED : rc;
     }
-}
-
-/* The first group that a damaged one leads to from this place. */
-static uint64_t group_begun(const struct scrub_place *p)
-{
-    return p->key_len < GROUP_KEY_BYTES
-               ? 0
-               : (uint64_t)kv_get_u32be(p->key) + (p->key_len == GROUP_KEY_BYTES);
+    if (generation == 0 || meta.rows_count == STATE_ROWS_DROPPED) {
+        return MDB_NOTFOUND;
+    }
+    if (generation != p->generation) {
+        p->generation = generation;
+        p->sums = (struct row_sums){0};
+        (void)lmdb_state_key(p->group, generation, 0, kv_bytes(NULL, 0), p->key);
+        p->key_len = PREFIX_BYTES;
+    }
+    rc = rows_walk(r, p);
+    return rc == MDB_NOTFOUND && !row_sums_match(&p->sums, &meta) ? MDB_CORRUPTED : rc;
 }
 
 static int rows_part(struct scrub_run *r, struct scrub_place *p)
 {
-    uint64_t begun = group_begun(p);
     int rc = lmdb_read_begin(&r->ls->state, &r->ls->side_state_reader);
 
     if (rc != 0) {
@@ -240,16 +193,55 @@ static int rows_part(struct scrub_run *r, struct scrub_place *p)
     }
     r->txn = r->ls->side_state_reader.txn;
     r->page = 0;
-    rc = rows_walk(r, p);
+    rc = group_walk(r, p);
     lmdb_read_end(&r->ls->side_state_reader);
-    if (rc == MDB_NOTFOUND) {
-        round_end(p);
-        rc = 0;
-    } else if (rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND) {
-        group_lost(r, p, begun);
-        rc = 0;
+    if (rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND) {
+        damage_found(r, p->group, true, 0);
+    } else if (rc != MDB_NOTFOUND) {
+        return rc;
     }
-    return rc;
+    p->generation = 0;
+    if (++p->group == r->ls->groups_max) {
+        p->group = 0;
+        p->in_rows = false;
+        p->rounds++;
+    }
+    return 0;
+}
+
+/* If a replaced row cannot be read, it stays in the sums, which then differ. */
+struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls, group_id group,
+                                      const struct row *rows, size_t count)
+{
+    const struct scrub_place *p = &ls->scrub;
+    struct row_sums sums = p->sums;
+
+    if (p->generation == 0 || p->group != group ||
+        lmdb_read_begin(&ls->state, &ls->side_state_reader) != 0) {
+        return sums;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct row *r = &rows[i];
+        uint8_t room[STATE_KEY_BYTES_MAX];
+        MDB_val key =
+            lmdb_val(lmdb_state_key(group, p->generation, r->kind, r->key, room));
+        MDB_val value;
+        struct row old;
+
+        if (kv_bytes_compare(lmdb_bytes(&key), kv_bytes(p->key, p->key_len)) > 0) {
+            break; /* The rows ascend. */
+        }
+        if (mdb_get(ls->side_state_reader.txn, ls->state.dbis[STATE_ROWS], &key,
+                    &value) == 0 &&
+            row_decode(group, r->kind, r->key, lmdb_bytes(&value), &old) == 0) {
+            row_sums_add(&sums, &old, -1);
+        }
+        if (!r->deleted) {
+            row_sums_add(&sums, r, 1);
+        }
+    }
+    lmdb_read_end(&ls->side_state_reader);
+    return sums;
 }
 
 int lmdb_scrub(struct store *s, size_t bytes, struct store_scrub *out)

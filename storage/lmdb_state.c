@@ -19,8 +19,7 @@ enum {
 
 /* ---- keys ---- */
 
-/* Key bytes of a row; `key` longer than a key can be is cut where no key differs. */
-static struct kv_bytes row_key(group_id group, uint32_t generation, uint8_t kind,
+struct kv_bytes lmdb_state_key(group_id group, uint32_t generation, uint8_t kind,
                                struct kv_bytes key, uint8_t room[STATE_KEY_BYTES_MAX])
 {
     size_t len = KV_MIN(key.len, (size_t)ROW_BEGIN_BYTES_MAX);
@@ -155,7 +154,9 @@ static int order_check(MDB_cursor *cursor, const MDB_val *key, bool is_behind)
 
 /* The row under the cursor, next to a place where one was missed: it must be whole, or
  * the missing one may be this one with a damaged key. The checksum does not cover the
- * generation: there, and for a value that is too large to be read, its order tells. */
+ * generation: there, and for a value that is too large to be read, its order tells. So
+ * it does for a damaged row of another group or generation, unless that row is whole as
+ * one of the wanted group. */
 static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val *value,
                            struct kv_bytes wanted, bool is_behind)
 {
@@ -173,9 +174,13 @@ static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val
         return 0; /* The mark. */
     }
     if (value->mv_size <= STATE_NEIGHBOUR_BYTES_MAX) {
+        group_id own = kv_get_u32be(wanted.data);
+        bool is_own = group == own && generation == kv_get_u32be(wanted.data + 4);
+
         rc = row_decode(group, kind, bytes, lmdb_bytes(value), &row);
-        if (rc != 0 || group != kv_get_u32be(wanted.data) ||
-            generation == kv_get_u32be(wanted.data + 4)) {
+        if (is_own || (rc == 0 && group != own) ||
+            (rc != 0 && (generation == 0 ||
+                         row_decode(own, kind, bytes, lmdb_bytes(value), &row) == 0))) {
             return rc;
         }
     }
@@ -245,7 +250,7 @@ static int row_find(struct lmdb_store *ls, MDB_txn *txn, struct hash_index *foun
                     struct kv_bytes key, struct row *out)
 {
     uint8_t room[STATE_KEY_BYTES_MAX];
-    struct kv_bytes wanted = row_key(group, generation, kind, key, room);
+    struct kv_bytes wanted = lmdb_state_key(group, generation, kind, key, room);
     MDB_val mkey = lmdb_val(wanted);
     MDB_val value;
     struct kv_bytes there;
@@ -424,7 +429,7 @@ static int range_find(struct lmdb_store *ls, struct kv_bytes begin, struct range
         if (rc != 0) {
             return rc;
         }
-        r->begin = row_key(r->group, generation, r->kind, begin, r->key);
+        r->begin = lmdb_state_key(r->group, generation, r->kind, begin, r->key);
         rc = range_read(ls, r);
         lmdb_read_end(&ls->state_reader);
     }
@@ -476,7 +481,7 @@ int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                        uint32_t generation, const struct row *r)
 {
     uint8_t room[STATE_KEY_BYTES_MAX];
-    MDB_val key = lmdb_val(row_key(group, generation, r->kind, r->key, room));
+    MDB_val key = lmdb_val(lmdb_state_key(group, generation, r->kind, r->key, room));
     MDB_val value = {ROW_HEAD_BYTES + r->value.len, NULL};
     int rc = mdb_put(txn, ls->state.dbis[STATE_ROWS], &key, &value, MDB_RESERVE);
 
@@ -502,7 +507,8 @@ static int rows_write(struct lmdb_store *ls, MDB_txn *txn, group_id group,
             rc = lmdb_state_row_put(ls, txn, group, generation, &rows[i]);
             continue;
         }
-        key = lmdb_val(row_key(group, generation, rows[i].kind, rows[i].key, room));
+        key = lmdb_val(
+            lmdb_state_key(group, generation, rows[i].kind, rows[i].key, room));
         lmdb_defrag_note(&ls->state, &key);
         rc = mdb_del(txn, ls->state.dbis[STATE_ROWS], &key, NULL);
         rc = rc == MDB_NOTFOUND ? 0 : rc; /* It came and went between checkpoints. */
@@ -514,7 +520,8 @@ int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id grou
                               uint32_t *out)
 {
     uint8_t room[STATE_KEY_BYTES_MAX];
-    MDB_val key = lmdb_val(row_key(group, UINT32_MAX, 0xff, kv_bytes(NULL, 0), room));
+    MDB_val key =
+        lmdb_val(lmdb_state_key(group, UINT32_MAX, 0xff, kv_bytes(NULL, 0), room));
     MDB_val value;
     MDB_cursor *cursor;
     struct state_meta meta;
@@ -675,9 +682,10 @@ static void demand_refine(struct lmdb_store *ls, group_id group, const struct ro
     for (size_t i = 0; rc == 0 && i < count; i++) {
         uint8_t room[STATE_KEY_BYTES_MAX];
 
-        rc = touched_add(&t, cursor,
-                         row_key(group, generation, rows[i].kind, rows[i].key, room),
-                         rows[i].deleted);
+        rc = touched_add(
+            &t, cursor,
+            lmdb_state_key(group, generation, rows[i].kind, rows[i].key, room),
+            rows[i].deleted);
     }
     if (cursor != NULL) {
         mdb_cursor_close(cursor);
@@ -724,6 +732,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
 {
     struct lmdb_store *ls = lmdb_store_of(s);
     struct state_meta meta = *io_meta;
+    struct row_sums scrubbed;
     uint32_t generation = 0;
     uint32_t none = 0;
     uint64_t never = 0;
@@ -742,6 +751,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     if (rc == 0) {
         struct lmdb_demand d = demand_of(ls, group, rows, count);
 
+        scrubbed = lmdb_scrub_sums_after(ls, group, rows, count);
         rc = lmdb_write_begin(&ls->state, &d, &txn);
     }
     if (rc != 0) {
@@ -757,6 +767,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     (void)KV_FAILPOINT(checkpoint_written);
     if (rc == 0) {
         *io_meta = meta;
+        ls->scrub.sums = scrubbed;
         atomic_fetch_add(&ls->checkpoints, 1);
         (void)atomic_compare_exchange_strong(&ls->state_known[group], &never, id);
         /* The group's first: from now on there is something to read. */

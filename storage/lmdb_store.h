@@ -59,11 +59,13 @@ struct lmdb_reclaim {
 
 /* Where the scrubber goes on. */
 struct scrub_place {
-    bool in_rows;   /* Else in the entries. */
-    group_id group; /* Entries: behind `index` of this group. */
-    raft_index index;
-    uint8_t key[STATE_KEY_BYTES_MAX]; /* Rows: behind this key. */
+    bool in_rows; /* Else in the entries. */
+    group_id group;
+    raft_index index;                 /* Entries: behind this one. */
+    uint32_t generation;              /* Rows: of this generation; 0: none was begun. */
+    uint8_t key[STATE_KEY_BYTES_MAX]; /* They go on behind this LMDB key. */
     size_t key_len;
+    struct row_sums sums; /* Of the rows up to that key, as of the last checkpoint. */
     uint64_t rounds;
 };
 
@@ -119,6 +121,7 @@ struct lmdb_store {
     struct scrub_place scrub;
     struct lmdb_reclaim reclaim; /* Checkpoint thread. */
     uint64_t files_place;        /* The inodes' share of note_place(), as of open. */
+    uint64_t place;              /* Of note_place(), as of open. */
 };
 
 static inline struct lmdb_store *lmdb_store_of(struct store *s)
@@ -178,6 +181,11 @@ int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id grou
 /* Writes one row. 0 or an LMDB code. */
 int lmdb_state_row_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                        uint32_t generation, const struct row *r);
+
+/* Returns the LMDB key of a row, in `room`. A `key` that is longer than a key can be is
+ * cut where no key differs. */
+struct kv_bytes lmdb_state_key(group_id group, uint32_t generation, uint8_t kind,
+                               struct kv_bytes key, uint8_t room[STATE_KEY_BYTES_MAX]);
 
 /* Splits the key of a row; false when it is too short (the mark) or too long. */
 bool lmdb_state_key_split(const MDB_val *key, group_id *out_group,
@@ -261,6 +269,9 @@ int lmdb_verify(struct lmdb_store *ls);
 /* ---- storage/lmdb_scrub.c: verb ---- */
 
 int lmdb_scrub(struct store *s, size_t bytes, struct store_scrub *out);
+/* Returns what scrub.sums must become if a checkpoint of these rows is committed. */
+struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls, group_id group,
+                                      const struct row *rows, size_t count);
 
 /* ---- storage/notes.c: verbs, and what they stand on ---- */
 
@@ -268,8 +279,11 @@ int note_load(struct store *s, const char *name, uint8_t *out, size_t room,
               size_t *out_bytes);
 int note_save(struct store *s, const char *name, struct kv_bytes value);
 uint64_t note_place(struct store *s);
-/* Makes the file by which it is told, if there is none, and sets files_place. */
+/* Makes the file by which it is told, if there is none, and sets files_place and
+ * place. */
 void note_place_make(struct lmdb_store *ls);
+/* At a clean stop: lets the next start tell changed permissions from a copy. */
+void note_place_seal(struct lmdb_store *ls);
 /* Records durably that note_place() keeps its value when state/defrag/data.mdb replaces
  * the state's file. Errors as note_save(). */
 KV_MUST_CHECK int note_place_keep(struct lmdb_store *ls);

@@ -4,7 +4,7 @@
  * make rows invisible without touching any of them. So the small tables are counted,
  * and the rows of each group are summed up and compared with what the group's meta
  * says. That reads the whole state; above VERIFY_BYTES_MAX it is left to the scrubber,
- * which says later what this would have said now.
+ * which computes the same sums in its first pass.
  */
 #include "common/base/err.h"
 #include "storage/lmdb_page.h"
@@ -86,7 +86,7 @@ struct sums {
     group_id group;
     uint32_t generation; /* 0: none yet. */
     bool is_bad;         /* A row failed. */
-    struct state_meta found;
+    struct row_sums found;
 };
 
 /* Compares the sums of a generation with its group's meta, if it is the current one. */
@@ -104,9 +104,7 @@ static int sums_judge(struct lmdb_store *ls, MDB_txn *txn, const struct sums *s)
         return rc == KV_EDAMAGED || rc == KV_EFORMAT ? 0 : rc; /* state_load says it. */
     }
     atomic_store(&ls->verified[s->group], true);
-    if (s->is_bad || s->found.rows_count != meta.rows_count ||
-        s->found.rows_bytes != meta.rows_bytes ||
-        s->found.state_hash != meta.state_hash) {
+    if (s->is_bad || !row_sums_match(&s->found, &meta)) {
         atomic_store(&ls->damaged[s->group], current);
     }
     return 0;
@@ -121,12 +119,10 @@ static void sums_add(struct sums *s, uint8_t kind, struct kv_bytes key,
         s->is_bad = true;
         return;
     }
-    s->found.rows_count++;
-    s->found.rows_bytes += row.key.len + row.value.len;
-    s->found.state_hash += row_hash(&row);
+    row_sums_add(&s->found, &row, 1);
 }
 
-/* The leaf page under the walk. If one of its rows is out of order or damaged, a search
+/* The leaf page under the walk. If one of its rows is out of order, a search
  * in it may miss any other, so all groups with rows there are damaged. */
 struct leaf {
     uintptr_t page;
@@ -186,9 +182,8 @@ static int row_visit(struct lmdb_store *ls, MDB_txn *txn, struct walk *w,
     }
     leaf_visit(ls, &w->leaf, key, group);
     sums_add(&w->sums, kind, bytes, value);
-    if (w->sums.is_bad ||
-        (w->before.mv_size > 0 &&
-         kv_bytes_compare(lmdb_bytes(&w->before), lmdb_bytes(key)) >= 0)) {
+    if (w->before.mv_size > 0 &&
+        kv_bytes_compare(lmdb_bytes(&w->before), lmdb_bytes(key)) >= 0) {
         w->sums.is_bad = true;
         w->leaf.is_bad = true;
     }

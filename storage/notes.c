@@ -16,6 +16,9 @@ enum {
     /* The note "files": u64 files_place, then the two u64 hashes that map to it: with
      * the state file from before the last defragmentation, and with its copy. */
     NOTE_FILES_BYTES = 24,
+    /* The note "place": u64 place, u64 place_now() that stands for it, and u64
+     * stop_hash() at the last clean stop, or 0. */
+    NOTE_PLACE_BYTES = 24,
 };
 
 int node_row_get(struct lmdb_store *ls, const char *name, uint8_t *out, size_t capacity,
@@ -134,6 +137,77 @@ static uint64_t files_hash(int dir, const char *state_file)
     return place_hash(dir, state_file, place_hash(dir, "log", 0));
 }
 
+static uint64_t place_now(const struct lmdb_store *ls)
+{
+    uint64_t hash = ls->files_place;
+    struct stat st;
+
+    if (fstatat(ls->dir_fd, "PLACE", &st, 0) == 0) {
+        hash = kv_hash64_seed(&st.st_ctim, sizeof st.st_ctim, hash);
+    }
+    return hash | 1;
+}
+
+/* chmod and chown change the ctime of PLACE, just as copying older files over it does.
+ * The file STOPPED tells them apart: a clean stop creates it, and the next start
+ * deletes it. If it is the same file, the node has not run since that stop, so no newer
+ * data has existed. Returns 0 if it is missing, or if the file system has no birth
+ * times, without which a reused inode number looks the same. */
+static uint64_t stop_hash(const struct lmdb_store *ls)
+{
+    struct statx about;
+
+    return statx(ls->dir_fd, "STOPPED", 0, STATX_BTIME, &about) == 0 &&
+                   (about.stx_mask & STATX_BTIME) != 0
+               ? place_hash(ls->dir_fd, "STOPPED", ls->files_place) | 1
+               : 0;
+}
+
+static int place_save(struct lmdb_store *ls, uint64_t stop)
+{
+    uint8_t note[NOTE_PLACE_BYTES];
+
+    kv_put_u64le(note, ls->place);
+    kv_put_u64le(note + 8, place_now(ls));
+    kv_put_u64le(note + 16, stop);
+    return note_save(&ls->base, "place", kv_bytes(note, sizeof note));
+}
+
+/* After any failure here, a changed ctime only counts as a copy again. */
+void note_place_seal(struct lmdb_store *ls)
+{
+    int fd =
+        openat(ls->dir_fd, "STOPPED", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+    if (fd >= 0) {
+        (void)close(fd);
+        (void)place_save(ls, stop_hash(ls));
+    }
+}
+
+static void place_load(struct lmdb_store *ls)
+{
+    uint8_t note[NOTE_PLACE_BYTES];
+    size_t bytes = 0;
+    struct stat st;
+    uint64_t stop = stop_hash(ls);
+    bool is_noted = note_load(&ls->base, "place", note, sizeof note, &bytes) == 0 &&
+                    bytes == sizeof note;
+    bool is_stopped = is_noted && stop != 0 && stop == kv_get_u64le(note + 16);
+
+    ls->place = place_now(ls);
+    if (is_noted && ls->place == kv_get_u64le(note + 8)) {
+        ls->place = kv_get_u64le(note);
+    } else if (is_stopped) {
+        ls->place = kv_get_u64le(note);
+        (void)place_save(ls, 0);
+    }
+    if (fstatat(ls->dir_fd, "STOPPED", &st, 0) == 0 && st.st_size == 0 && /* Ours. */
+        unlinkat(ls->dir_fd, "STOPPED", 0) == 0) {
+        (void)fsync(ls->dir_fd);
+    }
+}
+
 void note_place_make(struct lmdb_store *ls)
 {
     uint64_t hash = files_hash(ls->dir_fd, "state/data.mdb");
@@ -145,6 +219,7 @@ void note_place_make(struct lmdb_store *ls)
 
     place_file_make(ls);
     ls->files_place = is_known ? kv_get_u64le(note) : hash;
+    place_load(ls);
 }
 
 int note_place_keep(struct lmdb_store *ls)
@@ -159,12 +234,5 @@ int note_place_keep(struct lmdb_store *ls)
 
 uint64_t note_place(struct store *s)
 {
-    int dir = lmdb_store_of(s)->dir_fd;
-    uint64_t hash = lmdb_store_of(s)->files_place;
-    struct stat st;
-
-    if (fstatat(dir, "PLACE", &st, 0) == 0) {
-        hash = kv_hash64_seed(&st.st_ctim, sizeof st.st_ctim, hash);
-    }
-    return hash | 1;
+    return lmdb_store_of(s)->place;
 }

@@ -26,6 +26,19 @@ uint64_t row_hash(const struct row *r)
     return kv_hash64_seed(r->value.data, r->value.len, hash);
 }
 
+void row_sums_add(struct row_sums *s, const struct row *r, int sign)
+{
+    s->count += (uint64_t)sign;
+    s->bytes += (uint64_t)sign * (r->key.len + r->value.len);
+    s->hash += (uint64_t)sign * row_hash(r);
+}
+
+bool row_sums_match(const struct row_sums *s, const struct state_meta *meta)
+{
+    return s->count == meta->rows_count && s->bytes == meta->rows_bytes &&
+           s->hash == meta->state_hash;
+}
+
 static uint32_t row_crc(group_id group, uint8_t kind, struct kv_bytes key,
                         const uint8_t *tail, size_t tail_len)
 {

@@ -48,6 +48,15 @@ void row_encode(group_id group, const struct row *r, uint8_t *out);
 KV_MUST_CHECK int row_decode(group_id group, uint8_t kind, struct kv_bytes key,
                              struct kv_bytes value, struct row *out);
 
+/* What some rows add up to; struct state_meta has the same for all rows of a group. */
+struct row_sums {
+    uint64_t count, bytes, hash;
+};
+
+/* Adds a row with `sign` 1, and takes it out again with -1. */
+void row_sums_add(struct row_sums *s, const struct row *r, int sign);
+bool row_sums_match(const struct row_sums *s, const struct state_meta *meta);
+
 /* Copies key and value of `r` into `arena`. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int row_copy(struct arena *arena, const struct row *r, struct row *out);
 

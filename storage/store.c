@@ -425,6 +425,7 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
 
 int store_seal(struct store *s)
 {
+    note_place_seal(lmdb_store_of(s));
     errno = 0;
     return disklog_seal(&lmdb_store_of(s)->log);
 }

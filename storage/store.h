@@ -335,7 +335,8 @@ struct store_ops {
     int (*reclaim)(struct store *s, uint64_t now_ms, struct store_reclaim *out);
 
     /* Verifies about `bytes` bytes of records from where it stopped, but never more
-     * than one pass. 0 even if it found damage. */
+     * than one pass. That includes that each group's rows add up to its meta. 0 even if
+     * it found damage. */
     int (*scrub)(struct store *s, size_t bytes, struct store_scrub *out);
 
     /* Files of the folder audit/, which is made with the first. No failure of these is

@@ -440,10 +440,10 @@ const struct ctl_command ctl_commands[] = {
      "none.\n"
      "\n"
      "kvctl takes its endpoints from the first of these sources: --endpoints,\n"
-     "KVCTL_ENDPOINTS, --context, KVCTL_CONTEXT, the file cluster/endpoints of a\n"
-     "local cluster, the current context, /etc/kvd/kvd.conf. If both endpoints and a\n"
-     "context are given, the context's credentials are used only if all the\n"
-     "endpoints belong to that context.\n",
+     "--context, KVCTL_ENDPOINTS, KVCTL_CONTEXT, the file cluster/endpoints of a\n"
+     "local cluster, the current context, /etc/kvd/kvd.conf. With --context,\n"
+     "--endpoints may only select among the context's endpoints. The credentials of\n"
+     "KVCTL_CONTEXT are used only if all the endpoints belong to that context.\n",
      "  kvctl context                 # list contexts; * marks the current one\n"
      "  kvctl context prod            # select a context\n"
      "  kvctl context prod/user-shop  # select a certificate directory\n"

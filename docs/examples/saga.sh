@@ -6,8 +6,9 @@
 #   saga.sh work [OPTION]   runs all queued steps; takes options of `queue work`
 #
 # A job is "book|cancel STEP CITY". One transaction completes a job and enqueues the
-# next, so a saga whose worker is killed resumes at the same step. A failing step is
-# retried and finally becomes a dead job, which `kvctl queue dead trips` lists.
+# next, so a saga whose worker is killed resumes at the same step. A booking that
+# fails on its third attempt or later cancels the trip. A cancellation that keeps
+# failing becomes a dead job, which `kvctl queue dead trips` lists.
 # The directory $OUTSIDE simulates the three booking systems.
 set -eu
 export OUTSIDE=${OUTSIDE:-$(mktemp -d)}
@@ -32,9 +33,12 @@ case ${1:-} in
       did=cancelled next=$((step - 1))
     elif sold_out "${steps[step]}" "$city"; then
       did=refused verb=cancel next=$((step - 1))
-    else
-      book "${steps[step]}" "$city"
+    elif book "${steps[step]}" "$city"; then
       did=booked next=$((step + 1))
+    elif [ "$KVCTL_TRY" -ge 3 ]; then
+      did=failed verb=cancel next=$step # The failed attempts may have had an effect.
+    else
+      exit 1
     fi
     case $next in
       -1) go=(put "trip/$city" cancelled) ;;

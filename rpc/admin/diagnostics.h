@@ -76,6 +76,7 @@ struct diag_peer {
     bool is_heard;       /* The link is up and has received data recently. */
     uint64_t silent_ms;  /* Time since data was last received. */
     const char *trouble; /* Why either node rejects the other. */
+    const char *twin;    /* Address of a second process that is refused as that node. */
 };
 
 /* A replica on this node. Group 0 is `meta`. */
@@ -123,6 +124,7 @@ struct diag {
     uint64_t disk_bytes, disk_free_bytes; /* Without blocks reserved for root. */
     uint64_t log_bytes, log_quota_bytes, state_bytes, state_quota_bytes;
     bool is_full;            /* Ordinary writes are refused. */
+    bool is_hung;            /* A log commit does not complete. */
     bool is_reserve_gone;    /* The space reserved for deletes is used up. */
     struct diag_times syncs; /* Latency of log commits. */
     uint64_t sync_p99_us;    /* Over about the last minute. */
@@ -140,12 +142,14 @@ struct diag {
     uint64_t cert_until_at_ms, authority_until_at_ms, public_until_at_ms;
     uint64_t cert_warn_ms, authority_warn_ms, public_warn_ms; /* struct tls_warnings */
     bool is_intermediate_first;
+    bool is_tls_rejected; /* The files in --tls were changed, and are not usable. */
 
     uint64_t reads, writes; /* Client requests since startup, including Redis. */
     struct diag_times gets, puts;
     struct diag_stages read_stages, write_stages;
 
     bool listens_on_all; /* Listens on a wildcard address. */
+    uint64_t lookup_ms;  /* Duration of a recent host name lookup, if it was slow. */
 
     const struct diag_peer *peers;
     uint32_t peers_count;

@@ -2,9 +2,9 @@
  *
  * A group is available while one voter reaches a write quorum: the larger of W and a
  * majority, in both halves of a joint configuration. A link counts only if both nodes
- * report it up. A replica does not count if its node sent no diagnostics, is full or is
- * stopping, or if the replica lags, is damaged or is suspected of a rollback. Missing
- * information therefore lowers the result.
+ * report it up. A replica does not count if its node sent no diagnostics, is full, hung
+ * or stopping, or if the replica lags, is damaged or is suspected of a rollback.
+ * Missing information therefore lowers the result.
  *
  * Threads:  any. */
 #ifndef KV_RPC_ADMIN_FAULT_TOLERANCE_H

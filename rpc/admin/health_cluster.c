@@ -13,6 +13,26 @@ static enum health_severity transient_severity(const struct checker *j)
     return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
 }
 
+/* Returns true if more than half of the voters of each group have answered. */
+static bool all_have_majorities(const struct checker *j)
+{
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        struct diag_ids voters =
+            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
+        uint32_t up = 0;
+
+        for (uint32_t k = 0; k < voters.count; k++) {
+            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
+
+            up += n != NULL && n->answer != DIAG_NONE;
+        }
+        if (up <= voters.count / 2) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* ---- nodes ---- */
 
 /* What the other nodes report about one node. */
@@ -48,6 +68,20 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
     return h;
 }
 
+/* Membership changes need a quorum. */
+static const char *down_advice(struct checker *j, const struct diag_node *n)
+{
+    const char *host = text_or_empty(n->host);
+
+    if (!all_have_majorities(j)) {
+        return health_text(
+            j, "start kvd on %s; if a majority is lost: kvctl help rescue", host);
+    }
+    return health_text(
+        j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64, host,
+        n->state == MAP_HERE && !n->is_reader ? "replace" : "remove", n->id);
+}
+
 static void of_silent_node(struct checker *j, const struct diag_node *n)
 {
     struct peer_reports h = peer_reports_of(j->r, n->id);
@@ -72,15 +106,28 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
     health_add(j,
                (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
                               n->id},
-               health_text(j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64,
-                           text_or_empty(n->host),
-                           n->state == MAP_HERE && !n->is_reader ? "replace" : "remove",
-                           n->id),
-               "node %" PRIu64 " is down%s%s%s%s%s", n->id,
+               down_advice(j, n), "node %" PRIu64 " is down%s%s%s%s%s", n->id,
                h.is_reported ? " for " : "",
                h.is_reported ? health_span(j, h.silent_ms) : "",
                n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "",
                h.trouble[0] != '\0' ? ": " : "", h.trouble);
+}
+
+static void of_twin(struct checker *j, const struct diag_node *n)
+{
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct diag_peer *p = diag_peer_find(&j->r->nodes[i].diag, n->id);
+
+        if (p != NULL && text_or_empty(p->twin)[0] != '\0') {
+            health_add(j, (struct topic){HEALTH_WARN, "twin", n->id},
+                       "stop the process that runs on a copy of the data directory; to "
+                       "keep the copy: kvd --clone NAME",
+                       "a second process runs as node %" PRIu64
+                       " at %s, and takes its place at its next restart",
+                       n->id, p->twin);
+            return;
+        }
+    }
 }
 
 static void of_nodes(struct checker *j)
@@ -90,6 +137,7 @@ static void of_nodes(struct checker *j)
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_node *n = &j->r->nodes[i];
 
+        of_twin(j, n);
         if (n->answer != DIAG_RECEIVED && n->answer != DIAG_UNSUPPORTED) {
             of_silent_node(j, n);
             continue;
@@ -116,6 +164,16 @@ static const struct diag_peer *missed(const struct checker *j,
                    (j->is_strict || p->silent_ms >= HEALTH_SILENT_MS)
                ? p
                : NULL;
+}
+
+static bool has_slow_lookups(const struct diag_report *r)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        has = has || r->nodes[i].diag.lookup_ms > 0;
+    }
+    return has;
 }
 
 static void of_links(struct checker *j)
@@ -145,8 +203,9 @@ static void of_links(struct checker *j)
         }
         if (others.count > 0) {
             health_add(j, (struct topic){HEALTH_WARN, "link-down", a->id},
-                       trouble[0] != '\0'
-                           ? "check the logs of both nodes"
+                       trouble[0] != '\0' ? "check the logs of both nodes"
+                       : has_slow_lookups(r)
+                           ? "check the name servers first"
                            : "check the network and firewalls between their peer ports",
                        "node %" PRIu64 " cannot reach %s, which %s running%s%s", a->id,
                        health_nodes(j, &others), others.count == 1 ? "is" : "are",
@@ -172,26 +231,6 @@ static bool is_hidden(const struct checker *j, const struct diag_group *g)
         }
     }
     return false;
-}
-
-/* Returns true if more than half of the voters of each group have answered. */
-static bool all_have_majorities(const struct checker *j)
-{
-    for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        struct diag_ids voters =
-            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
-        uint32_t up = 0;
-
-        for (uint32_t k = 0; k < voters.count; k++) {
-            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
-
-            up += n != NULL && n->answer != DIAG_NONE;
-        }
-        if (up <= voters.count / 2) {
-            return false;
-        }
-    }
-    return true;
 }
 
 static void of_leaders(struct checker *j)
@@ -242,9 +281,53 @@ static bool is_behind(const struct checker *j, const struct diag_node *n, uint32
             fault_tolerance_behind(view, x) >= FAULT_TOLERANCE_BEHIND_ENTRIES);
 }
 
+/* Returns true if a running node has an undamaged replica of the group. */
+static bool has_source(const struct diag_report *r, uint64_t group)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
+
+        has = has || r->nodes[i].answer == DIAG_UNSUPPORTED ||
+              (x != NULL && !x->is_damaged);
+    }
+    return has;
+}
+
+/* A node whose replica of `meta` is damaged may know no groups. */
+static void of_damaged(struct checker *j, const struct diag_node *n)
+{
+    struct health_list damaged = {0};
+    bool is_repairable = true;
+
+    for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
+        const struct diag_replica *x = &n->diag.replicas[i];
+        bool is_listed = j->r->groups_count == 0;
+
+        for (uint32_t k = 0; x->is_damaged && k < j->r->groups_count; k++) {
+            is_listed = is_listed || j->r->groups[k].id == x->group;
+        }
+        if (x->is_damaged && is_listed) {
+            health_list_add(&damaged, x->group);
+            is_repairable = is_repairable && has_source(j->r, x->group);
+        }
+    }
+    if (damaged.count > 0) {
+        health_add(
+            j, (struct topic){HEALTH_BAD, "damaged", n->id},
+            is_repairable
+                ? "running replicas repair it; check the node's log and test its disk"
+                : "no undamaged replica is running: start one, or see: kvctl help "
+                  "restore",
+            "node %" PRIu64 " has damaged data in %s", n->id,
+            health_groups(j, &damaged));
+    }
+}
+
 static void of_replicas(struct checker *j, const struct diag_node *n)
 {
-    struct health_list behind = {0}, damaged = {0};
+    struct health_list behind = {0};
     bool is_rollback_suspected = false;
     uint64_t most = 0;
 
@@ -254,12 +337,9 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
 
         is_rollback_suspected =
             is_rollback_suspected || (x != NULL && x->is_rollback_suspected);
-        if (x != NULL && x->is_damaged) {
-            health_list_add(&damaged, x->group);
-        } else if (view != NULL && j->leaders[i] != 0 &&
-                   (fault_tolerance_votes(view, n->id) ||
-                    (n->is_reader && x != NULL)) &&
-                   is_behind(j, n, i)) {
+        if ((x == NULL || !x->is_damaged) && view != NULL && j->leaders[i] != 0 &&
+            (fault_tolerance_votes(view, n->id) || (n->is_reader && x != NULL)) &&
+            is_behind(j, n, i)) {
             health_list_add(&behind, view->group);
             most = KV_MAX(most,
                           x != NULL ? fault_tolerance_behind(view, x) : view->commit);
@@ -271,19 +351,17 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
                    "node %" PRIu64 " is behind in %s, by up to %" PRIu64 " entries",
                    n->id, health_groups(j, &behind), most);
     }
-    if (damaged.count > 0) {
-        health_add(j, (struct topic){HEALTH_BAD, "damaged", n->id},
-                   "running replicas repair it; check the node's log and test its disk",
-                   "node %" PRIu64 " has damaged data in %s", n->id,
-                   health_groups(j, &damaged));
-    }
+    of_damaged(j, n);
     if (is_rollback_suspected) {
-        health_add(j, (struct topic){HEALTH_WARN, "doubtful", n->id},
-                   "start all other nodes",
-                   "node %" PRIu64
-                   ": suspected rollback of its data directory; it cannot vote "
-                   "until it has reached all other nodes",
-                   n->id);
+        health_add(
+            j, (struct topic){HEALTH_WARN, "doubtful", n->id},
+            "start all other nodes; if this data directory is certainly the "
+            "newest, restart the node once with --trust-data",
+            "node %" PRIu64
+            ": suspected rollback: its data directory was copied or restored, or "
+            "changed by chmod or chown without a clean stop; it cannot vote "
+            "until it has reached all other nodes",
+            n->id);
     }
 }
 
@@ -353,7 +431,7 @@ void health_of_fault_tolerance(struct checker *j)
     if (s->nodes < 0) {
         health_add(j, (struct topic){HEALTH_BAD, "no-spare", 0}, "kvctl status",
                    "%s has too few healthy voters (down, unreachable, behind, "
-                   "damaged or full)",
+                   "damaged, hung or full)",
                    group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "no-spare", 0},

@@ -67,7 +67,7 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
     if (f->is_full || f->is_reserve_gone) {
         health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id}, help,
                    "node %" PRIu64 " is full%s%s", n->id,
-                   f->is_full ? " and rejects writes" : "",
+                   f->is_full ? " and stores only deletes" : "",
                    f->is_reserve_gone ? "; no reserve is left for deletes" : "");
     } else if (quota > FULL_PERCENT && quota > disk) {
         health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,
@@ -107,6 +107,11 @@ static void of_syncs(struct checker *j, const struct diag_node *n)
         led.count > 0
             ? health_text(j, "; this delays writes to %s", health_groups(j, &led))
             : "");
+}
+
+static bool is_hung(const struct diag *f)
+{
+    return f->is_hung;
 }
 
 static bool is_on(const struct diag *f, const char *fs)
@@ -215,6 +220,16 @@ static void of_limits(struct checker *j, const struct diag_node *n)
                    "add memory, or disable swap with MemorySwapMax=0",
                    "node %" PRIu64 " has %s in swap, which causes stalls", n->id,
                    health_size(j, f->swap_bytes));
+    }
+}
+
+static void of_lookups(struct checker *j, const struct diag_node *n)
+{
+    if (n->diag.lookup_ms > 0) {
+        health_add(j, (struct topic){HEALTH_WARN, "dns-slow", n->id},
+                   "check the name servers in its /etc/resolv.conf",
+                   "node %" PRIu64 ": a host name lookup takes %s", n->id,
+                   health_span(j, n->diag.lookup_ms));
     }
 }
 
@@ -355,6 +370,11 @@ static void of_certificates(struct checker *j)
     }
 }
 
+static bool has_rejected_files(const struct diag *f)
+{
+    return f->is_tls_rejected;
+}
+
 static bool has_tls(const struct diag *f)
 {
     return f->auth != RPC_AUTH_OFF;
@@ -409,6 +429,7 @@ void health_of_machines(struct checker *j)
             of_syncs(j, n);
             of_damage(j, n);
             of_limits(j, n);
+            of_lookups(j, n);
         }
     }
     if (given == 0) {
@@ -416,6 +437,12 @@ void health_of_machines(struct checker *j)
     }
     of_clocks(j);
     health_ok(j, "disk-full", "disks %u %% full", full);
+    add_for_nodes(j, (struct topic){HEALTH_BAD, "disk-hung", 0}, is_hung,
+                  "the disk is hung: a write to the log does not complete",
+                  "check dmesg and the volume; the node recovers when its disk does");
+    add_for_nodes(j, (struct topic){HEALTH_WARN, "certificate", 0}, has_rejected_files,
+                  "the new certificate files were rejected, so a restart would fail",
+                  "see the node's log; copy tls.crt, tls.key and ca.crt completely");
     of_certificates(j);
     of_auth(j);
     health_ok(j, "disk-slow", "no disk is slow");

@@ -19,6 +19,7 @@
 #include "server/admin/overview.h"
 #include "server/admin/page.h"
 #include "server/admin/readiness.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
@@ -72,6 +73,7 @@ static uint32_t groups_leaderless(const struct node *n, uint32_t *out_first)
 
 bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
 {
+    const struct condition condition = condition_get(n);
     uint32_t first = 0;
     uint32_t leaderless = groups_leaderless(n, &first);
     bool all = true;
@@ -83,20 +85,22 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
               "%u groups have no known leader, starting with group %u", leaderless,
               first);
-    check_set(&out[CHECK_DISK], "disk", !disk_no_space(n->disk),
-              "disk full: only reads and deletes are served; free or add space");
+    check_set(&out[CHECK_DISK], "disk", !condition.is_full && !condition.is_hung, "%s",
+              condition.is_hung
+                  ? "disk hung: a write to the log has not completed; check the disk"
+                  : "disk full: this node stores only deletes; free or add space");
     check_set(&out[4], "running", n->phase == NODE_RUNNING || n->phase == NODE_FORMING,
               "the node is stopping");
     check_set(
         &out[5], "data", !rollback_detect_is_suspected(n),
         "suspected rollback: the data directory was copied or restored; this node "
         "votes again after contact with all other nodes");
-    check_set(&out[6], "catchup", readiness_behind(n) == 0,
+    check_set(&out[6], "catchup", condition.behind == 0,
               "%u replicas have not caught up with their leaders since startup",
-              readiness_behind(n));
+              condition.behind);
     for (i = 0; i < ADMIN_CHECKS; i++) {
         /* Disks fill up everywhere at once, and the deletes that help need a way in. */
-        all = all && (out[i].ok || i == CHECK_DISK);
+        all = all && (out[i].ok || (i == CHECK_DISK && !condition.is_hung));
     }
     return all;
 }

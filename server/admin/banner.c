@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "server/admin/readiness.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
@@ -24,7 +25,7 @@ void banner_state_get(const struct node *n, struct banner_state *out)
         s.leaderless += readiness_lacks_leader(n, id);
     }
     s.nodes = n->map_known ? n->map.nodes_count : 0;
-    s.behind = readiness_behind(n);
+    s.behind = condition_get(n).behind;
     s.ready =
         n->phase == NODE_RUNNING && n->map_known && s.leaderless == 0 && s.behind == 0;
     *out = s;

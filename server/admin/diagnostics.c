@@ -9,6 +9,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/reshard_status.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
@@ -134,6 +135,16 @@ static void replicas_fill(struct builder *m, struct diag *f)
 
 /* ---- the node's other modules ---- */
 
+static const char *twin_of(struct builder *m, uint32_t node)
+{
+    const struct peer_hello *twin = peers_twin(m->node, node);
+    char address[ADDRESS_TEXT_BYTES];
+
+    return twin == NULL ? ""
+                        : text_of(m, kv_bytes_str(address_print(
+                                         twin->host, twin->client_port, address)));
+}
+
 static void peers_fill(struct builder *m, struct diag *f)
 {
     const struct node *n = m->node;
@@ -147,7 +158,8 @@ static void peers_fill(struct builder *m, struct diag *f)
                 (struct diag_peer){.id = id,
                                    .is_heard = peers_is_responsive(n, id),
                                    .silent_ms = peers_silent_ms(n, id),
-                                   .trouble = peers_trouble(n, id)};
+                                   .trouble = peers_trouble(n, id),
+                                   .twin = twin_of(m, id)};
         }
     }
     f->peers = peers;
@@ -178,6 +190,7 @@ static void membership_fill(struct builder *m, struct diag *f)
 
 static void disk_fill(struct node *n, struct diag *f)
 {
+    const struct condition condition = condition_get(n);
     struct store_stats store;
     struct upkeep_stats upkeep;
 
@@ -187,10 +200,11 @@ static void disk_fill(struct node *n, struct diag *f)
     f->log_quota_bytes = store.log_bytes_max;
     f->state_bytes = store.state_bytes;
     f->state_quota_bytes = store.state_bytes_max;
-    f->is_full = disk_no_space(n->disk) || store.state_full;
+    f->is_full = condition.is_full || store.state_full;
+    f->is_hung = condition.is_hung;
     f->scrub_bytes_per_s = n->config.scrub_bytes_per_s;
     f->scrub_rounds = upkeep.scrub_rounds;
-    f->damages = upkeep.damages;
+    f->damages = n->damages_found;
     f->differing = hash_check_disputed(n);
 }
 
@@ -209,6 +223,7 @@ static void auth_fill(struct builder *m, struct diag *f)
         f->authority_warn_ms = tls.warnings.authority_ms;
         f->public_warn_ms = tls.warnings.public_ms;
         f->is_intermediate_first = tls.warnings.is_intermediate_first;
+        f->is_tls_rejected = tls.is_stale;
     }
 }
 

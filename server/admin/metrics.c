@@ -16,6 +16,8 @@
 #include "server/auth/auth.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/balance.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/cluster/bootstrap.h"
@@ -333,16 +335,34 @@ static void write_disk(struct node *n, struct buf *b)
     line(b, "kvd_store_file_bytes{env=\"state\"} %" PRIu64, s.state_file_bytes);
     counter(b, "store_defrags_total", u.defrags,
             "LMDB file defragmentations completed.");
-    gauge(
-        b, "disk_no_space", disk_no_space(n->disk) ? 1 : 0,
-        "1 if writes other than deletes are rejected because the disk or the quota is "
-        "full.");
     counter(b, "scrubbed_bytes_total", u.scrub_bytes,
             "Bytes that the scrubber verified.");
     counter(b, "scrub_rounds_total", u.scrub_rounds,
             "Completed passes of the scrubber over all stored data.");
-    counter(b, "damages_found_total", u.damages,
-            "Damaged records that the scrubber found.");
+}
+
+static void write_condition(struct node *n, struct buf *b)
+{
+    const struct condition c = condition_get(n);
+    uint32_t twins = 0;
+
+    for (uint32_t i = 0; i < n->map.nodes_count; i++) {
+        twins += peers_twin(n, n->map.nodes[i].id) != NULL;
+    }
+    gauge(b, "disk_no_space", c.is_full,
+          "1 if this node stores only deletes, because the disk or the quota is full.");
+    gauge(b, "disk_hung", c.is_hung,
+          "1 if a Raft log commit has not completed within 5 seconds.");
+    counter(b, "damages_found_total", n->damages_found,
+            "Damaged log entries and states that this node found.");
+    gauge(b, "replicas_damaged", c.damaged,
+          "Replicas on this node that are damaged and not yet repaired.");
+    gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
+          "1 if this node does not vote, because its data may be an older copy.");
+    gauge(b, "twins", twins,
+          "Nodes for which this node is refusing a second process with the same id.");
+    gauge(b, "cluster_closed", n->map.closed != 0,
+          "1 if the cluster refuses requests until a restore completes.");
 }
 
 static void write_watches(struct node *n, struct buf *b)
@@ -498,6 +518,8 @@ static void write_tls(struct node *n, struct buf *b)
     counter(b, "tls_reloads_total", tls.reloads, "Successful certificate reloads.");
     counter(b, "tls_reloads_failed_total", tls.reloads_failed,
             "Failed certificate reloads; the previous certificates stayed in use.");
+    gauge(b, "tls_files_rejected", tls.is_stale,
+          "1 if the certificate files are unusable, so that a restart would fail.");
 }
 
 static void write_auth(struct node *n, struct buf *b)
@@ -577,6 +599,10 @@ static void write_own(struct buf *b, const struct diag_report *r)
         line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
              f->peers[i].id, f->peers[i].is_heard);
     }
+    family(b, "slow_lookup_seconds", "gauge",
+           "Duration of a recent host name lookup that took over a second, or 0.");
+    line(b, "kvd_slow_lookup_seconds{" CLUSTER "} %.3f", r->cluster,
+         (double)f->lookup_ms / 1e3);
     family(
         b, "store_free_bytes", "gauge",
         "Remaining quota or free disk space, whichever is less, by LMDB environment.");
@@ -647,6 +673,7 @@ void metrics_write(struct node *n, struct buf *b)
     write_cluster(n, b);
     write_reshard(n, b);
     write_disk(n, b);
+    write_condition(n, b);
     write_network(n, b);
     write_tls(n, b);
     write_auth(n, b);

@@ -455,7 +455,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
     if (principal_is_plain(g)) {
         return rpc_error_set(
             out_error, KV_EDENIED,
-            "%s wants TLS; write kvds://%s instead. The request was sent unencrypted",
+            "%s wants TLS; write kvds://%s instead. This connection is not encrypted",
             address, address);
     }
     if (g->state == PRINCIPAL_REFUSED && g->refusal != KV_EDENIED) {

@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "server/cluster/handover.h"
+#include "server/condition.h"
 #include "server/disk.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -66,14 +67,15 @@ void balance_disturbed(struct node *n)
 
 static uint64_t flee_deadline_ms(const struct node *n)
 {
-    return KV_MAX(disk_stuck_ms(n->disk), n->balance->flee_ms);
+    return KV_MAX(disk_no_space(n->disk) ? 0 : disk_stuck_ms(n->disk),
+                  n->balance->flee_ms);
 }
 
 bool balance_wants_to_lead(const struct node *n)
 {
     uint64_t fled_ms = n->balance->flee_ms;
 
-    return n->config.wants_to_lead && n->now_ms < disk_stuck_ms(n->disk) &&
+    return n->config.wants_to_lead && condition_may_lead(n, n->config.id) &&
            (fled_ms == 0 || n->now_ms >= fled_ms + BALANCE_AGAIN_MS);
 }
 
@@ -100,7 +102,8 @@ static uint32_t balance_target(const struct node *n, group_id group)
     struct raft_status status;
     uint32_t i;
 
-    if (since == 0 || n->now_ms < since + BALANCE_STABLE_MS) {
+    if (since == 0 || n->now_ms < since + BALANCE_STABLE_MS ||
+        !condition_may_lead(n, to)) {
         return 0;
     }
     group_raft_status(n->groups[group], &status);
@@ -154,10 +157,12 @@ static uint64_t balance_pace_ms(const struct balance *b)
                   (uint64_t)BALANCE_EVERY_MS);
 }
 
-/* Gives all groups away while the disk is stuck. */
+/* Gives all groups away while the disk is stuck. While it is full, gives away those
+ * that another leader can serve. */
 static void flee(struct node *n)
 {
     struct balance *b = n->balance;
+    bool is_stuck = n->now_ms >= disk_stuck_ms(n->disk);
     uint32_t cursor = 0;
     group_id group;
 
@@ -165,9 +170,14 @@ static void flee(struct node *n)
         return;
     }
     b->flee_ms = n->now_ms + BALANCE_FLEE_MS;
-    node_log(n, LOG_WARN, "disk log=stuck leaders=%u", b->leading_count);
+    if (is_stuck) {
+        node_log(n, LOG_WARN, "disk log=stuck leaders=%u", b->leading_count);
+    }
     while (node_bits_next(b->leading, &cursor, &group)) {
-        handover_begin(n, n->groups[group]);
+        if (is_stuck ||
+            condition_space(n, n->groups[group]) == CONDITION_SPACE_ELSEWHERE) {
+            handover_begin(n, n->groups[group]);
+        }
     }
 }
 

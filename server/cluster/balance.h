@@ -1,17 +1,18 @@
 /* server/cluster/balance.h - leaders go back to where the map wants them, one at a
- * time, and away from a disk that is stuck.
+ * time, and away from a disk that is stuck or full.
  *
  * After restarts a few nodes lead everything. Each node looks at the groups that it
  * leads itself: when a group's preferred node is up for a while, caught up, and
  * nothing has been changing, leadership is handed over. Never more than one at a time,
- * and never to a node that lags.
+ * and never to a node that lags or whose disk is stuck or full.
  *
  * Nodes with --lead come before those that the map prefers. Each says so of itself, and
  * all go by the map's order: so no two settings make nodes hand a group to and fro.
  *
  * A leader whose disk hangs keeps its followers content with heartbeats, and takes no
  * writes once what it holds in memory is full. So a node gives all of its groups away
- * then. They come back when it has caught up.
+ * then. They come back when it has caught up. The same holds for a full disk, as long
+ * as W other voters have space (server/condition.h).
  *
  * Threads:  loop thread.
  */
@@ -27,7 +28,7 @@ enum {
     BALANCE_STABLE_MS = 5000,  /* Without links lost or elections won here. */
     BALANCE_AGAIN_MS = 10000,  /* A group whose transfer failed is left alone. */
     BALANCE_LAG_MAX = 64,      /* Entries that the target may miss. */
-    BALANCE_FLEE_MS = 500,     /* Between tries to get away from a stuck disk. */
+    BALANCE_FLEE_MS = 500,     /* Between tries to get away from such a disk. */
 };
 
 KV_MUST_CHECK int balance_new(struct balance **out);

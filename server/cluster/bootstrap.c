@@ -8,6 +8,7 @@
 #include "common/base/hash.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 
@@ -133,6 +134,25 @@ uint64_t bootstrap_initial_id(const struct node_config *c)
         hash = kv_hash64_seed(text, (size_t)len, hash);
     }
     return hash | 1; /* 0 means "no cluster id yet". */
+}
+
+int bootstrap_clone(struct store *s, const char *name, uint64_t *out_id)
+{
+    static const char salt[] = "kvd-clone-1";
+    struct store_identity id;
+    int rc = s->ops->identity_load(s, &id);
+
+    if (rc != 0 || id.cluster == 0) {
+        return rc != 0 ? rc : KV_ENOTFOUND;
+    }
+    id.cluster =
+        kv_hash64_seed(name, strlen(name), kv_hash64(salt, sizeof salt - 1)) | 1;
+    rc = rollback_detect_declare(s);
+    rc = rc != 0 ? rc : s->ops->identity_save(s, &id);
+    if (rc == 0) {
+        *out_id = id.cluster;
+    }
+    return rc;
 }
 
 uint64_t bootstrap_cluster_for_clients(const struct node *n)

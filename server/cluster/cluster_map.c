@@ -217,6 +217,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
                              fresh->groups_count != n->map.groups_count ||
                              map_last_group(fresh) != map_last_group(&n->map));
         n->map = *fresh;
+        n->map.cluster = n->identity.cluster; /* A clone's log has the original's. */
         nodes_adopt(n, &n->map);
         for (uint32_t i = 0; i < n->map.nodes_count; i++) {
             address_renew(n, &n->map.nodes[i]);

@@ -2,6 +2,7 @@
 #include "server/cluster/handover.h"
 
 #include "common/base/err.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "storage/failpoint.h"
@@ -12,18 +13,24 @@ uint32_t handover_successor(const struct node *n, const struct group *g)
     struct raft_status status;
     raft_index best_match = 0;
     uint32_t best = 0, i, j;
+    bool best_may_lead = false;
 
     group_raft_status(g, &status);
     for (i = 0; i < status.peers_count; i++) {
         const struct raft_peer_status *p = &status.peers[i];
         uint32_t node = node_of_replica(n, group_id_get(g), p->id);
+        bool may_lead = condition_may_lead(n, node);
         bool votes = false;
 
         for (j = 0; j < config->voters_count; j++) {
             votes = votes || config->voters[j] == p->id;
         }
         if (votes && node != 0 && node != n->config.id && peers_is_up(n, node) &&
-            !p->amnesiac && !p->in_snapshot && (best == 0 || p->match > best_match)) {
+            !peers_is_stuck(n, node) && !p->amnesiac && !p->in_snapshot &&
+            (p->has_state || p->active_ms == 0) &&
+            (best == 0 ||
+             (may_lead != best_may_lead ? may_lead : p->match > best_match))) {
+            best_may_lead = may_lead;
             best = node;
             best_match = p->match;
         }

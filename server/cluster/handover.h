@@ -1,5 +1,5 @@
 /* server/cluster/handover.h - leadership transfer (diss. §3.10) away from a node that
- * is stopping or whose disk is stuck.
+ * is stopping or whose disk is stuck or full.
  *
  * Threads:  loop thread.
  */
@@ -8,7 +8,8 @@
 
 #include "server/node.h"
 
-/* Returns the node of the reachable voter with the longest matching log, or 0. */
+/* Returns the node of the reachable voter with the longest matching log, or 0. It never
+ * has a stuck disk, and a full one only if all candidates do. */
 uint32_t handover_successor(const struct node *n, const struct group *g);
 
 /* Starts a transfer to that node. Does nothing if this replica is not the leader, has

@@ -170,16 +170,34 @@ static bool sample_add(struct node *n, uint32_t position, group_id group,
     return true;
 }
 
-void hash_check_applied(struct node *n, struct group *g, raft_index index)
+static void sample_own(struct node *n, struct group *g, raft_index index)
 {
     struct hash_sample fresh = {index, group_state_meta(g)->changes_hash | 1};
 
-    if (index % step_size(HASH_CHECK_EVERY) != 0 || n->map.level < LEVEL_MEMBERS ||
+    if (n->map.level < LEVEL_MEMBERS ||
         !sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }
     n->hash_check->groups[group_id_get(g)]->sampled_ms = n->now_ms;
     samples_compare(n, g, index);
+}
+
+void hash_check_applied(struct node *n, struct group *g, raft_index index)
+{
+    if (index % step_size(HASH_CHECK_EVERY) == 0) {
+        sample_own(n, g, index);
+    }
+}
+
+void hash_check_sample_all(struct node *n)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct group *g = n->groups[id];
+
+        if (g != NULL && group_can_show(g)) {
+            sample_own(n, g, group_state_meta(g)->applied.pos.index);
+        }
+    }
 }
 
 /* ---- frames ---- */
@@ -198,6 +216,10 @@ int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body)
         if (g != NULL &&
             sample_add(n, node_position(n, p->node), hashes[i].group, fresh)) {
             samples_compare(n, g, fresh.index);
+            if (group_can_show(g) &&
+                group_state_meta(g)->applied.pos.index == fresh.index) {
+                sample_own(n, g, fresh.index);
+            }
         }
     }
     return rc;

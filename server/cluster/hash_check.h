@@ -7,6 +7,10 @@
  *   differs from a larger set that agrees ──► repair with a snapshot, as after damage
  *   differs, and no set is larger ──► log an error and raise a gauge until they agree
  *
+ * An idle group would never reach its next sample. A node therefore also samples after
+ * each pass of the scrubber, and replicas that are at the same index do likewise. The
+ * scrubber has then checked that the stored rows are the result of those changes.
+ *
  * Threads:  loop thread; any thread for hash_check_compare(). */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H
 #define KV_SERVER_CLUSTER_HASH_CHECK_H
@@ -36,6 +40,8 @@ void hash_check_free(struct hash_check *a);
 
 /* Reports that a local replica has applied the entry at `index`. */
 void hash_check_applied(struct node *n, struct group *g, raft_index index);
+/* Samples all local replicas at their applied index. */
+void hash_check_sample_all(struct node *n);
 /* Discards the local replica's samples after its state was replaced. */
 void hash_check_forget(struct node *n, group_id group);
 /* Discards the samples of a position (nodes.h) that is assigned to a new node. */

@@ -93,9 +93,21 @@ static void own_host_choose(struct node *n, uint32_t at, const struct map *map)
     }
 }
 
+static bool is_forbidden(const struct node *n, uint32_t at,
+                         const struct node_address *a)
+{
+    return n->is_detached && n->routes[at].stored.id != 0 &&
+           is_same_peer_address(a, &n->routes[at].stored);
+}
+
 /* Returns true if the map's address of another node replaces the one in use. */
 static bool map_counts(const struct node *n, uint32_t at, const struct map_node *m)
 {
+    const struct node_address mapped = address_of(m);
+
+    if (is_forbidden(n, at, &mapped)) {
+        return false;
+    }
     if (n->routes[at].met == m->incarnation) {
         return !peers_is_up(n, m->id); /* It may have moved again. */
     }
@@ -119,6 +131,59 @@ static void node_add(struct node *n, const struct map_node *m)
     peers_node_new(n, m->id);
     node_log(n, LOG_INFO, "node=%u peer=%u is=new host=%s port=%u", n->config.id, m->id,
              m->host, m->peer_port);
+}
+
+/* Returns true if the flags list peers, and the map has none of their addresses. */
+static bool flags_are_foreign(const struct node *n, const struct map *map)
+{
+    const struct node_config *c = &n->config;
+
+    for (uint32_t i = 0; i < c->nodes_count + c->contacts_count; i++) {
+        const struct node_address *a =
+            i < c->nodes_count ? &c->nodes[i] : &c->contacts[i - c->nodes_count];
+
+        for (uint32_t k = 0; a->id != c->id && k < map->nodes_count; k++) {
+            const struct node_address mapped = address_of(&map->nodes[k]);
+
+            if (is_same_peer_address(a, &mapped)) {
+                return false;
+            }
+        }
+    }
+    return c->nodes_count + c->contacts_count > 1;
+}
+
+/* Until a node has been reached, every map comes from this node's own disk. */
+static void stored_adopt(struct node *n, const struct map *map)
+{
+    uint32_t own = node_position(n, n->config.id);
+    bool was_detached = n->is_detached;
+
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        if (n->routes[i].met != 0) {
+            return;
+        }
+    }
+    n->is_detached = n->phase != NODE_FORMING && n->routes[own].mapped.id != 0 &&
+                     !is_same_peer_address(&n->nodes[own], &n->routes[own].mapped) &&
+                     flags_are_foreign(n, map);
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        const struct node_address *flag = in_flags(n, n->nodes[i].id);
+
+        n->routes[i].stored = n->routes[i].mapped;
+        if (i != own && flag != NULL && is_forbidden(n, i, &n->nodes[i])) {
+            n->nodes[i] = *flag;
+        }
+    }
+    if (n->is_detached && !was_detached) {
+        node_log(
+            n, LOG_WARN,
+            "node=%u stored_addresses=ignored why=\"this node and all peers in its "
+            "flags have new addresses, so the cluster was moved or copied\" "
+            "next=\"if it is a copy, stop it and run kvd --clone NAME on each "
+            "node\"",
+            n->config.id);
+    }
 }
 
 void nodes_adopt(struct node *n, const struct map *map)
@@ -150,6 +215,7 @@ void nodes_adopt(struct node *n, const struct map *map)
             n->nodes[at] = n->routes[at].mapped;
         }
     }
+    stored_adopt(n, map);
 }
 
 const struct node_address *node_address_dial(const struct node *n, uint32_t node,
@@ -164,7 +230,8 @@ const struct node_address *node_address_dial(const struct node *n, uint32_t node
     known[2] = in_flags(n, node);
     known[3] = &n->routes[at].mapped;
     for (size_t i = 0; i < KV_ARRAY_COUNT(known); i++) {
-        bool is_new = known[i] != NULL && known[i]->id == node;
+        bool is_new =
+            known[i] != NULL && known[i]->id == node && !is_forbidden(n, at, known[i]);
 
         for (uint32_t k = 0; is_new && k < count; k++) {
             is_new = !is_same_peer_address(known[i], distinct[k]);
@@ -173,8 +240,7 @@ const struct node_address *node_address_dial(const struct node *n, uint32_t node
             distinct[count++] = known[i];
         }
     }
-    KV_ASSERT(count > 0);
-    return distinct[failures % count];
+    return count == 0 ? NULL : distinct[failures % count];
 }
 
 void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,

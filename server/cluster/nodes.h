@@ -16,6 +16,11 @@
  * was added under another host than it listens on, as behind NAT
  * (node.advertises_listen is false). A wildcard without such a host becomes loopback.
  *
+ * A node is *detached* if its own address has changed and its flags list only peers at
+ * addresses that its stored map lacks. Its cluster has then either moved as a whole or
+ * been copied. In the second case the original runs at the stored addresses and would
+ * accept the copy, so a detached node never dials them.
+ *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_NODES_H
 #define KV_SERVER_CLUSTER_NODES_H
@@ -45,7 +50,8 @@ bool nodes_has_moved(const struct node *n, uint32_t node);
 bool nodes_must_dial(const struct node *n, uint32_t node);
 
 /* Returns the address to dial after `failures` failed attempts. All known addresses are
- * tried in rotation. */
+ * tried in rotation. Returns NULL if this node is detached and knows no other
+ * address. */
 const struct node_address *node_address_dial(const struct node *n, uint32_t node,
                                              uint32_t failures);
 /* Returns the node's address, or NULL for an unknown node. */

@@ -185,6 +185,7 @@ static int maps_follow(struct store *s, struct arena *arena, struct map *io)
 
 int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
 {
+    struct store_identity id;
     struct arena arena;
     struct row row;
     int rc;
@@ -201,6 +202,9 @@ int rescue_report_map_read(struct store *s, bool with_note, struct map *out)
         rc = rc == KV_ENOTFOUND ? 0 : rc != 0 ? rc : map_take(noted, &arena, out);
     }
     arena_close(&arena);
+    if (rc == 0 && s->ops->identity_load(s, &id) == 0 && id.cluster != 0) {
+        out->cluster = id.cluster; /* A clone's log has the original's. */
+    }
     return rc == 0 && out->epoch == 0 ? KV_ENOTFOUND : rc;
 }
 

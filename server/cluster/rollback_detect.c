@@ -8,22 +8,31 @@
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/revision_jump.h"
 #include "server/peer/peers.h"
 
 enum {
     ROLLBACK_POLL_MS = 100,      /* Poll interval during a suspected rollback. */
     ROLLBACK_LOG_MS = 10 * 1000, /* Between log lines about the wait. */
     NOTE_VERSION = 1,
-    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 suspected, u64 place, u16 count. */
+    NOTE_HEAD_BYTES = 12,  /* u8 version, u8 flags, u64 place, u16 count. */
     NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
     NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
     START_SHIFT = 40, /* A nonce has a 24-bit start number and 40 random bits. */
+};
+
+/* Older releases suspect a rollback if any of these flags is set. */
+enum {
+    NOTE_SUSPECTED = 1,
+    NOTE_CLAIMS = 2, /* A revision jump may be owed. */
+    NOTE_DECLARED = 4,
 };
 
 static const char note_name[] = "folder";
 
 struct rollback_detect {
     bool is_suspected;
+    enum rollback_claim claim;
     bool dirty;           /* The note must be written. */
     bool saving;          /* The note is being written. */
     uint64_t save_ms;     /* Earliest retry after a full disk. */
@@ -45,7 +54,7 @@ static void note_done(struct node *n, struct disk_job *job)
     struct rollback_detect *f = n->rollback_detect;
 
     f->saving = false;
-    f->rollback_stored = job->result == 0 && f->note[1] != 0;
+    f->rollback_stored = job->result == 0 && (f->note[1] & NOTE_SUSPECTED) != 0;
     if (f->rollback_stored) {
         peers_rollback_stored(n);
     }
@@ -58,15 +67,13 @@ static void note_done(struct node *n, struct disk_job *job)
     }
 }
 
-static void note_write(struct node *n)
+static struct kv_bytes note_encode(struct store *s, struct rollback_detect *f)
 {
-    struct rollback_detect *f = n->rollback_detect;
-
-    f->dirty = false;
-    f->saving = true;
     f->note[0] = NOTE_VERSION;
-    f->note[1] = f->is_suspected;
-    kv_put_u64le(f->note + 2, n->store->ops->place(n->store));
+    f->note[1] = (uint8_t)((f->is_suspected ? NOTE_SUSPECTED : 0) |
+                           (f->claim != ROLLBACK_NONE ? NOTE_CLAIMS : 0) |
+                           (f->claim == ROLLBACK_DECLARED ? NOTE_DECLARED : 0));
+    kv_put_u64le(f->note + 2, s->ops->place(s));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
     for (uint32_t i = 0; i < f->starts_count; i++) {
         uint8_t *at = f->note + NOTE_HEAD_BYTES + i * NOTE_START_BYTES;
@@ -74,10 +81,18 @@ static void note_write(struct node *n)
         kv_put_u32le(at, f->starts[i].replica);
         kv_put_u64le(at + 4, f->starts[i].nonce);
     }
+    return kv_bytes(f->note, NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES);
+}
+
+static void note_write(struct node *n)
+{
+    struct rollback_detect *f = n->rollback_detect;
+
+    f->dirty = false;
+    f->saving = true;
     f->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
     f->job.u.note.name = note_name;
-    f->job.u.note.value =
-        kv_bytes(f->note, NOTE_HEAD_BYTES + f->starts_count * NOTE_START_BYTES);
+    f->job.u.note.value = note_encode(n->store, f);
     f->job.u.note.done = note_done;
     disk_submit(n->disk, &f->job);
 }
@@ -94,6 +109,7 @@ static void note_read(struct store *s, struct rollback_detect *f)
     bool is_valid = rc == 0 && f->note[0] == NOTE_VERSION &&
                     bytes == NOTE_HEAD_BYTES + starts * NOTE_START_BYTES;
     bool is_same = is_valid && kv_get_u64le(f->note + 2) == ops->place(s);
+    uint8_t flags = is_valid ? f->note[1] : 0;
 
     for (; is_valid && f->starts_count < starts; f->starts_count++) {
         const uint8_t *at =
@@ -102,9 +118,19 @@ static void note_read(struct store *s, struct rollback_detect *f)
         f->starts[f->starts_count] =
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
-    f->is_suspected = rc != KV_ENOTFOUND && (!is_same || f->note[1] != 0);
+    f->is_suspected = rc != KV_ENOTFOUND && (!is_same || (flags & NOTE_SUSPECTED) != 0);
+    f->claim = (flags & NOTE_DECLARED) != 0    ? ROLLBACK_DECLARED
+               : f->is_suspected || flags != 0 ? ROLLBACK_SUSPECTED
+                                               : ROLLBACK_NONE;
     f->dirty = !is_same;
     f->rollback_stored = f->is_suspected && is_same;
+}
+
+static void claim_set(struct node *n, struct rollback_detect *f,
+                      enum rollback_claim claim)
+{
+    f->claim = claim;
+    revision_jump_claim(n, n->config.id, n->boot_nonce, claim);
 }
 
 int rollback_detect_new(struct node *n, struct rollback_detect **out)
@@ -117,17 +143,23 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
     note_read(n->store, f);
     if (f->is_suspected && n->config.trust_data) {
         f->is_suspected = false;
+        f->claim = f->claim == ROLLBACK_DECLARED ? f->claim : ROLLBACK_NONE;
         f->dirty = true;
         node_log(n, LOG_WARN, "node=%u data=trusted why=\"--trust-data\"",
                  n->config.id);
     } else if (f->is_suspected) {
         node_log(
             n, LOG_WARN,
-            "node=%u data=copied text=\"suspected rollback: the data directory was "
-            "copied or restored from a backup; this node cannot vote until it has "
-            "reached all other nodes\"",
-            n->config.id);
+            "node=%u data=copied text=\"%s; this node cannot vote until it has reached "
+            "all other nodes\" next=\"start all other nodes; if this data directory is "
+            "certainly the newest, start once with --trust-data\"",
+            n->config.id,
+            f->claim == ROLLBACK_DECLARED
+                ? "the data directory was declared restored"
+                : "suspected rollback: the data directory was copied or restored, or "
+                  "changed by chmod or chown without a clean stop");
     }
+    claim_set(n, f, f->claim);
     *out = f;
     return 0;
 }
@@ -138,6 +170,16 @@ bool rollback_detect_would_suspect(struct store *s)
 
     note_read(s, &f);
     return f.is_suspected;
+}
+
+int rollback_detect_declare(struct store *s)
+{
+    struct rollback_detect f = {0};
+
+    note_read(s, &f);
+    f.is_suspected = true;
+    f.claim = ROLLBACK_DECLARED;
+    return s->ops->note_save(s, note_name, note_encode(s, &f));
 }
 
 void rollback_detect_free(struct rollback_detect *f)
@@ -213,6 +255,7 @@ void rollback_detect_is_older(struct node *n)
     }
     f->is_suspected = true;
     f->dirty = true;
+    claim_set(n, f, KV_MAX(f->claim, ROLLBACK_SUSPECTED));
     node_log(
         n, LOG_WARN,
         "node=%u data=older text=\"the data directory was rolled back: other nodes "
@@ -294,6 +337,12 @@ void rollback_detect_tick(struct node *n)
             f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
         }
     }
+    if (f->claim != ROLLBACK_NONE && !f->is_suspected && n->map_known &&
+        revision_jump_is_settled(n)) {
+        claim_set(n, f, ROLLBACK_NONE);
+        f->dirty = true;
+        peers_rollback_stored(n);
+    }
     if (f->dirty && !f->saving && n->now_ms >= f->save_ms) {
         note_write(n);
     }
@@ -308,7 +357,7 @@ uint64_t rollback_detect_deadline_ms(const struct node *n)
 {
     const struct rollback_detect *f = n->rollback_detect;
 
-    if (f->is_suspected) {
+    if (f->claim != ROLLBACK_NONE) {
         return n->now_ms + ROLLBACK_POLL_MS;
     }
     return f->dirty && !f->saving ? KV_MAX(f->save_ms, n->now_ms) : UINT64_MAX;

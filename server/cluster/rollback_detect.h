@@ -15,6 +15,9 @@
  * detected only by the other nodes. Each node stores the latest start number of every
  * peer, and notifies a peer that reuses one.
  *
+ * A block-level snapshot of all volumes cannot be detected, so the operator declares
+ * it. Every suspicion is also a claim in the sense of revision_jump.h.
+ *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_CLUSTER_ROLLBACK_DETECT_H
 #define KV_SERVER_CLUSTER_ROLLBACK_DETECT_H
@@ -28,6 +31,9 @@ KV_MUST_CHECK int rollback_detect_new(struct node *n, struct rollback_detect **o
 void rollback_detect_free(struct rollback_detect *f);
 /* Returns true if a stopped node would suspect a rollback when it starts. */
 bool rollback_detect_would_suspect(struct store *s);
+/* Makes a stopped node suspect a rollback when it starts, and its groups' revisions
+ * jump. Returns 0 or an error of the store. */
+KV_MUST_CHECK int rollback_detect_declare(struct store *s);
 
 /* Returns a nonce for this process: its start number followed by random bits. */
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits);

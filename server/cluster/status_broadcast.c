@@ -236,6 +236,9 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
                              n->now_ms,
                              peers_find(n->peers, from)->incarnation,
                              status.stored_epoch};
+    if (status.is_full) {
+        n->peer_full_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS;
+    }
     if (status.move.id != 0 && status.move.id >= n->status_broadcast->move.id) {
         n->status_broadcast->move = status.move;
         n->status_broadcast->move_ms = n->now_ms;

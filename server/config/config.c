@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/util/text.h"
 #include "server/config/config_keys.h"
 
 /* ---- the command line ---- */
@@ -17,6 +18,8 @@ enum {
     OPTION_BACK,
     OPTION_REPORT,
     OPTION_RESCUE,
+    OPTION_RESTORED,
+    OPTION_CLONE,
     OPTION_CHECK,
     OPTION_MAN,
     OPTION_MAN_FILE,
@@ -31,6 +34,8 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"back-to-0.1", no_argument, NULL, OPTION_BACK},
     {"report", no_argument, NULL, OPTION_REPORT},
     {"rescue", required_argument, NULL, OPTION_RESCUE},
+    {"restored", no_argument, NULL, OPTION_RESTORED},
+    {"clone", required_argument, NULL, OPTION_CLONE},
     {"check", no_argument, NULL, OPTION_CHECK},
     {"man", no_argument, NULL, OPTION_MAN},
     {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
@@ -50,12 +55,68 @@ static void options_fill(struct option options[OPTIONS_COUNT])
     memcpy(options + CONFIG_KEYS_COUNT, others, sizeof others);
 }
 
+/* The options that work on a stopped node's data directory, by action. */
+static const char *const offline_usages[] = {
+    [CONFIG_BACK] = "--back-to-0.1",   [CONFIG_REPORT] = "--report",
+    [CONFIG_RESCUE] = "--rescue PLAN", [CONFIG_RESTORED] = "--restored",
+    [CONFIG_CLONE] = "--clone NAME",
+};
+
+/* Reads one of those options; `value` is its argument, or "". */
+static int offline_read(int option, const char *value, struct config *c,
+                        enum config_action *action, char *error, size_t error_bytes)
+{
+    enum config_action wanted =
+        CONFIG_BACK + (enum config_action)(option - OPTION_BACK);
+
+    if (*action >= CONFIG_BACK && *action != wanted &&
+        KV_MAX(*action, wanted) >= CONFIG_RESTORED) {
+        return config_fail(error, error_bytes,
+                           "%s cannot be combined with %s; omit one",
+                           offline_usages[*action], offline_usages[wanted]);
+    }
+    *action = wanted;
+    if (wanted == CONFIG_RESCUE) {
+        if (strlen(value) >= sizeof c->plan) {
+            return config_fail(error, error_bytes, "--rescue: the path is too long");
+        }
+        memcpy(c->plan, value, strlen(value) + 1);
+    } else if (wanted == CONFIG_CLONE) {
+        if (value[0] == '\0' || value[0] == '-' ||
+            !text_is_name(kv_bytes_str(value), sizeof c->clone - 1)) {
+            return config_fail(error, error_bytes,
+                               "--clone: the name must have 1 to 63 printable ASCII "
+                               "characters without spaces, such as staging");
+        }
+        memcpy(c->clone, value, strlen(value) + 1);
+    }
+    return 0;
+}
+
+_Static_assert(OPTION_CLONE - OPTION_BACK == CONFIG_CLONE - CONFIG_BACK,
+               "options and actions have the same order");
+
+/* Sets a key. The last of several values wins, but for a list that would silently drop
+ * names. */
+static int flag_set(struct config *c, const struct config_key *key, const char *value,
+                    bool *io_has_hosts, char *error, size_t error_bytes)
+{
+    if (key->type == CONFIG_HOSTS && *io_has_hosts) {
+        return config_fail(error, error_bytes,
+                           "--%s is given twice; give all names in one list",
+                           key->name);
+    }
+    *io_has_hosts = *io_has_hosts || key->type == CONFIG_HOSTS;
+    return config_key_set(c, key, value, error, error_bytes);
+}
+
 /* One pass over the command line. first: only --config, --help and --version count;
  * otherwise only the settings, so that they win over the file's. */
 static int flags_read(int argc, char **argv, bool first, struct config *c,
                       enum config_action *action, char *error, size_t error_bytes)
 {
     struct option options[OPTIONS_COUNT];
+    bool has_hosts = false;
     int option;
     int rc = 0;
 
@@ -82,18 +143,9 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
         } else if (option == OPTION_CHECK) {
             c->is_check = true;
-        } else if (option == OPTION_BACK) {
-            *action = CONFIG_BACK;
-        } else if (option == OPTION_REPORT) {
-            *action = CONFIG_REPORT;
-        } else if (option == OPTION_RESCUE) {
-            *action = CONFIG_RESCUE;
-            /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): it has one. */
-            if (strlen(optarg) >= CONFIG_PATH_BYTES) {
-                rc = config_fail(error, error_bytes, "--rescue: the path is too long");
-            } else {
-                memcpy(c->plan, optarg, strlen(optarg) + 1);
-            }
+        } else if (option >= OPTION_BACK && option <= OPTION_CLONE) {
+            rc = offline_read(option, optarg == NULL ? "" : optarg, c, action, error,
+                              error_bytes);
         } else if (option == OPTION_CONFIG) {
             /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): it has one. */
             if (strlen(optarg) >= CONFIG_PATH_BYTES) {
@@ -104,8 +156,9 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
                                         error, error_bytes);
             }
         } else if (!first && option >= OPTION_KEY) {
-            rc = config_key_set(c, &config_keys[option - OPTION_KEY],
-                                optarg == NULL ? "true" : optarg, error, error_bytes);
+            rc = flag_set(c, &config_keys[option - OPTION_KEY],
+                          optarg == NULL ? "true" : optarg, &has_hosts, error,
+                          error_bytes);
         }
     }
     if (rc == 0 && optind < argc) {
@@ -408,16 +461,13 @@ int config_parse(int argc, char **argv, struct config *out,
         rc = flags_read(argc, argv, false, c, &action, error, error_bytes);
     }
     if (rc == 0 && action != CONFIG_RUN && c->is_check) {
-        rc = config_fail(
-            error, error_bytes,
-            "--check cannot be combined with --report, --rescue or --back-to-0.1; omit "
-            "one of them");
+        rc = config_fail(error, error_bytes,
+                         "--check cannot be combined with %s; omit one of them",
+                         offline_usages[action]);
     } else if (rc == 0 && action != CONFIG_RUN && c->data_dir[0] == '\0') {
         rc = config_fail(error, error_bytes,
                          "--data-dir is missing; write kvd --data-dir DIR %s",
-                         action == CONFIG_BACK     ? "--back-to-0.1"
-                         : action == CONFIG_REPORT ? "--report"
-                                                   : "--rescue PLAN");
+                         offline_usages[action]);
     } else if (rc == 0 && action == CONFIG_RUN) {
         rc = config_settle(c, error, error_bytes);
     }

@@ -57,6 +57,7 @@ struct config {
     bool replicas_given;
     bool is_check;                /* --check was said. */
     char plan[CONFIG_PATH_BYTES]; /* Of --rescue. */
+    char clone[64];               /* The name of --clone. */
     /* The name for which config_parse() failed, as nobody knows whether it is a
      * loopback address: see config_name_explain(). "" when something else is wrong. */
     char doubtful_name[ADDRESS_HOST_BYTES];
@@ -73,7 +74,9 @@ enum config_action {
     CONFIG_BACK, /* --back-to-0.1: rewrite the data directory, exit 0. */
     /* --report: print what it holds (server/cluster/rescue_report.h), exit 0. */
     CONFIG_REPORT,
-    CONFIG_RESCUE, /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
+    CONFIG_RESCUE,   /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
+    CONFIG_RESTORED, /* --restored: declare a rollback. */
+    CONFIG_CLONE,    /* --clone NAME: the same, and take a new cluster id. */
 };
 
 /* Reads the command line, the file that it may name, fills in defaults, checks all.

@@ -54,6 +54,12 @@ static const struct {
     {"rescue", "PLAN",
      "apply a plan from kvctl rescue plan to the data directory of a stopped node "
      "after permanent quorum loss, and exit"},
+    {"restored", "",
+     "declare that the data directory of a stopped node was restored from an older "
+     "copy or snapshot, so that revisions and fencing tokens are not reused, and exit"},
+    {"clone", "NAME",
+     "make the copied data directory of a stopped node part of a separate cluster, "
+     "and exit; use the same new NAME on all nodes of the copy"},
     {"man, --man-conf", "", "print the manual page kvd(8) or kvd.conf(5)"},
     {"help, --version", "", "print this help or the version"},
 };

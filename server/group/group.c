@@ -105,6 +105,7 @@ static int restore_of(struct group *g, const struct log_state *log,
     g->damage.index = group_repair_scan(g, out->applied + 1, out->last);
     out->impaired = g->damage.index != 0;
     g->damage.told = out->impaired;
+    g->node->damages_found += out->impaired;
     return 0;
 }
 
@@ -488,7 +489,7 @@ void group_tick(struct group *g)
         g->propose_blocked = false;
         (void)group_feed_kind(g, RAFT_EV_TICK);
         term_renew(g);
-        if (has_waiting(g) || group_wants_slots(g)) {
+        if (has_waiting(g) || group_wants_slots(g) || group_owes_jump(g)) {
             group_wake(g);
         }
     }

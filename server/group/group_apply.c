@@ -416,6 +416,7 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
         history_reset(&g->history, group_rev(g));
         g->node->hooks->history_reset(g->node, g, !out->result.is_slots);
         group_write_bootstrapped(g);
+        group_jumped(g, entry.pos.term);
     }
     if (out->result.is_handoff) {
         group_move_handed_off(g);

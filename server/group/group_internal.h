@@ -45,6 +45,7 @@
 #include "server/apply/apply.h"
 #include "server/apply/apply_receipt.h"
 #include "server/clock.h"
+#include "server/cluster/revision_jump.h"
 #include "server/apply/command.h"
 #include "server/env.h"
 #include "server/group/write_overlay.h"
@@ -319,6 +320,7 @@ struct group {
     raft_index ring_end;
     raft_term matched_term;      /* Of the last applied entry. */
     raft_term slots_term;        /* OWN_SLOTS was proposed in this term; 0 not yet. */
+    raft_term jump_term;         /* A jump is being proposed in this term; 0 none. */
     struct request_list set_w;   /* cluster.set_w; the first one is carried out. */
     struct raft_pos set_w_asked; /* Its last entry once proposed; index 0: not yet. */
     struct request_list held;    /* Applied; too few replicas hold their entries. */
@@ -432,6 +434,20 @@ static inline bool group_backlog_has_room(const struct group *g, uint64_t more_b
 static inline bool group_leads(const struct group *g)
 {
     return g->halted == 0 && g->role == RAFT_LEADER;
+}
+/* A leader that serves nothing until its group's revisions have jumped. */
+static inline bool group_owes_jump(const struct group *g)
+{
+    return g->node->may_owe_jump && group_leads(g) && revision_jump_is_due(g->node, g);
+}
+/* The group's revisions begin anew, by an entry of this term or a snapshot up to one.
+ * An entry of an earlier term may be from before the rollback. */
+static inline void group_jumped(struct group *g, raft_term term)
+{
+    if (g->node->may_owe_jump && term == g->term && g->leader != 0) {
+        revision_jump_seen(g->node, g->id);
+    }
+    g->jump_term = term == g->term ? 0 : g->jump_term;
 }
 /* A data group's leader that has yet to tell the group which slots are its own. */
 static inline bool group_wants_slots(const struct group *g)

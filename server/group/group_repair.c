@@ -20,6 +20,7 @@ void group_entry_damaged(struct group *g, raft_index index)
     if (g->damage.index != 0 && g->damage.index <= index) {
         return;
     }
+    g->node->damages_found++;
     g->damage.index = index;
     g->damage.fetch_ms = 0;
     g->damage.overwritten_by = 0;
@@ -38,10 +39,11 @@ void group_state_damaged(struct group *g)
             "is=back why=\"the replica was moved away and has returned; it needs a "
             "snapshot\"");
     } else {
-        group_log(
-            g, LOG_ERROR,
-            "is=state_lost why=\"a row of the state failed its checksum; this replica "
-            "will serve again after it installs a snapshot\"");
+        g->node->damages_found++;
+        group_log(g, LOG_ERROR,
+                  "is=state_lost why=\"a row of the state is damaged or differs from "
+                  "what was applied; this replica will serve again after it installs a "
+                  "snapshot\"");
     }
     group_wake(g);
 }
@@ -70,8 +72,8 @@ static void lost_flush(struct group *g)
     if (is_alone(g)) {
         group_halt(
             g, KV_EDAMAGED,
-            "a row of the state failed its checksum and there is no other replica; the "
-            "group cannot continue");
+            "a row of the state is damaged and there is no other replica; the group "
+            "cannot continue; restore a backup");
         return;
     }
     g->lost.told = true;

@@ -273,7 +273,7 @@ static void history_disk_jump(struct group *g, struct history_point from,
 static void install_done(struct group *g, const struct disk_job *job)
 {
     struct history_point from = group_history_point(g);
-    uint64_t rev_offset = g->apply.rev_offset;
+    uint64_t rev_offset = g->apply.rev_offset, founded = g->apply.founded;
     int rc = job->result;
     bool damaged;
 
@@ -309,6 +309,9 @@ static void install_done(struct group *g, const struct disk_job *job)
     history_reset(&g->history, group_rev(g));
     if (!KV_BUG(g->node->config, K53)) {
         g->node->hooks->history_reset(g->node, g, true);
+    }
+    if (g->apply.founded > founded) {
+        group_jumped(g, g->install.last.pos.term);
     }
     group_state_replaced(g);
     group_write_lost(g, g->install.last.pos.index);

@@ -8,6 +8,7 @@
 #include "rpc/feature_level.h"
 #include "server/apply/initial_rev.h"
 #include "server/cluster/change.h"
+#include "server/condition.h"
 #include "server/group/group_internal.h"
 #include "server/request/admission.h"
 #include "server/request/router.h"
@@ -20,6 +21,33 @@ static bool goes_on_full(const struct request *req)
     return !req->is_write || rpc_method_frees_space(req->rpc.method) || req->run.frees;
 }
 
+static enum condition_space space_of(const struct group *g)
+{
+    const struct node *n = g->node;
+
+    return disk_no_space(n->disk) || n->now_ms < n->peer_full_ms ? condition_space(n, g)
+                                                                 : CONDITION_SPACE_HERE;
+}
+
+/* Returns true if the write cannot be stored under this leader. It then waits for the
+ * next leader, or is refused. The request must be in no list. */
+static bool space_turns_away(struct group *g, struct request *req,
+                             enum condition_space space)
+{
+    if (space == CONDITION_SPACE_HERE || goes_on_full(req)) {
+        return false;
+    }
+    if (space == CONDITION_SPACE_ELSEWHERE) {
+        group_reroute(g, req, true);
+        return true;
+    }
+    g->stats.busy++;
+    reply_error(req, KV_ENOSPACE,
+                "group %u: %s disk or quota is full; delete keys or free space", g->id,
+                disk_no_space(g->node->disk) ? "the leader's" : "a needed follower's");
+    return true;
+}
+
 /* Records that the disk still reads. The first chunk, the last and the spare one are
  * there however little they hold: they count for nothing. */
 static bool undurable_full(const struct group *g)
@@ -29,43 +57,30 @@ static bool undurable_full(const struct group *g)
                                       3 * (size_t)TAIL_CHUNK_BYTES;
 }
 
-/* Why a write cannot be taken now: 0, or the code to refuse it with. */
-static int write_refusal(const struct group *g, const struct request *req,
-                         const char **out_why)
+/* Why a write cannot be taken now, or NULL. */
+static const char *write_refusal(const struct group *g, const struct request *req)
 {
     enum lane lane = KV_BUG(g->node->config, K159) ? LANE_ORDINARY : req->lane;
 
-    if (disk_no_space(g->node->disk) && !goes_on_full(req)) {
-        *out_why = "the leader's disk or quota is full; delete keys or free space";
-        return KV_ENOSPACE;
-    }
     if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
-        *out_why = "too many replies are unread; read them and try again";
-        return KV_EBUSY;
+        return "too many replies are unread; read them and try again";
     }
     if (lane != LANE_URGENT && state_full(g->st)) {
-        *out_why =
-            "the leader's write buffer is full until a checkpoint completes; try again";
-        return KV_EBUSY;
+        return "the leader's write buffer is full until a checkpoint completes; try "
+               "again";
     }
     if (g->queued.count >= lane_bound(lane, g->options.limits.queued_max) ||
         (lane != LANE_URGENT && undurable_full(g))) {
-        *out_why = "too many writes are in flight; try again";
-        return KV_EBUSY;
+        return "too many writes are in flight; try again";
     }
-    return 0;
+    return NULL;
 }
 
-static void write_refuse(struct group *g, struct request *req, int code,
-                         const char *why)
+static void write_refuse(struct group *g, struct request *req, const char *why)
 {
     g->stats.busy++;
-    if (code == KV_EBUSY) {
-        admission_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
-                        why);
-    } else {
-        reply_error(req, code, "group %u: %s", g->id, why);
-    }
+    admission_reply(req, g->queued.count + g->proposed_count, "group %u: %s", g->id,
+                    why);
 }
 
 /* Was the write first sent before the group was founded? Then it may be in data that
@@ -149,9 +164,6 @@ static bool validate_or_reply(struct group *g, struct request *req)
 
 void group_submit(struct group *g, struct request *req)
 {
-    const char *why = "";
-    int rc;
-
     KV_ASSERT(g->magic == GROUP_MAGIC);
     if (g->id == NODE_META_GROUP &&
         rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP) {
@@ -165,6 +177,10 @@ void group_submit(struct group *g, struct request *req)
         router_submit(g->node, req);
         return;
     }
+    if (group_owes_jump(g)) {
+        group_reroute(g, req, true);
+        return;
+    }
     if (group_move_take(g, req) || !validate_or_reply(g, req)) {
         return;
     }
@@ -172,7 +188,7 @@ void group_submit(struct group *g, struct request *req)
         if (reply_has_room(req)) {
             coordinator_submit(g->node, req);
         } else {
-            write_refuse(g, req, KV_EBUSY,
+            write_refuse(g, req,
                          "too many replies are unread; read them and try again");
         }
         return;
@@ -195,10 +211,13 @@ void group_submit(struct group *g, struct request *req)
     } else if (is_from_before(g, req)) {
         refuse_from_before(g, req);
         return;
+    } else if (space_turns_away(g, req, space_of(g))) {
+        return;
     } else {
-        rc = write_refusal(g, req, &why);
-        if (rc != 0) {
-            write_refuse(g, req, rc, why);
+        const char *why = write_refusal(g, req);
+
+        if (why != NULL) {
+            write_refuse(g, req, why);
             return;
         }
         if (request_is_redis_batch(req)) {
@@ -591,24 +610,35 @@ int group_propose_now(struct group *g, const struct command *c)
     return group_feed(g, &ev);
 }
 
-/* Writes that queued before the disk was found full. */
-static void refuse_queued(struct group *g)
+/* Writes that queued before a disk was found full. */
+static void space_check_queued(struct group *g)
 {
-    struct request *req = g->queued.head;
+    enum condition_space space = space_of(g);
+    struct request *next;
 
-    while (req != NULL) {
-        struct request *next = req->next;
-
+    for (struct request *req = g->queued.head;
+         space != CONDITION_SPACE_HERE && req != NULL; req = next) {
+        next = req->next;
         if (!goes_on_full(req)) {
             request_list_remove(&g->queued, req);
-            g->stats.busy++;
-            reply_error(
-                req, KV_ENOSPACE,
-                "group %u: the leader's disk or quota is full; delete keys or free "
-                "space",
-                g->id);
+            (void)space_turns_away(g, req, space);
         }
-        req = next;
+    }
+}
+
+/* ---- after a rollback: the first command of a leader that owes a jump ---- */
+
+static void propose_jump(struct group *g)
+{
+    struct env *env = g->node->env;
+    struct command c = {.kind = COMMAND_RESCUE,
+                        .rev_least = initial_rev_at(env->ops->wall_ms(env))};
+
+    if (g->jump_term != g->term && group_propose(g, &c) == 0) {
+        g->jump_term = g->term;
+        group_log(g, LOG_WARN,
+                  "revisions=jump why=\"the data directories were restored or copied; "
+                  "earlier watch positions and session tokens become invalid\"");
     }
 }
 
@@ -649,8 +679,12 @@ void group_write_flush(struct group *g)
         propose_slots(g);
         return; /* Requests wait until it is applied. */
     }
-    if (g->queued.head != NULL && disk_no_space(g->node->disk)) {
-        refuse_queued(g);
+    if (group_owes_jump(g)) {
+        propose_jump(g);
+        return;
+    }
+    if (g->queued.head != NULL) {
+        space_check_queued(g);
     }
     if (!group_move_holds(g)) {
         propose_queued(g);

@@ -457,6 +457,22 @@ bool peers_wants_to_lead(const struct node *n, uint32_t node)
     return p != NULL && p->up_since_ms != 0 && p->wants_to_lead;
 }
 
+bool peers_is_stuck(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 && p->is_stuck;
+}
+
+const struct peer_hello *peers_twin(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && n->now_ms < p->twin_until_ms && p->twin_nonce != p->nonce
+               ? &p->twin_hello
+               : NULL;
+}
+
 bool peers_was_met(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);

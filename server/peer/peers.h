@@ -139,6 +139,11 @@ uint64_t peers_silent_ms(const struct node *n, uint32_t node);
 uint64_t peers_up_since_ms(const struct node *n, uint32_t node);
 /* It is up, and has said so (balance.h). */
 bool peers_wants_to_lead(const struct node *n, uint32_t node);
+/* Returns true if the node is connected and reports that its disk is stuck. */
+bool peers_is_stuck(const struct node *n, uint32_t node);
+/* Returns the HELLO of a second process that was recently refused as this node, or
+ * NULL. */
+const struct peer_hello *peers_twin(const struct node *n, uint32_t node);
 /* It has exchanged HELLO with us since our start. */
 bool peers_was_met(const struct node *n, uint32_t node);
 /* It confirmed that it has stored our incarnation (since our start). */

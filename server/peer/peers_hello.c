@@ -24,6 +24,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
+#include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
@@ -70,6 +71,12 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     if (n->config.auto_replicas && n->config.level_max >= LEVEL_AUTO_REPLICAS &&
         (flags & PEERS_FLAG_REFUSED) == 0) {
         head.flags |= PEERS_FLAG_AUTO_REPLICAS;
+    }
+    if (n->may_owe_jump && (flags & PEERS_FLAG_REFUSED) == 0) {
+        head.flags |= revision_jump_own(n) == ROLLBACK_DECLARED ? PEERS_FLAG_DECLARED
+                      : revision_jump_own(n) == ROLLBACK_SUSPECTED
+                          ? PEERS_FLAG_SUSPECTED
+                          : 0;
     }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
@@ -577,6 +584,13 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
         }
         return false;
     }
+    if (r == REFUSAL_TWIN) {
+        struct peer *p = peers_find(n->peers, f->head.from);
+
+        p->twin_nonce = f->head.boot_nonce;
+        p->twin_until_ms = n->now_ms + PEERS_FOREIGN_MS;
+        p->twin_hello = *hello;
+    }
     if (r == REFUSAL_INCARNATION) {
         blank_note(n, &f->head, hello, secret);
     }
@@ -606,6 +620,10 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
 {
     struct peer *p = l->peer;
 
+    revision_jump_claim(n, p->node, p->nonce,
+                        (h->flags & PEERS_FLAG_DECLARED) != 0    ? ROLLBACK_DECLARED
+                        : (h->flags & PEERS_FLAG_SUSPECTED) != 0 ? ROLLBACK_SUSPECTED
+                                                                 : ROLLBACK_NONE);
     p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
     if (p->has_own_id && (h->flags & PEERS_FLAG_ROLLBACK) != 0) {
         rollback_detect_start_known(n, p->node, p->nonce);

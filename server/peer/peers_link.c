@@ -58,8 +58,7 @@ void link_dial(struct node *n, struct peer *p, bool probe)
     uint64_t id;
     struct link *l;
 
-    KV_ASSERT(a != NULL);
-    if (n->peers->links.count >= n->peers->links.max) {
+    if (a == NULL || n->peers->links.count >= n->peers->links.max) {
         peer_back_off(n, p);
         return;
     }

@@ -32,7 +32,7 @@ enum {
     PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
     PEERS_MOVED_MS =
         500, /* Without a link to a node after an address change: the same. */
-    PEERS_FOREIGN_MS = 10000,  /* How long a node of another cluster is reported. */
+    PEERS_FOREIGN_MS = 10000,  /* How long a foreign node or a twin is reported. */
     PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
 };
 
@@ -53,13 +53,17 @@ enum {
     /* The sender has no --replicas and supports LEVEL_AUTO_REPLICAS. Never set with
      * PEERS_FLAG_REFUSED, whose reason uses the same bit. */
     PEERS_FLAG_AUTO_REPLICAS = 0x0100,
+    /* The sender's enum rollback_claim. Never set with PEERS_FLAG_REFUSED either. */
+    PEERS_FLAG_SUSPECTED = 0x0200,
+    PEERS_FLAG_DECLARED = 0x0400,
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
     PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
-    PEERS_FLAG_LEAD = 0x0010, /* STATE: balance_wants_to_lead(). */
+    PEERS_FLAG_LEAD = 0x0010,  /* STATE: balance_wants_to_lead(). */
+    PEERS_FLAG_STUCK = 0x0020, /* STATE: the sender's disk is stuck. */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
@@ -143,6 +147,12 @@ struct peer {
     bool has_told_auth; /* Since our start. */
     enum rpc_auth_state auth;
     bool wants_to_lead; /* PEERS_FLAG_LEAD */
+    bool is_stuck;      /* PEERS_FLAG_STUCK */
+
+    /* The last process that was refused because another one runs as this node. */
+    uint64_t twin_nonce;
+    uint64_t twin_until_ms; /* It is reported until then. */
+    struct peer_hello twin_hello;
 
     /* An empty data folder in place of this node's, as it was heard of last. */
     uint64_t blank;    /* Its incarnation; 0: none. */

@@ -283,6 +283,7 @@ static void op_machine(struct env *env, struct diag *out)
     if (e->monitor != NULL) {
         uv_monitor_disk_diag(e->monitor, out);
     }
+    out->lookup_ms = uv_net_slow_lookup_ms(&e->net, clock_ms());
     out->is_uring_off = e->net.streams.batch.ring == NULL;
 }
 
@@ -587,7 +588,8 @@ void uv_env_close(struct uv_env *e)
     uv_net_stop(&e->net);
     uv_http_stop(&e->http);
     uv_handshakes_stop(&e->handshakes);
-    if (loop_drain(e)) {
+    e->is_loop_busy = !loop_drain(e);
+    if (!e->is_loop_busy) {
         uv_net_close(&e->net);
         uv_http_close(&e->http);
         uv_handshakes_close(&e->handshakes);

@@ -9,6 +9,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/base/hash.h"
 #include "server/uv/uv_env.h"
 
 _Static_assert(KV_CONNECTIONS_MAX + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX <
@@ -235,21 +236,23 @@ void uv_net_accept_again(struct uv_net *net)
     uv_listener_resume(&net->peers);
 }
 
-/* Resolves a host name to an address, IPv4 first. 0 or a libuv code. */
-static int address_pick(const struct addrinfo *found, uint16_t port,
+/* Takes a name's address number `turn`, counting in a circle with IPv4 first. 0 or a
+ * libuv code. */
+static int address_pick(const struct addrinfo *found, uint32_t turn, uint16_t port,
                         struct sockaddr_storage *out)
 {
-    const struct addrinfo *best = NULL;
+    static const int families[] = {AF_INET, AF_INET6};
+    const struct addrinfo *all[UINT8_MAX], *best;
+    uint32_t count = 0;
 
-    for (const struct addrinfo *a = found; a != NULL; a = a->ai_next) {
-        if (a->ai_family == AF_INET) {
-            best = a;
-            break;
-        }
-        if (a->ai_family == AF_INET6 && best == NULL) {
-            best = a;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(families); i++) {
+        for (const struct addrinfo *a = found; a != NULL; a = a->ai_next) {
+            if (a->ai_family == families[i] && count < KV_ARRAY_COUNT(all)) {
+                all[count++] = a;
+            }
         }
     }
+    best = count == 0 ? NULL : all[turn % count];
     if (best == NULL || best->ai_addrlen > sizeof *out) {
         return UV_EAI_NONAME;
     }
@@ -285,7 +288,7 @@ static int address_lookup(uv_loop_t *loop, const char *host, uint16_t port,
     }
     rc = uv_getaddrinfo(loop, &request, NULL, host, NULL, &hints);
     if (rc == 0) {
-        rc = address_pick(request.addrinfo, port, out);
+        rc = address_pick(request.addrinfo, 0, port, out);
         uv_freeaddrinfo(request.addrinfo);
     }
     return rc;
@@ -372,6 +375,10 @@ static void dial_done(struct uv_sock *s, int status)
         uv_sock_close(s);
         return;
     }
+    if (s->turn != NULL) {
+        --*s->turn; /* This address works. */
+        s->turn = NULL;
+    }
     if (s->net->e->tls.context != NULL && !s->is_redialed) {
         uv_handshake_begin(s);
         return;
@@ -406,6 +413,36 @@ static void dial_connect(struct uv_sock *s, const struct sockaddr_storage *addre
     uv_net_connect(s);
 }
 
+static void lookup_report(struct uv_sock *s)
+{
+    struct uv_net *net = s->net;
+    uint64_t now_ms = uv_env_now_ms(net->e), ms = now_ms - s->dial.resolve.begin_ms;
+
+    if (ms <= UV_NET_LOOKUP_SLOW_MS) {
+        return;
+    }
+    if (now_ms >= net->slow_lookup_until_ms) {
+        uv_env_log(net->e, LOG_WARN,
+                   "dns=slow host=%s lookup_ms=%llu next=\"check the name servers in "
+                   "/etc/resolv.conf\"",
+                   s->dial.resolve.host, (unsigned long long)ms);
+    }
+    net->slow_lookup_ms = ms;
+    net->slow_lookup_until_ms = now_ms + UV_NET_LOOKUP_REPORT_MS;
+}
+
+uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms)
+{
+    uint64_t ms = now_ms < net->slow_lookup_until_ms ? net->slow_lookup_ms : 0;
+
+    for (const struct uv_sock *s = net->timed; s != NULL; s = s->timed_next) {
+        if (s->resolving && now_ms > s->dial.resolve.begin_ms + UV_NET_LOOKUP_SLOW_MS) {
+            ms = KV_MAX(ms, now_ms - s->dial.resolve.begin_ms);
+        }
+    }
+    return ms;
+}
+
 static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
 {
     struct uv_sock *s = request->data;
@@ -416,10 +453,16 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     if (s->phase == UV_SOCK_CLOSING) {
         uv_sock_free(s);
     } else {
+        const char *host = s->dial.resolve.host;
+
+        lookup_report(s);
+        s->turn =
+            &s->net->turns[kv_hash64_seed(host, strlen(host), s->port) % UV_NET_TURNS];
         if (status == 0) {
-            status = address_pick(found, s->port, &address);
+            status = address_pick(found, (*s->turn)++, s->port, &address);
         }
         if (status == 0) {
+            uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_NET_DIAL_MS);
             dial_connect(s, &address);
         } else {
             uv_env_log(s->net->e, LOG_WARN,
@@ -439,6 +482,8 @@ static void dial_resolve(struct uv_sock *s, const char *host)
     int rc = UV_EAI_AGAIN;
 
     s->dial.resolve.request.data = s;
+    s->dial.resolve.begin_ms = uv_env_now_ms(net->e);
+    uv_sock_deadline(s, s->dial.resolve.begin_ms + UV_NET_LOOKUP_MS);
     (void)snprintf(s->dial.resolve.host, sizeof s->dial.resolve.host, "%s", host);
     if (net->unplaced < UV_NET_RESOLVES_MAX) {
         rc = uv_getaddrinfo(&net->e->loop, &s->dial.resolve.request, on_resolved, host,

@@ -34,7 +34,11 @@ enum {
     UV_NET_LINKS_OUT_MAX = 4 * KV_NODES_MAX, /* Connections that were dialled. */
     UV_NET_SPARES = 64,                      /* Buffers kept for the next turn. */
     UV_NET_SPARE_BYTES_MAX = 64 * 1024,      /* Larger ones are given back. */
-    UV_NET_DIAL_MS = 1000,                   /* Resolving and connecting. */
+    UV_NET_DIAL_MS = 1000,                   /* Connecting to one address. */
+    UV_NET_LOOKUP_MS = 60000, /* Longer than glibc needs to give up on three servers. */
+    UV_NET_LOOKUP_SLOW_MS = 1000,    /* A longer lookup is logged and reported, */
+    UV_NET_LOOKUP_REPORT_MS = 10000, /* for so long. */
+    UV_NET_TURNS = 251,
     UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
     UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
@@ -92,6 +96,11 @@ struct uv_net {
     uint32_t unplaced; /* Without a slot and not yet given back: turned away, or still
                         * resolving a name that nobody waits for any more. */
 
+    /* By a hash of name and port: which of the name's addresses is dialed next. It
+     * advances with each dial that does not connect. */
+    uint8_t turns[UV_NET_TURNS];
+    uint64_t slow_lookup_ms, slow_lookup_until_ms; /* The last slow lookup. */
+
     size_t clients_queued; /* Sum of queued over clients. */
     struct uv_sock *flush; /* Those with something to write at turn end. */
     struct uv_sock *links; /* Open ones to and from peers. */
@@ -126,6 +135,8 @@ void uv_net_close(struct uv_net *net);
 
 /* As env_ops.link_dial. */
 uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
+/* Returns the duration of a slow lookup that is in flight or ended recently, or 0. */
+uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms);
 /* Connects a DIALING socket to dial.connect.address. */
 void uv_net_connect(struct uv_sock *s);
 /* Tries again what had to wait at the listeners. */

@@ -91,6 +91,8 @@ struct uv_sock {
     struct uv_sock *timed_prev, *timed_next;
     struct uv_sock *pace_prev, *pace_next;
 
+    uint8_t *turn; /* In net->turns, if it dials a name; else NULL. */
+
     struct stream stream;
     union {
         struct {
@@ -100,6 +102,7 @@ struct uv_sock {
         struct {
             uv_getaddrinfo_t request;
             char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
+            uint64_t begin_ms;
         } resolve;
     } dial;
 };

@@ -231,6 +231,33 @@ static void four_addresses_of_a_name_are_tried_in_their_order(void **state)
     EXPECT(LOOKUP AT(11) NAME_WORKS);
 }
 
+/* kvctl gives up after a few rounds in which no endpoint accepts a connection. */
+static void a_round_lasts_until_each_address_has_failed(void **state)
+{
+    struct kv_options options = fx_options(NAME);
+
+    (void)state;
+    options.connect_rounds = 1;
+    options.retries = -1;
+    options.deadline_ms = 60000;
+    fx_new_client(&options);
+    node->connect_result = FX_HANGS;
+    get();
+    for (int i = 0; i < 100; i++) {
+        if (i == 50) {
+            resolve(0, 2);
+        }
+        assert_null(strstr(fx.trace.text, "get:"));
+        fx_advance(i < 50 ? 100 : 10);
+    }
+    for (int i = 0; i < 100 && strstr(fx.trace.text, "get:") == NULL; i++) {
+        fx_advance(100);
+    }
+    assert_non_null(strstr(fx.trace.text, "get: CONNECT"));
+    assert_int_equal(fx.client->conns[0]->addr_next, 2);
+    fx_clear_trace();
+}
+
 static void a_lookup_may_fail_in_each_way(void **state)
 {
     (void)state;
@@ -257,16 +284,20 @@ static void slow_lookup_is_reused_or_discarded(void **state)
 {
     (void)state;
     client_make(NAME, 0);
-    for (int again = 0; again < 2; again++) {
-        get();
-        EXPECT(LOOKUP);
-        AFTER(700, FAILED(NAME, "CONNECT", "no connection within 700 ms"));
-        fx_advance(1000);
-        if (again == 0) {
-            resolve(0, 1);
-            EXPECT("");
-        }
-    }
+    get();
+    EXPECT(LOOKUP);
+    AFTER(700, FAILED(NAME, "CONNECT", "the name server has not answered"));
+    fx_advance(1000);
+    resolve(0, 1); /* No call waits for this answer, but the next one uses it. */
+    EXPECT("");
+    get();
+    EXPECT(AT(11) NAME_WORKS);
+    fx_disconnect(1);
+    fx_clear_trace();
+    get();
+    EXPECT(LOOKUP);
+    AFTER(700, FAILED(NAME, "CONNECT", "the name server has not answered"));
+    fx_advance(1000);
     get();
     EXPECT("");
     resolve(0, 1);
@@ -529,6 +560,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),
         WITH_FAKE_UV(four_addresses_of_a_name_are_tried_in_their_order),
         WITH_FAKE_UV(a_lookup_may_fail_in_each_way),
+        WITH_FAKE_UV(a_round_lasts_until_each_address_has_failed),
         WITH_FAKE_UV(slow_lookup_is_reused_or_discarded),
         WITH_FAKE_UV(partial_writes_keep_their_order),
         WITH_FAKE_UV(hello_may_go_out_in_two_parts_too),

@@ -130,8 +130,8 @@ static void the_first_that_is_named_counts(void **state)
     assert_int_equal(run(box, "put a 1"), 0);
     assert_int_equal(run(box, "put a 1 --context prod"), CTL_CONNECT);
     box->without_endpoints = false;
-    assert_int_equal(run(box, "put a 1 --context prod"), 0);
-    assert_message(box, "ignoring --context prod: --endpoints takes precedence");
+    assert_int_equal(run(box, "put a 1 --context prod"), CTL_USAGE);
+    assert_message(box, "omit --context or --endpoints");
     box->without_endpoints = true;
     assert_int_equal(unsetenv("KVCTL_CONTEXT"), 0);
     plain_make(box, "cluster");

@@ -5,6 +5,11 @@
 
 #include "client/kvctl/core/endpoints.h"
 
+static const char conflict[] =
+    "! kvctl: --endpoints must be HOST:PORT items that context shop lists; omit "
+    "--context or --endpoints\n"
+    "= 2\n";
+
 static int choice_print(struct ctl *ctl, int status)
 {
     const char *variables[2];
@@ -131,18 +136,15 @@ static void a_context_gives_its_login_to_its_own_nodes_only(void **state)
               "| kvds://shop@b:2,a:1 from --endpoints\n"
               "| context shop, directory BOX/config/kvctl/shop, secret 'kept'\n"
               "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
-    part_says(box, chosen, "status --context shop --endpoints c:3,a:1",
-              "| c:3,a:1 from --endpoints\n"
-              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=c:3,a:1\n"
-              "! kvctl: ignoring --context shop: --endpoints takes precedence\n");
-    part_says(box, chosen, "status --context shop --endpoints a:1,c:3",
-              "| a:1,c:3 from --endpoints\n"
-              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=a:1,c:3\n"
-              "! kvctl: ignoring --context shop: --endpoints takes precedence\n");
-    part_says(box, chosen, "status --context shop --endpoints kvds://a:1",
-              "| kvds://a:1 from --endpoints\n"
-              "| KVCTL_CONTEXT KVCTL_ENDPOINTS=kvds://a:1\n"
-              "! kvctl: ignoring --context shop: --endpoints takes precedence\n");
+    part_says(box, chosen, "status --context shop --endpoints c:3,a:1", conflict);
+    part_says(box, chosen, "status --context shop --endpoints a:1,c:3", conflict);
+    part_says(box, chosen, "status --context shop --endpoints kvds://a:1", conflict);
+    assert_int_equal(setenv("KVCTL_ENDPOINTS", "c:3", 1), 0);
+    part_says(box, chosen, "status --context shop",
+              "| kvds://shop@a:1,b:2 from BOX/config/kvctl/shop/url\n"
+              "| context shop, directory BOX/config/kvctl/shop, secret 'kept'\n"
+              "| KVCTL_CONTEXT=shop KVCTL_ENDPOINTS\n");
+    assert_int_equal(unsetenv("KVCTL_ENDPOINTS"), 0);
     part_says(box, chosen, "status --context none --endpoints a:1",
               "| a:1 from --endpoints\n"
               "| KVCTL_CONTEXT KVCTL_ENDPOINTS=a:1\n");

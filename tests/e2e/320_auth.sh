@@ -92,7 +92,7 @@ ok "the command of a watch inherits the password" within 30 heard || kill $watch
 wait $watcher
 ps_clean() { ann lock web/l -- sh -c '! cat /proc/$PPID/cmdline /proc/$$/cmdline | grep -aFf password'; }
 ok "and no command line has it" ps_clean
-says "a context's credentials are not sent to another address" 6 "kvctl: ignoring --context shop: *wants TLS*" \
+says "a context's credentials are not sent to another address" 2 "kvctl: --endpoints must be *omit --context or --endpoints" \
   kvctl --context shop --endpoints "kvd://$one" get shop/a
 
 # ---- refusals ----

@@ -6,7 +6,7 @@
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 79
+plan 80
 
 ok "three nodes start" up 3
 KVCTL_ENDPOINTS=$(endpoints)
@@ -260,6 +260,10 @@ must docs/examples/saga.sh start venice
 ok "its workers are killed at each step" grep -E '^status 0, [0-9]{2,} deaths' <(dying trips docs/examples/saga.sh work --tries 99)
 is "the outcome is the same, in kvd and externally" "$trips rome-car rome-flight rome-hotel" \
   echo "$(values '{diary}q/') $(find "$OUTSIDE" -name 'rome-*' -printf '%f\n' -o -name 'venice-*' -printf '%f\n' | sort | xargs)"
+ln -s missing/file "$OUTSIDE/oslo-hotel"
+must docs/examples/saga.sh start oslo
+must docs/examples/saga.sh work --backoff 10ms
+is "a booking that keeps failing cancels the trip" cancelled echo "$(ctl get trip/oslo)$(find "$OUTSIDE" -name 'oslo-*')"
 
 # ---- after a restore, with users ----
 

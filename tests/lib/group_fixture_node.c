@@ -10,7 +10,9 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/leader_cache.h"
 #include "server/cluster/reconcile.h"
+#include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/condition.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
 #include "server/request/coordinator.h"
@@ -203,6 +205,25 @@ bool rollback_detect_is_suspected(const struct node *n)
 {
     (void)n;
     return false;
+}
+
+bool revision_jump_is_due(const struct node *n, const struct group *g)
+{
+    (void)n;
+    (void)g;
+    return false;
+}
+
+void revision_jump_seen(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+}
+
+enum condition_space condition_space(const struct node *n, const struct group *g)
+{
+    (void)g;
+    return disk_no_space(n->disk) ? CONDITION_SPACE_NONE : CONDITION_SPACE_HERE;
 }
 
 uint64_t times_latest_ms(const struct node *n)

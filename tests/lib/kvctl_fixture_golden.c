@@ -114,6 +114,10 @@ void diag_change(char *rest)
 
         if (number != NULL) {
             *number = number_next(&rest);
+        } else if (strcmp(name, "full") == 0) {
+            world_diag(node)->is_full = true;
+        } else if (strcmp(name, "restoring") == 0) {
+            world.r.is_restoring = true;
         } else if (strcmp(name, "down") == 0) {
             world_kill(node, 120000);
         } else if (strcmp(name, "unheard") == 0) {

@@ -133,6 +133,19 @@ bool disk_no_space(const struct disk *d)
     return fixture.is_full;
 }
 
+bool condition_may_lead(const struct node *n, uint32_t node)
+{
+    return !status_broadcast_is_full(n, node) &&
+           (node != SELF || n->now_ms < fixture.stuck_ms);
+}
+
+enum condition_space condition_space(const struct node *n, const struct group *g)
+{
+    (void)n;
+    (void)g;
+    return fixture.is_full ? CONDITION_SPACE_NONE : CONDITION_SPACE_HERE;
+}
+
 uint64_t disk_stuck_ms(const struct disk *d)
 {
     (void)d;

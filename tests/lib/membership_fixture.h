@@ -36,6 +36,7 @@
 #include "server/cluster/replica_gc.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"

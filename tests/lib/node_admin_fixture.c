@@ -1,6 +1,10 @@
 /* tests/lib/node_admin_fixture.c - membership requests and convergence checks. */
 #include "tests/lib/node_admin_fixture.h"
 
+#include "rpc/feature_level.h"
+#include "server/cluster/bootstrap.h"
+#include "server/peer/peers_parts.h"
+
 struct net *cluster_new(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t replicas)
 {
     struct net_options o = {.nodes = nodes, .groups = GROUPS, .replicas = replicas};
@@ -21,6 +25,32 @@ struct net *cluster_new(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t repli
         assert_int_equal(net_put(net, 1 + i % bootstrap_nodes, key, key), 0);
     }
     return net;
+}
+
+void twin_connect(struct net *net, uint32_t id, uint32_t to)
+{
+    const struct node *n = net->nodes[id].node;
+    struct peer_head head = {.kind = PEER_HELLO,
+                             .flags = PEERS_FLAG_FORMED,
+                             .cluster = bootstrap_cluster(n),
+                             .from = id,
+                             .to = to,
+                             .incarnation = n->identity.incarnation,
+                             .boot_nonce = 5};
+    struct peer_hello hello = {.host = "copy",
+                               .client_port = 8,
+                               .peer_port = 9,
+                               .level_min = 1,
+                               .level_max = LEVEL_NEWEST};
+    struct buf b;
+    size_t mark;
+
+    buf_init(&b, 4096);
+    mark = peer_frame_begin(&b, &head);
+    peer_hello_encode(&b, &hello);
+    assert_int_equal(peer_frame_end(&b, mark), 0);
+    net_raw_send(net, net_raw_open(net, to), buf_bytes(&b));
+    buf_close(&b);
 }
 
 void assert_keys(struct net *net)

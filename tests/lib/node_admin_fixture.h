@@ -32,6 +32,8 @@ struct net *cluster_new(uint32_t nodes, uint32_t bootstrap_nodes, uint32_t repli
 /* Starts an empty node with the secret that `kvctl node add` printed. Its configuration
  * names the first `members` nodes. */
 void start_joining(struct net *net, uint32_t id, uint64_t secret, uint32_t members);
+/* Sends node `to` the HELLO of a second process on a copy of node `id`, at "copy:8". */
+void twin_connect(struct net *net, uint32_t id, uint32_t to);
 
 /* ---- requests; each goes to the first running node ---- */
 

@@ -30,7 +30,8 @@ static void trace_hello(const struct peer_frame *f)
         }
     }
     if (f->head.flags >> 8 != 0) {
-        trace(" why=%d", f->head.flags >> 8);
+        trace((f->head.flags & PEERS_FLAG_REFUSED) != 0 ? " why=%d" : " claim=%d",
+              f->head.flags >> 8);
     }
 }
 

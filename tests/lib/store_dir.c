@@ -179,6 +179,7 @@ void store_dir_copy(const char *from, const char *to)
 static const char *const may_hold[] = {
     "LOCK",
     "PLACE",
+    "STOPPED",
     "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
     "history/[0-9a-f]{15}[.]changes",

@@ -11,6 +11,7 @@ struct edge edge;
 static void sock_check(const struct uv_sock *s)
 {
     uint64_t most_ms = s->writing                      ? s->net->slow_ms
+                       : s->resolving                  ? UV_NET_LOOKUP_MS
                        : s->phase == UV_SOCK_DIALING   ? UV_NET_DIAL_MS
                        : s->phase == UV_SOCK_LINGERING ? UV_SOCK_LINGER_MS
                        : s->handshake != NULL          ? UV_HANDSHAKE_MS

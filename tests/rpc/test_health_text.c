@@ -241,9 +241,12 @@ static void lists_unhealthy_replicas_by_node(void **state)
     FINDS("behind", "warn 3 node 3 is behind in group 4, by up to 8 entries" CATCH_UP);
     FINDS("damaged", "bad 3 node 3 has damaged data in groups meta 1 -> running "
                      "replicas repair it; check the node's log and test its disk\n");
-    FINDS("doubtful", "warn 3 node 3: suspected rollback of its data directory; it "
-                      "cannot vote until it has reached all other nodes -> start "
-                      "all other nodes\n");
+    FINDS(
+        "doubtful",
+        "warn 3 node 3: suspected rollback: its data directory was copied or restored, "
+        "or changed by chmod or chown without a clean stop; it cannot vote until it "
+        "has reached all other nodes -> start all other nodes; if this data directory "
+        "is certainly the newest, restart the node once with --trust-data\n");
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */
@@ -326,7 +329,7 @@ static void what_may_still_fail_is_counted(void **state)
                       "kvctl status\n");
     world_diag(2)->is_stopping = true;
     FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, "
-                      "unreachable, behind, damaged or full) -> kvctl status\n");
+                      "unreachable, behind, damaged, hung or full) -> kvctl status\n");
     world_make(2, 2, 2);
     FINDS("no-spare", TAKES_3 " -> kvctl help node\n");
     world_make(3, 2, 2);
@@ -363,11 +366,12 @@ static void disk_or_quota_whichever_is_fuller(void **state)
     f->disk_free_bytes = 19 * WORLD_GB;
     FINDS("disk-full", "warn 2 node 2: disk is 81 % full, 19 GB free" SPACE);
     f->is_full = true;
-    FINDS("disk-full", "bad 2 node 2 is full and rejects writes" SPACE);
+    FINDS("disk-full", "bad 2 node 2 is full and stores only deletes" SPACE);
     f->log_bytes = 500;
     f->is_reserve_gone = true;
-    FINDS("disk-full", "bad 2 node 2 is full and rejects writes; no reserve is left "
-                       "for deletes" QUOTA);
+    FINDS("disk-full",
+          "bad 2 node 2 is full and stores only deletes; no reserve is left "
+          "for deletes" QUOTA);
     f->is_full = f->is_reserve_gone = false;
     FINDS("disk-full", "warn 2 node 2 has used 100 % of its quota" QUOTA);
     f->log_quota_bytes = 0;

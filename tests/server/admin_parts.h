@@ -14,7 +14,9 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/handover.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/cluster/nodes.h"
 #include "server/cluster/reshard_status.h"
 #include "server/group/group.h"
@@ -109,6 +111,12 @@ RETURNS(uint32_t,
         peers_foreign(const struct node *n, uint32_t out[PEERS_FOREIGN_MAX]), 0)
 RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
+RETURNS(const struct peer_hello *,
+        peers_twin(const struct node *n, uint32_t node), NULL)
+RETURNS(bool, peers_is_stuck(const struct node *n, uint32_t node), false)
+RETURNS(bool, status_broadcast_is_full(const struct node *n, uint32_t node), false)
+RETURNS(uint32_t, handover_successor(const struct node *n, const struct group *g), 0)
+void peers_tell_state(struct node *n) {}
 RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
 RETURNS(uint64_t, bootstrap_cluster_for_clients(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
@@ -153,12 +161,13 @@ RETURNS(uint64_t *, request_pool_refusals(struct request_pool *p), parts_refusal
 RETURNS(uint32_t, request_pool_count(const struct request_pool *p), 214)
 RETURNS(size_t, request_pool_bytes(const struct request_pool *p), 215)
 RETURNS(uint32_t, ranges_count(const struct ranges *rs), 216)
+RETURNS(uint64_t, disk_stuck_ms(const struct disk *d), UINT64_MAX)
 RETURNS(bool, disk_no_space(const struct disk *d), parts.has_no_space)
 FILLS(disk_stats_get(const struct disk *d, struct disk_stats *out), disk_stats,
       .log_us_total = 2500001, .log_jobs = 302, .log_writes = 303, .log_records = 304,
       .log_bytes = 305, .log_queued = 306, .state_jobs = {[DISK_CHECKPOINT] = 307})
 FILLS(upkeep_stats_get(const struct upkeep *u, struct upkeep_stats *out), upkeep_stats,
-      .scrub_bytes = 311, .scrub_rounds = 312, .damages = 313, .defrags = 314)
+      .scrub_bytes = 311, .scrub_rounds = 312, .defrags = 314)
 FILLS(watches_stats_get(const struct watches *ws, struct watches_stats *out),
       watches_stats,
       .open = 321, .behind = 322, .bytes = 323, .events = 324, .overflows = 325)
@@ -268,6 +277,7 @@ static inline void parts_open(void)
                                      .scrub_bytes_per_s = 802,
                                      .memory_bytes_max = 803,
                                      .auth = RPC_AUTH_REQUIRED};
+    n->damages_found = 313;
     n->start_ms = 10000;
     n->now_ms = 22345;
     n->map_known = true;

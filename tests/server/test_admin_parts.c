@@ -94,7 +94,7 @@ static void each_check_fails_by_itself(void **state)
     fails_with(200, "");
     parts.has_no_space = true;
     fails_with(200,
-               "disk failed: disk full: only reads and deletes are served; free or add "
+               "disk failed: disk full: this node stores only deletes; free or add "
                "space\n");
     parts.has_no_space = false;
     parts.is_rollback_suspected = true;

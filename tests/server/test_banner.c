@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "server/admin/banner.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 
@@ -17,12 +18,14 @@ struct group {
     uint32_t leader;
     bool led_here;
     bool is_unwanted;
-    uint64_t age_ms;
 };
 
-uint64_t group_age_ms(const struct group *g)
+static struct condition condition;
+
+struct condition condition_get(const struct node *n)
 {
-    return g->age_ms;
+    (void)n;
+    return condition;
 }
 
 bool group_is_leader(const struct group *g)
@@ -50,6 +53,7 @@ static int setup(void **state)
 {
     (void)state;
     memset(&node, 0, sizeof node);
+    condition = (struct condition){0};
     memset(&config, 0, sizeof config);
     memset(groups, 0, sizeof groups);
     memset(table, 0, sizeof table);
@@ -151,7 +155,7 @@ static void readiness_needs_map_and_leaders(void **state)
     assert_string_equal(
         text, "node=1 ready: leads 1 of 8 groups, hosts 3; cluster=0000000000000000");
 
-    groups[3].age_ms = RPC_AGE_UNKNOWN;
+    condition.behind = 1;
     banner_state_get(&node, &s);
     assert_false(s.ready);
     banner_status(&node, &s, text, sizeof text);
@@ -167,6 +171,7 @@ static void readiness_needs_map_and_leaders(void **state)
         "must be up");
 
     groups[3].is_unwanted = true;
+    condition.behind = 0;
     banner_state_get(&node, &s);
     assert_true(s.ready);
 

@@ -64,8 +64,8 @@ static void a_client_without_login_learns_nothing_of_the_node(void **state)
     ask_on(3, "kv.get [a]");
     run_loop();
     assert_trace(
-        "conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200 instead. The request "
-        "was sent unencrypted\n"
+        "conn 3, #5 DENIED h2:200 wants TLS; write kvds://h2:200 instead. This "
+        "connection is not encrypted\n"
         "conn 3 closed\n");
 }
 

@@ -275,8 +275,9 @@ static void read_errors_are_reported(void **state)
            "#3 BUSY out of memory for the users; try again\n"
            "#4 DAMAGED node 3 cannot read its copy of the users; another replica will "
            "take over, try again\n"
-           "error group=0 is=state_lost why=\"a row of the state failed its checksum; "
-           "this replica will serve again after it installs a snapshot\"\n"
+           "error group=0 is=state_lost why=\"a row of the state is damaged or differs "
+           "from what was applied; this replica will serve again after it installs a "
+           "snapshot\"\n"
            "= reads+3 state_lost");
 }
 

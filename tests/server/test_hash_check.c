@@ -83,6 +83,25 @@ static void one_of_three_takes_over_what_the_others_hold(void **state)
     step_size_set(0);
 }
 
+static void an_idle_group_is_compared_after_a_pass_of_the_scrubber(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    (void)state;
+    for (uint32_t node = 1; node <= 3; node++) {
+        net->nodes[node].config.scrub_bytes_per_s = 1 << 20;
+        net->nodes[node].config.scrub_pause_s = 10;
+    }
+    net_start_ready(net);
+    write_some(net, 1);
+    spoil(net, 2);
+    assert_false(are_same(net, NULL));
+    assert_true(net_run_until(net, are_same, NULL, 15000));
+    assert_int_equal(net->nodes[2].node->damages_found, 1);
+    net_free(net);
+}
+
 static void two_that_differ_are_named(void **state)
 {
     struct net *net;
@@ -113,6 +132,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(more_of_the_others_are_right),
         cmocka_unit_test(one_of_three_takes_over_what_the_others_hold),
+        cmocka_unit_test(an_idle_group_is_compared_after_a_pass_of_the_scrubber),
         cmocka_unit_test(two_that_differ_are_named),
     };
 

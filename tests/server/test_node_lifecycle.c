@@ -197,6 +197,7 @@ static void the_flags_say_where_bootstrap_nodes_are(void **state)
     (void)state;
     flags_name_three();
     mapped(1)->meta = 1;
+    self->phase = NODE_FORMING; /* Otherwise such flags would mean a copy. */
     self->map.level = LEVEL_MEMBERS;
     nodes_adopt(self, &self->map);
     expect("");

@@ -163,9 +163,9 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
         "nodes have seen a later start of this node; it cannot vote until it has "
         "reached all other nodes\"\n"
         "100 ms, notes folder\n"
-        "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback\n");
+        "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback claim=2\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    assert_trace("link 1 to 3: HELLO epoch=20 stored formed rollback\n");
+    assert_trace("link 1 to 3: HELLO epoch=20 stored formed rollback claim=2\n");
     fx.shown = 0;
     for (int i = 0; i < 5; i++) {
         receive_state(1, 2, 0, 0);
@@ -178,8 +178,10 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     assert_int_equal(start_node(), 0);
     assert_trace(
         "warn: node=2 data=copied text=\"suspected rollback: the data directory was "
-        "copied or restored from a backup; this node cannot vote until it has reached "
-        "all other nodes\"\n"
+        "copied or restored, or changed by chmod or chown without a clean stop; this "
+        "node cannot vote until it has reached all other nodes\" next=\"start all "
+        "other nodes; if this data directory is certainly the newest, start once with "
+        "--trust-data\"\n"
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
         "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));

@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/cluster/handover.h"
+#include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/audit/audit.h"
@@ -28,7 +29,7 @@ struct group {
 static struct node node;
 static struct group group, *groups[3] = {[2] = &group};
 static struct {
-    uint32_t down, requests, handed_to;
+    uint32_t down, full, stuck, requests, handed_to;
     int transfer_rc, halt_code;
     bool has_times, has_audit;
     enum log_level level;
@@ -73,6 +74,17 @@ bool peers_is_up(const struct node *n, uint32_t id)
 {
     (void)n;
     return id != world.down;
+}
+
+bool peers_is_stuck(const struct node *n, uint32_t id)
+{
+    (void)n;
+    return id == world.stuck;
+}
+
+bool condition_may_lead(const struct node *n, uint32_t id)
+{
+    return id != world.full && !peers_is_stuck(n, id);
 }
 
 uint32_t request_pool_count(const struct request_pool *p)
@@ -174,6 +186,17 @@ static void the_voter_that_is_well_and_has_most_takes_over(void **state)
     assert_int_equal(successor(), 0);
 }
 
+static void a_sick_voter_takes_over_last_or_never(void **state)
+{
+    (void)state;
+    world.full = 4;
+    assert_int_equal(successor(), 1);
+    world.stuck = 1;
+    assert_int_equal(successor(), 3);
+    group.status.peers[2].active_ms = 1; /* It has answered, and lacks its state. */
+    assert_int_equal(successor(), 4);
+}
+
 static void it_tries_at_once_and_then_at_its_pace(void **state)
 {
     static const struct {
@@ -242,6 +265,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         T(the_voter_that_is_well_and_has_most_takes_over),
+        T(a_sick_voter_takes_over_last_or_never),
         T(it_tries_at_once_and_then_at_its_pace),
         T(it_is_done_when_nothing_is_left_that_another_could_take),
         T(a_node_halts_once_and_is_done_then),

@@ -379,7 +379,7 @@ static void new_addresses_reach_the_map(void **state)
             assert_keys(net);
             kill_all(net);
         }
-        assert_int_equal(net_lines(net, "ignored="), 0);
+        assert_int_equal(net_lines(net, " ignored="), 0);
         net_free(net);
     }
 }
@@ -387,32 +387,42 @@ static void new_addresses_reach_the_map(void **state)
 static void a_second_process_does_not_move_a_running_node(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
-    struct peer_head head = {.kind = PEER_HELLO, .from = 3, .to = 1, .boot_nonce = 5};
-    struct peer_hello hello = {.host = "copy",
-                               .client_port = 8,
-                               .peer_port = 9,
-                               .level_min = 1,
-                               .level_max = LEVEL_NEWEST};
     struct node *n = net->nodes[1].node;
     uint64_t epoch = n->map.epoch;
-    struct buf b;
-    size_t mark;
 
     (void)state;
-    head.cluster = bootstrap_cluster(n);
-    head.incarnation = net->nodes[3].node->identity.incarnation;
-    head.flags = PEERS_FLAG_FORMED;
-    buf_init(&b, 4096);
-    mark = peer_frame_begin(&b, &head);
-    peer_hello_encode(&b, &hello);
-    assert_int_equal(peer_frame_end(&b, mark), 0);
-    net_raw_send(net, net_raw_open(net, 1), buf_bytes(&b));
-    buf_close(&b);
+    twin_connect(net, 3, 1);
     net_run_ms(net, 3000);
     assert_int_equal(net_lines(net, "two processes are running with the same --id"), 1);
     assert_string_equal(map_node_find(&n->map, 3)->host, "node3");
     assert_int_equal(n->map.epoch, epoch);
+    assert_string_equal(peers_twin(n, 3)->host, "copy");
+    net_run_ms(net, PEERS_FOREIGN_MS);
+    assert_null(peers_twin(n, 3));
     net_free(net);
+}
+
+/* Node 3 stands for a copy that starts before the other copies, while the original's
+ * node 3 is down. */
+static void a_copy_at_new_addresses_stays_away_from_the_original(void **state)
+{
+    (void)state;
+    for (uint32_t moved = 1; moved <= 3; moved++) { /* The entries that change. */
+        struct net *net = cluster_new(3, 3, 3);
+
+        net_run_ms(net, 3000);
+        net_kill(net, 3);
+        for (uint32_t id = 3; id > 3 - moved; id--) {
+            net->nodes[3].config.nodes[id - 1] = address_of(id, true);
+        }
+        net->nodes[3].peer_port = address_of(3, true).peer_port;
+        assert_int_equal(net_start(net, 3), 0);
+        net_run_ms(net, 30000);
+        assert_int_equal(peers_is_up(net->nodes[1].node, 3), moved < 3);
+        assert_int_equal(peers_is_up(net->nodes[2].node, 3), moved < 3);
+        assert_int_equal(net_lines(net, "stored_addresses=ignored"), moved == 3);
+        net_free(net);
+    }
 }
 
 static void a_node_advertises_a_host_that_others_can_use(void **state)
@@ -522,12 +532,12 @@ static void assert_ignored(struct net *net, uint32_t id, const char *name,
                            const char *command)
 {
     struct ignored_setting ignored[DIAG_IGNORED_MAX];
-    uint32_t lines = net_lines(net, "ignored="), count = name[0] != '\0';
+    uint32_t lines = net_lines(net, " ignored="), count = name[0] != '\0';
 
     restart(net, id);
     net_run_ms(net, 2000);
     assert_int_equal(ignored_find(net->nodes[id].node, ignored), count);
-    assert_int_equal(net_lines(net, "ignored="), lines + count);
+    assert_int_equal(net_lines(net, " ignored="), lines + count);
     if (count > 0) {
         assert_string_equal(ignored[0].name, name);
         assert_non_null(strstr(ignored[0].command, command));
@@ -661,6 +671,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(what_cannot_be_is_refused),
         cmocka_unit_test(new_addresses_reach_the_map),
         cmocka_unit_test(a_second_process_does_not_move_a_running_node),
+        cmocka_unit_test(a_copy_at_new_addresses_stays_away_from_the_original),
         cmocka_unit_test(a_node_advertises_a_host_that_others_can_use),
         cmocka_unit_test(a_node_is_ready_once_it_has_caught_up),
         cmocka_unit_test(a_cold_start_of_a_majority_becomes_ready),

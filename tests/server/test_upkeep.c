@@ -53,7 +53,7 @@ static void scrubs_so_many_bytes_a_second(void **state)
     /* Each step ends with a whole record, each round before its step is used up. */
     assert_in_range(after.scrub_bytes - before.scrub_bytes, 150000, 250000);
     assert_true(after.scrub_rounds > before.scrub_rounds);
-    assert_int_equal(after.damages, 0);
+    assert_int_equal(net->nodes[1].node->damages_found, 0);
     net_free(net);
 }
 
@@ -102,7 +102,7 @@ static void tells_the_group_whose_entry_is_damaged(void **state)
     assert_true(mem_store_flip_entry(net->nodes[2].store, 1, status.last.index, 77));
     net_run_ms(net, 3000);
 
-    assert_true(stats(net, 2).damages >= 1);
+    assert_true(net->nodes[2].node->damages_found >= 1);
     assert_true(net_lines(net, "damaged=log") >= 1);
     assert_true(net_lines(net, line) >= 1);
     /* It was fetched from the others by its hash; nobody noticed. */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "server/cluster/hash_check.h"
 #include "server/disk.h"
 #include "server/group/group.h"
 #include "server/upkeep.h"
@@ -23,6 +24,13 @@ static struct group group, *groups[3] = {[2] = &group};
 static struct disk_job *jobs[DISK_KINDS_COUNT]; /* In flight. */
 static char line[128];
 static struct disk_stats written;
+static uint32_t samples;
+
+void hash_check_sample_all(struct node *n)
+{
+    (void)n;
+    samples++;
+}
 
 void group_on_damage(struct group *g, const struct store_damage *damage)
 {
@@ -188,6 +196,7 @@ static void a_scrub_is_rate_limited_and_reports_damage(void **state)
     struct disk_job *job;
 
     (void)state;
+    samples = 0;
     node.config.scrub_bytes_per_s = 4003;
     assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
     job = begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
@@ -208,7 +217,8 @@ static void a_scrub_is_rate_limited_and_reports_damage(void **state)
     job->u.scrub.done = (struct store_scrub){.bytes = 99, .round = 9};
     stats = end(job, KV_ENOSPACE);
     assert_true(stats.scrubs == 2 && stats.scrub_bytes == 35);
-    assert_true(stats.scrub_rounds == 1 && stats.damages == 2);
+    assert_true(stats.scrub_rounds == 1 && samples == 1);
+    assert_true(node.damages_found == 1); /* An open group counts its own. */
     (void)begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
     assert_int_equal(upkeep_deadline_ms(node.upkeep), UINT64_MAX);
 }

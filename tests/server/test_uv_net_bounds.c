@@ -12,7 +12,8 @@ static const struct env_ops *ops;
 static struct env *const env = &edge.e.env;
 static struct uv_net *const net = &edge.e.net;
 static uint8_t zeroes[UV_SOCK_CLIENT_OUT_MAX + 1];
-static atomic_int answers_held; /* Of the name server, and not given back. */
+static atomic_int answers_held;    /* Of the name server, and not given back. */
+static atomic_bool is_server_slow; /* It answers once this is false. */
 
 /* The name server: a name lists its answers, '4' for 127.0.0.n, '6' for ::n and 'u' for
  * what is neither; n is the place in the name. It does not know "none". */
@@ -25,6 +26,9 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
     } * all;
 
     (void)service;
+    while (is_server_slow) {
+        uv_sleep(1);
+    }
     if (strcmp(name, "none") == 0 || hints->ai_socktype != SOCK_STREAM) {
         return EAI_NONAME;
     }
@@ -68,6 +72,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
+    is_server_slow = false;
     fixture_close();
     assert_int_equal(atomic_exchange(&answers_held, 0), 0);
     return 0;
@@ -393,6 +398,38 @@ static void a_name_stands_for_its_first_address_of_ipv4_or_else_of_ipv6(void **s
     assert_string_equal(logged(), "");
 }
 
+static void each_address_of_a_name_gets_its_turn(void **state)
+{
+    static const char *const hosts[] = {"127.0.0.2 4321", "127.0.0.3 4321", "::1 4321"};
+
+    (void)state;
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(hosts); i++) {
+        sys_fail("uv_tcp_connect", 0, UV_ECONNREFUSED);
+        (void)ops->link_dial(env, "644", 4321);
+        EDGE_UNTIL(&edge, stub.links_closed == i + 1);
+        assert_string_equal(dialled(), hosts[i % KV_ARRAY_COUNT(hosts)]);
+    }
+    for (uint64_t links = 2; links <= 4; links += 2) { /* One that works is kept. */
+        (void)ops->link_dial(env, "44", edge.peer_port);
+        EDGE_UNTIL(&edge, stub.links_open == links);
+    }
+}
+
+static void a_slow_lookup_is_used_and_reported(void **state)
+{
+    (void)state;
+    is_server_slow = true;
+    (void)ops->link_dial(env, "4u", edge.peer_port);
+    sweep_after(5000);
+    assert_int_equal(uv_net_slow_lookup_ms(net, sys.now_ms), 5000);
+    is_server_slow = false;
+    EDGE_UNTIL(&edge, stub.links_open == 2);
+    assert_non_null(strstr(logged(), "dns=slow host=4u lookup_ms=5000"));
+    assert_int_equal(uv_net_slow_lookup_ms(net, sys.now_ms), 5000);
+    assert_int_equal(uv_net_slow_lookup_ms(net, sys.now_ms + UV_NET_LOOKUP_REPORT_MS),
+                     0);
+}
+
 static void a_name_without_an_address_is_worth_a_line(void **state)
 {
     static const char *const names[] = {"none", "uu"};
@@ -709,6 +746,8 @@ int main(int argc, char **argv)
         T(the_node_hears_the_address_as_people_write_it),
         T(a_name_stands_for_its_first_address_of_ipv4_or_else_of_ipv6),
         T(a_name_without_an_address_is_worth_a_line),
+        T(each_address_of_a_name_gets_its_turn),
+        T(a_slow_lookup_is_used_and_reported),
         T(names_fail_while_too_many_look_ups_hang),
         T(a_dial_has_its_time_and_no_more),
         T(a_dial_without_memory_halts_the_node),

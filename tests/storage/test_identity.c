@@ -1,4 +1,7 @@
 /* tests/storage/test_identity.c - node identity, notes, and detection of copies. */
+#include <fcntl.h>
+#include <sys/stat.h>
+
 #include "tests/lib/store_fixture.h"
 
 static void identity_survives_and_boots_are_counted(void **state)
@@ -95,6 +98,58 @@ static void files_copied_in_place_are_detected(void **state)
     assert_int_not_equal(b->s->ops->place(b->s), place);
 }
 
+static bool has_birth_times(const char *path)
+{
+    struct statx about;
+
+    return statx(AT_FDCWD, path, 0, STATX_BTIME, &about) == 0 &&
+           (about.stx_mask & STATX_BTIME) != 0;
+}
+
+/* In the steps, 's' is a clean stop, 'k' a crash, 'r' a start, 'm' chmod -R, 'b' takes
+ * a copy, and 'p' puts its files back over the existing ones. */
+static void chmod_is_told_from_a_copy_after_a_clean_stop(void **state)
+{
+    static const struct {
+        const char *steps;
+        bool is_suspected;
+    } rows[] = {
+        {"smr", false},   {"smrkr", false},   {"smrsmrsr", false},
+        {"kmr", true},    {"srkmr", true},    {"sbrspr", true},
+        {"sbrkpr", true}, {"smbrsmpr", true}, {"kbrspr", true},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct fixture b;
+        uint64_t place;
+
+        fixture_open(&b, false);
+        place = b.s->ops->place(b.s);
+        for (const char *step = rows[i].steps; *step != '\0'; step++) {
+            char command[2 * STORE_DIR_BYTES];
+
+            /* The sleep outlasts a tick of the file system's clock. */
+            (void)snprintf(command, sizeof command, "d=%s; sleep 0.02; %s", b.dir,
+                           *step == 'm'   ? "chmod -R g+rwX $d"
+                           : *step == 'b' ? "cp -a $d $d.copy"
+                                          : "cp -a $d.copy/. $d && rm -r $d.copy");
+            if (*step == 's' || *step == 'k') {
+                assert_int_equal(*step == 's' ? store_seal(b.s) : 0, 0);
+                b.s->ops->close(b.s);
+            } else {
+                assert_int_equal(
+                    *step == 'r' ? store_dir_open(b.dir, &b.s) : system(command), 0);
+            }
+        }
+        if ((b.s->ops->place(b.s) != place) != rows[i].is_suspected &&
+            (rows[i].is_suspected || has_birth_times(b.dir))) {
+            fail_msg("%s", rows[i].steps);
+        }
+        fixture_close(&b);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -102,6 +157,7 @@ int main(int argc, char **argv)
         ON_BOTH(notes_are_kept_by_name),
         ON_LMDB(a_copied_directory_is_detected),
         ON_LMDB(files_copied_in_place_are_detected),
+        cmocka_unit_test(chmod_is_told_from_a_copy_after_a_clean_stop),
     };
 
     if (argc > 1) {

@@ -9,7 +9,6 @@ enum {
     LAST = STORE_DIR_GROUPS - 1,
     ENTRY_BYTES = RAFT_RECORD_HEAD_BYTES + 10,
     ROW_BYTES = STATE_KEY_HEAD_BYTES + 6 + ROW_HEAD_BYTES + 5,
-    MARK_BYTES = 8 + 12,
     NEIGHBOUR_BYTES = 64 * 1024 - ROW_HEAD_BYTES, /* The longest that a miss reads. */
 };
 
@@ -191,7 +190,7 @@ static void a_round_reads_each_byte_once(void **state)
     assert_int_equal(b->s->ops->log_write(b->s, &w, 1), 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(steps); i++) {
         assert_string_equal(round_of(b, steps[i], &read), "");
-        assert_int_equal(read, 6 * ENTRY_BYTES + 11 * ROW_BYTES + MARK_BYTES);
+        assert_int_equal(read, 6 * ENTRY_BYTES + 11 * ROW_BYTES);
     }
 }
 
@@ -228,27 +227,73 @@ static void a_round_finds_all_damage_whatever_its_steps(void **state)
     assert_int_equal(done.round, 2 * KV_ARRAY_COUNT(steps) + 1);
 }
 
-/* The row at which the scrubber stopped is deleted: the first row, then a later one. */
-static void the_scrubber_resumes_after_a_deleted_row(void **state)
+/* Checkpoints a put of `value`, or with NULL a delete, as a replica would. */
+static void row_change(struct fixture *b, struct state_meta *meta, uint32_t key,
+                       const char *value)
+{
+    struct row old, row = {.kind = ROW_KV,
+                           .slot = 9,
+                           .rev = 3,
+                           .deleted = value == NULL,
+                           .key = fixture_key(&b->arena, key),
+                           .value = kv_bytes_str(value != NULL ? value : "")};
+    struct row_sums sums = {meta->rows_count, meta->rows_bytes, meta->state_hash};
+
+    if (b->s->ops->state_get(b->s, GROUP, ROW_KV, row.key, &b->arena, &old) == 0) {
+        row_sums_add(&sums, &old, -1);
+    }
+    if (value != NULL) {
+        row_sums_add(&sums, &row, 1);
+    }
+    meta->rows_count = sums.count;
+    meta->rows_bytes = sums.bytes;
+    meta->state_hash = sums.hash;
+    assert_int_equal(b->s->ops->checkpoint(b->s, GROUP, meta, &row, 1), 0);
+}
+
+/* Puts and deletes land before, at and behind the scrubber's place. */
+static void checkpoints_during_a_pass_raise_no_alarm(void **state)
 {
     struct fixture *b = *state;
-    struct store_scrub done;
+    struct state_meta meta = fixture_fill(b, GROUP, 6, 5);
+    struct store_scrub done = {0};
 
-    (void)fixture_fill(b, GROUP, 6, 5);
-    assert_int_equal(b->s->ops->scrub(b->s, 3 * ENTRY_BYTES + 1, &done), 0);
-    row_remove(b, GROUP, 2);
-    assert_int_equal(b->s->ops->scrub(b->s, ROW_BYTES + 1, &done), 0);
-    row_remove(b, GROUP, 6);
-    assert_int_equal(b->s->ops->scrub(b->s, 1, &done), 0);
-    assert_int_equal(b->s->ops->scrub(b->s, 1 << 20, &done), 0);
-    assert_true(!done.found && done.round == 1);
-    assert_int_equal(done.bytes, 2 * ROW_BYTES + MARK_BYTES);
-    /* The row may only seem absent because the previous one is damaged. */
-    assert_int_equal(b->s->ops->scrub(b->s, 3 * ENTRY_BYTES + ROW_BYTES + 1, &done), 0);
-    row_remove(b, GROUP, 8);
-    row_flip(b, GROUP, 4);
-    assert_int_equal(b->s->ops->scrub(b->s, 1, &done), 0);
-    assert_true(done.found && done.damage.group == GROUP && done.bytes == 0);
+    for (uint32_t i = 0; done.round < 30; i++) {
+        assert_int_equal(b->s->ops->scrub(b->s, 1 + i % 3 * ROW_BYTES, &done), 0);
+        assert_false(done.found);
+        row_change(b, &meta, 1 + i * 7 % 13,
+                   i % 3 == 0 ? NULL
+                   : i % 2    ? "odd"
+                              : "even");
+    }
+}
+
+/* After a lost write, a row has its old value, has not vanished, or is missing. All
+ * checksums are right. */
+static void a_pass_finds_a_lost_write(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < 3 * KV_ARRAY_COUNT(steps); i++) {
+        uint32_t key = i % 3 == 2 ? 5 : 4;
+        struct kv_bytes stored, old = {0};
+        struct state_meta meta;
+        struct fixture b;
+        size_t read;
+
+        fixture_open(&b, false);
+        meta = fixture_fill(&b, GROUP, 6, 5);
+        (void)fixture_fill(&b, LAST, 2, 5);
+        stored = fixture_row_key(&b.arena, GROUP, 1, key);
+        if (key == 4) {
+            old.data = table_get(env_of(&b), STATE_ROWS, stored, &b.arena, &old.len);
+        }
+        row_change(&b, &meta, key, i % 3 == 1 ? NULL : "newer");
+        assert_string_equal(round_of(&b, steps[i / 3], &read), "");
+        table_put(env_of(&b), STATE_ROWS, stored, old);
+        assert_string_equal(round_of(&b, steps[i / 3], &read), "2:0 ");
+        store_dir_forget(b.s);
+        fixture_close(&b);
+    }
 }
 
 /* ---- sweeps ---- */
@@ -349,6 +394,7 @@ static void a_new_generation_follows_all_with_rows(void **state)
 
 /* ---- the next start ---- */
 
+/* After a damaged key ('k'), a search on its page may miss anything. */
 static void opening_finds_inconsistent_states(void **state)
 {
     static const struct {
@@ -359,8 +405,7 @@ static void opening_finds_inconsistent_states(void **state)
         {'-', 0, "+-+++"},     {'c', 0, "D-+++"},     {'b', GROUP, "+-D++"},
         {'h', LAST, "+-++D"},  {'1', 3, "+-+D+"},     {'a', 0, "D-+++"},
         {'a', LAST, "+-++D"},  {'r', GROUP, "+-D++"}, {'r', LAST, "+-++D"},
-        {'f', GROUP, "D-DDD"}, /* A search on their page may miss anything. */
-        {'k', GROUP, "D-DDD"},
+        {'f', GROUP, "+-D++"}, {'k', GROUP, "D-DDD"},
     };
 
     (void)state;
@@ -508,7 +553,8 @@ int main(int argc, char **argv)
         ON_LMDB(a_range_without_memory_says_so),
         ON_LMDB(a_round_reads_each_byte_once),
         ON_LMDB(a_round_finds_all_damage_whatever_its_steps),
-        ON_LMDB(the_scrubber_resumes_after_a_deleted_row),
+        ON_LMDB(checkpoints_during_a_pass_raise_no_alarm),
+        cmocka_unit_test(a_pass_finds_a_lost_write),
         ON_LMDB(a_sweep_deletes_a_batch_of_unused_rows),
         ON_LMDB(a_record_of_a_later_version_stops_no_sweep),
         ON_LMDB(a_new_generation_follows_all_with_rows),

@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/backup_file.h"
 #include "client/kvctl/core/out.h"
 
 enum {
@@ -296,12 +297,44 @@ static bool others_list(const struct backup_out *o, struct buf *out)
     return out->error == 0;
 }
 
+/* Returns true unless the file is a complete backup without keys. */
+static bool may_have_keys(const char *path)
+{
+    struct backup_line line = {.kind = BACKUP_HEAD};
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    struct backup_reader r;
+    bool is_read;
+
+    if (fd < 0) {
+        return true;
+    }
+    is_read = backup_reader_open(&r, fd, kv_nil());
+    while (is_read && line.kind != BACKUP_END && line.kind != BACKUP_KEY) {
+        is_read = backup_read(&r, &line);
+    }
+    backup_reader_close(&r);
+    (void)close(fd);
+    return line.kind != BACKUP_END;
+}
+
+/* Returns the index of the newest backup with keys, if the new backup has none. */
+static size_t last_with_keys(const struct backup_out *o, const char *const *paths,
+                             size_t count)
+{
+    size_t i = count == 0 || may_have_keys(o->path) ? count : 0;
+
+    while (i < count && !may_have_keys(paths[i])) {
+        i++;
+    }
+    return i;
+}
+
 int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
 {
     const char **paths;
     struct buf list;
     int status = CTL_OK;
-    size_t count;
+    size_t count, spared;
 
     *out_deleted = 0;
     buf_init(&list, PRUNE_FILES_MAX * sizeof *paths);
@@ -315,8 +348,12 @@ int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
     if (count > 0) {
         qsort((void *)paths, count, sizeof *paths, newest_first);
     }
+    spared = last_with_keys(o, paths, count);
     for (size_t i = KV_MAX(keep, 1u) - 1; i < count; i++) {
-        if (unlink(paths[i]) == 0) {
+        if (i == spared) {
+            ctl_say("the new backup has no keys; keeping %s, the last one that has",
+                    paths[i]);
+        } else if (unlink(paths[i]) == 0) {
             ++*out_deleted;
         } else if (errno != ENOENT && status == CTL_OK) {
             status = ctl_fail(CTL_DATA, "%s is complete, but %s cannot be deleted: %s",

@@ -242,22 +242,41 @@ static const char *down_text(struct ctl *ctl, const struct node_view *newest,
                           span);
 }
 
+/* Returns what keeps a running node from counting toward a quorum, or NULL. */
+static const char *fault_of(const struct diag_node *n)
+{
+    const char *fault = NULL;
+
+    for (uint32_t i = 0; n != NULL && i < n->diag.replicas_count; i++) {
+        const struct diag_replica *x = &n->diag.replicas[i];
+
+        fault = x->is_rollback_suspected ? "suspected rollback" : fault;
+    }
+    return n == NULL         ? NULL
+           : n->diag.is_hung ? "disk hung"
+           : n->diag.is_full ? "full"
+                             : fault;
+}
+
 static const char *state_text(struct ctl *ctl, const struct status *s,
-                              const struct node_view *v, uint32_t leads)
+                              const struct node_view *v, uint32_t leads,
+                              const char *fault)
 {
     const struct node_view *newest = view_newest(s);
     uint32_t has, wanted;
 
     count_wanted(s, v->node->id, &has, &wanted);
-    return v->is_relayed ? "up, seen through another node"
-           : !v->is_up   ? down_text(ctl, newest, v, leads)
+    return v->is_relayed   ? "up, seen through another node"
+           : !v->is_up     ? down_text(ctl, newest, v, leads)
+           : fault != NULL ? ctl_text(ctl, "up, %s", fault)
            : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
            : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
            : has < wanted ? ctl_text(ctl, "joining, %u of %u replicas", has, wanted)
                           : "up";
 }
 
-static void status_tables(struct ctl *ctl, const struct status *s)
+static void status_tables(struct ctl *ctl, const struct status *s,
+                          const struct diag_report *report)
 {
     static const char *const node_heads[] = {"NODE", "ADDRESS", "STATE", "LEADS",
                                              "EPOCH"};
@@ -274,10 +293,12 @@ static void status_tables(struct ctl *ctl, const struct status *s)
         const struct node_view *v = &s->views[i];
 
         count_groups(s, v->node->id, &leads, &votes);
-        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address,
-                                           state_text(ctl, s, v, leads),
-                                           ctl_text(ctl, "%u of %u", leads, votes),
-                                           v->is_up ? number(ctl, v->epoch) : "-"});
+        ctl_table_row(&t, (const char *[]){
+                              number(ctl, v->node->id), v->address,
+                              state_text(ctl, s, v, leads,
+                                         fault_of(diag_node_find(report, v->node->id))),
+                              ctl_text(ctl, "%u of %u", leads, votes),
+                              v->is_up ? number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
         if (view_node(s, newest->joining[i]) != NULL) {
@@ -441,6 +462,30 @@ static int status_verdict(struct ctl *ctl, const struct status *s)
     return CTL_OK;
 }
 
+/* The same for a cluster whose nodes respond and have leaders, but which cannot
+ * serve. */
+static int service_verdict(struct ctl *ctl, const struct diag_report *r,
+                           const struct fault_tolerance *tolerance)
+{
+    const char *faults = "";
+
+    if (r->is_restoring) {
+        return ctl_fail(CTL_NO, "the cluster is closed until its restore completes. "
+                                "See: kvctl check");
+    }
+    if (!tolerance->is_known || tolerance->nodes >= 0) {
+        return CTL_OK;
+    }
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if (fault_of(&r->nodes[i]) != NULL) {
+            faults = ctl_text(ctl, "%s; node %u: %s", faults, (uint32_t)r->nodes[i].id,
+                              fault_of(&r->nodes[i]));
+        }
+    }
+    return ctl_fail(CTL_NO, "group %s has too few healthy voters%s. See: kvctl check",
+                    group_name(ctl, tolerance->group), faults);
+}
+
 /* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
  * CTL_OK and a setting needs action. */
 static int ignored_print(const struct diag_report *r, int status)
@@ -484,14 +529,16 @@ int ctl_status(struct ctl *ctl)
         status_json(ctl, &s, &tolerance);
     } else {
         auth_head_print(ctl);
-        status_tables(ctl, &s);
+        status_tables(ctl, &s, &report);
         job_print(ctl, &s);
         auth_lines_print(ctl, &s);
         if (tolerance.is_known) {
             printf("\n%s\n", health_verdict(&tolerance, verdict));
         }
     }
-    status = ignored_print(&report, status_verdict(ctl, &s));
+    status = status_verdict(ctl, &s);
+    status = status == CTL_OK ? service_verdict(ctl, &report, &tolerance) : status;
+    status = ignored_print(&report, status);
     kv_result_free(moves);
     kv_result_free(r);
     return status;

@@ -7,6 +7,7 @@
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
+#include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "common/util/address.h"
 
@@ -209,28 +210,31 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
 static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
                      size_t ends_count, bool wants_auth)
 {
-    uv_loop_t loop;
-    int rc = uv_loop_init(&loop);
+    uv_loop_t *loop = kv_mem_zalloc(sizeof *loop);
+    int rc = loop == NULL ? UV_ENOMEM : uv_loop_init(loop);
 
     if (rc != 0) {
+        kv_mem_free(loop);
         return ctl_fail(CTL_DATA, "cannot create an event loop: %s", uv_strerror(rc));
     }
     for (size_t i = 0; i < count + ends_count; i++) {
         struct node_view *view = i < count ? &views[i] : &ends[i - count];
 
         view->wants_auth = wants_auth;
-        view_ask(view, &loop);
+        view_ask(view, loop);
     }
     /* Requested last, so that the authentication status is as recent as possible. */
     if (wants_auth) {
         while (views_wait(views, count) || views_wait(ends, ends_count)) {
-            (void)uv_run(&loop, UV_RUN_ONCE);
+            (void)uv_run(loop, UV_RUN_ONCE);
         }
         auth_status_request(views, count);
         auth_status_request(ends, ends_count);
     }
-    (void)uv_run(&loop, UV_RUN_DEFAULT);
-    (void)uv_loop_close(&loop);
+    if (ctl_loop_drain(loop)) {
+        (void)uv_loop_close(loop);
+        kv_mem_free(loop);
+    }
     return CTL_OK;
 }
 

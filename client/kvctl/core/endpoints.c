@@ -200,8 +200,9 @@ static bool list_has(const char *list, struct kv_bytes wanted)
     return has;
 }
 
-/* Handles endpoints that are given together with a context. The endpoints win, and get
- * the context's credentials only if they all belong to that context. */
+/* Handles endpoints that are given together with a context. They get the context's
+ * credentials only if they all belong to that context. Otherwise they win over
+ * KVCTL_CONTEXT, and conflict with --context. */
 static int both_take(struct ctl *ctl, const char *context)
 {
     const char *hosts = ctl->endpoints, *from = ctl->endpoints_from;
@@ -217,7 +218,10 @@ static int both_take(struct ctl *ctl, const char *context)
         ctl->context = ctl->tls_dir = NULL;
     }
     if (status == CTL_OK && !is_own && ctl_has(ctl, CTL_OPT_CONTEXT)) {
-        ctl_say("ignoring --context %s: %s takes precedence", context, from);
+        status = ctl_fail(CTL_USAGE,
+                          "--endpoints must be HOST:PORT items that context %s lists; "
+                          "omit --context or --endpoints",
+                          context);
     }
     ctl->endpoints = hosts;
     ctl->endpoints_from = from;
@@ -391,10 +395,11 @@ static int default_take(struct ctl *ctl, bool takes_current)
 int ctl_endpoints(struct ctl *ctl)
 {
     const char *given = ctl->values[CTL_OPT_ENDPOINTS];
-    const char *text = given != NULL ? given : variable("KVCTL_ENDPOINTS");
     const char *context = ctl_has(ctl, CTL_OPT_CONTEXT) ? ctl->values[CTL_OPT_CONTEXT]
                                                         : variable("KVCTL_CONTEXT");
     bool is_named = context != NULL && strcmp(context, CONTEXT_NONE) != 0;
+    bool is_explicit = given != NULL || (is_named && ctl_has(ctl, CTL_OPT_CONTEXT));
+    const char *text = is_explicit ? given : variable("KVCTL_ENDPOINTS");
     int status;
 
     if (ctl->endpoints != NULL) {

@@ -78,6 +78,25 @@ int ctl_loop_open(struct ctl *ctl)
     return CTL_OK;
 }
 
+static void count_handle(uv_handle_t *handle, void *count)
+{
+    *(uint32_t *)count +=
+        uv_is_closing(handle) || (uv_is_active(handle) && uv_has_ref(handle));
+}
+
+bool ctl_loop_drain(uv_loop_t *loop)
+{
+    for (;;) {
+        uint32_t count = 0;
+
+        uv_walk(loop, count_handle, &count);
+        if (count == 0) {
+            return uv_run(loop, UV_RUN_NOWAIT) == 0;
+        }
+        (void)uv_run(loop, UV_RUN_ONCE);
+    }
+}
+
 void ctl_loop_close(struct ctl *ctl)
 {
     struct ctl_loop *l = ctl->loop;
@@ -89,8 +108,11 @@ void ctl_loop_close(struct ctl *ctl)
     for (int i = 0; i < LOOP_SIGNALS; i++) {
         uv_close((uv_handle_t *)&l->signals[i], NULL);
     }
-    (void)uv_run(&l->uv, UV_RUN_DEFAULT);
-    (void)uv_loop_close(&l->uv);
+    if (ctl_loop_drain(&l->uv)) {
+        (void)uv_loop_close(&l->uv);
+    } else {
+        ctl->has_lookups = true;
+    }
     kv_result_free(l->result);
     ctl->loop = NULL;
 }

@@ -1,0 +1,108 @@
+/* server/condition.c - collects the node's condition from its disk and replicas. */
+#include "server/condition.h"
+
+#include "server/cluster/handover.h"
+#include "server/cluster/status_broadcast.h"
+#include "server/group/group.h"
+#include "server/node_parts.h"
+#include "server/peer/peers.h"
+
+static struct condition of_disk(const struct node *n)
+{
+    uint64_t stuck_ms = disk_stuck_ms(n->disk);
+    bool is_stuck = n->now_ms >= stuck_ms;
+
+    return (struct condition){
+        .is_full = disk_no_space(n->disk),
+        .is_stuck = is_stuck,
+        .is_hung = is_stuck && n->now_ms - stuck_ms >= CONDITION_HUNG_MS,
+    };
+}
+
+static uint32_t behind_count(const struct node *n)
+{
+    uint32_t count = 0;
+
+    for (group_id id = 0; !n->has_caught_up && id < n->groups_end; id++) {
+        count += n->groups[id] != NULL && !node_group_is_unwanted(n, id) &&
+                 group_age_ms(n->groups[id]) == RPC_AGE_UNKNOWN;
+    }
+    return count;
+}
+
+/* A replica that has returned to this node also lacks its state, but by no fault. */
+static bool is_damaged(const struct group *g)
+{
+    struct raft_status status;
+
+    group_raft_status(g, &status);
+    return (status.impaired || group_halted(g) != 0) &&
+           group_state_meta(g)->rows_count != STATE_ROWS_DROPPED;
+}
+
+struct condition condition_get(const struct node *n)
+{
+    struct condition c = of_disk(n);
+
+    c.behind = c.is_full ? 0 : behind_count(n);
+    for (group_id id = 0; id < n->groups_end; id++) {
+        c.damaged += n->groups[id] != NULL && is_damaged(n->groups[id]);
+    }
+    return c;
+}
+
+bool condition_may_lead(const struct node *n, uint32_t node)
+{
+    return !status_broadcast_is_full(n, node) &&
+           !(node == n->config.id ? of_disk(n).is_stuck : peers_is_stuck(n, node));
+}
+
+/* Returns true if some of the voters are full, and the others that run are too few. */
+static bool lacks_space(const struct node *n, group_id group, const raft_id *voters,
+                        uint32_t count, uint32_t w)
+{
+    uint32_t full = 0, able = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t node = node_of_replica(n, group, voters[i]);
+
+        full += status_broadcast_is_full(n, node);
+        able += (node == n->config.id || peers_is_responsive(n, node)) &&
+                condition_may_lead(n, node);
+    }
+    return full > 0 && able < KV_MAX(w, count / 2 + 1);
+}
+
+enum condition_space condition_space(const struct node *n, const struct group *g)
+{
+    const struct raft_config *c = group_config(g);
+    group_id id = group_id_get(g);
+    uint32_t successor;
+
+    if (lacks_space(n, id, c->voters, c->voters_count, c->w) ||
+        lacks_space(n, id, c->voters_old, c->voters_old_count, c->w_old)) {
+        return CONDITION_SPACE_NONE;
+    }
+    if (!disk_no_space(n->disk)) {
+        return CONDITION_SPACE_HERE;
+    }
+    successor = handover_successor(n, g);
+    return successor != 0 && condition_may_lead(n, successor)
+               ? CONDITION_SPACE_ELSEWHERE
+               : CONDITION_SPACE_NONE;
+}
+
+bool condition_tick(struct node *n)
+{
+    bool is_sick = !condition_may_lead(n, n->config.id);
+
+    if (is_sick != n->was_sick) {
+        n->was_sick = is_sick;
+        peers_tell_state(n);
+    }
+    if (n->has_caught_up || !n->map_known || behind_count(n) > 0) {
+        return false;
+    }
+    n->has_caught_up = true;
+    return true;
+}

@@ -1,0 +1,57 @@
+/* server/condition.h - the one description of a node's own condition.
+ *
+ * Each consumer draws its conclusion from the same facts:
+ *
+ *                    leadership and balancing     /readyz      kvctl check
+ *   disk full        hand over if W have space    ready        disk-full
+ *   disk stuck       hand over                    ready        nothing yet
+ *   disk hung        hand over                    not ready    disk-hung
+ *   replica damaged  the replica steps down       ready        damaged
+ *   not caught up    receives no leadership       not ready    behind
+ *
+ * A node tells its peers whether its disk is full or stuck. The leader of a group
+ * learns of damage and lag from Raft.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_CONDITION_H
+#define KV_SERVER_CONDITION_H
+
+#include "server/node.h"
+
+enum {
+    CONDITION_HUNG_MS = 3000, /* A disk that stays stuck (disk.h) so long is hung. */
+};
+
+struct condition {
+    bool is_full;     /* Writes other than deletes do not fit. */
+    bool is_stuck;    /* A log commit is taking longer than any working disk needs. */
+    bool is_hung;     /* That has lasted for another CONDITION_HUNG_MS. */
+    uint32_t damaged; /* Replicas that wait for a repair, or have halted. */
+    /* Replicas that have not caught up since the node started, which means applying a
+     * commit index that their leader reported after they were opened (raft/fresh.h).
+     * Once all have, this stays 0: later lag, or a replica that moves here, does not
+     * count. Neither does a replica that a full disk keeps from catching up. */
+    uint32_t behind;
+};
+
+/* Takes time in proportion to the number of groups. */
+struct condition condition_get(const struct node *n);
+
+/* Returns true unless the disk of this node or peer is known to be full or stuck. */
+bool condition_may_lead(const struct node *n, uint32_t node);
+
+/* Where a write that needs space can be served. */
+enum condition_space {
+    CONDITION_SPACE_HERE,
+    CONDITION_SPACE_ELSEWHERE, /* By another leader: this one must hand over. */
+    CONDITION_SPACE_NONE,      /* Full disks leave fewer than W voters. */
+};
+
+/* Decides that for a group that this node leads. */
+enum condition_space condition_space(const struct node *n, const struct group *g);
+
+/* Tells the peers when the disk's condition changes. Returns true in the one call that
+ * finds that the node has caught up. */
+bool condition_tick(struct node *n);
+
+#endif
