@@ -114,15 +114,30 @@ static void judge_availability(struct run *r)
     }
     for (uint32_t i = 0; i < r->faults_count; i++) {
         const struct run_fault *f = &r->faults[i];
-        int64_t end_ns = f->ended ? f->end_ns : r->times.heal_ns;
+        int64_t end_ns = f->ended            ? f->end_ns
+                         : f->serves_ns != 0 ? r->times.faults_ns
+                                             : r->times.heal_ns;
 
         if (f->effective && end_ns > f->begin_ns) {
             faults[count++] = (struct availability_fault){f->kind, f->begin_ns, end_ns,
-                                                          f->recover_ms};
+                                                          f->recover_ms, f->serves_ns};
         }
     }
     availability_check(&r->history, faults, count, v);
     kv_mem_free(faults);
+}
+
+static void judge_health(struct run *r)
+{
+    const struct nemesis_summary *s = &r->nemesis;
+    struct verdict *v = s->reports > 0 ? run_verdict(r, "health") : NULL;
+
+    if (v != NULL) {
+        verdict_fact(v, "reports", s->reports);
+    }
+    if (v != NULL && s->misreports > 0) {
+        anomaly(v, "misreported", "%u times: %s", s->misreports, s->misreport);
+    }
 }
 
 /* ---- nodes ---- */
@@ -294,6 +309,7 @@ void judge_run(struct run *r)
     judge_nemesis(r);
     handoffs_judge(r);
     judge_availability(r);
+    judge_health(r);
     judge_nodes(r);
     judge_logs(r);
     judge_history(r);

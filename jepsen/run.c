@@ -231,6 +231,9 @@ static void job_done(uv_work_t *job, int status)
     if (f != NULL && l->step.begins) {
         f->begun_ns = now_ns(l);
         f->effective = l->outcome.effective;
+        if (l->outcome.served_ms != 0) {
+            f->serves_ns = f->begun_ns - l->outcome.served_ms * NS_PER_MS;
+        }
         snprintf(f->value, sizeof f->value, "%.60s %.90s", l->step.value,
                  l->outcome.value);
         snprintf(f->why, sizeof f->why, "%.159s", l->outcome.why);

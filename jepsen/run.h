@@ -30,16 +30,17 @@ enum {
 
 /* One fault from its beginning to its end; times since the run began. */
 struct run_fault {
-    char kind[32];    /* Name of the nemesis: "partition". */
-    char value[160];  /* What was asked, ":bridge", and what was done. */
-    char why[160];    /* When it was not effective: what its probe saw. */
-    uint32_t number;  /* The nemesis' own. */
-    bool effective;   /* Its probe saw it. */
-    bool ended;       /* Else it lasted until all was healed. */
-    int64_t begin_ns; /* Its first step was begun. */
-    int64_t begun_ns; /* ... and was done, the probe included. */
-    int64_t end_ns;   /* The step that ends it was begun. */
-    int64_t ended_ns; /* ... and was done. */
+    char kind[32];     /* Name of the nemesis: "partition". */
+    char value[160];   /* What was asked, ":bridge", and what was done. */
+    char why[160];     /* When it was not effective: what its probe saw. */
+    uint32_t number;   /* The nemesis' own. */
+    bool effective;    /* Its probe saw it. */
+    bool ended;        /* Else it lasted until all was healed. */
+    int64_t begin_ns;  /* Its first step was begun. */
+    int64_t begun_ns;  /* ... and was done, the probe included. */
+    int64_t serves_ns; /* Requests must succeed from then on; 0: they need not. */
+    int64_t end_ns;    /* The step that ends it was begun. */
+    int64_t ended_ns;  /* ... and was done. */
     /* Until each lane had a write again that began after the fault did, the worst
      * lane; -1: that never happened before the fault ended. */
     double recover_ms;

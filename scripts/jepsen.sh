@@ -69,6 +69,19 @@ upgrade register upgrade,pause:one 3
 secure-certs append certs,partition:one 3 --secure
 secure-users watch users,kill:one 3 --secure
 END
+  # One fault each: it lasts as long as its checkers need.
+  local nodes one='--time 4 --clean 3 --interval 60 --fault-ms 1 --quiet 1 --rate 300'
+  for nodes in 3 5; do
+    cat << END
+sick-full-$nodes set sick:full $nodes $one
+sick-hung-$nodes set sick:hung $nodes $one
+sick-lost-write-$nodes set sick:lost-write $nodes $one
+sick-dns-$nodes set slow-dns $nodes $one
+copy-twin-$nodes set twin:same $nodes $one
+copy-moved-$nodes set twin:moved $nodes $one
+copy-revert-$nodes revisions revert $nodes $one
+END
+  done
 }
 
 wide_matrix() {

@@ -6,6 +6,10 @@
 
 #include "common/base/arena.h"
 
+enum {
+    NODES_MAX = 65, /* Node ids are lower. */
+};
+
 static bool is_success(const struct history_op *op)
 {
     return op->type == HISTORY_OK && op->process != HISTORY_NEMESIS;
@@ -85,6 +89,56 @@ static void kind_measure(const struct history *h,
     fact(v, kind, "never", (double)never);
 }
 
+/* A compare that did not match is an answer. */
+static bool is_error(const struct history_op *op)
+{
+    return op->type == HISTORY_INFO || (op->type == HISTORY_FAIL && op->at_rev == 0);
+}
+
+static void service_check(const struct history *h, const struct availability_fault *f,
+                          struct verdict *v)
+{
+    struct {
+        uint32_t all, failed;
+        const struct history_op *example;
+    } nodes[NODES_MAX] = {{0}};
+    uint32_t total = 0;
+
+    for (size_t i = history_row_at(h, f->serves_ns);
+         i < h->count && h->ops[i].time_ns < f->end_ns; i++) {
+        const struct history_op *op = &h->ops[i];
+
+        if (op->type == HISTORY_INVOKE && op->mate != HISTORY_NO_MATE &&
+            op->node < NODES_MAX) {
+            total++;
+            nodes[op->node].all++;
+            if (is_error(&h->ops[op->mate])) {
+                nodes[op->node].failed++;
+                nodes[op->node].example = &h->ops[op->mate];
+            }
+        }
+    }
+    if (total == 0) {
+        verdict_doubt(v, "no request began while %s had to be tolerated", f->kind);
+    }
+    for (uint32_t node = 0; node < NODES_MAX; node++) {
+        const struct history_op *op = nodes[node].example;
+        struct verdict_anomaly a = {.kind = "unavailable", .key = VERDICT_NO_KEY};
+
+        if (op != NULL &&
+            100 * nodes[node].failed > AVAILABILITY_FAILED_PERCENT * nodes[node].all) {
+            snprintf(a.text, sizeof a.text,
+                     "%s left a healthy majority, but %u of %u later requests through "
+                     "node %u failed: %.300s",
+                     f->kind, nodes[node].failed, nodes[node].all, node,
+                     op->text != NULL ? op->text : "");
+            a.ops[a.ops_count++] = op->mate;
+            a.ops[a.ops_count++] = op->index;
+            verdict_add(v, &a);
+        }
+    }
+}
+
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
                         struct verdict *out)
@@ -106,6 +160,11 @@ void availability_check(const struct history *h,
         if (is_first) {
             kind_measure(h, faults, count, i, times, out);
             kinds++;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (faults[i].serves_ns != 0) {
+            service_check(h, &faults[i], out);
         }
     }
     kv_mem_free(times);

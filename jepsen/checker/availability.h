@@ -1,6 +1,7 @@
 /* jepsen/checker/availability.h - how long did nothing succeed, per kind of fault?
  *
- * It only measures; the caller knows the faults and says what is too long.
+ * It measures all faults. After one that leaves a healthy majority, requests through
+ * every node must also succeed again from a time that the caller names.
  *
  * Threads:  any; the history is only read.
  */
@@ -16,10 +17,12 @@ struct availability_fault {
     int64_t begin_ns;
     int64_t end_ns;    /* > begin_ns */
     double recover_ms; /* Until writes succeeded again; -1: not before its end. */
+    int64_t serves_ns; /* Requests from then on must succeed; 0: they need not. */
 };
 
 enum {
-    AVAILABILITY_KINDS_MAX = 6, /* More are left out: a verdict has 32 facts. */
+    AVAILABILITY_FAILED_PERCENT = 10, /* Of a node's requests, on a busy machine. */
+    AVAILABILITY_KINDS_MAX = 6,       /* More are left out: a verdict has 32 facts. */
 };
 
 /* The longest time without a success of any client that overlaps [begin, end), in ms;
@@ -27,8 +30,9 @@ enum {
 double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t end_ns);
 
 /* Measures. Facts per kind: KIND_recover_p50_ms, _p99_ms, _max_ms, KIND_gap_max_ms,
- * KIND_never (faults in which writes did not succeed again). Valid; unknown without
- * memory. *out is initialised here. */
+ * KIND_never (faults in which writes did not succeed again). Invalid (`unavailable`) if
+ * too many requests failed after a serves_ns; unknown without memory. *out is
+ * initialised here. */
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
                         struct verdict *out);

@@ -98,6 +98,8 @@ static void disk_set(struct layer_control *l, const struct fault_disk *d)
 {
     atomic_store(&l->sync_delay_us, d->sync_delay_us);
     atomic_store(&l->write_delay_us, d->write_delay_us);
+    atomic_store(&l->hung, d->hung);
+    atomic_store(&l->lookup_delay_ms, d->lookup_delay_ms);
     atomic_store(&l->failing, d->failing);
     if (d->full && atomic_load(&l->full) == 0) {
         atomic_store(&l->free_bytes, 0);
@@ -128,6 +130,7 @@ int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *ou
         .syncs = atomic_load(&l->syncs),
         .refused = atomic_load(&l->refused),
         .failed = atomic_load(&l->failed),
+        .held = atomic_load(&l->held),
         .sync_us_max = atomic_exchange(&l->sync_us_max, 0),
     };
     return 0;

@@ -75,6 +75,8 @@ struct fault_disk {
     uint32_t write_delay_us; /* Each write. */
     bool full;    /* Nothing grows any more: ENOSPC. What is freed can be used. */
     bool failing; /* Each write and sync fails with EIO. */
+    bool hung;    /* Each write and sync waits until this is taken back. */
+    uint32_t lookup_delay_ms; /* Each getaddrinfo(). */
 };
 
 /* What the layer of one node has seen since it was opened; survives restarts. */
@@ -83,6 +85,7 @@ struct fault_disk_seen {
     uint64_t syncs;
     uint64_t refused; /* Writes, and questions for space, told that there is none. */
     uint64_t failed;  /* Failed with EIO. */
+    uint64_t held;    /* Calls that `hung` or `lookup_delay_ms` delayed. */
     uint32_t sync_us_max; /* Longest sync since the last call. */
 };
 
@@ -146,6 +149,30 @@ KV_MUST_CHECK int fault_back(struct cluster *c, uint32_t node);
  * link to the very folder. 0, KV_EINVAL, KV_EIO. */
 KV_MUST_CHECK int fault_clone(struct cluster *c, uint32_t from, uint32_t node,
                               bool shared);
+
+/* ---- beside a node that is up ---- */
+
+enum fault_twin {
+    FAULT_TWIN_NONE,
+    FAULT_TWIN_SAME,  /* Its flags list the cluster's other nodes. */
+    FAULT_TWIN_MOVED, /* They list only addresses where no node is. */
+};
+
+/* Starts a second process as the node, on other ports and on the copy of fault_save(),
+ * or kills it again. There is one at a time. Its output goes to DIR/nI/twin.log. */
+KV_MUST_CHECK int fault_twin(struct cluster *c, uint32_t node, enum fault_twin twin);
+
+enum {
+    FAULT_ROW_HEAD_BYTES = 16, /* Before a value in the state's file. */
+    FAULT_ROW_VALUE_BYTES = 32,
+    FAULT_ROW_BYTES = FAULT_ROW_HEAD_BYTES + FAULT_ROW_VALUE_BYTES,
+};
+
+/* Looks for a value of FAULT_ROW_VALUE_BYTES in the node's state file, and copies its
+ * row to `io_row`. With `overwrite`, replaces each copy of that row by `io_row`
+ * instead. Returns false if the file does not have the value. */
+bool fault_row(struct cluster *c, uint32_t node, const char *value, bool overwrite,
+               uint8_t io_row[FAULT_ROW_BYTES]);
 
 /* ---- all ---- */
 

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -247,7 +248,49 @@ int fault_clone(struct cluster *c, uint32_t from, uint32_t node, bool shared)
     return rc;
 }
 
+int fault_twin(struct cluster *c, uint32_t node, enum fault_twin twin)
+{
+    const struct keeper_request q = {.verb = KEEPER_TWIN, .node = node, .twin = twin};
+    struct keeper_reply r;
+
+    return cluster_ask(c, &q, &r);
+}
+
 /* ---- damage ---- */
+
+bool fault_row(struct cluster *c, uint32_t node, const char *value, bool overwrite,
+               uint8_t io_row[FAULT_ROW_BYTES])
+{
+    char path[CLUSTER_PATH_BYTES];
+    uint8_t *file = MAP_FAILED, *at;
+    bool is_found = false;
+    struct stat st;
+    int fd;
+
+    cluster_path(c, node, "data/state/data.mdb", path);
+    cluster_pause(c, CLUSTER_BIT(node));
+    fd = open(path, O_RDWR | O_CLOEXEC);
+    if (fd >= 0 && fstat(fd, &st) == 0 && st.st_size > PAGE) {
+        file =
+            mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    }
+    if (file != MAP_FAILED) {
+        for (at = file + PAGE; (at = memmem(at, (size_t)(file + st.st_size - at), value,
+                                            FAULT_ROW_VALUE_BYTES)) != NULL;
+             at += FAULT_ROW_VALUE_BYTES) {
+            uint8_t *row = at - FAULT_ROW_HEAD_BYTES;
+
+            memcpy(overwrite ? row : io_row, overwrite ? io_row : row, FAULT_ROW_BYTES);
+            is_found = true;
+        }
+        (void)munmap(file, (size_t)st.st_size);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    cluster_resume(c, CLUSTER_BIT(node));
+    return is_found;
+}
 
 struct candidate {
     char path[CLUSTER_PATH_BYTES];

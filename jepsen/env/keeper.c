@@ -1,6 +1,7 @@
 /* jepsen/env/keeper.c - the process that owns nodes and network. */
 #include "jepsen/env/keeper.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -22,6 +23,7 @@
 enum {
     KEEPER_EVENTS = 64,
     KEEPER_TEXT_BYTES = 1024,
+    KEEPER_TWIN_PORTS = 10,    /* Added to the ports of a twin. */
     KEEPER_DUTY_NS = 50000000, /* A period of a slowed process. */
 };
 
@@ -43,7 +45,7 @@ struct keeper {
     int signals;
     int epoll_fd;
     bool closing;
-    char cluster[CLUSTER_NODES_MAX * 80]; /* --initial-cluster */
+    pid_t twin; /* 0: none. */
 };
 
 static void reply_send(struct keeper *s, const struct keeper_reply *r, int fd)
@@ -71,21 +73,6 @@ static void reply_send(struct keeper *s, const struct keeper_reply *r, int fd)
 
 /* ---- children ---- */
 
-/* Makes the text of --initial-cluster, the same for each node. */
-static void cluster_text(struct keeper *s)
-{
-    size_t at = 0;
-
-    for (uint32_t i = 1; i <= s->k->nodes; i++) {
-        int len = snprintf(s->cluster + at, sizeof s->cluster - at, "%s%u=%s:%d:%d",
-                           i > 1 ? "," : "", i, s->net.host_seen[i], NET_PORT_CLIENT,
-                           NET_PORT_PEER);
-
-        KV_ASSERT(len > 0 && (size_t)len < sizeof s->cluster - at);
-        at += (size_t)len;
-    }
-}
-
 /* Places of a node, as texts for its command line and environment. */
 struct places {
     char id[16];
@@ -94,11 +81,35 @@ struct places {
     char http[CLUSTER_ADDRESS_BYTES + 8];
     char groups[16];
     char join[KEEPER_TEXT_BYTES];
+    char cluster[KEEPER_TEXT_BYTES];
     char data[KEEPER_TEXT_BYTES];
     char log[KEEPER_TEXT_BYTES];
     char tls[KEEPER_TEXT_BYTES];
     char text[KEEPER_TEXT_BYTES]; /* Scratch for the environment. */
 };
+
+/* Makes the text of --initial-cluster. The name of a host is its address as one hex
+ * number, which kvd passes to getaddrinfo(), and that resolves without a name
+ * server. */
+static void cluster_text(const struct keeper *s, uint32_t node, enum fault_twin twin,
+                         struct places *p)
+{
+    size_t at = 0;
+
+    for (uint32_t i = 1; i <= s->k->nodes; i++) {
+        bool has_moved =
+            twin == FAULT_TWIN_MOVED || (twin == FAULT_TWIN_SAME && i == node);
+        int more = has_moved ? KEEPER_TWIN_PORTS : 0;
+        char name[16];
+
+        snprintf(name, sizeof name, "0x%08x", ntohl(inet_addr(s->net.host_seen[i])));
+        at += (size_t)snprintf(
+            p->cluster + at, sizeof p->cluster - at, "%s%u=%s:%d:%d", i > 1 ? "," : "",
+            i, s->nodes[node - 1].seen.role.uses_names ? name : s->net.host_seen[i],
+            NET_PORT_CLIENT + more, NET_PORT_PEER + more);
+        KV_ASSERT(at < sizeof p->cluster);
+    }
+}
 
 /* Makes the text of --join, as `kvctl node add` prints it. */
 static void join_text(const struct keeper *s, uint32_t node, struct places *p)
@@ -116,20 +127,25 @@ static void join_text(const struct keeper *s, uint32_t node, struct places *p)
     }
 }
 
-static void places_fill(const struct keeper *s, uint32_t node, struct places *p)
+static void places_fill(const struct keeper *s, uint32_t node, enum fault_twin twin,
+                        struct places *p)
 {
     const char *host = s->net.host_bind[node];
+    int more = twin != FAULT_TWIN_NONE ? KEEPER_TWIN_PORTS : 0;
 
     snprintf(p->id, sizeof p->id, "%u", node);
-    snprintf(p->listen, sizeof p->listen, "%s:%d", host, NET_PORT_CLIENT);
-    snprintf(p->peer, sizeof p->peer, "%s:%d", host, NET_PORT_PEER);
+    snprintf(p->listen, sizeof p->listen, "%s:%d", host, NET_PORT_CLIENT + more);
+    snprintf(p->peer, sizeof p->peer, "%s:%d", host, NET_PORT_PEER + more);
     snprintf(p->http, sizeof p->http, "%s:%d", keeper_http_host(s->k->secure, host),
-             NET_PORT_HTTP);
+             NET_PORT_HTTP + more);
     snprintf(p->groups, sizeof p->groups, "%u", s->k->groups);
-    snprintf(p->data, sizeof p->data, "%s/n%u/data", s->k->dir, node);
-    snprintf(p->log, sizeof p->log, "%s/n%u/log", s->k->dir, node);
+    snprintf(p->data, sizeof p->data, "%s/n%u/%s", s->k->dir, node,
+             more != 0 ? "saved" : "data");
+    snprintf(p->log, sizeof p->log, "%s/n%u/%s", s->k->dir, node,
+             more != 0 ? "twin.log" : "log");
     snprintf(p->tls, sizeof p->tls, "--tls=%s/tls/node%u", s->k->dir, node);
     join_text(s, node, p);
+    cluster_text(s, node, twin, p);
 }
 
 static void environment_set(const struct keeper *s, uint32_t node, struct places *p,
@@ -153,7 +169,7 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
 
 /* In the new process: becomes kvd. Comes back only when that fails. */
 static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
-                       const char *points)
+                       const char *points, enum fault_twin twin)
 {
     const struct cluster_role *role = &s->nodes[node - 1].seen.role;
     const char *const *more = s->k->kvd_args;
@@ -166,7 +182,7 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
         s->net.ops->enter(&s->net, node) != 0) {
         return;
     }
-    places_fill(s, node, &p);
+    places_fill(s, node, twin, &p);
     log = open(p.log, O_WRONLY | O_CREAT | O_APPEND, 0644);
     if (log < 0 || dup2(log, STDOUT_FILENO) < 0 || dup2(log, STDERR_FILENO) < 0) {
         return;
@@ -189,13 +205,17 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
         argv[count++] = fixed[i];
     }
     argv[count++] = role->secret != 0 ? "--join" : "--initial-cluster";
-    argv[count++] = role->secret != 0 ? p.join : s->cluster;
+    argv[count++] = role->secret != 0 ? p.join : p.cluster;
     if (s->k->groups != 0) {
         argv[count++] = "--groups";
         argv[count++] = p.groups;
     }
     if (node == s->k->lead && !role->old) {
         argv[count++] = "--lead";
+    }
+    if (role->is_eager) {
+        argv[count++] = "--checkpoint-ms=300";
+        argv[count++] = "--scrub-pause-s=1";
     }
     for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
         if (role->old && strcmp(more[i], "--journal-bytes") == 0 &&
@@ -206,30 +226,49 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
         }
     }
     argv[count] = NULL;
-    environment_set(s, node, &p, points);
+    if (twin == FAULT_TWIN_NONE) {
+        environment_set(s, node, &p, points);
+    }
     execv(argv[0], (char *const *)(uintptr_t)argv);
     dprintf(STDERR_FILENO, "keeper: cannot run %s: %s\n", argv[0], strerror(errno));
+}
+
+static pid_t child_start(struct keeper *s, uint32_t node, const char *points,
+                         enum fault_twin twin)
+{
+    pid_t keeper = getpid(), pid = fork();
+    sigset_t none;
+
+    if (pid == 0) {
+        sigemptyset(&none);
+        sigprocmask(SIG_SETMASK, &none, NULL);
+        child_exec(s, node, keeper, points, twin);
+        _exit(127);
+    }
+    return pid;
+}
+
+static int twin_set(struct keeper *s, uint32_t node, enum fault_twin twin)
+{
+    if (s->twin > 0) {
+        kill(s->twin, SIGKILL);
+        (void)waitpid(s->twin, NULL, 0);
+    }
+    s->twin = twin == FAULT_TWIN_NONE ? 0 : child_start(s, node, "", twin);
+    return s->twin < 0 ? KV_EIO : 0;
 }
 
 static int node_start(struct keeper *s, uint32_t node, const char *points)
 {
     struct child *c = &s->nodes[node - 1];
-    pid_t keeper = getpid();
-    sigset_t none;
     pid_t pid;
 
     if (c->seen.state == CLUSTER_NODE_UP || c->seen.role.held) {
         return 0;
     }
-    pid = fork();
+    pid = child_start(s, node, points, FAULT_TWIN_NONE);
     if (pid < 0) {
         return KV_EIO;
-    }
-    if (pid == 0) {
-        sigemptyset(&none);
-        sigprocmask(SIG_SETMASK, &none, NULL);
-        child_exec(s, node, keeper, points);
-        _exit(127);
     }
     c->seen.state = CLUSTER_NODE_UP;
     c->seen.pid = pid;
@@ -394,6 +433,9 @@ static void request_do(struct keeper *s, const struct keeper_request *q)
     case KEEPER_ROLE:
         s->nodes[q->node - 1].seen.role = q->role;
         break;
+    case KEEPER_TWIN:
+        r.rc = twin_set(s, q->node, q->twin);
+        break;
     case KEEPER_NODES:
         children_reap(s);
         break;
@@ -508,6 +550,7 @@ static void events_wait(struct keeper *s, uint64_t next_ns)
 /* Kills all nodes and waits for them, whatever state they are in. */
 static void keeper_end(struct keeper *s)
 {
+    (void)twin_set(s, 0, FAULT_TWIN_NONE);
     for (uint32_t i = 0; i < s->k->nodes; i++) {
         if (s->nodes[i].seen.state == CLUSTER_NODE_UP) {
             kill(s->nodes[i].seen.pid, SIGKILL);
@@ -570,7 +613,6 @@ void keeper_main(int control, const struct keeper_config *k)
     memcpy(ready.error, s->net.error, sizeof ready.error);
     memcpy(ready.host_seen, s->net.host_seen, sizeof ready.host_seen);
     memcpy(ready.host_own, s->net.host_own, sizeof ready.host_own);
-    cluster_text(s);
     reply_send(s, &ready, s->net.clients_ns);
     s->closing = s->closing || ready.rc != 0;
     while (!s->closing) {

@@ -29,6 +29,7 @@ enum keeper_verb {
     KEEPER_ROLE,
     KEEPER_NODES,
     KEEPER_CPU,
+    KEEPER_TWIN,
     KEEPER_CUT,
     KEEPER_SHAPE,
     KEEPER_HEAL,
@@ -42,7 +43,8 @@ struct keeper_request {
     uint32_t mask; /* START, SIGNAL: of nodes. */
     int signal;    /* SIGNAL. */
     bool expected; /* SIGNAL: an end of the process is what we want. */
-    uint32_t node; /* CPU, ROLE, SOCKET. */
+    uint32_t node; /* CPU, ROLE, SOCKET, TWIN. */
+    enum fault_twin twin;
     uint32_t percent;
     uint32_t from; /* SHAPE, PROBE: ends. */
     uint32_t to;

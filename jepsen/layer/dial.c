@@ -1,9 +1,12 @@
 /* jepsen/layer/dial.c - binds a node's outgoing connections to the address
- * KVLAYER_FROM, if that is set.
+ * KVLAYER_FROM, if that is set, and delays its name lookups.
  *
  * The proxy uses the source address to identify the sender of an encrypted stream. */
 #include <arpa/inet.h>
+#include <dlfcn.h>
+#include <netdb.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -20,4 +23,20 @@ LAYER_API int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t len)
         (void)bind(fd, (const struct sockaddr *)&from, sizeof from);
     }
     return (int)syscall(SYS_connect, fd, to.__sockaddr__, len);
+}
+
+LAYER_API int getaddrinfo(const char *name, const char *service,
+                          const struct addrinfo *hints, struct addrinfo **out)
+{
+    uint32_t ms = g.control == NULL ? 0 : atomic_load(&g.control->lookup_delay_ms);
+    void *found = dlsym(RTLD_NEXT, "getaddrinfo");
+    int (*next)(const char *, const char *, const struct addrinfo *,
+                struct addrinfo **);
+
+    if (ms != 0) {
+        atomic_fetch_add(&g.control->held, 1);
+        (void)usleep(1000 * ms);
+    }
+    memcpy(&next, &found, sizeof next);
+    return next(name, service, hints, out);
 }

@@ -261,11 +261,15 @@ static off_t size_of(const struct followed *f)
 }
 
 /* True, with errno, when the disk may not do this: it fails, or has no room for
- * `more` bytes. */
+ * `more` bytes. Waits while it is hung. */
 static bool refused(off_t more)
 {
     struct layer_control *c = g.control;
 
+    atomic_fetch_add(&c->held, atomic_load(&c->hung));
+    while (atomic_load(&c->hung) != 0) {
+        rest_us(10000);
+    }
     if (atomic_load(&c->failing) != 0) {
         return refuse(&c->failed, EIO);
     }

@@ -19,6 +19,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_corrupt,   &nemesis_rollback,  &nemesis_wipe,      &nemesis_clone,
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
     &nemesis_certs,     &nemesis_users,     &nemesis_groups,    &nemesis_wan,
+    &nemesis_sick,      &nemesis_slow_dns,  &nemesis_twin,      &nemesis_revert,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)

@@ -64,6 +64,9 @@ struct nemesis_outcome {
     char value[NEMESIS_VALUE_BYTES]; /* :value of the row after, as EDN. */
     char why[NEMESIS_WHY_BYTES];     /* When not effective: what was seen; else "". */
     bool wrong; /* What was seen is the cluster's failure, not the nemesis': invalid. */
+    /* Requests must succeed from so long before the end of this step on; 0: need
+     * not. */
+    uint32_t served_ms;
     bool pending;      /* A task was begun; whether it is effective is told later: */
     uint32_t finished; /* Number of the fault whose task is done now; 0: none. */
     uint32_t finished_job; /* The same for the nemesis groups. */
@@ -79,6 +82,8 @@ struct nemesis_summary {
     uint32_t points; /* Different failpoints at which a node ended. */
     uint32_t wrongs; /* Outcomes that were wrong, and the first's why. */
     char wrong[NEMESIS_WHY_BYTES];
+    uint32_t reports, misreports; /* Health reports that were checked; wrong ones. */
+    char misreport[NEMESIS_WHY_BYTES]; /* What was wrong with the first. */
 };
 
 /* ---- registry ---- */

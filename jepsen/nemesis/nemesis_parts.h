@@ -13,6 +13,7 @@
 enum {
     NEMESIS_REPLICAS = 3,     /* With fewer a group cannot lose one. */
     NEMESIS_POINTS_MAX = 256, /* Failpoints of a kvd. */
+    NEMESIS_REPORT_BYTES = 256 * 1024,
 };
 
 /* A fault under way. */
@@ -65,6 +66,8 @@ struct nemesis {
     bool level_low;   /* The cluster began with kvd 0.1.0, and was not upgraded yet. */
     uint32_t rolls;   /* Of all nodes to the other kvd; odd: they run the new one. */
     uint64_t late_ms; /* See nemesis_options. */
+    char baseline[NEMESIS_REPORT_BYTES]; /* /v1/cluster before the fault, */
+    char report[NEMESIS_REPORT_BYTES];   /* and now. */
 };
 
 extern const struct nemesis_action nemesis_partition;
@@ -85,6 +88,10 @@ extern const struct nemesis_action nemesis_corrupt;
 extern const struct nemesis_action nemesis_rollback;
 extern const struct nemesis_action nemesis_wipe;
 extern const struct nemesis_action nemesis_clone;
+extern const struct nemesis_action nemesis_sick;
+extern const struct nemesis_action nemesis_slow_dns;
+extern const struct nemesis_action nemesis_twin;
+extern const struct nemesis_action nemesis_revert;
 extern const struct nemesis_action nemesis_member;
 extern const struct nemesis_action nemesis_groups;
 extern const struct nemesis_action nemesis_away;
@@ -114,5 +121,17 @@ const char *nemesis_set(uint32_t mask, char text[64]);
 bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out);
 
 void nemesis_sleep_ms(uint32_t ms);
+
+/* ---- tolerated.c: for faults that leave a healthy majority ---- */
+
+/* For `open`: these kinds run alone, without TLS, on at least three nodes. */
+const char *tolerated_open(struct nemesis *n);
+/* Call before the fault; `victim` is the node that it will affect, or 0. */
+void tolerated_begin(struct nemesis *n, uint32_t victim);
+/* Call once the fault is in effect. Waits for the health report to name `victim`,
+ * unless that is 0, and lets clients work for the availability checker. */
+void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out);
+/* Call after the fault was healed. Waits for a clean health report. */
+void tolerated_end(struct nemesis *n);
 
 #endif

@@ -1,7 +1,8 @@
 /* jepsen/workload/ids.c - unique ids: kv.incr as a generator.
  *
  * Each lane is a generator of its own; its number is mixed in, so that ids are unique
- * over all of them.
+ * over all of them. The workload `revisions` uses group and revision of a put as its
+ * id, as a fencing token does.
  */
 #include <stdio.h>
 
@@ -43,4 +44,34 @@ const struct workload workload_ids = {
     .next = ids_next,
     .request = ids_request,
     .result = ids_result,
+};
+
+static struct kv_request revisions_request(struct workload_state *s, struct work *w)
+{
+    (void)s;
+    return kv_put(kv_str(w->name), kv_str("x"));
+}
+
+static enum work_step revisions_result(struct workload_state *s, struct work *w,
+                                       const struct kv_result *r)
+{
+    (void)s;
+    if (r->at.rev == 0 || r->at.rev >= INT64_MAX / KV_GROUPS_MAX) {
+        return WORK_BAD;
+    }
+    w->kind = HISTORY_INT;
+    workload_push(w, (int64_t)(r->at.rev * KV_GROUPS_MAX + r->at.group));
+    return WORK_OK;
+}
+
+const struct workload workload_revisions = {
+    .name = "revisions",
+    .what = "puts; no revision may be issued twice, even if writes are lost",
+    .history = HISTORY_UNIQUE,
+    .checks = {WORKLOAD_CHECK_IDS},
+    .fs = {HISTORY_GENERATE},
+    .fs_count = 1,
+    .next = ids_next,
+    .request = revisions_request,
+    .result = revisions_result,
 };

@@ -34,6 +34,7 @@ static const struct workload *const workloads[] = {
     &workload_lock,
     &workload_http_lock,
     &workload_http_watch,
+    &workload_revisions,
 };
 
 const struct workload *workload_at(uint32_t at)

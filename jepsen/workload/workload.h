@@ -279,7 +279,8 @@ extern const struct workload workload_counter; /* All three in counter.c. */
 extern const struct workload workload_once;
 extern const struct workload workload_redis_counter;
 extern const struct workload workload_append;
-extern const struct workload workload_ids;
+extern const struct workload workload_ids; /* Both in ids.c. */
+extern const struct workload workload_revisions;
 extern const struct workload workload_queue;
 extern const struct workload workload_scan;
 extern const struct workload workload_large;

@@ -57,10 +57,10 @@ static void kinds_are_measured_apart(void **state)
 {
     const int64_t ms[] = {10, 20, 220};
     const struct availability_fault faults[] = {
-        {"kill", 25 * MS, 100 * MS, 195},
-        {"partition", 100 * MS, 200 * MS, 40},
-        {"kill", 100 * MS, 200 * MS, 5},
-        {"kill", 200 * MS, 210 * MS, -1},
+        {"kill", 25 * MS, 100 * MS, 195, 0},
+        {"partition", 100 * MS, 200 * MS, 40, 0},
+        {"kill", 100 * MS, 200 * MS, 5, 0},
+        {"kill", 200 * MS, 210 * MS, -1, 0},
     };
     struct history h;
     struct verdict v;
@@ -78,11 +78,57 @@ static void kinds_are_measured_apart(void **state)
     history_close(&h);
 }
 
+/* Nodes 1 and 2 each get a request every 10 ms for 200 ms. Those of node 2 fail in this
+ * way until `failing_ms`. Requests must succeed from `serves_ms` on. */
+static enum verdict_valid served(struct history_op failure, int64_t failing_ms,
+                                 int64_t serves_ms)
+{
+    const struct availability_fault fault = {"sick", MS, 300 * MS, 1, serves_ms * MS};
+    enum verdict_valid valid;
+    struct history h;
+    struct verdict v;
+
+    history_init(&h);
+    for (int64_t ms = 0; ms < 200; ms += 5) {
+        struct history_op op = {.time_ns = ms * MS,
+                                .process = (int32_t)ms,
+                                .f = HISTORY_READ,
+                                .node = ms % 10 == 0 ? 1 : 2};
+        bool fails = op.node == 2 && ms < failing_ms;
+
+        assert_int_equal(history_append(&h, &op, HISTORY_NIL, NULL, 0), 0);
+        op.type = fails ? failure.type : HISTORY_OK;
+        op.at_rev = failure.at_rev;
+        assert_int_equal(history_append(&h, &op, HISTORY_NIL, NULL, 0), 0);
+    }
+    availability_check(&h, &fault, 1, &v);
+    valid = v.valid;
+    verdict_close(&v);
+    history_close(&h);
+    return valid;
+}
+
+static void each_node_must_serve_after_a_tolerated_fault(void **state)
+{
+    const struct history_op refused = {.type = HISTORY_FAIL};
+    const struct history_op unknown = {.type = HISTORY_INFO};
+    const struct history_op mismatch = {.type = HISTORY_FAIL, .at_rev = 7};
+
+    (void)state;
+    assert_int_equal(served(refused, 110, 100), VERDICT_VALID); /* 1 of 10 */
+    assert_int_equal(served(refused, 120, 100), VERDICT_INVALID);
+    assert_int_equal(served(unknown, 120, 100), VERDICT_INVALID);
+    assert_int_equal(served(mismatch, 200, 100), VERDICT_VALID);
+    assert_int_equal(served(refused, 200, 0), VERDICT_VALID);
+    assert_int_equal(served(refused, 0, 250), VERDICT_UNKNOWN);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_gap_reaches_from_success_to_success),
         cmocka_unit_test(kinds_are_measured_apart),
+        cmocka_unit_test(each_node_must_serve_after_a_tolerated_fault),
     };
 
     if (argc > 1) {

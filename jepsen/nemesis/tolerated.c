@@ -1,0 +1,86 @@
+/* jepsen/nemesis/tolerated.c - observes the cluster for the availability and health
+ * checkers, during and after a fault that it must tolerate. */
+#include <stdio.h>
+
+#include "jepsen/checker/health.h"
+#include "jepsen/nemesis/nemesis_parts.h"
+
+enum {
+    RECOVER_MS = 3500, /* A disk counts as stuck after 2 s. */
+    SERVED_MS = 2000,  /* The least time for which requests are then observed. */
+    NAMED_MS = 10000,
+    CLEAN_MS = 30000,
+    POLL_MS = 200,
+    ASK_MS = 3000,
+};
+
+const char *tolerated_open(struct nemesis *n)
+{
+    if (n->plan.swarm || n->plan.items_count > 1) {
+        return "to be the only kind of fault, so that a majority stays healthy";
+    }
+    if (auth_is_required(n->c)) {
+        return "a cluster without --secure";
+    }
+    return n->nodes < NEMESIS_REPLICAS || n->replicas < n->nodes
+               ? "at least 3 nodes, each with a replica of every group"
+               : NULL;
+}
+
+static void report_get(struct nemesis *n, uint32_t victim, char *out)
+{
+    uint32_t node = victim == 1 ? 2 : 1;
+
+    if (cluster_http(n->c, node, "/v1/cluster", out, NEMESIS_REPORT_BYTES, ASK_MS) !=
+        200) {
+        out[0] = '\0';
+    }
+}
+
+void tolerated_begin(struct nemesis *n, uint32_t victim)
+{
+    report_get(n, victim, n->baseline);
+}
+
+static void report_judge(struct nemesis *n, bool is_right, const char *what,
+                         const char *detail)
+{
+    n->sum.reports++;
+    if (!is_right && n->sum.misreports++ == 0) {
+        snprintf(n->sum.misreport, sizeof n->sum.misreport, "%s%s", what, detail);
+    }
+}
+
+void tolerated_observe(struct nemesis *n, uint32_t victim, struct nemesis_outcome *out)
+{
+    const uint64_t begin_ms = task_now_ms();
+    bool is_named = victim == 0;
+    char node[16];
+
+    while (task_now_ms() < begin_ms + (is_named ? RECOVER_MS + SERVED_MS : NAMED_MS)) {
+        if (!is_named) {
+            report_get(n, victim, n->report);
+            is_named = health_names(n->baseline, n->report, victim);
+        }
+        nemesis_sleep_ms(POLL_MS);
+    }
+    if (victim != 0) {
+        snprintf(node, sizeof node, "%u", victim);
+        report_judge(n, is_named, "kvctl check does not name the faulty node ", node);
+    }
+    out->served_ms = (uint32_t)(task_now_ms() - begin_ms - RECOVER_MS);
+}
+
+void tolerated_end(struct nemesis *n)
+{
+    const uint64_t until_ms = task_now_ms() + CLEAN_MS;
+    char finding[HEALTH_TEXT_BYTES];
+    bool is_clean;
+
+    do {
+        nemesis_sleep_ms(POLL_MS);
+        report_get(n, 0, n->report);
+        is_clean = health_is_clean(n->baseline, n->report, finding);
+    } while (!is_clean && task_now_ms() < until_ms);
+    report_judge(n, is_clean, "kvctl check still reports after healing: ", finding);
+}
