@@ -10,6 +10,9 @@ enum {
     EFFECT_MS = 10000, /* For a probe to see the fault. */
     POLL_MS = 100,
     ASK_MS = 1000,
+    FILLER_BYTES = 1000 * 1000,
+    FILLERS_MAX = 200,
+    FULL_MS = 2000,
     LOOKUP_MS = 1500,
     REJOIN_MS = 15000,
     STOP_MS = 10000,
@@ -41,8 +44,8 @@ static uint64_t held_calls(struct nemesis *n, uint32_t node)
     return fault_disk_seen(n->c, node, &seen) == 0 ? seen.held : 0;
 }
 
-/* Sets the layer, and waits until the node is full or the layer has delayed a call. */
-static bool layer_fault(struct nemesis *n, uint32_t node, const struct fault_disk *d,
+/* Sets the layer, and waits until it has delayed a call. */
+static bool calls_delay(struct nemesis *n, uint32_t node, const struct fault_disk *d,
                         struct nemesis_outcome *out)
 {
     uint64_t held = held_calls(n, node);
@@ -52,13 +55,38 @@ static bool layer_fault(struct nemesis *n, uint32_t node, const struct fault_dis
     }
     for (uint32_t ms = 0; ms < EFFECT_MS; ms += POLL_MS) {
         nemesis_sleep_ms(POLL_MS);
-        if (d->full ? metric_of(n, node, "kvd_disk_no_space") == 1
-                    : held_calls(n, node) > held) {
+        if (held_calls(n, node) > held) {
             return true;
         }
     }
     return nemesis_blame(out, "node %u did not meet the fault within %d ms", node,
                          EFFECT_MS);
+}
+
+/* The workload alone fits into the journal and the free pages of the node's files, so
+ * large values are written until the node stays full without them. */
+static bool disk_fill(struct nemesis *n, uint32_t node, struct kv_client *client)
+{
+    static const char filler[FILLER_BYTES];
+    uint32_t full_ms = 0;
+
+    if (fault_disk(n->c, node, &(struct fault_disk){.full = true}) != 0) {
+        return false;
+    }
+    for (uint32_t i = 0; i < FILLERS_MAX && full_ms < FULL_MS;) {
+        char key[32];
+
+        if (metric_of(n, node, "kvd_disk_no_space") == 1) {
+            nemesis_sleep_ms(POLL_MS);
+            full_ms += POLL_MS;
+        } else {
+            snprintf(key, sizeof key, "filler/%u", i++);
+            kv_result_free(
+                kv_wait(client, kv_put(kv_str(key), kv_mem(filler, sizeof filler))));
+            full_ms = 0;
+        }
+    }
+    return full_ms >= FULL_MS;
 }
 
 /* ---- a lost write ---- */
@@ -122,24 +150,6 @@ static bool write_lose(struct nemesis *n, struct nemesis_fault *f,
     return false;
 }
 
-static bool lost_write(struct nemesis *n, struct nemesis_fault *f,
-                       struct nemesis_outcome *out)
-{
-    struct cluster_node_info info;
-    struct kv_client *client = NULL;
-    struct kv_options options;
-    bool is_lost;
-
-    cluster_node(n->c, victim_of(f), &info);
-    kv_options_init(&options);
-    options.endpoints = info.client;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    is_lost = kv_new(&options, &client) == 0 && write_lose(n, f, client);
-    kv_free(client);
-    return is_lost ||
-           nemesis_blame(out, "no row of node %u could be changed", victim_of(f));
-}
-
 /* ---- sick ---- */
 
 static const char *roles_set(struct nemesis *n, struct cluster_role role)
@@ -155,21 +165,39 @@ static const char *sick_open(struct nemesis *n)
     return roles_set(n, (struct cluster_role){.is_eager = true});
 }
 
+static bool sick_inject(struct nemesis *n, struct nemesis_fault *f,
+                        struct nemesis_outcome *out)
+{
+    struct cluster_node_info info;
+    struct kv_client *client = NULL;
+    struct kv_options options;
+    bool is_done;
+
+    if (strcmp(f->word, "hung") == 0) {
+        return calls_delay(n, victim_of(f), &(struct fault_disk){.hung = true}, out);
+    }
+    cluster_node(n->c, victim_of(f), &info);
+    kv_options_init(&options);
+    options.endpoints = info.client;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    is_done = kv_new(&options, &client) == 0 &&
+              (strcmp(f->word, "full") == 0 ? disk_fill(n, victim_of(f), client)
+                                            : write_lose(n, f, client));
+    kv_free(client);
+    return is_done || nemesis_blame(out, "node %u showed no effect", victim_of(f));
+}
+
 /* The victim leads a group, because a sick follower hardly matters. */
 static bool sick_begin(struct nemesis *n, struct nemesis_fault *f,
                        struct nemesis_outcome *out)
 {
-    const struct fault_disk disk = {.full = strcmp(f->word, "full") == 0,
-                                    .hung = strcmp(f->word, "hung") == 0};
-
     f->mask = cluster_leaders(n->c, cluster_group_id(n->c, 1));
     if (f->mask == 0) {
         return nemesis_blame(out, "the first group has no leader");
     }
     nemesis_say(out, "{:node %u}", victim_of(f));
     tolerated_begin(n, victim_of(f));
-    if (!(disk.full || disk.hung ? layer_fault(n, victim_of(f), &disk, out)
-                                 : lost_write(n, f, out))) {
+    if (!sick_inject(n, f, out)) {
         return false;
     }
     tolerated_observe(n, victim_of(f), out);
@@ -219,7 +247,7 @@ static bool slow_dns_begin(struct nemesis *n, struct nemesis_fault *f,
     if (cluster_stop(n->c, f->mask, STOP_MS) != 0) {
         return nemesis_blame(out, "%s", cluster_error(n->c));
     }
-    if (!layer_fault(n, n->nodes, &(struct fault_disk){.lookup_delay_ms = LOOKUP_MS},
+    if (!calls_delay(n, n->nodes, &(struct fault_disk){.lookup_delay_ms = LOOKUP_MS},
                      out)) {
         return false;
     }

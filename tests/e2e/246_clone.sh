@@ -25,8 +25,10 @@ must up 3
 must ctl put k original
 must cluster down
 must copy "$CLUSTER_DIR" "$work/volumes"
-must copy "$CLUSTER_DIR" "$work/staging"
 at_exit staging cluster wipe
+must staging up 3 # Only for the files of cluster.sh.
+must staging cluster down
+must copy "$CLUSTER_DIR" "$work/staging"
 must up 3
 
 ok "the copies become a clone" told "Clone a cluster" "$work/staging"
@@ -37,7 +39,7 @@ is "which the original does not see" original ctl get k
 ok "it has another cluster id" test "$(staging cluster_id)" != "$(cluster_id)"
 ok "both are healthy" within 20 staging ctl check --without 1
 ok "also the original" within 20 ctl check --without 1
-must staging cluster wipe
+must staging cluster down
 
 for _ in 1 2 3; do
   old_token=$(token)
