@@ -67,7 +67,7 @@ groups:
     for: 1m
     labels: {severity: page}
     annotations:
-      summary: "{{ $labels.instance }} is out of space and stores only deletes"
+      summary: "{{ $labels.instance }} is out of space"
       action: "delete keys, add disk space or raise --quota-bytes"
 
   # The second line covers corruption that a node found before its first scrape.

@@ -76,7 +76,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: page, cluster: c, instance: n1}
       exp_annotations:
-        summary: "n1 is out of space and stores only deletes"
+        summary: "n1 is out of space"
         action: "delete keys, add disk space or raise --quota-bytes"
 
 - name: old corruption; new corruption, corruption found at startup, diverging replicas

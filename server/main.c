@@ -426,12 +426,14 @@ static int kvd_rescue(struct kvd *k)
 static int kvd_declare(struct kvd *k, enum config_action action)
 {
     const char *dir = k->config.data_dir;
+    struct store_identity before = {0};
     uint64_t id = 0;
     int rc = kvd_store_open_old(k);
 
     if (rc != 0) {
         return rc;
     }
+    (void)k->store->ops->identity_load(k->store, &before);
     rc = action == CONFIG_CLONE ? bootstrap_clone(k->store, k->config.clone, &id)
                                 : rollback_detect_declare(k->store);
     if (rc != 0) {
@@ -440,7 +442,13 @@ static int kvd_declare(struct kvd *k, enum config_action action)
                                    : kv_err_text(rc));
         return UV_ENV_EXIT_DATA;
     }
-    if (action == CONFIG_CLONE) {
+    if (action == CONFIG_CLONE && before.cluster == id) {
+        fprintf(
+            stderr,
+            "kvd: %s already belongs to the clone %s; a further clone needs another "
+            "name\n",
+            dir, k->config.clone);
+    } else if (action == CONFIG_CLONE) {
         fprintf(stderr,
                 "kvd: %s now belongs to cluster %016llx; run --clone %s on all other "
                 "copies before you start any\n",

@@ -7,6 +7,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/group/history_disk.h"
 #include "server/node_parts.h"
@@ -225,6 +226,9 @@ int node_group_open(struct node *n, group_id id)
     if (n->timing.trip_ms != 0 || n->timing.window_scale > 1 ||
         n->timing.election_timeout_ms > o.election_timeout_ms) {
         group_on_timing(g);
+    }
+    if (n->may_owe_jump) {
+        rollback_detect_review(n);
     }
     return 0;
 }

@@ -60,14 +60,14 @@ static uint32_t of_disk_space(struct checker *j, const struct diag_node *n)
                             f->disk_bytes);
     uint32_t quota = KV_MAX(percent(f->log_bytes, f->log_quota_bytes),
                             percent(f->state_bytes, f->state_quota_bytes));
-    const char *help = quota > disk
-                           ? "delete keys, or raise --quota-bytes and --map-bytes"
-                           : "free or add disk space, or delete keys";
+    const char *help =
+        quota > disk ? "delete keys, or raise --quota-bytes and --map-bytes and restart"
+                     : "free or add disk space, or delete keys";
 
     if (f->is_full || f->is_reserve_gone) {
         health_add(j, (struct topic){HEALTH_BAD, "disk-full", n->id}, help,
                    "node %" PRIu64 " is full%s%s", n->id,
-                   f->is_full ? " and stores only deletes" : "",
+                   f->is_full ? " and does not count toward quorums" : "",
                    f->is_reserve_gone ? "; no reserve is left for deletes" : "");
     } else if (quota > FULL_PERCENT && quota > disk) {
         health_add(j, (struct topic){HEALTH_WARN, "disk-full", n->id}, help,

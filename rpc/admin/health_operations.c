@@ -290,11 +290,12 @@ static void of_settings(struct checker *j, const struct diag_node *n)
         health_list_add(&foreign, n->diag.foreign.ids[i]);
     }
     if (foreign.count > 0) {
-        health_add(j, (struct topic){HEALTH_WARN, "other-cluster", n->id},
-                   "if this cluster was started without its disks, stop it and mount "
-                   "them; otherwise stop those nodes",
-                   "node %" PRIu64 " refuses connections from %s of another cluster",
-                   n->id, health_nodes(j, &foreign));
+        health_add(
+            j, (struct topic){HEALTH_WARN, "other-cluster", n->id},
+            "if this cluster was started without its disks, stop it and mount them; "
+            "otherwise stop those nodes, and give copies the same kvd --clone NAME",
+            "node %" PRIu64 " refuses connections from %s of another cluster", n->id,
+            health_nodes(j, &foreign));
     }
 }
 

@@ -88,7 +88,7 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
     check_set(&out[CHECK_DISK], "disk", !condition.is_full && !condition.is_hung, "%s",
               condition.is_hung
                   ? "disk hung: a write to the log has not completed; check the disk"
-                  : "disk full: this node stores only deletes; free or add space");
+                  : "disk full: puts depend on the other nodes; free or add space");
     check_set(&out[4], "running", n->phase == NODE_RUNNING || n->phase == NODE_FORMING,
               "the node is stopping");
     check_set(

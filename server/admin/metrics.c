@@ -349,8 +349,9 @@ static void write_condition(struct node *n, struct buf *b)
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         twins += peers_twin(n, n->map.nodes[i].id) != NULL;
     }
-    gauge(b, "disk_no_space", c.is_full,
-          "1 if this node stores only deletes, because the disk or the quota is full.");
+    gauge(
+        b, "disk_no_space", c.is_full,
+        "1 if the disk or the quota is full, so that puts depend on the other nodes.");
     gauge(b, "disk_hung", c.is_hung,
           "1 if a Raft log commit has not completed within 5 seconds.");
     counter(b, "damages_found_total", n->damages_found,

@@ -5,7 +5,6 @@
 #include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
-#include "server/peer/peers.h"
 
 struct revision_jump {
     struct jump_claim {
@@ -20,16 +19,16 @@ struct revision_jump {
 
 /* ---- decision ---- */
 
-bool revision_jump_decide(const enum rollback_claim *voters, uint32_t count)
+enum rollback_claim revision_jump_decide(enum rollback_claim own,
+                                         const enum rollback_claim *voters,
+                                         uint32_t count)
 {
-    uint32_t counts[ROLLBACK_DECLARED + 1] = {0};
+    uint32_t claims = 0;
 
     for (uint32_t i = 0; i < count; i++) {
-        counts[voters[i]]++;
+        claims += voters[i] != ROLLBACK_NONE;
     }
-    return counts[ROLLBACK_DECLARED] > 0 ||
-           (counts[ROLLBACK_SUSPECTED] > 0 &&
-            counts[ROLLBACK_SUSPECTED] + counts[ROLLBACK_UNKNOWN] > count / 2);
+    return own == ROLLBACK_SUSPECTED && claims > count / 2 ? ROLLBACK_CERTAIN : own;
 }
 
 /* ---- node integration ---- */
@@ -55,7 +54,7 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
         return;
     }
     *known = (struct jump_claim){node, claim, nonce};
-    for (group_id id = 0; claim != ROLLBACK_NONE && id < n->groups_end; id++) {
+    for (group_id id = 0; claim == ROLLBACK_CERTAIN && id < n->groups_end; id++) {
         if (n->groups[id] != NULL && node_replica_on(n, id, node) != 0) {
             j->after_all[id] = false;
             j->after_own[id] = j->after_own[id] && node != n->config.id;
@@ -71,14 +70,11 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
 static enum rollback_claim claim_of(const struct node *n, uint32_t node)
 {
     for (uint32_t i = 0; i < n->nodes_end; i++) {
-        const struct jump_claim *known = &n->revision_jump->claims[i];
-
-        if (known->node == node && known->claim != ROLLBACK_NONE) {
-            return known->claim;
+        if (n->revision_jump->claims[i].node == node) {
+            return n->revision_jump->claims[i].claim;
         }
     }
-    return node == n->config.id || peers_is_up(n, node) ? ROLLBACK_NONE
-                                                        : ROLLBACK_UNKNOWN;
+    return ROLLBACK_NONE;
 }
 
 enum rollback_claim revision_jump_own(const struct node *n)
@@ -92,26 +88,47 @@ void revision_jump_seen(struct node *n, group_id group)
     n->revision_jump->after_all[group] = true;
 }
 
-static bool voters_decide(const struct node *n, group_id group, const raft_id *voters,
-                          uint32_t count)
+/* Gets the claims of the new or the old voters, and returns their number. */
+static uint32_t claims_get(const struct node *n, const struct group *g, bool of_old,
+                           enum rollback_claim out[RAFT_REPLICAS_MAX])
 {
-    enum rollback_claim claims[RAFT_REPLICAS_MAX];
+    const struct raft_config *c = group_config(g);
+    uint32_t count = of_old ? c->voters_old_count : c->voters_count;
 
     for (uint32_t i = 0; i < count; i++) {
-        claims[i] = claim_of(n, node_of_replica(n, group, voters[i]));
+        out[i] = claim_of(n, node_of_replica(n, group_id_get(g),
+                                             of_old ? c->voters_old[i] : c->voters[i]));
     }
-    return revision_jump_decide(claims, count);
+    return count;
+}
+
+enum rollback_claim revision_jump_review(const struct node *n)
+{
+    enum rollback_claim own = revision_jump_own(n), voters[RAFT_REPLICAS_MAX];
+
+    for (group_id id = 0; own == ROLLBACK_SUSPECTED && id < n->groups_end; id++) {
+        for (int of_old = 0; n->groups[id] != NULL && of_old <= 1; of_old++) {
+            uint32_t count = claims_get(n, n->groups[id], of_old, voters);
+
+            own = revision_jump_decide(own, voters, count);
+        }
+    }
+    return own;
 }
 
 /* `meta` issues no revisions to clients, and older feature levels cannot jump. */
 static bool is_claimed(const struct node *n, const struct group *g)
 {
-    const struct raft_config *c = group_config(g);
-    group_id id = group_id_get(g);
+    enum rollback_claim voters[RAFT_REPLICAS_MAX];
+    bool is_certain = false;
 
-    return id != NODE_META_GROUP && n->map.level >= LEVEL_INITIAL_REV &&
-           (voters_decide(n, id, c->voters, c->voters_count) ||
-            voters_decide(n, id, c->voters_old, c->voters_old_count));
+    for (int of_old = 0; of_old <= 1; of_old++) {
+        for (uint32_t i = claims_get(n, g, of_old, voters); i > 0; i--) {
+            is_certain = is_certain || voters[i - 1] == ROLLBACK_CERTAIN;
+        }
+    }
+    return group_id_get(g) != NODE_META_GROUP && n->map.level >= LEVEL_INITIAL_REV &&
+           is_certain;
 }
 
 bool revision_jump_is_due(const struct node *n, const struct group *g)
@@ -121,7 +138,9 @@ bool revision_jump_is_due(const struct node *n, const struct group *g)
 
 bool revision_jump_is_settled(const struct node *n)
 {
-    for (group_id id = 0; id < n->groups_end; id++) {
+    bool is_certain = revision_jump_own(n) == ROLLBACK_CERTAIN;
+
+    for (group_id id = 0; is_certain && id < n->groups_end; id++) {
         if (n->groups[id] != NULL && !n->revision_jump->after_own[id] &&
             is_claimed(n, n->groups[id])) {
             return false;

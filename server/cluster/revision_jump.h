@@ -5,14 +5,17 @@
  * then serves nothing until it has applied a RESCUE entry, after which revisions are at
  * least initial_rev_at(now) and earlier watch positions are refused.
  *
- * Each node stores a claim about its own data directory (rollback_detect.h) and sends
- * it in HELLO, which precedes its votes. A leader's votes come from a majority, so it
- * has heard from at least one node of a restored majority. A node withdraws its claim
- * only when each of its groups has jumped or needs no jump, so a crash cannot lose a
- * jump; it can only cause a second one. tests/server/test_revision_jump.c has the
- * model.
+ * Each node has a claim about its own data directory (rollback_detect.h) and sends it
+ * in HELLO, which precedes its votes. A node that suspects a rollback votes in a group
+ * only after it has heard all other voters. If a majority of them have claims, it has
+ * become certain by then. A leader's votes come from a majority, so it has heard at
+ * least one node of a restored majority, and a certain voter makes it jump.
  *
- * Threads:  loop thread; any thread for revision_jump_decide(). */
+ * A node withdraws a certain claim only when each of its groups has jumped, so a crash
+ * cannot lose a jump; it can only cause a second one. One restored node causes none.
+ * tests/server/test_revision_jump.c has the model.
+ *
+ * Threads:  loop thread; any thread for the decision. */
 #ifndef KV_SERVER_CLUSTER_REVISION_JUMP_H
 #define KV_SERVER_CLUSTER_REVISION_JUMP_H
 
@@ -20,16 +23,16 @@
 
 enum rollback_claim {
     ROLLBACK_NONE,
-    ROLLBACK_UNKNOWN,   /* The node is not connected, and had no claim. */
     ROLLBACK_SUSPECTED, /* Its data directory may be an older copy. */
-    ROLLBACK_DECLARED,  /* An operator has run kvd --restored on it. */
+    ROLLBACK_CERTAIN,   /* An operator has declared that, or a majority suspects it. */
 };
 
 /* ---- decision ---- */
 
-/* Returns true if a voter has declared a rollback, or if one suspects a rollback and
- * may form a majority with others that do or are unknown. */
-bool revision_jump_decide(const enum rollback_claim *voters, uint32_t count);
+/* Returns a node's claim, given those that it knows of a group's voters. */
+enum rollback_claim revision_jump_decide(enum rollback_claim own,
+                                         const enum rollback_claim *voters,
+                                         uint32_t count);
 
 /* ---- node integration ---- */
 
@@ -42,6 +45,8 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
                          enum rollback_claim claim);
 /* Returns this node's claim. */
 enum rollback_claim revision_jump_own(const struct node *n);
+/* Returns what this node's claim must become, by the voters of all its groups. */
+enum rollback_claim revision_jump_review(const struct node *n);
 /* Records that the local replica has applied a jump of the current leader. */
 void revision_jump_seen(struct node *n, group_id group);
 

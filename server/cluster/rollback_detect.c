@@ -24,8 +24,7 @@ enum {
 /* Older releases suspect a rollback if any of these flags is set. */
 enum {
     NOTE_SUSPECTED = 1,
-    NOTE_CLAIMS = 2, /* A revision jump may be owed. */
-    NOTE_DECLARED = 4,
+    NOTE_CERTAIN = 2, /* A revision jump is owed. */
 };
 
 static const char note_name[] = "folder";
@@ -71,8 +70,7 @@ static struct kv_bytes note_encode(struct store *s, struct rollback_detect *f)
 {
     f->note[0] = NOTE_VERSION;
     f->note[1] = (uint8_t)((f->is_suspected ? NOTE_SUSPECTED : 0) |
-                           (f->claim != ROLLBACK_NONE ? NOTE_CLAIMS : 0) |
-                           (f->claim == ROLLBACK_DECLARED ? NOTE_DECLARED : 0));
+                           (f->claim == ROLLBACK_CERTAIN ? NOTE_CERTAIN : 0));
     kv_put_u64le(f->note + 2, s->ops->place(s));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
     for (uint32_t i = 0; i < f->starts_count; i++) {
@@ -119,9 +117,9 @@ static void note_read(struct store *s, struct rollback_detect *f)
             (struct dir_start){kv_get_u32le(at), kv_get_u64le(at + 4)};
     }
     f->is_suspected = rc != KV_ENOTFOUND && (!is_same || (flags & NOTE_SUSPECTED) != 0);
-    f->claim = (flags & NOTE_DECLARED) != 0    ? ROLLBACK_DECLARED
-               : f->is_suspected || flags != 0 ? ROLLBACK_SUSPECTED
-                                               : ROLLBACK_NONE;
+    f->claim = (flags & NOTE_CERTAIN) != 0 ? ROLLBACK_CERTAIN
+               : f->is_suspected           ? ROLLBACK_SUSPECTED
+                                           : ROLLBACK_NONE;
     f->dirty = !is_same;
     f->rollback_stored = f->is_suspected && is_same;
 }
@@ -143,7 +141,7 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
     note_read(n->store, f);
     if (f->is_suspected && n->config.trust_data) {
         f->is_suspected = false;
-        f->claim = f->claim == ROLLBACK_DECLARED ? f->claim : ROLLBACK_NONE;
+        f->claim = f->claim == ROLLBACK_CERTAIN ? f->claim : ROLLBACK_NONE;
         f->dirty = true;
         node_log(n, LOG_WARN, "node=%u data=trusted why=\"--trust-data\"",
                  n->config.id);
@@ -154,8 +152,8 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
             "all other nodes\" next=\"start all other nodes; if this data directory is "
             "certainly the newest, start once with --trust-data\"",
             n->config.id,
-            f->claim == ROLLBACK_DECLARED
-                ? "the data directory was declared restored"
+            f->claim == ROLLBACK_CERTAIN
+                ? "the data directory was restored or cloned"
                 : "suspected rollback: the data directory was copied or restored, or "
                   "changed by chmod or chown without a clean stop");
     }
@@ -178,7 +176,7 @@ int rollback_detect_declare(struct store *s)
 
     note_read(s, &f);
     f.is_suspected = true;
-    f.claim = ROLLBACK_DECLARED;
+    f.claim = ROLLBACK_CERTAIN;
     return s->ops->note_save(s, note_name, note_encode(s, &f));
 }
 
@@ -256,6 +254,7 @@ void rollback_detect_is_older(struct node *n)
     f->is_suspected = true;
     f->dirty = true;
     claim_set(n, f, KV_MAX(f->claim, ROLLBACK_SUSPECTED));
+    rollback_detect_review(n);
     node_log(
         n, LOG_WARN,
         "node=%u data=older text=\"the data directory was rolled back: other nodes "
@@ -315,11 +314,23 @@ static void waiting_log(struct node *n, uint32_t groups)
                   : "start the nodes that are down");
 }
 
+void rollback_detect_review(struct node *n)
+{
+    struct rollback_detect *f = n->rollback_detect;
+
+    if (f->claim == ROLLBACK_SUSPECTED && revision_jump_review(n) == ROLLBACK_CERTAIN) {
+        claim_set(n, f, ROLLBACK_CERTAIN);
+        f->dirty = true;
+        peers_rollback_stored(n);
+    }
+}
+
 void rollback_detect_tick(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
     uint32_t groups;
 
+    rollback_detect_review(n);
     if (f->is_suspected && n->map_known) {
         groups = groups_suspected(n);
         if (groups == 0) {

@@ -51,6 +51,8 @@ bool rollback_detect_is_stored(const struct node *n);
 
 /* Returns true if the data directory may lack votes or acknowledgments of this node. */
 bool rollback_detect_is_suspected(const struct node *n);
+/* Call after a peer's claim has changed or a group was opened, before any vote. */
+void rollback_detect_review(struct node *n);
 void rollback_detect_tick(struct node *n);
 uint64_t rollback_detect_deadline_ms(const struct node *n);
 

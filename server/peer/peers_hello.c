@@ -48,6 +48,15 @@ const char *hello_refusal_text(enum peers_refusal r)
 
 /* ---- out ---- */
 
+static uint16_t claim_flag(const struct node *n)
+{
+    enum rollback_claim claim = n->may_owe_jump ? revision_jump_own(n) : ROLLBACK_NONE;
+
+    return claim == ROLLBACK_CERTAIN     ? PEERS_FLAG_CERTAIN
+           : claim == ROLLBACK_SUSPECTED ? PEERS_FLAG_SUSPECTED
+                                         : 0;
+}
+
 void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
 {
     const struct node_address *self = node_address_find(n, n->config.id);
@@ -72,11 +81,9 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
         (flags & PEERS_FLAG_REFUSED) == 0) {
         head.flags |= PEERS_FLAG_AUTO_REPLICAS;
     }
-    if (n->may_owe_jump && (flags & PEERS_FLAG_REFUSED) == 0) {
-        head.flags |= revision_jump_own(n) == ROLLBACK_DECLARED ? PEERS_FLAG_DECLARED
-                      : revision_jump_own(n) == ROLLBACK_SUSPECTED
-                          ? PEERS_FLAG_SUSPECTED
-                          : 0;
+    if ((flags & PEERS_FLAG_REFUSED) == 0) {
+        l->told_claim = claim_flag(n);
+        head.flags |= l->told_claim;
     }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
@@ -621,9 +628,10 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
     struct peer *p = l->peer;
 
     revision_jump_claim(n, p->node, p->nonce,
-                        (h->flags & PEERS_FLAG_DECLARED) != 0    ? ROLLBACK_DECLARED
+                        (h->flags & PEERS_FLAG_CERTAIN) != 0     ? ROLLBACK_CERTAIN
                         : (h->flags & PEERS_FLAG_SUSPECTED) != 0 ? ROLLBACK_SUSPECTED
                                                                  : ROLLBACK_NONE);
+    rollback_detect_review(n);
     p->has_own_id = (h->flags & PEERS_FLAG_OWN_ID) != 0;
     if (p->has_own_id && (h->flags & PEERS_FLAG_ROLLBACK) != 0) {
         rollback_detect_start_known(n, p->node, p->nonce);
@@ -702,7 +710,8 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
          bootstrap_was_met(n, l->peer->node, l->peer->incarnation))) {
         flags = PEERS_FLAG_STORED;
     }
-    if ((f->head.flags & PEERS_FLAG_ASK) != 0 || (is_new && flags != 0)) {
+    if ((f->head.flags & PEERS_FLAG_ASK) != 0 || (is_new && flags != 0) ||
+        l->told_claim != claim_flag(n)) {
         hello_send(n, l, l->peer->node, flags);
     }
     return n->phase != NODE_HALTED;

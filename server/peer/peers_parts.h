@@ -55,7 +55,7 @@ enum {
     PEERS_FLAG_AUTO_REPLICAS = 0x0100,
     /* The sender's enum rollback_claim. Never set with PEERS_FLAG_REFUSED either. */
     PEERS_FLAG_SUSPECTED = 0x0200,
-    PEERS_FLAG_DECLARED = 0x0400,
+    PEERS_FLAG_CERTAIN = 0x0400,
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
@@ -109,6 +109,7 @@ struct link {
     bool dialed;
     struct node_address address; /* That was dialed; id 0: a contact of --join. */
     bool told_stored;            /* A HELLO with STORED went out. */
+    uint16_t told_claim;         /* The flag of this node's claim in its last HELLO. */
     bool awaits_map; /* The other end has a newer map, and sends it before all else. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */

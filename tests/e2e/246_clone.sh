@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/246_clone.sh - a cluster is cloned, and its volumes are restored, with the commands of docs/recovery.md.
 . "$(dirname "$0")/lib.sh"
-plan 15
+plan 16
 
 # told HEADING CLUSTER_DIR: runs the section's command on each node.
 told() {
@@ -32,6 +32,7 @@ must copy "$CLUSTER_DIR" "$work/staging"
 must up 3
 
 ok "the copies become a clone" told "Clone a cluster" "$work/staging"
+ok "a repetition is pointed out" grep "already belongs" <(told "Clone a cluster" "$work/staging" 2>&1 | tac)
 ok "the clone starts beside the original" staging up 3
 is "it has the data" original staging ctl get k
 ok "it accepts writes" staging ctl put k clone

@@ -107,14 +107,13 @@ void trace_clear(void);
 void observe(uint32_t id);
 
 /* The line that a damaged row adds to the trace. */
-#define STATE_LOST \
-    "error group=1 is=state_lost why=\"a row of the state is damaged or differs from "
-"what was applied; this replica will serve again after it installs a snapshot\"\n"
+#define STATE_LOST                                                                     \
+    "error group=1 is=state_lost why=\"a row of the state is damaged or differs from " \
+    "what was applied; this replica will serve again after it installs a snapshot\"\n"
 
 /* Asserts that the trace equals `want`, then clears it. */
 #define expect(want) expect_at(__FILE__, __LINE__, want)
-    void
-    expect_at(const char *file, int at, const char *want);
+void expect_at(const char *file, int at, const char *want);
 
 /* Called by the stubs in group_fixture_node.c if world->is_traced. */
 void traced_router_submit(struct node *n, struct request *req);

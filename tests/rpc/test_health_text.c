@@ -351,7 +351,7 @@ static void what_may_still_fail_is_counted(void **state)
 }
 
 #define SPACE " -> free or add disk space, or delete keys\n"
-#define QUOTA " -> delete keys, or raise --quota-bytes and --map-bytes\n"
+#define QUOTA " -> delete keys, or raise --quota-bytes and --map-bytes and restart\n"
 
 static void disk_or_quota_whichever_is_fuller(void **state)
 {
@@ -366,11 +366,11 @@ static void disk_or_quota_whichever_is_fuller(void **state)
     f->disk_free_bytes = 19 * WORLD_GB;
     FINDS("disk-full", "warn 2 node 2: disk is 81 % full, 19 GB free" SPACE);
     f->is_full = true;
-    FINDS("disk-full", "bad 2 node 2 is full and stores only deletes" SPACE);
+    FINDS("disk-full", "bad 2 node 2 is full and does not count toward quorums" SPACE);
     f->log_bytes = 500;
     f->is_reserve_gone = true;
     FINDS("disk-full",
-          "bad 2 node 2 is full and stores only deletes; no reserve is left "
+          "bad 2 node 2 is full and does not count toward quorums; no reserve is left "
           "for deletes" QUOTA);
     f->is_full = f->is_reserve_gone = false;
     FINDS("disk-full", "warn 2 node 2 has used 100 % of its quota" QUOTA);

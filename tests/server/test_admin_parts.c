@@ -93,9 +93,9 @@ static void each_check_fails_by_itself(void **state)
     (void)state;
     fails_with(200, "");
     parts.has_no_space = true;
-    fails_with(200,
-               "disk failed: disk full: this node stores only deletes; free or add "
-               "space\n");
+    fails_with(
+        200,
+        "disk failed: disk full: puts depend on the other nodes; free or add space\n");
     parts.has_no_space = false;
     parts.is_rollback_suspected = true;
     fails_with(

@@ -8,6 +8,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/group/history_disk.h"
 #include "server/peer/peers.h"
@@ -230,6 +231,11 @@ bool reconcile_is_confirmed(const struct node *n, group_id group)
 {
     (void)n;
     return groups[group].has_followed;
+}
+
+void rollback_detect_review(struct node *n)
+{
+    (void)n;
 }
 
 bool replica_gc_is_deleting(const struct node *n, group_id group)

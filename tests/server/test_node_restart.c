@@ -145,6 +145,7 @@ static void the_highest_group_id_is_not_skipped(void **state)
     node_check(self, false);
 }
 
+/* The node is the only voter of its data group, so its claim is certain (4). */
 static void an_older_data_dir_suspects_a_rollback(void **state)
 {
     (void)state;
@@ -159,13 +160,14 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     assert_int_equal(rollback_detect_deadline_ms(self), fx.now_ms + 100);
     advance(100);
     assert_trace(
+        "link 1 to 3: HELLO epoch=20 stored formed claim=4\n"
         "warn: node=2 data=older text=\"the data directory was rolled back: other "
         "nodes have seen a later start of this node; it cannot vote until it has "
         "reached all other nodes\"\n"
         "100 ms, notes folder\n"
-        "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback claim=2\n");
+        "100 ms, link 1 to 3: HELLO epoch=20 stored formed rollback claim=4\n");
     hello(1, .from = 3, .flags = USUAL | FLAG(OLDER));
-    assert_trace("link 1 to 3: HELLO epoch=20 stored formed rollback claim=2\n");
+    assert_trace("link 1 to 3: HELLO epoch=20 stored formed rollback claim=4\n");
     fx.shown = 0;
     for (int i = 0; i < 5; i++) {
         receive_state(1, 2, 0, 0);
@@ -177,9 +179,8 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
     assert_int_equal(start_node(), 0);
     assert_trace(
-        "warn: node=2 data=copied text=\"suspected rollback: the data directory was "
-        "copied or restored, or changed by chmod or chown without a clean stop; this "
-        "node cannot vote until it has reached all other nodes\" next=\"start all "
+        "warn: node=2 data=copied text=\"the data directory was restored or cloned; "
+        "this node cannot vote until it has reached all other nodes\" next=\"start all "
         "other nodes; if this data directory is certainly the newest, start once with "
         "--trust-data\"\n"
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"

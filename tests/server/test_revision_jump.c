@@ -8,66 +8,79 @@
 
 /* ---- the model ----
  *
- * A majority of one group's voters was restored. The model follows one node at a time,
- * through all orders of connections, disconnections, elections, withdrawals and
- * restarts, until a jump is committed. Raft keeps it from then on. */
+ * Some voters of one group were restored. The model follows one node at a time, through
+ * all orders of connections, disconnections, elections, withdrawals and restarts, until
+ * a jump is committed. Raft keeps it from then on. */
 
 enum bug {
     BUG_NONE,
     BUG_FORGETS_CLAIM,   /* A lost connection erases the peer's claim. */
-    BUG_TRUSTS_SILENCE,  /* A node that is not connected counts as not restored. */
-    BUG_WITHDRAWS_EARLY, /* A claim ends together with the suspicion. */
+    BUG_VOTES_EARLY,     /* A suspicion ends before all voters were heard. */
+    BUG_WITHDRAWS_EARLY, /* A certain claim ends together with the suspicion. */
     BUG_OLD_JUMP_COUNTS, /* A jump from before the rollback is replayed, and counts. */
+    BUG_COUNTS_SILENCE,  /* A node that is not connected counts as restored. */
     BUGS_COUNT,
 };
 
 struct model {
     uint8_t claims[5]; /* Stored by each node. */
     uint8_t self;
-    uint8_t connected, heard; /* Sets of nodes; `heard` had a claim in their HELLO. */
-    uint8_t leads, has_seen_jump, unused[6];
+    uint8_t connected, heard; /* Sets of nodes; `heard` were connected at some time. */
+    uint8_t leads, has_seen_jump;
+    uint8_t must_jump, may_jump, unused[4];
 };
 
 static const char reuse[] = "a leader serves before the jump";
+static const char needless[] = "a restored minority causes a jump";
 
-static bool is_claimed(const struct model *m, uint32_t nodes, enum bug bug)
+/* Updates the node's own claim. Returns true if it knows a certain one. */
+static bool review(struct model *m, uint32_t nodes, enum bug bug)
 {
+    uint32_t known =
+        (bug == BUG_FORGETS_CLAIM ? m->connected : m->heard) | 1u << m->self;
     enum rollback_claim view[5];
+    bool is_certain = false;
 
     for (uint32_t i = 0; i < nodes; i++) {
-        bool is_up = i == m->self || (m->connected >> i & 1) != 0;
-        bool is_kept = (m->heard >> i & 1) != 0 && bug != BUG_FORGETS_CLAIM;
-
-        view[i] = is_up || is_kept            ? m->claims[i]
-                  : bug == BUG_TRUSTS_SILENCE ? ROLLBACK_NONE
-                                              : ROLLBACK_UNKNOWN;
+        view[i] = (known >> i & 1) != 0       ? m->claims[i]
+                  : bug == BUG_COUNTS_SILENCE ? ROLLBACK_SUSPECTED
+                                              : ROLLBACK_NONE;
+        is_certain = is_certain || view[i] == ROLLBACK_CERTAIN;
     }
-    return revision_jump_decide(view, nodes);
+    m->claims[m->self] = (uint8_t)revision_jump_decide(view[m->self], view, nodes);
+    return is_certain || m->claims[m->self] == ROLLBACK_CERTAIN;
 }
 
-static void steps_add(struct search *s, const struct model *m, uint32_t nodes,
-                      enum bug bug)
+static void steps_add(struct search *s, struct model *m, uint32_t nodes, enum bug bug)
 {
-    bool is_due = !m->has_seen_jump && is_claimed(m, nodes, bug);
+    bool is_due = review(m, nodes, bug) && !m->has_seen_jump;
+    bool has_heard_all = (m->heard | 1u << m->self) == (1u << nodes) - 1;
+    uint32_t votes = 0;
     struct model next;
 
-    search_require(s, !m->leads || is_due, reuse);
+    search_require(s, !m->must_jump || !m->leads || is_due, reuse);
+    search_require(s, m->may_jump || !is_due, needless);
     for (uint32_t i = 0; i < nodes; i++) {
-        next = (struct model){.self = (uint8_t)i}; /* Another node, or a restart. */
-        memcpy(next.claims, m->claims, sizeof next.claims);
+        next = *m; /* Another node, or a restart. */
+        next.self = (uint8_t)i;
+        next.connected = next.heard = next.leads = next.has_seen_jump = 0;
         search_add(s, &next);
         next = *m;
         next.connected ^= (uint8_t)((i != m->self) << i);
-        next.heard |= (uint8_t)((m->claims[i] != ROLLBACK_NONE) << i) & next.connected;
+        next.heard |= next.connected;
         search_add(s, &next);
+        votes += (i == m->self || (m->connected >> i & 1) != 0) &&
+                 m->claims[i] != ROLLBACK_SUSPECTED;
     }
     next = *m;
-    next.leads = (uint32_t)__builtin_popcount(m->connected) + 1 > nodes / 2;
+    next.leads = votes > nodes / 2;
     search_add(s, &next);
     next = *m;
     next.has_seen_jump = bug == BUG_OLD_JUMP_COUNTS;
     search_add(s, &next);
-    if (!is_due || bug == BUG_WITHDRAWS_EARLY) {
+    if (m->claims[m->self] == ROLLBACK_SUSPECTED
+            ? has_heard_all || bug == BUG_VOTES_EARLY
+            : !is_due || bug == BUG_WITHDRAWS_EARLY) {
         next = *m;
         next.claims[m->self] = ROLLBACK_NONE;
         search_add(s, &next);
@@ -80,11 +93,12 @@ static const char *explore(uint32_t nodes, enum bug bug)
     struct model m;
 
     search_init(&s, sizeof m);
-    for (uint32_t restored = nodes / 2 + 1; restored <= nodes; restored++) {
+    for (uint32_t restored = 0; restored <= nodes; restored++) {
         for (uint32_t declared = 0; declared <= restored; declared++) {
-            m = (struct model){0};
+            m = (struct model){.must_jump = restored > nodes / 2,
+                               .may_jump = restored > nodes / 2 || declared > 0};
             for (uint32_t i = 0; i < restored; i++) {
-                m.claims[i] = i < declared ? ROLLBACK_DECLARED : ROLLBACK_SUSPECTED;
+                m.claims[i] = i < declared ? ROLLBACK_CERTAIN : ROLLBACK_SUSPECTED;
             }
             search_add(&s, &m);
         }
@@ -100,12 +114,11 @@ static void no_leader_of_a_restored_majority_serves_before_the_jump(void **state
 {
     (void)state;
     for (int bug = BUG_NONE; bug < BUGS_COUNT; bug++) {
-        for (uint32_t nodes = 3; nodes <= 5; nodes++) {
-            const char *found = explore(nodes, bug);
-
-            if (bug == BUG_NONE || nodes != 4) {
-                assert_violation(bug, found, bug == BUG_NONE ? NULL : reuse);
-            }
+        for (uint32_t nodes = 3; nodes <= 5; nodes += bug == BUG_NONE ? 1 : 2) {
+            assert_violation(bug, explore(nodes, bug),
+                             bug == BUG_NONE             ? NULL
+                             : bug == BUG_COUNTS_SILENCE ? needless
+                                                         : reuse);
         }
     }
 }
@@ -217,6 +230,22 @@ static void revisions_jump_once_and_only_after_a_rollback(void **state)
     }
 }
 
+static void one_restored_node_causes_no_jump_while_another_is_down(void **state)
+{
+    uint64_t rev;
+    struct net *net = restored("----c", &rev);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 5; id++) {
+        assert_int_equal(id == 3 || id == 4 ? 0 : net_start(net, id), 0);
+    }
+    net_run_ms(net, 3000);
+    net_start_all(net);
+    assert_true(net_run_until(net, has_no_claims, NULL, 20000));
+    assert_int_equal(net_lines(net, "revisions=jump"), 0);
+    net_free(net);
+}
+
 static void a_crash_at_any_time_does_not_lose_the_jump(void **state)
 {
     (void)state;
@@ -255,6 +284,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_leader_of_a_restored_majority_serves_before_the_jump),
         cmocka_unit_test(revisions_jump_once_and_only_after_a_rollback),
+        cmocka_unit_test(one_restored_node_causes_no_jump_while_another_is_down),
         cmocka_unit_test(a_crash_at_any_time_does_not_lose_the_jump),
         cmocka_unit_test(a_clone_and_its_original_reject_each_other),
     };

@@ -7,7 +7,8 @@ bool faults_is_old(struct sim *s, uint32_t node)
 {
     struct sim_node *n = &s->nodes[node];
 
-    if (n->is_old && n->node != NULL && !rollback_detect_is_suspected(n->node)) {
+    if (n->is_old && n->node != NULL && !rollback_detect_is_suspected(n->node) &&
+        !rollback_detect_would_suspect(mem_store_base(n->disk))) {
         n->is_old = false;
     }
     return n->is_old;

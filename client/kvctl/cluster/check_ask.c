@@ -47,6 +47,15 @@ static bool report_take(const struct node_view *v, const struct kv_result *r,
            out->asked != 0 && out->cluster == v->cluster;
 }
 
+/* A node that the user named is certainly of the intended cluster. One at an advertised
+ * address may belong to the original of a copied cluster. */
+static bool is_better_source(const struct node_view *a, const struct node_view *b)
+{
+    return a->epoch != b->epoch               ? a->epoch > b->epoch
+           : a->is_endpoint != b->is_endpoint ? a->is_endpoint
+                                              : a->silent_count < b->silent_count;
+}
+
 /* Returns the untried running node with the newest map, or NULL. */
 static const struct node_view *next_to_ask(const struct status *s, uint64_t *io_tried)
 {
@@ -56,9 +65,7 @@ static const struct node_view *next_to_ask(const struct status *s, uint64_t *io_
         const struct node_view *v = &s->views[i];
 
         if (v->is_up && (*io_tried >> i & 1) == 0 &&
-            (best == count || v->epoch > s->views[best].epoch ||
-             (v->epoch == s->views[best].epoch &&
-              v->silent_count < s->views[best].silent_count))) {
+            (best == count || is_better_source(v, &s->views[best]))) {
             best = i;
         }
     }

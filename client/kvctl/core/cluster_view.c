@@ -200,6 +200,7 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
             *view = *end;
             view->node = before.node;
             view->address = before.address;
+            view->is_endpoint = true;
             return !before.is_up;
         }
     }

@@ -19,6 +19,7 @@ struct node_view {
     const char *address;
     const char *reached_at; /* `address`, or the endpoint that reached the node. */
     bool is_up;
+    bool is_endpoint;  /* It has responded at one of the endpoints. */
     bool is_relayed;   /* Unreachable, but another node relayed its diagnostics. */
     bool is_empty;     /* It has an empty data directory and awaits `node replace`. */
     const char *error; /* Why the node is not up. */
