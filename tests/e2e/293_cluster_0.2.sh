@@ -52,7 +52,8 @@ for i in 1 2 3; do
   mv "$data/n$i" "$CLUSTER_DIR/n$i/data"
 done
 echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
-ok "three nodes start on the data directories" up 3
+# Unpacked directories are copies, after which watches resume only with --trust-data.
+KVD_ARGS=$([ "$release" = 0.2.0 ] || echo --trust-data) ok "three nodes start on the data directories" up 3
 ok "one prepared transaction commits and one aborts, each atomically" requests pending
 ok "keys, locks, fencing tokens and sessions are as they were" requests requests
 slot_counts() { grep -oE '"id":[0-9]+,"slots":[0-9]+'; }

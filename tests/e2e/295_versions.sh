@@ -11,9 +11,9 @@ released_or_skip
 tests=0
 for release in "${releases[@]}"; do
   case $release in
-    0.1.0) tests=$((tests + 30)) ;;
-    0.2.0) tests=$((tests + 31)) ;;
-    *) tests=$((tests + 33)) ;;
+    0.1.0) tests=$((tests + 31)) ;;
+    0.2.0) tests=$((tests + 32)) ;;
+    *) tests=$((tests + 34)) ;;
   esac
 done
 plan $tests
@@ -147,6 +147,7 @@ for release in "${releases[@]}"; do
   ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
   ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
   [ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
+  exits "no upgrade or downgrade looked like a rollback" 1 grep -E 'data=(copied|older)|revisions=jump' "$CLUSTER_DIR"/n*/log
   must lose_disk
   ok "a lost disk can be replaced" within 30 ctl node replace 2 --wait 5m
   ok "writes continue" load_goes_on 200
