@@ -4,11 +4,13 @@
     lossy_proxy.py PORT NODE_PORT
 
 The node executes every request, but the client gets a response only when it sends the same
-bytes again. Before the proxy returns the result of a kv.range, it writes the key cfg/late,
-which a watch reports only if it starts from that read. Prints "ready" once it listens.
+bytes again, apart from a new `attempt`. Before the proxy returns the result of a kv.range,
+it writes the key cfg/late, which a watch reports only if it starts from that read.
+Prints "ready" once it listens.
 """
 import http.client
 import http.server
+import re
 import sys
 
 unanswered: set[bytes] = set()
@@ -25,10 +27,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         status, reply = call(self.path, body)
-        if body not in unanswered:
-            unanswered.add(body)
+        request = re.sub(rb'"attempt": ?[0-9]+', b"", body)
+        if request not in unanswered:
+            unanswered.add(request)
             return
-        unanswered.remove(body)
+        unanswered.remove(request)
         if self.path == "/v1/kv.range":
             call("/v1/kv.put", b'{"key":"cfg/late","value":"yes"}')
         self.send_response(status)

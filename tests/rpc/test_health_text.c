@@ -189,6 +189,20 @@ static void each_broken_link_is_named_once(void **state)
                        "-> check the logs of both nodes\n");
 }
 
+static void the_advice_depends_on_what_can_still_work(void **state)
+{
+    (void)state;
+    world_make(3, 2, 3);
+    world_kill(3, 9000);
+    assert_non_null(strstr(found("node-down"), "kvctl node replace 3"));
+    world_replica(1, 1)->is_damaged = true;
+    assert_non_null(strstr(found("damaged"), "running replicas repair it"));
+    world_kill(2, 9000);
+    assert_null(strstr(found("node-down"), "kvctl node replace"));
+    assert_non_null(strstr(found("node-down"), "kvctl help rescue"));
+    assert_non_null(strstr(found("damaged"), "no undamaged replica is running"));
+}
+
 static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
 {
     (void)state;
@@ -791,6 +805,7 @@ static const struct CMUnitTest tests[] = {
     CASE(describes_a_silent_node_from_peer_reports),
     CASE(each_broken_link_is_named_once),
     CASE(a_group_without_a_leader_may_be_with_an_older_node),
+    CASE(the_advice_depends_on_what_can_still_work),
     CASE(lists_unhealthy_replicas_by_node),
     CASE(a_stop_waits_for_each_replica),
     CASE(work_in_flight_has_its_commands),

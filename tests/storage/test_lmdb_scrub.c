@@ -105,6 +105,21 @@ static void a_read_fails_next_to_a_damaged_row(void **state)
     }
 }
 
+/* Otherwise the group would be lost again after each repair. */
+static void a_read_ignores_a_damaged_row_of_another_group(void **state)
+{
+    struct fixture *b = *state;
+
+    for (group_id g = GROUP - 1; g <= GROUP + 1; g++) {
+        (void)fixture_fill(b, g, 1, 5);
+    }
+    row_flip(b, GROUP - 1, 2);
+    row_flip(b, GROUP + 1, 2);
+    assert_int_equal(get(b, GROUP, 1), KV_ENOTFOUND);
+    assert_int_equal(get(b, GROUP, 3), KV_ENOTFOUND);
+    assert_int_equal(range(b, 1, 0, 9, false), 1);
+}
+
 static void a_row_of_a_later_version_is_no_damage_but_to_its_neighbours(void **state)
 {
     struct fixture *b = *state;
@@ -554,6 +569,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_round_reads_each_byte_once),
         ON_LMDB(a_round_finds_all_damage_whatever_its_steps),
         ON_LMDB(checkpoints_during_a_pass_raise_no_alarm),
+        ON_LMDB(a_read_ignores_a_damaged_row_of_another_group),
         cmocka_unit_test(a_pass_finds_a_lost_write),
         ON_LMDB(a_sweep_deletes_a_batch_of_unused_rows),
         ON_LMDB(a_record_of_a_later_version_stops_no_sweep),
