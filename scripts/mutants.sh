@@ -31,7 +31,7 @@ echo "1..${#rows[@]}"
 
 copy_tree() {
   mkdir -p "$tree/build"
-  cp -a Makefile scripts common raft rpc storage server client tests "$tree/"
+  cp -a Makefile scripts common raft rpc storage server client tests docs ops "$tree/"
   [ ! -d jepsen ] || cp -a jepsen "$tree/"
   if [ -d "${BUILD:-build}/debug" ]; then
     cp -a "${BUILD:-build}/debug" "$tree/build/"
