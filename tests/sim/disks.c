@@ -311,6 +311,11 @@ static bool is_still_wanted(const struct sim *s, uint32_t group, uint32_t replic
             return true;
         }
     }
+    for (uint32_t i = 0; map != NULL && i < map->nodes_count; i++) {
+        if (group == NODE_META_GROUP && map->nodes[i].meta == replica) {
+            return true;
+        }
+    }
     return false;
 }
 

@@ -48,6 +48,14 @@ void faults_copy(struct sim *s, uint32_t node)
     }
     mem_store_put_back(n->disk, n->image, false);
     n->is_old = true;
+    /* Copies of other nodes remember the starts that this node has now forgotten. Such
+     * a copy would make both nodes suspect a rollback, and revisions would jump. */
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        if (i != node) {
+            mem_image_free(s->nodes[i].image);
+            s->nodes[i].image = NULL;
+        }
+    }
     judge_forget(&s->judge, n->replica);
     if (other != node && faults_coin(s)) {
         faults_crash_idle(s, other);
