@@ -102,6 +102,9 @@ static int screen_end(const struct screen *s, const char *keys)
     while (screen_read(s)) {
     }
     assert_int_equal(waitpid(s->pid, &status, 0), s->pid);
+    /* A read that overlaps kvctl's exit can fail with EIO before the last output. */
+    while (screen_read(s)) {
+    }
     assert_string_equal(s->box->out + s->box->out_len - strlen(CLOSE), CLOSE);
     assert_int_equal(tcgetattr(s->master, &after), 0);
     assert_int_equal(after.c_lflag, s->before.c_lflag);

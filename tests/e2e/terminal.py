@@ -2,6 +2,7 @@
 
 Prints one "ok" or "not ok" line per row, for run_clients of lib.sh."""
 import concurrent.futures
+import contextlib
 import json
 import os
 import pty
@@ -19,18 +20,23 @@ def piped(*words, stdin=b""):
     return subprocess.run([*KVCTL, *words], input=stdin, capture_output=True, check=False).stdout
 
 
+def read_until_closed(master):
+    out = b""
+    with contextlib.suppress(OSError):  # EIO: the command has closed the terminal.
+        while piece := os.read(master, 65536):
+            out += piece
+    return out
+
+
 def shown(*words):
     """What the command writes to a terminal that is both its stdout and its stderr."""
     master, slave = pty.openpty()
     with subprocess.Popen([*KVCTL, *words], stdin=subprocess.DEVNULL, stdout=slave,
                           stderr=slave) as process:
         os.close(slave)
-        out = b""
-        try:
-            while piece := os.read(master, 65536):
-                out += piece
-        except OSError:  # EIO: the command has closed the terminal.
-            pass
+        out = read_until_closed(master)
+    # A read that overlaps the command's exit can fail with EIO before the last output.
+    out += read_until_closed(master)
     os.close(master)
     assert 0 <= process.returncode < 128, (process.returncode, out)
     return out.replace(b"\r\n", b"\n")
