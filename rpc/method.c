@@ -1,7 +1,9 @@
-/* rpc/method.c - names of methods and levels. */
+/* rpc/method.c - the tables of methods and parameters, and lookups in them. */
 #include "rpc/method.h"
 
-/* Facts of a method. */
+#include <stddef.h>
+
+/* The flags of a method. */
 enum {
     WRITE = 1,                /* rpc_method_is_write() */
     ONCE = 2 | WRITE,         /* rpc_method_is_once() */
@@ -10,74 +12,52 @@ enum {
     MAP = 16 | WRITE | FREES, /* rpc_method_changes_map() */
 };
 
-/* ---- options that a method takes ---- */
+/* The offset of a parameter's member. It compiles only if the types agree. */
+#define MEMBER(type, member)                         \
+    _Generic(((struct rpc_request *)0)->member, type \
+             : offsetof(struct rpc_request, member))
+#define MEMBER_BYTES(member)    MEMBER(struct kv_bytes, member)
+#define MEMBER_BOUND            MEMBER_BYTES
+#define MEMBER_EXPECTED         MEMBER_BYTES
+#define MEMBER_REPLACEMENT      MEMBER_BYTES
+#define MEMBER_WATCHED          MEMBER_BYTES
+#define MEMBER_U32(member)      MEMBER(uint32_t, member)
+#define MEMBER_U64(member)      MEMBER(uint64_t, member)
+#define MEMBER_I64(member)      MEMBER(int64_t, member)
+#define MEMBER_TXN_LIST(member) MEMBER(struct rpc_txn_items, member)
+#define MEMBER_ITEMS(member)    MEMBER(const struct kv_bytes *, member)
 
-#define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
-
-#define OPTIONS_ANY  (BIT(deadline_ms) | BIT(forward))
-#define OPTIONS_NODE (OPTIONS_ANY | BIT(level))
-#define OPTIONS_READ                                                                 \
-    (OPTIONS_ANY | BIT(level) | BIT(r) | BIT(token) | BIT(max_age_ms) | BIT(fence) | \
-     BIT(wait_ms) | BIT(trace) | BIT(restore))
-#define OPTIONS_GET \
-    (OPTIONS_READ | BIT(fill) | BIT(fill_ms) | BIT(early_ms) | BIT(long_ttl))
-#define OPTIONS_COUNT (OPTIONS_READ | BIT(prefix))
-#define OPTIONS_RANGE \
-    (OPTIONS_COUNT | BIT(limit) | BIT(limit_bytes) | BIT(ttl) | BIT(long_ttl))
-#define OPTIONS_LOCKS (OPTIONS_COUNT | BIT(limit) | BIT(by))
-#define OPTIONS_WRITE                                                         \
-    (OPTIONS_ANY | BIT(w) | BIT(token) | BIT(session) | BIT(seq) | BIT(ack) | \
-     BIT(idem) | BIT(idem_ttl_ms) | BIT(stamp) | BIT(fence) | BIT(trace) |    \
-     BIT(restore) | BIT(under))
-#define OPTIONS_TXN (OPTIONS_WRITE | BIT(one_slot))
-#define OPTIONS_PREPARE                                                                \
-    (OPTIONS_ANY | BIT(session) | BIT(seq) | BIT(ack) | BIT(idem) | BIT(idem_ttl_ms) | \
-     BIT(stamp) | BIT(fence) | BIT(under))
-#define OPTIONS_END      (OPTIONS_ANY | BIT(w))
-#define OPTIONS_PUT      (OPTIONS_WRITE | BIT(ttl_ms) | BIT(if_rev))
-#define OPTIONS_FILL     (OPTIONS_PUT | BIT(fill) | BIT(long_ttl_ms))
-#define OPTIONS_DEL      (OPTIONS_WRITE | BIT(if_rev))
-#define OPTIONS_APPEND   (OPTIONS_WRITE | BIT(ttl_ms))
-#define OPTIONS_DELRANGE (OPTIONS_WRITE | BIT(limit) | BIT(prefix))
-#define OPTIONS_UPDATE   (OPTIONS_WRITE | BIT(ttl_ms) | BIT(keep_ttl))
-#define OPTIONS_CAMPAIGN (OPTIONS_RELEASE | BIT(ttl_ms) | BIT(wait_ms) | BIT(under))
-#define OPTIONS_INFO     (OPTIONS_ANY | BIT(wait_ms) | BIT(after))
-#define OPTIONS_ACQUIRE  (OPTIONS_CAMPAIGN | BIT(value))
-#define OPTIONS_RELEASE  (OPTIONS_ANY | BIT(owner) | BIT(attempt) | BIT(waiter))
-#define OPTIONS_HELLO \
-    (OPTIONS_NODE | BIT(r) | BIT(max_age_ms) | BIT(leaders) | BIT(user) | BIT(secret))
-#define OPTIONS_CHANGE  (OPTIONS_ANY | BIT(dry_run))
-#define OPTIONS_REPLACE (OPTIONS_CHANGE | BIT(disk_is_gone))
-#define OPTIONS_ADD     (OPTIONS_CHANGE | BIT(reader))
-#define OPTIONS_REMOVE  (OPTIONS_REPLACE | BIT(others))
-#define OPTIONS_LOOK    (OPTIONS_NODE | BIT(max_age_ms))
-#define OPTIONS_RUN \
-    (OPTIONS_ANY | BIT(w) | BIT(session) | BIT(seq) | BIT(stamp) | BIT(fence) | BIT(by))
-#define OPTIONS_RUN_READ (OPTIONS_LOOK | BIT(by))
-#define OPTIONS_USER     (OPTIONS_ANY | BIT(if_rev) | BIT(by))
-#define OPTIONS_USERS    (OPTIONS_NODE | BIT(hashes))
-#define OPTIONS_MOMENT   (OPTIONS_NODE | BIT(layout))
-#define OPTIONS_LOAD     (OPTIONS_ANY | BIT(restore))
-#define OPTIONS_WATCH                                                            \
-    (OPTIONS_ANY | BIT(prefix) | BIT(prev) | BIT(only) | BIT(pos) | BIT(group) | \
-     BIT(ttl) | BIT(long_ttl) | BIT(layout) | BIT(wait_ms))
-
-/* ---- the table ---- */
+const struct param_row param_rows[PARAM_KINDS_COUNT] = {
+#define PARAM_ROW(kind, type, member, label, least, most) \
+    [kind] = {label, least, most, MEMBER_##type(member), PARAM_##type},
+    RPC_PARAM_MAP(PARAM_ROW)
+#undef PARAM_ROW
+};
 
 const struct method_row method_rows[RPC_METHODS_COUNT] = {
-    [RPC_UNKNOWN] = {.name = "?", .diag = WRITE, .needs = RPC_NEEDS_NODE},
-#define METHOD_ROW(id, wire, of, is, takes, asks, ...) \
-    [id] = {                                           \
-        .name = (wire),                                \
-        .options = OPTIONS_##takes,                    \
-        .name_len = sizeof(wire) - 1,                  \
-        .kind = RPC_KIND_##of,                         \
-        .needs = RPC_NEEDS_##asks,                     \
-        .diag = (is),                                  \
-        .params = {__VA_ARGS__},                       \
+    [RPC_UNKNOWN] = {.name = "?", .flags = WRITE, .needs = RPC_NEEDS_NODE},
+#define P(kind, name)   \
+    {                   \
+        P_##kind, #name \
+    }
+#define NONE         \
+    {                \
+        P_NONE, NULL \
+    }
+#define METHOD_ROW(id, wire, of, is, takes, asks, since, ...) \
+    [id] = {                                                  \
+        .name = (wire),                                       \
+        .options = RPC_TAKES_##takes,                         \
+        .name_len = sizeof(wire) - 1,                         \
+        .kind = RPC_KIND_##of,                                \
+        .needs = RPC_NEEDS_##asks,                            \
+        .flags = (is),                                        \
+        .params = {__VA_ARGS__},                              \
     },
     RPC_METHOD_MAP(METHOD_ROW)
 #undef METHOD_ROW
+#undef NONE
+#undef P
 };
 
 static const char *const level_names[RPC_LEVELS_COUNT] = {
@@ -104,10 +84,10 @@ enum rpc_needs rpc_method_needs(enum rpc_method method)
     return (enum rpc_needs)method_rows[method].needs;
 }
 
-static bool method_is(enum rpc_method method, uint8_t diag)
+static bool method_is(enum rpc_method method, uint8_t flags)
 {
     KV_ASSERT(method < RPC_METHODS_COUNT);
-    return (method_rows[method].diag & diag) == diag;
+    return (method_rows[method].flags & flags) == flags;
 }
 
 bool rpc_method_is_write(enum rpc_method method)
@@ -178,7 +158,8 @@ uint32_t method_params_count(enum rpc_method method)
 {
     uint32_t count = 0;
 
-    while (count < METHOD_PARAMS_MAX && method_rows[method].params[count] != P_NONE) {
+    while (count < METHOD_PARAMS_MAX &&
+           method_rows[method].params[count].kind != P_NONE) {
         count++;
     }
     return count;

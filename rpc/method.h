@@ -1,4 +1,4 @@
-/* rpc/method.h - the table of methods, for the codecs in rpc/ and server/http/.
+/* rpc/method.h - the rows of rpc/tables.h as arrays, for the codecs.
  *
  * Threads:  any.
  */
@@ -7,38 +7,36 @@
 
 #include "rpc/msg.h"
 
-/* What stands in front of the options. Each fills its own fields of struct
- * rpc_request. */
 enum method_param {
-    P_NONE, /* Behind the last one. */
-    P_KEY,
-    P_VALUE,
-    P_EXPECTED, /* A value or nil. */
-    P_NEW,      /* A value or nil. */
-    P_DELTA,
-    P_BEGIN,
-    P_END,
-    P_COMPARE, /* The three lists of a txn, always together. */
-    P_THEN,
-    P_ELSE,
-    P_GROUP,
-    P_W,
-    P_SESSION,
-    P_WATCHED, /* A key, or [begin, end]. */
-    P_WATCH,
-    P_NAME, /* Of a lock. */
-    P_TEXT, /* What a lock's info shows of its holder. */
-    P_PERMITS,
-    P_TOKEN,
-    P_NODE,
-    P_COUNT,
-    P_ONE_IN, /* Of a filter. */
-    P_CAPACITY,
-    P_ITEMS,
-    P_RUN, /* server/redis/eval/eval.h, server/apply/txn_message.h */
-    P_USER,
-    P_ROW, /* rpc/user.h, or nil. */
+    P_NONE, /* Follows the last parameter. */
+#define PARAM_ENUM(kind, ...) kind,
+    RPC_PARAM_MAP(PARAM_ENUM)
+#undef PARAM_ENUM
+    PARAM_KINDS_COUNT,
 };
+
+enum param_type {
+    PARAM_BYTES,
+    PARAM_BOUND,       /* Bytes; nil is decoded as empty. */
+    PARAM_EXPECTED,    /* Bytes, or nil for has_expected false. */
+    PARAM_REPLACEMENT, /* Bytes, or nil for has_replacement false. */
+    PARAM_U32,
+    PARAM_U64,
+    PARAM_I64,
+    PARAM_TXN_LIST, /* The three lists always come together (rpc/txn.h). */
+    PARAM_WATCHED,  /* A key, or [begin, end]. */
+    PARAM_ITEMS,    /* A list of bytes; the bounds apply to each item. */
+};
+
+struct param_row {
+    const char *label;
+    uint64_t least;
+    uint64_t most;
+    uint16_t offset; /* In struct rpc_request. */
+    uint8_t type;    /* enum param_type */
+};
+
+extern const struct param_row param_rows[PARAM_KINDS_COUNT];
 
 enum {
     METHOD_PARAMS_MAX = 3,
@@ -50,8 +48,11 @@ struct method_row {
     uint16_t needs;   /* enum rpc_needs */
     uint8_t name_len;
     uint8_t kind; /* enum rpc_kind */
-    uint8_t diag;
-    uint8_t params[METHOD_PARAMS_MAX]; /* enum method_param; behind them P_NONE. */
+    uint8_t flags;
+    struct {
+        enum method_param kind;
+        const char *name;
+    } params[METHOD_PARAMS_MAX];
 };
 
 extern const struct method_row method_rows[RPC_METHODS_COUNT];

@@ -6,7 +6,8 @@
  *
  * A response splits into its head (type and msgid) and its tail (error and result),
  * so that a node can relay another node's answer under the client's msgid without
- * decoding it. Contents: rpc/request.h and rpc/reply.h, which this header includes.
+ * decoding it. This header includes the contents: rpc/request.h, rpc/option.h and
+ * rpc/reply.h. Methods and options are declared in rpc/tables.h.
  *
  * Threads:  a decoder has one owner at a time; the rest any.
  * Source:   MessagePack-RPC specification (msgpack-rpc/spec.md); docs/protocol.md.
@@ -22,6 +23,7 @@
 #include "common/base/err.h"
 #include "common/util/buf.h"
 #include "rpc/limits.h"
+#include "rpc/tables.h"
 #include "rpc/user.h"
 
 /* The number of the client protocol: `proto` in hello's reply. */
@@ -34,105 +36,6 @@ enum rpc_type {
     RPC_RESPONSE = 1,
     RPC_NOTIFICATION = 2,
 };
-
-/* X(name, wire name, kind, facts, options, needs, parameters...). What is known of a
- * method stands in its row:
- *   kind        who answers it: enum rpc_kind
- *   facts       0 for a read, else WRITE, ONCE, FREES, TELLS, MAP of rpc/method.c
- *   options     the set OPTIONS_... of rpc/method.c that it takes
- *   needs       RPC_NEEDS_... behind a locked door; txns and runs: and what they touch
- *   parameters  in their order: enum method_param of rpc/method.h
- * The options' map is one more parameter, and may always be left out. */
-#define RPC_METHOD_MAP(X)                                                              \
-    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, P_NONE)                             \
-    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, P_KEY)                                  \
-    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, P_KEY, P_VALUE)                    \
-    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, P_KEY)                     \
-    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, P_KEY, P_EXPECTED,      \
-      P_NEW)                                                                           \
-    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, P_KEY, P_DELTA)               \
-    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, P_BEGIN, P_END)                 \
-    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, P_NONE)              \
-    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, P_NONE)                    \
-    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, P_GROUP, P_W)      \
-    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, P_COMPARE, P_THEN, P_ELSE) \
-    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, P_KEY, P_VALUE)                  \
-    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, P_WATCHED)                     \
-    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, P_WATCH)                     \
-    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, P_NONE)                  \
-    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, P_SESSION)     \
-    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, P_SESSION)             \
-    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, P_NAME)            \
-    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)       \
-    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,    \
-      P_TOKEN)                                                                         \
-    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, P_NAME)                         \
-    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, P_NAME, P_PERMITS)   \
-    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, P_NAME, P_TOKEN)         \
-    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, P_NAME,      \
-      P_TOKEN)                                                                         \
-    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, P_NAME)                           \
-    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, P_NAME, \
-      P_TEXT)                                                                          \
-    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, P_NAME,        \
-      P_TOKEN)                                                                         \
-    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK,      \
-      P_NAME, P_TOKEN)                                                                 \
-    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, P_NAME)             \
-    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, P_KEY, P_VALUE)      \
-    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, P_KEY, P_COUNT)                 \
-    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, P_BEGIN,  \
-      P_END)                                                                           \
-    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, P_BEGIN, P_END)                 \
-    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, P_NONE)                \
-    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, P_NODE)       \
-    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, P_NODE)      \
-    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, ADMIN,    \
-      P_NODE, P_TOKEN, P_TEXT)                                                         \
-    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, P_NODE, P_TOKEN, P_TEXT) \
-    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, P_NODE)         \
-    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, ADMIN,     \
-      P_COUNT, P_W)                                                                    \
-    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, P_COUNT)    \
-    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, P_GROUP)        \
-    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, P_TEXT, P_TOKEN)    \
-    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, P_TOKEN)          \
-    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, P_TOKEN)            \
-    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, P_KEY, P_ONE_IN,          \
-      P_CAPACITY)                                                                      \
-    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, P_KEY, P_VALUE)                   \
-    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, P_KEY, P_ITEMS)                 \
-    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, P_KEY, P_VALUE)                  \
-    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, P_KEY, P_ITEMS)                \
-    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, P_KEY)                               \
-    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, P_KEY, P_VALUE)                     \
-    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, P_KEY, P_VALUE)                \
-    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, P_RUN)                    \
-    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, P_RUN)                   \
-    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, P_USER, P_ROW)      \
-    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, P_USER)                       \
-    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, P_NONE)                      \
-    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, P_NONE)                  \
-    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, P_TEXT)                   \
-    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, P_NODE)                    \
-    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, P_VALUE)                      \
-    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, P_NONE)                \
-    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, P_NONE)                \
-    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, P_COUNT)           \
-    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, P_VALUE)                    \
-    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, P_RUN)               \
-    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, P_RUN)                    \
-    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, P_RUN)                   \
-    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, P_RUN)                               \
-    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, P_RUN)                             \
-    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, P_BEGIN, P_END)              \
-    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, P_NAME, P_TOKEN) \
-    X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, CHANGE, ADMIN,         \
-      P_VALUE, P_COUNT)                                                                \
-    X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, CHANGE, ADMIN,   \
-      P_NONE)                                                                          \
-    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, P_RUN)                      \
-    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, P_RUN)
 
 enum rpc_method {
     RPC_UNKNOWN = 0, /* A method that this version has never heard of. */
@@ -294,6 +197,7 @@ int rpc_tail_error(struct kv_bytes tail, struct kv_bytes *out_text);
 /* Appends a response with this msgid and a tail from rpc_response_split(). */
 void rpc_response_join(struct buf *b, uint32_t msgid, struct kv_bytes tail);
 
+#include "rpc/option.h"
 #include "rpc/reply.h"
 #include "rpc/request.h"
 

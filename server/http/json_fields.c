@@ -2,56 +2,56 @@
 #include "server/http/json.h"
 #include "server/http/json_internal.h"
 
-#define BIT(name) RPC_OPT_BIT(RPC_OPT_##name)
+static enum http_json_type option_type(enum option_type type)
+{
+    switch (type) {
+    case OPTION_TYPE_BOOL:
+        return FIELD_BOOL;
+    case OPTION_TYPE_U32:
+    case OPTION_TYPE_U64:
+        return FIELD_UINT;
+    case OPTION_TYPE_BYTES:
+    case OPTION_TYPE_PREFIX:
+        return FIELD_BYTES;
+    case OPTION_TYPE_TOKEN:
+        return FIELD_HEX;
+    case OPTION_TYPE_CONSISTENCY:
+    case OPTION_TYPE_EVENT_FILTER:
+        return FIELD_WORD;
+    case OPTION_TYPE_LOCKS:
+    case OPTION_TYPE_FENCE:
+        return FIELD_LIST;
+    case OPTION_TYPE_TRACE:
+        return FIELD_ANY;
+    }
+    KV_UNREACHABLE();
+}
 
-static const struct http_json_field params[] = {
-    [P_KEY] = {"key", FIELD_BYTES, .is_required = true},
-    [P_VALUE] = {"value", FIELD_BYTES, .is_required = true},
-    [P_EXPECTED] = {"expected", FIELD_NULLABLE, .is_required = true},
-    [P_NEW] = {"new", FIELD_NULLABLE, .is_required = true},
-    [P_DELTA] = {"delta", FIELD_INT, .is_required = false},
-    [P_BEGIN] = {"begin", FIELD_NULLABLE, .is_required = false},
-    [P_END] = {"end", FIELD_NULLABLE, .is_required = false},
-    [P_COMPARE] = {"compare", FIELD_LIST, .is_required = false},
-    [P_THEN] = {"then", FIELD_LIST, .is_required = false},
-    [P_ELSE] = {"else", FIELD_LIST, .is_required = false},
-    [P_WATCHED] = {"key", FIELD_BYTES, .is_required = false},
-    [P_NAME] = {"name", FIELD_BYTES, .is_required = true},
-    [P_TEXT] = {"value", FIELD_BYTES, .is_required = true},
-    [P_PERMITS] = {"permits", FIELD_UINT, .is_required = true},
-    [P_TOKEN] = {"token", FIELD_UINT, .is_required = true},
-    [P_COUNT] = {"ttl_ms", FIELD_UINT, .is_required = true}, /* Of kv.touch. */
-};
-
-static const char *const option_names[RPC_OPTIONS_COUNT] = {
-#define OPTION_NAME(name) [RPC_OPT_##name] = #name,
-    RPC_OPTION_MAP(OPTION_NAME)
-#undef OPTION_NAME
-};
-
-/* An option that is not listed is FIELD_ANY. */
-static const enum http_json_type option_types[RPC_OPTIONS_COUNT] = {
-    [RPC_OPT_level] = FIELD_WORD,       [RPC_OPT_only] = FIELD_WORD,
-    [RPC_OPT_token] = FIELD_HEX,        [RPC_OPT_pos] = FIELD_HEX,
-    [RPC_OPT_idem] = FIELD_BYTES,       [RPC_OPT_owner] = FIELD_BYTES,
-    [RPC_OPT_value] = FIELD_BYTES,      [RPC_OPT_prefix] = FIELD_BYTES,
-    [RPC_OPT_fence] = FIELD_LIST,       [RPC_OPT_under] = FIELD_LIST,
-    [RPC_OPT_forward] = FIELD_BOOL,     [RPC_OPT_prev] = FIELD_BOOL,
-    [RPC_OPT_keep_ttl] = FIELD_BOOL,    [RPC_OPT_ttl] = FIELD_BOOL,
-    [RPC_OPT_one_slot] = FIELD_BOOL,    [RPC_OPT_long_ttl] = FIELD_BOOL,
-    [RPC_OPT_r] = FIELD_UINT,           [RPC_OPT_w] = FIELD_UINT,
-    [RPC_OPT_max_age_ms] = FIELD_UINT,  [RPC_OPT_session] = FIELD_UINT,
-    [RPC_OPT_seq] = FIELD_UINT,         [RPC_OPT_ack] = FIELD_UINT,
-    [RPC_OPT_idem_ttl_ms] = FIELD_UINT, [RPC_OPT_stamp] = FIELD_UINT,
-    [RPC_OPT_if_rev] = FIELD_UINT,      [RPC_OPT_ttl_ms] = FIELD_UINT,
-    [RPC_OPT_wait_ms] = FIELD_UINT,     [RPC_OPT_deadline_ms] = FIELD_UINT,
-    [RPC_OPT_limit] = FIELD_UINT,       [RPC_OPT_limit_bytes] = FIELD_UINT,
-    [RPC_OPT_group] = FIELD_UINT,       [RPC_OPT_layout] = FIELD_UINT,
-    [RPC_OPT_restore] = FIELD_UINT,     [RPC_OPT_fill] = FIELD_UINT,
-    [RPC_OPT_fill_ms] = FIELD_UINT,     [RPC_OPT_early_ms] = FIELD_UINT,
-    [RPC_OPT_after] = FIELD_UINT,       [RPC_OPT_long_ttl_ms] = FIELD_UINT,
-    [RPC_OPT_attempt] = FIELD_UINT,
-};
+static struct http_json_field param_field(enum method_param kind, const char *name)
+{
+    switch ((enum param_type)param_rows[kind].type) {
+    case PARAM_BYTES:
+        return (struct http_json_field){name, FIELD_BYTES, .is_required = true};
+    case PARAM_WATCHED:
+        return (struct http_json_field){name, FIELD_BYTES, .is_required = false};
+    case PARAM_BOUND:
+        return (struct http_json_field){name, FIELD_NULLABLE, .is_required = false};
+    case PARAM_EXPECTED:
+    case PARAM_REPLACEMENT:
+        return (struct http_json_field){name, FIELD_NULLABLE, .is_required = true};
+    case PARAM_U32:
+    case PARAM_U64:
+        return (struct http_json_field){name, FIELD_UINT, .is_required = true};
+    case PARAM_I64:
+        return (struct http_json_field){name, FIELD_INT,
+                                        .is_required = kind != P_DELTA};
+    case PARAM_TXN_LIST:
+    case PARAM_ITEMS:
+        return (struct http_json_field){name, FIELD_LIST,
+                                        .is_required = kind == P_ITEMS};
+    }
+    KV_UNREACHABLE();
+}
 
 bool http_json_is_offered(enum rpc_method method)
 {
@@ -72,32 +72,29 @@ uint32_t http_json_fields(enum rpc_method method,
                           struct http_json_field out[HTTP_JSON_FIELDS_MAX])
 {
     const struct method_row *row = &method_rows[method];
-    uint64_t options = row->options & ~(BIT(by) | BIT(waiter)); /* Only for nodes. */
+    uint64_t options = row->options & ~RPC_OPTIONS_INTERNAL;
     uint32_t count = method_params_count(method);
 
     for (uint32_t i = 0; i < count; i++) {
-        KV_ASSERT(row->params[i] < KV_ARRAY_COUNT(params));
-        out[i] = params[row->params[i]];
+        out[i] = param_field(row->params[i].kind, row->params[i].name);
     }
-    if (method == RPC_KV_ADD) {
-        out[0].name = "prefix";
-    } else if ((row->options & BIT(owner)) != 0 && row->params[1] == P_TOKEN) {
+    if ((row->options & RPC_OPT(owner)) != 0 && row->params[1].kind == P_TOKEN) {
         out[1].is_required = false; /* A release by owner needs no token. */
     } else if (row->kind == RPC_KIND_RANGE) {
         options &= ~RPC_OPTIONS_RESERVED;
     } else if (row->kind == RPC_KIND_WATCH) {
-        options &= ~(BIT(prefix) | BIT(wait_ms)); /* These mean something else here. */
+        options &= ~(RPC_OPT(prefix) | RPC_OPT(wait_ms)); /* Redefined below. */
         out[count++] = (struct http_json_field){.name = "prefix", .type = FIELD_BYTES};
-        out[count++] = params[P_BEGIN];
-        out[count++] = params[P_END];
+        out[count++] = param_field(P_BEGIN, "begin");
+        out[count++] = param_field(P_END, "end");
         out[count++] = (struct http_json_field){.name = "wait_ms", .type = FIELD_UINT};
     }
     for (; options != 0; options &= options - 1) {
         int option = __builtin_ctzll(options);
 
         out[count++] = (struct http_json_field){
-            .name = option_names[option],
-            .type = option_types[option],
+            .name = option_rows[option].name,
+            .type = option_type(option_rows[option].type),
             .is_required =
                 option == RPC_OPT_owner && rpc_method_lock(method) == RPC_LOCK_ACQUIRE,
             .is_option = true,

@@ -1,7 +1,7 @@
 /* tests/rpc/request_sizes.h - the size limits of every request parameter and option.
  *
  * The numbers come from rpc/limits.h and docs/protocol.md, never from the decoder. The
- * fields are those of the tables in rpc/msg.h, request.h and txn.h; the compiler
+ * fields are those of the tables in rpc/tables.h and rpc/txn.h; the compiler
  * reports any that is missing here.
  *
  * Threads:  one. */
@@ -155,6 +155,7 @@ static inline void param_sizes(enum rpc_method method, enum method_param param,
         out[0] = DATA("row", 1, USER_ROW_BYTES_MAX);
         return;
     case P_NONE:
+    case PARAM_KINDS_COUNT:
         break;
     }
     fail_msg("no such parameter");

@@ -211,8 +211,7 @@ static void pack_request(struct fixture *f, const struct place *at, uint64_t opt
     for (uint32_t i = 0; i < count; i++) {
         struct field forms[FORMS_MAX];
 
-        param_sizes(at->method, (enum method_param)method_rows[at->method].params[i],
-                    forms);
+        param_sizes(at->method, method_rows[at->method].params[i].kind, forms);
         pack_field(&f->b, i == at->param ? field : &forms[0],
                    i == at->param ? size : forms[0].least);
     }
@@ -251,8 +250,7 @@ static void each_parameter_has_its_limits(void **state)
         for (; at.param < method_params_count(at.method); at.param++) {
             struct field forms[FORMS_MAX];
 
-            param_sizes(at.method, (enum method_param)method_rows[m].params[at.param],
-                        forms);
+            param_sizes(at.method, method_rows[m].params[at.param].kind, forms);
             for (uint32_t i = 0; i < FORMS_MAX && forms[i].name != NULL; i++) {
                 each_size(f, &forms[i], make_request, &at);
             }
@@ -392,7 +390,7 @@ static void make_random(struct prng *p, struct buf *b)
     for (uint32_t i = 0; i < count; i++) {
         struct field forms[FORMS_MAX];
 
-        param_sizes(method, (enum method_param)method_rows[method].params[i], forms);
+        param_sizes(method, method_rows[method].params[i].kind, forms);
         pack_field(b, &forms[0], random_size(p, &forms[0]));
     }
     if (options != 0) {

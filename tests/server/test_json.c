@@ -486,7 +486,7 @@ static bool is_accepted(const char *method, const char *field)
 
 static void assert_schema(const char *method, json_t *path)
 {
-#define OPTION_NAME(name) #name,
+#define OPTION_NAME(name, ...) #name,
     static const char *const names[] = {RPC_OPTION_MAP(OPTION_NAME) "key",
                                         "expected",
                                         "new",

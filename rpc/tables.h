@@ -1,0 +1,392 @@
+/* rpc/tables.h - the declarations of the client protocol: options and methods.
+ *
+ * Each option and each method has one row here. The rows drive the codecs in rpc/, the
+ * JSON API and its OpenAPI document (server/http/), and the reference tables of
+ * docs/protocol.md (`make docs`). Include rpc/msg.h, which includes this.
+ *
+ * The column `since` is the feature level (rpc/feature_level.h) below which a node
+ * refuses a request; see rpc_request_level(). It is 0 if every level has the feature,
+ * or if the handler decides what happens at a lower level.
+ *
+ * Threads:  any.
+ */
+#ifndef KV_RPC_TABLES_H
+#define KV_RPC_TABLES_H
+
+#include "rpc/feature_level.h"
+#include "rpc/limits.h"
+
+/* clang-format off */
+
+/* ---- options ---- */
+
+/* X(name, type, least, most, since, description)
+ *   name         the key in the options' map, and the member of struct rpc_options
+ *   type         enum option_type (rpc/option.h)
+ *   least, most  the bounds of a number, or of the length of bytes or of a list
+ *   description  Markdown for docs/protocol.md
+ * Options are encoded in this order, so add new ones at the end. */
+#define RPC_OPTION_MAP(X)                                                              \
+    X(level, CONSISTENCY, 0, 0, 0,                                                     \
+      "The [consistency level](#consistency-levels) of a read.")                       \
+    X(r, U32, 1, KV_QUORUM_MAX, 0,                                                     \
+      "At level `quorum`: the number of replicas that must respond.")                  \
+    X(w, U32, 1, KV_QUORUM_MAX, 0,                                                     \
+      "The number of replicas that must have the write on disk, if above the "         \
+      "group's W.")                                                                    \
+    X(token, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0,                                          \
+      "The client's session token. The result contains the updated token.")            \
+    X(max_age_ms, U32, 0, KV_OPTION_MS_MAX, 0,                                         \
+      "At the levels `stale` and `session`: the maximum staleness.")                   \
+    X(session, U64, 0, UINT64_MAX, 0,                                                  \
+      "The session id, above 0, for [deduplication](#exactly-once).")                  \
+    X(seq, U64, 0, UINT64_MAX, 0,                                                      \
+      "The write's sequence number in its `session`.")                                 \
+    X(ack, U64, 0, UINT64_MAX, 0,                                                      \
+      "The session's writes with a lower `seq` in this slot have completed; for "      \
+      "`kv.delrange`, all lower ones of that method. At most `seq`, which is the "     \
+      "default.")                                                                      \
+    X(idem, BYTES, 1, KV_IDEM_BYTES_MAX, 0,                                            \
+      "An idempotency key of the caller's choice.")                                    \
+    X(idem_ttl_ms, U32, 1, KV_IDEM_TTL_MS_MAX, 0,                                      \
+      "How long the result of a write with `idem` is kept; default 5 minutes. Must "   \
+      "be the same in every retry.")                                                   \
+    X(stamp, U64, 0, UINT64_MAX, 0,                                                    \
+      "The cluster time of the first attempt, in ms. Required with `session`, and "    \
+      "optional with `idem`. Must be the same in every retry.")                        \
+    X(fence, FENCE, 1, KV_LOCK_NAME_BYTES_MAX, 0,                                      \
+      "A fencing token, for a write or a linearizable read; see [Locks](#locks).")     \
+    X(if_rev, U64, 0, UINT64_MAX, 0,                                                   \
+      "Writes only if the key has this revision; 0 requires that the key does not "    \
+      "exist.")                                                                        \
+    X(ttl_ms, U32, 1, KV_TTL_MS_MAX, 0,                                                \
+      "The key's TTL. For an acquire, the duration of the lease: 100 ms to 7 days, "   \
+      "default 10,000.")                                                               \
+    X(wait_ms, U32, 0, KV_OPTION_MS_MAX, 0,                                            \
+      "How long an acquire waits in the queue, an `info` method waits for a change "   \
+      "(with `after`), or a `kv.get` waits for the holder of the fill token (with "    \
+      "`fill_ms`). The default, 0, does not wait. Other requests are rejected.")       \
+    X(deadline_ms, U32, 1, KV_OPTION_MS_MAX, 0,                                        \
+      "How long the client will wait; default 5,000 plus `wait_ms`. A node waits at "  \
+      "most 60,000 ms, except for [an acquire](#locks) without this option.")          \
+    X(limit, U32, 1, KV_RANGE_ITEMS_MAX, 0,                                            \
+      "The maximum number of items; for `kv.delrange`, of keys per group. Default "    \
+      "1,000.")                                                                        \
+    X(forward, BOOL, 0, 0, 0,                                                          \
+      "If false, the node fails with `NOT_LEADER host:port` instead of forwarding "    \
+      "the request.")                                                                  \
+    X(owner, BYTES, 1, KV_LOCK_OWNER_BYTES_MAX, 0,                                     \
+      "Identifies the client of a lock, and is required for an acquire. Must be the "  \
+      "same when a request is repeated.")                                              \
+    X(value, BYTES, 1, KV_LOCK_VALUE_BYTES_MAX, 0,                                     \
+      "A label for the holder of a lock, which the `info` methods return.")            \
+    X(prefix, PREFIX, 0, KV_KEY_BYTES_MAX, 0,                                          \
+      "Restricts a range to the keys with this [prefix](#ranges). `kv.watch` takes "   \
+      "only a bool, and then watches all keys that begin with its key.")               \
+    X(prev, BOOL, 0, 0, 0,                                                             \
+      "Includes the previous value in events.")                                        \
+    X(only, EVENT_FILTER, 0, 0, 0,                                                     \
+      "Filters the events; `del` selects every event that removes a key.")             \
+    X(pos, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0,                                            \
+      "Resumes a watch after this position.")                                          \
+    X(group, U32, 1, KV_GROUPS_MAX - 1, 0,                                             \
+      "Watches only the keys of this group.")                                          \
+    X(leaders, BOOL, 0, 0, 0,                                                          \
+      "Subscribes to leader notifications.")                                           \
+    X(ttl, BOOL, 0, 0, 0,                                                              \
+      "Appends `ttl_ms` to the items and events of keys that have a TTL.")             \
+    X(dry_run, BOOL, 0, 0, 0,                                                          \
+      "Reports the effect without changing anything.")                                 \
+    X(disk_is_gone, BOOL, 0, 0, 0,                                                     \
+      "Asserts that no node will ever run on the old disk again, so that no write "    \
+      "waits for it.")                                                                 \
+    X(reader, BOOL, 0, 0, 0,                                                           \
+      "The new node is a learner in every group and never votes.")                     \
+    X(others, BYTES, 1, KV_OTHERS_BYTES_MAX, 0,                                        \
+      "Further nodes to remove at the same time, such as `3,4`.")                      \
+    X(restore, U64, 0, UINT64_MAX, 0,                                                  \
+      "The id with which the cluster was [closed](#cluster-changes).")                 \
+    X(fill, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                        \
+      "A put is stored only while this fill token is valid, and reports that in "      \
+      "`swapped`. A get renews or returns the token.")                                 \
+    X(fill_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PATTERNS,                               \
+      "On a cache miss, returns in `fill` a fill token that is valid for this long; "  \
+      "see [recipes.md](recipes.md).")                                                 \
+    X(early_ms, U32, 0, KV_TTL_MS_MAX, LEVEL_PATTERNS,                                 \
+      "With `fill_ms`: also returns a fill token if the key expires within this "      \
+      "time.")                                                                         \
+    X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS,                                  \
+      "For an acquire, the locks that the client keeps until it has this lock, for "   \
+      "[deadlock detection](locks.md). For a write with `fence`, additional fencing "  \
+      "tokens.")                                                                       \
+    X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                       \
+      "The `last_token` that the client knows. The request waits for it to change.")   \
+    X(hashes, BOOL, 0, 0, 0,                                                           \
+      "Includes the hashes of secrets, for a backup.")                                 \
+    X(user, BYTES, 1, USER_NAME_BYTES_MAX, 0,                                          \
+      "The user name for the login.")                                                  \
+    X(secret, BYTES, 1, USER_SECRET_BYTES_MAX, 0,                                      \
+      "The secret for the login.")                                                     \
+    X(by, BYTES, 1, USER_BY_BYTES_MAX, 0,                                              \
+      "The user on whose behalf a node executes the request (`rpc/user.h`).")          \
+    X(trace, TRACE, 0, 0, 0,                                                           \
+      "Adds `trace` to the result.")                                                   \
+    X(one_slot, BOOL, 0, 0, 0,                                                         \
+      "Fails with `CROSS_SLOT` if the keys are in different slots.")                   \
+    X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS,                                             \
+      "Does not cap the returned `ttl_ms` at 2^32 - 1 (49 days).")                     \
+    X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, LEVEL_NUMBERS,                          \
+      "A TTL of any length; overrides `ttl_ms`.")                                      \
+    X(layout, U64, 0, UINT64_MAX, 0,                                                   \
+      "The `layout` of the cluster map that the client used; 0 if the map has no "     \
+      "`sharding`.")                                                                   \
+    X(limit_bytes, U32, 1, KV_RANGE_BYTES_MAX, LEVEL_WAN,                              \
+      "The size of keys and values at which a page ends. Default 1 MiB. The item "     \
+      "that reaches the size is returned whole.")                                      \
+    X(keep_ttl, BOOL, 0, 0, LEVEL_API,                                                 \
+      "Keeps the key's TTL; `ttl_ms` then applies only if the key has none.")          \
+    X(attempt, U64, 0, UINT64_MAX, LEVEL_ATTEMPTS,                                     \
+      "The client's clock in microseconds, above 0. It protects a lock against "       \
+      "[late requests](locks.md#late-requests).")                                      \
+    X(waiter, U64, 0, UINT64_MAX, 0,                                                   \
+      "Identifies a lock wait, so that a node can cancel it when its client "          \
+      "disconnects.")
+
+#define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
+#define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
+
+/* Options that only nodes send. The JSON API does not offer them. */
+#define RPC_OPTIONS_INTERNAL (RPC_OPT(by) | RPC_OPT(waiter))
+
+/* The sets of options that methods take. */
+#define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward))
+#define RPC_TAKES_NODE (RPC_TAKES_ANY | RPC_OPT(level))
+#define RPC_TAKES_READ                                                                 \
+    (RPC_TAKES_NODE | RPC_OPT(r) | RPC_OPT(token) | RPC_OPT(max_age_ms) |              \
+     RPC_OPT(fence) | RPC_OPT(wait_ms) | RPC_OPT(trace) | RPC_OPT(restore))
+#define RPC_TAKES_GET                                                                  \
+    (RPC_TAKES_READ | RPC_OPT(fill) | RPC_OPT(fill_ms) | RPC_OPT(early_ms) |           \
+     RPC_OPT(long_ttl))
+#define RPC_TAKES_COUNT (RPC_TAKES_READ | RPC_OPT(prefix))
+#define RPC_TAKES_RANGE                                                                \
+    (RPC_TAKES_COUNT | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |          \
+     RPC_OPT(long_ttl))
+#define RPC_TAKES_LOCKS (RPC_TAKES_COUNT | RPC_OPT(limit) | RPC_OPT(by))
+#define RPC_TAKES_PREPARE                                                              \
+    (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \
+     RPC_OPT(idem_ttl_ms) | RPC_OPT(stamp) | RPC_OPT(fence) | RPC_OPT(under))
+#define RPC_TAKES_WRITE                                                                \
+    (RPC_TAKES_PREPARE | RPC_OPT(w) | RPC_OPT(token) | RPC_OPT(trace) |                \
+     RPC_OPT(restore))
+#define RPC_TAKES_TXN      (RPC_TAKES_WRITE | RPC_OPT(one_slot))
+#define RPC_TAKES_END      (RPC_TAKES_ANY | RPC_OPT(w))
+#define RPC_TAKES_PUT      (RPC_TAKES_WRITE | RPC_OPT(ttl_ms) | RPC_OPT(if_rev))
+#define RPC_TAKES_FILL     (RPC_TAKES_PUT | RPC_OPT(fill) | RPC_OPT(long_ttl_ms))
+#define RPC_TAKES_DEL      (RPC_TAKES_WRITE | RPC_OPT(if_rev))
+#define RPC_TAKES_APPEND   (RPC_TAKES_WRITE | RPC_OPT(ttl_ms))
+#define RPC_TAKES_DELRANGE (RPC_TAKES_WRITE | RPC_OPT(limit) | RPC_OPT(prefix))
+#define RPC_TAKES_UPDATE   (RPC_TAKES_WRITE | RPC_OPT(ttl_ms) | RPC_OPT(keep_ttl))
+#define RPC_TAKES_RELEASE                                                              \
+    (RPC_TAKES_ANY | RPC_OPT(owner) | RPC_OPT(attempt) | RPC_OPT(waiter))
+#define RPC_TAKES_CAMPAIGN                                                             \
+    (RPC_TAKES_RELEASE | RPC_OPT(ttl_ms) | RPC_OPT(wait_ms) | RPC_OPT(under))
+#define RPC_TAKES_ACQUIRE (RPC_TAKES_CAMPAIGN | RPC_OPT(value))
+#define RPC_TAKES_INFO    (RPC_TAKES_ANY | RPC_OPT(wait_ms) | RPC_OPT(after))
+#define RPC_TAKES_HELLO                                                                \
+    (RPC_TAKES_NODE | RPC_OPT(r) | RPC_OPT(max_age_ms) | RPC_OPT(leaders) |            \
+     RPC_OPT(user) | RPC_OPT(secret))
+#define RPC_TAKES_CHANGE  (RPC_TAKES_ANY | RPC_OPT(dry_run))
+#define RPC_TAKES_REPLACE (RPC_TAKES_CHANGE | RPC_OPT(disk_is_gone))
+#define RPC_TAKES_ADD     (RPC_TAKES_CHANGE | RPC_OPT(reader))
+#define RPC_TAKES_REMOVE  (RPC_TAKES_REPLACE | RPC_OPT(others))
+#define RPC_TAKES_LOOK    (RPC_TAKES_NODE | RPC_OPT(max_age_ms))
+#define RPC_TAKES_RUN                                                                  \
+    (RPC_TAKES_ANY | RPC_OPT(w) | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp) |   \
+     RPC_OPT(fence) | RPC_OPT(by))
+#define RPC_TAKES_RUN_READ (RPC_TAKES_LOOK | RPC_OPT(by))
+#define RPC_TAKES_USER     (RPC_TAKES_ANY | RPC_OPT(if_rev) | RPC_OPT(by))
+#define RPC_TAKES_USERS    (RPC_TAKES_NODE | RPC_OPT(hashes))
+#define RPC_TAKES_MOMENT   (RPC_TAKES_NODE | RPC_OPT(layout))
+#define RPC_TAKES_LOAD     (RPC_TAKES_ANY | RPC_OPT(restore))
+#define RPC_TAKES_WATCH                                                                \
+    (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
+     RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
+     RPC_OPT(wait_ms))
+
+/* ---- parameters ---- */
+
+/* X(kind, type, member, label, least, most). The kinds of parameters, which precede the
+ * options in a request.
+ *   type    enum param_type (rpc/method.h)
+ *   member  of struct rpc_request
+ *   label   the parameter's name in error messages */
+#define RPC_PARAM_MAP(X)                                                               \
+    X(P_KEY, BYTES, key, "key", KV_KEY_BYTES_MIN, KV_KEY_BYTES_MAX)                    \
+    X(P_VALUE, BYTES, value, "value", 0, KV_VALUE_BYTES_MAX)                           \
+    X(P_EXPECTED, EXPECTED, expected, "expected", 0, KV_VALUE_BYTES_MAX)               \
+    X(P_NEW, REPLACEMENT, replacement, "new", 0, KV_VALUE_BYTES_MAX)                   \
+    X(P_DELTA, I64, delta, "delta", 0, 0)                                              \
+    X(P_BEGIN, BOUND, begin, "begin", 0, KV_BOUND_BYTES_MAX)                           \
+    X(P_END, BOUND, end, "end", 0, KV_BOUND_BYTES_MAX)                                 \
+    X(P_COMPARE, TXN_LIST, txn[RPC_TXN_COMPARES], "compare", 0, KV_TXN_OPS_MAX)        \
+    X(P_THEN, TXN_LIST, txn[RPC_TXN_THEN], "then", 0, KV_TXN_OPS_MAX)                  \
+    X(P_ELSE, TXN_LIST, txn[RPC_TXN_ELSE], "else", 0, KV_TXN_OPS_MAX)                  \
+    X(P_GROUP, U32, group, "group", 0, KV_GROUPS_MAX - 1)                              \
+    X(P_W, U32, w, "W", 0, KV_QUORUM_MAX)                                              \
+    X(P_SESSION, U64, session, "session", 1, UINT64_MAX)                               \
+    X(P_WATCHED, WATCHED, key, "key", 0, KV_KEY_BYTES_MAX)                             \
+    X(P_WATCH, U64, watch, "watch", 0, UINT64_MAX)                                     \
+    X(P_NAME, BYTES, key, "name", 1, KV_LOCK_NAME_BYTES_MAX)                           \
+    X(P_TEXT, BYTES, value, "value", 0, KV_LOCK_VALUE_BYTES_MAX)                       \
+    X(P_PERMITS, U32, permits, "permits", 1, KV_LOCK_PERMITS_MAX)                      \
+    X(P_TOKEN, U64, token, "token", 0, UINT64_MAX)                                     \
+    X(P_NODE, U32, node, "node", 0, UINT32_MAX)                                        \
+    X(P_COUNT, U32, count, "number", 0, UINT32_MAX)                                    \
+    X(P_ONE_IN, U32, one_in, "one_in", 2, UINT32_MAX)                                  \
+    X(P_CAPACITY, U32, capacity, "capacity", 1, UINT32_MAX)                            \
+    X(P_ITEMS, ITEMS, items, "an item", 0, KV_VALUE_BYTES_MAX)                         \
+    /* The formats are in server/redis/eval/eval.h and server/apply/txn_message.h. */  \
+    X(P_RUN, BYTES, value, "run", 1, KV_RUN_BYTES_MAX)                                 \
+    X(P_USER, BYTES, key, "name", 0, USER_NAME_BYTES_MAX)                              \
+    X(P_ROW, REPLACEMENT, replacement, "row", 1, USER_ROW_BYTES_MAX)
+
+/* ---- methods ---- */
+
+/* X(id, wire name, kind, flags, options, needs, since, parameters...)
+ *   kind        enum rpc_kind: who executes the method
+ *   flags       0 for a read, or WRITE, ONCE, FREES, TELLS and MAP (rpc/method.c)
+ *   options     the set RPC_TAKES_* above
+ *   needs       enum rpc_needs: the permissions on the request's keys
+ *   parameters  P(kind, name in JSON and in the manual) for each, or NONE
+ * The options' map is one more parameter, and may always be omitted. */
+#define RPC_METHOD_MAP(X)                                                              \
+    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, 0, NONE)                            \
+    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, 0, P(KEY, key))                         \
+    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, 0, P(KEY, key), P(VALUE, value))   \
+    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, 0, P(KEY, key))            \
+    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, 0,                      \
+      P(KEY, key), P(EXPECTED, expected), P(NEW, new))                                 \
+    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, 0,                            \
+      P(KEY, key), P(DELTA, delta))                                                    \
+    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, 0,                              \
+      P(BEGIN, begin), P(END, end))                                                    \
+    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, 0, NONE)             \
+    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, 0, NONE)                   \
+    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, 0,                 \
+      P(GROUP, group), P(W, w))                                                        \
+    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, 0,                         \
+      P(COMPARE, compare), P(THEN, then), P(ELSE, else))                               \
+    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, LEVEL_PATTERNS,                  \
+      P(KEY, prefix), P(VALUE, value))                                                 \
+    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, 0, P(WATCHED, key))            \
+    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, 0, P(WATCH, watch))          \
+    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, 0, NONE)                 \
+    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, 0,             \
+      P(SESSION, session))                                                             \
+    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, 0,                     \
+      P(SESSION, session))                                                             \
+    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, P(NAME, name))  \
+    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, 0,                     \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0,         \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, 0, P(NAME, name))               \
+    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0,                   \
+      P(NAME, name), P(PERMITS, permits))                                              \
+    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, 0,                       \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0,           \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, 0, P(NAME, name))                 \
+    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, 0,      \
+      P(NAME, name), P(TEXT, value))                                                   \
+    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, 0,             \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK, 0,   \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, 0, P(NAME, name))   \
+    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, 0,                   \
+      P(KEY, key), P(VALUE, value))                                                    \
+    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, LEVEL_PATTERNS,                 \
+      P(KEY, key), P(COUNT, ttl_ms))                                                   \
+    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, 0,        \
+      P(BEGIN, begin), P(END, end))                                                    \
+    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, 0,                              \
+      P(BEGIN, begin), P(END, end))                                                    \
+    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, 0, NONE)               \
+    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, 0,            \
+      P(NODE, node))                                                                   \
+    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, 0,           \
+      P(NODE, node))                                                                   \
+    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, ADMIN, 0, \
+      P(NODE, node), P(TOKEN, secret), P(TEXT, address))                               \
+    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, 0,                       \
+      P(NODE, node), P(TOKEN, secret), P(TEXT, address))                               \
+    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, 0,              \
+      P(NODE, node))                                                                   \
+    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, ADMIN, 0,  \
+      P(COUNT, number), P(W, w))                                                       \
+    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, 0,          \
+      P(COUNT, ms))                                                                    \
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, 0,              \
+      P(GROUP, group))                                                                 \
+    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, 0,                  \
+      P(TEXT, name), P(TOKEN, ms))                                                     \
+    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, 0, P(TOKEN, id))  \
+    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, 0, P(TOKEN, id))    \
+    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,              \
+      P(KEY, key), P(ONE_IN, one_in), P(CAPACITY, capacity))                           \
+    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,                      \
+      P(KEY, key), P(VALUE, item))                                                     \
+    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,                    \
+      P(KEY, key), P(ITEMS, items))                                                    \
+    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, LEVEL_REDIS,                     \
+      P(KEY, key), P(VALUE, item))                                                     \
+    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, LEVEL_REDIS,                   \
+      P(KEY, key), P(ITEMS, items))                                                    \
+    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, LEVEL_REDIS, P(KEY, key))            \
+    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, LEVEL_REDIS,                        \
+      P(KEY, key), P(VALUE, cursor))                                                   \
+    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, LEVEL_REDIS,                   \
+      P(KEY, key), P(VALUE, parts))                                                    \
+    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, LEVEL_REDIS,              \
+      P(RUN, body))                                                                    \
+    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, LEVEL_REDIS,             \
+      P(RUN, body))                                                                    \
+    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, LEVEL_USERS,        \
+      P(USER, name), P(ROW, row))                                                      \
+    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, 0, P(USER, name))             \
+    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, 0, NONE)                     \
+    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, 0, NONE)                 \
+    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, LEVEL_USERS,              \
+      P(TEXT, seal))                                                                   \
+    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, 0, P(NODE, node))          \
+    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, 0, P(VALUE, body))            \
+    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, LEVEL_PATTERNS,        \
+      NONE)                                                                            \
+    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, 0, NONE)               \
+    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, LEVEL_CROSS,       \
+      P(COUNT, hold_ms))                                                               \
+    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, 0, P(VALUE, body))          \
+    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, LEVEL_CROSS,         \
+      P(RUN, body))                                                                    \
+    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, LEVEL_CROSS,              \
+      P(RUN, body))                                                                    \
+    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, LEVEL_CROSS,             \
+      P(RUN, body))                                                                    \
+    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, LEVEL_CROSS, P(RUN, body))           \
+    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, LEVEL_CROSS, P(RUN, body))         \
+    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, LEVEL_NUMBERS,               \
+      P(BEGIN, begin), P(END, end))                                                    \
+    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, LEVEL_NUMBERS,   \
+      P(NAME, name), P(TOKEN, token))                                                  \
+    X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, CHANGE, ADMIN, 0,      \
+      P(VALUE, ids), P(COUNT, last))                                                   \
+    X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, CHANGE, ADMIN,   \
+      0, NONE)                                                                         \
+    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, 0, P(RUN, body))            \
+    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, 0, P(RUN, body))
+
+/* clang-format on */
+
+#endif
