@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/366_docs.sh - the reference pages are current and complete, and all links resolve.
 . "$(dirname "$0")/lib.sh"
-plan 6
+plan 8
 
 # undocumented KIND PAGE: prints the released names of KIND that begin no table row of PAGE.
 undocumented() {
@@ -52,10 +52,21 @@ missing_pages() {
   done
 }
 
+unlisted_pages() {
+  local page
+  for page in docs/*.md; do
+    [ "$page" = docs/README.md ] || grep -qF "](${page#docs/})" docs/README.md || echo "$page: not in docs/README.md"
+  done
+}
+
+wrong_limits() { "$python" "$e2e/limits.py" 2>&1; }
+
 ok "the reference pages match the programs" "$python" scripts/reference.py "$BIN" --check
 is "they list every released setting" "" undocumented setting configuration
 is "they list every released command" "" undocumented command kvctl
 is "they list every released metric" "" undocumented metric metrics
 is "every relative link and anchor in Markdown files resolves" "" broken_links
 is "every page that other files cite exists" "" missing_pages
+is "the index links to every page" "" unlisted_pages
+is "the page of limits has the numbers of the source" "" wrong_limits
 done_testing
