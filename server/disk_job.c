@@ -5,7 +5,7 @@
 #include "common/base/err.h"
 #include "server/disk.h"
 #include "server/audit/audit_write.h"
-#include "server/group/history_block.h"
+#include "server/history/history_block.h"
 #include "common/tls/secret.h"
 
 static const struct {

@@ -268,21 +268,22 @@ struct node {
     struct status_broadcast *status_broadcast; /* cluster/status_broadcast.c */
     struct node_lifecycle *node_lifecycle;     /* cluster/node_lifecycle.c */
     struct replica_gc *replica_gc;             /* cluster/replica_gc.c */
-    struct reshard *reshard;                   /* cluster/reshard.c */
+    struct reshard *reshard;                   /* reshard/reshard.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
-    struct deadlock *deadlock; /* server/deadlock.c: NULL while none is looked for */
-    struct stages *stages;     /* server/stages.c */
-    struct history_disk *history_disk; /* group/history_disk.c; NULL if disabled */
+    struct deadlock
+        *deadlock;         /* server/lock/deadlock.c: NULL while none is looked for */
+    struct stages *stages; /* server/stages.c */
+    struct history_disk *history_disk; /* history/history_disk.c; NULL if disabled */
     struct upkeep *upkeep;             /* server/upkeep.c: sweeping and scrubbing */
     struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
     struct group_backlog backlog; /* The same. */
     uint32_t delete_rows_max;     /* As in struct store_stats. */
     struct ranges *ranges;        /* server/request/range.c */
     struct quorums *quorums;      /* server/request/quorum_read.c: quorum reads */
-    struct crosses *crosses;      /* request/coordinator.c; may be NULL */
+    struct crosses *crosses;      /* txn/coordinator.c; may be NULL */
     struct index_reads *index_reads; /* server/request/index_read.c */
-    struct lock_views *lock_views;   /* server/request/lock_view.c */
+    struct lock_views *lock_views;   /* server/lock/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */
     struct leaders *leaders;         /* server/cluster/leader_cache.c */
     struct timers *timers;           /* common/util/timers.c: deadlines of the groups */

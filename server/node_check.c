@@ -6,7 +6,7 @@
 #include "server/auth/auth.h"
 #include "server/redis/redis.h"
 #include "server/request/conn.h"
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/router.h"

@@ -12,7 +12,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
-#include "server/cluster/reshard_status.h"
+#include "server/reshard/reshard_status.h"
 #include "server/admin/expiry.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/metrics.h"

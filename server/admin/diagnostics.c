@@ -8,7 +8,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
-#include "server/cluster/reshard_status.h"
+#include "server/reshard/reshard_status.h"
 #include "server/condition.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"

@@ -22,7 +22,7 @@
 #include "server/request/conn.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
-#include "server/cluster/reshard_status.h"
+#include "server/reshard/reshard_status.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"

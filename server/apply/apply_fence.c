@@ -23,7 +23,7 @@
  * Marks and floors stay in their group when slots move. A mark from before the group's
  * latest handoff still refuses lower tokens, but it may be too low for the keys that
  * the group has now. The next access that passes writes it again, with the token that
- * the leader has validated since the handoff (server/group/group_fence.c).
+ * the leader has validated since the handoff (server/lock/group_fence.c).
  */
 #include "common/base/err.h"
 #include "common/base/step_size.h"

@@ -1,7 +1,7 @@
 /* server/apply/apply_redis.c - applies the effects of a Redis command batch.
  *
  * Effects are written unconditionally. The leader has already evaluated later batches
- * on top of them (server/group/group_eval.c), so skipping one would invalidate
+ * on top of them (server/feature/group_eval.c), so skipping one would invalidate
  * those. */
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"

@@ -3,7 +3,7 @@
  * A batch: u64 rev, u32 count, u32 bytes of changes, u32 bytes of keys and values, u32
  * bytes of values before; then each change: u8 cause, u8 has_prev, u16 key bytes, u32
  * value bytes, u32 prev bytes, u64 until, key, value, prev. Little-endian. History
- * blocks on disk have the same encoding (server/group/history_block.c).
+ * blocks on disk have the same encoding (server/history/history_block.c).
  */
 #include "server/apply/history.h"
 

@@ -7,7 +7,7 @@
  * only while a watch may ask for them (history_keep_prev()). The oldest batches go when
  * the bytes are used up; history_floor() says from where on nothing is missing. This
  * is the part in memory, which begins anew at a restart or a snapshot. Older batches
- * are on disk (server/group/history_disk.h).
+ * are on disk (server/history/history_disk.h).
  *
  *   floor <= rev of the first batch - 1;  revs ascend
  *

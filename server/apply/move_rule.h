@@ -10,7 +10,7 @@
  * RELEASE decides the handoff. It counts only if it directly follows the entry whose
  * state the destination has copied, so a write that slips through makes it fail. The
  * source's log orders RELEASE against ABORT, and the destination never gives up by
- * itself. No clock decides who owns a slot. server/group/move_driver.c has the steps,
+ * itself. No clock decides who owns a slot. server/reshard/move_driver.c has the steps,
  * and docs/sharding.md the overview.
  *
  * The rules are pure functions so that the models in tests/server/test_move_model*.c

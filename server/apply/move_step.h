@@ -63,7 +63,7 @@ bool move_row_next(struct kv_bytes *io_rest, struct move_row *out);
 
 /* The slot with which a row moves, as far as its key tells; or MOVE_SLOT_GROUP or
  * MOVE_SLOT_NONE. A filter that was created in its group has no slot in its row keys:
- * they get one when they are copied (server/group/move_copy.c). */
+ * they get one when they are copied (server/reshard/move_copy.c). */
 uint16_t move_row_slot(uint8_t kind, struct kv_bytes key);
 
 /* The kinds of rows that are copied and purged, in that order: returns the one after

@@ -1,7 +1,7 @@
 /* server/apply/txn_message.h - the messages of cross-group transactions.
  *
  * The first group owns the transaction's first key and coordinates the two-phase
- * commit, unless it delegates the transaction (server/request/coordinator.h). A part
+ * commit, unless it delegates the transaction (server/txn/coordinator.h). A part
  * consists of the compares and operations that fall into one group. A transaction may
  * need several attempts, each with its own struct try_id.
  *

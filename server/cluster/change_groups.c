@@ -7,7 +7,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/change_internal.h"
 #include "server/cluster/placement.h"
-#include "server/cluster/reshard.h"
+#include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/request/reply.h"
 

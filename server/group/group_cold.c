@@ -11,7 +11,7 @@
 #include "server/group/group_internal.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
-#include "server/group/move_copy.h"
+#include "server/reshard/move_copy.h"
 #include "server/warm.h"
 #include "server/request/admission.h"
 #include "server/request/range.h"

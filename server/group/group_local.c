@@ -11,11 +11,11 @@
  *
  * Resharding adds three cases that go to the leader: a read of a slot that the replica
  * lacks, any read of an unsettled group, and a session read that the replica cannot
- * prove to be recent enough (server/request/token_check.h).
+ * prove to be recent enough (server/reshard/token_check.h).
  */
 #include "rpc/token.h"
 #include "server/group/group_internal.h"
-#include "server/request/token_check.h"
+#include "server/reshard/token_check.h"
 
 enum {
     GROUP_BEHIND_MS = 50, /* Longer behind the leader: it may answer by itself. */

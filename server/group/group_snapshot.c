@@ -9,7 +9,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/group/group_internal.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 
 /* ---- what an update says ---- */
 

@@ -1,7 +1,7 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
 #include "server/group/group_internal.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 #include "storage/failpoint.h"
 
 /* ---- reading the log ---- */

@@ -9,7 +9,7 @@
 #include "common/base/hash.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
-#include "server/request/lock_wait.h"
+#include "server/lock/lock_wait.h"
 #include "server/request/resolve.h"
 #include "server/watch/watch.h"
 

@@ -6,7 +6,7 @@
 #include "server/redis/redis_internal.h"
 
 #include "server/audit/audit.h"
-#include "server/request/lock_wait.h"
+#include "server/lock/lock_wait.h"
 #include "server/request/request_stats.h"
 #include "server/request/subrequest.h"
 

@@ -79,7 +79,7 @@ struct request_run {
     struct eval_quorum *quorum; /* The rows read so far (eval_quorum.h), or NULL. */
 };
 
-/* The leader's validation of a request's fences (server/group/group_fence.c). */
+/* The leader's validation of a request's fences (server/lock/group_fence.c). */
 struct request_fence {
     group_id group;   /* The validation holds only in this group, */
     uint64_t version; /* and only at this version of the group. */

@@ -4,7 +4,7 @@
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
-#include "server/group/group_fence_outer.h"
+#include "server/lock/group_fence_outer.h"
 #include "server/node.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"

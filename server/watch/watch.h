@@ -12,7 +12,7 @@
  * an index finds the ones that a change belongs to. What is told was applied, so it was
  * committed: nothing is ever taken back, whichever replica serves.
  *
- * A watch that needs a block from disk (server/group/history_disk.h) is READING until
+ * A watch that needs a block from disk (server/history/history_disk.h) is READING until
  * the next history job ends, and then READY again.
  *
  * Order: the revisions of one group, each whole. Between groups none is promised.

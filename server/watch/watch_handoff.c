@@ -24,7 +24,7 @@
 #include "server/group/group.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/token_check.h"
+#include "server/reshard/token_check.h"
 #include "server/watch/watch_parts.h"
 
 /* ---- handoff records ---- */

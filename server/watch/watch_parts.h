@@ -14,7 +14,7 @@
 
 #include "rpc/token.h"
 #include "server/apply/history.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 #include "common/util/idmap.h"
 #include "server/request/request.h"
 #include "server/watch/watch.h"

@@ -1,6 +1,6 @@
 /* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
  * that the linker takes none of their files. */
-#include "server/cluster/reshard.h"
+#include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/request/range.h"
 #include "server/auth/auth.h"
@@ -15,7 +15,7 @@
 #include "server/condition.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "server/request/router.h"
 #include "server/times.h"
 #include "tests/lib/group_fixture_trace.h"

@@ -18,7 +18,7 @@
 #include "server/cluster/moves.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/cluster/nodes.h"
-#include "server/cluster/reshard_status.h"
+#include "server/reshard/reshard_status.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/auth/auth.h"

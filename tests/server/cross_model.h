@@ -1,6 +1,6 @@
 /* tests/server/cross_model.h - a state-space model of cross-group transactions.
  *
- * It mirrors server/request/coordinator.c, server/group/group_txn.c and
+ * It mirrors server/txn/coordinator.c, server/txn/group_txn.c and
  * server/apply/apply_cross.c, and uses the real txn_locks.c and txn_rule.h.
  *
  * Each group has one key, whose value lists its writers in order. A message arrives at

@@ -12,7 +12,7 @@
 #include "rpc/token.h"
 #include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
-#include "server/request/backup_barrier.h"
+#include "server/feature/backup_barrier.h"
 #include "server/request/router.h"
 #include "tests/lib/node_reshard_fixture.h"
 

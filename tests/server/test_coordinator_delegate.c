@@ -1,7 +1,7 @@
 /* tests/server/test_coordinator_delegate.c - transactions that the group of a contended
  * key decides, although their first key is in another group. */
 #include "rpc/feature_level.h"
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 

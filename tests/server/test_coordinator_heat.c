@@ -1,5 +1,5 @@
 /* tests/server/test_coordinator_heat.c - the counts of hot keys, and their decay. */
-#include "server/request/coordinator_heat.h"
+#include "server/txn/coordinator_heat.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* tests/server/test_coordinator_protocol.c - two-phase commit at the coordinator, with
  * scripted participants: every message and its timing. */
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_peer_fixture.h"
 #include "tests/lib/node_peer_fixture_client.h"

@@ -3,7 +3,7 @@
  * Each test removes the group of the keys A... and a..., which node 1 leads. The keys
  * A... move to the group of C..., and the keys a... to the group of B.... */
 #include "rpc/ring.h"
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "server/request/router.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"

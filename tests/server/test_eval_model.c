@@ -1,6 +1,6 @@
 /* tests/server/test_eval_model.c - exhaustive model check of command batch replication.
  *
- * The leader evaluates a batch and logs only its effects (server/group/group_eval.c).
+ * The leader evaluates a batch and logs only its effects (server/feature/group_eval.c).
  * The guarantee: when the entry is applied, the effects equal those of evaluating the
  * batch at that log position, and a batch with a sequence number takes effect once.
  *

@@ -1,6 +1,6 @@
 /* tests/server/test_group_barrier.c - the backup barrier at one leader: replies,
  * delayed writes and release. */
-#include "server/request/backup_barrier.h"
+#include "server/feature/backup_barrier.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 

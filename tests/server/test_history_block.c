@@ -7,7 +7,7 @@
 
 #include "common/base/err.h"
 #include "server/apply/history.h"
-#include "server/group/history_block.h"
+#include "server/history/history_block.h"
 #include "tests/lib/mem_store.h"
 
 struct fixture {

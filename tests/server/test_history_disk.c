@@ -10,7 +10,7 @@
 
 #include "common/base/err.h"
 #include "rpc/event.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 #include "server/watch/watch.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_net.h"

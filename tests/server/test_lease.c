@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/prng.h"
-#include "server/group/lease.h"
+#include "server/lock/lease.h"
 
 enum {
     IDS = 300,

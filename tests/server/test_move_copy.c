@@ -2,7 +2,7 @@
 #include "rpc/slot.h"
 #include "server/apply/apply_receipt.h"
 #include "server/group/group_internal.h"
-#include "server/group/move_copy.h"
+#include "server/reshard/move_copy.h"
 #include "tests/lib/group_fixture.h"
 
 /* Takes batches until the copy is complete. Returns how many rows they set and delete,

@@ -10,7 +10,7 @@
 #include "server/cluster/status_broadcast.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 #include "server/peer/peers.h"
 #include "server/cluster/replica_gc.h"
 #include "server/node_parts.h"

@@ -3,7 +3,7 @@
 #include "common/base/hash.h"
 #include "rpc/event.h"
 #include "server/apply/effect.h"
-#include "server/group/history_disk.h"
+#include "server/history/history_disk.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_reshard_fixture.h"
 

@@ -10,7 +10,7 @@
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/index_read.h"
-#include "server/request/lock_view.h"
+#include "server/lock/lock_view.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/eval_request.h"

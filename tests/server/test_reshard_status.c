@@ -1,5 +1,5 @@
 /* tests/server/test_reshard_status.c - what operators see of a resharding job. */
-#include "server/cluster/reshard_status.h"
+#include "server/reshard/reshard_status.h"
 
 #include "rpc/feature_level.h"
 #include "server/admin/diagnostics.h"
@@ -7,7 +7,7 @@
 #include "server/admin/overview.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/reconcile.h"
-#include "server/cluster/reshard.h"
+#include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_reshard_fixture.h"

@@ -1,7 +1,7 @@
 /* tests/server/test_rounds.c - the timing of periodic polls: deadlock detection and
  * diagnostics collection.
  *
- * server/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other
+ * server/lock/deadlock.c and server/admin/diagnostics_collect.c are real; groups, other
  * nodes and the clock are stubs. The node has id 2 of 1 to 4. */
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -9,13 +9,13 @@
 #include "server/admin/diagnostics_collect.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
-#include "server/deadlock.h"
+#include "server/lock/deadlock.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/admission.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/wait_graph.h"
+#include "server/lock/wait_graph.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_trace.h"
 

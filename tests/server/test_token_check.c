@@ -6,7 +6,7 @@
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/group/group_internal.h"
-#include "server/request/token_check.h"
+#include "server/reshard/token_check.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 enum {

@@ -8,7 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/base/prng.h"
-#include "server/wait_graph.h"
+#include "server/lock/wait_graph.h"
 
 enum {
     LOCKS = 4,

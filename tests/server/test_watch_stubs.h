@@ -21,7 +21,7 @@
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
-#include "server/request/token_check.h"
+#include "server/reshard/token_check.h"
 #include "server/cluster/leader_cache.h"
 #include "server/watch/watch_parts.h"
 #include "tests/lib/fault_malloc.h"

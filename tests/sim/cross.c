@@ -11,7 +11,7 @@
 #include "common/base/arena.h"
 #include "rpc/feature_level.h"
 #include "rpc/resp.h"
-#include "server/request/coordinator.h"
+#include "server/txn/coordinator.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/vanish.h"

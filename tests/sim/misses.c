@@ -13,7 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "server/deadlock.h"
+#include "server/lock/deadlock.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/rings.h"

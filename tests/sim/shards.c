@@ -6,7 +6,7 @@
 
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
-#include "server/group/move_driver.h"
+#include "server/reshard/move_driver.h"
 #include "server/request/subrequest.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"

@@ -3,7 +3,7 @@
  *
  * Below LEVEL_CROSS no transaction spans groups, so any revisions that are read close
  * together are consistent. From that feature level on, a node determines them while the
- * groups briefly hold their writes (server/request/backup_barrier.h). */
+ * groups briefly hold their writes (server/feature/backup_barrier.h). */
 #include <stdio.h>
 
 #include "client/kvctl/backup/backup_take.h"

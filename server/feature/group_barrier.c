@@ -1,0 +1,148 @@
+/* server/feature/group_barrier.c - a leader's side of the backup barrier, which pauses
+ * writes.
+ *
+ *   idle ──HOLD──► draining ──log applied, no decisions left──► paused
+ *     ▲               └───────END, deadline, leadership lost──────┴──► cooldown ──┐
+ *     └─────────────────────────after as long as the hold lasted──────────────────┘
+ *
+ * server/feature/backup_barrier.h has the protocol and its safety argument. */
+#include "server/group/group_internal.h"
+#include "server/request/admission.h"
+#include "server/feature/backup_barrier.h"
+
+static void reply_round(struct group *g, struct request *req, bool yes, uint64_t ticket)
+{
+    struct reply_result r = {
+        .at = group_at(g, group_rev(g)), .found = yes, .rev = ticket};
+
+    r.at.version = group_version(g);
+    reply_result(req, &r);
+}
+
+static bool hold_is_valid(const struct group *g)
+{
+    return g->barrier.ticket != 0 && g->barrier.term == g->term && group_is_leader(g);
+}
+
+void group_barrier_stop(struct group *g)
+{
+    struct group_barrier *m = &g->barrier;
+    struct request *asker = request_list_pop(&m->asker);
+
+    if (m->ticket == 0) {
+        return;
+    }
+    m->ticket = 0;
+    m->rest_ms = g->now_ms + (KV_MIN(g->now_ms, m->until_ms) - m->since_ms);
+    request_list_join(&m->writes, &g->queued);
+    group_wake(g);
+    if (asker != NULL) {
+        reply_round(g, asker, false, 0);
+    }
+}
+
+/* ---- moment.hold ---- */
+
+static void hold_begin(struct group *g, struct request *req)
+{
+    struct group_barrier *m = &g->barrier;
+    struct env *env = g->node->env;
+
+    if (m->ticket != 0 || g->now_ms < m->rest_ms || g->now_ms >= req->deadline_ms ||
+        !group_is_leader(g) || g->move.is_draining || g->move.is_paused) {
+        reply_round(g, req, false, 0);
+        return;
+    }
+    m->ticket = env->ops->random(env) >> 1 | 1;
+    m->term = g->term;
+    m->upto = g->last.index;
+    m->since_ms = g->now_ms;
+    m->until_ms = KV_MIN(req->deadline_ms, g->now_ms + KV_MOMENT_HOLD_MS_MAX);
+    request_list_push(&m->asker, req);
+    g->expire_ms = KV_MIN(g->expire_ms, m->until_ms);
+    group_wake(g);
+}
+
+static void hold_end(struct group *g, struct request *req, uint64_t ticket)
+{
+    bool was_valid = hold_is_valid(g) && g->barrier.ticket == ticket;
+
+    if (was_valid) {
+        group_barrier_stop(g);
+    }
+    reply_round(g, req, was_valid || KV_BUG(g->node->config, K172), 0);
+}
+
+void group_barrier_serve(struct group *g, struct request *req)
+{
+    struct kv_bytes body = req->rpc.value;
+
+    if (body.len != MOMENT_ASK_BYTES || body.data[0] > MOMENT_END ||
+        g->id == NODE_META_GROUP) {
+        reply_error(req, KV_EBADREQUEST, "moment.hold: invalid backup barrier request");
+    } else if (body.data[0] == MOMENT_HOLD) {
+        hold_begin(g, req);
+    } else if (body.data[0] == MOMENT_END) {
+        hold_end(g, req, kv_get_u64le(body.data + 1));
+    } else {
+        reply_round(g, req, true, 0);
+    }
+}
+
+/* ---- writes ---- */
+
+bool group_barrier_defer(struct group *g, struct request *req)
+{
+    struct request_list *writes = &g->barrier.writes;
+    enum rpc_method method = req->rpc.method;
+
+    if (!req->is_write || method == RPC_TXN_END ||
+        rpc_method_kind(method) == RPC_KIND_LOCK ||
+        (KV_BUG(g->node->config, K171) && rpc_method_kind(method) == RPC_KIND_PART)) {
+        return false;
+    }
+    request_list_remove(&g->queued, req);
+    if (writes->count < g->options.limits.queued_max) {
+        request_list_push(writes, req);
+        return true;
+    }
+    g->stats.busy++;
+    admission_reply(
+        req, writes->count,
+        "group %u: too many writes are waiting for a backup barrier; try again", g->id);
+    return true;
+}
+
+/* ---- flush and timeouts ---- */
+
+void group_barrier_flush(struct group *g)
+{
+    struct group_barrier *m = &g->barrier;
+
+    if (!hold_is_valid(g)) {
+        group_barrier_stop(g);
+        return;
+    }
+    if (m->asker.head == NULL) {
+        return;
+    }
+    g->cross.forget_ms = g->now_ms; /* Delete completed decisions without delay. */
+    if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
+        (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
+        reply_round(g, request_list_pop(&m->asker), true, m->ticket);
+    }
+}
+
+void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct group_barrier *m = &g->barrier;
+    struct request_list late;
+
+    if (m->ticket == 0 || now_ms >= m->until_ms) {
+        group_barrier_stop(g);
+        return;
+    }
+    *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
+    late = request_list_expire(&m->writes, now_ms, io_next_ms);
+    request_list_join(&late, &g->queued); /* group_write_expire() completes them. */
+}

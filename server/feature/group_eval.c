@@ -1,0 +1,481 @@
+/* server/feature/group_eval.c - evaluates Redis command batches and logs their effects.
+ *
+ *   read-only batch   served like a get: after a ReadIndex, at any replica
+ *   writing batch     queued ──evaluate──► proposed ──apply──► reply
+ *                        ▲ └──depends on unapplied entries: the queue waits
+ *
+ * The leader evaluates a writing batch in the event loop iteration that appends its
+ * entry, on the state as it will be at that position of the log. If the entry is ever
+ * applied, the preceding entries are the ones that this leader had (Log Matching,
+ * §5.3). The effects therefore need no validation at apply time and no retry.
+ *
+ * Five rules give the evaluation that future state. tests/server/test_eval_model.c
+ * shows that they are sufficient and that each is necessary:
+ *
+ *   1. Reads first consult the unapplied effects of this term's batches
+ *      (write_overlay.h).
+ *   2. A batch waits until all other entries that may change a key it reads are
+ *      applied, because their outcome is unknown until then.
+ *   3. A new leader first applies the entries that it inherited, because their
+ *      effects are not in its overlay.
+ *   4. If the Raft core rejects a proposal, the overlay has effects that are not in
+ *      the log. It is discarded, and batches wait until the log is applied.
+ *   5. A key that has expired by the entry's time counts as missing, whether or not
+ *      it has been deleted yet.
+ *
+ * A move of slots adds no rule. No entry is proposed while a handoff is unapplied, and
+ * the only imported rows that a batch can read are the receipts of sessions, for which
+ * rule 2 holds.
+ *
+ * Apply writes effects without checking transaction locks, so the leader must check
+ * them. A batch that conflicts with a prepared part, or with a PREPARE that is not
+ * applied yet, is discarded and evaluated again later (group_txn_wait.c). */
+#include "server/group/group_internal.h"
+
+#include "common/base/hash.h"
+#include "rpc/slot.h"
+#include "server/request/eval_request.h"
+#include "server/warm.h"
+
+enum {
+    GROUP_OVERLAY_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
+};
+
+/* The context of the callbacks in struct eval_world. */
+struct view {
+    struct group *g;
+    struct request *req;
+    bool writes;
+    raft_index before; /* If `writes`: the index that precedes the batch's entry. */
+};
+
+/* ---- the evaluator's view of the state ---- */
+
+static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes key,
+                           bool writes)
+{
+    struct claims one;
+    struct claim room;
+
+    if (kind != ROW_KV || !group_has_locks(s->g)) {
+        return 0;
+    }
+    one = claims_of_key(key, slot_of(key), writes, &room);
+    return group_park_check_claim(s->g, s->req, &one);
+}
+
+/* Returns true if an unapplied IMPORT may replace this receipt of a session. */
+static bool is_import_pending(const struct view *s, uint8_t kind, struct kv_bytes key)
+{
+    return kind == ROW_RECEIPT &&
+           group_applied(s->g) < KV_MIN(s->g->move.import_index, s->before) &&
+           move_row_slot(kind, key) == MOVE_SLOT_GROUP;
+}
+
+static bool is_hidden_filter(const struct group *g, struct kv_bytes key,
+                             struct kv_bytes value)
+{
+    uint16_t slot;
+
+    return g->apply.move.has_begun && eval_bloom_slot(key, value, &slot) &&
+           !apply_owns(&g->apply, slot);
+}
+
+static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
+                    struct eval_row *out)
+{
+    const struct view *s = ctx;
+    struct group *g = s->g;
+    const struct write_overlay_row *ahead = NULL;
+    struct ttl ttl = {0};
+    struct row row;
+    int rc = key_check_locks(s, kind, key, false);
+
+    if (rc != 0) {
+        return rc;
+    }
+    if (s->writes && kind == ROW_KV && g->fills.keys.count > 0) {
+        /* Invalidate on read, because a DEL of a missing key produces no effect. */
+        fill_end_key(g, key, s->before + 1);
+    }
+    if (s->writes && kind == ROW_KV && !KV_BUG(g->node->config, K120) &&
+        pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
+        return KV_EAGAIN;
+    }
+    if (s->writes && is_import_pending(s, kind, key)) {
+        return KV_EAGAIN;
+    }
+    if (s->writes && !KV_BUG(g->node->config, K122)) {
+        ahead = name_table_find(&g->runs.ahead.rows, kind, key);
+    }
+    if (ahead != NULL) {
+        *out = ahead->row;
+        return ahead->exists ? 0 : KV_ENOTFOUND;
+    }
+    rc = state_get(g->st, kind, key, arena, &row);
+    if (rc == 0 && kind == ROW_KV) {
+        rc = apply_ttl_find(&g->apply, key, arena, &ttl);
+    } else if (rc == 0 && kind == ROW_BLOOM && is_hidden_filter(g, key, row.value)) {
+        rc = KV_ENOTFOUND;
+    }
+    if (rc == 0) {
+        *out = (struct eval_row){row.value, row.rev, ttl.until_ms, ttl.unix_ms};
+    }
+    return rc;
+}
+
+static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
+{
+    const struct view *s = ctx;
+    struct apply_range range = {
+        .kind = io->kind, .rows_max = io->rows_max, .bytes_max = KV_RANGE_BYTES_MAX};
+    struct range_bounds bounds;
+    struct claim room;
+    struct claims one = claims_of_range(io->begin, io->end, false, &room);
+    int rc = io->kind == ROW_KV ? group_park_check_claim(s->g, s->req, &one) : 0;
+
+    io->count = 0;
+    io->more = false;
+    if (rc != 0) {
+        return rc;
+    }
+    if (s->writes && group_applied(s->g) < s->before) {
+        return KV_EAGAIN;
+    }
+    if (s->writes && io->kind == ROW_KV && s->g->fills.keys.count > 0) {
+        fill_end_range(s->g, io->begin, io->end, s->before + 1);
+    }
+    if (!group_range_bounds(io->begin, io->end, &bounds)) {
+        return 0;
+    }
+    range.begin = bounds.begin;
+    range.end = bounds.end;
+    rc = apply_range(&s->g->apply, &range, arena);
+    if (rc == 0) {
+        io->rows = range.rows;
+        io->count = range.count;
+        io->more = range.more;
+        io->next = range.next;
+    }
+    return rc;
+}
+
+static uint32_t view_listeners(void *ctx, bool is_shard, struct kv_bytes channel,
+                               uint64_t *io_work)
+{
+    struct node *n = ((const struct view *)ctx)->g->node;
+
+    return n->hooks->subscribers_count(n, is_shard, channel, io_work);
+}
+
+static uint64_t view_wall_ms(void *ctx)
+{
+    struct env *env = ((const struct view *)ctx)->g->node->env;
+
+    return env->ops->wall_ms(env);
+}
+
+static uint64_t view_wall_us(void *ctx)
+{
+    return env_wall_us(((const struct view *)ctx)->g->node->env);
+}
+
+static uint64_t view_cpu_us(void *ctx)
+{
+    struct env *env = ((const struct view *)ctx)->g->node->env;
+
+    return env->ops->cpu_us(env);
+}
+
+static struct eval_world world_of(struct view *s)
+{
+    struct group *g = s->g;
+    struct node *n = g->node;
+    uint64_t log_ms =
+        s->writes ? raft_last(g->raft).time_ms : state_meta_get(g->st)->applied.time_ms;
+    uint64_t now_ms = KV_MAX(group_time_ms(g), log_ms);
+
+    return (struct eval_world){
+        .get = view_get,
+        .range = view_range,
+        .listeners = view_listeners,
+        .wall_ms = view_wall_ms,
+        .wall_us = view_wall_us,
+        .cpu_us = n->env->ops->cpu_us != NULL ? view_cpu_us : NULL,
+        .ctx = s,
+        .may_write = s->writes,
+        .disable_scripts = n->config.disable_scripts,
+        .has_api_effects = n->map.level >= LEVEL_API,
+        .has_moves = g->apply.move.has_begun,
+        /* Only times in the log decide expiry: a write uses the time of its own entry,
+         * and a read that of the last applied entry. */
+        .gone_ms = s->writes ? now_ms : log_ms,
+        .now_ms = now_ms,
+        .rev = apply_rev(&g->apply, s->before + 1),
+        .seed =
+            kv_hash64_seed(&g->runs.count, sizeof g->runs.count, n->boot_nonce + g->id),
+        .stamp_floor_ms = g->apply.move.stamp_floor_ms,
+        .retention_ms = g->apply.retention_ms,
+#ifdef KV_MUTANTS
+        .bug = n->config.bug,
+#endif
+    };
+}
+
+/* Evaluates the batch. The replies in req->run are valid until the caller calls
+ * eval_result_release(). */
+static int evaluate(struct group *g, struct request *req, struct eval_world *w,
+                    struct eval_result *out)
+{
+    struct node *n = g->node;
+    int rc;
+
+    w->has_user = req->rpc.options.by.len > 0 &&
+                  !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
+    if (w->has_user) {
+        w->user = user_by_name(req->rpc.options.by, &w->permissions);
+    }
+    rc = eval_evaluate(n->run, w, req->run.body, out);
+    for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
+         k = k->next_changed) {
+        rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
+    }
+    g->runs.count++;
+    n->served_bytes += out->work;
+    n->served_last = g->id;
+    req->run.count = out->count;
+    req->run.answers = out->answers;
+    req->run.audit = out->audit;
+    return rc;
+}
+
+static void refuse(struct group *g, struct request *req, int rc)
+{
+    if (rc == KV_EBUSY) {
+        group_park_eval(g, req);
+        return;
+    }
+    g->stats.not_done++;
+    if (rc == KV_ESESSION) {
+        uint64_t time_ms =
+            move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms);
+
+        reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_STAMP_OLD, time_ms}, 0);
+    } else if (rc == KV_EPROTO) {
+        reply_error(req, KV_EBADREQUEST,
+                    "the request does not contain valid Redis commands");
+    } else if (rc == KV_ENOMEM) {
+        reply_error(req, KV_EBUSY, "out of memory for the command; try again");
+    } else {
+        reply_error(req, KV_EDAMAGED,
+                    "group %u: node %u cannot read its copy of a key; another replica "
+                    "will take over, try again",
+                    g->id, g->node->config.id);
+        group_state_damaged(g);
+    }
+}
+
+/* ---- prefetching rows from disk ---- */
+
+struct prefetch {
+    struct group *g;
+    uint64_t number;
+};
+
+static void key_prefetch(void *ctx, struct kv_bytes key)
+{
+    struct prefetch *w = ctx;
+    uint64_t number;
+
+    /* If the prefetch queue is full, the evaluation reads the disk itself. */
+    if (!warm_is_busy(w->g->node) && group_key_want(w->g, key, &number) == 0) {
+        w->number = KV_MAX(w->number, number);
+    }
+}
+
+void group_eval_prefetch(struct group *g, struct request *req)
+{
+    struct prefetch w = {.g = g};
+
+    if (warm_is_needed(g->node)) {
+        eval_keys_each(req->run.body, &req->arena, key_prefetch, &w);
+    }
+    req->warm = w.number;
+}
+
+/* ---- reads ---- */
+
+void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply)
+{
+    struct node *n = g->node;
+    struct view s = {.g = g, .req = req};
+    struct eval_world w = world_of(&s);
+    struct eval_result result;
+    int rc = n->run == NULL ? eval_new(&n->run) : 0;
+
+    request_fetch_rest(req);
+    if (!req->is_part && !apply_owns(&g->apply, req->slot)) {
+        group_reroute(g, req, true);
+        return;
+    }
+    rc = rc != 0 ? rc : evaluate(g, req, &w, &result);
+    if (rc != 0) {
+        refuse(g, req, rc);
+    } else {
+        reply_result(req, reply);
+    }
+    if (n->run != NULL) {
+        eval_result_release(n->run);
+    }
+}
+
+/* ---- writes ---- */
+
+void group_eval_forget(struct group *g)
+{
+    write_overlay_close(&g->runs.ahead);
+    g->runs.ahead.rows.seed = g->node->boot_nonce;
+    g->runs.term = g->term;
+    g->runs.wait_for = g->last.index;
+}
+
+static bool must_wait(struct group *g, const struct request *req, raft_index before)
+{
+    struct group_runs *runs = &g->runs;
+
+    if (runs->term != g->term) {
+        group_eval_forget(g);
+        runs->wait_for = KV_BUG(g->node->config, K123) ? 0 : runs->wait_for;
+    }
+    write_overlay_drop(&runs->ahead, group_applied(g));
+    return group_applied(g) < runs->wait_for ||
+           runs->ahead.bytes > GROUP_OVERLAY_BYTES_MAX || g->lost.is_lost ||
+           g->install_phase != GROUP_INSTALL_NONE ||
+           (req->rpc.options.fence_lock.len > 0 && group_applied(g) < before) ||
+           !warm_is_done(g->node, req->warm) || group_share_is_used(g);
+}
+
+/* A committed entry that waits for the budget goes first, and wakes the group. */
+static bool may_start_costly(struct group *g)
+{
+    return (g->apply_ticket == 0 || group_applied(g) >= g->commit) &&
+           group_budget_admit(g);
+}
+
+/* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
+ * are applied, so apply will reach the same verdict. */
+static int fence_check(struct group *g, const struct request *req, struct command *c,
+                       struct eval_world *w)
+{
+    enum fence_verdict verdict = FENCE_PASSES;
+    int rc;
+
+    group_fence_command(req, c);
+    rc = c->fence.lock.len == 0 ? 0 : apply_fence_look(&g->apply, &c->fence, &verdict);
+    w->is_fenced = verdict == FENCE_STALE;
+    if (w->is_fenced) {
+        c->fence = (struct command_fence){0};
+    }
+    return rc;
+}
+
+/* Copies the replies and effects out of the evaluator, and adds the changed rows to the
+ * overlay. */
+static int keep(struct group *g, struct request *req, const struct eval_result *result,
+                raft_index index, struct command *c)
+{
+    int rc = arena_copy(&req->arena, result->answers, &req->run.answers);
+
+    rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
+    rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
+    rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
+    if (rc == 0 && write_overlay_put(&g->runs.ahead, result->changed, index) != 0) {
+        group_eval_forget(g);
+        g->runs.wait_for = index - 1;
+        rc = KV_ENOMEM;
+    }
+    return rc;
+}
+
+/* A batch that is addressed to the group runs in the slot that it names, or else in any
+ * slot of the group. */
+static uint16_t entry_slot(const struct group *g, const struct request *req)
+{
+    return req->is_part && !apply_owns(&g->apply, req->slot) ? group_any_slot(g)
+                                                             : req->slot;
+}
+
+/* A group without slots cannot log a batch, and replies that it executed no command. */
+static void reply_without_slots(const struct group *g, struct request *req)
+{
+    struct reply_result reply = {
+        .at = group_at(g, apply_rev(&g->apply, group_applied(g)))};
+
+    reply.at.version = g->apply.move.rule.version;
+    req->run.count = 0;
+    req->run.answers = kv_bytes_str("");
+    reply_result(req, &reply);
+}
+
+int group_eval_command(struct group *g, struct request *req, raft_index before,
+                       struct command *out)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    struct node *n = g->node;
+    struct view s = {.g = g, .req = req, .writes = true, .before = before};
+    struct eval_world w = world_of(&s);
+    bool is_costly = req->run.body.len > GROUP_COSTLY_BYTES;
+    struct eval_result result;
+    int rc;
+
+    if (n->map.level < LEVEL_REDIS) { /* It arrived before this node had a map. */
+        request_list_remove(&g->queued, req);
+        eval_request_refuse_level(n, req);
+        return KV_EBADREQUEST;
+    }
+    if (must_wait(g, req, before) || (is_costly && !may_start_costly(g))) {
+        return KV_EAGAIN;
+    }
+    *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
+                            .slot = entry_slot(g, req)};
+    /* A request that never left this node cannot be a duplicate, and needs no
+     * receipt. */
+    if (req->origin == REQ_FROM_PEER || req->may_be_held) {
+        w.lane = o->session;
+        w.seq = o->seq;
+        w.stamp_ms = o->stamp;
+    }
+    rc = apply_owns(&g->apply, out->slot) ? fence_check(g, req, out, &w) : KV_ENOTFOUND;
+    rc = rc != 0 || n->run != NULL ? rc : eval_new(&n->run);
+    if (rc == 0) {
+        uint64_t begin_us = is_costly ? node_clock_us(n) : 0;
+
+        rc = evaluate(g, req, &w, &result);
+        rc = rc != 0 ? rc : keep(g, req, &result, before + 1, out);
+        eval_result_release(n->run);
+        if (is_costly) {
+            work_budget_charge(&n->apply_budget, begin_us, node_clock_us(n));
+        }
+    }
+    if (rc == KV_EAGAIN) {
+        g->runs.wait_for = before;
+    } else if (rc != 0) {
+        request_list_remove(&g->queued, req);
+        if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
+            reply_without_slots(g, req);
+        } else if (rc == KV_ENOTFOUND) {
+            group_reroute(g, req, true);
+        } else {
+            refuse(g, req, rc);
+        }
+    }
+    return rc;
+}
+
+void group_eval_flush(struct group *g)
+{
+    if (g->runs.ahead.oldest != NULL && !group_leads(g)) {
+        group_eval_forget(g);
+    }
+    write_overlay_drop(&g->runs.ahead, group_applied(g));
+}

@@ -1,0 +1,139 @@
+/* server/feature/group_pace.c - back pressure from the followers on bulk work.
+ *
+ * A bulk step is an entry that is small in the log, may take many disk reads to apply,
+ * and is followed by the next step as soon as the leader has applied it: a step of a
+ * purge, of a long range delete, of mass expiry or of a receipt sweep. A follower whose
+ * state is not in the page cache could fall far behind in applying them, and its group
+ * would be unavailable for that long if it won an election.
+ *
+ * Followers therefore report their applied index after each bulk step, and the leader
+ * delays the next step while a voter is behind. Only steps that the voter has
+ * acknowledged count against the window, so its distance from the leader costs nothing.
+ * The delay is bounded, and ends for a voter that is down or makes no progress.
+ *
+ * Only timing depends on the reports. They may be lost, and older nodes send none. */
+#include "server/group/group_internal.h"
+#include "server/peer/peers.h"
+
+enum {
+    KIND_AT = 1,          /* In the payload of every command. */
+    PACE_WINDOW = 4,      /* Steps in a voter's log that it has not applied. */
+    PACE_DELAY_MS = 1000, /* The longest delay of one step. */
+    PACE_STALL_MS = 3000, /* A voter without progress for this long is ignored. */
+};
+
+static bool is_bulk_step(const struct group *g, enum command_kind kind,
+                         const struct apply_result *result)
+{
+    switch (kind) {
+    case COMMAND_KV_DELRANGE:
+        return result->more;
+    case COMMAND_EXPIRE:
+        return g->apply.due_ms <= g->apply.time_ms;
+    case COMMAND_MOVE_PURGE:
+    case COMMAND_RECEIPT_SWEEP:
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* Returns the record of the voter at this position of the configuration. */
+static struct group_pace_voter *voter_at(struct group *g, uint32_t i)
+{
+    struct group_pace_voter *v = &g->pace.voters[i];
+    uint32_t node = node_of_replica(g->node, g->id, group_config(g)->voters[i]);
+
+    if (v->node != node) {
+        *v = (struct group_pace_voter){.node = node};
+    }
+    return v;
+}
+
+static bool is_behind(const struct group *g, const struct raft_status *s, raft_id voter,
+                      raft_index applied)
+{
+    uint32_t unapplied = 0, stored = 0;
+    raft_index match = 0;
+
+    for (uint32_t i = 0; i < s->peers_count; i++) {
+        match = s->peers[i].id == voter ? s->peers[i].match : match;
+    }
+    for (uint32_t i = 0; i < GROUP_PACE_STEPS; i++) {
+        unapplied += g->pace.steps[i] > applied;
+        stored += g->pace.steps[i] > applied && g->pace.steps[i] <= match;
+    }
+    return stored >= PACE_WINDOW || unapplied == GROUP_PACE_STEPS;
+}
+
+/* Returns true if the next step should wait for some voter. */
+static bool voters_check(struct group *g)
+{
+    const struct raft_config *c = group_config(g);
+    struct raft_status s;
+    bool waits = false;
+
+    raft_status_get(g->raft, &s);
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        struct group_pace_voter *v = voter_at(g, i);
+
+        if (c->voters[i] == g->self || !peers_is_responsive(g->node, v->node) ||
+            !is_behind(g, &s, c->voters[i], v->applied)) {
+            continue;
+        }
+        if (v->stall_ms == 0) {
+            v->stall_ms = g->now_ms + PACE_STALL_MS;
+        }
+        waits = waits || g->now_ms < v->stall_ms;
+    }
+    return waits;
+}
+
+void group_pace_applied(struct group *g, const struct raft_entry *entry,
+                        const struct apply_result *result)
+{
+    struct group_pace *p = &g->pace;
+    enum command_kind kind = entry->payload.data[KIND_AT];
+    bool is_bulk = is_bulk_step(g, kind, result);
+
+    if (kind == COMMAND_EXPIRE) {
+        p->is_expiring = is_bulk;
+    }
+    if (!is_bulk) {
+        return;
+    }
+    if (!group_leads(g)) {
+        peers_state_changed(g->node, g->id);
+    } else if (entry->pos.term == g->term) {
+        if (p->term != g->term) {
+            *p = (struct group_pace){.term = g->term, .is_expiring = p->is_expiring};
+        }
+        p->steps[p->steps_count++ % GROUP_PACE_STEPS] = entry->pos.index;
+        if (p->until_ms == 0 && voters_check(g)) {
+            p->until_ms = g->now_ms + PACE_DELAY_MS;
+        }
+    }
+}
+
+void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied)
+{
+    for (uint32_t i = 0; i < group_config(g)->voters_count; i++) {
+        struct group_pace_voter *v = voter_at(g, i);
+
+        if (v->node == node && v->applied != applied) {
+            *v = (struct group_pace_voter){.node = node, .applied = applied};
+        }
+    }
+    if (group_pace_waits(g)) {
+        node_group_touch(g->node, g->id);
+        group_wake(g);
+    }
+}
+
+void group_pace_flush(struct group *g)
+{
+    if (group_pace_waits(g) &&
+        (!group_leads(g) || g->now_ms >= g->pace.until_ms || !voters_check(g))) {
+        g->pace.until_ms = 0;
+    }
+}

@@ -1,0 +1,141 @@
+/* server/feature/group_replica_wait.c - delays the reply to a write with option w until
+ * w voters have stored its entry.
+ *
+ * The write is already committed and applied, so it succeeds in any case. If leadership
+ * changes, the deadline passes or too many replies are waiting, the reply is sent
+ * early. It then reports how many replicas are known to have the entry, which may be
+ * fewer than w.
+ *
+ * The reply to a step of a range delete also waits here while group_pace_waits(), which
+ * delays the client's next step. */
+#include "server/group/group_internal.h"
+#include "server/request/quorum_rule.h"
+
+/* Counts the voters that this leader knows to have the entry on disk. */
+static uint32_t holders_of(const struct group *g, const struct raft_status *s,
+                           raft_index index)
+{
+    const struct raft_config *c = group_config(g);
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < c->voters_count; i++) {
+        if (c->voters[i] == s->id) {
+            count += s->last_durable >= index;
+        }
+        for (uint32_t k = 0; k < s->peers_count; k++) {
+            const struct raft_peer_status *p = &s->peers[k];
+
+            count += p->id == c->voters[i] && !p->amnesiac && p->match >= index;
+        }
+    }
+    return KV_BUG(g->node->config, K36) ? c->voters_count : count;
+}
+
+/* A committed entry is on at least W replicas. During a change of W only the smaller
+ * value is certain, because the entry may have been committed before the change was
+ * proposed. */
+static uint32_t holders_min(const struct raft_config *c)
+{
+    uint32_t w = quorum_w_of(c->voters_count, c->w);
+
+    return c->voters_old_count == 0
+               ? w
+               : KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
+}
+
+bool group_held_refuses(const struct group *g, const struct request *req)
+{
+    return req->rpc.options.w > group_config(g)->voters_count &&
+           /* A decided transaction cannot be rejected. */
+           req->rpc.method != RPC_TXN_END;
+}
+
+static void held_push(struct group *g, struct request *req)
+{
+    stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
+    request_list_push(&g->held, req);
+    g->held_bytes += req->arena.used_bytes;
+}
+
+/* Sends the reply. The request must not be in a list. */
+static void held_end(struct group *g, struct request *req)
+{
+    g->held_bytes -= req->arena.used_bytes;
+    reply_result(req, req->held);
+}
+
+static bool is_paced(const struct group *g, const struct reply_result *r)
+{
+    return r->more && group_pace_waits(g);
+}
+
+void group_held_reply(struct group *g, struct request *req,
+                      const struct reply_result *r)
+{
+    struct reply_result least = *r;
+
+    if (req->rpc.options.w == 0 && !is_paced(g, r)) {
+        reply_result(req, r);
+        return;
+    }
+    if (req->rpc.options.w != 0) {
+        least.at.replicas = holders_min(group_config(g));
+    } else if (req->deadline_ms > g->now_ms) {
+        /* Leaves time for the reply to reach the client. */
+        req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
+        group_note_deadline(g, req);
+    }
+    req->held = g->held_bytes + req->arena.used_bytes > GROUP_HELD_BYTES_MAX
+                    ? NULL
+                    : arena_alloc(&req->arena, sizeof *req->held);
+    if (req->held == NULL) {
+        reply_result(req, &least);
+        return;
+    }
+    *req->held = least;
+    held_push(g, req);
+}
+
+void group_held_flush(struct group *g)
+{
+    struct request *req = g->held.head;
+    struct raft_status s;
+
+    if (req != NULL) {
+        raft_status_get(g->raft, &s);
+    }
+    while (req != NULL) {
+        struct request *next = req->next;
+        bool leads = group_leads(g) && g->term == req->pos.term;
+
+        if (leads && req->rpc.options.w != 0) {
+            req->held->at.replicas =
+                KV_MAX(req->held->at.replicas, holders_of(g, &s, req->pos.index));
+        }
+        if (!leads ||
+            (req->held->at.replicas >= req->rpc.options.w && !is_paced(g, req->held))) {
+            request_list_remove(&g->held, req);
+            held_end(g, req);
+        }
+        req = next;
+    }
+}
+
+void group_held_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct request_list late = request_list_expire(&g->held, now_ms, io_next_ms);
+    struct request *req;
+
+    while ((req = request_list_pop(&late)) != NULL) {
+        held_end(g, req);
+    }
+}
+
+void group_held_end_all(struct group *g)
+{
+    struct request *req;
+
+    while ((req = request_list_pop(&g->held)) != NULL) {
+        held_end(g, req);
+    }
+}

@@ -1,0 +1,321 @@
+/* server/history/history_block.c - encodes, writes, reads and verifies history blocks.
+ *
+ * The head, little-endian:
+ *
+ *    0  u32 CRC32C of bytes 4 to 63     24  u64 begin.rev
+ *    4  u32 CRC32C of the batches       32  u64 begin.hash
+ *    8  u32 magic, "KVH1"               40  u64 end.rev
+ *   12  u32 group                       48  u64 end.hash
+ *   16  u32 bytes of the batches        56  u64 prev_floor
+ *   20  u32 1 for a gap, otherwise 0
+ *
+ * A block with references has the magic "KVH2". Its batches lack the repeated bytes,
+ * and are followed by the references and their u32 count. A reference is u32 offset,
+ * u32 source offset, u32 length, all in the decoded batches, and in ascending order of
+ * offset. The checksum and the size in the head include the references.
+ *
+ * Another format of the head or of the batches needs another magic. */
+#include "server/history/history_block.h"
+
+#include "common/base/crc.h"
+#include "common/base/err.h"
+#include "rpc/limits.h"
+#include "server/apply/effect.h"
+
+enum {
+    BLOCK_MAGIC = 0x3148564b,
+    BLOCK_MAGIC_REFERENCES = 0x3248564b,
+    REFERENCE_BYTES = 12,
+    BASES_MAX = 256,
+    BASE_BYTES_MIN = 1024,                   /* Smaller values are stored whole. */
+    BASE_BYTES_ENOUGH = 4 * 1024 * 1024,     /* Bounds the memory of an open block, */
+    BATCHES_BYTES_ENOUGH = 32 * 1024 * 1024, /* and of one that has been read. */
+};
+
+/* The latest value of a key in the open block. Key and revision identify a value. */
+struct base {
+    size_t key_at, key_len; /* In the encoder's data. */
+    uint64_t rev;
+    size_t at, len; /* In the decoded batches. */
+};
+
+/* ---- encoding ---- */
+
+void history_encoder_init(struct history_encoder *e)
+{
+    *e = (struct history_encoder){0};
+    buf_init(&e->data, HISTORY_BLOCK_BYTES_MAX);
+    buf_init(&e->references, HISTORY_BLOCK_BYTES_MAX);
+    buf_init(&e->bases, BASES_MAX * sizeof(struct base));
+}
+
+void history_encoder_close(struct history_encoder *e)
+{
+    buf_close(&e->data);
+    buf_close(&e->references);
+    buf_close(&e->bases);
+    history_encoder_init(e);
+}
+
+static void literal_add(struct history_encoder *e, const uint8_t *bytes, size_t len)
+{
+    buf_append(&e->data, bytes, len);
+    e->batches_bytes += len;
+}
+
+static void reference_add(struct history_encoder *e, size_t from, size_t len)
+{
+    uint8_t *p = len > 0 ? buf_reserve(&e->references, REFERENCE_BYTES) : NULL;
+
+    if (p != NULL) {
+        kv_put_u32le(p, (uint32_t)e->batches_bytes);
+        kv_put_u32le(p + 4, (uint32_t)from);
+        kv_put_u32le(p + 8, (uint32_t)len);
+    }
+    e->batches_bytes += len;
+}
+
+/* Returns the key's base, which is empty if it is new, or NULL if there is no room. The
+ * key must be the last bytes of e->data. */
+static struct base *base_of(struct history_encoder *e, struct kv_bytes key)
+{
+    struct base *b = (struct base *)(void *)e->bases.data;
+
+    if (e->data.error != 0 || e->data.data == NULL) {
+        return NULL;
+    }
+    for (size_t i = 0; i < e->bases.len / sizeof *b; i++) {
+        if (kv_bytes_equal(kv_bytes(e->data.data + b[i].key_at, b[i].key_len), key)) {
+            return &b[i];
+        }
+    }
+    b = (void *)buf_reserve(&e->bases, sizeof *b);
+    if (b != NULL) {
+        *b = (struct base){.key_at = e->data.len - key.len, .key_len = key.len};
+    }
+    return b;
+}
+
+/* Adds the value and the previous value of a change that was spliced from `base`. */
+static void spliced_add(struct history_encoder *e, const struct history_change *c,
+                        struct kv_bytes splice, const struct base *base)
+{
+    struct kv_bytes pieces = effect_pieces(splice);
+    const uint8_t *p = c->value.data;
+    struct effect_piece piece;
+
+    while (effect_piece_next(&pieces, &piece)) {
+        size_t left = base->len - KV_MIN(base->len, (size_t)piece.from);
+        size_t copied = KV_MIN(left, (size_t)piece.len);
+
+        literal_add(e, p, piece.bytes.len);
+        p += piece.bytes.len;
+        reference_add(e, base->at + piece.from, copied);
+        literal_add(e, p + copied, piece.len - copied);
+        p += piece.len;
+    }
+    reference_add(e, base->at, c->prev.len);
+}
+
+int history_encoder_add(struct history_encoder *e, const struct history *h)
+{
+    const struct history_splice *s = (const void *)h->splices.data;
+    struct kv_bytes rest = history_newest_bytes(h);
+    const uint8_t *done = rest.data, *end = rest.data + rest.len;
+    struct history_batch batch;
+    struct history_change c;
+
+    if (e->data.len == 0) {
+        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEAD_BYTES);
+    }
+    KV_ASSERT(history_batch_take(&rest, &batch));
+    for (size_t i = 0; i < h->splices.len / sizeof *s; i++) {
+        struct base *base;
+        size_t at;
+
+        rest = kv_bytes(batch.changes.data + s[i].at, batch.changes.len - s[i].at);
+        KV_ASSERT(history_take(&rest, &c));
+        literal_add(e, done, (size_t)(c.value.data - done));
+        done = c.value.data;
+        base = c.value.len >= BASE_BYTES_MIN ? base_of(e, c.key) : NULL;
+        if (base == NULL) {
+            continue;
+        }
+        at = e->batches_bytes;
+        if (base->len > 0 && base->rev == s[i].base_rev &&
+            (c.prev.len == 0 || c.prev.len == base->len)) {
+            spliced_add(e, &c, s[i].payload, base);
+        } else {
+            literal_add(e, done, c.value.len + c.prev.len);
+            e->base_bytes += c.value.len + c.prev.len;
+        }
+        done = rest.data;
+        *base = (struct base){base->key_at, base->key_len, batch.rev, at, c.value.len};
+    }
+    literal_add(e, done, (size_t)(end - done));
+    return e->data.error != 0 || e->references.error != 0 ||
+                   e->batches_bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES
+               ? KV_ENOMEM
+               : 0;
+}
+
+bool history_encoder_is_full(const struct history_encoder *e, size_t bytes)
+{
+    return e->data.len + e->references.len - e->base_bytes >= bytes ||
+           e->base_bytes >= BASE_BYTES_ENOUGH ||
+           e->batches_bytes >= BATCHES_BYTES_ENOUGH;
+}
+
+int history_encoder_finish(struct history_encoder *e)
+{
+    uint8_t count[4];
+
+    if (e->data.len == 0) {
+        (void)buf_reserve(&e->data, HISTORY_BLOCK_HEAD_BYTES);
+    }
+    if (e->references.len > 0) {
+        kv_put_u32le(count, (uint32_t)(e->references.len / REFERENCE_BYTES));
+        buf_append_bytes(&e->data, buf_bytes(&e->references));
+        buf_append(&e->data, count, sizeof count);
+    }
+    return e->data.error;
+}
+
+/* ---- decoding ---- */
+
+/* Appends the decoded batches to `out`, which holds a head. */
+static int references_resolve(struct kv_bytes stored, struct buf *out)
+{
+    uint64_t count = stored.len < 4 ? 1 : kv_get_u32le(stored.data + stored.len - 4);
+    uint64_t table_bytes = count * REFERENCE_BYTES + 4;
+    const uint8_t *p, *literal = stored.data, *literals_end;
+
+    if (table_bytes > stored.len) {
+        return KV_EDAMAGED;
+    }
+    literals_end = stored.data + stored.len - table_bytes;
+    for (p = literals_end; count > 0; count--, p += REFERENCE_BYTES) {
+        uint64_t at = kv_get_u32le(p), from = kv_get_u32le(p + 4);
+        uint64_t len = kv_get_u32le(p + 8), done = out->len - HISTORY_BLOCK_HEAD_BYTES;
+        uint8_t *to;
+
+        if (at < done || at - done > (size_t)(literals_end - literal) ||
+            from + len > at) {
+            return KV_EDAMAGED;
+        }
+        buf_append(out, literal, at - done);
+        literal += at - done;
+        to = buf_reserve(out, len);
+        if (to == NULL) {
+            return KV_ENOMEM;
+        }
+        memcpy(to, out->data + HISTORY_BLOCK_HEAD_BYTES + from, len);
+    }
+    buf_append(out, literal, (size_t)(literals_end - literal));
+    return out->error;
+}
+
+static int block_expand(struct history_job *j)
+{
+    struct buf stored = j->data;
+    int rc;
+
+    buf_init(&j->data, HISTORY_BLOCK_BYTES_MAX);
+    buf_append(&j->data, stored.data, HISTORY_BLOCK_HEAD_BYTES);
+    rc = j->data.error != 0
+             ? j->data.error
+             : references_resolve(
+                   kv_bytes(stored.data + HISTORY_BLOCK_HEAD_BYTES, j->block.bytes),
+                   &j->data);
+    buf_close(&stored);
+    return rc;
+}
+
+/* ---- heads and jobs ---- */
+
+static uint32_t head_crc(const uint8_t *head)
+{
+    return kv_crc32c(0, head + 4, HISTORY_BLOCK_HEAD_BYTES - 4);
+}
+
+static void head_encode(const struct history_block *b, const uint8_t *batches,
+                        uint8_t *out)
+{
+    kv_put_u32le(out + 4, kv_crc32c(0, batches, b->bytes));
+    kv_put_u32le(out + 8, b->has_references ? BLOCK_MAGIC_REFERENCES : BLOCK_MAGIC);
+    kv_put_u32le(out + 12, b->group);
+    kv_put_u32le(out + 16, b->bytes);
+    kv_put_u32le(out + 20, b->is_gap);
+    kv_put_u64le(out + 24, b->begin.rev);
+    kv_put_u64le(out + 32, b->begin.hash);
+    kv_put_u64le(out + 40, b->end.rev);
+    kv_put_u64le(out + 48, b->end.hash);
+    kv_put_u64le(out + 56, b->prev_floor);
+    kv_put_u32le(out, head_crc(out));
+}
+
+bool history_block_decode(const uint8_t head[HISTORY_BLOCK_HEAD_BYTES],
+                          struct history_block *out)
+{
+    struct history_block b = {
+        .group = kv_get_u32le(head + 12),
+        .bytes = kv_get_u32le(head + 16),
+        .is_gap = kv_get_u32le(head + 20) != 0,
+        .has_references = kv_get_u32le(head + 8) == BLOCK_MAGIC_REFERENCES,
+        .begin = {kv_get_u64le(head + 24), kv_get_u64le(head + 32)},
+        .end = {kv_get_u64le(head + 40), kv_get_u64le(head + 48)},
+        .prev_floor = kv_get_u64le(head + 56),
+    };
+
+    if (kv_get_u32le(head) != head_crc(head) ||
+        (kv_get_u32le(head + 8) != BLOCK_MAGIC && !b.has_references) ||
+        b.group >= KV_GROUPS_MAX || b.begin.rev >= b.end.rev ||
+        b.bytes > HISTORY_BLOCK_BYTES_MAX - HISTORY_BLOCK_HEAD_BYTES) {
+        return false;
+    }
+    *out = b;
+    return true;
+}
+
+static int block_write(struct store *s, struct history_job *j)
+{
+    if (j->first_file != 0) {
+        s->ops->history_trim(s, j->first_file);
+    }
+    if (j->data.len == 0) {
+        return 0;
+    }
+    head_encode(&j->block, j->data.data + HISTORY_BLOCK_HEAD_BYTES, j->data.data);
+    return s->ops->history_write(s, j->block.at, buf_bytes(&j->data));
+}
+
+static int block_read(struct store *s, struct history_job *j)
+{
+    const struct history_block *b = &j->block;
+    const uint8_t *batches = j->data.data + HISTORY_BLOCK_HEAD_BYTES;
+    uint8_t head[HISTORY_BLOCK_HEAD_BYTES];
+    int rc = s->ops->history_read(s, b->at, j->data.data, j->data.len);
+
+    if (rc != 0) {
+        return rc;
+    }
+    head_encode(b, batches, head); /* Also rejects an intact but different block. */
+    if (memcmp(head, j->data.data, sizeof head) != 0) {
+        return KV_EDAMAGED;
+    }
+    rc = b->has_references ? block_expand(j) : 0;
+    if (rc != 0) {
+        return rc;
+    }
+    return history_batches_are_valid(history_job_batches(j), b->begin.rev, b->end.rev)
+               ? 0
+               : KV_EDAMAGED;
+}
+
+void history_job_run(struct disk_job *job)
+{
+    struct history_job *j = (struct history_job *)job;
+
+    j->result = job->kind == DISK_HISTORY ? block_write(job->store, j)
+                                          : block_read(job->store, j);
+}

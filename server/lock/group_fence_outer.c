@@ -1,0 +1,88 @@
+/* server/lock/group_fence_outer.c - converts a write's option `under` to outer
+ * fences. */
+#include "server/lock/group_fence_outer.h"
+
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/trace.h"
+#include "rpc/waits.h"
+#include "server/group/group_internal.h"
+
+bool group_fence_outer_unverified(const struct request *req, struct command_fence *out)
+{
+    size_t valid = req->outer_fences_valid_bytes;
+    struct kv_bytes rest;
+
+    if (valid == req->outer_fences.len) {
+        return false;
+    }
+    rest = kv_bytes(req->outer_fences.data + valid, req->outer_fences.len - valid);
+    return command_outer_fence_next(&rest, out);
+}
+
+struct kv_bytes group_fence_unverified_lock(const struct request *req)
+{
+    struct command_fence outer;
+
+    return group_fence_outer_unverified(req, &outer) ? outer.lock
+                                                     : req->rpc.options.fence_lock;
+}
+
+/* Removes option `under`, which older nodes reject, so that scripts with nested locks
+ * keep working during an upgrade. Returns false if it has completed the request. */
+static bool under_drop(struct request *req)
+{
+    struct buf b;
+    int rc;
+
+    req->rpc.options.under = kv_bytes(NULL, 0);
+    req->rpc.options.has &= ~RPC_OPT_BIT(RPC_OPT_under);
+    if (req->origin == REQ_FROM_REDIS) {
+        return true; /* It has no encoded message until it is forwarded. */
+    }
+    buf_init(&b, req->message.len);
+    rpc_option_strip(&b, req->message, "under");
+    rc = b.error != 0 ? b.error : arena_copy(&req->arena, buf_bytes(&b), &req->message);
+    buf_close(&b);
+    if (rc != 0) {
+        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
+    }
+    return rc == 0;
+}
+
+bool group_fence_take_outer(struct node *n, struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+    uint8_t *begin, *end;
+    struct rpc_under one;
+
+    if (o->under.len == 0 || rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK) {
+        return true;
+    }
+    if (o->fence_lock.len == 0) {
+        reply_error(req, KV_EBADREQUEST, "option under on a write needs option fence");
+        return false;
+    }
+    if (!n->map_known) {
+        reply_error(req, KV_EBUSY, "this node has no cluster map yet; try again");
+        return false;
+    }
+    if (n->map.level < LEVEL_NUMBERS) {
+        return under_drop(req);
+    }
+    begin = arena_alloc(&req->arena, o->under.len + (size_t)RPC_UNDER_MAX *
+                                                        (COMMAND_OUTER_FENCE_BYTES -
+                                                         RPC_UNDER_HEAD_BYTES));
+    if (begin == NULL || arena_copy(&req->arena, o->under, &o->under) != 0) {
+        reply_error(req, KV_EBUSY, "out of memory for the request; try again");
+        return false;
+    }
+    end = begin;
+    for (struct kv_bytes rest = o->under; rpc_under_next(&rest, &one);) {
+        end = command_outer_fence_put(
+            end, &(struct command_fence){.lock = one.lock, .token = one.token});
+    }
+    req->outer_fences = kv_bytes(begin, (size_t)(end - begin));
+    req->outer_fences_valid_bytes = 0;
+    return true;
+}

@@ -1,0 +1,230 @@
+/* server/lock/waiting.c - routes lock requests; lists lock waits. */
+#include "server/lock/waiting.h"
+
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "rpc/waits.h"
+#include "server/lock/deadlock.h"
+#include "server/request/fanout.h"
+#include "server/lock/lock_wait.h"
+#include "server/request/reply.h"
+#include "server/request/router.h"
+#include "server/times.h"
+
+enum {
+    WAITING_BYTES_MAX = 1024 * 1024, /* A longer reply is truncated. */
+    ABANDONED_MS = 200, /* A client that closes sooner did not wait for a reply. */
+};
+
+/* Allocated in the request's arena. */
+struct waiting {
+    struct fanout fanout;
+    struct buf list;
+    bool is_cut;
+};
+
+/* Returns false if it has completed `req` with an error. */
+static bool level_allows(const struct node *n, struct request *req, const char *what)
+{
+    if (req->origin == REQ_FROM_PEER || !n->map_known ||
+        n->map.level >= LEVEL_PATTERNS) {
+        return true;
+    }
+    reply_error(req, KV_EBADREQUEST,
+                "%s needs feature level %d, the cluster has %u; run: kvctl cluster "
+                "upgrade",
+                what, LEVEL_PATTERNS, n->map.level);
+    return false;
+}
+
+/* ---- attempts ---- */
+
+/* Returns false if it has completed `req` with an error. */
+static bool attempt_admit(struct node *n, struct request *req)
+{
+    uint64_t attempt = req->rpc.options.attempt;
+    uint64_t now_ms;
+
+    if (!n->map_known || n->map.level < LEVEL_ATTEMPTS) {
+        /* The node that has forwarded it may have a newer map. */
+        reply_error(req,
+                    n->map_known && req->origin != REQ_FROM_PEER ? KV_EBADREQUEST
+                                                                 : KV_ENOLEADER,
+                    "option attempt needs feature level %d, the cluster has %u; run: "
+                    "kvctl cluster upgrade",
+                    LEVEL_ATTEMPTS, n->map.level);
+        return false;
+    }
+    if (req->origin == REQ_FROM_PEER) {
+        return true;
+    }
+    /* A stamp from the future would raise the floor above other clients' clocks. */
+    now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
+    if (attempt / 1000 > now_ms + KV_ATTEMPT_AHEAD_MS_MAX) {
+        reply_detail(req,
+                     (struct rpc_error_detail){RPC_CAUSE_ATTEMPT_AHEAD, now_ms * 1000},
+                     (attempt / 1000 - now_ms) / 1000);
+        return false;
+    }
+    return true;
+}
+
+/* True for an acquire or release that has waited in the socket of a paused node until
+ * its client gave up. The client may have sent later requests through another node. A
+ * release with the option attempt is safe to execute. */
+static bool is_abandoned(struct node *n, const struct request *req)
+{
+    bool is_acquire = rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE;
+
+    return req->origin == REQ_FROM_CONN && req->is_write &&
+           req->rpc.method != RPC_LOCK_REVOKE &&
+           (is_acquire || req->rpc.options.attempt == 0) &&
+           n->env->ops->conn_abandoned_ms != NULL &&
+           n->env->ops->conn_abandoned_ms(n->env, req->conn) >= ABANDONED_MS;
+}
+
+void waiting_lock_submit(struct node *n, struct request *req)
+{
+    struct rpc_options *o = &req->rpc.options;
+
+    if (is_abandoned(n, req)) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "the client closed its connection before the node read this request");
+        return;
+    }
+    if (o->attempt != 0 && !attempt_admit(n, req)) {
+        return;
+    }
+    if ((o->has & RPC_OPT_BIT(RPC_OPT_under)) != 0 &&
+        !level_allows(n, req, "option under")) {
+        return;
+    }
+    if ((o->has & RPC_OPT_BIT(RPC_OPT_after)) != 0 &&
+        !level_allows(n, req, "option after")) {
+        return;
+    }
+    if (o->under.len > 0 && arena_copy(&req->arena, o->under, &o->under) != 0) {
+        reply_error(req, KV_EBUSY, "no memory for the request; try again");
+        return;
+    }
+    req->slot = slot_of(req->rpc.key);
+    if (o->wait_ms > 0 && o->deadline_ms == 0 && req->is_write &&
+        req->origin != REQ_FROM_PEER) {
+        lock_wait_begin(n, req);
+    } else {
+        router_submit(n, req);
+    }
+}
+
+/* ---- cluster.waits ---- */
+
+static bool may_see(const struct request *req, struct kv_bytes lock)
+{
+    struct kv_bytes permissions;
+
+    if (req->rpc.options.by.len == 0) {
+        return true;
+    }
+    (void)user_by_name(req->rpc.options.by, &permissions);
+    return (user_actions_on(permissions, lock) & USER_LOCK) != 0;
+}
+
+static void list_take(struct waiting *w, struct kv_bytes list)
+{
+    uint8_t under[RPC_UNDER_BYTES_MAX];
+    bool is_seen = false;
+    struct rpc_wait one;
+
+    while (rpc_wait_next(&list, &one)) {
+        struct rpc_under held;
+        uint8_t *p = under;
+
+        if (one.kind == RPC_WAIT_CUT ||
+            (one.kind != RPC_WAIT_HOLDER && w->list.len >= WAITING_BYTES_MAX)) {
+            w->is_cut = true;
+            return;
+        }
+        is_seen =
+            one.kind == RPC_WAIT_LOCK ? may_see(w->fanout.req, one.text) : is_seen;
+        while (rpc_under_next(&one.under, &held)) {
+            p = may_see(w->fanout.req, held.lock) ? rpc_under_put(p, &held) : p;
+        }
+        one.under = kv_bytes(under, (size_t)(p - under));
+        if (is_seen) {
+            rpc_wait_append(&w->list, &one);
+        }
+    }
+}
+
+static void answer(void *state)
+{
+    struct waiting *w = state;
+    struct fanout *f = &w->fanout;
+    struct buf list = w->list; /* Completing the request frees `w`. */
+
+    if (fanout_replan(f, &f->req->arena)) {
+        buf_reset(&w->list);
+        w->is_cut = false;
+        fanout_round(f);
+        return;
+    }
+    if (w->is_cut) {
+        rpc_wait_append(&list, &(struct rpc_wait){.kind = RPC_WAIT_CUT});
+    }
+    if (f->error.code != 0) {
+        reply_error(f->req, f->error.code, "%s", f->error.text);
+    } else if (list.error != 0) {
+        reply_error(f->req, KV_EBUSY,
+                    "no memory for the list of lock waits; try again");
+    } else {
+        reply_result(f->req, &(struct reply_result){.at.node = f->node->config.id,
+                                                    .found = list.len > 0,
+                                                    .value = buf_bytes(&list)});
+    }
+    buf_close(&list);
+}
+
+static bool part_prepare(void *state, void *part, struct rpc_request *q)
+{
+    static const uint8_t body[] = {DEADLOCK_ALL};
+
+    (void)state, (void)part;
+    rpc_request_init(q, RPC_LOCK_WAITS, 0);
+    q->value = kv_bytes(body, sizeof body);
+    return true;
+}
+
+static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
+{
+    (void)part;
+    if (reply->error == 0) {
+        list_take(state, reply->value);
+    }
+    return false;
+}
+
+static const struct fanout_ops waiting_ops = {
+    .state_bytes = sizeof(struct waiting),
+    .part_bytes = sizeof(struct fanout_part),
+    .prepare = part_prepare,
+    .gather = part_gather,
+    .finish = answer,
+};
+
+void waiting_list_submit(struct node *n, struct request *req)
+{
+    struct waiting *w;
+
+    if (fanout_refuse_without_map(n, req) || !level_allows(n, req, "cluster.waits")) {
+        return;
+    }
+    w = fanout_new(&waiting_ops, req, &req->arena);
+    if (w == NULL) {
+        reply_error(req, KV_EBUSY, "no memory for the list of lock waits; try again");
+        return;
+    }
+    buf_init(&w->list, (size_t)2 * WAITING_BYTES_MAX);
+    fanout_round(&w->fanout);
+}

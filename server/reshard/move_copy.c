@@ -1,0 +1,282 @@
+/* server/reshard/move_copy.c - the scan, the dirty set, and the rows of a batch. */
+#include "server/reshard/move_copy.h"
+
+#include "common/base/step_size.h"
+#include "rpc/slot.h"
+#include "server/warm.h"
+
+enum {
+    SCAN_KEYS_MAX = 4096, /* Examined for one batch. */
+    SCAN_PAGE_KEYS = 512,
+    PREFETCH_SLACK = 264,        /* Rows that the state may read beyond the last one. */
+    FILTER_OWNER_BYTES = 1 + 10, /* 'o' and the id; see eval_bloom.c. */
+};
+
+struct move_dirty {
+    struct named named;
+    struct move_dirty *next;
+    uint8_t key[];
+};
+
+/* A batch that is being filled. */
+struct batch {
+    struct move_copy *c;
+    struct buf *b;
+    size_t begin;
+    uint32_t rows;
+    bool is_full;
+};
+
+/* ---- which rows ---- */
+
+static bool is_local_filter(uint8_t kind, struct kv_bytes key)
+{
+    return kind == ROW_BLOOM && key.len >= FILTER_OWNER_BYTES &&
+           (key.data[0] == 'o' || key.data[0] == 'r');
+}
+
+static bool slot_moves(const struct move_copy *c, uint16_t slot)
+{
+    return slot < KV_SLOTS && command_slot_get(c->slots, slot);
+}
+
+static bool may_move(const struct move_copy *c, uint8_t kind, struct kv_bytes key)
+{
+    uint16_t slot = move_row_slot(kind, key);
+
+    return slot == MOVE_SLOT_GROUP || slot_moves(c, slot) ||
+           is_local_filter(kind, key) ||
+           (kind == ROW_RECEIPT && apply_receipt_is_fallback(&c->g->apply, key));
+}
+
+/* ---- the dirty set ---- */
+
+static size_t dirty_size(struct kv_bytes key)
+{
+    return sizeof(struct move_dirty) + key.len;
+}
+
+static void row_changed(void *ctx, uint8_t kind, struct kv_bytes key)
+{
+    struct move_copy *c = ctx;
+    struct move_dirty *d;
+
+    kind = kind == ROW_TTL ? ROW_KV : kind;
+    if (c->is_broken || !may_move(c, kind, key) ||
+        (c->scan.kind != 0 &&
+         (kind != c->scan.kind
+              ? kind > c->scan.kind
+              : kv_bytes_compare(key, move_cursor_key(&c->scan)) >= 0)) ||
+        name_table_find(&c->dirty, kind, key) != NULL) {
+        return;
+    }
+    d = c->dirty_bytes < MOVE_DIRTY_BYTES_MAX ? kv_mem_zalloc(dirty_size(key)) : NULL;
+    if (d == NULL) {
+        c->is_broken = true;
+        return;
+    }
+    memcpy(d->key, key.data, key.len);
+    d->named = (struct named){.kind = kind, .name = kv_bytes(d->key, key.len)};
+    name_table_add(&c->dirty, &d->named);
+    *(c->oldest == NULL ? &c->oldest : &c->newest->next) = d;
+    c->newest = d;
+    c->dirty_bytes += dirty_size(key);
+}
+
+static void dirty_pop(struct move_copy *c)
+{
+    struct move_dirty *d = c->oldest;
+
+    c->oldest = d->next;
+    c->dirty_bytes -= dirty_size(d->named.name);
+    name_table_remove(&c->dirty, &d->named);
+    kv_mem_free(d);
+}
+
+void move_copy_open(struct move_copy *c, struct group *g, const uint8_t *slots)
+{
+    KV_ASSERT(c->g == NULL);
+    *c = (struct move_copy){.g = g, .scan.kind = move_row_kind_after(0)};
+    memcpy(c->slots, slots, sizeof c->slots);
+    c->dirty.seed = g->node->boot_nonce;
+    state_track(g->st, row_changed, c);
+}
+
+void move_copy_close(struct move_copy *c)
+{
+    if (c->g == NULL) {
+        return;
+    }
+    state_track(c->g->st, NULL, NULL);
+    while (c->oldest != NULL) {
+        dirty_pop(c);
+    }
+    name_table_close(&c->dirty);
+    *c = (struct move_copy){0};
+}
+
+/* ---- rows ---- */
+
+/* Filter ids are revisions, which are unique within a slot but not between groups. The
+ * copy therefore has the slot in its key. Leaves *io_key empty if the filter stays. */
+static int filter_rename(struct move_copy *c, struct kv_bytes *io_key, uint8_t *room)
+{
+    struct kv_bytes key = *io_key;
+    struct row owner;
+    uint16_t slot;
+    int rc;
+
+    memcpy(room, key.data, FILTER_OWNER_BYTES);
+    room[0] = 'o';
+    rc = state_get(c->g->st, ROW_BLOOM, kv_bytes(room, FILTER_OWNER_BYTES),
+                   &c->g->records_arena, &owner);
+    slot = rc == 0 && owner.value.len > 0 ? slot_of(owner.value) : MOVE_SLOT_NONE;
+    if (!slot_moves(c, slot) || key.len + 2 > MOVE_KEY_BYTES_MAX) {
+        io_key->len = 0;
+    } else if (!KV_BUG(c->g->node->config, K178)) {
+        room[0] = key.data[0] == 'o' ? 'O' : 'R';
+        room[1] = (uint8_t)(slot >> 8);
+        room[2] = (uint8_t)slot;
+        memcpy(room + 3, key.data + 1, key.len - 1);
+        *io_key = kv_bytes(room, key.len + 2);
+    }
+    return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+/* The destination merges a group-wide receipt with its own, which may be newer. Such a
+ * receipt is therefore never deleted there. */
+static void receipt_add(struct batch *b, struct move_row row)
+{
+    const struct apply *a = &b->c->g->apply;
+    uint16_t slot = move_row_slot(ROW_RECEIPT, row.key);
+    bool is_lane = row.key.data[2] == RECEIPT_LANE;
+    uint8_t key[MOVE_KEY_BYTES_MAX];
+
+    if (slot_moves(b->c, slot) && !KV_BUG(*a, K67)) {
+        move_row_encode(b->b, &row);
+    }
+    if ((slot == MOVE_SLOT_GROUP || apply_receipt_is_fallback(a, row.key)) &&
+        (!row.is_deleted || (is_lane && KV_BUG(*a, K189))) &&
+        !(is_lane && KV_BUG(*a, K179)) && !(!is_lane && KV_BUG(*a, K180))) {
+        memcpy(key, row.key.data, row.key.len);
+        key[0] = key[1] = 0xff;
+        row.key.data = key;
+        move_row_encode(b->b, &row);
+    }
+}
+
+/* Appends the row's current value or its absence, unless that sets b->is_full. */
+static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
+{
+    struct group *g = b->c->g;
+    struct move_row out = {.kind = kind, .key = key};
+    uint8_t room[MOVE_KEY_BYTES_MAX];
+    size_t mark = buf_mark(b->b);
+    struct ttl ttl = {0};
+    struct row row;
+    int rc = is_local_filter(kind, key) ? filter_rename(b->c, &out.key, room) : 0;
+
+    if (rc != 0 || out.key.len == 0) {
+        return rc;
+    }
+    rc = kind == ROW_KV ? apply_ttl_find(&g->apply, key, &g->records_arena, &ttl) : 0;
+    rc = rc != 0 ? rc : state_get(g->st, kind, key, &g->records_arena, &row);
+    if (rc != 0 && (rc != KV_ENOTFOUND || KV_BUG(g->node->config, K66))) {
+        return rc == KV_ENOTFOUND ? 0 : rc;
+    }
+    out.is_deleted = rc != 0;
+    if (!out.is_deleted) {
+        out.rev = row.rev;
+        out.value = row.value;
+        out.until_ms = ttl.until_ms;
+        out.unix_ms = ttl.unix_ms;
+    }
+    if (kind == ROW_RECEIPT) {
+        receipt_add(b, out);
+    } else {
+        move_row_encode(b->b, &out);
+    }
+    if (b->b->error != 0) {
+        return KV_ENOMEM;
+    }
+    b->is_full = b->rows > 0 && (b->b->len - b->begin > MOVE_BATCH_BYTES ||
+                                 b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
+    if (b->is_full) {
+        buf_rewind(b->b, mark);
+    }
+    b->rows++;
+    return 0;
+}
+
+/* ---- batches ---- */
+
+bool move_cursor_prefetch(struct group *g, const struct move_cursor *at, uint32_t rows,
+                          uint64_t *io_warm)
+{
+    struct store_span span = {.group = g->id,
+                              .kind = at->kind,
+                              .keys_only = true,
+                              .begin = move_cursor_key(at),
+                              .rows_max = rows + PREFETCH_SLACK,
+                              .bytes_max = SIZE_MAX};
+
+    if (*io_warm == 0 && warm_is_needed(g->node) &&
+        warm_want(g->node, &span, io_warm) != 0) {
+        *io_warm = 0; /* The queue is full, so the reader waits for the disk itself. */
+    }
+    if (!warm_is_done(g->node, *io_warm)) {
+        return false;
+    }
+    *io_warm = 0;
+    return true;
+}
+
+static int scan(struct batch *b)
+{
+    struct move_copy *c = b->c;
+    struct move_cursor *at = &c->scan;
+    int rc = 0;
+
+    if (!move_cursor_prefetch(c->g, at, SCAN_KEYS_MAX, &c->warm)) {
+        return KV_EAGAIN;
+    }
+    for (uint32_t seen = 0;
+         rc == 0 && at->kind != 0 && !b->is_full && seen < SCAN_KEYS_MAX;) {
+        struct row *rows;
+        uint32_t count = 0;
+        bool more = false;
+
+        rc = state_keys(c->g->st, at->kind, move_cursor_key(at), kv_bytes(NULL, 0),
+                        step_size(SCAN_PAGE_KEYS), &c->g->records_arena, &rows, &count,
+                        &more);
+        for (uint32_t i = 0; rc == 0 && i < count && !b->is_full; i++) {
+            if (may_move(c, at->kind, rows[i].key)) {
+                rc = row_add(b, at->kind, rows[i].key);
+            }
+            if (!b->is_full) {
+                move_cursor_pass(at, rows[i].key);
+            }
+        }
+        seen += count;
+        if (rc == 0 && !more && !b->is_full) {
+            *at = (struct move_cursor){.kind = move_row_kind_after(at->kind)};
+        }
+    }
+    return rc;
+}
+
+int move_copy_next(struct move_copy *c, struct buf *out)
+{
+    struct batch b = {.c = c, .b = out, .begin = out->len};
+    int rc = c->is_broken ? KV_ENOMEM : move_copy_is_scanning(c) ? scan(&b) : 0;
+
+    for (uint32_t seen = 0; rc == 0 && !move_copy_is_scanning(c) && c->oldest != NULL &&
+                            !b.is_full && seen < SCAN_KEYS_MAX;
+         seen++) {
+        rc = row_add(&b, c->oldest->named.kind, c->oldest->named.name);
+        if (!b.is_full) {
+            dirty_pop(c);
+        }
+    }
+    return rc;
+}

@@ -1,0 +1,999 @@
+/* server/txn/coordinator.c - the phases of a cross-group transaction.
+ *
+ * Each phase sends subrequests to some groups. Replies are only recorded; after the
+ * last one, coordinator_flush() starts the next phase. */
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "server/apply/txn_rule.h"
+#include "server/group/group.h"
+#include "server/node.h"
+#include "server/request/router.h"
+#include "server/request/subrequest.h"
+#include "server/txn/coordinator_internal.h"
+#include "server/request/reply.h"
+#include "server/stages.h"
+
+enum {
+    CROSS_LOCKLESS_TRIES_MAX = 3,
+    CROSS_PAUSE_MS = 10,                  /* Before a retry after an error. */
+    CROSS_PREPARE_TIMEOUT_SCALE_MAX = 16, /* The timeout doubles up to this multiple. */
+    CROSS_END_DEADLINE_MS = 1000,         /* If no client is waiting. */
+    CROSS_AGE_SHIFT = 20,
+    CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
+    CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
+};
+
+struct crosses {
+    struct cross *all;
+    struct cross *ready, **ready_end;
+    uint64_t number;   /* Of the latest attempt. */
+    uint64_t pause_ms; /* The earliest end of a pause. */
+    raft_term terms[KV_GROUPS_MAX];
+    struct heat_table heat;
+};
+
+/* The client's options that the entry with the receipt inherits. */
+static const uint64_t cross_once_options =
+    RPC_OPT_BIT(RPC_OPT_session) | RPC_OPT_BIT(RPC_OPT_seq) | RPC_OPT_BIT(RPC_OPT_ack) |
+    RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+    RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
+    RPC_OPT_BIT(RPC_OPT_under);
+
+/* ---- life cycle ---- */
+
+static struct crosses *crosses_of(struct node *n)
+{
+    if (n->crosses == NULL &&
+        (n->crosses = kv_mem_zalloc(sizeof *n->crosses)) != NULL) {
+        n->crosses->ready_end = &n->crosses->ready;
+        n->crosses->number = n->boot_nonce; /* A rescued group may reuse a term. */
+        n->crosses->pause_ms = UINT64_MAX;
+    }
+    return n->crosses;
+}
+
+static void make_ready(struct cross *x)
+{
+    struct crosses *xs = x->node->crosses;
+
+    x->next_ready = NULL;
+    *xs->ready_end = x;
+    xs->ready_end = &x->next_ready;
+}
+
+/* Skips the pause if the deadline has passed, because the reply is due. */
+static void make_pause(struct cross *x)
+{
+    if (x->req != NULL && x->node->now_ms >= x->req->deadline_ms) {
+        make_ready(x);
+        return;
+    }
+    x->pause_ms = x->node->now_ms + CROSS_PAUSE_MS;
+    x->node->crosses->pause_ms = KV_MIN(x->node->crosses->pause_ms, x->pause_ms);
+}
+
+static void cross_add(struct node *n, struct cross *x)
+{
+    x->node = n;
+    x->next = n->crosses->all;
+    if (x->next != NULL) {
+        x->next->prev = x;
+    }
+    n->crosses->all = x;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->shares[i].cross = x;
+    }
+    make_ready(x);
+}
+
+static void cross_free(struct cross *x)
+{
+    KV_ASSERT(x->req == NULL && x->pending == 0);
+    *(x->prev == NULL ? &x->node->crosses->all : &x->prev->next) = x->next;
+    if (x->next != NULL) {
+        x->next->prev = x->prev;
+    }
+    kv_mem_free(x);
+}
+
+/* Returns the local replica of the first group, marked for flushing, or NULL. */
+static struct group *group_of(const struct cross *x)
+{
+    struct group *g = node_group(x->node, x->id.group);
+
+    if (g != NULL) {
+        node_group_touch(x->node, x->id.group);
+    }
+    return g;
+}
+
+/* ---- contended keys ---- */
+
+static struct heat_table *heat_of(const struct node *n)
+{
+    heat_advance(&n->crosses->heat, n->now_ms, coordinator_lock_wait_ms(n));
+    return &n->crosses->heat;
+}
+
+/* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
+ * These keys are not locked, so this keeps them hot while they would conflict. */
+static void overlap_count(const struct cross *x)
+{
+    const struct claim *met = NULL;
+    uint32_t left = CROSS_OVERLAP_MAX;
+
+    for (const struct cross *y = x->next; y != NULL && met == NULL && left-- > 0;
+         y = y->next) {
+        if (y->req != NULL && y->id.group == x->id.group) {
+            met = claims_meet(&x->shares[0].claims, &y->shares[0].claims);
+        }
+    }
+    if (met != NULL) {
+        coordinator_conflict_count(x->node, met);
+    }
+}
+
+/* Returns the heat from which another group should decide, or 0 if none may. Delegation
+ * locks the first group's keys, so it needs a much hotter key than those. */
+static uint32_t heat_limit(const struct cross *x)
+{
+    return x->may_delegate
+               ? 2 * coordinator_hot_key(x->node, &x->shares[0].claims).heat +
+                     CROSS_HEAT_MIN
+               : 0;
+}
+
+/* Returns the hottest share that reaches heat_limit(), or NULL. */
+static struct share *share_find_hot(struct cross *x)
+{
+    uint32_t limit = heat_limit(x);
+    struct share *hottest = NULL;
+
+    for (uint32_t i = 1; limit > 0 && i < x->shares_count; i++) {
+        uint32_t heat = coordinator_hot_key(x->node, &x->shares[i].claims).heat;
+
+        if (heat >= limit) {
+            hottest = &x->shares[i];
+            limit = heat + 1;
+        }
+    }
+    return hottest;
+}
+
+/* ---- subrequests ---- */
+
+/* Returns true if a retry may succeed. */
+static bool is_transient(int code)
+{
+    return code == KV_ETIMEOUT || code == KV_ENOLEADER ||
+           kv_err_outcome(code) == KV_OUTCOME_UNKNOWN;
+}
+
+static void error_note(struct share *s, int code, struct kv_bytes text)
+{
+    struct cross *x = s->cross;
+
+    s->error = code;
+    if (x->failed == NULL || (is_transient(x->failed->error) && !is_transient(code))) {
+        x->failed = s;
+        (void)snprintf(x->text, sizeof x->text, "%.*s", (int)text.len,
+                       text.len > 0 ? (const char *)text.data : "");
+    }
+}
+
+static void end_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    s->has_ended = true;
+    s->at = reply->at;
+    if (share_is_first(s)) {
+        x->rev = reply->rev;
+        x->is_lost = x->is_lost || s->vote.word != VOTE_DONE;
+    }
+    if (x->req != NULL) {
+        cross_results_take(s, reply);
+    }
+}
+
+static void answer_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    if (x->phase == CROSS_END) {
+        end_take(s, reply);
+        return;
+    }
+    if (x->phase == CROSS_COUNT) {
+        x->replicas = KV_MIN(x->replicas, reply->replicas);
+        return;
+    }
+    if (x->phase == CROSS_DELEGATE) {
+        cross_outcome_take(s, reply);
+        return;
+    }
+    if (s->vote.word == VOTE_HOT) {
+        s->is_sent = false;
+        heat_merge(heat_of(x->node),
+                   (struct hot_key){reply->rev, s->vote.sums[0].bytes});
+        return;
+    }
+    s->at = reply->at;
+    s->holds = reply->succeeded;
+    if (x->phase == CROSS_PREPARE) {
+        s->has_vote = s->vote.word == VOTE_DONE || s->vote.word == VOTE_FENCED;
+        s->is_sent = s->vote.word != VOTE_LOCKED && s->vote.word != VOTE_MOVED;
+        s->member.rev = reply->rev;
+    } else if (x->phase == CROSS_DECIDE) {
+        x->succeeded = reply->succeeded;
+        x->is_repeated = reply->repeated;
+        x->rev = reply->rev;
+    } else if (x->phase == CROSS_READ) { /* Results over the limit are dropped. */
+        txn_sum_add(&x->sum, &s->vote.sums[0]);
+    }
+    if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
+        s->vote.word == VOTE_DONE && x->sum.code == 0) {
+        cross_results_take(s, reply);
+    }
+}
+
+static void pending_release(struct cross *x)
+{
+    KV_ASSERT(x->pending > 0);
+    if (--x->pending == 0) {
+        make_ready(x);
+    }
+}
+
+static void share_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct share *s = owner;
+
+    (void)n;
+    if (reply->error != 0) {
+        error_note(s, reply->error, reply->error_detail);
+    } else if (!vote_decode(reply->value, &s->vote)) {
+        error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's reply cannot be decoded"));
+    } else {
+        answer_take(s, reply);
+    }
+    pending_release(s->cross);
+}
+
+/* `options` selects the client's options that the subrequest inherits. */
+static void share_send(struct share *s, enum rpc_method method, const struct part *p,
+                       uint64_t options, uint64_t deadline_ms)
+{
+    struct cross *x = s->cross;
+    uint8_t *bytes = kv_mem_zalloc(part_bytes(p));
+    struct rpc_request q;
+
+    s->error = 0;
+    s->vote = (struct vote){0};
+    if (bytes == NULL) {
+        error_note(s, KV_EBUSY,
+                   kv_bytes_str("no memory for the transaction; try again"));
+        return;
+    }
+    rpc_request_init(&q, method, 0);
+    q.value = part_encode(p, bytes);
+    if (x->req != NULL) {
+        q.options = x->req->rpc.options;
+        q.options.has &= options;
+    }
+    x->pending++;
+    subrequest_group(x->node, s->member.group, &q, deadline_ms, share_done, s);
+    kv_mem_free(bytes);
+}
+
+/* The subrequests of a phase are sent between step_begin() and step_end(). */
+static void step_begin(struct cross *x, enum cross_phase phase)
+{
+    x->phase = phase;
+    x->failed = NULL;
+    x->pending++;
+}
+
+static void step_end(struct cross *x)
+{
+    pending_release(x);
+}
+
+static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    (void)n;
+    (void)owner;
+    (void)reply;
+}
+
+/* Aborts a prepared part without waiting. If the abort is lost, the participant
+ * requests the outcome. */
+static void share_drop(struct share *s)
+{
+    struct node *n = s->cross->node;
+    struct part p = {.id = s->cross->id, .rev = s->member.rev};
+    uint8_t bytes[PART_HEAD_BYTES];
+    struct rpc_request q;
+
+    if (s->is_sent) {
+        s->is_sent = false;
+        rpc_request_init(&q, RPC_TXN_END, 0);
+        q.value = part_encode(&p, bytes);
+        subrequest_group(n, s->member.group, &q,
+                         n->now_ms + coordinator_lock_wait_ms(n), reply_ignore, NULL);
+    }
+}
+
+static void shares_drop(struct cross *x)
+{
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        share_drop(&x->shares[i]);
+    }
+}
+
+/* ---- completion ---- */
+
+static struct request *request_take(struct cross *x)
+{
+    struct request *req = x->req;
+
+    x->req = NULL;
+    return req;
+}
+
+/* Completes the request as not applied, and frees `x`. */
+static void refuse(struct cross *x)
+{
+    const struct share *s = x->failed;
+    struct request *req = request_take(x);
+
+    if (s == NULL && x->first != NULL && x->first->vote.word == VOTE_MOVED) {
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: the deadline passed while a slot of the transaction was "
+                    "moving between groups; nothing was changed; see kvctl moves",
+                    x->first->member.group);
+    } else if (s == NULL) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: the deadline passed while other transactions held the keys; "
+            "nothing was changed; try again",
+            req->group);
+    } else if (kv_err_outcome(s->error) == KV_OUTCOME_UNKNOWN) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u did not reply for its keys before the deadline; nothing was "
+            "changed; see kvctl status",
+            s->member.group);
+    } else {
+        reply_error(req, is_transient(s->error) ? KV_ETIMEOUT : s->error, "%s",
+                    x->text);
+    }
+    cross_free(x);
+}
+
+/* ---- phases ---- */
+
+static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
+{
+    step_begin(x, phase);
+    for (uint32_t i = 0; i < count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.txn = s->txn};
+
+        if (phase == CROSS_READ) {
+            p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+            p.rev = s->at.rev;
+        }
+        share_send(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
+    }
+    step_end(x);
+}
+
+/* Sends txn.prepare to `alone` or, if that is NULL, to all that have not voted. */
+static void prepares_send(struct cross *x, const struct share *alone)
+{
+    uint64_t deadline_ms = x->req->deadline_ms;
+    uint32_t heat = heat_limit(x);
+
+    if (alone == NULL) {
+        deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->prepare_timeout_ms);
+    }
+    step_begin(x, CROSS_PREPARE);
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.id = x->id,
+                         .age = x->age,
+                         .rev = heat,
+                         .flags = s == alone ? PART_ALONE : 0,
+                         .txn = s->txn};
+        uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
+
+        if (share_is_first(s)) {
+            p.flags |= PART_FIRST;
+            p.hash = kv_hash64(x->req->txn.data, x->req->txn.len);
+            options = cross_once_options;
+        } else {
+            options |= cross_guard_set(x, &p);
+        }
+        if (alone == NULL ? !s->has_vote : s == alone) {
+            s->is_sent = true;
+            share_send(s, RPC_TXN_PREPARE, &p, options, deadline_ms);
+        }
+    }
+    step_end(x);
+}
+
+/* Lets the group of `s` coordinate. A transaction is delegated at most once. */
+static void delegation_send(struct cross *x, struct share *s)
+{
+    struct part p = {.age = x->age, .flags = PART_WHOLE, .txn = x->req->txn};
+
+    x->may_delegate = false;
+    step_begin(x, CROSS_DELEGATE);
+    share_send(s, RPC_TXN_DECIDE, &p, cross_once_options | RPC_OPT_BIT(RPC_OPT_w),
+               x->req->deadline_ms);
+    step_end(x);
+}
+
+/* Routes the request again, and frees `x`. A delegate returns it to the first group. */
+static void resubmit(struct cross *x)
+{
+    struct request *req = request_take(x);
+
+    if (req->is_part) {
+        reply_error(req, KV_EBUSY, "group %u cannot decide the transaction",
+                    req->group);
+    } else {
+        coordinator_classify(x->node, req);
+        router_submit(x->node, req);
+    }
+    cross_free(x);
+}
+
+static void try_begin(struct cross *x)
+{
+    struct node *n = x->node;
+    struct group *g = group_of(x);
+    struct share *first = x->first, *hot;
+
+    if (n->now_ms >= x->req->deadline_ms) {
+        refuse(x);
+        return;
+    }
+    if (g == NULL || !group_is_leader(g) || cross_is_outdated(x) ||
+        (x->req->is_part && x->place == 0)) {
+        resubmit(x);
+        return;
+    }
+    x->first = NULL;
+    if (first == x->shares) {
+        reads_send(x, CROSS_WAIT, 1);
+        return;
+    }
+    x->waited_ms = (uint32_t)(n->now_ms - x->begin_ms);
+    hot = first != NULL && first->vote.word == VOTE_HOT ? first : share_find_hot(x);
+    if (hot != NULL && x->may_delegate) {
+        delegation_send(x, hot);
+        return;
+    }
+    x->id.term = group_term(g);
+    x->id.number = ++n->crosses->number;
+    x->is_lost = false;
+    x->sum = (struct txn_sum){0};
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->shares[i].has_vote = false;
+        x->shares[i].vote.word = VOTE_DONE;
+        x->shares[i].member.rev = 0;
+    }
+    if (x->tries++ < CROSS_LOCKLESS_TRIES_MAX && !x->req->is_write) {
+        reads_send(x, CROSS_COMPARE, x->shares_count);
+    } else {
+        prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
+    }
+}
+
+/* Aborts an attempt that failed at `s`. The next attempt begins with that share. */
+static void try_again(struct cross *x, struct share *s)
+{
+    shares_drop(x);
+    if (x->failed != NULL && !is_transient(x->failed->error)) {
+        refuse(x);
+        return;
+    }
+    x->first = s;
+    x->phase = CROSS_BEGIN;
+    if (s != NULL && s->error == 0 &&
+        (s->vote.word == VOTE_LOCKED || s->vote.word == VOTE_HOT)) {
+        make_ready(x);
+    } else {
+        make_pause(x);
+    }
+}
+
+static void on_compares(struct cross *x)
+{
+    x->succeeded = true;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        x->succeeded = x->succeeded && x->shares[i].holds;
+    }
+    reads_send(x, CROSS_READ, x->shares_count);
+}
+
+static void on_reads(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (x->shares[i].vote.word != VOTE_DONE) {
+            try_begin(x);
+            return;
+        }
+    }
+    x->rev = x->shares[0].at.rev;
+    if (x->sum.code != 0) {
+        coordinator_refuse_too_large(request_take(x));
+    } else {
+        cross_answer(x);
+    }
+    cross_free(x);
+}
+
+/* Runs even if a compare failed or a size limit is exceeded. Without a receipt, a
+ * delayed duplicate could succeed after the client has been sent a failure. */
+static void decision_send(struct cross *x)
+{
+    uint8_t members[PART_MEMBERS_MAX * PART_MEMBER_BYTES], *end = members;
+    struct kv_bytes whole = x->req->txn;
+    struct part p = {.id = x->id,
+                     .hash = kv_hash64(whole.data, whole.len),
+                     .age = x->age,
+                     .txn = x->shares[0].txn};
+    uint64_t options;
+
+    if (x->node->map.last_group != 0 && !KV_BUG(x->node->config, K70)) {
+        p.rev = part_hash_as_wide(whole);
+    }
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        const struct share *s = &x->shares[i];
+
+        p.flags |= s->vote.word == VOTE_FENCED ? PART_FENCED
+                   : s->holds                  ? 0
+                                               : PART_FAILS;
+        txn_sum_add(&p.sums[0], &s->vote.sums[0]);
+        txn_sum_add(&p.sums[1], &s->vote.sums[1]);
+        end = part_member_put(end, &s->member);
+    }
+    p.members = kv_bytes(members, (size_t)(end - members));
+    step_begin(x, CROSS_DECIDE);
+    options =
+        x->req->is_write && x->place == 0 ? cross_once_options : cross_guard_set(x, &p);
+    share_send(x->shares, RPC_TXN_DECIDE, &p, options, x->req->deadline_ms);
+    step_end(x);
+}
+
+static void on_votes(struct cross *x)
+{
+    struct share *refused = x->failed;
+    bool are_all = true;
+
+    if (refused != NULL) {
+        x->prepare_timeout_ms =
+            KV_MIN(2 * x->prepare_timeout_ms,
+                   CROSS_PREPARE_TIMEOUT_SCALE_MAX * coordinator_lock_wait_ms(x->node));
+    }
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        are_all = are_all && s->has_vote;
+        if (refused == NULL && !s->has_vote && s->vote.word != VOTE_DONE) {
+            refused = s;
+        }
+    }
+    if (refused != NULL) {
+        try_again(x, refused);
+    } else if (!are_all) {
+        prepares_send(x, NULL);
+    } else {
+        decision_send(x);
+    }
+}
+
+/* Implements the option w with a no-op txn.end in each group: replicas that store an
+ * entry also store all earlier ones. It runs last, to delay no lock or decision. */
+static void replica_counts_send(struct cross *x)
+{
+    x->replicas = UINT32_MAX;
+    step_begin(x, CROSS_COUNT);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        share_send(&x->shares[i], RPC_TXN_END, &(struct part){.id = x->id},
+                   RPC_OPT_BIT(RPC_OPT_w), x->req->deadline_ms);
+    }
+    step_end(x);
+}
+
+static void on_replicas(struct cross *x)
+{
+    x->replicas = x->failed == NULL ? x->replicas : 1; /* A group's count is unknown. */
+    cross_answer(x);
+    cross_free(x);
+}
+
+static void on_ends(struct cross *x)
+{
+    struct group *g = group_of(x);
+    bool has_row = false;
+
+    for (uint32_t i = 1; i < x->shares_count; i++) {
+        has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
+    }
+    if (has_row && g != NULL) {
+        group_cross_told(g, &x->id);
+    }
+    if (x->req != NULL && x->req->rpc.options.w > 0) {
+        replica_counts_send(x);
+        return;
+    }
+    if (x->req != NULL) {
+        cross_answer(x);
+    }
+    cross_free(x);
+}
+
+/* A group gives up slots only while it has no prepared part, so a retired participant
+ * has applied its END. The reply with its results is lost. */
+static void shares_end_retired(struct cross *x)
+{
+    const struct node *n = x->node;
+
+    for (uint32_t i = 1; n->map.last_group != 0 && i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        if (!s->has_ended && map_group_is_retired(&n->map, s->member.group) &&
+            !KV_BUG(n->config, K73)) {
+            s->has_ended = x->is_lost = true;
+        }
+    }
+}
+
+static struct share *share_find_unended(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (!x->shares[i].has_ended) {
+            return &x->shares[i];
+        }
+    }
+    return NULL;
+}
+
+/* Sends txn.end to the participants that have not acknowledged it. */
+static void ends_send(struct cross *x)
+{
+    const struct share *unended;
+    struct node *n = x->node;
+    struct group *g = node_group(n, x->id.group);
+
+    shares_end_retired(x);
+    unended = share_find_unended(x);
+    if (unended == NULL) {
+        on_ends(x);
+        return;
+    }
+    if (x->failed != NULL) {
+        x->failed = NULL;
+        make_pause(x);
+        return;
+    }
+    if (x->req != NULL && n->now_ms >= x->req->deadline_ms) {
+        struct request *req = request_take(x);
+
+        reply_error(
+            req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
+            "the transaction is decided, but group %u has not applied its part yet and "
+            "will do so later; see kvctl status",
+            unended->member.group);
+    }
+    if (x->req == NULL && (g == NULL || group_leader_node(g) != n->config.id)) {
+        cross_free(x); /* The next leader finds the decision in its state. */
+        return;
+    }
+    step_begin(x, CROSS_END);
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+        struct part p = {.id = x->id, .rev = s->member.rev, .list = x->list};
+
+        if (!s->has_ended) {
+            share_send(s, RPC_TXN_END, &p, 0,
+                       x->req != NULL ? x->req->deadline_ms
+                                      : n->now_ms + CROSS_END_DEADLINE_MS);
+        }
+    }
+    step_end(x);
+}
+
+/* The txn.decide may be in the log, so the group resolves it and sends txn.end. */
+static void decision_unknown(struct cross *x)
+{
+    struct group *g = group_of(x);
+
+    if (g != NULL) {
+        group_cross_in_doubt(g);
+    }
+    if (!x->req->is_write) {
+        refuse(x);
+        return;
+    }
+    reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+    cross_free(x);
+}
+
+static void on_decision(struct cross *x)
+{
+    struct share *own = x->shares;
+
+    if (own->error != 0 && kv_err_outcome(own->error) == KV_OUTCOME_UNKNOWN) {
+        decision_unknown(x);
+        return;
+    }
+    if (own->error != 0 || own->vote.word != VOTE_DONE) {
+        try_again(x, own);
+        return;
+    }
+    x->list = x->is_repeated ? RPC_TXN_COMPARES
+              : x->succeeded ? RPC_TXN_THEN
+                             : RPC_TXN_ELSE;
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        struct share *s = &x->shares[i];
+
+        s->has_ended = s == own || !txn_rule_has_work(&s->member, x->list);
+        if (s->has_ended) {
+            share_drop(s);
+        }
+    }
+    x->phase = CROSS_END;
+    if (KV_BUG(x->node->config, K106) && group_of(x) != NULL) {
+        group_cross_told(group_of(x), &x->id);
+    }
+    ends_send(x);
+}
+
+/* Relays the delegate's outcome. If the delegate has certainly changed nothing, this
+ * group coordinates, and thus records any error in the receipt. */
+static void on_delegation(struct cross *x)
+{
+    if (x->failed == NULL) {
+        cross_answer(x);
+        cross_free(x);
+    } else if (kv_err_outcome(x->failed->error) == KV_OUTCOME_UNKNOWN) {
+        reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+        cross_free(x);
+    } else if (is_transient(x->failed->error)) {
+        refuse(x);
+    } else {
+        x->failed = NULL;
+        try_begin(x);
+    }
+}
+
+static struct share *share_find_moved(struct cross *x)
+{
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        if (x->shares[i].vote.word == VOTE_MOVED) {
+            return &x->shares[i];
+        }
+    }
+    return NULL;
+}
+
+static void step(struct cross *x)
+{
+    if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
+        (x->failed != NULL || share_find_moved(x) != NULL)) {
+        try_again(x, share_find_moved(x));
+        return;
+    }
+    switch (x->phase) {
+    case CROSS_BEGIN:
+    case CROSS_WAIT:
+        try_begin(x);
+        return;
+    case CROSS_COMPARE:
+        on_compares(x);
+        return;
+    case CROSS_READ:
+        on_reads(x);
+        return;
+    case CROSS_PREPARE:
+        on_votes(x);
+        return;
+    case CROSS_DECIDE:
+        on_decision(x);
+        return;
+    case CROSS_END:
+        ends_send(x);
+        return;
+    case CROSS_COUNT:
+        on_replicas(x);
+        return;
+    case CROSS_DELEGATE:
+        on_delegation(x);
+        return;
+    }
+}
+
+/* ---- entry points ---- */
+
+void coordinator_submit(struct node *n, struct request *req)
+{
+    struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
+    uint64_t random_bits = n->env->ops->random(n->env);
+
+    if (x == NULL) {
+        reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
+        return;
+    }
+    stages_enter(req, TRACE_PEERS, node_recent_us(n));
+    x->id.group = x->shares[0].member.group;
+    x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
+             random_bits >> (64 - CROSS_AGE_SHIFT);
+    if (req->is_part) {
+        x->age = part_of(req->rpc.value).age;
+    }
+    x->begin_ms = n->now_ms;
+    x->prepare_timeout_ms = coordinator_lock_wait_ms(n);
+    cross_add(n, x);
+    overlap_count(x);
+}
+
+static const struct cross *cross_find(const struct node *n, const struct try_id *id)
+{
+    const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
+
+    /* A transaction in CROSS_COUNT no longer drives its decision. */
+    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
+        x = x->next;
+    }
+    return x;
+}
+
+bool coordinator_is_open(const struct node *n, const struct try_id *id)
+{
+    const struct cross *x = cross_find(n, id);
+
+    return x != NULL && (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE);
+}
+
+int coordinator_resume(struct node *n, const struct part *decision)
+{
+    const struct cross *known = cross_find(n, &decision->id);
+    struct kv_bytes members = decision->members;
+    uint32_t count = 1 + (uint32_t)(members.len / PART_MEMBER_BYTES);
+    struct cross *x;
+
+    if (known != NULL) {
+        return 0;
+    }
+    x = crosses_of(n) == NULL ? NULL
+                              : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+    if (x == NULL) {
+        return KV_ENOMEM;
+    }
+    x->id = decision->id;
+    x->phase = CROSS_END;
+    x->list = decision->list;
+    x->shares_count = count;
+    x->shares[0].has_ended = true;
+    for (struct share *s = x->shares + 1;
+         s < x->shares + count && part_member_next(&members, &s->member); s++) {
+        s->has_ended = !txn_rule_has_work(&s->member, x->list);
+    }
+    cross_add(n, x);
+    return 0;
+}
+
+void coordinator_term_observe(struct node *n, group_id group, raft_term term)
+{
+    if (crosses_of(n) != NULL) {
+        n->crosses->terms[group] = KV_MAX(n->crosses->terms[group], term);
+    }
+}
+
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
+{
+    return n->crosses != NULL && id->term < n->crosses->terms[id->group];
+}
+
+void coordinator_conflict_count(struct node *n, const struct claim *claim)
+{
+    if (crosses_of(n) != NULL) {
+        heat_count(heat_of(n), claim->begin);
+    }
+}
+
+struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
+{
+    return n->crosses == NULL ? (struct hot_key){0} : heat_find(heat_of(n), claims);
+}
+
+/* ---- event loop ---- */
+
+bool coordinator_flush(struct node *n)
+{
+    struct cross *x = n->crosses == NULL ? NULL : n->crosses->ready;
+    struct cross *next;
+
+    if (x == NULL) {
+        return false;
+    }
+    n->crosses->ready = NULL;
+    n->crosses->ready_end = &n->crosses->ready;
+    for (; x != NULL; x = next) {
+        next = x->next_ready;
+        step(x);
+    }
+    return true;
+}
+
+void coordinator_tick(struct node *n)
+{
+    struct crosses *xs = n->crosses;
+
+    if (xs == NULL || n->now_ms < xs->pause_ms) {
+        return;
+    }
+    xs->pause_ms = UINT64_MAX;
+    for (struct cross *x = xs->all; x != NULL; x = x->next) {
+        if (x->pause_ms > n->now_ms) {
+            xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
+        } else if (x->pause_ms != 0) {
+            x->pause_ms = 0;
+            make_ready(x);
+        }
+    }
+}
+
+uint64_t coordinator_deadline_ms(const struct node *n)
+{
+    return n->crosses == NULL          ? UINT64_MAX
+           : n->crosses->ready != NULL ? n->now_ms
+                                       : n->crosses->pause_ms;
+}
+
+void coordinator_free(struct node *n)
+{
+    struct cross *next;
+
+    for (struct cross *x = n->crosses == NULL ? NULL : n->crosses->all; x != NULL;
+         x = next) {
+        bool may_be_done =
+            x->phase >= CROSS_DECIDE && x->req != NULL && x->req->is_write;
+
+        next = x->next;
+        /* A local delegate's reply makes a transaction later in the list ready. */
+        n->crosses->ready_end = &n->crosses->ready;
+        if (x->req != NULL) {
+            reply_error(request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
+                        "the node has stopped");
+        }
+        cross_free(x);
+    }
+    kv_mem_free(n->crosses);
+    n->crosses = NULL;
+}
+
+void coordinator_check(const struct node *n)
+{
+    uint32_t idle = 0;
+
+    if (n->crosses == NULL) {
+        return;
+    }
+    for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
+        KV_ASSERT(x->req != NULL || x->phase == CROSS_END);
+        KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
+        idle += x->pending == 0 && x->pause_ms == 0;
+    }
+    for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
+        idle--;
+    }
+    KV_ASSERT(idle == 0); /* Every transaction is pending, paused or ready. */
+}

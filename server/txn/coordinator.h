@@ -1,0 +1,105 @@
+/* server/txn/coordinator.h - the coordinator of cross-group transactions, which
+ * runs at the leader of a transaction's first group.
+ *
+ *   kv.txn ──► txn.prepare elsewhere ──all votes──► txn.decide ──► txn.end ──► done
+ *      ▲          └──conflict, timeout───┐              └──conflict┐
+ *      └── wait there, holding no locks ◄┴──── abort all parts ◄───┘
+ *
+ *   read-only ──► txn.read: compares ──► txn.read: results, if unchanged ──► done
+ *
+ * This is two-phase commit in which each vote is an entry in its group's log. One entry
+ * holds the decision, the first group's own part and the receipt; it is the commit
+ * point, and all other parts are locked from before it until after it. The client gets
+ * its reply when all parts are applied.
+ *
+ * A retry of an applied transaction takes the same path, and txn.decide finds the
+ * receipt. The retry's votes have waited for the locks of the original, so all writes
+ * of the original are applied by then.
+ *
+ * A read-only transaction is atomic if no group changed or locked its keys between the
+ * two rounds. After three failed attempts it takes locks.
+ *
+ * Slots may move between groups (move_rule.h), but never out of a group with a prepared
+ * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The
+ * coordinator retries until the map routes a key differently, and then submits the
+ * request again. It may then need only one group. The receipt moves with the slot of
+ * the first key.
+ *
+ * The deciding group locks nothing, so the group of a contended key should decide. The
+ * first group therefore delegates a transaction to a group that has a key more than
+ * twice as hot as its own keys (coordinator_heat.h). It learns of that key from
+ * VOTE_HOT. The delegate's leader coordinates, and the first group is a participant:
+ *
+ *   first group   PREPARE: lock, reserve the receipt ──► END: write, fill the receipt
+ *   delegate                     DECIDE: write, no receipt
+ *
+ * The receipt is thus in the first key's slot whichever group decides, and no copy of
+ * the transaction passes while the receipt is reserved (apply_receipt.h). The END also
+ * gives the reply its revision. A delegate only commits new transactions. In all other
+ * cases, such as a retry or an overflow, it aborts, and the first group coordinates.
+ * After an unknown outcome the first group does nothing more.
+ *
+ * Threads: loop thread.
+ *
+ * Source: minitransactions of Sinfonia, SOSP 2007; wait-die, TODS 1978. */
+#ifndef KV_SERVER_TXN_COORDINATOR_H
+#define KV_SERVER_TXN_COORDINATOR_H
+
+#include "server/apply/txn_message.h"
+#include "server/node.h"
+#include "server/txn/coordinator_heat.h"
+#include "server/request/request.h"
+
+enum {
+    COORDINATOR_LOCK_WAIT_MS = 100, /* On a LAN. */
+};
+
+/* How long a transaction that holds locks waits for other locks, and how long a
+ * prepared part waits before it requests the outcome. A part is locked for about four
+ * round trips. */
+static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
+{
+    return COORDINATOR_LOCK_WAIT_MS +
+           (KV_BUG(n->config, K198) ? 0 : 4 * n->timing.trip_ms);
+}
+
+/* ---- requests ---- */
+
+/* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. Returns
+ * false if it has completed `req` with an error. */
+bool coordinator_request(struct node *n, struct request *req);
+/* Sets is_cross of a request with is_wide from the current map. A transaction that
+ * compares a lock also gets is_write if it spans groups. */
+void coordinator_classify(const struct node *n, struct request *req);
+/* Executes and completes a request with is_cross, at the leader of its group. */
+void coordinator_submit(struct node *n, struct request *req);
+/* Completes a transaction that reads or replaces too much data with KV_ETOOLARGE. */
+void coordinator_refuse_too_large(struct request *req);
+
+/* ---- for groups ---- */
+
+/* Returns true if the attempt is in progress here and not known to be decided. */
+bool coordinator_is_open(const struct node *n, const struct try_id *id);
+/* Sends a decision to its participants, unless that is already in progress. Returns 0
+ * or KV_ENOMEM. */
+KV_MUST_CHECK int coordinator_resume(struct node *n, const struct part *decision);
+/* Records a group's term. Attempts from its older terms get no locks. */
+void coordinator_term_observe(struct node *n, group_id group, raft_term term);
+bool coordinator_is_outdated(const struct node *n, const struct try_id *id);
+/* Counts a conflict on a claim's key. */
+void coordinator_conflict_count(struct node *n, const struct claim *claim);
+/* Returns the most contended key of `claims`, as heat_find(). */
+struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims);
+
+/* ---- event loop ---- */
+
+/* Advances the transactions that have all their replies; true if there was one. */
+bool coordinator_flush(struct node *n);
+void coordinator_tick(struct node *n);
+uint64_t coordinator_deadline_ms(const struct node *n);
+/* Call after freeing the groups and the router, which complete the subrequests. */
+void coordinator_free(struct node *n);
+/* Part of node_check(). */
+void coordinator_check(const struct node *n);
+
+#endif

@@ -1,0 +1,105 @@
+/* server/txn/coordinator_internal.h - state shared by coordinator.c and
+ * coordinator_split.c.
+ *
+ * Threads: loop thread. */
+#ifndef KV_SERVER_TXN_COORDINATOR_INTERNAL_H
+#define KV_SERVER_TXN_COORDINATOR_INTERNAL_H
+
+#include "server/txn/coordinator.h"
+
+/* One participant: a group and its share of a transaction. */
+struct share {
+    struct cross *cross;
+    struct part_member member;
+    struct kv_bytes txn;  /* The group's items, in the request's arena. */
+    struct claims claims; /* Of `txn`, in the request's arena. */
+
+    /* State of the current attempt. */
+    bool is_sent;  /* txn.prepare was sent, so the group may hold locks. */
+    bool has_vote; /* `member.rev`, `holds` and `vote` are valid. */
+    bool has_ended;
+    bool holds;
+    int error; /* Of the latest reply. */
+    struct vote vote;
+    struct rpc_at at;
+};
+
+/* Where a compare or an operation was routed when the transaction was split. */
+struct cross_route {
+    uint16_t slot, group;
+};
+
+enum cross_phase {
+    CROSS_BEGIN,
+    CROSS_COMPARE, /* Read-only: the first round. */
+    CROSS_READ,    /* Read-only: the second round. */
+    CROSS_WAIT,    /* Waits for the first group's keys, holding no locks. */
+    CROSS_PREPARE,
+    CROSS_DECIDE,
+    CROSS_END,
+    CROSS_COUNT,    /* Option w: counts replicas. */
+    CROSS_DELEGATE, /* Another group coordinates. */
+};
+
+struct cross {
+    struct node *node;
+    struct request *req; /* NULL if no client waits; only CROSS_END remains. */
+    struct cross *prev, *next;
+    struct cross *next_ready;
+    enum cross_phase phase;
+    uint32_t pending;  /* Replies outstanding in this phase. */
+    uint64_t pause_ms; /* When the pause ends; 0 if not paused. */
+
+    struct try_id id;
+    uint64_t age; /* The wait-die timestamp, which all attempts share. */
+    uint64_t begin_ms;
+    uint32_t tries, waited_ms;
+    uint32_t prepare_timeout_ms;
+    struct share *first; /* Where the last attempt failed, or NULL. */
+
+    /* Delegation. */
+    bool may_delegate;
+    uint32_t place; /* In a delegate: the index of its group in `ats`. Otherwise 0. */
+    struct rpc_at *ats; /* The delegate's, in the request's arena; or NULL. */
+    uint32_t ats_count;
+
+    /* The outcome. */
+    enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */
+    bool succeeded, is_repeated;
+    bool is_lost; /* Results are missing. */
+    uint64_t rev;
+    uint32_t replicas;
+    struct txn_sum sum;               /* The size of the results so far. */
+    struct rpc_txn_result *results;   /* In the request's arena. */
+    char text[KV_ERROR_TEXT_MAX + 1]; /* The error text of `failed`. */
+    struct share *failed;             /* The share whose error is reported, or NULL. */
+
+    struct cross_route *routes; /* One per item, in the request's arena. */
+    uint32_t routes_count;
+    uint32_t shares_count;
+    struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
+};
+
+/* True for the first group's share in a delegate. */
+static inline bool share_is_first(const struct share *s)
+{
+    return s->cross->place > 0 && s == &s->cross->shares[1];
+}
+
+/* ---- coordinator_split.c ---- */
+
+/* Splits a request's items by group. Returns NULL if memory runs out. The `place` of a
+ * delegated request is 0 if this node's map does not make its group a participant. */
+struct cross *cross_split(struct node *n, struct request *req);
+/* Sets PART_GUARD if the part needs it, and returns the options that it inherits. */
+uint64_t cross_guard_set(const struct cross *x, struct part *p);
+/* Returns true if the map routes an item of x->req to another group than `x` does. */
+bool cross_is_outdated(const struct cross *x);
+/* Copies a share's results for the branch that x->succeeded selects. */
+void cross_results_take(struct share *s, const struct rpc_reply *reply);
+/* Copies the whole outcome from a delegate's reply. */
+void cross_outcome_take(struct share *s, const struct rpc_reply *reply);
+/* Completes x->req with the combined results. */
+void cross_answer(struct cross *x);
+
+#endif

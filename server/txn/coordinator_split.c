@@ -1,0 +1,429 @@
+/* server/txn/coordinator_split.c - splits a transaction by group, and combines the
+ * results into one reply. */
+#include "common/base/err.h"
+#include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "common/util/text.h"
+#include "server/apply/apply.h"
+#include "server/node.h"
+#include "server/txn/coordinator_internal.h"
+#include "server/request/reply.h"
+
+/* ---- routing ---- */
+
+/* Completes `req` and returns true if this node may not know the feature level. */
+static bool refuse_if_level_unknown(const struct node *n, struct request *req)
+{
+    if (!n->map_known) {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    } else if (req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool has_level(const struct node *n, uint32_t level)
+{
+    return n->map_known && n->map.level >= level;
+}
+
+static void refuse_slots(struct request *req, const struct txn_shape *s,
+                         const char *why)
+{
+    char one[TEXT_QUOTE_BYTES], two[TEXT_QUOTE_BYTES];
+
+    reply_error(
+        req, KV_ECROSSSLOT,
+        "kv.txn: %s (slot %u) and %s (slot %u) are in different slots; give all keys "
+        "the same {tag}%s",
+        text_quote(s->key, one), s->slot, text_quote(s->other, two), slot_of(s->other),
+        why);
+}
+
+/* Stores the distinct groups of a body's items in order, and returns their number. */
+static uint32_t groups_of(const struct node *n, struct kv_bytes body,
+                          uint16_t out[PART_MEMBERS_MAX], uint32_t most)
+{
+    struct txn_reader r;
+    uint32_t count = 0;
+
+    txn_reader_init(&r, body);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list] && count < most; i++) {
+            uint32_t at = 0;
+            uint16_t slot;
+
+            (void)txn_next_item(&r, list, &slot);
+            while (at < count && out[at] != n->map.slots[slot]) {
+                at++;
+            }
+            out[at] = n->map.slots[slot];
+            count += at == count;
+        }
+    }
+    return count;
+}
+
+static bool spans_groups(const struct node *n, struct kv_bytes body)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+
+    return groups_of(n, body, groups, 2) > 1;
+}
+
+/* Validates a multi-slot transaction. Returns false if it has completed `req`. */
+static bool wide_request(const struct node *n, struct request *req,
+                         const struct txn_shape *s)
+{
+    char quoted[TEXT_QUOTE_BYTES];
+
+    if (req->rpc.options.one_slot) {
+        refuse_slots(req, s, "");
+    } else if (!has_level(n, LEVEL_CROSS)) {
+        if (!refuse_if_level_unknown(n, req)) {
+            refuse_slots(req, s, ", or run: kvctl cluster upgrade");
+        }
+    } else if (s->far_lock.len > 0) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "kv.txn: the lock %s must be in the slot of the first compare; put the "
+            "lock first. Nothing was changed",
+            text_quote(s->far_lock, quoted));
+    } else if (req->txn.len > PART_TXN_BYTES_MAX) {
+        reply_error(
+            req, KV_ETOOLARGE,
+            "kv.txn: %zu bytes exceed the limit of %d for a transaction over several "
+            "slots; split it",
+            req->txn.len, PART_TXN_BYTES_MAX);
+    } else {
+        req->is_wide = true;
+        req->is_cross = spans_groups(n, req->txn);
+        return true;
+    }
+    return false;
+}
+
+/* Returns true if the transaction needs no log entry. An entry is needed to store an
+ * idempotency key or a fencing token, to count w replicas, or to check a lock
+ * atomically with keys of other groups. */
+static bool only_reads(const struct node *n, const struct request *req,
+                       const struct txn_shape *s)
+{
+    const struct rpc_options *o = &req->rpc.options;
+
+    return !s->writes && has_level(n, LEVEL_CROSS) && o->idem.len == 0 &&
+           o->fence_lock.len == 0 && o->w == 0 && !(req->is_cross && s->has_lock);
+}
+
+bool coordinator_request(struct node *n, struct request *req)
+{
+    struct rpc_error error = {0};
+    struct txn_shape shape;
+    int rc = txn_encode(&req->rpc, &req->arena, &req->txn, &shape, &error);
+
+    if (rc != 0) {
+        reply_error(req, rc == KV_ENOMEM ? KV_EBUSY : rc, "%s", error.text);
+        return false;
+    }
+    req->slot = shape.slot;
+    if (shape.other.len > 0 && !wide_request(n, req, &shape)) {
+        return false;
+    }
+    if (!has_level(n, LEVEL_PATTERNS) && txn_adds(&req->rpc)) {
+        if (!refuse_if_level_unknown(n, req)) {
+            reply_error(req, KV_EBADREQUEST,
+                        "numbered keys need feature level %d, the cluster has %u; run: "
+                        "kvctl cluster upgrade",
+                        LEVEL_PATTERNS, n->map.level);
+        }
+        return false;
+    }
+    req->is_write = !only_reads(n, req, &shape);
+    return true;
+}
+
+static bool compares_lock(struct kv_bytes body)
+{
+    struct rpc_txn_compare compare;
+    struct txn_reader r;
+
+    for (uint32_t left = txn_reader_at(&r, body, RPC_TXN_COMPARES); left > 0; left--) {
+        txn_next_compare(&r, &compare);
+        if (compare.what == RPC_TXN_LOCK) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void coordinator_classify(const struct node *n, struct request *req)
+{
+    req->is_cross = spans_groups(n, req->txn);
+    if (req->is_cross && !req->is_write) {
+        req->is_write = compares_lock(req->txn); /* See only_reads(). */
+    }
+}
+
+void coordinator_refuse_too_large(struct request *req)
+{
+    reply_error(req, KV_ETOOLARGE,
+                "the transaction reads more than %d bytes or %d items, or replaces "
+                "more than %d bytes; nothing was changed",
+                TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX, APPLY_TXN_REPLACED_BYTES_MAX);
+}
+
+/* ---- shares ---- */
+
+/* Encodes a share's body at `p`, which must be large enough, and stores the routes of
+ * its items. Returns the body's end. */
+static uint8_t *share_write(struct share *s, const struct node *n,
+                            struct kv_bytes whole, struct cross_route *route,
+                            uint8_t *p)
+{
+    uint8_t *counts = p;
+    struct txn_reader r;
+
+    memset(counts, 0, TXN_HEAD_BYTES);
+    p += TXN_HEAD_BYTES;
+    txn_reader_init(&r, whole);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++, route++) {
+            uint16_t slot;
+            struct kv_bytes item = txn_next_item(&r, list, &slot);
+
+            if (n->map.slots[slot] == s->member.group) {
+                *route = (struct cross_route){slot, s->member.group};
+                p = fields_put_bytes(p, item);
+                counts[list]++;
+                s->member.lists |= (uint8_t)(1u << list);
+            }
+        }
+    }
+    s->txn = kv_bytes(counts, (size_t)(p - counts));
+    return p;
+}
+
+/* True if the transaction has the same result with the first group as a participant. A
+ * participant would check named locks and fences before the commit point, and would
+ * number the key of an `add` with another revision than the reply's. */
+static bool may_delegate(const struct node *n, const struct cross *x)
+{
+    const struct claims *own = &x->shares[0].claims;
+    const struct request *req = x->req;
+
+    for (uint32_t i = 0; i < own->count; i++) {
+        if (own->items[i].span == CLAIM_PREFIX) {
+            return false;
+        }
+    }
+    return has_level(n, LEVEL_WAN) && req->is_write && !req->is_part &&
+           req->rpc.options.fence_lock.len == 0 && !compares_lock(req->txn);
+}
+
+/* Moves `group` to the front, and returns its former index; 0 if it is missing. */
+static uint32_t group_move_first(uint16_t *groups, uint32_t count, group_id group)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (groups[i] == group) {
+            memmove(groups + 1, groups, i * sizeof *groups);
+            groups[0] = (uint16_t)group;
+            return i;
+        }
+    }
+    return 0;
+}
+
+struct cross *cross_split(struct node *n, struct request *req)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+    uint32_t count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
+    uint32_t results = KV_MAX(req->txn.data[RPC_TXN_THEN], req->txn.data[RPC_TXN_ELSE]);
+    uint32_t items = (uint32_t)req->txn.data[RPC_TXN_COMPARES] +
+                     req->txn.data[RPC_TXN_THEN] + req->txn.data[RPC_TXN_ELSE];
+    struct cross_route *routes = arena_alloc(&req->arena, items * sizeof *routes);
+    uint8_t *p =
+        arena_alloc(&req->arena, req->txn.len + (size_t)count * TXN_HEAD_BYTES);
+    struct rpc_txn_result *space =
+        arena_alloc(&req->arena, (results + 1) * sizeof *space);
+    struct cross *x = routes == NULL || p == NULL || space == NULL
+                          ? NULL
+                          : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
+
+    if (x == NULL) {
+        return NULL;
+    }
+    x->req = req;
+    x->results = space;
+    x->routes = routes;
+    x->routes_count = items;
+    x->shares_count = count;
+    x->place = req->is_part ? group_move_first(groups, count, req->group) : 0;
+    for (struct share *s = x->shares; s < x->shares + count; s++) {
+        s->member.group = groups[s - x->shares];
+        p = share_write(s, n, req->txn, routes, p);
+        if (claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
+            kv_mem_free(x);
+            return NULL;
+        }
+    }
+    if (x->place > 0) { /* In both branches, its END yields the revision and receipt. */
+        x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
+    }
+    x->may_delegate = may_delegate(n, x);
+    return x;
+}
+
+uint64_t cross_guard_set(const struct cross *x, struct part *p)
+{
+    if (x->req->rpc.options.idem.len == 0 || !has_level(x->node, LEVEL_ATTEMPTS)) {
+        return 0;
+    }
+    p->flags |= PART_GUARD;
+    return RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
+           RPC_OPT_BIT(RPC_OPT_stamp);
+}
+
+bool cross_is_outdated(const struct cross *x)
+{
+    const struct map *map = &x->node->map;
+
+    for (uint32_t i = 0; map->last_group != 0 && i < x->routes_count; i++) {
+        if (map->slots[x->routes[i].slot] != x->routes[i].group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- results ---- */
+
+static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
+{
+    struct kv_bytes out = {0};
+
+    x->is_lost = arena_copy(&x->req->arena, bytes, &out) != 0 || x->is_lost;
+    return out;
+}
+
+static void result_keep(struct cross *x, enum rpc_txn_verb verb,
+                        const struct rpc_reply_op *op, struct rpc_txn_result *out)
+{
+    struct rpc_item *items = NULL;
+
+    *out = (struct rpc_txn_result){.verb = verb,
+                                   .found = op->found,
+                                   .deleted = op->deleted,
+                                   .more = op->more,
+                                   .value = bytes_keep(x, op->value),
+                                   .next = bytes_keep(x, op->next),
+                                   .number = op->number,
+                                   .rev = op->rev};
+    if (op->items.count > 0) {
+        items = arena_alloc(&x->req->arena, op->items.count * sizeof *items);
+        x->is_lost = x->is_lost || items == NULL;
+    }
+    for (uint32_t i = 0; items != NULL && i < op->items.count; i++) {
+        rpc_reply_list_item_get(&op->items, i, &items[i]);
+        items[i].key = bytes_keep(x, items[i].key);
+        items[i].value = bytes_keep(x, items[i].value);
+        out->items = items;
+        out->items_count++;
+    }
+}
+
+void cross_results_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+    struct rpc_reply_op result;
+    struct rpc_txn_op op;
+    struct txn_reader r;
+    uint32_t count =
+        txn_reader_at(&r, x->req->txn, x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE);
+    const struct cross_route *routes = x->routes + r.counts[RPC_TXN_COMPARES] +
+                                       (x->succeeded ? 0 : r.counts[RPC_TXN_THEN]);
+    uint32_t taken = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        txn_next_op(&r, &op);
+        if (routes[i].group != s->member.group && x->phase != CROSS_DELEGATE) {
+            continue;
+        }
+        if (taken == reply->results.count) {
+            x->is_lost = true;
+            return;
+        }
+        rpc_reply_result_get(reply, taken++, &result);
+        result_keep(x, op.verb, &result, &x->results[i]);
+    }
+}
+
+void cross_outcome_take(struct share *s, const struct rpc_reply *reply)
+{
+    struct cross *x = s->cross;
+
+    x->succeeded = reply->succeeded;
+    x->rev = reply->rev;
+    x->replicas = reply->replicas;
+    x->tries += reply->tries;
+    x->waited_ms += reply->waited_ms;
+    x->ats_count = reply->ats.count;
+    x->ats = arena_zalloc(&x->req->arena, x->ats_count * sizeof *x->ats);
+    x->is_lost = x->ats == NULL;
+    for (uint32_t i = 0; x->ats != NULL && i < x->ats_count; i++) {
+        rpc_reply_at_get(reply, i, &x->ats[i]);
+    }
+    cross_results_take(s, reply);
+}
+
+/* Returns the positions of the shares in the order of their first items, or NULL. */
+static struct rpc_at *ats_of(const struct cross *x)
+{
+    struct rpc_at *ats = arena_alloc(&x->req->arena, x->shares_count * sizeof *ats);
+
+    for (uint32_t i = 0; ats != NULL && i < x->shares_count; i++) {
+        ats[i] = x->shares[i == x->place ? 0 : i < x->place ? i + 1 : i].at;
+        ats[i].version = 0; /* Only nodes use it. */
+    }
+    return ats;
+}
+
+void cross_answer(struct cross *x)
+{
+    struct request *req = x->req;
+    struct rpc_at *ats = x->ats != NULL ? x->ats : ats_of(x);
+    struct rpc_txn_more more = {ats,
+                                x->ats != NULL ? x->ats_count : x->shares_count,
+                                x->tries,
+                                x->waited_ms,
+                                {0}};
+    uint8_t vote[PART_VOTE_BYTES];
+    struct reply_result reply = {
+        .succeeded = x->succeeded,
+        .rev = x->rev,
+        .results = x->results,
+        .results_count =
+            x->is_repeated ? 0
+                           : req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
+        .txn_more = &more};
+
+    x->req = NULL;
+    if (ats == NULL || x->is_lost) {
+        reply_error(
+            req, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
+            req->is_write
+                ? "the transaction was applied, but its results are lost; read the keys"
+                : "the transaction's results are lost; try again");
+        return;
+    }
+    if (req->is_part) {
+        more.vote = vote_encode(&reply.vote, vote);
+    }
+    reply.at = ats[0];
+    reply.at.repeated = x->is_repeated;
+    reply.at.replicas = x->replicas;
+    reply_result(req, &reply);
+}

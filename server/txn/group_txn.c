@@ -1,0 +1,553 @@
+/* server/txn/group_txn.c - a group's role in cross-group transactions: it serves the
+ * txn.* methods, and its leader recovers what a failed coordinator left unfinished.
+ *
+ *   a part that stays prepared       txn.ask to its deciding group; aborted if void
+ *   a decision without coordinator   its ENDs are sent (server/txn/coordinator.h)
+ *   a decision applied everywhere    deleted, many per TXN_FORGET entry
+ *
+ * txn.ask is a linearizable read, so a deposed leader never answers it. Such a leader
+ * could report an attempt as void that its successor is about to commit. The full rule
+ * is txn_rule_is_void(). A retired group is not asked. It had neither slots nor
+ * decisions left, so each of its attempts is void or has an END in the participant's
+ * log, before any abort that is proposed now. */
+#include "common/base/step_size.h"
+#include "server/apply/txn_eval.h"
+#include "server/apply/txn_rule.h"
+#include "server/group/group_internal.h"
+#include "server/request/subrequest.h"
+#include "storage/failpoint.h"
+
+enum {
+    CROSS_ASK_DEADLINE_MS = 1000,
+    CROSS_FORGET_MS = 1000,
+    CROSS_SCAN_ROWS = 256,
+    CROSS_SCRATCH_BYTES = 1024,
+};
+
+/* ---- replies ---- */
+
+void group_cross_reply(struct group *g, struct request *req, enum vote_word word)
+{
+    reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                             .vote.word = word});
+}
+
+static void unreadable(struct group *g, struct request *req, int rc)
+{
+    if (rc == KV_ENOMEM) {
+        reply_error(req, KV_EBUSY,
+                    "out of memory for the transaction's results; try again");
+        return;
+    }
+    reply_error(req, KV_EDAMAGED,
+                "group %u: node %u cannot read its copy of a key; another replica will "
+                "take over, try again",
+                g->id, g->node->config.id);
+    group_state_damaged(g);
+}
+
+/* ---- moved slots ---- */
+
+/* True if the cluster reshards and the group lacks a slot that req->txn names. */
+static bool lacks_slot(const struct group *g, const struct request *req)
+{
+    struct txn_reader r;
+    uint16_t slot;
+
+    if (g->node->map.last_group == 0 || req->txn.len == 0) {
+        return false;
+    }
+    txn_reader_init(&r, req->txn);
+    for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
+        for (uint32_t i = 0; i < r.counts[list]; i++) {
+            (void)txn_next_item(&r, list, &slot);
+            if (!apply_owns(&g->apply, slot)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Disposes of a request that names a slot which the group does not own. */
+static void turn_away(struct group *g, struct request *req)
+{
+    if (req->is_part && g->node->map.last_group != 0) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return;
+    }
+    if (req->is_wide) {
+        coordinator_classify(g->node, req);
+    }
+    group_reroute(g, req, true);
+}
+
+/* Validates a kv.txn, whose slots may have moved since it arrived. */
+static bool whole_request(struct group *g, struct request *req)
+{
+    if (g->node->map.last_group == 0 || !req->is_wide) {
+        return true;
+    }
+    coordinator_classify(g->node, req);
+    if (!req->is_cross && lacks_slot(g, req)) {
+        group_reroute(g, req, true);
+        return false;
+    }
+    return true;
+}
+
+/* ---- txn.ask ---- */
+
+/* True if the state reflects every DECIDE in the log whose attempt is not open: the
+ * entries of earlier terms are applied, and so are those that a coordinator of this
+ * term abandoned with an unknown outcome. */
+static bool is_settled(const struct group *g)
+{
+    return state_meta_get(g->st)->applied.pos.term == g->term &&
+           (g->cross.term != g->term || group_applied(g) >= g->cross.in_doubt_upto);
+}
+
+static void serve_ask(struct group *g, struct request *req)
+{
+    struct part p = part_of(req->rpc.value);
+    struct txn_asked asked = {
+        .is_confirmed = true,
+        .is_settled = is_settled(g) || KV_BUG(g->node->config, K103) ||
+                      KV_BUG(g->node->config, K163),
+        .is_open = p.id.term == g->term && coordinator_is_open(g->node, &p.id)};
+    int rc;
+
+    if (!group_leads(g)) {
+        group_reroute(g, req, false);
+        return;
+    }
+    rc = apply_decision_names(&g->apply, &p, &req->arena, &asked.is_named);
+    if (rc != 0) {
+        unreadable(g, req, rc);
+    } else {
+        group_cross_reply(g, req, txn_rule_is_void(&asked) ? VOTE_VOID : VOTE_DONE);
+    }
+}
+
+/* ---- txn.read and read-only kv.txn ---- */
+
+/* Evaluates a whole kv.txn. For txn.read, evaluates only p->list, which may be the
+ * compares. */
+static int read_evaluate(struct group *g, struct request *req, const struct part *p,
+                         struct reply_result *reply)
+{
+    enum rpc_txn_list list = p->list;
+    struct arena scratch;
+    struct txn_eval e;
+    int rc = 0;
+
+    arena_init(&scratch, CROSS_SCRATCH_BYTES, 0);
+    txn_eval_init(&e, &g->apply, req->txn, &req->arena);
+    e.scratch = &scratch;
+    e.time_ms = KV_MAX(group_time_ms(g), state_meta_get(g->st)->applied.time_ms);
+    g->apply.looked_bytes = 0;
+    if (list == RPC_TXN_COMPARES) {
+        rc = txn_eval_compares(&e, &reply->succeeded);
+    }
+    if (!req->is_part) {
+        list = reply->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+    }
+    if (rc == 0 && list != RPC_TXN_COMPARES) {
+        rc = txn_eval_list(&e, list);
+    }
+    g->node->served_bytes += e.sum.bytes + g->apply.looked_bytes;
+    g->node->served_last = g->id;
+    arena_close(&scratch);
+    reply->vote.sums[0] = e.sum;
+    reply->results = e.results;
+    reply->results_count = e.sum.code == 0 ? e.results_count : 0;
+    return rc == 0 && e.is_lost ? KV_ENOMEM : rc;
+}
+
+static void serve_read(struct group *g, struct request *req, struct reply_result *reply)
+{
+    struct part p = req->is_part ? part_of(req->rpc.value) : (struct part){0};
+    struct claims claims;
+    int rc = claims_of_txn(req->txn, &req->arena, &claims);
+
+    for (uint32_t i = 0; rc == 0 && i < claims.count; i++) {
+        if (!apply_owns(&g->apply, claims.items[i].slot)) {
+            turn_away(g, req);
+            return;
+        }
+    }
+    if (rc == 0 && p.list != RPC_TXN_COMPARES &&
+        apply_has_changed(&g->apply, &claims, p.rev) &&
+        !KV_BUG(g->node->config, K110)) {
+        group_cross_reply(g, req, VOTE_CHANGED);
+        return;
+    }
+    rc = rc != 0 ? rc : read_evaluate(g, req, &p, reply);
+    reply->rev = reply->at.rev;
+    if (rc != 0) {
+        unreadable(g, req, rc);
+    } else if (!req->is_part && reply->vote.sums[0].code != 0) {
+        coordinator_refuse_too_large(req);
+    } else {
+        reply_result(req, reply);
+    }
+}
+
+void group_cross_serve(struct group *g, struct request *req, struct reply_result *reply)
+{
+    if (req->rpc.method == RPC_TXN_ASK) {
+        serve_ask(g, req);
+    } else {
+        serve_read(g, req, reply);
+    }
+}
+
+/* ---- validation and results ---- */
+
+static bool part_fits(const struct request *req, const struct part *p)
+{
+    enum rpc_method method = req->rpc.method;
+    struct txn_reader r;
+    struct rpc_txn_op op;
+    bool writes = false;
+
+    if (method == RPC_TXN_READ && p->txn.len > 0 && p->list != RPC_TXN_COMPARES) {
+        for (uint32_t left = txn_reader_at(&r, p->txn, p->list); left > 0; left--) {
+            txn_next_op(&r, &op);
+            writes = writes || txn_verb_writes(op.verb);
+        }
+    }
+    if ((p->flags & PART_WHOLE) != 0 && method != RPC_TXN_DECIDE) {
+        return false;
+    }
+    return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
+           (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
+}
+
+/* Planted bug K101: votes before the PREPARE is committed. */
+static void vote_early(struct group *g, struct request *req, struct part *p)
+{
+    struct command c = group_command_of(g, req);
+    struct apply_result r = {0};
+
+    p->rev = apply_rev(&g->apply, g->last.index + 1);
+    if (group_propose(g, &c) != 0 || apply_vote(&g->apply, p, &r) != 0) {
+        group_reroute(g, req, true);
+        return;
+    }
+    reply_result(req, &(struct reply_result){.at = group_at(g, r.rev),
+                                             .rev = r.rev,
+                                             .succeeded = r.succeeded,
+                                             .vote = r.vote});
+}
+
+bool group_cross_request(struct group *g, struct request *req)
+{
+    const struct node *n = g->node;
+    struct part p;
+
+    if (req->rpc.method == RPC_KV_TXN) {
+        return whole_request(g, req);
+    }
+    if (n->map.level < LEVEL_CROSS) {
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
+        return false;
+    }
+    if (!part_decode(req->rpc.value, &p) || !part_fits(req, &p)) {
+        reply_error(req, KV_EBADREQUEST, "%s: invalid transaction message",
+                    rpc_method_name(req->rpc.method));
+        return false;
+    }
+    req->txn = p.txn;
+    req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
+    req->is_cross = (p.flags & PART_WHOLE) != 0;
+    if (!req->is_cross && lacks_slot(g, req)) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return false;
+    }
+    if (KV_BUG(n->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
+        !group_has_locks(g) && group_applied(g) == g->last.index) {
+        vote_early(g, req, &p);
+        return false;
+    }
+    if (req->rpc.method == RPC_TXN_ASK && KV_BUG(n->config, K103) &&
+        p.id.term < g->term) {
+        serve_ask(g, req);
+        return false;
+    }
+    return true;
+}
+
+bool group_cross_applied(struct group *g, struct request *req, int code)
+{
+    struct part p = part_of(req->rpc.value);
+    struct prepared *held = txn_locks_find(&g->apply.locks, &p.id);
+
+    /* Apply reports a locked key with the same code. That request is rerouted. */
+    if (code == KV_ENOTFOUND && lacks_slot(g, req)) {
+        group_cross_reply(g, req, VOTE_MOVED);
+        return true;
+    }
+    if (req->rpc.method == RPC_TXN_END) {
+        (void)KV_FAILPOINT(txn_ended);
+    } else if (req->rpc.method == RPC_TXN_DECIDE) {
+        (void)KV_FAILPOINT(txn_decided);
+    } else if (code == KV_EFENCED) {
+        group_cross_reply(g, req, VOTE_FENCED);
+        return true;
+    } else if (code == KV_ENOSPACE) {
+        g->stats.busy++;
+        reply_error(
+            req, KV_EBUSY,
+            "group %u: too many cross-group transactions are in progress; nothing was "
+            "changed, try again",
+            g->id);
+        return true;
+    } else if (held != NULL) {
+        /* Time spent waiting for locks counts, since the attempt may have been aborted
+         * meanwhile. */
+        held->ask_ms =
+            group_parked_since_ms(g, req) + coordinator_lock_wait_ms(g->node);
+        (void)KV_FAILPOINT(txn_voted);
+    }
+    return false;
+}
+
+/* ---- recovery of prepared parts ---- */
+
+struct query {
+    group_id group;
+    struct try_id id;
+    uint64_t rev;
+};
+
+static void query_done(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct query *q = owner;
+    struct group *g = n->phase == NODE_HALTED ? NULL : node_group(n, q->group);
+    struct prepared *p = g == NULL ? NULL : txn_locks_find(&g->apply.locks, &q->id);
+    struct vote vote = {0};
+    bool has_reply = reply->error == 0 && vote_decode(reply->value, &vote);
+
+    if (has_reply) {
+        coordinator_term_observe(n, q->id.group, reply->at.term);
+    }
+    if (p != NULL && p->part.rev == q->rev) {
+        p->is_asking = false;
+        p->is_unheard = !has_reply;
+        p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
+        p->ask_ms = n->now_ms + (p->is_void ? 0 : coordinator_lock_wait_ms(n));
+        node_group_touch(n, q->group);
+        group_wake(g);
+    }
+    kv_mem_free(q);
+}
+
+/* Planted bug K161: a deposed leader of the first group answers from its own state. */
+static bool ask_deposed(struct group *g, struct prepared *p, const struct part *ask)
+{
+    struct group *first = node_group(g->node, ask->id.group);
+    bool is_named = false;
+
+    if (first == NULL || first->cross.term == 0 || first->cross.term >= ask->id.term ||
+        group_leads(first) || !group_can_show(first) ||
+        apply_decision_names(&first->apply, ask, &g->records_arena, &is_named) != 0) {
+        return false;
+    }
+    p->is_void = !is_named;
+    return true;
+}
+
+static void part_ask(struct group *g, struct prepared *p)
+{
+    uint8_t member[PART_MEMBER_BYTES], bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
+    struct part ask = {.id = p->part.id, .members = kv_bytes(member, sizeof member)};
+    struct query *query = kv_mem_zalloc(sizeof *query);
+    struct rpc_request q;
+
+    if (query == NULL) {
+        return;
+    }
+    *query = (struct query){g->id, p->part.id, p->part.rev};
+    (void)part_member_put(member,
+                          &(struct part_member){(uint16_t)g->id, p->part.rev, 0});
+    if (KV_BUG(g->node->config, K161) && ask_deposed(g, p, &ask)) {
+        kv_mem_free(query);
+        return;
+    }
+    rpc_request_init(&q, RPC_TXN_ASK, 0);
+    q.value = part_encode(&ask, bytes);
+    p->is_asking = true;
+    g->stats.txn_asked++;
+    subrequest_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
+                     query_done, query);
+}
+
+static void parts_recover(struct group *g)
+{
+    for (struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
+        struct part end = {.id = p->part.id, .rev = p->part.rev};
+        uint8_t bytes[PART_HEAD_BYTES];
+
+        p->since_ms = p->since_ms == 0 ? g->now_ms : p->since_ms;
+        if (p->is_asking || p->ask_ms > g->now_ms) {
+            continue;
+        }
+        p->ask_ms = g->now_ms + coordinator_lock_wait_ms(g->node);
+        if (map_group_is_retired(&g->node->map, p->part.id.group) &&
+            !KV_BUG(g->node->config, K72)) {
+            p->is_void = true;
+        }
+        if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */
+            (void)(group_propose(
+                       g, &(struct command){.kind = COMMAND_TXN_END,
+                                            .part = part_encode(&end, bytes)}) == 0);
+        } else {
+            part_ask(g, p);
+        }
+    }
+}
+
+/* ---- decisions ---- */
+
+static void term_begin(struct group *g)
+{
+    struct group_cross *c = &g->cross;
+
+    if (c->term != g->term) {
+        c->term = g->term;
+        c->in_doubt_upto = 0;
+        c->forget_count = 0;
+        c->scan_ms = 0;
+    }
+}
+
+void group_cross_in_doubt(struct group *g)
+{
+    term_begin(g);
+    g->cross.in_doubt_upto = g->last.index;
+    g->cross.scan_ms = 0;
+    group_wake(g);
+}
+
+/* Resumes every stored decision that has no running coordinator. */
+static int decisions_scan(struct group *g)
+{
+    static const uint8_t bounds[] = {APPLY_DECISION, APPLY_DECISION + 1};
+    uint8_t from[1 + PART_ID_BYTES + 1] = {APPLY_DECISION};
+    struct kv_bytes begin = kv_bytes(bounds, 1);
+    bool more = true;
+    int rc = 0;
+
+    while (rc == 0 && more) {
+        struct row *rows = NULL;
+        uint32_t count = 0;
+
+        rc = state_range(g->st, ROW_TXN, begin, kv_bytes(bounds + 1, 1),
+                         step_size(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
+                         &g->records_arena, &rows, &count, &more);
+        for (uint32_t i = 0; rc == 0 && i < count; i++) {
+            struct part p;
+
+            if (!part_decode(rows[i].value, &p)) {
+                return KV_EFORMAT;
+            }
+            rc = coordinator_resume(g->node, &p);
+            (void)try_id_put(from + 1, &p.id);
+        }
+        begin = kv_bytes(from, sizeof from);
+    }
+    return rc;
+}
+
+static void forget_propose(struct group *g)
+{
+    struct group_cross *c = &g->cross;
+    struct command forget = {
+        .kind = COMMAND_TXN_FORGET,
+        .value = kv_bytes(c->forget, (size_t)c->forget_count * PART_ID_BYTES)};
+
+    if (group_propose(g, &forget) != 0) { /* The next scan finds them again. */
+        c->scan_ms = KV_MIN(c->scan_ms, g->now_ms + CROSS_FORGET_MS);
+    }
+    c->forget_count = 0;
+}
+
+void group_cross_told(struct group *g, const struct try_id *id)
+{
+    struct group_cross *c = &g->cross;
+
+    if (!group_leads(g)) {
+        return; /* The next leader's scan finds the decision. */
+    }
+    term_begin(g);
+    group_wake(g);
+    if (c->forget == NULL) {
+        c->forget = kv_mem_zalloc((size_t)PART_FORGET_MAX * PART_ID_BYTES);
+    }
+    if (c->forget == NULL) {
+        c->scan_ms = KV_MIN(c->scan_ms, g->now_ms + CROSS_FORGET_MS);
+        return;
+    }
+    if (c->forget_count == 0) {
+        c->forget_ms = g->now_ms + CROSS_FORGET_MS;
+    }
+    (void)try_id_put(c->forget + (size_t)c->forget_count++ * PART_ID_BYTES, id);
+    if (c->forget_count >= step_size(PART_FORGET_MAX)) {
+        forget_propose(g);
+    }
+}
+
+/* ---- flush and timeouts ---- */
+
+static bool has_recovery_work(const struct group *g)
+{
+    return (g->apply.locks.count > 0 || g->apply.decisions_count > 0) &&
+           group_leads(g) && group_can_show(g) && g->node->map.level >= LEVEL_CROSS;
+}
+
+void group_cross_flush(struct group *g)
+{
+    struct group_cross *c = &g->cross;
+    int rc;
+
+    if (!has_recovery_work(g)) {
+        if (group_leads(g) && is_settled(g) && group_can_show(g) &&
+            g->apply.decisions_count == 0) {
+            term_begin(g);
+            c->scan_ms = UINT64_MAX; /* No decisions were inherited. */
+        }
+        return;
+    }
+    term_begin(g);
+    parts_recover(g);
+    if (c->forget_count > 0 && c->forget_ms <= g->now_ms) {
+        forget_propose(g);
+    }
+    if (c->scan_ms <= g->now_ms && is_settled(g)) {
+        rc = decisions_scan(g);
+        c->scan_ms = rc == 0 ? UINT64_MAX : g->now_ms + CROSS_FORGET_MS;
+        if (rc == KV_EDAMAGED) {
+            group_state_damaged(g);
+        }
+    }
+}
+
+uint64_t group_cross_deadline_ms(const struct group *g)
+{
+    const struct group_cross *c = &g->cross;
+    uint64_t at = UINT64_MAX;
+
+    if (!has_recovery_work(g)) {
+        return at;
+    }
+    if (c->term != g->term) {
+        return 0;
+    }
+    for (const struct prepared *p = g->apply.locks.first; p != NULL; p = p->next) {
+        at = p->is_asking ? at : KV_MIN(at, p->ask_ms);
+    }
+    at = c->forget_count > 0 ? KV_MIN(at, c->forget_ms) : at;
+    return is_settled(g) ? KV_MIN(at, c->scan_ms) : at;
+}

@@ -1,0 +1,489 @@
+/* server/txn/group_txn_wait.c - the wait queue for keys that are locked by
+ * cross-group transactions.
+ *
+ *   write, before it is proposed ─┐            ┌──keys unlocked──► resumed
+ *   linearizable read ────────────┴─► parked ──┼──deadline──► TIMEOUT
+ *                                              └──holds locks, waits long──► LOCKED
+ *
+ * DECIDEs resume first, then ordinary requests in order of arrival, then PREPAREs by
+ * age. To prevent starvation, a request that has waited for PARK_RESERVE_MS reserves
+ * its keys: no PREPARE later in this order may lock them. The reservation lapses if the
+ * lock that the request waits for is overdue. Such a lock depends on an unavailable
+ * group, so the reservation would not help and would only block others.
+ *
+ * A PREPARE for a contended key does not wait if its coordinator can delegate the
+ * transaction to this group (server/txn/coordinator.h). It gets VOTE_HOT.
+ *
+ * Apply checks the locks again, so the safety of ordinary writes does not depend on
+ * this file. The safety of reads and of Redis command batches does, because apply does
+ * not check them. */
+#include "common/util/text.h"
+#include "server/apply/txn_rule.h"
+#include "server/group/group_internal.h"
+#include "server/request/admission.h"
+#include "server/cluster/leader_cache.h"
+
+enum {
+    PARK_RESERVE_MS = 5,
+    PARK_POLL_MS = 25,     /* Polling interval, since reservations lapse with time. */
+    PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
+};
+
+/* The wait state of a request, allocated in its arena. */
+struct parked {
+    struct claims claims;
+    struct part part; /* For PREPARE and DECIDE; otherwise zero. */
+    uint64_t order;   /* Sort key in the queue; 0: it has not waited yet. */
+    uint64_t since_ms;
+    struct claim room;
+    /* Command batches only: the bounds of `room`. */
+    uint8_t bounds[2][KV_BOUND_BYTES_MAX];
+};
+
+static bool is_prepare(const struct request *req)
+{
+    return req->rpc.method == RPC_TXN_PREPARE;
+}
+
+static bool is_of_attempt(const struct request *req)
+{
+    return is_prepare(req) || req->rpc.method == RPC_TXN_DECIDE;
+}
+
+/* True if the request's attempt holds locks in other groups, so that its wait blocks
+ * others. */
+static bool holds_locks(const struct request *req)
+{
+    return is_of_attempt(req) && (req->parked->part.flags & PART_ALONE) == 0;
+}
+
+static struct parked *parked_of(struct request *req)
+{
+    if (req->parked == NULL) {
+        req->parked = arena_zalloc(&req->arena, request_is_redis_batch(req)
+                                                    ? sizeof(struct parked)
+                                                    : offsetof(struct parked, bounds));
+    }
+    return req->parked;
+}
+
+/* ---- conflicts ---- */
+
+static const struct prepared *holder_find(const struct group *g,
+                                          const struct claims *claims,
+                                          const struct try_id *own, bool is_write)
+{
+    const struct prepared *held = txn_locks_holder(&g->apply.locks, claims, own);
+    const struct prepared *coming =
+        is_write ? txn_locks_holder(&g->cross.proposed, claims, own) : NULL;
+
+    return held == NULL || (coming != NULL && coming->part.age < held->part.age)
+               ? coming
+               : held;
+}
+
+static const struct prepared *holder_of(const struct group *g,
+                                        const struct request *req)
+{
+    return holder_find(g, &req->parked->claims,
+                       is_of_attempt(req) ? &req->parked->part.id : NULL,
+                       req->is_write);
+}
+
+static uint64_t held_ms(const struct group *g, const struct prepared *p)
+{
+    return p->since_ms == 0 ? 0 : g->now_ms - KV_MIN(g->now_ms, p->since_ms);
+}
+
+/* PREPAREs are ordered by age, which is the same in all groups. With any other order,
+ * an attempt that had waited in one group could be aborted in the next, indefinitely,
+ * even if it were the oldest. */
+static uint64_t order_of_prepare(const struct parked *p)
+{
+    return p->part.age | UINT64_C(1) << 63;
+}
+
+static bool is_reserved(const struct group *g, const struct parked *p)
+{
+    for (const struct request *w = g->cross.parked.head; w != NULL; w = w->next) {
+        if (w->parked->order >= order_of_prepare(p)) {
+            break;
+        }
+        if (w->parked->since_ms + PARK_RESERVE_MS <= g->now_ms &&
+            claims_meet(&w->parked->claims, &p->claims) != NULL) {
+            const struct prepared *holder = holder_of(g, w);
+
+            if (holder == NULL ||
+                held_ms(g, holder) < 2 * (uint64_t)coordinator_lock_wait_ms(g->node)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool must_abort(const struct group *g, const struct request *req,
+                       const struct prepared *holder)
+{
+    (void)g; /* Used only by a planted bug. */
+    return is_of_attempt(req) &&
+           !txn_rule_waits(&req->parked->part, holder->part.age) &&
+           !KV_BUG(g->node->config, K112);
+}
+
+/* ---- parking a request, which must not be in a list ---- */
+
+static void reply_locked(struct group *g, struct request *req)
+{
+    g->stats.txn_steps_back++;
+    group_cross_reply(g, req, VOTE_LOCKED);
+}
+
+static void no_memory(struct request *req)
+{
+    reply_error(req, KV_EBUSY,
+                "out of memory while waiting for a transaction; try again");
+}
+
+static void park(struct group *g, struct request *req)
+{
+    struct request *before = g->cross.parked.tail;
+    struct parked *p = req->parked;
+
+    if (p->order == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
+        g->stats.busy++;
+        admission_reply(
+            req, g->cross.parked.count,
+            "group %u: too many requests are waiting for keys locked by transactions; "
+            "try again",
+            g->id);
+        return;
+    }
+    /* A DECIDE goes first, because it leads to the release of locks. */
+    if (p->order == 0) {
+        p->order = is_prepare(req)      ? order_of_prepare(p)
+                   : is_of_attempt(req) ? 1
+                                        : 2 + g->stats.txn_waits;
+        p->since_ms = g->now_ms;
+        g->stats.txn_waits++;
+    }
+    while (before != NULL && before->parked->order > p->order) {
+        before = before->prev;
+    }
+    request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
+    request_list_insert(&g->cross.parked, before, req);
+    group_note_deadline(g, req);
+    g->expire_ms = KV_MIN(g->expire_ms, g->now_ms + PARK_POLL_MS);
+}
+
+/* ---- writes ---- */
+
+/* Records the claims of the PREPARE that will be appended at `index`. */
+static bool proposed_add(struct group *g, const struct parked *p, raft_index index)
+{
+    struct part part = p->part;
+
+    part.rev = index;
+    return txn_locks_add(&g->cross.proposed, &part) != NULL;
+}
+
+/* Completes a queued PREPARE, and returns true, if it has reached its heat limit. */
+static bool refuse_if_hot(struct group *g, struct request *req)
+{
+    const struct parked *p = req->parked;
+    struct hot_key key;
+
+    if (!is_prepare(req) || p->part.rev == 0) {
+        return false;
+    }
+    key = coordinator_hot_key(g->node, &p->claims);
+    if (key.heat < p->part.rev) {
+        return false;
+    }
+    request_list_remove(&g->queued, req);
+    reply_result(req,
+                 &(struct reply_result){.at = group_at(g, group_rev(g)),
+                                        .rev = key.hash,
+                                        .vote = {VOTE_HOT, {{.bytes = key.heat}}}});
+    g->cross.may_go_on = true; /* Parked requests may have yielded to this one. */
+    group_wake(g);
+    return true;
+}
+
+bool group_park_write(struct group *g, struct request *req, const struct command *c,
+                      raft_index index)
+{
+    bool is_new = req->parked == NULL;
+    const struct prepared *holder;
+    struct parked *p;
+
+    if (!req->is_write) {
+        /* A FENCE_MARK touches no key; its read checks the locks itself. */
+        return false;
+    }
+    p = parked_of(req);
+    if (p == NULL || (is_new && claims_of_command(c, &req->arena, &p->claims) != 0)) {
+        request_list_remove(&g->queued, req);
+        no_memory(req);
+        return true;
+    }
+    if (is_new && is_of_attempt(req)) {
+        p->part = part_of(c->part);
+    }
+    holder = holder_of(g, req);
+    if (is_prepare(req) && coordinator_is_outdated(g->node, &p->part.id)) {
+        request_list_remove(&g->queued, req);
+        group_cross_reply(g, req, VOTE_VOID);
+        g->cross.may_go_on = true;
+        group_wake(g);
+        return true;
+    }
+    if (is_new && holder != NULL) {
+        coordinator_conflict_count(g->node, claims_meet(&p->claims, &holder->claims));
+    }
+    if (refuse_if_hot(g, req)) {
+        return true;
+    }
+    if (holder == NULL &&
+        (!is_prepare(req) || (!is_reserved(g, p) && proposed_add(g, p, index)))) {
+        return false;
+    }
+    request_list_remove(&g->queued, req);
+    if (holder != NULL ? must_abort(g, req, holder) : holds_locks(req)) {
+        reply_locked(g, req);
+    } else {
+        park(g, req);
+    }
+    return true;
+}
+
+void group_park_proposed(struct group *g)
+{
+    struct prepared *p = g->cross.proposed.first;
+
+    while (p != NULL) {
+        struct prepared *next = p->next;
+
+        if (p->part.rev <= group_applied(g) || p->part.rev > g->last.index ||
+            !group_leads(g)) {
+            txn_locks_remove(&g->cross.proposed, p);
+            g->cross.may_go_on = true;
+            group_wake(g);
+        }
+        p = next;
+    }
+}
+
+uint64_t group_parked_since_ms(const struct group *g, const struct request *req)
+{
+    return req->parked != NULL && req->parked->order != 0 ? req->parked->since_ms
+                                                          : g->now_ms;
+}
+
+/* ---- reads and command batches ---- */
+
+static bool respects_locks(const struct group *g, const struct request *req)
+{
+    (void)g; /* Used only by a planted bug. */
+    return req->is_write || (req->rpc.options.level == RPC_LINEARIZABLE &&
+                             !KV_BUG(g->node->config, K102));
+}
+
+static int claims_of_read(struct request *req, struct parked *p)
+{
+    const struct rpc_request *q = &req->rpc;
+
+    if (q->method == RPC_KV_GET) {
+        p->claims = claims_of_key(q->key, req->slot, false, &p->room);
+    } else if (rpc_method_kind(q->method) == RPC_KIND_RANGE) {
+        p->claims = claims_of_range(q->begin, q->end, false, &p->room);
+    } else if (req->txn.len > 0) {
+        return claims_of_txn(req->txn, &req->arena, &p->claims);
+    }
+    return 0;
+}
+
+bool group_park_read(struct group *g, struct request *req)
+{
+    bool is_new = req->parked == NULL;
+    struct parked *p;
+
+    if (!respects_locks(g, req) || request_is_redis_batch(req)) {
+        return false;
+    }
+    p = parked_of(req);
+    if (p == NULL || (is_new && claims_of_read(req, p) != 0)) {
+        no_memory(req);
+        return true;
+    }
+    if (holder_of(g, req) == NULL) {
+        return false;
+    }
+    park(g, req);
+    return true;
+}
+
+static struct kv_bytes bound_keep(struct kv_bytes bound, uint8_t *room)
+{
+    bound.len = KV_MIN(bound.len, (size_t)KV_BOUND_BYTES_MAX);
+    (void)fields_put_bytes(room, bound);
+    return kv_bytes(room, bound.len);
+}
+
+int group_park_check_claim(struct group *g, struct request *req,
+                           const struct claims *one)
+{
+    struct parked *p;
+
+    if (!respects_locks(g, req) || KV_BUG(g->node->config, K164) ||
+        holder_find(g, one, NULL, req->is_write) == NULL) {
+        return 0;
+    }
+    p = parked_of(req);
+    if (p == NULL) {
+        return KV_ENOMEM;
+    }
+    p->room = one->items[0];
+    p->room.begin = bound_keep(p->room.begin, p->bounds[0]);
+    p->room.end = bound_keep(p->room.end, p->bounds[1]);
+    p->claims = (struct claims){&p->room, 1, one->slots};
+    return KV_EBUSY;
+}
+
+void group_park_eval(struct group *g, struct request *req)
+{
+    req->run.count = 0;
+    req->run.answers = kv_bytes(NULL, 0);
+    park(g, req);
+}
+
+/* ---- resuming ---- */
+
+static void read_again(struct group *g, struct request *req)
+{
+    if (req->is_local) {
+        request_list_push(&g->reads_local, req); /* Served in this flush. */
+    } else if (group_fence_pass(g, req)) {
+        group_read_answer(g, req);
+    }
+}
+
+/* Moves the requests without conflicts to `writes` and `reads`, and rejects those that
+ * must not wait. A write stays parked if it conflicts with the PREPARE that was resumed
+ * last. */
+static void parked_take_ready(struct group *g, struct request_list *writes,
+                              struct request_list *reads)
+{
+    const struct claims *taken = &(struct claims){0};
+    struct request *next;
+
+    for (struct request *req = g->cross.parked.head; req != NULL; req = next) {
+        const struct prepared *holder = holder_of(g, req);
+
+        next = req->next;
+        if (holder != NULL && must_abort(g, req, holder)) {
+            request_list_remove(&g->cross.parked, req);
+            reply_locked(g, req);
+        } else if (holder == NULL &&
+                   (!req->is_write ||
+                    claims_meet(&req->parked->claims, taken) == NULL)) {
+            request_list_remove(&g->cross.parked, req);
+            request_list_push(req->is_write ? writes : reads, req);
+            taken = is_prepare(req) ? &req->parked->claims : taken;
+        }
+    }
+}
+
+void group_park_flush(struct group *g)
+{
+    struct request_list writes = {0}, reads = {0};
+    struct request *req;
+
+    group_park_proposed(g);
+    if (!g->cross.may_go_on || g->install_phase != GROUP_INSTALL_NONE ||
+        g->lost.is_lost) {
+        return;
+    }
+    g->cross.may_go_on = false;
+    parked_take_ready(g, &writes, &reads);
+    if (writes.head != NULL) {
+        request_list_join(&writes, &g->queued);
+        group_wake(g);
+    }
+    while ((req = request_list_pop(&reads)) != NULL) {
+        if (req->is_local || !group_share_is_used(g)) {
+            read_again(g, req);
+        } else {
+            park(g, req);
+            g->cross.may_go_on = true;
+        }
+    }
+}
+
+/* ---- timeouts and checks ---- */
+
+static void reply_timeout(struct group *g, struct request *req)
+{
+    const struct prepared *holder = holder_of(g, req);
+    char quoted[TEXT_QUOTE_BYTES];
+    const struct claim *wanted;
+
+    g->stats.not_done++;
+    if (holder == NULL) {
+        reply_error(
+            req, KV_ETIMEOUT,
+            "group %u: timed out while queued with other requests for the same keys; "
+            "try again",
+            g->id);
+        return;
+    }
+    wanted = claims_meet(&req->parked->claims, &holder->claims);
+    reply_error(
+        req, KV_ETIMEOUT,
+        "group %u: %s%s has been locked by a transaction for %llu ms; group %u, its "
+        "coordinator, %s",
+        g->id, wanted->span == CLAIM_KEY ? "" : "a key at or after ",
+        text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
+        holder->part.id.group,
+        holder->is_unheard || leader_cache_find(g->node, holder->part.id.group) == 0
+            ? "has no leader; see kvctl status"
+            : "has not completed it yet; try again");
+}
+
+void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct request *next;
+
+    for (struct request *req = g->cross.parked.head; req != NULL; req = next) {
+        uint64_t waited_ms = now_ms - KV_MIN(now_ms, req->parked->since_ms);
+
+        next = req->next;
+        g->cross.may_go_on = true;
+        group_wake(g);
+        if (req->deadline_ms <= now_ms) {
+            request_list_remove(&g->cross.parked, req);
+            reply_timeout(g, req);
+        } else if (holds_locks(req) && waited_ms >= coordinator_lock_wait_ms(g->node)) {
+            request_list_remove(&g->cross.parked, req);
+            reply_locked(g, req);
+        } else if (!group_is_leader(g) &&
+                   (!req->is_local || waited_ms >= PARK_FOLLOWER_MS)) {
+            request_list_remove(&g->cross.parked, req);
+            group_reroute(g, req, false);
+        } else {
+            *io_next_ms =
+                KV_MIN(*io_next_ms, KV_MIN(req->deadline_ms, now_ms + PARK_POLL_MS));
+        }
+    }
+}
+
+void group_park_check(const struct group *g)
+{
+    for (const struct request *req = g->cross.parked.head; req != NULL;
+         req = req->next) {
+        KV_ASSERT(req->next == NULL || req->parked->order <= req->next->parked->order);
+    }
+    txn_locks_check(&g->apply.locks);
+    txn_locks_check(&g->cross.proposed);
+}
