@@ -277,6 +277,19 @@ static void encode_group(struct buf *b, const struct map_group *g, uint32_t form
     }
 }
 
+static void encode_groups(struct buf *b, const struct map *m, uint32_t format)
+{
+    pack_array(b, m->groups_count);
+    for (uint32_t i = 0; i < m->groups_count; i++) {
+        encode_group(b, &m->groups[i], format);
+    }
+}
+
+void map_encode_groups(struct buf *b, const struct map *m)
+{
+    encode_groups(b, m, MAP_FORMAT);
+}
+
 static void encode_fields(struct buf *b, const struct map *m, uint32_t format)
 {
     char hex[TEXT_HEX64_BYTES];
@@ -292,10 +305,7 @@ static void encode_fields(struct buf *b, const struct map *m, uint32_t format)
     pack_str(b, "nodes");
     encode_nodes(b, m, format);
     pack_str(b, "groups");
-    pack_array(b, m->groups_count);
-    for (uint32_t i = 0; i < m->groups_count; i++) {
-        encode_group(b, &m->groups[i], format);
-    }
+    encode_groups(b, m, format);
 }
 
 void map_encode_fields(struct buf *b, const struct map *m)

@@ -198,8 +198,9 @@ enum {
 };
 void map_encode_fields(struct buf *b, const struct map *m);
 
-/* The same with the list of nodes alone. */
+/* Append only the value of "nodes" or of "groups", in the same format. */
 void map_encode_nodes(struct buf *b, const struct map *m);
+void map_encode_groups(struct buf *b, const struct map *m);
 
 /* Reads exactly one encoded map, strictly: unknown, missing or double keys, wrong
  * types, bytes behind it and whatever map_validate() refuses are errors. Slots are

@@ -3,6 +3,8 @@
 
 #include <stddef.h>
 
+#include "rpc/result.h"
+
 /* The flags of a method. */
 enum {
     WRITE = 1,                /* rpc_method_is_write() */
@@ -35,7 +37,10 @@ const struct param_row param_rows[PARAM_KINDS_COUNT] = {
 };
 
 const struct method_row method_rows[RPC_METHODS_COUNT] = {
-    [RPC_UNKNOWN] = {.name = "?", .flags = WRITE, .needs = RPC_NEEDS_NODE},
+    [RPC_UNKNOWN] = {.name = "?",
+                     .result = &result_unknown,
+                     .flags = WRITE,
+                     .needs = RPC_NEEDS_NODE},
 #define P(kind, name)   \
     {                   \
         P_##kind, #name \
@@ -44,15 +49,16 @@ const struct method_row method_rows[RPC_METHODS_COUNT] = {
     {                \
         P_NONE, NULL \
     }
-#define METHOD_ROW(id, wire, of, is, takes, asks, since, ...) \
-    [id] = {                                                  \
-        .name = (wire),                                       \
-        .options = RPC_TAKES_##takes,                         \
-        .name_len = sizeof(wire) - 1,                         \
-        .kind = RPC_KIND_##of,                                \
-        .needs = RPC_NEEDS_##asks,                            \
-        .flags = (is),                                        \
-        .params = {__VA_ARGS__},                              \
+#define METHOD_ROW(id, wire, of, is, takes, asks, since, returns, ...) \
+    [id] = {                                                           \
+        .name = (wire),                                                \
+        .result = &result_##returns,                                   \
+        .options = RPC_TAKES_##takes,                                  \
+        .name_len = sizeof(wire) - 1,                                  \
+        .kind = RPC_KIND_##of,                                         \
+        .needs = RPC_NEEDS_##asks,                                     \
+        .flags = (is),                                                 \
+        .params = {__VA_ARGS__},                                       \
     },
     RPC_METHOD_MAP(METHOD_ROW)
 #undef METHOD_ROW

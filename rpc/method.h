@@ -44,8 +44,9 @@ enum {
 
 struct method_row {
     const char *name;
-    uint64_t options; /* RPC_OPT_BIT(...) of each that it takes. */
-    uint16_t needs;   /* enum rpc_needs */
+    const struct result_shape *result; /* rpc/result.h */
+    uint64_t options;                  /* RPC_OPT_BIT(...) of each that it takes. */
+    uint16_t needs;                    /* enum rpc_needs */
     uint8_t name_len;
     uint8_t kind; /* enum rpc_kind */
     uint8_t flags;

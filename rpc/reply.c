@@ -1,22 +1,23 @@
-/* rpc/reply.c - replies as servers send them. */
+/* rpc/reply.c - encodes replies by the rows of rpc/result.c. */
 #include "rpc/reply.h"
 
+#include "common/util/text.h"
 #include "rpc/event.h"
 #include "rpc/map.h"
+#include "rpc/method.h"
 #include "rpc/pack.h"
 #include "rpc/resp.h"
-#include "common/util/text.h"
+#include "rpc/result.h"
 
-static void reply_begin(struct buf *b, uint32_t msgid, uint32_t pairs)
+static void encode_head(struct buf *b, uint32_t msgid)
 {
     pack_array(b, 4);
     pack_uint(b, RPC_RESPONSE);
     pack_uint(b, msgid);
     pack_nil(b);
-    pack_map(b, pairs);
 }
 
-static void reply_pack_at(struct buf *b, const struct rpc_at *at)
+static void encode_at(struct buf *b, const struct rpc_at *at)
 {
     pack_array(b, 6);
     pack_uint(b, at->group);
@@ -27,21 +28,195 @@ static void reply_pack_at(struct buf *b, const struct rpc_at *at)
     pack_uint(b, at->age_ms);
 }
 
-static void reply_pack_number(struct buf *b, const char *name, uint64_t number)
+static void encode_item(struct buf *b, const struct rpc_item *item)
+{
+    pack_array(b, item->ttl_ms == 0 ? 3 : 4);
+    pack_bin(b, item->key);
+    pack_bin(b, item->value);
+    pack_uint(b, item->rev);
+    if (item->ttl_ms != 0) {
+        pack_uint(b, item->ttl_ms);
+    }
+}
+
+static void encode_numbers(struct buf *b, const uint32_t *numbers, uint64_t count,
+                           size_t array_bytes)
+{
+    KV_ASSERT(count <= array_bytes / sizeof *numbers);
+    pack_array(b, (uint32_t)count);
+    for (uint32_t i = 0; i < count; i++) {
+        pack_uint(b, numbers[i]);
+    }
+}
+
+/* ---- any result ---- */
+
+/* Returns a scalar's value, or the length of bytes. */
+static uint64_t number_at(const void *at, enum result_ctype ctype)
+{
+    switch (ctype) {
+    case RESULT_C_BOOL:
+        return *(const bool *)at;
+    case RESULT_C_U32:
+        return *(const uint32_t *)at;
+    case RESULT_C_U64:
+    case RESULT_C_I64:
+        return *(const uint64_t *)at;
+    case RESULT_C_BYTES:
+        return ((const struct kv_bytes *)at)->len;
+    case RESULT_C_NONE:
+    case RESULT_C_LIST:
+    case RESULT_C_OTHER:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+static uint64_t number_of(const char *source, struct result_member member)
+{
+    return number_at(source + member.offset, (enum result_ctype)member.ctype);
+}
+
+static bool is_sent(const struct result_field *f, const char *source)
+{
+    switch ((enum result_presence)f->presence) {
+    case RESULT_REQUIRED:
+    case RESULT_ALWAYS:
+        return true;
+    case RESULT_IF_SET:
+        return number_of(source, f->condition) != 0;
+    case RESULT_IF_DIFFERS:
+        return number_of(source, f->condition) != number_of(source, f->from);
+    case RESULT_IF_VERB:
+        return (f->verbs >> number_of(source, f->condition) & 1) != 0;
+    case RESULT_APPENDED:
+        return false;
+    }
+    KV_UNREACHABLE();
+}
+
+/* NOLINTBEGIN(misc-no-recursion): the rows nest at most three levels deep. */
+
+static void encode_fields(struct buf *b, const struct result_shape *shape,
+                          const char *source);
+
+/* Appends the value at `at`, which is a member of `source` or an element of a list. */
+static void encode_value(struct buf *b, const struct result_field *f,
+                         const char *source, const void *at)
+{
+    char hex[TEXT_HEX64_BYTES];
+
+    switch ((enum result_type)f->type) {
+    case RESULT_BOOL:
+    case RESULT_TRUE:
+        pack_bool(b, f->type == RESULT_TRUE || *(const bool *)at);
+        return;
+    case RESULT_UINT:
+        pack_uint(b, number_at(at, f->is_list ? RESULT_C_U32 : f->from.ctype));
+        return;
+    case RESULT_INT:
+        pack_int(b, *(const int64_t *)at);
+        return;
+    case RESULT_BIN:
+    case RESULT_TOKEN:
+        pack_bin(b, *(const struct kv_bytes *)at);
+        return;
+    case RESULT_NULLABLE:
+        pack_bin_or_nil(b, number_of(source, f->extent) != 0,
+                        *(const struct kv_bytes *)at);
+        return;
+    case RESULT_STR:
+        pack_str_bytes(b, *(const struct kv_bytes *)at);
+        return;
+    case RESULT_HEX64:
+        pack_str(b, text_hex64(*(const uint64_t *)at, hex));
+        return;
+    case RESULT_HASH:
+        pack_bin(b, kv_bytes(at, f->bytes));
+        return;
+    case RESULT_NUMBERS:
+        encode_numbers(b, at, number_of(source, f->extent), f->bytes);
+        return;
+    case RESULT_AT:
+        encode_at(b, at);
+        return;
+    case RESULT_ITEM:
+        encode_item(b, at);
+        return;
+    case RESULT_RECORD:
+        encode_fields(b, f->record, at);
+        return;
+    case RESULT_MAP_NODES:
+        map_encode_nodes(b, *(const struct map *const *)at);
+        return;
+    case RESULT_MAP_GROUPS:
+        map_encode_groups(b, *(const struct map *const *)at);
+        return;
+    case RESULT_MAP_SHARDING:
+        map_sharding_encode(b, *(const struct map *const *)at);
+        return;
+    case RESULT_TRACE:
+        break;
+    }
+    KV_UNREACHABLE();
+}
+
+static void encode_fields(struct buf *b, const struct result_shape *shape,
+                          const char *source)
+{
+    uint64_t sent = 0;
+
+    for (uint32_t i = 0; i < shape->count; i++) {
+        sent |= (uint64_t)is_sent(&shape->fields[i], source) << i;
+    }
+    pack_map(b, (uint32_t)__builtin_popcountll(sent));
+    for (; sent != 0; sent &= sent - 1) {
+        const struct result_field *f = &shape->fields[__builtin_ctzll(sent)];
+        const char *elements;
+        uint32_t count;
+
+        pack_str_bytes(b, kv_bytes(f->name, f->name_len));
+        if (!f->is_list) {
+            encode_value(b, f, source, source + f->from.offset);
+            continue;
+        }
+        memcpy((void *)&elements, source + f->from.offset, sizeof elements);
+        count = (uint32_t)number_of(source, f->extent);
+        pack_array(b, count);
+        for (size_t i = 0; i < count; i++) {
+            encode_value(b, f, source, elements + i * f->bytes);
+        }
+    }
+}
+
+/* NOLINTEND(misc-no-recursion) */
+
+void result_encode(struct buf *b, uint32_t msgid, const struct result_shape *shape,
+                   const void *source)
+{
+    encode_head(b, msgid);
+    encode_fields(b, shape, source);
+}
+
+/* ---- get and put ---- */
+
+/* These bypass the rows, which cost a few percent of a get's instructions.
+ * tests/rpc/test_result.c checks that the bytes are the same. */
+
+static void encode_number(struct buf *b, const char *name, uint64_t number)
 {
     pack_str(b, name);
     pack_uint(b, number);
 }
 
-static uint32_t reply_extras(const struct rpc_at *at)
+static uint32_t at_extras_count(const struct rpc_at *at)
 {
     return (at->token.len > 0 ? 1u : 0u) + (at->ttl_ms > 0 ? 1u : 0u) +
            (at->replicas > 0 ? 1u : 0u) + (at->fill > 0 ? 1u : 0u) + at->has_swapped +
            at->repeated + (at->audit.len > 0 ? 1u : 0u) + (at->version > 0 ? 1u : 0u);
 }
 
-/* The pairs that stand beside `at` where they are set. */
-static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
+static void encode_at_extras(struct buf *b, const struct rpc_at *at)
 {
     if (at->token.len > 0) {
         pack_str(b, "token");
@@ -52,19 +227,16 @@ static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
         pack_bin(b, at->audit);
     }
     if (at->ttl_ms > 0) {
-        pack_str(b, "ttl_ms");
-        pack_uint(b, at->ttl_ms);
+        encode_number(b, "ttl_ms", at->ttl_ms);
     }
     if (at->replicas > 0) {
-        pack_str(b, "replicas");
-        pack_uint(b, at->replicas);
+        encode_number(b, "replicas", at->replicas);
     }
     if (at->fill > 0) {
-        pack_str(b, "fill");
-        pack_uint(b, at->fill);
+        encode_number(b, "fill", at->fill);
     }
     if (at->version > 0) {
-        reply_pack_number(b, "group_version", at->version);
+        encode_number(b, "group_version", at->version);
     }
     if (at->has_swapped) {
         pack_str(b, "swapped");
@@ -76,340 +248,117 @@ static void reply_pack_extras(struct buf *b, const struct rpc_at *at)
     }
 }
 
-/* Head, and `at` as the first pair. */
-static void reply_begin_at(struct buf *b, uint32_t msgid, uint32_t pairs,
-                           const struct rpc_at *at)
+/* `pairs` counts the fields that the caller appends. */
+static void encode_begin(struct buf *b, uint32_t msgid, uint32_t pairs,
+                         const struct rpc_at *at)
 {
-    reply_begin(b, msgid, pairs + reply_extras(at));
+    encode_head(b, msgid);
+    pack_map(b, 1 + at_extras_count(at) + pairs);
     pack_str(b, "at");
-    reply_pack_at(b, at);
-    reply_pack_extras(b, at);
-}
-
-static void reply_pack_rev(struct buf *b, uint64_t rev)
-{
-    pack_str(b, "rev");
-    pack_uint(b, rev);
+    encode_at(b, at);
+    encode_at_extras(b, at);
 }
 
 void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct rpc_item *found)
 {
-    reply_begin_at(b, msgid, 4, at);
+    encode_begin(b, msgid, 3, at);
     pack_str(b, "found");
     pack_bool(b, found != NULL);
-    reply_pack_rev(b, found == NULL ? 0 : found->rev);
+    encode_number(b, "rev", found == NULL ? 0 : found->rev);
     pack_str(b, "value");
     pack_bin_or_nil(b, found != NULL, found == NULL ? kv_bytes(NULL, 0) : found->value);
 }
 
 void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint64_t rev)
 {
-    reply_begin_at(b, msgid, 2, at);
-    reply_pack_rev(b, rev);
+    encode_begin(b, msgid, 1, at);
+    encode_number(b, "rev", rev);
 }
 
-void rpc_reply_run(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   struct kv_bytes answers, uint32_t count)
+void rpc_reply_result(struct buf *b, uint32_t msgid, enum rpc_method method,
+                      const struct rpc_result *result)
 {
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "count");
-    pack_uint(b, count);
-    pack_str(b, "value");
-    pack_bin(b, answers);
-}
+    const struct result_shape *shape = method_rows[method].result;
 
-void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                     enum rpc_method method, struct kv_bytes answer)
-{
-    static const char *const diag[] = {"capacity", "bytes", "layers", "count",
-                                       "expansion"};
-    bool is_info = method == RPC_BF_INFO;
-    bool is_bare = method == RPC_BF_RESERVE || method == RPC_BF_LOAD;
-    struct resp_item item;
-    size_t fact = 0;
+    if (shape == &result_get) {
+        struct rpc_item item = {.value = result->value, .rev = result->rev};
 
-    reply_begin_at(b, msgid, is_info ? 1 + KV_ARRAY_COUNT(diag) : is_bare ? 1 : 2, at);
-    if (method == RPC_BF_DUMP) {
-        bool has = resp_next(&answer, &item) && item.type == '$';
-
-        pack_str(b, "value");
-        pack_bin_or_nil(b, has, has ? item.text : kv_bytes(NULL, 0));
-    } else if (!is_info && !is_bare) {
-        pack_str(b, method == RPC_BF_ADD      ? "added"
-                    : method == RPC_BF_EXISTS ? "found"
-                                              : "each");
-    }
-    while (resp_next(&answer, &item)) {
-        if (item.type == RESP_ARRAY) {
-            pack_array(b, (uint32_t)item.number);
-        } else if (item.type == '#') {
-            pack_bool(b, item.number == 1);
-        } else if ((item.type == ':' || item.type == '_') &&
-                   fact < KV_ARRAY_COUNT(diag)) {
-            pack_str(b, diag[fact++]);
-            pack_uint(b, (uint64_t)item.number);
-        }
+        rpc_reply_get(b, msgid, &result->at, result->found ? &item : NULL);
+    } else if (shape == &result_put) {
+        rpc_reply_put(b, msgid, &result->at, result->rev);
+    } else {
+        KV_ASSERT(shape->source_bytes == sizeof *result);
+        result_encode(b, msgid, shape, result);
     }
 }
+
+/* ---- results whose source is computed ---- */
 
 void rpc_reply_getset(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_item *before, uint64_t rev)
 {
-    bool known = before != NULL && before->value.data != NULL;
+    struct rpc_result r = {.at = *at, .found = before != NULL, .rev = rev};
 
-    reply_begin_at(b, msgid, 4, at);
-    pack_str(b, "found");
-    pack_bool(b, before != NULL);
-    reply_pack_rev(b, rev);
-    pack_str(b, "value");
-    pack_bin_or_nil(b, known, known ? before->value : kv_bytes(NULL, 0));
-}
-
-void rpc_reply_del(struct buf *b, uint32_t msgid, const struct rpc_at *at, bool deleted,
-                   uint64_t rev)
-{
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "deleted");
-    pack_bool(b, deleted);
-    reply_pack_rev(b, rev);
-}
-
-void rpc_reply_cas(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   const struct rpc_cas_result *result)
-{
-    reply_begin_at(b, msgid, 4, at);
-    pack_str(b, "swapped");
-    pack_bool(b, result->swapped);
-    reply_pack_rev(b, result->rev);
-    pack_str(b, "value");
-    pack_bin_or_nil(b, result->has_value, result->value);
-}
-
-void rpc_reply_incr(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                    int64_t value, uint64_t rev)
-{
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "value");
-    pack_int(b, value);
-    reply_pack_rev(b, rev);
-}
-
-void rpc_reply_poll(struct buf *b, const struct rpc_at *at, struct kv_bytes notes,
-                    struct kv_bytes pos, bool more)
-{
-    reply_begin_at(b, 0, 5, at);
-    reply_pack_number(b, "watch", 0);
-    pack_str(b, "value");
-    pack_bin(b, notes);
-    pack_str(b, "pos");
-    pack_bin(b, pos);
-    pack_str(b, "more");
-    pack_bool(b, more);
-}
-
-void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                       const struct rpc_lock_result *result)
-{
-    bool is_among_older = result->oldest != result->token;
-
-    reply_begin_at(b, msgid, 5u + is_among_older + (result->deadlock.len > 0), at);
-    pack_str(b, "acquired");
-    pack_bool(b, result->acquired);
-    pack_str(b, "token");
-    pack_uint(b, result->token);
-    pack_str(b, "ttl_ms");
-    pack_uint(b, result->ttl_ms);
-    pack_str(b, "place");
-    pack_uint(b, result->place);
-    if (is_among_older) {
-        pack_str(b, "oldest");
-        pack_uint(b, result->oldest);
+    if (before != NULL && before->value.data != NULL) {
+        r.has_value = true;
+        r.value = before->value;
     }
-    if (result->deadlock.len > 0) {
-        pack_str(b, "deadlock");
-        pack_str_bytes(b, result->deadlock);
-    }
-}
-
-void rpc_reply_keepalive(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                         uint32_t ttl_ms)
-{
-    reply_begin_at(b, msgid, 2, at);
-    pack_str(b, "ttl_ms");
-    pack_uint(b, ttl_ms);
-}
-
-void rpc_reply_release(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                       bool released)
-{
-    reply_begin_at(b, msgid, 2, at);
-    pack_str(b, "released");
-    pack_bool(b, released);
+    result_encode(b, msgid, &result_getset, &r);
 }
 
 void rpc_reply_info(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     const struct rpc_lock_info *info)
 {
-    KV_ASSERT(info->holders_count <= KV_LOCK_PERMITS_MAX);
-    reply_begin_at(b, msgid, 5, at);
-    pack_str(b, "permits");
-    pack_uint(b, info->permits);
-    pack_str(b, "last_token");
-    pack_uint(b, info->last_token);
-    pack_str(b, "waiting");
-    pack_uint(b, info->waiting);
-    pack_str(b, "holders");
-    pack_array(b, info->holders_count);
-    for (uint32_t i = 0; i < info->holders_count; i++) {
-        const struct rpc_lock_holder *h = &info->holders[i];
-
-        pack_map(b, 4);
-        pack_str(b, "token");
-        pack_uint(b, h->token);
-        pack_str(b, "owner");
-        pack_bin(b, h->owner);
-        pack_str(b, "value");
-        pack_bin(b, h->value);
-        pack_str(b, "left_ms");
-        pack_uint(b, h->left_ms);
-    }
+    result_encode(b, msgid, &result_info,
+                  &(struct rpc_result){.at = *at, .info = *info});
 }
 
-static void reply_pack_items(struct buf *b, const struct rpc_item *items,
-                             uint32_t count)
+static struct rpc_result page_of(const struct rpc_at *ats, uint32_t ats_count,
+                                 bool more, struct kv_bytes next)
 {
-    pack_str(b, "items");
-    pack_array(b, count);
-    for (uint32_t i = 0; i < count; i++) {
-        pack_array(b, items[i].ttl_ms == 0 ? 3 : 4);
-        pack_bin(b, items[i].key);
-        pack_bin(b, items[i].value);
-        pack_uint(b, items[i].rev);
-        if (items[i].ttl_ms != 0) {
-            pack_uint(b, items[i].ttl_ms);
-        }
-    }
-}
-
-/* Begins the reply to a read over several groups: what it is besides `extra` fields. */
-static void reply_pack_parts(struct buf *b, uint32_t msgid, uint32_t extra,
-                             const struct rpc_at *ats, uint32_t ats_count,
-                             struct kv_bytes token, bool more, struct kv_bytes next)
-{
-    bool has_version = ats_count == 1 && ats[0].version > 0;
-
     KV_ASSERT(ats_count <= KV_GROUPS_MAX);
-    reply_begin(b, msgid, extra + has_version + (token.len > 0 ? 4 : 3));
-    pack_str(b, "at");
-    pack_array(b, ats_count);
-    for (uint32_t i = 0; i < ats_count; i++) {
-        reply_pack_at(b, &ats[i]);
-    }
-    if (has_version) {
-        reply_pack_number(b, "group_version", ats[0].version);
-    }
-    if (token.len > 0) {
-        pack_str(b, "token");
-        pack_bin(b, token);
-    }
-    pack_str(b, "more");
-    pack_bool(b, more);
-    pack_str(b, "next");
-    pack_bin_or_nil(b, more, next);
+    return (struct rpc_result){.at.version = ats_count == 1 ? ats[0].version : 0,
+                               .ats = ats,
+                               .ats_count = ats_count,
+                               .more = more,
+                               .next = next};
 }
 
 void rpc_reply_range(struct buf *b, uint32_t msgid,
                      const struct rpc_range_result *result)
 {
+    struct rpc_result r =
+        page_of(result->ats, result->ats_count, result->more, result->next);
+
     KV_ASSERT(result->items_count <= KV_RANGE_ITEMS_MAX);
-    reply_pack_parts(b, msgid, 1, result->ats, result->ats_count, result->token,
-                     result->more, result->next);
-    reply_pack_items(b, result->items, result->items_count);
+    r.at.token = result->token;
+    r.items = result->items;
+    r.items_count = result->items_count;
+    result_encode(b, msgid, &result_range, &r);
 }
 
 void rpc_reply_count(struct buf *b, uint32_t msgid,
                      const struct rpc_count_result *result)
 {
-    reply_pack_parts(b, msgid, 1, result->ats, result->ats_count, result->token,
-                     result->more, result->next);
-    pack_str(b, "count");
-    pack_uint(b, result->keys);
+    struct rpc_result r =
+        page_of(result->ats, result->ats_count, result->more, result->next);
+
+    r.at.token = result->token;
+    r.number = (int64_t)result->keys;
+    result_encode(b, msgid, &result_count, &r);
 }
 
 void rpc_reply_delrange(struct buf *b, uint32_t msgid,
                         const struct rpc_delrange_result *result)
 {
-    KV_ASSERT(result->ats_count > 0 && result->ats_count <= KV_GROUPS_MAX);
-    reply_begin(b, msgid, 4 + reply_extras(&result->ats[0]));
-    pack_str(b, "at");
-    pack_array(b, result->ats_count);
-    for (uint32_t i = 0; i < result->ats_count; i++) {
-        reply_pack_at(b, &result->ats[i]);
-    }
-    reply_pack_extras(b, &result->ats[0]);
-    pack_str(b, "deleted");
-    pack_uint(b, result->deleted);
-    pack_str(b, "more");
-    pack_bool(b, result->more);
-    pack_str(b, "next");
-    pack_bin_or_nil(b, result->more, result->next);
-}
+    struct rpc_result r =
+        page_of(result->ats, result->ats_count, result->more, result->next);
 
-static void reply_pack_op(struct buf *b, const struct rpc_txn_result *r)
-{
-    switch (r->verb) {
-    case RPC_TXN_GET:
-        pack_map(b, 3);
-        pack_str(b, "found");
-        pack_bool(b, r->found);
-        reply_pack_rev(b, r->rev);
-        pack_str(b, "value");
-        pack_bin_or_nil(b, r->found, r->value);
-        return;
-    case RPC_TXN_PUT:
-        pack_map(b, 1);
-        reply_pack_rev(b, r->rev);
-        return;
-    case RPC_TXN_DEL:
-        pack_map(b, 2);
-        pack_str(b, "deleted");
-        pack_bool(b, r->deleted);
-        reply_pack_rev(b, r->rev);
-        return;
-    case RPC_TXN_INCR:
-        pack_map(b, 2);
-        pack_str(b, "value");
-        pack_int(b, r->number);
-        reply_pack_rev(b, r->rev);
-        return;
-    case RPC_TXN_RANGE:
-        pack_map(b, 3);
-        pack_str(b, "more");
-        pack_bool(b, r->more);
-        pack_str(b, "next");
-        pack_bin_or_nil(b, r->more, r->next);
-        reply_pack_items(b, r->items, r->items_count);
-        return;
-    case RPC_TXN_ADD:
-        pack_map(b, 2);
-        pack_str(b, "key");
-        pack_bin(b, r->value);
-        reply_pack_rev(b, r->rev);
-        return;
-    case RPC_TXN_VERBS_COUNT:
-        break;
-    }
-    KV_UNREACHABLE();
-}
-
-void rpc_reply_add(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   struct kv_bytes key, uint64_t rev)
-{
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "key");
-    pack_bin(b, key);
-    reply_pack_rev(b, rev);
+    KV_ASSERT(result->ats_count > 0);
+    r.at = result->ats[0];
+    r.number = (int64_t)result->deleted;
+    result_encode(b, msgid, &result_delrange, &r);
 }
 
 void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,
@@ -426,139 +375,123 @@ void rpc_reply_txn_more(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                         const struct rpc_txn_more *more)
 {
     KV_ASSERT(results_count <= KV_TXN_OPS_MAX);
-    reply_begin_at(b, msgid, (more->ats_count > 0 ? 7u : 4u) + (more->vote.len > 0),
-                   at);
-    if (more->ats_count > 0) {
-        pack_str(b, "ats");
-        pack_array(b, more->ats_count);
-        for (uint32_t i = 0; i < more->ats_count; i++) {
-            reply_pack_at(b, &more->ats[i]);
+    result_encode(b, msgid, more->vote.len > 0 ? &result_vote : &result_txn,
+                  &(struct rpc_result){.at = *at,
+                                       .succeeded = succeeded,
+                                       .rev = rev,
+                                       .results = results,
+                                       .results_count = results_count,
+                                       .ats = more->ats,
+                                       .ats_count = more->ats_count,
+                                       .tries = more->tries,
+                                       .waited_ms = more->waited_ms,
+                                       .value = more->vote});
+}
+
+void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     enum rpc_method method, struct kv_bytes answer)
+{
+    bool each[KV_BLOOM_ITEMS_MAX];
+    struct result_details d = {.at = *at, .bloom.each = each};
+    struct resp_item item;
+    size_t numbers = 0;
+
+    while (resp_next(&answer, &item)) {
+        if (item.type == '$') {
+            d.bloom.has_parts = true;
+            d.bloom.parts = item.text;
+        } else if (item.type == '#') {
+            KV_ASSERT(d.bloom.each_count < KV_ARRAY_COUNT(each));
+            d.bloom.answer = each[d.bloom.each_count++] = item.number == 1;
+        } else if ((item.type == ':' || item.type == '_') &&
+                   numbers < KV_ARRAY_COUNT(d.bloom.info)) {
+            d.bloom.info[numbers++] = (uint64_t)item.number;
         }
-        pack_str(b, "tries");
-        pack_uint(b, more->tries);
-        pack_str(b, "waited_ms");
-        pack_uint(b, more->waited_ms);
     }
-    if (more->vote.len > 0) {
-        pack_str(b, "value");
-        pack_bin(b, more->vote);
-    }
-    pack_str(b, "succeeded");
-    pack_bool(b, succeeded);
-    reply_pack_rev(b, rev);
-    pack_str(b, "results");
-    pack_array(b, results_count);
-    for (uint32_t i = 0; i < results_count; i++) {
-        reply_pack_op(b, &results[i]);
-    }
+    result_encode(b, msgid, method_rows[method].result, &d);
+}
+
+#define ENCODE_DETAILS(shape, ...) \
+    result_encode(b, msgid, shape, &(struct result_details){.at = *at, __VA_ARGS__})
+
+void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                      const struct rpc_change *change)
+{
+    ENCODE_DETAILS(&result_change, .change = *change);
 }
 
 void rpc_reply_hello(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      const struct rpc_hello *hello)
 {
-    char hex[TEXT_HEX64_BYTES];
-
-    reply_begin_at(b, msgid, 9u + (hello->user.len > 0) + (hello->level > 0), at);
-    if (hello->user.len > 0) {
-        pack_str(b, "user");
-        pack_str_bytes(b, hello->user);
-    }
-    pack_str(b, "server");
-    pack_str_bytes(b, hello->server);
-    pack_str(b, "version");
-    pack_str_bytes(b, hello->version);
-    pack_str(b, "proto");
-    pack_uint(b, hello->proto);
-    pack_str(b, "node");
-    pack_uint(b, hello->node);
-    pack_str(b, "cluster");
-    pack_str(b, text_hex64(hello->cluster, hex));
-    pack_str(b, "features");
-    pack_array(b, 0);
-    pack_str(b, "time");
-    pack_uint(b, hello->time_ms);
-    pack_str(b, "clock");
-    pack_uint(b, hello->clock_ms);
-    if (hello->level > 0) {
-        reply_pack_number(b, "level", hello->level);
-    }
+    ENCODE_DETAILS(&result_hello, .hello = *hello);
 }
 
 void rpc_reply_session(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                        const struct rpc_session *session)
 {
-    bool is_new = session->session != 0;
+    ENCODE_DETAILS(session->session != 0 ? &result_open : &result_session,
+                   .session = *session);
+}
 
-    reply_begin_at(b, msgid, is_new ? 4 : 3, at);
-    if (is_new) {
-        pack_str(b, "session");
-        pack_uint(b, session->session);
-    }
-    pack_str(b, "ttl_ms");
-    pack_uint(b, session->ttl_ms);
-    pack_str(b, "time");
-    pack_uint(b, session->time_ms);
+void rpc_reply_session_closed(struct buf *b, uint32_t msgid, const struct rpc_at *at)
+{
+    result_encode(b, msgid, &result_close, &(struct result_details){.at = *at});
 }
 
 void rpc_reply_watch(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      uint64_t watch, struct kv_bytes pos)
 {
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "watch");
-    pack_uint(b, watch);
-    pack_str(b, "pos");
-    pack_bin(b, pos);
+    ENCODE_DETAILS(&result_watch, .watch = {.id = watch, .pos = pos});
+}
+
+void rpc_reply_poll(struct buf *b, const struct rpc_at *at, struct kv_bytes notes,
+                    struct kv_bytes pos, bool more)
+{
+    struct result_details d = {
+        .at = *at,
+        .watch = {.is_poll = true, .events = notes, .pos = pos, .more = more}};
+
+    result_encode(b, 0, &result_watch, &d);
 }
 
 void rpc_reply_unwatch(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                        bool ended)
 {
-    reply_begin_at(b, msgid, 2, at);
-    pack_str(b, "ended");
-    pack_bool(b, ended);
+    ENCODE_DETAILS(&result_unwatch, .watch.ended = ended);
 }
 
-void rpc_reply_session_closed(struct buf *b, uint32_t msgid, const struct rpc_at *at)
+void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                     const struct rpc_move *moves, uint32_t moves_count,
+                     const struct rpc_job *job)
 {
-    reply_begin_at(b, msgid, 2, at);
-    pack_str(b, "closed");
-    pack_bool(b, true);
+    ENCODE_DETAILS(&result_moves, .moves = moves, .moves_count = moves_count,
+                   .jobs = job, .jobs_count = job != NULL);
 }
 
-static void reply_pack_numbers(struct buf *b, const char *name, const uint32_t *numbers,
-                               uint32_t count)
+void rpc_reply_auth(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                    const struct rpc_auth *auth)
 {
-    pack_str(b, name);
-    pack_array(b, count);
-    for (uint32_t i = 0; i < count; i++) {
-        pack_uint(b, numbers[i]);
-    }
+    ENCODE_DETAILS(&result_door, .auth = *auth, .authorities = auth->authorities,
+                   .strangers = kv_bytes_str(auth->strangers));
 }
 
-static void reply_pack_group(struct buf *b, const struct rpc_group_status *g)
+static struct result_details details_of_map(const struct rpc_at *at,
+                                            const struct map *m)
 {
-    KV_ASSERT(g->voters_count <= KV_ARRAY_COUNT(g->voters));
-    pack_map(b, 7);
-    pack_str(b, "id");
-    pack_uint(b, g->id);
-    pack_str(b, "leader");
-    pack_uint(b, g->leader);
-    pack_str(b, "term");
-    pack_uint(b, g->term);
-    pack_str(b, "commit");
-    pack_uint(b, g->commit);
-    pack_str(b, "applied");
-    pack_uint(b, g->applied);
-    pack_str(b, "w");
-    pack_uint(b, g->w);
-    reply_pack_numbers(b, "voters", g->voters, g->voters_count);
+    return (struct result_details){.at = *at,
+                                   .map = {.all = m,
+                                           .format = MAP_FORMAT,
+                                           .cluster = m->cluster,
+                                           .epoch = m->epoch,
+                                           .vnodes = m->vnodes,
+                                           .heal_ms = m->heal_ms,
+                                           .last_group = m->last_group}};
 }
 
-/* The nodes that are in this state; MAP_STATES_COUNT: the readers. */
-static void reply_pack_nodes(struct buf *b, const struct map *map, const char *name,
-                             enum map_state state)
+/* Lists the nodes that are in `state`, or the readers for MAP_STATES_COUNT. */
+static struct result_nodes nodes_of(const struct map *map, enum map_state state,
+                                    uint32_t ids[KV_NODES_MAX])
 {
-    uint32_t ids[KV_NODES_MAX];
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < map->nodes_count; i++) {
@@ -568,185 +501,39 @@ static void reply_pack_nodes(struct buf *b, const struct map *map, const char *n
             ids[count++] = n->id;
         }
     }
-    reply_pack_numbers(b, name, ids, count);
+    return (struct result_nodes){ids, count};
 }
 
 void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct map *map, const struct rpc_cluster *cluster,
                       const struct rpc_group_status *groups, uint32_t groups_count)
 {
-    char hex[TEXT_HEX64_BYTES];
+    struct result_details d = details_of_map(at, map);
+    uint32_t ids[4][KV_NODES_MAX];
 
     KV_ASSERT(groups_count <= KV_GROUPS_MAX);
-    reply_begin_at(b, msgid, 17u + (cluster->min_client > 0), at);
-    pack_str(b, "node");
-    pack_uint(b, at->node);
-    pack_str(b, "cluster");
-    pack_str(b, text_hex64(map->cluster, hex));
-    pack_str(b, "epoch");
-    pack_uint(b, map->epoch);
-    pack_str(b, "level");
-    pack_uint(b, cluster->level);
-    pack_str(b, "level_max");
-    pack_uint(b, cluster->level_max);
-    if (cluster->min_client > 0) {
-        reply_pack_number(b, "min_client", cluster->min_client);
-    }
-    pack_str(b, "differing");
-    pack_uint(b, cluster->differing);
-    pack_str(b, "moving");
-    pack_uint(b, cluster->moving);
-    reply_pack_nodes(b, map, "joining", MAP_JOINING);
-    reply_pack_nodes(b, map, "leaving", MAP_LEAVING);
-    reply_pack_nodes(b, map, "away", MAP_AWAY);
-    reply_pack_nodes(b, map, "readers", MAP_STATES_COUNT);
-    reply_pack_numbers(b, "silent", cluster->silent, cluster->silent_count);
-    reply_pack_numbers(b, "silent_s", cluster->silent_s, cluster->silent_count);
-    pack_str(b, "heal_ms");
-    pack_uint(b, map->heal_ms);
-    pack_str(b, "nodes");
-    map_encode_nodes(b, map);
-    pack_str(b, "groups");
-    pack_array(b, groups_count);
-    for (uint32_t i = 0; i < groups_count; i++) {
-        reply_pack_group(b, &groups[i]);
-    }
-}
-
-static void reply_pack_job(struct buf *b, const struct rpc_job *job)
-{
-    pack_str(b, "jobs");
-    pack_array(b, 1);
-    pack_map(b, 12);
-    reply_pack_number(b, "moves_left", job->moves_left);
-    reply_pack_number(b, "slots_left", job->slots_left);
-    reply_pack_number(b, "bytes_left", job->bytes_left);
-    reply_pack_number(b, "from", job->from);
-    reply_pack_number(b, "to", job->to);
-    reply_pack_number(b, "bytes", job->bytes);
-    reply_pack_number(b, "copied", job->copied);
-    reply_pack_number(b, "age_ms", job->age_ms);
-    reply_pack_number(b, "still_ms", job->still_ms);
-    reply_pack_number(b, "canceled", job->canceled);
-    pack_str(b, "state");
-    pack_str_bytes(b, job->state);
-    pack_str(b, "why");
-    pack_str_bytes(b, job->why);
-}
-
-void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                     const struct rpc_move *moves, uint32_t moves_count,
-                     const struct rpc_job *job)
-{
-    reply_begin_at(b, msgid, 2u + (job != NULL), at);
-    if (job != NULL) {
-        reply_pack_job(b, job);
-    }
-    pack_str(b, "moves");
-    pack_array(b, moves_count);
-    for (uint32_t i = 0; i < moves_count; i++) {
-        const struct rpc_move *m = &moves[i];
-
-        pack_map(b, 9);
-        pack_str(b, "group");
-        pack_uint(b, m->group);
-        reply_pack_numbers(b, "from", m->from, m->from_count);
-        reply_pack_numbers(b, "to", m->to, m->to_count);
-        pack_str(b, "bytes");
-        pack_uint(b, m->bytes);
-        pack_str(b, "copied");
-        pack_uint(b, m->copied);
-        pack_str(b, "age_ms");
-        pack_uint(b, m->age_ms);
-        pack_str(b, "still_ms");
-        pack_uint(b, m->still_ms);
-        pack_str(b, "state");
-        pack_str_bytes(b, m->state);
-        pack_str(b, "why");
-        pack_str_bytes(b, m->why);
-    }
+    d.cluster = *cluster;
+    d.joining = nodes_of(map, MAP_JOINING, ids[0]);
+    d.leaving = nodes_of(map, MAP_LEAVING, ids[1]);
+    d.away = nodes_of(map, MAP_AWAY, ids[2]);
+    d.readers = nodes_of(map, MAP_STATES_COUNT, ids[3]);
+    d.silent = (struct result_nodes){cluster->silent, cluster->silent_count};
+    d.silent_s = (struct result_nodes){cluster->silent_s, cluster->silent_count};
+    d.groups = groups;
+    d.groups_count = groups_count;
+    result_encode(b, msgid, &result_status, &d);
 }
 
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct map *map, const uint32_t *leaders)
 {
-    reply_begin_at(b, msgid, 3u + MAP_FIELDS_COUNT + (map->last_group != 0), at);
-    pack_str(b, "node");
-    pack_uint(b, at->node);
-    map_encode_fields(b, map);
-    if (map->last_group != 0) {
-        pack_str(b, "sharding");
-        map_sharding_encode(b, map);
-    }
-    pack_str(b, "leaders");
-    pack_array(b, leaders == NULL ? 0 : map->groups_count);
-    for (uint32_t i = 0; leaders != NULL && i < map->groups_count; i++) {
-        pack_uint(b, leaders[i]);
-    }
+    struct result_details d = details_of_map(at, map);
+
+    d.leaders = (struct result_nodes){leaders, leaders == NULL ? 0 : map->groups_count};
+    result_encode(b, msgid, &result_map, &d);
 }
 
-void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                      const struct rpc_change *change)
-{
-    reply_begin_at(b, msgid, change->note.len > 0 ? 7 : 6, at);
-    pack_str(b, "epoch");
-    pack_uint(b, change->epoch);
-    pack_str(b, "level");
-    pack_uint(b, change->level);
-    pack_str(b, "replicas");
-    pack_uint(b, change->replicas);
-    pack_str(b, "bytes");
-    pack_uint(b, change->bytes);
-    pack_str(b, "told");
-    pack_str_bytes(b, change->told);
-    if (change->note.len > 0) {
-        pack_str(b, "note");
-        pack_str_bytes(b, change->note);
-    }
-}
-
-void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint32_t w)
-{
-    reply_begin_at(b, msgid, 3, at);
-    pack_str(b, "w");
-    pack_uint(b, w);
-    pack_str(b, "done");
-    pack_bool(b, true);
-}
-
-void rpc_reply_auth(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                    const struct rpc_auth *auth)
-{
-    reply_begin_at(b, msgid, 9, at);
-    pack_str(b, "door");
-    pack_uint(b, auth->state);
-    reply_pack_rev(b, auth->users_rev);
-    pack_str(b, "until");
-    pack_uint(b, auth->until_ms);
-    pack_str(b, "intermediate");
-    pack_bool(b, auth->is_intermediate_first);
-    pack_str(b, "warn_ms");
-    pack_uint(b, auth->warn_ms);
-    pack_str(b, "ca_warn_ms");
-    pack_uint(b, auth->authority_warn_ms);
-    pack_str(b, "strangers");
-    pack_str(b, auth->strangers);
-    pack_str(b, "authorities");
-    pack_array(b, auth->authorities_count);
-    for (uint32_t i = 0; i < auth->authorities_count; i++) {
-        const struct rpc_authority *a = &auth->authorities[i];
-
-        pack_map(b, 4);
-        pack_str(b, "hash");
-        pack_bin(b, kv_bytes(a->hash, sizeof a->hash));
-        pack_str(b, "until");
-        pack_uint(b, a->until_ms);
-        pack_str(b, "connections");
-        pack_uint(b, a->connections);
-        pack_str(b, "signs_node");
-        pack_uint(b, a->signs_node);
-    }
-}
+/* ---- errors ---- */
 
 /* A word that a client understands, without claiming more than is known. */
 static const char *reply_word(int code)

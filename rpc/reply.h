@@ -50,6 +50,8 @@ struct rpc_item {
 
 /* ---- encoders: each appends one whole response ---- */
 
+/* rpc_reply_result(), further below, encodes the results that have no function here. */
+
 /* found NULL: no such key, value nil, rev 0. Its key is not sent. */
 void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    const struct rpc_item *found);
@@ -58,24 +60,7 @@ void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 /* before NULL: there was no value. */
 void rpc_reply_getset(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                       const struct rpc_item *before, uint64_t rev);
-void rpc_reply_del(struct buf *b, uint32_t msgid, const struct rpc_at *at, bool deleted,
-                   uint64_t rev);
 
-struct rpc_cas_result {
-    bool swapped;
-    uint64_t rev;          /* Of the write; where not swapped: of the current value, 0
-                              * when there is none. */
-    bool has_value;        /* Not swapped, and the key exists. */
-    struct kv_bytes value; /* The current value then. */
-};
-void rpc_reply_cas(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   const struct rpc_cas_result *result);
-void rpc_reply_incr(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                    int64_t value, uint64_t rev);
-
-/* redis.read, redis.write: the answers of the first `count` commands, in RESP. */
-void rpc_reply_run(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   struct kv_bytes answers, uint32_t count);
 /* bf.*: the command's answer in RESP3, which holds no error, as the method's result. */
 void rpc_reply_bloom(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                      enum rpc_method method, struct kv_bytes answer);
@@ -90,12 +75,6 @@ struct rpc_lock_result {
     struct kv_bytes
         deadlock; /* Place 0: why it was given up; empty: for no deadlock. */
 };
-void rpc_reply_acquire(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                       const struct rpc_lock_result *result);
-void rpc_reply_keepalive(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                         uint32_t ttl_ms);
-void rpc_reply_release(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                       bool released);
 
 struct rpc_lock_holder {
     uint64_t token;
@@ -162,9 +141,7 @@ struct rpc_txn_result {
     const struct rpc_item *items; /* range */
     uint32_t items_count;
 };
-/* key: the one that was made. A client finds it in `value`. */
-void rpc_reply_add(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   struct kv_bytes key, uint64_t rev);
+
 /* results: of the list that was carried out, in its order. */
 void rpc_reply_txn(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                    bool succeeded, uint64_t rev, const struct rpc_txn_result *results,
@@ -183,6 +160,34 @@ void rpc_reply_txn_more(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                         bool succeeded, uint64_t rev,
                         const struct rpc_txn_result *results, uint32_t results_count,
                         const struct rpc_txn_more *more);
+
+/* The members of struct rpc_result. They are a macro so that a struct of the server can
+ * embed them without a prefix. rpc/result.c says which of them each method sends. */
+#define RPC_RESULT_MEMBERS                                                        \
+    struct rpc_at at;                                                             \
+    bool found, deleted, swapped, has_value, more, succeeded, released;           \
+    uint64_t rev;                                                                 \
+    int64_t number; /* incr: the sum; delrange, count: keys; redis.*: replies. */ \
+    struct kv_bytes                                                               \
+        value; /* cas: the current value; add: the key; txn.*: the vote. */       \
+    struct kv_bytes next;                                                         \
+    const struct rpc_at *ats; /* One per group of a range or transaction. */      \
+    const struct rpc_item *items;                                                 \
+    const struct rpc_txn_result *results;                                         \
+    uint32_t ats_count, items_count, results_count;                               \
+    uint32_t tries, waited_ms;                                                    \
+    uint32_t w;                                                                   \
+    struct rpc_lock_result lock; /* keepalive: only ttl_ms. */                    \
+    struct rpc_lock_info info;
+
+struct rpc_result {
+    RPC_RESULT_MEMBERS
+};
+
+/* Appends the result of `method`, which must be one that rpc/result.c encodes from a
+ * struct rpc_result. Members that the method does not send are ignored. */
+void rpc_reply_result(struct buf *b, uint32_t msgid, enum rpc_method method,
+                      const struct rpc_result *result);
 
 struct rpc_hello {
     struct kv_bytes server;  /* "kvd" */
@@ -300,10 +305,6 @@ void rpc_reply_change(struct buf *b, uint32_t msgid, const struct rpc_at *at,
  * (rpc/admin/diagnostics.h). */
 void rpc_reply_auth(struct buf *b, uint32_t msgid, const struct rpc_at *at,
                     const struct rpc_auth *auth);
-
-/* The group's W is `w` now, durably. */
-void rpc_reply_set_w(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                     uint32_t w);
 
 /* "CODE text". Codes without a word of their own become BUSY (KV_ENOMEM) or UNKNOWN. */
 void rpc_reply_error(struct buf *b, uint32_t msgid, const struct rpc_error *error);

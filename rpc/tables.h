@@ -1,8 +1,8 @@
 /* rpc/tables.h - the declarations of the client protocol: options and methods.
  *
- * Each option and each method has one row here. The rows drive the codecs in rpc/, the
- * JSON API and its OpenAPI document (server/http/), and the reference tables of
- * docs/protocol.md (`make docs`). Include rpc/msg.h, which includes this.
+ * Each option and each method has one row here, and rpc/result.c has the results. The
+ * rows drive the codecs in rpc/, the JSON API and its OpenAPI document (server/http/),
+ * and the tables of docs/protocol.md (`make docs`). rpc/msg.h includes this header.
  *
  * The column `since` is the feature level (rpc/feature_level.h) below which a node
  * refuses a request; see rpc_request_level(). It is 0 if every level has the feature,
@@ -252,140 +252,146 @@
 
 /* ---- methods ---- */
 
-/* X(id, wire name, kind, flags, options, needs, since, parameters...)
+/* X(id, wire name, kind, flags, options, needs, since, result, parameters...)
  *   kind        enum rpc_kind: who executes the method
  *   flags       0 for a read, or WRITE, ONCE, FREES, TELLS and MAP (rpc/method.c)
  *   options     the set RPC_TAKES_* above
  *   needs       enum rpc_needs: the permissions on the request's keys
+ *   result      the name of its fields in rpc/result.c
  *   parameters  P(kind, name in JSON and in the manual) for each, or NONE
  * The options' map is one more parameter, and may always be omitted. */
 #define RPC_METHOD_MAP(X)                                                              \
-    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, 0, NONE)                            \
-    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, 0, P(KEY, key))                         \
-    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, 0, P(KEY, key), P(VALUE, value))   \
-    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, 0, P(KEY, key))            \
-    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, 0,                      \
+    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, 0, hello, NONE)                     \
+    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, 0, get, P(KEY, key))                    \
+    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, 0, put,                            \
+      P(KEY, key), P(VALUE, value))                                                    \
+    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, 0, del, P(KEY, key))       \
+    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, 0, cas,                 \
       P(KEY, key), P(EXPECTED, expected), P(NEW, new))                                 \
-    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, 0,                            \
+    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, 0, incr,                      \
       P(KEY, key), P(DELTA, delta))                                                    \
-    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, 0,                              \
+    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, 0, range,                       \
       P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, 0, NONE)             \
-    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, 0, NONE)                   \
-    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, 0,                 \
+    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, 0, status, NONE)     \
+    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, 0, map, NONE)              \
+    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, 0, set_w,          \
       P(GROUP, group), P(W, w))                                                        \
-    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, 0,                         \
+    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, 0, txn,                    \
       P(COMPARE, compare), P(THEN, then), P(ELSE, else))                               \
-    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, LEVEL_PATTERNS,                  \
+    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, LEVEL_PATTERNS, add,             \
       P(KEY, prefix), P(VALUE, value))                                                 \
-    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, 0, P(WATCHED, key))            \
-    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, 0, P(WATCH, watch))          \
-    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, 0, NONE)                 \
-    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, 0,             \
+    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, 0, watch, P(WATCHED, key))     \
+    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, 0, unwatch, P(WATCH, watch)) \
+    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, 0, open, NONE)           \
+    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, 0, session,    \
       P(SESSION, session))                                                             \
-    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, 0,                     \
+    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, 0, close,              \
       P(SESSION, session))                                                             \
-    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, P(NAME, name))  \
-    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, 0,                     \
+    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, acquire,        \
+      P(NAME, name))                                                                   \
+    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,          \
       P(NAME, name), P(TOKEN, token))                                                  \
     X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0,         \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, 0, P(NAME, name))               \
-    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0,                   \
+      release, P(NAME, name), P(TOKEN, token))                                         \
+    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, 0, info, P(NAME, name))         \
+    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, acquire,          \
       P(NAME, name), P(PERMITS, permits))                                              \
-    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, 0,                       \
+    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,            \
       P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0,           \
+    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0, release,  \
       P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, 0, P(NAME, name))                 \
+    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, 0, info, P(NAME, name))           \
     X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, 0,      \
-      P(NAME, name), P(TEXT, value))                                                   \
-    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, 0,             \
+      acquire, P(NAME, name), P(TEXT, value))                                          \
+    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,  \
       P(NAME, name), P(TOKEN, token))                                                  \
     X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK, 0,   \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, 0, P(NAME, name))   \
-    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, 0,                   \
+      release, P(NAME, name), P(TOKEN, token))                                         \
+    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, 0, info,            \
+      P(NAME, name))                                                                   \
+    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, 0, getset,           \
       P(KEY, key), P(VALUE, value))                                                    \
-    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, LEVEL_PATTERNS,                 \
+    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, LEVEL_PATTERNS, cas,            \
       P(KEY, key), P(COUNT, ttl_ms))                                                   \
     X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, 0,        \
+      delrange, P(BEGIN, begin), P(END, end))                                          \
+    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, 0, count,                       \
       P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, 0,                              \
-      P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, 0, NONE)               \
-    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, 0,            \
+    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, 0, moves, NONE)        \
+    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, 0, change,    \
       P(NODE, node))                                                                   \
-    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, 0,           \
+    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, 0, change,   \
       P(NODE, node))                                                                   \
     X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, ADMIN, 0, \
+      change, P(NODE, node), P(TOKEN, secret), P(TEXT, address))                       \
+    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, 0, change,               \
       P(NODE, node), P(TOKEN, secret), P(TEXT, address))                               \
-    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, 0,                       \
-      P(NODE, node), P(TOKEN, secret), P(TEXT, address))                               \
-    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, 0,              \
+    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, 0, change,      \
       P(NODE, node))                                                                   \
     X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, ADMIN, 0,  \
-      P(COUNT, number), P(W, w))                                                       \
-    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, 0,          \
+      change, P(COUNT, number), P(W, w))                                               \
+    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, 0, change,  \
       P(COUNT, ms))                                                                    \
-    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, 0,              \
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, 0, change,      \
       P(GROUP, group))                                                                 \
-    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, 0,                  \
+    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, 0, change,          \
       P(TEXT, name), P(TOKEN, ms))                                                     \
-    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, 0, P(TOKEN, id))  \
-    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, 0, P(TOKEN, id))    \
-    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,              \
+    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, 0, change,        \
+      P(TOKEN, id))                                                                    \
+    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, 0, change,          \
+      P(TOKEN, id))                                                                    \
+    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_none,     \
       P(KEY, key), P(ONE_IN, one_in), P(CAPACITY, capacity))                           \
-    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,                      \
+    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_add,              \
       P(KEY, key), P(VALUE, item))                                                     \
-    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS,                    \
+    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_each,           \
       P(KEY, key), P(ITEMS, items))                                                    \
-    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, LEVEL_REDIS,                     \
+    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_exists,          \
       P(KEY, key), P(VALUE, item))                                                     \
-    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, LEVEL_REDIS,                   \
+    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_each,          \
       P(KEY, key), P(ITEMS, items))                                                    \
-    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, LEVEL_REDIS, P(KEY, key))            \
-    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, LEVEL_REDIS,                        \
+    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_info, P(KEY, key))   \
+    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, LEVEL_REDIS, bf_dump,               \
       P(KEY, key), P(VALUE, cursor))                                                   \
-    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, LEVEL_REDIS,                   \
+    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, LEVEL_REDIS, bf_none,          \
       P(KEY, key), P(VALUE, parts))                                                    \
-    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, LEVEL_REDIS,              \
+    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, LEVEL_REDIS, run,         \
       P(RUN, body))                                                                    \
-    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, LEVEL_REDIS,             \
+    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, LEVEL_REDIS, run,        \
       P(RUN, body))                                                                    \
-    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, LEVEL_USERS,        \
+    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, LEVEL_USERS, cas,   \
       P(USER, name), P(ROW, row))                                                      \
-    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, 0, P(USER, name))             \
-    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, 0, NONE)                     \
-    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, 0, NONE)                 \
-    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, LEVEL_USERS,              \
+    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, 0, get, P(USER, name))        \
+    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, 0, get, NONE)                \
+    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, 0, door, NONE)           \
+    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, LEVEL_USERS, put,         \
       P(TEXT, seal))                                                                   \
-    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, 0, P(NODE, node))          \
-    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, 0, P(VALUE, body))            \
-    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, LEVEL_PATTERNS,        \
+    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, 0, get, P(NODE, node))     \
+    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, 0, get, P(VALUE, body))       \
+    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, LEVEL_PATTERNS, get,   \
       NONE)                                                                            \
-    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, 0, NONE)               \
-    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, LEVEL_CROSS,       \
+    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, 0, get, NONE)          \
+    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, LEVEL_CROSS, get,  \
       P(COUNT, hold_ms))                                                               \
-    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, 0, P(VALUE, body))          \
-    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, LEVEL_CROSS,         \
+    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, 0, get, P(VALUE, body))     \
+    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, LEVEL_CROSS, vote,   \
       P(RUN, body))                                                                    \
-    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, LEVEL_CROSS,              \
+    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, LEVEL_CROSS, vote,        \
       P(RUN, body))                                                                    \
-    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, LEVEL_CROSS,             \
+    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, LEVEL_CROSS, vote,       \
       P(RUN, body))                                                                    \
-    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, LEVEL_CROSS, P(RUN, body))           \
-    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, LEVEL_CROSS, P(RUN, body))         \
-    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, LEVEL_NUMBERS,               \
+    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))     \
+    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))   \
+    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, LEVEL_NUMBERS, range,        \
       P(BEGIN, begin), P(END, end))                                                    \
     X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, LEVEL_NUMBERS,   \
-      P(NAME, name), P(TOKEN, token))                                                  \
+      release, P(NAME, name), P(TOKEN, token))                                         \
     X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, CHANGE, ADMIN, 0,      \
-      P(VALUE, ids), P(COUNT, last))                                                   \
+      change, P(VALUE, ids), P(COUNT, last))                                           \
     X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, CHANGE, ADMIN,   \
-      0, NONE)                                                                         \
-    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, 0, P(RUN, body))            \
-    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, 0, P(RUN, body))
+      0, change, NONE)                                                                 \
+    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, 0, get, P(RUN, body))       \
+    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, 0, change, P(RUN, body))
 
 /* clang-format on */
 

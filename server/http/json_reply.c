@@ -6,16 +6,18 @@
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 #include "rpc/event.h"
+#include "rpc/result.h"
 #include "rpc/unpack.h"
 #include "server/http/json.h"
 #include "server/http/json_internal.h"
 
-/* The wire format has these records as arrays; in JSON they are objects. */
-static const char *const at_names[] = {"group", "rev",    "term", "node",
-                                       "level", "age_ms", NULL};
-static const char *const item_names[] = {"key", "value", "rev", "ttl_ms", NULL};
-static const char *const event_names[] = {"type", "key",    "value", "rev",
-                                          "prev", "ttl_ms", NULL};
+/* An event is an array on the wire (rpc/event.h) and an object in JSON. */
+static const struct result_field event_fields[] = {
+    {.name = "type"}, {.name = "key"},  {.name = "value"},
+    {.name = "rev"},  {.name = "prev"}, {.name = "ttl_ms"},
+};
+static const struct result_shape event_shape = {.fields = event_fields,
+                                                .count = KV_ARRAY_COUNT(event_fields)};
 
 /* ---- scalars ---- */
 
@@ -107,45 +109,43 @@ static void put_hex(struct buf *out, struct kv_bytes bytes)
 
 /* NOLINTBEGIN(misc-no-recursion): msgpack-c limits the depth to 32. */
 
+/* `shape` describes a map, or a record that is an array on the wire, or the elements of
+ * a list of either. It is NULL for other values. */
 static void put_value(struct buf *out, const msgpack_object *o,
-                      const char *const *names);
+                      const struct result_shape *shape);
 
-static bool is_named(struct kv_bytes name, const char *text)
-{
-    return kv_bytes_equal(name, kv_bytes_str(text));
-}
-
-/* With `names`, an array of scalars is a record, and an array of arrays a list of
- * records. */
 static void put_array(struct buf *out, const msgpack_object_array *array,
-                      const char *const *names)
+                      const struct result_shape *shape)
 {
-    bool is_record =
-        names != NULL && array->size > 0 && array->ptr[0].type != MSGPACK_OBJECT_ARRAY;
+    bool is_record = shape != NULL && array->size > 0 &&
+                     array->ptr[0].type != MSGPACK_OBJECT_ARRAY &&
+                     array->ptr[0].type != MSGPACK_OBJECT_MAP;
 
     put(out, is_record ? "{" : "[");
-    for (uint32_t i = 0; i < array->size && !(is_record && names[i] == NULL); i++) {
+    for (uint32_t i = 0; i < array->size && !(is_record && i == shape->count); i++) {
         buf_append(out, ",", i > 0);
         if (is_record) {
             put(out, "\"");
-            put(out, names[i]);
+            put(out, shape->fields[i].name);
             put(out, "\":");
         }
-        put_value(out, &array->ptr[i], is_record ? NULL : names);
+        put_value(out, &array->ptr[i], is_record ? NULL : shape);
     }
     put(out, is_record ? "}" : "]");
 }
 
-static void put_map(struct buf *out, const msgpack_object_map *map)
+static void put_map(struct buf *out, const msgpack_object_map *map,
+                    const struct result_shape *shape)
 {
     struct kv_bytes name = {0};
     /* `at` is the first field on the wire. A reader wants the result before it. */
-    bool is_at_first =
-        map->size > 0 && unpack_bytes(&map->ptr[0].key, &name) && is_named(name, "at");
+    bool is_at_first = map->size > 0 && unpack_bytes(&map->ptr[0].key, &name) &&
+                       kv_bytes_equal(name, kv_bytes_str("at"));
 
     put(out, "{");
     for (uint32_t i = 0; i < map->size; i++) {
         const msgpack_object_kv *pair = &map->ptr[(i + is_at_first) % map->size];
+        const struct result_field *field;
         struct kv_bytes bytes;
 
         if (!unpack_bytes(&pair->key, &name)) {
@@ -154,20 +154,19 @@ static void put_map(struct buf *out, const msgpack_object_map *map)
         buf_append(out, ",", i > 0);
         put_string(out, name);
         put(out, ":");
-        if ((is_named(name, "token") || is_named(name, "pos")) &&
+        field = shape != NULL ? result_field_find(shape, shape->count, name) : NULL;
+        if (field != NULL && field->type == RESULT_TOKEN &&
             unpack_bytes(&pair->val, &bytes)) {
             put_hex(out, bytes);
-        } else if (is_named(name, "at") || is_named(name, "ats")) {
-            put_value(out, &pair->val, at_names);
         } else {
-            put_value(out, &pair->val, is_named(name, "items") ? item_names : NULL);
+            put_value(out, &pair->val, field != NULL ? field->record : NULL);
         }
     }
     put(out, "}");
 }
 
 static void put_value(struct buf *out, const msgpack_object *o,
-                      const char *const *names)
+                      const struct result_shape *shape)
 {
     struct kv_bytes bytes;
 
@@ -181,9 +180,9 @@ static void put_value(struct buf *out, const msgpack_object *o,
     } else if (o->type == MSGPACK_OBJECT_BOOLEAN) {
         put(out, o->via.boolean ? "true" : "false");
     } else if (o->type == MSGPACK_OBJECT_ARRAY) {
-        put_array(out, &o->via.array, names);
+        put_array(out, &o->via.array, shape);
     } else if (o->type == MSGPACK_OBJECT_MAP) {
-        put_map(out, &o->via.map);
+        put_map(out, &o->via.map, shape);
     } else {
         put(out, "null"); /* Nodes send no floats and no ext types. */
     }
@@ -255,16 +254,16 @@ int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *ou
     struct kv_bytes text = {0};
     msgpack_object error;
     msgpack_object result;
-    size_t result_at;
+    size_t result_offset;
     int rc = rpc_tail_error(tail, &text);
 
     if (rc != 0) {
         return http_json_error(rc, text, out);
     }
     rc = rpc_decoder_init(&decoder);
-    rc = rc != 0 ? rc : unpack_pair(&decoder, tail, &error, &result, &result_at);
+    rc = rc != 0 ? rc : unpack_pair(&decoder, tail, &error, &result, &result_offset);
     if (rc == 0) {
-        put_value(out, &result, NULL);
+        put_value(out, &result, method_rows[method].result);
         put(out, "\n");
         rc = out->error;
     }
@@ -301,7 +300,7 @@ int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
         if (event.type != RPC_EVENT_PROGRESS && event.type != RPC_EVENT_END) {
             buf_append(out, ",", (*io_count)++ > 0);
             put_value(out, (const msgpack_object *)events.events.objects + i,
-                      event_names);
+                      &event_shape);
         }
     }
     rpc_decoder_close(&decoder);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "rpc/result.h"
 #include "server/http/json_internal.h"
 #include "server/tojson.h"
 
@@ -36,10 +37,7 @@ static const char head[] =
     "'schemas':{"
     "'Bytes':{'description':'UTF-8 as a string, or any bytes in base64.','oneOf':["
     STRING ",{'type':'object','required':['b64'],'additionalProperties':false,"
-    "'properties':{'b64':{'type':'string','contentEncoding':'base64'}}}]},"
-    "'At':" OBJECT("'group','rev','term','node','level','age_ms'",
-                   "'group':" UINT ",'rev':" UINT ",'term':" UINT ",'node':" UINT
-                   ",'level':" STRING ",'age_ms':" UINT) "}}}";
+    "'properties':{'b64':{'type':'string','contentEncoding':'base64'}}}]}}}}";
 
 static const char *const type_schemas[] = {
     [FIELD_ANY] = "{}", [FIELD_BYTES] = BYTES, [FIELD_NULLABLE] = NULLABLE,
@@ -75,56 +73,20 @@ static const char *const field_schemas[][2] = {
     {"else", OPERATIONS},
 };
 
-#define TRACE   "'trace':{'type':'object','additionalProperties':" UINT "}"
-#define AT      "'at':" REF("At") "," TRACE
-#define KEY     AT ",'rev':" UINT ",'token':" HEX ",'group_version':" UINT
-#define ONCE    ",'repeated':" BOOL ",'replicas':" UINT
-#define WRITTEN KEY ONCE ",'swapped':" BOOL ",'ttl_ms':" UINT
-#define MORE    "'more':" BOOL ",'next':" NULLABLE
-#define PAGE    "'at':" LIST(REF("At")) ",'token':" HEX ",'group_version':" UINT "," \
-                TRACE "," MORE
-#define ITEM    "'key':" BYTES ",'rev':" UINT ",'ttl_ms':" UINT
-#define ITEMS   "'items':" LIST(OBJECT("'key','value','rev'", ITEM ",'value':" BYTES))
-
-/* The result of each operation of a transaction has some of these fields. */
-#define OPERATION_RESULT "{'type':'object','properties':{'rev':" UINT \
-    ",'found':" BOOL ",'value':{'anyOf':[" NULLABLE "," INT "]},'deleted':" BOOL \
-    ",'key':" BYTES "," MORE "," ITEMS "}}"
-
-/* Semaphores and elections have the results of the matching lock methods. */
-static const char *const result_schemas[RPC_METHODS_COUNT] = {
-    [RPC_KV_GET] = OBJECT("'at','found','rev','value'",
-        KEY ",'found':" BOOL ",'value':" NULLABLE ",'ttl_ms':" UINT ",'fill':" UINT),
-    [RPC_KV_PUT] = OBJECT("'at','rev'", WRITTEN),
-    [RPC_KV_DEL] = OBJECT("'at','rev','deleted'", WRITTEN ",'deleted':" BOOL),
-    [RPC_KV_CAS] = OBJECT("'at','rev','swapped','value'", WRITTEN ",'value':" NULLABLE),
-    [RPC_KV_TOUCH] = OBJECT("'at','rev','swapped'", WRITTEN ",'value':" NULLABLE),
-    [RPC_KV_INCR] = OBJECT("'at','rev','value'", WRITTEN ",'value':" INT),
-    [RPC_KV_GETSET] = OBJECT("'at','rev','found','value'",
-        WRITTEN ",'found':" BOOL ",'value':" NULLABLE),
-    [RPC_KV_ADD] = OBJECT("'at','rev','key'", WRITTEN ",'key':" BYTES),
-    [RPC_KV_TXN] = OBJECT("'at','rev','succeeded','results'",
-        WRITTEN ",'succeeded':" BOOL ",'results':" LIST(OPERATION_RESULT)
-        ",'ats':" LIST(REF("At")) ",'tries':" UINT ",'waited_ms':" UINT),
-    [RPC_KV_RANGE] = OBJECT("'at','more','next','items','token'", PAGE "," ITEMS),
-    [RPC_LOCK_LIST] = OBJECT("'at','more','next','items'", PAGE "," ITEMS),
-    [RPC_KV_COUNT] = OBJECT("'at','more','next','count'", PAGE ",'count':" UINT),
-    [RPC_KV_DELRANGE] = OBJECT("'at','more','next','deleted'",
-        PAGE ONCE ",'deleted':" UINT),
-    [RPC_KV_WATCH] = OBJECT("'pos','events'", "'pos':" HEX ",'events':" LIST(OBJECT(
-        "'type','key','value','rev','prev'",
-        "'type':" WORDS("'put','del','delrange','expire'") "," ITEM
-        ",'value':" NULLABLE ",'prev':" NULLABLE))),
-    [RPC_LOCK_ACQUIRE] = OBJECT("'at','acquired','token','ttl_ms','place'",
-        AT ",'acquired':" BOOL ",'token':" UINT ",'ttl_ms':" UINT ",'place':" UINT
-        ",'oldest':" UINT ",'deadlock':" STRING),
-    [RPC_LOCK_KEEPALIVE] = OBJECT("'at','ttl_ms'", AT ",'ttl_ms':" UINT),
-    [RPC_LOCK_RELEASE] = OBJECT("'at','released'", AT ",'released':" BOOL),
-    [RPC_LOCK_INFO] = OBJECT("'at','permits','last_token','waiting','holders'",
-        AT ",'permits':" UINT ",'last_token':" UINT ",'waiting':" UINT ",'holders':"
-        LIST(OBJECT("'token','owner','value','left_ms'",
-            "'token':" UINT ",'owner':" BYTES ",'value':" BYTES ",'left_ms':" UINT))),
+/* The types of result fields that need no more than their name. */
+static const char *const result_schemas[] = {
+    [RESULT_BOOL] = BOOL,   [RESULT_TRUE] = BOOL,        [RESULT_UINT] = UINT,
+    [RESULT_INT] = INT,     [RESULT_BIN] = BYTES,        [RESULT_NULLABLE] = NULLABLE,
+    [RESULT_TOKEN] = HEX,   [RESULT_STR] = STRING,       [RESULT_HEX64] = STRING,
+    [RESULT_HASH] = BYTES,  [RESULT_AT] = REF("At"),     [RESULT_NUMBERS] = LIST(UINT),
+    [RESULT_TRACE] = "{'type':'object','additionalProperties':" UINT "}",
 };
+
+/* Over HTTP, kv.watch is a long poll that returns events (http_poll.c). */
+static const char poll_schema[] = OBJECT("'pos','events'",
+    "'pos':" HEX ",'events':" LIST(OBJECT("'type','key','value','rev','prev'",
+        "'type':" WORDS("'put','del','delrange','expire'") ",'key':" BYTES
+        ",'rev':" UINT ",'ttl_ms':" UINT ",'value':" NULLABLE ",'prev':" NULLABLE)));
 /* clang-format on */
 
 /* Parses one of the texts above. */
@@ -155,12 +117,56 @@ static json_t *json_content(json_t *schema)
     return json_pack("{s{so}}", "application/json", "schema", schema);
 }
 
+/* NOLINTBEGIN(misc-no-recursion): the rows nest at most three levels deep. */
+
+static json_t *shape_schema(const struct result_shape *shape, enum rpc_method method);
+
+static json_t *result_field_schema(const struct result_field *f, enum rpc_method method)
+{
+    const char *text =
+        f->type < KV_ARRAY_COUNT(result_schemas) ? result_schemas[f->type] : NULL;
+    json_t *schema = text != NULL        ? parse(text)
+                     : f->record != NULL ? shape_schema(f->record, method)
+                                         : json_object();
+
+    return f->is_list ? json_pack("{ssso}", "type", "array", "items", schema) : schema;
+}
+
+static json_t *shape_schema(const struct result_shape *shape, enum rpc_method method)
+{
+    json_t *properties = json_object();
+    json_t *required = json_array();
+
+    for (uint32_t i = 0; i < shape->count; i++) {
+        const struct result_field *f = &shape->fields[i];
+        json_t *earlier = json_object_get(properties, f->name);
+        json_t *schema;
+
+        if (!result_field_is_public(f, method)) {
+            continue;
+        }
+        schema = result_field_schema(f, method);
+        if (earlier != NULL && f->presence == RESULT_IF_VERB) {
+            schema = json_pack("{s[oO]}", "anyOf", schema, earlier);
+        }
+        tojson_set(&properties, f->name, schema);
+        /* http_call.c always asks for the token of a range. */
+        if (f->presence == RESULT_REQUIRED || f->presence == RESULT_ALWAYS ||
+            (method == RPC_KV_RANGE && f->type == RESULT_TOKEN)) {
+            tojson_append(&required, json_string(f->name));
+        }
+    }
+    return json_pack("{sssoso}", "type", "object", "required", required, "properties",
+                     properties);
+}
+
+/* NOLINTEND(misc-no-recursion) */
+
 static json_t *result_content(enum rpc_method method)
 {
-    enum rpc_method lock = rpc_method_lock(method);
-    const char *schema = result_schemas[lock != RPC_UNKNOWN ? lock : method];
-
-    return json_content(parse(schema != NULL ? schema : OBJECT("", "")));
+    return json_content(method == RPC_KV_WATCH
+                            ? parse(poll_schema)
+                            : shape_schema(method_rows[method].result, method));
 }
 
 static json_t *responses(json_t *content)
@@ -259,7 +265,11 @@ static json_t *raw_operation(enum rpc_method method, const char *id)
 void openapi_write(struct buf *out)
 {
     json_t *document = parse(head);
+    json_t *components = json_object_get(document, "components");
     json_t *paths = json_object();
+    bool ok = json_object_set_new(json_object_get(components, "schemas"), "At",
+                                  shape_schema(&result_at, RPC_UNKNOWN)) == 0 &&
+              json_object_set_new(components, "responses", error_responses()) == 0;
 
     for (uint32_t i = RPC_UNKNOWN + 1; i < RPC_METHODS_COUNT; i++) {
         char path[64];
@@ -274,8 +284,7 @@ void openapi_write(struct buf *out)
                          raw_operation(RPC_KV_PUT, "raw.put"), "delete",
                          raw_operation(RPC_KV_DEL, "raw.del")));
     tojson_set(&document, "paths", paths);
-    if (json_object_set_new(json_object_get(document, "components"), "responses",
-                            error_responses()) != 0) {
+    if (!ok) {
         json_decref(document);
         document = NULL;
     }

@@ -25,187 +25,96 @@ struct answer {
     const struct reply_result *result;
 };
 
-static void encode_range(struct buf *b, const struct request *req,
-                         struct arena *scratch, const struct reply_result *r)
+/* One group's part of a range. */
+static void encode_page(struct buf *b, struct request *req,
+                        const struct reply_result *r)
 {
-    struct rpc_range_result range = {
-        .ats = &r->at,
-        .ats_count = 1,
-        .more = r->more,
-        .next = r->next,
-        .token = r->at.token,
-    };
-    struct rpc_item *items = arena_alloc(scratch, (r->rows_count + 1) * sizeof *items);
+    struct rpc_result page = r->wire;
+    struct rpc_item *items = NULL;
 
-    if (items == NULL) {
-        b->error = KV_ENOMEM;
-        return;
+    if (r->rows_count > 0) {
+        items = arena_alloc(&req->arena, r->rows_count * sizeof *items);
+        if (items == NULL) {
+            b->error = KV_ENOMEM;
+            return;
+        }
     }
     for (uint32_t i = 0; i < r->rows_count; i++) {
         items[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev,
                                      r->ttls == NULL ? 0 : r->ttls[i]};
     }
-    range.items = items;
-    range.items_count = r->rows_count;
-    rpc_reply_range(b, req->rpc.msgid, &range);
-}
-
-static void encode_count(struct buf *b, uint32_t msgid, const struct reply_result *r)
-{
-    struct rpc_count_result result = {
-        .ats = &r->at,
-        .ats_count = 1,
-        .keys = (uint64_t)r->number,
-        .more = r->more,
-        .next = r->next,
-        .token = r->at.token,
-    };
-
-    rpc_reply_count(b, msgid, &result);
-}
-
-static void encode_delrange(struct buf *b, uint32_t msgid, const struct reply_result *r)
-{
-    struct rpc_delrange_result result = {
-        .ats = &r->at,
-        .ats_count = 1,
-        .deleted = (uint64_t)r->number,
-        .more = r->more,
-        .next = r->next,
-    };
-
-    rpc_reply_delrange(b, msgid, &result);
+    page.ats = &r->at;
+    page.ats_count = 1;
+    page.items = items;
+    page.items_count = r->rows_count;
+    rpc_reply_result(b, req->rpc.msgid, req->rpc.method, &page);
 }
 
 /* The key of a kv.add follows from its revision, which a receipt keeps. */
-static void encode_txn(struct buf *b, const struct request *req,
+static void encode_add(struct buf *b, const struct request *req,
                        const struct reply_result *r)
 {
-    const struct rpc_request *q = &req->rpc;
+    uint64_t rev =
+        KV_BUG(req->node->config, K152) ? r->at.rev + r->at.repeated : r->rev;
+    struct rpc_result added = r->wire;
     uint8_t room[KV_KEY_BYTES_MAX];
 
-    if (q->method == RPC_KV_ADD) {
-        uint64_t rev =
-            KV_BUG(req->node->config, K152) ? r->at.rev + r->at.repeated : r->rev;
-
-        rpc_reply_add(b, q->msgid, &r->at, rpc_txn_numbered(q->key, rev, 0, room),
-                      r->rev);
-    } else {
-        struct rpc_txn_more more = {0};
-
-        if (q->method != RPC_KV_TXN) {
-            more.vote = vote_encode(&r->vote, room);
-        }
-        rpc_reply_txn_more(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
-                           r->results_count, r->txn_more != NULL ? r->txn_more : &more);
-    }
+    added.value = rpc_txn_numbered(req->rpc.key, rev, 0, room);
+    rpc_reply_result(b, req->rpc.msgid, RPC_KV_ADD, &added);
 }
 
-/* Of a lock, semaphore or election. */
-static void encode_lock(struct buf *b, const struct request *req,
-                        const struct reply_result *r)
+static void encode_txn(struct buf *b, const struct rpc_request *q,
+                       const struct reply_result *r)
 {
-    enum rpc_method method = rpc_method_lock(req->rpc.method);
+    struct rpc_txn_more more = {0};
+    uint8_t room[PART_VOTE_BYTES];
 
-    if (method == RPC_LOCK_ACQUIRE) {
-        rpc_reply_acquire(b, req->rpc.msgid, &r->at, &r->lock);
-    } else if (method == RPC_LOCK_KEEPALIVE) {
-        rpc_reply_keepalive(b, req->rpc.msgid, &r->at, r->lock.ttl_ms);
-    } else if (method == RPC_LOCK_RELEASE) {
-        rpc_reply_release(b, req->rpc.msgid, &r->at, r->released);
-    } else {
-        rpc_reply_info(b, req->rpc.msgid, &r->at, &r->info);
+    if (q->method != RPC_KV_TXN) {
+        more.vote = vote_encode(&r->vote, room);
     }
-}
-
-/* Of what an operator changes. */
-static void encode_cluster(struct buf *b, const struct request *req,
-                           const struct reply_result *r)
-{
-    if (req->rpc.method == RPC_CLUSTER_SET_W) {
-        rpc_reply_set_w(b, req->rpc.msgid, &r->at, r->w);
-    } else {
-        rpc_reply_change(b, req->rpc.msgid, &r->at, &req->change->told);
-    }
+    rpc_reply_txn_more(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
+                       r->results_count, r->txn_more != NULL ? r->txn_more : &more);
 }
 
 static void encode_run(struct buf *b, const struct request *req,
                        const struct reply_result *r)
 {
-    if (req->rpc.method == RPC_REDIS_READ || req->rpc.method == RPC_REDIS_WRITE) {
-        rpc_reply_run(b, req->rpc.msgid, &r->at, req->run.answers, req->run.count);
+    const struct rpc_request *q = &req->rpc;
+
+    if (q->method == RPC_REDIS_READ || q->method == RPC_REDIS_WRITE) {
+        rpc_reply_result(b, q->msgid, q->method,
+                         &(struct rpc_result){.at = r->at,
+                                              .value = req->run.answers,
+                                              .number = req->run.count});
     } else {
-        rpc_reply_bloom(b, req->rpc.msgid, &r->at, req->rpc.method, req->run.answers);
+        rpc_reply_bloom(b, q->msgid, &r->at, q->method, req->run.answers);
     }
 }
 
+/* Only results with members that the handler leaves to be computed need a branch. */
 static void encode_result(struct buf *b, struct request *req,
                           const struct reply_result *r)
 {
-    struct rpc_item item = {.key = req->rpc.key, .value = r->value, .rev = r->rev};
-    struct rpc_cas_result cas = {r->swapped, r->rev, r->has_value, r->value};
-    uint32_t msgid = req->rpc.msgid;
+    const struct rpc_request *q = &req->rpc;
+    enum rpc_kind kind = rpc_method_kind(q->method);
 
-    switch (req->rpc.method) {
-    case RPC_KV_GET:
-    case RPC_USER_FETCH:
-    case RPC_AUDIT_SEALS:
-    case RPC_LOCK_WAITS:
-    case RPC_CLUSTER_WAITS:
-    case RPC_CLUSTER_MOMENT:
-    case RPC_MOMENT_HOLD:
-    case RPC_MOVE_STEP:
-        rpc_reply_get(b, msgid, &r->at, r->found ? &item : NULL);
-        return;
-    case RPC_KV_PUT:
-    case RPC_AUDIT_SEAL:
-        rpc_reply_put(b, msgid, &r->at, r->rev);
-        return;
-    case RPC_KV_DEL:
-        rpc_reply_del(b, msgid, &r->at, r->deleted, r->rev);
-        return;
-    case RPC_KV_CAS:
-    case RPC_KV_TOUCH:
-    case RPC_USER_SET:
-        rpc_reply_cas(b, msgid, &r->at, &cas);
-        return;
-    case RPC_KV_GETSET:
-        rpc_reply_getset(b, msgid, &r->at, r->has_value ? &item : NULL, r->rev);
-        return;
-    case RPC_KV_INCR:
-        rpc_reply_incr(b, msgid, &r->at, r->number, r->rev);
-        return;
-    case RPC_KV_TXN:
-    case RPC_KV_ADD:
-    case RPC_PARTS:
-        encode_txn(b, req, r);
-        return;
-    case RPC_KV_DELRANGE:
-        encode_delrange(b, msgid, r);
-        return;
-    case RPC_CLUSTER_SET_W:
-    case RPC_CHANGES:
-        encode_cluster(b, req, r);
-        return;
-    case RPC_KV_COUNT:
-        encode_count(b, msgid, r);
-        return;
-    case RPC_KV_RANGE:
-    case RPC_LOCK_LIST:
-        encode_range(b, req, &req->arena, r);
-        return;
-    case RPC_LOCKS:
-        encode_lock(b, req, r);
-        return;
-    case RPC_RUNS:
+    if (kind == RPC_KIND_RANGE) {
+        encode_page(b, req, r);
+    } else if (kind == RPC_KIND_RUN) {
         encode_run(b, req, r);
-        return;
-    case RPC_OWN_ANSWERS: /* They go through reply_tail(). */
-    case RPC_UNKNOWN:
-    case RPC_METHODS_COUNT:
-        break;
+    } else if (kind == RPC_KIND_PART || q->method == RPC_KV_TXN) {
+        encode_txn(b, q, r);
+    } else if (kind == RPC_KIND_GROUP && rpc_method_changes_map(q->method)) {
+        rpc_reply_change(b, q->msgid, &r->at, &req->change->told);
+    } else if (q->method == RPC_KV_ADD) {
+        encode_add(b, req, r);
+    } else if (q->method == RPC_KV_GETSET) {
+        rpc_reply_getset(b, q->msgid, &r->at,
+                         r->has_value ? &(struct rpc_item){.value = r->value} : NULL,
+                         r->rev);
+    } else {
+        rpc_reply_result(b, q->msgid, q->method, &r->wire);
     }
-    KV_UNREACHABLE();
 }
 
 /* The error that replaces an answer with this code when there is no room for it. A

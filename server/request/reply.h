@@ -17,29 +17,20 @@
 void reply_error(struct request *req, int code, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* Ends it with a result; fields that the method does not have are ignored. */
+/* Completes it with a result. Members that the method does not send are ignored. */
 struct reply_result {
-    struct rpc_at at;
-    bool found, deleted, swapped;
-    int64_t number; /* incr; delrange: keys deleted; count: keys. */
-    struct kv_bytes
-        value; /* get: the value; cas: the current one, where not swapped. */
-    bool has_value;
-    uint64_t rev;
-    const struct row *rows; /* range; key, value, rev are used. */
-    const uint64_t *ttls;   /* Theirs, in ms; NULL: they are not told. */
+    union {
+        struct rpc_result wire;
+        struct {
+            RPC_RESULT_MEMBERS
+        };
+    };
+    /* These are converted into members of `wire`. */
+    const struct row *rows; /* The items of a range. */
+    const uint64_t *ttls;   /* Their TTLs in ms; NULL if none are sent. */
     uint32_t rows_count;
-    bool more;
-    struct kv_bytes next;
-    bool succeeded; /* txn */
-    const struct rpc_txn_result *results;
-    uint32_t results_count;
-    const struct rpc_txn_more *txn_more; /* Over groups; else NULL. */
-    struct vote vote;                    /* txn.* */
-    struct rpc_lock_result lock;         /* acquire; keepalive: ttl_ms. */
-    bool released;                       /* release */
-    struct rpc_lock_info info;           /* info */
-    uint32_t w;                          /* set_w */
+    const struct rpc_txn_more *txn_more; /* Of a cross-group transaction, or NULL. */
+    struct vote vote;                    /* Of txn.*. */
 };
 void reply_result(struct request *req, const struct reply_result *result);
 

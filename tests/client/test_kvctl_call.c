@@ -7,6 +7,7 @@
 #include "client/kvctl/core/call.h"
 #include "common/base/arena.h"
 #include "rpc/event.h"
+#include "tests/lib/replies.h"
 
 #define EVERY_OP (-1)
 

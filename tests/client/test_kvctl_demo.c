@@ -7,6 +7,7 @@
 
 #include "rpc/leaders.h"
 #include "rpc/reply.h"
+#include "tests/lib/replies.h"
 
 /* ---- the cluster: it acknowledges two writes, and is silent about all others ---- */
 

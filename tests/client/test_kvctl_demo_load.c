@@ -6,6 +6,7 @@
 #include "client/client.h"
 #include "client/kvctl/demo/demo_load.h"
 #include "rpc/reply.h"
+#include "tests/lib/replies.h"
 
 enum answer {
     DONE,

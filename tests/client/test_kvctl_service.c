@@ -4,6 +4,7 @@
 #include "tests/lib/kvctl_fixture_transcript.h"
 
 #include "rpc/reply.h"
+#include "tests/lib/replies.h"
 
 /* ---- join ---- */
 

@@ -4,6 +4,7 @@
 #include "common/base/arena.h"
 #include "tests/lib/fake_server_fixture.h"
 #include "tests/lib/fake_server_fixture_text.h"
+#include "tests/lib/replies.h"
 
 #define BYTES(text) kv_bytes(text, sizeof(text) - 1)
 

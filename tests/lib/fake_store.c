@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/base/arena.h"
+#include "tests/lib/replies.h"
 
 struct kv_bytes fake_bytes_copy(struct kv_bytes from)
 {

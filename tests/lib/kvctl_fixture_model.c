@@ -4,6 +4,7 @@
 #include "client/kvctl/auth/permissions.h"
 #include "rpc/event.h"
 #include "rpc/token.h"
+#include "tests/lib/replies.h"
 
 #define BLOOM_MAGIC           \
     "\xff\xfekvd\x00\x01\xfd" \

@@ -13,6 +13,7 @@
 #include "rpc/pack.h"
 #include "rpc/peer/peer.h"
 #include "rpc/scan.h"
+#include "tests/lib/replies.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 

@@ -4,6 +4,7 @@
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/scan.h"
+#include "tests/lib/replies.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 

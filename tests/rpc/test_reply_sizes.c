@@ -10,6 +10,7 @@
 #include "rpc/msg.h"
 #include "rpc/resp.h"
 #include "rpc/scan.h"
+#include "tests/lib/replies.h"
 
 enum {
     VOTERS = KV_REPLICAS_MAX * 2,

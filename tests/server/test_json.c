@@ -13,6 +13,7 @@
 #include "rpc/scan.h"
 #include "server/http/json.h"
 #include "server/http/openapi.h"
+#include "tests/lib/replies.h"
 
 #define B(literal) kv_bytes(literal, sizeof(literal) - 1)
 
