@@ -4,17 +4,18 @@
 #include "common/base/step_size.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
-#include "server/group/group_internal.h"
 
 enum {
     FILL_SCAN_MS = 20, /* Minimum interval between scans of the table. */
 };
 
+GROUP_FEATURE_STATE(fill);
+
 /* Tokens stay below 2^53, so clients that store numbers as doubles keep them exact. */
 #define FILL_TOKEN_MAX ((uint64_t)1 << 53)
 
 /* A key that is being filled or waited for. An entry without a token is on the
- * `changed` list, except while fill_flush() processes it. */
+ * `changed` list, except while group_fill_flush() processes it. */
 struct fill {
     struct named named;
     struct fill *next_changed;
@@ -35,12 +36,12 @@ static bool has_option(const struct request *req, enum rpc_option option)
 
 static struct fill *find(const struct group *g, struct kv_bytes key)
 {
-    return name_table_find(&g->fills.keys, 0, key);
+    return name_table_find(&g->fill_state->keys, 0, key);
 }
 
 static bool is_outdated(const struct group *g)
 {
-    return (g->fills.term != g->term || !group_leads(g)) &&
+    return (g->fill_state->term != g->term || !group_leads(g)) &&
            !KV_BUG(g->node->config, K115);
 }
 
@@ -54,7 +55,7 @@ static struct fill *find_valid(const struct group *g, const struct request *req)
 
 static void scan_schedule(struct group *g, uint64_t ms)
 {
-    g->fills.look_ms = KV_MIN(g->fills.look_ms, ms);
+    g->fill_state->look_ms = KV_MIN(g->fill_state->look_ms, ms);
     g->expire_ms = KV_MIN(g->expire_ms, ms);
 }
 
@@ -62,8 +63,8 @@ static void changed(struct group *g, struct fill *f)
 {
     if (!f->is_changed) {
         f->is_changed = true;
-        f->next_changed = g->fills.changed;
-        g->fills.changed = f;
+        f->next_changed = g->fill_state->changed;
+        g->fill_state->changed = f;
     }
 }
 
@@ -87,7 +88,7 @@ static bool is_settled(const struct group *g, const struct fill *f)
 /* Returns NULL if the table is full or memory is exhausted. */
 static struct fill *add(struct group *g, struct kv_bytes key)
 {
-    struct fills *all = &g->fills;
+    struct group_fill *all = g->fill_state;
     uint32_t most = step_size(FILL_KEYS_MAX / KV_MAX(g->node->map.groups_count, 1u));
     struct fill *f =
         all->keys.count >= most ? NULL : kv_mem_zalloc(sizeof *f + key.len);
@@ -110,21 +111,22 @@ static struct fill *add(struct group *g, struct kv_bytes key)
 static void drop(struct group *g, struct fill *f)
 {
     KV_ASSERT(f->waiting.count == 0);
-    name_table_remove(&g->fills.keys, &f->named);
+    name_table_remove(&g->fill_state->keys, &f->named);
     kv_mem_free(f);
 }
 
-void fill_stop(struct group *g)
+void group_fill_stop(struct group *g)
 {
     struct fill *next;
 
-    for (struct fill *f = name_table_next(&g->fills.keys, NULL); f != NULL; f = next) {
-        next = name_table_next(&g->fills.keys, &f->named);
+    for (struct fill *f = name_table_next(&g->fill_state->keys, NULL); f != NULL;
+         f = next) {
+        next = name_table_next(&g->fill_state->keys, &f->named);
         group_reroute_list(g, &f->waiting, false);
         drop(g, f);
     }
-    name_table_close(&g->fills.keys);
-    g->fills = (struct fills){0};
+    name_table_close(&g->fill_state->keys);
+    *g->fill_state = (struct group_fill){0};
 }
 
 /* ---- validation ---- */
@@ -233,7 +235,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
         return true;
     }
     if (req->is_local || !group_leads(g) ||
-        (g->fills.keys.count > 0 && is_outdated(g))) {
+        (g->fill_state->keys.count > 0 && is_outdated(g))) {
         ask_leader(g, req);
         return false;
     }
@@ -255,7 +257,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     if ((f->token != 0 && io->found) || due_ms(f, req) <= g->now_ms) {
         return true;
     }
-    if (g->fills.waiting_count >= step_size(FILL_WAITERS_MAX)) {
+    if (g->fill_state->waiting_count >= step_size(FILL_WAITERS_MAX)) {
         return refuse_busy(g, req, io->found);
     }
     /* The revision of the miss, which is the reply if the wait times out. */
@@ -263,7 +265,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
     request_list_push(&f->waiting, req);
-    g->fills.waiting_count++;
+    g->fill_state->waiting_count++;
     scan_schedule(g, due_ms(f, req));
     return false;
 }
@@ -302,8 +304,8 @@ void fill_end_key(struct group *g, struct kv_bytes key, raft_index index)
 void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
                     raft_index index)
 {
-    for (struct fill *f = name_table_next(&g->fills.keys, NULL); f != NULL;
-         f = name_table_next(&g->fills.keys, &f->named)) {
+    for (struct fill *f = name_table_next(&g->fill_state->keys, NULL); f != NULL;
+         f = name_table_next(&g->fill_state->keys, &f->named)) {
         if (kv_bytes_compare(f->named.name, begin) >= 0 &&
             (end.len == 0 || kv_bytes_compare(f->named.name, end) < 0)) {
             token_invalidate(g, f, index);
@@ -397,25 +399,25 @@ static bool serve_waiting(struct group *g, struct fill *f)
         if (group_share_is_used(g)) {
             return false;
         }
-        g->fills.waiting_count--;
+        g->fill_state->waiting_count--;
         group_note_deadline(g, f->waiting.head);
         group_read_answer(g, request_list_pop(&f->waiting));
     }
     return true;
 }
 
-void fill_flush(struct group *g)
+void group_fill_flush(struct group *g)
 {
-    struct fill *next = g->fills.changed;
+    struct fill *next = g->fill_state->changed;
 
-    if (g->fills.keys.count == 0) {
+    if (g->fill_state->keys.count == 0) {
         return;
     }
     if (is_outdated(g) || !group_can_show(g)) {
-        fill_stop(g);
+        group_fill_stop(g);
         return;
     }
-    g->fills.changed = NULL;
+    g->fill_state->changed = NULL;
     while (next != NULL) {
         struct fill *f = next;
         bool is_done = is_settled(g, f) && serve_waiting(g, f);
@@ -444,7 +446,7 @@ static uint64_t expire_waiting(struct group *g, struct fill *f)
             continue;
         }
         request_list_remove(&f->waiting, req);
-        g->fills.waiting_count--;
+        g->fill_state->waiting_count--;
         if (req->wanted_rev == 0 && req->deadline_ms > g->now_ms) {
             group_reroute(g, req, false); /* To read the old value. */
         } else if (f->token == 0 || req->wanted_rev == 0) {
@@ -462,9 +464,9 @@ static uint64_t expire_waiting(struct group *g, struct fill *f)
     return first_ms;
 }
 
-void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct fills *all = &g->fills;
+    struct group_fill *all = g->fill_state;
     uint64_t first_ms = UINT64_MAX;
 
     if (all->keys.count == 0) {
@@ -484,4 +486,28 @@ void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
         all->look_ms = KV_MAX(first_ms, now_ms + FILL_SCAN_MS);
     }
     *io_next_ms = KV_MIN(*io_next_ms, all->look_ms);
+}
+
+void group_fill_slots_changed(struct group *g)
+{
+    group_fill_stop(g);
+}
+
+uint32_t group_fill_requests_count(const struct group *g)
+{
+    return g->fill_state->waiting_count;
+}
+
+void group_fill_check(const struct group *g, bool is_quiet)
+{
+    const struct group_fill *all = g->fill_state;
+    uint32_t count = 0;
+
+    for (const struct fill *f = name_table_next(&all->keys, NULL); f != NULL;
+         f = name_table_next(&all->keys, &f->named)) {
+        request_list_check(&f->waiting);
+        count += f->waiting.count;
+    }
+    KV_ASSERT(count == all->waiting_count);
+    KV_ASSERT_IMPLIES(is_quiet, count == 0);
 }

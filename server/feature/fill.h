@@ -34,12 +34,10 @@
 #ifndef KV_SERVER_FEATURE_FILL_H
 #define KV_SERVER_FEATURE_FILL_H
 
-#include "server/request/request.h"
 #include "common/util/name_table.h"
+#include "server/group/group_internal.h"
 
-struct command;
 struct fill;
-struct group;
 
 enum {
     FILL_KEYS_MAX = 65536, /* Keys with a token or waiters, divided among the groups. */
@@ -47,7 +45,7 @@ enum {
 };
 
 /* A zeroed table is empty. */
-struct fills {
+struct group_fill {
     struct name_table keys; /* struct fill */
     struct fill
         *changed; /* Entries whose waiters are served once their writes are applied. */
@@ -77,7 +75,12 @@ void fill_put(struct group *g, const struct request *req, struct command *io);
 /* Call when the put has been appended at req->pos. Invalidates its token. */
 void fill_put_appended(struct group *g, const struct request *req);
 
-/* ---- other writes; needed only while g->fills.keys.count > 0 ---- */
+/* ---- other writes; needed only while fill_has_keys() ---- */
+
+static inline bool fill_has_keys(const struct group *g)
+{
+    return g->fill_state->keys.count > 0;
+}
 
 /* Invalidate the tokens of all keys that the entry at `index` may write: those of a
  * command, one key, or a range (an empty `end` is unbounded). */
@@ -85,12 +88,5 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
 void fill_end_key(struct group *g, struct kv_bytes key, raft_index index);
 void fill_end_range(struct group *g, struct kv_bytes begin, struct kv_bytes end,
                     raft_index index);
-
-/* ---- flush and timeouts ---- */
-
-void fill_flush(struct group *g);
-void fill_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-/* Discards all tokens and returns the waiting reads to the router. */
-void fill_stop(struct group *g);
 
 #endif

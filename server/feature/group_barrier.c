@@ -6,9 +6,14 @@
  *     └─────────────────────────after as long as the hold lasted──────────────────┘
  *
  * server/feature/backup_barrier.h has the protocol and its safety argument. */
-#include "server/group/group_internal.h"
+#include "server/feature/group_barrier.h"
+
 #include "server/request/admission.h"
 #include "server/feature/backup_barrier.h"
+#include "server/reshard/group_move.h"
+#include "server/txn/group_txn.h"
+
+GROUP_FEATURE_STATE(barrier);
 
 static void reply_round(struct group *g, struct request *req, bool yes, uint64_t ticket)
 {
@@ -21,12 +26,13 @@ static void reply_round(struct group *g, struct request *req, bool yes, uint64_t
 
 static bool hold_is_valid(const struct group *g)
 {
-    return g->barrier.ticket != 0 && g->barrier.term == g->term && group_is_leader(g);
+    return g->barrier_state->ticket != 0 && g->barrier_state->term == g->term &&
+           group_is_leader(g);
 }
 
 void group_barrier_stop(struct group *g)
 {
-    struct group_barrier *m = &g->barrier;
+    struct group_barrier *m = g->barrier_state;
     struct request *asker = request_list_pop(&m->asker);
 
     if (m->ticket == 0) {
@@ -45,11 +51,11 @@ void group_barrier_stop(struct group *g)
 
 static void hold_begin(struct group *g, struct request *req)
 {
-    struct group_barrier *m = &g->barrier;
+    struct group_barrier *m = g->barrier_state;
     struct env *env = g->node->env;
 
     if (m->ticket != 0 || g->now_ms < m->rest_ms || g->now_ms >= req->deadline_ms ||
-        !group_is_leader(g) || g->move.is_draining || g->move.is_paused) {
+        !group_is_leader(g) || group_move_is_pausing(g)) {
         reply_round(g, req, false, 0);
         return;
     }
@@ -65,7 +71,7 @@ static void hold_begin(struct group *g, struct request *req)
 
 static void hold_end(struct group *g, struct request *req, uint64_t ticket)
 {
-    bool was_valid = hold_is_valid(g) && g->barrier.ticket == ticket;
+    bool was_valid = hold_is_valid(g) && g->barrier_state->ticket == ticket;
 
     if (was_valid) {
         group_barrier_stop(g);
@@ -93,7 +99,7 @@ void group_barrier_serve(struct group *g, struct request *req)
 
 bool group_barrier_defer(struct group *g, struct request *req)
 {
-    struct request_list *writes = &g->barrier.writes;
+    struct request_list *writes = &g->barrier_state->writes;
     enum rpc_method method = req->rpc.method;
 
     if (!req->is_write || method == RPC_TXN_END ||
@@ -117,7 +123,7 @@ bool group_barrier_defer(struct group *g, struct request *req)
 
 void group_barrier_flush(struct group *g)
 {
-    struct group_barrier *m = &g->barrier;
+    struct group_barrier *m = g->barrier_state;
 
     if (!hold_is_valid(g)) {
         group_barrier_stop(g);
@@ -126,7 +132,7 @@ void group_barrier_flush(struct group *g)
     if (m->asker.head == NULL) {
         return;
     }
-    g->cross.forget_ms = g->now_ms; /* Delete completed decisions without delay. */
+    group_txn_forget_now(g);
     if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
         (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
         reply_round(g, request_list_pop(&m->asker), true, m->ticket);
@@ -135,14 +141,23 @@ void group_barrier_flush(struct group *g)
 
 void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct group_barrier *m = &g->barrier;
-    struct request_list late;
+    struct group_barrier *m = g->barrier_state;
 
+    group_write_expire_list(g, &m->writes, now_ms, io_next_ms);
     if (m->ticket == 0 || now_ms >= m->until_ms) {
         group_barrier_stop(g);
-        return;
+    } else {
+        *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
     }
-    *io_next_ms = KV_MIN(*io_next_ms, m->until_ms);
-    late = request_list_expire(&m->writes, now_ms, io_next_ms);
-    request_list_join(&late, &g->queued); /* group_write_expire() completes them. */
+}
+
+uint32_t group_barrier_requests_count(const struct group *g)
+{
+    return g->barrier_state->asker.count + g->barrier_state->writes.count;
+}
+
+void group_barrier_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->barrier_state->asker, is_quiet);
+    group_list_check(g, &g->barrier_state->writes, is_quiet);
 }

@@ -13,6 +13,7 @@
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
+#include "server/redis/eval/eval.h"
 #include "server/request/subrequest.h"
 
 enum {
@@ -21,9 +22,19 @@ enum {
     BLOOM_ROUND_MS = 1000, /* Pause between scans. */
 };
 
+struct group_bloom {
+    raft_index applied; /* When the last round began. */
+    uint64_t look_ms;
+    bool is_asking;    /* A sweep is under way. */
+    size_t cursor_len; /* 0: a round begins. */
+    uint8_t cursor[16];
+};
+
+GROUP_FEATURE_STATE(bloom);
+
 uint64_t group_bloom_deadline_ms(const struct group *g)
 {
-    const struct group_blooms *b = &g->blooms;
+    const struct group_bloom *b = g->bloom_state;
 
     if (!group_is_leader(g) || !g->apply.has_blooms || b->is_asking ||
         g->node->map.level < LEVEL_REDIS || !g->apply.has_slots ||
@@ -39,8 +50,8 @@ static void sweep_done(struct node *n, void *owner, const struct rpc_reply *repl
         n->phase == NODE_HALTED ? NULL : node_group(n, (group_id)(uintptr_t)owner);
 
     if (g != NULL) {
-        g->blooms.is_asking = false;
-        g->blooms.look_ms =
+        g->bloom_state->is_asking = false;
+        g->bloom_state->look_ms =
             n->now_ms + (reply->error == 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
         node_group_touch(n, g->id);
     }
@@ -61,7 +72,7 @@ static void sweep_submit(struct group *g, struct kv_bytes owner_key)
     rpc_request_init(&q, RPC_REDIS_WRITE, 0);
     q.value = buf_bytes(&body);
     if (body.error == 0) {
-        g->blooms.is_asking = true;
+        g->bloom_state->is_asking = true;
         /* Pass the id, because the group may be closed before the reply arrives. */
         subrequest_group(g->node, g->id, &q, g->now_ms + BLOOM_ROUND_MS, sweep_done,
                          (void *)(uintptr_t)g->id);
@@ -92,7 +103,7 @@ static int is_orphan(struct group *g, const struct row *owner, bool *out)
 static int owners_read(struct group *g, const char *prefix, struct row **out_rows,
                        uint32_t *out_count, bool *out_more)
 {
-    const struct group_blooms *b = &g->blooms;
+    const struct group_bloom *b = g->bloom_state;
     uint8_t end = (uint8_t)(prefix[0] + 1);
     struct kv_bytes begin = b->cursor_len > 0 && b->cursor[0] == (uint8_t)prefix[0]
                                 ? kv_bytes(b->cursor, b->cursor_len)
@@ -105,7 +116,7 @@ static int owners_read(struct group *g, const char *prefix, struct row **out_row
 
 static int scan_batch(struct group *g)
 {
-    struct group_blooms *b = &g->blooms;
+    struct group_bloom *b = g->bloom_state;
     bool begins = b->cursor_len == 0, more = false, is_lost = false;
     bool in_imported =
         g->apply.move.has_begun && (begins || b->cursor[0] == EVAL_BLOOM_IMPORTED[0]);
@@ -149,16 +160,22 @@ void group_bloom_flush(struct group *g)
     }
     if (g->apply.move.has_begun && !apply_owns(&g->apply, group_any_slot(g))) {
         /* A group without slots cannot log a sweep. */
-        g->blooms.cursor_len = 0;
-        g->blooms.applied = group_applied(g);
-        g->blooms.look_ms = g->now_ms + BLOOM_ROUND_MS;
+        g->bloom_state->cursor_len = 0;
+        g->bloom_state->applied = group_applied(g);
+        g->bloom_state->look_ms = g->now_ms + BLOOM_ROUND_MS;
         return;
     }
     rc = scan_batch(g);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     }
-    g->blooms.look_ms =
+    g->bloom_state->look_ms =
         g->now_ms +
-        (rc == 0 && g->blooms.cursor_len > 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
+        (rc == 0 && g->bloom_state->cursor_len > 0 ? BLOOM_BATCH_MS : BLOOM_ROUND_MS);
+}
+
+void group_bloom_slots_changed(struct group *g)
+{
+    g->apply.has_blooms = true;
+    g->bloom_state->cursor_len = 0;
 }

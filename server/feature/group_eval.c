@@ -30,16 +30,24 @@
  * Apply writes effects without checking transaction locks, so the leader must check
  * them. A batch that conflicts with a prepared part, or with a PREPARE that is not
  * applied yet, is discarded and evaluated again later (group_txn_wait.c). */
-#include "server/group/group_internal.h"
+
+#include "server/feature/group_eval.h"
 
 #include "common/base/hash.h"
 #include "rpc/slot.h"
+#include "server/feature/fill.h"
+#include "server/feature/group_time.h"
+#include "server/lock/group_fence.h"
 #include "server/request/eval_request.h"
+#include "server/reshard/group_move.h"
+#include "server/txn/group_txn_wait.h"
 #include "server/warm.h"
 
 enum {
     GROUP_OVERLAY_BYTES_MAX = 4 * 1024 * 1024, /* Above it, batches wait for apply. */
 };
+
+GROUP_FEATURE_STATE(eval);
 
 /* The context of the callbacks in struct eval_world. */
 struct view {
@@ -57,18 +65,18 @@ static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes k
     struct claims one;
     struct claim room;
 
-    if (kind != ROW_KV || !group_has_locks(s->g)) {
+    if (kind != ROW_KV || !group_txn_wait_has_locks(s->g)) {
         return 0;
     }
     one = claims_of_key(key, slot_of(key), writes, &room);
-    return group_park_check_claim(s->g, s->req, &one);
+    return group_txn_wait_check_claim(s->g, s->req, &one);
 }
 
 /* Returns true if an unapplied IMPORT may replace this receipt of a session. */
 static bool is_import_pending(const struct view *s, uint8_t kind, struct kv_bytes key)
 {
     return kind == ROW_RECEIPT &&
-           group_applied(s->g) < KV_MIN(s->g->move.import_index, s->before) &&
+           group_applied(s->g) < KV_MIN(group_move_import_index(s->g), s->before) &&
            move_row_slot(kind, key) == MOVE_SLOT_GROUP;
 }
 
@@ -94,7 +102,7 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
     if (rc != 0) {
         return rc;
     }
-    if (s->writes && kind == ROW_KV && g->fills.keys.count > 0) {
+    if (s->writes && kind == ROW_KV && fill_has_keys(g)) {
         /* Invalidate on read, because a DEL of a missing key produces no effect. */
         fill_end_key(g, key, s->before + 1);
     }
@@ -106,7 +114,7 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         return KV_EAGAIN;
     }
     if (s->writes && !KV_BUG(g->node->config, K122)) {
-        ahead = name_table_find(&g->runs.ahead.rows, kind, key);
+        ahead = name_table_find(&g->eval_state->ahead.rows, kind, key);
     }
     if (ahead != NULL) {
         *out = ahead->row;
@@ -132,7 +140,7 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     struct range_bounds bounds;
     struct claim room;
     struct claims one = claims_of_range(io->begin, io->end, false, &room);
-    int rc = io->kind == ROW_KV ? group_park_check_claim(s->g, s->req, &one) : 0;
+    int rc = io->kind == ROW_KV ? group_txn_wait_check_claim(s->g, s->req, &one) : 0;
 
     io->count = 0;
     io->more = false;
@@ -142,7 +150,7 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     if (s->writes && group_applied(s->g) < s->before) {
         return KV_EAGAIN;
     }
-    if (s->writes && io->kind == ROW_KV && s->g->fills.keys.count > 0) {
+    if (s->writes && io->kind == ROW_KV && fill_has_keys(s->g)) {
         fill_end_range(s->g, io->begin, io->end, s->before + 1);
     }
     if (!group_range_bounds(io->begin, io->end, &bounds)) {
@@ -212,8 +220,8 @@ static struct eval_world world_of(struct view *s)
         .gone_ms = s->writes ? now_ms : log_ms,
         .now_ms = now_ms,
         .rev = apply_rev(&g->apply, s->before + 1),
-        .seed =
-            kv_hash64_seed(&g->runs.count, sizeof g->runs.count, n->boot_nonce + g->id),
+        .seed = kv_hash64_seed(&g->eval_state->count, sizeof g->eval_state->count,
+                               n->boot_nonce + g->id),
         .stamp_floor_ms = g->apply.move.stamp_floor_ms,
         .retention_ms = g->apply.retention_ms,
 #ifdef KV_MUTANTS
@@ -240,7 +248,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
          k = k->next_changed) {
         rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
     }
-    g->runs.count++;
+    g->eval_state->count++;
     n->served_bytes += out->work;
     n->served_last = g->id;
     req->run.count = out->count;
@@ -252,7 +260,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
 static void refuse(struct group *g, struct request *req, int rc)
 {
     if (rc == KV_EBUSY) {
-        group_park_eval(g, req);
+        group_txn_wait_eval(g, req);
         return;
     }
     g->stats.not_done++;
@@ -333,15 +341,15 @@ void group_eval_serve(struct group *g, struct request *req, struct reply_result 
 
 void group_eval_forget(struct group *g)
 {
-    write_overlay_close(&g->runs.ahead);
-    g->runs.ahead.rows.seed = g->node->boot_nonce;
-    g->runs.term = g->term;
-    g->runs.wait_for = g->last.index;
+    write_overlay_close(&g->eval_state->ahead);
+    g->eval_state->ahead.rows.seed = g->node->boot_nonce;
+    g->eval_state->term = g->term;
+    g->eval_state->wait_for = g->last.index;
 }
 
 static bool must_wait(struct group *g, const struct request *req, raft_index before)
 {
-    struct group_runs *runs = &g->runs;
+    struct group_eval *runs = g->eval_state;
 
     if (runs->term != g->term) {
         group_eval_forget(g);
@@ -389,9 +397,10 @@ static int keep(struct group *g, struct request *req, const struct eval_result *
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->published, &req->run.published);
     rc = rc != 0 ? rc : arena_copy(&req->arena, result->audit, &req->run.audit);
     rc = rc != 0 ? rc : arena_copy(&g->batch, result->effects, &c->effects);
-    if (rc == 0 && write_overlay_put(&g->runs.ahead, result->changed, index) != 0) {
+    if (rc == 0 &&
+        write_overlay_put(&g->eval_state->ahead, result->changed, index) != 0) {
         group_eval_forget(g);
-        g->runs.wait_for = index - 1;
+        g->eval_state->wait_for = index - 1;
         rc = KV_ENOMEM;
     }
     return rc;
@@ -458,7 +467,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         }
     }
     if (rc == KV_EAGAIN) {
-        g->runs.wait_for = before;
+        g->eval_state->wait_for = before;
     } else if (rc != 0) {
         request_list_remove(&g->queued, req);
         if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
@@ -474,8 +483,18 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
 
 void group_eval_flush(struct group *g)
 {
-    if (g->runs.ahead.oldest != NULL && !group_leads(g)) {
+    if (g->eval_state->ahead.oldest != NULL && !group_leads(g)) {
         group_eval_forget(g);
     }
-    write_overlay_drop(&g->runs.ahead, group_applied(g));
+    write_overlay_drop(&g->eval_state->ahead, group_applied(g));
+}
+
+void group_eval_slots_changed(struct group *g)
+{
+    group_eval_forget(g);
+}
+
+void group_eval_close(struct group *g)
+{
+    write_overlay_close(&g->eval_state->ahead);
 }

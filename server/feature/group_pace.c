@@ -12,15 +12,44 @@
  * The delay is bounded, and ends for a voter that is down or makes no progress.
  *
  * Only timing depends on the reports. They may be lost, and older nodes send none. */
-#include "server/group/group_internal.h"
+#include "server/feature/group_pace.h"
+
 #include "server/peer/peers.h"
 
 enum {
     KIND_AT = 1,          /* In the payload of every command. */
+    PACE_STEPS = 64,      /* Bulk steps whose indexes a leader remembers. */
     PACE_WINDOW = 4,      /* Steps in a voter's log that it has not applied. */
     PACE_DELAY_MS = 1000, /* The longest delay of one step. */
     PACE_STALL_MS = 3000, /* A voter without progress for this long is ignored. */
 };
+
+struct group_pace_voter {
+    uint32_t node;
+    raft_index applied; /* As last reported. */
+    uint64_t stall_ms;  /* It is ignored from then on, until it reports; 0: not set. */
+};
+
+struct group_pace {
+    uint64_t until_ms; /* The next step waits, at most until then; 0: it does not. */
+    bool is_expiring;  /* The last EXPIRE left keys that are due. */
+    raft_term term;    /* Of the steps. */
+    uint32_t steps_count;
+    raft_index steps[PACE_STEPS]; /* The latest ones, as a ring. */
+    struct group_pace_voter voters[RAFT_REPLICAS_MAX];
+};
+
+GROUP_FEATURE_STATE(pace);
+
+bool group_pace_waits(const struct group *g)
+{
+    return g->pace_state->until_ms != 0;
+}
+
+bool group_pace_delays_expiry(const struct group *g)
+{
+    return g->pace_state->is_expiring && group_pace_waits(g);
+}
 
 static bool is_bulk_step(const struct group *g, enum command_kind kind,
                          const struct apply_result *result)
@@ -41,7 +70,7 @@ static bool is_bulk_step(const struct group *g, enum command_kind kind,
 /* Returns the record of the voter at this position of the configuration. */
 static struct group_pace_voter *voter_at(struct group *g, uint32_t i)
 {
-    struct group_pace_voter *v = &g->pace.voters[i];
+    struct group_pace_voter *v = &g->pace_state->voters[i];
     uint32_t node = node_of_replica(g->node, g->id, group_config(g)->voters[i]);
 
     if (v->node != node) {
@@ -59,11 +88,11 @@ static bool is_behind(const struct group *g, const struct raft_status *s, raft_i
     for (uint32_t i = 0; i < s->peers_count; i++) {
         match = s->peers[i].id == voter ? s->peers[i].match : match;
     }
-    for (uint32_t i = 0; i < GROUP_PACE_STEPS; i++) {
-        unapplied += g->pace.steps[i] > applied;
-        stored += g->pace.steps[i] > applied && g->pace.steps[i] <= match;
+    for (uint32_t i = 0; i < PACE_STEPS; i++) {
+        unapplied += g->pace_state->steps[i] > applied;
+        stored += g->pace_state->steps[i] > applied && g->pace_state->steps[i] <= match;
     }
-    return stored >= PACE_WINDOW || unapplied == GROUP_PACE_STEPS;
+    return stored >= PACE_WINDOW || unapplied == PACE_STEPS;
 }
 
 /* Returns true if the next step should wait for some voter. */
@@ -92,7 +121,7 @@ static bool voters_check(struct group *g)
 void group_pace_applied(struct group *g, const struct raft_entry *entry,
                         const struct apply_result *result)
 {
-    struct group_pace *p = &g->pace;
+    struct group_pace *p = g->pace_state;
     enum command_kind kind = entry->payload.data[KIND_AT];
     bool is_bulk = is_bulk_step(g, kind, result);
 
@@ -108,7 +137,7 @@ void group_pace_applied(struct group *g, const struct raft_entry *entry,
         if (p->term != g->term) {
             *p = (struct group_pace){.term = g->term, .is_expiring = p->is_expiring};
         }
-        p->steps[p->steps_count++ % GROUP_PACE_STEPS] = entry->pos.index;
+        p->steps[p->steps_count++ % PACE_STEPS] = entry->pos.index;
         if (p->until_ms == 0 && voters_check(g)) {
             p->until_ms = g->now_ms + PACE_DELAY_MS;
         }
@@ -133,7 +162,12 @@ void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied)
 void group_pace_flush(struct group *g)
 {
     if (group_pace_waits(g) &&
-        (!group_leads(g) || g->now_ms >= g->pace.until_ms || !voters_check(g))) {
-        g->pace.until_ms = 0;
+        (!group_leads(g) || g->now_ms >= g->pace_state->until_ms || !voters_check(g))) {
+        g->pace_state->until_ms = 0;
     }
+}
+
+uint64_t group_pace_deadline_ms(const struct group *g)
+{
+    return group_pace_waits(g) ? g->pace_state->until_ms : UINT64_MAX;
 }

@@ -6,6 +6,8 @@
  * until the first receipt that it has seen is due. A group without receipts is looked
  * at once per term and then left alone until it gets one.
  */
+#include "server/feature/group_pace.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
@@ -17,9 +19,22 @@ enum {
     RECEIPT_LOOK_BYTES = 256 * 1024,
 };
 
+struct group_receipt {
+    raft_term term;      /* It began in; another one: from the start again. */
+    uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
+    raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
+    uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
+    uint64_t warm;     /* The prefetch for the next look; 0: none. */
+    bool seen;         /* This round has met a receipt. */
+    size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
+    uint8_t cursor[KV_BOUND_BYTES_MAX];
+};
+
+GROUP_FEATURE_STATE(receipt);
+
 uint64_t group_receipt_deadline_ms(const struct group *g)
 {
-    const struct group_receipts *r = &g->receipts;
+    const struct group_receipt *r = g->receipt_state;
 
     /* Not while apply lags: its next step is a flush, which looks here again. */
     if (!group_is_leader(g) || !g->apply.has_receipts || r->wait_for != 0 ||
@@ -32,7 +47,7 @@ uint64_t group_receipt_deadline_ms(const struct group *g)
 
 static void propose_sweep(struct group *g, const struct row *first)
 {
-    struct group_receipts *r = &g->receipts;
+    struct group_receipt *r = g->receipt_state;
     struct command c = {.kind = COMMAND_RECEIPT_SWEEP,
                         .rows_max = (uint16_t)step_size(RECEIPT_SWEEP_ROWS_MAX),
                         .key = first->key};
@@ -46,7 +61,7 @@ static void propose_sweep(struct group *g, const struct row *first)
 
 static void round_end(struct group *g, uint64_t time_ms)
 {
-    struct group_receipts *r = &g->receipts;
+    struct group_receipt *r = g->receipt_state;
     uint64_t wait_ms = r->first_ms > time_ms ? r->first_ms - time_ms : 0;
 
     g->apply.has_receipts = r->seen;
@@ -57,7 +72,7 @@ static void round_end(struct group *g, uint64_t time_ms)
 }
 
 /* Notes where to go on: behind the last row looked at. */
-static void cursor_set(struct group_receipts *r, struct kv_bytes key, bool behind)
+static void cursor_set(struct group_receipt *r, struct kv_bytes key, bool behind)
 {
     KV_ASSERT(key.len < sizeof r->cursor);
     memcpy(r->cursor, key.data, key.len);
@@ -67,7 +82,7 @@ static void cursor_set(struct group_receipts *r, struct kv_bytes key, bool behin
 
 static void look(struct group *g)
 {
-    struct group_receipts *r = &g->receipts;
+    struct group_receipt *r = g->receipt_state;
     uint64_t time_ms = group_time_ms(g);
     struct row *rows;
     uint32_t count = 0;
@@ -110,7 +125,7 @@ static void look(struct group *g)
 
 void group_receipt_flush(struct group *g)
 {
-    struct group_receipts *r = &g->receipts;
+    struct group_receipt *r = g->receipt_state;
 
     if (r->wait_for != 0 && (group_applied(g) >= r->wait_for || !group_is_leader(g))) {
         r->wait_for = 0;
@@ -120,7 +135,7 @@ void group_receipt_flush(struct group *g)
         return;
     }
     if (r->term != g->term) {
-        *r = (struct group_receipts){.term = g->term};
+        *r = (struct group_receipt){.term = g->term};
     }
     if (r->warm == 0) {
         r->warm = group_receipts_fetch(g, kv_bytes(r->cursor, r->cursor_len),
@@ -130,4 +145,10 @@ void group_receipt_flush(struct group *g)
         r->warm = 0;
         look(g);
     }
+}
+
+void group_receipt_slots_changed(struct group *g)
+{
+    g->apply.has_receipts = true;
+    g->receipt_state->term = 0; /* The round may have missed imported rows. */
 }

@@ -8,8 +8,21 @@
  *
  * The reply to a step of a range delete also waits here while group_pace_waits(), which
  * delays the client's next step. */
-#include "server/group/group_internal.h"
+#include "server/feature/group_replica_wait.h"
+
+#include "server/feature/group_pace.h"
 #include "server/request/quorum_rule.h"
+
+enum {
+    REPLICA_WAIT_BYTES_MAX = 8 * 1024 * 1024,
+};
+
+struct group_replica_wait {
+    struct request_list writes; /* Applied, but not answered yet. */
+    size_t bytes;               /* Of their results. */
+};
+
+GROUP_FEATURE_STATE(replica_wait);
 
 /* Counts the voters that this leader knows to have the entry on disk. */
 static uint32_t holders_of(const struct group *g, const struct raft_status *s,
@@ -43,24 +56,24 @@ static uint32_t holders_min(const struct raft_config *c)
                : KV_MIN(w, quorum_w_of(c->voters_old_count, c->w_old));
 }
 
-bool group_held_refuses(const struct group *g, const struct request *req)
+bool group_replica_wait_refuses(const struct group *g, const struct request *req)
 {
     return req->rpc.options.w > group_config(g)->voters_count &&
            /* A decided transaction cannot be rejected. */
            req->rpc.method != RPC_TXN_END;
 }
 
-static void held_push(struct group *g, struct request *req)
+static void wait_begin(struct group *g, struct request *req)
 {
     stages_enter(req, TRACE_PEERS, node_recent_us(g->node));
-    request_list_push(&g->held, req);
-    g->held_bytes += req->arena.used_bytes;
+    request_list_push(&g->replica_wait_state->writes, req);
+    g->replica_wait_state->bytes += req->arena.used_bytes;
 }
 
 /* Sends the reply. The request must not be in a list. */
-static void held_end(struct group *g, struct request *req)
+static void wait_end(struct group *g, struct request *req)
 {
-    g->held_bytes -= req->arena.used_bytes;
+    g->replica_wait_state->bytes -= req->arena.used_bytes;
     reply_result(req, req->held);
 }
 
@@ -69,8 +82,8 @@ static bool is_paced(const struct group *g, const struct reply_result *r)
     return r->more && group_pace_waits(g);
 }
 
-void group_held_reply(struct group *g, struct request *req,
-                      const struct reply_result *r)
+void group_replica_wait_reply(struct group *g, struct request *req,
+                              const struct reply_result *r)
 {
     struct reply_result least = *r;
 
@@ -85,20 +98,21 @@ void group_held_reply(struct group *g, struct request *req,
         req->deadline_ms -= (req->deadline_ms - g->now_ms) / 2;
         group_note_deadline(g, req);
     }
-    req->held = g->held_bytes + req->arena.used_bytes > GROUP_HELD_BYTES_MAX
-                    ? NULL
-                    : arena_alloc(&req->arena, sizeof *req->held);
+    req->held =
+        g->replica_wait_state->bytes + req->arena.used_bytes > REPLICA_WAIT_BYTES_MAX
+            ? NULL
+            : arena_alloc(&req->arena, sizeof *req->held);
     if (req->held == NULL) {
         reply_result(req, &least);
         return;
     }
     *req->held = least;
-    held_push(g, req);
+    wait_begin(g, req);
 }
 
-void group_held_flush(struct group *g)
+void group_replica_wait_flush(struct group *g)
 {
-    struct request *req = g->held.head;
+    struct request *req = g->replica_wait_state->writes.head;
     struct raft_status s;
 
     if (req != NULL) {
@@ -114,28 +128,46 @@ void group_held_flush(struct group *g)
         }
         if (!leads ||
             (req->held->at.replicas >= req->rpc.options.w && !is_paced(g, req->held))) {
-            request_list_remove(&g->held, req);
-            held_end(g, req);
+            request_list_remove(&g->replica_wait_state->writes, req);
+            wait_end(g, req);
         }
         req = next;
     }
 }
 
-void group_held_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_replica_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct request_list late = request_list_expire(&g->held, now_ms, io_next_ms);
+    struct request_list late =
+        request_list_expire(&g->replica_wait_state->writes, now_ms, io_next_ms);
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
-        held_end(g, req);
+        wait_end(g, req);
     }
 }
 
-void group_held_end_all(struct group *g)
+void group_replica_wait_stop(struct group *g)
 {
     struct request *req;
 
-    while ((req = request_list_pop(&g->held)) != NULL) {
-        held_end(g, req);
+    while ((req = request_list_pop(&g->replica_wait_state->writes)) != NULL) {
+        wait_end(g, req);
     }
+}
+
+uint32_t group_replica_wait_requests_count(const struct group *g)
+{
+    return g->replica_wait_state->writes.count;
+}
+
+void group_replica_wait_check(const struct group *g, bool is_quiet)
+{
+    const struct group_replica_wait *s = g->replica_wait_state;
+    size_t bytes = 0;
+
+    group_list_check(g, &s->writes, is_quiet);
+    for (const struct request *req = s->writes.head; req != NULL; req = req->next) {
+        bytes += req->arena.used_bytes;
+    }
+    KV_ASSERT(bytes == s->bytes);
 }

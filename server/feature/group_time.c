@@ -5,12 +5,16 @@
  * across restarts. An empty log starts at the latest time of this node's groups, and a
  * cluster's first group at the wall clock, so that a client's stamp is valid in every
  * group. */
-#include "server/group/group_internal.h"
+#include "server/feature/group_time.h"
+
 #include "server/times.h"
+
+GROUP_FEATURE_STATE(time);
 
 uint64_t group_time_ms(const struct group *g)
 {
-    uint64_t time_ms = clock_at(&g->clock, KV_MAX(g->now_ms, g->node->now_ms));
+    uint64_t time_ms =
+        clock_at(&g->time_state->clock, KV_MAX(g->now_ms, g->node->now_ms));
 
     if (KV_BUG(g->node->config, K04) || KV_BUG(g->node->config, K58)) {
         return g->node->env->ops->wall_ms(g->node->env);
@@ -20,31 +24,33 @@ uint64_t group_time_ms(const struct group *g)
 
 const struct clock *group_clock(const struct group *g, raft_term *out_term)
 {
-    *out_term = g->heard.term;
-    return &g->clock;
+    *out_term = g->time_state->heard.term;
+    return &g->time_state->clock;
 }
 
 void group_time_open(struct group *g)
 {
+    struct group_time *t = g->time_state;
     struct raft_base last = raft_last(g->raft);
 
-    g->heard = last.pos;
-    g->clock = times_saved(g->node, g->id, last.pos.term);
-    if (clock_at(&g->clock, g->now_ms) < last.time_ms) {
-        g->clock = (struct clock){last.time_ms, g->now_ms};
+    t->heard = last.pos;
+    t->clock = times_saved(g->node, g->id, last.pos.term);
+    if (clock_at(&t->clock, g->now_ms) < last.time_ms) {
+        t->clock = (struct clock){last.time_ms, g->now_ms};
     }
 }
 
 void group_time_learn(struct group *g)
 {
+    struct group_time *t = g->time_state;
     struct raft_base last = raft_last(g->raft);
 
     /* Adopt the entry's time even if the local clock is ahead of it. The leader that
      * wrote the entry computed expiry times from its own clock, and a clock that is
      * ahead would expire those keys early. */
-    if (last.pos.index != g->heard.index || last.pos.term != g->heard.term) {
-        g->heard = last.pos;
-        g->clock = (struct clock){last.time_ms, g->now_ms};
+    if (last.pos.index != t->heard.index || last.pos.term != t->heard.term) {
+        t->heard = last.pos;
+        t->clock = (struct clock){last.time_ms, g->now_ms};
     }
 }
 
@@ -64,19 +70,20 @@ bool group_time_keeps_idem(const struct group *g)
  * the original stamp, and are rejected once the receipt may have been deleted. */
 void group_time_flush(struct group *g)
 {
+    struct group_time *t = g->time_state;
     uint64_t latest_ms;
 
     if (g->apply.has_ttls) {
-        times_check(g->node, g->id, g->heard.term, &g->clock);
+        times_check(g->node, g->id, t->heard.term, &t->clock);
     }
-    if (g->time_term == g->term || !group_leads(g) ||
+    if (t->caught_up_term == g->term || !group_leads(g) ||
         group_applied(g) < g->last.index || !g->apply.is_idem_known ||
         group_time_keeps_idem(g)) {
         return;
     }
-    g->time_term = g->term;
+    t->caught_up_term = g->term;
     latest_ms = times_latest_ms(g->node);
-    if (!g->apply.has_ttls && latest_ms > clock_at(&g->clock, g->now_ms)) {
-        g->clock = (struct clock){latest_ms, g->now_ms};
+    if (!g->apply.has_ttls && latest_ms > clock_at(&t->clock, g->now_ms)) {
+        t->clock = (struct clock){latest_ms, g->now_ms};
     }
 }

@@ -10,9 +10,13 @@
  * entries, and keys would stay for longer when it leads. Idempotency keys count as such
  * keys, because they also keep the group from catching up (group_time_flush()).
  */
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_pace.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
+#include "server/reshard/group_move.h"
 
 enum {
     TTL_KEYS_MAX = 256,             /* Of one entry, */
@@ -21,6 +25,15 @@ enum {
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
+struct group_ttl {
+    raft_term term;      /* It plans in; another one: anew. */
+    uint64_t due_ms;     /* What apply.due_ms was when it did. */
+    uint64_t look_ms;    /* Not before. */
+    raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
+};
+
+GROUP_FEATURE_STATE(ttl);
+
 static bool needs_time(const struct group *g)
 {
     return g->apply.has_ttls || group_time_keeps_idem(g);
@@ -28,14 +41,14 @@ static bool needs_time(const struct group *g)
 
 static bool is_due_here(const struct group *g)
 {
-    return group_is_leader(g) && needs_time(g) && g->ttl.wait_for == 0 &&
-           group_applied(g) >= g->commit && !group_is_held(g) && !group_move_holds(g) &&
-           !(g->pace.is_expiring && group_pace_waits(g));
+    return group_is_leader(g) && needs_time(g) && g->ttl_state->wait_for == 0 &&
+           group_applied(g) >= g->commit && !group_barrier_holds(g) &&
+           !group_move_holds(g) && !group_pace_delays_expiry(g);
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)
 {
-    const struct group_ttl *t = &g->ttl;
+    const struct group_ttl *t = g->ttl_state;
 
     if (!is_due_here(g)) {
         return UINT64_MAX;
@@ -57,7 +70,7 @@ static uint64_t next_ms(const struct group *g, uint64_t time_ms)
 /* Sleeps until it is due, not less than `least_ms`. */
 static void sleep_on(struct group *g, uint64_t time_ms, uint64_t least_ms)
 {
-    struct group_ttl *t = &g->ttl;
+    struct group_ttl *t = g->ttl_state;
     uint64_t due_ms = next_ms(g, time_ms);
     uint64_t wait_ms = due_ms > time_ms ? due_ms - time_ms : 0;
 
@@ -75,15 +88,15 @@ static void propose_expire(struct group *g)
         c.rows_max = (uint16_t)KV_MIN((uint32_t)c.rows_max, g->node->delete_rows_max);
     }
     if (group_propose(g, &c) == 0) {
-        g->ttl.wait_for = g->last.index;
+        g->ttl_state->wait_for = g->last.index;
     } else {
-        g->ttl.look_ms = g->now_ms + TTL_STEP_MS;
+        g->ttl_state->look_ms = g->now_ms + TTL_STEP_MS;
     }
 }
 
 void group_ttl_flush(struct group *g)
 {
-    struct group_ttl *t = &g->ttl;
+    struct group_ttl *t = g->ttl_state;
     uint64_t time_ms;
     int rc;
 

@@ -5,7 +5,8 @@
  * can therefore leave a reference to a missing role, or a role that has roles itself.
  * Both are safe: a missing role grants nothing, and roles are not inherited
  * transitively. */
-#include "server/group/group_internal.h"
+
+#include "server/feature/group_user.h"
 
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"

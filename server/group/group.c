@@ -4,14 +4,71 @@
 
 #include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/peer/peers.h"
+#include "server/reshard/group_move.h"
 
 enum {
     GROUP_BATCH_BLOCK_BYTES = 4096,
     GROUP_RECORDS_BLOCK_BYTES = 4096,
     GROUP_LOG_LINE_BYTES = 512,
 };
+
+/* ---- features ---- */
+
+static size_t aligned_bytes(size_t bytes)
+{
+    return (bytes + _Alignof(max_align_t) - 1) & ~(_Alignof(max_align_t) - 1);
+}
+
+static uint64_t earlier(uint64_t a_ms, uint64_t b_ms)
+{
+    return KV_MIN(a_ms, b_ms);
+}
+
+/* Allocates a zeroed group, followed by the states of its features. */
+static struct group *group_alloc(void)
+{
+    size_t at = aligned_bytes(sizeof(struct group));
+    size_t bytes = at;
+    struct group *g;
+
+#define ADD(name, ...) bytes += aligned_bytes(group_##name##_state_bytes);
+    GROUP_FEATURES(ADD)
+    g = kv_mem_zalloc(bytes);
+    if (g == NULL) {
+        return NULL;
+    }
+#define PLACE(name, ...)                           \
+    g->name##_state = (void *)((uint8_t *)g + at); \
+    at += aligned_bytes(group_##name##_state_bytes);
+    GROUP_FEATURES(PLACE)
+    KV_ASSERT(at == bytes);
+    return g;
+}
+
+static inline void features_flush(struct group *g, enum group_flush_phase phase)
+{
+#define FLUSH(name, flush, ...)         \
+    if (phase == GROUP_FLUSH_##flush) { \
+        group_##name##_flush(g);        \
+    }
+    GROUP_FEATURES(FLUSH)
+}
+
+/* Returns when the disk work or a feature next needs a flush. */
+static uint64_t flush_deadline_ms(const struct group *g)
+{
+    uint64_t at = group_store_deadline_ms(g);
+
+    at = earlier(at, group_snapshot_deadline_ms(g));
+    at = earlier(at, group_repair_deadline_ms(g));
+#define DEADLINE(name, flush, timer, ...) \
+    WHEN(timer, at = earlier(at, group_##name##_deadline_ms(g));)
+    GROUP_FEATURES(DEADLINE)
+    return at;
+}
 
 /* ---- speaking ---- */
 
@@ -214,6 +271,9 @@ static int open_parts(struct group *g)
 /* Frees the parts; anything may be missing. */
 static void group_free(struct group *g)
 {
+#define CLOSE(name, flush, timer, requests, slots, close) \
+    WHEN(close, group_##name##_close(g);)
+    GROUP_FEATURES(CLOSE)
     group_chunks_free(g);
     group_split_end(g);
     group_backlog_set(g, 0);
@@ -223,14 +283,10 @@ static void group_free(struct group *g)
     state_close(g->st);
     log_tail_close(&g->tail);
     pending_close(&g->pending);
-    write_overlay_close(&g->runs.ahead);
-    txn_locks_clear(&g->cross.proposed);
-    kv_mem_free(g->cross.forget);
     history_close(&g->history);
     arena_close(&g->records_arena);
     arena_close(&g->ahead_arena);
     arena_close(&g->batch);
-    leases_clear(&g->locks.leases);
     kv_mem_free(g->ring);
     kv_mem_free(g->damage.record);
     kv_mem_free(g->raft_memory);
@@ -244,7 +300,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
     int rc;
 
     options_check(o);
-    g = kv_mem_zalloc(sizeof *g);
+    g = group_alloc();
     if (g == NULL) {
         return KV_ENOMEM;
     }
@@ -278,13 +334,10 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
 /* Ends or reroutes every request; the group takes none any more. */
 static void drop_requests(struct group *g, const char *why)
 {
-    group_move_stop(g);
-    group_barrier_stop(g);
-    group_lock_stop(g);
-    fill_stop(g);
-    group_config_end_all(g, why);
-    group_held_end_all(g);
-    group_write_end_all(g, why);
+    g->stop_reason = why;
+#define STOP(name, flush, timer, requests, ...) WHEN(requests, group_##name##_stop(g);)
+    GROUP_FEATURES(STOP)
+    group_write_stop(g);
     group_read_reroute_all(g);
     group_read_serve(g);
 }
@@ -322,8 +375,8 @@ void group_leave(struct group *g)
 /* Requests wait for what the core does next. */
 static bool has_waiting(const struct group *g)
 {
-    return g->queued.head != NULL || g->set_w.head != NULL || g->held.head != NULL ||
-           g->move.steps.head != NULL || g->move.driver != NULL;
+    return g->queued.head != NULL || group_set_w_requests_count(g) > 0 ||
+           group_replica_wait_requests_count(g) > 0 || group_move_is_active(g);
 }
 
 void group_on_message(struct group *g, const struct raft_msg *msg)
@@ -387,6 +440,27 @@ void group_on_peer_down(struct group *g, uint32_t node)
     }
 }
 
+int group_propose_config(struct group *g, const struct raft_config *config)
+{
+    struct raft_event ev = {.kind = RAFT_EV_PROPOSE_CONFIG};
+
+    KV_ASSERT(g->magic == GROUP_MAGIC);
+    if (!group_leads(g)) {
+        return KV_ENOTLEADER;
+    }
+    ev.u.config = config;
+    return group_feed(g, &ev);
+}
+
+void group_on_peer_gone(struct group *g, raft_id replica)
+{
+    struct raft_event ev = {.kind = RAFT_EV_PEER_GONE, .u.peer = replica};
+
+    if (group_leads(g)) {
+        (void)group_feed(g, &ev);
+    }
+}
+
 void group_on_timing(struct group *g)
 {
     (void)group_feed(
@@ -434,30 +508,16 @@ void group_expire(struct group *g, uint64_t now_ms)
         return;
     }
     g->now_ms = KV_MAX(g->now_ms, now_ms);
-    group_barrier_expire(g, now_ms, &next_ms);
-    group_move_expire(g, now_ms, &next_ms);
     group_write_expire(g, now_ms, &next_ms);
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
     group_cold_expire(g, now_ms, &next_ms);
-    group_park_expire(g, now_ms, &next_ms);
-    fill_expire(g, now_ms, &next_ms);
-    group_lock_expire(g, now_ms, &next_ms);
-    group_config_expire(g, now_ms, &next_ms);
-    group_held_expire(g, now_ms, &next_ms);
+#define EXPIRE(name, flush, timer, requests, ...) \
+    WHEN(requests, group_##name##_expire(g, now_ms, &next_ms);)
+    GROUP_FEATURES(EXPIRE)
     /* Not sooner than in a while, so that a scan is shared by many deadlines. */
     g->expire_ms =
         next_ms == UINT64_MAX ? UINT64_MAX : KV_MAX(next_ms, now_ms + GROUP_EXPIRE_MS);
-}
-
-static uint64_t move_deadline_ms(const struct group *g)
-{
-    return g->move.poll_ms != 0 ? g->move.poll_ms : UINT64_MAX;
-}
-
-static uint64_t pace_deadline_ms(const struct group *g)
-{
-    return group_pace_waits(g) ? g->pace.until_ms : UINT64_MAX;
 }
 
 /* The acknowledgments of a follower whose log was rolled back count again only in the
@@ -493,12 +553,7 @@ void group_tick(struct group *g)
             group_wake(g);
         }
     }
-    if (now_ms >= group_store_deadline_ms(g) || now_ms >= group_repair_deadline_ms(g) ||
-        now_ms >= group_snapshot_deadline_ms(g) ||
-        now_ms >= group_receipt_deadline_ms(g) || now_ms >= group_ttl_deadline_ms(g) ||
-        now_ms >= group_lock_deadline_ms(g) || now_ms >= group_bloom_deadline_ms(g) ||
-        now_ms >= group_cross_deadline_ms(g) || now_ms >= move_deadline_ms(g) ||
-        now_ms >= pace_deadline_ms(g)) {
+    if (now_ms >= flush_deadline_ms(g)) {
         group_wake(g);
     }
 }
@@ -513,19 +568,7 @@ void group_flush(struct group *g)
         group_write_flush(g);
         group_read_flush(g);
         group_apply_flush(g);
-        group_pace_flush(g);
-        group_park_flush(g);
-        group_barrier_flush(g);
-        group_cross_flush(g);
-        group_move_flush(g);
-        group_config_flush(g);
-        group_held_flush(g);
-        group_receipt_flush(g);
-        group_time_flush(g);
-        group_ttl_flush(g);
-        group_eval_flush(g);
-        fill_flush(g);
-        group_bloom_flush(g);
+        features_flush(g, GROUP_FLUSH_BEFORE);
         g->local_first = !g->local_first; /* Neither may use up every turn's share. */
         if (!g->local_first) {
             group_read_serve(g);
@@ -535,12 +578,11 @@ void group_flush(struct group *g)
         if (g->local_first) {
             group_read_serve(g);
         }
-        group_lock_flush(g);
+        features_flush(g, GROUP_FLUSH_AFTER);
         group_store_flush(g);
         group_snapshot_flush(g);
     }
-    if (g->halted != 0 && !g->requests_dropped) {
-        g->requests_dropped = true;
+    if (g->halted != 0 && g->stop_reason == NULL) {
         drop_requests(g, "this replica has halted");
     }
     if (g->changed) {
@@ -568,16 +610,7 @@ uint64_t group_deadline_ms(const struct group *g)
     if (g->dirty) {
         return 0;
     }
-    at = KV_MIN(at, group_store_deadline_ms(g));
-    at = KV_MIN(at, group_snapshot_deadline_ms(g));
-    at = KV_MIN(at, group_receipt_deadline_ms(g));
-    at = KV_MIN(at, group_ttl_deadline_ms(g));
-    at = KV_MIN(at, group_lock_deadline_ms(g));
-    at = KV_MIN(at, group_bloom_deadline_ms(g));
-    at = KV_MIN(at, group_cross_deadline_ms(g));
-    at = KV_MIN(at, move_deadline_ms(g));
-    at = KV_MIN(at, pace_deadline_ms(g));
-    return KV_MIN(at, group_repair_deadline_ms(g));
+    return earlier(at, flush_deadline_ms(g));
 }
 
 bool group_is_dirty(const struct group *g)
@@ -605,6 +638,13 @@ void group_raft_status(const struct group *g, struct raft_status *out)
         out->role = RAFT_FOLLOWER;
         out->leader = 0;
     }
+}
+
+const struct raft_config *group_config(const struct group *g)
+{
+    raft_index index;
+
+    return raft_config_get(g->raft, &index);
 }
 
 const struct raft *group_raft(const struct group *g)
@@ -653,11 +693,13 @@ size_t group_history_bytes(const struct node *n, bool is_watched)
 
 uint32_t group_requests_count(const struct group *g)
 {
-    return g->queued.count + g->proposed_count + g->reads_queued.count +
-           g->reads_waiting + g->reads_local.count + g->reads_cold.count +
-           g->locks.held.count + g->set_w.count + g->held.count +
-           g->fills.waiting_count + g->cross.parked.count + g->barrier.asker.count +
-           g->barrier.writes.count + g->move.steps.count + g->move.prepares.count;
+    uint32_t count = g->queued.count + g->proposed_count + g->reads_queued.count +
+                     g->reads_waiting + g->reads_local.count + g->reads_cold.count;
+
+#define COUNT(name, flush, timer, requests, ...) \
+    WHEN(requests, count += group_##name##_requests_count(g);)
+    GROUP_FEATURES(COUNT)
+    return count;
 }
 
 int group_halted(const struct group *g)

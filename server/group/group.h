@@ -64,11 +64,6 @@ KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
  * leader named behind a round that began later than the read; or given back to the
  * router when that takes too long. False: not taken; nothing was done. */
 KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
-/* The lock in a request's fence was like `view` after the request came; NULL: its group
- * did not say. The request, in no list, goes to its own group, or is refused. */
-struct lock_view;
-void group_fence_heard(struct node *n, struct request *req,
-                       const struct lock_view *view);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. */
 struct peer_quorum_answer;
@@ -199,12 +194,6 @@ void group_on_reshard(struct group *g);
 
 /* Counters for /metrics. */
 raft_term group_term(const struct group *g);
-
-/* group_txn.c: a DECIDE that nobody waits for may be in the log. */
-void group_cross_in_doubt(struct group *g);
-/* All parts have heard this decision. */
-struct try_id;
-void group_cross_told(struct group *g, const struct try_id *id);
 
 struct group_stats {
     uint64_t proposals, applied, reads, not_done, unknown, busy;

@@ -6,7 +6,16 @@
 #include "server/cluster/cluster_map.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
+#include "server/feature/fill.h"
+#include "server/feature/group_pace.h"
+#include "server/feature/group_replica_wait.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_fence.h"
+#include "server/lock/group_lock.h"
+#include "server/request/router.h"
+#include "server/txn/coordinator.h"
+#include "server/txn/group_txn.h"
+#include "server/txn/group_txn_wait.h"
 #include "storage/failpoint.h"
 #include "common/base/prefetch.h"
 
@@ -196,7 +205,7 @@ static void reply_done(struct group *g, struct done *d)
         return;
     }
     if (d->req->is_part && rpc_method_kind(d->req->rpc.method) == RPC_KIND_PART &&
-        group_cross_applied(g, d->req, r->code)) {
+        group_txn_applied(g, d->req, r->code)) {
         return;
     }
     switch (r->code) {
@@ -209,7 +218,7 @@ static void reply_done(struct group *g, struct done *d)
             return;
         }
         g->node->hooks->publish(g->node, d->req->run.published);
-        group_held_reply(g, d->req, &reply);
+        group_replica_wait_reply(g, d->req, &reply);
         return;
     case KV_ETOOLARGE:
         reply_too_large(d->req);
@@ -361,6 +370,15 @@ bool group_budget_admit(struct group *g)
     return false;
 }
 
+static void slots_changed(struct group *g)
+{
+#define SLOTS_CHANGED(name, flush, timer, requests, slots, ...) \
+    WHEN(slots, group_##name##_slots_changed(g);)
+    GROUP_FEATURES(SLOTS_CHANGED)
+    router_wake(g->node, g->id);
+    g->node->hooks->handoff_applied(g->node, g);
+}
+
 /* Applies one entry; *out gets a request when one waits for it. *io_bytes grows by what
  * was read for it. */
 static bool apply_one(struct group *g, raft_index index, struct raft_entry entry,
@@ -419,9 +437,11 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
         group_jumped(g, entry.pos.term);
     }
     if (out->result.is_handoff) {
-        group_move_handed_off(g);
+        slots_changed(g);
     }
-    g->cross.may_go_on |= out->result.is_unlocked;
+    if (out->result.is_unlocked) {
+        group_txn_wait_unlocked(g);
+    }
     group_lock_applied(g, &entry, &out->result, &out->req);
     if (out->result.is_users) {
         auth_users_rev_seen(g->node, out->result.rev);

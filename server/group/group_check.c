@@ -8,8 +8,10 @@ static void deadline_check(const struct group *g, const struct request *req)
     KV_ASSERT(g->expire_ms <= req->deadline_ms + GROUP_EXPIRE_MS);
 }
 
-static void list_check(const struct group *g, const struct request_list *l)
+void group_list_check(const struct group *g, const struct request_list *l,
+                      bool is_quiet)
 {
+    KV_ASSERT_IMPLIES(is_quiet, l->count == 0);
     request_list_check(l);
     for (const struct request *req = l->head; req != NULL; req = req->next) {
         deadline_check(g, req);
@@ -39,20 +41,10 @@ static uint32_t reads_in(const struct group *g)
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         const struct request_list *l = &g->batches[tag % GROUP_READ_BATCHES].requests;
 
-        list_check(g, l);
+        group_list_check(g, l, false);
         count += l->count;
     }
     return count;
-}
-
-static size_t held_in(const struct group *g)
-{
-    size_t bytes = 0;
-
-    for (const struct request *req = g->held.head; req != NULL; req = req->next) {
-        bytes += req->arena.used_bytes;
-    }
-    return bytes;
 }
 
 /* Asserts that the group's cached Raft state matches the core's. */
@@ -74,17 +66,10 @@ static void core_check(const struct group *g)
 
 void group_check(const struct group *g, bool is_quiet)
 {
-    const struct request_list *lists[] = {
-        &g->queued,        &g->set_w,          &g->held,          &g->reads_queued,
-        &g->reads_cold,    &g->reads_local,    &g->locks.held,    &g->cross.parked,
-        &g->barrier.asker, &g->barrier.writes, &g->move.prepares,
-    };
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
-        list_check(g, lists[i]);
-        KV_ASSERT_IMPLIES(is_quiet, lists[i]->count == 0);
-    }
-    list_check(g, &g->move.steps);    /* A job needs no clients. */
+    group_list_check(g, &g->queued, is_quiet);
+    group_list_check(g, &g->reads_queued, is_quiet);
+    group_list_check(g, &g->reads_cold, is_quiet);
+    group_list_check(g, &g->reads_local, is_quiet);
     request_list_check(&g->rerouted); /* The router tracks their deadlines. */
     KV_ASSERT_IMPLIES(is_quiet, g->rerouted.count == 0);
     if (g->halted == 0 && g->install_phase == GROUP_INSTALL_NONE) {
@@ -92,15 +77,15 @@ void group_check(const struct group *g, bool is_quiet)
     }
     KV_ASSERT(proposed_in(g) == g->proposed_count);
     KV_ASSERT(reads_in(g) == g->reads_waiting);
-    KV_ASSERT(held_in(g) == g->held_bytes);
     KV_ASSERT_IMPLIES(is_quiet, g->proposed_count + g->reads_waiting == 0);
     KV_ASSERT(g->dirty || g->records_arena.used_bytes == 0);
     log_tail_check(&g->tail);
     /* Records read ahead from disk must precede the tail, because the tail may hold
      * newer entries than the disk for the same indexes. */
     KV_ASSERT(g->ahead_count == 0 || g->ahead_begin + g->ahead_count <= g->tail.begin);
-    leases_check(&g->locks.leases);
-    group_park_check(g);
+#define CHECK(name, flush, timer, requests, ...) \
+    WHEN(requests, group_##name##_check(g, is_quiet);)
+    GROUP_FEATURES(CHECK)
     history_check(&g->history);
     state_check(g->st);
 }

@@ -8,9 +8,11 @@
  * answered later, whichever replica leads then. Its fence and its age are checked
  * again.
  */
+#include "server/feature/group_eval.h"
 #include "server/group/group_internal.h"
 #include "server/apply/effect.h"
 #include "server/apply/txn.h"
+#include "server/lock/group_fence.h"
 #include "server/reshard/move_copy.h"
 #include "server/warm.h"
 #include "server/request/admission.h"

@@ -2,6 +2,8 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_fence.h"
+#include "server/lock/group_lock.h"
 
 /* Sets the session or idempotency prefix. node_request() has validated the options. */
 static void prefixes_of(const struct group *g, const struct request *req,

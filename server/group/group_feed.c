@@ -1,8 +1,10 @@
 /* server/group/group_feed.c - one event into the core, the duties of its update out. */
 #include "raft/record.h"
 #include "server/disk.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/peer/peers.h"
+#include "server/reshard/group_move.h"
 #include "storage/failpoint.h"
 
 enum {

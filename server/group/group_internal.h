@@ -1,37 +1,20 @@
-/* server/group/group_internal.h - the whole of a group, and the calls between its
- * files.
+/* server/group/group_internal.h - the state of a replica, and the calls between its
+ * files. Features (server/group/group_features.h) build on both.
  *
- *   group.c              life, events, questions
- *   group_feed.c         the one call of raft_step(), and the duties of its update
- *   group_write.c        writes in, proposals out
- *   group_command.c      the command that a request becomes
- *   group_eval.c         Redis commands, evaluated here
- *   group_bloom.c        the leader sweeps the rows of filters that are gone
- *   group_apply.c        committed entries into the state, results to requests
- *   group_config.c       the configuration, and changes of W
- *   group_replica_wait.c writes that want more replicas than W
- *   group_time.c         the group's time
- *   group_receipt.c      the leader forgets receipts whose time has passed
- *   group_ttl.c          and ends keys whose time to live has
- *   group_pace.c         bulk work waits for followers that apply it slowly
- *   group_read.c         ReadIndex batches, gets and ranges
- *   group_local.c        reads of what this replica has (levels session, stale)
- *   group_quorum.c       what this replica says to a quorum read
- *   group_cold.c         reads that wait until their rows are in memory
- *   group_lock.c         leases of locks, and requests that wait for one
- *   group_lock_list.c    the names of held locks
- *   group_waits.c        who waits for them; victims of deadlocks
- *   group_fence.c        reads that carry a lock's token
- *   group_txn_wait.c     requests that wait for the keys of a transaction
- *   group_txn.c          its share in transactions over groups
- *   group_barrier.c      the leader pauses writes for a backup
- *   group_move.c         moves of slots: steps from the source, holds, purging
- *   move_driver.c        the source's leader drives a move
- *   move_copy.c          the rows that it copies
- *   group_store.c        checkpoints, compaction, the tail's front, log reads
- *   group_snapshot.c     snapshots out and in
- *   group_repair.c       damaged entries and rows
- *   group_check.c        its accounts, counted anew
+ *   group.c           life, events, questions
+ *   group_feed.c      the one call of raft_step(), and the duties of its update
+ *   group_write.c     writes in, proposals out
+ *   group_command.c   the command that a request becomes
+ *   group_apply.c     committed entries into the state, results to requests
+ *   group_read.c      ReadIndex batches, gets and ranges
+ *   group_local.c     reads of what this replica has (levels session, stale)
+ *   group_quorum.c    what this replica says to a quorum read
+ *   group_cold.c      reads that wait until their rows are in memory
+ *   group_store.c     checkpoints, compaction, the tail's front, log reads
+ *   group_split.c     checkpoints on a full disk
+ *   group_snapshot.c  snapshots out and in
+ *   group_repair.c    damaged entries and rows
+ *   group_check.c     consistency checks for tests
  *
  * Everything that happens later comes as an event of group.h; what has to be done but
  * must not be done on the stack of raft_step() is noted here and done in group_flush().
@@ -44,18 +27,14 @@
 #include "common/base/err.h"
 #include "server/apply/apply.h"
 #include "server/apply/apply_receipt.h"
-#include "server/clock.h"
 #include "server/cluster/revision_jump.h"
 #include "server/apply/command.h"
 #include "server/env.h"
-#include "server/feature/write_overlay.h"
-#include "server/feature/fill.h"
 #include "server/group/group.h"
+#include "server/group/group_features.h"
 #include "server/apply/history.h"
-#include "server/lock/lease.h"
 #include "server/node.h"
 #include "server/group/pending.h"
-#include "server/txn/coordinator.h"
 #include "server/request/reply.h"
 #include "server/group/log_tail.h"
 #include "server/stages.h"
@@ -66,21 +45,18 @@ enum {
     GROUP_READ_BATCHES = 128,  /* ReadIndex rounds asked for and not yet served. */
     GROUP_APPLY_BATCH = 64,    /* Entries between two rounds of replies. */
     GROUP_COSTLY_BYTES = 4096, /* Larger entries and batches take of apply_budget. */
-    GROUP_APPLY_BYTES = 1024 * 1024,        /* Read for entries applied in one go. */
-    GROUP_HELD_BYTES_MAX = 8 * 1024 * 1024, /* Results that wait for more replicas. */
-    GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
-    GROUP_BUDGET_MS = 100,          /* Between looks at a full budget for deltas. */
-    GROUP_NO_SPACE_MS = 1000,       /* Until a job is tried again on a full disk. */
-    GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
-    GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
+    GROUP_APPLY_BYTES = 1024 * 1024, /* Read for entries applied in one go. */
+    GROUP_LOG_MARKS = 64,            /* Places where the log may be cut by its bytes. */
+    GROUP_BUDGET_MS = 100,           /* Between looks at a full budget for deltas. */
+    GROUP_NO_SPACE_MS = 1000,        /* Until a job is tried again on a full disk. */
+    GROUP_LIVE_MS = 1000,            /* A peer that answered since then is there. */
+    GROUP_GONE_MS = 10 * 60 * 1000,  /* The log keeps nothing for it any more. */
     GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
     GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is due, too. */
     GROUP_FETCH_MS = 500,  /* Between two tries to get a damaged entry. */
     GROUP_FETCH_TRIES = 4, /* While a leader is known: then it is compacted there. */
     GROUP_EXPIRE_MS = 5,   /* Deadlines are looked at no more often than that. */
     GROUP_RENEW_MS = 2000, /* Between transfers for a rolled-back follower. */
-    GROUP_SET_W_MAX = 16,  /* Changes of W that wait for each other. */
-    GROUP_PACE_STEPS = 64, /* Bulk steps whose indexes a leader remembers. */
     GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
 };
 
@@ -136,119 +112,11 @@ struct group_damage {
     uint8_t *record;         /* repairing: the bytes that the job writes. */
 };
 
-/* The leader's way through the receipts of finished writes. */
-struct group_receipts {
-    raft_term term;      /* It began in; another one: from the start again. */
-    uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
-    raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
-    uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
-    uint64_t warm;     /* The prefetch for the next look; 0: none. */
-    bool seen;         /* This round has met a receipt. */
-    size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
-    uint8_t cursor[KV_BOUND_BYTES_MAX];
-};
-
-/* When the leader looks for keys whose time to live has passed. */
-struct group_ttl {
-    raft_term term;      /* It plans in; another one: anew. */
-    uint64_t due_ms;     /* What apply.due_ms was when it did. */
-    uint64_t look_ms;    /* Not before. */
-    raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
-};
-
-/* The leader's state for Redis command batches that write; see group_eval.c. */
-struct group_runs {
-    raft_term term;      /* Of `ahead`. */
-    raft_index wait_for; /* None is evaluated before this is applied. */
-    uint64_t count;      /* Batches evaluated; varies the random seed. */
-    struct write_overlay ahead;
-};
-
-/* The leader's way through the filters. */
-struct group_blooms {
-    raft_index applied; /* When the last round began. */
-    uint64_t look_ms;
-    bool is_asking;    /* A sweep is under way. */
-    size_t cursor_len; /* 0: a round begins. */
-    uint8_t cursor[16];
-};
-
-/* Transactions over groups; see group_txn_wait.c and group_txn.c. */
-struct group_cross {
-    struct txn_locks proposed; /* PREPAREs of this leader that are not applied; each
-                                * has its index as `rev`. */
-    struct request_list parked;
-    bool may_go_on; /* They are to be looked at. */
-    raft_term term; /* Of the rest. */
-    /* A DECIDE with an unknown outcome may be at or before this index. */
-    raft_index in_doubt_upto;
-    uint64_t scan_ms; /* When decisions are looked for; UINT64_MAX: never. */
-    uint64_t forget_ms;
-    uint32_t forget_count;
-    uint8_t *forget; /* Ids of decisions that all have heard. */
-};
-
-/* A hold of the backup barrier; see group_barrier.c. */
-struct group_barrier {
-    uint64_t ticket; /* 0: none. */
-    raft_term term;
-    raft_index upto; /* The end of the log when it began. */
-    uint64_t since_ms, until_ms;
-    uint64_t rest_ms;           /* No new hold begins before this time. */
-    struct request_list asker;  /* The HOLD request, until writes have drained. */
-    struct request_list writes; /* In the order in which they came. */
-};
-
-/* A leader's part in moves of slots; see group_move.c. */
-struct group_move {
-    struct move_driver *driver;   /* NULL unless it leads the source of the move. */
-    struct request_list steps;    /* move.step requests, until they are answered. */
-    struct request_list prepares; /* Held back while transactions drain. */
-    raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */
-    raft_index import_index;  /* Of the last IMPORT that was appended. */
-    struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
-    uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
-    uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
-    bool is_draining;         /* No PREPARE is proposed. */
-    bool is_paused;           /* Only the move's own entries are proposed. */
-};
-
-struct group_pace_voter {
-    uint32_t node;
-    raft_index applied; /* As last reported. */
-    uint64_t stall_ms;  /* It is ignored from then on, until it reports; 0: not set. */
-};
-
-/* Back pressure on bulk work; see group_pace.c. */
-struct group_pace {
-    uint64_t until_ms; /* The next step waits, at most until then; 0: it does not. */
-    bool is_expiring;  /* The last EXPIRE left keys that are due. */
-    raft_term term;    /* Of the steps. */
-    uint32_t steps_count;
-    raft_index steps[GROUP_PACE_STEPS]; /* The latest ones, as a ring. */
-    struct group_pace_voter voters[RAFT_REPLICAS_MAX];
-};
-
 /* A range's bounds as keys. */
 struct range_bounds {
     struct kv_bytes begin, end;
     uint8_t begin_room[KV_KEY_BYTES_MAX];
     uint8_t end_room[KV_KEY_BYTES_MAX];
-};
-
-/* Leases of locks, while this replica leads; see group_lock.c. */
-struct group_locks {
-    raft_term term;           /* Whose no-op began it; 0: not a leader. */
-    struct leases leases;     /* With requests that wait for a lock. */
-    struct request_list held; /* Keepalives of claims whose end is proposed. */
-    bool is_scanning;         /* Rows of locks are still to be read, */
-    size_t scan_len;          /* from here on. */
-    uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
-    uint64_t seen_ms;  /* When the loop came by last. */
-    uint64_t quiet_ms; /* No lease ends before: the loop was late. */
-    /* When group_fence.c last called lock_views_outdate() for this group. */
-    raft_term views_term;
-    uint64_t views_version;
 };
 
 /* state's checkpoint <= applied <= commit; checkpoint <= durable <= last.
@@ -259,12 +127,15 @@ struct group {
     uint32_t magic;
     group_id id;
     raft_id self;
-    int halted;            /* 0, or the KV_E* that stopped this replica. */
-    bool requests_dropped; /* halted: its requests were ended. */
+    int halted;              /* 0, or the KV_E* that stopped this replica. */
+    const char *stop_reason; /* Why its requests were ended; NULL before that. */
     struct node *node;
     struct raft *raft;
     void *raft_memory;
     struct state *st;
+
+    /* The state of each feature, which only its own files touch. */
+    GROUP_FEATURES(GROUP_FEATURE_MEMBER)
 
     /* What the core said last. */
     bool feeding;
@@ -275,10 +146,9 @@ struct group {
     raft_term term;
     raft_index commit;
     uint64_t raft_deadline_ms;
-    uint64_t now_ms;    /* Of the last event; never goes back. */
-    struct clock clock; /* The time that entries carry. */
-    bool handing_over;  /* Leader that takes no proposals: a transfer is going on. */
-    uint64_t renew_ms;  /* No earlier transfer for a rolled-back follower. */
+    uint64_t now_ms;   /* Of the last event; never goes back. */
+    bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
+    uint64_t renew_ms; /* No earlier transfer for a rolled-back follower. */
 
     /* Checkpoints; their job is below, as those that follow. */
     bool checkpoint_running;
@@ -318,13 +188,9 @@ struct group {
     struct request **ring; /* PROPOSED: chain of index i at i % GROUP_RING_CAP. */
     raft_index ring_begin; /* Requests have indexes in [ring_begin, ring_end). */
     raft_index ring_end;
-    raft_term matched_term;      /* Of the last applied entry. */
-    raft_term slots_term;        /* OWN_SLOTS was proposed in this term; 0 not yet. */
-    raft_term jump_term;         /* A jump is being proposed in this term; 0 none. */
-    struct request_list set_w;   /* cluster.set_w; the first one is carried out. */
-    struct raft_pos set_w_asked; /* Its last entry once proposed; index 0: not yet. */
-    struct request_list held;    /* Applied; too few replicas hold their entries. */
-    size_t held_bytes;           /* Their results. */
+    raft_term matched_term; /* Of the last applied entry. */
+    raft_term slots_term;   /* OWN_SLOTS was proposed in this term; 0 not yet. */
+    raft_term jump_term;    /* A jump is being proposed in this term; 0 none. */
 
     /* Reads. */
     struct request_list reads_queued;
@@ -367,18 +233,6 @@ struct group {
     uint32_t ahead_count;
 
     /* Parts. */
-    struct group_ttl ttl;
-    struct raft_pos heard; /* The entry that `clock` goes on from. */
-    raft_term time_term;   /* Newest one in which group_time_flush() was of use. */
-    struct group_locks locks;
-    struct group_receipts receipts;
-    struct group_runs runs;
-    struct group_cross cross;
-    struct group_barrier barrier;
-    struct group_move move;
-    struct group_pace pace;
-    struct fills fills;
-    struct group_blooms blooms;
     struct apply apply;
     struct history history;
     struct log_tail tail;
@@ -455,11 +309,12 @@ static inline bool group_wants_slots(const struct group *g)
     return group_leads(g) && g->id != NODE_META_GROUP && !g->apply.has_slots;
 }
 
-/* ---- group_read.c ---- */
+/* ---- group_check.c ---- */
 
-/* Readers of large values must not keep the node from sending its heartbeats: has
- * this turn given them enough? The next one begins with the first group without any. */
-bool group_share_is_used(struct group *g);
+/* Asserts that the list is intact, that group_expire() will run in time for each of its
+ * requests, and, if `is_quiet`, that it is empty. */
+void group_list_check(const struct group *g, const struct request_list *l,
+                      bool is_quiet);
 
 /* ---- group_feed.c ---- */
 
@@ -475,6 +330,8 @@ struct raft_log_reader group_reader(struct group *g);
 /* ---- group_write.c ---- */
 
 void group_write_flush(struct group *g);
+/* As group_propose(), but also while group_move_holds(). */
+KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
 /* Ends what waits for indexes up to `index`, whose terms are not known any more. */
 void group_write_lost(struct group *g, raft_index index);
 /* Requests proposed at `index`, chained by `next`, taken out; NULL when none. */
@@ -491,10 +348,13 @@ void group_reroute(struct group *g, struct request *req, bool later);
 void group_reroute_list(struct group *g, struct request_list *l, bool later);
 void group_reroute_flush(struct group *g);
 void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
+/* Fails the writes of `l`, which are not proposed yet, whose deadline has passed. */
+void group_write_expire_list(struct group *g, struct request_list *l, uint64_t now_ms,
+                             uint64_t *io_next_ms);
 /* The group was founded: refuses what was first sent before that. */
 void group_write_bootstrapped(struct group *g);
-/* Ends all requests: the group is closed or halted. */
-void group_write_end_all(struct group *g, const char *why);
+/* Ends all writes with g->stop_reason. */
+void group_write_stop(struct group *g);
 
 /* ---- group_apply.c ---- */
 
@@ -513,6 +373,9 @@ void group_read_confirmed(struct group *g, const struct raft_read *read);
 void group_read_serve(struct group *g);
 void group_read_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 void group_read_reroute_all(struct group *g);
+/* Readers of large values must not keep the node from sending its heartbeats: has
+ * this turn given them enough? The next one begins with the first group without any. */
+bool group_share_is_used(struct group *g);
 struct rpc_at group_at(const struct group *g, uint64_t rev);
 /* Answers a get or a range from the state as it is, at once or when its rows are in
  * memory; or gives it back. */
@@ -521,132 +384,6 @@ void group_read_answer(struct group *g, struct request *req);
 /* False: no key can lie between them. */
 bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
                         struct range_bounds *out);
-
-/* ---- group_eval.c ---- */
-
-/* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
-void group_eval_prefetch(struct group *g, struct request *req);
-/* Serves a read-only batch from the current state. */
-void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply);
-/* Evaluates a queued batch as the entry after `before`. All entries between g->last and
- * `before` must be batches too. Returns 0: propose *out now, or call
- * group_eval_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has
- * left the queue. */
-KV_MUST_CHECK int group_eval_command(struct group *g, struct request *req,
-                                     raft_index before, struct command *out);
-/* Discards the overlay, because evaluated batches were not appended. */
-void group_eval_forget(struct group *g);
-void group_eval_flush(struct group *g);
-
-/* ---- group_txn_wait.c ---- */
-
-/* Without them nothing has to be asked below, but for a PREPARE. */
-static inline bool group_has_locks(const struct group *g)
-{
-    return g->apply.locks.count + g->cross.proposed.count > 0;
-}
-/* A queued write would be the entry `c` at `index`. True: it has left the queue. */
-bool group_park_write(struct group *g, struct request *req, const struct command *c,
-                      raft_index index);
-/* Behind a proposal: forgets the PREPAREs that are not in the log, or are applied. */
-void group_park_proposed(struct group *g);
-/* A read could be answered. True: it was taken. */
-bool group_park_read(struct group *g, struct request *req);
-/* Checks one claim of a command batch. Returns 0, KV_ENOMEM, or KV_EBUSY on a conflict:
- * abandon the evaluation, then call group_park_eval(). */
-KV_MUST_CHECK int group_park_check_claim(struct group *g, struct request *req,
-                                         const struct claims *one);
-void group_park_eval(struct group *g, struct request *req);
-/* When it began to wait; now, if it never did. */
-uint64_t group_parked_since_ms(const struct group *g, const struct request *req);
-void group_park_flush(struct group *g);
-void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-void group_park_check(const struct group *g);
-
-/* ---- group_txn.c ---- */
-
-/* A method txn.* has come. False: it was answered. */
-bool group_cross_request(struct group *g, struct request *req);
-/* Its entry was applied, with this code. True: it was answered. */
-bool group_cross_applied(struct group *g, struct request *req, int code);
-/* Ends it with a word alone. */
-void group_cross_reply(struct group *g, struct request *req, enum vote_word word);
-/* txn.ask, txn.read, and a kv.txn that only reads. */
-void group_cross_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
-void group_cross_flush(struct group *g);
-uint64_t group_cross_deadline_ms(const struct group *g);
-
-/* ---- group_barrier.c ---- */
-
-static inline bool group_is_held(const struct group *g)
-{
-    return g->barrier.ticket != 0;
-}
-/* moment.hold */
-void group_barrier_serve(struct group *g, struct request *req);
-/* Call for each queued write during a hold. Returns true if the write was deferred or
- * rejected, and has left the queue. */
-bool group_barrier_defer(struct group *g, struct request *req);
-/* Ends the hold, if there is one: its writes are queued again. */
-void group_barrier_stop(struct group *g);
-/* Before group_cross_flush(). */
-void group_barrier_flush(struct group *g);
-/* Before group_write_expire(). */
-void group_barrier_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-
-/* ---- group_move.c ---- */
-
-/* True while the leader must propose nothing but the move's own entries: during the
- * pause, and while a handoff may be in the log without being applied. Whatever a leader
- * proposes is thus evaluated at the version that it is applied at. */
-static inline bool group_move_holds(const struct group *g)
-{
-    return g->node->map.last_group != 0 &&
-           (g->move.is_paused || group_applied(g) < g->move.handoff_index ||
-            state_meta_get(g->st)->applied.pos.term < g->term);
-}
-/* At the leader, before any request is queued. Returns true if it has taken the
- * request: a move.step, or one that this group cannot serve now and reroutes. */
-bool group_move_take(struct group *g, struct request *req);
-/* For a queued write. Returns true if it has left the queue. */
-bool group_move_defers(struct group *g, struct request *req);
-/* An entry was appended to the log; `c` is NULL unless it is a command. */
-void group_move_appended(struct group *g, const struct command *c, raft_index index);
-/* RELEASE or ACQUIRE was applied. */
-void group_move_handed_off(struct group *g);
-void group_move_flush(struct group *g);
-/* Ends the leader's part: drops the driver, and gives back what was held. */
-void group_move_stop(struct group *g);
-void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-/* As group_propose(), but also while group_move_holds(). In group_write.c. */
-KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
-
-/* ---- group_pace.c ---- */
-
-/* True while the leader must not start another bulk step. The group is flushed when the
- * wait ends. */
-static inline bool group_pace_waits(const struct group *g)
-{
-    return g->pace.until_ms != 0;
-}
-/* A command entry was applied with this result. */
-void group_pace_applied(struct group *g, const struct raft_entry *entry,
-                        const struct apply_result *result);
-/* Call before the flushes that use group_pace_waits(). */
-void group_pace_flush(struct group *g);
-
-/* ---- group_bloom.c ---- */
-
-void group_bloom_flush(struct group *g);
-/* When it is due; UINT64_MAX: it leads nothing, or no filter can have gone. */
-uint64_t group_bloom_deadline_ms(const struct group *g);
-
-/* ---- group_lock_list.c ---- */
-
-/* Fills in the group's part of a lock.list, in the request's arena. Returns 0,
- * KV_ENOMEM, or the error of reading the state. */
-int group_lock_list(struct group *g, struct request *req, struct reply_result *out);
 
 /* ---- group_local.c ---- */
 
@@ -680,96 +417,6 @@ struct command group_command_of(const struct group *g, const struct request *req
 
 /* Some slot that the group owns, the same as long as it owns the same ones. */
 uint16_t group_any_slot(const struct group *g);
-
-/* ---- group_config.c ---- */
-
-/* Takes a cluster.set_w, at the leader. */
-void group_config_submit(struct group *g, struct request *req);
-void group_config_flush(struct group *g);
-void group_config_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-void group_config_end_all(struct group *g, const char *why);
-
-/* ---- group_replica_wait.c ---- */
-
-/* The write wants more replicas than the group has voters. */
-bool group_held_refuses(const struct group *g, const struct request *req);
-/* Ends a write that is applied: with option w when enough replicas hold its entry. */
-void group_held_reply(struct group *g, struct request *req,
-                      const struct reply_result *r);
-void group_held_flush(struct group *g);
-void group_held_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-void group_held_end_all(struct group *g);
-
-/* ---- group_receipt.c ---- */
-
-/* Looks at the next stretch of receipts when it is due; proposes to forget some. */
-void group_receipt_flush(struct group *g);
-/* When it is due; UINT64_MAX: it leads nothing, or there are no receipts. */
-uint64_t group_receipt_deadline_ms(const struct group *g);
-
-/* ---- group_time.c ---- */
-
-/* What an entry's time would be, were it proposed now. */
-uint64_t group_time_ms(const struct group *g);
-/* What is known when the log was opened. */
-void group_time_open(struct group *g);
-/* The log may have a newer entry. */
-void group_time_learn(struct group *g);
-/* True while an idempotency key, or a name of KVD ONCE, has not expired. */
-bool group_time_keeps_idem(const struct group *g);
-void group_time_flush(struct group *g);
-
-/* ---- group_ttl.c ---- */
-
-/* Proposes to delete keys whose time to live has passed. */
-void group_ttl_flush(struct group *g);
-/* When it is due; UINT64_MAX: it leads nothing, or no key ends. */
-uint64_t group_ttl_deadline_ms(const struct group *g);
-
-/* ---- group_lock.c ---- */
-
-/* An entry was applied. Takes *io_req, when it is a lock's and its outcome is no error:
- * it is answered now or later. */
-void group_lock_applied(struct group *g, const struct raft_entry *entry,
-                        struct apply_result *r, struct request **io_req);
-/* Answers a lock's command that changed nothing: KV_EBADREQUEST, KV_EBUSY. */
-void group_lock_refused(struct request *req, const struct apply_result *r);
-/* A read of this group was taken: a keepalive counts from here. */
-void group_lock_arrived(struct group *g, const struct request *req);
-/* Ends a request whose lock or token could not be read: `rc` says why. */
-void group_lock_unreadable(struct group *g, struct request *req, int rc);
-/* Answers lock.keepalive and lock.info, with the index applied. */
-void group_lock_serve(struct group *g, struct request *req);
-/* Ends what has run out; begins and ends with the term. */
-void group_lock_flush(struct group *g);
-/* Another replica leads, or none: gives back the requests that wait. */
-void group_lock_stop(struct group *g);
-/* Keepalives that were held back are looked at again. */
-void group_lock_unhold(struct group *g);
-void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-uint64_t group_lock_deadline_ms(const struct group *g);
-/* Fills in the command of acquire and release. */
-void group_lock_command(const struct request *req, struct command *out);
-
-/* ---- group_fence.c ---- */
-
-/* Puts the fence of a request into its command: a write's prefix, or a read's mark. */
-void group_fence_command(const struct request *req, struct command *out);
-/* Takes a request whose token may be made up: neither this group's mark nor what this
- * node knows of the lock covers it. It comes back to group_submit(), or is refused.
- * False: it may go on, and its fence shuts no holder out. */
-bool group_fence_is_unverified(struct group *g, struct request *req);
-/* True if the request has a fence that was validated before the latest handoff.
- * It must not be proposed or answered until it has passed group_submit() again. */
-bool group_fence_is_outdated(const struct group *g, const struct request *req);
-/* A read whose token is higher than all that was seen: to be proposed. */
-bool group_fence_wants_mark(struct group *g, const struct request *req);
-/* May it be answered? False: it was, or goes another way. */
-bool group_fence_pass(struct group *g, struct request *req);
-/* Ends a request whose token is too old. */
-void group_fence_refused(struct group *g, struct request *req);
-/* Its mark was applied (code 0), or it is fenced. Ends it. */
-void group_fence_marked(struct group *g, struct request *req, int code);
 
 /* ---- group_store.c ---- */
 
@@ -828,27 +475,5 @@ uint64_t group_repair_deadline_ms(const struct group *g);
 void group_repair_job(struct group *g, struct disk_job *job);
 /* Looks for the first damaged entry in [from, last]; 0 when there is none. */
 raft_index group_repair_scan(struct group *g, raft_index from, raft_index last);
-
-/* ---- group_waits.c ---- */
-
-/* A leader tells meta of old waits with `under`, when that is due. */
-void group_waits_flush(struct group *g);
-/* lock.waits */
-void group_waits_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
-
-/* ---- group_user.c ---- */
-
-/* user.set: its whole row becomes rpc.value, and the revision that it replaces option
- * if_rev. False: it was answered. */
-bool group_user_request(struct group *g, struct request *req);
-/* user.fetch */
-void group_users_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
-/* audit.seal. False: it was answered. */
-bool group_seal_request(struct group *g, struct request *req);
-/* audit.seals */
-void group_seals_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
 
 #endif

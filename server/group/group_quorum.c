@@ -9,6 +9,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer.h"
 #include "rpc/slot.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 
 static bool can_answer(const struct group *g)

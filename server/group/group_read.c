@@ -13,10 +13,19 @@
  *
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
+#include "server/feature/fill.h"
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_eval.h"
+#include "server/feature/group_time.h"
+#include "server/feature/group_user.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_fence.h"
+#include "server/lock/group_lock.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
 #include "server/request/admission.h"
+#include "server/txn/group_txn.h"
+#include "server/txn/group_txn_wait.h"
 #include "storage/failpoint.h"
 
 #include "common/base/err.h"
@@ -365,7 +374,7 @@ void group_read_answer(struct group *g, struct request *req)
         return;
     }
     if (group_cold_take(g, req) ||
-        (g->apply.locks.count > 0 && group_park_read(g, req))) {
+        (g->apply.locks.count > 0 && group_txn_wait_read(g, req))) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
@@ -386,7 +395,7 @@ void group_read_answer(struct group *g, struct request *req)
     } else if (req->rpc.method == RPC_AUDIT_SEALS) {
         group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {
-        group_cross_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
+        group_txn_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else if (request_is_redis_batch(req)) {
         group_eval_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
     } else {
@@ -503,7 +512,7 @@ void group_read_reroute_all(struct group *g)
     group_reroute_list(g, &g->reads_queued, false);
     group_reroute_list(g, &g->reads_local, true);
     group_reroute_list(g, &g->reads_cold, false);
-    group_reroute_list(g, &g->cross.parked, true);
+    group_txn_wait_stop(g);
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         struct group_read_batch *b = batch_of(g, tag);
 

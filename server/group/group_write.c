@@ -9,9 +9,22 @@
 #include "server/apply/initial_rev.h"
 #include "server/cluster/change.h"
 #include "server/condition.h"
+#include "server/feature/fill.h"
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_eval.h"
+#include "server/feature/group_replica_wait.h"
+#include "server/feature/group_set_w.h"
+#include "server/feature/group_time.h"
+#include "server/feature/group_user.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_fence.h"
+#include "server/lock/group_lock.h"
 #include "server/request/admission.h"
 #include "server/request/router.h"
+#include "server/reshard/group_move.h"
+#include "server/txn/coordinator.h"
+#include "server/txn/group_txn.h"
+#include "server/txn/group_txn_wait.h"
 
 /* ---- admission ---- */
 
@@ -144,7 +157,7 @@ static bool touch_request(struct group *g, struct request *req)
  * requests. A validator returns false after it has completed the request. */
 static bool (*const validators[RPC_METHODS_COUNT])(struct group *, struct request *) = {
     [RPC_KV_TOUCH] = touch_request,
-    [RPC_KV_TXN] = group_cross_request,
+    [RPC_KV_TXN] = group_txn_request,
     [RPC_USER_SET] = group_user_request,
     [RPC_AUDIT_SEAL] = group_seal_request,
 };
@@ -157,7 +170,7 @@ static bool validate_or_reply(struct group *g, struct request *req)
         return change_request(g->node, req);
     }
     if (rpc_method_kind(method) == RPC_KIND_PART) {
-        return group_cross_request(g, req);
+        return group_txn_request(g, req);
     }
     return validators[method] == NULL || validators[method](g, req);
 }
@@ -184,7 +197,7 @@ void group_submit(struct group *g, struct request *req)
     if (group_move_take(g, req) || !validate_or_reply(g, req)) {
         return;
     }
-    if (req->is_cross && !group_held_refuses(g, req)) {
+    if (req->is_cross && !group_replica_wait_refuses(g, req)) {
         if (reply_has_room(req)) {
             coordinator_submit(g->node, req);
         } else {
@@ -200,9 +213,9 @@ void group_submit(struct group *g, struct request *req)
         group_lock_arrived(g, req);
         request_list_push_read(&g->reads_queued, req);
     } else if (req->rpc.method == RPC_CLUSTER_SET_W) {
-        group_config_submit(g, req);
+        group_set_w_submit(g, req);
         return;
-    } else if (group_held_refuses(g, req)) {
+    } else if (group_replica_wait_refuses(g, req)) {
         reply_error(
             req, KV_EBADQUORUM,
             "group %u: w is %u, but the group has %u voters; nothing was changed",
@@ -434,7 +447,7 @@ static bool batch_defers(struct group *g, struct request *req)
     if (g->node->map.last_group != 0 && group_move_defers(g, req)) {
         return true;
     }
-    return group_is_held(g) && group_barrier_defer(g, req);
+    return group_barrier_holds(g) && group_barrier_defer(g, req);
 }
 
 /* Encodes up to `max` of them, oldest first. */
@@ -469,13 +482,13 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         if (rc != 0) {
             return;
         }
-        if (!is_run && (group_has_locks(g) || c.kind == COMMAND_TXN_PREPARE) &&
-            group_park_write(g, req, &c, g->last.index + b->count + 1)) {
+        if (!is_run && (group_txn_wait_has_locks(g) || c.kind == COMMAND_TXN_PREPARE) &&
+            group_txn_wait_write(g, req, &c, g->last.index + b->count + 1)) {
             continue;
         }
         if (fill_is_asked(req)) {
             fill_put(g, req, &c);
-        } else if (g->fills.keys.count > 0) {
+        } else if (fill_has_keys(g)) {
             fill_end_command(g, &c, g->last.index + b->count + 1);
         }
         b->runs += is_run;
@@ -505,13 +518,13 @@ static int propose_some(struct group *g, uint32_t max)
     batch_encode(g, &b, max);
     count = b.count;
     if (count == 0 && (b.waits || g->queued.count < queued)) {
-        group_park_proposed(g);
+        group_txn_wait_proposed(g);
         return g->queued.count < queued ? 0 : KV_EAGAIN;
     }
     ev.u.propose.items = b.items;
     ev.u.propose.count = count;
     rc = count == 0 ? KV_EBUSY : group_feed(g, &ev); /* Else no memory for one. */
-    group_park_proposed(g);
+    group_txn_wait_proposed(g);
     if (g->last.index < pos.index + b.runs) {
         group_eval_forget(g);
     }
@@ -693,9 +706,10 @@ void group_write_flush(struct group *g)
 
 /* ---- deadlines and the end ---- */
 
-static void expire_queued(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_write_expire_list(struct group *g, struct request_list *l, uint64_t now_ms,
+                             uint64_t *io_next_ms)
 {
-    struct request_list late = request_list_expire(&g->queued, now_ms, io_next_ms);
+    struct request_list late = request_list_expire(l, now_ms, io_next_ms);
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
@@ -735,14 +749,15 @@ static void expire_slot(struct group *g, struct request **slot, uint64_t now_ms,
 
 void group_write_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    expire_queued(g, now_ms, io_next_ms);
+    group_write_expire_list(g, &g->queued, now_ms, io_next_ms);
     for (raft_index i = g->ring_begin; g->proposed_count > 0 && i < g->ring_end; i++) {
         expire_slot(g, ring_slot(g, i), now_ms, io_next_ms);
     }
 }
 
-void group_write_end_all(struct group *g, const char *why)
+void group_write_stop(struct group *g)
 {
+    const char *why = g->stop_reason;
     struct request *req;
 
     while ((req = request_list_pop(&g->queued)) != NULL) {

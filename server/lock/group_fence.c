@@ -38,10 +38,13 @@
  * validation is repeated if the group's version changes before the request is proposed
  * or answered.
  */
+#include "server/lock/group_fence.h"
+
 #include "common/base/err.h"
 #include "rpc/slot.h"
-#include "server/lock/group_fence_outer.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_fence_outer.h"
+#include "server/lock/group_lock.h"
 #include "server/lock/lock_view.h"
 #include "server/lock/lock_revoke.h"
 #include "server/request/router.h"
@@ -168,7 +171,7 @@ static bool recent_view_decides(struct node *n, struct command_fence *io)
 /* As fence_validate(), in a group that has taken part in a handoff. */
 static bool validate_after_handoff(struct group *g, struct command_fence *io)
 {
-    struct group_locks *s = &g->locks;
+    struct group_lock *s = g->lock_state;
     struct node *n = g->node;
 
     if (s->views_version != g->apply.move.rule.version || s->views_term != g->term) {

@@ -17,7 +17,8 @@
  * their leases, and the destination gives each claim its full time. The source can only
  * acknowledge keepalives that were sent before the handoff, so no lease is cut short.
  */
-#include "server/group/group_internal.h"
+
+#include "server/lock/group_lock.h"
 
 #include "common/base/step_size.h"
 #include "server/lock/deadlock.h"
@@ -34,9 +35,11 @@ enum {
     LOCK_SCAN_BYTES = 256 * 1024,
 };
 
+GROUP_FEATURE_STATE(lock);
+
 static bool is_active(const struct group *g)
 {
-    return g->locks.term != 0 && g->locks.term == g->term && group_leads(g);
+    return g->lock_state->term != 0 && g->lock_state->term == g->term && group_leads(g);
 }
 
 static uint32_t ttl_of(const struct request *req)
@@ -106,13 +109,13 @@ static void lease_begin(struct group *g, struct kv_bytes name, uint16_t slot,
                             .slot = slot,
                             .is_holder = is_holder};
 
-    if (g->locks.leases.count == 0) {
-        g->locks.seen_ms = g->now_ms; /* Without a lease no flush was due. */
+    if (g->lock_state->leases.count == 0) {
+        g->lock_state->seen_ms = g->now_ms; /* Without a lease no flush was due. */
     }
-    if (leases_find(&g->locks.leases, name, c->id) == NULL &&
-        leases_add(&g->locks.leases, &ask) == NULL) {
-        g->locks.is_scanning = true;
-        g->locks.scan_len = 0;
+    if (leases_find(&g->lock_state->leases, name, c->id) == NULL &&
+        leases_add(&g->lock_state->leases, &ask) == NULL) {
+        g->lock_state->is_scanning = true;
+        g->lock_state->scan_len = 0;
     }
 }
 
@@ -138,7 +141,7 @@ static void lease_reroute(struct group *g, struct lease *l)
 /* The claim is gone. */
 static void lease_end(struct group *g, const struct apply_result *r)
 {
-    struct lease *l = leases_find(&g->locks.leases, r->lock_name, r->lock.ended);
+    struct lease *l = leases_find(&g->lock_state->leases, r->lock_name, r->lock.ended);
     struct request *req = l == NULL ? NULL : lease_take_request(l);
 
     if (req != NULL && (l->gave_up || r->lock.gave_back)) {
@@ -147,17 +150,17 @@ static void lease_end(struct group *g, const struct apply_result *r)
         group_reroute(g, req, false); /* It asked behind what ended its claim. */
     }
     if (l != NULL) {
-        leases_remove(&g->locks.leases, l);
+        leases_remove(&g->lock_state->leases, l);
     }
 }
 
 static void lease_granted(struct group *g, const struct apply_result *r, uint16_t slot)
 {
-    struct lease *l = leases_find(&g->locks.leases, r->lock_name, r->lock.waited);
+    struct lease *l = leases_find(&g->lock_state->leases, r->lock_name, r->lock.waited);
     struct request *req = l == NULL ? NULL : lease_take_request(l);
 
     if (l != NULL) {
-        leases_remove(&g->locks.leases, l);
+        leases_remove(&g->lock_state->leases, l);
     }
     lease_begin(g, r->lock_name, slot, &r->lock.next, true);
     if (req != NULL) {
@@ -169,7 +172,8 @@ static void lease_granted(struct group *g, const struct apply_result *r, uint16_
 static void lease_renew(struct group *g, struct lease *l)
 {
     if (!l->deciding) {
-        leases_set(&g->locks.leases, l, KV_MAX(l->deadline_ms, g->now_ms + l->ttl_ms));
+        leases_set(&g->lock_state->leases, l,
+                   KV_MAX(l->deadline_ms, g->now_ms + l->ttl_ms));
     }
 }
 
@@ -197,10 +201,10 @@ static void follower_begin(struct group *g, struct request *req)
         group_reroute(g, req, true);
         return;
     }
-    if (g->locks.leases.count == 0) {
-        g->locks.seen_ms = g->now_ms;
+    if (g->lock_state->leases.count == 0) {
+        g->lock_state->seen_ms = g->now_ms;
     }
-    l = leases_add(&g->locks.leases, &ask);
+    l = leases_add(&g->lock_state->leases, &ask);
     if (l == NULL) {
         reply_error(req, KV_EBUSY,
                     "out of memory while waiting for the lock; try again");
@@ -217,7 +221,7 @@ static void follower_end(struct group *g, struct lease *l)
 
     req->rpc.options.wait_ms =
         (uint32_t)(l->deadline_ms - KV_MIN(l->deadline_ms, g->now_ms));
-    leases_remove(&g->locks.leases, l);
+    leases_remove(&g->lock_state->leases, l);
     request_list_push(&g->reads_queued, req);
     group_note_deadline(g, req);
     group_wake(g);
@@ -227,12 +231,22 @@ static void followers_wake(struct group *g, struct kv_bytes name)
 {
     struct lease *l;
 
-    while ((l = leases_find(&g->locks.leases, name, LEASE_FOLLOWER)) != NULL) {
+    while ((l = leases_find(&g->lock_state->leases, name, LEASE_FOLLOWER)) != NULL) {
         follower_end(g, l);
     }
 }
 
 /* ---- what was applied ---- */
+
+/* Reads again for the keepalives that waited for the end of their claim. */
+static void keepalives_resume(struct group *g)
+{
+    struct request *req;
+
+    while ((req = request_list_pop(&g->lock_state->held)) != NULL) {
+        request_list_push(&g->reads_queued, req);
+    }
+}
 
 /* The request waits with its claim. One that waited there before hears its place. */
 static void wait_begin(struct group *g, struct lease *l, struct request *req,
@@ -251,10 +265,10 @@ static void wait_begin(struct group *g, struct lease *l, struct request *req,
         (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     }
     if (!l->is_holder && lease_text_set(&l->under, req->rpc.options.under) &&
-        l->under.len > 0 && g->locks.leases.tell_ms == 0) {
-        g->locks.leases.tell_ms = g->now_ms + DEADLOCK_OLD_MS;
+        l->under.len > 0 && g->lock_state->leases.tell_ms == 0) {
+        g->lock_state->leases.tell_ms = g->now_ms + DEADLOCK_OLD_MS;
     }
-    leases_set(&g->locks.leases, l,
+    leases_set(&g->lock_state->leases, l,
                l->deciding ? req->deadline_ms : wait_end_ms(g, req));
 }
 
@@ -262,8 +276,9 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
                             struct request *req)
 {
     const struct lock_change *c = &r->lock;
-    struct lease *l =
-        is_active(g) ? leases_find(&g->locks.leases, r->lock_name, c->own.id) : NULL;
+    struct lease *l = is_active(g)
+                          ? leases_find(&g->lock_state->leases, r->lock_name, c->own.id)
+                          : NULL;
 
     req->is_first_copy |=
         req->rpc.options.attempt != 0 && r->attempt.verdict == ATTEMPT_NEW;
@@ -304,10 +319,10 @@ static void cancel_applied(struct group *g, struct request *req)
         lock_look(&lock, req->rpc.options.owner, &found);
     }
     if (found.place > 0) {
-        l = leases_find(&g->locks.leases, req->rpc.key, found.own.id);
+        l = leases_find(&g->lock_state->leases, req->rpc.key, found.own.id);
     }
     if (l != NULL && !l->deciding && l->waiter == req->rpc.options.waiter) {
-        leases_set(&g->locks.leases, l, g->now_ms);
+        leases_set(&g->lock_state->leases, l, g->now_ms);
     }
     answer_release(g, req, false);
 }
@@ -337,9 +352,9 @@ void group_lock_refused(struct request *req, const struct apply_result *r)
 }
 
 /* Drops the leases of locks that have left, and scans for those that have arrived. */
-static void handoff_applied(struct group *g)
+void group_lock_slots_changed(struct group *g)
 {
-    struct leases *t = &g->locks.leases;
+    struct leases *t = &g->lock_state->leases;
 
     /* By cell, because a removal reorders the heap. */
     for (uint32_t i = 0; i < t->cells_count; i++) {
@@ -351,11 +366,11 @@ static void handoff_applied(struct group *g)
             }
         }
     }
-    group_lock_unhold(g);
+    keepalives_resume(g);
     if (is_active(g) && g->apply.move.last.is_inbound &&
         !KV_BUG(g->node->config, K181)) {
-        g->locks.is_scanning = true;
-        g->locks.scan_len = 0;
+        g->lock_state->is_scanning = true;
+        g->lock_state->scan_len = 0;
     }
     group_wake(g);
 }
@@ -366,16 +381,14 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
     struct request *req = *io_req;
     const struct lock_change *c = &r->lock;
 
-    if (group_leads(g) && entry->pos.term == g->term && g->locks.term != g->term) {
+    if (group_leads(g) && entry->pos.term == g->term &&
+        g->lock_state->term != g->term) {
         /* The first entry of our term: its no-op, or a new group's configuration. */
         group_lock_stop(g);
-        g->locks.term = g->term;
-        g->locks.is_scanning = true;
-        g->locks.seen_ms = g->now_ms;
+        g->lock_state->term = g->term;
+        g->lock_state->is_scanning = true;
+        g->lock_state->seen_ms = g->now_ms;
         group_wake(g);
-    }
-    if (r->is_handoff) {
-        handoff_applied(g);
     }
     if (!r->is_lock || r->code != 0) {
         return;
@@ -395,7 +408,7 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
         if (c->released || (c->changed && c->held)) {
             followers_wake(g, r->lock_name);
         }
-        group_lock_unhold(g);
+        keepalives_resume(g);
         group_wake(g);
     }
     if (req == NULL) {
@@ -432,52 +445,44 @@ static void scan_row(struct group *g, const struct row *row, struct arena *arena
 static void scan_some(struct group *g)
 {
     struct arena arena;
-    struct apply_range range = {.kind = ROW_LOCK,
-                                .begin =
-                                    kv_bytes(g->locks.scan_from, g->locks.scan_len),
-                                .rows_max = step_size(LOCK_SCAN_ROWS),
-                                .bytes_max = LOCK_SCAN_BYTES};
+    struct apply_range range = {
+        .kind = ROW_LOCK,
+        .begin = kv_bytes(g->lock_state->scan_from, g->lock_state->scan_len),
+        .rows_max = step_size(LOCK_SCAN_ROWS),
+        .bytes_max = LOCK_SCAN_BYTES};
     int rc;
 
-    g->locks.is_scanning = false;
+    g->lock_state->is_scanning = false;
     arena_init(&arena, 16384, 0);
     rc = apply_range(&g->apply, &range, &arena);
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     } else if (rc != 0) {
-        g->locks.is_scanning = true;
+        g->lock_state->is_scanning = true;
     }
     for (uint32_t i = 0; rc == 0 && i < range.count; i++) {
         scan_row(g, &range.rows[i], &arena);
     }
-    if (rc == 0 && range.more && !g->locks.is_scanning) {
+    if (rc == 0 && range.more && !g->lock_state->is_scanning) {
         /* No name is long enough to tell a longer bound from its prefix. */
-        g->locks.scan_len = KV_MIN(range.next.len, sizeof g->locks.scan_from);
-        memmove(g->locks.scan_from, range.next.data, g->locks.scan_len);
-        g->locks.is_scanning = true;
+        g->lock_state->scan_len =
+            KV_MIN(range.next.len, sizeof g->lock_state->scan_from);
+        memmove(g->lock_state->scan_from, range.next.data, g->lock_state->scan_len);
+        g->lock_state->is_scanning = true;
     }
     arena_close(&arena);
 }
 
-void group_lock_unhold(struct group *g)
-{
-    struct request *req;
-
-    while ((req = request_list_pop(&g->locks.held)) != NULL) {
-        request_list_push(&g->reads_queued, req);
-    }
-}
-
 void group_lock_stop(struct group *g)
 {
-    for (uint32_t i = 0; i < g->locks.leases.count; i++) {
-        lease_reroute(g, g->locks.leases.heap[i]);
+    for (uint32_t i = 0; i < g->lock_state->leases.count; i++) {
+        lease_reroute(g, g->lock_state->leases.heap[i]);
     }
-    group_reroute_list(g, &g->locks.held, false);
-    leases_clear(&g->locks.leases);
-    g->locks.term = 0;
-    g->locks.is_scanning = false;
-    g->locks.scan_len = 0;
+    group_reroute_list(g, &g->lock_state->held, false);
+    leases_clear(&g->lock_state->leases);
+    g->lock_state->term = 0;
+    g->lock_state->is_scanning = false;
+    g->lock_state->scan_len = 0;
 }
 
 /* ---- what is due ---- */
@@ -519,7 +524,7 @@ static void wait_pause(struct group *g, struct lease *l)
 
     (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     answer_not_held(g, req, place_of(g, l, &req->arena));
-    leases_set(&g->locks.leases, l, g->now_ms + l->ttl_ms);
+    leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
 }
 
 static void lease_due(struct group *g, struct lease *l)
@@ -532,7 +537,7 @@ static void lease_due(struct group *g, struct lease *l)
     }
     if (l->deciding) {
         /* The end is proposed, and a waiting request's deadline has come. */
-        leases_set(&g->locks.leases, l, UINT64_MAX);
+        leases_set(&g->lock_state->leases, l, UINT64_MAX);
         if (req != NULL) {
             (void)lease_take_request(l);
             reply_error(
@@ -547,27 +552,27 @@ static void lease_due(struct group *g, struct lease *l)
         wait_pause(g, l);
         return;
     }
-    if (req == NULL && g->now_ms < g->locks.quiet_ms) {
-        leases_set(&g->locks.leases, l, g->locks.quiet_ms);
+    if (req == NULL && g->now_ms < g->lock_state->quiet_ms) {
+        leases_set(&g->lock_state->leases, l, g->lock_state->quiet_ms);
         return;
     }
     if (req == NULL && map_group_is_unsettled(&g->node->map, g->id)) {
         /* The group serves no keepalives until its move is settled. */
-        leases_set(&g->locks.leases, l, g->now_ms + l->ttl_ms);
+        leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
         return;
     }
     if (propose_end(g, l) != 0) { /* For example during the pause of a move. */
-        leases_set(&g->locks.leases, l, g->now_ms + LOCK_RETRY_MS);
+        leases_set(&g->lock_state->leases, l, g->now_ms + LOCK_RETRY_MS);
         return;
     }
     l->deciding = true;
     l->gave_up = req != NULL;
-    leases_set(&g->locks.leases, l, req != NULL ? req->deadline_ms : UINT64_MAX);
+    leases_set(&g->lock_state->leases, l, req != NULL ? req->deadline_ms : UINT64_MAX);
 }
 
 void group_lock_flush(struct group *g)
 {
-    struct group_locks *s = &g->locks;
+    struct group_lock *s = g->lock_state;
     struct lease *l;
 
     if (s->term != 0 && !is_active(g)) {
@@ -597,13 +602,13 @@ void group_lock_flush(struct group *g)
 
 uint64_t group_lock_deadline_ms(const struct group *g)
 {
-    const struct lease *l = leases_first(&g->locks.leases);
+    const struct lease *l = leases_first(&g->lock_state->leases);
 
-    if (g->locks.is_scanning) {
-        return g->locks.seen_ms + 1; /* Not again in this turn, if it fails. */
+    if (g->lock_state->is_scanning) {
+        return g->lock_state->seen_ms + 1; /* Not again in this turn, if it fails. */
     }
     return l == NULL ? UINT64_MAX
-                     : KV_MIN(l->deadline_ms, g->locks.seen_ms + LOCK_LOOK_MS);
+                     : KV_MIN(l->deadline_ms, g->lock_state->seen_ms + LOCK_LOOK_MS);
 }
 
 /* ---- keepalive and info ---- */
@@ -615,7 +620,7 @@ void group_lock_arrived(struct group *g, const struct request *req)
     if (rpc_method_lock(req->rpc.method) != RPC_LOCK_KEEPALIVE || !is_active(g)) {
         return;
     }
-    l = leases_find(&g->locks.leases, req->rpc.key, req->rpc.token);
+    l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
     if (l != NULL && l->is_holder) {
         lease_renew(g, l);
     }
@@ -625,7 +630,7 @@ static void serve_keepalive(struct group *g, struct request *req,
                             const struct lock *lock)
 {
     const struct lock_claim *c = lock_holder(lock, req->rpc.token);
-    struct lease *l = leases_find(&g->locks.leases, req->rpc.key, req->rpc.token);
+    struct lease *l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
     struct reply_result reply = {.at = at_applied(g)};
 
     if (c == NULL) {
@@ -639,7 +644,7 @@ static void serve_keepalive(struct group *g, struct request *req,
     }
     if (l != NULL && l->deciding && !KV_BUG(g->node->config, K42)) {
         request_move(req, REQ_WAITING);
-        request_list_push(&g->locks.held, req);
+        request_list_push(&g->lock_state->held, req);
         return;
     }
     if (l != NULL) {
@@ -661,7 +666,8 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
     }
     for (uint32_t i = 0; i < lock->holders_count; i++) {
         const struct lock_claim *c = &lock->claims[i];
-        const struct lease *l = leases_find(&g->locks.leases, req->rpc.key, c->id);
+        const struct lease *l =
+            leases_find(&g->lock_state->leases, req->rpc.key, c->id);
         uint64_t left = l == NULL || l->deciding || l->deadline_ms < g->now_ms
                             ? 0
                             : l->deadline_ms - g->now_ms;
@@ -741,7 +747,8 @@ void group_lock_command(const struct request *req, struct command *out)
 
 void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct request_list late = request_list_expire(&g->locks.held, now_ms, io_next_ms);
+    struct request_list late =
+        request_list_expire(&g->lock_state->held, now_ms, io_next_ms);
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
@@ -750,4 +757,20 @@ void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
             "group %u: the lease has run out, but its expiry is not committed yet",
             g->id);
     }
+}
+
+void group_lock_close(struct group *g)
+{
+    leases_clear(&g->lock_state->leases);
+}
+
+uint32_t group_lock_requests_count(const struct group *g)
+{
+    return g->lock_state->held.count;
+}
+
+void group_lock_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->lock_state->held, is_quiet);
+    leases_check(&g->lock_state->leases);
 }

@@ -2,7 +2,7 @@
  *
  * Only the name ranges that the user has the lock permission for are read. Any other
  * lock therefore costs no work, and its name never appears in the cursor `next`. */
-#include "server/group/group_internal.h"
+#include "server/lock/group_lock.h"
 
 #include "server/request/range.h"
 

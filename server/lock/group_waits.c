@@ -1,6 +1,6 @@
 /* server/lock/group_waits.c - a leader's side of deadlock detection
  * (server/lock/deadlock.h): reports the waiters of its locks and cancels victims. */
-#include "server/group/group_internal.h"
+#include "server/lock/group_lock.h"
 
 #include <stdlib.h>
 
@@ -26,7 +26,7 @@ static bool is_listed(const struct lease *l, bool is_all)
 
 void group_waits_flush(struct group *g)
 {
-    struct leases *t = &g->locks.leases;
+    struct leases *t = &g->lock_state->leases;
     uint64_t since_ms = UINT64_MAX;
 
     if (t->tell_ms == 0 || g->now_ms < t->tell_ms) {
@@ -72,7 +72,7 @@ static bool lock_list(struct group *g, struct kv_bytes name, const struct lock *
     }
     for (uint32_t i = 0; i < lock->waiters_count; i++) {
         const struct lock_claim *c = lock_waiter(lock, i);
-        const struct lease *l = leases_find(&g->locks.leases, name, c->id);
+        const struct lease *l = leases_find(&g->lock_state->leases, name, c->id);
 
         if (b->len >= WAITS_LIST_BYTES_MAX) {
             return false;
@@ -99,7 +99,7 @@ static int name_compare(const void *a, const void *b)
 
 static int waits_list(struct group *g, bool is_all, struct buf *b)
 {
-    const struct leases *t = &g->locks.leases;
+    const struct leases *t = &g->lock_state->leases;
     struct kv_bytes *names = kv_mem_zalloc((t->count + 1) * sizeof *names);
     size_t count = 0, read = 0;
     struct arena row;
@@ -146,11 +146,11 @@ static void victim_cancel(struct group *g, struct fields *f)
     uint64_t id = fields_u64(f);
     struct kv_bytes name = fields_bytes(f, fields_u16(f), 1, KV_LOCK_NAME_BYTES_MAX);
     struct kv_bytes why = fields_bytes(f, f->left, 1, KV_LOCK_VALUE_BYTES_MAX);
-    struct lease *l = f->bad ? NULL : leases_find(&g->locks.leases, name, id);
+    struct lease *l = f->bad ? NULL : leases_find(&g->lock_state->leases, name, id);
 
     if (l != NULL && is_listed(l, false) && l->req != NULL &&
         lease_text_set(&l->deadlock, why)) {
-        leases_set(&g->locks.leases, l, g->now_ms);
+        leases_set(&g->lock_state->leases, l, g->now_ms);
         group_wake(g);
     }
 }

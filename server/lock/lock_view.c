@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "server/group/group.h"
+#include "server/lock/group_fence.h"
 #include "server/lock/group_fence_outer.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"

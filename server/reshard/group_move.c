@@ -5,15 +5,20 @@
  * A step's reply is derived from the applied state, without a ReadIndex round. That a
  * step has taken effect is a committed fact, so a deposed leader's reply is no worse
  * than a delayed one. A stale refusal only makes the source try again. */
+#include "server/reshard/group_move.h"
+
 #include "common/base/step_size.h"
 #include "server/apply/fields.h"
+#include "server/feature/group_pace.h"
+#include "server/lock/group_fence.h"
 #include "server/reshard/move_copy.h"
 #include "server/reshard/move_driver.h"
-#include "server/request/router.h"
 
 enum {
     STEPS_MAX = 16, /* There is one source, but its requests may time out. */
 };
+
+GROUP_FEATURE_STATE(move);
 
 /* ---- looking in ---- */
 
@@ -95,12 +100,13 @@ int group_move_propose(struct group *g, const struct move_step *step)
 
 void group_move_poll(struct group *g, uint64_t at_ms)
 {
-    g->move.poll_ms = g->move.poll_ms == 0 ? at_ms : KV_MIN(g->move.poll_ms, at_ms);
+    g->move_state->poll_ms =
+        g->move_state->poll_ms == 0 ? at_ms : KV_MIN(g->move_state->poll_ms, at_ms);
 }
 
 void group_move_appended(struct group *g, const struct command *c, raft_index index)
 {
-    struct group_move *m = &g->move;
+    struct group_move *m = g->move_state;
     int kind = c == NULL ? 0 : (int)c->kind;
 
     /* An entry that is replaced needs no waiting. Earlier ones are of earlier terms. */
@@ -132,11 +138,11 @@ static void step_take(struct group *g, struct request *req)
                    step.verb != MOVE_ABORT)) {
         reply_error(req, KV_EBADREQUEST, "move.step: group %u expects no such step",
                     g->id);
-    } else if (g->move.steps.count >= STEPS_MAX) {
+    } else if (g->move_state->steps.count >= STEPS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many steps are waiting", g->id);
     } else {
         req->pos = (struct raft_pos){0};
-        request_list_push(&g->move.steps, req);
+        request_list_push(&g->move_state->steps, req);
         group_note_deadline(g, req);
         group_wake(g);
     }
@@ -150,7 +156,7 @@ static void step_reply(struct group *g, struct request *req, bool is_accepted,
 
     p = fields_put_u64(fields_put_u32(p, culprit), g->apply.move.last.pos.index);
     (void)fields_put_u64(p, g->apply.move.last.pos.term);
-    request_list_remove(&g->move.steps, req);
+    request_list_remove(&g->move_state->steps, req);
     reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
                                              .found = true,
                                              .value = kv_bytes(value, sizeof value)});
@@ -231,9 +237,9 @@ bool group_move_take(struct group *g, struct request *req)
 
 bool group_move_defers(struct group *g, struct request *req)
 {
-    if (g->move.is_draining && req->rpc.method == RPC_TXN_PREPARE) {
+    if (g->move_state->is_draining && req->rpc.method == RPC_TXN_PREPARE) {
         request_list_remove(&g->queued, req);
-        request_list_push(&g->move.prepares, req);
+        request_list_push(&g->move_state->prepares, req);
         return true;
     }
     if (is_elsewhere(g, req) || group_fence_is_outdated(g, req)) {
@@ -242,19 +248,6 @@ bool group_move_defers(struct group *g, struct request *req)
         return true;
     }
     return false;
-}
-
-void group_move_handed_off(struct group *g)
-{
-    fill_stop(g);
-    group_eval_forget(g);
-    g->cross.may_go_on = true;
-    g->receipts.term = 0; /* Its round may have missed imported rows. */
-    g->apply.has_receipts = true;
-    g->apply.has_blooms = true;
-    g->blooms.cursor_len = 0;
-    router_wake(g->node, g->id);
-    g->node->hooks->handoff_applied(g->node, g);
 }
 
 /* ---- cleaning up ---- */
@@ -271,8 +264,8 @@ static void clean_up(struct group *g)
     uint32_t rows = step_size(MOVE_PURGE_ROWS_MAX);
     struct move_step step = {.verb = MOVE_PURGE, .move = s->version};
 
-    if (group_move_holds(g) ||
-        (g->move.own.term == g->term && group_applied(g) < g->move.own.index)) {
+    if (group_move_holds(g) || (g->move_state->own.term == g->term &&
+                                group_applied(g) < g->move_state->own.index)) {
         return;
     }
     if (s->move != 0 &&
@@ -283,7 +276,7 @@ static void clean_up(struct group *g)
                 (s->hidden == MOVE_HIDDEN_KEPT && move_is_over(g, s->version))) &&
                !group_pace_waits(g) &&
                move_cursor_prefetch(g, &g->apply.move.purge, rows,
-                                    &g->move.purge_warm)) {
+                                    &g->move_state->purge_warm)) {
         /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
         step.number = g->node->delete_rows_max != 0
                           ? KV_MIN(rows, g->node->delete_rows_max)
@@ -292,7 +285,7 @@ static void clean_up(struct group *g)
         return;
     }
     if (group_move_propose(g, &step) == 0) {
-        g->move.own = g->last;
+        g->move_state->own = g->last;
     } else {
         group_move_poll(g, g->now_ms + MOVE_RETRY_MS);
     }
@@ -310,8 +303,8 @@ void group_on_reshard(struct group *g)
 void group_move_stop(struct group *g)
 {
     move_driver_stop(g);
-    group_reroute_list(g, &g->move.steps, true);
-    g->move.poll_ms = 0;
+    group_reroute_list(g, &g->move_state->steps, true);
+    g->move_state->poll_ms = 0;
 }
 
 void group_move_flush(struct group *g)
@@ -325,11 +318,11 @@ void group_move_flush(struct group *g)
         group_move_stop(g);
         return;
     }
-    g->move.poll_ms = 0;
+    g->move_state->poll_ms = 0;
     if (!g->apply.has_slots || state_meta_get(g->st)->applied.pos.term < g->term) {
         return;
     }
-    for (struct request *req = g->move.steps.head; req != NULL; req = next) {
+    for (struct request *req = g->move_state->steps.head; req != NULL; req = next) {
         next = req->next;
         step_serve(g, req, false);
     }
@@ -339,15 +332,13 @@ void group_move_flush(struct group *g)
 
 void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct request_list late =
-        request_list_expire(&g->move.prepares, now_ms, io_next_ms);
     struct request *next;
 
-    request_list_join(&late, &g->queued); /* group_write_expire() completes them. */
+    group_write_expire_list(g, &g->move_state->prepares, now_ms, io_next_ms);
     if (!group_is_leader(g)) {
-        group_reroute_list(g, &g->move.steps, true);
+        group_reroute_list(g, &g->move_state->steps, true);
     }
-    for (struct request *req = g->move.steps.head; req != NULL; req = next) {
+    for (struct request *req = g->move_state->steps.head; req != NULL; req = next) {
         next = req->next;
         if (req->deadline_ms <= now_ms) {
             step_serve(g, req, true);
@@ -355,4 +346,20 @@ void group_move_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
             *io_next_ms = KV_MIN(*io_next_ms, req->deadline_ms);
         }
     }
+}
+
+uint64_t group_move_deadline_ms(const struct group *g)
+{
+    return g->move_state->poll_ms != 0 ? g->move_state->poll_ms : UINT64_MAX;
+}
+
+uint32_t group_move_requests_count(const struct group *g)
+{
+    return g->move_state->steps.count + g->move_state->prepares.count;
+}
+
+void group_move_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->move_state->prepares, is_quiet);
+    group_list_check(g, &g->move_state->steps, false); /* A job needs no clients. */
 }

@@ -22,10 +22,14 @@
 #include "common/base/step_size.h"
 #include "server/apply/fields.h"
 #include "server/cluster/leader_cache.h"
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_time.h"
+#include "server/reshard/group_move.h"
 #include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/reshard/move_copy.h"
 #include "server/request/subrequest.h"
+#include "server/txn/group_txn_wait.h"
 
 enum {
     CALL_MS = 1000,     /* The deadline of a request. */
@@ -284,16 +288,16 @@ static void pause_end(struct move_driver *d)
 {
     struct group *g = d->g;
 
-    if (!g->move.is_draining) {
+    if (!g->move_state->is_draining) {
         return;
     }
-    if (g->move.is_paused) {
+    if (g->move_state->is_paused) {
         d->pause_us = node_clock_us(g->node) - d->pause_begin_us;
         g->node->move_stats.pauses++;
         g->node->move_stats.pause_us += d->pause_us;
     }
-    g->move.is_draining = g->move.is_paused = false;
-    request_list_join(&g->move.prepares, &g->queued);
+    g->move_state->is_draining = g->move_state->is_paused = false;
+    request_list_join(&g->move_state->prepares, &g->queued);
     d->rest_end_ms = g->now_ms + PAUSE_REST_MS;
     d->pause_ms = KV_MIN(2 * d->pause_ms, (uint64_t)PAUSE_MS_MAX);
     group_wake(g);
@@ -305,7 +309,7 @@ static bool pause_is_possible(struct move_driver *d)
 {
     struct group *g = d->g;
 
-    if (g->now_ms < d->rest_end_ms || group_is_held(g)) {
+    if (g->now_ms < d->rest_end_ms || group_barrier_holds(g)) {
         return false;
     }
     if (leader_cache_find(g->node, NODE_META_GROUP) == 0) {
@@ -323,11 +327,11 @@ static bool pause_settle(struct move_driver *d)
     struct command expire = {.kind = COMMAND_EXPIRE,
                              .rows_max = (uint16_t)step_size(EXPIRE_KEYS_MAX)};
 
-    if (group_has_locks(g) && !KV_BUG(g->node->config, K69)) {
+    if (group_txn_wait_has_locks(g) && !KV_BUG(g->node->config, K69)) {
         return false;
     }
-    if (!g->move.is_paused) {
-        g->move.is_paused = true;
+    if (!g->move_state->is_paused) {
+        g->move_state->is_paused = true;
         d->pause_begin_us = node_clock_us(g->node);
     }
     if (group_applied(g) < g->last.index && !KV_BUG(g->node->config, K59)) {
@@ -429,7 +433,7 @@ static bool batch_send(struct move_driver *d)
     d->batch_index = g->last.index;
     d->batch_bytes = d->message.len - 1 - MOVE_STEP_HEAD_BYTES;
     d->was_complete = move_copy_is_complete(&d->copy);
-    if (KV_BUG(g->node->config, K60) && g->move.is_paused && d->was_complete) {
+    if (KV_BUG(g->node->config, K60) && g->move_state->is_paused && d->was_complete) {
         call_send(d);
         call_drop(d);
         return true;
@@ -450,7 +454,7 @@ static bool copied(struct move_driver *d)
     if (d->was_scanning) {
         progress(d);
         /* It rests as long as the batch took, to leave the disks to clients. */
-        if (!g->move.is_draining && !d->was_complete && d->batch > 0) {
+        if (!g->move_state->is_draining && !d->was_complete && d->batch > 0) {
             d->next_ms = d->replied_ms + KV_MIN(d->replied_ms - d->sent_ms, CALL_MS);
         }
     } else {
@@ -499,18 +503,18 @@ static bool copy(struct move_driver *d)
         d->stage = STAGE_ACQUIRE;
         return true;
     }
-    if (!is_released(d) && !g->move.is_draining &&
+    if (!is_released(d) && !g->move_state->is_draining &&
         (d->was_complete || d->stalls >= STALLS_MAX)) {
         if (!pause_is_possible(d)) {
             d->next_ms = g->now_ms + (d->was_complete ? MOVE_RETRY_MS / 4 : 0);
             return is_complete || batch_send(d);
         }
         if (g->now_ms < d->replied_ms + PAUSE_FRESH_MS) {
-            g->move.is_draining = true;
+            g->move_state->is_draining = true;
             d->pause_end_ms = g->now_ms + d->pause_ms;
         }
     }
-    if (!g->move.is_draining) {
+    if (!g->move_state->is_draining) {
         return batch_send(d);
     }
     return pause_settle(d) && (is_complete ? release(d) : batch_send(d));
@@ -691,8 +695,8 @@ static void drive(struct move_driver *d)
     struct group *g = d->g;
 
     goal_update(d);
-    if (g->move.is_draining && g->now_ms >= d->pause_end_ms &&
-        group_applied(g) >= g->move.handoff_index) {
+    if (g->move_state->is_draining && g->now_ms >= d->pause_end_ms &&
+        group_applied(g) >= g->move_state->handoff_index) {
         pause_end(d);
         if (d->call == NULL) {
             (void)wait_for(d, PEER_MOVE_WAIT_PAUSE, g->id);
@@ -715,14 +719,14 @@ static void drive(struct move_driver *d)
             break;
         }
     }
-    if (g->move.is_draining && g->now_ms < d->pause_end_ms) {
+    if (g->move_state->is_draining && g->now_ms < d->pause_end_ms) {
         group_move_poll(g, d->pause_end_ms);
     }
 }
 
 void move_driver_stop(struct group *g)
 {
-    struct move_driver *d = g->move.driver;
+    struct move_driver *d = g->move_state->driver;
 
     if (d != NULL) {
         pause_end(d);
@@ -730,14 +734,14 @@ void move_driver_stop(struct group *g)
         buf_close(&d->message);
         move_copy_close(&d->copy);
         kv_mem_free(d);
-        g->move.driver = NULL;
+        g->move_state->driver = NULL;
     }
 }
 
 void move_driver_flush(struct group *g)
 {
     const struct map_move *order = &g->node->map.move;
-    struct move_driver *d = g->move.driver;
+    struct move_driver *d = g->move_state->driver;
 
     if (d != NULL && (d->move != order->id || d->term != g->term)) {
         move_driver_stop(g);
@@ -745,7 +749,7 @@ void move_driver_flush(struct group *g)
     if (order->id == 0 || order->from != g->id) {
         return;
     }
-    if (g->move.driver == NULL) {
+    if (g->move_state->driver == NULL) {
         d = kv_mem_zalloc(sizeof *d);
         if (d == NULL) {
             group_move_poll(g, g->now_ms + MOVE_RETRY_MS);
@@ -757,14 +761,14 @@ void move_driver_flush(struct group *g)
         d->pause_ms = PAUSE_MS_MIN;
         d->begin_ms = d->progress_ms = g->now_ms;
         buf_init(&d->message, MESSAGE_BYTES_MAX);
-        g->move.driver = d;
+        g->move_state->driver = d;
     }
-    drive(g->move.driver);
+    drive(g->move_state->driver);
 }
 
 bool group_move_progress(const struct group *g, struct peer_status_move *out)
 {
-    const struct move_driver *d = g->move.driver;
+    const struct move_driver *d = g->move_state->driver;
     uint64_t now_ms = KV_MAX(g->now_ms, g->node->now_ms);
 
     if (d == NULL) {

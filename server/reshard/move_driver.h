@@ -11,7 +11,7 @@
 #define KV_SERVER_RESHARD_MOVE_DRIVER_H
 
 #include "rpc/peer/peer.h"
-#include "server/group/group_internal.h"
+#include "server/reshard/group_move.h"
 
 enum {
     MOVE_ASK_QUORUM, /* Reply once the step is applied. */
@@ -36,10 +36,10 @@ void group_move_poll(struct group *g, uint64_t at_ms);
 
 /* ---- move_driver.c ---- */
 
-/* Creates or frees g->move.driver as the map requires, and lets it take its next steps.
+/* Creates or frees the driver as the map requires, and lets it take its next steps.
  * Only for a leader that has applied an entry of its term. */
 void move_driver_flush(struct group *g);
-/* Frees g->move.driver, if there is one, and ends its pause. */
+/* Frees the driver, if there is one, and ends its pause. */
 void move_driver_stop(struct group *g);
 
 #endif

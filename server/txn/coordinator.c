@@ -14,6 +14,7 @@
 #include "server/txn/coordinator_internal.h"
 #include "server/request/reply.h"
 #include "server/stages.h"
+#include "server/txn/group_txn.h"
 
 enum {
     CROSS_LOCKLESS_TRIES_MAX = 3,
@@ -627,7 +628,7 @@ static void on_ends(struct cross *x)
         has_row = has_row || txn_rule_has_work(&x->shares[i].member, x->list);
     }
     if (has_row && g != NULL) {
-        group_cross_told(g, &x->id);
+        group_txn_told(g, &x->id);
     }
     if (x->req != NULL && x->req->rpc.options.w > 0) {
         replica_counts_send(x);
@@ -716,7 +717,7 @@ static void decision_unknown(struct cross *x)
     struct group *g = group_of(x);
 
     if (g != NULL) {
-        group_cross_in_doubt(g);
+        group_txn_in_doubt(g);
     }
     if (!x->req->is_write) {
         refuse(x);
@@ -751,7 +752,7 @@ static void on_decision(struct cross *x)
     }
     x->phase = CROSS_END;
     if (KV_BUG(x->node->config, K106) && group_of(x) != NULL) {
-        group_cross_told(group_of(x), &x->id);
+        group_txn_told(group_of(x), &x->id);
     }
     ends_send(x);
 }

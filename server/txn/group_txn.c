@@ -10,11 +10,15 @@
  * is txn_rule_is_void(). A retired group is not asked. It had neither slots nor
  * decisions left, so each of its attempts is void or has an END in the participant's
  * log, before any abort that is proposed now. */
+#include "server/txn/group_txn.h"
+
 #include "common/base/step_size.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
-#include "server/group/group_internal.h"
+#include "server/feature/group_time.h"
 #include "server/request/subrequest.h"
+#include "server/txn/coordinator.h"
+#include "server/txn/group_txn_wait.h"
 #include "storage/failpoint.h"
 
 enum {
@@ -24,9 +28,11 @@ enum {
     CROSS_SCRATCH_BYTES = 1024,
 };
 
+GROUP_FEATURE_STATE(txn);
+
 /* ---- replies ---- */
 
-void group_cross_reply(struct group *g, struct request *req, enum vote_word word)
+void group_txn_reply(struct group *g, struct request *req, enum vote_word word)
 {
     reply_result(req, &(struct reply_result){.at = group_at(g, group_rev(g)),
                                              .vote.word = word});
@@ -73,7 +79,7 @@ static bool lacks_slot(const struct group *g, const struct request *req)
 static void turn_away(struct group *g, struct request *req)
 {
     if (req->is_part && g->node->map.last_group != 0) {
-        group_cross_reply(g, req, VOTE_MOVED);
+        group_txn_reply(g, req, VOTE_MOVED);
         return;
     }
     if (req->is_wide) {
@@ -104,7 +110,8 @@ static bool whole_request(struct group *g, struct request *req)
 static bool is_settled(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.term == g->term &&
-           (g->cross.term != g->term || group_applied(g) >= g->cross.in_doubt_upto);
+           (g->txn_state->term != g->term ||
+            group_applied(g) >= g->txn_state->in_doubt_upto);
 }
 
 static void serve_ask(struct group *g, struct request *req)
@@ -125,7 +132,7 @@ static void serve_ask(struct group *g, struct request *req)
     if (rc != 0) {
         unreadable(g, req, rc);
     } else {
-        group_cross_reply(g, req, txn_rule_is_void(&asked) ? VOTE_VOID : VOTE_DONE);
+        group_txn_reply(g, req, txn_rule_is_void(&asked) ? VOTE_VOID : VOTE_DONE);
     }
 }
 
@@ -179,7 +186,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
         apply_has_changed(&g->apply, &claims, p.rev) &&
         !KV_BUG(g->node->config, K110)) {
-        group_cross_reply(g, req, VOTE_CHANGED);
+        group_txn_reply(g, req, VOTE_CHANGED);
         return;
     }
     rc = rc != 0 ? rc : read_evaluate(g, req, &p, reply);
@@ -193,7 +200,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     }
 }
 
-void group_cross_serve(struct group *g, struct request *req, struct reply_result *reply)
+void group_txn_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     if (req->rpc.method == RPC_TXN_ASK) {
         serve_ask(g, req);
@@ -241,7 +248,7 @@ static void vote_early(struct group *g, struct request *req, struct part *p)
                                              .vote = r.vote});
 }
 
-bool group_cross_request(struct group *g, struct request *req)
+bool group_txn_request(struct group *g, struct request *req)
 {
     const struct node *n = g->node;
     struct part p;
@@ -263,11 +270,11 @@ bool group_cross_request(struct group *g, struct request *req)
     req->slot = p.txn.len > 0 ? txn_first_slot(p.txn) : 0;
     req->is_cross = (p.flags & PART_WHOLE) != 0;
     if (!req->is_cross && lacks_slot(g, req)) {
-        group_cross_reply(g, req, VOTE_MOVED);
+        group_txn_reply(g, req, VOTE_MOVED);
         return false;
     }
     if (KV_BUG(n->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
-        !group_has_locks(g) && group_applied(g) == g->last.index) {
+        !group_txn_wait_has_locks(g) && group_applied(g) == g->last.index) {
         vote_early(g, req, &p);
         return false;
     }
@@ -279,14 +286,14 @@ bool group_cross_request(struct group *g, struct request *req)
     return true;
 }
 
-bool group_cross_applied(struct group *g, struct request *req, int code)
+bool group_txn_applied(struct group *g, struct request *req, int code)
 {
     struct part p = part_of(req->rpc.value);
     struct prepared *held = txn_locks_find(&g->apply.locks, &p.id);
 
     /* Apply reports a locked key with the same code. That request is rerouted. */
     if (code == KV_ENOTFOUND && lacks_slot(g, req)) {
-        group_cross_reply(g, req, VOTE_MOVED);
+        group_txn_reply(g, req, VOTE_MOVED);
         return true;
     }
     if (req->rpc.method == RPC_TXN_END) {
@@ -294,7 +301,7 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
     } else if (req->rpc.method == RPC_TXN_DECIDE) {
         (void)KV_FAILPOINT(txn_decided);
     } else if (code == KV_EFENCED) {
-        group_cross_reply(g, req, VOTE_FENCED);
+        group_txn_reply(g, req, VOTE_FENCED);
         return true;
     } else if (code == KV_ENOSPACE) {
         g->stats.busy++;
@@ -308,7 +315,7 @@ bool group_cross_applied(struct group *g, struct request *req, int code)
         /* Time spent waiting for locks counts, since the attempt may have been aborted
          * meanwhile. */
         held->ask_ms =
-            group_parked_since_ms(g, req) + coordinator_lock_wait_ms(g->node);
+            group_txn_wait_since_ms(g, req) + coordinator_lock_wait_ms(g->node);
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
@@ -350,8 +357,9 @@ static bool ask_deposed(struct group *g, struct prepared *p, const struct part *
     struct group *first = node_group(g->node, ask->id.group);
     bool is_named = false;
 
-    if (first == NULL || first->cross.term == 0 || first->cross.term >= ask->id.term ||
-        group_leads(first) || !group_can_show(first) ||
+    if (first == NULL || first->txn_state->term == 0 ||
+        first->txn_state->term >= ask->id.term || group_leads(first) ||
+        !group_can_show(first) ||
         apply_decision_names(&first->apply, ask, &g->records_arena, &is_named) != 0) {
         return false;
     }
@@ -413,7 +421,7 @@ static void parts_recover(struct group *g)
 
 static void term_begin(struct group *g)
 {
-    struct group_cross *c = &g->cross;
+    struct group_txn *c = g->txn_state;
 
     if (c->term != g->term) {
         c->term = g->term;
@@ -423,11 +431,11 @@ static void term_begin(struct group *g)
     }
 }
 
-void group_cross_in_doubt(struct group *g)
+void group_txn_in_doubt(struct group *g)
 {
     term_begin(g);
-    g->cross.in_doubt_upto = g->last.index;
-    g->cross.scan_ms = 0;
+    g->txn_state->in_doubt_upto = g->last.index;
+    g->txn_state->scan_ms = 0;
     group_wake(g);
 }
 
@@ -463,7 +471,7 @@ static int decisions_scan(struct group *g)
 
 static void forget_propose(struct group *g)
 {
-    struct group_cross *c = &g->cross;
+    struct group_txn *c = g->txn_state;
     struct command forget = {
         .kind = COMMAND_TXN_FORGET,
         .value = kv_bytes(c->forget, (size_t)c->forget_count * PART_ID_BYTES)};
@@ -474,9 +482,9 @@ static void forget_propose(struct group *g)
     c->forget_count = 0;
 }
 
-void group_cross_told(struct group *g, const struct try_id *id)
+void group_txn_told(struct group *g, const struct try_id *id)
 {
-    struct group_cross *c = &g->cross;
+    struct group_txn *c = g->txn_state;
 
     if (!group_leads(g)) {
         return; /* The next leader's scan finds the decision. */
@@ -499,6 +507,11 @@ void group_cross_told(struct group *g, const struct try_id *id)
     }
 }
 
+void group_txn_forget_now(struct group *g)
+{
+    g->txn_state->forget_ms = g->now_ms;
+}
+
 /* ---- flush and timeouts ---- */
 
 static bool has_recovery_work(const struct group *g)
@@ -507,9 +520,9 @@ static bool has_recovery_work(const struct group *g)
            group_leads(g) && group_can_show(g) && g->node->map.level >= LEVEL_CROSS;
 }
 
-void group_cross_flush(struct group *g)
+void group_txn_flush(struct group *g)
 {
-    struct group_cross *c = &g->cross;
+    struct group_txn *c = g->txn_state;
     int rc;
 
     if (!has_recovery_work(g)) {
@@ -534,9 +547,9 @@ void group_cross_flush(struct group *g)
     }
 }
 
-uint64_t group_cross_deadline_ms(const struct group *g)
+uint64_t group_txn_deadline_ms(const struct group *g)
 {
-    const struct group_cross *c = &g->cross;
+    const struct group_txn *c = g->txn_state;
     uint64_t at = UINT64_MAX;
 
     if (!has_recovery_work(g)) {
@@ -550,4 +563,9 @@ uint64_t group_cross_deadline_ms(const struct group *g)
     }
     at = c->forget_count > 0 ? KV_MIN(at, c->forget_ms) : at;
     return is_settled(g) ? KV_MIN(at, c->scan_ms) : at;
+}
+
+void group_txn_close(struct group *g)
+{
+    kv_mem_free(g->txn_state->forget);
 }

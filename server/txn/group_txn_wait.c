@@ -17,17 +17,23 @@
  * Apply checks the locks again, so the safety of ordinary writes does not depend on
  * this file. The safety of reads and of Redis command batches does, because apply does
  * not check them. */
+#include "server/txn/group_txn_wait.h"
+
 #include "common/util/text.h"
 #include "server/apply/txn_rule.h"
-#include "server/group/group_internal.h"
+#include "server/lock/group_fence.h"
 #include "server/request/admission.h"
 #include "server/cluster/leader_cache.h"
+#include "server/txn/coordinator.h"
+#include "server/txn/group_txn.h"
 
 enum {
     PARK_RESERVE_MS = 5,
     PARK_POLL_MS = 25,     /* Polling interval, since reservations lapse with time. */
     PARK_FOLLOWER_MS = 50, /* Then a read moves to the leader, to reserve its keys. */
 };
+
+GROUP_FEATURE_STATE(txn_wait);
 
 /* The wait state of a request, allocated in its arena. */
 struct parked {
@@ -75,7 +81,7 @@ static const struct prepared *holder_find(const struct group *g,
 {
     const struct prepared *held = txn_locks_holder(&g->apply.locks, claims, own);
     const struct prepared *coming =
-        is_write ? txn_locks_holder(&g->cross.proposed, claims, own) : NULL;
+        is_write ? txn_locks_holder(&g->txn_wait_state->proposed, claims, own) : NULL;
 
     return held == NULL || (coming != NULL && coming->part.age < held->part.age)
                ? coming
@@ -105,7 +111,8 @@ static uint64_t order_of_prepare(const struct parked *p)
 
 static bool is_reserved(const struct group *g, const struct parked *p)
 {
-    for (const struct request *w = g->cross.parked.head; w != NULL; w = w->next) {
+    for (const struct request *w = g->txn_wait_state->parked.head; w != NULL;
+         w = w->next) {
         if (w->parked->order >= order_of_prepare(p)) {
             break;
         }
@@ -136,7 +143,7 @@ static bool must_abort(const struct group *g, const struct request *req,
 static void reply_locked(struct group *g, struct request *req)
 {
     g->stats.txn_steps_back++;
-    group_cross_reply(g, req, VOTE_LOCKED);
+    group_txn_reply(g, req, VOTE_LOCKED);
 }
 
 static void no_memory(struct request *req)
@@ -147,13 +154,14 @@ static void no_memory(struct request *req)
 
 static void park(struct group *g, struct request *req)
 {
-    struct request *before = g->cross.parked.tail;
+    struct request *before = g->txn_wait_state->parked.tail;
     struct parked *p = req->parked;
 
-    if (p->order == 0 && g->cross.parked.count >= g->options.limits.queued_max) {
+    if (p->order == 0 &&
+        g->txn_wait_state->parked.count >= g->options.limits.queued_max) {
         g->stats.busy++;
         admission_reply(
-            req, g->cross.parked.count,
+            req, g->txn_wait_state->parked.count,
             "group %u: too many requests are waiting for keys locked by transactions; "
             "try again",
             g->id);
@@ -172,7 +180,7 @@ static void park(struct group *g, struct request *req)
     }
     request_move(req, REQ_WAITING);
     stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
-    request_list_insert(&g->cross.parked, before, req);
+    request_list_insert(&g->txn_wait_state->parked, before, req);
     group_note_deadline(g, req);
     g->expire_ms = KV_MIN(g->expire_ms, g->now_ms + PARK_POLL_MS);
 }
@@ -185,7 +193,7 @@ static bool proposed_add(struct group *g, const struct parked *p, raft_index ind
     struct part part = p->part;
 
     part.rev = index;
-    return txn_locks_add(&g->cross.proposed, &part) != NULL;
+    return txn_locks_add(&g->txn_wait_state->proposed, &part) != NULL;
 }
 
 /* Completes a queued PREPARE, and returns true, if it has reached its heat limit. */
@@ -206,13 +214,14 @@ static bool refuse_if_hot(struct group *g, struct request *req)
                  &(struct reply_result){.at = group_at(g, group_rev(g)),
                                         .rev = key.hash,
                                         .vote = {VOTE_HOT, {{.bytes = key.heat}}}});
-    g->cross.may_go_on = true; /* Parked requests may have yielded to this one. */
+    g->txn_wait_state->may_go_on =
+        true; /* Parked requests may have yielded to this one. */
     group_wake(g);
     return true;
 }
 
-bool group_park_write(struct group *g, struct request *req, const struct command *c,
-                      raft_index index)
+bool group_txn_wait_write(struct group *g, struct request *req, const struct command *c,
+                          raft_index index)
 {
     bool is_new = req->parked == NULL;
     const struct prepared *holder;
@@ -234,8 +243,8 @@ bool group_park_write(struct group *g, struct request *req, const struct command
     holder = holder_of(g, req);
     if (is_prepare(req) && coordinator_is_outdated(g->node, &p->part.id)) {
         request_list_remove(&g->queued, req);
-        group_cross_reply(g, req, VOTE_VOID);
-        g->cross.may_go_on = true;
+        group_txn_reply(g, req, VOTE_VOID);
+        g->txn_wait_state->may_go_on = true;
         group_wake(g);
         return true;
     }
@@ -258,24 +267,24 @@ bool group_park_write(struct group *g, struct request *req, const struct command
     return true;
 }
 
-void group_park_proposed(struct group *g)
+void group_txn_wait_proposed(struct group *g)
 {
-    struct prepared *p = g->cross.proposed.first;
+    struct prepared *p = g->txn_wait_state->proposed.first;
 
     while (p != NULL) {
         struct prepared *next = p->next;
 
         if (p->part.rev <= group_applied(g) || p->part.rev > g->last.index ||
             !group_leads(g)) {
-            txn_locks_remove(&g->cross.proposed, p);
-            g->cross.may_go_on = true;
+            txn_locks_remove(&g->txn_wait_state->proposed, p);
+            g->txn_wait_state->may_go_on = true;
             group_wake(g);
         }
         p = next;
     }
 }
 
-uint64_t group_parked_since_ms(const struct group *g, const struct request *req)
+uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req)
 {
     return req->parked != NULL && req->parked->order != 0 ? req->parked->since_ms
                                                           : g->now_ms;
@@ -304,7 +313,7 @@ static int claims_of_read(struct request *req, struct parked *p)
     return 0;
 }
 
-bool group_park_read(struct group *g, struct request *req)
+bool group_txn_wait_read(struct group *g, struct request *req)
 {
     bool is_new = req->parked == NULL;
     struct parked *p;
@@ -331,8 +340,8 @@ static struct kv_bytes bound_keep(struct kv_bytes bound, uint8_t *room)
     return kv_bytes(room, bound.len);
 }
 
-int group_park_check_claim(struct group *g, struct request *req,
-                           const struct claims *one)
+int group_txn_wait_check_claim(struct group *g, struct request *req,
+                               const struct claims *one)
 {
     struct parked *p;
 
@@ -351,7 +360,7 @@ int group_park_check_claim(struct group *g, struct request *req,
     return KV_EBUSY;
 }
 
-void group_park_eval(struct group *g, struct request *req)
+void group_txn_wait_eval(struct group *g, struct request *req)
 {
     req->run.count = 0;
     req->run.answers = kv_bytes(NULL, 0);
@@ -378,34 +387,35 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
     const struct claims *taken = &(struct claims){0};
     struct request *next;
 
-    for (struct request *req = g->cross.parked.head; req != NULL; req = next) {
+    for (struct request *req = g->txn_wait_state->parked.head; req != NULL;
+         req = next) {
         const struct prepared *holder = holder_of(g, req);
 
         next = req->next;
         if (holder != NULL && must_abort(g, req, holder)) {
-            request_list_remove(&g->cross.parked, req);
+            request_list_remove(&g->txn_wait_state->parked, req);
             reply_locked(g, req);
         } else if (holder == NULL &&
                    (!req->is_write ||
                     claims_meet(&req->parked->claims, taken) == NULL)) {
-            request_list_remove(&g->cross.parked, req);
+            request_list_remove(&g->txn_wait_state->parked, req);
             request_list_push(req->is_write ? writes : reads, req);
             taken = is_prepare(req) ? &req->parked->claims : taken;
         }
     }
 }
 
-void group_park_flush(struct group *g)
+void group_txn_wait_flush(struct group *g)
 {
     struct request_list writes = {0}, reads = {0};
     struct request *req;
 
-    group_park_proposed(g);
-    if (!g->cross.may_go_on || g->install_phase != GROUP_INSTALL_NONE ||
+    group_txn_wait_proposed(g);
+    if (!g->txn_wait_state->may_go_on || g->install_phase != GROUP_INSTALL_NONE ||
         g->lost.is_lost) {
         return;
     }
-    g->cross.may_go_on = false;
+    g->txn_wait_state->may_go_on = false;
     parked_take_ready(g, &writes, &reads);
     if (writes.head != NULL) {
         request_list_join(&writes, &g->queued);
@@ -416,7 +426,7 @@ void group_park_flush(struct group *g)
             read_again(g, req);
         } else {
             park(g, req);
-            g->cross.may_go_on = true;
+            g->txn_wait_state->may_go_on = true;
         }
     }
 }
@@ -451,25 +461,26 @@ static void reply_timeout(struct group *g, struct request *req)
             : "has not completed it yet; try again");
 }
 
-void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_txn_wait_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
     struct request *next;
 
-    for (struct request *req = g->cross.parked.head; req != NULL; req = next) {
+    for (struct request *req = g->txn_wait_state->parked.head; req != NULL;
+         req = next) {
         uint64_t waited_ms = now_ms - KV_MIN(now_ms, req->parked->since_ms);
 
         next = req->next;
-        g->cross.may_go_on = true;
+        g->txn_wait_state->may_go_on = true;
         group_wake(g);
         if (req->deadline_ms <= now_ms) {
-            request_list_remove(&g->cross.parked, req);
+            request_list_remove(&g->txn_wait_state->parked, req);
             reply_timeout(g, req);
         } else if (holds_locks(req) && waited_ms >= coordinator_lock_wait_ms(g->node)) {
-            request_list_remove(&g->cross.parked, req);
+            request_list_remove(&g->txn_wait_state->parked, req);
             reply_locked(g, req);
         } else if (!group_is_leader(g) &&
                    (!req->is_local || waited_ms >= PARK_FOLLOWER_MS)) {
-            request_list_remove(&g->cross.parked, req);
+            request_list_remove(&g->txn_wait_state->parked, req);
             group_reroute(g, req, false);
         } else {
             *io_next_ms =
@@ -478,12 +489,33 @@ void group_park_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
     }
 }
 
-void group_park_check(const struct group *g)
+void group_txn_wait_stop(struct group *g)
 {
-    for (const struct request *req = g->cross.parked.head; req != NULL;
+    group_reroute_list(g, &g->txn_wait_state->parked, true);
+}
+
+void group_txn_wait_slots_changed(struct group *g)
+{
+    g->txn_wait_state->may_go_on = true;
+}
+
+void group_txn_wait_close(struct group *g)
+{
+    txn_locks_clear(&g->txn_wait_state->proposed);
+}
+
+uint32_t group_txn_wait_requests_count(const struct group *g)
+{
+    return g->txn_wait_state->parked.count;
+}
+
+void group_txn_wait_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->txn_wait_state->parked, is_quiet);
+    for (const struct request *req = g->txn_wait_state->parked.head; req != NULL;
          req = req->next) {
         KV_ASSERT(req->next == NULL || req->parked->order <= req->next->parked->order);
     }
     txn_locks_check(&g->apply.locks);
-    txn_locks_check(&g->cross.proposed);
+    txn_locks_check(&g->txn_wait_state->proposed);
 }

@@ -22,6 +22,7 @@
 #include "common/base/step_size.h"
 #include "rpc/waits.h"
 #include "server/audit/audit.h"
+#include "server/clock.h"
 #include "server/lock/deadlock.h"
 #include "server/group/group_internal.h"
 #include "server/redis/eval/eval.h"

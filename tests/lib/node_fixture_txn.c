@@ -1,5 +1,6 @@
 /* tests/lib/node_fixture_txn.c - transactions and replies as words. */
 #include "tests/lib/node_fixture_txn.h"
+#include "server/txn/group_txn_wait.h"
 
 enum {
     WORDS_MAX = 512,
@@ -342,8 +343,9 @@ bool all_are_free(struct net *net, void *ctx)
         for (group_id i = 1; net->nodes[id].up && i <= GROUPS; i++) {
             const struct group *g = node_group(net->nodes[id].node, i);
 
-            if (g != NULL && (group_has_locks(g) || g->cross.parked.count > 0 ||
-                              (ctx != NULL && g->apply.decisions_count > 0))) {
+            if (g != NULL &&
+                (group_txn_wait_has_locks(g) || g->txn_wait_state->parked.count > 0 ||
+                 (ctx != NULL && g->apply.decisions_count > 0))) {
                 return false;
             }
         }

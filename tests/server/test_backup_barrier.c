@@ -10,10 +10,12 @@
 
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
+#include "server/feature/group_barrier.h"
 #include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
 #include "server/feature/backup_barrier.h"
 #include "server/request/router.h"
+#include "server/reshard/group_move.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 enum {
@@ -321,7 +323,7 @@ static void a_hold_waits_for_what_is_in_the_log(void **state)
     disks_hang(f, true);
     (void)put(f, 1);
     round_ask(f, 1, MOMENT_HOLD, 0, &w);
-    assert_true(group_is_held(group_of(f, 1)));
+    assert_true(group_barrier_holds(group_of(f, 1)));
     assert_false(w.is_said);
 
     disks_hang(f, false);
@@ -347,7 +349,7 @@ static void a_hold_waits_until_its_decisions_are_carried_out(void **state)
     router_link_lost(leader_of(f, 1), net_leader(f->net, other));
     (void)moment(f, net_leader(f->net, 1), 0);
     net_run_ms(f->net, SOON_MS);
-    assert_true(group_is_held(group_of(f, other)));
+    assert_true(group_barrier_holds(group_of(f, other)));
     assert_true(w.yes && is_answered(c));
 }
 
@@ -466,8 +468,8 @@ static void a_hold_waits_for_the_pause_of_a_move(void **state)
     for (int i = 0; i < 2; i++) {
         struct group *g = group_of(f, 1);
 
-        g->move.is_draining = i == 0;
-        g->move.is_paused = i == 1;
+        g->move_state->is_draining = i == 0;
+        g->move_state->is_paused = i == 1;
         round_ask(f, 1, MOMENT_HOLD, 0, &w);
         assert_true(w.is_said && !w.yes);
     }

@@ -2,6 +2,8 @@
  * invalidates it. */
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
+#include "server/feature/fill.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 
@@ -125,7 +127,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
         waiters[i] = begin(net, i + 1, get_of(KEY, FILL_MS, 5000));
     }
     net_run_ms(net, 1000);
-    assert_int_equal(leader_group(net)->fills.waiting_count, NODES);
+    assert_int_equal(leader_group(net)->fill_state->waiting_count, NODES);
     assert_false(is_stored(net, KEY, token + 1)); /* The real token stays valid. */
     assert_true(is_stored(net, KEY, token));
     for (uint32_t i = 0; i < NODES; i++) {
@@ -135,7 +137,7 @@ static void one_computes_and_the_others_wait_for_it(void **state)
         assert_int_equal(h.fill, 0);
     }
     assert_false(is_stored(net, KEY, token));
-    assert_int_equal(leader_group(net)->fills.keys.count, 0);
+    assert_int_equal(leader_group(net)->fill_state->keys.count, 0);
     step_size_set(0);
 }
 
@@ -288,7 +290,7 @@ static void no_token_is_given_before_a_write_in_the_log_is_applied(void **state)
     net_run_ms(net, 10);
     get = begin(net, leader, get_of(KEY, FILL_MS, 0));
     net_run_ms(net, 50);
-    assert_int_equal(leader_group(net)->fills.waiting_count, 1);
+    assert_int_equal(leader_group(net)->fill_state->waiting_count, 1);
     for (uint32_t id = 1; id <= NODES; id++) {
         net_hang(net, id, false);
     }

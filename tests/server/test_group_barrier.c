@@ -1,6 +1,7 @@
 /* tests/server/test_group_barrier.c - the backup barrier at one leader: replies,
  * delayed writes and release. */
 #include "server/feature/backup_barrier.h"
+#include "server/txn/group_txn.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -135,7 +136,7 @@ static void a_hold_is_answered_when_no_decision_is_left(void **state)
            "= reads+1 txn_decisions:1");
     (void)hold(130);
     advance(20);
-    group_cross_told(me->group, &id);
+    group_txn_told(me->group, &id);
     settle();
     expect("+20 1005 TXN_FORGET\n"
            "+20 #3 at 1005 found ticket\n"

@@ -1,4 +1,5 @@
 /* tests/server/test_group_cold.c - reads whose rows are not in memory. */
+#include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 
 #include "common/base/step_size.h"
@@ -334,7 +335,7 @@ static void a_receipt_sweep_is_prefetched_before_proposal_and_apply(void **state
     raft_index before;
 
     keys_put(f, 1, 5000, true);
-    f->group->receipts.term = 0; /* It starts a round at once. */
+    group_receipt_slots_changed(f->group); /* It starts a round at once. */
     (void)cold_leader(w);
     before = f->group->last.index;
     fake_pass_ms(w, 3000);

@@ -1,5 +1,6 @@
 /* tests/server/test_group_eval.c - Redis command batches during leader changes and
  * concurrent writes. */
+#include "server/feature/group_eval.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/fault_sample.h"
@@ -50,7 +51,7 @@ static void batches_on_one_key_do_not_wait_for_each_other(void **state)
     }
     net_run_ms(net, 50);
     assert_asks(net_connect(net, 2), "get n", "51");
-    assert_int_equal(g->runs.ahead.bytes, 0);
+    assert_int_equal(g->eval_state->ahead.bytes, 0);
 }
 
 /* Answers to `lines`, each sent by a client of its own. `is_ahead`: no entry is applied

@@ -1,5 +1,6 @@
 /* tests/server/test_group_lock_timing.c - exact timing of lock leases and waits, wait
  * reports for deadlock detection, and fenced reads. */
+#include "server/lock/group_fence.h"
 #include "server/lock/lock_view.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"

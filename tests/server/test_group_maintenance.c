@@ -1,5 +1,6 @@
 /* tests/server/test_group_maintenance.c - group time, expiry of keys and receipts, fill
  * tokens, and failing command batches. */
+#include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 

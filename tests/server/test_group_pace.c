@@ -1,5 +1,6 @@
 /* tests/server/test_group_pace.c - bulk work and followers that apply slowly. */
 #include "common/base/step_size.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_reshard_fixture.h"
 
@@ -195,7 +196,7 @@ static void assert_keeps_pace(struct cluster *c, uint64_t options)
     keys_put(c, options);
     before = c->leader->last.index;
     step_size_set(1);
-    c->leader->receipts.term = 0; /* It starts a round at once. */
+    group_receipt_slots_changed(c->leader); /* It starts a round at once. */
     for (uint32_t i = 0; i < KEYS + TTL_MS / SLOW_STEP_MS; i++) {
         follower_allow(c, 1);
         net_run_ms(c->net, SLOW_STEP_MS);

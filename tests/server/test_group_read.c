@@ -2,6 +2,7 @@
  * waits and failures. */
 #include "rpc/peer/peer.h"
 #include "rpc/token.h"
+#include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 #include "tests/server/txn_test.h"
@@ -719,12 +720,12 @@ static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
     group_halt(me->group, KV_ECORRUPT, "why");
     settle();
     expect("error group=1 is=halted error=KV_ECORRUPT why=\"why\"\n"
+           "#7 back in 10\n"
+           "#8 back in 10\n"
            "#10 back\n"
            "#14 back\n"
            "#11 back in 10\n"
            "#12 back\n"
-           "#7 back in 10\n"
-           "#8 back in 10\n"
            "#13 back\n"
            "= txn_open:1");
 }

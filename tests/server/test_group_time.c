@@ -1,4 +1,5 @@
 /* tests/server/test_group_time.c - keys expire on time despite wrong wall clocks. */
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
 

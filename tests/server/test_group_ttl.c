@@ -1,6 +1,7 @@
 /* tests/server/test_group_ttl.c - keys end over leaders, restarts and full disks. */
 #include "server/group/group_internal.h"
 #include "common/base/step_size.h"
+#include "server/reshard/group_move.h"
 #include "tests/lib/group_fixture.h"
 
 static uint64_t put(struct fake_node *f, const char *key, uint32_t ttl_ms)
@@ -154,10 +155,10 @@ static void a_key_that_is_due_in_a_move_pause_expires_right_after_it(void **stat
 
     put_ok(leader, "a", 100);
     leader->node->map.last_group = FAKE_GROUP;
-    leader->group->move.is_paused = true;
+    leader->group->move_state->is_paused = true;
     fake_pass_ms(w, 110);
     fake_get_is(leader, "a", "v");
-    leader->group->move.is_paused = false;
+    leader->group->move_state->is_paused = false;
     group_wake(leader->group);
     fake_settle(w);
     fake_get_is(leader, "a", NULL);

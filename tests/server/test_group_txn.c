@@ -1,5 +1,6 @@
 /* tests/server/test_group_txn.c - cross-group transactions stay atomic and release
  * their locks when nodes fail. */
+#include "server/txn/group_txn_wait.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 
@@ -344,7 +345,7 @@ static void many_votes_wait_behind_a_leader_that_dies(void **state)
     net_run_ms(net, 20);
     other = begin(3, txn("incr C1 1 incr B1 1"));
     net_run_ms(net, 150);
-    assert_int_equal(replica(2, "B")->cross.parked.count, 51);
+    assert_int_equal(replica(2, "B")->txn_wait_state->parked.count, 51);
     kill_and_wait(1);
     assert_ends(other, "then 1 81");
 }

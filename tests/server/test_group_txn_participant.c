@@ -1,5 +1,6 @@
 /* tests/server/test_group_txn_participant.c - one group's role in two-phase commit:
  * votes, status queries, and resuming and forgetting decisions. */
+#include "server/txn/group_txn.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -19,14 +20,14 @@ static void acknowledge(uint64_t number)
     struct try_id id = own_try(number);
 
     fake_turn_begin(me);
-    group_cross_told(me->group, &id);
+    group_txn_told(me->group, &id);
     settle();
 }
 
 static void in_doubt(void)
 {
     fake_turn_begin(me);
-    group_cross_in_doubt(me->group);
+    group_txn_in_doubt(me->group);
     settle();
 }
 

@@ -1,5 +1,6 @@
 /* tests/server/test_group_txn_wait.c - requests that conflict with the locks of a
  * cross-group transaction, through whole nodes. */
+#include "server/txn/group_txn_wait.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 
@@ -36,9 +37,9 @@ static void reads_wait_at_leaders_and_followers(void **state)
         readers[i][4] = begin(i + 1, txn("get B1"));
     }
     assert_waits(readers[0][0], 20);
-    assert_true(replica(3, "B")->cross.parked.count > 0);
+    assert_true(replica(3, "B")->txn_wait_state->parked.count > 0);
     assert_waits(readers[0][0], 100);
-    assert_int_equal(replica(2, "B")->cross.parked.count, NODES * 5);
+    assert_int_equal(replica(2, "B")->txn_wait_state->parked.count, NODES * 5);
     finish(c);
     for (uint32_t i = 0; i < NODES * 5; i++) {
         assert_ends(readers[i / 5][i % 5], want[i % 5]);

@@ -1,5 +1,7 @@
 /* tests/server/test_group_write_errors.c - rejected and interrupted writes, changes of
  * W, and the limits per event loop iteration. */
+#include "server/feature/group_set_w.h"
+#include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
@@ -407,7 +409,7 @@ static void w_is_changed_within_its_bounds_one_by_one(void **state)
         "stored the change of W; check W with kvctl status, and set it again\n"
         "+30 #6 TIMEOUT group 1: timed out waiting for another configuration change\n"
         "= unknown+1");
-    for (int i = 0; i <= GROUP_SET_W_MAX; i++) {
+    for (int i = 0; i <= SET_W_REQUESTS_MAX; i++) {
         submit(set_w(3));
     }
     expect("#23 BUSY group 1: too many changes of W are in progress\n"

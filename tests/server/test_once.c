@@ -1,5 +1,6 @@
 /* tests/server/test_once.c - writes that the node numbers or stamps, through every
  * front end, when the group's time differs from the node's. */
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/request/request_stats.h"
 #include "tests/lib/node_fixture.h"

@@ -1,6 +1,7 @@
 /* tests/server/test_redis_reshard.c - Redis clients while slots move between groups. */
 #include <stdlib.h>
 
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/request/router.h"
 #include "tests/lib/node_fixture.h"

@@ -7,6 +7,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
+#include "server/lock/group_fence.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
 #include "server/request/index_read.h"

@@ -1,5 +1,6 @@
 /* tests/server/test_resolve.c - prefixes, idem without a stamp, and TTL options. */
 #include "rpc/feature_level.h"
+#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
@@ -179,7 +180,7 @@ static void the_stamp_suits_a_group_whose_time_lags(void **state)
 
     assert_int_not_equal(group_of(net, "a"), group_of(net, "b"));
     node_group(net->nodes[leader_of(net, "b")].node, group_of(net, "b"))
-        ->clock.time_ms += 3 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
+        ->time_state->clock.time_ms += 3 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
     assert_int_equal(call_at(net, leader_of(net, "b"),
                              with_idem(request_of(RPC_KV_INCR, "a"), "one"))
                          .error,

@@ -6,6 +6,7 @@
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/group/group_internal.h"
+#include "server/reshard/group_move.h"
 #include "server/reshard/token_check.h"
 #include "tests/lib/node_reshard_fixture.h"
 
@@ -238,7 +239,7 @@ static bool has_released(struct net *unused, void *ctx)
 {
     (void)unused;
     for (uint32_t node = 1; node <= NODES; node++) {
-        if (group_on(node, 1)->move.handoff_index != 0 &&
+        if (group_on(node, 1)->move_state->handoff_index != 0 &&
             group_is_leader(group_on(node, 1))) {
             *(uint32_t *)ctx = node;
             return true;

@@ -3,6 +3,7 @@
 
 #include "server/group/group_internal.h"
 #include "server/request/subrequest.h"
+#include "server/txn/group_txn.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/shards.h"
 
@@ -150,7 +151,7 @@ static void decisions_rescan(struct sim *s)
 
             if (g != NULL && group_leads(g)) {
                 node_tick(n);
-                group_cross_in_doubt(g);
+                group_txn_in_doubt(g);
                 node_group_touch(n, id);
                 world_turn_end(s, node);
             }
@@ -171,7 +172,7 @@ static void forgets_lose(struct sim *s, struct ambush *a)
         uint32_t node = operator_leader(s, id);
 
         if (node != 0 && s->seed % 4 == (is_leaving(s, id) ? 1 : 2)) {
-            node_group(s->nodes[node].node, id)->cross.forget_count = 0;
+            node_group(s->nodes[node].node, id)->txn_state->forget_count = 0;
             a->has_lost_forgets = true;
         }
     }

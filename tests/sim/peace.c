@@ -2,6 +2,7 @@
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
 #include "server/group/group_internal.h"
+#include "server/reshard/group_move.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/peace.h"
 
@@ -299,7 +300,8 @@ static bool waits_for_writes(const struct sim *s, const struct group *g)
 /* A step of a move waits for all voters. shards_are_settled() judges the job. */
 static uint32_t requests_count(const struct sim *s, const struct group *g)
 {
-    return group_requests_count(g) - (shards_have_job(s) ? g->move.steps.count : 0);
+    return group_requests_count(g) -
+           (shards_have_job(s) ? g->move_state->steps.count : 0);
 }
 
 static bool replicas_agree(const struct sim *s, struct peace *p, uint32_t group)

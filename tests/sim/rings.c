@@ -6,6 +6,7 @@
 
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
+#include "server/lock/group_lock.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/shards.h"
 
@@ -171,7 +172,8 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
     const struct group *g =
         leader == 0 ? NULL : node_group(s->nodes[leader].node, group);
     const struct lease *l =
-        g == NULL ? NULL : leases_find(&g->locks.leases, rings_name(lock, name), id);
+        g == NULL ? NULL
+                  : leases_find(&g->lock_state->leases, rings_name(lock, name), id);
 
     return l != NULL && l->req != NULL;
 }
@@ -250,7 +252,7 @@ void rings_check(struct sim *s, struct rings *r, uint32_t node, uint32_t group,
             has_changed = lock_see(s, l, value) || has_changed;
         }
     }
-    if (g->locks.leases.tell_ms != 0 && g->locks.leases.count > 0) {
+    if (g->lock_state->leases.tell_ms != 0 && g->lock_state->leases.count > 0) {
         r->waited_us = s->now_us;
     }
     if (has_changed) {

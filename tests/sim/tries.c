@@ -6,6 +6,7 @@
 
 #include "common/base/arena.h"
 #include "server/group/group_internal.h"
+#include "server/txn/group_txn_wait.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ambush.h"
 #include "tests/sim/kinds.h"
@@ -325,7 +326,7 @@ static void waiter_check(struct sim *s, const struct group *g,
     s->counts.cross_edges++;
     for (const struct prepared *h = g->apply.locks.first; h != NULL; h = h->next) {
         if (h->part.age < p.age && h->since_ms != 0 &&
-            h->since_ms < group_parked_since_ms(g, req) &&
+            h->since_ms < group_txn_wait_since_ms(g, req) &&
             claims_meet(&claims, &h->claims) != NULL) {
             judge_fail(&s->judge, JUDGE_EDGES,
                        "group %u on node %u: a try of age %" PRIu64
@@ -340,7 +341,8 @@ void tries_turn(struct sim *s, uint32_t node)
     for (uint32_t i = 1; s->tries != NULL && i <= s->last_group; i++) {
         const struct group *g = node_group(s->nodes[node].node, i);
 
-        for (const struct request *req = g == NULL ? NULL : g->cross.parked.head;
+        for (const struct request *req = g == NULL ? NULL
+                                                   : g->txn_wait_state->parked.head;
              req != NULL; req = req->next) {
             s->cover.method[RPC_TXN_READ] += req->rpc.method == RPC_TXN_READ;
             if (req->rpc.method == RPC_TXN_PREPARE ||

@@ -120,6 +120,10 @@ else
 fi
 plant bugs raft/zz.c 'int f(struct o *o)\n{\n    return o->bug == 5;\n}\n' 'there is still' 'a planted bug in every build'
 
+plant features server/txn/zz.c 'void zz(struct group *g) { g->lock_state->term = 0; }\n' 'feature lock' "a transaction writes the state of locks"
+plant features server/feature/zz.c 'struct group_barrier *zz;\n' 'feature barrier' "a small feature uses the state of another"
+plant features server/group/zz.c 'bool zz(struct group *g) { return g->move_state->is_paused; }\n' 'feature move' "the replica reads a feature's state"
+spare features server/lock/zz.c 'void zz(struct group *g) { g->lock_state->term = 0; }\n' "a feature uses its own state"
 plant memory server/zz.c 'void f(void)\n{\n    p = malloc(10);\n}\n' 'malloc\(\)' 'malloc in the server'
 plant memory client/zz.c 'void f(void)\n{\n    free (p);\n}\n' 'free\(\)' 'free in the client'
 plant memory rpc/zz.c 'char *f(void)\n{\n    return strdup(s);\n}\n' 'strdup\(\)' 'strdup in rpc'

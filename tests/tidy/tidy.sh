@@ -42,6 +42,19 @@ check_layers() { # calls in kvd and kvctl go only down the layers
   "$here/layers.sh" "$bin"
 }
 
+check_features() { # only a feature's own files touch its state
+  local name owner own
+  sed -n 's/^    X(\([a-z_]*\),.*/\1/p' server/group/group_features.h | while read -r name; do
+    owner=$(with product grep -l "^GROUP_FEATURE_STATE($name);")
+    # The small features share a directory; each of the others has its own.
+    own=${owner%/*}/
+    [ "$own" != server/feature/ ] || own=${owner%c}
+    [ -n "$owner" ] || echo "server/group/group_features.h:1: no file says GROUP_FEATURE_STATE($name)"
+    code | grep -E "^server/.*((->|\.)${name}_state|struct group_$name)\b" | awk -F: -v own="$own" -v name="$name" '
+      index($1, own) != 1 { print $1 ":" $2 ": touches the state of the feature " name "; call a function of " own "*" }'
+  done
+}
+
 check_purity() { # libraft.a needs nothing but libbase.a and mem*
   if [ ! -f "$bin/libraft.a" ] || [ ! -f "$bin/libbase.a" ]; then
     echo "$bin/libraft.a: is not built"
@@ -244,7 +257,7 @@ check_mutants() { # each edit of tests/mutants.tsv still changes its file
   done
 }
 
-all="includes layers purity base memory banned text size head globals release bugs readmes paths mirror scripts waits mutants"
+all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts waits mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0

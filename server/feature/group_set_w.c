@@ -1,4 +1,4 @@
-/* server/group/group_config.c - the group's configuration; an operator changes W.
+/* server/feature/group_set_w.c - changes the write quorum of a group.
  *
  *   cluster.set_w   queued ──PROPOSE_CONFIG──► asked ──its last entry committed──► done
  *                     │                          └──another leads, deadline──► UNKNOWN
@@ -7,48 +7,26 @@
  * One change at a time, in order. A change is always an entry, even if W stays what it
  * is: else a leader that was deposed and does not know it could answer "done".
  */
+#include "server/feature/group_set_w.h"
+
 #include "server/cluster/reconcile.h"
 #include "server/cluster/status_broadcast.h"
-#include "server/group/group_internal.h"
 
-const struct raft_config *group_config(const struct group *g)
+struct group_set_w {
+    struct request_list requests; /* The first one is being carried out. */
+    struct raft_pos proposed;     /* Its last entry; index 0 until it is proposed. */
+};
+
+GROUP_FEATURE_STATE(set_w);
+
+void group_set_w_submit(struct group *g, struct request *req)
 {
-    raft_index index;
-
-    return raft_config_get(g->raft, &index);
-}
-
-int group_propose_config(struct group *g, const struct raft_config *config)
-{
-    struct raft_event ev = {.kind = RAFT_EV_PROPOSE_CONFIG};
-
-    KV_ASSERT(g->magic == GROUP_MAGIC);
-    if (!group_leads(g)) {
-        return KV_ENOTLEADER;
-    }
-    ev.u.config = config;
-    return group_feed(g, &ev);
-}
-
-void group_on_peer_gone(struct group *g, raft_id replica)
-{
-    struct raft_event ev = {.kind = RAFT_EV_PEER_GONE, .u.peer = replica};
-
-    if (group_leads(g)) {
-        (void)group_feed(g, &ev);
-    }
-}
-
-/* ---- cluster.set_w ---- */
-
-void group_config_submit(struct group *g, struct request *req)
-{
-    if (g->set_w.count >= GROUP_SET_W_MAX) {
+    if (g->set_w_state->requests.count >= SET_W_REQUESTS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many changes of W are in progress",
                     g->id);
         return;
     }
-    request_list_push(&g->set_w, req);
+    request_list_push(&g->set_w_state->requests, req);
     group_note_deadline(g, req);
     group_wake(g);
 }
@@ -70,7 +48,7 @@ static bool w_is_possible(struct request *req, const struct raft_config *c)
 /* Proposes the first change. False: it was refused, and the next one is first. */
 static bool set_w_propose(struct group *g)
 {
-    struct request *req = g->set_w.head;
+    struct request *req = g->set_w_state->requests.head;
     struct raft_config c = *group_config(g);
     int rc;
 
@@ -80,7 +58,7 @@ static bool set_w_propose(struct group *g)
     c.w = req->rpc.w;
     rc = group_propose_config(g, &c);
     if (rc == KV_EINVAL || rc == KV_EBADQUORUM) {
-        request_list_remove(&g->set_w, req);
+        request_list_remove(&g->set_w_state->requests, req);
         if (w_is_possible(req, &c)) {
             reply_error(req, KV_EBADQUORUM,
                         "group %u: this W is not valid for the group", g->id);
@@ -89,59 +67,59 @@ static bool set_w_propose(struct group *g)
     }
     if (rc == 0) {
         request_move(req, REQ_PROPOSED);
-        g->set_w_asked = g->last;
+        g->set_w_state->proposed = g->last;
     }
     return true; /* KV_EBUSY: again, when the core has got further. */
 }
 
 static void set_w_done(struct group *g)
 {
-    struct request *req = g->set_w.head;
+    struct request *req = g->set_w_state->requests.head;
     struct reply_result r = {
-        .at = group_at(g, apply_rev(&g->apply, g->set_w_asked.index)),
+        .at = group_at(g, apply_rev(&g->apply, g->set_w_state->proposed.index)),
         .w = group_config(g)->w};
 
     if (r.w == 0) {
         r.w = group_config(g)->voters_count / 2 + 1;
     }
     group_log(g, LOG_INFO, "w=%u voters=%u", r.w, group_config(g)->voters_count);
-    g->set_w_asked = (struct raft_pos){0};
-    request_list_remove(&g->set_w, req);
+    g->set_w_state->proposed = (struct raft_pos){0};
+    request_list_remove(&g->set_w_state->requests, req);
     status_broadcast_now(g->node); /* The caller may start a resharding job next. */
     reply_result(req, &r);
 }
 
 static void set_w_unknown(struct group *g, struct request *req, const char *why)
 {
-    g->set_w_asked = (struct raft_pos){0};
+    g->set_w_state->proposed = (struct raft_pos){0};
     g->stats.unknown++;
     reply_error(req, KV_EUNKNOWN,
                 "group %u: %s; check W with kvctl status, and set it again", g->id,
                 why);
 }
 
-void group_config_flush(struct group *g)
+void group_set_w_flush(struct group *g)
 {
     struct raft_config_view view;
 
-    if (g->set_w_asked.index != 0 &&
-        (!group_leads(g) || g->term != g->set_w_asked.term)) {
-        struct request *req = g->set_w.head;
+    if (g->set_w_state->proposed.index != 0 &&
+        (!group_leads(g) || g->term != g->set_w_state->proposed.term)) {
+        struct request *req = g->set_w_state->requests.head;
 
-        request_list_remove(&g->set_w, req);
+        request_list_remove(&g->set_w_state->requests, req);
         set_w_unknown(g, req, "leadership changed while W was being changed");
     }
-    if (g->set_w_asked.index == 0 && !group_is_leader(g)) {
-        group_reroute_list(g, &g->set_w, g->handing_over);
+    if (g->set_w_state->proposed.index == 0 && !group_is_leader(g)) {
+        group_reroute_list(g, &g->set_w_state->requests, g->handing_over);
     }
-    while (g->set_w.head != NULL) {
+    while (g->set_w_state->requests.head != NULL) {
         raft_config_view_get(g->raft, &view);
-        if (g->set_w_asked.index == 0) {
+        if (g->set_w_state->proposed.index == 0) {
             if (set_w_propose(g)) {
                 return;
             }
         } else if (view.is_committed && view.now->voters_old_count == 0 &&
-                   view.now_index >= g->set_w_asked.index) {
+                   view.now_index >= g->set_w_state->proposed.index) {
             set_w_done(g);
         } else {
             return;
@@ -149,9 +127,10 @@ void group_config_flush(struct group *g)
     }
 }
 
-void group_config_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+void group_set_w_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
 {
-    struct request_list late = request_list_expire(&g->set_w, now_ms, io_next_ms);
+    struct request_list late =
+        request_list_expire(&g->set_w_state->requests, now_ms, io_next_ms);
     struct request *req;
 
     while ((req = request_list_pop(&late)) != NULL) {
@@ -168,11 +147,12 @@ void group_config_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
     }
 }
 
-void group_config_end_all(struct group *g, const char *why)
+void group_set_w_stop(struct group *g)
 {
+    const char *why = g->stop_reason;
     struct request *req;
 
-    while ((req = request_list_pop(&g->set_w)) != NULL) {
+    while ((req = request_list_pop(&g->set_w_state->requests)) != NULL) {
         if (req->phase == REQ_PROPOSED) {
             set_w_unknown(g, req, why);
         } else {
@@ -180,4 +160,14 @@ void group_config_end_all(struct group *g, const char *why)
                         why);
         }
     }
+}
+
+uint32_t group_set_w_requests_count(const struct group *g)
+{
+    return g->set_w_state->requests.count;
+}
+
+void group_set_w_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->set_w_state->requests, is_quiet);
 }

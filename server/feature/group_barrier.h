@@ -1,0 +1,31 @@
+/* server/feature/group_barrier.h - a leader's side of the backup barrier.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_FEATURE_GROUP_BARRIER_H
+#define KV_SERVER_FEATURE_GROUP_BARRIER_H
+
+#include "server/group/group_internal.h"
+
+struct group_barrier {
+    uint64_t ticket; /* 0: none. */
+    raft_term term;
+    raft_index upto; /* The end of the log when it began. */
+    uint64_t since_ms, until_ms;
+    uint64_t rest_ms;           /* No new hold begins before this time. */
+    struct request_list asker;  /* The HOLD request, until writes have drained. */
+    struct request_list writes; /* In the order in which they came. */
+};
+
+/* True while writes are paused, or are draining for a pause. */
+static inline bool group_barrier_holds(const struct group *g)
+{
+    return g->barrier_state->ticket != 0;
+}
+
+/* Serves moment.hold. */
+void group_barrier_serve(struct group *g, struct request *req);
+/* Call for each queued write during a hold. Returns true if the write was deferred or
+ * rejected, and has left the queue. */
+bool group_barrier_defer(struct group *g, struct request *req);
+
+#endif

@@ -1,0 +1,30 @@
+/* server/feature/group_eval.h - evaluates Redis command batches in a group.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_FEATURE_GROUP_EVAL_H
+#define KV_SERVER_FEATURE_GROUP_EVAL_H
+
+#include "server/feature/write_overlay.h"
+#include "server/group/group_internal.h"
+
+struct group_eval {
+    raft_term term;      /* Of `ahead`. */
+    raft_index wait_for; /* None is evaluated before this is applied. */
+    uint64_t count;      /* Batches evaluated; varies the random seed. */
+    struct write_overlay ahead;
+};
+
+/* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
+void group_eval_prefetch(struct group *g, struct request *req);
+/* Serves a read-only batch from the current state. */
+void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply);
+/* Evaluates a queued batch as the entry after `before`. All entries between g->last and
+ * `before` must be batches too. Returns 0: propose *out now, or call
+ * group_eval_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has
+ * left the queue. */
+KV_MUST_CHECK int group_eval_command(struct group *g, struct request *req,
+                                     raft_index before, struct command *out);
+/* Discards the overlay, because evaluated batches were not appended. */
+void group_eval_forget(struct group *g);
+
+#endif

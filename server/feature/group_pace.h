@@ -1,0 +1,18 @@
+/* server/feature/group_pace.h - back pressure from the followers on bulk work.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_FEATURE_GROUP_PACE_H
+#define KV_SERVER_FEATURE_GROUP_PACE_H
+
+#include "server/group/group_internal.h"
+
+/* True while the leader must not start another bulk step. The group is flushed when the
+ * wait ends. */
+bool group_pace_waits(const struct group *g);
+/* True if group_pace_waits() and the last EXPIRE left keys that are due. */
+bool group_pace_delays_expiry(const struct group *g);
+/* Call after each command entry has been applied. */
+void group_pace_applied(struct group *g, const struct raft_entry *entry,
+                        const struct apply_result *result);
+
+#endif

@@ -1,0 +1,15 @@
+/* server/feature/group_replica_wait.h - writes that wait for more replicas than W.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_FEATURE_GROUP_REPLICA_WAIT_H
+#define KV_SERVER_FEATURE_GROUP_REPLICA_WAIT_H
+
+#include "server/group/group_internal.h"
+
+/* True if the write wants more replicas than the group has voters. */
+bool group_replica_wait_refuses(const struct group *g, const struct request *req);
+/* Completes an applied write, at once or when enough replicas have stored its entry. */
+void group_replica_wait_reply(struct group *g, struct request *req,
+                              const struct reply_result *r);
+
+#endif

@@ -1,0 +1,16 @@
+/* server/feature/group_set_w.h - changes the write quorum of a group.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_FEATURE_GROUP_SET_W_H
+#define KV_SERVER_FEATURE_GROUP_SET_W_H
+
+#include "server/group/group_internal.h"
+
+enum {
+    SET_W_REQUESTS_MAX = 16,
+};
+
+/* Takes ownership of a cluster.set_w at the leader. */
+void group_set_w_submit(struct group *g, struct request *req);
+
+#endif

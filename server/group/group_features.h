@@ -1,0 +1,90 @@
+/* server/group/group_features.h - the features of a group, listed once.
+ *
+ * A feature NAME has a `struct group_NAME`, which starts zeroed and is reached as
+ * g->NAME_state. Only the feature's own files touch it; `make tidy` checks that. One of
+ * them says GROUP_FEATURE_STATE(NAME).
+ *
+ * The columns of a row name the events that the feature receives. The row declares the
+ * handlers, and the replica calls them directly, in the order of the rows. The build
+ * fails if a handler is missing, or if one is defined that its row does not name.
+ *
+ *   flush     void group_NAME_flush(g)
+ *             Runs in each group_flush(), after committed entries are applied, and
+ *             BEFORE or AFTER the reads are served.
+ *   timer     uint64_t group_NAME_deadline_ms(g)
+ *             Returns when the next flush is due, or UINT64_MAX.
+ *   requests  For a feature that keeps requests waiting:
+ *             uint32_t group_NAME_requests_count(g)
+ *             void group_NAME_expire(g, now_ms, io_next_ms)
+ *               Handles the requests that are due, and lowers *io_next_ms to the next
+ *               deadline.
+ *             void group_NAME_stop(g)
+ *               Completes or gives back all requests, as the replica stops.
+ *             void group_NAME_check(g, is_quiet)
+ *               Its part of group_check().
+ *   slots     void group_NAME_slots_changed(g)
+ *             A handoff has been applied: the group has gained or lost slots.
+ *   close     void group_NAME_close(g)
+ *             Frees what the state points to. The group may be partly opened.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_GROUP_GROUP_FEATURES_H
+#define KV_SERVER_GROUP_GROUP_FEATURES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/base/when.h"
+
+/* The order matters in two places. pace precedes the features that ask whether it
+ * waits, and barrier precedes txn, which deletes decisions for it. */
+/* clang-format off */
+#define GROUP_FEATURES(X)                                    \
+    /* name         flush   timer  requests  slots  close */ \
+    X(pace,         BEFORE, YES,   NO,       NO,    NO)      \
+    X(txn_wait,     BEFORE, NO,    YES,      YES,   YES)     \
+    X(barrier,      BEFORE, NO,    YES,      NO,    NO)      \
+    X(txn,          BEFORE, YES,   NO,       NO,    YES)     \
+    X(move,         BEFORE, YES,   YES,      NO,    NO)      \
+    X(set_w,        BEFORE, NO,    YES,      NO,    NO)      \
+    X(replica_wait, BEFORE, NO,    YES,      NO,    NO)      \
+    X(receipt,      BEFORE, YES,   NO,       YES,   NO)      \
+    X(time,         BEFORE, NO,    NO,       NO,    NO)      \
+    X(ttl,          BEFORE, YES,   NO,       NO,    NO)      \
+    X(eval,         BEFORE, NO,    NO,       YES,   YES)     \
+    X(fill,         BEFORE, NO,    YES,      YES,   NO)      \
+    X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
+    X(lock,         AFTER,  YES,   YES,      YES,   YES)
+/* clang-format on */
+
+enum group_flush_phase {
+    GROUP_FLUSH_BEFORE,
+    GROUP_FLUSH_AFTER,
+};
+
+#define GROUP_FEATURE_STATE(name) \
+    const size_t group_##name##_state_bytes = sizeof(struct group_##name)
+
+#define GROUP_FEATURE_MEMBER(name, ...) struct group_##name *name##_state;
+
+struct group;
+
+/* clang-format off */
+#define GROUP_FEATURE_DECLARE(name, flush, timer, requests, slots, close)              \
+    extern const size_t group_##name##_state_bytes;                                    \
+    void group_##name##_flush(struct group *g);                                        \
+    WHEN(timer, uint64_t group_##name##_deadline_ms(const struct group *g);)           \
+    WHEN(requests,                                                                     \
+         uint32_t group_##name##_requests_count(const struct group *g);                \
+         void group_##name##_expire(struct group *g, uint64_t now_ms,                  \
+                                    uint64_t *io_next_ms);                             \
+         void group_##name##_stop(struct group *g);                                    \
+         void group_##name##_check(const struct group *g, bool is_quiet);)             \
+    WHEN(slots, void group_##name##_slots_changed(struct group *g);)                   \
+    WHEN(close, void group_##name##_close(struct group *g);)
+/* clang-format on */
+GROUP_FEATURES(GROUP_FEATURE_DECLARE)
+#undef GROUP_FEATURE_DECLARE
+
+#endif

@@ -1,0 +1,53 @@
+/* server/lock/group_lock.h - a leader's part in locks: leases and waiting requests.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_LOCK_GROUP_LOCK_H
+#define KV_SERVER_LOCK_GROUP_LOCK_H
+
+#include "server/group/group_internal.h"
+#include "server/lock/lease.h"
+
+struct group_lock {
+    raft_term term;           /* Whose no-op began it; 0: not a leader. */
+    struct leases leases;     /* With requests that wait for a lock. */
+    struct request_list held; /* Keepalives of claims whose end is proposed. */
+    bool is_scanning;         /* Rows of locks are still to be read, */
+    size_t scan_len;          /* from here on. */
+    uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
+    uint64_t seen_ms;  /* When the loop came by last. */
+    uint64_t quiet_ms; /* No lease ends before: the loop was late. */
+    /* When group_fence.c last called lock_views_outdate() for this group. */
+    raft_term views_term;
+    uint64_t views_version;
+};
+
+/* Call after each entry has been applied. Takes *io_req, and sets it to NULL, if it is
+ * a lock request that succeeded; the request is completed now or later. */
+void group_lock_applied(struct group *g, const struct raft_entry *entry,
+                        struct apply_result *r, struct request **io_req);
+/* Completes a lock request whose command was applied with an error. */
+void group_lock_refused(struct request *req, const struct apply_result *r);
+/* Call when the leader takes a read. A keepalive extends its lease from this moment. */
+void group_lock_arrived(struct group *g, const struct request *req);
+/* Completes a request whose lock or token could not be read, with the error `rc`. */
+void group_lock_unreadable(struct group *g, struct request *req, int rc);
+/* Serves a keepalive or an info method. */
+void group_lock_serve(struct group *g, struct request *req);
+/* Fills in the command of an acquire or a release. */
+void group_lock_command(const struct request *req, struct command *out);
+
+/* ---- group_lock_list.c ---- */
+
+/* Fills in the group's part of a lock.list, in the request's arena. Returns 0,
+ * KV_ENOMEM, or the error of reading the state. */
+int group_lock_list(struct group *g, struct request *req, struct reply_result *out);
+
+/* ---- group_waits.c ---- */
+
+/* Notifies meta of old waits with `under`, when that is due. Only for a leader. */
+void group_waits_flush(struct group *g);
+/* Serves lock.waits. */
+void group_waits_serve(struct group *g, struct request *req,
+                       struct reply_result *reply);
+
+#endif

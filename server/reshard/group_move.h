@@ -1,0 +1,59 @@
+/* server/reshard/group_move.h - a leader's part in moves of slots.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_RESHARD_GROUP_MOVE_H
+#define KV_SERVER_RESHARD_GROUP_MOVE_H
+
+#include "server/group/group_internal.h"
+
+struct group_move {
+    struct move_driver *driver;   /* NULL unless it leads the source of the move. */
+    struct request_list steps;    /* move.step requests, until they are answered. */
+    struct request_list prepares; /* Held back while transactions drain. */
+    raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */
+    raft_index import_index;  /* Of the last IMPORT that was appended. */
+    struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
+    uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
+    uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
+    bool is_draining;         /* No PREPARE is proposed. */
+    bool is_paused;           /* Only the move's own entries are proposed. */
+};
+
+/* True while the leader must propose nothing but the move's own entries: during the
+ * pause, and while a handoff may be in the log without being applied. Whatever a leader
+ * proposes is thus evaluated at the version that it is applied at. */
+static inline bool group_move_holds(const struct group *g)
+{
+    return g->node->map.last_group != 0 &&
+           (g->move_state->is_paused ||
+            group_applied(g) < g->move_state->handoff_index ||
+            state_meta_get(g->st)->applied.pos.term < g->term);
+}
+
+/* True while the source drains transactions for a handoff, or has paused writes. */
+static inline bool group_move_is_pausing(const struct group *g)
+{
+    return g->move_state->is_draining || g->move_state->is_paused;
+}
+
+/* True if a step or the driver waits for the progress of replicas. */
+static inline bool group_move_is_active(const struct group *g)
+{
+    return g->move_state->steps.head != NULL || g->move_state->driver != NULL;
+}
+
+/* Returns the index of the last IMPORT in the log, or 0. */
+static inline raft_index group_move_import_index(const struct group *g)
+{
+    return g->move_state->import_index;
+}
+
+/* At the leader, before any request is queued. Returns true if it has taken the
+ * request: a move.step, or one that this group cannot serve now and reroutes. */
+bool group_move_take(struct group *g, struct request *req);
+/* For a queued write. Returns true if it has left the queue. */
+bool group_move_defers(struct group *g, struct request *req);
+/* An entry was appended to the log; `c` is NULL unless it is a command. */
+void group_move_appended(struct group *g, const struct command *c, raft_index index);
+
+#endif

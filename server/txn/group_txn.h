@@ -1,0 +1,37 @@
+/* server/txn/group_txn.h - a group's role in cross-group transactions.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_TXN_GROUP_TXN_H
+#define KV_SERVER_TXN_GROUP_TXN_H
+
+#include "server/group/group_internal.h"
+
+/* The leader's recovery of prepared parts and stored decisions. */
+struct group_txn {
+    raft_term term; /* The other members are valid in this term. */
+    /* A DECIDE with an unknown outcome may be at or before this index. */
+    raft_index in_doubt_upto;
+    uint64_t scan_ms; /* When decisions are looked for; UINT64_MAX: never. */
+    uint64_t forget_ms;
+    uint32_t forget_count;
+    uint8_t *forget; /* Ids of decisions that all participants have applied. */
+};
+
+/* Validates a kv.txn or a txn.* method at the leader. Returns false if it has completed
+ * or rerouted the request. */
+bool group_txn_request(struct group *g, struct request *req);
+/* Call when the entry of a txn.* method was applied with `code`. Returns true if it has
+ * completed the request. */
+bool group_txn_applied(struct group *g, struct request *req, int code);
+/* Completes a request with a vote that has no results. */
+void group_txn_reply(struct group *g, struct request *req, enum vote_word word);
+/* Serves txn.ask, txn.read, and a kv.txn that only reads. */
+void group_txn_serve(struct group *g, struct request *req, struct reply_result *reply);
+/* Notes that the log may hold a DECIDE for which no coordinator waits. */
+void group_txn_in_doubt(struct group *g);
+/* Notes that all participants have applied this decision, so it can be deleted. */
+void group_txn_told(struct group *g, const struct try_id *id);
+/* Makes the next flush delete such decisions, instead of waiting for more. */
+void group_txn_forget_now(struct group *g);
+
+#endif

@@ -1,0 +1,44 @@
+/* server/txn/group_txn_wait.h - requests that wait for the keys of a transaction.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_TXN_GROUP_TXN_WAIT_H
+#define KV_SERVER_TXN_GROUP_TXN_WAIT_H
+
+#include "server/group/group_internal.h"
+
+struct group_txn_wait {
+    /* PREPAREs of this leader that are not applied; each has its index as `rev`. */
+    struct txn_locks proposed;
+    struct request_list parked;
+    bool may_go_on; /* The next flush checks the parked requests. */
+};
+
+/* If this is false, only a PREPARE needs the functions below. */
+static inline bool group_txn_wait_has_locks(const struct group *g)
+{
+    return g->apply.locks.count + g->txn_wait_state->proposed.count > 0;
+}
+
+/* Call when an applied entry has released the locks of a transaction. */
+static inline void group_txn_wait_unlocked(struct group *g)
+{
+    g->txn_wait_state->may_go_on = true;
+}
+
+/* Checks a queued write that would be the entry `c` at `index`. Returns true if the
+ * write was parked or completed, and has left the queue. */
+bool group_txn_wait_write(struct group *g, struct request *req, const struct command *c,
+                          raft_index index);
+/* Call after a proposal. Forgets the PREPAREs that are applied or not in the log. */
+void group_txn_wait_proposed(struct group *g);
+/* Checks a read that is ready. Returns true if the read was parked or completed. */
+bool group_txn_wait_read(struct group *g, struct request *req);
+/* Checks one claim of a command batch. Returns 0, KV_ENOMEM, or KV_EBUSY on a conflict:
+ * abandon the evaluation, then call group_txn_wait_eval(). */
+KV_MUST_CHECK int group_txn_wait_check_claim(struct group *g, struct request *req,
+                                             const struct claims *one);
+void group_txn_wait_eval(struct group *g, struct request *req);
+/* Returns when the request began to wait, or the present if it never did. */
+uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *req);
+
+#endif
