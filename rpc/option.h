@@ -4,10 +4,11 @@
  *
  * Threads:  any.
  */
+#include "rpc/msg.h" /* Before the guard: it needs this header for rpc/request.h. */
+
 #ifndef KV_RPC_OPTION_H
 #define KV_RPC_OPTION_H
 
-#include "rpc/msg.h"
 #include "rpc/waits.h"
 
 enum rpc_option {

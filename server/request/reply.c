@@ -30,23 +30,24 @@ static void encode_page(struct buf *b, struct request *req,
                         const struct reply_result *r)
 {
     struct rpc_result page = r->wire;
+    uint32_t count = r->rows_count;
     struct rpc_item *items = NULL;
 
-    if (r->rows_count > 0) {
-        items = arena_alloc(&req->arena, r->rows_count * sizeof *items);
+    if (count > 0) {
+        items = arena_alloc(&req->arena, count * sizeof *items);
         if (items == NULL) {
             b->error = KV_ENOMEM;
             return;
         }
     }
-    for (uint32_t i = 0; i < r->rows_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         items[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev,
                                      r->ttls == NULL ? 0 : r->ttls[i]};
     }
     page.ats = &r->at;
     page.ats_count = 1;
     page.items = items;
-    page.items_count = r->rows_count;
+    page.items_count = count;
     rpc_reply_result(b, req->rpc.msgid, req->rpc.method, &page);
 }
 
