@@ -184,7 +184,7 @@ RESULT(operation,
 #define AT_EXTRAS                                                                      \
     SESSION_TOKEN,                                                                     \
     FIELD(audit, BIN, at.audit, at.audit, IF(at.audit), INTERNAL),                     \
-    EXTRA(ttl_ms, UINT, ttl_ms, ttl_ms, long_ttl),                                     \
+    EXTRA(ttl_ms, UINT, ttl_ms, ttl_ms, fill_ms), /* That is, kv.get. */               \
     EXTRA(replicas, UINT, replicas, replicas, w),                                      \
     EXTRA(fill, UINT, fill, fill, fill_ms),                                            \
     GROUP_VERSION,                                                                     \

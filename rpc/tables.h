@@ -24,11 +24,12 @@
  *   name         the key in the options' map, and the member of struct rpc_options
  *   type         enum option_type (rpc/option.h)
  *   least, most  the bounds of a number, or of the length of bytes or of a list
- *   description  Markdown for docs/protocol.md
+ *   description  Markdown for docs/protocol.md, without quotes or backslashes
  * Options are encoded in this order, so add new ones at the end. */
 #define RPC_OPTION_MAP(X)                                                              \
     X(level, CONSISTENCY, 0, 0, 0,                                                     \
-      "The [consistency level](#consistency-levels) of a read.")                       \
+      "The [consistency level](#consistency-levels) of a read of keys; for `hello`, "  \
+      "the default level. Other methods ignore it.")                                   \
     X(r, U32, 1, KV_QUORUM_MAX, 0,                                                     \
       "At level `quorum`: the number of replicas that must respond.")                  \
     X(w, U32, 1, KV_QUORUM_MAX, 0,                                                     \
@@ -64,11 +65,12 @@
       "default 10,000.")                                                               \
     X(wait_ms, U32, 0, KV_OPTION_MS_MAX, 0,                                            \
       "How long an acquire waits in the queue, an `info` method waits for a change "   \
-      "(with `after`), or a `kv.get` waits for the holder of the fill token (with "    \
-      "`fill_ms`). The default, 0, does not wait. Other requests are rejected.")       \
+      "(with `after`), or a `kv.get` waits for another client to fill the key (with "  \
+      "`fill_ms`). The default, 0, does not wait.")                                    \
     X(deadline_ms, U32, 1, KV_OPTION_MS_MAX, 0,                                        \
-      "How long the client will wait; default 5,000 plus `wait_ms`. A node waits at "  \
-      "most 60,000 ms, except for [an acquire](#locks) without this option.")          \
+      "How long the client will wait; default 5,000 plus `wait_ms`. More than "        \
+      "60,000 is treated as 60,000, except for [an acquire](#locks) without this "     \
+      "option.")                                                                       \
     X(limit, U32, 1, KV_RANGE_ITEMS_MAX, 0,                                            \
       "The maximum number of items; for `kv.delrange`, of keys per group. Default "    \
       "1,000.")                                                                        \
@@ -84,7 +86,7 @@
       "Restricts a range to the keys with this [prefix](#ranges). `kv.watch` takes "   \
       "only a bool, and then watches all keys that begin with its key.")               \
     X(prev, BOOL, 0, 0, 0,                                                             \
-      "Includes the previous value in events.")                                        \
+      "Includes the key's previous value in events.")                                  \
     X(only, EVENT_FILTER, 0, 0, 0,                                                     \
       "Filters the events; `del` selects every event that removes a key.")             \
     X(pos, TOKEN, 0, KV_TOKEN_BYTES_MAX, 0,                                            \
@@ -107,22 +109,20 @@
     X(restore, U64, 0, UINT64_MAX, 0,                                                  \
       "The id with which the cluster was [closed](#cluster-changes).")                 \
     X(fill, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                        \
-      "A put is stored only while this fill token is valid, and reports that in "      \
-      "`swapped`. A get renews or returns the token.")                                 \
+      "A [fill token](#fill-tokens) that a get renews or releases, or that a put "     \
+      "requires.")                                                                     \
     X(fill_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PATTERNS,                               \
-      "On a cache miss, returns in `fill` a fill token that is valid for this long; "  \
-      "see [recipes.md](recipes.md).")                                                 \
+      "Requests a [fill token](#fill-tokens) that is valid for this long.")            \
     X(early_ms, U32, 0, KV_TTL_MS_MAX, LEVEL_PATTERNS,                                 \
-      "With `fill_ms`: also returns a fill token if the key expires within this "      \
-      "time.")                                                                         \
+      "With `fill_ms`: a key that expires within this time counts as a cache miss.")   \
     X(under, LOCKS, 0, RPC_UNDER_MAX, LEVEL_PATTERNS,                                  \
       "For an acquire, the locks that the client keeps until it has this lock, for "   \
-      "[deadlock detection](locks.md). For a write with `fence`, additional fencing "  \
-      "tokens.")                                                                       \
+      "[deadlock detection](locks.md#deadlock-detection). For a write with `fence`, "  \
+      "additional fencing tokens.")                                                    \
     X(after, U64, 0, UINT64_MAX, LEVEL_PATTERNS,                                       \
       "The `last_token` that the client knows. The request waits for it to change.")   \
     X(hashes, BOOL, 0, 0, 0,                                                           \
-      "Includes the hashes of secrets, for a backup.")                                 \
+      "Includes the hashes of secrets in `user.list`, for a backup.")                  \
     X(user, BYTES, 1, USER_NAME_BYTES_MAX, 0,                                          \
       "The user name for the login.")                                                  \
     X(secret, BYTES, 1, USER_SECRET_BYTES_MAX, 0,                                      \
@@ -134,7 +134,7 @@
     X(one_slot, BOOL, 0, 0, 0,                                                         \
       "Fails with `CROSS_SLOT` if the keys are in different slots.")                   \
     X(long_ttl, BOOL, 0, 0, LEVEL_NUMBERS,                                             \
-      "Does not cap the returned `ttl_ms` at 2^32 - 1 (49 days).")                     \
+      "Does not cap the returned `ttl_ms` at 4,294,967,295 (49 days).")                \
     X(long_ttl_ms, U64, 1, KV_LONG_TTL_MS_MAX, LEVEL_NUMBERS,                          \
       "A TTL of any length; overrides `ttl_ms`.")                                      \
     X(layout, U64, 0, UINT64_MAX, 0,                                                   \
