@@ -52,6 +52,7 @@ struct env_from {
     char address[46]; /* Numeric, without the port; IPv4 never as "::ffff:...". */
     bool is_loopback;
     bool is_tls;
+    bool is_monitoring;   /* A conn of the monitoring port (--http). */
     struct tls_name name; /* Of its certificate, which was checked, and is of this
                            * cluster; else TLS_NOBODY. */
 };
@@ -103,7 +104,7 @@ struct env_ops {
     /* Ends a link; no event of it follows. */
     void (*link_close)(struct env *e, uint64_t link);
 
-    /* ---- conns: clients ---- */
+    /* ---- conns: connections to the client port and the monitoring port ---- */
 
     /* As link_send, for whole MessagePack messages. */
     int (*conn_send)(struct env *e, uint64_t conn, struct kv_bytes messages);
@@ -146,7 +147,8 @@ struct env_ops {
      * since, although the node has not been told yet; otherwise 0. May be NULL. */
     uint64_t (*conn_abandoned_ms)(struct env *e, uint64_t conn);
     /* Returns the memory of all clients' output, which conn_send() limits to a quarter
-     * of the node's budget. A buffer counts until it is fully written. May be NULL. */
+     * of the node's budget. A buffer counts until it is fully written. The monitoring
+     * port's output is not included. May be NULL. */
     uint64_t (*conns_held)(struct env *e);
 };
 

@@ -36,8 +36,8 @@ enum {
     EXIT_LISTEN = 3,
     LOG_DRAIN_MS = 1000, /* How long an exit waits for the log file. */
     STATUS_MS = 500,     /* How often the status is looked at. */
-    OTHER_FILES =
-        256, /* Descriptors beside clients, peers and HTTP: LMDB, snapshots. */
+    /* Descriptors for LMDB, snapshots, and monitoring sockets that are not open. */
+    OTHER_FILES = 256,
     CLIENTS_LEAST = 16,    /* Connections of clients, however few files there may be. */
     CLIENTS_OUT_SHARE = 4, /* Part of the memory budget for unread output: 1/4. */
 };
@@ -114,7 +114,7 @@ static void on_hangup(uv_signal_t *handle, int number)
 static uint64_t files_raise(struct config *c)
 {
     const rlim_t others =
-        UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX + UV_HTTP_CONNS_MAX + OTHER_FILES;
+        UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX + CONN_MONITORING_MAX + OTHER_FILES;
     rlim_t want = (rlim_t)c->node.max_connections + others;
     struct rlimit limit;
 
@@ -268,16 +268,12 @@ static int kvd_listen(struct kvd *k)
                            sizeof error);
     }
     if (rc == 0) {
-        rc = uv_http_listen(&k->env.http, &c->http, &port, error, sizeof error);
+        rc = uv_net_listen(&k->env.net, UV_SOCK_MONITORING, &c->http, &port, error,
+                           sizeof error);
     }
     if (rc != 0) {
         complain(error);
         return EXIT_LISTEN;
-    }
-    for (uint32_t i = 0; i < c->node.nodes_count; i++) {
-        if (c->node.nodes[i].id == c->node.id) {
-            uv_http_name_add(&k->env.http, c->node.nodes[i].host);
-        }
     }
     return 0;
 }
@@ -492,6 +488,14 @@ static int kvd_tls_open(struct kvd *k)
     return 0;
 }
 
+static void local_names_set(struct config *c)
+{
+    size_t bytes = sizeof c->node.local_names[0];
+
+    (void)snprintf(c->node.local_names[1], bytes, "%s", c->http.host);
+    (void)uv_os_gethostname(c->node.local_names[0], &bytes);
+}
+
 /* Opens certificates, store, node and ports. 0 or an exit status. */
 static int kvd_open(struct kvd *k)
 {
@@ -504,6 +508,7 @@ static int kvd_open(struct kvd *k)
     if (rc != 0) {
         return rc;
     }
+    local_names_set(&k->config);
     rc =
         node_new(&k->config.node, &k->env.env, k->store, &k->node, error, sizeof error);
     if (rc == KV_EDENIED) {

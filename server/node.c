@@ -17,6 +17,7 @@
 #include "server/cluster/reconcile.h"
 #include "server/cluster/rescue.h"
 #include "server/reshard/reshard.h"
+#include "server/admin/admin.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
 #include "server/condition.h"
@@ -161,6 +162,7 @@ static bool on_peer_reply(struct node *n, uint32_t from, uint64_t id,
 static const struct node_hooks hooks = {
     .dispatch = node_request,
     .hello_resume = node_answer,
+    .monitoring_get = admin_serve,
     .conn_closed = watches_conn_closed,
     .permissions_changed = watches_reauthorize,
     .batch_applied = on_batch_applied,
@@ -206,8 +208,8 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : history_disk_new(n, &n->history_disk);
     rc = rc != 0 ? rc
-                 : conns_new(&redis_protocol, &http_protocol, n->config.max_connections,
-                             memory / 4, &n->conns);
+                 : conns_new(&redis_protocol, &http_protocol, &http_monitoring_protocol,
+                             n->config.max_connections, memory / 4, &n->conns);
     rc = rc != 0 ? rc : auth_new(n, &n->auth);
     rc = rc != 0 ? rc : peers_new(n, &n->peers);
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);

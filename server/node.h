@@ -52,7 +52,9 @@ struct node_config {
     uint32_t nodes_count;
     char zone[32];
     char advertise[KV_HOST_BYTES_MAX + 1]; /* --advertise; "" if it is not given. */
-    char allowed_hosts[1024];    /* --allowed-hosts; separated by commas and spaces. */
+    char allowed_hosts[1024]; /* --allowed-hosts; separated by commas and spaces. */
+    /* The machine's host name and the host of --http; "" if unknown. */
+    char local_names[2][KV_HOST_BYTES_MAX + 1];
     bool never_bootstraps;       /* --initial-cluster-state existing */
     bool election_timeout_given; /* Otherwise it grows with the round-trip time. */
     bool groups_given;           /* --groups */
@@ -183,6 +185,10 @@ struct node_hooks {
     void (*dispatch)(struct node *n, struct request *req);
     /* Continues a `hello` that has waited for a password hash; takes ownership. */
     void (*hello_resume)(struct node *n, struct request *hello);
+
+    /* Produces a resource of the monitoring port; see admin_serve(). */
+    int (*monitoring_get)(struct node *n, const char *path, const char *query,
+                          struct buf *out_headers, struct buf *out_body);
 
     /* A client's connection has closed. */
     void (*conn_closed)(struct node *n, uint64_t conn);

@@ -176,7 +176,6 @@ endef
 $(foreach f,$(FUZZ_SRC:tests/fuzz/fuzz_%.c=%),$(eval $(call fuzz_rule,$(f))))
 $(REPLAY_BIN): $(call obj,tests/fuzz/replay.c)
 $(call fuzz_programs,eval): $(call obj,tests/lib/eval_fixture.c)
-$(call fuzz_programs,http): $(call obj,tests/lib/uv_fixture_node.c)
 .PHONY: fuzz fuzzers fuzz-replay fuzz-replays
 fuzz-replays: $(REPLAY_BIN)
 fuzz-replay: $(REPLAY_BIN) ## run each fuzz target on its stored corpus only; CI uses MODE=asan

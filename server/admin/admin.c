@@ -417,3 +417,18 @@ int admin_get(struct node *n, const char *path, const char *query, struct buf *o
     }
     return status;
 }
+
+int admin_serve(struct node *n, const char *path, const char *query,
+                struct buf *out_headers, struct buf *out_body)
+{
+    char policy[PAGE_POLICY_BYTES] = "default-src 'none'";
+    const char *type;
+    int status = admin_get(n, path, query, out_body, &type);
+
+    if (strcmp(type, PAGE_TYPE) == 0) {
+        page_policy(policy);
+    }
+    buf_printf(out_headers, "Content-Type: %s\r\nContent-Security-Policy: %s\r\n", type,
+               policy);
+    return status;
+}

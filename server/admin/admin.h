@@ -9,7 +9,7 @@
  *   /v1/status          JSON: the fields of cluster.status and what the node waits for
  *   /v1/cluster         JSON: diagnostics and findings of all nodes (overview.h)
  *   /v1/slot?n=12182    JSON: its group, and that one's leader and voters
- *   /index.html         the page (page.h); uv_http.c takes a browser's / for it
+ *   /index.html         the page (page.h), which a browser also gets for /
  *
  * Threads:  loop thread.
  */
@@ -41,5 +41,9 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS]);
  * Returns the HTTP status; *out_type the content type (static). */
 int admin_get(struct node *n, const char *path, const char *query, struct buf *out,
               const char **out_type);
+/* As admin_get(), but appends the header lines that describe the body: Content-Type and
+ * Content-Security-Policy. */
+int admin_serve(struct node *n, const char *path, const char *query,
+                struct buf *out_headers, struct buf *out_body);
 
 #endif

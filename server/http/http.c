@@ -1,13 +1,17 @@
-/* server/http/http.c - sessions: frames requests and writes responses. */
+/* server/http/http.c - sessions and their timers; frames the client port's requests. */
 #include "server/http/http_internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
+#define HTTP_CHALLENGE "WWW-Authenticate: Basic realm=\"kvd\", charset=\"UTF-8\"\r\n"
+
 enum {
     HTTP_SCRATCH_BYTES_MAX = 64 * 1024, /* An empty scratch buffer keeps this much, */
     HTTP_IDLE_BYTES_MAX = 512,          /* and an idle session this much. */
     HTTP_SWEEP_MS = 10,                 /* Minimum interval between deadline checks. */
+    /* Unread output above which a monitoring connection is not read. */
+    HTTP_MONITORING_PAUSE_BYTES = 256 * 1024,
     HTTP_BLANK_LINE = 0x0d0a0d0a,
 };
 
@@ -32,18 +36,17 @@ static struct http *frontend_new(struct node *n)
     return frontend;
 }
 
-static void *session_open(struct node *n, uint64_t conn, struct principal *principal)
+void *http_session_new(struct node *n, uint64_t conn, size_t bytes)
 {
     struct http_session *s;
 
     n->http = n->http != NULL ? n->http : frontend_new(n);
-    s = n->http != NULL ? kv_mem_zalloc(sizeof *s) : NULL;
+    s = n->http != NULL ? kv_mem_zalloc(bytes) : NULL;
     if (s == NULL) {
         return NULL;
     }
     s->frontend = n->http;
     s->conn = conn;
-    s->principal = principal;
     buf_init(&s->held, 2 * (size_t)KV_RESPONSE_BYTES_MAX);
     s->next = n->http->sessions;
     if (s->next != NULL) {
@@ -53,8 +56,18 @@ static void *session_open(struct node *n, uint64_t conn, struct principal *princ
     return s;
 }
 
+static void *session_open(struct node *n, uint64_t conn, struct principal *principal)
+{
+    struct http_session *s = http_session_new(n, conn, sizeof *s);
+
+    if (s != NULL) {
+        s->principal = principal;
+    }
+    return s;
+}
+
 /* The session is freed by http_flush(), where it may still send a request. */
-static void session_close(void *session)
+void http_session_close(void *session)
 {
     struct http_session *s = session;
 
@@ -69,7 +82,7 @@ static void session_free(struct http_session *s)
     if (s->next != NULL) {
         s->next->prev = s->prev;
     }
-    if (s->state == HTTP_STATE_LOGIN) {
+    if (s->state == HTTP_STATE_LOGIN || s->is_monitoring) {
         secret_wipe(s->held.data, s->held.len);
     }
     buf_close(&s->held);
@@ -103,86 +116,20 @@ void http_buf_reset(struct buf *b)
 
 /* ---- responses ---- */
 
-static void append_text(struct buf *b, const char *text)
-{
-    buf_append_bytes(b, kv_bytes_str(text));
-}
-
-static const char *status_reason(int status)
-{
-    static const struct {
-        int status;
-        const char *reason;
-    } reasons[] = {
-        {400, "Bad Request"},
-        {401, "Unauthorized"},
-        {403, "Forbidden"},
-        {404, "Not Found"},
-        {405, "Method Not Allowed"},
-        {408, "Request Timeout"},
-        {409, "Conflict"},
-        {410, "Gone"},
-        {413, "Content Too Large"},
-        {415, "Unsupported Media Type"},
-        {422, "Unprocessable Content"},
-        {429, "Too Many Requests"},
-        {431, "Request Header Fields Too Large"},
-        {503, "Service Unavailable"},
-        {507, "Insufficient Storage"},
-    };
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(reasons); i++) {
-        if (reasons[i].status == status) {
-            return reasons[i].reason;
-        }
-    }
-    return "Internal Server Error";
-}
-
-static void append_status(struct buf *b, int status)
-{
-    char line[64];
-
-    if (status != 200) {
-        (void)snprintf(line, sizeof line, "HTTP/1.1 %d %s\r\n", status,
-                       status_reason(status));
-    }
-    append_text(b, status == 200 ? "HTTP/1.1 200 OK\r\n" : line);
-    if (status == 401) {
-        append_text(b, "WWW-Authenticate: Basic realm=\"kvd\", charset=\"UTF-8\"\r\n");
-    }
-}
-
-static void append_number(struct buf *b, size_t number)
-{
-    char digits[20];
-    size_t at = sizeof digits;
-
-    do {
-        digits[--at] = (char)('0' + number % 10);
-        number /= 10;
-    } while (number > 0);
-    buf_append(b, digits + at, sizeof digits - at);
-}
-
 /* If memory runs out, conn.c closes the connection, so the outcome is unknown. */
 void http_respond(struct http_session *s, int status, const char *headers,
                   struct kv_bytes body)
 {
     const struct http_request *r = &s->request;
     struct node *n = s->frontend->node;
-    struct buf *out = conn_resp_out(n, s->conn);
+    const struct http_response response = {.status = status,
+                                           .headers = headers,
+                                           .body = body,
+                                           .omits_body = r->omits_body,
+                                           .keeps_alive = r->keeps_alive,
+                                           .is_1_0 = r->is_1_0};
 
-    append_status(out, status);
-    append_text(out, headers);
-    append_text(out, !r->keeps_alive ? "Connection: close\r\n"
-                     : r->is_1_0     ? "Connection: keep-alive\r\n"
-                                     : "");
-    append_text(out, "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
-                     "Content-Length: ");
-    append_number(out, body.len);
-    append_text(out, "\r\n\r\n");
-    buf_append(out, body.data, r->omits_body ? 0 : body.len);
+    http_response_append(conn_resp_out(n, s->conn), &response);
     if (!r->keeps_alive) {
         conn_finish(n, s->conn, false);
     }
@@ -199,7 +146,8 @@ void http_respond_json(struct http_session *s, int status)
 {
     struct buf *body = &s->frontend->body;
     const char *headers =
-        status != 405       ? HTTP_JSON_TYPE
+        status == 401       ? HTTP_CHALLENGE HTTP_JSON_TYPE
+        : status != 405     ? HTTP_JSON_TYPE
         : s->request.is_raw ? HTTP_JSON_TYPE "Allow: GET, HEAD, PUT, DELETE\r\n"
         : s->request.method == RPC_UNKNOWN ? HTTP_JSON_TYPE "Allow: GET, HEAD\r\n"
                                            : HTTP_JSON_TYPE "Allow: POST\r\n";
@@ -269,13 +217,13 @@ static void chunks_begin(llhttp_t *parser, struct buf *out)
 static int chunks_feed(struct http_session *s, struct kv_bytes in, size_t *out_part)
 {
     const char *text = (const char *)in.data;
-    llhttp_errno_t rc = llhttp_execute(&s->chunks, text, in.len);
+    llhttp_errno_t rc = llhttp_execute(&s->scanner, text, in.len);
 
     if (rc != HPE_OK && rc != HPE_PAUSED) {
         return framing_error(s, 400, "the chunked encoding of the body is malformed");
     }
     *out_part =
-        rc == HPE_OK ? in.len : (size_t)(llhttp_get_error_pos(&s->chunks) - text);
+        rc == HPE_OK ? in.len : (size_t)(llhttp_get_error_pos(&s->scanner) - text);
     if (*out_part > HTTP_BODY_BYTES_MAX - s->request.scanned_bytes) {
         return framing_error(s, 413,
                              s->request.is_raw
@@ -393,10 +341,11 @@ static bool head_execute(struct http_session *s, struct kv_bytes bytes)
                hold(s, HTTP_STATE_BODY, target)) {
         http_wake_at(s, n->now_ms + CONN_PARTIAL_MS_MAX);
         if (h.is_chunked) {
-            chunks_begin(&s->chunks, NULL);
+            chunks_begin(&s->scanner, NULL);
         }
         if (h.headers[HTTP_EXPECT].data != NULL && !h.is_1_0) {
-            append_text(conn_resp_out(n, s->conn), "HTTP/1.1 100 Continue\r\n\r\n");
+            buf_append_bytes(conn_resp_out(n, s->conn),
+                             kv_bytes_str("HTTP/1.1 100 Continue\r\n\r\n"));
         }
     }
     return true;
@@ -417,8 +366,8 @@ static void body_execute(struct http_session *s, struct kv_bytes bytes)
         return;
     }
     buf_init(&joined, HTTP_BODY_BYTES_MAX);
-    chunks_begin(&s->chunks, &joined);
-    (void)llhttp_execute(&s->chunks, (const char *)bytes.data, bytes.len);
+    chunks_begin(&s->scanner, &joined);
+    (void)llhttp_execute(&s->scanner, (const char *)bytes.data, bytes.len);
     if (joined.error != 0) {
         session_dropped(s, "no memory for the request; try again");
     } else {
@@ -440,7 +389,7 @@ static bool session_execute(void *session, struct kv_bytes message)
 
 /* ---- backpressure ---- */
 
-static bool session_is_full(const void *session)
+bool http_session_is_full(const void *session)
 {
     const struct http_session *s = session;
     bool is_tight;
@@ -448,15 +397,16 @@ static bool session_is_full(const void *session)
     return s->state != HTTP_STATE_BODY &&
            (s->state != HTTP_STATE_HEAD ||
             conn_resp_unread(s->frontend->node, s->conn, &is_tight) >
-                CONN_OUTPUT_PAUSE_BYTES);
+                (s->is_monitoring ? HTTP_MONITORING_PAUSE_BYTES
+                                  : CONN_OUTPUT_PAUSE_BYTES));
 }
 
-static bool session_has_room(const void *session)
+bool http_session_has_room(const void *session)
 {
-    return !session_is_full(session);
+    return !http_session_is_full(session);
 }
 
-static void session_drained(void *session)
+void http_session_drained(void *session)
 {
     const struct http_session *s = session;
 
@@ -475,17 +425,17 @@ static void session_reauthorize(void *session)
 const struct conn_protocol http_protocol = {
     .detect = http_detect,
     .open = session_open,
-    .close = session_close,
-    .prefetch_bytes = offsetof(struct http_session, chunks),
+    .close = http_session_close,
+    .prefetch_bytes = offsetof(struct http_session, scanner),
     .feed = session_feed,
     .reject = session_reject,
     .execute = session_execute,
     .dropped = session_dropped,
     .refuse = session_refuse,
-    .is_full = session_is_full,
-    .has_room = session_has_room,
+    .is_full = http_session_is_full,
+    .has_room = http_session_has_room,
     .pauses_on_input = true,
-    .drained = session_drained,
+    .drained = http_session_drained,
     .reauthorize = session_reauthorize,
     .reply = http_call_reply,
     .notify = http_poll_notify,
@@ -542,6 +492,8 @@ static void session_step(struct http_session *s)
     if (s->is_closed) {
         http_call_cancel(s);
         session_free(s);
+    } else if (s->is_monitoring) {
+        http_monitoring_step(s);
     } else if (s->state == HTTP_STATE_LOGIN) {
         login_resume(s);
     } else if (s->state == HTTP_STATE_RESEND) {

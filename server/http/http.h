@@ -4,6 +4,8 @@
  * MessagePack-RPC request of the same connection, and the response into JSON.
  * Permissions, auditing, limits and metrics are therefore those of native clients.
  *
+ * It also serves the monitoring port (http_monitoring.c).
+ *
  * It is allocated when the first HTTP client connects. Until then these functions
  * return immediately.
  *
@@ -14,7 +16,7 @@
 
 #include "server/request/conn.h"
 
-extern const struct conn_protocol http_protocol;
+extern const struct conn_protocol http_protocol, http_monitoring_protocol;
 
 /* Call after all connections are closed. */
 void http_free(struct http *frontend);

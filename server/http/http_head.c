@@ -83,7 +83,8 @@ struct head_parse {
     struct http_head *head;
     struct kv_bytes *value;  /* Of the current header; NULL if it is ignored. */
     const uint8_t *replaced; /* The byte for which head_execute() feeds another. */
-    bool is_repeated, is_complete;
+    bool is_accept;          /* The current header is Accept. */
+    bool is_complete;
 };
 
 static int on_url(llhttp_t *parser, const char *at, size_t len)
@@ -95,6 +96,17 @@ static int on_url(llhttp_t *parser, const char *at, size_t len)
     }
     p->head->path.len += len;
     return 0;
+}
+
+static bool text_begins(struct kv_bytes text, const char *word)
+{
+    return text_is(kv_bytes(text.data, KV_MIN(text.len, strlen(word))), word);
+}
+
+static bool name_is_from_proxy(struct kv_bytes name)
+{
+    return text_is(name, "forwarded") || text_is(name, "via") ||
+           text_is(name, "x-real-ip") || text_begins(name, "x-forwarded-");
 }
 
 static int on_header_field(llhttp_t *parser, const char *at, size_t len)
@@ -121,11 +133,13 @@ static int on_header_field(llhttp_t *parser, const char *at, size_t len)
         at += 2;
         len -= 2;
     }
+    p->is_accept = text_is(kv_bytes(at, len), "accept");
+    p->head->is_proxied |= name_is_from_proxy(kv_bytes(at, len));
     p->value = NULL;
     for (size_t i = 0; i < HTTP_HEADERS_COUNT && p->value == NULL; i++) {
         if ((at[0] | 0x20) == names[i][0] && text_is(kv_bytes(at, len), names[i])) {
             p->value = &p->head->headers[i];
-            p->is_repeated |= p->value->data != NULL;
+            p->head->repeated |= (uint32_t)(p->value->data != NULL) << i;
             *p->value = kv_bytes(at, 0);
         }
     }
@@ -136,8 +150,11 @@ static int on_header_value(llhttp_t *parser, const char *at, size_t len)
 {
     struct head_parse *p = parser->data;
 
+    p->head->accepts_html |= p->is_accept && memmem(at, len, "text/html", 9) != NULL;
     if (p->value != NULL && len > 0) {
-        p->is_repeated |= p->value->len > 0; /* A continuation line. */
+        /* A value that is already there is continued on this line. */
+        p->head->repeated |= (uint32_t)(p->value->len > 0)
+                             << (p->value - p->head->headers);
         *p->value = text_before(kv_bytes(at, len), '\r');
     }
     return 0;
@@ -178,7 +195,8 @@ static llhttp_errno_t head_execute(llhttp_t *parser, struct kv_bytes bytes)
     return llhttp_execute(parser, text + from, bytes.len - from);
 }
 
-const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
+const char *http_head_scan(llhttp_t *parser, struct kv_bytes bytes,
+                           struct http_head *out)
 {
     static const llhttp_settings_t settings = {.on_url = on_url,
                                                .on_header_field = on_header_field,
@@ -186,22 +204,48 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
                                                .on_headers_complete =
                                                    on_headers_complete};
     struct head_parse p = {.head = out};
-    struct kv_bytes *headers = out->headers, *idem = &headers[HTTP_IDEMPOTENCY_KEY];
-    llhttp_t parser;
+    llhttp_errno_t rc;
 
     *out = (struct http_head){0};
-    llhttp_init(&parser, HTTP_REQUEST, &settings);
-    parser.data = &p;
-    if (head_execute(&parser, bytes) == HPE_OK) {
-        return "the head is incomplete";
+    llhttp_init(parser, HTTP_REQUEST, &settings);
+    parser->data = &p;
+    rc = head_execute(parser, bytes);
+    parser->data = NULL;
+    return p.is_complete  ? NULL
+           : rc == HPE_OK ? "the head is incomplete"
+                          : llhttp_get_error_reason(parser);
+}
+
+bool http_head_split_target(struct http_head *h)
+{
+    size_t begin = text_begins(h->path, "http://")    ? strlen("http://")
+                   : text_begins(h->path, "https://") ? strlen("https://")
+                                                      : 0;
+    size_t end = begin;
+
+    if (begin == 0) {
+        return false;
     }
-    if (!p.is_complete || parser.http_major != 1) {
-        return p.is_complete ? "the version must be 1.0 or 1.1"
-                             : llhttp_get_error_reason(&parser);
+    while (end < h->path.len && h->path.data[end] != '/' && h->path.data[end] != '?') {
+        end++;
     }
-    if (p.is_repeated || (headers[HTTP_HOST].data == NULL && !out->is_1_0)) {
-        return p.is_repeated ? "a header is repeated"
-                             : "HTTP/1.1 requires a Host header";
+    h->headers[HTTP_HOST] = kv_bytes(h->path.data + begin, end - begin);
+    h->path = kv_bytes(h->path.data + end, h->path.len - end);
+    return true;
+}
+
+const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
+{
+    struct kv_bytes *headers = out->headers, *idem = &headers[HTTP_IDEMPOTENCY_KEY];
+    llhttp_t parser;
+    const char *why = http_head_scan(&parser, bytes, out);
+
+    if (why != NULL || parser.http_major != 1) {
+        return why != NULL ? why : "the version must be 1.0 or 1.1";
+    }
+    if (out->repeated != 0 || (headers[HTTP_HOST].data == NULL && !out->is_1_0)) {
+        return out->repeated != 0 ? "a header is repeated"
+                                  : "HTTP/1.1 requires a Host header";
     }
     out->is_chunked = headers[HTTP_TRANSFER_ENCODING].data != NULL;
     if (out->is_chunked && (!text_is(headers[HTTP_TRANSFER_ENCODING], "chunked") ||
@@ -213,12 +257,7 @@ const char *http_head_parse(struct kv_bytes bytes, struct http_head *out)
     if (idem->len >= 2 && idem->data[0] == '"' && idem->data[idem->len - 1] == '"') {
         *idem = kv_bytes(idem->data + 1, idem->len - 2);
     }
-    /* A host in the target replaces the header (RFC 9112, 3.2.2). */
-    if (prefix_take(&out->path, "http://") || prefix_take(&out->path, "https://")) {
-        headers[HTTP_HOST] = text_before(out->path, '/');
-        out->path.data += headers[HTTP_HOST].len;
-        out->path.len -= headers[HTTP_HOST].len;
-    }
+    (void)http_head_split_target(out);
     return NULL;
 }
 

@@ -10,6 +10,7 @@
 #include "common/tls/secret.h"
 #include "server/auth/principal.h"
 #include "server/http/http.h"
+#include "server/http/http_response.h"
 #include "server/http/json.h"
 #include "server/request/once.h"
 #include "server/work_budget.h"
@@ -27,7 +28,10 @@ enum {
  *
  *   HEAD ──► BODY ──► CALL ──► POLL, REPLY
  *    ▲ ▼               ▲ ▼
- *   LOGIN             RESEND */
+ *   LOGIN             RESEND
+ *
+ * A session of the monitoring port collects the head in `held`, and alternates between
+ * HEAD and RETRY. */
 enum http_state {
     HTTP_STATE_HEAD,
     HTTP_STATE_LOGIN,  /* A password is being hashed. `held` is the head. */
@@ -36,6 +40,7 @@ enum http_state {
     HTTP_STATE_RESEND, /* `held` is the request. */
     HTTP_STATE_POLL,   /* A watch is open. `held` has its notifications. */
     HTTP_STATE_REPLY,  /* `held` is the tail of a response that awaits conversion. */
+    HTTP_STATE_RETRY,  /* A password hash or other nodes' diagnostics are awaited. */
 };
 
 enum http_header {
@@ -62,7 +67,10 @@ struct http_head {
     struct kv_bytes path;                        /* With the query. */
     struct kv_bytes headers[HTTP_HEADERS_COUNT]; /* `data` is NULL if absent. */
     uint64_t body_bytes;                         /* Content-Length */
+    uint32_t repeated; /* A bit for each header that is repeated or folded. */
     bool is_chunked, keeps_alive, is_1_0;
+    bool accepts_html;
+    bool is_proxied; /* It has a header that proxies add. */
 };
 
 /* The current request; zeroed after each response. */
@@ -78,8 +86,8 @@ struct http_request {
     uint32_t idem_bytes; /* Of the header Idempotency-Key; 0 without it. */
     uint16_t slot;       /* Of a write that the node numbers. */
     struct once_ticket once;
-    uint64_t deadline_ms; /* Of BODY and POLL; otherwise 0. */
-    uint64_t wait_end_ms; /* Of a watch. */
+    uint64_t deadline_ms; /* Of BODY, POLL and the monitoring port; otherwise 0. */
+    uint64_t wait_end_ms; /* Of a watch, and of RETRY. */
     uint64_t pos_hash;    /* Of a watch's option pos. */
 };
 
@@ -90,11 +98,12 @@ struct http_session {
     struct principal *principal; /* NULL if authentication is off. */
     enum http_state state;
     bool is_ready, is_closed;
+    bool is_monitoring;
     bool has_login; /* The principal is the user of the header with `login_hash`. */
     struct http_request request;
     struct buf held;
     uint8_t login_hash[SECRET_HASH_BYTES];
-    llhttp_t chunks; /* Finds the end of a chunked body. */
+    llhttp_t scanner; /* Finds the end of a chunked body, or of a monitoring request. */
 };
 
 struct http {
@@ -111,6 +120,14 @@ struct http {
 };
 
 /* ---- http.c ---- */
+
+/* Allocates `bytes`, which begin with the session. Returns NULL if memory runs out. */
+void *http_session_new(struct node *n, uint64_t conn, size_t bytes);
+/* These implement conn_protocol.close, is_full, has_room and drained. */
+void http_session_close(void *session);
+bool http_session_is_full(const void *session);
+bool http_session_has_room(const void *session);
+void http_session_drained(void *session);
 
 /* Schedules the session for the next http_flush(), now or at `deadline_ms`. */
 void http_wake(struct http_session *s);
@@ -130,7 +147,14 @@ void http_refuse(struct http_session *s, int status, int code, const char *forma
 
 /* Implements conn_protocol.detect. */
 int http_detect(struct kv_bytes first);
-/* Parses a complete head. Returns NULL, or what is wrong with it. */
+/* Parses a head as far as it is valid, and checks nothing else. Returns NULL, or what
+ * is wrong with it. `parser` keeps the version and the flags. */
+const char *http_head_scan(llhttp_t *parser, struct kv_bytes bytes,
+                           struct http_head *out);
+/* Moves the host of an absolute target from the path to the Host header (RFC 9112,
+ * 3.2.2). Returns false if the target has another form. */
+bool http_head_split_target(struct http_head *h);
+/* Parses and checks a complete head of the client port. Returns as http_head_scan(). */
 const char *http_head_parse(struct kv_bytes bytes, struct http_head *out);
 /* Checks the origin, credentials, route and body size of a request, and sets
  * s->request.method. Returns 0, KV_EAGAIN while a password is being hashed, or another
@@ -153,6 +177,11 @@ void http_call_convert(struct http_session *s);
 void http_call_resend(struct http_session *s);
 /* Releases what the request of a disconnected client holds. */
 void http_call_cancel(struct http_session *s);
+
+/* ---- http_monitoring.c ---- */
+
+/* Retries the request of a monitoring session, or ends the session at its deadline. */
+void http_monitoring_step(struct http_session *s);
 
 /* ---- http_poll.c ---- */
 

@@ -1,8 +1,8 @@
 /* server/request/conn.c - clients' connections: messages in, replies out, all bounded.
  *
- * The first byte selects the protocol; the first line if it may be an HTTP request.
- * conn_rpc.c, server/redis/ and server/http/ interpret the bytes. conn_input.c has the
- * input. */
+ * On the client port, the first byte selects the protocol; the first line if it may be
+ * an HTTP request. conn_rpc.c, server/redis/ and server/http/ interpret the bytes.
+ * conn_input.c has the input. */
 #include "server/request/conn_internal.h"
 
 #include <stdio.h>
@@ -15,7 +15,8 @@
 /* ---- life ---- */
 
 int conns_new(const struct conn_protocol *resp, const struct conn_protocol *http,
-              uint32_t connections_max, size_t memory_bytes_max, struct conns **out)
+              const struct conn_protocol *monitoring, uint32_t connections_max,
+              size_t memory_bytes_max, struct conns **out)
 {
     struct conns *cs = kv_mem_zalloc(sizeof(*cs));
 
@@ -28,6 +29,7 @@ int conns_new(const struct conn_protocol *resp, const struct conn_protocol *http
     }
     cs->resp = resp;
     cs->http = http;
+    cs->monitoring = monitoring;
     buf_init(&cs->response, KV_RESPONSE_BYTES_MAX);
     cs->input_bytes_max = memory_bytes_max / 2;
     cs->output_bytes_max = memory_bytes_max - memory_bytes_max / 2;
@@ -50,14 +52,11 @@ static void conn_release(struct conns *cs, struct conn *c)
     kv_mem_free(c);
 }
 
-void conns_free(struct conns *cs)
+static void port_free(struct conns *cs)
 {
     uint32_t cursor = 0;
     struct conn *c;
 
-    if (cs == NULL) {
-        return;
-    }
     while ((c = idmap_next(&cs->table, &cursor)) != NULL) {
         principal_closed(c->principal);
         conn_release(cs, c);
@@ -68,6 +67,14 @@ void conns_free(struct conns *cs)
         buf_close(&cs->spare[--cs->spare_count]);
     }
     kv_mem_free(cs);
+}
+
+void conns_free(struct conns *cs)
+{
+    for (struct conns *next; cs != NULL; cs = next) {
+        next = cs->next;
+        port_free(cs);
+    }
 }
 
 /* ---- lists ---- */
@@ -170,13 +177,16 @@ static void conn_out_release(struct conns *cs, struct conn *c)
 
 struct buf *conn_resp_out(struct node *n, uint64_t conn)
 {
-    return conn_out(n->conns, idmap_find(&n->conns->table, conn));
+    struct conn *c = conn_find(n, conn);
+
+    c->used_at = ++c->conns->uses;
+    return conn_out(c->conns, c);
 }
 
 size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
 {
-    const struct conns *cs = n->conns;
-    const struct conn *c = idmap_find(&cs->table, conn);
+    const struct conn *c = conn_find(n, conn);
+    const struct conns *cs = c->conns;
 
     *out_is_tight = c->queued > 0 && cs->stats.output_bytes > cs->output_bytes_max / 2;
     return c->queued + c->out.len;
@@ -184,17 +194,17 @@ size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
 
 void conn_resp_go_on(struct node *n, uint64_t conn)
 {
-    const struct conn *c = idmap_find(&n->conns->table, conn);
+    const struct conn *c = conn_find(n, conn);
 
-    n->conns->resumable += c->is_paused && conn_has_room(c);
+    c->conns->resumable += c->is_paused && conn_has_room(c);
 }
 
 void conn_finish(struct node *n, uint64_t conn, bool is_slow)
 {
-    struct conn *c = idmap_find(&n->conns->table, conn);
+    struct conn *c = conn_find(n, conn);
 
     c->is_closing = true;
-    conn_out(n->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
+    conn_out(c->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
 }
 
 void conn_reauthorize(struct node *n, uint64_t conn)
@@ -418,12 +428,80 @@ static const struct conn_protocol rpc_protocol = {
 
 /* ---- events ---- */
 
+static void conn_init(struct node *n, struct conns *cs, struct conn *c, uint64_t id)
+{
+    c->magic = CONN_MAGIC;
+    c->id = id;
+    c->node = n;
+    c->conns = cs;
+    conn_rpc_init(&c->rpc);
+    buf_init(&c->in, KV_REQUEST_BYTES_MAX + CONN_STALE_BYTES_MAX);
+    buf_init(&c->rest, CONN_STALE_BYTES_MAX);
+    buf_init(&c->out, CONN_OUTPUT_BYTES_MAX);
+    KV_ASSERT(idmap_add(&cs->table, id, c) == 0);
+}
+
+/* Closes the least recently used connection if `newest` exceeds the limit. Connections
+ * with unread output are spared; if all others have some, `newest` is refused. */
+static void monitoring_evict(struct node *n, struct conn *newest)
+{
+    struct conn *c, *oldest = newest;
+    uint32_t count = 0, cursor = 0;
+
+    while ((c = idmap_next(&newest->conns->table, &cursor)) != NULL) {
+        count += !c->is_closing;
+        if (!c->is_closing && c->used_at < oldest->used_at &&
+            n->env->ops->conn_queued(n->env, c->id) == 0) {
+            oldest = c;
+        }
+    }
+    if (count <= CONN_MONITORING_MAX) {
+        return;
+    }
+    if (oldest == newest) {
+        newest->protocol->refuse(newest->session, KV_EBUSY, "");
+    }
+    conn_finish(n, oldest->id, false);
+}
+
+/* The port needs no memory limit of its own: it has few connections, and the input and
+ * output of each are bounded. */
+static bool monitoring_open(struct node *n, uint64_t id, const struct env_from *from)
+{
+    const struct conn_protocol *protocol = n->conns->monitoring;
+    struct conns *cs = n->conns->next;
+    struct conn *c;
+
+    if (cs == NULL) {
+        if (conns_new(NULL, NULL, NULL, CONN_MONITORING_MAX, SIZE_MAX, &cs) != 0) {
+            return false;
+        }
+        cs->is_monitoring = true;
+        n->conns->next = cs;
+    }
+    c = cs->table.count < cs->table.max ? kv_mem_zalloc(sizeof(*c)) : NULL;
+    if (c == NULL || (c->session = protocol->accept(n, id, from)) == NULL) {
+        kv_mem_free(c);
+        return false;
+    }
+    conn_init(n, cs, c, id);
+    c->protocol = protocol;
+    c->has_spoken = true;
+    c->used_at = ++cs->uses;
+    cs->stats.open++;
+    monitoring_evict(n, c);
+    return true;
+}
+
 bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
 {
     struct conns *cs = n->conns;
     bool is_excess = cs->stats.open >= cs->table.max - CONN_EXCESS_MAX;
     struct conn *c = NULL;
 
+    if (from != NULL && from->is_monitoring) {
+        return monitoring_open(n, id, from);
+    }
     if (!is_excess || cs->excess_count < CONN_EXCESS_MAX) {
         c = kv_mem_zalloc(sizeof(*c));
     }
@@ -441,16 +519,9 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     if (c == NULL) {
         return false;
     }
-    c->magic = CONN_MAGIC;
-    c->id = id;
-    c->node = n;
+    conn_init(n, cs, c, id);
     c->protocol = &rpc_protocol;
     c->session = c;
-    conn_rpc_init(&c->rpc);
-    buf_init(&c->in, KV_REQUEST_BYTES_MAX + CONN_STALE_BYTES_MAX);
-    buf_init(&c->rest, CONN_STALE_BYTES_MAX);
-    buf_init(&c->out, CONN_OUTPUT_BYTES_MAX);
-    KV_ASSERT(idmap_add(&cs->table, id, c) == 0);
     if (is_excess) {
         c->is_excess = true;
         c->partial_ms = n->now_ms;
@@ -464,12 +535,12 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
 
 void conn_closed(struct node *n, uint64_t id)
 {
-    struct conn *c = idmap_find(&n->conns->table, id);
+    struct conn *c = conn_find(n, id);
 
     if (c != NULL) {
         n->hooks->conn_closed(n, id);
         leader_cache_conn_closed(n, id);
-        conn_forget(n->conns, c);
+        conn_forget(c->conns, c);
     }
 }
 
@@ -479,13 +550,13 @@ static void conn_end(struct node *n, struct conn *c, bool now)
     n->env->ops->conn_close(n->env, c->id, now);
     n->hooks->conn_closed(n, c->id);
     leader_cache_conn_closed(n, c->id);
-    conn_forget(n->conns, c);
+    conn_forget(c->conns, c);
 }
 
 /* Sends a conn's replies of this turn. False: the conn is gone. */
 static bool conn_send(struct node *n, struct conn *c)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
     int rc = c->out.error;
 
     if (rc == 0 && c->out.len > 0) {
@@ -495,7 +566,8 @@ static bool conn_send(struct node *n, struct conn *c)
     }
     if (rc != 0 || c->queued > CONN_OUTPUT_BYTES_MAX) {
         cs->stats.closed_slow++;
-        node_log(n, LOG_WARN, "conn=%llu node=%u closed=slow_reader queued=%zu",
+        node_log(n, cs->is_monitoring ? LOG_DEBUG : LOG_WARN,
+                 "conn=%llu node=%u closed=slow_reader queued=%zu",
                  (unsigned long long)c->id, n->config.id, c->queued + c->out.len);
         conn_end(n, c, true);
         return false;
@@ -517,25 +589,24 @@ static bool conn_send(struct node *n, struct conn *c)
 
 void conns_flush(struct node *n)
 {
-    struct conns *cs = n->conns;
+    for (struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
+        while (cs->dirty != NULL) {
+            struct conn *c = cs->dirty;
 
-    while (cs->dirty != NULL) {
-        struct conn *c = cs->dirty;
-
-        cs->dirty = c->next_dirty;
-        c->is_dirty = false;
-        (void)conn_send(n, c);
+            cs->dirty = c->next_dirty;
+            c->is_dirty = false;
+            (void)conn_send(n, c);
+        }
+        cs->budget.spent_us = 0;
+        cs->turn_bytes = 0;
     }
-    cs->budget.spent_us = 0;
-    cs->turn_bytes = 0;
 }
 
 /* ---- time ---- */
 
 /* Looks how much the slow readers have taken; frees memory if that is needed. */
-static void conns_look(struct node *n)
+static void conns_look(struct node *n, struct conns *cs)
 {
-    struct conns *cs = n->conns;
     struct conn *c = cs->slow, *worst = NULL, *stalled = NULL;
 
     while (c != NULL) {
@@ -560,7 +631,7 @@ static void conns_look(struct node *n)
     if (stalled != NULL || cs->stats.output_bytes <= cs->output_bytes_max) {
         worst = conn_output_room(n) == SIZE_MAX ? NULL : stalled;
     }
-    if (worst != NULL) {
+    if (worst != NULL && !cs->is_monitoring) {
         cs->stats.closed_slow++;
         node_log(n, LOG_WARN, "conn=%llu node=%u closed=slow_reader queued=%zu all=%zu",
                  (unsigned long long)worst->id, n->config.id, worst->queued,
@@ -569,10 +640,8 @@ static void conns_look(struct node *n)
     }
 }
 
-void conns_tick(struct node *n)
+static void port_tick(struct node *n, struct conns *cs)
 {
-    struct conns *cs = n->conns;
-
     while (cs->partial_head != NULL &&
            n->now_ms >= cs->partial_head->partial_ms + CONN_PARTIAL_MS_MAX) {
         struct conn *c = cs->partial_head;
@@ -598,11 +667,18 @@ void conns_tick(struct node *n)
     }
     if (cs->slow != NULL && n->now_ms >= cs->look_ms) {
         cs->look_ms = n->now_ms + CONN_LOOK_MS;
-        conns_look(n);
+        conns_look(n, cs);
     }
 }
 
-uint64_t conns_deadline_ms(const struct conns *cs)
+void conns_tick(struct node *n)
+{
+    for (struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
+        port_tick(n, cs);
+    }
+}
+
+static uint64_t port_deadline_ms(const struct conns *cs)
 {
     uint64_t first = UINT64_MAX;
 
@@ -616,6 +692,13 @@ uint64_t conns_deadline_ms(const struct conns *cs)
         first = KV_MIN(first, cs->excess[0]->partial_ms + CONN_EXCESS_MS);
     }
     return cs->slow != NULL ? KV_MIN(first, cs->look_ms) : first;
+}
+
+uint64_t conns_deadline_ms(const struct conns *cs)
+{
+    uint64_t first = port_deadline_ms(cs);
+
+    return cs->next != NULL ? KV_MIN(first, port_deadline_ms(cs->next)) : first;
 }
 
 void conns_stats_get(const struct conns *cs, struct conns_stats *out)
@@ -639,13 +722,12 @@ static void inflight_add(const struct request *req, void *ctx)
 }
 
 /* Messages at hand, oldest first; none is too old. */
-static uint32_t partial_check(const struct node *n, uint64_t now_ms)
+static uint32_t partial_check(const struct conns *cs, uint64_t now_ms)
 {
     uint64_t last_ms = 0;
     uint32_t count = 0;
 
-    for (const struct conn *c = n->conns->partial_head; c != NULL;
-         c = c->next_partial) {
+    for (const struct conn *c = cs->partial_head; c != NULL; c = c->next_partial) {
         KV_ASSERT(c->is_partial && c->partial_ms >= last_ms);
         KV_ASSERT(now_ms <= c->partial_ms + CONN_PARTIAL_MS_MAX);
         last_ms = c->partial_ms;
@@ -654,9 +736,9 @@ static uint32_t partial_check(const struct node *n, uint64_t now_ms)
     return count;
 }
 
-void conns_check(const struct node *n, uint64_t now_ms, bool is_quiet)
+static void port_check(const struct node *n, const struct conns *cs, uint64_t now_ms,
+                       bool is_quiet)
 {
-    const struct conns *cs = n->conns;
     struct inflight_sum under_way = {.cs = cs};
     struct conns_stats sum = {0};
     uint32_t slow = 0, partial = 0, inflight = 0, cursor = 0;
@@ -681,7 +763,14 @@ void conns_check(const struct node *n, uint64_t now_ms, bool is_quiet)
     KV_ASSERT(sum.input_bytes == cs->stats.input_bytes);
     KV_ASSERT(sum.output_bytes == cs->stats.output_bytes);
     KV_ASSERT(slow == cs->slow_count);
-    KV_ASSERT(partial == partial_check(n, now_ms));
+    KV_ASSERT(partial == partial_check(cs, now_ms));
     KV_ASSERT(inflight == under_way.count);
     KV_ASSERT_IMPLIES(is_quiet, sum.open == 0 && cs->held_bytes == 0);
+}
+
+void conns_check(const struct node *n, uint64_t now_ms, bool is_quiet)
+{
+    for (const struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
+        port_check(n, cs, now_ms, is_quiet);
+    }
 }

@@ -6,6 +6,10 @@
  * bounds everything: requests in flight, bytes of a partial message, bytes not yet
  * read by a slow client. An idle conn holds no buffer.
  *
+ * The client port and the monitoring port each have their own table, limits, work
+ * budget and statistics, so that a health check is answered however many clients there
+ * are.
+ *
  *   OPEN ──► PAUSED (too much in flight or unread, or the turn's work budget is spent)
  *     │ ◄──────┘
  *     └─────► CLOSING (protocol broken: written out, then closed)
@@ -32,9 +36,11 @@ enum {
     CONN_STALLED_MS = 10 * 1000,
     /* So many clients above the limit are accepted, to be told the reason. */
     CONN_EXCESS_MAX = 64,
+    /* Of the monitoring port. A further one evicts the least recently used. */
+    CONN_MONITORING_MAX = 64,
 };
 
-/* A wire protocol of the client port: MessagePack-RPC (conn.c), RESP (server/redis/) or
+/* A wire protocol: MessagePack-RPC (conn.c), RESP (server/redis/) or
  * HTTP (server/http/). conn.c owns the buffers and their limits; the protocol finds
  * messages and executes them. `session` is the protocol's state for one connection. */
 struct conn_protocol {
@@ -44,6 +50,9 @@ struct conn_protocol {
     /* Creates the session; returns NULL if memory runs out. Unused for MessagePack-RPC,
      * whose session is the connection itself. */
     void *(*open)(struct node *n, uint64_t conn, struct principal *principal);
+    /* The monitoring port only: replaces detect() and open(), and is called before any
+     * input. `from` is borrowed. */
+    void *(*accept)(struct node *n, uint64_t conn, const struct env_from *from);
     /* The connection has closed; `session` is not passed again. May be NULL. */
     void (*close)(void *session);
     /* So many bytes of the session are prefetched when input arrives. */
@@ -92,10 +101,13 @@ struct conn_protocol {
 
 /* Makes the table of connections. memory_bytes_max bounds all their input buffers
  * together, and all their unread output. `resp` serves connections whose first byte
- * begins a RESP command, unless `http` detects them. 0 or KV_ENOMEM. */
+ * begins a RESP command, unless `http` detects them. `monitoring` serves the monitoring
+ * port, to which the two limits do not apply. 0 or KV_ENOMEM. */
 KV_MUST_CHECK int conns_new(const struct conn_protocol *resp,
-                            const struct conn_protocol *http, uint32_t connections_max,
-                            size_t memory_bytes_max, struct conns **out);
+                            const struct conn_protocol *http,
+                            const struct conn_protocol *monitoring,
+                            uint32_t connections_max, size_t memory_bytes_max,
+                            struct conns **out);
 void conns_free(struct conns *cs);
 
 /* ---- events (server/node.c hands them on) ---- */
@@ -180,6 +192,7 @@ struct conns_stats {
 };
 /* Part of node_check(). */
 void conns_check(const struct node *n, uint64_t now_ms, bool is_quiet);
+/* Counts the client port only. */
 void conns_stats_get(const struct conns *cs, struct conns_stats *out);
 
 #endif

@@ -33,12 +33,12 @@ static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t le
 
 static void conn_blame(struct node *n, const struct conn *c, const char *why)
 {
-    if (n->now_ms >= n->conns->broken_ms) { /* Rarely: there may be many. */
-        n->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
+    if (n->now_ms >= c->conns->broken_ms) { /* Rarely: there may be many. */
+        c->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
         node_log(n, LOG_WARN, "client=closed node=%u why=\"%s\" speaks=\"%s\"",
                  n->config.id, why, conn_rpc_guess_protocol(&c->rpc));
     }
-    n->conns->stats.closed_protocol++;
+    c->conns->stats.closed_protocol++;
     node_log(n, LOG_DEBUG, "conn=%llu node=%u closed=protocol why=\"%s\"",
              (unsigned long long)c->id, n->config.id, why);
 }
@@ -48,7 +48,7 @@ static void conn_break(struct node *n, struct conn *c, const char *why)
 {
     conn_blame(n, c, why);
     c->is_closing = true;
-    conn_mark(n->conns, c);
+    conn_mark(c->conns, c);
 }
 
 /* ---- input ---- */
@@ -78,7 +78,7 @@ static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, siz
 static void conn_keep_rest(struct node *n, struct conn *c, const uint8_t *data,
                            size_t len)
 {
-    if (!conn_append(n->conns, &c->rest, data, len)) {
+    if (!conn_append(c->conns, &c->rest, data, len)) {
         conn_break(n, c, "too much input while the connection was paused");
     }
 }
@@ -104,7 +104,7 @@ static void excess_refuse(struct node *n, struct conn *c)
 /* A message is whole: `data` holds its last `len` bytes, c->in what came before. */
 static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size_t len)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
 
     partial_end(cs, c);
     if (c->in.len > 0 && !c->is_dropping && !conn_keep(cs, c, data, len)) {
@@ -133,7 +133,7 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
 static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
                        bool is_its_turn)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
 
     if (c->is_partial || c->is_excess || !conn_holds_back(c, input.data, input.len)) {
         if (c->in.len + input.len <= WORK_SMALL_BYTES || c->protocol->queues_input ||
@@ -157,7 +157,7 @@ static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
 static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_t len,
                       bool is_its_turn)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
 
     while (len > 0 && !c->is_closing &&
            !conn_waits(n, c, kv_bytes(data, len), is_its_turn)) {
@@ -219,7 +219,7 @@ static bool conn_speak(struct node *n, struct conn *c, const struct conn_protoco
  * so such input waits in c->in until its first line is complete. */
 static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
     bool has_waited = c->in.len > 0;
     bool is_kept = !has_waited || conn_append(cs, &c->in, data.data, data.len);
     struct kv_bytes first = has_waited ? buf_bytes(&c->in) : data;
@@ -251,8 +251,7 @@ static void conn_first_data(struct node *n, struct conn *c, struct kv_bytes data
 
 void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
 {
-    struct conns *cs = n->conns;
-    struct conn *c = idmap_find(&cs->table, id);
+    struct conn *c = conn_find(n, id);
 
     kv_prefetch(c, sizeof *c);
     if (c == NULL || c->is_closing) {
@@ -261,7 +260,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     KV_ASSERT(c->magic == CONN_MAGIC);
     principal_prefetch(c->principal);
     kv_prefetch(c->session, c->protocol->prefetch_bytes);
-    cs->stats.bytes_in += len;
+    c->conns->stats.bytes_in += len;
     if (!c->has_spoken && len > 0) {
         conn_first_data(n, c, kv_bytes(data, len));
         return;
@@ -275,7 +274,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
 
 static void conn_resume(struct node *n, struct conn *c)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
     struct buf waiting = c->rest;
     bool is_its_turn = c->is_deferred;
 
@@ -293,9 +292,8 @@ static void conn_resume(struct node *n, struct conn *c)
     buf_close(&waiting);
 }
 
-void conns_resume(struct node *n)
+static void port_resume(struct node *n, struct conns *cs)
 {
-    struct conns *cs = n->conns;
     uint32_t cursor = 0;
     struct conn *c;
 
@@ -310,5 +308,12 @@ void conns_resume(struct node *n)
         if (c->is_paused && !c->is_deferred && !c->is_closing && conn_has_room(c)) {
             conn_resume(n, c);
         }
+    }
+}
+
+void conns_resume(struct node *n)
+{
+    for (struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
+        port_resume(n, cs);
     }
 }

@@ -28,6 +28,7 @@ struct conn {
     uint32_t magic;
     uint64_t id;
     struct node *node;
+    struct conns *conns;                      /* Of its port. */
     struct conn *prev_partial, *next_partial; /* Oldest begun message first. */
     struct conn *next_dirty;                  /* List of this turn. */
     struct conn *prev_slow, *next_slow;       /* Unread output. */
@@ -51,10 +52,15 @@ struct conn {
     size_t queued;       /* Unread output when last looked at. */
     uint64_t partial_ms; /* When the message at hand was begun. */
     uint64_t read_ms;    /* is_slow: when it last read some of its output. */
+    uint64_t used_at;    /* conns.uses when it was accepted or last got a response. */
 };
 
+/* The connections of one port. node.conns is the client port. */
 struct conns {
-    const struct conn_protocol *resp, *http;
+    struct conns *next; /* The monitoring port; NULL until its first connection. */
+    bool is_monitoring;
+    const struct conn_protocol *resp, *http, *monitoring;
+    uint64_t uses;
     struct buf response; /* On its way to conn_protocol.reply(). */
     struct idmap table;
     struct conn *dirty;
@@ -75,6 +81,15 @@ struct conns {
     struct conns_stats stats;
 };
 
+/* Finds a connection of either port. */
+static inline struct conn *conn_find(const struct node *n, uint64_t id)
+{
+    const struct conns *cs = n->conns;
+    struct conn *c = idmap_find(&cs->table, id);
+
+    return c != NULL || cs->next == NULL ? c : idmap_find(&cs->next->table, id);
+}
+
 /* ---- lists ---- */
 
 static inline void conn_mark(struct conns *cs, struct conn *c)
@@ -88,7 +103,7 @@ static inline void conn_mark(struct conns *cs, struct conn *c)
 
 static inline void partial_begin(struct node *n, struct conn *c)
 {
-    struct conns *cs = n->conns;
+    struct conns *cs = c->conns;
 
     if (c->is_partial || c->is_excess) {
         return;
@@ -162,7 +177,7 @@ static inline void conn_pause(struct node *n, struct conn *c)
 {
     if (!c->is_paused) {
         c->is_paused = true;
-        n->conns->stats.paused++;
+        c->conns->stats.paused++;
         n->env->ops->conn_read(n->env, c->id, false);
     }
 }

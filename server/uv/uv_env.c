@@ -403,9 +403,6 @@ static void on_check(uv_check_t *check)
 
     stream_set_read(&e->net.streams);
     uv_pace_renew(&e->net.pace, clock_us());
-    if (e->http.has_asking) {
-        uv_http_ask_again(&e->http);
-    }
     turn_end(e);
 }
 
@@ -435,7 +432,6 @@ static void on_sweep(uv_timer_t *timer)
     uint64_t now = clock_ms();
 
     uv_net_sweep(&e->net, now);
-    uv_http_sweep(&e->http, now);
     uv_tls_sweep(&e->tls, now);
     memory_rest(e, now);
     if (e->log != NULL) {
@@ -454,15 +450,6 @@ static void on_disk_done(void *ctx, struct disk_job *job)
         uv_env_touch(e);
         node_disk_done(e->node, job);
     }
-}
-
-void uv_env_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
-{
-    struct uv_env *e = handle->loop->data;
-
-    (void)suggested;
-    KV_ASSERT(e->magic == UV_ENV_MAGIC);
-    *buf = uv_buf_init((char *)e->read_buf, UV_ENV_READ_BYTES);
 }
 
 /* ---- life ---- */
@@ -517,18 +504,10 @@ int uv_env_init(struct uv_env *e, const struct uv_env_options *o)
     }
     e->loop.data = e;
     handles_init(e);
-    e->read_buf = kv_mem_zalloc(UV_ENV_READ_BYTES);
-    rc = e->read_buf == NULL ? KV_ENOMEM : 0;
-    if (rc == 0) {
-        rc =
-            uv_net_init(&e->net, e, o->max_connections, o->slow_ms, o->clients_out_max);
-    }
+    rc = uv_net_init(&e->net, e, o->max_connections, o->slow_ms, o->clients_out_max);
     if (rc == 0) {
         e->net.unacked_ms = o->unacked_ms;
         e->net.files_short = o->files_short;
-        rc = uv_http_init(&e->http, e);
-    }
-    if (rc == 0) {
         rc = uv_disk_init(&e->disk, &e->loop, on_disk_done, e);
     }
     if (rc != 0) {
@@ -550,6 +529,7 @@ int uv_env_run(struct uv_env *e)
     if (!e->halted) {
         return 0;
     }
+    uv_sock_answer_halted(&e->net);
     if (e->log != NULL) {
         log_sink_flush(e->log, wall_ms(), true);
     }
@@ -586,15 +566,12 @@ void uv_env_close(struct uv_env *e)
     e->halted = true; /* What the node still says until it is freed goes nowhere. */
     uv_disk_stop(&e->disk);
     uv_net_stop(&e->net);
-    uv_http_stop(&e->http);
     uv_handshakes_stop(&e->handshakes);
     e->is_loop_busy = !loop_drain(e);
     if (!e->is_loop_busy) {
         uv_net_close(&e->net);
-        uv_http_close(&e->http);
         uv_handshakes_close(&e->handshakes);
         uv_tls_close(&e->tls);
-        kv_mem_free(e->read_buf);
     }
     if (e->log != NULL) {
         log_sink_flush(e->log, wall_ms(), true);

@@ -19,13 +19,11 @@
 #include "server/env.h"
 #include "server/admin/log.h"
 #include "server/uv/uv_disk.h"
-#include "server/uv/uv_http.h"
 #include "server/uv/uv_net.h"
 #include "server/uv/uv_handshake.h"
 #include "server/uv/uv_tls.h"
 
 enum {
-    UV_ENV_READ_BYTES = 64 * 1024, /* Of the one buffer that sockets are read into. */
     UV_ENV_SWEEP_MS = 200,
     /* A log that was busy and now takes at most a few jobs per sweep for so long has
      * come to rest: checkpoints are done, and what they freed goes back. */
@@ -85,10 +83,8 @@ struct uv_env {
     bool stopping;
     uint64_t stop_deadline_ms;
 
-    uint8_t *read_buf; /* UV_ENV_READ_BYTES */
     struct uv_disk disk;
     struct uv_net net;
-    struct uv_http http;
     struct uv_tls tls;
     struct uv_handshakes handshakes;
 };
@@ -125,9 +121,6 @@ void uv_env_log(struct uv_env *e, enum log_level level, const char *format, ...)
 
 /* Logs `why` and `remedy` and ends uv_env_run(). Only the first call has an effect. */
 void uv_env_halt(struct uv_env *e, int code, const char *why, const char *remedy);
-
-/* Gives a read callback the loop's buffer. */
-void uv_env_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf);
 
 /* Milliseconds on the node's clock, constant within a turn. */
 uint64_t uv_env_now_ms(struct uv_env *e);

@@ -8,19 +8,19 @@
 #include "common/base/err.h"
 #include "server/uv/uv_env.h"
 
-enum {
-    PORT_HTTP = UV_SOCK_KINDS_COUNT,
-    PORTS_COUNT,
-};
-
 _Static_assert((int)UV_NET_LINKS_OUT_MAX <= (int)UV_HANDSHAKE_SLOTS,
                "every outgoing link has a handshake slot");
 _Static_assert((int)UV_HANDSHAKE_PEER_SLOTS < (int)UV_NET_LINKS_IN_MAX,
                "pending handshakes leave sockets for established links");
+_Static_assert((int)UV_NET_MONITORING_MAX <= (int)UV_HANDSHAKE_SLOTS,
+               "every socket of the monitoring port has a handshake slot");
 
 static void log_refusal(const struct uv_sock *s, const char *why)
 {
-    uv_tls_refused(&s->net->e->tls, s->kind == UV_SOCK_CLIENT ? "client" : "peer",
+    uv_tls_refused(&s->net->e->tls,
+                   uv_sock_is_link(s)          ? "peer"
+                   : s->kind == UV_SOCK_CLIENT ? "client"
+                                               : "http",
                    s->stream.fd, why);
 }
 
@@ -40,7 +40,7 @@ static void slot_acquire(struct uv_handshakes *all, struct uv_sock *s)
         slot++;
     }
     *slot = (struct uv_handshake){.sock = s, .silent_ms = uv_env_now_ms(all->e)};
-    buf_init(&slot->in, UV_ENV_READ_BYTES);
+    buf_init(&slot->in, STREAM_READ_BYTES);
     if (all->counts[s->kind]++ == 0 && s->kind == UV_SOCK_CLIENT) {
         all->grace_until_ms =
             slot->silent_ms + UV_HANDSHAKE_GRACE_MS; /* A burst may be starting. */
@@ -123,8 +123,10 @@ static bool is_stalled(const struct uv_handshake *slot, uint64_t now_ms,
 
 void uv_handshake_overdue(struct uv_sock *s, uint64_t now_ms)
 {
-    if (s->phase == UV_SOCK_SHAKING &&
-        !is_stalled(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
+    if (s->kind == UV_SOCK_MONITORING) {
+        uv_sock_close(s);
+    } else if (s->phase == UV_SOCK_SHAKING &&
+               !is_stalled(s->handshake, now_ms, UV_HANDSHAKE_MS)) {
         uv_sock_deadline(s, now_ms + UV_HANDSHAKE_MS - waited_ms(s->handshake, now_ms));
     } else {
         evict(s);
@@ -194,6 +196,11 @@ static void records_decrypt(struct uv_sock *s, struct kv_bytes in)
             uv_sock_deliver(s, kv_bytes(t->plain, len));
         }
     }
+    if (rc != 0 && s->kind == UV_SOCK_MONITORING && s->phase == UV_SOCK_OPEN &&
+        !s->writing) {
+        uv_sock_input_over(s); /* A probe may send close_notify with its request. */
+        return;
+    }
     if (rc == KV_EDENIED) {
         log_refusal(s, tls_why(s->tls));
     }
@@ -258,7 +265,9 @@ static void step_finish(struct uv_step *step)
     if (s->phase == UV_SOCK_SHAKING && rc == KV_EAGAIN) {
         uv_sock_read_begin(s);
     } else if (s->phase == UV_SOCK_SHAKING && uv_tls_admit(&e->tls, s->tls)) {
-        grace_extend(&e->handshakes);
+        if (s->kind != UV_SOCK_MONITORING) {
+            grace_extend(&e->handshakes);
+        }
         admit(s);
         /* A request may follow the last handshake message. */
         records_decrypt(s, step->rest);
@@ -294,10 +303,10 @@ static bool step_choose(void *ctx, struct uv_step *out)
     struct uv_handshakes *all = ctx;
     struct uv_env *e = all->e;
 
-    for (uint32_t i = 0; i < PORTS_COUNT && e->node != NULL && !e->halted; i++) {
-        all->port = (all->port + 1) % PORTS_COUNT;
-        if (all->port == PORT_HTTP ? uv_http_step(&e->http, out)
-                                   : step_newest(all, all->port, out)) {
+    for (uint32_t i = 0; i < UV_SOCK_KINDS_COUNT && e->node != NULL && !e->halted;
+         i++) {
+        all->port = (all->port + 1) % UV_SOCK_KINDS_COUNT;
+        if (step_newest(all, all->port, out)) {
             return true;
         }
     }
@@ -329,8 +338,13 @@ static void handshake_begin(struct uv_sock *s, struct kv_bytes bytes)
         [UV_SOCK_CLIENT] = TLS_SERVES_CLIENTS,
         [UV_SOCK_LINK_IN] = TLS_SERVES_NODES,
         [UV_SOCK_LINK_OUT] = TLS_DIALS_NODE,
+        [UV_SOCK_MONITORING] = TLS_SERVES_HTTP,
     };
 
+    if (s->kind == UV_SOCK_MONITORING) {
+        uv_sock_deadline(
+            s, KV_MIN(s->deadline_ms, uv_env_now_ms(s->net->e) + UV_HANDSHAKE_MS));
+    }
     uv_sock_move(s, UV_SOCK_SHAKING);
     if (tls_new(s->net->e->tls.context, roles[s->kind], NULL, &s->tls) != 0) {
         uv_sock_close(s);
@@ -345,7 +359,9 @@ void uv_handshake_begin(struct uv_sock *s)
 
     slot_acquire(&e->handshakes, s);
     s->is_wary = true;
-    uv_sock_deadline(s, uv_env_now_ms(e) + UV_HANDSHAKE_MS);
+    uv_sock_deadline(s, uv_env_now_ms(e) + (s->kind == UV_SOCK_MONITORING
+                                                ? UV_SOCK_MONITORING_MS
+                                                : UV_HANDSHAKE_MS));
     if (s->kind == UV_SOCK_LINK_OUT) {
         s->may_redial = e->tls.auth == RPC_AUTH_OPTIONAL;
         handshake_begin(s, kv_bytes(NULL, 0));
@@ -358,7 +374,7 @@ static void first_bytes(struct uv_sock *s, struct kv_bytes bytes)
 {
     if (bytes.data[0] == TLS_FIRST_BYTE) {
         handshake_begin(s, bytes);
-    } else if (s->kind == UV_SOCK_CLIENT || s->net->e->tls.auth == RPC_AUTH_OPTIONAL) {
+    } else if (!uv_sock_is_link(s) || s->net->e->tls.auth == RPC_AUTH_OPTIONAL) {
         admit(s); /* The node decides what a plaintext client may do. */
         uv_sock_deliver(s, bytes);
     } else {

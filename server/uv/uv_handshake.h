@@ -1,5 +1,5 @@
-/* server/uv/uv_handshake.h - runs a client or peer socket from its first byte to the
- * end of its TLS handshake, and decrypts its records afterwards.
+/* server/uv/uv_handshake.h - runs a socket from its first byte to the end of its TLS
+ * handshake, and decrypts its records afterwards.
  *
  * Handshake bytes wait for a step on the worker thread (uv_handshake_worker.h). Ports
  * are served round-robin. Within a port the order is last in, first out, because the
@@ -8,7 +8,8 @@
  * Each port has a fixed number of handshake slots. When all are in use, the oldest
  * stalled handshake is evicted. If all handshakes are only waiting for this node, new
  * connections stay in the kernel's backlog. A burst of legitimate clients therefore
- * loses no connection, and a flood on one port does not block another.
+ * loses no connection, and a flood on one port does not block another. The
+ * monitoring port has a slot for each of its sockets, which uv_net.c evicts.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_UV_UV_HANDSHAKE_H
@@ -54,7 +55,7 @@ struct uv_handshakes {
     /* Until this time, a full backlog does not count as a flood. */
     uint64_t grace_until_ms;
     uint64_t tickets;
-    uint32_t port; /* The port served last: a socket kind, or HTTP after the kinds. */
+    uint32_t port; /* The kind of socket served last. */
     struct uv_handshake_worker steps;
     uv_timer_t retry;
 };

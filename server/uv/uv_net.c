@@ -12,13 +12,15 @@
 #include "common/base/hash.h"
 #include "server/uv/uv_env.h"
 
-_Static_assert(KV_CONNECTIONS_MAX + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX <
+_Static_assert(KV_CONNECTIONS_MAX + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX +
+                       UV_NET_MONITORING_MAX <
                    1 << UV_SOCK_SLOT_BITS,
                "every socket has a slot");
 
 /* ---- descriptors ---- */
 
-bool uv_net_has_files(struct uv_net *net)
+/* Reopens the spare descriptors. If that fails, new connections must be closed. */
+static bool spare_files_open(struct uv_net *net)
 {
     bool all = true;
 
@@ -52,7 +54,7 @@ static void files_look(struct uv_net *net, uint64_t now_ms)
 
     if (fd >= 0) {
         close(fd);
-        (void)uv_net_has_files(net);
+        (void)spare_files_open(net);
     } else if (errno == EMFILE && now_ms >= net->used_up_ms) {
         net->used_up_ms = now_ms + UV_NET_AWAY_MS;
         uv_env_log(
@@ -64,6 +66,8 @@ static void files_look(struct uv_net *net, uint64_t now_ms)
 }
 
 /* ---- listeners ---- */
+
+static bool sock_take(struct uv_listener *l, int fd);
 
 static void listener_block(struct uv_listener *l)
 {
@@ -93,7 +97,7 @@ static void on_listener_readable(uv_poll_t *poll, int status, int events)
 {
     struct uv_listener *l = poll->data;
     const struct uv_pace *pace = &l->net->pace;
-    uint32_t max = l->kind == UV_SOCK_CLIENT ? pace->accepts_max : UV_NET_LINKS_IN_MAX;
+    uint32_t max = l->kind == UV_SOCK_LINK_IN ? UV_NET_LINKS_IN_MAX : pace->accepts_max;
     int fd;
 
     (void)events;
@@ -108,16 +112,16 @@ static void on_listener_readable(uv_poll_t *poll, int status, int events)
     while (l->open && !l->blocked && l->accepts < max &&
            (fd = listener_accept(l)) >= 0) {
         l->accepts++;
-        if (!l->take(l, fd)) {
+        if (!sock_take(l, fd)) {
             l->waiting_fd = fd;
             listener_block(l);
         }
     }
 }
 
-void uv_listener_resume(struct uv_listener *l)
+static void listener_resume(struct uv_listener *l)
 {
-    if (l->blocked && (l->waiting_fd < 0 || l->take(l, l->waiting_fd))) {
+    if (l->blocked && (l->waiting_fd < 0 || sock_take(l, l->waiting_fd))) {
         l->waiting_fd = -1;
         l->blocked = uv_poll_start(&l->poll, UV_READABLE, on_listener_readable) != 0;
     }
@@ -144,7 +148,7 @@ static int listener_start(struct uv_listener *l)
     return uv_poll_start(&l->poll, UV_READABLE, on_listener_readable);
 }
 
-void uv_listener_close(struct uv_listener *l)
+static void listener_close(struct uv_listener *l)
 {
     if (!l->open) {
         return;
@@ -167,7 +171,7 @@ static void away_log(struct uv_listener *l, uint32_t max, bool has_files)
     const char *next = "";
 
     l->away++;
-    if (now_ms < l->away_ms) {
+    if (now_ms < l->away_ms || l->kind == UV_SOCK_MONITORING) {
         return;
     }
     if (!has_files || (l->kind == UV_SOCK_CLIENT && net->files_short)) {
@@ -184,16 +188,53 @@ static void away_log(struct uv_listener *l, uint32_t max, bool has_files)
     l->away_ms = now_ms + UV_NET_AWAY_MS;
 }
 
+/* Closes the oldest monitoring socket that is not open, preferably a lingering one. */
+static void monitoring_evict(struct uv_net *net)
+{
+    struct uv_sock *oldest[2] = {NULL, NULL};
+
+    for (struct uv_sock *s = net->timed; s != NULL; s = s->timed_next) {
+        struct uv_sock **at = &oldest[s->phase != UV_SOCK_LINGERING];
+
+        if (s->kind == UV_SOCK_MONITORING && s->phase != UV_SOCK_OPEN &&
+            (*at == NULL || s->id < (*at)->id)) {
+            *at = s;
+        }
+    }
+    if (oldest[0] != NULL || oldest[1] != NULL) {
+        uv_sock_close(oldest[oldest[0] == NULL]);
+    }
+}
+
+/* stream_open() briefly needs a second descriptor. A health check gets a spare one. */
+static int sock_connected(struct uv_sock *s)
+{
+    int rc = uv_sock_connected(s);
+
+    if (rc == UV_EMFILE && s->kind == UV_SOCK_MONITORING && spare_file_close(s->net)) {
+        rc = uv_sock_connected(s);
+        (void)spare_files_open(s->net);
+    }
+    return rc;
+}
+
+/* Takes ownership of an accepted socket and returns true, or returns false to block the
+ * listener. listener_resume() then offers the same socket again. */
 static bool sock_take(struct uv_listener *l, int fd)
 {
     struct uv_net *net = l->net;
-    bool client = l->kind == UV_SOCK_CLIENT;
-    uint32_t max = client ? net->max_connections : UV_NET_LINKS_IN_MAX;
+    uint32_t max = l->kind == UV_SOCK_CLIENT    ? net->max_connections
+                   : l->kind == UV_SOCK_LINK_IN ? UV_NET_LINKS_IN_MAX
+                                                : UV_NET_MONITORING_MAX;
     bool has_tls = net->e->tls.context != NULL;
-    bool has_files = uv_net_has_files(net);
+    bool has_files = spare_files_open(net);
     struct uv_sock *s;
 
-    if (has_tls && !uv_handshakes_make_room(&net->e->handshakes, l->kind, max)) {
+    if (l->kind == UV_SOCK_MONITORING) {
+        if (net->counts[l->kind] >= UV_NET_MONITORING_KEPT) {
+            monitoring_evict(net);
+        }
+    } else if (has_tls && !uv_handshakes_make_room(&net->e->handshakes, l->kind, max)) {
         return false;
     }
     if (net->e->node == NULL || net->e->halted || !has_files ||
@@ -217,7 +258,7 @@ static bool sock_take(struct uv_listener *l, int fd)
     if (uv_tcp_open(&s->stream.tcp, fd) != 0) {
         close(fd);
         uv_sock_close(s);
-    } else if (uv_sock_connected(s) != 0) {
+    } else if (sock_connected(s) != 0) {
         /* It got the last free descriptor, and stream_open() needs another. */
         away_log(l, max, false);
         net->stats.turned_away++;
@@ -232,8 +273,9 @@ static bool sock_take(struct uv_listener *l, int fd)
 
 void uv_net_accept_again(struct uv_net *net)
 {
-    uv_listener_resume(&net->clients);
-    uv_listener_resume(&net->peers);
+    listener_resume(&net->clients);
+    listener_resume(&net->peers);
+    listener_resume(&net->monitoring);
 }
 
 /* Takes a name's address number `turn`, counting in a circle with IPv4 first. 0 or a
@@ -308,9 +350,9 @@ static const char *bind_hint(int rc)
     }
 }
 
-int uv_listener_open(struct uv_listener *l, const char *flag,
-                     const struct config_address *at, uint16_t *out_port, char *error,
-                     size_t error_bytes)
+static int listener_open(struct uv_listener *l, const char *flag,
+                         const struct config_address *at, uint16_t *out_port,
+                         char *error, size_t error_bytes)
 {
     struct uv_env *e = l->net->e;
     uv_tcp_t *tcp = &l->tcp;
@@ -338,7 +380,7 @@ int uv_listener_open(struct uv_listener *l, const char *flag,
         snprintf(error, error_bytes, "--%s %s: cannot listen: %s; %s", flag,
                  address_print(at->host, at->port, text), uv_strerror(rc),
                  bind_hint(rc));
-        uv_listener_close(l);
+        listener_close(l);
         return KV_ECONNECT;
     }
     *out_port = ntohs(address.ss_family == AF_INET
@@ -351,13 +393,18 @@ int uv_net_listen(struct uv_net *net, enum uv_sock_kind kind,
                   const struct config_address *at, uint16_t *out_port, char *error,
                   size_t error_bytes)
 {
-    bool client = kind == UV_SOCK_CLIENT;
-    struct uv_listener *l = client ? &net->clients : &net->peers;
+    static const char *const flags[UV_SOCK_KINDS_COUNT] = {
+        [UV_SOCK_CLIENT] = "listen",
+        [UV_SOCK_LINK_IN] = "peer",
+        [UV_SOCK_MONITORING] = "http",
+    };
+    struct uv_listener *l = kind == UV_SOCK_CLIENT    ? &net->clients
+                            : kind == UV_SOCK_LINK_IN ? &net->peers
+                                                      : &net->monitoring;
 
     KV_ASSERT(kind != UV_SOCK_LINK_OUT && !l->open);
-    *l = (struct uv_listener){.net = net, .kind = kind, .take = sock_take};
-    return uv_listener_open(l, client ? "listen" : "peer", at, out_port, error,
-                            error_bytes);
+    *l = (struct uv_listener){.net = net, .kind = kind};
+    return listener_open(l, flags[kind], at, out_port, error, error_bytes);
 }
 
 /* ---- dial ---- */
@@ -526,7 +573,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
 
     for (struct uv_sock *s = net->timed; s != NULL; s = next) {
         next = s->timed_next;
-        if (s->writing) {
+        if (s->writing && s->kind != UV_SOCK_MONITORING) {
             size_t left = s->stream.unsent.len;
 
             if (left < s->stalled_bytes) {
@@ -541,7 +588,7 @@ void uv_net_sweep(struct uv_net *net, uint64_t now_ms)
             uv_handshake_overdue(s, now_ms);
             continue;
         }
-        if (s->writing) {
+        if (s->writing && s->kind != UV_SOCK_MONITORING) {
             net->stats.stalled++;
             uv_env_log(net->e, LOG_WARN,
                        "%s=closed cause=\"stopped reading\" waited_ms=%u",
@@ -574,10 +621,11 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
         .max_connections = max_connections,
         .slow_ms = slow_ms,
         .clients_out_max = clients_out_max,
-        .slots_cap = max_connections + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX,
+        .slots_cap = max_connections + UV_NET_LINKS_IN_MAX + UV_NET_LINKS_OUT_MAX +
+                     UV_NET_MONITORING_MAX,
     };
     memset(net->spare_files, -1, sizeof net->spare_files);
-    (void)uv_net_has_files(net);
+    (void)spare_files_open(net);
     net->slots = kv_mem_zalloc(net->slots_cap * sizeof(struct uv_sock *));
     net->slots_free = kv_mem_zalloc(net->slots_cap * sizeof net->slots_free[0]);
     if (net->slots == NULL || net->slots_free == NULL ||
@@ -593,8 +641,9 @@ int uv_net_init(struct uv_net *net, struct uv_env *e, uint32_t max_connections,
 
 void uv_net_listen_stop(struct uv_net *net)
 {
-    uv_listener_close(&net->clients);
-    uv_listener_close(&net->peers);
+    listener_close(&net->clients);
+    listener_close(&net->peers);
+    listener_close(&net->monitoring);
 }
 
 void uv_net_stop(struct uv_net *net)

@@ -1,4 +1,4 @@
-/* server/uv/uv_net.h - sockets of clients and peers: listeners, bytes in, bytes out.
+/* server/uv/uv_net.h - the sockets of all three ports: listeners, bytes in, bytes out.
  *
  * Delivers bytes and ends to the node and carries out what it wants sent; knows
  * nothing of messages. A socket that is idle holds no buffer: bytes are read into one
@@ -23,6 +23,7 @@
 #include "common/util/buf.h"
 #include "rpc/limits.h"
 #include "server/config/config.h"
+#include "server/request/conn.h"
 #include "server/uv/uv_pace.h"
 #include "server/uv/uv_sock.h"
 
@@ -32,9 +33,14 @@ struct uv_net;
 enum {
     UV_NET_LINKS_IN_MAX = 4 * KV_NODES_MAX,  /* Connections that peers opened. */
     UV_NET_LINKS_OUT_MAX = 4 * KV_NODES_MAX, /* Connections that were dialled. */
-    UV_NET_SPARES = 64,                      /* Buffers kept for the next turn. */
-    UV_NET_SPARE_BYTES_MAX = 64 * 1024,      /* Larger ones are given back. */
-    UV_NET_DIAL_MS = 1000,                   /* Connecting to one address. */
+    /* Above so many sockets of the monitoring port, each new one evicts one that is in
+     * its handshake or closing. The node evicts the open ones. */
+    UV_NET_MONITORING_KEPT = 2 * CONN_MONITORING_MAX,
+    /* An evicted socket counts until the end of the iteration. */
+    UV_NET_MONITORING_MAX = UV_NET_MONITORING_KEPT + UV_PACE_CLIENTS_MAX,
+    UV_NET_SPARES = 64,                 /* Buffers kept for the next turn. */
+    UV_NET_SPARE_BYTES_MAX = 64 * 1024, /* Larger ones are given back. */
+    UV_NET_DIAL_MS = 1000,              /* Connecting to one address. */
     UV_NET_LOOKUP_MS = 60000, /* Longer than glibc needs to give up on three servers. */
     UV_NET_LOOKUP_SLOW_MS = 1000,    /* A longer lookup is logged and reported, */
     UV_NET_LOOKUP_REPORT_MS = 10000, /* for so long. */
@@ -51,16 +57,13 @@ enum {
  * libuv 1.44, and one since 1.45. */
 struct uv_listener {
     struct uv_net *net;
-    enum uv_sock_kind kind; /* UV_SOCK_CLIENT has the quota of uv_pace.h. */
-    /* Takes ownership of an accepted socket and returns true, or returns false to block
-     * the listener. uv_listener_resume() then offers the same socket again. */
-    bool (*take)(struct uv_listener *l, int fd);
-    uv_tcp_t tcp; /* Only during uv_listener_open(). */
+    enum uv_sock_kind kind; /* All but peers have the quota of uv_pace.h. */
+    uv_tcp_t tcp;           /* Only during uv_net_listen(). */
     uv_poll_t poll;
     int fd;
-    int waiting_fd; /* What take() has refused, or -1. */
+    int waiting_fd; /* Accepted, and waiting for room or memory; or -1. */
     bool open;
-    bool blocked;     /* Accepts nothing until uv_listener_resume(). */
+    bool blocked;     /* Accepts nothing until uv_net_accept_again(). */
     uint32_t accepts; /* In the iteration `round` of uv_pace. */
     uint64_t round;
     uint64_t away_ms; /* When a line may tell of connections turned away; */
@@ -85,6 +88,7 @@ struct uv_net {
 
     struct uv_listener clients;
     struct uv_listener peers;
+    struct uv_listener monitoring;
     struct uv_pace pace;
 
     struct uv_sock **slots; /* slots_cap; NULL where free. */
@@ -119,8 +123,9 @@ struct uv_net {
 KV_MUST_CHECK int uv_net_init(struct uv_net *net, struct uv_env *e,
                               uint32_t max_connections, uint32_t slow_ms,
                               size_t clients_out_max);
-/* Binds and listens. A port of 0 takes any free one. *out_port: the port it has.
- * 0, or KV_ECONNECT with one clear line in `error`. */
+/* Resolves (blocks), binds and listens. Run the loop before listening again after an
+ * error or uv_net_listen_stop(). A port of 0 takes any free one. *out_port: the port it
+ * has. 0, or KV_ECONNECT with one clear line in `error`. */
 KV_MUST_CHECK int uv_net_listen(struct uv_net *net, enum uv_sock_kind kind,
                                 const struct config_address *at, uint16_t *out_port,
                                 char *error, size_t error_bytes);
@@ -145,20 +150,5 @@ void uv_net_accept_again(struct uv_net *net);
 void uv_net_sweep(struct uv_net *net, uint64_t now_ms);
 /* Sockets that are not yet given back, those turned away included. */
 uint32_t uv_net_count(const struct uv_net *net);
-
-/* ---- shared with uv_http.c ---- */
-
-/* Resolves (blocks), binds and listens. The caller has zeroed `l` and set `net`, `kind`
- * and `take`. Run the loop before reusing `l` after an error or uv_listener_close().
- * Returns 0, or KV_ECONNECT with one line in `error`. */
-KV_MUST_CHECK int uv_listener_open(struct uv_listener *l, const char *flag,
-                                   const struct config_address *at, uint16_t *out_port,
-                                   char *error, size_t error_bytes);
-/* Retries a blocked listener. Call it when take() may succeed, and in each sweep. */
-void uv_listener_resume(struct uv_listener *l);
-/* Does nothing unless the listener is open. */
-void uv_listener_close(struct uv_listener *l);
-/* Reopens the spare descriptors. If that fails, new connections must be closed. */
-bool uv_net_has_files(struct uv_net *net);
 
 #endif

@@ -10,6 +10,8 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "server/env.h"
+#include "server/http/http_response.h"
+#include "server/node.h"
 #include "server/uv/uv_env.h"
 
 enum {
@@ -75,7 +77,7 @@ static struct uv_sock *sock_find(const struct uv_net *net, uint64_t id, bool cli
     uint64_t slot = id & ((1u << UV_SOCK_SLOT_BITS) - 1);
     struct uv_sock *s = slot < net->slots_cap ? net->slots[slot] : NULL;
 
-    if (s == NULL || s->id != id || (s->kind == UV_SOCK_CLIENT) != client) {
+    if (s == NULL || s->id != id || uv_sock_is_link(s) == client) {
         return NULL;
     }
     KV_ASSERT(s->magic == UV_SOCK_MAGIC);
@@ -231,7 +233,7 @@ static void on_closed(struct stream *stream)
     s->closed = true;
     if (s->tell && e->node != NULL && !e->halted) {
         uv_env_touch(e);
-        if (s->kind == UV_SOCK_CLIENT) {
+        if (!uv_sock_is_link(s)) {
             node_conn_closed(e->node, s->id);
         } else {
             node_link_closed(e->node, s->id, s->refused);
@@ -282,11 +284,15 @@ void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
 {
     struct uv_env *e = s->net->e;
 
+    if (s->kind == UV_SOCK_MONITORING && !s->is_unanswered) {
+        s->is_unanswered = true;
+        s->is_head = bytes.len >= 4 && memcmp(bytes.data, "HEAD", 4) == 0;
+    }
     if (s->phase != UV_SOCK_OPEN || e->node == NULL || e->halted) {
         return;
     }
     uv_env_touch(e);
-    if (s->kind == UV_SOCK_CLIENT) {
+    if (!uv_sock_is_link(s)) {
         node_conn_data(e->node, s->id, bytes.data, bytes.len);
     } else {
         node_link_data(e->node, s->id, bytes.data, bytes.len);
@@ -311,7 +317,8 @@ static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
         uv_sock_close(s);
     } else if (!s->is_wary) {
         uv_sock_deliver(s, kv_bytes(data, (size_t)count));
-    } else if (s->net->e->node != NULL && !s->net->e->halted) {
+    } else if (s->net->e->node != NULL &&
+               (!s->net->e->halted || s->kind == UV_SOCK_MONITORING)) {
         uv_handshake_received(s, kv_bytes(data, (size_t)count));
     }
 }
@@ -373,7 +380,7 @@ void uv_sock_open(struct uv_sock *s)
     struct uv_env *e = s->net->e;
     struct env_from from;
 
-    if (s->kind != UV_SOCK_CLIENT) {
+    if (uv_sock_is_link(s)) {
         s->in_links = true;
         s->links_next = s->net->links;
         s->net->links = s;
@@ -391,10 +398,11 @@ void uv_sock_open(struct uv_sock *s)
         return;
     }
     uv_tls_from(s->stream.fd, s->tls, &from);
+    from.is_monitoring = s->kind == UV_SOCK_MONITORING;
     uv_env_touch(e);
-    if (s->kind != UV_SOCK_CLIENT) {
+    if (uv_sock_is_link(s)) {
         node_link_open(e->node, s->id, s->kind == UV_SOCK_LINK_OUT, &from);
-    } else if (!node_conn_open(e->node, s->id, &from)) {
+    } else if (!e->halted && !node_conn_open(e->node, s->id, &from)) {
         s->tell = false;
         s->net->stats.turned_away++;
         uv_sock_close(s);
@@ -457,7 +465,9 @@ static void sock_write_rest(struct uv_sock *s, size_t begin)
     rest = kv_bytes(s->flying.data + begin, s->flying.len - begin);
     s->writing = true;
     s->stalled_bytes = s->flying.len - begin;
-    uv_sock_deadline(s, uv_env_now_ms(s->net->e) + s->net->slow_ms);
+    uv_sock_deadline(s, uv_env_now_ms(s->net->e) + (s->kind == UV_SOCK_MONITORING
+                                                        ? UV_SOCK_MONITORING_MS
+                                                        : s->net->slow_ms));
     if (stream_write(&s->stream, rest) != 0) {
         s->writing = false;
         uv_sock_close(s);
@@ -509,6 +519,25 @@ void uv_sock_wrote(struct uv_sock *s, size_t mark)
     }
 }
 
+/* Takes no more output; what is queued is written before the socket closes. */
+static void sock_finish(struct uv_sock *s)
+{
+    size_t mark = s->out.len;
+
+    if (s->tls != NULL) {
+        tls_shutdown(s->tls, &s->out);
+        queued_add(s, s->out.len - mark);
+    }
+    uv_sock_move(s, UV_SOCK_FLUSHING);
+}
+
+void uv_sock_input_over(struct uv_sock *s)
+{
+    s->is_input_over = true;
+    uv_env_touch(s->net->e);
+    flush_later(s);
+}
+
 void uv_sock_flush_all(struct uv_net *net)
 {
     struct uv_sock *socks[BATCH_OPS_MAX];
@@ -522,6 +551,9 @@ void uv_sock_flush_all(struct uv_net *net)
 
             net->flush = s->flush_next;
             s->in_flush = false;
+            if (s->is_input_over && s->phase == UV_SOCK_OPEN) {
+                sock_finish(s);
+            }
             if (s->writing || s->out.len == 0) {
                 sock_flush(s);
             } else {
@@ -549,7 +581,7 @@ static bool has_room(const struct uv_sock *s, size_t bytes)
 {
     const struct uv_net *net = s->net;
     bool client = s->kind == UV_SOCK_CLIENT;
-    size_t max = client ? UV_SOCK_CLIENT_OUT_MAX : UV_SOCK_LINK_OUT_MAX;
+    size_t max = uv_sock_is_link(s) ? UV_SOCK_LINK_OUT_MAX : UV_SOCK_CLIENT_OUT_MAX;
 
     if (bytes > max || unsent(s) > max - bytes) {
         return false;
@@ -586,7 +618,30 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
     }
     queued_add(s, s->out.len - mark);
     flush_later(s);
+    s->is_unanswered = false;
     return 0;
+}
+
+void uv_sock_answer_halted(struct uv_net *net)
+{
+    struct env *env = &net->e->env;
+    struct buf response;
+
+    buf_init(&response, UV_NET_SPARE_BYTES_MAX);
+    for (uint32_t i = 0; i < net->slots_cap; i++) {
+        struct uv_sock *s = net->slots[i];
+
+        if (s == NULL || !s->is_unanswered) {
+            continue;
+        }
+        buf_reset(&response);
+        http_response_halted(&response, env->ops->wall_ms(env), s->is_head);
+        if (uv_sock_send(net, s->id, true, buf_bytes(&response)) == 0) {
+            sock_finish(s);
+            sock_flush(s);
+        }
+    }
+    buf_close(&response);
 }
 
 uint64_t uv_sock_queued(const struct uv_net *net, uint64_t id, bool client)
@@ -627,13 +682,7 @@ void uv_sock_end(struct uv_net *net, uint64_t id, bool client, bool now)
     if (now) {
         uv_sock_close(s);
     } else if (s->phase == UV_SOCK_OPEN) {
-        size_t mark = s->out.len;
-
-        if (s->tls != NULL) {
-            tls_shutdown(s->tls, &s->out);
-            queued_add(s, s->out.len - mark);
-        }
-        uv_sock_move(s, UV_SOCK_FLUSHING);
+        sock_finish(s);
         flush_later(s);
     }
 }

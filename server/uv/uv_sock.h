@@ -1,4 +1,4 @@
-/* server/uv/uv_sock.h - one socket of a client or a peer.
+/* server/uv/uv_sock.h - one socket of a client, a peer or the monitoring port.
  *
  * An id may be used at any time, also when its socket is gone: then a call returns
  * KV_ECLOSED or does nothing. Memory goes back only when libuv's close callback came
@@ -27,7 +27,9 @@ enum {
     UV_SOCK_CLIENT_OUT_MAX = 33 * 1024 * 1024, /* Queued for one client. */
     UV_SOCK_LINK_OUT_MAX = 64 * 1024 * 1024,   /* Queued for one peer. */
     UV_SOCK_LINGER_MS =
-        1000,               /* After the last byte out, for the other side to close. */
+        1000, /* After the last byte out, for the other side to close. */
+    /* On the monitoring port, for a write and for the first byte with --tls. */
+    UV_SOCK_MONITORING_MS = 10000,
     UV_SOCK_SLOT_BITS = 20, /* An id is a counter above and the slot below. */
     UV_SOCK_MAGIC = 0x534f434b,
 };
@@ -36,6 +38,7 @@ enum uv_sock_kind {
     UV_SOCK_CLIENT,
     UV_SOCK_LINK_IN,
     UV_SOCK_LINK_OUT,
+    UV_SOCK_MONITORING,
     UV_SOCK_KINDS_COUNT,
 };
 
@@ -55,7 +58,6 @@ enum uv_sock_phase {
     UV_SOCK_PHASES_COUNT,
 };
 
-/* One socket of a client or a peer. */
 struct uv_sock {
     uint32_t magic;
     enum uv_sock_kind kind;
@@ -73,7 +75,11 @@ struct uv_sock {
     bool is_wary;    /* What it receives goes to uv_handshake_received(). */
     bool may_redial; /* If it closes now, it is dialled again without TLS. */
     bool is_redialed;
-    uint16_t port; /* Where a dial goes. */
+    /* The monitoring port only. */
+    bool is_unanswered; /* Input has arrived since the last output, */
+    bool is_head;       /* and it began with the method HEAD. */
+    bool is_input_over; /* TLS input has ended; closes after this turn's output. */
+    uint16_t port;      /* Where a dial goes. */
 
     uint8_t paced_reads; /* Up to UV_PACE_NEW_READS. */
     bool has_read_quota; /* Its next read has been counted in a quota. */
@@ -109,6 +115,12 @@ struct uv_sock {
 
 extern const struct stream_ops uv_sock_stream_ops;
 
+/* Returns true for a peer's socket. The node sees all others as conns. */
+static inline bool uv_sock_is_link(const struct uv_sock *s)
+{
+    return s->kind == UV_SOCK_LINK_IN || s->kind == UV_SOCK_LINK_OUT;
+}
+
 /* ---- life ---- */
 
 /* Makes a socket without a slot; NULL without memory. */
@@ -138,6 +150,8 @@ void uv_sock_read_end(struct uv_sock *s);
 void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes);
 /* TLS has appended to `out` behind `mark` by itself: that goes out now. */
 void uv_sock_wrote(struct uv_sock *s, size_t mark);
+/* Closes the socket after the node's output of this turn, and tells the node. */
+void uv_sock_input_over(struct uv_sock *s);
 
 /* ---- work: the contract of struct env_ops ---- */
 
@@ -151,6 +165,8 @@ void uv_sock_read(struct uv_net *net, uint64_t id, bool on);
 void uv_sock_look_all(struct uv_net *net, uint64_t now_ms);
 /* Writes what this turn queued. */
 void uv_sock_flush_all(struct uv_net *net);
+/* Sends status 503 for the monitoring requests that a halted node left unanswered. */
+void uv_sock_answer_halted(struct uv_net *net);
 
 /* Implements env_ops.conn_abandoned_ms. */
 uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id);

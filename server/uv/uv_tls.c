@@ -122,7 +122,8 @@ void uv_tls_auth(const struct uv_tls *t, struct rpc_auth *out)
     }
     for (uint32_t i = 0; i < net->slots_cap; i++) {
         const struct uv_sock *s = net->slots[i];
-        uint32_t at = s != NULL && s->tls != NULL && s->phase == UV_SOCK_OPEN
+        uint32_t at = s != NULL && s->tls != NULL && s->phase == UV_SOCK_OPEN &&
+                              s->kind != UV_SOCK_MONITORING
                           ? authority_find(t, tls_peer_authority(s->tls))
                           : TLS_AUTHORITIES_MAX;
 
@@ -207,17 +208,8 @@ static uint32_t connections_close_untrusted(struct uv_tls *t, bool with_links)
 
         if (s != NULL && s->phase != UV_SOCK_CLOSING &&
             (s->tls != NULL || s->phase == UV_SOCK_SHAKING) &&
-            (has_untrusted_ca(t, s->tls) ||
-             (with_links && s->kind != UV_SOCK_CLIENT))) {
+            (has_untrusted_ca(t, s->tls) || (with_links && uv_sock_is_link(s)))) {
             uv_sock_close(s);
-            count++;
-        }
-    }
-    for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
-        struct uv_http_conn *c = &t->e->http.conns[i];
-
-        if (c->used && !c->closing && has_untrusted_ca(t, c->tls)) {
-            uv_http_conn_close(c);
             count++;
         }
     }

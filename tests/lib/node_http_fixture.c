@@ -16,6 +16,16 @@ static void replace(char *text, char from, char to)
     }
 }
 
+struct net_client *web_monitor(struct net *net, uint32_t node,
+                               const struct env_from *from)
+{
+    struct env_from copy = {.address = "127.0.0.1", .is_loopback = true};
+
+    copy = from != NULL ? *from : copy;
+    copy.is_monitoring = true;
+    return net_connect_from(net, node, &copy);
+}
+
 void web_send(struct net *net, struct net_client *c, const char *format, ...)
 {
     static char text[TEXT_BYTES];

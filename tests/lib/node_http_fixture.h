@@ -12,6 +12,10 @@
 #define WEB_HOST " HTTP/1.1\r\nHost: localhost\r\n"
 #define WEB_JSON "Content-Type: application/json\r\n"
 
+/* Connects to the monitoring port. `from` is NULL for plaintext from loopback. */
+struct net_client *web_monitor(struct net *net, uint32_t node,
+                               const struct env_from *from);
+
 /* Sends raw text. */
 KV_PRINTF(3, 4)
 void web_send(struct net *net, struct net_client *c, const char *format, ...);

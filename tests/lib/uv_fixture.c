@@ -14,8 +14,9 @@ static void sock_check(const struct uv_sock *s)
                        : s->resolving                  ? UV_NET_LOOKUP_MS
                        : s->phase == UV_SOCK_DIALING   ? UV_NET_DIAL_MS
                        : s->phase == UV_SOCK_LINGERING ? UV_SOCK_LINGER_MS
-                       : s->handshake != NULL          ? UV_HANDSHAKE_MS
-                                                       : 0;
+                       : s->handshake == NULL          ? 0
+                       : s->kind == UV_SOCK_MONITORING ? UV_SOCK_MONITORING_MS
+                                                       : UV_HANDSHAKE_MS;
 
     assert_true(s->magic == UV_SOCK_MAGIC);
     if (s->phase == UV_SOCK_CLOSING) {
@@ -27,8 +28,7 @@ static void sock_check(const struct uv_sock *s)
     assert_true(s->in_flush || s->writing || s->out.len == 0);
     assert_true(s->writing || s->queued == s->out.len);
     assert_true(!s->writing || s->stream.unsent.len <= s->stalled_bytes);
-    assert_int_equal(s->in_links, s->kind != UV_SOCK_CLIENT &&
-                                      s->phase != UV_SOCK_DIALING &&
+    assert_int_equal(s->in_links, uv_sock_is_link(s) && s->phase != UV_SOCK_DIALING &&
                                       s->handshake == NULL);
     assert_true(s->handshake == NULL ||
                 (s->handshake->sock == s && s->phase != UV_SOCK_OPEN));
@@ -37,7 +37,6 @@ static void sock_check(const struct uv_sock *s)
 void edge_check(struct edge *self)
 {
     const struct uv_net *net = &self->e.net;
-    const struct uv_http *http = &self->e.http;
     uint32_t counts[UV_SOCK_KINDS_COUNT] = {0}, taken = 0, timed = 0, links = 0;
     size_t queued = 0;
 
@@ -64,22 +63,6 @@ void edge_check(struct edge *self)
     }
     assert_int_equal(timed, 0);
     assert_int_equal(links, 0);
-    taken = 0;
-    for (uint32_t i = 0; i < UV_HTTP_PLACES; i++) {
-        const struct uv_http_conn *c = &http->conns[i];
-
-        taken += c->used;
-        uint64_t most_ms = c->writing      ? UV_HTTP_WRITE_MS
-                           : c->shut       ? UV_HTTP_LINGER_MS
-                           : c->head_begun ? UV_HTTP_HEAD_MS
-                                           : UV_HTTP_IDLE_MS;
-
-        assert_true(!c->used || c->closing ||
-                    (c->deadline_ms != 0 &&
-                     c->deadline_ms <= uv_env_now_ms(&self->e) + most_ms));
-        assert_true(c->writing || c->flying.len == 0);
-    }
-    assert_int_equal(taken, http->count);
 }
 
 void edge_close(struct edge *self)

@@ -36,7 +36,7 @@ extern struct edge edge;
 
 /* ---- the event loop ---- */
 
-/* Checks the accounting of sockets and HTTP connections. Call between iterations. */
+/* Checks the accounting of sockets. Call between iterations. */
 void edge_check(struct edge *self);
 
 void edge_close(struct edge *self);

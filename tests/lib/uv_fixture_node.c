@@ -131,42 +131,6 @@ bool node_stopped(const struct node *n)
     return stub.stopped && stub.stop_at_once;
 }
 
-int auth_http(struct node *n, const struct env_from *from, struct kv_bytes user,
-              struct kv_bytes secret)
-{
-    (void)n;
-    stub_event();
-    stub.from = *from;
-    stub.auth_asks++;
-    snprintf(stub.login, sizeof stub.login, "%.*s/%.*s", (int)user.len,
-             user.len > 0 ? (const char *)user.data : "", (int)secret.len,
-             secret.len > 0 ? (const char *)secret.data : "");
-    return stub.auth_rc;
-}
-
-int admin_get(struct node *n, const char *path, const char *query, struct buf *out,
-              const char **out_type)
-{
-    char text[256];
-    int len;
-
-    (void)n;
-    *out_type = strcmp(path, "/html") == 0 ? PAGE_TYPE : "text/plain; charset=utf-8";
-    if (strcmp(path, "/later") == 0 && stub.laters > 0) {
-        stub.laters--;
-        return ADMIN_LATER;
-    }
-    if (strcmp(path, "/big") == 0) {
-        for (int i = 0; i < 1024; i++) {
-            memset(buf_reserve(out, 1024), 'x', 1024);
-        }
-        return 200;
-    }
-    len = snprintf(text, sizeof text, "path=%.100s query=%.100s\n", path, query);
-    buf_append(out, text, (size_t)len);
-    return strcmp(path, "/nothing") == 0 ? 404 : 200;
-}
-
 /* These two replace server/disk.c. */
 enum disk_lane disk_job_lane(enum disk_kind kind)
 {
@@ -205,7 +169,7 @@ void edge_open(struct edge *self, uint32_t max_connections, uint32_t slow_ms,
                             error, sizeof error) == 0);
     KV_ASSERT(uv_net_listen(&self->e.net, UV_SOCK_LINK_IN, &at, &self->peer_port, error,
                             sizeof error) == 0);
-    KV_ASSERT(
-        uv_http_listen(&self->e.http, &at, &self->http_port, error, sizeof error) == 0);
+    KV_ASSERT(uv_net_listen(&self->e.net, UV_SOCK_MONITORING, &at, &self->http_port,
+                            error, sizeof error) == 0);
     uv_env_attach(&self->e, (struct node *)&stub);
 }

@@ -1,8 +1,7 @@
 /* tests/lib/uv_fixture_node.h - a stub node behind the real server/uv/.
  *
  * The stub defines the events of server/env.h, so the real node is not linked. It
- * echoes client data, counts peer data and records all events in `stub`. It does not
- * use cmocka, because tests/fuzz/fuzz_http.c links it too.
+ * echoes client data, counts peer data and records all events in `stub`.
  */
 #ifndef KV_TESTS_LIB_UV_FIXTURE_NODE_H
 #define KV_TESTS_LIB_UV_FIXTURE_NODE_H
@@ -12,9 +11,6 @@
 
 #include "common/base/err.h"
 #include "common/util/buf.h"
-#include "server/admin/admin.h"
-#include "server/admin/page.h"
-#include "server/auth/auth.h"
 #include "server/env.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
@@ -31,14 +27,10 @@ struct stub {
     uint64_t conns_open, conns_closed, links_open, links_closed;
     uint64_t last_conn, last_link, last_link_in;
     bool last_refused;
-    struct env_from from; /* Of the last conn or link, or of auth_http(). */
-    int auth_rc;          /* Result of auth_http(). */
-    uint64_t auth_asks;
-    uint32_t laters;                     /* How often /later is deferred. */
-    char login[UV_HTTP_LOGIN_BYTES + 1]; /* Last login, as "user/secret". */
-    uint64_t bytes;                      /* From clients. */
-    uint64_t link_bytes;                 /* From links. */
-    uint64_t data_events;                /* node_conn_data() calls. */
+    struct env_from from; /* Of the last conn or link. */
+    uint64_t bytes;       /* From clients. */
+    uint64_t link_bytes;  /* From links. */
+    uint64_t data_events; /* node_conn_data() calls. */
     uint64_t jobs_done;
     struct disk_job *last_job;
     int send_rc;       /* Of the last conn_send(). */

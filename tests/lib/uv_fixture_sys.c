@@ -51,13 +51,6 @@ static void sys_note_address(const struct sockaddr *to)
 /* clang-format off */
 MAY_FAIL(uv_tcp_init, (uv_loop_t *l, uv_tcp_t *t), (l, t), (void)0)
 MAY_FAIL(uv_listen, (uv_stream_t *s, int n, uv_connection_cb f), (s, n, f), (void)0)
-MAY_FAIL(uv_read_start, (uv_stream_t *s, uv_alloc_cb a, uv_read_cb f), (s, a, f),
-         (void)0)
-MAY_FAIL(uv_try_write, (uv_stream_t *s, const uv_buf_t b[], unsigned n), (s, b, n),
-         (void)0)
-MAY_FAIL(uv_write,
-         (uv_write_t *w, uv_stream_t *s, const uv_buf_t b[], unsigned n, uv_write_cb f),
-         (w, s, b, n, f), (void)0)
 MAY_FAIL(uv_tcp_bind, (uv_tcp_t *t, const struct sockaddr *a, unsigned flags),
          (t, a, flags), sys_note_address(a))
 MAY_FAIL(uv_tcp_connect,

@@ -102,7 +102,7 @@ static void pipelined_requests_run_in_order_in_any_pieces(void **state)
         PUT "Content-Length: 3\r\n\r\none\r\n" /* An empty line may follow a body. */
             "GET /v1/kv/k" WEB_HOST "\r\n" CHUNKED
             "2;x=y\r\ntw\r\n1\r\no\r\n0\r\nTrailer: 1\r\n\r\n"
-            "GET http://127.0.0.1/v1/kv/k HTTP/1.1\r\nHost: proxy\r\n\r\n";
+            "GET HTTP://127.0.0.1/v1/kv/k HTTP/1.1\r\nHost: proxy\r\n\r\n";
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
 
@@ -168,6 +168,8 @@ static void wrong_requests_get_their_cause_and_keep_the_connection(void **state)
         {"POST /v1/lock.revoke", WEB_JSON "Idempotency-Key: a\r\n",
          "{'name':'l','token':1}", 400, "Idempotency-Key"},
         {"GET /v1/kv/k", "Idempotency-Key: a\r\nContent-Encoding: gzip\r\n", "", 404,
+         "NOT_FOUND"},
+        {"GET /v1/kv/k", "Accept: a\r\nAccept: b\r\nVia: a\r\nVia: b\r\n", "", 404,
          "NOT_FOUND"},
         {"GET /v1/kv/k?nope=1", "", "", 400, "nope"},
         {"GET /v1/kv/k?fill_ms=100", "", "", 400, "change state"},

@@ -369,32 +369,6 @@ static void links_reconnect_only_when_the_ca_changes(void **state)
     tls_context_free(node);
 }
 
-static void http_waits_for_the_auth_and_keeps_the_order(void **state)
-{
-    struct remote g;
-
-    (void)state;
-    stub.auth_rc = KV_EAGAIN;
-    remote_handshake(&g, root, edge.http_port);
-    remote_write(&g, "GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"
-                     "GET /metrics?x HTTP/1.1\r\nHost: a\r\n"
-                     "authorization: basic YW5uOmE6Yg==\r\n\r\n"
-                     "GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, remote_has(&g, "path=/livez") && stub.auth_asks >= 3);
-    assert_string_equal(stub.login, "ann/a:b");
-    assert_false(remote_has(&g, "path=/metrics") || remote_has(&g, "path=/readyz"));
-    stub.auth_rc = 0;
-    EDGE_UNTIL(&edge, remote_has(&g, "path=/metrics query=x") &&
-                          remote_has(&g, "path=/readyz"));
-
-    stub.auth_rc = KV_EDENIED;
-    remote_write(&g, "GET /readyz?verbose HTTP/1.1\r\nHost: a\r\n\r\n");
-    EDGE_UNTIL(&edge, remote_has(&g, "WWW-Authenticate: Basic"));
-    assert_string_equal(stub.login, "/");
-    assert_false(remote_has(&g, "query=verbose"));
-    remote_close(&g);
-}
-
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -414,7 +388,6 @@ int main(int argc, char **argv)
         T(optional_tls_redials_without_tls),
         T(removing_a_ca_closes_only_its_connections),
         T(links_reconnect_only_when_the_ca_changes),
-        T(http_waits_for_the_auth_and_keeps_the_order),
     };
 
     if (argc > 1) {

@@ -822,14 +822,17 @@ static void stopping_does_not_wait_for_ever(void **state)
 
 static void an_address_in_use_is_explained(void **state)
 {
-    struct config_address at = {.host = "127.0.0.1", .port = edge.client_port};
+    struct config_address at = {.host = "127.0.0.1"};
     char error[CONFIG_ERROR_BYTES];
     uint16_t port;
 
     (void)state;
     uv_net_listen_stop(&edge.e.net);
     edge_spin(&edge, 5);
-    at.port = edge.http_port;
+    assert_int_equal(
+        uv_net_listen(&edge.e.net, UV_SOCK_MONITORING, &at, &port, error, sizeof error),
+        0);
+    at.port = port;
     assert_int_equal(
         uv_net_listen(&edge.e.net, UV_SOCK_CLIENT, &at, &port, error, sizeof error),
         KV_ECONNECT);

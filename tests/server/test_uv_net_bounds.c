@@ -222,7 +222,7 @@ static void without_descriptors_connections_are_closed_or_wait(void **state)
 {
     const uint16_t ports[] = {edge.client_port, edge.peer_port, edge.http_port};
     const struct uv_listener *listeners[] = {&net->clients, &net->peers,
-                                             &edge.e.http.listener};
+                                             &net->monitoring};
     struct rlimit limit;
 
     (void)state;
@@ -247,11 +247,11 @@ static void without_descriptors_connections_are_closed_or_wait(void **state)
         assert_string_equal(logged(),
                             "<4>accept=failed cause=\"too many open files\"\n");
         sweep_after(1);
-        assert_int_equal(uv_net_count(net) + edge.e.http.count, 1);
+        assert_int_equal(uv_net_count(net), 1);
         close(fd);
-        EDGE_UNTIL(&edge, uv_net_count(net) + edge.e.http.count == 0);
+        EDGE_UNTIL(&edge, uv_net_count(net) == 0);
     }
-    assert_int_equal(net->stats.turned_away, 2);
+    assert_int_equal(net->stats.turned_away, 3);
 }
 
 static void descriptor_exhaustion_is_logged_once_a_minute(void **state)
@@ -284,15 +284,15 @@ static void an_accept_without_memory_waits_for_the_sweep(void **state)
                                   edge.http_port};
         const struct uv_listener *l = i < 2    ? &net->clients
                                       : i == 2 ? &net->peers
-                                               : &edge.e.http.listener;
+                                               : &net->monitoring;
 
         sys_fail("uv_tcp_init", 0, UV_ENOMEM);
         fds[i] = fd_dial(ports[i]);
         EDGE_UNTIL(&edge, l->blocked);
-        assert_int_equal(stub.conns_open + stub.links_open + edge.e.http.count, i);
+        assert_int_equal(stub.conns_open + stub.links_open, i);
         sweep_after(1);
         assert_false(l->blocked);
-        assert_int_equal(stub.conns_open + stub.links_open + edge.e.http.count, i + 1);
+        assert_int_equal(stub.conns_open + stub.links_open, i + 1);
     }
     assert_int_equal(net->stats.turned_away, 0);
     for (int i = 0; i < 4; i++) {

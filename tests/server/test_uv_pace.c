@@ -96,9 +96,9 @@ static void http_has_a_quota_of_its_own_and_peers_have_none(void **state)
     }
     iterate(0);
     assert_int_equal(stub.links_open, 10);
-    assert_int_equal(edge.e.http.count, UV_PACE_CLIENTS_MIN);
+    assert_int_equal(edge.e.net.counts[UV_SOCK_MONITORING], UV_PACE_CLIENTS_MIN);
     rounds();
-    assert_int_equal(edge.e.http.count, 10);
+    assert_int_equal(edge.e.net.counts[UV_SOCK_MONITORING], 10);
     for (int i = 0; i < 20; i++) {
         (void)close(others[i]);
     }
