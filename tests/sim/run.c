@@ -17,6 +17,7 @@
 #include "tests/sim/levels.h"
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
+#include "tests/sim/probes.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/tries.h"
@@ -156,6 +157,9 @@ static bool step(struct sim *s, uint64_t until_us)
         return true;
     }
     dispatch(s, &ev);
+    if (s->options->probes) {
+        probes_step(s);
+    }
     levels_note(s);
     tries_event(s);
     shards_import_replay(s);

@@ -464,6 +464,13 @@ struct sim_groups {
     uint32_t scan_keys; /* Bits: the keys of scanner.h that exist. */
 };
 
+/* The state of --probes (probes.h). */
+struct sim_probes {
+    uint64_t due_us, rounds;
+    uint64_t conn;     /* Of the latest probe, */
+    char statuses[32]; /* and of its responses, each followed by a space. */
+};
+
 struct sim {
     uint64_t seed;
     struct prng prng; /* The world's: networks, clients, and what happens at the end. */
@@ -481,6 +488,7 @@ struct sim {
     struct sim_swarm swarm;
     uint32_t last_group; /* The highest id that a group ever had. */
     struct sim_groups groups;
+    struct sim_probes probes;
     struct shards *shards; /* NULL: the seed has no fault `groups`. */
     struct sim_counts counts;
     struct sim_event *heap;

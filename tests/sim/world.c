@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/probes.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
@@ -196,6 +197,7 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
     }
     truth_look(of_env(e)->sim, of_env(e)->id);
     tables_check(of_env(e)->sim, of_env(e)->id);
+    probes_hear(of_env(e)->sim, conn, messages);
     client_from_node(of_env(e)->sim, of_env(e)->id, conn, messages);
     return 0;
 }
