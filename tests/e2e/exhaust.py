@@ -16,6 +16,7 @@ import rpc
 
 CLIENT, HTTP = int(sys.argv[2]), int(sys.argv[3])
 VALUE = b"v" * 1000000
+GETS = msgpack.packb([0, 1, "kv.get", [b"k"]]) * 30
 
 
 def get(path):
@@ -50,12 +51,12 @@ def main(resource):
         held, request = crowd(12, msgpack.packb([0, 1, "kv.put", [b"k", VALUE]])[:-1]), ("kv.put", b"k", VALUE)
     else:
         rpc.Conn(CLIENT).call("kv.put", b"k", VALUE)
-        held, request = crowd(12, msgpack.packb([0, 1, "kv.get", [b"k"]]) * 30), ("kv.get", b"k")
+        held, request = crowd(12, GETS), ("kv.get", b"k")
     end = time.monotonic() + 60
     while not is_refused(*request):
         assert time.monotonic() < end, "the client port still serves"
-        for conn in held if resource == "output" else ():
-            conn.send("kv.get", [b"k"])
+        if resource == "output":  # The node disconnects slow readers, so they are replaced.
+            held = held[1:] + crowd(1, GETS)
         time.sleep(0.05)
     assert get("/livez") == "ok\n"
     assert get("/readyz") == "ok\n"
