@@ -45,38 +45,6 @@ enum rpc_method {
     RPC_METHODS_COUNT,
 };
 
-/* For `case RPC_CHANGES:` in a switch: all methods that change the cluster map. */
-/* clang-format off */
-#define RPC_CHANGES                                                                \
-    RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
-    case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
-    case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
-    case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN: case RPC_CLUSTER_SET_GROUPS:    \
-    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT
-/* The same for all of RPC_KIND_RUN. */
-#define RPC_RUNS                                                                   \
-    RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
-    case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_BF_DUMP: case RPC_BF_LOAD:     \
-    case RPC_REDIS_READ: case RPC_REDIS_WRITE
-/* The same for those that a node answers without any group. */
-#define RPC_OWN_ANSWERS                                                            \
-    RPC_HELLO: case RPC_CLUSTER_STATUS: case RPC_CLUSTER_MAP:                      \
-    case RPC_CLUSTER_MOVES: case RPC_CLUSTER_DOOR: case RPC_CLUSTER_FACTS:         \
-    case RPC_USER_LIST: case RPC_KV_WATCH: case RPC_KV_UNWATCH:                    \
-    case RPC_SESSION_OPEN: case RPC_SESSION_KEEPALIVE: case RPC_SESSION_CLOSE
-/* The same for all of RPC_KIND_PART. */
-#define RPC_PARTS                                                                  \
-    RPC_TXN_PREPARE: case RPC_TXN_DECIDE: case RPC_TXN_END: case RPC_TXN_ASK:      \
-    case RPC_TXN_READ
-/* The same for all of RPC_KIND_LOCK. */
-#define RPC_LOCKS                                                                  \
-    RPC_LOCK_ACQUIRE: case RPC_LOCK_KEEPALIVE: case RPC_LOCK_RELEASE:              \
-    case RPC_LOCK_INFO: case RPC_SEM_ACQUIRE: case RPC_SEM_KEEPALIVE:              \
-    case RPC_SEM_RELEASE: case RPC_SEM_INFO: case RPC_ELECTION_CAMPAIGN:           \
-    case RPC_ELECTION_KEEPALIVE: case RPC_ELECTION_RESIGN: case RPC_ELECTION_LEADER: \
-    case RPC_LOCK_REVOKE
-/* clang-format on */
-
 /* Actions of rpc/user.h on all keys that a request names, or one of the first three. */
 enum rpc_needs {
     RPC_NEEDS_NOTHING = 256,

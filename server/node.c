@@ -161,7 +161,7 @@ static bool on_peer_reply(struct node *n, uint32_t from, uint64_t id,
 
 static const struct node_hooks hooks = {
     .dispatch = node_request,
-    .hello_resume = node_answer,
+    .hello_resume = node_hello,
     .monitoring_get = admin_serve,
     .conn_closed = watches_conn_closed,
     .permissions_changed = watches_reauthorize,

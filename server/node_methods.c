@@ -3,7 +3,6 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/msg.h"
-#include "server/admin/diagnostics_collect.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/bootstrap.h"
@@ -15,13 +14,10 @@
 #include "server/auth/auth.h"
 #include "server/auth/principal.h"
 #include "server/node_parts.h"
-#include "server/feature/backup_barrier.h"
 #include "server/request/reply.h"
-#include "server/lock/waiting.h"
 #include "server/request/router.h"
 #include "server/times.h"
 #include "server/cluster/leader_cache.h"
-#include "server/watch/watch.h"
 
 /* What hello can say for all reads of a connection. */
 static const uint64_t read_defaults = RPC_OPT_BIT(RPC_OPT_level) |
@@ -51,7 +47,7 @@ static bool hello_login(struct request *req)
     return rc == 0;
 }
 
-static void request_hello(struct node *n, struct request *req)
+void node_hello(struct node *n, struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct rpc_hello hello = {.server = kv_bytes_str("kvd"), .proto = RPC_PROTO};
@@ -88,7 +84,7 @@ static void request_hello(struct node *n, struct request *req)
 }
 
 /* A session is a number: groups hear of it with its first write. */
-static void request_session(struct node *n, struct request *req)
+void node_session(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
     struct rpc_session session = {.ttl_ms = n->config.limits.retention_ms,
@@ -108,7 +104,7 @@ static void request_session(struct node *n, struct request *req)
     buf_close(&b);
 }
 
-static void request_status(struct node *n, struct request *req)
+void node_cluster_status(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
     struct rpc_cluster cluster = {.level = n->map.level,
@@ -142,7 +138,7 @@ static void request_status(struct node *n, struct request *req)
     buf_close(&b);
 }
 
-static void request_moves(struct node *n, struct request *req)
+void node_cluster_moves(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
     struct rpc_move *moves =
@@ -168,7 +164,7 @@ static void request_moves(struct node *n, struct request *req)
     buf_close(&b);
 }
 
-static void request_map(struct node *n, struct request *req)
+void node_cluster_map(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
     uint32_t *leaders;
@@ -187,45 +183,4 @@ static void request_map(struct node *n, struct request *req)
     rpc_reply_map(&b, 0, &at, &n->map, leaders);
     reply_encoded(req, &b);
     buf_close(&b);
-}
-
-void node_answer(struct node *n, struct request *req)
-{
-    switch (req->rpc.method) {
-    case RPC_HELLO:
-        request_hello(n, req);
-        return;
-    case RPC_CLUSTER_STATUS:
-        request_status(n, req);
-        return;
-    case RPC_CLUSTER_MOVES:
-        request_moves(n, req);
-        return;
-    case RPC_CLUSTER_FACTS:
-        diag_collect_request(n, req);
-        return;
-    case RPC_CLUSTER_WAITS:
-        waiting_list_submit(n, req);
-        return;
-    case RPC_CLUSTER_MOMENT:
-        backup_barrier_submit(n, req);
-        return;
-    case RPC_CLUSTER_MAP:
-        request_map(n, req);
-        return;
-    case RPC_SESSION_OPEN:
-    case RPC_SESSION_KEEPALIVE:
-    case RPC_SESSION_CLOSE:
-        request_session(n, req);
-        return;
-    case RPC_USER_LIST:
-    case RPC_CLUSTER_DOOR:
-        auth_answer(n, req);
-        return;
-    case RPC_KV_UNWATCH:
-        watch_end_submit(n, req);
-        return;
-    default:
-        KV_UNREACHABLE(); /* Groups answer the others. */
-    }
 }

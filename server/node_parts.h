@@ -52,8 +52,12 @@ void node_group_status(const struct node *n, group_id id, struct rpc_group_statu
 
 /* A whole message of a client or a forwarding node: decodes and routes it. */
 void node_request(struct node *n, struct request *req);
-/* Answers a method of RPC_KIND_NODE. */
-void node_answer(struct node *n, struct request *req);
+/* Handlers (server/handlers.h) of methods that the node answers by itself. */
+void node_hello(struct node *n, struct request *req);
+void node_session(struct node *n, struct request *req);
+void node_cluster_status(struct node *n, struct request *req);
+void node_cluster_moves(struct node *n, struct request *req);
+void node_cluster_map(struct node *n, struct request *req);
 
 /* ---- node_stop.c ---- */
 

@@ -1,9 +1,12 @@
-/* server/node_request.c - decodes requests and hands them on by their kind. */
+/* server/node_request.c - decodes requests and passes them to their handlers. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
+#include "server/admin/diagnostics_collect.h"
 #include "server/apply/txn.h"
+#include "server/feature/backup_barrier.h"
+#include "server/handlers.h"
 #include "server/lock/group_fence_outer.h"
 #include "server/request/count.h"
 #include "server/lock/lock_revoke.h"
@@ -29,6 +32,8 @@ enum {
     NODE_LEVELS =
         1u << RPC_LINEARIZABLE | 1u << RPC_QUORUM | 1u << RPC_SESSION | 1u << RPC_STALE,
 };
+
+typedef void submit_fn(struct node *n, struct request *req);
 
 /* ---- decoding ---- */
 
@@ -216,7 +221,22 @@ static void request_txn(struct node *n, struct request *req)
     }
 }
 
-static void request_range(struct node *n, struct request *req)
+static void request_key(struct node *n, struct request *req)
+{
+    req->slot = slot_of(req->rpc.key);
+    if (fill_is_asked(req) && fill_refuses(n, req)) {
+        return;
+    }
+    if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
+        stages_enter(req, TRACE_PEERS, req->begin_us);
+        quorum_submit(n, req);
+    } else {
+        router_submit(n, req);
+    }
+}
+
+/* Routes one group's part of a range. A whole range is divided by `fan_out`. */
+static void request_span(struct node *n, struct request *req, submit_fn *fan_out)
 {
     if (req->rpc.options.level == RPC_QUORUM) {
         reply_error(
@@ -224,75 +244,40 @@ static void request_range(struct node *n, struct request *req)
             "%s does not support consistency level quorum; use linearizable, which "
             "gives the same guarantee",
             rpc_method_name(req->rpc.method));
-        return;
-    }
-    if (req->is_part) {
+    } else if (req->is_part) {
         router_submit(n, req);
-        return;
-    }
-    stages_enter(req, TRACE_PEERS, req->begin_us);
-    if (req->rpc.method == RPC_KV_DELRANGE) {
-        delrange_submit(n, req);
-    } else if (req->rpc.method == RPC_KV_COUNT) {
-        count_submit(n, req);
     } else {
-        range_submit(n, req);
+        stages_enter(req, TRACE_PEERS, req->begin_us);
+        fan_out(n, req);
     }
 }
 
-static void request_route(struct node *n, struct request *req)
+static void request_range(struct node *n, struct request *req)
 {
-    if (!group_fence_take_outer(n, req)) {
-        return;
-    }
-    switch (rpc_method_kind(req->rpc.method)) {
-    case RPC_KIND_NODE:
-        node_answer(n, req);
-        return;
-    case RPC_KIND_KEY:
-        req->slot = slot_of(req->rpc.key);
-        if (fill_is_asked(req) && fill_refuses(n, req)) {
-            return;
-        }
-        if (req->rpc.method == RPC_KV_ADD) {
-            request_txn(n, req);
-        } else if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
-            stages_enter(req, TRACE_PEERS, req->begin_us);
-            quorum_submit(n, req);
-        } else {
-            router_submit(n, req);
-        }
-        return;
-    case RPC_KIND_KEYS:
-        request_txn(n, req);
-        return;
-    case RPC_KIND_RANGE:
-        request_range(n, req);
-        return;
-    case RPC_KIND_LOCK:
-        if (req->rpc.method == RPC_LOCK_REVOKE) {
-            lock_revoke_submit(n, req);
-        } else {
-            waiting_lock_submit(n, req);
-        }
-        return;
-    case RPC_KIND_GROUP:
-    case RPC_KIND_PART:
-        router_submit(n, req);
-        return;
-    case RPC_KIND_RUN:
-        if (req->origin == REQ_FROM_REDIS && req->rpc.options.level == RPC_QUORUM) {
-            eval_quorum_submit(n, req);
-        } else {
-            eval_request_submit(n, req);
-        }
-        return;
-    case RPC_KIND_WATCH:
-        watch_submit(n, req);
-        return;
-    }
-    KV_UNREACHABLE();
+    request_span(n, req, range_submit);
 }
+
+static void request_count(struct node *n, struct request *req)
+{
+    request_span(n, req, count_submit);
+}
+
+static void request_delrange(struct node *n, struct request *req)
+{
+    request_span(n, req, delrange_submit);
+}
+
+static void request_batch(struct node *n, struct request *req)
+{
+    if (req->origin == REQ_FROM_REDIS && req->rpc.options.level == RPC_QUORUM) {
+        eval_quorum_submit(n, req);
+    } else {
+        eval_request_submit(n, req);
+    }
+}
+
+#define SUBMIT(method, flags, submit, ...) [method] = (submit),
+static submit_fn *const submit_handlers[RPC_METHODS_COUNT] = {METHOD_HANDLERS(SUBMIT)};
 
 /* Does a group answer it by a key? Other nodes do that as well. */
 static bool is_of_keys(enum rpc_method method)
@@ -346,7 +331,7 @@ void node_request(struct node *n, struct request *req)
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_redis_batch(req));
     if (!router_refuses_closed(n, req) && !request_refuse_level(n, req) &&
-        !resolve_refuse_ttl_options(n, req)) {
-        request_route(n, req);
+        !resolve_refuse_ttl_options(n, req) && group_fence_take_outer(n, req)) {
+        submit_handlers[req->rpc.method](n, req);
     }
 }

@@ -79,10 +79,12 @@ static void hold_end(struct group *g, struct request *req, uint64_t ticket)
     reply_round(g, req, was_valid || KV_BUG(g->node->config, K172), 0);
 }
 
-void group_barrier_serve(struct group *g, struct request *req)
+void group_barrier_serve(struct group *g, struct request *req,
+                         struct reply_result *reply)
 {
     struct kv_bytes body = req->rpc.value;
 
+    (void)reply; /* Some replies are sent later. */
     if (body.len != MOMENT_ASK_BYTES || body.data[0] > MOMENT_END ||
         g->id == NODE_META_GROUP) {
         reply_error(req, KV_EBADREQUEST, "moment.hold: invalid backup barrier request");

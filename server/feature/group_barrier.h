@@ -23,7 +23,8 @@ static inline bool group_barrier_holds(const struct group *g)
 }
 
 /* Serves moment.hold. */
-void group_barrier_serve(struct group *g, struct request *req);
+void group_barrier_serve(struct group *g, struct request *req,
+                         struct reply_result *reply);
 /* Call for each queued write during a hold. Returns true if the write was deferred or
  * rejected, and has left the queue. */
 bool group_barrier_defer(struct group *g, struct request *req);

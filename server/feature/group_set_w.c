@@ -19,16 +19,17 @@ struct group_set_w {
 
 GROUP_FEATURE_STATE(set_w);
 
-void group_set_w_submit(struct group *g, struct request *req)
+bool group_set_w_request(struct group *g, struct request *req)
 {
     if (g->set_w_state->requests.count >= SET_W_REQUESTS_MAX) {
         reply_error(req, KV_EBUSY, "group %u: too many changes of W are in progress",
                     g->id);
-        return;
+        return false;
     }
     request_list_push(&g->set_w_state->requests, req);
     group_note_deadline(g, req);
     group_wake(g);
+    return false;
 }
 
 /* False: it was refused. */

@@ -10,7 +10,7 @@ enum {
     SET_W_REQUESTS_MAX = 16,
 };
 
-/* Takes ownership of a cluster.set_w at the leader. */
-void group_set_w_submit(struct group *g, struct request *req);
+/* Takes ownership of a cluster.set_w at the leader, and therefore returns false. */
+bool group_set_w_request(struct group *g, struct request *req);
 
 #endif

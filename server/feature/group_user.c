@@ -114,6 +114,16 @@ bool group_seal_request(struct group *g, struct request *req)
     return true;
 }
 
+void group_seal_command(const struct group *g, const struct request *req,
+                        struct command *io)
+{
+    struct kv_bytes rest = req->rpc.value;
+
+    (void)g;
+    *io = (struct command){.kind = COMMAND_AUDIT_SEAL};
+    KV_ASSERT(audit_seal_next(&rest, &io->seal));
+}
+
 void group_seals_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     int rc = apply_seals_read(&g->apply, req->rpc.node, &req->arena, &reply->value);
@@ -331,4 +341,15 @@ bool group_user_request(struct group *g, struct request *req)
         reply_unreadable(g, req, rc);
     }
     return rc == 0;
+}
+
+void group_user_command(const struct group *g, const struct request *req,
+                        struct command *io)
+{
+    (void)g;
+    *io = (struct command){.kind = COMMAND_USER_SET,
+                           .rev_replaced = req->rpc.options.if_rev,
+                           .owner = user_by_name(req->rpc.options.by, NULL),
+                           .key = req->rpc.key,
+                           .value = req->rpc.value};
 }

@@ -6,15 +6,18 @@
 
 #include "server/group/group_internal.h"
 
-/* user.set: its whole row becomes rpc.value, and the revision that it replaces option
- * if_rev. False: it was answered. */
+/* Validates a user.set. Its whole row becomes rpc.value, and the revision that it
+ * replaces becomes option if_rev. Returns false if it has completed the request. */
 bool group_user_request(struct group *g, struct request *req);
-/* user.fetch */
+group_command_fn group_user_command;
+/* Serves user.fetch. */
 void group_users_serve(struct group *g, struct request *req,
                        struct reply_result *reply);
-/* audit.seal. False: it was answered. */
+
+/* Validates an audit.seal. Returns false if it has completed the request. */
 bool group_seal_request(struct group *g, struct request *req);
-/* audit.seals */
+group_command_fn group_seal_command;
+/* Serves audit.seals. */
 void group_seals_serve(struct group *g, struct request *req,
                        struct reply_result *reply);
 

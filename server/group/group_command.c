@@ -3,7 +3,6 @@
 #include "server/cluster/change.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
-#include "server/lock/group_lock.h"
 
 /* Sets the session or idempotency prefix. node_request() has validated the options. */
 static void prefixes_of(const struct group *g, const struct request *req,
@@ -41,23 +40,6 @@ uint16_t group_any_slot(const struct group *g)
     return slot;
 }
 
-static void delrange_command(const struct group *g, const struct rpc_request *q,
-                             struct command *c)
-{
-    uint32_t limit = q->options.limit;
-
-    c->kind = COMMAND_KV_DELRANGE;
-    c->slot = group_any_slot(g);
-    c->begin = q->begin;
-    c->end = q->end;
-    c->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);
-}
-
-static uint64_t put_ttl_ms(const struct rpc_options *o)
-{
-    return o->long_ttl_ms != 0 ? o->long_ttl_ms : o->ttl_ms;
-}
-
 /* Copies the TTL options of a cas or incr. Returns false if it has none. */
 static bool ttl_take(const struct rpc_options *o, struct command *c)
 {
@@ -66,22 +48,90 @@ static bool ttl_take(const struct rpc_options *o, struct command *c)
     return o->ttl_ms != 0 || o->keep_ttl;
 }
 
-static void cas_command(const struct rpc_request *q, struct command *c)
+void group_command_put(const struct group *g, const struct request *req,
+                       struct command *io)
 {
-    c->kind = ttl_take(&q->options, c) ? COMMAND_KV_CAS_TTL : COMMAND_KV_CAS;
-    c->has_expected = q->has_expected;
-    c->has_replacement = q->has_replacement;
-    c->expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
-    c->replacement = q->has_replacement ? q->replacement : kv_bytes(NULL, 0);
+    (void)g;
+    io->kind = COMMAND_KV_PUT;
+    io->value = req->rpc.value;
+    io->ttl_ms = req->rpc.options.long_ttl_ms != 0 ? req->rpc.options.long_ttl_ms
+                                                   : req->rpc.options.ttl_ms;
 }
 
-static void part_command(const struct request *req, struct command *c)
+void group_command_del(const struct group *g, const struct request *req,
+                       struct command *io)
 {
-    c->kind = req->rpc.method == RPC_TXN_PREPARE  ? COMMAND_TXN_PREPARE
-              : req->rpc.method == RPC_TXN_DECIDE ? COMMAND_TXN_DECIDE
-                                                  : COMMAND_TXN_END;
-    c->part = req->rpc.value;
-    c->txn = req->txn;
+    (void)g;
+    (void)req;
+    io->kind = COMMAND_KV_DEL;
+}
+
+void group_command_touch(const struct group *g, const struct request *req,
+                         struct command *io)
+{
+    (void)g;
+    io->kind = COMMAND_KV_TOUCH;
+    io->ttl_ms = req->rpc.count;
+}
+
+void group_command_cas(const struct group *g, const struct request *req,
+                       struct command *io)
+{
+    const struct rpc_request *q = &req->rpc;
+
+    (void)g;
+    io->kind = ttl_take(&q->options, io) ? COMMAND_KV_CAS_TTL : COMMAND_KV_CAS;
+    io->has_expected = q->has_expected;
+    io->has_replacement = q->has_replacement;
+    io->expected = q->has_expected ? q->expected : kv_bytes(NULL, 0);
+    io->replacement = q->has_replacement ? q->replacement : kv_bytes(NULL, 0);
+}
+
+void group_command_getset(const struct group *g, const struct request *req,
+                          struct command *io)
+{
+    (void)g;
+    io->kind = COMMAND_KV_GETSET;
+    io->value = req->rpc.value;
+    io->ttl_ms = req->rpc.options.ttl_ms;
+}
+
+void group_command_incr(const struct group *g, const struct request *req,
+                        struct command *io)
+{
+    (void)g;
+    io->kind = ttl_take(&req->rpc.options, io) ? COMMAND_KV_INCR_TTL : COMMAND_KV_INCR;
+    io->delta = req->rpc.delta;
+}
+
+void group_command_txn(const struct group *g, const struct request *req,
+                       struct command *io)
+{
+    (void)g;
+    io->kind = req->is_wide ? COMMAND_TXN_WIDE : COMMAND_KV_TXN;
+    io->txn = req->txn;
+}
+
+void group_command_delrange(const struct group *g, const struct request *req,
+                            struct command *io)
+{
+    uint32_t limit = req->rpc.options.limit;
+
+    io->kind = COMMAND_KV_DELRANGE;
+    io->slot = group_any_slot(g);
+    io->begin = req->rpc.begin;
+    io->end = req->rpc.end;
+    io->rows_max = (uint16_t)(limit == 0 ? (uint32_t)KV_RANGE_ITEMS_DEFAULT : limit);
+}
+
+void group_command_map(const struct group *g, const struct request *req,
+                       struct command *io)
+{
+    (void)g;
+    io->kind = COMMAND_MAP_SET;
+    io->epoch_replaced = req->change->epoch_replaced;
+    io->epoch = req->change->told.epoch;
+    io->map = req->change->map;
 }
 
 struct command group_command_of(const struct group *g, const struct request *req)
@@ -93,67 +143,9 @@ struct command group_command_of(const struct group *g, const struct request *req
     c.has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
     c.if_rev = q->options.if_rev;
     group_fence_command(req, &c);
-    if (c.kind == COMMAND_FENCE_MARK) {
-        return c;
+    if (c.kind != COMMAND_FENCE_MARK) {
+        KV_ASSERT(group_handlers[q->method].command != NULL);
+        group_handlers[q->method].command(g, req, &c);
     }
-    switch (q->method) {
-    case RPC_KV_PUT:
-        c.kind = COMMAND_KV_PUT;
-        c.value = q->value;
-        c.ttl_ms = put_ttl_ms(&q->options);
-        return c;
-    case RPC_KV_DEL:
-        c.kind = COMMAND_KV_DEL;
-        return c;
-    case RPC_KV_TOUCH:
-        c.kind = COMMAND_KV_TOUCH;
-        c.ttl_ms = q->count;
-        return c;
-    case RPC_KV_CAS:
-        cas_command(q, &c);
-        return c;
-    case RPC_KV_GETSET:
-        c.kind = COMMAND_KV_GETSET;
-        c.value = q->value;
-        c.ttl_ms = q->options.ttl_ms;
-        return c;
-    case RPC_KV_INCR:
-        c.kind = ttl_take(&q->options, &c) ? COMMAND_KV_INCR_TTL : COMMAND_KV_INCR;
-        c.delta = q->delta;
-        return c;
-    case RPC_KV_TXN:
-    case RPC_KV_ADD:
-        c.kind = req->is_wide ? COMMAND_TXN_WIDE : COMMAND_KV_TXN;
-        c.txn = req->txn;
-        return c;
-    case RPC_TXN_PREPARE:
-    case RPC_TXN_DECIDE:
-    case RPC_TXN_END:
-        part_command(req, &c);
-        return c;
-    case RPC_KV_DELRANGE:
-        delrange_command(g, q, &c);
-        return c;
-    case RPC_USER_SET:
-        return (struct command){.kind = COMMAND_USER_SET,
-                                .rev_replaced = q->options.if_rev,
-                                .owner = user_by_name(q->options.by, NULL),
-                                .key = q->key,
-                                .value = q->value};
-    case RPC_AUDIT_SEAL:
-        c = (struct command){.kind = COMMAND_AUDIT_SEAL};
-        KV_ASSERT(
-            audit_seal_next(&(struct kv_bytes){q->value.data, q->value.len}, &c.seal));
-        return c;
-    case RPC_CHANGES:
-        c.kind = COMMAND_MAP_SET;
-        c.epoch_replaced = req->change->epoch_replaced;
-        c.epoch = req->change->told.epoch;
-        c.map = req->change->map;
-        return c;
-    default:
-        KV_ASSERT(rpc_method_lock(q->method) != RPC_UNKNOWN);
-        group_lock_command(req, &c);
-        return c;
-    }
+    return c;
 }

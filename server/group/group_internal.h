@@ -2,6 +2,7 @@
  * files. Features (server/group/group_features.h) build on both.
  *
  *   group.c           life, events, questions
+ *   group_handlers.c  the functions that handle each method
  *   group_feed.c      the one call of raft_step(), and the duties of its update
  *   group_write.c     writes in, proposals out
  *   group_command.c   the command that a request becomes
@@ -309,6 +310,20 @@ static inline bool group_wants_slots(const struct group *g)
     return group_leads(g) && g->id != NODE_META_GROUP && !g->apply.has_slots;
 }
 
+/* ---- group_handlers.c ---- */
+
+typedef void group_command_fn(const struct group *g, const struct request *req,
+                              struct command *io);
+
+/* server/handlers.h describes the members. */
+struct group_handler {
+    bool (*validate)(struct group *g, struct request *req);
+    void (*read)(struct group *g, struct request *req, struct reply_result *reply);
+    group_command_fn *command;
+};
+
+extern const struct group_handler group_handlers[RPC_METHODS_COUNT];
+
 /* ---- group_check.c ---- */
 
 /* Asserts that the list is intact, that group_expire() will run in time for each of its
@@ -329,6 +344,9 @@ struct raft_log_reader group_reader(struct group *g);
 
 /* ---- group_write.c ---- */
 
+/* Validators (server/handlers.h) of kv.touch and of changes of the cluster map. */
+bool group_write_touch_request(struct group *g, struct request *req);
+bool group_write_map_request(struct group *g, struct request *req);
 void group_write_flush(struct group *g);
 /* As group_propose(), but also while group_move_holds(). */
 KV_MUST_CHECK int group_propose_now(struct group *g, const struct command *c);
@@ -380,6 +398,17 @@ struct rpc_at group_at(const struct group *g, uint64_t rev);
 /* Answers a get or a range from the state as it is, at once or when its rows are in
  * memory; or gives it back. */
 void group_read_answer(struct group *g, struct request *req);
+/* Read handlers (server/handlers.h) of kv.get, kv.range and kv.count. */
+void group_read_get(struct group *g, struct request *req, struct reply_result *reply);
+void group_read_range(struct group *g, struct request *req, struct reply_result *reply);
+void group_read_count(struct group *g, struct request *req, struct reply_result *reply);
+/* Fills in a group's part of a range, in the request's arena. Returns 0, KV_ENOMEM, or
+ * the error of reading the state. */
+typedef int group_span_fn(struct group *g, struct request *req,
+                          struct reply_result *io);
+/* Completes a read of RPC_KIND_RANGE with the result or the error of `read`. */
+void group_read_span(struct group *g, struct request *req, struct reply_result *reply,
+                     group_span_fn *read);
 
 /* False: no key can lie between them. */
 bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
@@ -414,6 +443,10 @@ void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* The command of a write, or the mark of a read's fence; views into the message. */
 struct command group_command_of(const struct group *g, const struct request *req);
+/* Command handlers (server/handlers.h). */
+group_command_fn group_command_put, group_command_del, group_command_touch,
+    group_command_cas, group_command_getset, group_command_incr, group_command_txn,
+    group_command_delrange, group_command_map;
 
 /* Some slot that the group owns, the same as long as it owns the same ones. */
 uint16_t group_any_slot(const struct group *g);

@@ -14,17 +14,12 @@
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
 #include "server/feature/fill.h"
-#include "server/feature/group_barrier.h"
-#include "server/feature/group_eval.h"
 #include "server/feature/group_time.h"
-#include "server/feature/group_user.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
-#include "server/lock/group_lock.h"
 #include "server/peer/peers.h"
 #include "server/request/range.h"
 #include "server/request/admission.h"
-#include "server/txn/group_txn.h"
 #include "server/txn/group_txn_wait.h"
 #include "storage/failpoint.h"
 
@@ -198,9 +193,8 @@ static void served(struct group *g, size_t bytes)
     g->node->served_last = g->id;
 }
 
-static void serve_get(struct group *g, struct request *req)
+void group_read_get(struct group *g, struct request *req, struct reply_result *reply)
 {
-    struct reply_result reply = {.at = at_now(g, req)};
     struct row row;
     int rc;
 
@@ -210,18 +204,18 @@ static void serve_get(struct group *g, struct request *req)
     }
     rc = state_get(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
     if (rc == 0) {
-        rc = ttl_left(g, req, req->rpc.key, &reply.at.ttl_ms);
+        rc = ttl_left(g, req, req->rpc.key, &reply->at.ttl_ms);
     }
     if (rc == 0) {
-        reply.found = true;
-        reply.has_value = true;
-        reply.value = row.value;
-        reply.rev = row.rev;
+        reply->found = true;
+        reply->has_value = true;
+        reply->value = row.value;
+        reply->rev = row.rev;
         served(g, row.value.len);
     }
     if (rc == 0 || rc == KV_ENOTFOUND) {
-        if (!fill_is_asked(req) || fill_get(g, req, &reply)) {
-            reply_result(req, &reply);
+        if (!fill_is_asked(req) || fill_get(g, req, reply)) {
+            reply_result(req, reply);
         }
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY, "out of memory for the value; try again");
@@ -331,18 +325,20 @@ static int range_count(struct group *g, struct request *req, struct reply_result
     return rc;
 }
 
-static void serve_range(struct group *g, struct request *req)
+void group_read_span(struct group *g, struct request *req, struct reply_result *reply,
+                     group_span_fn *read)
 {
-    struct reply_result reply = {.at = at_now(g, req)};
-    int rc = req->rpc.method == RPC_KV_COUNT    ? range_count(g, req, &reply)
-             : req->rpc.method == RPC_LOCK_LIST ? group_lock_list(g, req, &reply)
-                                                : range_rows(g, req, &reply);
+    int rc;
 
+    if (range_resubmit(g->node, req)) {
+        return;
+    }
+    rc = read(g, req, reply);
     if (rc == 0) {
-        for (uint32_t i = 0; i < reply.rows_count; i++) {
-            served(g, reply.rows[i].key.len + reply.rows[i].value.len);
+        for (uint32_t i = 0; i < reply->rows_count; i++) {
+            served(g, reply->rows[i].key.len + reply->rows[i].value.len);
         }
-        reply_result(req, &reply);
+        reply_result(req, reply);
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY,
                     "out of memory for the range; try again with a lower limit");
@@ -354,6 +350,16 @@ static void serve_range(struct group *g, struct request *req)
             g->id, g->node->config.id);
         group_state_damaged(g);
     }
+}
+
+void group_read_range(struct group *g, struct request *req, struct reply_result *reply)
+{
+    group_read_span(g, req, reply, range_rows);
+}
+
+void group_read_count(struct group *g, struct request *req, struct reply_result *reply)
+{
+    group_read_span(g, req, reply, range_count);
 }
 
 void group_read_answer(struct group *g, struct request *req)
@@ -380,28 +386,9 @@ void group_read_answer(struct group *g, struct request *req)
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
     g->stats.reads++;
     g->stats.reads_following += req->is_local && req->wanted_rev != 0;
-    if (req->rpc.method == RPC_KV_GET) {
-        serve_get(g, req);
-    } else if (rpc_method_kind(req->rpc.method) == RPC_KIND_RANGE) {
-        if (!range_resubmit(g->node, req)) {
-            serve_range(g, req);
-        }
-    } else if (req->rpc.method == RPC_USER_FETCH) {
-        group_users_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else if (req->rpc.method == RPC_LOCK_WAITS) {
-        group_waits_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else if (req->rpc.method == RPC_MOMENT_HOLD) {
-        group_barrier_serve(g, req);
-    } else if (req->rpc.method == RPC_AUDIT_SEALS) {
-        group_seals_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else if (req->txn.len > 0 || req->rpc.method == RPC_TXN_ASK) {
-        group_txn_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else if (request_is_redis_batch(req)) {
-        group_eval_serve(g, req, &(struct reply_result){.at = at_now(g, req)});
-    } else {
-        KV_ASSERT(rpc_method_kind(req->rpc.method) == RPC_KIND_LOCK);
-        group_lock_serve(g, req);
-    }
+    KV_ASSERT(group_handlers[req->rpc.method].read != NULL);
+    group_handlers[req->rpc.method].read(g, req,
+                                         &(struct reply_result){.at = at_now(g, req)});
 }
 
 bool group_share_is_used(struct group *g)

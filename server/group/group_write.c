@@ -13,9 +13,7 @@
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_eval.h"
 #include "server/feature/group_replica_wait.h"
-#include "server/feature/group_set_w.h"
 #include "server/feature/group_time.h"
-#include "server/feature/group_user.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
@@ -135,8 +133,12 @@ void group_write_bootstrapped(struct group *g)
     }
 }
 
-/* False: it was refused. */
-static bool touch_request(struct group *g, struct request *req)
+bool group_write_map_request(struct group *g, struct request *req)
+{
+    return change_request(g->node, req);
+}
+
+bool group_write_touch_request(struct group *g, struct request *req)
 {
     uint32_t level = g->node->map.level;
 
@@ -153,30 +155,10 @@ static bool touch_request(struct group *g, struct request *req)
     return false;
 }
 
-/* Method-specific checks that the leader makes before the checks common to all
- * requests. A validator returns false after it has completed the request. */
-static bool (*const validators[RPC_METHODS_COUNT])(struct group *, struct request *) = {
-    [RPC_KV_TOUCH] = touch_request,
-    [RPC_KV_TXN] = group_txn_request,
-    [RPC_USER_SET] = group_user_request,
-    [RPC_AUDIT_SEAL] = group_seal_request,
-};
-
-static bool validate_or_reply(struct group *g, struct request *req)
-{
-    enum rpc_method method = req->rpc.method;
-
-    if (rpc_method_changes_map(method)) {
-        return change_request(g->node, req);
-    }
-    if (rpc_method_kind(method) == RPC_KIND_PART) {
-        return group_txn_request(g, req);
-    }
-    return validators[method] == NULL || validators[method](g, req);
-}
-
 void group_submit(struct group *g, struct request *req)
 {
+    const struct group_handler *handler = &group_handlers[req->rpc.method];
+
     KV_ASSERT(g->magic == GROUP_MAGIC);
     if (g->id == NODE_META_GROUP &&
         rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP) {
@@ -194,7 +176,8 @@ void group_submit(struct group *g, struct request *req)
         group_reroute(g, req, true);
         return;
     }
-    if (group_move_take(g, req) || !validate_or_reply(g, req)) {
+    if (group_move_take(g, req) ||
+        (handler->validate != NULL && !handler->validate(g, req))) {
         return;
     }
     if (req->is_cross && !group_replica_wait_refuses(g, req)) {
@@ -212,9 +195,6 @@ void group_submit(struct group *g, struct request *req)
     if (!req->is_write && !group_fence_wants_mark(g, req)) {
         group_lock_arrived(g, req);
         request_list_push_read(&g->reads_queued, req);
-    } else if (req->rpc.method == RPC_CLUSTER_SET_W) {
-        group_set_w_submit(g, req);
-        return;
     } else if (group_replica_wait_refuses(g, req)) {
         reply_error(
             req, KV_EBADQUORUM,

@@ -627,11 +627,10 @@ void group_lock_arrived(struct group *g, const struct request *req)
 }
 
 static void serve_keepalive(struct group *g, struct request *req,
-                            const struct lock *lock)
+                            const struct lock *lock, struct reply_result *reply)
 {
     const struct lock_claim *c = lock_holder(lock, req->rpc.token);
     struct lease *l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
-    struct reply_result reply = {.at = at_applied(g)};
 
     if (c == NULL) {
         reply_error(req, KV_EFENCED, "the lock is no longer held with token %llu",
@@ -650,15 +649,15 @@ static void serve_keepalive(struct group *g, struct request *req,
     if (l != NULL) {
         lease_renew(g, l);
     }
-    reply.lock.ttl_ms = c->ttl_ms;
-    reply_result(req, &reply);
+    reply->lock.ttl_ms = c->ttl_ms;
+    reply_result(req, reply);
 }
 
-static void serve_info(struct group *g, struct request *req, const struct lock *lock)
+static void serve_info(struct group *g, struct request *req, const struct lock *lock,
+                       struct reply_result *reply)
 {
     struct rpc_lock_holder *holders =
         arena_zalloc(&req->arena, (lock->holders_count + 1) * sizeof *holders);
-    struct reply_result reply = {.at = at_applied(g)};
 
     if (holders == NULL) {
         reply_error(req, KV_EBUSY, "out of memory for the reply; try again");
@@ -675,10 +674,10 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
         holders[i] = (struct rpc_lock_holder){
             c->id, c->owner, c->value, (uint32_t)KV_MIN(left, (uint64_t)UINT32_MAX)};
     }
-    reply.info =
+    reply->info =
         (struct rpc_lock_info){holders, lock->holders_count, lock->waiters_count,
                                lock->permits, lock->last_token};
-    reply_result(req, &reply);
+    reply_result(req, reply);
 }
 
 void group_lock_unreadable(struct group *g, struct request *req, int rc)
@@ -694,7 +693,7 @@ void group_lock_unreadable(struct group *g, struct request *req, int rc)
     group_state_damaged(g);
 }
 
-void group_lock_serve(struct group *g, struct request *req)
+void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct lock lock;
     int rc;
@@ -706,22 +705,24 @@ void group_lock_serve(struct group *g, struct request *req)
     rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);
     if (rc == 0) {
         if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE) {
-            serve_keepalive(g, req, &lock);
+            serve_keepalive(g, req, &lock, reply);
         } else if (req->rpc.options.wait_ms > 0 &&
                    req->rpc.options.after == lock.last_token) {
             follower_begin(g, req);
         } else {
-            serve_info(g, req, &lock);
+            serve_info(g, req, &lock, reply);
         }
     } else {
         group_lock_unreadable(g, req, rc);
     }
 }
 
-void group_lock_command(const struct request *req, struct command *out)
+void group_lock_command(const struct group *g, const struct request *req,
+                        struct command *out)
 {
     const struct rpc_request *q = &req->rpc;
 
+    (void)g;
     out->owner = q->options.owner;
     if (rpc_method_lock(q->method) == RPC_LOCK_ACQUIRE) {
         out->kind = COMMAND_LOCK_ACQUIRE;

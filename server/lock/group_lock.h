@@ -32,15 +32,16 @@ void group_lock_arrived(struct group *g, const struct request *req);
 /* Completes a request whose lock or token could not be read, with the error `rc`. */
 void group_lock_unreadable(struct group *g, struct request *req, int rc);
 /* Serves a keepalive or an info method. */
-void group_lock_serve(struct group *g, struct request *req);
+void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply);
 /* Fills in the command of an acquire or a release. */
-void group_lock_command(const struct request *req, struct command *out);
+void group_lock_command(const struct group *g, const struct request *req,
+                        struct command *out);
 
 /* ---- group_lock_list.c ---- */
 
-/* Fills in the group's part of a lock.list, in the request's arena. Returns 0,
- * KV_ENOMEM, or the error of reading the state. */
-int group_lock_list(struct group *g, struct request *req, struct reply_result *out);
+/* Serves the group's part of a lock.list. */
+void group_lock_list_serve(struct group *g, struct request *req,
+                           struct reply_result *reply);
 
 /* ---- group_waits.c ---- */
 

@@ -1,6 +1,8 @@
 /* server/request/lane.c - classifies requests and computes each class's limits. */
 #include "server/request/lane.h"
 
+#include "server/handlers.h"
+
 enum {
     LANE_SERVED_PER_MS = 50, /* The approximate throughput of a loaded node. */
 };
@@ -15,21 +17,10 @@ bool lane_is_of_lease(enum rpc_method method)
 enum lane lane_of_message(struct kv_bytes message)
 {
     enum rpc_method method = rpc_head_method(message);
-    enum rpc_kind kind = rpc_method_kind(method);
 
-    /* The requests in the queues may be waiting for this handoff. One step is in flight
-     * in the whole cluster, so its size does not matter. */
-    if (method == RPC_MOVE_STEP) {
-        return LANE_URGENT;
-    }
-    /* A list of lock waits fans out to every group and is not time-critical. */
-    if (message.len > LANE_URGENT_BYTES_MAX || method == RPC_UNKNOWN ||
-        method == RPC_CLUSTER_WAITS || method == RPC_LOCK_WAITS) {
-        return LANE_ORDINARY;
-    }
-    /* The requests in the queues may be waiting for keys that a txn.end unlocks. */
-    return method == RPC_TXN_END || method == RPC_TXN_ASK || kind == RPC_KIND_NODE ||
-                   kind == RPC_KIND_GROUP || lane_is_of_lease(method)
+    return handler_is(method, HANDLER_UNBLOCKS) ||
+                   (handler_is(method, HANDLER_URGENT) &&
+                    message.len <= LANE_URGENT_BYTES_MAX)
                ? LANE_URGENT
                : LANE_ORDINARY;
 }

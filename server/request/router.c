@@ -10,6 +10,7 @@
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "common/util/idmap.h"
+#include "server/handlers.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
@@ -404,8 +405,7 @@ static bool group_find(struct node *n, struct request *req)
 
     if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP &&
         req->rpc.method != RPC_CLUSTER_SET_W &&
-        ((req->rpc.method != RPC_LOCK_WAITS && req->rpc.method != RPC_MOMENT_HOLD &&
-          req->rpc.method != RPC_MOVE_STEP) ||
+        (!handler_is(req->rpc.method, HANDLER_ANY_GROUP) ||
          req->group == NODE_META_GROUP)) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;
         return true;
@@ -561,9 +561,7 @@ static void forward_again(struct node *n, struct request *req, uint32_t hint)
  * a part of a transaction its vote or its end; a step of a move its effect. */
 static bool may_repeat(const struct request *req)
 {
-    return !req->is_write || rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ||
-           req->rpc.method == RPC_TXN_PREPARE || req->rpc.method == RPC_TXN_END ||
-           req->rpc.method == RPC_MOVE_STEP || req->rpc.method == RPC_MOVE_REPORT ||
+    return !req->is_write || handler_is(req->rpc.method, HANDLER_IDEMPOTENT) ||
            req->may_resend ||
            (req->origin == REQ_FROM_REDIS && req->rpc.options.session != 0);
 }

@@ -231,6 +231,17 @@ static bool part_fits(const struct request *req, const struct part *p)
            (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
 }
 
+void group_txn_command(const struct group *g, const struct request *req,
+                       struct command *io)
+{
+    (void)g;
+    io->kind = req->rpc.method == RPC_TXN_PREPARE  ? COMMAND_TXN_PREPARE
+               : req->rpc.method == RPC_TXN_DECIDE ? COMMAND_TXN_DECIDE
+                                                   : COMMAND_TXN_END;
+    io->part = req->rpc.value;
+    io->txn = req->txn;
+}
+
 /* Planted bug K101: votes before the PREPARE is committed. */
 static void vote_early(struct group *g, struct request *req, struct part *p)
 {

@@ -20,6 +20,8 @@ struct group_txn {
 /* Validates a kv.txn or a txn.* method at the leader. Returns false if it has completed
  * or rerouted the request. */
 bool group_txn_request(struct group *g, struct request *req);
+/* Fills in the command of txn.prepare, txn.decide or txn.end. */
+group_command_fn group_txn_command;
 /* Call when the entry of a txn.* method was applied with `code`. Returns true if it has
  * completed the request. */
 bool group_txn_applied(struct group *g, struct request *req, int code);

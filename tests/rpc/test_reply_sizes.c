@@ -12,6 +12,25 @@
 #include "rpc/scan.h"
 #include "tests/lib/replies.h"
 
+/* For `case RPC_CHANGES:` in a switch: all methods that change the cluster map. */
+/* clang-format off */
+#define RPC_CHANGES                                                                \
+    RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
+    case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
+    case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
+    case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN: case RPC_CLUSTER_SET_GROUPS:    \
+    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT
+/* The same for all of RPC_KIND_RUN. */
+#define RPC_RUNS                                                                   \
+    RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \
+    case RPC_BF_MEXISTS: case RPC_BF_INFO: case RPC_BF_DUMP: case RPC_BF_LOAD:     \
+    case RPC_REDIS_READ: case RPC_REDIS_WRITE
+/* The same for all of RPC_KIND_PART. */
+#define RPC_PARTS                                                                  \
+    RPC_TXN_PREPARE: case RPC_TXN_DECIDE: case RPC_TXN_END: case RPC_TXN_ASK:      \
+    case RPC_TXN_READ
+/* clang-format on */
+
 enum {
     VOTERS = KV_REPLICAS_MAX * 2,
     FIRST_RELEASE_NODES_MAX = 64 * 1024, /* KV_RESPONSE_NODES_MAX of kvd 0.1.0. */

@@ -1,0 +1,22 @@
+/* server/handlers.c - the flags of each method's handler. */
+#include "server/handlers.h"
+
+enum {
+    URGENT = HANDLER_URGENT,
+    UNBLOCKS = HANDLER_UNBLOCKS,
+    IDEMPOTENT = HANDLER_IDEMPOTENT,
+    ANY_GROUP = HANDLER_ANY_GROUP,
+    AWAITS_MAP = HANDLER_AWAITS_MAP,
+};
+
+/* Two rows of one method would declare an enumerator twice. */
+#define ROW(method, ...) ROW_OF_##method,
+enum {
+    ROW_OF_RPC_UNKNOWN,
+    METHOD_HANDLERS(ROW) ROWS_COUNT
+};
+_Static_assert((int)ROWS_COUNT == (int)RPC_METHODS_COUNT,
+               "each method needs a row in server/handlers.h");
+
+#define FLAGS(method, flags, ...) [method] = (flags),
+const uint8_t handler_flags[RPC_METHODS_COUNT] = {METHOD_HANDLERS(FLAGS)};
