@@ -31,14 +31,11 @@ static void encode_page(struct buf *b, struct request *req,
 {
     struct rpc_result page = r->wire;
     uint32_t count = r->rows_count;
-    struct rpc_item *items = NULL;
+    struct rpc_item *items = arena_alloc(&req->arena, (count + 1) * sizeof *items);
 
-    if (count > 0) {
-        items = arena_alloc(&req->arena, count * sizeof *items);
-        if (items == NULL) {
-            b->error = KV_ENOMEM;
-            return;
-        }
+    if (items == NULL) {
+        b->error = KV_ENOMEM;
+        return;
     }
     for (uint32_t i = 0; i < count; i++) {
         items[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev,
