@@ -615,8 +615,10 @@ bool disk_no_space(const struct disk *d)
     return d->no_space || d->store_full;
 }
 
-uint64_t disk_deadline_ms(const struct disk *d)
+/* When disk_flush() has something to try again; UINT64_MAX when not. */
+uint64_t disk_deadline_ms(const struct node *n)
 {
+    const struct disk *d = n->disk;
     uint64_t at = d->store_full ? d->stats_next_ms : UINT64_MAX;
 
     if (d->no_space && !d->in_flight) {

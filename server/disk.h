@@ -165,8 +165,6 @@ void disk_done(struct disk *d, struct disk_job *job);
 
 /* True while ordinary writes must be refused with NO_SPACE. */
 bool disk_no_space(const struct disk *d);
-/* When disk_flush() has something to try again; UINT64_MAX when not. */
-uint64_t disk_deadline_ms(const struct disk *d);
 /* When the commit under way has taken so long that the disk counts as stuck;
  * UINT64_MAX: none is under way. */
 uint64_t disk_stuck_ms(const struct disk *d);

@@ -7,30 +7,22 @@
 #include "rpc/admin/audit.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
-#include "server/cluster/balance.h"
 #include "server/group/group.h"
 #include "server/history/history_disk.h"
 #include "server/request/conn.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/bootstrap.h"
-#include "server/cluster/reconcile.h"
-#include "server/cluster/rescue.h"
-#include "server/reshard/reshard.h"
 #include "server/admin/admin.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
 #include "server/condition.h"
-#include "server/cluster/revision_jump.h"
 #include "server/cluster/leader_cache.h"
 #include "server/lock/deadlock.h"
 #include "server/audit/audit.h"
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
-#include "server/cluster/moves.h"
-#include "server/cluster/status_broadcast.h"
-#include "server/cluster/node_lifecycle.h"
 #include "server/cluster/replica_gc.h"
 #include "server/txn/coordinator.h"
 #include "server/request/index_read.h"
@@ -181,6 +173,17 @@ static const struct node_hooks hooks = {
 
 /* ---- life ---- */
 
+static int services_new(struct node *n)
+{
+    bool is_complete = true;
+
+#define STATE_NEW(name, tick, deadline, state)               \
+    WHEN(state, n->name = kv_mem_zalloc(name##_state_bytes); \
+         is_complete = is_complete && n->name != NULL;)
+    NODE_SERVICES(STATE_NEW)
+    return is_complete ? 0 : KV_ENOMEM;
+}
+
 /* Everything but groups. After an error node_free() cleans up. */
 static int parts_new(struct node *n)
 {
@@ -203,7 +206,7 @@ static int parts_new(struct node *n)
     /* A half for requests, a quarter for clients' buffers; the rest is left to peers'
      * queues and ranges, which have bounds of their own. */
     rc = request_pool_new(n, n->config.requests_max, memory / 2, &n->requests);
-    rc = rc != 0 ? rc : stages_new(&n->stages);
+    rc = rc != 0 ? rc : services_new(n);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : history_disk_new(n, &n->history_disk);
@@ -219,16 +222,8 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : lock_views_new(&n->lock_views);
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
     rc = rc != 0 ? rc : leader_cache_new(n, n->config.max_connections, &n->leaders);
-    rc = rc != 0 ? rc : balance_new(&n->balance);
-    rc = rc != 0 ? rc : reconcile_new(&n->reconcile);
-    rc = rc != 0 ? rc : moves_new(&n->moves);
-    rc = rc != 0 ? rc : status_broadcast_new(&n->status_broadcast);
-    rc = rc != 0 ? rc : node_lifecycle_new(&n->node_lifecycle);
-    rc = rc != 0 ? rc : replica_gc_new(&n->replica_gc);
-    rc = rc != 0 ? rc : reshard_new(&n->reshard);
     rc = rc != 0 ? rc : hash_check_new(&n->hash_check);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
-    rc = rc != 0 ? rc : revision_jump_new(&n->revision_jump);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
     rc = rc != 0 ? rc : times_new(n, &n->times);
     rc = rc != 0 ? rc : once_new(&n->once);
@@ -332,17 +327,9 @@ void node_free(struct node *n)
     cluster_map_free(n->cluster_map);
     bootstrap_free(n->bootstrap);
     rollback_detect_free(n->rollback_detect);
-    revision_jump_free(n->revision_jump);
     upkeep_free(n->upkeep);
     times_free(n->times);
     once_free(n->once);
-    balance_free(n->balance);
-    reconcile_free(n->reconcile);
-    moves_free(n->moves);
-    status_broadcast_free(n->status_broadcast);
-    node_lifecycle_free(n->node_lifecycle);
-    replica_gc_free(n->replica_gc);
-    reshard_free(n->reshard);
     hash_check_free(n->hash_check);
     peers_free(n->peers);
     conns_free(n->conns);
@@ -356,7 +343,8 @@ void node_free(struct node *n)
     warm_free(n->warm);
     disk_free(n->disk);
     kv_mem_free(n->request_stats);
-    stages_free(n->stages);
+#define STATE_FREE(name, tick, deadline, state) WHEN(state, kv_mem_free(n->name);)
+    NODE_SERVICES(STATE_FREE)
     request_pool_free(n->requests);
     if (n->decoder_open) {
         rpc_decoder_close(&n->decoder);
@@ -467,33 +455,21 @@ void node_disk_done(struct node *n, struct disk_job *job)
     }
 }
 
+void node_condition_tick(struct node *n)
+{
+    if (condition_tick(n)) {
+        ignored_log(n); /* Before, the map may have been out of date. */
+    }
+}
+
 void node_tick(struct node *n)
 {
     if (!node_event_begin(n)) {
         return;
     }
     node_groups_tick(n);
-    peers_tick(n);
-    router_tick(n);
-    coordinator_tick(n);
-    diag_collect_tick(n);
-    deadlock_tick(n);
-    quorum_tick(n);
-    watches_tick(n);
-    conns_tick(n);
-    auth_tick(n);
-    cluster_map_tick(n);
-    rollback_detect_tick(n);
-    if (condition_tick(n)) {
-        ignored_log(n); /* Before, the map may have been out of date. */
-    }
-    balance_tick(n);
-    reconcile_tick(n);
-    node_lifecycle_tick(n);
-    replica_gc_tick(n);
-    reshard_tick(n);
-    rescue_tick(n);
-    upkeep_tick(n);
+#define TICK(name, tick, ...) WHEN(tick, name##_tick(n);)
+    NODE_SERVICES(TICK)
     if (n->phase == NODE_STOPPING) {
         node_stop_tick(n);
     }
@@ -501,37 +477,16 @@ void node_tick(struct node *n)
 
 uint64_t node_deadline_ms(const struct node *n)
 {
-    uint64_t first;
+    uint64_t first, next;
     uint32_t i;
 
     if (n->phase == NODE_HALTED) {
         return UINT64_MAX;
     }
     first = timers_first_ms(n->timers);
-    first = KV_MIN(first, peers_deadline_ms(n->peers));
-    first = KV_MIN(first, router_deadline_ms(n->router));
-    first = KV_MIN(first, coordinator_deadline_ms(n));
-    first = KV_MIN(first, diag_collect_deadline_ms(n));
-    first = KV_MIN(first, deadlock_deadline_ms(n));
-    first = KV_MIN(first, quorum_deadline_ms(n));
-    first = KV_MIN(first, watches_deadline_ms(n));
-    first = KV_MIN(first, leader_cache_deadline_ms(n));
-    first = KV_MIN(first, conns_deadline_ms(n->conns));
-    first = KV_MIN(first, redis_deadline_ms(n));
-    first = KV_MIN(first, http_deadline_ms(n));
-    first = KV_MIN(first, auth_deadline_ms(n));
-    first = KV_MIN(first, disk_deadline_ms(n->disk));
-    first = KV_MIN(first, bootstrap_deadline_ms(n));
-    first = KV_MIN(first, cluster_map_deadline_ms(n));
-    first = KV_MIN(first, rollback_detect_deadline_ms(n));
-    first = KV_MIN(first, balance_deadline_ms(n));
-    first = KV_MIN(first, reconcile_deadline_ms(n));
-    first = KV_MIN(first, node_lifecycle_deadline_ms(n));
-    first = KV_MIN(first, replica_gc_deadline_ms(n));
-    first = KV_MIN(first, reshard_deadline_ms(n));
-    first = KV_MIN(first, rescue_deadline_ms(n));
-    first = KV_MIN(first, upkeep_deadline_ms(n->upkeep));
-    first = KV_MIN(first, times_deadline_ms(n));
+#define DEADLINE(name, tick, deadline, ...) \
+    WHEN(deadline, next = name##_deadline_ms(n); first = KV_MIN(first, next);)
+    NODE_SERVICES(DEADLINE)
     for (i = 0; i < NODE_GROUP_WORDS; i++) {
         if (n->touched[i] != 0) {
             return n->now_ms;

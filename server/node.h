@@ -17,6 +17,7 @@
 #include "rpc/user.h"
 #include "server/disk.h"
 #include "server/env.h"
+#include "server/node_services.h"
 #include "server/work_budget.h"
 #include "server/group/group_limits.h"
 #include "storage/store.h"
@@ -120,7 +121,6 @@ struct router;
 struct conns;
 struct bootstrap;
 struct cluster_map;
-struct balance;
 struct request_stats;
 struct ranges;
 struct quorums;
@@ -135,13 +135,6 @@ struct history_disk;
 struct leaders;
 struct warm;
 struct rollback_detect;
-struct revision_jump;
-struct reconcile;
-struct moves;
-struct status_broadcast;
-struct node_lifecycle;
-struct replica_gc;
-struct reshard;
 struct hash_check;
 struct crosses;
 struct deadlock;
@@ -149,7 +142,6 @@ struct auth;
 struct redis;
 struct http;
 struct eval;
-struct stages;
 struct diag_collect;
 struct group;
 struct principal;
@@ -258,6 +250,8 @@ struct node {
     uint32_t groups_cap;
     uint32_t groups_end; /* Groups that were ever opened have ids below it. */
 
+    NODE_SERVICES(NODE_SERVICE_MEMBER)
+
     struct disk *disk;           /* server/disk.c */
     struct warm *warm;           /* server/warm.c */
     struct peers *peers;         /* peer/peers.c: links, hello, coalescing, forwards */
@@ -266,20 +260,11 @@ struct node {
     struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
-    struct revision_jump *revision_jump;     /* cluster/revision_jump.c */
-    struct balance *balance;                 /* server/cluster/balance.c */
     struct hash_check *hash_check;           /* cluster/hash_check.c */
-    struct reconcile *reconcile;             /* server/cluster/reconcile.c: who votes */
-    struct moves *moves; /* cluster/moves.c: replicas on their way */
-    struct status_broadcast *status_broadcast; /* cluster/status_broadcast.c */
-    struct node_lifecycle *node_lifecycle;     /* cluster/node_lifecycle.c */
-    struct replica_gc *replica_gc;             /* cluster/replica_gc.c */
-    struct reshard *reshard;                   /* reshard/reshard.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock
-        *deadlock;         /* server/lock/deadlock.c: NULL while none is looked for */
-    struct stages *stages; /* server/stages.c */
+        *deadlock; /* server/lock/deadlock.c: NULL while none is looked for */
     struct history_disk *history_disk; /* history/history_disk.c; NULL if disabled */
     struct upkeep *upkeep;             /* server/upkeep.c: sweeping and scrubbing */
     struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */

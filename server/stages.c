@@ -30,16 +30,7 @@ struct stages {
     uint64_t unlogged;       /* Slow requests since the last line. */
 };
 
-int stages_new(struct stages **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out == NULL ? KV_ENOMEM : 0;
-}
-
-void stages_free(struct stages *s)
-{
-    kv_mem_free(s);
-}
+NODE_SERVICE_STATE(stages);
 
 static void times_add(struct diag_times *times, uint64_t us, uint32_t count)
 {

@@ -54,11 +54,6 @@ struct stages_slow {
     char trace_id[TRACE_ID_BYTES + 1]; /* From its traceparent, or "". */
 };
 
-/* ---- life cycle ---- */
-
-KV_MUST_CHECK int stages_new(struct stages **out);
-void stages_free(struct stages *s);
-
 /* ---- recording ---- */
 
 /* Ends the request's current stage at `now_us` and begins `next`. */

@@ -39,7 +39,6 @@ void times_check(struct node *n, group_id group, raft_term term,
 
 /* Starts a write if one is due. Called at the end of an event loop iteration. */
 void times_flush(struct node *n);
-uint64_t times_deadline_ms(const struct node *n);
 /* Returns true if no write is pending, or if the disk is full. */
 bool times_are_saved(const struct node *n);
 

@@ -126,8 +126,9 @@ void upkeep_tick(struct node *n)
     }
 }
 
-uint64_t upkeep_deadline_ms(const struct upkeep *u)
+uint64_t upkeep_deadline_ms(const struct node *n)
 {
+    const struct upkeep *u = n->upkeep;
     uint64_t sweep = u->sweeping ? UINT64_MAX : u->sweep_ms;
     uint64_t scrub = !u->scrub_on || u->scrubbing ? UINT64_MAX : u->scrub_ms;
 

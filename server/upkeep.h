@@ -29,8 +29,6 @@ enum {
 
 KV_MUST_CHECK int upkeep_new(struct node *n, struct upkeep **out);
 void upkeep_free(struct upkeep *u); /* No job may be running. */
-void upkeep_tick(struct node *n);
-uint64_t upkeep_deadline_ms(const struct upkeep *u);
 void upkeep_on_job(struct node *n, struct disk_job *job);
 
 /* Adapts the limits to the store's space; to be called after each disk job. */

@@ -46,8 +46,6 @@ void diag_collect_request(struct node *n, struct request *req);
 /* Handles a peer's reply. Returns false if no query with this id is awaited. */
 bool diag_collect_on_reply(struct node *n, uint32_t node, uint64_t id,
                            struct kv_bytes tail);
-void diag_collect_tick(struct node *n);
-uint64_t diag_collect_deadline_ms(const struct node *n);
 /* Fails the waiting requests and frees the collector. */
 void diag_collect_free(struct node *n);
 

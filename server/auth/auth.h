@@ -29,8 +29,6 @@ KV_MUST_CHECK int auth_start(struct node *n);
 void auth_users_rev_seen(struct node *n, uint64_t users_rev);
 /* Completes a DISK_HASH job. */
 void auth_on_job(struct node *n, struct disk_job *job);
-void auth_tick(struct node *n);
-uint64_t auth_deadline_ms(const struct node *n);
 
 /* ---- requests ---- */
 

@@ -22,21 +22,7 @@ struct balance {
     uint64_t again_ms[KV_GROUPS_MAX]; /* Not before, per group. */
 };
 
-int balance_new(struct balance **out)
-{
-    struct balance *b = kv_mem_zalloc(sizeof(*b));
-
-    if (b == NULL) {
-        return KV_ENOMEM;
-    }
-    *out = b;
-    return 0;
-}
-
-void balance_free(struct balance *b)
-{
-    kv_mem_free(b);
-}
+NODE_SERVICE_STATE(balance);
 
 void balance_enable(struct node *n, bool on)
 {

@@ -31,17 +31,12 @@ enum {
     BALANCE_FLEE_MS = 500,     /* Between tries to get away from such a disk. */
 };
 
-KV_MUST_CHECK int balance_new(struct balance **out);
-void balance_free(struct balance *b);
-
 /* The node began or ceased to lead a group, or its leader changed. */
 void balance_note(struct node *n, group_id group, bool leads);
 /* A link was lost: wait until things are quiet. */
 void balance_disturbed(struct node *n);
 /* It has --lead, and its disk has not been stuck of late. */
 bool balance_wants_to_lead(const struct node *n);
-void balance_tick(struct node *n);
-uint64_t balance_deadline_ms(const struct node *n);
 /* Tests switch it off. */
 void balance_enable(struct node *n, bool on);
 

@@ -87,7 +87,6 @@ bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation
 
 /* Submits pending writes at the end of an event loop iteration. */
 void bootstrap_flush(struct node *n);
-uint64_t bootstrap_deadline_ms(const struct node *n);
 /* Completes a DISK_IDENTITY job. */
 void bootstrap_on_job(struct node *n, struct disk_job *job);
 

@@ -519,6 +519,8 @@ static void propose_first(struct node *n)
     buf_close(&map);
 }
 
+/* Proposes the first map if this node leads `meta`, and stores the note when it is
+ * due. */
 void cluster_map_tick(struct node *n)
 {
     struct cluster_map *m = n->cluster_map;

@@ -44,9 +44,5 @@ void cluster_map_met(struct node *n, uint32_t node);
 /* Adopts a pending map at the end of an event loop iteration. Returns true if there was
  * one. */
 bool cluster_map_flush(struct node *n);
-/* Proposes the first map if this node leads `meta`, and stores the note when it is
- * due. */
-void cluster_map_tick(struct node *n);
-uint64_t cluster_map_deadline_ms(const struct node *n);
 
 #endif

@@ -239,6 +239,7 @@ void leader_cache_flush(struct node *n)
     }
 }
 
+/* Now, while some have still to be told; else UINT64_MAX. */
 uint64_t leader_cache_deadline_ms(const struct node *n)
 {
     return n->leaders->is_walking ? n->now_ms : UINT64_MAX;

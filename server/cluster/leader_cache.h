@@ -45,7 +45,5 @@ void leader_cache_conn_closed(struct node *n, uint64_t conn);
 
 /* Turn end, before conns_flush(): tells those that have not heard yet. */
 void leader_cache_flush(struct node *n);
-/* Now, while some have still to be told; else UINT64_MAX. */
-uint64_t leader_cache_deadline_ms(const struct node *n);
 
 #endif

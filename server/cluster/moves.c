@@ -27,16 +27,7 @@ struct moves {
     uint64_t bytes_copied;
 };
 
-int moves_new(struct moves **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void moves_free(struct moves *m)
-{
-    kv_mem_free(m);
-}
+NODE_SERVICE_STATE(moves);
 
 /* ---- source and destination ---- */
 

@@ -44,11 +44,6 @@ struct move {
     char why[MOVES_WHY_BYTES];
 };
 
-struct moves; /* One per node. */
-
-KV_MUST_CHECK int moves_new(struct moves **out);
-void moves_free(struct moves *m);
-
 /* ---- at a group's leader ---- */
 
 /* Updates the progress of the group's move. Returns false if the move must wait for

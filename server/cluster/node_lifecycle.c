@@ -21,16 +21,7 @@ struct node_lifecycle {
     uint64_t poll_ms; /* Time of the next poll. */
 };
 
-int node_lifecycle_new(struct node_lifecycle **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void node_lifecycle_free(struct node_lifecycle *r)
-{
-    kv_mem_free(r);
-}
+NODE_SERVICE_STATE(node_lifecycle);
 
 /* The node's map already has the advertised addresses (cluster_map.c), so any next map
  * stores them. */

@@ -12,12 +12,4 @@
 
 #include "server/node.h"
 
-struct node_lifecycle; /* One per node. */
-
-KV_MUST_CHECK int node_lifecycle_new(struct node_lifecycle **out);
-void node_lifecycle_free(struct node_lifecycle *r);
-
-void node_lifecycle_tick(struct node *n);
-uint64_t node_lifecycle_deadline_ms(const struct node *n);
-
 #endif

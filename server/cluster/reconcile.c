@@ -156,18 +156,7 @@ struct reconcile {
     uint64_t followed[KV_GROUPS_MAX]; /* Newest epoch that the group has matched. */
 };
 
-int reconcile_new(struct reconcile **out)
-{
-    struct reconcile *m = kv_mem_zalloc(sizeof *m);
-
-    *out = m;
-    return m != NULL ? 0 : KV_ENOMEM;
-}
-
-void reconcile_free(struct reconcile *m)
-{
-    kv_mem_free(m);
-}
+NODE_SERVICE_STATE(reconcile);
 
 void reconcile_map_changed(struct node *n)
 {

@@ -43,9 +43,6 @@ enum reconcile_step reconcile_next(const struct raft_config *now,
 
 /* ---- node integration ---- */
 
-KV_MUST_CHECK int reconcile_new(struct reconcile **out);
-void reconcile_free(struct reconcile *m);
-
 /* Returns true if the local replica's configuration matches the map. */
 bool reconcile_matches_map(const struct node *n, group_id group);
 /* Returns true if the map is known and the local replica's configuration differs from
@@ -59,11 +56,9 @@ void reconcile_map_changed(struct node *n);
 /* Returns the time since this node adopted its map, or loaded it at startup. */
 uint64_t reconcile_map_age_ms(const struct node *n);
 void reconcile_leading(struct node *n, group_id group);
-void reconcile_tick(struct node *n);
 /* Returns true if the group's leader has confirmed that it matches this node's map. */
 bool reconcile_is_confirmed(const struct node *n, group_id group);
 /* Records a leader's report that the group matches the map of `epoch`. */
 void reconcile_reported(struct node *n, group_id group, uint64_t epoch);
-uint64_t reconcile_deadline_ms(const struct node *n);
 
 #endif

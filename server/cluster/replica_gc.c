@@ -22,16 +22,7 @@ struct replica_gc {
     struct disk_job job;
 };
 
-int replica_gc_new(struct replica_gc **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void replica_gc_free(struct replica_gc *u)
-{
-    kv_mem_free(u);
-}
+NODE_SERVICE_STATE(replica_gc);
 
 void replica_gc_map_changed(struct node *n)
 {

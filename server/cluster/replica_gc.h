@@ -13,14 +13,7 @@
 
 #include "server/node.h"
 
-struct replica_gc; /* One per node. */
-
-KV_MUST_CHECK int replica_gc_new(struct replica_gc **out);
-void replica_gc_free(struct replica_gc *u);
-
 void replica_gc_map_changed(struct node *n);
-void replica_gc_tick(struct node *n);
-uint64_t replica_gc_deadline_ms(const struct node *n);
 void replica_gc_on_job(struct node *n, struct disk_job *job);
 
 /* Returns true while the group's rows are being deleted; it must not be opened then. */

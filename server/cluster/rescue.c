@@ -475,6 +475,8 @@ static bool map_is_ahead(const struct node *n)
            n->map.epoch > group_map_epoch(n->groups[NODE_META_GROUP]);
 }
 
+/* On the leader of `meta`, proposes the node's map if the log has an older one, which
+ * happens only after a rescue. */
 void rescue_tick(struct node *n)
 {
     struct command c = {.kind = COMMAND_MAP_SET, .epoch = n->map.epoch};

@@ -106,9 +106,4 @@ uint64_t rescue_incarnation(const struct map *m, const struct store_identity *id
 
 /* ---- while the node runs ---- */
 
-/* On the leader of `meta`, proposes the node's map if the log has an older one, which
- * happens only after a rescue. */
-void rescue_tick(struct node *n);
-uint64_t rescue_deadline_ms(const struct node *n);
-
 #endif

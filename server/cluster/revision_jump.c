@@ -33,16 +33,7 @@ enum rollback_claim revision_jump_decide(enum rollback_claim own,
 
 /* ---- node integration ---- */
 
-int revision_jump_new(struct revision_jump **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void revision_jump_free(struct revision_jump *j)
-{
-    kv_mem_free(j);
-}
+NODE_SERVICE_STATE(revision_jump);
 
 void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
                          enum rollback_claim claim)

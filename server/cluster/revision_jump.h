@@ -36,9 +36,6 @@ enum rollback_claim revision_jump_decide(enum rollback_claim own,
 
 /* ---- node integration ---- */
 
-KV_MUST_CHECK int revision_jump_new(struct revision_jump **out);
-void revision_jump_free(struct revision_jump *j);
-
 /* Records the claim of a process of any node, including this one, and sets
  * node.may_owe_jump, which is false unless some node has a claim. */
 void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,

@@ -53,7 +53,5 @@ bool rollback_detect_is_stored(const struct node *n);
 bool rollback_detect_is_suspected(const struct node *n);
 /* Call after a peer's claim has changed or a group was opened, before any vote. */
 void rollback_detect_review(struct node *n);
-void rollback_detect_tick(struct node *n);
-uint64_t rollback_detect_deadline_ms(const struct node *n);
 
 #endif

@@ -29,16 +29,7 @@ struct status_broadcast {
     uint64_t move_ms; /* When that was received. */
 };
 
-int status_broadcast_new(struct status_broadcast **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void status_broadcast_free(struct status_broadcast *s)
-{
-    kv_mem_free(s);
-}
+NODE_SERVICE_STATE(status_broadcast);
 
 /* ---- groups ---- */
 

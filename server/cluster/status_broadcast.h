@@ -21,11 +21,6 @@ enum {
     STATUS_BROADCAST_FRESH_MS = 3000, /* An older status is ignored. */
 };
 
-struct status_broadcast; /* One per node. */
-
-KV_MUST_CHECK int status_broadcast_new(struct status_broadcast **out);
-void status_broadcast_free(struct status_broadcast *s);
-
 /* Append this node's STATUS frame to p->out, and process a peer's. */
 struct peer;
 void status_broadcast_frame(struct node *n, struct peer *p);

@@ -545,6 +545,7 @@ void http_turn_end(struct node *n)
     }
 }
 
+/* Returns when http_flush() has work, or UINT64_MAX. */
 uint64_t http_deadline_ms(const struct node *n)
 {
     return n->http == NULL          ? UINT64_MAX

@@ -25,7 +25,5 @@ void http_free(struct http *frontend);
 void http_flush(struct node *n);
 /* Renews the work budget. */
 void http_turn_end(struct node *n);
-/* Returns when http_flush() has work, or UINT64_MAX. */
-uint64_t http_deadline_ms(const struct node *n);
 
 #endif

@@ -36,8 +36,6 @@ void deadlock_notify(struct node *n, group_id group);
 /* Handles such a notification at the leader of meta. */
 void deadlock_on_notify(struct node *n, group_id group);
 
-void deadlock_tick(struct node *n);
-uint64_t deadlock_deadline_ms(const struct node *n);
 /* Call after router_free(), which completes the detector's requests in flight. */
 void deadlock_free(struct node *n);
 

@@ -247,8 +247,9 @@ void peers_tell_state(struct node *n)
     n->peers->state_ms = n->now_ms;
 }
 
-uint64_t peers_deadline_ms(const struct peers *ps)
+uint64_t peers_deadline_ms(const struct node *n)
 {
+    const struct peers *ps = n->peers;
     uint64_t first = KV_MIN(ps->look_ms, ps->state_ms);
     uint32_t i;
 

@@ -46,10 +46,8 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
 void peers_reauthorize(struct node *n);
 void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
 void peers_link_closed(struct node *n, uint64_t link, bool refused);
-void peers_tick(struct node *n);
 /* An iteration of the event loop has taken this long. Call it between two turns. */
 void peers_loop_stalled(struct node *n, uint32_t ms);
-uint64_t peers_deadline_ms(const struct peers *ps);
 /* Turn end: everything that is to be said, one link_send() per node. */
 void peers_flush(struct node *n);
 

@@ -597,6 +597,7 @@ void redis_flush(struct node *n)
     }
 }
 
+/* Returns when redis_flush() is due: 0 if work is pending, UINT64_MAX if never. */
 uint64_t redis_deadline_ms(const struct node *n)
 {
     const struct redis *frontend = n->redis;

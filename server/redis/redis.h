@@ -28,8 +28,6 @@ extern const struct conn_protocol redis_protocol;
 void redis_flush(struct node *n);
 /* Sends Pub/Sub messages and subscriber counts. Call once before peers_flush(). */
 void redis_flush_peers(struct node *n);
-/* Returns when redis_flush() is due: 0 if work is pending, UINT64_MAX if never. */
-uint64_t redis_deadline_ms(const struct node *n);
 /* Part of node_check(). */
 void redis_check(const struct node *n, bool is_quiet);
 

@@ -671,6 +671,7 @@ static void port_tick(struct node *n, struct conns *cs)
     }
 }
 
+/* Closes what is too slow, looks after paused ones. */
 void conns_tick(struct node *n)
 {
     for (struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
@@ -694,8 +695,10 @@ static uint64_t port_deadline_ms(const struct conns *cs)
     return cs->slow != NULL ? KV_MIN(first, cs->look_ms) : first;
 }
 
-uint64_t conns_deadline_ms(const struct conns *cs)
+/* When conns_tick() has something to do; UINT64_MAX when nothing. */
+uint64_t conns_deadline_ms(const struct node *n)
 {
+    const struct conns *cs = n->conns;
     uint64_t first = port_deadline_ms(cs);
 
     return cs->next != NULL ? KV_MIN(first, port_deadline_ms(cs->next)) : first;

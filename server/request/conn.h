@@ -120,10 +120,6 @@ void conn_closed(struct node *n, uint64_t id);
 void conns_resume(struct node *n);
 /* Turn end, last: sends what was answered. */
 void conns_flush(struct node *n);
-/* Closes what is too slow, looks after paused ones. */
-void conns_tick(struct node *n);
-/* When conns_tick() has something to do; UINT64_MAX when nothing. */
-uint64_t conns_deadline_ms(const struct conns *cs);
 
 /* ---- replies (reply.c only) ---- */
 

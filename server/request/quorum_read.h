@@ -48,8 +48,6 @@ void quorum_answered(struct node *n, const struct peer_quorum_answer *answer);
 
 /* Turn end, behind the groups: what was waited for may be applied now. */
 void quorum_flush(struct node *n);
-void quorum_tick(struct node *n);
-uint64_t quorum_deadline_ms(const struct node *n);
 
 /* Part of node_check(). */
 void quorums_check(const struct quorums *qs, bool is_quiet);

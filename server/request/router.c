@@ -701,8 +701,9 @@ void router_tick(struct node *n)
     }
 }
 
-uint64_t router_deadline_ms(const struct router *r)
+uint64_t router_deadline_ms(const struct node *n)
 {
+    const struct router *r = n->router;
     uint64_t first = r->waiting_count > 0 ? r->sweep_ms : UINT64_MAX;
 
     return r->forwards.count > 0 ? KV_MIN(first, r->forward_sweep_ms) : first;

@@ -49,8 +49,6 @@ void router_wake(struct node *n, group_id group);
 void router_wake_all(struct node *n);
 /* Turn end. Returns true when it handed something on. */
 bool router_flush(struct node *n);
-void router_tick(struct node *n);
-uint64_t router_deadline_ms(const struct router *r);
 
 /* ---- work ---- */
 

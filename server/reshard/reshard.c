@@ -21,16 +21,7 @@ struct reshard {
     uint64_t drained_ms;     /* and when; 0: they were not. */
 };
 
-int reshard_new(struct reshard **out)
-{
-    *out = kv_mem_zalloc(sizeof **out);
-    return *out != NULL ? 0 : KV_ENOMEM;
-}
-
-void reshard_free(struct reshard *r)
-{
-    kv_mem_free(r);
-}
+NODE_SERVICE_STATE(reshard);
 
 void reshard_report_encode(struct buf *b, const struct reshard_report *report)
 {
@@ -145,6 +136,7 @@ static bool is_planning(const struct node *n)
            n->map.move.id == 0 && node_leads(n, NODE_META_GROUP);
 }
 
+/* Proposes the next move, or the end of the job, if this node leads `meta`. */
 void reshard_tick(struct node *n)
 {
     struct raft_status status;

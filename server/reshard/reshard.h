@@ -40,13 +40,6 @@ struct reshard_report {
 void reshard_report_encode(struct buf *b, const struct reshard_report *report);
 bool reshard_report_decode(struct kv_bytes value, struct reshard_report *out);
 
-KV_MUST_CHECK int reshard_new(struct reshard **out);
-void reshard_free(struct reshard *r);
-
-/* Proposes the next move, or the end of the job, if this node leads `meta`. */
-void reshard_tick(struct node *n);
-uint64_t reshard_deadline_ms(const struct node *n);
-
 /* Estimates the bytes of `slots` of the `owned` slots of a group, from its status. */
 uint64_t reshard_bytes_of(const struct node *n, group_id group, uint32_t slots,
                           uint32_t owned);

@@ -95,8 +95,6 @@ struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims);
 
 /* Advances the transactions that have all their replies; true if there was one. */
 bool coordinator_flush(struct node *n);
-void coordinator_tick(struct node *n);
-uint64_t coordinator_deadline_ms(const struct node *n);
 /* Call after freeing the groups and the router, which complete the subrequests. */
 void coordinator_free(struct node *n);
 /* Part of node_check(). */

@@ -74,8 +74,6 @@ void watches_conn_closed(struct node *n, uint64_t conn);
 /* Turn end, before conns_flush(): writes what clients have room for. Returns true if it
  * may have sent something to other nodes. */
 bool watches_flush(struct node *n);
-void watches_tick(struct node *n);
-uint64_t watches_deadline_ms(const struct node *n);
 
 /* ---- the mirror: all changes in the groups that this node has no replica of ---- */
 

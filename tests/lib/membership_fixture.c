@@ -600,12 +600,13 @@ int membership_setup(void **state)
     nodes_are(4);
     arena_init(&fixture.links.arena, 4096, 0);
     arena_init(&fixture.links.arena_out, 4096, 0);
-    return rpc_decoder_init(&fixture.links.decoder) |
-           hash_check_new(&self->hash_check) | balance_new(&self->balance) |
-           reconcile_new(&self->reconcile) | moves_new(&self->moves) |
-           status_broadcast_new(&self->status_broadcast) |
-           node_lifecycle_new(&self->node_lifecycle) |
-           replica_gc_new(&self->replica_gc);
+    self->balance = kv_mem_zalloc(balance_state_bytes);
+    self->reconcile = kv_mem_zalloc(reconcile_state_bytes);
+    self->moves = kv_mem_zalloc(moves_state_bytes);
+    self->status_broadcast = kv_mem_zalloc(status_broadcast_state_bytes);
+    self->node_lifecycle = kv_mem_zalloc(node_lifecycle_state_bytes);
+    self->replica_gc = kv_mem_zalloc(replica_gc_state_bytes);
+    return rpc_decoder_init(&fixture.links.decoder) | hash_check_new(&self->hash_check);
 }
 
 int membership_teardown(void **state)
@@ -615,12 +616,12 @@ int membership_teardown(void **state)
     arena_close(&fixture.links.arena);
     arena_close(&fixture.links.arena_out);
     hash_check_free(self->hash_check);
-    balance_free(self->balance);
-    reconcile_free(self->reconcile);
-    moves_free(self->moves);
-    status_broadcast_free(self->status_broadcast);
-    node_lifecycle_free(self->node_lifecycle);
-    replica_gc_free(self->replica_gc);
+    kv_mem_free(self->balance);
+    kv_mem_free(self->reconcile);
+    kv_mem_free(self->moves);
+    kv_mem_free(self->status_broadcast);
+    kv_mem_free(self->node_lifecycle);
+    kv_mem_free(self->replica_gc);
     expect("");
     return 0;
 }

@@ -134,7 +134,7 @@ static void half_a_message_has_thirty_seconds(void **state)
         "open=1 paused=0 accepted=4 refused=0 protocol=0 slow=2 busy=0 unread=0\n");
     conns_stats_get(self->conns, &s);
     assert_int_equal(s.bytes_in, 1 + 2 + 3 + 4 + 1 + 15);
-    assert_int_equal(conns_deadline_ms(self->conns), UINT64_MAX);
+    assert_int_equal(conns_deadline_ms(self), UINT64_MAX);
 }
 
 static void unread_output_pauses_input(void **state)
@@ -146,7 +146,7 @@ static void unread_output_pauses_input(void **state)
     assert_trace("");
     leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES + 1);
     assert_trace("conn 1 is not read\n");
-    assert_int_equal(conns_deadline_ms(self->conns), fx.now_ms + 1);
+    assert_int_equal(conns_deadline_ms(self), fx.now_ms + 1);
     ask("session.close [5]");
     ask("session.close [5]");
     clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES / 2 + 1;

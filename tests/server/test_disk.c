@@ -138,6 +138,7 @@ static int setup(void **state)
     }
     assert_int_equal(mem_store_new(1, &w->mem), 0);
     assert_int_equal(disk_new(w->node, &w->env, mem_store_base(w->mem), &w->disk), 0);
+    w->node->disk = w->disk;
     *state = w;
     return 0;
 }
@@ -287,7 +288,7 @@ static void an_idle_disk_hands_out_nothing(void **state)
 
     disk_flush(w->disk);
     assert_int_equal(w->jobs_count, 0);
-    assert_true(disk_deadline_ms(w->disk) == UINT64_MAX);
+    assert_true(disk_deadline_ms(w->node) == UINT64_MAX);
 }
 
 static void the_newest_hard_state_wins_in_a_merge(void **state)
@@ -382,7 +383,7 @@ static void a_full_disk_keeps_everything_and_lets_the_urgent_go_first(void **sta
     assert_true(disk_no_space(w->disk));
 
     mem_store_full(w->mem, false);
-    assert_true(disk_deadline_ms(w->disk) > w->node->now_ms);
+    assert_true(disk_deadline_ms(w->node) > w->node->now_ms);
     w->node->now_ms += 1000;
     disk_flush(w->disk);
     run(w);
@@ -631,10 +632,10 @@ static void a_full_log_is_told_once_and_tried_at_its_pace(void **state)
              "disk log=full writes=refused (free space on the volume of the data "
              "directory, or delete keys)");
         assert_int_equal(w->node->touched[0], (1 << GROUPS) - 1);
-        assert_int_equal(disk_deadline_ms(w->disk), w->node->now_ms + 250);
+        assert_int_equal(disk_deadline_ms(w->node), w->node->now_ms + 250);
         add(w, 2, 1, 1, true);
         assert_int_equal(jobs_after(w, 100), 1);
-        assert_int_equal(disk_deadline_ms(w->disk), UINT64_MAX);
+        assert_int_equal(disk_deadline_ms(w->node), UINT64_MAX);
         comes_back(w, KV_ENOSPACE); /* Not even the urgent one. */
         assert_int_equal(jobs_after(w, 149), 0);
         assert_int_equal(jobs_after(w, 1), 1);
@@ -649,7 +650,7 @@ static void a_full_log_is_told_once_and_tried_at_its_pace(void **state)
         assert_int_equal(jobs_after(w, 150), 1);
         comes_back(w, 0);
         said(w, LOG_INFO, "disk log=free writes=accepted");
-        assert_int_equal(disk_deadline_ms(w->disk), UINT64_MAX);
+        assert_int_equal(disk_deadline_ms(w->node), UINT64_MAX);
         assert_true(w->groups[0].pressed == i && w->groups[GROUPS - 1].pressed == i);
     }
     /* What was urgent was all there is. */
@@ -690,7 +691,7 @@ static void a_store_that_is_full_is_looked_at_until_it_is_not(void **state)
         said(w, LOG_ERROR, "disk is=full writes=refused log_bytes=12 state_bytes=34");
         (void)jobs_after(w, 200);
         said(w, LOG_ERROR, "");
-        assert_int_equal(disk_deadline_ms(w->disk), w->node->now_ms + 200);
+        assert_int_equal(disk_deadline_ms(w->node), w->node->now_ms + 200);
         space.log_full = space.state_full = false;
         assert_true(jobs_after(w, 199) == 0 && disk_no_space(w->disk));
         assert_true(jobs_after(w, 1) == 0 && !disk_no_space(w->disk));

@@ -105,7 +105,7 @@ static struct disk_job *begins_after(enum disk_kind kind, uint64_t ms)
         assert_null(jobs[kind]);
         node.now_ms++;
     }
-    assert_int_equal(upkeep_deadline_ms(node.upkeep), node.now_ms);
+    assert_int_equal(upkeep_deadline_ms(&node), node.now_ms);
     upkeep_tick(&node);
     upkeep_tick(&node);
     assert_non_null(jobs[kind]);
@@ -132,7 +132,7 @@ static void a_sweep_follows_at_once_only_while_there_is_more(void **state)
     (void)state;
     assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
     job = begins_after(DISK_SWEEP, UPKEEP_SWEEP_MS);
-    assert_int_equal(upkeep_deadline_ms(node.upkeep), UINT64_MAX);
+    assert_int_equal(upkeep_deadline_ms(&node), UINT64_MAX);
     job->u.sweep.more = true;
     assert_int_equal(end(job, 0).sweeps, 1);
     (void)end(begins_after(DISK_SWEEP, 0), 0);
@@ -220,7 +220,7 @@ static void a_scrub_is_rate_limited_and_reports_damage(void **state)
     assert_true(stats.scrub_rounds == 1 && samples == 1);
     assert_true(node.damages_found == 1); /* An open group counts its own. */
     (void)begins_after(DISK_SCRUB, UPKEEP_SCRUB_MS);
-    assert_int_equal(upkeep_deadline_ms(node.upkeep), UINT64_MAX);
+    assert_int_equal(upkeep_deadline_ms(&node), UINT64_MAX);
 }
 
 static void the_slowest_scrubber_gets_on(void **state)
