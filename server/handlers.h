@@ -83,7 +83,7 @@ enum handler_flag {
       NULL, group_lock_serve, NULL)                                                    \
     X(RPC_LOCK_REVOKE, URGENT, lock_revoke_submit, NULL, NULL, NULL)                   \
     X(RPC_LOCK_LIST, 0, request_range, NULL, group_lock_list_serve, NULL)              \
-    X(RPC_CLUSTER_WAITS, AWAITS_MAP, waiting_list_submit, NULL, NULL, NULL)            \
+    X(RPC_CLUSTER_WAITS, 0, waiting_list_submit, NULL, NULL, NULL)                     \
     X(RPC_LOCK_WAITS, ANY_GROUP, router_submit, NULL, group_waits_serve, NULL)         \
     /* Bloom filters and Redis commands */                                             \
     X(RPC_BF_RESERVE, AWAITS_MAP, request_batch, NULL, NULL, NULL)                     \

@@ -1,10 +1,8 @@
 /* server/node_request.c - decodes requests and passes them to their handlers. */
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/token.h"
 #include "server/admin/diagnostics_collect.h"
-#include "server/apply/txn.h"
 #include "server/feature/backup_barrier.h"
 #include "server/handlers.h"
 #include "server/lock/group_fence_outer.h"
@@ -15,6 +13,7 @@
 #include "server/auth/auth.h"
 #include "server/feature/fill.h"
 #include "server/node_parts.h"
+#include "server/request/level_gate.h"
 #include "server/request/quorum_read.h"
 #include "server/request/range.h"
 #include "server/request/reply.h"
@@ -172,47 +171,6 @@ static void request_deadline(struct node *n, struct request *req)
 
 /* ---- routing ---- */
 
-/* Names the feature of the request that needs LEVEL_NUMBERS, or returns NULL. */
-static const char *feature_of_level_numbers(const struct rpc_request *q)
-{
-    if ((q->options.has &
-         (RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl_ms))) != 0) {
-        return "a TTL above 30 days";
-    }
-    if (q->method == RPC_LOCK_LIST || q->method == RPC_LOCK_REVOKE) {
-        return rpc_method_name(q->method);
-    }
-    return q->method == RPC_KV_TXN && txn_compares_numbers(q) ? "a numeric compare"
-                                                              : NULL;
-}
-
-/* Completes the request with an error, and returns true, if some node of the cluster
- * might not understand it. A forwarded request was checked by the node that took it. */
-static bool request_refuse_level(const struct node *n, struct request *req)
-{
-    bool limits_bytes = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_limit_bytes)) != 0;
-    uint32_t level = limits_bytes ? LEVEL_WAN : LEVEL_NUMBERS;
-    const char *feature;
-
-    if (req->origin == REQ_FROM_PEER || (n->map_known && n->map.level >= level)) {
-        return false;
-    }
-    feature = limits_bytes ? "option limit_bytes" : feature_of_level_numbers(&req->rpc);
-    if (feature == NULL) {
-        return false;
-    }
-    if (n->map_known) {
-        reply_error(req, KV_EBADREQUEST,
-                    "%s needs feature level %u, the cluster has %u; run: kvctl cluster "
-                    "upgrade",
-                    feature, level, n->map.level);
-    } else {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
-    }
-    return true;
-}
-
 /* A txn's lists live in the decoder: its command is made here. */
 static void request_txn(struct node *n, struct request *req)
 {
@@ -224,7 +182,7 @@ static void request_txn(struct node *n, struct request *req)
 static void request_key(struct node *n, struct request *req)
 {
     req->slot = slot_of(req->rpc.key);
-    if (fill_is_asked(req) && fill_refuses(n, req)) {
+    if (fill_is_asked(req) && fill_refuses(req)) {
         return;
     }
     if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
@@ -330,8 +288,9 @@ void node_request(struct node *n, struct request *req)
     }
     req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_redis_batch(req));
-    if (!router_refuses_closed(n, req) && !request_refuse_level(n, req) &&
-        !resolve_refuse_ttl_options(n, req) && group_fence_take_outer(n, req)) {
+    level_gate_note(n, req);
+    if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
+        group_fence_take_outer(n, req)) {
         submit_handlers[req->rpc.method](n, req);
     }
 }

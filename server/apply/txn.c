@@ -47,45 +47,6 @@ static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_
     }
 }
 
-/* Does either list have an operation with a number from `least` to `most`? */
-static bool lists_have(const struct rpc_request *q, uint8_t least, uint8_t most)
-{
-    struct rpc_txn_op op;
-
-    for (enum rpc_txn_list l = RPC_TXN_THEN; l < RPC_TXN_LISTS_COUNT; l++) {
-        for (uint32_t i = 0; i < list_count(q, l); i++) {
-            list_op(q, l, i, &op);
-            if (op_number(&op) >= least && op_number(&op) <= most) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-bool txn_adds(const struct rpc_request *q)
-{
-    return lists_have(q, TXN_ADD, TXN_ADD);
-}
-
-bool txn_updates_ttls(const struct rpc_request *q)
-{
-    return lists_have(q, TXN_PUT_KEEP_TTL, TXN_INCR_KEEP_TTL);
-}
-
-bool txn_compares_numbers(const struct rpc_request *q)
-{
-    struct rpc_txn_compare compare;
-
-    for (uint32_t i = 0; i < list_count(q, RPC_TXN_COMPARES); i++) {
-        rpc_txn_compare_get(&q->txn[RPC_TXN_COMPARES], i, &compare);
-        if (compare.what == RPC_TXN_NUMBER) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* ---- slots ---- */
 
 struct slot_check {

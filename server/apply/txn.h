@@ -52,13 +52,6 @@ KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
                              struct kv_bytes *out_body, struct txn_shape *out_shape,
                              struct rpc_error *out_error);
 
-/* Does a decoded request make numbered keys, in either list? */
-bool txn_adds(const struct rpc_request *q);
-/* Does a decoded kv.txn have keep_ttl, or an incr with a TTL? */
-bool txn_updates_ttls(const struct rpc_request *q);
-/* Does a decoded kv.txn have a numeric compare? */
-bool txn_compares_numbers(const struct rpc_request *q);
-
 /* Is this a body as txn_encode() writes it? */
 bool txn_is_valid(struct kv_bytes body);
 

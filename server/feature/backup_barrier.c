@@ -107,12 +107,7 @@ static const struct fanout_ops barrier_ops = {
 /* Returns false if it has completed `req` with an error. */
 static bool validate_or_reply(const struct node *n, struct request *req)
 {
-    if (n->map.level < LEVEL_CROSS) {
-        reply_error(req, KV_EBADREQUEST,
-                    "cluster.moment needs feature level %d, the cluster has %u; run: "
-                    "kvctl cluster upgrade",
-                    LEVEL_CROSS, n->map.level);
-    } else if (req->rpc.count == 0 || req->rpc.count > KV_MOMENT_HOLD_MS_MAX) {
+    if (req->rpc.count == 0 || req->rpc.count > KV_MOMENT_HOLD_MS_MAX) {
         reply_error(req, KV_EBADREQUEST,
                     "cluster.moment: the write pause must be 1 to %d ms",
                     KV_MOMENT_HOLD_MS_MAX);

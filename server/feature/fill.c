@@ -149,25 +149,15 @@ static const char *options_error(const struct request *req)
                : NULL;
 }
 
-bool fill_refuses(struct node *n, struct request *req)
+bool fill_refuses(struct request *req)
 {
     const char *why = options_error(req);
 
     if (why != NULL) {
         reply_error(req, KV_EBADREQUEST, "%s: %s", rpc_method_name(req->rpc.method),
                     why);
-    } else if (n->map_known && n->map.level >= LEVEL_PATTERNS) {
-        return false;
-    } else if (!n->map_known || req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not learned the cluster's feature level yet");
-    } else {
-        reply_error(req, KV_EBADREQUEST,
-                    "fill tokens need feature level %d, the cluster has %u; run: kvctl "
-                    "cluster upgrade",
-                    LEVEL_PATTERNS, n->map.level);
     }
-    return true;
+    return why != NULL;
 }
 
 /* ---- gets ---- */

@@ -63,9 +63,9 @@ static inline bool fill_is_asked(const struct request *req)
 
 /* ---- requests for which fill_is_asked() is true ---- */
 
-/* Validates a new request's options and the feature level. Returns true if it has
- * completed the request with an error. */
-bool fill_refuses(struct node *n, struct request *req);
+/* Validates a new request's options. Returns true if it has completed the request with
+ * an error. */
+bool fill_refuses(struct request *req);
 /* Adds a token to `io`, the pending reply of a get, if one is issued or renewed.
  * Returns true if the caller must send the reply, and false if the request now waits,
  * was rerouted to the leader or was rejected. */

@@ -437,11 +437,6 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     struct eval_result result;
     int rc;
 
-    if (n->map.level < LEVEL_REDIS) { /* It arrived before this node had a map. */
-        request_list_remove(&g->queued, req);
-        eval_request_refuse_level(n, req);
-        return KV_EBADREQUEST;
-    }
     if (must_wait(g, req, before) || (is_costly && !may_start_costly(g))) {
         return KV_EAGAIN;
     }

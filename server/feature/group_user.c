@@ -9,7 +9,6 @@
 #include "server/feature/group_user.h"
 
 #include "common/base/step_size.h"
-#include "rpc/feature_level.h"
 #include "common/util/text.h"
 #include "server/apply/fields.h"
 
@@ -103,12 +102,9 @@ bool group_seal_request(struct group *g, struct request *req)
     struct kv_bytes rest = req->rpc.value;
     struct audit_seal seal;
 
-    if (g->node->map.level < LEVEL_USERS || !audit_seal_next(&rest, &seal) ||
-        rest.len > 0 || seal.node != asker) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "audit.seal needs one seal of the sending node, and feature level %d",
-            LEVEL_USERS);
+    if (!audit_seal_next(&rest, &seal) || rest.len > 0 || seal.node != asker) {
+        reply_error(req, KV_EBADREQUEST,
+                    "audit.seal needs one seal of the sending node");
         return false;
     }
     return true;
@@ -170,12 +166,6 @@ static int request_check(struct user_change *s)
     bool is_reserved = user_name_is_reserved(q->key);
     char quoted[TEXT_QUOTE_BYTES];
 
-    if (s->g->node->map.level < LEVEL_USERS) {
-        return rpc_error_set(&s->error, KV_EBADREQUEST,
-                             "users need feature level %d, the cluster has %u; run: "
-                             "kvctl cluster upgrade",
-                             LEVEL_USERS, s->g->node->map.level);
-    }
     if (!is_reserved && !user_name_is_valid(q->key)) {
         return rpc_error_set(
             &s->error, KV_EBADREQUEST,

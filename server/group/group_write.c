@@ -140,19 +140,12 @@ bool group_write_map_request(struct group *g, struct request *req)
 
 bool group_write_touch_request(struct group *g, struct request *req)
 {
-    uint32_t level = g->node->map.level;
-
-    if (level < LEVEL_PATTERNS) {
-        reply_error(req, KV_EBADREQUEST,
-                    "kv.touch needs feature level %d, the cluster has %u; run: kvctl "
-                    "cluster upgrade",
-                    LEVEL_PATTERNS, level);
-    } else if (req->rpc.count > KV_TTL_MS_MAX) {
+    (void)g;
+    if (req->rpc.count > KV_TTL_MS_MAX) {
         reply_error(req, KV_EBADREQUEST, "kv.touch: the TTL must be at most 30 days");
-    } else {
-        return true;
+        return false;
     }
-    return false;
+    return true;
 }
 
 void group_submit(struct group *g, struct request *req)

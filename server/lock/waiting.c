@@ -2,12 +2,12 @@
 #include "server/lock/waiting.h"
 
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/waits.h"
 #include "server/lock/deadlock.h"
 #include "server/request/fanout.h"
 #include "server/lock/lock_wait.h"
+#include "server/request/level_gate.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/times.h"
@@ -24,20 +24,6 @@ struct waiting {
     bool is_cut;
 };
 
-/* Returns false if it has completed `req` with an error. */
-static bool level_allows(const struct node *n, struct request *req, const char *what)
-{
-    if (req->origin == REQ_FROM_PEER || !n->map_known ||
-        n->map.level >= LEVEL_PATTERNS) {
-        return true;
-    }
-    reply_error(req, KV_EBADREQUEST,
-                "%s needs feature level %d, the cluster has %u; run: kvctl cluster "
-                "upgrade",
-                what, LEVEL_PATTERNS, n->map.level);
-    return false;
-}
-
 /* ---- attempts ---- */
 
 /* Returns false if it has completed `req` with an error. */
@@ -46,15 +32,8 @@ static bool attempt_admit(struct node *n, struct request *req)
     uint64_t attempt = req->rpc.options.attempt;
     uint64_t now_ms;
 
-    if (!n->map_known || n->map.level < LEVEL_ATTEMPTS) {
-        /* The node that has forwarded it may have a newer map. */
-        reply_error(req,
-                    n->map_known && req->origin != REQ_FROM_PEER ? KV_EBADREQUEST
-                                                                 : KV_ENOLEADER,
-                    "option attempt needs feature level %d, the cluster has %u; run: "
-                    "kvctl cluster upgrade",
-                    LEVEL_ATTEMPTS, n->map.level);
-        return false;
+    if (!n->map_known) { /* The check below needs the time of the groups. */
+        return !level_gate_defers(n, req);
     }
     if (req->origin == REQ_FROM_PEER) {
         return true;
@@ -95,14 +74,6 @@ void waiting_lock_submit(struct node *n, struct request *req)
         return;
     }
     if (o->attempt != 0 && !attempt_admit(n, req)) {
-        return;
-    }
-    if ((o->has & RPC_OPT_BIT(RPC_OPT_under)) != 0 &&
-        !level_allows(n, req, "option under")) {
-        return;
-    }
-    if ((o->has & RPC_OPT_BIT(RPC_OPT_after)) != 0 &&
-        !level_allows(n, req, "option after")) {
         return;
     }
     if (o->under.len > 0 && arena_copy(&req->arena, o->under, &o->under) != 0) {
@@ -217,7 +188,7 @@ void waiting_list_submit(struct node *n, struct request *req)
 {
     struct waiting *w;
 
-    if (fanout_refuse_without_map(n, req) || !level_allows(n, req, "cluster.waits")) {
+    if (fanout_refuse_without_map(n, req)) {
         return;
     }
     w = fanout_new(&waiting_ops, req, &req->arena);

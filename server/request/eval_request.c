@@ -1,7 +1,6 @@
 /* server/request/eval_request.c - prepares command batches for routing. */
 #include "server/request/eval_request.h"
 
-#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
@@ -44,20 +43,6 @@ static int bloom_body(struct request *req)
     return rc;
 }
 
-void eval_request_refuse_level(const struct node *n, struct request *req)
-{
-    if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not learned the cluster's feature level yet");
-        return;
-    }
-    reply_error(
-        req, KV_EBADREQUEST,
-        "Redis commands and Bloom filters need feature level %d, the cluster has %u; "
-        "run: kvctl cluster upgrade",
-        LEVEL_REDIS, n->map.level);
-}
-
 void eval_request_submit(struct node *n, struct request *req)
 {
     const char *name = rpc_method_name(req->rpc.method);
@@ -74,8 +59,6 @@ void eval_request_submit(struct node *n, struct request *req)
         reply_error(req, KV_EBADREQUEST,
                     "%s supports only the consistency levels linearizable and stale",
                     name);
-    } else if (n->map_known && n->map.level < LEVEL_REDIS) {
-        eval_request_refuse_level(n, req);
     } else if (!is_node_method(req->rpc.method) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!eval_head_decode(req->run.body, &head)) {

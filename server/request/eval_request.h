@@ -14,9 +14,6 @@
 /* Sets the batch and slot of a decoded request, and routes the request. */
 void eval_request_submit(struct node *n, struct request *req);
 
-/* Completes `req` with an error because the cluster's feature level is too low. */
-void eval_request_refuse_level(const struct node *n, struct request *req);
-
 /* If the reply to a bf.* method contains an error, sets *out and returns true. */
 bool eval_request_failed(const struct request *req, struct rpc_error *out);
 

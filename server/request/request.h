@@ -141,8 +141,10 @@ struct request {
     bool may_be_held;  /* A write that is sent again: another node may have done it. */
     bool is_cancelled; /* FROM_INTERNAL: its owner's client has disconnected. */
     uint8_t restamps_left; /* Not 0 only if this node chose the stamp (once.h). */
-    bool is_first_copy;   /* Of a lock attempt: this very request was applied as new. */
-    uint64_t deadline_ms; /* On the node's clock. */
+    bool is_first_copy; /* Of a lock attempt: this very request was applied as new. */
+    uint8_t level;      /* The feature level that it needs; 0: any (level_gate.h). */
+    const char *level_feature; /* What needs that level, for the error message. */
+    uint64_t deadline_ms;      /* On the node's clock. */
     uint64_t begin_us;
     struct request_stages stages;
 

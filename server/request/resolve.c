@@ -2,7 +2,6 @@
 #include "server/request/resolve.h"
 
 #include "common/base/err.h"
-#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/apply/txn.h"
 #include "server/node.h"
@@ -104,29 +103,4 @@ int resolve_options(const struct node *n, struct request *req,
     }
     buf_close(&b);
     return rc;
-}
-
-static bool has_ttl_options(const struct rpc_request *q)
-{
-    if (q->method == RPC_KV_INCR || q->method == RPC_KV_CAS) {
-        return (q->options.has & (BIT(ttl_ms) | BIT(keep_ttl))) != 0;
-    }
-    return q->method == RPC_KV_TXN && txn_updates_ttls(q);
-}
-
-bool resolve_refuse_ttl_options(const struct node *n, struct request *req)
-{
-    if ((n->map_known && n->map.level >= LEVEL_API) || !has_ttl_options(&req->rpc)) {
-        return false;
-    }
-    if (!n->map_known || req->origin == REQ_FROM_PEER) { /* The sender retries. */
-        reply_error(req, KV_ENOLEADER,
-                    "node %u has no current cluster map yet; try again", n->config.id);
-    } else {
-        reply_error(req, KV_EBADREQUEST,
-                    "keep_ttl, or ttl_ms on incr or cas, needs feature level %d, the "
-                    "cluster has %u; run: kvctl cluster upgrade",
-                    LEVEL_API, n->map.level);
-    }
-    return true;
 }

@@ -1,4 +1,4 @@
-/* server/request/resolve.h - options that the receiving node resolves or checks.
+/* server/request/resolve.h - options that the receiving node resolves.
  *
  * A range's `prefix` becomes its bounds, and `idem` without `stamp` gets a stamp. The
  * message is rewritten, so other nodes receive only what every version understands.
@@ -20,9 +20,5 @@ KV_MUST_CHECK int resolve_options(const struct node *n, struct request *req,
 
 /* Returns the slot of the first key, whose group stores a write's result. */
 uint16_t resolve_first_slot(const struct rpc_request *q);
-
-/* Completes the request with an error, and returns true, if it has TTL options that
- * need LEVEL_API and this node's map is below that level. */
-bool resolve_refuse_ttl_options(const struct node *n, struct request *req);
 
 #endif

@@ -15,6 +15,7 @@
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
 #include "server/peer/peers.h"
+#include "server/request/level_gate.h"
 #include "server/request/range.h"
 #include "server/request/once.h"
 #include "server/request/reply.h"
@@ -445,7 +446,8 @@ void router_submit(struct node *n, struct request *req)
         reply_error(req, KV_ENOLEADER, "the node has stopped");
         return;
     }
-    if ((is_new && admission_refuses_bulk(n, req)) || !group_find(n, req)) {
+    if (level_gate_refuses(n, req) || (is_new && admission_refuses_bulk(n, req)) ||
+        !group_find(n, req)) {
         return;
     }
     if (n->now_ms >= req->deadline_ms) {

@@ -6,6 +6,7 @@
 #include "server/group/group.h"
 #include "server/lock/group_fence_outer.h"
 #include "server/node.h"
+#include "server/request/level_gate.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/eval_request.h"
@@ -69,8 +70,10 @@ struct request *subrequest_create(struct node *n, const struct rpc_request *q,
     req->deadline_ms = deadline_ms;
     if (rc != 0) {
         reply_error(req, KV_EBUSY, "no memory to decode the request");
+        return NULL;
     }
-    return rc == 0 ? req : NULL;
+    level_gate_note(n, req);
+    return req;
 }
 
 /* If `group` is NULL, the key determines the group. */

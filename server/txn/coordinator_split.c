@@ -6,25 +6,11 @@
 #include "common/util/text.h"
 #include "server/apply/apply.h"
 #include "server/node.h"
+#include "server/request/level_gate.h"
 #include "server/txn/coordinator_internal.h"
 #include "server/request/reply.h"
 
 /* ---- routing ---- */
-
-/* Completes `req` and returns true if this node may not know the feature level. */
-static bool refuse_if_level_unknown(const struct node *n, struct request *req)
-{
-    if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
-    } else if (req->origin == REQ_FROM_PEER) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not learned the cluster's feature level yet");
-    } else {
-        return false;
-    }
-    return true;
-}
 
 static bool has_level(const struct node *n, uint32_t level)
 {
@@ -84,7 +70,7 @@ static bool wide_request(const struct node *n, struct request *req,
     if (req->rpc.options.one_slot) {
         refuse_slots(req, s, "");
     } else if (!has_level(n, LEVEL_CROSS)) {
-        if (!refuse_if_level_unknown(n, req)) {
+        if (!level_gate_defers(n, req)) {
             refuse_slots(req, s, ", or run: kvctl cluster upgrade");
         }
     } else if (s->far_lock.len > 0) {
@@ -131,15 +117,6 @@ bool coordinator_request(struct node *n, struct request *req)
     }
     req->slot = shape.slot;
     if (shape.other.len > 0 && !wide_request(n, req, &shape)) {
-        return false;
-    }
-    if (!has_level(n, LEVEL_PATTERNS) && txn_adds(&req->rpc)) {
-        if (!refuse_if_level_unknown(n, req)) {
-            reply_error(req, KV_EBADREQUEST,
-                        "numbered keys need feature level %d, the cluster has %u; run: "
-                        "kvctl cluster upgrade",
-                        LEVEL_PATTERNS, n->map.level);
-        }
         return false;
     }
     req->is_write = !only_reads(n, req, &shape);

@@ -261,16 +261,10 @@ static void vote_early(struct group *g, struct request *req, struct part *p)
 
 bool group_txn_request(struct group *g, struct request *req)
 {
-    const struct node *n = g->node;
     struct part p;
 
     if (req->rpc.method == RPC_KV_TXN) {
         return whole_request(g, req);
-    }
-    if (n->map.level < LEVEL_CROSS) {
-        reply_error(req, KV_ENOLEADER,
-                    "this node has not learned the cluster's feature level yet");
-        return false;
     }
     if (!part_decode(req->rpc.value, &p) || !part_fits(req, &p)) {
         reply_error(req, KV_EBADREQUEST, "%s: invalid transaction message",
@@ -284,12 +278,12 @@ bool group_txn_request(struct group *g, struct request *req)
         group_txn_reply(g, req, VOTE_MOVED);
         return false;
     }
-    if (KV_BUG(n->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
+    if (KV_BUG(g->node->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
         !group_txn_wait_has_locks(g) && group_applied(g) == g->last.index) {
         vote_early(g, req, &p);
         return false;
     }
-    if (req->rpc.method == RPC_TXN_ASK && KV_BUG(n->config, K103) &&
+    if (req->rpc.method == RPC_TXN_ASK && KV_BUG(g->node->config, K103) &&
         p.id.term < g->term) {
         serve_ask(g, req);
         return false;

@@ -446,13 +446,10 @@ static void an_add_is_a_transaction_of_one_operation(void **state)
     struct arena arena;
 
     (void)state;
-    rpc_request_init(&q, RPC_KV_TXN, 1);
-    assert_false(txn_adds(&q));
     rpc_request_init(&q, RPC_KV_ADD, 1);
     q.key = kv_bytes_str("{m}q/");
     q.value = kv_bytes_str("job");
     q.options.ttl_ms = 77;
-    assert_true(txn_adds(&q));
     arena_init(&arena, 4096, 0);
     assert_int_equal(txn_encode(&q, &arena, &body, &shape, &error), 0);
     expect_spelt(body, "b0 b1 b0 b7 h5 '{m}q/ w77 w3 'job");

@@ -307,23 +307,18 @@ static void a_failed_batch_reports_the_reason(void **state)
     stubs.rows_code = KV_ENOMEM;
     submit(run(false, "a", GET_A));
     stubs.rows_code = 0;
-    me->node->map.level = LEVEL_REDIS - 1;
-    submit(run(true, "a", INCR_A));
-    me->node->map.level = LEVEL_REDIS;
     me->node->served_bytes = 0;
     expect("#1 BAD_REQUEST the request does not contain valid Redis commands\n"
            "#2 back in 10\n"
            "#3 back in 10\n"
            "#4 BUSY out of memory for the command; try again\n"
            "#5 BUSY out of memory for the command; try again\n"
-           "#6 BAD_REQUEST Redis commands and Bloom filters need feature level 5, the "
-           "cluster has 4; run: kvctl cluster upgrade\n"
            "= reads+2 not_done+3");
     stubs.rows_code = KV_EDAMAGED;
     stubs.state_paused = true;
     submit(run(true, "a", INCR_A));
     me->node->served_bytes = 0;
-    expect("#7 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
+    expect("#6 DAMAGED group 1: node 3 cannot read its copy of a key; another replica "
            "will take over, try again\n" STATE_LOST "= not_done+1 state_lost");
 }
 

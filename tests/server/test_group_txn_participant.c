@@ -52,9 +52,6 @@ static void malformed_messages_are_refused(void **state)
            "#7 BAD_REQUEST txn.read: invalid transaction message\n"
            "#8 BAD_REQUEST txn.read: invalid transaction message\n"
            "#9 BAD_REQUEST txn.read: invalid transaction message");
-    me->node->map.level = LEVEL_CROSS - 1;
-    submit(prepare(1, 0, "pa1"));
-    expect("#10 NO_LEADER this node has not learned the cluster's feature level yet");
 }
 
 static void a_part_is_read_in_two_rounds(void **state)

@@ -92,9 +92,6 @@ static void names_authors_and_rows_are_validated(void **state)
     submit(cut("root", USER_NEVER));
     submit(set_like("node/2", "a", "b"));
     submit(get("a"));
-    me->node->map.level = LEVEL_USERS - 1;
-    submit(set_plain("ann"));
-    me->node->map.level = LEVEL_USERS;
     submit(by("\3bob", set_plain("ann")));
     submit(cut("root", 7));
     expect(
@@ -111,12 +108,10 @@ static void names_authors_and_rows_are_validated(void **state)
         "#6 BAD_REQUEST node/2 authenticates by certificate and cannot have secrets or "
         "permissions; only kvctl user cut applies\n"
         "#7 BAD_REQUEST the meta group stores no keys\n"
-        "#8 BAD_REQUEST users need feature level 6, the cluster has 5; run: kvctl "
-        "cluster upgrade\n"
         "1004 USER_SET ann bob\n"
-        "#9 at 1004 swapped\n"
+        "#8 at 1004 swapped\n"
         "1005 USER_SET root root\n"
-        "#10 at 1005 swapped\n"
+        "#9 at 1005 swapped\n"
         "= proposals+2");
 }
 
@@ -236,27 +231,19 @@ static void a_node_seals_only_its_own_log(void **state)
     submit(seal(2, AUDIT_SEAL_BYTES));
     submit(seal(3, AUDIT_SEAL_BYTES - 1));
     submit(seal(3, AUDIT_SEAL_BYTES + 1));
-    me->node->map.level = LEVEL_USERS - 1;
-    submit(seal(3, AUDIT_SEAL_BYTES));
-    me->node->map.level = LEVEL_USERS;
     submit(seal(3, AUDIT_SEAL_BYTES));
     submit(seal(3, AUDIT_SEAL_BYTES));
     submit(seals(3));
     submit(seals(2));
-    expect("#1 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
-           "level 6\n"
-           "#2 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
-           "level 6\n"
-           "#3 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
-           "level 6\n"
-           "#4 BAD_REQUEST audit.seal needs one seal of the sending node, and feature "
-           "level 6\n"
+    expect("#1 BAD_REQUEST audit.seal needs one seal of the sending node\n"
+           "#2 BAD_REQUEST audit.seal needs one seal of the sending node\n"
+           "#3 BAD_REQUEST audit.seal needs one seal of the sending node\n"
            "1004 AUDIT_SEAL\n"
-           "#5 at 1004\n"
+           "#4 at 1004\n"
            "1005 AUDIT_SEAL\n"
-           "#6 at 1005\n"
-           "#7 at 1005 bytes=120 found\n"
-           "#8 at 1005\n"
+           "#5 at 1005\n"
+           "#6 at 1005 bytes=120 found\n"
+           "#7 at 1005\n"
            "= proposals+2 reads+2 served+120");
 }
 

@@ -166,20 +166,14 @@ static void a_touch_has_its_level_and_its_bound(void **state)
     (void)state;
     submit(put("a", "1"));
     trace_clear();
-    me->node->map.level = LEVEL_PATTERNS - 1;
-    submit(touch(500));
-    me->node->map.level = LEVEL_PATTERNS;
     submit(touch(KV_TTL_MS_MAX + 1));
     submit(touch(KV_TTL_MS_MAX));
     submit(get("a"));
-    expect(
-        "#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 7; run: kvctl "
-        "cluster upgrade\n"
-        "#3 BAD_REQUEST kv.touch: the TTL must be at most 30 days\n"
-        "1005 KV_TOUCH a\n"
-        "#4 at 1005 rev=1004 swapped\n"
-        "#5 at 1005 1 found rev=1004 ttl=2592000000\n"
-        "= proposals+1 reads+1 served+1");
+    expect("#2 BAD_REQUEST kv.touch: the TTL must be at most 30 days\n"
+           "1005 KV_TOUCH a\n"
+           "#3 at 1005 rev=1004 swapped\n"
+           "#4 at 1005 1 found rev=1004 ttl=2592000000\n"
+           "= proposals+1 reads+1 served+1");
 }
 
 static void writes_are_refused_for_load(void **state)

@@ -1,0 +1,37 @@
+/* server/request/level_gate.c - applies the cluster's feature level to requests. */
+#include "server/request/level_gate.h"
+
+#include "server/handlers.h"
+#include "server/request/reply.h"
+
+bool level_gate_defers(const struct node *n, struct request *req)
+{
+    if (!n->map_known) {
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
+                    n->waiting_for);
+    } else if (req->origin == REQ_FROM_PEER) {
+        reply_error(req, KV_ENOLEADER,
+                    "this node has not learned the cluster's feature level yet");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool level_gate_check(const struct node *n, struct request *req)
+{
+    if (n->map_known ? n->map.level >= req->level
+                     : handler_is(req->rpc.method, HANDLER_AWAITS_MAP)) {
+        return false;
+    }
+    if (n->map_known && req->origin == REQ_FROM_PEER && !req->is_write) {
+        return false;
+    }
+    if (!level_gate_defers(n, req)) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "%s feature level %u, the cluster has %u; run: kvctl cluster upgrade",
+            req->level_feature, req->level, n->map.level);
+    }
+    return true;
+}

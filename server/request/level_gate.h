@@ -1,0 +1,48 @@
+/* server/request/level_gate.h - refuses requests that the cluster's feature level does
+ * not allow.
+ *
+ * A request needs the level that rpc_request_level() finds in the tables of the
+ * protocol. If this node's map is below that level:
+ *
+ *   the node has no map      NO_LEADER. With HANDLER_AWAITS_MAP the request waits in
+ *                            the router instead, and is checked when the map arrives.
+ *   a peer has forwarded it  That peer has a newer map. A read is served, and a write
+ *                            gets NO_LEADER until this node has the map too.
+ *   otherwise                BAD_REQUEST, with the feature's name and the remedy
+ *
+ * The rule applies when a request arrives, and again whenever the router passes it to a
+ * group or a peer. A leader therefore proposes nothing above the level of its own map.
+ * Cluster changes are checked against the map that they change (change_has_level()).
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_REQUEST_LEVEL_GATE_H
+#define KV_SERVER_REQUEST_LEVEL_GATE_H
+
+#include "rpc/feature_level.h"
+#include "server/node.h"
+#include "server/request/request.h"
+
+/* Notes the level of a request that has just been decoded. The lists of a transaction
+ * are valid only at that moment. A cluster's level never falls, so nothing needs to be
+ * noted at the newest level. */
+static inline void level_gate_note(const struct node *n, struct request *req)
+{
+    if (!n->map_known || n->map.level < LEVEL_NEWEST) {
+        req->level = (uint8_t)rpc_request_level(&req->rpc, &req->level_feature);
+    }
+}
+
+/* For a request that needs a higher level than this node knows of. Completes it with
+ * NO_LEADER, and returns true, if the cluster may have that level all the same. */
+bool level_gate_defers(const struct node *n, struct request *req);
+
+/* The part of level_gate_refuses() for requests that need a level. */
+bool level_gate_check(const struct node *n, struct request *req);
+
+/* Applies the rule above. Returns true if it has completed the request. */
+static inline bool level_gate_refuses(const struct node *n, struct request *req)
+{
+    return req->level != 0 && level_gate_check(n, req);
+}
+
+#endif
