@@ -206,7 +206,7 @@ static int parts_new(struct node *n)
     /* A half for requests, a quarter for clients' buffers; the rest is left to peers'
      * queues and ranges, which have bounds of their own. */
     rc = request_pool_new(n, n->config.requests_max, memory / 2, &n->requests);
-    rc = rc != 0 ? rc : services_new(n);
+    rc = rc != 0 ? rc : index_reads_new(&n->index_reads);
     rc = rc != 0 ? rc : disk_new(n, n->env, n->store, &n->disk);
     rc = rc != 0 ? rc : warm_new(n, &n->warm);
     rc = rc != 0 ? rc : history_disk_new(n, &n->history_disk);
@@ -218,10 +218,10 @@ static int parts_new(struct node *n)
     rc = rc != 0 ? rc : router_new(n, n->config.requests_max, &n->router);
     rc = rc != 0 ? rc : ranges_new(n, memory / 8, &n->ranges);
     rc = rc != 0 ? rc : quorums_new(&n->quorums);
-    rc = rc != 0 ? rc : index_reads_new(&n->index_reads);
     rc = rc != 0 ? rc : lock_views_new(&n->lock_views);
     rc = rc != 0 ? rc : watches_new(n, memory / 8, &n->watches);
     rc = rc != 0 ? rc : leader_cache_new(n, n->config.max_connections, &n->leaders);
+    rc = rc != 0 ? rc : services_new(n);
     rc = rc != 0 ? rc : hash_check_new(&n->hash_check);
     rc = rc != 0 ? rc : upkeep_new(n, &n->upkeep);
     rc = rc != 0 ? rc : rollback_detect_new(n, &n->rollback_detect);
