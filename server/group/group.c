@@ -6,6 +6,8 @@
 #include "common/base/step_size.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
+#include "server/group/group_snapshot.h"
+#include "server/group/group_store.h"
 #include "server/peer/peers.h"
 #include "server/reshard/group_move.h"
 
@@ -57,13 +59,11 @@ static inline void features_flush(struct group *g, enum group_flush_phase phase)
     GROUP_FEATURES(FLUSH)
 }
 
-/* Returns when the disk work or a feature next needs a flush. */
+/* Returns when a repair or a feature next needs a flush. */
 static uint64_t flush_deadline_ms(const struct group *g)
 {
-    uint64_t at = group_store_deadline_ms(g);
+    uint64_t at = group_repair_deadline_ms(g);
 
-    at = earlier(at, group_snapshot_deadline_ms(g));
-    at = earlier(at, group_repair_deadline_ms(g));
 #define DEADLINE(name, flush, timer, ...) \
     WHEN(timer, at = earlier(at, group_##name##_deadline_ms(g));)
     GROUP_FEATURES(DEADLINE)
@@ -274,8 +274,6 @@ static void group_free(struct group *g)
 #define CLOSE(name, flush, timer, requests, slots, close) \
     WHEN(close, group_##name##_close(g);)
     GROUP_FEATURES(CLOSE)
-    group_chunks_free(g);
-    group_split_end(g);
     group_backlog_set(g, 0);
     if (g->apply.st != NULL) {
         apply_close(&g->apply);
@@ -310,10 +308,9 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
     g->node = n;
     g->options = *o;
     g->expire_ms = UINT64_MAX;
-    g->checkpoint_ms = UINT64_MAX;
-    g->quiet_ms = UINT64_MAX;
     g->tag_begin = 1;
     g->tag_end = 1;
+    group_store_open(g);
     log_tail_init(&g->tail, 1);
     history_init(&g->history, group_history_bytes(n, false));
     pending_init(&g->pending);
@@ -357,9 +354,9 @@ void group_close(struct group *g)
 
 bool group_is_idle(const struct group *g)
 {
-    return !g->feeding && g->writes_done == g->writes_added && !g->checkpoint_running &&
-           !g->make_running && g->install_phase == GROUP_INSTALL_NONE &&
-           g->chunks_count == 0 && !g->damage.repairing;
+    return !g->feeding && g->writes_done == g->writes_added &&
+           !group_store_is_writing(g) && group_snapshot_is_idle(g) &&
+           !g->damage.repairing;
 }
 
 void group_leave(struct group *g)
@@ -579,8 +576,6 @@ void group_flush(struct group *g)
             group_read_serve(g);
         }
         features_flush(g, GROUP_FLUSH_AFTER);
-        group_store_flush(g);
-        group_snapshot_flush(g);
     }
     if (g->halted != 0 && g->stop_reason == NULL) {
         drop_requests(g, "this replica has halted");

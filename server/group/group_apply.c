@@ -10,6 +10,7 @@
 #include "server/feature/group_pace.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/group/group_internal.h"
+#include "server/group/group_store.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
 #include "server/request/router.h"

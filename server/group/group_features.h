@@ -37,8 +37,9 @@
 
 #include "common/base/when.h"
 
-/* The order matters in two places. pace precedes the features that ask whether it
- * waits, and barrier precedes txn, which deletes decisions for it. */
+/* The order matters in three places: pace precedes the features that ask whether it
+ * waits; barrier precedes txn, which deletes decisions for it; and store precedes
+ * snapshot, which waits for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  requests  slots  close */ \
@@ -55,7 +56,9 @@
     X(eval,         BEFORE, NO,    NO,       YES,   YES)     \
     X(fill,         BEFORE, NO,    YES,      YES,   NO)      \
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
-    X(lock,         AFTER,  YES,   YES,      YES,   YES)
+    X(lock,         AFTER,  YES,   YES,      YES,   YES)     \
+    X(store,        AFTER,  YES,   NO,       NO,    YES)     \
+    X(snapshot,     AFTER,  YES,   NO,       NO,    YES)
 /* clang-format on */
 
 enum group_flush_phase {

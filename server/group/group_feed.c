@@ -3,6 +3,8 @@
 #include "server/disk.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
+#include "server/group/group_snapshot.h"
+#include "server/group/group_store.h"
 #include "server/peer/peers.h"
 #include "server/reshard/group_move.h"
 #include "storage/failpoint.h"

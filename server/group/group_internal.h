@@ -11,9 +11,8 @@
  *   group_local.c     reads of what this replica has (levels session, stale)
  *   group_quorum.c    what this replica says to a quorum read
  *   group_cold.c      reads that wait until their rows are in memory
- *   group_store.c     checkpoints, compaction, the tail's front, log reads
- *   group_split.c     checkpoints on a full disk
- *   group_snapshot.c  snapshots out and in
+ *   group_store.h     checkpoints, compaction, the tail's front, log reads
+ *   group_snapshot.h  snapshots out and in
  *   group_repair.c    damaged entries and rows
  *   group_check.c     consistency checks for tests
  *
@@ -47,24 +46,12 @@ enum {
     GROUP_APPLY_BATCH = 64,    /* Entries between two rounds of replies. */
     GROUP_COSTLY_BYTES = 4096, /* Larger entries and batches take of apply_budget. */
     GROUP_APPLY_BYTES = 1024 * 1024, /* Read for entries applied in one go. */
-    GROUP_LOG_MARKS = 64,            /* Places where the log may be cut by its bytes. */
-    GROUP_BUDGET_MS = 100,           /* Between looks at a full budget for deltas. */
     GROUP_NO_SPACE_MS = 1000,        /* Until a job is tried again on a full disk. */
-    GROUP_LIVE_MS = 1000,            /* A peer that answered since then is there. */
-    GROUP_GONE_MS = 10 * 60 * 1000,  /* The log keeps nothing for it any more. */
-    GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
-    GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is due, too. */
-    GROUP_FETCH_MS = 500,  /* Between two tries to get a damaged entry. */
+    GROUP_FETCH_MS = 500,            /* Between two tries to get a damaged entry. */
     GROUP_FETCH_TRIES = 4, /* While a leader is known: then it is compacted there. */
     GROUP_EXPIRE_MS = 5,   /* Deadlines are looked at no more often than that. */
     GROUP_RENEW_MS = 2000, /* Between transfers for a rolled-back follower. */
     GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
-};
-
-/* How long the log had become when a checkpoint was there. */
-struct group_log_mark {
-    raft_index index; /* Of the checkpoint. */
-    uint64_t bytes;   /* g->log_bytes then. */
 };
 
 /* One RAFT_EV_READ and the requests that wait for it. */
@@ -74,12 +61,6 @@ struct group_read_batch {
     bool failed;      /* Leadership ended first. */
     raft_index index; /* confirmed: served once this is applied. */
     struct request_list requests;
-};
-
-/* A received chunk of a snapshot on its way to the disk. */
-struct group_chunk {
-    struct disk_job job; /* First. */
-    uint8_t data[];
 };
 
 /*  NONE ──► WANTED ──► INSTALLING ──► RESETTING ──► CLEARING ──► NONE
@@ -151,34 +132,8 @@ struct group {
     bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
     uint64_t renew_ms; /* No earlier transfer for a rolled-back follower. */
 
-    /* Checkpoints; their job is below, as those that follow. */
-    bool checkpoint_running;
-    bool checkpoint_retry;     /* It met a full disk; again at checkpoint_ms. */
-    struct group_split *split; /* It is written in parts; else NULL. */
-    uint64_t checkpoint_ms;    /* When the next one is due; UINT64_MAX: not by time. */
-    uint64_t quiet_ms;         /* The same, if nothing more changes until then. */
-    uint64_t backlog_bytes;    /* This group's part of node.backlog. */
-    uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
-
-    /* Snapshots out. */
-    bool make_running;
-    bool snapshot_wanted;      /* The core wants one, */
-    bool snapshot_lost;        /* The file that was announced is gone. */
-    bool snapshot_made;        /* `snapshot` describes the file made last. */
-    raft_index snapshot_least; /* snapshot_wanted: one that does not end before this. */
-    raft_index make_index;     /* make_running: it ends there, or behind. */
-    uint64_t snapshot_lost_id;
-
-    /* Snapshots in. */
+    /* The state may not be used while it is replaced or damaged. */
     enum group_install_phase install_phase;
-    bool chunk_dropped; /* One could not be taken: tell the core. */
-    uint64_t chunk_dropped_id;
-    uint64_t clear_ms; /* CLEARING: the disk was full, again then; 0: it is at it. */
-    uint64_t install_write; /* RESETTING: number of the write that resets the log. */
-    uint32_t chunks_count;  /* On their way to the disk. */
-    struct disk_job *chunks_done; /* Stored; to be freed. */
-
-    /* Damage. */
     struct group_damage damage;
     struct group_lost lost;
 
@@ -219,14 +174,10 @@ struct group {
     raft_index durable;  /* Entries up to here are on this node's disk. */
     raft_term hard_term; /* Newest hard state handed out. */
     raft_id hard_vote;
-    uint64_t writes_added; /* disk_log_add() calls. */
-    uint64_t writes_done;  /* Of them durable. */
-
-    /* Compaction. */
-    uint64_t
-        log_bytes; /* Of all records that were appended since the group was opened. */
-    uint32_t marks_count;
-    bool is_pressed; /* Space ran out: keep no more log than needed. */
+    uint64_t writes_added;  /* disk_log_add() calls. */
+    uint64_t writes_done;   /* Of them durable. */
+    uint64_t log_bytes;     /* Of all records appended since the group was opened. */
+    uint64_t backlog_bytes; /* This group's part of node.backlog. */
 
     /* Apply. */
     struct kv_bytes *ahead; /* [ahead_begin, ahead_begin + ahead_count) */
@@ -245,12 +196,6 @@ struct group {
     struct group_options options;
     struct group_stats stats;
     struct group_read_batch batches[GROUP_READ_BATCHES]; /* Tag t at t % count. */
-    struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */
-    struct raft_snapshot snapshot;
-    struct raft_snapshot install;
-    struct disk_job checkpoint_job;
-    struct disk_job make_job;
-    struct disk_job install_job;
     struct disk_job repair_job;
 };
 
@@ -450,47 +395,6 @@ group_command_fn group_command_put, group_command_del, group_command_touch,
 
 /* Some slot that the group owns, the same as long as it owns the same ones. */
 uint16_t group_any_slot(const struct group *g);
-
-/* ---- group_store.c ---- */
-
-void group_store_flush(struct group *g);
-/* When a checkpoint is due by time; UINT64_MAX while none can begin. */
-uint64_t group_store_deadline_ms(const struct group *g);
-void group_store_job(struct group *g, struct disk_job *job);
-/* Drops what the tail need not hold. */
-void group_tail_trim(struct group *g);
-/* Deletes log entries up to `base`, which the checkpoint covers. */
-void group_compact(struct group *g, const struct raft_base *base);
-/* Notes that something changed that a checkpoint will write. */
-void group_store_touched(struct group *g);
-
-/* ---- group_split.c: a checkpoint that does not fit on the disk, in parts ---- */
-
-/* Plans a smaller part after g->checkpoint_job found no space. Returns false if there
- * is none, and the same job has to be tried again later. */
-bool group_split_shrink(struct group *g);
-/* Puts the next part into g->checkpoint_job. Returns 0, KV_EAGAIN (call again in the
- * next turn), or an error of the log or the state. */
-KV_MUST_CHECK int group_split_prepare(struct group *g);
-/* Continues after g->checkpoint_job was written. Returns true if parts remain. */
-bool group_split_next(struct group *g);
-/* Frees g->split, if there is one. */
-void group_split_end(struct group *g);
-/* A record from the tail or the log, in `arena` then. Errors of log_read. */
-KV_MUST_CHECK int group_record(struct group *g, raft_index index, struct arena *arena,
-                               struct kv_bytes *out);
-
-/* ---- group_snapshot.c ---- */
-
-/* Takes over what an update says about snapshots. */
-void group_snapshot_note(struct group *g, const struct raft_update *up);
-void group_snapshot_flush(struct group *g);
-void group_snapshot_job(struct group *g, struct disk_job *job);
-/* Disk writes are done: the log may be reset. */
-void group_snapshot_written(struct group *g);
-void group_chunks_free(struct group *g);
-/* When a job that met a full disk is tried again; UINT64_MAX: none waits. */
-uint64_t group_snapshot_deadline_ms(const struct group *g);
 
 /* ---- group_repair.c ---- */
 

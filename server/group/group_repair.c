@@ -13,6 +13,7 @@
  */
 #include "raft/record.h"
 #include "server/group/group_internal.h"
+#include "server/group/group_store.h"
 #include "server/peer/peers.h"
 
 void group_entry_damaged(struct group *g, raft_index index)
@@ -78,8 +79,8 @@ static void lost_flush(struct group *g)
     }
     g->lost.told = true;
     /* The state on disk never goes back; a checkpoint under way may take it further. */
-    ev.u.index =
-        KV_MAX(g->lost.least, g->checkpoint_running ? group_applied(g) : checkpoint);
+    ev.u.index = KV_MAX(g->lost.least,
+                        group_store_is_writing(g) ? group_applied(g) : checkpoint);
     (void)group_feed(g, &ev);
 }
 

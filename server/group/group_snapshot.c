@@ -5,18 +5,52 @@
  * the file. In: chunks go to the disk one by one; the whole is installed when no
  * checkpoint is under way, then the log is reset, then the mark is cleared.
  */
+#include "server/group/group_snapshot.h"
+
 #include "raft/record.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
-#include "server/group/group_internal.h"
+#include "server/group/group_store.h"
 #include "server/history/history_disk.h"
+
+/* A received chunk of a snapshot on its way to the disk. */
+struct group_chunk {
+    struct disk_job job; /* First. */
+    uint8_t data[];
+};
+
+struct group_snapshot {
+    /* Snapshots for followers. */
+    bool make_running;
+    bool is_wanted;          /* By the core. */
+    bool is_lost;            /* The file that was announced is gone. */
+    bool is_made;            /* `made` describes the file that was written last. */
+    raft_index wanted_least; /* is_wanted: it must not end before this. */
+    raft_index make_index;   /* make_running: it ends there, or later. */
+    uint64_t lost_id;
+
+    /* Snapshots from the leader. */
+    bool chunk_dropped; /* A chunk could not be taken; the core must be told. */
+    uint64_t chunk_dropped_id;
+    uint64_t clear_ms; /* CLEARING: when to retry on a full disk; 0: the job runs. */
+    uint64_t install_write; /* RESETTING: number of the write that resets the log. */
+    uint32_t chunks_count;  /* On their way to the disk. */
+    struct disk_job *chunks_done; /* Stored; to be freed. */
+
+    struct raft_snapshot made;
+    struct raft_snapshot install;
+    struct disk_job make_job;
+    struct disk_job install_job;
+};
+
+GROUP_FEATURE_STATE(snapshot);
 
 /* ---- what an update says ---- */
 
 static void chunk_dropped(struct group *g, uint64_t snapshot_id)
 {
-    g->chunk_dropped = true;
-    g->chunk_dropped_id = snapshot_id;
+    g->snapshot_state->chunk_dropped = true;
+    g->snapshot_state->chunk_dropped_id = snapshot_id;
     group_wake(g);
 }
 
@@ -26,7 +60,7 @@ static void chunk_store(struct group *g, const struct raft_snapshot *snapshot,
 {
     struct group_chunk *c = NULL;
 
-    if (g->chunks_count < g->options.limits.chunks_max &&
+    if (g->snapshot_state->chunks_count < g->options.limits.chunks_max &&
         chunk->data.len == chunk->len && chunk->len <= KV_SNAPSHOT_CHUNK_BYTES_MAX) {
         c = kv_mem_zalloc(sizeof *c + chunk->len);
     }
@@ -41,28 +75,30 @@ static void chunk_store(struct group *g, const struct raft_snapshot *snapshot,
     c->job.u.chunk.snapshot = *snapshot;
     c->job.u.chunk.chunk = *chunk;
     c->job.u.chunk.chunk.data = kv_bytes(c->data, chunk->len);
-    g->chunks_count++;
+    g->snapshot_state->chunks_count++;
     disk_submit(g->node->disk, &c->job);
 }
 
 void group_snapshot_note(struct group *g, const struct raft_update *up)
 {
-    if (up->snapshot_wanted && !g->snapshot_wanted) {
+    struct group_snapshot *snapshot = g->snapshot_state;
+
+    if (up->snapshot_wanted && !snapshot->is_wanted) {
         group_wake(g);
     }
-    if (up->snapshot_bad != 0 && up->snapshot_bad == g->snapshot.id) {
+    if (up->snapshot_bad != 0 && up->snapshot_bad == snapshot->made.id) {
         group_log(g, LOG_WARN, "snapshot=refused index=%llu by=peer",
-                  (unsigned long long)g->snapshot.last.pos.index);
-        g->snapshot_made = false;
+                  (unsigned long long)snapshot->made.last.pos.index);
+        snapshot->is_made = false;
     }
-    g->snapshot_wanted = up->snapshot_wanted;
-    g->snapshot_least = up->snapshot_least;
+    snapshot->is_wanted = up->snapshot_wanted;
+    snapshot->wanted_least = up->snapshot_least;
     if (up->chunk_store != NULL) {
         KV_ASSERT(up->chunk_snapshot != NULL);
         chunk_store(g, up->chunk_snapshot, up->chunk_store);
     }
     if (up->install != NULL && g->install_phase == GROUP_INSTALL_NONE) {
-        g->install = *up->install;
+        snapshot->install = *up->install;
         g->install_phase = GROUP_INSTALL_WANTED;
         group_wake(g);
     }
@@ -82,7 +118,7 @@ static void feed_ready(struct group *g)
 {
     struct raft_event ev = {.kind = RAFT_EV_SNAPSHOT_READY};
 
-    ev.u.snapshot = &g->snapshot;
+    ev.u.snapshot = &g->snapshot_state->made;
     (void)group_feed(g, &ev);
 }
 
@@ -92,48 +128,49 @@ static raft_index least_of(const struct group *g)
     struct raft_status status;
 
     raft_status_get(g->raft, &status);
-    return KV_MAX(status.base.pos.index, g->snapshot_least);
+    return KV_MAX(status.base.pos.index, g->snapshot_state->wanted_least);
 }
 
 static void make_flush(struct group *g)
 {
+    struct group_snapshot *snapshot = g->snapshot_state;
     raft_index checkpoint = state_checkpoint_base(g->st)->pos.index;
 
-    if (g->snapshot_lost) {
-        g->snapshot_lost = false;
-        g->snapshot_made = g->snapshot_made && g->snapshot.id != g->snapshot_lost_id;
-        feed_failed(g, g->snapshot_lost_id);
+    if (snapshot->is_lost) {
+        snapshot->is_lost = false;
+        snapshot->is_made = snapshot->is_made && snapshot->made.id != snapshot->lost_id;
+        feed_failed(g, snapshot->lost_id);
     }
-    if (!g->snapshot_wanted || g->make_running || g->halted != 0) {
+    if (!snapshot->is_wanted || snapshot->make_running || g->halted != 0) {
         return;
     }
-    if (g->snapshot_made && g->snapshot.last.pos.index >= least_of(g)) {
+    if (snapshot->is_made && snapshot->made.last.pos.index >= least_of(g)) {
         feed_ready(g);
         return;
     }
-    if (g->snapshot_made) {
-        g->snapshot_made = false; /* Too old: now a checkpoint is due. */
+    if (snapshot->is_made) {
+        snapshot->is_made = false; /* Too old: now a checkpoint is due. */
         group_wake(g);
     }
     if (checkpoint == 0 || checkpoint < least_of(g)) {
         return; /* The checkpoint comes first; it is due. */
     }
-    g->make_job = (struct disk_job){.kind = DISK_SNAPSHOT_MAKE, .group = g->id};
-    g->make_running = true;
-    g->make_index = checkpoint;
-    disk_submit(g->node->disk, &g->make_job);
+    snapshot->make_job = (struct disk_job){.kind = DISK_SNAPSHOT_MAKE, .group = g->id};
+    snapshot->make_running = true;
+    snapshot->make_index = checkpoint;
+    disk_submit(g->node->disk, &snapshot->make_job);
 }
 
 static void make_done(struct group *g, const struct disk_job *job)
 {
-    g->make_running = false;
+    g->snapshot_state->make_running = false;
     if (job->result == 0) {
-        g->snapshot = job->u.snapshot;
-        g->snapshot_made = true;
+        g->snapshot_state->made = job->u.snapshot;
+        g->snapshot_state->is_made = true;
         g->stats.snapshots_made++;
         group_log(g, LOG_INFO, "snapshot=made index=%llu bytes=%llu",
-                  (unsigned long long)g->snapshot.last.pos.index,
-                  (unsigned long long)g->snapshot.bytes);
+                  (unsigned long long)g->snapshot_state->made.last.pos.index,
+                  (unsigned long long)g->snapshot_state->made.bytes);
         group_wake(g);
         return;
     }
@@ -151,8 +188,8 @@ int group_chunk(struct group *g, const struct raft_chunk *chunk, uint8_t *out)
                                    chunk->len, out);
 
     if (rc != 0) {
-        g->snapshot_lost = true; /* We may be on the stack of raft_step(). */
-        g->snapshot_lost_id = chunk->snapshot_id;
+        g->snapshot_state->is_lost = true; /* We may be on the stack of raft_step(). */
+        g->snapshot_state->lost_id = chunk->snapshot_id;
         group_wake(g);
     }
     return rc;
@@ -162,15 +199,17 @@ int group_chunk(struct group *g, const struct raft_chunk *chunk, uint8_t *out)
 
 static void chunk_done(struct group *g, struct disk_job *job)
 {
+    struct group_snapshot *snapshot = g->snapshot_state;
     struct raft_event ev = {.kind = RAFT_EV_SNAPSHOT_STORED};
     const struct raft_chunk *chunk = &job->u.chunk.chunk;
     uint64_t id = chunk->snapshot_id;
     int rc = job->result;
 
-    g->chunks_count--;
+    snapshot->chunks_count--;
     ev.u.stored = (struct raft_stored){id, chunk->offset + chunk->len};
-    job->next = g->chunks_done; /* The caller may still look at it: freed later. */
-    g->chunks_done = job;
+    /* The caller may still look at the job, so it is freed later. */
+    job->next = snapshot->chunks_done;
+    snapshot->chunks_done = job;
     group_wake(g);
     if (rc == 0) {
         (void)group_feed(g, &ev);
@@ -187,7 +226,7 @@ static void install_failed(struct group *g, int rc)
     group_log(g, LOG_WARN, "snapshot=not_installed error=\"%s\"", kv_err_text(rc));
     g->install_phase = GROUP_INSTALL_NONE;
     group_wake(g);
-    feed_failed(g, g->install.id);
+    feed_failed(g, g->snapshot_state->install.id);
 }
 
 /* Does the snapshot contradict our log? One that replaces a lost state may end before
@@ -203,25 +242,25 @@ static bool contradicts_log(struct group *g, const struct raft_base *last)
 
 static void install_flush(struct group *g)
 {
-    struct disk_job *job = &g->install_job;
+    struct disk_job *job = &g->snapshot_state->install_job;
 
-    if (g->install_phase != GROUP_INSTALL_WANTED || g->checkpoint_running ||
-        g->make_running) {
+    if (g->install_phase != GROUP_INSTALL_WANTED || group_store_is_writing(g) ||
+        g->snapshot_state->make_running) {
         return;
     }
-    if (g->install.last.pos.index <= group_applied(g) && !g->lost.is_lost &&
-        !KV_BUG(g->node->config, B44)) {
+    if (g->snapshot_state->install.last.pos.index <= group_applied(g) &&
+        !g->lost.is_lost && !KV_BUG(g->node->config, B44)) {
         install_failed(g, KV_EEXIST); /* A late one: the state is further. */
         return;
     }
-    if (contradicts_log(g, &g->install.last)) {
+    if (contradicts_log(g, &g->snapshot_state->install.last)) {
         group_halt(g, KV_ECORRUPT,
                    "the leader's snapshot conflicts with a committed entry");
         return;
     }
     g->install_phase = GROUP_INSTALL_INSTALLING;
     *job = (struct disk_job){.kind = DISK_INSTALL, .group = g->id};
-    job->u.snapshot = g->install;
+    job->u.snapshot = g->snapshot_state->install;
     disk_submit(g->node->disk, job);
 }
 
@@ -237,7 +276,7 @@ static bool log_continues(struct group *g, const struct raft_base *last)
 
 static void log_reset(struct group *g)
 {
-    const struct raft_base *last = &g->install.last;
+    const struct raft_base *last = &g->snapshot_state->install.last;
     struct log_write w = {.reset_to = last, .urgent = true};
 
     if (log_continues(g, last) && !KV_BUG(g->node->config, K10)) {
@@ -251,7 +290,7 @@ static void log_reset(struct group *g)
     group_apply_forget(g);
     group_log_add(g, &w);
     g->install_phase = GROUP_INSTALL_RESETTING;
-    g->install_write = g->writes_added;
+    g->snapshot_state->install_write = g->writes_added;
 }
 
 /* The changes that the snapshot replaces become a gap in the history on disk. Older
@@ -272,6 +311,7 @@ static void history_disk_jump(struct group *g, struct history_point from,
 /* The rows are switched in: everything in memory about the old state ends here. */
 static void install_done(struct group *g, const struct disk_job *job)
 {
+    struct group_snapshot *snapshot = g->snapshot_state;
     struct history_point from = group_history_point(g);
     uint64_t rev_offset = g->apply.rev_offset, founded = g->apply.founded;
     int rc = job->result;
@@ -281,14 +321,7 @@ static void install_done(struct group *g, const struct disk_job *job)
         install_failed(g, rc);
         return;
     }
-    if (g->checkpoint_retry) {
-        g->checkpoint_retry = false;
-        group_split_end(g);
-        /* Dropped; state_reload() reads what is there. */
-        state_checkpointed(g->st, &g->checkpoint_job.u.checkpoint.meta);
-    }
-    g->checkpoint_ms = UINT64_MAX;
-    g->quiet_ms = UINT64_MAX;
+    group_store_replaced(g);
     rc = state_reload(g->st);
     if (rc == 0) {
         rc = apply_reload(&g->apply);
@@ -300,7 +333,7 @@ static void install_done(struct group *g, const struct disk_job *job)
                   kv_err_text(rc));
         return;
     }
-    if (group_applied(g) != g->install.last.pos.index) {
+    if (group_applied(g) != snapshot->install.last.pos.index) {
         node_halt(g->node, KV_ECORRUPT,
                   "group=%u the installed snapshot is not the requested one", g->id);
         return;
@@ -311,10 +344,10 @@ static void install_done(struct group *g, const struct disk_job *job)
         g->node->hooks->history_reset(g->node, g, true);
     }
     if (g->apply.founded > founded) {
-        group_jumped(g, g->install.last.pos.term);
+        group_jumped(g, snapshot->install.last.pos.term);
     }
     group_state_replaced(g);
-    group_write_lost(g, g->install.last.pos.index);
+    group_write_lost(g, snapshot->install.last.pos.index);
     log_reset(g);
     if (damaged) {
         group_state_damaged(g);
@@ -360,12 +393,12 @@ static void install_finished(struct group *g)
 
     g->install_phase = GROUP_INSTALL_NONE;
     g->stats.snapshots_installed++;
-    g->snapshot_made = false;
-    g->marks_count = 0;
+    g->snapshot_state->is_made = false;
+    group_store_log_replaced(g);
     group_log(g, LOG_INFO, "snapshot=installed index=%llu term=%llu",
-              (unsigned long long)g->install.last.pos.index,
-              (unsigned long long)g->install.last.pos.term);
-    ev.u.snapshot = &g->install;
+              (unsigned long long)g->snapshot_state->install.last.pos.index,
+              (unsigned long long)g->snapshot_state->install.last.pos.term);
+    ev.u.snapshot = &g->snapshot_state->install;
     rc = group_feed(g, &ev);
     if (rc != 0 && g->halted == 0 && g->node->phase != NODE_HALTED) {
         group_halt(g, rc, "the Raft core rejected an installed snapshot");
@@ -379,15 +412,17 @@ static void install_finished(struct group *g)
 
 static void mark_clear(struct group *g)
 {
-    g->clear_ms = 0;
-    g->install_job = (struct disk_job){.kind = DISK_MARK_CLEAR, .group = g->id};
-    disk_submit(g->node->disk, &g->install_job);
+    struct group_snapshot *snapshot = g->snapshot_state;
+
+    snapshot->clear_ms = 0;
+    snapshot->install_job = (struct disk_job){.kind = DISK_MARK_CLEAR, .group = g->id};
+    disk_submit(g->node->disk, &snapshot->install_job);
 }
 
 void group_snapshot_written(struct group *g)
 {
     if (g->install_phase != GROUP_INSTALL_RESETTING ||
-        g->writes_done < g->install_write) {
+        g->writes_done < g->snapshot_state->install_write) {
         return;
     }
     g->install_phase = GROUP_INSTALL_CLEARING;
@@ -399,7 +434,7 @@ static void mark_cleared(struct group *g, int rc)
     if (rc == 0) {
         install_finished(g);
     } else if (rc == KV_ENOSPACE) {
-        g->clear_ms = g->now_ms + GROUP_NO_SPACE_MS;
+        g->snapshot_state->clear_ms = g->now_ms + GROUP_NO_SPACE_MS;
         group_log(g, LOG_WARN, "mark_clear=no_space retry_ms=%d", GROUP_NO_SPACE_MS);
     } else {
         node_halt(g->node, KV_EIO,
@@ -410,27 +445,31 @@ static void mark_cleared(struct group *g, int rc)
 
 uint64_t group_snapshot_deadline_ms(const struct group *g)
 {
-    return g->clear_ms != 0 ? g->clear_ms : UINT64_MAX;
+    return g->snapshot_state->clear_ms != 0 ? g->snapshot_state->clear_ms : UINT64_MAX;
 }
 
 /* ---- events ---- */
 
-void group_chunks_free(struct group *g)
+static void chunks_free(struct group *g)
 {
-    while (g->chunks_done != NULL) {
-        struct disk_job *job = g->chunks_done;
+    struct group_snapshot *snapshot = g->snapshot_state;
 
-        g->chunks_done = job->next;
+    while (snapshot->chunks_done != NULL) {
+        struct disk_job *job = snapshot->chunks_done;
+
+        snapshot->chunks_done = job->next;
         kv_mem_free(job); /* First member of its struct group_chunk. */
     }
 }
 
 void group_snapshot_flush(struct group *g)
 {
-    group_chunks_free(g);
-    if (g->chunk_dropped) {
-        g->chunk_dropped = false;
-        feed_failed(g, g->chunk_dropped_id);
+    struct group_snapshot *snapshot = g->snapshot_state;
+
+    chunks_free(g);
+    if (snapshot->chunk_dropped) {
+        snapshot->chunk_dropped = false;
+        feed_failed(g, snapshot->chunk_dropped_id);
     }
     make_flush(g);
     install_flush(g);
@@ -457,4 +496,34 @@ void group_snapshot_job(struct group *g, struct disk_job *job)
     default:
         KV_UNREACHABLE();
     }
+}
+
+void group_snapshot_close(struct group *g)
+{
+    chunks_free(g);
+}
+
+/* ---- queries ---- */
+
+bool group_snapshot_is_idle(const struct group *g)
+{
+    return !g->snapshot_state->make_running && g->install_phase == GROUP_INSTALL_NONE &&
+           g->snapshot_state->chunks_count == 0;
+}
+
+bool group_snapshot_is_missing(const struct group *g)
+{
+    const struct group_snapshot *snapshot = g->snapshot_state;
+
+    return snapshot->is_wanted && !snapshot->make_running && !snapshot->is_made;
+}
+
+raft_index group_snapshot_index(const struct group *g)
+{
+    const struct group_snapshot *snapshot = g->snapshot_state;
+
+    if (snapshot->make_running) {
+        return snapshot->make_index;
+    }
+    return snapshot->is_made ? snapshot->made.last.pos.index : UINT64_MAX;
 }

@@ -1,8 +1,12 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
-#include "server/group/group_internal.h"
+#include "server/group/group_snapshot.h"
+#include "server/group/group_store_internal.h"
+
 #include "server/history/history_disk.h"
 #include "storage/failpoint.h"
+
+GROUP_FEATURE_STATE(store);
 
 /* ---- reading the log ---- */
 
@@ -109,12 +113,13 @@ void group_tail_trim(struct group *g)
  * quiet gives its memory back. */
 void group_store_touched(struct group *g)
 {
+    struct group_store *store = g->store_state;
     uint64_t spread = g->options.checkpoint_ms_max / 4 + 1;
 
-    g->quiet_ms = g->now_ms + g->options.checkpoint_ms_max / GROUP_QUIET_PART + 1;
-    if (g->checkpoint_ms == UINT64_MAX) {
+    store->quiet_ms = g->now_ms + g->options.checkpoint_ms_max / GROUP_QUIET_PART + 1;
+    if (store->checkpoint_ms == UINT64_MAX) {
         /* Groups that are written at the same time need not flush at the same time. */
-        g->checkpoint_ms =
+        store->checkpoint_ms =
             g->now_ms + g->options.checkpoint_ms_max - g->id * 37u % spread;
     }
 }
@@ -123,7 +128,9 @@ void group_store_touched(struct group *g)
  * of it be copied without one? */
 static bool log_has_grown(const struct group *g)
 {
-    uint64_t then = g->marks_count == 0 ? 0 : g->marks[g->marks_count - 1].bytes;
+    uint64_t then = g->store_state->marks_count == 0
+                        ? 0
+                        : g->store_state->marks[g->store_state->marks_count - 1].bytes;
     raft_index next = state_checkpoint_base(g->st)->pos.index + 1;
     struct store *s = g->node->store;
 
@@ -141,27 +148,29 @@ static bool checkpoint_is_due(const struct group *g)
     if (applied <= checkpoint) {
         return false;
     }
-    return g->now_ms >= KV_MIN(g->checkpoint_ms, g->quiet_ms) || state_is_due(g->st) ||
+    return g->now_ms >=
+               KV_MIN(g->store_state->checkpoint_ms, g->store_state->quiet_ms) ||
+           state_is_due(g->st) ||
            applied - checkpoint >= KV_MAX(g->options.log_window / 2, 1u) ||
-           log_has_grown(g) ||
-           (g->snapshot_wanted && !g->make_running && !g->snapshot_made);
+           log_has_grown(g) || group_snapshot_is_missing(g);
 }
 
 static void checkpoint_start(struct group *g)
 {
-    struct disk_job *job = &g->checkpoint_job;
+    struct group_store *store = g->store_state;
+    struct disk_job *job = &store->checkpoint_job;
 
     *job = (struct disk_job){.kind = DISK_CHECKPOINT, .group = g->id};
     if (state_freeze(g->st, &job->u.checkpoint) != 0) {
-        g->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
-        g->quiet_ms = UINT64_MAX;
+        store->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
+        store->quiet_ms = UINT64_MAX;
         return;
     }
     (void)KV_FAILPOINT(checkpoint_freeze);
     history_disk_cut(g->node->history_disk, g->id, group_history_point(g));
-    g->checkpoint_running = true;
-    g->checkpoint_ms = UINT64_MAX;
-    g->quiet_ms = UINT64_MAX;
+    store->checkpoint_running = true;
+    store->checkpoint_ms = UINT64_MAX;
+    store->quiet_ms = UINT64_MAX;
     disk_submit(g->node->disk, job);
     if (group_applied(g) < g->commit) {
         group_wake(g); /* There is room again. */
@@ -170,10 +179,10 @@ static void checkpoint_start(struct group *g)
 
 static bool checkpoint_may_begin(const struct group *g)
 {
-    return !g->checkpoint_running && g->install_phase == GROUP_INSTALL_NONE &&
-           group_state_is_whole(g) &&
+    return !g->store_state->checkpoint_running &&
+           g->install_phase == GROUP_INSTALL_NONE && group_state_is_whole(g) &&
            /* The state on disk never runs ahead of this node's own durable log. */
-           (g->checkpoint_retry || group_applied(g) <= g->durable ||
+           (g->store_state->checkpoint_retry || group_applied(g) <= g->durable ||
             KV_BUG(g->node->config, K11));
 }
 
@@ -201,30 +210,32 @@ static void budget_waiters_wake(struct node *n)
 
 uint64_t group_store_deadline_ms(const struct group *g)
 {
-    uint64_t at = g->budget_ms != 0 ? g->budget_ms : UINT64_MAX;
+    const struct group_store *store = g->store_state;
+    uint64_t at = store->budget_ms != 0 ? store->budget_ms : UINT64_MAX;
 
     if (!checkpoint_may_begin(g)) {
         return at;
     }
-    at = KV_MIN(at, g->checkpoint_ms);
-    return g->checkpoint_retry ? at : KV_MIN(at, g->quiet_ms);
+    at = KV_MIN(at, store->checkpoint_ms);
+    return store->checkpoint_retry ? at : KV_MIN(at, store->quiet_ms);
 }
 
 static void checkpoint_repeat(struct group *g)
 {
-    int rc = g->split != NULL ? group_split_prepare(g) : 0;
+    struct group_store *store = g->store_state;
+    int rc = store->split != NULL ? group_store_split_prepare(g) : 0;
 
     if (rc == KV_EAGAIN) {
         group_wake(g);
     } else if (rc != 0) {
-        g->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
+        store->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
         group_log(g, LOG_WARN, "checkpoint=postponed error=\"%s\" retry_ms=%d",
                   kv_err_text(rc), GROUP_NO_SPACE_MS);
     } else {
-        g->checkpoint_retry = false;
-        g->checkpoint_running = true;
-        g->checkpoint_ms = UINT64_MAX;
-        disk_submit(g->node->disk, &g->checkpoint_job);
+        store->checkpoint_retry = false;
+        store->checkpoint_running = true;
+        store->checkpoint_ms = UINT64_MAX;
+        disk_submit(g->node->disk, &store->checkpoint_job);
     }
 }
 
@@ -233,8 +244,8 @@ static void checkpoint_flush(struct group *g)
     if (!checkpoint_may_begin(g)) {
         return;
     }
-    if (g->checkpoint_retry) {
-        if (g->now_ms >= g->checkpoint_ms) {
+    if (g->store_state->checkpoint_retry) {
+        if (g->now_ms >= g->store_state->checkpoint_ms) {
             checkpoint_repeat(g);
         }
         return;
@@ -246,12 +257,14 @@ static void checkpoint_flush(struct group *g)
 
 static void checkpoint_done(struct group *g, const struct disk_job *job)
 {
-    KV_ASSERT(g->checkpoint_running);
-    g->checkpoint_running = false;
+    struct group_store *store = g->store_state;
+
+    KV_ASSERT(store->checkpoint_running);
+    store->checkpoint_running = false;
     group_wake(g);
-    if (job->result == 0 && group_split_next(g)) {
-        g->checkpoint_retry = true;
-        g->checkpoint_ms = g->now_ms;
+    if (job->result == 0 && group_store_split_next(g)) {
+        store->checkpoint_retry = true;
+        store->checkpoint_ms = g->now_ms;
         return;
     }
     if (job->result == 0) {
@@ -265,7 +278,8 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
     }
     state_checkpointed(g->st, NULL);
     if (job->result == KV_EDAMAGED) {
-        g->checkpoint_retry = true; /* Until a snapshot takes the place of all of it. */
+        store->checkpoint_retry =
+            true; /* Until a snapshot takes the place of all of it. */
         group_state_damaged(g);
         return;
     }
@@ -274,12 +288,12 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
                   kv_err_text(job->result));
         return;
     }
-    g->checkpoint_retry = true;
-    if (group_split_shrink(g)) {
-        g->checkpoint_ms = g->now_ms;
+    store->checkpoint_retry = true;
+    if (group_store_split_shrink(g)) {
+        store->checkpoint_ms = g->now_ms;
         return;
     }
-    g->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
+    store->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
     group_log(g, LOG_WARN, "checkpoint=no_space retry_ms=%d", GROUP_NO_SPACE_MS);
 }
 
@@ -304,28 +318,31 @@ void group_compact(struct group *g, const struct raft_base *base)
 /* Remembers how long the log is at this checkpoint. */
 static void mark_add(struct group *g)
 {
+    struct group_store *store = g->store_state;
     raft_index index = state_checkpoint_base(g->st)->pos.index;
     uint32_t keep = 0;
 
-    if (g->marks_count > 0 && g->marks[g->marks_count - 1].index >= index) {
+    if (store->marks_count > 0 && store->marks[store->marks_count - 1].index >= index) {
         return;
     }
-    if (g->marks_count == GROUP_LOG_MARKS) { /* Every other one is as good. */
-        for (uint32_t i = 1; i < g->marks_count; i += 2) {
-            g->marks[keep++] = g->marks[i];
+    if (store->marks_count == GROUP_LOG_MARKS) { /* Every other one is as good. */
+        for (uint32_t i = 1; i < store->marks_count; i += 2) {
+            store->marks[keep++] = store->marks[i];
         }
-        g->marks_count = keep;
+        store->marks_count = keep;
     }
-    g->marks[g->marks_count++] =
+    store->marks[store->marks_count++] =
         (struct group_log_mark){.index = index, .bytes = g->log_bytes};
 }
 
 /* Bytes of the log behind `index`, as far as marks tell. */
 static uint64_t bytes_behind(const struct group *g, raft_index index)
 {
-    for (uint32_t i = 0; i < g->marks_count; i++) {
-        if (g->marks[i].index >= index) {
-            return g->log_bytes - g->marks[i].bytes;
+    const struct group_store *store = g->store_state;
+
+    for (uint32_t i = 0; i < store->marks_count; i++) {
+        if (store->marks[i].index >= index) {
+            return g->log_bytes - store->marks[i].bytes;
         }
     }
     return 0;
@@ -334,15 +351,16 @@ static uint64_t bytes_behind(const struct group *g, raft_index index)
 /* Where the log may be cut so that at least half of its bytes stay; 0: nowhere. */
 static raft_index bytes_target(const struct group *g, raft_index base)
 {
+    const struct group_store *store = g->store_state;
     uint64_t max = g->options.log_bytes_max;
     raft_index target = 0;
 
     if (max == 0 || bytes_behind(g, base + 1) <= max) {
         return 0;
     }
-    for (uint32_t i = 0; i < g->marks_count; i++) {
-        if (g->log_bytes - g->marks[i].bytes >= max / 2) {
-            target = g->marks[i].index;
+    for (uint32_t i = 0; i < store->marks_count; i++) {
+        if (g->log_bytes - store->marks[i].bytes >= max / 2) {
+            target = store->marks[i].index;
         }
     }
     return target;
@@ -372,9 +390,7 @@ static raft_index pressed_target(const struct group *g,
 static raft_index needed_behind(const struct group *g, const struct raft_peer_status *p)
 {
     if (p->in_snapshot) {
-        return g->make_running    ? g->make_index
-               : g->snapshot_made ? g->snapshot.last.pos.index
-                                  : UINT64_MAX;
+        return group_snapshot_index(g);
     }
     return !p->amnesiac && p->match != 0 && p->active_ms != 0 &&
                    g->now_ms - p->active_ms < GROUP_LIVE_MS
@@ -425,7 +441,7 @@ static raft_index compact_target(const struct group *g,
     }
     target =
         KV_MIN(target, checkpoint); /* A lost state comes back at an older index. */
-    if (g->is_pressed) {
+    if (g->store_state->is_pressed) {
         return KV_MAX(target, pressed_target(g, status));
     }
     for (uint32_t i = 0; i < status->peers_count; i++) {
@@ -465,21 +481,23 @@ static void compact_flush(struct group *g)
 
 void group_store_flush(struct group *g)
 {
+    struct group_store *store = g->store_state;
+
     checkpoint_flush(g);
     if (group_applied(g) >= g->last.index) {
         group_backlog_set(g, 0); /* Also entries that were truncated or skipped. */
     }
-    g->budget_ms = waits_for_budget(g) ? g->now_ms + GROUP_BUDGET_MS : 0;
-    if (g->is_pressed) {
+    store->budget_ms = waits_for_budget(g) ? g->now_ms + GROUP_BUDGET_MS : 0;
+    if (store->is_pressed) {
         compact_flush(g);
-        g->is_pressed = disk_no_space(g->node->disk);
+        store->is_pressed = disk_no_space(g->node->disk);
     }
     group_tail_trim(g);
 }
 
 void group_on_no_space(struct group *g)
 {
-    g->is_pressed = true;
+    g->store_state->is_pressed = true;
     group_wake(g);
 }
 
@@ -488,4 +506,41 @@ void group_store_job(struct group *g, struct disk_job *job)
     checkpoint_done(g, job);
     mark_add(g);
     compact_flush(g);
+}
+
+/* ---- life cycle ---- */
+
+void group_store_open(struct group *g)
+{
+    g->store_state->checkpoint_ms = UINT64_MAX;
+    g->store_state->quiet_ms = UINT64_MAX;
+}
+
+bool group_store_is_writing(const struct group *g)
+{
+    return g->store_state->checkpoint_running;
+}
+
+void group_store_replaced(struct group *g)
+{
+    struct group_store *store = g->store_state;
+
+    if (store->checkpoint_retry) {
+        store->checkpoint_retry = false;
+        group_store_split_end(g);
+        /* Dropped; state_reload() reads what is there. */
+        state_checkpointed(g->st, &store->checkpoint_job.u.checkpoint.meta);
+    }
+    store->checkpoint_ms = UINT64_MAX;
+    store->quiet_ms = UINT64_MAX;
+}
+
+void group_store_log_replaced(struct group *g)
+{
+    g->store_state->marks_count = 0;
+}
+
+void group_store_close(struct group *g)
+{
+    group_store_split_end(g);
 }

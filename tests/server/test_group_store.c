@@ -2,6 +2,7 @@
  * compaction. */
 #include <stdlib.h>
 
+#include "server/group/group_store.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 

@@ -46,9 +46,11 @@ check_features() { # only a feature's own files touch its state
   local name owner own
   sed -n 's/^    X(\([a-z_]*\),.*/\1/p' server/group/group_features.h | while read -r name; do
     owner=$(with product grep -l "^GROUP_FEATURE_STATE($name);")
-    # The small features share a directory; each of the others has its own.
-    own=${owner%/*}/
-    [ "$own" != server/feature/ ] || own=${owner%c}
+    # A large feature has a directory, and a small one the files that begin with its name.
+    case $owner in
+      server/feature/* | server/group/*) own=${owner%.c} ;;
+      *) own=${owner%/*}/ ;;
+    esac
     [ -n "$owner" ] || echo "server/group/group_features.h:1: no file says GROUP_FEATURE_STATE($name)"
     code | grep -E "^server/.*((->|\.)${name}_state|struct group_$name)\b" | awk -F: -v own="$own" -v name="$name" '
       index($1, own) != 1 { print $1 ":" $2 ": touches the state of the feature " name "; call a function of " own "*" }'

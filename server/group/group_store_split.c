@@ -1,4 +1,4 @@
-/* server/group/group_split.c - writes a checkpoint in parts when the disk is full.
+/* server/group/group_store_split.c - writes a checkpoint in parts on a full disk.
  *
  * LMDB copies every page that a transaction changes, so even deleting needs space, in
  * proportion to the rows of the checkpoint. A frozen delta cannot be divided by key:
@@ -10,15 +10,16 @@
  * The log still has these entries, since it is never compacted past the checkpoint.
  * Reads stay correct, since the frozen delta hides every row that a part changes.
  */
+#include "server/group/group_store_internal.h"
+
 #include "raft/record.h"
-#include "server/group/group_internal.h"
 
 enum {
     SPLIT_PART_BYTES = 1024 * 1024, /* A part ends when its delta has this size. */
     SPLIT_TURN_ENTRIES = 256,       /* Applied per event loop iteration. */
 };
 
-struct group_split {
+struct group_store_split {
     raft_index end;        /* The last entry of the frozen delta. */
     uint64_t changes_hash; /* The hash that the last part must reach. */
     uint64_t entries_max;  /* Per part. */
@@ -27,7 +28,7 @@ struct group_split {
     struct apply apply;
 };
 
-static void machine_close(struct group_split *s)
+static void machine_close(struct group_store_split *s)
 {
     if (s->apply.st != NULL) {
         apply_close(&s->apply);
@@ -39,7 +40,7 @@ static void machine_close(struct group_split *s)
 }
 
 /* Opens the second state machine at the last checkpoint, as a restart would. */
-static int machine_open(struct group *g, struct group_split *s)
+static int machine_open(struct group *g, struct group_store_split *s)
 {
     int rc = state_open(g->node->store, g->id, g->options.delta_bytes_max, &s->st);
 
@@ -52,7 +53,7 @@ static int machine_open(struct group *g, struct group_split *s)
     return rc;
 }
 
-static int entry_apply(struct group *g, struct group_split *s, raft_index index)
+static int entry_apply(struct group *g, struct group_store_split *s, raft_index index)
 {
     struct apply_result result;
     struct raft_entry entry;
@@ -70,7 +71,7 @@ static int entry_apply(struct group *g, struct group_split *s, raft_index index)
 }
 
 /* Applies entries until the part is complete. Returns 0, KV_EAGAIN or an error. */
-static int part_fill(struct group *g, struct group_split *s)
+static int part_fill(struct group *g, struct group_store_split *s)
 {
     raft_index begin = state_checkpoint_base(s->st)->pos.index;
     raft_index end = KV_MIN(s->end, begin + s->entries_max);
@@ -94,9 +95,9 @@ static int part_fill(struct group *g, struct group_split *s)
     }
 }
 
-int group_split_prepare(struct group *g)
+int group_store_split_prepare(struct group *g)
 {
-    struct group_split *s = g->split;
+    struct group_store_split *s = g->store_state->split;
     struct state_frozen part;
     int rc;
 
@@ -111,7 +112,7 @@ int group_split_prepare(struct group *g)
         rc = KV_EDAMAGED;
     }
     if (rc == 0) {
-        g->checkpoint_job.u.checkpoint = part;
+        g->store_state->checkpoint_job.u.checkpoint = part;
         s->is_prepared = true;
     } else if (rc != KV_EAGAIN) {
         machine_close(s);
@@ -122,37 +123,39 @@ int group_split_prepare(struct group *g)
     return rc;
 }
 
-bool group_split_shrink(struct group *g)
+bool group_store_split_shrink(struct group *g)
 {
-    const struct state_meta *meta = &g->checkpoint_job.u.checkpoint.meta;
+    struct group_store *store = g->store_state;
+    const struct state_meta *meta = &store->checkpoint_job.u.checkpoint.meta;
     uint64_t entries =
         meta->applied.pos.index - state_checkpoint_base(g->st)->pos.index;
 
     if (entries < 2) {
         return false;
     }
-    if (g->split == NULL) {
-        g->split = kv_mem_zalloc(sizeof *g->split);
-        if (g->split == NULL) {
+    if (store->split == NULL) {
+        store->split = kv_mem_zalloc(sizeof *store->split);
+        if (store->split == NULL) {
             return false;
         }
-        g->split->end = meta->applied.pos.index;
-        g->split->changes_hash = meta->changes_hash;
+        store->split->end = meta->applied.pos.index;
+        store->split->changes_hash = meta->changes_hash;
         group_log(g, LOG_WARN, "checkpoint=no_space entries=%llu next=in_parts",
                   (unsigned long long)entries);
     }
-    g->split->entries_max = entries / 2;
-    machine_close(g->split);
+    store->split->entries_max = entries / 2;
+    machine_close(store->split);
     return true;
 }
 
-bool group_split_next(struct group *g)
+bool group_store_split_next(struct group *g)
 {
-    const struct state_meta *written = &g->checkpoint_job.u.checkpoint.meta;
-    struct group_split *s = g->split;
+    const struct state_meta *written =
+        &g->store_state->checkpoint_job.u.checkpoint.meta;
+    struct group_store_split *s = g->store_state->split;
 
     if (s == NULL || written->applied.pos.index == s->end) {
-        group_split_end(g);
+        group_store_split_end(g);
         return false;
     }
     state_checkpointed(s->st, written);
@@ -162,11 +165,13 @@ bool group_split_next(struct group *g)
     return true;
 }
 
-void group_split_end(struct group *g)
+void group_store_split_end(struct group *g)
 {
-    if (g->split != NULL) {
-        machine_close(g->split);
-        kv_mem_free(g->split);
-        g->split = NULL;
+    struct group_store *store = g->store_state;
+
+    if (store->split != NULL) {
+        machine_close(store->split);
+        kv_mem_free(store->split);
+        store->split = NULL;
     }
 }

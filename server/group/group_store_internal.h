@@ -1,0 +1,51 @@
+/* server/group/group_store_internal.h - shared by group_store.c and
+ * group_store_split.c.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_GROUP_GROUP_STORE_INTERNAL_H
+#define KV_SERVER_GROUP_GROUP_STORE_INTERNAL_H
+
+#include "server/group/group_store.h"
+
+enum {
+    GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
+    GROUP_BUDGET_MS = 100,          /* Between looks at a full budget for deltas. */
+    GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
+    GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
+    GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
+    GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is due, too. */
+};
+
+/* How long the log had become when a checkpoint was there. */
+struct group_log_mark {
+    raft_index index; /* Of the checkpoint. */
+    uint64_t bytes;   /* g->log_bytes then. */
+};
+
+struct group_store {
+    bool checkpoint_running;
+    bool checkpoint_retry;           /* It met a full disk; again at checkpoint_ms. */
+    bool is_pressed;                 /* Space ran out: keep no more log than needed. */
+    struct group_store_split *split; /* It is written in parts; else NULL. */
+    uint64_t checkpoint_ms; /* When the next one is due; UINT64_MAX: not by time. */
+    uint64_t quiet_ms;      /* The same, if nothing more changes until then. */
+    uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
+    uint32_t marks_count;
+    struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */
+    struct disk_job checkpoint_job;
+};
+
+/* ---- group_store_split.c ---- */
+
+/* Plans a smaller part after the checkpoint job found no space. Returns false if there
+ * is none, and the same job has to be tried again later. */
+bool group_store_split_shrink(struct group *g);
+/* Puts the next part into the checkpoint job. Returns 0, KV_EAGAIN (call again in the
+ * next turn), or an error of the log or the state. */
+KV_MUST_CHECK int group_store_split_prepare(struct group *g);
+/* Continues after the checkpoint job was written. Returns true if parts remain. */
+bool group_store_split_next(struct group *g);
+/* Frees the split, if there is one. */
+void group_store_split_end(struct group *g);
+
+#endif
