@@ -66,11 +66,12 @@ static int refuse_number(const struct request_parse *p, enum method_param kind,
     case P_WATCH:
         return REFUSE(p, "parameter 1 (%s) must be an int", row->label);
     case P_TOKEN:
-        return REFUSE(p, "parameter 2 (%s) must be a non-negative int", row->label);
+        return REFUSE(p, "parameter %u (%s) must be a non-negative int", number,
+                      row->label);
     default:
-        return REFUSE(p, "parameter %u (%s) must be an int from %llu to %llu",
-                      kind == P_COUNT ? 1 : number, row->label,
-                      (unsigned long long)row->least, (unsigned long long)row->most);
+        return REFUSE(p, "parameter %u (%s) must be an int from %llu to %llu", number,
+                      row->label, (unsigned long long)row->least,
+                      (unsigned long long)row->most);
     }
 }
 

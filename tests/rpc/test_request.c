@@ -363,6 +363,16 @@ static void refuses_wrong_types_with_number_and_name(void **state)
     pack_uint(&f->b, (uint64_t)INT64_MAX + 1);
     expect_refusal(f, KV_EBADREQUEST,
                    "kv.incr: parameter 2 (delta) must be a signed 64-bit int, got int");
+    begin(f, "kv.touch", 2);
+    pack_str(&f->b, "k");
+    pack_nil(&f->b);
+    expect_refusal(
+        f, KV_EBADREQUEST,
+        "kv.touch: parameter 2 (number) must be an int from 0 to 4294967295");
+    begin(f, "cluster.close", 1);
+    pack_nil(&f->b);
+    expect_refusal(f, KV_EBADREQUEST,
+                   "cluster.close: parameter 1 (token) must be a non-negative int");
     begin(f, "kv.cas", 3);
     pack_str(&f->b, "k");
     pack_bool(&f->b, true);
