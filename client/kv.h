@@ -182,7 +182,7 @@ enum kv_op {
     KV_OP_FILTER_DUMP,
     KV_OP_FILTER_LOAD, /* Loads the parts in `value` into the Bloom filter `key`. */
     KV_OP_ADD,
-    KV_OP_WAITS, /* Result: value (the wait-for graph of locks; see docs/locks.md). */
+    KV_OP_WAITS, /* Result: value (the wait-for graph of locks; docs/protocol.md). */
     KV_OP_TOUCH,
     /* Takes a backup barrier, which blocks writes for at most `delta` ms. It fails
      * unless `lock_token` is the map's layout; see kv_map(). Result: found, value (a

@@ -2,7 +2,7 @@
  *
  * All integers are little-endian. `under` lists the locks that a waiter holds, each as
  * u64 token, u16 length, name. A wait list has a record for each lock, followed by
- * records for all its holders and some of its waiters (see docs/locks.md):
+ * records for all its holders and some of its waiters (see docs/protocol.md):
  *
  *   0  u8   kind: 1 lock, 2 holder, 3 waiter, 4 the list is truncated
  *   1  u8   waiter: 1 while a request is waiting for the grant

@@ -273,7 +273,7 @@ cells() {
     fi
     if [[ $nemesis == *upgrade* ]]; then
       if [ ! -x "$KVD_OLD" ]; then
-        echo "ok $n - $name # SKIP needs kvd 0.1.0 as $KVD_OLD, which \`make released\` builds"
+        echo "ok $n - $name # SKIP needs kvd 0.1.0 as $KVD_OLD, which \`KV_TEST_RELEASES=0.1.0 make released\` builds"
         continue
       fi
       more="$more --kvd-old $KVD_OLD"

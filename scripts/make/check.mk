@@ -36,7 +36,7 @@ ci: ## run .ci/run: lint, make test and the longer stages (tests/README.md)
 	@BUILD='$(BUILD)' .ci/run
 
 .PHONY: docs stats
-docs: server client ## regenerate docs/configuration.md, docs/kvctl.md and docs/metrics.md
+docs: server client ## regenerate docs/configuration.md, docs/kvctl.md, docs/metrics.md and the tables of docs/protocol.md
 	@scripts/reference.py '$(O)'
 
 stats: ## count lines, comments and assertions per directory

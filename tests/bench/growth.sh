@@ -13,7 +13,7 @@
 #
 # Env: ROUNDS (3), SECONDS_EACH (5), KEYS ("100000 1000000 10000000"; groups and nodes are
 #      compared with the first), VALUE_BYTES (256), CLIENTS (64), FLIGHT (16), IDLE_GROUPS
-#      (1000), OUT (build/growth), SVG (OUT.svg; SVG=docs/growth.svg to publish it).
+#      (1000), OUT (build/growth), SVG (OUT.svg).
 . "$(dirname "$0")/lib.sh"
 
 rounds=${ROUNDS:-3}
