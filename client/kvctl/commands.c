@@ -319,8 +319,7 @@ const struct ctl_command ctl_commands[] = {
      "                     writes.\n"
      "  set-replicas N     Fix the number of replicas per group. By default it\n"
      "                     follows the cluster's size: 3 from three nodes, 5 from\n"
-     "                     five. A cluster bootstrapped by kvd 0.2.0 or older keeps\n"
-     "                     its number.\n"
+     "                     five.\n"
      "  set-heal TIME|off  Rebuild a node's replicas on other nodes once it has been\n"
      "                     down for TIME (default: off). Needs at least three\n"
      "                     replicas, more nodes than replicas, and W < N. Does not\n"
@@ -329,8 +328,8 @@ const struct ctl_command ctl_commands[] = {
      "  upgrade            Raise the feature level to the highest that all nodes\n"
      "                     support, after installing a new kvd. This is\n"
      "                     irreversible: an older kvd cannot read the data\n"
-     "                     afterwards. From level 12 on, backup and rescue need this\n"
-     "                     kvctl or a newer one.\n"
+     "                     afterwards, and an older kvctl may refuse backups and\n"
+     "                     rescues.\n"
      "\n"
      "See docs/membership.md and docs/upgrading.md.\n",
      "  kvctl cluster set-w 3\n"
@@ -369,8 +368,8 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "Each starts a resharding job, which moves only the hash slots that the ring\n"
      "reassigns. The job continues after kvctl exits; \"kvctl moves\" shows it. It\n"
-     "needs feature level 12, and progresses only while all nodes are up. With\n"
-     "--wait, exit status 1 if the job is canceled. See docs/sharding.md.\n",
+     "progresses only while all nodes are up. With --wait, exit status 1 if the job\n"
+     "is canceled. See docs/sharding.md.\n",
      "  kvctl group add --dry-run\n"
      "  kvctl group add 8 --wait 10m\n"
      "  kvctl group remove 3 9\n"
