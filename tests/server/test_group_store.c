@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/group/group_store.h"
+#include "server/group/group_store_internal.h"
 #include "tests/lib/group_fixture.h"
 #include "tests/lib/group_fixture_trace.h"
 
