@@ -13,6 +13,7 @@ each situation, or all with KV_TEST_LONG=1).
 import contextlib
 import fnmatch
 import glob
+import http.client
 import json
 import os
 import random
@@ -158,6 +159,15 @@ class Node:
         lines = self.get("/debug/failpoints").splitlines()
         return next(int(line.split()[1]) for line in lines if line.split()[0] == name)
 
+    def state_bytes(self):
+        """What the state on disk uses; 0 if the node does not answer."""
+        try:
+            lines = self.get("/metrics").splitlines()
+        except (OSError, http.client.HTTPException):
+            return 0
+        return next(int(line.split()[1]) for line in lines
+                    if line.startswith('kvd_store_used_bytes{env="state"}'))
+
     def dies(self, name, limit_s):
         """Does it end at this point, within a time? By itself after an error."""
         try:
@@ -182,6 +192,7 @@ class Cluster:
         self.nodes = [Node(i) for i in (1, 2, 3)]
         self.turn = 0
         self.counted = 0
+        self.loaded_bytes = 0
         self.stopping = threading.Event()
         self.threads = []
 
@@ -346,13 +357,15 @@ class Cluster:
     def defrag(self, name, how="panic"):
         """Most of the state is deleted. The restart ends the pause between two runs."""
         node = self.next()
-        node.arm(f"{name}={how}")
         other = self.others(node)[0]
-        for i in range(24):
+        # The state must shrink by half, and the load has been adding keys to it.
+        self.loaded_bytes = self.loaded_bytes or node.state_bytes()
+        count = 24 + 2 * self.loaded_bytes // len(LONG)
+        node.arm(f"{name}={how}")
+        for i in range(count):
             self.ask(other, "kv.put", b"defrag-%d" % i, LONG)
-        path = node.dir + "/state/data.mdb"
-        until(HANG_S, lambda: node.dies(name, 0) or os.path.getsize(path) > 24 * len(LONG))
-        for i in range(24):
+        until(HANG_S, lambda: node.dies(name, 0) or node.state_bytes() > count * len(LONG))
+        for i in range(count):
             self.ask(other, "kv.del", b"defrag-%d" % i)
         if not node.dies(name, 0):
             node.kill()
