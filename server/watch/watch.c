@@ -469,7 +469,7 @@ static bool part_has_start(const struct node *n, struct request *req,
                            const struct watch_part *part)
 {
     if (part->after != 0 || req->rpc.options.pos.len == 0 ||
-        !group_had_keys(n, part->group)) {
+        !group_had_keys(n, part->group) || KV_BUG(n->config, K78)) {
         return true;
     }
     reply_error(
