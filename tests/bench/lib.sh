@@ -11,6 +11,7 @@ etcd_nodes=3
 peer_host=127.0.0.1 # Where nodes listen for their peers, which connect to 127.0.0.1.
 declare -A etcd_pid=()
 etcd_flags=()
+tls_dir= # A directory of `kvctl cert create`: clients and peers then use mutual TLS.
 
 bench_finish() {
   local job
@@ -135,9 +136,11 @@ etcd_pids() {
 
 # Prints the number of the node that leads.
 etcd_leader_node() {
-  local i
+  local i login=()
+  [ -z "$tls_dir" ] ||
+    login=(--cacert "$tls_dir/ca.crt" --cert "$tls_dir/root/tls.crt" --key "$tls_dir/root/tls.key")
   for i in $(seq "$etcd_nodes"); do
-    curl -s --max-time 2 "http://127.0.0.1:$(etcd_client "$i")/metrics" |
+    curl -s --max-time 2 "${login[@]}" "http${tls_dir:+s}://127.0.0.1:$(etcd_client "$i")/metrics" |
       grep -q '^etcd_server_is_leader 1' && echo "$i" && return
   done
   return 1
@@ -150,19 +153,24 @@ etcd_leader() {
 
 # etcd_start [I...]: starts these nodes, or all, with ${etcd_flags[@]}, and waits for a leader.
 etcd_start() {
-  local i all=
+  local i side all='' scheme=http${tls_dir:+s} secure
   for i in $(seq "$etcd_nodes"); do
-    all="$all${all:+,}n$i=http://127.0.0.1:$(etcd_peer "$i")"
+    all="$all${all:+,}n$i=$scheme://127.0.0.1:$(etcd_peer "$i")"
   done
   # shellcheck disable=SC2046
   [ $# -gt 0 ] || set -- $(seq "$etcd_nodes")
   for i in "$@"; do
+    secure=()
+    for side in ${tls_dir:+-- --peer-}; do
+      secure+=("${side}client-cert-auth" "${side}trusted-ca-file" "$tls_dir/ca.crt"
+        "${side}cert-file" "$tls_dir/node$i/tls.crt" "${side}key-file" "$tls_dir/node$i/tls.key")
+    done
     "$etcd" --name "n$i" --data-dir "$work/etcd$i" --initial-cluster "$all" \
-      --listen-client-urls "http://127.0.0.1:$(etcd_client "$i")" \
-      --advertise-client-urls "http://127.0.0.1:$(etcd_client "$i")" \
-      --listen-peer-urls "http://$peer_host:$(etcd_peer "$i")" \
-      --initial-advertise-peer-urls "http://127.0.0.1:$(etcd_peer "$i")" \
-      "${etcd_flags[@]}" >> "$work/etcd$i.log" 2>&1 &
+      --listen-client-urls "$scheme://127.0.0.1:$(etcd_client "$i")" \
+      --advertise-client-urls "$scheme://127.0.0.1:$(etcd_client "$i")" \
+      --listen-peer-urls "$scheme://$peer_host:$(etcd_peer "$i")" \
+      --initial-advertise-peer-urls "$scheme://127.0.0.1:$(etcd_peer "$i")" \
+      "${secure[@]}" "${etcd_flags[@]}" >> "$work/etcd$i.log" 2>&1 &
     etcd_pid[$i]=$!
     echo $! > "$work/etcd$i.pid"
   done

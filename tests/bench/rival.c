@@ -1,7 +1,8 @@
 /* tests/bench/rival.c - kvrival: puts or gets per second of etcd, redis-server or kvd.
  *
  *     kvrival etcd|redis|kvd -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10]
- *             [-w 1] [-v 256] [-k 100000] [-s] [-W WORKLOAD [-p bench/]] [-r 1]
+ *             [-w 1] [-v 256] [-k 100000] [-s] [-r 1]
+ *             [-W WORKLOAD [-p bench/] [-S] [-T DIR]]
  *
  *     -e  endpoints; clients are dealt out to them in turn
  *     -m  fill: puts every key once, with 1,024 requests under way, and ends
@@ -12,6 +13,8 @@
  *     -s  the clients share one connection per endpoint (etcd, or with -W)
  *     -W  runs a workload of rival_work.c instead of -m, on etcd or through libkv
  *     -p  the prefix of that workload's keys
+ *     -S  that workload uses libkv's sessions; etcd has no equivalent and ignores it
+ *     -T  that workload uses mutual TLS, with ca.crt, tls.crt and tls.key of DIR
  *
  * The systems etcd-http and kvd-http take -m put and get as JSON (rival_http.c).
  *
@@ -333,7 +336,7 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
     const char *endpoints = NULL;
     int option;
 
-    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:")) != -1) {
+    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:ST:")) != -1) {
         switch (option) {
         case 'e':
             endpoints = optarg;
@@ -369,6 +372,12 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             break;
         case 'p':
             r->prefix = optarg;
+            break;
+        case 'S':
+            r->has_sessions = true;
+            break;
+        case 'T':
+            r->tls_dir = optarg;
             break;
         case 'r':
             prng_init(&r->prng, number(optarg, UINT32_MAX));
@@ -422,6 +431,9 @@ int main(int argc, char **argv)
     r.value = value;
     if (r.workload != NULL) {
         return rival_work_run(&r, endpoints, warmup_ms, ms);
+    }
+    if (r.has_sessions || r.tls_dir != NULL) {
+        rival_die("-S and -T need -W");
     }
     if (r.shared && r.wire != &rival_etcd) {
         rival_die("-s needs etcd or -W");

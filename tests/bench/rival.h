@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "client/kvctl/bench/hist.h"
 #include "common/base/prng.h"
@@ -31,6 +32,7 @@ struct rival;
 struct rival_client {
     struct rival *rival;
     int fd;
+    void *tls;    /* Of rival_tls.c; NULL without TLS. */
     uint8_t *out; /* Bytes not written yet. */
     size_t out_len, out_cap;
     void *wire;      /* The protocol's own. */
@@ -57,6 +59,8 @@ struct rival {
     bool shared;          /* The clients share one connection per endpoint. */
     const char *workload; /* Of rival_work.c, or NULL. */
     const char *prefix;   /* Of the workload's keys. */
+    const char *tls_dir;  /* The workload's certificates; NULL without TLS. */
+    bool has_sessions;    /* The workload uses libkv's exactly-once sessions. */
     uint32_t clients, flight, value_bytes;
     uint64_t keys, next_key;
     struct prng prng;
@@ -116,6 +120,16 @@ void rival_done(struct rival_client *c, uint64_t begun_ns, bool good);
 const char *rival_endpoint(const char *list, uint32_t n);
 int rival_dial(const char *endpoint);
 uint32_t rival_endpoints_count(const char *list);
+
+/* Performs the TLS handshake on c->fd with the certificates of rival.tls_dir, and
+ * verifies that the server's certificate names the endpoint's address. */
+void rival_tls_open(struct rival_client *c, const char *endpoint);
+
+/* As read() on c->fd and write() of c->out, through TLS if the connection has it. */
+ssize_t rival_read(struct rival_client *c, uint8_t *in, size_t room);
+ssize_t rival_write(struct rival_client *c);
+/* Returns true if TLS has buffered input, for which the socket reports no event. */
+bool rival_has_input(const struct rival_client *c);
 
 /* Prints the result line, without its newline, for a measurement of `spent_ns`. */
 void rival_print(const struct rival *r, uint64_t spent_ns);

@@ -1,4 +1,4 @@
-/* tests/bench/rival_etcd.c - etcd's gRPC over HTTP/2 without TLS: KV/Put and KV/Range.
+/* tests/bench/rival_etcd.c - etcd's gRPC over HTTP/2: KV/Put and KV/Range.
  *
  * nghttp2 does the frames and the header compression. A request is one stream: headers,
  * then one gRPC message (a byte 0, the length, a protobuf message). It is answered by
@@ -183,9 +183,10 @@ static void body_make(struct rival *r, struct etcd_stream *s)
 
 void rival_grpc_start(struct rival_client *c, const char *path, struct rival_call *call)
 {
+    const char *scheme = c->tls != NULL ? "https" : "http";
     const nghttp2_nv headers[] = {
         HEADER(":method", "POST"),
-        HEADER(":scheme", "http"),
+        HEADER(":scheme", scheme),
         HEADER(":path", path),
         HEADER(":authority", "localhost"),
         HEADER("content-type", "application/grpc"),

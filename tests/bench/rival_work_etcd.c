@@ -5,7 +5,6 @@
  * written together, as libkv writes them. */
 #include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "common/base/arena.h"
 #include "tests/bench/rival_work.h"
@@ -113,7 +112,7 @@ static void on_flush(uv_prepare_t *flush)
     (void)uv_prepare_stop(flush);
     rival_grpc_flush(c);
     if (c->out_len > 0) {
-        ssize_t n = write(c->fd, c->out, c->out_len);
+        ssize_t n = rival_write(c);
 
         if (n > 0) {
             c->out_len -= (size_t)n;
@@ -133,14 +132,17 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 {
     static uint8_t in[IN_BYTES];
     struct etcd_connection *e = poll->data;
-    ssize_t n = read(e->client.fd, in, sizeof in);
+    ssize_t n;
 
     (void)events;
-    if (n > 0) {
-        rival_etcd.take(&e->client, in, (size_t)n);
-    } else if (status < 0 || n == 0 || errno != EAGAIN) {
-        rival_die("the server closed a connection");
-    }
+    do {
+        n = rival_read(&e->client, in, sizeof in);
+        if (n > 0) {
+            rival_etcd.take(&e->client, in, (size_t)n);
+        } else if (status < 0 || n == 0 || errno != EAGAIN) {
+            rival_die("the server closed a connection");
+        }
+    } while (n > 0 && rival_has_input(&e->client));
     (void)uv_prepare_start(&e->flush, on_flush);
 }
 
@@ -156,6 +158,9 @@ static struct etcd_connection *connection_open(const struct rival_setup *setup,
     e->client.fd = rival_dial(rival_endpoint(setup->endpoints, n));
     if (e->client.fd < 0 || uv_poll_init(setup->loop, &e->poll, e->client.fd) != 0) {
         rival_die("cannot connect");
+    }
+    if (setup->rival->tls_dir != NULL) {
+        rival_tls_open(&e->client, rival_endpoint(setup->endpoints, n));
     }
     (void)uv_prepare_init(setup->loop, &e->flush);
     e->poll.data = e->flush.data = e;

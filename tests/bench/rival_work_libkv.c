@@ -1,7 +1,7 @@
 /* tests/bench/rival_work_libkv.c - the operations of rival_work.h, through libkv.
  *
- * Each worker is a libkv client. Sessions are off, as in kvctl bench, because etcd does
- * not deduplicate writes either. */
+ * Each worker is a libkv client. Without -S, sessions are off, as in kvctl bench,
+ * because etcd does not deduplicate writes either. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -108,7 +108,8 @@ static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
     kv_options_init(&options);
     options.endpoints = setup->endpoints;
     options.loop = setup->loop;
-    options.sessions = KV_SESSIONS_OFF;
+    options.sessions = setup->rival->has_sessions ? KV_SESSIONS_ON : KV_SESSIONS_OFF;
+    options.tls_dir = setup->rival->tls_dir;
     options.deadline_ms = setup->deadline_ms;
     if (setup->rival->shared && w->id > 0) {
         options.beside = ((struct libkv_worker *)w[-1].store)->client;

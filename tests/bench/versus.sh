@@ -68,6 +68,10 @@ large-get|mixed|1r|get -c 16 -s|$large|gets of 100 KB, 16 clients
 large-put|mixed|5w|put -c 16 -s|$large|puts of 100 KB, 16 clients
 lock|mixed|2w|lock -c 16|-p lock/ -k 1 -v 256|lock hand-offs, 16 clients
 watch|mixed|2w|watch -c 256|-p watch/ -k 1 -v 256|watch events, 256 watchers
+session-put|mixed|2w|put -c 64 -s -S|-p small/ $small|exactly-once sessions: puts
+tls-get|tls|1r|get -c 64 -s -S|$small|TLS: gets
+tls-put|tls|2w|put -c 64 -s|$small|TLS: puts
+tls-session-put|tls|2w|put -c 64 -s -S|$small|TLS and exactly-once sessions: puts
 http-get|http|1r|get:64:1|$small|JSON over HTTP: gets
 http-put|http|2w|put:64:1|$small|JSON over HTTP: puts
 five-get|five|1r|get -c 64 -s|$small|five nodes: gets
@@ -145,7 +149,8 @@ kvd_start() {
     # shellcheck disable=SC2086
     "$BIN/kvd" --id "$i" --initial-cluster "$all" --data-dir "$CLUSTER_DIR/n$i/data" \
       --listen "127.0.0.1:$(client_port "$i")" --peer "$peer_host:$(peer_port "$i")" \
-      --http "127.0.0.1:$(http_port "$i")" $2 $first ${KVD_ARGS:-} < /dev/null > "$CLUSTER_DIR/n$i/log" 2>&1 &
+      --http "127.0.0.1:$(http_port "$i")" ${tls_dir:+--tls "$tls_dir/node$i"} $2 $first ${KVD_ARGS:-} \
+      < /dev/null > "$CLUSTER_DIR/n$i/log" 2>&1 &
     echo $! > "$CLUSTER_DIR/n$i/pid"
     first=
   done
@@ -209,13 +214,19 @@ fill() {
     while read -r data; do
       [ "$data" = "$large" ] && clients=4 || clients=200
       # shellcheck disable=SC2086
-      "$BIN/kvrival" "$2" -e "$(endpoints_of "$2" 1)" -W fill -s -c $clients $data || exit
+      "$BIN/kvrival" "$2" -e "$(endpoints_of "$2" 1)" -W fill -s -c $clients $data ${tls_dir:+-T "$tls_dir/root"} || exit
     done
 }
 
 stage_start() {
   local system nodes=3 flags='' link='' resting=() job
+  tls_dir=
   case $1 in
+    tls)
+      tls_dir=$work/tls
+      quietly "$BIN/kvctl" cert create "$tls_dir" "127.0.0.1:$(client_port 1)" \
+        "127.0.0.1:$(client_port 2)" "127.0.0.1:$(client_port 3)" --context none
+      ;;
     five) nodes=5 ;;
     rtt) link="30 0" ;;
     slow) link="0 100" ;;
@@ -294,7 +305,7 @@ load_run() {
   local op clients flight shared count=$keys size=$bytes timing=(-w "${5}e-3" -t "$6")
   if [[ $3 != *:* ]]; then
     # shellcheck disable=SC2086
-    "$BIN/kvrival" "$1" -e "$2" "${timing[@]}" -r "$round" -W $3 $4
+    "$BIN/kvrival" "$1" -e "$2" "${timing[@]}" -r "$round" -W $3 $4 ${tls_dir:+-T "$tls_dir/root"}
     return
   fi
   IFS=: read -r op clients flight shared <<< "$3"
