@@ -112,6 +112,7 @@ struct kv_call {
     bool is_unknown;        /* A sending of it ended without saying what it did. */
     bool is_outdated;       /* Another node leads than the one that it was sent to. */
     uint8_t restamps;       /* How often its stamp was refused and replaced. */
+    bool may_be_partial;    /* A count sends the option if the cluster knows it. */
     bool is_turned_away;    /* The error at hand is a node's answer. */
     bool is_copy;           /* A hedge or a probe: one sending, at one node. */
     uint16_t slot;          /* Of a repeatable write with a number. */
@@ -322,7 +323,7 @@ struct kv_session {
     uint64_t seq_next;
     bool has_time;     /* A node has told the cluster's time, */
     uint64_t ahead_ms; /* which is the client's clock plus this (it may wrap). */
-    bool has_attempts; /* The cluster knows the option attempt. */
+    bool has_attempts; /* The cluster knows the options attempt and partial. */
     uint64_t attempt;  /* The highest one that this client has used or was told. */
     uint64_t attempt_skew_us; /* Added to the wall clock for them (it may wrap). */
     struct kv_session_bucket buckets[SESSION_BUCKETS];

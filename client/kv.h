@@ -381,6 +381,10 @@ struct kv_extension {
      * processes that share an owner and order its requests themselves. It is never
      * replaced after a refusal. 0 lets the library choose. Needs feature level 15. */
     uint64_t attempt;
+    /* For kv_count(): 1 lets the call return before its deadline with `more` set. Its
+     * number then covers the keys below `next`; count from there, and add the numbers.
+     * Below feature level 15, one call counts the whole range. */
+    uint64_t partial;
 };
 
 /* Attaches `extension`, whose unused members must be zero, to a request that has none.
@@ -549,7 +553,8 @@ KV_INLINE struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 
 /* Counts the keys in [begin, end) without transferring them; bounds are as in
  * kv_range(). A key that is written or deleted concurrently may or may not be counted.
- * Result: number. */
+ * For a range that takes longer than one deadline, see kv_extension.partial.
+ * Result: number; with `partial`, also more, next. */
 KV_INLINE struct kv_request kv_count(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_COUNT, begin);

@@ -474,7 +474,7 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
         return build_range(c, reply, out);
     case KV_OP_COUNT:
         out->number = (int64_t)reply->count;
-        return 0;
+        return build_range(c, reply, out);
     case KV_OP_RANGE:
     case KV_OP_LOCK_LIST:
         return build_range(c, reply, out);

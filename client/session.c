@@ -184,6 +184,10 @@ void kv_session_stamp(struct kv_call *call)
 
     if (!rpc_method_is_once(call->request.method)) {
         attempt_stamp(call);
+        if (call->may_be_partial && c->session.has_attempts) {
+            o->partial = true;
+            o->has |= RPC_OPT(partial);
+        }
         return;
     }
     if (!call->is_repeatable) {

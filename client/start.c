@@ -323,6 +323,9 @@ static int extension_take(struct kv_client *c, struct kv_request *q,
         return refuse(c, KV_EINVAL,
                       "only kv_lock() and kv_lock_release() take an attempt");
     }
+    if (out->partial != 0 && q->op != KV_OP_COUNT) {
+        return refuse(c, KV_EINVAL, "only kv_count() can be partial");
+    }
     q->txn = out->txn;
     q->change &= (uint8_t)~KV_CHANGE_EXTENDED;
     return 0;
@@ -376,6 +379,7 @@ static int start(struct kv_client *c, const struct kv_request *request,
     if ((request->change & KV_CHANGE_FILL) != 0) {
         fill_take(request, &call->request.options);
     }
+    call->may_be_partial = extension.partial != 0;
     if (extension.attempt != 0) {
         kv_session_attempt_set(call, extension.attempt);
     }

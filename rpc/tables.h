@@ -150,13 +150,17 @@
       "[late requests](locks.md#late-requests).")                                      \
     X(waiter, U64, 0, UINT64_MAX, 0,                                                   \
       "Identifies a lock wait, so that a node can cancel it when its client "          \
-      "disconnects.")
+      "disconnects.")                                                                  \
+    X(partial, BOOL, 0, 0, LEVEL_ATTEMPTS,                                             \
+      "Lets a count return after a part of its range; see [Ranges](#ranges).")         \
+    X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, LEVEL_ATTEMPTS,                           \
+      "The maximum number of keys in one step of a group's count.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
 
 /* Options that only nodes send. The JSON API does not offer them. */
-#define RPC_OPTIONS_INTERNAL (RPC_OPT(by) | RPC_OPT(waiter))
+#define RPC_OPTIONS_INTERNAL (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys))
 
 /* The sets of options that methods take. */
 #define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward))
@@ -167,11 +171,12 @@
 #define RPC_TAKES_GET                                                                  \
     (RPC_TAKES_READ | RPC_OPT(fill) | RPC_OPT(fill_ms) | RPC_OPT(early_ms) |           \
      RPC_OPT(long_ttl))
-#define RPC_TAKES_COUNT (RPC_TAKES_READ | RPC_OPT(prefix))
+#define RPC_TAKES_SPAN  (RPC_TAKES_READ | RPC_OPT(prefix))
+#define RPC_TAKES_COUNT (RPC_TAKES_SPAN | RPC_OPT(partial) | RPC_OPT(step_keys))
 #define RPC_TAKES_RANGE                                                                \
-    (RPC_TAKES_COUNT | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |          \
+    (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |           \
      RPC_OPT(long_ttl))
-#define RPC_TAKES_LOCKS (RPC_TAKES_COUNT | RPC_OPT(limit) | RPC_OPT(by))
+#define RPC_TAKES_LOCKS (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(by))
 #define RPC_TAKES_PREPARE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \
      RPC_OPT(idem_ttl_ms) | RPC_OPT(stamp) | RPC_OPT(fence) | RPC_OPT(under))

@@ -104,7 +104,8 @@ const struct ctl_command ctl_commands[] = {
      0, 2, ctl_range},
     {keys, "count", "[BEGIN [END]]", "count the keys in a range",
      "Counts the keys from BEGIN up to, but excluding, END (default: all keys). The\n"
-     "servers do the counting, so no keys are transferred.\n",
+     "servers do the counting, so no keys are transferred. A long count is made in\n"
+     "parts, and --timeout applies to each part.\n",
      "  kvctl count\n"
      "  kvctl count --prefix user/\n",
      OPTIONS_READ | CTL_BIT(PREFIX), 0, 2, ctl_count},

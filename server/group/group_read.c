@@ -306,9 +306,10 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
 /* One step of a count. */
 static int range_count(struct group *g, struct request *req, struct reply_result *reply)
 {
+    uint32_t wanted = req->rpc.options.step_keys, most = g->options.limits.count_max;
     struct range_bounds bounds;
     struct apply_range range = {.kind = ROW_KV,
-                                .rows_max = g->options.limits.count_max,
+                                .rows_max = wanted == 0 ? most : KV_MIN(wanted, most),
                                 .bytes_max = SIZE_MAX,
                                 .counts_only = true};
     int rc = 0;

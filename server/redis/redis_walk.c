@@ -265,8 +265,12 @@ void redis_walk_step(struct redis_walk *w)
     rpc_request_init(&q, methods[w->kind], 0);
     if (w->kind == WALK_KEYS) {
         step_keys(w, &body);
-        /* A replica with this entry has all earlier ones. */
+    } else if (w->kind == WALK_COUNT && n->map.level >= LEVEL_ATTEMPTS) {
+        /* Each step has its own deadline, which must suffice for reads from disk. */
+        q.options.step_keys = WALK_STEP_KEYS;
+        q.options.has = RPC_OPT(step_keys);
     } else if (w->kind == WALK_WAIT) {
+        /* A replica with this entry has all earlier ones. */
         eval_head_encode(&body, &(struct eval_head){.flags = EVAL_FREES});
         resp_command(&body, (struct resp_args){&ping, 1});
         q.options.w = (uint32_t)KV_MIN(w->wanted, (uint64_t)g->replicas_count);

@@ -5,6 +5,11 @@
  * between two steps may or may not be counted. The count starts over if slots change
  * their group meanwhile (fanout.h).
  *
+ * With the option `partial`, the groups advance in rounds, and none gets more than two
+ * steps ahead of the others. When its time is up, the count settles on the lowest key
+ * that all groups have reached: the others count again from their last position below
+ * it. The client continues from that key, which is valid under any layout of groups.
+ *
  * Threads: loop thread. */
 #ifndef KV_SERVER_REQUEST_COUNT_H
 #define KV_SERVER_REQUEST_COUNT_H

@@ -369,6 +369,23 @@ static void an_older_cluster_gets_no_attempt(void **state)
     assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 0), 0);
 }
 
+static void a_count_is_partial_only_on_request_and_from_level_15(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_options options = rig_options(rig);
+
+    for (uint32_t i = 0; i < 3; i++) {
+        struct kv_extension e = {.partial = i != 1};
+        struct rpc_options sent;
+
+        fake_server_level(rig->server, i == 0 ? LEVEL_API : LEVEL_ATTEMPTS);
+        rig_client(rig, &options);
+        (void)rig_call(rig, kv_extend(kv_count(kv_nil(), kv_nil()), &e, sizeof e));
+        assert_true(fake_server_options_at(rig->server, RPC_KV_COUNT, i, &sent));
+        assert_int_equal((sent.has & RPC_OPT(partial)) != 0, i == 2);
+    }
+}
+
 /* ---- stamps ---- */
 
 static void a_stamp_that_is_refused_is_replaced_by_the_groups_time(void **state)
@@ -674,6 +691,7 @@ int main(int argc, char **argv)
         WITH_RIG(attempts_rise_and_a_lost_release_is_sent_again),
         WITH_RIG(an_extension_carries_the_callers_attempt),
         WITH_RIG(an_older_cluster_gets_no_attempt),
+        WITH_RIG(a_count_is_partial_only_on_request_and_from_level_15),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };
 

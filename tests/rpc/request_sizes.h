@@ -236,6 +236,10 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return NUMBER("attempt", 1, UINT64_MAX);
     case RPC_OPT_waiter:
         return ANY_INT("waiter");
+    case RPC_OPT_partial:
+        return FLAG("partial");
+    case RPC_OPT_step_keys:
+        return NUMBER("step_keys", 1, KV_RANGE_ITEMS_MAX);
     case RPC_OPT_layout:
         return ANY_INT("layout");
     case RPC_OPT_under:

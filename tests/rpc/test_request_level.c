@@ -45,6 +45,7 @@ static void takes_the_highest_level_of_method_and_options(void **state)
         {RPC_KV_CAS, 14, RPC_OPT(keep_ttl), KEEP_TTL},
         {RPC_LOCK_ACQUIRE, 15, RPC_OPT(under) | RPC_OPT(attempt),
          "option attempt needs"},
+        {RPC_KV_COUNT, 15, RPC_OPT(partial), "option partial needs"},
     };
     struct rpc_request q;
 

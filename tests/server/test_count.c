@@ -12,7 +12,7 @@
 #include "common/base/prng.h"
 #include "rpc/token.h"
 #include "server/node_parts.h"
-#include "tests/lib/node_net.h"
+#include "tests/lib/node_reshard_fixture.h"
 
 enum {
     KEYS = 300,
@@ -130,6 +130,86 @@ static void without_bounds_all_keys_count(void **state)
     box_free(b);
 }
 
+/* Counts all keys in partial requests, and returns their number. Checks each reply
+ * against an ordinary count if `is_checked`. */
+static uint32_t parts_add_up(struct box *b, uint32_t deadline_ms, uint64_t keys,
+                             bool is_checked)
+{
+    uint8_t bounds[2][KV_BOUND_BYTES_MAX];
+    struct rpc_request q = request("", ""), whole = q;
+    uint32_t parts = 0;
+    uint64_t sum = 0;
+
+    q.options.partial = true;
+    q.options.deadline_ms = deadline_ms;
+    q.options.has = RPC_OPT(partial) | RPC_OPT(deadline_ms);
+    for (;;) {
+        assert_int_equal(net_call(b->net, b->c, &q, &b->d, &b->r), 0);
+        assert_int_equal(b->r.error, 0);
+        sum += b->r.count;
+        if (parts++, !b->r.more) {
+            assert_int_equal(sum, keys);
+            return parts;
+        }
+        assert_true(kv_bytes_compare(b->r.next, q.begin) > 0);
+        memcpy(bounds[parts % 2], b->r.next.data, b->r.next.len);
+        whole.end = q.begin = kv_bytes(bounds[parts % 2], b->r.next.len);
+        if (is_checked) {
+            assert_int_equal(net_call(b->net, b->c, &whole, &b->d, &b->r), 0);
+            assert_int_equal(b->r.count, sum);
+        }
+    }
+}
+
+/* Adds keys that are all in one group, in the middle of the others. */
+static void tagged_put(struct box *b, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        char key[32];
+
+        (void)snprintf(key, sizeof key, "k15{t}%u", i);
+        assert_int_equal(net_put(b->net, 1, key, "v"), 0);
+    }
+}
+
+static void a_count_that_outlasts_its_deadline_finishes_in_parts(void **state)
+{
+    struct box *b = box_new(3, 1);
+    struct rpc_request q = request("", "");
+
+    (void)state;
+    tagged_put(b, KEYS);
+    assert_int_equal(parts_add_up(b, 5000, 2 * KEYS, true), 1);
+    b->net->delay_us = 10000;
+    q.options.deadline_ms = 400;
+    q.options.has = RPC_OPT(deadline_ms);
+    assert_int_equal(net_call(b->net, b->c, &q, &b->d, &b->r), 0);
+    assert_int_equal(b->r.error, KV_ETIMEOUT);
+    assert_true(parts_add_up(b, 400, 2 * KEYS, true) > 2);
+    box_free(b);
+}
+
+static void parts_add_up_while_groups_are_added_and_removed(void **state)
+{
+    struct box *b = box_new(3, 1);
+    uint32_t counts = 0, spanning = 0;
+
+    (void)state;
+    tagged_put(b, KEYS / 3);
+    b->net->delay_us = 10000;
+    reshard_start(b->net, "2-9");
+    while (counts++ == 0 || reshard_map(b->net)->job != MAP_JOB_NONE) {
+        uint64_t layout = reshard_map(b->net)->layout;
+
+        assert_true(counts < 1000);
+        spanning += parts_add_up(b, 900, KEYS + KEYS / 3, false) > 1 &&
+                    reshard_map(b->net)->layout != layout;
+    }
+    assert_true(spanning > 0);
+    net_run_ms(b->net, 1000);
+    box_free(b);
+}
+
 /* A sum without one of its groups would be a wrong number. */
 static void a_group_that_cannot_answer_fails_it(void **state)
 {
@@ -165,6 +245,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_keys_of_any_range_are_counted),
         cmocka_unit_test(without_bounds_all_keys_count),
+        cmocka_unit_test(a_count_that_outlasts_its_deadline_finishes_in_parts),
+        cmocka_unit_test(parts_add_up_while_groups_are_added_and_removed),
         cmocka_unit_test(a_group_that_cannot_answer_fails_it),
         cmocka_unit_test(quorum_is_refused),
     };

@@ -99,6 +99,7 @@ static void methods_work_on_every_node_as_openapi_describes(void **state)
         {"kv.touch", "{'key':'p/c','ttl_ms':90000}", 200, "'swapped':true"},
         {"kv.del", "{'key':'x','if_rev':1}", 200, "'deleted':false"},
         {"kv.count", "{'prefix':'p/'}", 200, "'count':3"},
+        {"kv.count", "{'prefix':'p/','partial':true}", 200, "'count':3"},
         {"kv.watch", "{'prefix':'p/','wait_ms':0}", 200, "'events':[]"},
         {"lock.list", "{}", 200, "'items':["},
         {"kv.range", "{'prefix':'p/b'}", 200, "'items':[{'key':'p/b','value':'2'"},

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include <uv.h>
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/level.h"
@@ -608,13 +609,13 @@ int ctl_range(struct ctl *ctl)
 
 /* ---- count ---- */
 
-static void count_print(const struct ctl *ctl, const struct kv_result *r)
+static void count_print(const struct ctl *ctl, const struct kv_result *r, int64_t keys)
 {
     json_t *object;
     json_t *ats;
 
     if (ctl->format != CTL_JSON) {
-        printf("%lld\n", (long long)r->number);
+        printf("%lld\n", (long long)keys);
         return;
     }
     object = json_object();
@@ -622,7 +623,7 @@ static void count_print(const struct ctl *ctl, const struct kv_result *r)
     for (size_t i = 0; i < r->ats_count; i++) {
         (void)json_array_append_new(ats, ctl_json_at(&r->ats[i]));
     }
-    ctl_json_set(object, "count", json_integer((json_int_t)r->number));
+    ctl_json_set(object, "count", json_integer((json_int_t)keys));
     ctl_json_set(object, "at", ats);
     ctl_json_print(object);
 }
@@ -630,6 +631,9 @@ static void count_print(const struct ctl *ctl, const struct kv_result *r)
 int ctl_count(struct ctl *ctl)
 {
     uint8_t end_bytes[KEY_BYTES_MAX];
+    uint8_t next[KV_BOUND_BYTES_MAX];
+    struct kv_extension extension = {.partial = 1};
+    int64_t keys = 0;
     struct kv_view begin;
     struct kv_view end;
     struct kv_request request;
@@ -639,14 +643,19 @@ int ctl_count(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    request = kv_count(begin, end);
+    request = kv_extend(kv_count(begin, end), &extension, sizeof extension);
     status = ctl_level_take(ctl, &request);
-    if (status == CTL_OK) {
-        status = ctl_call(ctl, request, &r);
-    }
-    if (status == CTL_OK) {
-        count_print(ctl, r);
+    while (status == CTL_OK && (status = ctl_call(ctl, request, &r)) == CTL_OK) {
+        keys += r->number;
+        if (!r->more) {
+            count_print(ctl, r, keys);
+            kv_result_free(r);
+            break;
+        }
+        request.key = kv_mem(next, KV_MIN(r->next.len, sizeof next));
+        memcpy(next, r->next.data, request.key.len);
         kv_result_free(r);
+        ctl->deadline_at = uv_hrtime() / 1000000 + ctl->timeout_ms;
     }
     return status;
 }
