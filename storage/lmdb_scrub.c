@@ -27,7 +27,9 @@ struct scrub_run {
     MDB_txn *txn;
     size_t bytes_left;
     struct store_scrub *out;
-    uintptr_t page; /* Number in memory of the leaf that was looked at last. */
+    uintptr_t page;         /* Number in memory of the leaf that was looked at last. */
+    struct state_meta meta; /* Of the group whose rows are walked. */
+    bool lacks_key_counts;  /* Its rows add up, and their counts are not stored. */
 };
 
 static void damage_found(struct scrub_run *r, group_id group, bool in_state,
@@ -164,14 +166,14 @@ static int rows_walk(struct scrub_run *r, struct scrub_place *p)
  * compares the sums at their end. */
 static int group_walk(struct scrub_run *r, struct scrub_place *p)
 {
-    struct state_meta meta;
+    struct key_counts stored;
     uint32_t generation;
-    int rc = lmdb_state_meta(r->ls, r->txn, p->group, &meta, &generation);
+    int rc = lmdb_state_meta(r->ls, r->txn, p->group, &r->meta, &generation);
 
     if (rc != 0) {
         return rc == KV_EDAMAGED || rc == KV_EFORMAT ? MDB_CORRUPTED : rc;
     }
-    if (generation == 0 || meta.rows_count == STATE_ROWS_DROPPED) {
+    if (generation == 0 || r->meta.rows_count == STATE_ROWS_DROPPED) {
         return MDB_NOTFOUND;
     }
     if (generation != p->generation) {
@@ -181,7 +183,15 @@ static int group_walk(struct scrub_run *r, struct scrub_place *p)
         p->key_len = PREFIX_BYTES;
     }
     rc = rows_walk(r, p);
-    return rc == MDB_NOTFOUND && !row_sums_match(&p->sums, &meta) ? MDB_CORRUPTED : rc;
+    if (rc != MDB_NOTFOUND) {
+        return rc;
+    }
+    if (!row_sums_match(&p->sums, &r->meta)) {
+        return MDB_CORRUPTED;
+    }
+    r->lacks_key_counts =
+        !lmdb_key_counts_get(r->ls, r->txn, p->group, &r->meta, &stored);
+    return MDB_NOTFOUND;
 }
 
 static int rows_part(struct scrub_run *r, struct scrub_place *p)
@@ -193,6 +203,7 @@ static int rows_part(struct scrub_run *r, struct scrub_place *p)
     }
     r->txn = r->ls->side_state_reader.txn;
     r->page = 0;
+    r->lacks_key_counts = false;
     rc = group_walk(r, p);
     lmdb_read_end(&r->ls->side_state_reader);
     if (rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND) {
@@ -200,13 +211,16 @@ static int rows_part(struct scrub_run *r, struct scrub_place *p)
     } else if (rc != MDB_NOTFOUND) {
         return rc;
     }
+    rc = r->lacks_key_counts
+             ? lmdb_key_counts_commit(r->ls, p->group, &r->meta, &p->sums.keys)
+             : 0;
     p->generation = 0;
     if (++p->group == r->ls->groups_max) {
         p->group = 0;
         p->in_rows = false;
         p->rounds++;
     }
-    return 0;
+    return rc;
 }
 
 /* If a replaced row cannot be read, it stays in the sums, which then differ. */

@@ -14,9 +14,10 @@ struct snap_install {
     group_id group;
     struct raft_snapshot snap;
     struct snap_frames frames;
-    bool is_open;        /* frames is. */
-    bool is_whole;       /* The file is what it should be: rows are written. */
-    uint32_t generation; /* The new one; 0 before the first row. */
+    bool is_open;             /* frames is. */
+    bool is_whole;            /* The file is what it should be: rows are written. */
+    uint32_t generation;      /* The new one; 0 before the first row. */
+    struct key_counts counts; /* Of the rows written. */
 };
 
 /* ---- space ---- */
@@ -114,6 +115,7 @@ static int rows_write(struct lmdb_store *ls, struct snap_install *in, MDB_txn *t
         }
         if (rc == 0 && item == SNAPSHOT_ROW) {
             rc = lmdb_state_row_put(ls, txn, in->group, in->generation, &row);
+            row_key_counts_add(&in->counts, &row, 1);
             pages += lmdb_state_row_pages(&row, ls->state.pages.bytes);
         }
     }
@@ -144,6 +146,7 @@ static int rows_step(struct lmdb_store *ls, struct snap_install *in)
 
         meta.mark = true;
         rc = lmdb_state_meta_put(ls, txn, in->group, &meta, in->generation);
+        rc = rc != 0 ? rc : lmdb_key_counts_put(ls, txn, in->group, &meta, &in->counts);
         if (rc == 0) {
             rc = KV_FAILPOINT(install_switch);
         }

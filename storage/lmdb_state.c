@@ -516,6 +516,30 @@ static int rows_write(struct lmdb_store *ls, MDB_txn *txn, group_id group,
     return rc;
 }
 
+/* As rows_write(). LMDB's number of entries shows by how much each run of rows of one
+ * database has changed its count, so no row is looked up. */
+static int rows_write_counting(struct lmdb_store *ls, MDB_txn *txn, group_id group,
+                               uint32_t generation, const struct row *rows,
+                               size_t count, struct key_counts *io_counts)
+{
+    MDB_dbi dbi = ls->state.dbis[STATE_ROWS];
+    MDB_stat st;
+    int rc = mdb_stat(txn, dbi, &st);
+
+    for (size_t begin = 0, end = 0; rc == 0 && begin < count; begin = end) {
+        uint32_t db = row_database(&rows[begin]);
+        int64_t before = (int64_t)st.ms_entries;
+
+        do {
+            end++;
+        } while (end < count && row_database(&rows[end]) == db);
+        rc = rows_write(ls, txn, group, generation, rows + begin, end - begin);
+        rc = rc != 0 ? rc : mdb_stat(txn, dbi, &st);
+        row_key_counts_add(io_counts, &rows[begin], (int64_t)st.ms_entries - before);
+    }
+    return rc;
+}
+
 int lmdb_state_generation_new(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                               uint32_t *out)
 {
@@ -561,8 +585,10 @@ static int checkpoint_apply(struct lmdb_store *ls, MDB_txn *txn, group_id group,
 {
     struct state_meta old;
     struct state_meta next = *meta;
+    struct key_counts counts = {0};
     uint32_t generation;
     int rc = lmdb_state_meta(ls, txn, group, &old, &generation);
+    bool has_counts = rc == 0 && lmdb_key_counts_get(ls, txn, group, &old, &counts);
 
     *out_was_dropped = rc == 0 && old.rows_count == STATE_ROWS_DROPPED;
     if (rc == 0 && meta->applied.pos.index < old.applied.pos.index) {
@@ -572,7 +598,10 @@ static int checkpoint_apply(struct lmdb_store *ls, MDB_txn *txn, group_id group,
         rc = lmdb_state_generation_new(ls, txn, group, &generation);
     }
     if (rc == 0) {
-        rc = rows_write(ls, txn, group, generation, rows, count);
+        rc = rows_write_counting(ls, txn, group, generation, rows, count, &counts);
+    }
+    if (rc == 0 && has_counts) {
+        rc = lmdb_key_counts_put(ls, txn, group, meta, &counts);
     }
     if (rc == 0) {
         next.mark = old.mark; /* mark_clear is its own verb. */

@@ -295,6 +295,22 @@ KV_MUST_CHECK int node_row_get(struct lmdb_store *ls, const char *name, uint8_t 
 KV_MUST_CHECK int node_row_put(struct lmdb_store *ls, const char *name,
                                struct kv_bytes value);
 
+/* ---- storage/lmdb_key_counts.c ---- */
+
+bool lmdb_key_counts(struct store *s, group_id group, struct key_counts *out);
+
+/* Read and write the key counts of the rows that `meta` describes. get returns false if
+ * they are not known; put returns 0 or an LMDB code. */
+bool lmdb_key_counts_get(struct lmdb_store *ls, MDB_txn *txn, group_id group,
+                         const struct state_meta *meta, struct key_counts *out);
+int lmdb_key_counts_put(struct lmdb_store *ls, MDB_txn *txn, group_id group,
+                        const struct state_meta *meta, const struct key_counts *counts);
+
+/* As put, in its own transaction, and only if there is space. 0 or a fatal error. */
+int lmdb_key_counts_commit(struct lmdb_store *ls, group_id group,
+                           const struct state_meta *meta,
+                           const struct key_counts *counts);
+
 /* ---- storage/identity.c: verbs ---- */
 
 int identity_load(struct store *s, struct store_identity *out);

@@ -10,6 +10,7 @@ enum meta_record {
     META_RECORD_LOG = 1,
     META_RECORD_STATE = 2,
     META_RECORD_IDENTITY = 3,
+    META_RECORD_KEYS = 4,
 };
 
 static uint32_t meta_crc(enum meta_record record, group_id group, const uint8_t *p,
@@ -145,6 +146,36 @@ int meta_state_decode(group_id group, struct kv_bytes in, struct state_meta *out
     *out = m;
     *out_generation = kv_get_u32le(p + 8);
     return 0;
+}
+
+/* ---- the keys of a group ---- */
+
+void meta_keys_encode(group_id group, const struct state_meta *m,
+                      const struct key_counts *counts, uint8_t *out)
+{
+    memset(out, 0, META_KEYS_BYTES);
+    out[4] = META_VERSION;
+    kv_put_u64le(out + 8, m->state_hash);
+    kv_put_u64le(out + 16, m->rows_count);
+    for (size_t db = 0; db < STORE_DATABASES; db++) {
+        kv_put_u64le(out + 24 + 8 * db, counts->keys[db]);
+    }
+    kv_put_u32le(out, meta_crc(META_RECORD_KEYS, group, out, META_KEYS_BYTES));
+}
+
+bool meta_keys_decode(group_id group, const struct state_meta *m, struct kv_bytes in,
+                      struct key_counts *out)
+{
+    if (in.len != META_KEYS_BYTES ||
+        meta_check(META_RECORD_KEYS, group, in, META_KEYS_BYTES) != 0 ||
+        kv_get_u64le(in.data + 8) != m->state_hash ||
+        kv_get_u64le(in.data + 16) != m->rows_count) {
+        return false;
+    }
+    for (size_t db = 0; db < STORE_DATABASES; db++) {
+        out->keys[db] = kv_get_u64le(in.data + 24 + 8 * db);
+    }
+    return true;
 }
 
 /* ---- identity ---- */

@@ -14,6 +14,8 @@
  *                    u64 hash, u64 time ms, 48 u64 config index, 56 u64 state hash,
  *                    64 u64 rows, 72 u64 bytes of keys and values, 80 u64 hash over
  *                    changes, 88 configuration
+ * keys of a group:   0 u32 CRC, 4 u8 version (2), 5 u8[3] 0, 8 u64 state hash,
+ *                    16 u64 rows, 24 u64[16] keys per database
  * identity:          0 u32 CRC, 4 u8 version (2), 5 u8[3] 0, 8 u64 cluster,
  *                    16 u32 node, 20 u32 peers, 24 u64 incarnation, 32 u64 boots,
  *                    then per peer u32 node, u64 incarnation
@@ -31,6 +33,7 @@ enum {
     META_LOG_BYTES = 104,
     META_STATE_BYTES = 88, /* Without the configuration. */
     META_STATE_BYTES_MAX = META_STATE_BYTES + RAFT_CONFIG_BYTES_MAX,
+    META_KEYS_BYTES = 24 + 8 * STORE_DATABASES,
     META_IDENTITY_BYTES = 40, /* Without peers. */
     META_IDENTITY_BYTES_MAX = META_IDENTITY_BYTES + 12 * STORE_NODES_MAX,
 };
@@ -50,6 +53,14 @@ size_t meta_state_encode(group_id group, const struct state_meta *m,
 /* 0, KV_EDAMAGED, KV_EFORMAT. */
 KV_MUST_CHECK int meta_state_decode(group_id group, struct kv_bytes in,
                                     struct state_meta *out, uint32_t *out_generation);
+
+/* Encodes the key counts of the rows that `m` describes, META_KEYS_BYTES bytes. */
+void meta_keys_encode(group_id group, const struct state_meta *m,
+                      const struct key_counts *counts, uint8_t *out);
+
+/* Returns false if the record is damaged, or describes other rows than `m`. */
+bool meta_keys_decode(group_id group, const struct state_meta *m, struct kv_bytes in,
+                      struct key_counts *out);
 
 /* At most META_IDENTITY_BYTES_MAX bytes; returns the bytes used. */
 size_t meta_identity_encode(const struct store_identity *id, uint8_t *out);

@@ -26,8 +26,44 @@ uint64_t row_hash(const struct row *r)
     return kv_hash64_seed(r->value.data, r->value.len, hash);
 }
 
+static bool key_begins_with(struct kv_bytes key, const char *prefix)
+{
+    return key.len >= strlen(prefix) && memcmp(key.data, prefix, strlen(prefix)) == 0;
+}
+
+uint32_t row_database(const struct row *r)
+{
+    const uint8_t *k = r->key.data;
+
+    if (r->kind == ROW_KV && (r->key.len < 5 || k[0] != '{')) {
+        return 0;
+    }
+    if (r->kind != ROW_KV || key_begins_with(r->key, "{redis}")) {
+        return STORE_DATABASES;
+    }
+    if (!key_begins_with(r->key, "{db") || k[3] < '1' || k[3] > '9') {
+        return 0;
+    }
+    if (k[4] == '}') {
+        return (uint32_t)(k[3] - '0');
+    }
+    return r->key.len > 5 && k[3] == '1' && k[4] >= '0' && k[4] <= '5' && k[5] == '}'
+               ? (uint32_t)(10 + k[4] - '0')
+               : 0;
+}
+
+void row_key_counts_add(struct key_counts *c, const struct row *r, int64_t sign)
+{
+    uint32_t db = row_database(r);
+
+    if (db < STORE_DATABASES) {
+        c->keys[db] += (uint64_t)sign;
+    }
+}
+
 void row_sums_add(struct row_sums *s, const struct row *r, int sign)
 {
+    row_key_counts_add(&s->keys, r, sign);
     s->count += (uint64_t)sign;
     s->bytes += (uint64_t)sign * (r->key.len + r->value.len);
     s->hash += (uint64_t)sign * row_hash(r);

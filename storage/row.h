@@ -48,9 +48,17 @@ void row_encode(group_id group, const struct row *r, uint8_t *out);
 KV_MUST_CHECK int row_decode(group_id group, uint8_t kind, struct kv_bytes key,
                              struct kv_bytes value, struct row *out);
 
+/* Returns the Redis database of a client's key: N if it begins with "{dbN}", else 0.
+ * Returns STORE_DATABASES for other kinds of rows, and for the prefix "{redis}". */
+uint32_t row_database(const struct row *r);
+
+/* Adds a row with `sign` 1, and takes it out again with -1. */
+void row_key_counts_add(struct key_counts *c, const struct row *r, int64_t sign);
+
 /* What some rows add up to; struct state_meta has the same for all rows of a group. */
 struct row_sums {
     uint64_t count, bytes, hash;
+    struct key_counts keys; /* Not in struct state_meta. */
 };
 
 /* Adds a row with `sign` 1, and takes it out again with -1. */

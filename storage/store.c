@@ -189,6 +189,7 @@ static const struct store_ops lmdb_ops = {
     .state_get = lmdb_state_get,
     .state_range = lmdb_state_range,
     .state_keys = lmdb_state_keys,
+    .key_counts = lmdb_key_counts,
     .span_is_warm = lmdb_span_is_warm,
     .span_fetch = lmdb_span_fetch,
     .span_warm = lmdb_span_warm,

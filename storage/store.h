@@ -119,6 +119,15 @@ struct state_meta {
     bool mark;           /* A snapshot was switched in, and the log not yet reset. */
 };
 
+enum {
+    STORE_DATABASES = 16,
+};
+
+/* The number of a group's ROW_KV rows, by row_database(). */
+struct key_counts {
+    uint64_t keys[STORE_DATABASES];
+};
+
 /* What a read is going to look at: the row at `begin`, or rows of a range. */
 struct store_span {
     group_id group;
@@ -279,6 +288,10 @@ struct store_ops {
     int (*state_keys)(struct store *s, group_id group, uint8_t kind,
                       struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
                       struct arena *arena, struct row **out_rows, uint32_t *out_count);
+    /* Gets the group's key counts as of its last checkpoint, without reading any row.
+     * Loop thread. Returns false if they are not known: an older version has changed
+     * the rows, and the scrubber has not passed over them since. */
+    bool (*key_counts)(struct store *s, group_id group, struct key_counts *out);
     /* Would state_get or state_range find all of it in memory? Does not wait for the
      * disk. False also if that is not certain. now_ms: of any clock that only goes
      * forward. */

@@ -168,6 +168,21 @@ static int view_range(void *ctx, struct eval_range *io, struct arena *arena)
     return rc;
 }
 
+static bool view_key_counts(void *ctx, struct key_counts *out)
+{
+    const struct group *g = ((const struct view *)ctx)->g;
+    struct store *s = g->node->store;
+
+    if (!s->ops->key_counts(s, g->id, out)) {
+        return false;
+    }
+    /* This bound shows the effect of a flush before the next checkpoint. */
+    for (uint32_t db = 0; db < STORE_DATABASES; db++) {
+        out->keys[db] = KV_MIN(out->keys[db], state_meta_get(g->st)->rows_count);
+    }
+    return true;
+}
+
 static uint32_t view_listeners(void *ctx, bool is_shard, struct kv_bytes channel,
                                uint64_t *io_work)
 {
@@ -206,6 +221,7 @@ static struct eval_world world_of(struct view *s)
     return (struct eval_world){
         .get = view_get,
         .range = view_range,
+        .key_counts = view_key_counts,
         .listeners = view_listeners,
         .wall_ms = view_wall_ms,
         .wall_us = view_wall_us,

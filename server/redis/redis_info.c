@@ -120,7 +120,8 @@ void redis_cmd_info(struct redis_call *c)
 {
     const uint64_t *keys = c->s->frontend->keys;
 
-    if (c->a.count == 1 || is_named(c, "keyspace") || is_named(c, "all")) {
+    if (c->a.count == 1 || is_named(c, "keyspace") || is_named(c, "all") ||
+        is_named(c, "everything")) {
         c->is_deferred = is_named(c, "keyspace") && c->s->head != NULL;
         if (!c->is_deferred) {
             redis_key_count_refresh(c, is_named(c, "keyspace"));

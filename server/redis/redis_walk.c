@@ -8,6 +8,7 @@
  * step that was served at another version, and restarts when the layout changes. */
 #include "server/redis/redis_walk_internal.h"
 
+#include "rpc/feature_level.h"
 #include "server/apply/fields.h"
 #include "server/node_parts.h"
 #include "server/request/subrequest.h"
@@ -16,7 +17,10 @@
 enum {
     WALK_STEP_KEYS = 1000,
     WALK_SCAN_KEYS_MAX = 10000,
-    WALK_PAUSE_MS = 10,          /* Before a step is repeated. */
+    WALK_PAUSE_MS = 10, /* Before a step is repeated. */
+    /* INFO counts so many stored keys of a database at most, per group and in all. */
+    KEY_COUNT_GROUP_KEYS_MAX = 1000,
+    KEY_COUNT_KEYS_MAX = 16000,
     KEY_COUNT_PAUSE_MS = 1000,   /* The minimum pause between key counts. */
     KEY_COUNT_PAUSE_FACTOR = 20, /* Times the duration of the last count. */
 };
@@ -162,9 +166,12 @@ static const struct map_group *span_next(struct redis_walk *w)
             redis_walk_next_group(w);
         }
         while (g->id == w->group) {
+            uint32_t databases =
+                w->databases & ~(w->stored_group == g->id ? w->stored_databases : 0);
+
             span_at(w, g->id);
             if (w->kind == WALK_WAIT ||
-                ((w->databases >> w->db & 1) != 0 && span_is_permitted(w))) {
+                ((databases >> w->db & 1) != 0 && span_is_permitted(w))) {
                 return g;
             }
             span_advance(w);
@@ -243,6 +250,12 @@ static void step_keys(struct redis_walk *w, struct buf *body)
     buf_append_bytes(body, buf_bytes(&w->filter));
 }
 
+/* Is the current step the one that asks the group for its stored counts? */
+static bool asks_stored(const struct redis_walk *w)
+{
+    return w->takes_stored && w->stored_group != w->group;
+}
+
 void redis_walk_step(struct redis_walk *w)
 {
     static const enum rpc_method methods[] = {[WALK_KEYS] = RPC_REDIS_READ,
@@ -252,7 +265,7 @@ void redis_walk_step(struct redis_walk *w)
     struct node *n = w->frontend->node;
     const struct map_group *g = span_next(w);
     uint64_t deadline_ms = n->now_ms + n->config.redis_deadline_ms;
-    struct kv_bytes ping = kv_bytes_str("ping");
+    struct kv_bytes ping = kv_bytes_str("ping"), counts = kv_bytes_str("kvd.counts");
     struct rpc_request q;
     struct buf body;
 
@@ -262,9 +275,12 @@ void redis_walk_step(struct redis_walk *w)
         return;
     }
     buf_init(&body, KV_RUN_BYTES_MAX);
-    rpc_request_init(&q, methods[w->kind], 0);
+    rpc_request_init(&q, asks_stored(w) ? RPC_REDIS_READ : methods[w->kind], 0);
     if (w->kind == WALK_KEYS) {
         step_keys(w, &body);
+    } else if (asks_stored(w)) {
+        eval_head_encode(&body, &(struct eval_head){0});
+        resp_command(&body, (struct resp_args){&counts, 1});
     } else if (w->kind == WALK_COUNT && n->map.level >= LEVEL_ATTEMPTS) {
         /* Each step has its own deadline, which must suffice for reads from disk. */
         q.options.step_keys = WALK_STEP_KEYS;
@@ -311,6 +327,28 @@ static struct kv_bytes keys_take(struct redis_walk *w, struct kv_bytes answer)
     return resp_next(&answer, &item) ? item.text : kv_bytes(NULL, 0);
 }
 
+/* Processes the reply to kvd.counts. An older node replies with an error, and its group
+ * is then counted like one whose counts are not known. */
+static void stored_take(struct redis_walk *w, struct kv_bytes answer)
+{
+    int64_t most = KV_MIN(KEY_COUNT_KEYS_MAX / w->frontend->node->map.groups_count,
+                          (uint32_t)KEY_COUNT_GROUP_KEYS_MAX);
+    struct resp_item item;
+
+    w->stored_group = w->group;
+    w->stored_databases = 0;
+    for (uint32_t db = 0; db < EVAL_DATABASES && resp_next(&answer, &item);) {
+        if (item.type != ':') {
+            continue;
+        }
+        if (item.number > most && (db == 0 || has_span(w, db, w->group))) {
+            w->counts[db] += (uint64_t)item.number;
+            w->stored_databases |= 1u << db;
+        }
+        db++;
+    }
+}
+
 /* A group that has given up its last slot needs no waiting: all its voters, and those
  * of the destinations, stored the writes before the handoff. */
 static void wait_done(struct redis_walk *w, const struct rpc_reply *reply)
@@ -339,7 +377,7 @@ static void walk_restart(struct redis_walk *w)
     }
     w->layout = w->frontend->node->map.layout;
     w->outdated_ms = 0;
-    w->group = 0;
+    w->group = w->stored_group = 0;
     w->from = w->low;
     w->examined = 0;
     redis_gathered(w->frontend, &w->found);
@@ -392,6 +430,11 @@ static void step_done(struct node *n, void *owner, const struct rpc_reply *reply
         return;
     }
     w->outdated_ms = 0;
+    if (asks_stored(w)) {
+        stored_take(w, reply->value);
+        redis_walk_step(w);
+        return;
+    }
     if (w->kind == WALK_KEYS) {
         next = keys_take(w, reply->value);
     } else if (w->kind == WALK_COUNT) {
@@ -559,6 +602,7 @@ void redis_key_count_refresh(struct redis_call *c, bool waits)
         return;
     }
     w->needs = 0; /* All users share the counts. */
+    w->takes_stored = c->n->map.level >= LEVEL_REDIS;
     if (!waits) {
         c->s->walk = NULL;
         c->s->is_waiting = c->is_deferred = false;

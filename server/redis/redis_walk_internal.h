@@ -37,6 +37,11 @@ struct redis_walk {
     uint64_t examined;      /* KEYS */
     uint64_t begin_ms, end_ms;
 
+    /* INFO takes a group's stored count of a large database instead of counting it. */
+    bool takes_stored;
+    group_id stored_group; /* The last group that was asked for its stored counts. */
+    uint32_t stored_databases; /* A bitmap of those that were taken from it. */
+
     uint64_t cursor; /* SCAN */
     uint32_t restarts;
     struct redis_walk *next_asking;

@@ -436,6 +436,21 @@ static int mem_state_keys(struct store *s, group_id group, uint8_t kind,
     return rc;
 }
 
+static bool mem_key_counts(struct store *s, group_id group, struct key_counts *out)
+{
+    struct mem_store *m = mem_of(s);
+    const struct mem_rows *v;
+
+    pthread_mutex_lock(&m->lock);
+    v = &mem_store_group(m, group)->rows;
+    *out = (struct key_counts){0};
+    for (size_t i = 0; i < v->count; i++) {
+        row_key_counts_add(out, &v->rows[i]->row, 1);
+    }
+    pthread_mutex_unlock(&m->lock);
+    return true;
+}
+
 static bool mem_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms)
 {
     struct mem_store *m = mem_of(s);
@@ -667,6 +682,7 @@ static const struct store_ops mem_ops = {
     .state_get = mem_state_get,
     .state_range = mem_state_range,
     .state_keys = mem_state_keys,
+    .key_counts = mem_key_counts,
     .span_is_warm = mem_span_is_warm,
     .span_fetch = mem_span_fetch,
     .span_warm = mem_span_warm,

@@ -37,6 +37,7 @@ static const char *const keys[] = {
     "memory usage b; memory usage z -> :8 _",
     "dbsize; keys b*; keys [^b]; scan 0 match c -> :2 *1 b *1 c *2 0 *1 c",
     "sadd s m; scan 0 type set -> :1 *2 0 *1 s",
+    "kvd.counts -> *0",
     "kvd.keys {db1} {db1~ 1 b '' -> *3 b :1 {db1}b",
     "del b z; unlink c; flushdb; dbsize -> :1 :1 +OK :0",
     "ping; ping a; echo b; time -> +PONG a b *2 2000000000 0",

@@ -131,6 +131,91 @@ static void plain_info_has_the_keys_counted_without_waiting(void **state)
     assert_has(ask(net, c, "info"), "db0:keys=1,");
 }
 
+static const struct store_ops *real_ops;
+static uint64_t keys_read;
+static bool has_stored_counts;
+
+static int keys_watched(struct store *s, group_id group, uint8_t kind,
+                        struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+                        struct arena *arena, struct row **out_rows, uint32_t *out_count)
+{
+    int rc = real_ops->state_keys(s, group, kind, begin, end, rows_max, arena, out_rows,
+                                  out_count);
+
+    keys_read += *out_count;
+    return rc;
+}
+
+static bool counts_watched(struct store *s, group_id group, struct key_counts *out)
+{
+    return has_stored_counts && real_ops->key_counts(s, group, out);
+}
+
+/* Stores 2,500 keys in database 0 and in database 12, half of them with a TTL, and two
+ * in database 1. The keys that are read from the store are then added up. */
+static struct net_client *large_fill(struct net *net)
+{
+    static struct store_ops watched;
+    struct net_client *c = net_connect(net, 1);
+    struct store *s = net->nodes[1].node->store;
+
+    for (int k = 0; k < 5000; k += 100) {
+        say(net, c, "select %d\n", k < 2500 ? 0 : 12);
+        for (int i = k; i < k + 100; i++) {
+            say(net, c, "set k%d v%s\n", i, i % 2 == 0 ? " ex 999" : "");
+        }
+        (void)hear(net, c, 101);
+    }
+    assert_asks(c, "select 1\nmset a 1 b 2", "+OK +OK");
+    net_run_ms(net, 3000); /* For the checkpoints. */
+    real_ops = s->ops;
+    watched = *s->ops;
+    watched.state_keys = keys_watched;
+    watched.key_counts = counts_watched;
+    s->ops = &watched;
+    keys_read = 0;
+    return c;
+}
+
+static void info_reads_no_keys_of_large_databases(void **state)
+{
+    static const char all[] = "db0:keys=2500,expires=0,avg_ttl=0\r\n"
+                              "db1:keys=3,expires=0,avg_ttl=0\r\ndb12:keys=2500,";
+    struct net *net = *state;
+    struct net_client *c = large_fill(net);
+
+    has_stored_counts = true;
+    assert_asks(c, "set c 3", "+OK");
+    (void)ask(net, c, "info everything");
+    net_run_ms(net, 100);
+    assert_has(ask(net, c, "info"), all);
+    assert_has(ask(net, c, "info keyspace"), all);
+    assert_in_range(keys_read, 1, 4);
+    has_stored_counts = false;
+    assert_has(ask(net, c, "info keyspace"), all);
+    assert_true(keys_read > 5000);
+    has_stored_counts = true;
+    assert_asks(c, "flushall\ninfo keyspace", "+OK # Keyspace\r\n");
+}
+
+/* Each step has its own deadline, so its size decides whether DBSIZE finishes. */
+static void dbsize_is_exact_and_counts_1000_keys_per_step(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = large_fill(net);
+    struct group *g =
+        net->nodes[1]
+            .node
+            ->groups[net->nodes[1].node->map.slots[slot_of(kv_bytes_str("{db12}"))]];
+    struct group_stats before, after;
+
+    assert_asks(c, "select 12\nset new v", "+OK +OK");
+    group_stats_get(g, &before);
+    assert_asks(c, "dbsize", ":2501");
+    group_stats_get(g, &after);
+    assert_int_equal(after.reads - before.reads, 3);
+}
+
 static void wait_counts_the_disks_that_hold_what_was_written(void **state)
 {
     struct net *net = *state;
@@ -165,5 +250,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_each_key_of_its_database_once_at_any_step
                  REDIS_TEST(keys_of_the_greatest_length_are_walked_over),
                  REDIS_TEST(counts_add_up_and_flushes_keep_to_their_database),
                  REDIS_TEST(plain_info_has_the_keys_counted_without_waiting),
+                 ALONE_TEST(info_reads_no_keys_of_large_databases),
+                 ALONE_TEST(dbsize_is_exact_and_counts_1000_keys_per_step),
                  REDIS_TEST(wait_counts_the_disks_that_hold_what_was_written),
                  REDIS_TEST(a_client_may_go_in_the_middle_of_a_walk))

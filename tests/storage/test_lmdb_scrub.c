@@ -252,7 +252,8 @@ static void row_change(struct fixture *b, struct state_meta *meta, uint32_t key,
                            .deleted = value == NULL,
                            .key = fixture_key(&b->arena, key),
                            .value = kv_bytes_str(value != NULL ? value : "")};
-    struct row_sums sums = {meta->rows_count, meta->rows_bytes, meta->state_hash};
+    struct row_sums sums = {
+        .count = meta->rows_count, .bytes = meta->rows_bytes, .hash = meta->state_hash};
 
     if (b->s->ops->state_get(b->s, GROUP, ROW_KV, row.key, &b->arena, &old) == 0) {
         row_sums_add(&sums, &old, -1);

@@ -85,6 +85,8 @@ struct eval_world {
     int (*get)(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                struct eval_row *out);
     int (*range)(void *ctx, struct eval_range *io, struct arena *arena);
+    /* Gets approximate key counts without reading rows; false: unknown. May be NULL. */
+    bool (*key_counts)(void *ctx, struct key_counts *out);
     uint32_t (*listeners)(void *ctx, bool is_shard, struct kv_bytes channel,
                           uint64_t *io_work);
     uint64_t (*wall_ms)(void *ctx);

@@ -105,6 +105,7 @@ enum {
     X("info", -1, 0, 0, 0, 0, "server", none, info) \
     X("keys", 2, CMD_R|CMD_WAITS, 0, 0, 0, "generic", keys, keys) \
     X("kvd", -3, CMD_WRAPS, 0, 0, 0, "kvd", kvd, kvd) \
+    X("kvd.counts", 1, CMD_OURS, 0, 0, 0, "kvd", counts, keyed) \
     X("kvd.exec", -2, CMD_OURS, 0, 0, 0, "kvd", exec, keyed) \
     X("kvd.keys", 6, CMD_OURS, 0, 0, 0, "kvd", walk, keyed) \
     X("kvd.sweep", 2, CMD_W|CMD_OURS, 0, 0, 0, "kvd", bf_sweep, keyed) \

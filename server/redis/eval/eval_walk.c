@@ -197,6 +197,22 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     resp_list_before(r->out, mark, RESP_ARRAY, found + 2);
 }
 
+/* kvd.counts returns the group's approximate number of keys in each database, or an
+ * empty list if it is not known. */
+void eval_cmd_counts(struct eval *r, struct resp_args a)
+{
+    const struct eval_world *w = r->world;
+    struct key_counts counts;
+    bool is_known = w->key_counts != NULL && w->key_counts(w->ctx, &counts);
+
+    _Static_assert((int)EVAL_DATABASES == (int)STORE_DATABASES, "a count per database");
+    (void)a;
+    resp_list(r->out, RESP_ARRAY, is_known ? EVAL_DATABASES : 0);
+    for (uint32_t db = 0; is_known && db < EVAL_DATABASES; db++) {
+        resp_int(r->out, (int64_t)counts.keys[db]);
+    }
+}
+
 /* ---- inside a script or MULTI ---- */
 
 /* Sets `range` to the database's keys that begin with the pattern's literal prefix. */
