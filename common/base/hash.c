@@ -1,27 +1,33 @@
 /* common/base/hash.c - XXH3, compiled in. */
 #include "common/base/hash.h"
 
-#define XXH_INLINE_ALL
-#define XXH_NO_STREAM
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wpragmas"
-#pragma GCC diagnostic ignored "-Wconversion"
-#pragma GCC diagnostic ignored "-Wsign-conversion"
-#pragma GCC diagnostic ignored "-Wpedantic"
-#pragma GCC diagnostic ignored "-Wundef"
-#include <xxhash.h>
-#pragma GCC diagnostic pop
+#include "common/base/hash_avx2.h"
+#include "common/base/hash_xxh3.h"
 
-#if XXH_VERSION_NUMBER < 800
-#error "kvd needs xxHash 0.8.0 or newer: older ones have another XXH3, so other slots"
+#if HASH_HAS_AVX2
+/* XXH3 uses vector instructions only for inputs of more than 240 bytes. */
+static inline int prefers_avx2(size_t len)
+{
+    return len > 240 && __builtin_cpu_supports("avx2");
+}
 #endif
 
 uint64_t kv_hash64(const void *data, size_t len)
 {
+#if HASH_HAS_AVX2
+    if (prefers_avx2(len)) {
+        return hash_avx2(data, len, 0);
+    }
+#endif
     return XXH3_64bits(data, len);
 }
 
 uint64_t kv_hash64_seed(const void *data, size_t len, uint64_t seed)
 {
+#if HASH_HAS_AVX2
+    if (prefers_avx2(len)) {
+        return hash_avx2(data, len, seed);
+    }
+#endif
     return XXH3_64bits_withSeed(data, len, seed);
 }

@@ -1,6 +1,6 @@
 /* common/base/hash.h - XXH3, for hash chains, state hashes and ring points.
  *
- * The only file that includes xxhash. XXH3's output is stable since 0.8.0, so its
+ * The only module that includes xxhash. XXH3's output is stable since 0.8.0, so its
  * values may be stored and sent.
  */
 #ifndef KV_COMMON_BASE_HASH_H

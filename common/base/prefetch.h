@@ -20,12 +20,19 @@ enum {
 /* Only a hint: `object` is not dereferenced, so it may be invalid or NULL. */
 static inline void kv_prefetch(const void *object, size_t bytes)
 {
-    uintptr_t at = (uintptr_t)object,
-              end = at + KV_MIN(bytes, (size_t)PREFETCH_BYTES_MAX);
+    uintptr_t begin = (uintptr_t)object;
+    size_t len = KV_MIN(bytes, (size_t)PREFETCH_BYTES_MAX);
 
-    for (; object != NULL && at < end; at = (at | (PREFETCH_LINE_BYTES - 1)) + 1) {
-        __builtin_prefetch((const void *)at); /* NOLINT(performance-no-int-to-ptr) */
+    if (object == NULL || len == 0) {
+        return;
     }
+    /* NOLINTBEGIN(performance-no-int-to-ptr) */
+#pragma GCC unroll 20 /* A constant size then costs one instruction per line. */
+    for (size_t at = 0; at < len; at += PREFETCH_LINE_BYTES) {
+        __builtin_prefetch((const void *)(begin + at));
+    }
+    __builtin_prefetch((const void *)(begin + len - 1));
+    /* NOLINTEND(performance-no-int-to-ptr) */
 }
 
 #endif

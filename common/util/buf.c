@@ -23,7 +23,8 @@ void buf_close(struct buf *b)
     buf_init(b, b->max);
 }
 
-int buf_grow(struct buf *b, size_t bytes)
+/* Inlined, it would make buf_append() too large to be inlined itself. */
+__attribute__((noinline)) int buf_grow(struct buf *b, size_t bytes)
 {
     size_t need;
     size_t cap;

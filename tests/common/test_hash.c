@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/hash.h"
+#include "common/base/hash_xxh3.h"
 
 /* Stored data and the ring depend on these values: they may never change. */
 static void gives_the_values_of_xxh3(void **state)
@@ -45,12 +46,32 @@ static void every_byte_counts_at_every_length(void **state)
     }
 }
 
+/* This file has XXH3 without AVX2, which hash.c uses for long inputs where it can. */
+static void results_do_not_depend_on_the_processor(void **state)
+{
+    uint8_t data[2200];
+
+    (void)state;
+    for (size_t i = 0; i < sizeof data; i++) {
+        data[i] = (uint8_t)(i * i / 7);
+    }
+    for (size_t len = 0; len + 32 <= sizeof data; len++) {
+        const uint8_t *at = data + len % 32;
+        uint64_t seed = XXH3_64bits(at, len);
+
+        assert_int_equal(kv_hash64(at, len), seed);
+        assert_int_equal(kv_hash64_seed(at, len, seed),
+                         XXH3_64bits_withSeed(at, len, seed));
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(gives_the_values_of_xxh3),
         cmocka_unit_test(a_seed_makes_another_function),
         cmocka_unit_test(every_byte_counts_at_every_length),
+        cmocka_unit_test(results_do_not_depend_on_the_processor),
     };
 
     if (argc > 1) {

@@ -30,7 +30,7 @@ BEGIN {
     may["jepsen"] = "common/ jepsen/ rpc/ client/kv.h"
 
     # A library's header, and the only files that may include it.
-    only["xxhash.h"] = "common/base/hash.c"
+    only["xxhash.h"] = "common/base/hash_xxh3.h"
     only["isa-l/crc.h"] = "common/base/crc32c.c"
     only["lmdb.h"] = "storage/ tests/storage/ tests/bench/bench_limits.c"
     only["uv.h"] = "common/io/ server/main.c server/uv/ client/ jepsen/ tests/"
