@@ -263,6 +263,12 @@ static int row_set(struct delta *d, struct delta_row *slot, const struct row *r,
     return 0;
 }
 
+int delta_overwrite(struct delta *d, const struct delta_row *found, const struct row *r,
+                    uint64_t hash)
+{
+    return row_set(d, (struct delta_row *)(uintptr_t)found, r, hash);
+}
+
 /* The key lies right behind the row's head: one look at memory for both. */
 static struct delta_row *row_new(struct delta *d, const struct row *r, uint64_t hash)
 {

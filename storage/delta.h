@@ -52,6 +52,10 @@ void delta_reset(struct delta *d);
  * r's views may point into this delta. Returns 0 or KV_ENOMEM (nothing changed). */
 KV_MUST_CHECK int delta_put(struct delta *d, const struct row *r, uint64_t hash);
 
+/* As delta_put(), without a search: delta_find() has returned `found` for r's key. */
+KV_MUST_CHECK int delta_overwrite(struct delta *d, const struct delta_row *found,
+                                  const struct row *r, uint64_t hash);
+
 /* Finds a row, tombstones included; NULL when there is none. */
 const struct delta_row *delta_find(const struct delta *d, uint8_t kind,
                                    struct kv_bytes key);

@@ -76,7 +76,6 @@ void journal_format(uint8_t *out, const struct journal_form *f, uint64_t place,
 {
     const struct stamp older = {.owner = 1}; /* Precedes every real commit. */
 
-    memset(out, 0, bytes);
     for (uint64_t at = 0; at < bytes; at += JOURNAL_SECTOR_BYTES) {
         stamp_put(out + at, f, place + at, &older);
     }

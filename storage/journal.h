@@ -70,7 +70,8 @@ struct journal_commit {
 void journal_pack(uint8_t *out, const struct journal_form *f,
                   const struct journal_commit *c, uint64_t from, uint64_t span_bytes);
 
-/* Formats `bytes` of sectors, starting at `place`, as if they held an older commit. */
+/* Formats `bytes` of sectors, starting at `place`, as if they held an older commit.
+ * `out` must hold zeros, or the result of an earlier call. */
 void journal_format(uint8_t *out, const struct journal_form *f, uint64_t place,
                     uint64_t bytes);
 

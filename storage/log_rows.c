@@ -307,10 +307,15 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_
     return d;
 }
 
+/* A cursor finds the place of a consecutive entry without a search from the root. */
 static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_write *w)
 {
-    int rc = 0;
+    MDB_cursor *cursor;
+    int rc = mdb_cursor_open(txn, r->env.dbis[ROWS_ENTRIES], &cursor);
 
+    if (rc != 0) {
+        return rc;
+    }
     for (uint32_t i = 0; rc == 0 && i < w->rows_count; i++) {
         const struct log_row *row = &w->rows[i];
         uint8_t buffer[ENTRY_KEY_BYTES];
@@ -319,12 +324,13 @@ static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_writ
 
         lmdb_defrag_note(&r->env, &key);
         if (row->record.len > 0) {
-            rc = mdb_put(txn, r->env.dbis[ROWS_ENTRIES], &key, &value, 0);
+            rc = mdb_cursor_put(cursor, &key, &value, 0);
         } else {
             rc = mdb_del(txn, r->env.dbis[ROWS_ENTRIES], &key, NULL);
             rc = rc == MDB_NOTFOUND ? 0 : rc;
         }
     }
+    mdb_cursor_close(cursor);
     return rc;
 }
 

@@ -207,8 +207,8 @@ static const struct store_look *look_find(const struct state *st, uint8_t kind,
     return NULL;
 }
 
-int state_get(struct state *st, uint8_t kind, struct kv_bytes key, struct arena *arena,
-              struct row *out)
+static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool keeps_look,
+                   struct arena *arena, struct row *out)
 {
     const struct delta_row *row = delta_row_of(st, kind, key);
     int rc;
@@ -221,10 +221,22 @@ int state_get(struct state *st, uint8_t kind, struct kv_bytes key, struct arena 
         return 0;
     }
     rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
-    if (rc == 0 || rc == KV_ENOTFOUND) {
+    if (keeps_look && (rc == 0 || rc == KV_ENOTFOUND)) {
         look_keep(st, kind, key, rc == 0 ? out : NULL);
     }
     return rc;
+}
+
+int state_get(struct state *st, uint8_t kind, struct kv_bytes key, struct arena *arena,
+              struct row *out)
+{
+    return row_get(st, kind, key, true, arena, out);
+}
+
+int state_read(struct state *st, uint8_t kind, struct kv_bytes key, struct arena *arena,
+               struct row *out)
+{
+    return row_get(st, kind, key, false, arena, out);
 }
 
 bool state_has_news(struct state *st, uint8_t kind, struct kv_bytes key)
@@ -238,7 +250,8 @@ struct old_row {
     bool blind; /* The store may have another one below it. */
     uint64_t hash;
     uint64_t bytes;
-    struct row row; /* exists, and has to be shown: a view. */
+    struct row row;                 /* exists, and has to be shown: a view. */
+    const struct delta_row *active; /* The key's row in the active delta, or NULL. */
 };
 
 /* The row in a delta. What lies below the frozen one is that checkpoint's business. */
@@ -246,7 +259,7 @@ static bool old_row_known(struct state *st, uint8_t kind, struct kv_bytes key,
                           struct old_row *out)
 {
     const struct delta_row *known = delta_find(active_of(st), kind, key);
-    bool blind = known != NULL && known->row.blind;
+    const struct delta_row *active = known;
 
     if (known == NULL && st->is_frozen) {
         known = delta_find(frozen_of(st), kind, key);
@@ -257,7 +270,8 @@ static bool old_row_known(struct state *st, uint8_t kind, struct kv_bytes key,
                                 .bytes = known->row.key.len + known->row.value.len,
                                 .row = known->row};
     }
-    out->blind = blind;
+    out->blind = active != NULL && active->row.blind;
+    out->active = active;
     return known != NULL;
 }
 
@@ -339,14 +353,17 @@ static void observe(struct state *st, const struct old_row *old,
 }
 
 /* Puts the row into the active delta and into the hash over all changes. */
-static int change(struct state *st, const struct row *r, uint64_t hash, bool blind)
+static int change(struct state *st, const struct row *r, uint64_t hash,
+                  const struct old_row *old)
 {
     struct row row = *r;
     uint8_t bytes[8];
     int rc;
 
-    row.blind = blind;
-    rc = delta_put(active_of(st), &row, r->deleted ? 0 : hash);
+    row.blind = old->blind;
+    rc = old->active != NULL
+             ? delta_overwrite(active_of(st), old->active, &row, r->deleted ? 0 : hash)
+             : delta_put(active_of(st), &row, r->deleted ? 0 : hash);
     budget_count(st);
     if (rc == 0) {
         kv_put_u64le(bytes, hash);
@@ -370,7 +387,7 @@ int state_put(struct state *st, const struct row *r)
         return rc;
     }
     observe(st, &old, r);
-    rc = change(st, r, hash, old.blind);
+    rc = change(st, r, hash, &old);
     if (rc != 0) {
         return rc;
     }
@@ -394,7 +411,7 @@ int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_exi
     }
     if (old.exists) {
         observe(st, &old, &tombstone);
-        rc = change(st, &tombstone, row_hash(&tombstone), old.blind);
+        rc = change(st, &tombstone, row_hash(&tombstone), &old);
         if (rc != 0) {
             return rc;
         }

@@ -52,6 +52,11 @@ void state_share(struct state *st, struct state_budget *budget);
 KV_MUST_CHECK int state_get(struct state *st, uint8_t kind, struct kv_bytes key,
                             struct arena *arena, struct row *out);
 
+/* As state_get(), for a reader that will not change the row: it does not hash the row
+ * for a change that follows. */
+KV_MUST_CHECK int state_read(struct state *st, uint8_t kind, struct kv_bytes key,
+                             struct arena *arena, struct row *out);
+
 /* True when state_get() knows the row, or that there is none, without the store. */
 bool state_has_news(struct state *st, uint8_t kind, struct kv_bytes key);
 

@@ -202,7 +202,7 @@ void group_read_get(struct group *g, struct request *req, struct reply_result *r
         group_reroute(g, req, true);
         return;
     }
-    rc = state_get(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
+    rc = state_read(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
     if (rc == 0) {
         rc = ttl_left(g, req, req->rpc.key, &reply->at.ttl_ms);
     }

@@ -407,6 +407,28 @@ static void a_change_asks_the_store_once_after_a_look(void **state)
     assert_int_equal(state_meta_get(f->state)->rows_count, 2);
 }
 
+static void a_read_finds_what_a_get_finds(void **state)
+{
+    struct fixture *f = *state;
+    struct row row;
+    bool existed;
+
+    put(f, "stored", "1");
+    put(f, "deleted", "2");
+    checkpoint(f);
+    put(f, "changed", "3");
+    assert_int_equal(state_del(f->state, ROW_KV, kv_bytes_str("deleted"), &existed), 0);
+    assert_int_equal(
+        state_read(f->state, ROW_KV, kv_bytes_str("stored"), &f->arena, &row), 0);
+    assert_true(kv_bytes_equal(row.value, kv_bytes_str("1")));
+    assert_int_equal(
+        state_read(f->state, ROW_KV, kv_bytes_str("changed"), &f->arena, &row), 0);
+    assert_true(kv_bytes_equal(row.value, kv_bytes_str("3")));
+    assert_int_equal(
+        state_read(f->state, ROW_KV, kv_bytes_str("deleted"), &f->arena, &row),
+        KV_ENOTFOUND);
+}
+
 /* What a look found is not true any more once a checkpoint has changed the store. */
 static void a_look_ends_with_a_checkpoint(void **state)
 {
@@ -535,6 +557,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(newest_source_wins, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_read_finds_what_a_get_finds, setup, teardown),
         cmocka_unit_test_setup_teardown(a_range_begins_anywhere, setup, teardown),
         cmocka_unit_test_setup_teardown(a_reloaded_state_looks_anew, setup, teardown),
         cmocka_unit_test_setup_teardown(state_hash_does_not_depend_on_the_way, setup,
