@@ -175,6 +175,7 @@ enum rpc_method method_find(struct kv_bytes name)
 {
     for (uint32_t i = RPC_UNKNOWN + 1; i < RPC_METHODS_COUNT; i++) {
         if (method_rows[i].name_len == name.len &&
+            (uint8_t)method_rows[i].name[name.len / 2] == name.data[name.len / 2] &&
             memcmp(method_rows[i].name, name.data, name.len) == 0) {
             return (enum rpc_method)i;
         }

@@ -41,9 +41,8 @@ int rpc_error_read(struct kv_bytes error, struct kv_bytes *out_text)
 
 /* ---- the envelope ---- */
 
-/* Reads a number of any form and width at *io_at; false when there is none, or it is
- * negative. */
-static bool msg_read_uint(struct kv_bytes m, size_t *io_at, uint64_t *out)
+/* msg_read_uint() for all forms but the positive fixint. */
+static bool msg_read_wide(struct kv_bytes m, size_t *io_at, uint64_t *out)
 {
     static const uint8_t widths[] = {4, 8, 1, 2, 4, 8, 1, 2, 4, 8}; /* 0xca..0xd3 */
     uint8_t first;
@@ -55,11 +54,6 @@ static bool msg_read_uint(struct kv_bytes m, size_t *io_at, uint64_t *out)
         return false;
     }
     first = m.data[at];
-    if (first < 0x80) {
-        *out = first;
-        *io_at = at + 1;
-        return true;
-    }
     if (first < 0xca || first > 0xd3) {
         return false;
     }
@@ -86,32 +80,35 @@ static bool msg_read_uint(struct kv_bytes m, size_t *io_at, uint64_t *out)
     return true;
 }
 
+/* Reads a number of any form and width at *io_at; false when there is none, or it is
+ * negative. */
+static inline bool msg_read_uint(struct kv_bytes m, size_t *io_at, uint64_t *out)
+{
+    if (*io_at < m.len && m.data[*io_at] < 0x80) {
+        *out = m.data[(*io_at)++];
+        return true;
+    }
+    return msg_read_wide(m, io_at, out);
+}
+
 /* Reads the head of the array, the type and the msgid. */
 static int msg_read_head(struct kv_bytes m, size_t *out_at, enum rpc_type *out_type,
                          uint32_t *out_msgid)
 {
-    static const struct {
-        uint8_t head[5];
-        uint8_t len;
-        uint8_t count;
-    } heads[] = {
-        {{0x94}, 1, 4},
-        {{0x93}, 1, 3},
-        {{0xdc, 0, 4}, 3, 4},
-        {{0xdc, 0, 3}, 3, 3},
-        {{0xdd, 0, 0, 0, 4}, 5, 4},
-        {{0xdd, 0, 0, 0, 3}, 5, 3},
-    };
     size_t at = 0;
     uint32_t count = 0;
     uint64_t type;
     uint64_t msgid = 0;
 
-    for (size_t i = 0; i < KV_ARRAY_COUNT(heads) && count == 0; i++) {
-        if (m.len >= heads[i].len && memcmp(m.data, heads[i].head, heads[i].len) == 0) {
-            at = heads[i].len;
-            count = heads[i].count;
-        }
+    if (m.len >= 1 && (m.data[0] & 0xf0) == 0x90) {
+        count = m.data[0] & 0x0fu;
+        at = 1;
+    } else if (m.len >= 3 && m.data[0] == 0xdc) {
+        count = (uint32_t)m.data[1] << 8 | m.data[2];
+        at = 3;
+    } else if (m.len >= 5 && m.data[0] == 0xdd) {
+        count = kv_get_u32be(m.data + 1);
+        at = 5;
     }
     if (count == 0 || !msg_read_uint(m, &at, &type) || type > RPC_NOTIFICATION) {
         return KV_EPROTO;

@@ -9,6 +9,9 @@
 #include "rpc/resp.h"
 #include "rpc/result.h"
 
+/* Inlines the packer, so that a constant name or a small number is a few stores. */
+#define FLATTEN __attribute__((flatten))
+
 static void encode_head(struct buf *b, uint32_t msgid)
 {
     pack_array(b, 4);
@@ -28,7 +31,7 @@ static void encode_at(struct buf *b, const struct rpc_at *at)
     pack_uint(b, at->age_ms);
 }
 
-static void encode_item(struct buf *b, const struct rpc_item *item)
+FLATTEN static void encode_item(struct buf *b, const struct rpc_item *item)
 {
     pack_array(b, item->ttl_ms == 0 ? 3 : 4);
     pack_bin(b, item->key);
@@ -191,6 +194,17 @@ static void encode_fields(struct buf *b, const struct result_shape *shape,
 
 /* NOLINTEND(misc-no-recursion) */
 
+/* Grows the buffer once for the keys and values of a page, instead of by doubling. */
+static void items_reserve(struct buf *b, const struct rpc_result *r)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < r->items_count; i++) {
+        bytes += r->items[i].key.len + r->items[i].value.len;
+    }
+    (void)buf_grow(b, bytes);
+}
+
 void result_encode(struct buf *b, uint32_t msgid, const struct result_shape *shape,
                    const void *source)
 {
@@ -259,8 +273,8 @@ static void encode_begin(struct buf *b, uint32_t msgid, uint32_t pairs,
     encode_at_extras(b, at);
 }
 
-void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   const struct rpc_item *found)
+FLATTEN void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                           const struct rpc_item *found)
 {
     encode_begin(b, msgid, 3, at);
     pack_str(b, "found");
@@ -270,7 +284,8 @@ void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
     pack_bin_or_nil(b, found != NULL, found == NULL ? kv_bytes(NULL, 0) : found->value);
 }
 
-void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at, uint64_t rev)
+FLATTEN void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                           uint64_t rev)
 {
     encode_begin(b, msgid, 1, at);
     encode_number(b, "rev", rev);
@@ -289,6 +304,9 @@ void rpc_reply_result(struct buf *b, uint32_t msgid, enum rpc_method method,
         rpc_reply_put(b, msgid, &result->at, result->rev);
     } else {
         KV_ASSERT(shape->source_bytes == sizeof *result);
+        if (shape == &result_range) {
+            items_reserve(b, result);
+        }
         result_encode(b, msgid, shape, result);
     }
 }
@@ -335,7 +353,7 @@ void rpc_reply_range(struct buf *b, uint32_t msgid,
     r.at.token = result->token;
     r.items = result->items;
     r.items_count = result->items_count;
-    result_encode(b, msgid, &result_range, &r);
+    rpc_reply_result(b, msgid, RPC_KV_RANGE, &r);
 }
 
 void rpc_reply_count(struct buf *b, uint32_t msgid,
