@@ -23,24 +23,25 @@ enum {
 
 bool node_bits_next(const uint64_t *bits, uint32_t *cursor, group_id *out)
 {
-    uint32_t word = *cursor / 64;
-    uint64_t rest;
+    uint32_t first = *cursor / 64;
 
-    if (word >= NODE_GROUP_WORDS) {
-        return false;
-    }
-    rest = bits[word] & (UINT64_MAX << (*cursor % 64));
-    while (rest == 0) {
-        word++;
-        if (word >= NODE_GROUP_WORDS) {
-            *cursor = NODE_GROUP_WORDS * 64;
-            return false;
+    /* Unrolled, because each event loop iteration searches several empty sets. */
+#pragma GCC unroll 32
+    for (uint32_t word = 0; word < NODE_GROUP_WORDS; word++) {
+        uint64_t rest = bits[word];
+
+        if (rest == 0 || word < first) {
+            continue;
         }
-        rest = bits[word];
+        rest &= word == first ? UINT64_MAX << (*cursor % 64) : UINT64_MAX;
+        if (rest != 0) {
+            *out = word * 64 + (uint32_t)__builtin_ctzll(rest);
+            *cursor = *out + 1;
+            return true;
+        }
     }
-    *out = word * 64 + (uint32_t)__builtin_ctzll(rest);
-    *cursor = *out + 1;
-    return true;
+    *cursor = NODE_GROUP_WORDS * 64;
+    return false;
 }
 
 /* ---- who hosts what ---- */

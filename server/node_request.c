@@ -112,10 +112,12 @@ static int request_tokens(const struct node *n, const struct request *req,
 /* Reads the message. False: it was answered. */
 static bool request_decode(struct node *n, struct request *req)
 {
-    struct rpc_error error = {0};
-    int rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     struct rpc_options asked;
+    struct rpc_error error;
+    int rc;
 
+    error.text[0] = '\0';
+    rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);
     while ((rc == KV_EBADREQUEST || rc == KV_EPROTO || req->rpc.options.is_list) &&
            request_normalize(req)) {
         rc = rpc_request_decode(&n->decoder, req->message, &req->rpc, &error);

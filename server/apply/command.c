@@ -93,8 +93,11 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
 static size_t prefix_bytes(const struct command *c)
 {
     uint32_t mask = prefix_mask(c);
-    size_t bytes = mask == 0 ? 0 : mask <= UINT8_MAX ? 1 : 4;
+    size_t bytes = mask <= UINT8_MAX ? 1 : 4;
 
+    if (mask == 0) {
+        return 0;
+    }
     if ((mask & COMMAND_PREFIX_SESSION) != 0) {
         bytes += COMMAND_SESSION_BYTES;
     }
@@ -348,10 +351,8 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     KV_UNREACHABLE();
 }
 
-static uint8_t *write_prefixes(uint8_t *p, const struct command *c)
+static uint8_t *write_prefixes(uint8_t *p, const struct command *c, uint32_t mask)
 {
-    uint32_t mask = prefix_mask(c);
-
     if (mask == 0) {
         return p;
     }
@@ -411,14 +412,15 @@ uint8_t *command_outer_fence_put(uint8_t *p, const struct command_fence *fence)
 
 void command_encode(const struct command *c, uint8_t *out)
 {
+    uint32_t mask = prefix_mask(c);
     uint8_t *end;
 
     KV_ASSERT(c->slot < KV_SLOTS);
     KV_ASSERT(c->key.len <= KV_KEY_BYTES_MAX);
-    out[0] = version_of(prefix_mask(c));
+    out[0] = version_of(mask);
     out[1] = (uint8_t)c->kind;
     kv_put_u16le(out + 2, c->slot);
-    end = write_prefixes(out + COMMAND_HEAD_BYTES, c);
+    end = write_prefixes(out + COMMAND_HEAD_BYTES, c, mask);
     if (has_ttl_flag(c->kind)) {
         *end++ = c->keep_ttl;
     }

@@ -85,12 +85,13 @@ static bool is_paced(const struct group *g, const struct reply_result *r)
 void group_replica_wait_reply(struct group *g, struct request *req,
                               const struct reply_result *r)
 {
-    struct reply_result least = *r;
+    struct reply_result least;
 
     if (req->rpc.options.w == 0 && !is_paced(g, r)) {
         reply_result(req, r);
         return;
     }
+    least = *r;
     if (req->rpc.options.w != 0) {
         least.at.replicas = holders_min(group_config(g));
     } else if (req->deadline_ms > g->now_ms) {

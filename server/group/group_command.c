@@ -134,18 +134,20 @@ void group_command_map(const struct group *g, const struct request *req,
     io->map = req->change->map;
 }
 
-struct command group_command_of(const struct group *g, const struct request *req)
+void group_command_of(const struct group *g, const struct request *req,
+                      struct command *out)
 {
     const struct rpc_request *q = &req->rpc;
-    struct command c = {.slot = req->slot, .key = q->key};
 
-    prefixes_of(g, req, &c);
-    c.has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
-    c.if_rev = q->options.if_rev;
-    group_fence_command(req, &c);
-    if (c.kind != COMMAND_FENCE_MARK) {
+    *out = (struct command){0};
+    out->slot = req->slot;
+    out->key = q->key;
+    prefixes_of(g, req, out);
+    out->has_if_rev = (q->options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0;
+    out->if_rev = q->options.if_rev;
+    group_fence_command(req, out);
+    if (out->kind != COMMAND_FENCE_MARK) {
         KV_ASSERT(group_handlers[q->method].command != NULL);
-        group_handlers[q->method].command(g, req, &c);
+        group_handlers[q->method].command(g, req, out);
     }
-    return c;
 }

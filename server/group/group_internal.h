@@ -387,7 +387,8 @@ void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 /* ---- group_command.c ---- */
 
 /* The command of a write, or the mark of a read's fence; views into the message. */
-struct command group_command_of(const struct group *g, const struct request *req);
+void group_command_of(const struct group *g, const struct request *req,
+                      struct command *out);
 /* Command handlers (server/handlers.h). */
 group_command_fn group_command_put, group_command_del, group_command_touch,
     group_command_cas, group_command_getset, group_command_incr, group_command_txn,

@@ -392,10 +392,10 @@ void group_write_lost(struct group *g, raft_index index)
 
 /* ---- proposing ---- */
 
-/* The payload of a command that is proposed, in `batch`; NULL: no memory. */
-static struct kv_bytes command_payload(struct group *g, const struct command *c)
+/* The payload of a proposed command of `bytes`, in `batch`; NULL: no memory. */
+static struct kv_bytes command_payload(struct group *g, const struct command *c,
+                                       size_t bytes)
 {
-    size_t bytes = command_bytes(c);
     uint8_t *payload = arena_alloc(&g->batch, bytes);
 
     KV_ASSERT(command_may_propose(c->kind, g->node->map.level));
@@ -436,6 +436,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
          req = next) {
         bool is_run = request_is_redis_batch(req);
         struct command c;
+        size_t len;
         int rc = 0;
 
         next = req->next;
@@ -449,7 +450,7 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         if (is_run) {
             rc = group_eval_command(g, req, g->last.index + b->count, &c);
         } else {
-            c = group_command_of(g, req);
+            group_command_of(g, req, &c);
         }
         b->waits = rc != 0;
         if (rc != 0) {
@@ -465,11 +466,13 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
             fill_end_command(g, &c, g->last.index + b->count + 1);
         }
         b->runs += is_run;
-        bytes += command_bytes(&c);
+        len = command_bytes(&c);
+        bytes += len;
         if (!is_run && b->count > 0 && bytes > g->options.limits.batch_bytes_max) {
             return;
         }
-        b->items[b->count] = (struct raft_proposal){.payload = command_payload(g, &c)};
+        b->items[b->count] =
+            (struct raft_proposal){.payload = command_payload(g, &c, len)};
         if (b->items[b->count].payload.data == NULL) {
             return;
         }
@@ -587,7 +590,7 @@ int group_propose_now(struct group *g, const struct command *c)
         return KV_ENOTLEADER;
     }
     arena_reset(&g->batch);
-    item.payload = command_payload(g, c);
+    item.payload = command_payload(g, c, command_bytes(c));
     if (item.payload.data == NULL) {
         return KV_EBUSY;
     }

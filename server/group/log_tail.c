@@ -92,7 +92,7 @@ static struct tail_chunk *chunk_new(struct log_tail *t, size_t bytes)
     if (chunk != NULL && size == TAIL_CHUNK_BYTES) {
         t->spare = NULL;
     } else {
-        chunk = kv_mem_zalloc(sizeof *chunk + size);
+        chunk = kv_mem_realloc(NULL, sizeof *chunk + size); /* Not zeroed. */
         if (chunk == NULL) {
             return NULL;
         }

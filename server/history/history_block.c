@@ -57,6 +57,13 @@ void history_encoder_close(struct history_encoder *e)
     history_encoder_init(e);
 }
 
+void history_encoder_reserve(struct history_encoder *e, size_t bytes)
+{
+    KV_ASSERT(e->data.len == 0);
+    (void)buf_grow(&e->data, HISTORY_BLOCK_HEAD_BYTES + bytes);
+    buf_reset(&e->data);
+}
+
 static void literal_add(struct history_encoder *e, const uint8_t *bytes, size_t len)
 {
     buf_append(&e->data, bytes, len);

@@ -54,6 +54,9 @@ KV_MUST_CHECK int history_encoder_add(struct history_encoder *e,
                                       const struct history *h);
 /* Returns true if the block should be written; `bytes` is a block's usual size. */
 bool history_encoder_is_full(const struct history_encoder *e, size_t bytes);
+/* Allocates a block of `bytes` for an empty encoder, if there is memory, so that a busy
+ * group's blocks are not copied while they grow. */
+void history_encoder_reserve(struct history_encoder *e, size_t bytes);
 /* Completes e->data, which the caller may then take. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int history_encoder_finish(struct history_encoder *e);
 

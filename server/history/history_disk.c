@@ -508,6 +508,7 @@ void history_disk_add(struct history_disk *d, group_id group, struct history_poi
         open_block_lose(c); /* The gap grows until the disk has caught up. */
     } else {
         open_block_write(d, c);
+        history_encoder_reserve(&c->encoder, h->chunk_bytes);
     }
 }
 

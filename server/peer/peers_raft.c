@@ -15,12 +15,13 @@ enum {
 
 void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *out)
 {
-    struct peer_head head = peers_head(n, p->node, PEER_RAFT);
+    struct peer_head head;
     size_t mark;
 
     if (out->msgs_count == 0) {
         return;
     }
+    head = peers_head(n, p->node, PEER_RAFT);
     mark = peer_frame_begin(&out->frames, &head);
     peer_raft_begin(&out->frames, out->msgs_count);
     buf_append_bytes(&out->frames, buf_bytes(&out->msgs));

@@ -245,9 +245,10 @@ void group_txn_command(const struct group *g, const struct request *req,
 /* Planted bug K101: votes before the PREPARE is committed. */
 static void vote_early(struct group *g, struct request *req, struct part *p)
 {
-    struct command c = group_command_of(g, req);
+    struct command c;
     struct apply_result r = {0};
 
+    group_command_of(g, req, &c);
     p->rev = apply_rev(&g->apply, g->last.index + 1);
     if (group_propose(g, &c) != 0 || apply_vote(&g->apply, p, &r) != 0) {
         group_reroute(g, req, true);

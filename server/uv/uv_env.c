@@ -341,7 +341,8 @@ static void on_timer(uv_timer_t *timer)
 static void timer_arm(struct uv_env *e)
 {
     uint64_t now = clock_ms();
-    uint64_t at = KV_MAX(node_deadline_ms(e->node), now);
+    uint64_t deadline = node_deadline_ms(e->node);
+    uint64_t at = KV_MAX(deadline, now);
 
     /* At most one tick per millisecond, so that no mistake becomes a busy loop. */
     at = at == e->tick_ms ? at + 1 : at;
