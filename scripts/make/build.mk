@@ -91,6 +91,11 @@ $(O)/%.o: %.c $(O)/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) $(TEST_CFLAGS) $(DEPFLAGS) -c $< -o $@
 
+$(O)/lto/%.o: %.c $(O)/flags $(O)/lto/flags
+	$(call say,CC,$@)
+	@mkdir -p $(@D)
+	$(Q)$(CC) $(ALL_CFLAGS) $(LTO) $(STRICT) $(DEPFLAGS) -c $< -o $@
+
 $(O)/pic/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
@@ -168,8 +173,29 @@ define link
 	$(Q)$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(1)
 endef
 
-$(O)/kvd: $(call obj,server/main.c) $(PRODUCT)
-	$(call link,$(PRODUCT_LIBS))
+# Objects for link-time optimization are kvd's alone, so libraries and tests link as usual.
+# Only the code that a get or a put runs is compiled that way, and so twice for `make all`.
+KVD_SRC := server/main.c $(SERVER_SRC) $(STORAGE_SRC) $(IO_SRC) $(TLS_SRC) $(RPC_SRC) $(RAFT_SRC) $(UTIL_SRC) $(BASE_SRC)
+LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,common/base/* \
+  $(addprefix common/util/,buf idmap timers) \
+  $(addprefix raft/,log progress quorum raft read record replication update) \
+  $(addprefix rpc/,method msg option reply request request_level scan slot token unpack) \
+  $(addprefix rpc/peer/,peer peer_raft) \
+  $(addprefix server/peer/,peers peers_raft) \
+  $(addprefix storage/,delta disklog_[mprw]* frame hash_index journal journal_file lmdb_state log_rows row state) \
+  $(addprefix server/,handlers node node_group node_request stages warm history/*) \
+  $(addprefix server/apply/,apply apply_receipt apply_ttl command history) \
+  $(addprefix server/feature/,fill group_barrier group_pace group_replica_wait group_time) \
+  $(addprefix server/group/,group group_[acfhw]* group_read group_store log_tail pending) \
+  $(addprefix server/lock/,group_fence*) \
+  $(addprefix server/request/,admission conn* lane level_gate range reply request* resolve router)))))
+LTO_OBJ := $(LTO_SRC:%.c=$(O)/lto/%.o)
+$(O)/lto/flags: FORCE | need-isal need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
+	$(call keep_text,$(LTO))
+$(eval $(call archive,$(O)/libkvd.a,$(call obj,$(filter-out server/main.c $(LTO_SRC),$(KVD_SRC))) $(LLHTTP_OBJ)))
+
+$(O)/kvd: $(call obj,server/main.c) $(if $(LTO_OBJ),$(LTO_OBJ) $(O)/libkvd.a,$(PRODUCT))
+	$(call link,$(if $(LTO_OBJ),$(CFLAGS_release) -fPIE $(CFLAGS) $(LTO)) $(PRODUCT_LIBS))
 
 $(O)/kvctl: $(call obj,$(KVCTL_SRC) $(wildcard rpc/admin/*.c)) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) $(LIBS_jansson) -lm)

@@ -23,6 +23,15 @@ FAILPOINTS := -DKV_FAILPOINTS=1
 # CI sets -g1, which gives the same machine code in less time.
 DEBUG_INFO ?= -g
 CFLAGS_release := -O2 $(DEBUG_INFO) -D_FORTIFY_SOURCE=2 -fstack-protector-strong
+# The request path of kvd's release build gets link-time optimization, if the compiler is GCC.
+# On x86, GCC would also clear and copy structs with `rep` instructions, which are slower than
+# memset() and memcpy() at these sizes. `make LTO=` turns both off.
+if_accepted = $(shell $(CC) -Werror $(1) -E -x c /dev/null > /dev/null 2>&1 && echo $(1))
+LTO :=
+ifeq ($(MODE),release)
+  LTO := $(call if_accepted,-flto=auto --param=max-inline-insns-auto=60 --param=inline-unit-growth=200)
+  LTO += $(if $(LTO),$(call if_accepted,-mstringop-strategy=libcall))
+endif
 # Backtraces need only line tables (-g1), which compile faster. For gdb, add CFLAGS='-O0 -g'.
 CFLAGS_debug   := -O1 -g1 $(CHECKED) $(FAILPOINTS)
 CFLAGS_asan    := -O1 -g1 $(CHECKED) $(FAILPOINTS) -fsanitize=address,undefined -fno-sanitize-recover=all
