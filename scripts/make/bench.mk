@@ -72,5 +72,9 @@ bench-backup: all ## compare put throughput before and during a backup
 bench-growth: all ## measure throughput and write amplification with more keys, groups and nodes (KEYS="100000 1000000 10000000" SVG=file)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/growth.sh
 
+.PHONY: bench-instructions
+bench-instructions: server ## count instructions per request, and compare them with the budget (PROFILES=directory)
+	@BUILD='$(BUILD)' BIN='$(O)' PROFILES='$(abspath $(PROFILES))' tests/e2e/175_instructions.sh
+
 bench-profile: all ## profile the CPU time per request on all nodes (SHAPES="put:64:1 ...")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/profile.sh $(SHAPES)

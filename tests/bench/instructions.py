@@ -1,0 +1,104 @@
+"""tests/bench/instructions.py KVD PORT DIRECTORY - run by tests/e2e/175_instructions.sh.
+
+Runs one node under callgrind, and prints "operation instructions" for each load: the user-space
+instructions of all threads per request, including the background work that follows the requests.
+The node's data and the profiles, DIRECTORY/OPERATION.callgrind, stay in DIRECTORY.
+"""
+import contextlib
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import msgpack
+from rpc import Conn, RpcError
+
+KEYS, VALUE, SCAN_KEYS = 2000, b"v" * 256, 100
+IN_FLIGHT = 128
+# An idle node starts its checkpoints after one second, and flushes its journal within two.
+QUIET_S = 3
+# A node retains previous values for watches for this long after its start, which no metric shows.
+PREVIOUS_VALUES_S = 10
+HANG_S = 300
+
+
+def key(number):
+    return b"key/%06d" % number
+
+
+def put(number):
+    return "kv.put", [key(number * 7919 % KEYS), VALUE], lambda result: result[b"rev"] > 0
+
+
+def get(number):
+    return "kv.get", [key(number * 7919 % KEYS)], lambda result: result[b"value"] == VALUE
+
+
+def scan(number):
+    first = number * 7919 % (KEYS - SCAN_KEYS)
+    want = [key(first + i) for i in range(SCAN_KEYS)]
+    return ("kv.range", [key(first), None, {"limit": SCAN_KEYS}],
+            lambda result: [item[0] for item in result[b"items"]] == want)
+
+
+def run(conn, load, count):
+    """Sends whole batches, so that the work per event loop iteration is the same in every run."""
+    for first in range(0, count, IN_FLIGHT):
+        batch = [load(first + i) for i in range(IN_FLIGHT)]
+        conn.send_raw(b"".join(msgpack.packb([0, i, *request[:2]]) for i, request in enumerate(batch)))
+        for _ in batch:
+            _, i, error, result = conn.receive()
+            if error is not None or not batch[i][2](result):
+                raise RpcError(f"{batch[i][0]}: {error or result}")
+
+
+def connect(node, port):
+    """Returns a connection to the node, which has all keys."""
+    end = time.monotonic() + HANG_S
+    while node.poll() is None and time.monotonic() < end:
+        with contextlib.suppress(OSError, EOFError, RpcError):
+            conn = Conn(port)
+            run(conn, put, KEYS)
+            return conn
+        time.sleep(0.2)
+    sys.exit("instructions: the node does not serve")
+
+
+def wait_until_quiet(data):
+    """Watches the files, because a request for metrics would be counted."""
+    end = time.monotonic() + HANG_S
+    while time.monotonic() < end:
+        with contextlib.suppress(FileNotFoundError):
+            if time.time() - max(path.stat().st_mtime for path in data.rglob("*")) >= QUIET_S:
+                return
+        time.sleep(0.1)
+    sys.exit("instructions: the node keeps writing")
+
+
+def control(node, option):
+    subprocess.run(["callgrind_control", option, str(node.pid)], capture_output=True, check=True)
+
+
+def main(kvd, port, directory):
+    data = directory / "data"
+    node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={directory}/dump", kvd,
+                             "--id", "1", "--data-dir", data, "--listen", f"127.0.0.1:{port}"])
+    try:
+        conn = connect(node, port)
+        time.sleep(PREVIOUS_VALUES_S)
+        wait_until_quiet(data)
+        for number, (load, count) in enumerate([(put, 25600), (get, 25600), (scan, 256)], 1):
+            control(node, "--zero")
+            run(conn, load, count)
+            wait_until_quiet(data)
+            control(node, "--dump")
+            profile = (directory / f"dump.{number}").rename(directory / f"{load.__name__}.callgrind")
+            print(load.__name__, int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1]) // count, flush=True)
+    finally:
+        node.kill()
+        node.wait()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], int(sys.argv[2]), Path(sys.argv[3]))
