@@ -84,6 +84,7 @@ enum {
     KV_VNODES_MAX = 4096,
     KV_HOST_BYTES_MAX = 254, /* A name, and a dot behind it; kvd 0.1.0 reads 63. */
     KV_ZONE_BYTES_MAX = 31,
+    KV_MEMORY_LIMIT_BYTES_MIN = 128 * 1024 * 1024, /* That a node needs. */
 
     /* Peer frames. */
     KV_PEER_BODY_BYTES_MAX = 8 * 1024 * 1024,

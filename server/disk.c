@@ -49,6 +49,7 @@ struct disk {
     struct disk_job job; /* The one log job. */
     bool in_flight;
     uint64_t flight_ms; /* Since when. */
+    size_t flight_bytes;
     bool flight_is_all; /* It took all that was queued: its success means space. */
     struct log_write *writes; /* Of the job. */
     size_t writes_cap;
@@ -411,6 +412,7 @@ static uint32_t flush_take(struct disk *d, bool all)
         count++;
     }
     d->stats.log_bytes += bytes;
+    d->flight_bytes = bytes;
     return count;
 }
 
@@ -451,6 +453,7 @@ static void flush_job(struct disk *d, uint32_t count)
     d->job = (struct disk_job){.kind = DISK_LOG};
     d->job.u.log.writes = d->writes;
     d->job.u.log.count = count;
+    d->job.u.log.bytes = d->flight_bytes;
     d->in_flight = true;
     d->flight_ms = d->node->now_ms;
     d->stats.log_jobs++;

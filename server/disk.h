@@ -91,6 +91,7 @@ struct disk_job {
         struct {
             const struct log_write *writes; /* In disk.c's arena. */
             uint32_t count;
+            size_t bytes; /* Of their records. */
         } log;
         struct {
             raft_index index;

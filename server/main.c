@@ -24,6 +24,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/node.h"
 #include "server/request/conn.h"
+#include "server/uv/uv_cgroup.h"
 #include "server/uv/uv_env.h"
 #include "server/uv/uv_log.h"
 #include "server/uv/uv_machine.h"
@@ -40,6 +41,9 @@ enum {
     OTHER_FILES = 256,
     CLIENTS_LEAST = 16,    /* Connections of clients, however few files there may be. */
     CLIENTS_OUT_SHARE = 4, /* Part of the memory budget for unread output: 1/4. */
+    /* Below this memory limit, what malloc keeps after large values does not fit. */
+    TIGHT_LIMIT_BYTES = 1024 * 1024 * 1024,
+    TRIM_PERCENT = 40, /* Of such a limit. */
 };
 
 /* Everything that lives as long as the process. */
@@ -108,6 +112,30 @@ static void on_hangup(uv_signal_t *handle, int number)
 
 /* ---- limits ---- */
 
+static bool memory_is_tight(const struct config *c)
+{
+    return c->node.memory_limit_bytes != 0 &&
+           c->node.memory_limit_bytes < TIGHT_LIMIT_BYTES;
+}
+
+static void memory_fit(struct config *c)
+{
+    config_memory_fit(c, uv_cgroup_memory_limit(""), (uint32_t)sysconf(_SC_PAGESIZE));
+    if (memory_is_tight(c)) {
+        kv_mem_be_frugal();
+    }
+}
+
+/* Large objects cannot reuse what small ones have freed, so a node that is short of
+ * memory does not wait until it is idle to give that back. */
+static void memory_relieve(const struct config *c)
+{
+    if (memory_is_tight(c) && uv_machine_anonymous_bytes() >
+                                  c->node.memory_limit_bytes / 100 * TRIM_PERCENT) {
+        kv_mem_trim();
+    }
+}
+
 /* Raises the limit of open files so that it fits all connections. If it cannot, clients
  * get less: peers, HTTP and the disk must not wait for them. Returns the limit that is
  * too low, or 0. */
@@ -170,6 +198,7 @@ static void on_status(uv_timer_t *timer)
     struct banner_state now;
     char line[512];
 
+    memory_relieve(&k->config);
     if (k->env.stopping) {
         return;
     }
@@ -582,6 +611,20 @@ static void kvd_close(struct kvd *k, bool is_clean)
     (void)KV_FAILPOINT(stop_done);
 }
 
+static void memory_warn(struct kvd *k)
+{
+    const struct node_config *c = &k->config.node;
+    const char *remedy = diag_memory_remedy(c->memory_limit_bytes, c->memory_bytes_max);
+
+    if (remedy != NULL) {
+        uv_env_log(&k->env, LOG_WARN,
+                   "memory_limit=too_small limit_bytes=%llu budget_bytes=%zu "
+                   "next=\"%s\"",
+                   (unsigned long long)c->memory_limit_bytes, c->memory_bytes_max,
+                   remedy);
+    }
+}
+
 static int kvd_run(struct kvd *k)
 {
     struct banner_state now;
@@ -600,6 +643,7 @@ static int kvd_run(struct kvd *k)
             "-n\"",
             (unsigned long long)k->files_short, k->config.node.max_connections);
     }
+    memory_warn(k);
     if (kvd_handles_start(k) != 0) {
         complain("cannot install signal handlers: out of file descriptors or memory");
         return UV_ENV_EXIT_BROKEN;
@@ -806,6 +850,7 @@ int main(int argc, char **argv)
         puts("kvd " KV_VERSION_STRING);
         status = 0;
     } else {
+        memory_fit(&k->config);
         status = bug_begin(&k->config);
         status = status >= 0 ? status : kvd_main(k, action);
     }

@@ -73,7 +73,10 @@ struct node_config {
     size_t delta_bytes_max;  /* Of one delta of one group; 0: within the budget. */
     uint64_t cold_bytes_min; /* A smaller state counts as being in memory: reads do not
                                  * ask (server/warm.h); default 256 MiB. */
-    size_t tail_bytes_max;   /* See group.h; 0: a share of the memory, 1 MiB at most. */
+    uint64_t memory_limit_bytes; /* Of the cgroup or the machine; 0: unknown. */
+    size_t commit_bytes_max;     /* See struct state_budget, */
+    uint32_t page_bytes;         /* also for this. */
+    size_t tail_bytes_max; /* See group.h; 0: a share of the memory, 1 MiB at most. */
     size_t history_bytes_max; /* Of a watched group's changes, for watches that resume;
                                  * default 8 MiB, an eighth of it while none watches. */
     uint64_t history_disk_bytes;  /* Of all groups' changes on disk; 256 MiB; 0 off. */

@@ -71,6 +71,8 @@ int upkeep_new(struct node *n, struct upkeep **out)
     u->sweep_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
     u->scrub_ms = u->scrub_on ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
+    n->deltas.commit_bytes_max = n->config.commit_bytes_max;
+    n->deltas.page_bytes = n->config.page_bytes;
     limits_update(n);
     *out = u;
     return 0;

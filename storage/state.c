@@ -694,6 +694,17 @@ const struct raft_base *state_checkpoint_base(const struct state *st)
     return &st->checkpoint;
 }
 
+/* Would a checkpoint of the active delta take `quarters` of its memory, or more? */
+static bool commit_reaches(const struct state *st, uint32_t quarters)
+{
+    const struct state_budget *b = st->budget;
+    const struct delta *d = &st->deltas[st->active];
+
+    return b != NULL && b->commit_bytes_max != 0 &&
+           delta_bytes(d) + d->rows_count * b->page_bytes >=
+               b->commit_bytes_max / 4 * quarters;
+}
+
 /* The last quarter of the budget is divided equally, so that states whose checkpoints
  * cannot proceed do not stop the others. */
 static bool budget_has_room(const struct state *st)
@@ -725,13 +736,13 @@ static bool active_has_room(const struct state *st)
 
 bool state_has_room(const struct state *st)
 {
-    return active_has_room(st) && budget_has_room(st);
+    return active_has_room(st) && budget_has_room(st) && !commit_reaches(st, 4);
 }
 
 bool state_is_due(const struct state *st)
 {
     return state_delta_bytes(st) > st->delta_bytes_max / 2 || budget_is_due(st) ||
-           st->deltas[st->active].rows_count >= STATE_ROWS_DUE;
+           st->deltas[st->active].rows_count >= STATE_ROWS_DUE || commit_reaches(st, 3);
 }
 
 bool state_full(const struct state *st)

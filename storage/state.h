@@ -29,6 +29,10 @@ struct state_budget {
     size_t bytes;        /* In all deltas. */
     size_t active_bytes; /* In the active ones. */
     uint32_t states_count;
+    /* Memory for the dirty pages of one checkpoint; 0: no limit. However small a row
+     * is, the store may copy a page of page_bytes for it. */
+    size_t commit_bytes_max;
+    uint32_t page_bytes;
 };
 
 /* ---- life ---- */

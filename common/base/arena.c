@@ -204,6 +204,14 @@ void kv_mem_trim(void)
 #endif
 }
 
+void kv_mem_be_frugal(void)
+{
+#ifdef __GLIBC__ /* It would raise these thresholds up to 32 and 64 MiB. */
+    (void)mallopt(M_MMAP_THRESHOLD, 256 * 1024);
+    (void)mallopt(M_TRIM_THRESHOLD, 2 * 1024 * 1024);
+#endif
+}
+
 void *kv_mem_zalloc(size_t bytes)
 {
     return held_add(calloc(1, bytes));

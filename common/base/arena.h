@@ -72,6 +72,10 @@ KV_MUST_CHECK void *kv_mem_realloc(void *old, size_t bytes);
  * milliseconds, and memory that is taken again soon costs each page anew. */
 void kv_mem_trim(void);
 
+/* From now on, large objects return to the system as soon as they are freed, at the
+ * cost of page faults for each new one. Call it before any thread starts. */
+void kv_mem_be_frugal(void);
+
 /* Gives back what kv_mem_zalloc() or kv_mem_realloc() handed out; NULL is fine. */
 void kv_mem_free(void *object);
 

@@ -12,6 +12,18 @@ const uint64_t diag_bucket_us[DIAG_BUCKETS] = {
     25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
 };
 
+const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes)
+{
+    if (limit_bytes == 0) {
+        return NULL;
+    }
+    if (limit_bytes < KV_MEMORY_LIMIT_BYTES_MIN) {
+        return "raise the limit to 128 MiB or more";
+    }
+    return budget_bytes > limit_bytes / 2 ? "remove --memory-bytes, or raise the limit"
+                                          : NULL;
+}
+
 enum kind {
     KIND_NUMBER,
     KIND_SIGNED,
@@ -153,6 +165,8 @@ SHAPE(diag_shape, diag, false,
       PLAIN(diag, connections_max, NUMBER),
       PLAIN(diag, memory_bytes, NUMBER),
       PLAIN(diag, swap_bytes, NUMBER),
+      PLAIN(diag, memory_limit_bytes, NUMBER),
+      PLAIN(diag, memory_budget_bytes, NUMBER),
       {NAMED(diag, auth, NUMBER, "door")},
       PLAIN(diag, tls_cluster, TEXT),
       PLAIN(diag, cert_until_at_ms, NUMBER),

@@ -136,6 +136,8 @@ struct diag {
     uint64_t files_open, files_max;
     uint64_t connections, connections_max;
     uint64_t memory_bytes, swap_bytes; /* VmRSS, VmSwap */
+    uint64_t memory_limit_bytes;       /* Of the cgroup or the machine; 0: unknown. */
+    uint64_t memory_budget_bytes;      /* --memory-bytes */
 
     uint64_t auth;           /* enum rpc_auth_state */
     const char *tls_cluster; /* The cluster name in the node's certificate. */
@@ -161,6 +163,9 @@ struct diag {
     const struct diag_ignored *ignored;
     uint32_t ignored_count;
 };
+
+/* Returns the remedy if a node may be killed under this memory limit, else NULL. */
+const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes);
 
 enum diag_answer {
     DIAG_NONE,        /* The node did not answer in time, or was not queried. */

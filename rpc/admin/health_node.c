@@ -223,6 +223,19 @@ static void of_limits(struct checker *j, const struct diag_node *n)
     }
 }
 
+static void of_memory(struct checker *j, const struct diag_node *n)
+{
+    uint64_t limit = n->diag.memory_limit_bytes, budget = n->diag.memory_budget_bytes;
+    const char *remedy = diag_memory_remedy(limit, budget);
+
+    if (remedy != NULL) {
+        health_add(j, (struct topic){HEALTH_WARN, "memory-limit", n->id}, remedy,
+                   "node %" PRIu64 " may be killed: its memory limit is %" PRIu64
+                   " MiB, its budget %" PRIu64 " MiB",
+                   n->id, limit >> 20, budget >> 20);
+    }
+}
+
 static void of_lookups(struct checker *j, const struct diag_node *n)
 {
     if (n->diag.lookup_ms > 0) {
@@ -429,6 +442,7 @@ void health_of_machines(struct checker *j)
             of_syncs(j, n);
             of_damage(j, n);
             of_limits(j, n);
+            of_memory(j, n);
             of_lookups(j, n);
         }
     }

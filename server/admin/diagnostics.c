@@ -263,7 +263,9 @@ static void own_fill(struct builder *m, struct diag *f)
                        .wants_to_lead = n->config.wants_to_lead,
                        .wall_at_ms = n->env->ops->wall_ms(n->env),
                        .connections = conns.open,
-                       .connections_max = n->config.max_connections};
+                       .connections_max = n->config.max_connections,
+                       .memory_limit_bytes = n->config.memory_limit_bytes,
+                       .memory_budget_bytes = n->config.memory_bytes_max};
     if (n->env->ops->machine != NULL) {
         n->env->ops->machine(n->env, f);
     }

@@ -474,6 +474,8 @@ static void write_node(struct node *n, struct buf *b)
     line(b, "kvd_memory_bytes{purpose=\"deltas\"} %zu", n->deltas.bytes);
     gauge(b, "memory_budget_bytes", n->config.memory_bytes_max,
           "The memory budget (--memory-bytes).");
+    gauge(b, "memory_limit_bytes", n->config.memory_limit_bytes,
+          "The cgroup's memory limit at startup, or physical memory; 0 if unknown.");
     gauge(b, "ranges", ranges_count(n->ranges), "Range requests in flight.");
 }
 

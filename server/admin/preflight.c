@@ -183,6 +183,19 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
     return true;
 }
 
+static void memory_print(const struct node_config *c, FILE *to)
+{
+    const char *remedy = diag_memory_remedy(c->memory_limit_bytes, c->memory_bytes_max);
+
+    if (remedy != NULL) {
+        line_print(
+            to, "!",
+            "memory: a limit of %llu MiB is too small for a budget of %zu MiB; %s",
+            (unsigned long long)(c->memory_limit_bytes >> 20),
+            c->memory_bytes_max >> 20, remedy);
+    }
+}
+
 bool preflight_print(const struct config *c, const struct preflight *p, FILE *to)
 {
     char listen[ADDRESS_TEXT_BYTES], peer[ADDRESS_TEXT_BYTES], http[ADDRESS_TEXT_BYTES];
@@ -204,6 +217,7 @@ bool preflight_print(const struct config *c, const struct preflight *p, FILE *to
                p->files_short != 0
                    ? " only; raise the limit with ulimit -n or LimitNOFILE"
                    : "");
+    memory_print(&c->node, to);
     line_print(
         to, p->machine.is_clock_unsynced ? "!" : "ok", "clock: %s",
         p->machine.is_clock_unsynced

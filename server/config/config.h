@@ -54,7 +54,7 @@ struct config {
     char cluster[CONFIG_CLUSTER_BYTES];
     char join[CONFIG_CLUSTER_BYTES]; /* The same of --join. */
     char cluster_state[64];          /* --initial-cluster-state */
-    bool replicas_given;
+    bool replicas_given, memory_given, cold_given;
     bool is_check;                /* --check was said. */
     char plan[CONFIG_PATH_BYTES]; /* Of --rescue. */
     char clone[64];               /* The name of --clone. */
@@ -86,6 +86,10 @@ enum config_action {
 KV_MUST_CHECK int config_parse(int argc, char **argv, struct config *out,
                                enum config_action *out_action, char *error,
                                size_t error_bytes);
+
+/* Lowers the defaults of a parsed configuration, so that the node fits into a memory
+ * limit (0: unknown). Settings that were given stay. `page_bytes` is the kernel's. */
+void config_memory_fit(struct config *c, uint64_t limit_bytes, uint32_t page_bytes);
 
 /* The parts, for tests and for fuzzing. */
 

@@ -96,7 +96,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"memory-bytes", CONFIG_SIZE, AT(node.memory_bytes_max), 16 * 1024 * 1024,
      1024 * GIB, "BYTES",
      "memory budget for requests, buffers, queues and changes that are not yet "
-     "checkpointed; default 256M"},
+     "checkpointed; default 256M, or 1/8 of the memory limit (of the cgroup, or "
+     "physical memory) if that is less"},
     {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
      "deadline of requests that do not specify one; default 5000 ms"},
     {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",
@@ -132,7 +133,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "1/30 of this; default 30000 ms"},
     {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "BYTES",
      "size of the state above which reads check the page cache first, and fetch "
-     "missing pages in the background; default 256M"},
+     "missing pages in the background; default 256M, or 1/4 of the memory limit if "
+     "that is less"},
     {"scrub-bytes-per-s", CONFIG_U64, AT(node.scrub_bytes_per_s), 0, 16 * GIB, "BYTES",
      "bytes per second at which the scrubber verifies stored data in the background; "
      "0 disables it; default 8M"},
@@ -285,6 +287,8 @@ int config_key_set(struct config *c, const struct config_key *key, const char *v
     case CONFIG_U64:
     case CONFIG_SIZE:
         c->replicas_given |= key->offset == AT(node.replicas);
+        c->memory_given |= key->offset == AT(node.memory_bytes_max);
+        c->cold_given |= key->offset == AT(node.cold_bytes_min);
         c->node.election_timeout_given |= key->offset == AT(node.election_timeout_ms);
         c->node.groups_given |= key->offset == AT(node.groups);
         return number_set(c, key, bare, error, error_bytes);

@@ -177,6 +177,7 @@ void uv_disk_submit(struct uv_disk *d, struct disk_job *job)
     job->submit_us = uv_hrtime() / 1000;
     d->submitted++;
     lane->submitted++;
+    d->log_bytes += job->kind == DISK_LOG ? job->u.log.bytes : 0;
     lane_push(lane, job);
 }
 

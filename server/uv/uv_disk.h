@@ -38,6 +38,7 @@ struct uv_disk {
     struct disk_job *done_tail;
     uv_async_t async;
     uint64_t submitted; /* Loop thread only. */
+    uint64_t log_bytes; /* Loop thread only; of all log jobs. */
     uint64_t delivered; /* Loop thread only; submitted - delivered are under way. */
     bool open;          /* async is initialised and not closed. */
     /* Gets each job when it is done, in a turn of the loop. */

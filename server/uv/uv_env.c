@@ -411,7 +411,8 @@ static void on_check(uv_check_t *check)
  * megabytes and lie between smaller objects that stay. Never in the middle of one. */
 static void memory_rest(struct uv_env *e, uint64_t now_ms)
 {
-    uint64_t jobs = e->disk.lanes[DISK_LANE_LOG].submitted;
+    uint64_t jobs =
+        e->disk.lanes[DISK_LANE_LOG].submitted + e->disk.log_bytes / UV_ENV_JOB_BYTES;
 
     if (jobs - e->rest_jobs > UV_ENV_REST_JOBS || e->rest_ms == 0) {
         e->rest_ms = now_ms;

@@ -30,9 +30,10 @@ enum {
     UV_ENV_REST_MS = 3000,
     UV_ENV_REST_JOBS = 4,
     UV_ENV_TRIM_JOBS = 256,
-    UV_ENV_SLOW_TURN_MS = 50,    /* A turn that takes so long is worth a line. */
-    UV_ENV_UNACKED_MS_MIN = 600, /* For unacked_ms: or four election timeouts. */
-    UV_ENV_STOP_MS = 5000,       /* Patience with node_stop(). */
+    UV_ENV_JOB_BYTES = 64 * 1024, /* So many bytes count as one more job. */
+    UV_ENV_SLOW_TURN_MS = 50,     /* A turn that takes so long is worth a line. */
+    UV_ENV_UNACKED_MS_MIN = 600,  /* For unacked_ms: or four election timeouts. */
+    UV_ENV_STOP_MS = 5000,        /* Patience with node_stop(). */
     UV_ENV_MAGIC = 0x55564e56,
     UV_ENV_EXIT_DATA = 7,    /* Exit status after halt: data or I/O error. */
     UV_ENV_EXIT_BROKEN = 70, /* And: a broken invariant. */

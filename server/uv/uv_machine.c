@@ -40,6 +40,14 @@ static uint64_t status_bytes(const char *status, const char *name)
     return line == NULL ? 0 : (uint64_t)strtoull(line + strlen(name), NULL, 10) * 1024;
 }
 
+uint64_t uv_machine_anonymous_bytes(void)
+{
+    char text[4096];
+
+    (void)text_read("/proc/self/status", text, sizeof text);
+    return status_bytes(text, "\nRssAnon:");
+}
+
 static uint64_t files_open(uint64_t files_max)
 {
     uint64_t entries = 0;

@@ -15,4 +15,7 @@ void uv_machine_diag(const char *data_dir, struct diag *out);
 /* Fills in only the file system of `data_dir`. Can block on the disk. */
 void uv_machine_disk_diag(const char *data_dir, struct diag *out);
 
+/* Returns the resident memory that is not backed by a file, or 0 if it is unknown. */
+uint64_t uv_machine_anonymous_bytes(void);
+
 #endif

@@ -498,6 +498,25 @@ static void reports_limits_with_their_values(void **state)
                   "memory, or disable swap with MemorySwapMax=0\n");
 }
 
+static void warns_of_a_memory_limit_that_is_too_small(void **state)
+{
+    struct diag *f = world_diag(3);
+
+    (void)state;
+    f->memory_budget_bytes = 64 << 20;
+    FINDS("memory-limit", "");
+    f->memory_limit_bytes = 128 << 20;
+    FINDS("memory-limit", "");
+    f->memory_budget_bytes++;
+    FINDS("memory-limit", "warn 3 node 3 may be killed: its memory limit is 128 MiB, "
+                          "its budget 64 MiB -> remove --memory-bytes, or raise the "
+                          "limit\n");
+    f->memory_budget_bytes = 16 << 20;
+    f->memory_limit_bytes--;
+    FINDS("memory-limit", "warn 3 node 3 may be killed: its memory limit is 127 MiB, "
+                          "its budget 16 MiB -> raise the limit to 128 MiB or more\n");
+}
+
 static void clock_skew_excludes_round_trip_time(void **state)
 {
     static const struct {
@@ -815,6 +834,7 @@ static const struct CMUnitTest tests[] = {
     CASE(explains_each_unsuitable_file_system),
     CASE(damage_and_the_scrubber),
     CASE(reports_limits_with_their_values),
+    CASE(warns_of_a_memory_limit_that_is_too_small),
     CASE(clock_skew_excludes_round_trip_time),
     CASE(reports_the_earliest_certificate_expiry),
     CASE(names_nodes_without_auth),

@@ -276,6 +276,7 @@ static inline void parts_open(void)
                                      .max_connections = 801,
                                      .scrub_bytes_per_s = 802,
                                      .memory_bytes_max = 803,
+                                     .memory_limit_bytes = 804,
                                      .auth = RPC_AUTH_REQUIRED};
     n->damages_found = 313;
     n->start_ms = 10000;

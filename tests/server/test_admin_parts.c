@@ -344,6 +344,7 @@ static void each_metric_comes_from_its_module(void **state)
         "", "uptime_seconds 12.345 map_epoch 811 groups_differing 201 groups_led 202 "
             "balance_transfers_total 203 move_bytes_total 204 replicas_missing 205 "
             "requests_in_use 214 ranges 216 memory_budget_bytes 803 "
+            "memory_limit_bytes 804 "
             "log_commit_duration_seconds_sum 2.500001 "
             "log_commit_duration_seconds_count 302 log_writes_total 303 "
             "log_records_total 304 log_written_bytes_total 305 log_queued_writes 306 "
@@ -538,6 +539,7 @@ static void node_diagnostics_come_from_the_modules(void **state)
     ARE("5 99 811 12345 0 1700000000000 421 801", f->id, f->level_max, f->epoch,
         f->uptime_ms, f->is_stopping, f->wall_at_ms, f->connections,
         f->connections_max);
+    ARE("803 804", f->memory_budget_bytes, f->memory_limit_bytes);
     ARE("701 1702 703 2705 0 802 312 313 201 601", f->log_bytes, f->log_quota_bytes,
         f->state_bytes, f->state_quota_bytes, f->is_full, f->scrub_bytes_per_s,
         f->scrub_rounds, f->damages, f->differing, f->reads);

@@ -411,6 +411,35 @@ static void each_text_has_its_longest(void **state)
     }
 }
 
+static void defaults_follow_the_memory_limit(void **state)
+{
+    static const struct {
+        uint64_t limit, budget, cold, commit, flight; /* In MiB. */
+    } rows[] = {
+        {0, 256, 256, 0, 4},      {64, 16, 32, 16, 0},       {256, 32, 64, 32, 1},
+        {1024, 128, 256, 128, 4}, {8192, 256, 256, 1024, 4},
+    };
+    const struct node_config *n = &config.node;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_int_equal(PARSE("--id", "1", "--data-dir", "d"), 0);
+        config_memory_fit(&config, rows[i].limit << 20, 4096);
+        assert_int_equal(n->memory_limit_bytes, rows[i].limit << 20);
+        assert_int_equal(n->memory_bytes_max, rows[i].budget << 20);
+        assert_int_equal(n->cold_bytes_min, rows[i].cold << 20);
+        assert_int_equal(n->commit_bytes_max, rows[i].commit << 20);
+        assert_int_equal(n->limits.raft.flight_bytes_max >> 20, rows[i].flight);
+    }
+    assert_int_equal(PARSE("--id", "1", "--data-dir", "d", "--memory-bytes", "256M",
+                           "--cold-bytes", "1G"),
+                     0);
+    config_memory_fit(&config, 256 << 20, 16384);
+    assert_int_equal(n->memory_bytes_max, 256 << 20);
+    assert_int_equal(n->cold_bytes_min, 1 << 30);
+    assert_int_equal(n->page_bytes, 16384);
+}
+
 static void the_help_tells_the_defaults(void **state)
 {
     struct config told = {0};
@@ -779,6 +808,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(journal_bytes_0_differs_from_no_setting),
         cmocka_unit_test(each_text_has_its_longest),
         cmocka_unit_test(the_help_tells_the_defaults),
+        cmocka_unit_test(defaults_follow_the_memory_limit),
         cmocka_unit_test(settings_of_other_stores_are_known),
         cmocka_unit_test(numbers_may_begin_with_any_digit_but_0),
         cmocka_unit_test(times_and_sizes_may_have_units),

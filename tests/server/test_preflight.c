@@ -50,6 +50,9 @@ static void warnings_do_not_prevent_a_start(void **state)
     expect_verdict(&p, true, "!  clock");
     p.machine.fs = "overlay";
     expect_verdict(&p, true, "!  data: /d is on overlay");
+    config.node.memory_limit_bytes = 100 << 20;
+    expect_verdict(&well, true, "!  memory: a limit of 100 MiB");
+    config.node.memory_limit_bytes = 0;
 }
 
 static void a_node_with_data_starts_where_a_new_one_does_not(void **state)

@@ -178,6 +178,19 @@ static void memory_goes_back_when_a_busy_log_has_come_to_rest(void **state)
     }
 }
 
+static void memory_goes_back_after_a_few_large_log_jobs(void **state)
+{
+    static const uint64_t bytes[] = {16 * 1024 * 1024 - 1, 1};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(bytes); i++) {
+        edge.e.disk.log_bytes += bytes[i];
+        sweep_after(1);
+        sweep_after(3000);
+        assert_int_equal(strstr(logged(), "memory=trimmed") != NULL, i == 1);
+    }
+}
+
 /* ---- logging ---- */
 
 static void lines_have_their_level(void **state)
@@ -443,6 +456,7 @@ int main(int argc, char **argv)
         T(a_slow_iteration_is_logged),
         T(the_timer_is_set_to_what_the_node_wants),
         T(memory_goes_back_when_a_busy_log_has_come_to_rest),
+        T(memory_goes_back_after_a_few_large_log_jobs),
         T(lines_have_their_level),
         T(dropped_lines_are_told_by_the_sweep_or_at_the_end),
         T(a_halt_says_why_and_what_to_do_and_has_its_status),

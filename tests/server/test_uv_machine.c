@@ -145,8 +145,10 @@ static void tells_memory_boot_clock_and_sizes_as_linux_does(void **state)
     (void)state;
     made_up.fs = 1;
     made_up.clock = TIME_ERROR;
-    made_up.status = "Name:\tVmRSS: 9\nVmRSS:\t  1234 kB\nVmSwap:\t56 kB\n";
+    made_up.status = "Name:\tVmRSS: 9\nVmRSS:\t  1234 kB\nVmSwap:\t56 kB\n"
+                     "RssAnon:\t78 kB\n";
     f = diag_of(".");
+    assert_int_equal(uv_machine_anonymous_bytes(), 78 * 1024);
     assert_int_equal(f.memory_bytes, 1234 * 1024);
     assert_int_equal(f.swap_bytes, 56 * 1024);
     assert_int_equal(f.machine, kv_hash64("b", 1));

@@ -357,6 +357,35 @@ static void many_small_rows_are_due_as_well(void **state)
     state_close(st);
 }
 
+static void a_checkpoint_has_memory_for_a_page_per_row(void **state)
+{
+    struct state_budget budget = {.commit_bytes_max = 1 << 20, .page_bytes = 1 << 16};
+    static const uint8_t value[1 << 20];
+    struct fixture *f = *state;
+    struct state_frozen frozen;
+    struct row row = {.kind = ROW_KV};
+    struct state *st;
+    char key[16];
+
+    assert_int_equal(state_open(mem_store_base(f->disk), 1, 16 << 20, &st), 0);
+    state_share(st, &budget);
+    for (int i = 0; i < 16; i++) {
+        assert_int_equal(state_is_due(st), i >= 12);
+        assert_true(state_has_room(st));
+        snprintf(key, sizeof key, "%d", i);
+        row.key = kv_bytes_str(key);
+        assert_int_equal(state_put(st, &row), 0);
+    }
+    assert_false(state_has_room(st));
+    assert_int_equal(state_freeze(st, &frozen), 0);
+    assert_true(state_has_room(st));
+    row.value = kv_bytes(value, sizeof value);
+    assert_int_equal(state_put(st, &row), 0);
+    assert_false(state_has_room(st));
+    assert_false(state_full(st)); /* Writes wait, and are not refused. */
+    state_close(st);
+}
+
 static void reports_a_damaged_row(void **state)
 {
     struct fixture *f = *state;
@@ -570,6 +599,8 @@ int main(int argc, char **argv)
             a_failed_checkpoint_stays_frozen_and_can_be_tried_again, setup, teardown),
         cmocka_unit_test_setup_teardown(many_small_rows_are_due_as_well, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(a_checkpoint_has_memory_for_a_page_per_row,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(is_full_only_while_one_delta_is_frozen, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(reports_a_damaged_row, setup, teardown),

@@ -1,0 +1,102 @@
+#!/bin/bash
+# tests/e2e/480_memory_limit.sh - with default settings, three nodes stay below 0.6 of their memory cgroups' limit.
+#
+# Needs KV_TEST_LONG=1 and the privilege to create memory cgroups.
+# The bounds are meant for 256 MiB; other limits serve to measure.
+# Env: LIMIT_MB (256), KEYS (200000), LOAD_S (6).
+. "$(dirname "$0")/lib.sh"
+count=11
+plan $count
+
+limit_mb=${LIMIT_MB:-256} keys=${KEYS:-200000}
+if [ -d /sys/fs/cgroup/memory ]; then
+  cgroup=/sys/fs/cgroup/memory/kvd-e2e-$$ limit_file=memory.limit_in_bytes
+else
+  cgroup=/sys/fs/cgroup/kvd-e2e-$$ limit_file=memory.max
+fi
+cgroups_remove() {
+  [ ! -f "$CLUSTER_DIR/params" ] || cluster kill 1 2 3 > /dev/null 2>&1
+  rmdir "$cgroup"-[123] 2> /dev/null
+}
+cgroups_create() {
+  local i
+  at_exit cgroups_remove
+  for i in 1 2 3; do
+    mkdir "$cgroup-$i" && [ -e "$cgroup-$i/$limit_file" ] &&
+      echo "${limit_mb}M" > "$cgroup-$i/$limit_file" || return
+  done
+}
+if [ "${KV_TEST_LONG:-}" != 1 ] || ! cgroups_create 2> /dev/null; then
+  skip_all $count "memory limit" "needs KV_TEST_LONG=1 and a memory cgroup"
+  done_testing
+fi
+
+start() { (echo "$BASHPID" > "$cgroup-$1/cgroup.procs" && cluster start "$1"); }
+is_ready() { curl -fsS --max-time 60 "http://127.0.0.1:$(http_port "$1")/readyz"; }
+metric() { curl -fsS --max-time 60 "http://127.0.0.1:$(http_port 1)/metrics" | awk -v name="$1" '$1 == name { print $2 }'; }
+puts() { ctl -o simple bench --warmup 0s --connections shared --clients 64 --duration "${LOAD_S:-6}s" "$@"; }
+small_puts() { puts --flight 4 --bytes 1000 --keys "$keys" "$@"; }
+
+# Prints the highest anonymous memory of a node in MiB, until standard input ends.
+peak_mb() {
+  "$python" -c '
+import glob, re, select, sys
+peak = 0
+while True:
+    for name in glob.glob(sys.argv[1] + "/n*/pid"):
+        try:
+            status = open("/proc/%d/status" % int(open(name).read())).read()
+            peak = max(peak, int(re.search(r"RssAnon:\s*(\d+)", status)[1]))
+        except (OSError, ValueError, TypeError):
+            pass  # The node is down.
+    if select.select([sys.stdin], [], [], 0.02)[0]:
+        break
+print(peak // 1024)' "$CLUSTER_DIR"
+}
+
+# fits "sentence" COMMAND...: the command succeeds, all nodes serve, and none took too much.
+fits() {
+  local sentence=$1 peak status
+  shift
+  peak=$(set -o pipefail && { "$@" > "$work/load.out" 2>&1 && all_ready; } | peak_mb)
+  status=$?
+  tail -n 4 "$work/load.out" | sed 's/^/# /'
+  ok "$sentence: $peak MiB" test $status = 0 -a "$peak" -lt $((limit_mb * 6 / 10))
+}
+all_ready() {
+  local i
+  for i in 1 2 3; do within 30 is_ready $i > /dev/null || return; done
+}
+is_below() { [ "$(peak_mb < /dev/null)" -lt "$1" ]; }
+
+catch_up() { cluster kill 3 && small_puts --count 20000 && start 3 && small_puts; }
+install_snapshots() {
+  cluster stop 3 && ctl bench --warmup 0s --connections shared --flight 16 --bytes 8 --keys 1000 --count 400000 &&
+    start 3 && small_puts && within 60 grep -q snapshot=installed "$CLUSTER_DIR/n3/log"
+}
+add_group() { ctl group add && small_puts && ctl group set-count 9 --wait 10m; }
+replay() { small_puts && cluster kill 1 2 3 && start 1 && start 2 && start 3; }
+
+must up 3
+must cluster down
+for i in 1 2 3; do must start $i; done
+must all_ready
+is "a node finds its limit" $((limit_mb << 20)) metric kvd_memory_limit_bytes
+fits "puts of 1,000 bytes" small_puts --fill
+fits "a follower catches up" catch_up
+fits "a follower installs snapshots" install_snapshots
+fits "a group is added" add_group
+fits "the log is replayed after SIGKILL" replay
+fits "puts of 100 KB" puts --flight 4 --bytes 100000 --keys 2000
+fits "puts of 1 MiB" puts --flight 1 --bytes 1048576 --keys 200
+# LMDB keeps the pages of its largest commit, and the journal its cache.
+ok "idle nodes give memory back" within 10 is_below $((limit_mb / 8 + 48))
+echo "# idle: $(peak_mb < /dev/null) MiB"
+
+must cluster stop 3
+KVD_ARGS="--memory-bytes ${limit_mb}M" must start 3
+must all_ready
+ok "the log warns of a budget that is too large" grep -q memory_limit=too_small "$CLUSTER_DIR/n3/log"
+check_warns() { ctl check | grep "node 3 may be killed"; }
+ok "and so does kvctl check" within 10 check_warns
+done_testing
