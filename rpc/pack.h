@@ -16,6 +16,10 @@
 
 #include "common/util/buf.h"
 
+/* For a frequent encoder: inlines the packer, so that a constant name or a small number
+ * is a few stores. */
+#define PACK_INLINE __attribute__((flatten))
+
 /* The packer's callback. msgpack-c goes on after an error; the buffer keeps it. */
 static inline int pack_write(void *ctx, const char *data, size_t len)
 {

@@ -9,9 +9,6 @@
 #include "rpc/resp.h"
 #include "rpc/result.h"
 
-/* Inlines the packer, so that a constant name or a small number is a few stores. */
-#define FLATTEN __attribute__((flatten))
-
 static void encode_head(struct buf *b, uint32_t msgid)
 {
     pack_array(b, 4);
@@ -31,7 +28,7 @@ static void encode_at(struct buf *b, const struct rpc_at *at)
     pack_uint(b, at->age_ms);
 }
 
-FLATTEN static void encode_item(struct buf *b, const struct rpc_item *item)
+PACK_INLINE static void encode_item(struct buf *b, const struct rpc_item *item)
 {
     pack_array(b, item->ttl_ms == 0 ? 3 : 4);
     pack_bin(b, item->key);
@@ -273,8 +270,8 @@ static void encode_begin(struct buf *b, uint32_t msgid, uint32_t pairs,
     encode_at_extras(b, at);
 }
 
-FLATTEN void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                           const struct rpc_item *found)
+PACK_INLINE void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                               const struct rpc_item *found)
 {
     encode_begin(b, msgid, 3, at);
     pack_str(b, "found");
@@ -284,8 +281,8 @@ FLATTEN void rpc_reply_get(struct buf *b, uint32_t msgid, const struct rpc_at *a
     pack_bin_or_nil(b, found != NULL, found == NULL ? kv_bytes(NULL, 0) : found->value);
 }
 
-FLATTEN void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                           uint64_t rev)
+PACK_INLINE void rpc_reply_put(struct buf *b, uint32_t msgid, const struct rpc_at *at,
+                               uint64_t rev)
 {
     encode_begin(b, msgid, 1, at);
     encode_number(b, "rev", rev);

@@ -128,7 +128,7 @@ void peer_raft_begin(struct buf *b, uint32_t count)
     pack_array(b, count);
 }
 
-void peer_raft_encode(struct buf *b, const struct peer_raft *p)
+PACK_INLINE void peer_raft_encode(struct buf *b, const struct peer_raft *p)
 {
     const struct raft_msg *m = &p->msg;
     uint32_t mask = encode_mask(m);

@@ -42,12 +42,15 @@ static bool is_waiting(const struct node *n)
     bool waiting = n->map_known && n->map.heal_ms != 0;
     uint32_t holders = 0;
 
+    if (!node_leads(n, NODE_META_GROUP)) {
+        return false;
+    }
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
         waiting = waiting || n->map.nodes[i].state != MAP_HERE;
         holders += map_node_holds(&n->map.nodes[i]);
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
-    return node_leads(n, NODE_META_GROUP) && (waiting || has_address_change(n));
+    return waiting || has_address_change(n);
 }
 
 /* Returns true if all groups match the map, and so do not need the leaving nodes. */
