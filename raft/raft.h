@@ -202,6 +202,10 @@ struct raft_log_reader {
     /* Reads a whole entry; the payload is borrowed until the next call. Used at
      * raft_init() for configuration entries. Errors as meta. */
     int (*entry)(void *ctx, raft_index index, struct raft_entry *out_entry);
+    /* Returns false if the entries from `index` on cannot be read now without waiting
+     * for the disk. The core then sends none, and asks again after its next event.
+     * NULL: they always can. */
+    bool (*is_ready)(void *ctx, raft_index index);
 };
 
 /* ---- life ---- */

@@ -263,15 +263,21 @@ static int batch_of(const struct raft *r, const struct raft_progress *p,
 }
 
 /* Sends one AppendEntries from p->next on, possibly without entries. Returns false
- * when nothing was sent: no room, a damaged entry, or the peer needs a snapshot. */
+ * when nothing was sent: no room, an entry is damaged or not ready, or the peer needs a
+ * snapshot. */
 static bool send_append(struct raft *r, struct raft_progress *p)
 {
     struct raft_meta prev;
     uint32_t count = 0;
     uint32_t bytes = 0;
     struct raft_msg *m;
-    int rc = raft_log_meta(&r->log, p->next - 1, &prev);
+    int rc;
 
+    if (r->log.reader.is_ready != NULL && p->next > r->log.base.pos.index &&
+        !r->log.reader.is_ready(r->log.reader.ctx, p->next)) {
+        return false;
+    }
+    rc = raft_log_meta(&r->log, p->next - 1, &prev);
     if (rc == 0 && !p->check_due) {
         rc = batch_of(r, p, &count, &bytes);
     }

@@ -6,7 +6,7 @@
  * one: that is the group commit. The state lane carries checkpoints, snapshots,
  * sweeping and scrubbing, one job at a time; a snapshot is made or installed in steps,
  * so that a large group does not hold up the checkpoints of others. The read lane
- * brings into memory what reads are going to look at (server/warm.h). The auth lane
+ * and the scan lane fetch pages for the event loop (server/warm.h). The auth lane
  * hashes passwords and writes the audit log, when nothing else wants the processor.
  *
  * Threads:  disk_job_run: the job's lane; everything else: loop thread.
@@ -28,6 +28,7 @@ enum disk_lane {
     DISK_LANE_LOG,
     DISK_LANE_STATE,
     DISK_LANE_READ,
+    DISK_LANE_SCAN,
     DISK_LANE_AUTH,
     DISK_LANES_COUNT
 };
@@ -47,23 +48,17 @@ enum disk_lane {
     X(DISK_NOTE, DISK_LANE_STATE, "note")                   \
     X(DISK_DROP, DISK_LANE_STATE, "drop")                   \
     X(DISK_WARM, DISK_LANE_READ, "warm")                    \
+    X(DISK_WARM_SCAN, DISK_LANE_SCAN, "warm_scan")          \
     X(DISK_HASH, DISK_LANE_AUTH, "hash")                    \
     X(DISK_AUDIT, DISK_LANE_AUTH, "audit")                  \
     X(DISK_HISTORY, DISK_LANE_STATE, "history")             \
-    X(DISK_HISTORY_READ, DISK_LANE_READ, "history_read")
+    X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
     DISK_KIND_MAP(DISK_KIND_ENUM)
 #undef DISK_KIND_ENUM
     DISK_KINDS_COUNT,
-};
-
-/* Something to bring into memory. */
-struct disk_span {
-    struct disk_span *next;
-    struct store_span span; /* Its bytes: */
-    uint8_t bytes[];
 };
 
 /* A password, and the secrets of the user that it is said to be of. */
@@ -120,9 +115,8 @@ struct disk_job {
             struct store_scrub done; /* Out. */
         } scrub;
         struct {
-            struct disk_span *spans; /* A list. */
-            bool look;               /* At the whole state: */
-            bool all;                /* Out: it is in memory. */
+            struct store_span *spans; /* A list; NULL: test the whole state. */
+            bool all;                 /* Out: all of it is in the page cache. */
         } warm;
         struct disk_hash *hash;
         struct audit_writer *audit;

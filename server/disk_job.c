@@ -106,13 +106,12 @@ static int job_run(struct disk_job *job)
     case DISK_DROP:
         return ops->state_drop(s, job->group);
     case DISK_WARM:
-        for (const struct disk_span *d = job->u.warm.spans; d != NULL; d = d->next) {
-            ops->span_fetch(s, &d->span);
+    case DISK_WARM_SCAN:
+        if (job->u.warm.spans != NULL) {
+            ops->spans_warm(s, job->u.warm.spans);
+        } else {
+            job->u.warm.all = ops->all_is_warm(s);
         }
-        for (const struct disk_span *d = job->u.warm.spans; d != NULL; d = d->next) {
-            ops->span_warm(s, &d->span);
-        }
-        job->u.warm.all = job->u.warm.look && ops->all_is_warm(s);
         return 0; /* The read itself reports any error. */
     case DISK_HASH:
         hash_run(job->u.hash);

@@ -419,7 +419,7 @@ static void node_on_job(struct node *n, struct disk_job *job)
         history_disk_tick(n->history_disk);
     } else if (job->kind == DISK_NOTE) {
         job->u.note.done(n, job);
-    } else if (job->kind == DISK_WARM) {
+    } else if (job->kind == DISK_WARM || job->kind == DISK_WARM_SCAN) {
         warm_on_job(n, job);
     } else if (job->kind == DISK_DROP) {
         replica_gc_on_job(n, job);

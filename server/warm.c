@@ -1,8 +1,4 @@
-/* server/warm.c - what waits for the reading thread, in the order of its numbers.
- *
- *   wanted ──turn end──► in the job ──► done: the number moves on
- *      └── waits while another job is under way
- */
+/* server/warm.c - the fetcher's queues, and the periodic test of the whole state. */
 #include "server/warm.h"
 
 #include "common/base/err.h"
@@ -11,16 +7,23 @@
 #include "server/group/group.h"
 #include "server/node.h"
 
-struct warm {
+/* Spans are numbered from 1. A ticket is a number and its queue. */
+struct queue {
     struct disk_job job;
     bool is_running;
-    struct disk_span *first, *last; /* Oldest first; those of the job are not in it. */
-    uint64_t wanted;                /* Number of the last one. */
-    uint64_t done;                  /* All up to here are back. */
-    bool is_large;                  /* The state may not be in memory, */
-    bool is_warm;                   /* but all of it was when it was looked at. */
-    bool wants_look;                /* That is due again. */
-    uint64_t look_ms;               /* When. */
+    bool has_refused;                /* All groups are told when the job ends. */
+    struct store_span *first, *last; /* Oldest first, without those of the job. */
+    uint64_t wanted;                 /* The number of the last span. */
+    uint64_t done;                   /* All up to this one are done. */
+};
+
+struct warm {
+    struct queue queues[WARM_QUEUES_COUNT];
+    bool is_log_large;
+    bool is_large;    /* The state may not fit in the page cache, */
+    bool is_warm;     /* but all of it was there at the last test. */
+    bool wants_look;  /* That test is due. */
+    uint64_t look_ms; /* When the sizes are read again. */
 };
 
 /* ---- life ---- */
@@ -32,13 +35,13 @@ int warm_new(struct node *n, struct warm **out)
     return *out == NULL ? KV_ENOMEM : 0;
 }
 
-/* Frees a list; returns how many there were. */
-static uint64_t spans_free(struct disk_span *s)
+/* Frees a list and returns its length. */
+static uint64_t spans_free(struct store_span *s)
 {
     uint64_t count = 0;
 
     while (s != NULL) {
-        struct disk_span *next = s->next;
+        struct store_span *next = s->next;
 
         kv_mem_free(s);
         s = next;
@@ -49,95 +52,113 @@ static uint64_t spans_free(struct disk_span *s)
 
 void warm_free(struct warm *w)
 {
-    if (w == NULL) {
-        return;
+    for (int i = 0; w != NULL && i < WARM_QUEUES_COUNT; i++) {
+        (void)spans_free(w->queues[i].first);
+        (void)spans_free(w->queues[i].job.u.warm.spans);
     }
-    (void)spans_free(w->first);
-    (void)spans_free(w->job.u.warm.spans);
     kv_mem_free(w);
 }
 
-/* ---- wanting ---- */
+/* ---- testing and queuing ---- */
+
+static void sizes_read(struct node *n)
+{
+    struct warm *w = n->warm;
+    struct store_stats st = {0};
+
+    n->store->ops->stats(n->store, &st);
+    w->is_large = st.state_bytes >= n->config.cold_bytes_min;
+    /* The journal is written past the page cache, so its size counts in full. */
+    w->is_log_large = st.state_bytes + st.log_bytes >= n->config.cold_bytes_min;
+    w->wants_look = w->is_large;
+    w->look_ms = n->now_ms + WARM_LOOK_MS;
+}
 
 bool warm_is_needed(struct node *n)
 {
     struct warm *w = n->warm;
-    struct store_stats st;
 
     if (n->now_ms >= w->look_ms) {
-        memset(&st, 0, sizeof st);
-        n->store->ops->stats(n->store, &st);
-        w->is_large = st.state_bytes >= n->config.cold_bytes_min;
-        w->wants_look = w->is_large;
-        w->look_ms = n->now_ms + WARM_LOOK_MS;
+        sizes_read(n);
     }
     return w->is_large && !w->is_warm;
 }
 
-int warm_want(struct node *n, struct store_span *span, uint64_t *out_number)
+bool warm_has(struct node *n, const struct store_span *span)
 {
-    struct warm *w = n->warm;
-    struct disk_span *s;
+    bool is_needed = warm_is_needed(n);
 
-    *out_number = 0;
-    span->missing = 0;
-    if (n->store->ops->span_is_warm(n->store, span, n->now_ms)) {
-        return 0;
-    }
-    if (w->wanted - w->done >= WARM_WAITING_MAX) {
-        return KV_EBUSY;
-    }
-    s = kv_mem_zalloc(sizeof *s + span->begin.len + span->end.len);
-    if (s == NULL) {
-        return KV_EBUSY;
-    }
-    s->span = *span;
-    s->span.begin = kv_bytes(s->bytes, span->begin.len);
-    s->span.end = kv_bytes(s->bytes + span->begin.len, span->end.len);
-    if (span->begin.len > 0) {
-        memcpy(s->bytes, span->begin.data, span->begin.len);
-    }
-    if (span->end.len > 0) {
-        memcpy(s->bytes + span->begin.len, span->end.data, span->end.len);
-    }
-    if (w->first == NULL) {
-        w->first = s;
-    } else {
-        w->last->next = s;
-    }
-    w->last = s;
-    *out_number = ++w->wanted;
-    return 0;
+    return !(span->kind == STORE_SPAN_LOG ? n->warm->is_log_large : is_needed) ||
+           n->store->ops->span_is_warm(n->store, span, n->now_ms);
 }
 
-bool warm_is_done(const struct node *n, uint64_t number)
+static struct store_span *span_copy(const struct store_span *span)
 {
-    return number <= n->warm->done;
-}
-
-bool warm_is_busy(const struct node *n)
-{
-    return n->warm->wanted - n->warm->done >= WARM_BUSY;
-}
-
-/* ---- the job ---- */
-
-/* Takes the oldest spans for a job, up to its rows. */
-static struct disk_span *spans_take(struct warm *w)
-{
-    struct disk_span *first = w->first;
-    struct disk_span *s = first;
-    uint64_t rows;
+    struct store_span *s = kv_mem_zalloc(sizeof *s + span->begin.len + span->end.len);
+    uint8_t *bytes;
 
     if (s == NULL) {
         return NULL;
     }
-    rows = s->span.rows_max;
+    bytes = (uint8_t *)(s + 1);
+    *s = *span;
+    s->next = NULL;
+    s->begin.data = bytes;
+    s->end.data = bytes + span->begin.len;
+    if (span->begin.len > 0) {
+        memcpy(bytes, span->begin.data, span->begin.len);
+    }
+    if (span->end.len > 0) {
+        memcpy(bytes + span->begin.len, span->end.data, span->end.len);
+    }
+    return s;
+}
+
+int warm_want(struct node *n, enum warm_queue queue, const struct store_span *span,
+              uint64_t *out_ticket)
+{
+    struct queue *q = &n->warm->queues[queue];
+    struct store_span *s =
+        q->wanted - q->done < WARM_WAITING_MAX ? span_copy(span) : NULL;
+
+    if (s == NULL) {
+        q->has_refused = true;
+        *out_ticket = KV_MIN(q->done + 1, q->wanted) * WARM_QUEUES_COUNT + queue;
+        return KV_EBUSY;
+    }
+    *(q->first == NULL ? &q->first : &q->last->next) = s;
+    q->last = s;
+    *out_ticket = ++q->wanted * WARM_QUEUES_COUNT + queue;
+    return 0;
+}
+
+bool warm_is_done(const struct node *n, uint64_t ticket)
+{
+    return ticket == 0 ||
+           ticket / WARM_QUEUES_COUNT <= n->warm->queues[warm_queue_of(ticket)].done;
+}
+
+bool warm_is_busy(const struct node *n)
+{
+    const struct queue *q = &n->warm->queues[WARM_POINTS];
+
+    return q->wanted - q->done >= WARM_BUSY;
+}
+
+/* ---- jobs ---- */
+
+/* Takes the oldest spans for a job. */
+static struct store_span *spans_take(struct queue *q)
+{
+    struct store_span *first = q->first;
+    struct store_span *s = first;
+    uint64_t rows = s->rows_max;
+
     while (s->next != NULL && rows < step_size(WARM_JOB_ROWS)) {
         s = s->next;
-        rows += s->span.rows_max;
+        rows += s->rows_max;
     }
-    w->first = s->next;
+    q->first = s->next;
     s->next = NULL;
     return first;
 }
@@ -146,18 +167,23 @@ void warm_flush(struct node *n)
 {
     struct warm *w = n->warm;
 
-    if (w->is_running || (w->first == NULL && !w->wants_look)) {
-        return;
+    for (int i = 0; i < WARM_QUEUES_COUNT; i++) {
+        struct queue *q = &w->queues[i];
+        bool looks = i == WARM_SCANS && w->wants_look;
+
+        if (q->is_running || (q->first == NULL && !looks)) {
+            continue;
+        }
+        q->job =
+            (struct disk_job){.kind = i == WARM_SCANS ? DISK_WARM_SCAN : DISK_WARM};
+        q->job.u.warm.spans = looks ? NULL : spans_take(q);
+        w->wants_look = w->wants_look && !looks;
+        q->is_running = true;
+        disk_submit(n->disk, &q->job);
     }
-    w->job = (struct disk_job){.kind = DISK_WARM};
-    w->job.u.warm.spans = spans_take(w);
-    w->job.u.warm.look = w->job.u.warm.spans == NULL;
-    w->wants_look = w->wants_look && !w->job.u.warm.look;
-    w->is_running = true;
-    disk_submit(n->disk, &w->job);
 }
 
-/* The larger the state, the longer that took: a hundredth of the time at most. */
+/* The test of a large state is slow, and may take at most a hundredth of the time. */
 static void looked(struct node *n, const struct disk_job *job)
 {
     uint64_t us = job->done_us > job->submit_us ? job->done_us - job->submit_us : 0;
@@ -166,37 +192,51 @@ static void looked(struct node *n, const struct disk_job *job)
     n->warm->look_ms = n->now_ms + KV_MAX((uint64_t)WARM_LOOK_MS, us / 10);
 }
 
+static void group_tell(struct node *n, group_id id)
+{
+    struct group *g = node_group(n, id);
+
+    if (g != NULL) {
+        node_group_touch(n, id);
+        group_on_warm(g);
+    }
+}
+
 void warm_on_job(struct node *n, struct disk_job *job)
 {
-    struct warm *w = n->warm;
+    struct queue *q =
+        &n->warm->queues[job->kind == DISK_WARM_SCAN ? WARM_SCANS : WARM_POINTS];
 
-    KV_ASSERT(job == &w->job && w->is_running);
-    w->is_running = false;
-    if (job->u.warm.look) {
+    KV_ASSERT(job == &q->job);
+    KV_ASSERT(q->is_running);
+    q->is_running = false;
+    if (job->u.warm.spans == NULL) {
         looked(n, job);
+        return;
     }
-    for (const struct disk_span *s = job->u.warm.spans; s != NULL; s = s->next) {
-        struct group *g = node_group(n, s->span.group);
-
-        if (g != NULL) {
-            node_group_touch(n, s->span.group);
-            group_on_warm(g);
-        }
+    for (const struct store_span *s = job->u.warm.spans; s != NULL; s = s->next) {
+        group_tell(n, s->group);
     }
-    w->done += spans_free(job->u.warm.spans);
+    for (group_id id = 0; q->has_refused && id < n->groups_cap; id++) {
+        group_tell(n, id);
+    }
+    q->has_refused = false;
+    q->done += spans_free(job->u.warm.spans);
     job->u.warm.spans = NULL;
-    KV_ASSERT(w->done <= w->wanted);
+    KV_ASSERT(q->done <= q->wanted);
 }
 
 void warm_check(const struct warm *w)
 {
-    uint64_t count = 0;
+    for (const struct queue *q = w->queues; q < w->queues + WARM_QUEUES_COUNT; q++) {
+        uint64_t count = 0;
 
-    for (const struct disk_span *s = w->first; s != NULL; s = s->next) {
-        count++;
+        for (const struct store_span *s = q->first; s != NULL; s = s->next) {
+            count++;
+        }
+        for (const struct store_span *s = q->job.u.warm.spans; s != NULL; s = s->next) {
+            count++;
+        }
+        KV_ASSERT(count == q->wanted - q->done);
     }
-    for (const struct disk_span *s = w->job.u.warm.spans; s != NULL; s = s->next) {
-        count++;
-    }
-    KV_ASSERT(count == w->wanted - w->done);
 }

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "common/base/bytes.h"
@@ -128,4 +129,22 @@ void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out
         out += got;
         bytes -= (uint64_t)got;
     }
+}
+
+void journal_disk_request(const struct journal_disk *d, uint64_t place, uint64_t bytes)
+{
+    uint64_t at = place % d->bytes;
+
+    (void)posix_fadvise(d->fd, (off_t)at, (off_t)KV_MIN(bytes, d->bytes - at),
+                        POSIX_FADV_WILLNEED);
+}
+
+bool journal_disk_is_warm(const struct journal_disk *d, uint64_t place, bool waits)
+{
+    uint8_t byte;
+    struct iovec v = {&byte, 1};
+
+    return preadv2(d->fd, &v, 1, (off_t)(place % d->bytes), waits ? 0 : RWF_NOWAIT) >=
+               0 ||
+           errno != EAGAIN;
 }

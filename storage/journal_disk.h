@@ -40,4 +40,11 @@ KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes);
 
+/* Starts reading these bytes into the page cache. */
+void journal_disk_request(const struct journal_disk *d, uint64_t place, uint64_t bytes);
+
+/* Returns false if the byte at `place` is known not to be in the page cache. With
+ * `waits`, reads it from the disk instead. */
+bool journal_disk_is_warm(const struct journal_disk *d, uint64_t place, bool waits);
+
 #endif

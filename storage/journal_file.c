@@ -421,6 +421,45 @@ int journal_file_read(struct journal_file *r, uint64_t place, uint64_t offset,
     return is_ours ? 0 : KV_EDAMAGED;
 }
 
+/* Returns where the blocks of these contents begin that the pass has not seen and that
+ * are not among the newest sectors. They end at w->end. */
+static uint64_t blocks_take(struct journal_file *r, struct journal_warm *w,
+                            uint64_t place, uint64_t offset, size_t bytes)
+{
+    uint64_t begin = place + journal_sector_of(offset) * JOURNAL_SECTOR_BYTES;
+    uint64_t last =
+        place + journal_sector_of(offset + bytes - 1) * JOURNAL_SECTOR_BYTES;
+    bool is_newest;
+
+    pthread_mutex_lock(&r->lock);
+    is_newest = begin >= r->newest_from;
+    pthread_mutex_unlock(&r->lock);
+    begin = KV_MAX(begin - begin % JOURNAL_BLOCK_BYTES, w->end);
+    w->end = KV_MAX(last - last % JOURNAL_BLOCK_BYTES + JOURNAL_BLOCK_BYTES, w->end);
+    return is_newest ? w->end : begin;
+}
+
+void journal_file_request(struct journal_file *r, struct journal_warm *w,
+                          uint64_t place, uint64_t offset, size_t bytes)
+{
+    uint64_t begin = blocks_take(r, w, place, offset, bytes);
+
+    if (begin < w->end) {
+        journal_disk_request(&r->disk, begin, w->end - begin);
+    }
+}
+
+bool journal_file_is_warm(struct journal_file *r, struct journal_warm *w,
+                          uint64_t place, uint64_t offset, size_t bytes)
+{
+    uint64_t at = blocks_take(r, w, place, offset, bytes);
+
+    while (at < w->end && journal_disk_is_warm(&r->disk, at, w->waits)) {
+        at += JOURNAL_BLOCK_BYTES;
+    }
+    return at >= w->end;
+}
+
 /* Returns true if the block before `end`, which this process wrote, now holds data of
  * an earlier pass or zeros. Other damage is left to the scrubber. */
 static bool is_block_rolled_back(const struct journal_file *r, int fd, uint64_t end)

@@ -109,6 +109,19 @@ KV_MUST_CHECK int journal_file_read(struct journal_file *r, uint64_t place,
                                     uint64_t offset, size_t bytes, bool on_disk,
                                     uint8_t *out);
 
+/* The progress of a pass over contents at ascending places; zero at first. */
+struct journal_warm {
+    bool waits;   /* journal_file_is_warm() reads what is missing. */
+    uint64_t end; /* The blocks before this place are done. */
+};
+
+/* For the contents that journal_file_read() would copy: start reading them into the
+ * page cache, and test whether that read would find them in memory. */
+void journal_file_request(struct journal_file *r, struct journal_warm *w,
+                          uint64_t place, uint64_t offset, size_t bytes);
+bool journal_file_is_warm(struct journal_file *r, struct journal_warm *w,
+                          uint64_t place, uint64_t offset, size_t bytes);
+
 /* Returns true if an older copy was written over the journal's file, which is `name`.
  * Reads the newest block and the one that was newest at the previous call. One thread
  * at a time. */

@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
+#include "storage/lmdb_warm.h"
 
 enum {
     DEFRAG_KEY_BYTES_MAX = 511, /* LMDB's limit. */
@@ -265,6 +266,7 @@ static int scan_copy(struct lmdb_env *e, uint64_t step_bytes)
 {
     struct lmdb_defrag *d = e->defrag;
     struct defrag_row row = {.key = {d->last_len, d->last}};
+    uint32_t ahead = 0;
     MDB_cursor *cursor;
     int rc = mdb_cursor_open(d->reader.txn, e->dbis[LMDB_BULK], &cursor);
 
@@ -277,6 +279,7 @@ static int scan_copy(struct lmdb_env *e, uint64_t step_bytes)
         rc = cursor_move(e, cursor, MDB_NEXT, &row);
     }
     while (rc == 0 && !lmdb_key_is_mark(&row.key) && !batch_is_full(d, step_bytes)) {
+        lmdb_warm_ahead(e, d->reader.txn, &row.key, &ahead);
         batch_add(d, &row.key, &row.value);
         memcpy(d->last, row.key.mv_data, row.key.mv_size);
         d->last_len = row.key.mv_size;

@@ -639,16 +639,19 @@ static void files_swap(struct lmdb_env *a, struct lmdb_env *b)
     MDB_env *env = a->env;
     int fd = a->fd;
     struct lmdb_pages pages = a->pages;
+    const uint8_t *map = a->map;
     uint64_t file_bytes = a->file_bytes;
 
     KV_ASSERT(memcmp(a->dbis, b->dbis, sizeof a->dbis) == 0);
     a->env = b->env;
     a->fd = b->fd;
     a->pages = b->pages;
+    a->map = b->map;
     a->file_bytes = b->file_bytes;
     b->env = env;
     b->fd = fd;
     b->pages = pages;
+    b->map = map;
     b->file_bytes = file_bytes;
     (void)mdb_env_set_userctx(a->env, &a->pages);
     (void)mdb_env_set_userctx(b->env, &b->pages);

@@ -78,6 +78,8 @@ struct lmdb_env {
     struct ballast *ballast; /* Borrowed; shared by the environments. */
     bool is_lock_in_memory;  /* False: LMDB uses lock.mdb. */
     struct lmdb_pages pages;
+    const uint8_t *map;       /* The address of page 0; NULL: unknown. This field */
+    size_t kernel_page_bytes; /* and this one are set by lmdb_warm_map_find(). */
     uint64_t map_bytes;
     uint64_t quota_bytes; /* Ordinary writes stop here. */
     uint64_t file_bytes;  /* Size of the data file, as far as it was extended. */

@@ -32,7 +32,6 @@ struct target {
     struct reclaim_file *file;
     const char *name;
     pthread_mutex_t *lock; /* Excludes other threads' writes; NULL if there are none. */
-    const uint8_t *copy_map;
 };
 
 static void writes_stop(const struct target *t)
@@ -68,8 +67,7 @@ static void state_swapped(void *ctx)
     const struct target *t = ctx;
     struct lmdb_store *ls = t->ls;
 
-    lmdb_warm_map_set(&ls->warm, &ls->state, t->copy_map);
-    ls->found.map = ls->found.places != NULL ? t->copy_map : NULL;
+    ls->found.map = ls->found.places != NULL ? ls->state.map : NULL;
     ls->found.pages = ls->state.pages;
     ls->found.txn_id =
         0; /* No commit has this id, so the next read clears the index. */
@@ -85,12 +83,10 @@ static int defrag_switch(struct target *t)
 {
     int rc;
 
-    if (is_state(t)) {
-        if (t->ls->making != NULL) {
-            return KV_EAGAIN; /* Its read transaction stays open between steps. */
-        }
-        t->copy_map = lmdb_warm_map_find(lmdb_defrag_copy(t->env));
+    if (is_state(t) && t->ls->making != NULL) {
+        return KV_EAGAIN; /* Its read transaction stays open between steps. */
     }
+    lmdb_warm_map_find(lmdb_defrag_copy(t->env));
     pthread_mutex_lock(&t->ls->replace_lock);
     rc = lmdb_defrag_switch(t->env, is_state(t) ? state_swapped : NULL, t);
     pthread_mutex_unlock(&t->ls->replace_lock);
@@ -219,9 +215,8 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out)
 {
     struct lmdb_store *ls = lmdb_store_of(s);
     struct target targets[2] = {
-        {ls, &ls->state, &ls->reclaim.state, "state/data.mdb", NULL, NULL},
-        {ls, &ls->log.rows.env, &ls->reclaim.log, "log/data.mdb", &ls->log.mover.lock,
-         NULL},
+        {ls, &ls->state, &ls->reclaim.state, "state/data.mdb", NULL},
+        {ls, &ls->log.rows.env, &ls->reclaim.log, "log/data.mdb", &ls->log.mover.lock},
     };
     struct target *next = NULL;
 

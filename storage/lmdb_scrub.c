@@ -155,6 +155,14 @@ static int rows_walk(struct scrub_run *r, struct scrub_place *p)
         return rc;
     }
     rc = rows_begin(p, cursor, &key, &value);
+    if (rc == 0) {
+        struct lmdb_span span = {.begin = kv_bytes(p->key, p->key_len),
+                                 .prefix_bytes = PREFIX_BYTES,
+                                 .rows_max = UINT32_MAX,
+                                 .bytes_max = r->bytes_left};
+
+        (void)lmdb_warm_fetch(&r->ls->state, r->txn, &span);
+    }
     while (rc == 0 && (rc = row_visit(r, p, &key, &value)) == 0 && r->bytes_left > 0) {
         rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
     }
@@ -245,6 +253,7 @@ struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls, group_id group,
         if (kv_bytes_compare(lmdb_bytes(&key), kv_bytes(p->key, p->key_len)) > 0) {
             break; /* The rows ascend. */
         }
+        store_warm_delta(ls, group, rows, count, i);
         if (mdb_get(ls->side_state_reader.txn, ls->state.dbis[STATE_ROWS], &key,
                     &value) == 0 &&
             row_decode(group, r->kind, r->key, lmdb_bytes(&value), &old) == 0) {

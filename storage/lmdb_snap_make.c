@@ -11,6 +11,8 @@
 #include "storage/file.h"
 #include "storage/lmdb_snapfile.h"
 
+#define SNAP_AHEAD_CHUNKS 16 /* Twice as many as are in flight. */
+
 /* A file that is being written through a buffer. */
 struct writer {
     int fd;
@@ -152,6 +154,7 @@ static int row_copy_out(struct snap_make *m, const MDB_val *key, const MDB_val *
 static int rows_step(struct lmdb_store *ls, struct snap_make *m)
 {
     uint64_t end = m->out.written + m->out.filled + ls->step_bytes;
+    uint32_t ahead = 0;
     uint8_t begin[8];
     MDB_val key = {sizeof begin, begin};
     MDB_val value;
@@ -163,6 +166,7 @@ static int rows_step(struct lmdb_store *ls, struct snap_make *m)
                         m->has_row ? MDB_GET_CURRENT : MDB_SET_RANGE);
     m->has_row = true;
     while (rc == 0 && m->out.written + m->out.filled < end) {
+        lmdb_warm_ahead(&ls->state, ls->make_reader.txn, &key, &ahead);
         rc = row_copy_out(m, &key, &value);
         if (rc == 0) {
             rc = mdb_cursor_get(m->cursor, &key, &value, MDB_NEXT);
@@ -356,6 +360,9 @@ int lmdb_snapshot_read(struct store *s, group_id group, uint64_t id, uint64_t of
         return errno == ENOENT ? KV_ENOTFOUND : KV_EIO; /* Just replaced by another. */
     }
     got = file_read(fd, out, len, offset);
+    /* The event loop reads the following chunks next. */
+    (void)posix_fadvise(fd, (off_t)(offset + len), (off_t)len * SNAP_AHEAD_CHUNKS,
+                        POSIX_FADV_WILLNEED);
     (void)close(fd);
     return got == (ssize_t)len ? 0 : KV_EIO;
 }

@@ -14,6 +14,7 @@
 #include "storage/disklog.h"
 #include "storage/hash_index.h"
 #include "storage/lmdb_env.h"
+#include "storage/lmdb_warm.h"
 #include "storage/row.h"
 #include "storage/store.h"
 
@@ -69,23 +70,6 @@ struct scrub_place {
     uint64_t rounds;
 };
 
-/* Which of 64 pages side by side were in memory, and how long that is believed. */
-struct lmdb_warm_run {
-    uint64_t pages;
-    uint64_t until_ms;
-};
-
-/* See storage/lmdb_warm.c. */
-struct lmdb_warm {
-    struct lmdb_reader reader;  /* Reading thread. */
-    struct lmdb_warm_run *runs; /* Loop thread, as the rest. */
-    const uint8_t *map; /* LMDB's page 0; NULL: not known, and all counts as warm. */
-    uint64_t pages_end;
-    size_t page_bytes;        /* LMDB's. */
-    size_t kernel_page_bytes; /* The unit of mincore() and madvise(). */
-    uint64_t doubt_until_ms;  /* Something was missing lately. */
-};
-
 struct lmdb_store {
     struct store base; /* First: store.h. */
     int dir_fd;
@@ -94,14 +78,14 @@ struct lmdb_store {
     struct ballast ballast;
     struct disklog log;
     struct lmdb_env state;
-    struct lmdb_reader state_reader;      /* Loop thread. */
-    struct hash_index found;              /* Rows that it found lately. */
-    struct lmdb_reader side_state_reader; /* Checkpoint thread, as what follows. */
-    struct lmdb_reader make_reader;       /* Stays open while a snapshot is made. */
-    struct snap_make *making;             /* NULL: none. */
-    struct snap_install *installing;      /* NULL: none. */
-    uint64_t step_bytes;                  /* struct store_options. */
-    struct lmdb_warm warm;
+    struct lmdb_reader state_reader;       /* Loop thread. */
+    struct hash_index found;               /* Rows that it found lately. */
+    struct lmdb_reader side_state_reader;  /* Checkpoint thread, as what follows. */
+    struct lmdb_reader make_reader;        /* Stays open while a snapshot is made. */
+    struct snap_make *making;              /* NULL: none. */
+    struct snap_install *installing;       /* NULL: none. */
+    uint64_t step_bytes;                   /* struct store_options. */
+    struct lmdb_warm state_warm, log_warm; /* Loop thread. */
     uint32_t groups_max;
     /* The generation that the loop thread reads, by group; 0: nothing stored. Rows of
      * it are not swept, even when an install has switched another one in. */
@@ -198,6 +182,8 @@ uint64_t lmdb_state_row_pages(const struct row *r, size_t page_bytes);
 /* How many scattered rows one checkpoint can delete on a full disk; at least 1. */
 uint32_t lmdb_state_delete_rows_max(const struct lmdb_store *ls);
 
+/* ---- storage/lmdb_sweep.c ---- */
+
 /* Deletes rows of generations that nobody reads, at most SWEEP_STEP, in one commit. */
 int lmdb_state_sweep(struct lmdb_store *ls, bool *out_more);
 
@@ -237,23 +223,19 @@ void lmdb_snapshot_install_drop(struct lmdb_store *ls);
 int lmdb_snapshot_open(struct lmdb_store *ls);
 void lmdb_snapshot_close(struct lmdb_store *ls);
 
-/* ---- storage/lmdb_warm.c: verbs ---- */
+/* ---- storage/store_warm.c: verbs ---- */
 
-bool lmdb_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms);
-void lmdb_span_fetch(struct store *s, const struct store_span *span);
-void lmdb_span_warm(struct store *s, const struct store_span *span);
-bool lmdb_all_is_warm(struct store *s);
+bool store_span_is_warm(struct store *s, const struct store_span *span,
+                        uint64_t now_ms);
+void store_spans_warm(struct store *s, const struct store_span *first);
+bool store_all_is_warm(struct store *s);
 
-/* Behind lmdb_env_open(). 0, KV_ENOMEM, KV_EIO. */
-int lmdb_warm_open(struct lmdb_store *ls);
-void lmdb_warm_close(struct lmdb_warm *w);
+/* Call it once both environments are open. Returns 0 or KV_ENOMEM. */
+int store_warm_open(struct lmdb_store *ls);
 
-/* Returns the address of page 0 of a state environment, or NULL if it is not known. */
-const uint8_t *lmdb_warm_map_find(struct lmdb_env *e);
-
-/* Points `w` to that map. No reader may be reading. */
-void lmdb_warm_map_set(struct lmdb_warm *w, const struct lmdb_env *e,
-                       const uint8_t *map);
+/* Read-ahead for a loop over the rows of a checkpoint: call it before row `at`. */
+void store_warm_delta(struct lmdb_store *ls, group_id group, const struct row *rows,
+                      size_t count, size_t at);
 
 /* ---- storage/lmdb_reclaim.c: verb ---- */
 

@@ -212,6 +212,7 @@ static void all_damaged(struct lmdb_store *ls)
 static int rows_walk(struct lmdb_store *ls, MDB_txn *txn)
 {
     struct walk w = {0};
+    uint32_t ahead = 0;
     MDB_cursor *cursor;
     MDB_val key;
     MDB_val value;
@@ -225,6 +226,7 @@ static int rows_walk(struct lmdb_store *ls, MDB_txn *txn)
         return rc;
     }
     while ((rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
+        lmdb_warm_ahead(&ls->state, txn, &key, &ahead);
         rc = row_visit(ls, txn, &w, &key, &value);
         if (rc != 0) {
             break;

@@ -1,93 +1,79 @@
-/* storage/lmdb_warm.c - are the pages of a read in memory, and bringing them there.
+/* storage/lmdb_warm.c - one walk over LMDB's tree that tests or fetches pages.
  *
- * The loop reads LMDB's map itself, and a page that is not in memory would stop it for
- * as long as the disk takes. So it asks first: span_is_warm walks LMDB's tree as the
- * read would, and enters no page that the kernel does not hold. If one is missing,
- * another thread touches them all (span_warm), and the loop reads after that.
+ * The map has MDB_NORDAHEAD, because after random writes the neighbors of a page in the
+ * file are not its neighbors in the tree. The branch pages name the leaves that a read
+ * needs, so a fetch requests those with MADV_WILLNEED before it touches the first.
  *
- * The walk may say "cold" of what is warm, which costs the way to the other thread.
- * If a page makes no sense it says "warm": the read itself tells what is damaged.
- *
- * Source: LMDB 0.9, mdb.c: MDB_page, MDB_node, MDB_db.
- */
+ * Source: LMDB 0.9, mdb.c: MDB_page, MDB_node, MDB_db. */
+#include "storage/lmdb_warm.h"
+
+#include <string.h>
 #include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
+#include "common/base/arena.h"
 #include "common/base/err.h"
-#include "storage/lmdb_store.h"
 
 enum {
-    WARM_RUN_PAGES = 64,   /* The kernel is asked about so many at once; a bit each. */
-    WARM_TRUST_MS = 500,   /* What it said holds so long, */
-    WARM_DOUBT_MS = 10,    /* and so long after something was missing: */
-    WARM_DOUBTS_MS = 5000, /* memory is short then, and pages come and go. */
-    WARM_DEPTH_MAX = 32,   /* LMDB's own. */
-    WARM_ALL_PAGES = 4096, /* Asked about at once for all of the state, */
-    WARM_ALL_READS = 64,   /* and read where so few are missing. */
+    WARM_RUN_PAGES = 64,     /* Pages per mincore() call; one bit each. */
+    WARM_TRUST_MS = 500,     /* How long its result is used, */
+    WARM_DOUBT_MS = 10,      /* and how long if a page was missing */
+    WARM_DOUBTS_MS = 5000,   /* within this time, which shows that memory is short. */
+    WARM_FLIGHT_PAGES = 128, /* Leaves that a scan requests at once. */
+    WARM_AHEAD_ROWS = 8192,  /* The step of lmdb_warm_ahead(), */
+    WARM_AHEAD_BYTES = 1024 * 1024,
+    WARM_ALL_PAGES = 4096, /* Pages per mincore() call of lmdb_warm_has_all(), */
+    WARM_ALL_READS = 64,   /* which reads up to this many missing ones. */
 
+    TREE_DEPTH_MAX = 32,
+    TREE_KEY_BYTES_MAX = 511,
     PAGE_HEAD_BYTES = 16,
     PAGE_BRANCH = 0x01,
     PAGE_LEAF = 0x02,
     NODE_HEAD_BYTES = 8,
-    NODE_BIG = 0x01, /* The value lies on pages of its own. */
-    DB_ROOT_AT = 40, /* In the record of a database. */
+    NODE_BIG = 0x01, /* The value is on pages of its own. */
+    DB_DEPTH_AT = 6, /* In the record of a database. */
+    DB_ROOT_AT = 40,
     DB_BYTES = 48,
     DB_NAMES = 1, /* LMDB's table of databases. */
 };
 
-/* ---- which pages are in memory ---- */
-
-/* A read that is being thought through. */
-struct look {
-    struct lmdb_warm *warm;
-    struct kv_bytes begin; /* As LMDB has them: with the head. */
-    struct store_span *span;
-    uint64_t now_ms;
-    uint64_t rows_left;
-    size_t bytes_left;
+struct lmdb_warm_run {
+    uint64_t pages; /* Bit i: page i of the run is resident. */
+    uint64_t until_ms;
 };
 
-static void run_ask(struct look *l, struct lmdb_warm_run *run, uint64_t pgno)
-{
-    uint64_t first = pgno / WARM_RUN_PAGES * WARM_RUN_PAGES;
-    const size_t page_bytes = l->warm->page_bytes;
-    const size_t unit = l->warm->kernel_page_bytes;
-    const size_t step = KV_MIN(page_bytes, unit);
-    void *at = (void *)(uintptr_t)(l->warm->map + first * page_bytes);
-    unsigned char in[WARM_RUN_PAGES * LMDB_PAGE_BYTES_MAX / LMDB_PAGE_BYTES_MIN];
+/* What a walk does with the pages that the read needs. */
+enum walk_mode {
+    WALK_TEST,    /* Stops at the first that is not resident. */
+    WALK_REQUEST, /* Waits for the tree's pages, and only requests those of values. */
+    WALK_FETCH,   /* Waits for all. */
+};
 
-    run->pages = 0;
-    run->until_ms = l->now_ms + (l->now_ms < l->warm->doubt_until_ms ? WARM_DOUBT_MS
-                                                                     : WARM_TRUST_MS);
-    if (mincore(at, WARM_RUN_PAGES * page_bytes, in) != 0) {
-        return; /* Then the other thread reads. */
-    }
-    for (uint32_t i = 0; i < WARM_RUN_PAGES; i++) {
-        uint64_t is_in = 1;
+struct tree {
+    const uint8_t *map;
+    size_t page_bytes;
+    size_t kernel_page_bytes; /* The unit of mincore() and madvise(). */
+    uint64_t pages_end;
+    uint64_t root;
+    uint32_t depth;              /* 1: the root is a leaf. */
+    uint64_t run_begin, run_end; /* Adjacent pages that are yet to be requested. */
+};
 
-        for (size_t done = 0; done < page_bytes; done += step) {
-            is_in &= in[(i * page_bytes + done) >> __builtin_ctzl(unit)];
-        }
-        run->pages |= is_in << i;
-    }
-}
-
-static bool page_is_in(struct look *l, uint64_t pgno)
-{
-    struct lmdb_warm_run *run = &l->warm->runs[pgno / WARM_RUN_PAGES];
-    uint64_t bit = 1ULL << pgno % WARM_RUN_PAGES;
-
-    if (l->now_ms >= run->until_ms || (run->pages & bit) == 0) {
-        run_ask(l, run, pgno);
-    }
-    if ((run->pages & bit) == 0) {
-        l->warm->doubt_until_ms = l->now_ms + WARM_DOUBTS_MS;
-        l->span->missing = pgno;
-        return false;
-    }
-    return true;
-}
+struct walk {
+    struct tree *tree;
+    const struct lmdb_span *span;
+    enum walk_mode mode;
+    struct lmdb_warm *cache; /* May be NULL. */
+    uint64_t now_ms;
+    uint32_t rows_left; /* 0: the walk has ended. */
+    size_t bytes_left;
+    uint32_t rows_seen;
+    size_t leaves_left;  /* An estimate from the last leaf. */
+    uint64_t left_pgno;  /* The nearest subtree before `begin`; 0: none. */
+    uint32_t left_depth; /* Its depth. */
+};
 
 /* ---- LMDB's pages ---- */
 
@@ -107,42 +93,48 @@ static uint64_t u64_at(const uint8_t *p)
     return v;
 }
 
-static size_t page_nodes(const struct look *l, const uint8_t *page)
+static const uint8_t *page_at(const struct tree *t, uint64_t pgno)
+{
+    return t->map + pgno * t->page_bytes;
+}
+
+/* Returns 0 unless it is a well-formed page of the kind that this depth has. */
+static size_t page_nodes(const struct tree *t, const uint8_t *page, uint32_t depth)
 {
     size_t lower = u16_at(page + 12);
 
-    return lower < PAGE_HEAD_BYTES || lower > l->warm->page_bytes
+    return lower < PAGE_HEAD_BYTES || lower > t->page_bytes ||
+                   u16_at(page + 10) != (depth == 1 ? PAGE_LEAF : PAGE_BRANCH)
                ? 0
                : (lower - PAGE_HEAD_BYTES) / 2;
 }
 
-/* Node number `at` and its key; NULL when it does not lie in its page. */
-static const uint8_t *node_at(const struct look *l, const uint8_t *page, size_t at,
+/* Returns node number `at` and its key, or NULL if it does not lie in its page. */
+static const uint8_t *node_at(const struct tree *t, const uint8_t *page, size_t at,
                               struct kv_bytes *out_key)
 {
     size_t offset = u16_at(page + PAGE_HEAD_BYTES + 2 * at);
     const uint8_t *node = page + offset;
 
-    if (offset + NODE_HEAD_BYTES > l->warm->page_bytes ||
-        offset + NODE_HEAD_BYTES + u16_at(node + 6) > l->warm->page_bytes) {
+    *out_key = (struct kv_bytes){0};
+    if (offset + NODE_HEAD_BYTES > t->page_bytes ||
+        offset + NODE_HEAD_BYTES + u16_at(node + 6) > t->page_bytes) {
         return NULL;
     }
     *out_key = kv_bytes(node + NODE_HEAD_BYTES, u16_at(node + 6));
     return node;
 }
 
-/* The first node in [low, end of the page) whose key is not below `key`. */
-static size_t node_search(const struct look *l, const uint8_t *page, size_t low,
-                          struct kv_bytes key, bool *out_found)
+/* Returns the first node in [low, high) whose key is not below `key`. */
+static size_t node_search(const struct tree *t, const uint8_t *page, size_t low,
+                          size_t high, struct kv_bytes key, bool *out_found)
 {
-    size_t high = page_nodes(l, page);
-
     *out_found = false;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        struct kv_bytes there = {0};
+        struct kv_bytes there;
         int order =
-            node_at(l, page, middle, &there) == NULL ? 0 : kv_bytes_compare(there, key);
+            node_at(t, page, middle, &there) == NULL ? 0 : kv_bytes_compare(there, key);
 
         *out_found = *out_found || order == 0;
         if (order < 0) {
@@ -154,128 +146,373 @@ static size_t node_search(const struct look *l, const uint8_t *page, size_t low,
     return low;
 }
 
-/* LMDB's own record of the table of rows. */
-static bool rows_record(MDB_txn *txn, MDB_val *out)
+/* Returns the node of a branch that leads to `key`. The first node has no key. */
+static size_t branch_search(const struct tree *t, const uint8_t *page, size_t count,
+                            struct kv_bytes key)
 {
-    MDB_val name = {4, (void *)(uintptr_t) "rows"};
+    bool found;
+    size_t at = node_search(t, page, 1, count, key, &found);
+
+    return found ? at : at - 1;
+}
+
+/* Returns the page that a branch's node leads to, or UINT64_MAX. */
+static uint64_t child_at(const struct tree *t, const uint8_t *page, size_t at,
+                         struct kv_bytes *out_key)
+{
+    const uint8_t *node = node_at(t, page, at, out_key);
+
+    return node == NULL ? UINT64_MAX
+                        : (uint64_t)u16_at(node) | (uint64_t)u16_at(node + 2) << 16 |
+                              (uint64_t)u16_at(node + 4) << 32;
+}
+
+static bool record_get(const struct lmdb_env *e, MDB_txn *txn, MDB_val *out)
+{
+    MDB_val name = lmdb_val(kv_bytes_str(e->options.databases[LMDB_BULK]));
 
     return mdb_get(txn, DB_NAMES, &name, out) == 0 && out->mv_size == DB_BYTES;
 }
 
-/* ---- the walk ---- */
-
-/* Is row number `at` of a leaf in memory, value and all? */
-static bool row_is_in(struct look *l, const uint8_t *page, size_t at,
-                      struct kv_bytes *out_key)
+/* A walk that waits for pages must stay within the file, or it gets SIGBUS. */
+static uint64_t pages_end(const struct lmdb_env *e, bool waits)
 {
-    const uint8_t *node = node_at(l, page, at, out_key);
-    size_t bytes;
-    uint64_t pgno;
+    MDB_envinfo info;
+    struct stat st;
+    uint64_t end;
 
-    if (node == NULL) {
-        *out_key = (struct kv_bytes){0};
-        return true;
+    (void)mdb_env_info(e->env, &info); /* Cannot fail with these arguments. */
+    end = KV_MIN((uint64_t)info.me_last_pgno + 1, e->map_bytes / e->pages.bytes);
+    if (!waits) {
+        return end;
     }
-    bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
-    l->bytes_left -= KV_MIN(l->bytes_left, bytes);
-    if (l->span->keys_only || (u16_at(node + 4) & NODE_BIG) == 0 ||
-        (size_t)(out_key->data - page) + out_key->len + sizeof pgno >
-            l->warm->page_bytes) {
-        return true;
-    }
-    pgno = u64_at(out_key->data + out_key->len);
-    for (size_t done = 0; done < PAGE_HEAD_BYTES + bytes; done += l->warm->page_bytes) {
-        if (pgno < l->warm->pages_end && !page_is_in(l, pgno)) {
-            return false;
-        }
-        pgno++;
-    }
-    return true;
+    return fstat(e->fd, &st) == 0 ? KV_MIN(end, (uint64_t)st.st_size / e->pages.bytes)
+                                  : 0;
 }
 
-/* Is this row one of the span's? begin: LMDB's key of its first. */
-static bool span_has(const struct store_span *span, struct kv_bytes begin,
-                     struct kv_bytes key)
+static bool tree_open(struct tree *t, const struct lmdb_env *e, MDB_txn *txn,
+                      bool waits)
 {
-    return key.len > STATE_KEY_HEAD_BYTES &&
-           memcmp(key.data, begin.data, STATE_KEY_HEAD_BYTES) == 0 &&
-           (span->end.len == 0 ||
-            kv_bytes_compare(kv_bytes(key.data + STATE_KEY_HEAD_BYTES,
-                                      key.len - STATE_KEY_HEAD_BYTES),
-                             span->end) < 0);
-}
+    MDB_val record;
 
-static bool leaf_is_in(struct look *l, const uint8_t *page, bool is_first)
-{
-    size_t bytes_left = l->bytes_left;
-    struct kv_bytes key;
-    bool found = false;
-    size_t at = is_first ? node_search(l, page, 0, l->begin, &found) : 0;
-
-    if (is_first && !(found && l->span->is_one)) {
-        /* The read looks at the row before as well, which may be on another page. */
-        if (at == 0 || !row_is_in(l, page, at - 1, &key)) {
-            return false;
-        }
-        l->bytes_left = bytes_left;
-    }
-    for (; at < page_nodes(l, page) && l->rows_left > 0; at++) {
-        if (!row_is_in(l, page, at, &key)) {
-            return false;
-        }
-        l->rows_left = l->bytes_left > 0 && span_has(l->span, l->begin, key)
-                           ? l->rows_left - 1
-                           : 0;
-    }
-    return true;
-}
-
-/* Is all in memory that the read finds below this page? is_first: it begins there. */
-static bool tree_is_in(struct look *l, uint64_t pgno, uint32_t depth, bool is_first)
-{
-    const uint8_t *page = l->warm->map + pgno * l->warm->page_bytes;
-    size_t at = 0;
-    bool found;
-
-    if (pgno >= l->warm->pages_end || depth == WARM_DEPTH_MAX) {
-        l->rows_left = 0; /* Damaged, or no tree at all. */
-        return true;
-    }
-    if (!page_is_in(l, pgno)) {
+    if (e->map == NULL || !record_get(e, txn, &record)) {
         return false;
     }
-    if ((u16_at(page + 10) & PAGE_LEAF) != 0) {
-        return leaf_is_in(l, page, is_first);
+    *t = (struct tree){.map = e->map,
+                       .page_bytes = e->pages.bytes,
+                       .kernel_page_bytes = e->kernel_page_bytes,
+                       .pages_end = pages_end(e, waits),
+                       .root = u64_at((const uint8_t *)record.mv_data + DB_ROOT_AT),
+                       .depth = u16_at((const uint8_t *)record.mv_data + DB_DEPTH_AT)};
+    return t->depth >= 1 && t->depth <= TREE_DEPTH_MAX;
+}
+
+/* ---- the page cache ---- */
+
+/* Returns a bit for each of up to 64 pages that is resident. If the kernel cannot tell,
+ * all count as resident, because fetching them would not change its answer. */
+static uint64_t pages_resident(const struct tree *t, uint64_t first, uint32_t count)
+{
+    const size_t unit = t->kernel_page_bytes;
+    const size_t step = KV_MIN(t->page_bytes, unit);
+    const size_t head = (uintptr_t)page_at(t, first) % unit;
+    unsigned char in[WARM_RUN_PAGES * LMDB_PAGE_BYTES_MAX / LMDB_PAGE_BYTES_MIN + 1];
+    uint64_t pages = 0;
+
+    if (mincore((void *)((uintptr_t)page_at(t, first) - head),
+                head + count * t->page_bytes, in) != 0) {
+        return UINT64_MAX;
     }
-    if (u16_at(page + 10) != PAGE_BRANCH || page_nodes(l, page) == 0) {
-        l->rows_left = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t is_in = 1;
+
+        for (size_t done = 0; done < t->page_bytes; done += step) {
+            is_in &= in[(head + i * t->page_bytes + done) >> __builtin_ctzl(unit)];
+        }
+        pages |= is_in << i;
+    }
+    return pages;
+}
+
+static bool page_is_resident(const struct walk *w, uint64_t pgno)
+{
+    const uint64_t bit = 1ULL << pgno % WARM_RUN_PAGES;
+    struct lmdb_warm_run *run;
+    bool doubts;
+
+    if (w->cache == NULL) {
+        return (pages_resident(w->tree, pgno, 1) & 1) != 0;
+    }
+    run = &w->cache->runs[pgno / WARM_RUN_PAGES];
+    doubts = w->now_ms < w->cache->doubt_until_ms;
+    if (w->now_ms >= run->until_ms) {
+        /* While results expire soon, those for the other pages would go unused. */
+        run->pages = doubts ? 0
+                            : pages_resident(w->tree, pgno - pgno % WARM_RUN_PAGES,
+                                             WARM_RUN_PAGES);
+        run->until_ms = w->now_ms + (doubts ? WARM_DOUBT_MS : WARM_TRUST_MS);
+    }
+    if ((run->pages & bit) == 0 && (pages_resident(w->tree, pgno, 1) & 1) == 0) {
+        w->cache->doubt_until_ms = w->now_ms + WARM_DOUBTS_MS;
+        return false;
+    }
+    run->pages |= bit;
+    return true;
+}
+
+static void requests_flush(struct tree *t)
+{
+    uintptr_t begin = (uintptr_t)page_at(t, t->run_begin);
+    size_t head = begin % t->kernel_page_bytes;
+
+    if (t->run_end > t->run_begin) {
+        (void)madvise((void *)(begin - head),
+                      head + (t->run_end - t->run_begin) * t->page_bytes,
+                      MADV_WILLNEED);
+    }
+    t->run_begin = t->run_end = 0;
+}
+
+/* Starts reading pages, at the latest in requests_flush(). */
+static void pages_request(struct tree *t, uint64_t pgno, uint64_t count)
+{
+    if (pgno >= t->pages_end || (pgno >= t->run_begin && pgno + count <= t->run_end)) {
+        return;
+    }
+    if (pgno != t->run_end) {
+        requests_flush(t);
+        t->run_begin = pgno;
+    }
+    t->run_end = KV_MIN(pgno + count, t->pages_end);
+}
+
+/* Returns false if the page is not resident and the walk does not wait. */
+static bool page_enter(const struct walk *w, uint64_t pgno)
+{
+    const struct tree *t = w->tree;
+
+    if (w->mode == WALK_TEST) {
+        return page_is_resident(w, pgno);
+    }
+    for (size_t at = 0; at < t->page_bytes; at += t->kernel_page_bytes) {
+        (void)*(const volatile uint8_t *)(page_at(t, pgno) + at);
+    }
+    return true;
+}
+
+/* ---- the walk; its functions return false at a page that is not resident ---- */
+
+/* Visits the value of a leaf's node, if it has pages of its own. */
+static bool value_visit(const struct walk *w, const uint8_t *page, const uint8_t *node,
+                        size_t bytes_max)
+{
+    struct tree *t = w->tree;
+    const uint8_t *pgno_at = node + NODE_HEAD_BYTES + u16_at(node + 6);
+    size_t bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
+    uint64_t count, pgno;
+
+    if ((u16_at(node + 4) & NODE_BIG) == 0 || bytes > bytes_max ||
+        (size_t)(pgno_at - page) + sizeof pgno > t->page_bytes) {
         return true;
     }
-    if (is_first) { /* The first node has no key: it is below all others. */
-        at = node_search(l, page, 1, l->begin, &found);
-        at -= found ? 0 : 1;
+    pgno = u64_at(pgno_at);
+    count = (PAGE_HEAD_BYTES + bytes + t->page_bytes - 1) / t->page_bytes;
+    if (pgno >= t->pages_end || count > t->pages_end - pgno) {
+        return true;
     }
-    for (; at < page_nodes(l, page) && l->rows_left > 0; at++, is_first = false) {
-        struct kv_bytes key;
-        const uint8_t *node = node_at(l, page, at, &key);
+    if (w->mode == WALK_REQUEST) {
+        pages_request(t, pgno, count);
+        return true;
+    }
+    while (count > 0 && page_enter(w, pgno++)) {
+        count--;
+    }
+    return count == 0;
+}
+
+/* Visits the row before node `at` of a leaf, which may be in the previous leaf. */
+static bool neighbor_visit(const struct walk *w, const uint8_t *page, size_t at)
+{
+    const struct tree *t = w->tree;
+    uint64_t pgno = w->left_pgno;
+    const uint8_t *node;
+    struct kv_bytes key;
+
+    for (uint32_t depth = at == 0 ? w->left_depth : 0; depth > 0; depth--) {
+        if (pgno >= t->pages_end) {
+            return true;
+        }
+        if (!page_enter(w, pgno)) {
+            return false;
+        }
+        page = page_at(t, pgno);
+        at = page_nodes(t, page, depth);
+        if (at == 0) {
+            return true;
+        }
+        pgno = child_at(t, page, at - 1, &key);
+    }
+    node = at == 0 ? NULL : node_at(t, page, at - 1, &key);
+    return node == NULL || value_visit(w, page, node, LMDB_NEIGHBOR_BYTES_MAX);
+}
+
+static bool span_has(const struct lmdb_span *s, struct kv_bytes key)
+{
+    const size_t prefix = s->prefix_bytes;
+
+    return key.len > prefix &&
+           (prefix == 0 || memcmp(key.data, s->begin.data, prefix) == 0) &&
+           (s->end.len == 0 ||
+            kv_bytes_compare(kv_bytes(key.data + prefix, key.len - prefix), s->end) <
+                0);
+}
+
+/* Visits the span's rows in a leaf with `count` nodes. */
+static bool rows_visit(struct walk *w, const uint8_t *page, size_t count, bool is_first)
+{
+    const struct lmdb_span *s = w->span;
+    struct kv_bytes key;
+    bool found = false;
+    size_t at = is_first ? node_search(w->tree, page, 0, count, s->begin, &found) : 0;
+    size_t value_bytes_max = s->keys_only || (s->is_one && !found) ? 0 : SIZE_MAX;
+    bool is_inside;
+
+    if (is_first && !(found && s->is_one) && !neighbor_visit(w, page, at)) {
+        return false;
+    }
+    is_inside = node_at(w->tree, page, count - 1, &key) != NULL && span_has(s, key);
+    for (; at < count && w->rows_left > 0; at++) {
+        const uint8_t *node = node_at(w->tree, page, at, &key);
+        size_t bytes;
 
         if (node == NULL) {
-            l->rows_left = 0;
-        } else if (!tree_is_in(l,
-                               (uint64_t)u16_at(node) |
-                                   (uint64_t)u16_at(node + 2) << 16 |
-                                   (uint64_t)u16_at(node + 4) << 32,
-                               depth + 1, is_first)) {
+            w->rows_left = 0;
+            break;
+        }
+        if (!value_visit(w, page, node,
+                         w->rows_seen == 0 && value_bytes_max == 0
+                             ? LMDB_NEIGHBOR_BYTES_MAX
+                             : value_bytes_max)) {
+            return false;
+        }
+        bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
+        w->bytes_left -= KV_MIN(w->bytes_left, bytes);
+        w->rows_seen++;
+        w->rows_left =
+            w->bytes_left > 0 && (is_inside || span_has(s, key)) ? w->rows_left - 1 : 0;
+    }
+    return true;
+}
+
+static bool leaf_visit(struct walk *w, const uint8_t *page, size_t count, bool is_first)
+{
+    struct walk first = *w;
+    size_t bytes = w->bytes_left;
+    uint32_t rows = w->rows_seen;
+
+    if (w->mode == WALK_FETCH && !w->span->is_one) {
+        first.mode = WALK_REQUEST;
+        (void)rows_visit(&first, page, count, is_first);
+        requests_flush(w->tree);
+    }
+    if (!rows_visit(w, page, count, is_first)) {
+        return false;
+    }
+    rows = w->rows_seen - rows;
+    bytes = rows == 0 ? 0 : (bytes - w->bytes_left) / rows * count;
+    w->leaves_left = KV_MIN(w->rows_left / count, w->bytes_left / (bytes + 1)) + 1;
+    return true;
+}
+
+/* Requests the leaves from node `at` of a branch on that the span probably needs.
+ * Returns the node after them. */
+static size_t leaves_request(struct walk *w, const uint8_t *page, size_t at,
+                             size_t count)
+{
+    size_t end = KV_MIN(count, at + KV_MIN(w->leaves_left, (size_t)WARM_FLIGHT_PAGES));
+
+    for (size_t i = at; end > at + 1 && i < end; i++) {
+        struct kv_bytes key;
+        uint64_t pgno = child_at(w->tree, page, i, &key);
+
+        if (i > at && !span_has(w->span, key)) {
+            break;
+        }
+        pages_request(w->tree, pgno, 1);
+    }
+    requests_flush(w->tree);
+    return end;
+}
+
+/* Visits the span's pages in a subtree. is_first: the span begins in it. */
+static bool tree_visit(struct walk *w, uint64_t pgno, uint32_t depth, bool is_first)
+{
+    const struct tree *t = w->tree;
+    const uint8_t *page;
+    struct kv_bytes key;
+    size_t count, at, requested = 0;
+
+    if (pgno >= t->pages_end) {
+        w->rows_left = 0;
+        return true;
+    }
+    if (!page_enter(w, pgno)) {
+        return false;
+    }
+    page = page_at(t, pgno);
+    count = page_nodes(t, page, depth);
+    if (count == 0) {
+        w->rows_left = 0;
+        return true;
+    }
+    if (depth == 1) {
+        return leaf_visit(w, page, count, is_first);
+    }
+    at = is_first ? branch_search(t, page, count, w->span->begin) : 0;
+    if (at > 0) {
+        w->left_pgno = child_at(t, page, at - 1, &key);
+        w->left_depth = depth - 1;
+    }
+    for (; at < count && w->rows_left > 0; at++, is_first = false) {
+        if (depth == 2 && w->mode == WALK_FETCH && at >= requested) {
+            requested = leaves_request(w, page, at, count);
+        }
+        if (!tree_visit(w, child_at(t, page, at, &key), depth - 1, is_first)) {
             return false;
         }
     }
     return true;
 }
 
-/* ---- life ---- */
+static struct walk walk_of(struct tree *t, const struct lmdb_span *span,
+                           enum walk_mode mode)
+{
+    return (struct walk){.tree = t,
+                         .span = span,
+                         .mode = mode,
+                         .rows_left = span->rows_max,
+                         .bytes_left = span->bytes_max,
+                         .leaves_left = 1};
+}
 
-/* Where the map begins, as the page around `inside` has it: a page begins with its
- * number. */
+/* ---- open and close ---- */
+
+int lmdb_warm_open(struct lmdb_warm *w, const struct lmdb_env *e)
+{
+    /* Defragmentation may change the page size. */
+    uint64_t runs = e->map_bytes / LMDB_PAGE_BYTES_MIN / WARM_RUN_PAGES + 1;
+
+    w->runs = kv_mem_zalloc(runs * sizeof *w->runs);
+    return w->runs == NULL ? KV_ENOMEM : 0;
+}
+
+void lmdb_warm_close(struct lmdb_warm *w)
+{
+    kv_mem_free(w->runs);
+    w->runs = NULL;
+}
+
+/* Each page begins with its own number. */
 static const uint8_t *map_of(const struct lmdb_pages *pages, const void *inside)
 {
     const uint8_t *page = lmdb_page_of(pages, inside);
@@ -283,219 +520,120 @@ static const uint8_t *map_of(const struct lmdb_pages *pages, const void *inside)
     return (const uint8_t *)((uintptr_t)page - u64_at(page) * pages->bytes);
 }
 
-const uint8_t *lmdb_warm_map_find(struct lmdb_env *e)
+void lmdb_warm_map_find(struct lmdb_env *e)
 {
     struct lmdb_reader reader = {0};
-    const uint8_t *map = NULL;
     MDB_cursor *cursor;
     MDB_val key;
     MDB_val value;
     MDB_val record;
     int rc = lmdb_read_begin(e, &reader);
 
-    rc = rc != 0 ? rc : mdb_cursor_open(reader.txn, e->dbis[STATE_ROWS], &cursor);
+    e->map = NULL;
+    e->kernel_page_bytes = getauxval(AT_PAGESZ);
+    rc = rc != 0 ? rc : mdb_cursor_open(reader.txn, e->dbis[LMDB_BULK], &cursor);
     if (rc == 0) {
         rc = mdb_cursor_get(cursor, &key, &value, MDB_LAST); /* The mark. */
         mdb_cursor_close(cursor);
     }
-    if (rc == 0 && rows_record(reader.txn, &record) &&
+    /* Two pages must agree, in case the number in one of them is damaged. */
+    if (rc == 0 && record_get(e, reader.txn, &record) &&
         map_of(&e->pages, record.mv_data) == map_of(&e->pages, value.mv_data)) {
-        map = map_of(&e->pages, value.mv_data);
+        e->map = map_of(&e->pages, value.mv_data);
     }
     lmdb_reader_close(&reader);
-    return map;
 }
 
-/* What `runs` says of an earlier map expires within WARM_TRUST_MS. */
-void lmdb_warm_map_set(struct lmdb_warm *w, const struct lmdb_env *e,
-                       const uint8_t *map)
+/* ---- testing and fetching ---- */
+
+bool lmdb_warm_has(struct lmdb_warm *w, const struct lmdb_env *e, MDB_txn *txn,
+                   const struct lmdb_span *span, uint64_t now_ms)
 {
-    w->map = map;
-    w->page_bytes = e->pages.bytes;
-    w->pages_end = map == NULL ? 0 : e->map_bytes / e->pages.bytes;
+    struct tree t;
+    struct walk walk = walk_of(&t, span, WALK_TEST);
+
+    walk.cache = w;
+    walk.now_ms = now_ms;
+    return !tree_open(&t, e, txn, false) || tree_visit(&walk, t.root, t.depth, true);
 }
 
-int lmdb_warm_open(struct lmdb_store *ls)
+uint32_t lmdb_warm_fetch(const struct lmdb_env *e, MDB_txn *txn,
+                         const struct lmdb_span *span)
 {
-    struct lmdb_warm *w = &ls->warm;
-    /* Defragmentation may change the page size. */
-    uint64_t runs = ls->state.map_bytes / LMDB_PAGE_BYTES_MIN / WARM_RUN_PAGES + 1;
-    int rc;
+    struct tree t;
+    struct walk w = walk_of(&t, span, WALK_FETCH);
 
-    w->kernel_page_bytes = getauxval(AT_PAGESZ);
-    w->runs = kv_mem_zalloc(runs * sizeof *w->runs);
-    if (w->runs == NULL) {
-        return KV_ENOMEM;
+    if (tree_open(&t, e, txn, true)) {
+        (void)tree_visit(&w, t.root, t.depth, true);
     }
-    lmdb_warm_map_set(w, &ls->state, lmdb_warm_map_find(&ls->state));
-    rc = lmdb_read_begin(&ls->state, &w->reader);
-    lmdb_read_end(&w->reader);
-    return rc;
+    return w.rows_seen;
 }
 
-void lmdb_warm_close(struct lmdb_warm *w)
+void lmdb_warm_fetch_keys(const struct lmdb_env *e, MDB_txn *txn, lmdb_key_fn *key_of,
+                          const void *ctx, size_t count)
 {
-    lmdb_reader_close(&w->reader);
-    kv_mem_free(w->runs);
-    w->runs = NULL;
-}
+    struct lmdb_span span = {.rows_max = 1, .bytes_max = SIZE_MAX, .is_one = true};
+    uint64_t pgnos[LMDB_WARM_KEYS_MAX];
+    uint8_t room[TREE_KEY_BYTES_MAX];
+    struct tree t;
 
-/* ---- verbs ---- */
-
-/* LMDB's key of the span's first row; as row_key() in lmdb_state.c. */
-static struct kv_bytes span_key(const struct store_span *span, uint32_t generation,
-                                uint8_t room[STATE_KEY_BYTES_MAX])
-{
-    size_t len = KV_MIN(span->begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
-
-    kv_put_u32be(room, span->group);
-    kv_put_u32be(room + 4, generation);
-    room[8] = span->kind;
-    if (len > 0) {
-        memcpy(room + STATE_KEY_HEAD_BYTES, span->begin.data, len);
-    }
-    return kv_bytes(room, STATE_KEY_HEAD_BYTES + len);
-}
-
-/* Of the group's rows; 0: it has none here. */
-static uint32_t generation_of(const struct lmdb_store *ls, group_id group)
-{
-    return group < ls->groups_max ? atomic_load(&ls->generations[group]) : 0;
-}
-
-bool lmdb_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    uint32_t generation = generation_of(ls, span->group);
-    uint8_t room[STATE_KEY_BYTES_MAX];
-    struct look l = {.warm = &ls->warm,
-                     .span = span,
-                     .now_ms = now_ms,
-                     .rows_left = span->rows_max,
-                     .bytes_left = span->bytes_max};
-    MDB_val record;
-    bool is_warm = true;
-
-    if (generation == 0 || lmdb_read_begin(&ls->state, &ls->state_reader) != 0) {
-        return true;
-    }
-    if (ls->warm.map != NULL && rows_record(ls->state_reader.txn, &record)) {
-        l.begin = span_key(span, generation, room);
-        is_warm = tree_is_in(&l, u64_at((const uint8_t *)record.mv_data + DB_ROOT_AT),
-                             0, true);
-    }
-    lmdb_read_end(&ls->state_reader);
-    return is_warm;
-}
-
-/* Starts reading a range of the map from the disk. */
-static void range_fetch(const struct lmdb_warm *w, const uint8_t *begin, size_t bytes)
-{
-    uintptr_t head = (uintptr_t)begin % w->kernel_page_bytes;
-
-    (void)madvise((void *)(uintptr_t)(begin - head), bytes + head, MADV_WILLNEED);
-}
-
-void lmdb_span_fetch(struct store *s, const struct store_span *span)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    struct lmdb_warm *w = &ls->warm;
-
-    /* The map stays the same only during a read transaction. */
-    if (span->missing != 0 && lmdb_read_begin(&ls->state, &w->reader) == 0) {
-        if (span->missing < w->pages_end) {
-            range_fetch(w, w->map + span->missing * w->page_bytes, w->page_bytes);
-        }
-        lmdb_read_end(&w->reader);
-    }
-}
-
-/* Reads a byte of each page; those of a long value are fetched side by side. */
-static void value_touch(const struct lmdb_warm *w, const MDB_val *value)
-{
-    const uint8_t *p = value->mv_data;
-
-    if (value->mv_size > w->kernel_page_bytes) {
-        range_fetch(w, p, value->mv_size);
-    }
-    for (size_t at = 0; at < value->mv_size; at += w->kernel_page_bytes) {
-        (void)*(const volatile uint8_t *)(p + at);
-    }
-    if (value->mv_size > 0) {
-        (void)*(const volatile uint8_t *)(p + value->mv_size - 1);
-    }
-}
-
-/* Goes the way of the read: the first row, its neighbours, the rest. */
-static void span_touch(const struct lmdb_warm *w, MDB_cursor *cursor,
-                       const struct store_span *span, struct kv_bytes begin)
-{
-    MDB_val key = lmdb_val(begin);
-    MDB_val value;
-    uint64_t rows = span->rows_max;
-    size_t bytes = 0;
-    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
-
-    if (rc == 0 && !(span->is_one && kv_bytes_equal(lmdb_bytes(&key), begin)) &&
-        mdb_cursor_get(cursor, &key, &value, MDB_PREV) == 0) {
-        value_touch(w, &value);
-        rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
-    }
-    while (rc == 0 && rows > 0 && bytes < span->bytes_max) {
-        if (!span->keys_only) {
-            value_touch(w, &value);
-        }
-        bytes += value.mv_size;
-        rows--;
-        if (!span_has(span, begin, lmdb_bytes(&key))) {
-            break;
-        }
-        rc = rows > 0 ? mdb_cursor_get(cursor, &key, &value, MDB_NEXT) : 0;
-    }
-}
-
-void lmdb_span_warm(struct store *s, const struct store_span *span)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    uint32_t generation = generation_of(ls, span->group);
-    uint8_t room[STATE_KEY_BYTES_MAX];
-    MDB_cursor *cursor;
-
-    if (generation == 0 || generation == atomic_load(&ls->damaged[span->group]) ||
-        lmdb_read_begin(&ls->state, &ls->warm.reader) != 0) {
+    KV_ASSERT(count <= LMDB_WARM_KEYS_MAX);
+    if (!tree_open(&t, e, txn, true)) {
         return;
     }
-    if (mdb_cursor_open(ls->warm.reader.txn, ls->state.dbis[STATE_ROWS], &cursor) ==
-        0) {
-        span_touch(&ls->warm, cursor, span, span_key(span, generation, room));
-        mdb_cursor_close(cursor);
+    for (uint32_t depth = t.depth; depth > 1 && count > 1; depth--) {
+        for (size_t i = 0; i < count; i++) {
+            uint64_t pgno = depth == t.depth ? t.root : pgnos[i];
+            const uint8_t *page = page_at(&t, pgno < t.pages_end ? pgno : 0);
+            size_t nodes = pgno < t.pages_end ? page_nodes(&t, page, depth) : 0;
+            struct kv_bytes key = key_of(ctx, i, room);
+
+            pgnos[i] = nodes == 0 ? UINT64_MAX
+                                  : child_at(&t, page,
+                                             branch_search(&t, page, nodes, key), &key);
+            if (depth <= 3) { /* The few pages above stay in memory. */
+                pages_request(&t, pgnos[i], 1);
+            }
+        }
+        requests_flush(&t);
     }
-    lmdb_read_end(&ls->warm.reader);
+    for (enum walk_mode mode = WALK_REQUEST; mode <= WALK_FETCH; mode++) {
+        for (size_t i = 0; i < count; i++) {
+            struct walk w = walk_of(&t, &span, mode);
+
+            span.begin = key_of(ctx, i, room);
+            (void)tree_visit(&w, t.root, t.depth, true);
+        }
+        requests_flush(&t);
+    }
 }
 
-static bool map_is_warm(const struct lmdb_store *ls)
+void lmdb_warm_ahead(const struct lmdb_env *e, MDB_txn *txn, const MDB_val *key,
+                     uint32_t *io_rows)
 {
-    const uint8_t *map = ls->warm.map;
-    const size_t unit = ls->warm.kernel_page_bytes; /* Pages here are the kernel's. */
+    if (*io_rows == 0) {
+        struct lmdb_span span = {.begin = lmdb_bytes(key),
+                                 .rows_max = WARM_AHEAD_ROWS,
+                                 .bytes_max = WARM_AHEAD_BYTES};
+        uint32_t rows = lmdb_warm_fetch(e, txn, &span);
+
+        *io_rows = rows > 0 ? rows : WARM_AHEAD_ROWS;
+    }
+    (*io_rows)--;
+}
+
+bool lmdb_warm_has_all(const struct lmdb_env *e)
+{
+    const size_t unit = e->kernel_page_bytes; /* Pages here are the kernel's. */
+    const uint64_t end = (pages_end(e, true) * e->pages.bytes + unit - 1) / unit;
     unsigned char in[WARM_ALL_PAGES];
     uint32_t reads = 0;
-    uint64_t end;
-    MDB_envinfo info;
-    struct stat st;
 
-    (void)mdb_env_info(ls->state.env, &info); /* Cannot fail with these arguments. */
-    if (fstat(ls->state.fd, &st) != 0) {
-        return false;
-    }
-    /* A commit may be ahead of the file's end for a moment. */
-    end = KV_MIN((info.me_last_pgno + 1) * ls->warm.page_bytes, (uint64_t)st.st_size);
-    end = (end + unit - 1) / unit;
-    for (uint64_t at = 0; at < end; at += WARM_ALL_PAGES) {
+    for (uint64_t at = 0; e->map != NULL && at < end; at += WARM_ALL_PAGES) {
         uint64_t count = KV_MIN(end - at, (uint64_t)WARM_ALL_PAGES);
 
-        if (map == NULL ||
-            mincore((void *)(uintptr_t)(map + at * unit), count * unit, in) != 0) {
-            return false;
+        if (mincore((void *)(uintptr_t)(e->map + at * unit), count * unit, in) != 0) {
+            break;
         }
         for (uint64_t i = 0; i < count; i++) {
             if ((in[i] & 1) != 0) {
@@ -504,18 +642,8 @@ static bool map_is_warm(const struct lmdb_store *ls)
             if (reads++ == WARM_ALL_READS) {
                 return false;
             }
-            (void)*(const volatile uint8_t *)(map + (at + i) * unit);
+            (void)*(const volatile uint8_t *)(e->map + (at + i) * unit);
         }
     }
     return true;
-}
-
-bool lmdb_all_is_warm(struct store *s)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    bool is_warm =
-        lmdb_read_begin(&ls->state, &ls->warm.reader) == 0 && map_is_warm(ls);
-
-    lmdb_read_end(&ls->warm.reader);
-    return is_warm;
 }

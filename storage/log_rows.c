@@ -10,7 +10,6 @@ enum {
     ROWS_HEADS = 0, /* Indexes into lmdb_env.dbis. */
     ROWS_ENTRIES = 1,
     ROWS_NODE = 2,
-    ENTRY_KEY_BYTES = 12,
     EDGE_VERSION = 1,
     EDGE_VERSION_NO_JOURNAL = 2, /* Versions that require a journal refuse it. */
     EDGE_BYTES = 56,
@@ -28,11 +27,11 @@ static const char clean_mark[] = "clean stop";
 /* ---- encoding ---- */
 
 static MDB_val entry_key(group_id group, raft_index index,
-                         uint8_t buffer[ENTRY_KEY_BYTES])
+                         uint8_t buffer[LOG_ROWS_KEY_BYTES])
 {
     kv_put_u32be(buffer, group);
     kv_put_u64be(buffer + 4, index);
-    return (MDB_val){ENTRY_KEY_BYTES, buffer};
+    return (MDB_val){LOG_ROWS_KEY_BYTES, buffer};
 }
 
 /* The edge record: 0 u32 CRC32C of the rest, 4 u8 version, 5 u8[3] 0, 8 u64 nonce, 16
@@ -84,12 +83,12 @@ static int spans_read(struct log_rows *r, MDB_txn *txn)
         return rc;
     }
     for (group_id g = 0; rc == 0 && g < r->groups_max; g++) {
-        struct log_rows_span *span;
-        uint8_t buffer[ENTRY_KEY_BYTES];
+        struct log_rows_bounds *span;
+        uint8_t buffer[LOG_ROWS_KEY_BYTES];
         MDB_val key = entry_key(g, 0, buffer);
 
         rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
-        if (rc != 0 || key.mv_size != ENTRY_KEY_BYTES) {
+        if (rc != 0 || key.mv_size != LOG_ROWS_KEY_BYTES) {
             break; /* The transaction mark sorts after all entries. */
         }
         g = kv_get_u32be(key.mv_data);
@@ -236,7 +235,7 @@ int log_rows_heads(struct log_rows *r, struct log_head *heads)
 int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
                  raft_index index, struct kv_bytes *out)
 {
-    uint8_t buffer[ENTRY_KEY_BYTES];
+    uint8_t buffer[LOG_ROWS_KEY_BYTES];
     MDB_val key = entry_key(group, index, buffer);
     MDB_val value;
     int rc = mdb_get(reader->txn, r->env.dbis[ROWS_ENTRIES], &key, &value);
@@ -245,6 +244,17 @@ int log_rows_get(struct log_rows *r, struct lmdb_reader *reader, group_id group,
         *out = lmdb_bytes(&value);
     }
     return rc == MDB_NOTFOUND ? KV_EDAMAGED : lmdb_error(rc);
+}
+
+struct lmdb_span log_rows_span(group_id group, raft_index index, uint32_t count,
+                               size_t bytes_max, uint8_t room[LOG_ROWS_KEY_BYTES])
+{
+    MDB_val key = entry_key(group, index, room);
+
+    return (struct lmdb_span){.begin = lmdb_bytes(&key),
+                              .prefix_bytes = sizeof group,
+                              .rows_max = count,
+                              .bytes_max = bytes_max};
 }
 
 int log_rows_is_clean(struct log_rows *r, bool *out)
@@ -297,7 +307,7 @@ static struct lmdb_demand demand_of(const struct log_rows_write *w, size_t page_
             d.run_pages += run;
             len = 0;
         }
-        d.row_bytes += ENTRY_KEY_BYTES + ROW_NODE_BYTES + len;
+        d.row_bytes += LOG_ROWS_KEY_BYTES + ROW_NODE_BYTES + len;
     }
     if (w->edge != NULL) {
         d.pages += w->heads_count / HEADS_PER_PAGE + 256; /* Includes the deletions. */
@@ -318,7 +328,7 @@ static int rows_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_writ
     }
     for (uint32_t i = 0; rc == 0 && i < w->rows_count; i++) {
         const struct log_row *row = &w->rows[i];
-        uint8_t buffer[ENTRY_KEY_BYTES];
+        uint8_t buffer[LOG_ROWS_KEY_BYTES];
         MDB_val key = entry_key(row->group, row->index, buffer);
         MDB_val value = lmdb_val(row->record);
 
@@ -366,7 +376,7 @@ static int moment_put(struct log_rows *r, MDB_txn *txn, const struct log_rows_wr
     return rc != 0 ? rc : node_put(r, txn, edge_key, edge, sizeof edge);
 }
 
-static bool has_compacted(const struct log_rows_span *span, raft_index base)
+static bool has_compacted(const struct log_rows_bounds *span, raft_index base)
 {
     return span->begin < span->end && span->begin <= base;
 }
@@ -381,12 +391,26 @@ bool log_rows_has_compacted(const struct log_rows *r, const raft_index *bases)
     return false;
 }
 
+/* Fetches the pages of the group's first `count` entries. */
+static void compacted_fetch(struct log_rows *r, group_id group, uint32_t count)
+{
+    uint8_t room[LOG_ROWS_KEY_BYTES];
+    struct lmdb_span span = log_rows_span(group, 0, count, SIZE_MAX, room);
+    struct lmdb_reader reader = {0};
+
+    span.keys_only = true;
+    if (count > 0 && lmdb_read_begin(&r->env, &reader) == 0) {
+        (void)lmdb_warm_fetch(&r->env, reader.txn, &span);
+    }
+    lmdb_reader_close(&reader);
+}
+
 /* Deletes up to *io_left entries at or below `base`, and decrements *io_left for each.
  * *out_begin is a lower bound on the group's remaining indexes. */
 static int compacted_delete(struct log_rows *r, MDB_txn *txn, group_id group,
                             raft_index base, uint32_t *io_left, raft_index *out_begin)
 {
-    uint8_t buffer[ENTRY_KEY_BYTES];
+    uint8_t buffer[LOG_ROWS_KEY_BYTES];
     MDB_val key = entry_key(group, 0, buffer);
     MDB_val value;
     MDB_cursor *cursor;
@@ -395,9 +419,13 @@ static int compacted_delete(struct log_rows *r, MDB_txn *txn, group_id group,
     if (rc != 0) {
         return rc;
     }
+    if (base >= r->spans[group].begin) {
+        compacted_fetch(r, group,
+                        (uint32_t)KV_MIN(base + 1 - r->spans[group].begin, *io_left));
+    }
     *out_begin = base + 1;
     rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
-    while (rc == 0 && key.mv_size == ENTRY_KEY_BYTES &&
+    while (rc == 0 && key.mv_size == LOG_ROWS_KEY_BYTES &&
            kv_get_u32be(key.mv_data) == group) {
         raft_index index = kv_get_u64be((const uint8_t *)key.mv_data + 4);
 
@@ -418,7 +446,7 @@ static int compacted_delete(struct log_rows *r, MDB_txn *txn, group_id group,
 static void spans_grow(struct log_rows *r, const struct log_rows_write *w)
 {
     for (uint32_t i = 0; i < w->rows_count; i++) {
-        struct log_rows_span *span = &r->spans[w->rows[i].group];
+        struct log_rows_bounds *span = &r->spans[w->rows[i].group];
         raft_index index = w->rows[i].index;
         bool is_empty = span->begin >= span->end;
 

@@ -18,8 +18,11 @@
 
 #include "common/base/arena.h"
 #include "storage/lmdb_env.h"
+#include "storage/lmdb_warm.h"
 #include "storage/log_index.h"
 #include "storage/journal_file.h"
+
+#define LOG_ROWS_KEY_BYTES 12 /* Of an entry. */
 
 /* The boundary between LMDB and the journal. */
 struct log_edge {
@@ -34,7 +37,7 @@ struct log_rows {
     uint32_t groups_max;
     /* Used only by the writer: */
     uint64_t *heads; /* [groups_max] hashes of the stored heads. */
-    struct log_rows_span {
+    struct log_rows_bounds {
         raft_index begin, end;
     } * spans; /* [groups_max] bounds on the stored indexes. */
 };
@@ -76,6 +79,10 @@ KV_MUST_CHECK int log_rows_identity(struct log_rows *r,
  * transaction. Returns KV_EDAMAGED if the entry is missing. */
 KV_MUST_CHECK int log_rows_get(struct log_rows *r, struct lmdb_reader *reader,
                                group_id group, raft_index index, struct kv_bytes *out);
+
+/* Returns the span of up to `count` entries from `index` on; its key lies in `room`. */
+struct lmdb_span log_rows_span(group_id group, raft_index index, uint32_t count,
+                               size_t bytes_max, uint8_t room[LOG_ROWS_KEY_BYTES]);
 
 /* Checks for the clean mark. Returns 0 or an error of lmdb_read_begin(). */
 KV_MUST_CHECK int log_rows_is_clean(struct log_rows *r, bool *out);

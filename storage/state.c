@@ -19,6 +19,7 @@ enum {
     STATE_SCRATCH_BLOCK_BYTES = 16 * 1024,
     STATE_BATCH_FIRST = 8, /* Rows of the first look into the store for a range. */
     STATE_BATCH_MAX = 256,
+    STATE_AHEAD_KEYS = 2048, /* Fetched for a caller that pages through keys. */
     STATE_DELTA_SLACK_BYTES = STATE_ENTRY_BYTES_MAX + 8 * 1024 * 1024,
     STATE_LOOKS =
         2, /* A write looks at its key and at its record before it changes them. */
@@ -53,6 +54,11 @@ struct state {
     bool observes_before;           /* It sees what is replaced. */
     state_tracker *tracker;         /* NULL: none. */
     void *tracker_ctx;
+    state_gate *gate; /* NULL: none. */
+    void *gate_ctx;
+    bool waits, is_gathering;
+    uint32_t deletes_dropped; /* By this pass. */
+    bool has_gathered;        /* The gate has refused a read of this pass. */
     struct store_look looks[STATE_LOOKS];
     uint32_t look_next; /* The one to be replaced. */
 };
@@ -142,6 +148,64 @@ void state_close(struct state *st)
     kv_mem_free(st);
 }
 
+/* ---- the gate ---- */
+
+void state_gate_set(struct state *st, state_gate *gate, void *ctx)
+{
+    st->gate = gate;
+    st->gate_ctx = ctx;
+}
+
+bool state_wait(struct state *st, bool on)
+{
+    bool before = st->waits;
+
+    st->waits = on;
+    return before;
+}
+
+void state_gather_begin(struct state *st)
+{
+    KV_ASSERT(!st->is_gathering);
+    st->is_gathering = true;
+    st->has_gathered = false;
+    st->deletes_dropped = 0;
+}
+
+int state_gather_end(struct state *st, int rc)
+{
+    KV_ASSERT(st->is_gathering);
+    st->is_gathering = false;
+    return st->has_gathered ? KV_ECOLD : rc;
+}
+
+bool state_is_gathering(const struct state *st)
+{
+    return st->is_gathering;
+}
+
+static bool gate_refuses(struct state *st, const struct store_span *span,
+                         const struct store_span *ahead)
+{
+    if (st->gate == NULL || st->waits || st->gate(st->gate_ctx, span, ahead)) {
+        return false;
+    }
+    st->has_gathered = true;
+    return true;
+}
+
+static bool gate_refuses_row(struct state *st, uint8_t kind, struct kv_bytes key)
+{
+    struct store_span span = {.group = st->group,
+                              .kind = kind,
+                              .is_one = true,
+                              .begin = key,
+                              .rows_max = 1,
+                              .bytes_max = SIZE_MAX};
+
+    return gate_refuses(st, &span, NULL);
+}
+
 /* ---- single rows ---- */
 
 /* The row in the deltas, tombstones included; NULL when they do not know it. */
@@ -220,6 +284,9 @@ static int row_get(struct state *st, uint8_t kind, struct kv_bytes key, bool kee
         *out = row->row;
         return 0;
     }
+    if (gate_refuses_row(st, kind, key)) {
+        return st->is_gathering ? KV_ENOTFOUND : KV_ECOLD;
+    }
     rc = st->store->ops->state_get(st->store, st->group, kind, key, arena, out);
     if (keeps_look && (rc == 0 || rc == KV_ENOTFOUND)) {
         look_keep(st, kind, key, rc == 0 ? out : NULL);
@@ -239,9 +306,11 @@ int state_read(struct state *st, uint8_t kind, struct kv_bytes key, struct arena
     return row_get(st, kind, key, false, arena, out);
 }
 
-bool state_has_news(struct state *st, uint8_t kind, struct kv_bytes key)
+void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key)
 {
-    return delta_row_of(st, kind, key) != NULL;
+    if (delta_row_of(st, kind, key) == NULL) {
+        (void)gate_refuses_row(st, kind, key);
+    }
 }
 
 /* What a row was worth before it changes. */
@@ -297,6 +366,9 @@ static int old_row_read(struct state *st, uint8_t kind, struct kv_bytes key,
     }
     if (!deleting && !is_shown(st, kind, deleting)) {
         out->blind = true;
+        return 0;
+    }
+    if (st->is_gathering && gate_refuses_row(st, kind, key)) {
         return 0;
     }
     arena_reset(&st->scratch);
@@ -376,16 +448,17 @@ static int change(struct state *st, const struct row *r, uint64_t hash,
 int state_put(struct state *st, const struct row *r)
 {
     struct old_row old;
-    uint64_t hash = row_hash(r);
     uint64_t bytes = r->key.len + r->value.len;
+    uint64_t hash;
     int rc;
 
     KV_ASSERT(row_fits(r));
     KV_ASSERT(!r->deleted);
     rc = old_row_read(st, r->kind, r->key, false, &old);
-    if (rc != 0) {
+    if (rc != 0 || st->is_gathering) {
         return rc;
     }
+    hash = row_hash(r);
     observe(st, &old, r);
     rc = change(st, r, hash, &old);
     if (rc != 0) {
@@ -409,7 +482,7 @@ int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_exi
     if (rc != 0) {
         return rc;
     }
-    if (old.exists) {
+    if (old.exists && !st->is_gathering) {
         observe(st, &old, &tombstone);
         rc = change(st, &tombstone, row_hash(&tombstone), &old);
         if (rc != 0) {
@@ -417,6 +490,7 @@ int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_exi
         }
         meta_without(&st->meta, &old);
     }
+    st->deletes_dropped += st->is_gathering;
     *out_existed = old.exists;
     return 0;
 }
@@ -437,6 +511,8 @@ struct merge {
     bool batch_last; /* The store has nothing behind this batch. */
     bool keys_only;
     uint32_t tombstones; /* That merge_next() has returned. */
+    uint32_t rows_left;  /* That the caller may still want, */
+    size_t bytes_left;   /* and their bytes. */
 };
 
 /* The result under way, in the caller's arena. */
@@ -462,6 +538,31 @@ static const struct row *merge_delta_row(const struct merge *m,
     return &row->row;
 }
 
+static bool gate_refuses_batch(struct merge *m, struct kv_bytes begin, uint32_t count)
+{
+    uint64_t rows = (uint64_t)m->rows_left +
+                    KV_MIN(m->rows_left, (uint32_t)STATE_BATCH_MAX) + m->tombstones +
+                    STATE_BATCH_FIRST;
+    struct store_span span = {.group = m->st->group,
+                              .kind = m->kind,
+                              .keys_only = m->keys_only,
+                              .begin = begin,
+                              .end = m->end,
+                              .rows_max = count,
+                              .bytes_max = SIZE_MAX};
+    struct store_span ahead = span;
+
+    if (m->st->is_gathering) { /* The real pass must get past its own tombstones. */
+        span.rows_max += 2 * KV_MIN(m->st->deletes_dropped, (uint32_t)STATE_BATCH_MAX);
+    }
+    if (m->keys_only && rows > STATE_BATCH_MAX) {
+        rows = KV_MAX(rows, (uint64_t)STATE_AHEAD_KEYS);
+    }
+    ahead.rows_max = (uint32_t)KV_MIN(rows, (uint64_t)UINT32_MAX);
+    ahead.bytes_max = m->bytes_left > SIZE_MAX / 2 ? SIZE_MAX : 2 * m->bytes_left + 1;
+    return gate_refuses(m->st, &span, &ahead);
+}
+
 /* Reads the next batch from `begin` on. The old batch's memory ends here. */
 static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
 {
@@ -476,6 +577,10 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
     arena_reset(&m->st->scratch);
     m->batch_at = 0;
     m->batch_count = 0;
+    if (gate_refuses_batch(m, kv_bytes(copy, begin.len), count)) {
+        m->batch_last = true;
+        return m->st->is_gathering ? 0 : KV_ECOLD;
+    }
     rc = (m->keys_only ? s->ops->state_keys : s->ops->state_range)(
         s, m->st->group, m->kind, kv_bytes(copy, begin.len), m->end, count,
         &m->st->scratch, &m->batch, &m->batch_count);
@@ -566,8 +671,11 @@ static size_t range_wanted(const struct range_out *o, size_t bytes_max)
                   (size_t)(o->rows_max - o->count) + 1);
 }
 
-static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max)
+static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max,
+                       size_t bytes_max)
 {
+    m->rows_left = rows_max;
+    m->bytes_left = bytes_max;
     m->active = delta_seek(active_of(m->st), m->kind, begin);
     if (m->st->is_frozen) {
         m->frozen = delta_seek(frozen_of(m->st), m->kind, begin);
@@ -588,10 +696,12 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
     KV_ASSERT(rows_max > 0);
     /* No key is longer, so what lies behind its first 481 bytes decides nothing. */
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
-    rc = merge_begin(&m, begin, rows_max);
+    rc = merge_begin(&m, begin, rows_max, bytes_max);
     while (rc == 0) {
         const struct row *r;
 
+        m.rows_left = rows_max - o.count;
+        m.bytes_left = bytes_max - KV_MIN(bytes_max, o.bytes);
         rc = merge_refill(&m, range_wanted(&o, bytes_max));
         r = rc == 0 ? merge_next(&m) : NULL;
         if (r == NULL) {
@@ -644,10 +754,11 @@ int state_count(struct state *st, uint8_t kind, struct kv_bytes begin,
     int rc;
 
     begin.len = KV_MIN(begin.len, (size_t)ROW_BEGIN_BYTES_MAX);
-    rc = merge_begin(&m, begin, keys_max);
+    rc = merge_begin(&m, begin, keys_max, SIZE_MAX);
     while (rc == 0) {
         const struct row *r;
 
+        m.rows_left = keys_max - count;
         rc = merge_refill(&m, STATE_BATCH_MAX);
         r = rc == 0 ? merge_next(&m) : NULL;
         if (r == NULL) {

@@ -49,7 +49,30 @@ void state_close(struct state *st);
  * state_close]. */
 void state_share(struct state *st, struct state_budget *budget);
 
-/* ---- rows ---- */
+/* ---- pages that are not in the page cache ---- */
+
+/* Decides whether the store may be asked for `span` now. `ahead` is what the same call
+ * will probably need after it, or NULL. A refused read fails with KV_ECOLD. */
+typedef bool state_gate(void *ctx, const struct store_span *span,
+                        const struct store_span *ahead);
+void state_gate_set(struct state *st, state_gate *gate, void *ctx);
+
+/* While on, reads bypass the gate and may wait for the disk. With a gate, rows may be
+ * changed only then. Returns the previous setting. */
+bool state_wait(struct state *st, bool on);
+
+/* Between these two calls, a refused read finds no row instead of failing, so that one
+ * pass shows the gate many spans; and changes are dropped. state_gather_end() returns
+ * KV_ECOLD if a read was refused, and the caller must then discard all that the pass
+ * has computed. Otherwise it returns `rc`. */
+void state_gather_begin(struct state *st);
+KV_MUST_CHECK int state_gather_end(struct state *st, int rc);
+bool state_is_gathering(const struct state *st);
+
+/* Shows the gate a row that will be read, unless a delta has it. */
+void state_prefetch(struct state *st, uint8_t kind, struct kv_bytes key);
+
+/* ---- rows; all reads may also return KV_ECOLD ---- */
 
 /* Finds a row. The result is a view: into a delta (valid until the next change of
  * this state) or into `arena`. 0, KV_ENOTFOUND, KV_EDAMAGED, KV_ENOMEM. */
@@ -60,9 +83,6 @@ KV_MUST_CHECK int state_get(struct state *st, uint8_t kind, struct kv_bytes key,
  * for a change that follows. */
 KV_MUST_CHECK int state_read(struct state *st, uint8_t kind, struct kv_bytes key,
                              struct arena *arena, struct row *out);
-
-/* True when state_get() knows the row, or that there is none, without the store. */
-bool state_has_news(struct state *st, uint8_t kind, struct kv_bytes key);
 
 /* Up to rows_max live rows with begin <= key < end (empty end: none), ascending, and
  * at most about bytes_max bytes (at least one row). Copies into `arena`.

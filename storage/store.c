@@ -134,7 +134,8 @@ static void store_free(struct lmdb_store *ls)
     lmdb_reader_close(&ls->state_reader);
     lmdb_reader_close(&ls->side_state_reader);
     lmdb_reader_close(&ls->make_reader);
-    lmdb_warm_close(&ls->warm);
+    lmdb_warm_close(&ls->state_warm);
+    lmdb_warm_close(&ls->log_warm);
     hash_index_close(&ls->found);
     disklog_close(&ls->log);
     lmdb_env_close(&ls->state);
@@ -190,10 +191,9 @@ static const struct store_ops lmdb_ops = {
     .state_range = lmdb_state_range,
     .state_keys = lmdb_state_keys,
     .key_counts = lmdb_key_counts,
-    .span_is_warm = lmdb_span_is_warm,
-    .span_fetch = lmdb_span_fetch,
-    .span_warm = lmdb_span_warm,
-    .all_is_warm = lmdb_all_is_warm,
+    .span_is_warm = store_span_is_warm,
+    .spans_warm = store_spans_warm,
+    .all_is_warm = store_all_is_warm,
     .checkpoint = lmdb_state_checkpoint,
     .snapshot_make = store_snapshot_make,
     .snapshot_read = lmdb_snapshot_read,
@@ -344,10 +344,10 @@ static int open_parts(const struct opening *op)
         rc = state_env_open(op);
     }
     if (rc == 0) {
-        rc = lmdb_warm_open(op->ls);
+        rc = store_warm_open(op->ls);
     }
     if (rc == 0) {
-        rc = hash_index_open(&op->ls->found, op->ls->warm.map, op->ls->state.pages);
+        rc = hash_index_open(&op->ls->found, op->ls->state.map, op->ls->state.pages);
     }
     if (rc == 0) {
         rc = identity_open(op->ls, op->o->incarnation_seed, &reason);

@@ -13,11 +13,10 @@
  *   snapshot_make, chunk_store, sweep, state_drop,
  *   log_flush, scrub, note_save,
  *   reclaim                            one thread at a time: the checkpoint thread
- *   span_fetch, span_warm,
- *   all_is_warm                        one thread at a time: the reading thread
+ *   spans_warm, all_is_warm            any thread
  *   audit_*                            one thread at a time: the authentication thread
  *   history_write, history_trim        one thread at a time: the checkpoint thread
- *   history_read                       one thread at a time: the reading thread
+ *   history_read                       one thread at a time: the scan thread
  *   everything else                    the loop thread
  * Verbs of different threads may run at the same time.
  *
@@ -128,17 +127,20 @@ struct key_counts {
     uint64_t keys[STORE_DATABASES];
 };
 
-/* What a read is going to look at: the row at `begin`, or rows of a range. */
+#define STORE_SPAN_LOG 0 /* store_span.kind of log entries. */
+
+/* What a read needs: the row at `begin`, the rows of a range, or log entries. */
 struct store_span {
+    struct store_span *next; /* In the list for spans_warm. */
     group_id group;
-    uint8_t kind;
+    uint8_t kind; /* enum row_kind, or STORE_SPAN_LOG. */
     bool is_one;
-    bool keys_only; /* Long values are not looked at. */
+    bool keys_only; /* Long values are not read. */
     struct kv_bytes begin;
     struct kv_bytes end; /* Of a range; empty: none. */
-    uint32_t rows_max;   /* 1 when is_one. */
-    size_t bytes_max;    /* About, and at least one row. */
-    uint64_t missing;    /* Out of span_is_warm: the page that is not there; 0: many. */
+    raft_index index;    /* The first log entry. */
+    uint32_t rows_max;   /* Rows or entries; 1 if is_one. */
+    size_t bytes_max;    /* The row or entry that reaches it is the last one. */
 };
 
 /* Hash of one row for the state hash: XXH3 over kind, slot, rev, key and value. */
@@ -292,14 +294,12 @@ struct store_ops {
      * Loop thread. Returns false if they are not known: an older version has changed
      * the rows, and the scrubber has not passed over them since. */
     bool (*key_counts)(struct store *s, group_id group, struct key_counts *out);
-    /* Would state_get or state_range find all of it in memory? Does not wait for the
-     * disk. False also if that is not certain. now_ms: of any clock that only goes
-     * forward. */
-    bool (*span_is_warm)(struct store *s, struct store_span *span, uint64_t now_ms);
-    /* Has the disk begin with what is missing, so that it reads for many at a time. */
-    void (*span_fetch)(struct store *s, const struct store_span *span);
-    /* Brings all of it into memory, as far as it can be read. */
-    void (*span_warm)(struct store *s, const struct store_span *span);
+    /* Returns false if a read of the span would wait for the disk, and does not wait
+     * itself. This is only a hint. now_ms: of any monotonic clock. */
+    bool (*span_is_warm)(struct store *s, const struct store_span *span,
+                         uint64_t now_ms);
+    /* Brings a list of spans into the page cache, with many reads in flight. */
+    void (*spans_warm)(struct store *s, const struct store_span *first);
     /* Is the whole state in memory? A few pages that are not are read. */
     bool (*all_is_warm)(struct store *s);
     /* Writes a frozen delta (ascending, tombstones included) and its meta in one fully

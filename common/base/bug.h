@@ -250,7 +250,8 @@
     X(K197, "the timeout of a follower read ignores the round trip", "")              \
     X(K198, "the timeouts of a transaction ignore the round trip", "")                \
     X(LATE_ATTEMPT, "a lock attempt leaves no record", "")                            \
-    X(RELAY_GAP, "a relay drops events but passes their position", "")
+    X(RELAY_GAP, "a relay drops events but passes their position", "")                \
+    X(COLD_UNHANDLED, "a lock read does not wait for missing pages", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

@@ -55,7 +55,8 @@ enum kv_outcome {
       "the node's identity or data was lost or replaced")                          \
     X(KV_ECONNECT, -19970, , NOT_DONE, "cannot connect")                           \
     X(KV_ECLOSED, -19969, , UNKNOWN, "the connection or object was closed")        \
-    X(KV_EFORMAT, -19968, , NOT_DONE, "unknown format version, kind or type")
+    X(KV_EFORMAT, -19968, , NOT_DONE, "unknown format version, kind or type")      \
+    X(KV_ECOLD, -19967, , NOT_DONE, "the data is not in the page cache")
 
 #define KV_ERR_MAP(X)  \
     KV_ERR_WIRE_MAP(X) \
@@ -70,7 +71,7 @@ enum kv_err {
 
 /* Numbers of the list lie in [KV_ERR_FIRST, KV_ERR_LAST]. */
 #define KV_ERR_FIRST (-19999)
-#define KV_ERR_LAST  (-19968)
+#define KV_ERR_LAST  (-19967)
 
 /* Returns a static one-line text for a code; "unknown error" for foreign ones. */
 const char *kv_err_text(int code);

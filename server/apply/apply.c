@@ -64,7 +64,7 @@ static int read_epoch(struct state *st, struct arena *arena, uint64_t *out_epoch
     return 0;
 }
 
-int apply_reload(struct apply *a)
+static int load(struct apply *a)
 {
     int rc;
 
@@ -97,6 +97,15 @@ int apply_reload(struct apply *a)
     }
     rc = read_epoch(a->st, &a->scratch, &a->map_epoch);
     return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+int apply_reload(struct apply *a)
+{
+    bool waited = state_wait(a->st, true);
+    int rc = load(a);
+
+    (void)state_wait(a->st, waited);
+    return rc;
 }
 
 int apply_open(struct apply *a, struct state *st)
@@ -473,24 +482,76 @@ static void history_settle(struct apply *a, int rc, struct apply_result *out)
     out->is_change_lost = rc < 0;
 }
 
+static void entry_begin(struct apply *a, const struct raft_entry *entry,
+                        struct apply_result *out)
+{
+    arena_reset(&a->scratch);
+    a->looked_bytes = 0;
+    a->time_ms = entry->time_ms;
+    a->entry_rev = out->entry_rev = out->rev = apply_rev(a, entry->pos.index);
+    a->entry_term = entry->pos.term;
+}
+
+/* The entries of a move change only hidden rows. */
+static bool has_history(const struct apply *a, const struct command *c)
+{
+    return a->history != NULL &&
+           (c->step.len == 0 || (KV_BUG(*a, K182) && c->kind == COMMAND_MOVE_PURGE));
+}
+
+static void observer_prepare(struct apply *a, const struct command *c)
+{
+    /* A txn may put and delete the same key: was there one before it? */
+    state_observe_before(a->st, c->txn.len + c->part.len > 0 ||
+                                    history_keeps_prev(a->history));
+}
+
+static int do_command(struct apply *a, const struct command *c, struct arena *keep,
+                      struct apply_result *out)
+{
+    return command_is(c->kind, COMMAND_SLOT)
+               ? do_in_slot(a, c, a->entry_term, keep, out)
+               : do_kind(a, c, keep, out);
+}
+
+/* The command runs on a copy that has no history. The copy shares the prepared parts,
+ * so the code that adds or removes one tests state_is_gathering(). */
+int apply_rehearse(struct apply *a, const struct raft_entry *entry, struct arena *keep)
+{
+    struct apply_result result = {0};
+    struct command command;
+    struct apply copy;
+
+    if (entry->type != RAFT_ENTRY_COMMAND ||
+        command_decode(entry->payload, &command) != 0) {
+        return 0;
+    }
+    if (has_history(a, &command)) {
+        observer_prepare(a, &command);
+    }
+    memcpy(&copy, a, offsetof(struct apply, changed));
+    copy.history = NULL;
+    copy.locks.is_shared = true;
+    entry_begin(&copy, entry, &result);
+    state_gather_begin(a->st);
+    (void)do_command(&copy, &command, keep, &result);
+    a->scratch = copy.scratch;
+    return state_gather_end(a->st, 0);
+}
+
 int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *keep,
                 struct apply_result *out)
 {
     struct raft_base base = {entry->pos, entry->hash, entry->time_ms};
-    struct apply_result result = {.rev = apply_rev(a, entry->pos.index),
-                                  .entry_rev = apply_rev(a, entry->pos.index)};
+    struct apply_result result = {0};
     struct raft_config config;
     const struct raft_config *new_config = NULL;
     struct command command;
-    bool has_history;
+    bool is_observed, waited;
     int rc = 0;
 
     KV_ASSERT(entry->pos.index == state_meta_get(a->st)->applied.pos.index + 1);
-    arena_reset(&a->scratch);
-    a->looked_bytes = 0;
-    a->time_ms = entry->time_ms;
-    a->entry_rev = result.entry_rev;
-    a->entry_term = entry->pos.term;
+    entry_begin(a, entry, &result);
     switch (entry->type) {
     case RAFT_ENTRY_NOOP:
         break;
@@ -500,23 +561,19 @@ int apply_entry(struct apply *a, const struct raft_entry *entry, struct arena *k
         break;
     case RAFT_ENTRY_COMMAND:
         rc = command_decode(entry->payload, &command);
-        /* The entries of a move change only hidden rows. */
-        has_history = rc == 0 && a->history != NULL &&
-                      (command.step.len == 0 ||
-                       (KV_BUG(*a, K182) && command.kind == COMMAND_MOVE_PURGE));
-        if (has_history) {
-            history_begin(a->history, result.rev, cause_of(command.kind));
-            /* A txn may put and delete the same key: was there one before it? */
-            state_observe_before(a->st, command.txn.len + command.part.len > 0 ||
-                                            history_keeps_prev(a->history));
+        if (rc != 0) {
+            break;
         }
-        if (rc == 0) {
-            rc = command_is(command.kind, COMMAND_SLOT)
-                     ? do_in_slot(a, &command, entry->pos.term, keep, &result)
-                     : do_kind(a, &command, keep, &result);
-            if (has_history) {
-                history_settle(a, rc, &result);
-            }
+        is_observed = has_history(a, &command);
+        if (is_observed) {
+            history_begin(a->history, result.rev, cause_of(command.kind));
+            observer_prepare(a, &command);
+        }
+        waited = state_wait(a->st, true);
+        rc = do_command(a, &command, keep, &result);
+        (void)state_wait(a->st, waited);
+        if (is_observed) {
+            history_settle(a, rc, &result);
         }
         break;
     default:

@@ -71,9 +71,10 @@ struct apply {
     struct history
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
-    /* No key of a slot has changed since the later one of these; not replicated. */
-    uint64_t loaded_rev, changed[APPLY_CHANGED_CELLS];
     struct apply_move move;
+    /* No key of a slot has changed since the later one of these; not replicated.
+     * `changed` comes last, because apply_rehearse() does not copy it. */
+    uint64_t loaded_rev, changed[APPLY_CHANGED_CELLS];
 };
 
 /* Views that live until the next entry is applied. */
@@ -147,6 +148,11 @@ void apply_close(struct apply *a);
  * before the entry. */
 KV_MUST_CHECK int apply_entry(struct apply *a, const struct raft_entry *entry,
                               struct arena *keep, struct apply_result *out);
+
+/* Reads the rows that apply_entry() would read, and changes nothing. The entry may be
+ * any later one. Returns KV_ECOLD if the state's gate refused a read, or else 0. */
+KV_MUST_CHECK int apply_rehearse(struct apply *a, const struct raft_entry *entry,
+                                 struct arena *keep);
 
 /* apply_lock.c: carries out LOCK_*. 0, or what apply_entry() returns for rows. */
 KV_MUST_CHECK int apply_lock(struct apply *a, const struct command *c,

@@ -267,7 +267,7 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
     }
     p.rev = held != NULL ? held->part.rev : a->entry_rev;
     rc = is_asked ? apply_vote(a, &p, out) : 0;
-    if (rc != 0 || held != NULL) {
+    if (rc != 0 || held != NULL || state_is_gathering(a->st)) {
         return rc;
     }
     held = txn_locks_add(&a->locks, &p);
@@ -355,7 +355,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
         rc = receipt_resolve(a, &held->part, RPC_TXN_COMPARES);
     }
     rc = rc != 0 ? rc : pieces_del(a, &held->part);
-    if (rc == 0) {
+    if (rc == 0 && !state_is_gathering(a->st)) {
         txn_locks_remove(&a->locks, held);
         out->is_unlocked = true;
     }

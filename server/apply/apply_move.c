@@ -321,7 +321,9 @@ static int parts_drop(struct apply *a)
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         rc = state_del(a->st, ROW_TXN, rows[i].key, &existed);
     }
-    txn_locks_clear(&a->locks);
+    if (!state_is_gathering(a->st)) {
+        txn_locks_clear(&a->locks);
+    }
     return rc;
 }
 

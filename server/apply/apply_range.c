@@ -7,6 +7,7 @@
 enum {
     PAGE_KEYS_MAX = 256,
     PAGE_BLOCK_BYTES = 16 * 1024,
+    COLD_ROW_BYTES = 16 * 1024, /* Assumed of a value that is not in the page cache. */
 };
 
 /* The result must not depend on how the keys are divided into pages, because a range
@@ -62,6 +63,11 @@ static int row_add(struct walk *w, struct kv_bytes key)
     row = &r->rows[r->count];
     used_bytes = w->arena->used_bytes;
     rc = state_get(w->a->st, r->kind, key, w->arena, row);
+    if (rc == KV_ENOTFOUND && state_is_gathering(w->a->st)) {
+        *row = (struct row){.kind = r->kind};
+        w->bytes += COLD_ROW_BYTES;
+        rc = 0;
+    }
     if (rc == 0 && w->arena->used_bytes == used_bytes) { /* It is a view of a delta. */
         rc = arena_copy(w->arena, row->value, &row->value);
     }

@@ -146,6 +146,7 @@ struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
     struct prepared *made = kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len);
     uint8_t *body;
 
+    KV_ASSERT(!l->is_shared);
     if (made == NULL) {
         return NULL;
     }
@@ -169,6 +170,7 @@ void txn_locks_remove(struct txn_locks *l, struct prepared *p)
 {
     struct prepared **link = &l->first;
 
+    KV_ASSERT(!l->is_shared);
     while (*link != p) {
         KV_ASSERT(*link != NULL);
         link = &(*link)->next;

@@ -61,6 +61,7 @@ struct txn_locks {
     struct prepared *first;
     uint32_t count, claims_count;
     size_t bytes;
+    bool is_shared; /* A copy of a table; it must not change. */
 };
 
 /* ---- claims ---- */

@@ -28,6 +28,7 @@ struct group_bloom {
     bool is_asking;    /* A sweep is under way. */
     size_t cursor_len; /* 0: a round begins. */
     uint8_t cursor[16];
+    struct warm_wait warm;
 };
 
 GROUP_FEATURE_STATE(bloom);
@@ -38,7 +39,8 @@ uint64_t group_bloom_deadline_ms(const struct group *g)
 
     if (!group_is_leader(g) || !g->apply.has_blooms || b->is_asking ||
         g->node->map.level < LEVEL_REDIS || !g->apply.has_slots ||
-        (b->cursor_len == 0 && b->applied == group_applied(g))) {
+        !warm_is_done(g->node, b->warm.ticket) ||
+        (b->cursor_len == 0 && b->applied == group_applied(g) && b->warm.rounds == 0)) {
         return UINT64_MAX;
     }
     return b->look_ms;
@@ -114,7 +116,8 @@ static int owners_read(struct group *g, const char *prefix, struct row **out_row
                        &g->records_arena, out_rows, out_count, out_more);
 }
 
-static int scan_batch(struct group *g)
+/* Sets *out_orphan to the owner key of a filter to delete, if it finds one. */
+static int scan_batch(struct group *g, struct kv_bytes *out_orphan)
 {
     struct group_bloom *b = g->bloom_state;
     bool begins = b->cursor_len == 0, more = false, is_lost = false;
@@ -137,12 +140,13 @@ static int scan_batch(struct group *g)
         size_t len = KV_MIN(rows[i].key.len, sizeof b->cursor - 1);
 
         rc = is_orphan(g, &rows[i], &is_lost);
+        if (rc == KV_ECOLD) {
+            break;
+        }
         memcpy(b->cursor, rows[i].key.data, len);
         b->cursor[len] = 0;
         b->cursor_len = len + !is_lost;
-        if (is_lost) {
-            sweep_submit(g, rows[i].key);
-        }
+        *out_orphan = is_lost ? rows[i].key : *out_orphan;
     }
     if (rc == 0 && !more && !is_lost) {
         b->cursor[0] = (uint8_t)EVAL_BLOOM_OWNER[0];
@@ -153,6 +157,7 @@ static int scan_batch(struct group *g)
 
 void group_bloom_flush(struct group *g)
 {
+    struct kv_bytes orphan = {0};
     int rc;
 
     if (group_bloom_deadline_ms(g) > g->now_ms) {
@@ -165,7 +170,16 @@ void group_bloom_flush(struct group *g)
         g->bloom_state->look_ms = g->now_ms + BLOOM_ROUND_MS;
         return;
     }
-    rc = scan_batch(g);
+    if (!group_cold_begin(g, &g->bloom_state->warm, GROUP_COLD_BACKGROUND)) {
+        return;
+    }
+    rc = group_cold_end(g, &g->bloom_state->warm, scan_batch(g, &orphan));
+    if (orphan.len > 0) {
+        sweep_submit(g, orphan);
+    }
+    if (rc == KV_ECOLD) {
+        return;
+    }
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     }

@@ -259,7 +259,8 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     if (w->has_user) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
-    rc = eval_evaluate(n->run, w, req->run.body, out);
+    state_gather_begin(g->st);
+    rc = state_gather_end(g->st, eval_evaluate(n->run, w, req->run.body, out));
     for (const struct eval_key *k = rc == 0 ? out->changed : NULL; k != NULL && rc == 0;
          k = k->next_changed) {
         rc = key_check_locks(w->ctx, k->named.kind, k->named.name, true);
@@ -277,6 +278,10 @@ static void refuse(struct group *g, struct request *req, int rc)
 {
     if (rc == KV_EBUSY) {
         group_txn_wait_eval(g, req);
+        return;
+    }
+    if (rc == KV_ECOLD) {
+        group_cold_park(g, req);
         return;
     }
     g->stats.not_done++;
@@ -301,30 +306,26 @@ static void refuse(struct group *g, struct request *req, int rc)
 
 /* ---- prefetching rows from disk ---- */
 
-struct prefetch {
-    struct group *g;
-    uint64_t number;
-};
-
 static void key_prefetch(void *ctx, struct kv_bytes key)
 {
-    struct prefetch *w = ctx;
-    uint64_t number;
+    struct group *g = ctx;
 
-    /* If the prefetch queue is full, the evaluation reads the disk itself. */
-    if (!warm_is_busy(w->g->node) && group_key_want(w->g, key, &number) == 0) {
-        w->number = KV_MAX(w->number, number);
+    if (!warm_is_busy(g->node)) {
+        state_prefetch(g->st, ROW_KV, key);
+        if (g->apply.has_ttls) {
+            state_prefetch(g->st, ROW_TTL, key);
+        }
     }
 }
 
+/* Writing batches are evaluated in order, so the disk would read for one at a time. */
 void group_eval_prefetch(struct group *g, struct request *req)
 {
-    struct prefetch w = {.g = g};
-
-    if (warm_is_needed(g->node)) {
-        eval_keys_each(req->run.body, &req->arena, key_prefetch, &w);
+    req->warm = (struct warm_wait){0};
+    if (warm_is_needed(g->node) && group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
+        eval_keys_each(req->run.body, &req->arena, key_prefetch, g);
+        (void)group_cold_end(g, &req->warm, g->cold.has_missed ? KV_ECOLD : 0);
     }
-    req->warm = w.number;
 }
 
 /* ---- reads ---- */
@@ -376,7 +377,7 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
            runs->ahead.bytes > GROUP_OVERLAY_BYTES_MAX || g->lost.is_lost ||
            g->install_phase != GROUP_INSTALL_NONE ||
            (req->rpc.options.fence_lock.len > 0 && group_applied(g) < before) ||
-           !warm_is_done(g->node, req->warm) || group_share_is_used(g);
+           !warm_is_done(g->node, req->warm.ticket) || group_share_is_used(g);
 }
 
 /* A committed entry that waits for the budget goes first, and wakes the group. */
@@ -453,7 +454,8 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
     struct eval_result result;
     int rc;
 
-    if (must_wait(g, req, before) || (is_costly && !may_start_costly(g))) {
+    if (must_wait(g, req, before) || (is_costly && !may_start_costly(g)) ||
+        !group_cold_begin(g, &req->warm, GROUP_COLD_LOG)) {
         return KV_EAGAIN;
     }
     *out = (struct command){.kind = req->run.frees ? COMMAND_RUN_FREES : COMMAND_RUN,
@@ -476,6 +478,9 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         if (is_costly) {
             work_budget_charge(&n->apply_budget, begin_us, node_clock_us(n));
         }
+    }
+    if (group_cold_end(g, &req->warm, rc) == KV_ECOLD) {
+        return KV_EAGAIN;
     }
     if (rc == KV_EAGAIN) {
         g->eval_state->wait_for = before;

@@ -24,7 +24,7 @@ struct group_receipt {
     uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
     raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
     uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
-    uint64_t warm;     /* The prefetch for the next look; 0: none. */
+    struct warm_wait warm;
     bool seen;         /* This round has met a receipt. */
     size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
     uint8_t cursor[KV_BOUND_BYTES_MAX];
@@ -39,7 +39,7 @@ uint64_t group_receipt_deadline_ms(const struct group *g)
     /* Not while apply lags: its next step is a flush, which looks here again. */
     if (!group_is_leader(g) || !g->apply.has_receipts || r->wait_for != 0 ||
         group_applied(g) < g->commit || group_pace_waits(g) ||
-        !warm_is_done(g->node, r->warm)) {
+        !warm_is_done(g->node, r->warm.ticket)) {
         return UINT64_MAX;
     }
     return r->term == g->term ? r->look_ms : 0;
@@ -93,9 +93,15 @@ static void look(struct group *g)
         r->seen = false;
         r->first_ms = UINT64_MAX;
     }
+    if (!group_cold_begin(g, &r->warm, GROUP_COLD_BACKGROUND)) {
+        return;
+    }
     rc = state_range(g->st, ROW_RECEIPT, kv_bytes(r->cursor, r->cursor_len),
                      kv_bytes(NULL, 0), step_size(RECEIPT_SWEEP_ROWS_MAX),
                      RECEIPT_LOOK_BYTES, &g->records_arena, &rows, &count, &more);
+    if (group_cold_end(g, &r->warm, rc) == KV_ECOLD) {
+        return;
+    }
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     }
@@ -137,14 +143,7 @@ void group_receipt_flush(struct group *g)
     if (r->term != g->term) {
         *r = (struct group_receipt){.term = g->term};
     }
-    if (r->warm == 0) {
-        r->warm = group_receipts_fetch(g, kv_bytes(r->cursor, r->cursor_len),
-                                       step_size(RECEIPT_SWEEP_ROWS_MAX));
-    }
-    if (warm_is_done(g->node, r->warm)) {
-        r->warm = 0;
-        look(g);
-    }
+    look(g);
 }
 
 void group_receipt_slots_changed(struct group *g)

@@ -30,6 +30,7 @@ struct group_ttl {
     uint64_t due_ms;     /* What apply.due_ms was when it did. */
     uint64_t look_ms;    /* Not before. */
     raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
+    struct warm_wait warm;
 };
 
 GROUP_FEATURE_STATE(ttl);
@@ -43,7 +44,8 @@ static bool is_due_here(const struct group *g)
 {
     return group_is_leader(g) && needs_time(g) && g->ttl_state->wait_for == 0 &&
            group_applied(g) >= g->commit && !group_barrier_holds(g) &&
-           !group_move_holds(g) && !group_pace_delays_expiry(g);
+           !group_move_holds(g) && !group_pace_delays_expiry(g) &&
+           warm_is_done(g->node, g->ttl_state->warm.ticket);
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)
@@ -113,11 +115,14 @@ void group_ttl_flush(struct group *g)
         t->term = g->term;
         sleep_on(g, time_ms, 0);
     }
-    if (t->look_ms > g->now_ms) {
+    if (t->look_ms > g->now_ms || !group_cold_begin(g, &t->warm, GROUP_COLD_REQUEST)) {
         return;
     }
     /* The first one may have been overwritten since. */
-    rc = apply_ttl_load(&g->apply, &g->records_arena);
+    rc = group_cold_end(g, &t->warm, apply_ttl_load(&g->apply, &g->records_arena));
+    if (rc == KV_ECOLD) {
+        return;
+    }
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     }

@@ -229,6 +229,7 @@ static int open_parts(struct group *g)
         g->apply.retention_ms = g->options.limits.retention_ms;
         g->apply.results_max = g->options.limits.results_max;
         history_begin_at(g);
+        group_cold_open(g);
 #ifdef KV_MUTANTS
         g->apply.bug = g->node->config.bug;
         g->pending.bug = g->node->config.bug;
@@ -689,7 +690,7 @@ size_t group_history_bytes(const struct node *n, bool is_watched)
 uint32_t group_requests_count(const struct group *g)
 {
     uint32_t count = g->queued.count + g->proposed_count + g->reads_queued.count +
-                     g->reads_waiting + g->reads_local.count + g->reads_cold.count;
+                     g->reads_waiting + g->reads_local.count + group_cold_count(g);
 
 #define COUNT(name, flush, timer, requests, ...) \
     WHEN(requests, count += group_##name##_requests_count(g);)

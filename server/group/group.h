@@ -65,13 +65,13 @@ KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
  * router when that takes too long. False: not taken; nothing was done. */
 KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
- * lies in `arena` or in the state, valid until it changes. */
+ * lies in `arena` or in the state, valid until it changes. Returns false, without an
+ * answer, while `wait` waits for the disk. */
 struct peer_quorum_answer;
-void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *arena,
-                         struct peer_quorum_answer *out);
-/* Wants what group_quorum_answer() looks at in memory; as warm_want(). */
-KV_MUST_CHECK int group_key_want(struct group *g, struct kv_bytes key,
-                                 uint64_t *out_number);
+struct warm_wait;
+KV_MUST_CHECK bool group_quorum_answer(struct group *g, struct kv_bytes key,
+                                       struct warm_wait *wait, struct arena *arena,
+                                       struct peer_quorum_answer *out);
 /* Proposes a command of the server itself; leader only. No reply: its
  * effect is seen in the state. 0, KV_ENOTLEADER, KV_EBUSY. */
 KV_MUST_CHECK int group_propose(struct group *g, const struct command *c);

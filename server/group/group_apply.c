@@ -38,6 +38,11 @@ static int read_ahead(struct group *g, raft_index index)
     if (g->tail.begin < g->tail.end && g->tail.begin > index) {
         end = KV_MIN(end, g->tail.begin);
     }
+    rc = group_cold_log(g, &g->cold.apply, index, (uint32_t)(end - index),
+                        g->options.limits.read_ahead_bytes);
+    if (rc != 0) {
+        return rc;
+    }
     group_apply_forget(g);
     arena_reset(&g->ahead_arena);
     rc = s->ops->log_read(s, g->id, index, end, g->options.limits.read_ahead_bytes,
@@ -50,24 +55,28 @@ static int read_ahead(struct group *g, raft_index index)
     return g->ahead_count > 0 ? 0 : KV_ENOTFOUND;
 }
 
-static int record_of(struct group *g, raft_index index, struct kv_bytes *out)
+bool group_apply_peek(const struct group *g, raft_index index, struct kv_bytes *out)
 {
-    int rc;
-
     if (log_tail_has(&g->tail, index)) {
         *out = log_tail_get(&g->tail, index);
         kv_prefetch(out->data, 2 * out->len); /* The next one lies behind it. */
-        return 0;
+        return true;
     }
-    if (g->ahead_count == 0 || index < g->ahead_begin ||
-        index - g->ahead_begin >= g->ahead_count) {
-        rc = read_ahead(g, index);
-        if (rc != 0) {
-            return rc;
-        }
+    if (index < g->ahead_begin || index - g->ahead_begin >= g->ahead_count) {
+        return false;
     }
     *out = g->ahead[index - g->ahead_begin];
-    return 0;
+    return true;
+}
+
+static int record_of(struct group *g, raft_index index, struct kv_bytes *out)
+{
+    int rc = 0;
+
+    if (!group_apply_peek(g, index, out) && (rc = read_ahead(g, index)) == 0) {
+        *out = g->ahead[0];
+    }
+    return rc;
 }
 
 static int entry_of(struct group *g, raft_index index, struct raft_entry *out)
@@ -308,7 +317,7 @@ static void apply_failed(struct group *g, int rc, raft_index index)
     }
 }
 
-/* Reads the next entry. False: not now (damaged, or the replica halted). */
+/* Reads the next entry. False: it is cold or damaged, or the replica halted. */
 static bool next_entry(struct group *g, raft_index index, struct raft_entry *out)
 {
     int rc = entry_of(g, index, out);
@@ -318,7 +327,7 @@ static bool next_entry(struct group *g, raft_index index, struct raft_entry *out
     }
     if (rc == KV_EDAMAGED) {
         group_entry_damaged(g, index);
-    } else {
+    } else if (rc != KV_ECOLD) {
         apply_failed(
             g, rc == KV_EFORMAT || rc == KV_EIO || rc == KV_ENOMEM ? rc : KV_ECORRUPT,
             index);
@@ -463,7 +472,7 @@ static bool apply_next(struct group *g, raft_index index, struct done *out,
     uint64_t begin_us = 0;
     bool is_charged, is_applied;
 
-    if (!next_entry(g, index, &entry) || group_cold_delays(g, &entry)) {
+    if (!warm_is_done(g->node, g->cold.apply.ticket) || !next_entry(g, index, &entry)) {
         return false;
     }
     is_charged = is_costly(&entry);
@@ -473,7 +482,8 @@ static bool apply_next(struct group *g, raft_index index, struct done *out,
         }
         begin_us = node_clock_us(g->node);
     }
-    is_applied = apply_one(g, index, entry, out, io_bytes);
+    is_applied =
+        !group_cold_delays(g, &entry) && apply_one(g, index, entry, out, io_bytes);
     if (is_charged) {
         work_budget_charge(&g->node->apply_budget, begin_us, node_clock_us(g->node));
     }

@@ -68,7 +68,10 @@ void group_check(const struct group *g, bool is_quiet)
 {
     group_list_check(g, &g->queued, is_quiet);
     group_list_check(g, &g->reads_queued, is_quiet);
-    group_list_check(g, &g->reads_cold, is_quiet);
+    group_list_check(g, &g->cold.reads[WARM_POINTS], is_quiet);
+    group_list_check(g, &g->cold.reads[WARM_SCANS], is_quiet);
+    KV_ASSERT(!g->cold.has_missed);
+    KV_ASSERT(!g->cold.has_unhandled);
     group_list_check(g, &g->reads_local, is_quiet);
     request_list_check(&g->rerouted); /* The router tracks their deadlines. */
     KV_ASSERT_IMPLIES(is_quiet, g->rerouted.count == 0);

@@ -63,7 +63,6 @@ static bool note_entry(struct group *g, const struct raft_entry *e)
     if (!is_known) {
         return e->type != RAFT_ENTRY_COMMAND;
     }
-    group_command_fetch(g, &c);
     return command_is(c.kind, COMMAND_URGENT);
 }
 
@@ -268,6 +267,9 @@ static int reader_meta(void *ctx, raft_index index, struct raft_meta *out)
             return 0;
         }
     }
+    if (g->raft == NULL) {
+        group_cold_log_wait(g, index); /* raft_init() reads many entries. */
+    }
     rc = g->node->store->ops->log_meta(g->node->store, g->id, index, out);
     if (rc == KV_EDAMAGED) {
         group_entry_damaged(g, index);
@@ -293,8 +295,22 @@ static int reader_entry(void *ctx, raft_index index, struct raft_entry *out)
     return rc;
 }
 
+static bool reader_is_ready(void *ctx, raft_index index)
+{
+    struct group *g = ctx;
+    const struct raft_options *o = &g->options.limits.raft;
+
+    return index >= g->tail.begin ||
+           group_cold_log(
+               g, &g->cold.send, index,
+               (uint32_t)KV_MIN(g->tail.begin - index, o->append_entries_max),
+               o->append_bytes_max) == 0;
+}
+
 struct raft_log_reader group_reader(struct group *g)
 {
-    return (struct raft_log_reader){
-        .ctx = g, .meta = reader_meta, .entry = reader_entry};
+    return (struct raft_log_reader){.ctx = g,
+                                    .meta = reader_meta,
+                                    .entry = reader_entry,
+                                    .is_ready = reader_is_ready};
 }

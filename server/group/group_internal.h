@@ -10,7 +10,7 @@
  *   group_read.c      ReadIndex batches, gets and ranges
  *   group_local.c     reads of what this replica has (levels session, stale)
  *   group_quorum.c    what this replica says to a quorum read
- *   group_cold.c      reads that wait until their rows are in memory
+ *   group_cold.h      reads and entries that wait for pages from the disk
  *   group_store.h     checkpoints, compaction, the tail's front, log reads
  *   group_snapshot.h  snapshots out and in
  *   group_repair.c    damaged entries and rows
@@ -31,6 +31,7 @@
 #include "server/apply/command.h"
 #include "server/env.h"
 #include "server/group/group.h"
+#include "server/group/group_cold.h"
 #include "server/group/group_features.h"
 #include "server/apply/history.h"
 #include "server/node.h"
@@ -151,14 +152,7 @@ struct group {
     /* Reads. */
     struct request_list reads_queued;
     struct request_list reads_local; /* Answered here, once enough is applied. */
-    struct request_list reads_cold;  /* Answered once their rows are in memory. */
-    struct {
-        raft_index index;
-        uint64_t number; /* For warm_is_done(). */
-        uint32_t keys;   /* EXPIRE: how many have been prefetched, */
-        bool has_more;   /* and whether others may follow. */
-    } apply_warm;        /* The prefetch for an entry; see group_cold_delays(). */
-    uint64_t tag_begin;  /* Batches in use: [tag_begin, tag_end). */
+    uint64_t tag_begin;              /* Batches in use: [tag_begin, tag_end). */
     uint64_t tag_end;
     uint32_t reads_waiting; /* Requests in batches. */
     uint64_t apply_ticket;  /* Not 0 while it waits for the node's apply_budget. */
@@ -185,6 +179,7 @@ struct group {
     uint32_t ahead_count;
 
     /* Parts. */
+    struct group_cold cold;
     struct apply apply;
     struct history history;
     struct log_tail tail;
@@ -325,6 +320,8 @@ void group_apply_flush(struct group *g);
 /* Returns false, and wakes the group, if costly work must wait for a later turn. The
  * caller charges the work to the node's apply_budget. */
 bool group_budget_admit(struct group *g);
+/* Gets an unapplied entry's record if it is in memory. */
+bool group_apply_peek(const struct group *g, raft_index index, struct kv_bytes *out);
 /* Forgets records read ahead: the log changed underneath. */
 void group_apply_forget(struct group *g);
 
@@ -365,24 +362,6 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
 bool group_token_is_older(const struct group *g, const struct request *req);
 void group_local_serve(struct group *g);
 void group_local_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
-
-/* ---- group_cold.c ---- */
-
-/* A command is new in the log: fetches the rows that decide what it does, while it is
- * made durable. If they come too late, apply reads the disk. */
-void group_command_fetch(struct group *g, const struct command *c);
-
-/* Takes a read that could be answered but for rows that are not in memory: it comes
- * back to group_read_answer() later, or is refused. False: all is there. */
-bool group_cold_take(struct group *g, struct request *req);
-/* Returns true while the next entry to apply waits for rows that it scans to be read
- * from disk. The group is woken when they are in memory. */
-bool group_cold_delays(struct group *g, const struct raft_entry *entry);
-/* Prefetches the receipts that a sweep from `begin` reads. Returns the number for
- * warm_is_done(). */
-uint64_t group_receipts_fetch(struct group *g, struct kv_bytes begin, uint32_t rows);
-void group_cold_serve(struct group *g);
-void group_cold_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms);
 
 /* ---- group_command.c ---- */
 

@@ -55,8 +55,8 @@ static void fill_expiry(const struct group *g, uint64_t until_ms,
     }
 }
 
-void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *arena,
-                         struct peer_quorum_answer *out)
+bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait *wait,
+                         struct arena *arena, struct peer_quorum_answer *out)
 {
     bool sends_ttl = g->node->map.level >= LEVEL_API;
     struct ttl ttl = {0};
@@ -66,18 +66,25 @@ void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *are
     KV_ASSERT(g->magic == GROUP_MAGIC);
     *out = (struct peer_quorum_answer){.group = g->id, .replica = g->self};
     if (!can_answer(g) || !apply_owns(&g->apply, slot_of(key))) {
-        return;
+        return true;
+    }
+    if (!group_cold_begin(g, wait, GROUP_COLD_REQUEST)) {
+        return false;
     }
     rc = state_get(g->st, ROW_KV, key, arena, &row);
     if (rc == 0 && sends_ttl) {
         rc = apply_ttl_find(&g->apply, key, arena, &ttl);
+    }
+    if (group_cold_end(g, wait, rc) == KV_ECOLD) {
+        node_group_touch(g->node, g->id);
+        return false;
     }
     if (rc != 0 && rc != KV_ENOTFOUND) {
         if (rc != KV_ENOMEM) {
             node_group_touch(g->node, g->id);
             group_state_damaged(g);
         }
-        return;
+        return true;
     }
     fill_config(g, out);
     out->ok = true;
@@ -94,4 +101,5 @@ void group_quorum_answer(struct group *g, struct kv_bytes key, struct arena *are
         fill_expiry(g, ttl.until_ms, out);
     }
     g->stats.reads++;
+    return true;
 }

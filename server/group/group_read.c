@@ -203,6 +203,9 @@ void group_read_get(struct group *g, struct request *req, struct reply_result *r
         return;
     }
     rc = state_read(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
+    if (rc == KV_ECOLD && g->apply.has_ttls) {
+        state_prefetch(g->st, ROW_TTL, req->rpc.key);
+    }
     if (rc == 0) {
         rc = ttl_left(g, req, req->rpc.key, &reply->at.ttl_ms);
     }
@@ -217,6 +220,8 @@ void group_read_get(struct group *g, struct request *req, struct reply_result *r
         if (!fill_is_asked(req) || fill_get(g, req, reply)) {
             reply_result(req, reply);
         }
+    } else if (rc == KV_ECOLD) {
+        group_cold_park(g, req);
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY, "out of memory for the value; try again");
     } else {
@@ -334,12 +339,15 @@ void group_read_span(struct group *g, struct request *req, struct reply_result *
     if (range_resubmit(g->node, req)) {
         return;
     }
-    rc = read(g, req, reply);
+    state_gather_begin(g->st);
+    rc = state_gather_end(g->st, read(g, req, reply));
     if (rc == 0) {
         for (uint32_t i = 0; i < reply->rows_count; i++) {
             served(g, reply->rows[i].key.len + reply->rows[i].value.len);
         }
         reply_result(req, reply);
+    } else if (rc == KV_ECOLD) {
+        group_cold_park(g, req);
     } else if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY,
                     "out of memory for the range; try again with a lower limit");
@@ -365,6 +373,9 @@ void group_read_count(struct group *g, struct request *req, struct reply_result 
 
 void group_read_answer(struct group *g, struct request *req)
 {
+    bool is_following = req->is_local && req->wanted_rev != 0, waited;
+    uint32_t parked = group_cold_count(g);
+
     if (!reply_has_room(req)) {
         g->stats.busy++;
         admission_reply(req, g->reads_waiting,
@@ -380,16 +391,19 @@ void group_read_answer(struct group *g, struct request *req)
             g->id);
         return;
     }
-    if (group_cold_take(g, req) ||
-        (g->apply.locks.count > 0 && group_txn_wait_read(g, req))) {
+    if (g->apply.locks.count > 0 && group_txn_wait_read(g, req)) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
-    g->stats.reads++;
-    g->stats.reads_following += req->is_local && req->wanted_rev != 0;
     KV_ASSERT(group_handlers[req->rpc.method].read != NULL);
+    waited = state_wait(g->st, group_cold_gives_up(req));
     group_handlers[req->rpc.method].read(g, req,
                                          &(struct reply_result){.at = at_now(g, req)});
+    (void)state_wait(g->st, waited);
+    if (group_cold_count(g) <= parked) {
+        g->stats.reads++;
+        g->stats.reads_following += is_following;
+    }
 }
 
 bool group_share_is_used(struct group *g)
@@ -499,7 +513,8 @@ void group_read_reroute_all(struct group *g)
 {
     group_reroute_list(g, &g->reads_queued, false);
     group_reroute_list(g, &g->reads_local, true);
-    group_reroute_list(g, &g->reads_cold, false);
+    group_reroute_list(g, &g->cold.reads[WARM_POINTS], false);
+    group_reroute_list(g, &g->cold.reads[WARM_SCANS], false);
     group_txn_wait_stop(g);
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         struct group_read_batch *b = batch_of(g, tag);

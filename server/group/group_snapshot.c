@@ -358,9 +358,12 @@ void group_announce_map(struct group *g)
 {
     struct kv_bytes map;
     uint64_t epoch;
+    bool waited;
     int rc;
 
+    waited = state_wait(g->st, true); /* The state has just been opened. */
     rc = apply_map_read(g->st, &g->records_arena, &map, &epoch);
+    (void)state_wait(g->st, waited);
     if (rc == 0) {
         cluster_map_applied(g->node, map, epoch);
     } else if (rc == KV_EDAMAGED) {

@@ -121,6 +121,7 @@ static void view_from_replica(struct node *n, const struct command_fence *fence)
             tokens[i] = lock.claims[i].id;
         }
     }
+    group_cold_skip(home);
     arena_close(&arena);
 }
 
@@ -147,8 +148,10 @@ static bool mark_decides(struct group *g, const struct command_fence *fence)
 {
     struct command_fence alone = {.lock = fence->lock, .token = fence->token};
     enum fence_verdict verdict;
+    int rc = apply_fence_look(&g->apply, &alone, &verdict);
 
-    return apply_fence_look(&g->apply, &alone, &verdict) == 0 && verdict != FENCE_MARK;
+    group_cold_skip(g);
+    return rc == 0 && verdict != FENCE_MARK;
 }
 
 /* Rules 3 and 4. Returns false unless a recent view covers the token. */
@@ -378,9 +381,14 @@ bool group_fence_wants_mark(struct group *g, const struct request *req)
 {
     struct command_fence fence = mark_of(req);
     enum fence_verdict verdict;
+    int rc;
 
-    return fence.lock.len > 0 && apply_fence_look(&g->apply, &fence, &verdict) == 0 &&
-           verdict == FENCE_MARK;
+    if (fence.lock.len == 0) {
+        return false;
+    }
+    rc = apply_fence_look(&g->apply, &fence, &verdict);
+    group_cold_skip(g); /* group_fence_pass() reads the mark again. */
+    return rc == 0 && verdict == FENCE_MARK;
 }
 
 bool group_fence_pass(struct group *g, struct request *req)

@@ -314,10 +314,12 @@ static void cancel_applied(struct group *g, struct request *req)
     struct lock_change found = {0};
     struct lease *l = NULL;
     struct lock lock;
+    bool waited = state_wait(g->st, true); /* The entry has just read the row. */
 
     if (is_active(g) && apply_lock_read(g->st, req->rpc.key, &req->arena, &lock) == 0) {
         lock_look(&lock, req->rpc.options.owner, &found);
     }
+    (void)state_wait(g->st, waited);
     if (found.place > 0) {
         l = leases_find(&g->lock_state->leases, req->rpc.key, found.own.id);
     }
@@ -452,9 +454,13 @@ static void scan_some(struct group *g)
         .bytes_max = LOCK_SCAN_BYTES};
     int rc;
 
+    if (!group_cold_begin(g, &g->lock_state->warm, GROUP_COLD_LOG)) {
+        return;
+    }
     g->lock_state->is_scanning = false;
     arena_init(&arena, 16384, 0);
-    rc = apply_range(&g->apply, &range, &arena);
+    rc =
+        group_cold_end(g, &g->lock_state->warm, apply_range(&g->apply, &range, &arena));
     if (rc == KV_EDAMAGED) {
         group_state_damaged(g);
     } else if (rc != 0) {
@@ -502,28 +508,36 @@ static int propose_end(struct group *g, struct lease *l)
     return group_propose(g, &c);
 }
 
-/* The place of a claim in its queue; 0: unknown. */
-static uint32_t place_of(struct group *g, const struct lease *l, struct arena *arena)
+/* Finds the place of a claim in its queue, or 0 if it is unknown. Returns false if the
+ * row is not in the page cache. */
+static bool place_find(struct group *g, const struct lease *l, struct arena *arena,
+                       uint32_t *out_place)
 {
     struct lock lock;
+    int rc = apply_lock_read(g->st, l->name, arena, &lock);
 
-    if (apply_lock_read(g->st, l->name, arena, &lock) == 0) {
-        for (uint32_t i = 0; i < lock.waiters_count; i++) {
-            if (lock_waiter(&lock, i)->id == l->id) {
-                return i + 1;
-            }
-        }
+    group_cold_skip(g);
+    *out_place = 0;
+    for (uint32_t i = 0; rc == 0 && *out_place == 0 && i < lock.waiters_count; i++) {
+        *out_place = lock_waiter(&lock, i)->id == l->id ? i + 1 : 0;
     }
-    return 0;
+    return rc != KV_ECOLD;
 }
 
 /* Answers a waiting request, without an end of its claim: it is to ask again. */
 static void wait_pause(struct group *g, struct lease *l)
 {
-    struct request *req = lease_take_request(l);
+    struct request *req = l->req;
+    uint32_t place;
 
+    if (!place_find(g, l, &req->arena, &place) &&
+        g->now_ms + LOCK_ANSWER_MS / 2 < req->deadline_ms) {
+        leases_set(&g->lock_state->leases, l, g->now_ms + 1);
+        return;
+    }
+    (void)lease_take_request(l);
     (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
-    answer_not_held(g, req, place_of(g, l, &req->arena));
+    answer_not_held(g, req, place);
     leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
 }
 
@@ -682,7 +696,11 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
 
 void group_lock_unreadable(struct group *g, struct request *req, int rc)
 {
-    if (rc == KV_ENOMEM) {
+    if (rc == KV_ECOLD && !KV_BUG(g->node->config, COLD_UNHANDLED)) {
+        group_cold_park(g, req);
+        return;
+    }
+    if (rc == KV_ENOMEM || rc == KV_ECOLD) {
         reply_error(req, KV_EBUSY, "out of memory for the lock; try again");
         return;
     }

@@ -14,8 +14,9 @@ struct group_lock {
     bool is_scanning;         /* Rows of locks are still to be read, */
     size_t scan_len;          /* from here on. */
     uint8_t scan_from[KV_LOCK_NAME_BYTES_MAX + 1];
-    uint64_t seen_ms;  /* When the loop came by last. */
-    uint64_t quiet_ms; /* No lease ends before: the loop was late. */
+    struct warm_wait warm; /* For that scan. */
+    uint64_t seen_ms;      /* When the loop came by last. */
+    uint64_t quiet_ms;     /* No lease ends before: the loop was late. */
     /* When group_fence.c last called lock_views_outdate() for this group. */
     raft_term views_term;
     uint64_t views_version;
@@ -29,7 +30,7 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
 void group_lock_refused(struct request *req, const struct apply_result *r);
 /* Call when the leader takes a read. A keepalive extends its lease from this moment. */
 void group_lock_arrived(struct group *g, const struct request *req);
-/* Completes a request whose lock or token could not be read, with the error `rc`. */
+/* Completes or parks a read whose lock or token met the error `rc`. */
 void group_lock_unreadable(struct group *g, struct request *req, int rc);
 /* Serves a keepalive or an info method. */
 void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply);

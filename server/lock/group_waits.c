@@ -168,7 +168,8 @@ void group_waits_serve(struct group *g, struct request *req, struct reply_result
     } else if (verb == DEADLOCK_CANCEL) {
         victim_cancel(g, &f);
     } else if (verb == DEADLOCK_LIST || verb == DEADLOCK_ALL) {
-        rc = waits_list(g, verb == DEADLOCK_ALL, &list);
+        state_gather_begin(g->st);
+        rc = state_gather_end(g->st, waits_list(g, verb == DEADLOCK_ALL, &list));
     }
     reply->value = buf_bytes(&list);
     reply->found = list.len > 0;

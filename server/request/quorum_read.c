@@ -43,7 +43,7 @@ struct quorum_parked {
     uint32_t node;
     uint64_t nonce;
     uint64_t until_ms;          /* Then it is answered without the goal. */
-    uint64_t warm;              /* What waits for the disk (warm.h); 0: not asked. */
+    struct warm_wait warm;      /* For a row that is not in the page cache. */
     struct peer_quorum_ask ask; /* key: `bytes`. */
     uint8_t bytes[KV_KEY_BYTES_MAX];
     struct quorum_parked *next;
@@ -212,22 +212,9 @@ static void reply_from(struct node *n, struct quorum *q, const struct quorum_tar
 
 /* ---- asks that wait ---- */
 
-/* Is the key's row in memory? If not, *io_warm is what to wait for. */
-static bool is_warm(struct node *n, const struct peer_quorum_ask *ask,
-                    uint64_t *io_warm)
-{
-    struct group *g = node_group(n, ask->group);
-
-    if (*io_warm == 0 && g != NULL && group_key_want(g, ask->key, io_warm) != 0) {
-        *io_warm = 0; /* Too much waits: again in the next turn. */
-        return false;
-    }
-    return warm_is_done(n, *io_warm);
-}
-
 /* Keeps an ask until it can be answered. False: there is no room. */
 static bool park(struct node *n, uint32_t node, uint64_t nonce,
-                 const struct peer_quorum_ask *ask, uint64_t warm)
+                 const struct peer_quorum_ask *ask, struct warm_wait warm)
 {
     struct quorums *qs = n->quorums;
     struct quorum_parked *p =
@@ -258,19 +245,18 @@ static void own_ask(struct node *n, struct quorum *q, struct group *g,
     struct peer_quorum_ask parked = *ask;
     struct peer_quorum_answer own;
     struct arena arena;
-    uint64_t warm = 0;
+    struct warm_wait warm = {0};
 
     if (q->is_parked) {
         return;
     }
-    if (!is_warm(n, ask, &warm)) {
+    arena_init(&arena, 4096, 0);
+    if (group_quorum_answer(g, ask->key, &warm, &arena, &own)) {
+        answer_take(n->quorums, q, &own);
+    } else {
         parked.goal = 0;
         q->is_parked = park(n, n->config.id, 0, &parked, warm);
-        return;
     }
-    arena_init(&arena, 4096, 0);
-    group_quorum_answer(g, ask->key, &arena, &own);
-    answer_take(n->quorums, q, &own);
     arena_close(&arena);
 }
 
@@ -473,8 +459,9 @@ void quorum_answered(struct node *n, const struct peer_quorum_answer *answer)
 
 /* ---- answering ---- */
 
-static void ask_answer(struct node *n, uint32_t node, uint64_t nonce,
-                       const struct peer_quorum_ask *ask)
+/* Returns false, and does nothing else, if `warm` must wait for the disk. */
+static bool ask_answer(struct node *n, uint32_t node, uint64_t nonce,
+                       const struct peer_quorum_ask *ask, struct warm_wait *warm)
 {
     struct group *g = node_group(n, ask->group);
     struct peer_quorum_answer a = {.group = ask->group,
@@ -484,11 +471,12 @@ static void ask_answer(struct node *n, uint32_t node, uint64_t nonce,
     if (a.replica == 0 ||
         (node != n->config.id &&
          !peers_forward_has_room(n, &(struct request_asker){.node = node}))) {
-        return; /* It would be lost. */
+        return true; /* It would be lost. */
     }
     arena_init(&arena, 4096, 0);
-    if (g != NULL) {
-        group_quorum_answer(g, ask->key, &arena, &a);
+    if (g != NULL && !group_quorum_answer(g, ask->key, warm, &arena, &a)) {
+        arena_close(&arena);
+        return false;
     }
     a.id = ask->id;
     if (node == n->config.id) {
@@ -497,6 +485,7 @@ static void ask_answer(struct node *n, uint32_t node, uint64_t nonce,
         peers_quorum_answer(n, node, nonce, &a);
     }
     arena_close(&arena);
+    return true;
 }
 
 static bool has_applied(const struct node *n, group_id group, raft_index goal)
@@ -509,12 +498,12 @@ static bool has_applied(const struct node *n, group_id group, raft_index goal)
 void quorum_asked(struct node *n, uint32_t node, uint64_t nonce,
                   const struct peer_quorum_ask *ask)
 {
-    uint64_t warm = 0;
+    struct warm_wait warm = {0};
 
-    if (has_applied(n, ask->group, ask->goal) && is_warm(n, ask, &warm)) {
-        ask_answer(n, node, nonce, ask);
-    } else if (!park(n, node, nonce, ask, warm) && is_warm(n, ask, &warm)) {
-        ask_answer(n, node, nonce, ask);
+    if (!(has_applied(n, ask->group, ask->goal) &&
+          ask_answer(n, node, nonce, ask, &warm)) &&
+        !park(n, node, nonce, ask, warm)) {
+        (void)ask_answer(n, node, nonce, ask, &warm);
     }
 }
 
@@ -530,14 +519,15 @@ static void parked_answer(struct node *n)
             link = &p->next;
             continue;
         }
-        if (!is_warm(n, &p->ask, &p->warm)) {
-            link = &p->next; /* The job that is under way brings the next turn. */
-            continue;
-        }
-        *link = p->next;
+        *link = p->next; /* Answering may park another one. */
         n->quorums->parked_count--;
-        ask_answer(n, p->node, p->nonce, &p->ask);
-        kv_mem_free(p);
+        if (ask_answer(n, p->node, p->nonce, &p->ask, &p->warm)) {
+            kv_mem_free(p);
+        } else { /* The fetcher's job brings the next turn. */
+            *link = p;
+            link = &p->next;
+            n->quorums->parked_count++;
+        }
     }
 }
 
@@ -665,7 +655,7 @@ void quorums_check(const struct quorums *qs, bool is_quiet)
     }
     for (const struct quorum_parked *p = qs->parked; p != NULL; p = p->next) {
         parked++;
-        KV_ASSERT(p->warm != 0 || qs->next_ms <= p->until_ms + QUORUM_LOOK_MS);
+        KV_ASSERT(p->warm.rounds != 0 || qs->next_ms <= p->until_ms + QUORUM_LOOK_MS);
     }
     KV_ASSERT(count == qs->by_id.count);
     KV_ASSERT(waiting == qs->waiting);

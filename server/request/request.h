@@ -18,6 +18,7 @@
 #include "raft/types.h"
 #include "rpc/msg.h"
 #include "server/request/lane.h"
+#include "server/warm.h"
 #include "storage/store.h"
 
 struct audit_note;
@@ -155,7 +156,7 @@ struct request {
     uint64_t wanted_rev;       /* is_local, linearizable: the leader's revision. */
     uint64_t local_ms;         /* is_local: when this replica took it, */
     uint64_t look_ms;          /* and when it looks why the read still waits. */
-    uint64_t warm;             /* A read: its rows are in memory with this (warm.h). */
+    struct warm_wait warm;     /* For rows that are not in the page cache. */
     uint64_t sent_forward_id;  /* FORWARDED: this node's number for it. */
     uint32_t sent_to;          /* FORWARDED: the node. */
     uint32_t tries;            /* Attempts that certainly did nothing. */

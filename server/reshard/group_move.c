@@ -39,7 +39,11 @@ bool group_owns(const struct group *g, uint16_t slot)
 
 int group_handoff_before(struct group *g, uint64_t move, struct move_handoff *out)
 {
-    return apply_handoff_before(&g->apply, move, out);
+    bool waited = state_wait(g->st, true); /* One row, once per watch and move. */
+    int rc = apply_handoff_before(&g->apply, move, out);
+
+    (void)state_wait(g->st, waited);
+    return rc;
 }
 
 bool group_is_drained(const struct group *g)
@@ -274,9 +278,7 @@ static void clean_up(struct group *g)
         step = (struct move_step){.verb = MOVE_ABORT, .move = s->move};
     } else if ((s->hidden == MOVE_HIDDEN_PURGING ||
                 (s->hidden == MOVE_HIDDEN_KEPT && move_is_over(g, s->version))) &&
-               !group_pace_waits(g) &&
-               move_cursor_prefetch(g, &g->apply.move.purge, rows,
-                                    &g->move_state->purge_warm)) {
+               !group_pace_waits(g)) {
         /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
         step.number = g->node->delete_rows_max != 0
                           ? KV_MIN(rows, g->node->delete_rows_max)

@@ -13,7 +13,6 @@ struct group_move {
     raft_index handoff_index; /* Of the last RELEASE or ACQUIRE that was appended. */
     raft_index import_index;  /* Of the last IMPORT that was appended. */
     struct raft_pos own;      /* The last PURGE or ABORT that it proposed. */
-    uint64_t purge_warm;      /* The prefetch for the next PURGE; 0: none. */
     uint64_t poll_ms;         /* When group_move_flush() is due; 0: not by time. */
     bool is_draining;         /* No PREPARE is proposed. */
     bool is_paused;           /* Only the move's own entries are proposed. */

@@ -8,7 +8,7 @@
 enum {
     SCAN_KEYS_MAX = 4096, /* Examined for one batch. */
     SCAN_PAGE_KEYS = 512,
-    PREFETCH_SLACK = 264,        /* Rows that the state may read beyond the last one. */
+    PREFETCH_ROWS = 128,         /* Whose values are fetched at once. */
     FILTER_OWNER_BYTES = 1 + 10, /* 'o' and the id; see eval_bloom.c. */
 };
 
@@ -210,25 +210,23 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
 
 /* ---- batches ---- */
 
-bool move_cursor_prefetch(struct group *g, const struct move_cursor *at, uint32_t rows,
-                          uint64_t *io_warm)
+static void row_prefetch(const struct move_copy *c, uint8_t kind, struct kv_bytes key)
 {
-    struct store_span span = {.group = g->id,
-                              .kind = at->kind,
-                              .keys_only = true,
-                              .begin = move_cursor_key(at),
-                              .rows_max = rows + PREFETCH_SLACK,
-                              .bytes_max = SIZE_MAX};
+    state_prefetch(c->g->st, kind, key);
+    if (kind == ROW_KV && c->g->apply.has_ttls) {
+        state_prefetch(c->g->st, ROW_TTL, key);
+    }
+}
 
-    if (*io_warm == 0 && warm_is_needed(g->node) &&
-        warm_want(g->node, &span, io_warm) != 0) {
-        *io_warm = 0; /* The queue is full, so the reader waits for the disk itself. */
+static void rows_prefetch(const struct move_copy *c, const struct row *rows,
+                          uint32_t count)
+{
+    for (uint32_t i = 0, left = PREFETCH_ROWS; i < count && left > 0; i++) {
+        if (may_move(c, rows[i].kind, rows[i].key)) {
+            row_prefetch(c, rows[i].kind, rows[i].key);
+            left--;
+        }
     }
-    if (!warm_is_done(g->node, *io_warm)) {
-        return false;
-    }
-    *io_warm = 0;
-    return true;
 }
 
 static int scan(struct batch *b)
@@ -237,9 +235,6 @@ static int scan(struct batch *b)
     struct move_cursor *at = &c->scan;
     int rc = 0;
 
-    if (!move_cursor_prefetch(c->g, at, SCAN_KEYS_MAX, &c->warm)) {
-        return KV_EAGAIN;
-    }
     for (uint32_t seen = 0;
          rc == 0 && at->kind != 0 && !b->is_full && seen < SCAN_KEYS_MAX;) {
         struct row *rows;
@@ -253,7 +248,9 @@ static int scan(struct batch *b)
             if (may_move(c, at->kind, rows[i].key)) {
                 rc = row_add(b, at->kind, rows[i].key);
             }
-            if (!b->is_full) {
+            if (rc == KV_ECOLD) {
+                rows_prefetch(c, rows + i, count - i);
+            } else if (!b->is_full) {
                 move_cursor_pass(at, rows[i].key);
             }
         }
@@ -265,18 +262,43 @@ static int scan(struct batch *b)
     return rc;
 }
 
-int move_copy_next(struct move_copy *c, struct buf *out)
+static int dirty_drain(struct batch *b)
 {
-    struct batch b = {.c = c, .b = out, .begin = out->len};
-    int rc = c->is_broken ? KV_ENOMEM : move_copy_is_scanning(c) ? scan(&b) : 0;
+    struct move_copy *c = b->c;
+    const struct move_dirty *d;
+    uint32_t left = PREFETCH_ROWS;
+    int rc = 0;
 
     for (uint32_t seen = 0; rc == 0 && !move_copy_is_scanning(c) && c->oldest != NULL &&
-                            !b.is_full && seen < SCAN_KEYS_MAX;
+                            !b->is_full && seen < SCAN_KEYS_MAX;
          seen++) {
-        rc = row_add(&b, c->oldest->named.kind, c->oldest->named.name);
-        if (!b.is_full) {
+        rc = row_add(b, c->oldest->named.kind, c->oldest->named.name);
+        if (rc != KV_ECOLD && !b->is_full) {
             dirty_pop(c);
         }
     }
+    for (d = c->oldest; rc == KV_ECOLD && d != NULL && left > 0; d = d->next, left--) {
+        row_prefetch(c, d->named.kind, d->named.name);
+    }
     return rc;
+}
+
+int move_copy_next(struct move_copy *c, struct buf *out)
+{
+    struct batch b = {.c = c, .b = out, .begin = out->len};
+    /* Clients may be waiting for the end of the move once the scan is over. */
+    enum group_cold_work work =
+        move_copy_is_scanning(c) ? GROUP_COLD_BACKGROUND : GROUP_COLD_LOG;
+    int rc;
+
+    if (!group_cold_begin(c->g, &c->warm, work)) {
+        return KV_EAGAIN;
+    }
+    rc = c->is_broken ? KV_ENOMEM : move_copy_is_scanning(c) ? scan(&b) : 0;
+    rc = group_cold_end(c->g, &c->warm, rc != 0 ? rc : dirty_drain(&b));
+    if (rc == KV_ECOLD && b.rows > 0) {
+        c->warm.rounds = 0; /* The rest is fetched while this batch is sent. */
+        return 0;
+    }
+    return rc == KV_ECOLD ? KV_EAGAIN : rc;
 }

@@ -22,7 +22,7 @@ struct move_copy {
     struct group *g; /* NULL: it is not open. */
     uint8_t slots[COMMAND_SLOTS_BYTES];
     struct move_cursor scan;
-    uint64_t warm; /* The prefetch for the next step of the scan; 0: none. */
+    struct warm_wait warm;
     struct name_table dirty;
     struct move_dirty *oldest, *newest;
     size_t dirty_bytes;
@@ -49,10 +49,5 @@ static inline bool move_copy_is_scanning(const struct move_copy *c)
  * until the rows are in memory. After KV_ENOMEM or an error of the state, the copy is
  * of no further use. */
 KV_MUST_CHECK int move_copy_next(struct move_copy *c, struct buf *b);
-
-/* Prefetches the next `rows` keys. Returns true when they are in memory; otherwise the
- * group is woken later. *io_warm is 0 before the first call and after success. */
-bool move_cursor_prefetch(struct group *g, const struct move_cursor *at, uint32_t rows,
-                          uint64_t *io_warm);
 
 #endif

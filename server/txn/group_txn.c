@@ -40,6 +40,10 @@ void group_txn_reply(struct group *g, struct request *req, enum vote_word word)
 
 static void unreadable(struct group *g, struct request *req, int rc)
 {
+    if (rc == KV_ECOLD) {
+        group_cold_park(g, req);
+        return;
+    }
     if (rc == KV_ENOMEM) {
         reply_error(req, KV_EBUSY,
                     "out of memory for the transaction's results; try again");
@@ -153,6 +157,7 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     e.scratch = &scratch;
     e.time_ms = KV_MAX(group_time_ms(g), state_meta_get(g->st)->applied.time_ms);
     g->apply.looked_bytes = 0;
+    state_gather_begin(g->st);
     if (list == RPC_TXN_COMPARES) {
         rc = txn_eval_compares(&e, &reply->succeeded);
     }
@@ -162,6 +167,7 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     if (rc == 0 && list != RPC_TXN_COMPARES) {
         rc = txn_eval_list(&e, list);
     }
+    rc = state_gather_end(g->st, rc);
     g->node->served_bytes += e.sum.bytes + g->apply.looked_bytes;
     g->node->served_last = g->id;
     arena_close(&scratch);
@@ -251,6 +257,7 @@ static void vote_early(struct group *g, struct request *req, struct part *p)
     group_command_of(g, req, &c);
     p->rev = apply_rev(&g->apply, g->last.index + 1);
     if (group_propose(g, &c) != 0 || apply_vote(&g->apply, p, &r) != 0) {
+        group_cold_skip(g);
         group_reroute(g, req, true);
         return;
     }
@@ -367,6 +374,9 @@ static bool ask_deposed(struct group *g, struct prepared *p, const struct part *
         first->txn_state->term >= ask->id.term || group_leads(first) ||
         !group_can_show(first) ||
         apply_decision_names(&first->apply, ask, &g->records_arena, &is_named) != 0) {
+        if (first != NULL) {
+            group_cold_skip(first);
+        }
         return false;
     }
     p->is_void = !is_named;
@@ -458,9 +468,13 @@ static int decisions_scan(struct group *g)
         struct row *rows = NULL;
         uint32_t count = 0;
 
+        if (!group_cold_begin(g, &g->txn_state->warm, GROUP_COLD_LOG)) {
+            return KV_ECOLD;
+        }
         rc = state_range(g->st, ROW_TXN, begin, kv_bytes(bounds + 1, 1),
                          step_size(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
                          &g->records_arena, &rows, &count, &more);
+        rc = group_cold_end(g, &g->txn_state->warm, rc);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             struct part p;
 
@@ -546,7 +560,8 @@ void group_txn_flush(struct group *g)
     }
     if (c->scan_ms <= g->now_ms && is_settled(g)) {
         rc = decisions_scan(g);
-        c->scan_ms = rc == 0 ? UINT64_MAX : g->now_ms + CROSS_FORGET_MS;
+        c->scan_ms =
+            rc == 0 ? UINT64_MAX : g->now_ms + (rc == KV_ECOLD ? 1 : CROSS_FORGET_MS);
         if (rc == KV_EDAMAGED) {
             group_state_damaged(g);
         }

@@ -11,7 +11,8 @@ struct group_txn {
     raft_term term; /* The other members are valid in this term. */
     /* A DECIDE with an unknown outcome may be at or before this index. */
     raft_index in_doubt_upto;
-    uint64_t scan_ms; /* When decisions are looked for; UINT64_MAX: never. */
+    uint64_t scan_ms;      /* When decisions are looked for; UINT64_MAX: never. */
+    struct warm_wait warm; /* For that scan. */
     uint64_t forget_ms;
     uint32_t forget_count;
     uint8_t *forget; /* Ids of decisions that all participants have applied. */

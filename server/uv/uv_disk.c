@@ -1,4 +1,4 @@
-/* server/uv/uv_disk.c - four threads, their queues, and the way back to the loop. */
+/* server/uv/uv_disk.c - disk threads, their queues, and the way back to the loop. */
 #include "server/uv/uv_disk.h"
 
 #include <sys/resource.h>

@@ -1,5 +1,4 @@
-/* server/uv/uv_disk.h - the four disk threads: one each for the log, the state and
- * cold reads, and one for password hashing and the audit log.
+/* server/uv/uv_disk.h - the disk threads, one for each lane of server/disk.h.
  *
  * Each lane has a queue and a thread that runs its jobs in order, one at a time. What
  * is done waits in one list until the loop thread takes it, woken by a uv_async. The

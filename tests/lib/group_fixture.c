@@ -206,7 +206,7 @@ bool fake_run_job(struct fake_node *f, enum disk_lane lane)
     fake_turn_begin(f);
     disk_job_run(job);
     disk_done(f->node->disk, job);
-    if (job->kind == DISK_WARM) {
+    if (job->kind == DISK_WARM || job->kind == DISK_WARM_SCAN) {
         warm_on_job(f->node, job);
     }
     fake_turn_end(f);
@@ -223,7 +223,8 @@ bool fake_run_jobs(struct fake_node *f)
     while (!f->halted && fake_run_job(f, DISK_LANE_STATE)) {
         any = true;
     }
-    while (!f->halted && !f->world->reads_held && fake_run_job(f, DISK_LANE_READ)) {
+    while (!f->halted && !f->world->reads_held &&
+           (fake_run_job(f, DISK_LANE_READ) || fake_run_job(f, DISK_LANE_SCAN))) {
         any = true;
     }
     return any;
@@ -354,7 +355,7 @@ void fake_crash(struct fake_node *f)
     if (!f->halted) {
         fake_check(f);
     }
-    f->jobs_count[DISK_LANE_READ] = 0;
+    f->jobs_count[DISK_LANE_READ] = f->jobs_count[DISK_LANE_SCAN] = 0;
     /* Fail the pending jobs without running them, which frees their memory. */
     while (f->jobs_count[DISK_LANE_LOG] + f->jobs_count[DISK_LANE_STATE] > 0) {
         enum disk_lane lane =

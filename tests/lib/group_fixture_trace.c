@@ -317,6 +317,7 @@ static void traced_disk_submit(struct env *e, struct disk_job *job)
 {
     fake_ops.disk_submit(e, job);
     if (job->kind != DISK_LOG && job->kind != DISK_WARM &&
+        job->kind != DISK_WARM_SCAN &&
         trace_line(((struct fake_node *)(void *)e)->node)) {
         trace_add("job %s", disk_kind_text(job->kind));
         trace_number("", job->kind == DISK_REPAIR ? job->u.repair.index : 0);
@@ -389,22 +390,6 @@ static int faulty_snapshot_read(struct store *s, group_id group, uint64_t id,
                      : trace.plain->snapshot_read(s, group, id, offset, len, out);
 }
 
-static bool traced_is_warm(struct store *s, struct store_span *span, uint64_t now_ms)
-{
-    if (is_mine(s) && stubs.shows_spans && trace_line(me->node)) {
-        assert_int_equal(span->group, FAKE_GROUP);
-        trace_add("wants %s", span->kind == ROW_KV    ? "key"
-                              : span->kind == ROW_TTL ? "ttl"
-                                                      : "?");
-        trace_bytes("", span->begin);
-        trace_bytes("to ", span->end);
-        trace_number("rows=", span->is_one && span->rows_max == 1 ? 0 : span->rows_max);
-        trace_number("bytes=", span->bytes_max == SIZE_MAX ? 0 : span->bytes_max);
-        trace_flag("keys_only", span->keys_only);
-    }
-    return trace.plain->span_is_warm(s, span, now_ms);
-}
-
 static bool stub_log_is_old(struct store *s, group_id group, raft_index index)
 {
     (void)group;
@@ -453,6 +438,7 @@ void settle(void)
                 any |= !(f == me && stubs.log_paused) && run_job(f, DISK_LANE_LOG);
                 any |= !(f == me && stubs.state_paused) && run_job(f, DISK_LANE_STATE);
                 any |= !world->reads_held && run_job(f, DISK_LANE_READ);
+                any |= !world->reads_held && run_job(f, DISK_LANE_SCAN);
             }
         }
         while (!stubs.net_paused && fake_deliver(world)) {
@@ -568,7 +554,6 @@ static void ops_init(void)
     trace.store_ops.state_range = faulty_range;
     trace.store_ops.log_read = faulty_log_read;
     trace.store_ops.snapshot_read = faulty_snapshot_read;
-    trace.store_ops.span_is_warm = traced_is_warm;
     trace.store_ops.log_is_old = stub_log_is_old;
 }
 

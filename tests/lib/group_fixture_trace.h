@@ -45,7 +45,6 @@ struct group_stubs {
     bool net_paused, state_paused, log_paused;
     bool replies_full;              /* The connection has no space for replies. */
     bool hides_entries;             /* Do not trace applied entries. */
-    bool shows_spans;               /* Trace the spans checked for readahead. */
     bool shows_stages;              /* Trace the stage times of replies. */
     bool is_open, is_outdated;      /* Reported for any transaction attempt. */
     uint32_t leader;                /* Reported for any other group. */

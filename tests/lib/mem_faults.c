@@ -35,16 +35,6 @@ void mem_store_full_to_the_brim(struct mem_store *m)
     m->is_reserve_used = true;
 }
 
-void mem_store_cool(struct mem_store *m, uint32_t nth)
-{
-    m->cold_every = nth;
-}
-
-uint64_t mem_store_warmed(const struct mem_store *m)
-{
-    return m->spans_warmed;
-}
-
 void mem_store_steps(struct mem_store *m, uint32_t n)
 {
     m->steps = n;

@@ -329,6 +329,10 @@ static int mem_log_read(struct store *s, group_id group, raft_index begin,
                                         records, out_count);
     if (rc == 0) {
         *out_records = records;
+        mem_cold_read(m, &(struct store_span){.group = group,
+                                              .index = begin,
+                                              .rows_max = *out_count,
+                                              .bytes_max = SIZE_MAX});
     }
     return read_end(m, rc);
 }
@@ -379,6 +383,11 @@ static int mem_state_get(struct store *s, group_id group, uint8_t kind,
         return read_end(m, KV_EDAMAGED);
     }
     v = &mem_store_group(m, group)->rows;
+    mem_cold_read(m, &(struct store_span){.group = group,
+                                          .kind = kind,
+                                          .begin = key,
+                                          .rows_max = 1,
+                                          .bytes_max = SIZE_MAX});
     at = mem_rows_seek(v, kind, key);
     if (at == v->count ||
         row_compare(v->rows[at]->row.kind, v->rows[at]->row.key, kind, key) != 0) {
@@ -404,6 +413,12 @@ static int mem_state_range(struct store *s, group_id group, uint8_t kind,
         return read_end(m, KV_EDAMAGED);
     }
     v = &mem_store_group(m, group)->rows;
+    mem_cold_read(m, &(struct store_span){.group = group,
+                                          .kind = kind,
+                                          .begin = begin,
+                                          .end = end,
+                                          .rows_max = rows_max,
+                                          .bytes_max = SIZE_MAX});
     at = mem_rows_seek(v, kind, begin);
     stop = end.len > 0 ? mem_rows_seek(v, kind, end)
                        : mem_rows_seek(v, (uint8_t)(kind + 1), kv_bytes(NULL, 0));
@@ -449,41 +464,6 @@ static bool mem_key_counts(struct store *s, group_id group, struct key_counts *o
     }
     pthread_mutex_unlock(&m->lock);
     return true;
-}
-
-static bool mem_span_is_warm(struct store *s, struct store_span *span, uint64_t now_ms)
-{
-    struct mem_store *m = mem_of(s);
-    bool is_warm;
-
-    (void)now_ms;
-    KV_ASSERT(span->rows_max > 0 && span->bytes_max > 0);
-    pthread_mutex_lock(&m->lock);
-    m->span_asks++;
-    is_warm = m->cold_every == 0 || m->span_asks % m->cold_every != 0;
-    pthread_mutex_unlock(&m->lock);
-    return is_warm;
-}
-
-static void mem_span_fetch(struct store *s, const struct store_span *span)
-{
-    (void)s;
-    (void)span;
-}
-
-static void mem_span_warm(struct store *s, const struct store_span *span)
-{
-    struct mem_store *m = mem_of(s);
-
-    KV_ASSERT(span->rows_max > 0 && span->bytes_max > 0);
-    pthread_mutex_lock(&m->lock);
-    m->spans_warmed++;
-    pthread_mutex_unlock(&m->lock);
-}
-
-static bool mem_all_is_warm(struct store *s)
-{
-    return mem_of(s)->cold_every == 0;
 }
 
 static int mem_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
@@ -684,8 +664,7 @@ static const struct store_ops mem_ops = {
     .state_keys = mem_state_keys,
     .key_counts = mem_key_counts,
     .span_is_warm = mem_span_is_warm,
-    .span_fetch = mem_span_fetch,
-    .span_warm = mem_span_warm,
+    .spans_warm = mem_spans_warm,
     .all_is_warm = mem_all_is_warm,
     .checkpoint = mem_checkpoint,
     .snapshot_make = mem_snapshot_make,

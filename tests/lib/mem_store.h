@@ -81,11 +81,13 @@ bool mem_store_will_misread(const struct mem_store *m);
 /* While it is on, a test looks on by the reading verbs: they meet no misreads. */
 void mem_store_observe(struct mem_store *m, bool on);
 
-/* Every nth question says that what a read is going to look at is not in memory; 0:
- * none does. Nothing here is ever slow: only the way of the read differs. */
+/* Evicts one page of `nth` from the page cache, and other ones at each call; 0: none.
+ * Reading a missing page takes no time, but is counted. */
 void mem_store_cool(struct mem_store *m, uint32_t nth);
-/* How often something was brought into memory. */
+/* The missing pages that spans_warm has loaded, and that reads have met, apart from
+ * the rows of the meta group. */
 uint64_t mem_store_warmed(const struct mem_store *m);
+uint64_t mem_store_page_faults(const struct mem_store *m);
 
 /* snapshot_make and install take `n` steps more than one. */
 void mem_store_steps(struct mem_store *m, uint32_t n);

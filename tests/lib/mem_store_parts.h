@@ -9,6 +9,7 @@
 #include "tests/lib/mem_store.h"
 
 enum {
+    MEM_PAGES = 8192, /* See mem_cold.c. */
     MEM_GROUPS_MAX = 4096,
     MEM_NOTES_MAX = 8,
 };
@@ -130,9 +131,9 @@ struct mem_store {
     bool is_full;
     bool is_reserve_used;  /* is_full: urgent writes do not fit either. */
     uint32_t read_fail_in; /* Reading verbs until the one that fails; 0: none. */
-    uint32_t cold_every;   /* One span of so many is cold; 0: none. */
-    uint64_t span_asks;
-    uint64_t spans_warmed;
+    uint32_t cold_every;   /* One page of so many is missing; 0: none. */
+    uint64_t coolings, pages_fetched, page_faults;
+    uint8_t pages_loaded[MEM_PAGES / 8];
     uint32_t steps;         /* Of snapshot_make and install, but the last one. */
     uint32_t make_left;     /* Steps until it is made. */
     struct mem_file making; /* Its content; id 0: none is being made. */
@@ -226,5 +227,13 @@ int mem_rows_install(struct mem_store *m, group_id group,
 void mem_rows_undo(struct mem_undo *u);
 void mem_rows_forget(struct mem_undo *u);
 void mem_rows_file_close(struct mem_file *f);
+
+/* ---- mem_cold.c ---- */
+
+/* Counts and loads the missing pages of a read. The caller holds the lock. */
+void mem_cold_read(struct mem_store *m, const struct store_span *span);
+bool mem_span_is_warm(struct store *s, const struct store_span *span, uint64_t now_ms);
+void mem_spans_warm(struct store *s, const struct store_span *first);
+bool mem_all_is_warm(struct store *s);
 
 #endif

@@ -68,7 +68,7 @@ static void fill(struct fixture *f, raft_index base, raft_index last)
     for (raft_index i = 1; i <= last; i++) {
         f->stored[i] = meta_of(i, i <= 10 ? 1 : 2);
     }
-    f->log.reader = (struct raft_log_reader){f, read_meta, read_entry};
+    f->log.reader = (struct raft_log_reader){f, read_meta, read_entry, NULL};
     f->log.window = WINDOW;
     f->log.ring = f->ring;
     raft_log_reset(&f->log, &(struct raft_base){0});

@@ -128,8 +128,9 @@ static void an_undecided_entry_after_the_expiry_time_is_pending(void **state)
     say(net, c, "set %s 1\n", other);
     net_run_ms(net, 1);
     arena_init(&arena, 4096, 0);
-    group_quorum_answer(node_group(net->nodes[leader].node, group),
-                        kv_bytes_str("{db1}k"), &arena, &a);
+    assert_true(group_quorum_answer(node_group(net->nodes[leader].node, group),
+                                    kv_bytes_str("{db1}k"), &(struct warm_wait){0},
+                                    &arena, &a));
     arena_close(&arena);
     assert_true(a.found && a.ttl_ms != PEER_QUORUM_EXPIRED);
     assert_int_equal(a.pending, 0);

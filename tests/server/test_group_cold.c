@@ -1,16 +1,17 @@
 /* tests/server/test_group_cold.c - reads whose rows are not in memory. */
-#include "server/feature/group_time.h"
 #include "tests/lib/group_fixture.h"
 
 #include "common/base/step_size.h"
-#include "server/apply/move_step.h"
 #include "server/group/group_internal.h"
+
+enum {
+    GETS = 8,
+};
 
 /* The store's verbs, with a count of the rows that the loop looked at. */
 static struct store_ops counting;
 static const struct store_ops *real;
 static uint32_t looks;
-static uint32_t fetched[UINT8_MAX + 1]; /* Spans that were prefetched, by row kind. */
 
 static int count_get(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
                      struct arena *arena, struct row *out)
@@ -28,10 +29,10 @@ static int count_range(struct store *s, group_id group, uint8_t kind,
                              out_count);
 }
 
-static void count_warm(struct store *s, const struct store_span *span)
+static void warm_nothing(struct store *s, const struct store_span *first)
 {
-    fetched[span->kind]++;
-    real->span_warm(s, span);
+    (void)s;
+    (void)first;
 }
 
 /* A leader whose rows a = 1 and b = 2 are in the store only, and all of it cold. */
@@ -39,6 +40,7 @@ static struct fake_node *cold_leader(struct fake_world *w)
 {
     struct fake_node *f = fake_leader(w);
 
+    history_keep_prev(&f->group->history, false, 0); /* Puts then read nothing. */
     fake_put_ok(f, "a", "1");
     fake_put_ok(f, "b", "2");
     fake_pass_ms(w, 3000); /* A checkpoint: nothing changed for a while. */
@@ -49,8 +51,7 @@ static struct fake_node *cold_leader(struct fake_world *w)
     counting = *real;
     counting.state_get = count_get;
     counting.state_range = count_range;
-    counting.span_warm = count_warm;
-    memset(fetched, 0, sizeof fetched);
+    mem_store_cool(f->mem, 1);
     mem_store_base(f->mem)->ops = &counting;
     w->reads_held = true;
     looks = 0;
@@ -84,12 +85,12 @@ static void the_loop_looks_only_behind_the_job(void **state)
     /* Others are served meanwhile: writes, and reads of what is in memory. */
     fake_put_ok(f, "c", "3");
     fake_get_is(f, "c", "3");
-    assert_int_equal(looks, 1); /* What c was before it was written. */
+    assert_int_equal(looks, 0);
 
     release(w);
     assert_true(is_done(w, get));
     assert_string_equal(fake_reply_of(w, get)->value, "1");
-    assert_int_equal(looks, 2);
+    assert_int_equal(looks, 1);
     group_stats_get(f->group, &stats);
     assert_int_equal(stats.reads_cold, 1);
 }
@@ -98,11 +99,11 @@ static void reads_of_a_turn_share_a_job_and_later_ones_the_next(void **state)
 {
     struct fake_world *w = *state;
     struct fake_node *f = cold_leader(w);
-    uint64_t gets[2 * WARM_JOB_ROWS];
+    uint64_t gets[2 * GETS];
 
     step_size_set(UINT32_MAX); /* The usual job. */
     fake_turn_begin(f);
-    for (uint32_t i = 0; i < WARM_JOB_ROWS; i++) {
+    for (uint32_t i = 0; i < GETS; i++) {
         struct request *req = fake_request(f, RPC_KV_GET, i % 2 == 0 ? "a" : "b", NULL);
 
         gets[i] = req->conn;
@@ -111,36 +112,67 @@ static void reads_of_a_turn_share_a_job_and_later_ones_the_next(void **state)
     fake_turn_end(f);
     fake_settle(w);
     assert_int_equal(f->jobs_count[DISK_LANE_READ], 1);
-    for (uint32_t i = WARM_JOB_ROWS; i < 2 * WARM_JOB_ROWS; i++) {
+    for (uint32_t i = GETS; i < 2 * GETS; i++) {
         gets[i] = fake_get(f, "none");
         fake_settle(w);
     }
     assert_int_equal(f->jobs_count[DISK_LANE_READ], 1);
 
     assert_true(fake_run_job(f, DISK_LANE_READ));
-    for (uint32_t i = 0; i < 2 * WARM_JOB_ROWS; i++) {
-        assert_int_equal(is_done(w, gets[i]), i < WARM_JOB_ROWS);
+    for (uint32_t i = 0; i < 2 * GETS; i++) {
+        assert_int_equal(is_done(w, gets[i]), i < GETS);
     }
     assert_int_equal(f->jobs_count[DISK_LANE_READ], 1);
     assert_true(fake_run_job(f, DISK_LANE_READ));
-    for (uint32_t i = WARM_JOB_ROWS; i < 2 * WARM_JOB_ROWS; i++) {
+    for (uint32_t i = GETS; i < 2 * GETS; i++) {
         assert_true(is_done(w, gets[i]) && !fake_reply_of(w, gets[i])->found);
     }
     assert_false(fake_run_job(f, DISK_LANE_READ));
     step_size_set(0);
 }
 
-static void a_range_waits_as_well(void **state)
+static void a_get_does_not_wait_behind_a_scan(void **state)
 {
     struct fake_world *w = *state;
     struct fake_node *f = cold_leader(w);
     uint64_t range = fake_submit(f, fake_request(f, RPC_KV_RANGE, "", NULL));
+    uint64_t get = fake_get(f, "a");
 
     fake_settle(w);
-    assert_false(is_done(w, range));
     assert_int_equal(looks, 0);
+    assert_true(fake_run_job(f, DISK_LANE_READ));
+    assert_true(is_done(w, get) && !is_done(w, range));
     release(w);
     assert_int_equal(fake_reply_of(w, range)->items, 2);
+}
+
+static void a_read_whose_page_is_always_evicted_reads_the_disk_itself(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = cold_leader(w);
+    uint64_t get = fake_get(f, "a"), faults = mem_store_page_faults(f->mem);
+    uint32_t rounds = 0;
+
+    counting.spans_warm = warm_nothing;
+    fake_settle(w);
+    while (fake_run_job(f, DISK_LANE_READ)) {
+        assert_true(rounds++ < GROUP_COLD_ROUNDS_MAX);
+    }
+    assert_int_equal(rounds, GROUP_COLD_ROUNDS_MAX);
+    assert_string_equal(fake_reply_of(w, get)->value, "1");
+    assert_int_equal(mem_store_page_faults(f->mem), faults + 1);
+}
+
+static void an_entry_whose_page_is_always_evicted_is_applied(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = cold_leader(w);
+    uint64_t del = fake_submit(f, fake_request(f, RPC_KV_DEL, "a", NULL));
+
+    counting.spans_warm = warm_nothing;
+    release(w);
+    assert_true(is_done(w, del) && fake_reply_of(w, del)->deleted);
+    assert_converged(w);
 }
 
 /* Whatever its bounds are. Where no key can lie nothing is fetched. */
@@ -162,13 +194,16 @@ static void all_that_a_range_covers_is_fetched_first(void **state)
 
                 req->rpc.begin = kv_bytes_str(bounds[i]);
                 req->rpc.end = kv_bytes_str(bounds[k]);
+                mem_store_cool(f->mem, 1);
                 w->reads_held = true;
                 looks = 0;
                 (void)fake_submit(f, req);
                 fake_settle(w);
                 assert_int_equal(is_done(w, range), is_empty);
                 assert_int_equal(looks, 0);
-                assert_int_equal(f->jobs_count[DISK_LANE_READ], !is_empty);
+                assert_int_equal(f->jobs_count[DISK_LANE_READ] +
+                                     f->jobs_count[DISK_LANE_SCAN],
+                                 !is_empty);
                 release(w);
                 assert_int_equal(fake_reply_of(w, range)->error, 0);
                 if (!counts) {
@@ -259,146 +294,34 @@ static void closing_the_group_ends_the_read_before_its_job(void **state)
     fake_node_free(f);
 }
 
-/* What an entry is going to look at is fetched while it is made durable; it is applied
- * when it is committed, whether that was in time or not. */
-static void entries_have_their_rows_fetched_and_wait_for_nobody(void **state)
+/* An entry changes nothing until its rows are there. The following entries are run
+ * ahead, so that one job fetches for all of them. */
+static void entries_wait_for_their_rows_which_are_fetched_together(void **state)
 {
     struct fake_world *w = *state;
     struct fake_node *f = cold_leader(w);
-    struct fake_node *other = follower_of(w, f);
-    uint64_t del;
-
-    mem_store_cool(other->mem, 1);
-    del = fake_submit(f, fake_request(f, RPC_KV_DEL, "a", NULL));
-    assert_int_equal(f->jobs_count[DISK_LANE_READ], 1);
-    fake_settle(w);
-    assert_int_equal(other->jobs_count[DISK_LANE_READ], 1);
-    assert_true(is_done(w, del) && fake_reply_of(w, del)->deleted);
-    fake_put_ok(f, "b", "3"); /* Its old row decides nothing. */
-    assert_int_equal(f->jobs_count[DISK_LANE_READ], 1);
-    release(w);
-    fake_get_is(f, "a", NULL);
-}
-
-/* Writes "key0" and so on, with a TTL or with an idempotency key of that lifetime. */
-static void keys_put(struct fake_node *f, uint32_t count, uint32_t ttl_ms, bool is_idem)
-{
-    char key[16];
-
-    for (uint32_t i = 0; i < count; i++) {
-        struct request *req;
-
-        (void)snprintf(key, sizeof key, "key%u", i);
-        req = fake_request(f, RPC_KV_PUT, key, "v");
-        if (is_idem) {
-            req->rpc.options.idem = req->rpc.key;
-            req->rpc.options.idem_ttl_ms = ttl_ms;
-            req->rpc.options.stamp = group_time_ms(f->group);
-        } else {
-            req->rpc.options.ttl_ms = ttl_ms;
-            req->rpc.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms);
-        }
-        (void)fake_submit(f, req);
-        fake_settle(f->world);
-    }
-}
-
-static void expiry_prefetches_its_keys_a_few_at_a_time(void **state)
-{
-    enum {
-        KEYS = 200
-    };
-    struct fake_world *w = *state;
-    struct fake_node *f = fake_leader(w);
+    struct state_meta before = *state_meta_get(f->group->st);
+    uint64_t dels[2];
 
     step_size_set(UINT32_MAX);
-    keys_put(f, KEYS, 5000, false);
-    (void)cold_leader(w);
-    fake_pass_ms(w, 3000);
-    assert_int_equal(group_applied(f->group) + 1, f->group->commit);
-    while (fetched[ROW_TTL] < KEYS) {
-        assert_int_equal(looks, 0);
-        assert_false(warm_is_busy(f->node));
-        assert_true(fake_run_job(f, DISK_LANE_READ));
-    }
-    release(w);
-    assert_int_equal(fetched[ROW_DUE], 1);
-    assert_int_equal(fetched[ROW_KV], KEYS);
-    assert_false(f->group->apply.has_ttls);
-    step_size_set(0);
-}
-
-static void a_receipt_sweep_is_prefetched_before_proposal_and_apply(void **state)
-{
-    struct fake_world *w = *state;
-    struct fake_node *f = fake_leader(w);
-    raft_index before;
-
-    keys_put(f, 1, 5000, true);
-    group_receipt_slots_changed(f->group); /* It starts a round at once. */
-    (void)cold_leader(w);
-    before = f->group->last.index;
-    fake_pass_ms(w, 3000);
-    assert_int_equal(f->group->last.index, before);
-    while (fetched[ROW_RECEIPT] == 0) {
-        assert_true(fake_run_job(f, DISK_LANE_READ));
-    }
-    fake_settle(w);
-    assert_int_equal(f->group->commit, before + 1);
-    assert_int_equal(group_applied(f->group), before);
-    release(w);
-    assert_int_equal(group_applied(f->group), before + 1);
-    assert_int_equal(fetched[ROW_RECEIPT], 2);
-}
-
-static void a_range_delete_prefetches_the_ttls_of_its_keys(void **state)
-{
-    struct fake_world *w = *state;
-    struct fake_node *f = fake_leader(w);
-
-    keys_put(f, 1, 60000, false);
-    (void)cold_leader(w);
-    (void)fake_submit(f, fake_request(f, RPC_KV_DELRANGE, "", NULL));
-    release(w);
-    assert_int_equal(fetched[ROW_KV], 1);
-    assert_int_equal(fetched[ROW_TTL], 1);
-}
-
-static void an_import_waits_for_the_ttls_of_its_keys(void **state)
-{
-    struct fake_world *w = *state;
-    struct fake_node *f = cold_leader(w);
-    struct move_step step = {.verb = MOVE_IMPORT, .move = 1, .attempt = 1, .batch = 1};
-    struct raft_entry entry = {.type = RAFT_ENTRY_COMMAND, .pos.index = 1};
-    struct command c = {.kind = COMMAND_MOVE_IMPORT};
-    uint8_t payload[512];
-    struct buf rows, body;
-
-    buf_init(&rows, sizeof payload);
-    buf_init(&body, sizeof payload);
-    for (const char *key = "xyz"; *key != '\0'; key++) {
-        move_row_encode(&rows, &(struct move_row){
-                                   .kind = ROW_KV, .rev = 1, .key = kv_bytes(key, 1)});
-    }
-    step.data = buf_bytes(&rows);
-    move_step_encode(&body, &step);
-    c.step = buf_bytes(&body);
-    command_encode(&c, payload);
-    entry.payload = kv_bytes(payload, command_bytes(&c));
-    assert_false(group_cold_delays(f->group, &entry)); /* The group has no TTLs. */
-
-    release(w);
-    keys_put(f, 1, 60000, false);
-    entry.pos.index = f->group->last.index + 1;
-    fetched[ROW_TTL] = 0;
     fake_turn_begin(f);
-    assert_true(group_cold_delays(f->group, &entry));
+    for (size_t i = 0; i < KV_ARRAY_COUNT(dels); i++) {
+        struct request *req = fake_request(f, RPC_KV_DEL, i == 0 ? "a" : "b", NULL);
+
+        dels[i] = req->conn;
+        group_submit(f->group, req);
+    }
     fake_turn_end(f);
     fake_settle(w);
-    assert_int_equal(fetched[ROW_TTL], 3);
-    assert_false(group_cold_delays(f->group, &entry));
-    buf_close(&rows);
-    buf_close(&body);
+    assert_int_equal(f->group->commit, before.applied.pos.index + 2);
+    assert_memory_equal(state_meta_get(f->group->st), &before, sizeof before);
+    assert_int_equal(looks, 0);
+    assert_true(fake_run_job(f, DISK_LANE_READ));
+    assert_true(fake_reply_of(w, dels[0])->deleted &&
+                fake_reply_of(w, dels[1])->deleted);
+    release(w);
+    assert_converged(w);
+    step_size_set(0);
 }
 
 static void too_many_cold_reads_are_refused(void **state)
@@ -505,6 +428,10 @@ static void a_fenced_read_outlives_its_mark(void **state)
             a->slots[slot / 8] &= (uint8_t) ~(1u << (slot % 8));
         }
     }
+    real->spans_warm(mem_store_base(f->mem), &(struct store_span){.group = FAKE_GROUP,
+                                                                  .kind = ROW_FENCE,
+                                                                  .rows_max = 1,
+                                                                  .bytes_max = 1});
     put = fenced(f, RPC_KV_PUT, "c", "l", 5);
     fake_settle(w);
     assert_true(is_done(w, put));
@@ -525,17 +452,15 @@ static void a_fenced_read_outlives_its_mark(void **state)
 GROUP_TESTS_MAIN("server/group_cold", GROUP_TEST(a_fenced_read_outlives_its_mark),
                  GROUP_TEST(the_loop_looks_only_behind_the_job),
                  GROUP_TEST(reads_of_a_turn_share_a_job_and_later_ones_the_next),
-                 GROUP_TEST(a_range_waits_as_well),
+                 GROUP_TEST(a_get_does_not_wait_behind_a_scan),
+                 GROUP_TEST(a_read_whose_page_is_always_evicted_reads_the_disk_itself),
+                 GROUP_TEST(an_entry_whose_page_is_always_evicted_is_applied),
                  GROUP_TEST(all_that_a_range_covers_is_fetched_first),
                  GROUP_TEST(a_cold_read_sees_what_was_written_meanwhile),
                  GROUP_TEST(a_late_job_finds_its_read_gone),
                  GROUP_TEST(a_damaged_row_is_told_as_ever),
                  GROUP_TEST(losing_the_lead_does_not_lose_the_read),
                  GROUP_TEST(closing_the_group_ends_the_read_before_its_job),
-                 GROUP_TEST(entries_have_their_rows_fetched_and_wait_for_nobody),
-                 GROUP_TEST(expiry_prefetches_its_keys_a_few_at_a_time),
-                 GROUP_TEST(a_receipt_sweep_is_prefetched_before_proposal_and_apply),
-                 GROUP_TEST(a_range_delete_prefetches_the_ttls_of_its_keys),
-                 GROUP_TEST(an_import_waits_for_the_ttls_of_its_keys),
+                 GROUP_TEST(entries_wait_for_their_rows_which_are_fetched_together),
                  GROUP_TEST(too_many_cold_reads_are_refused),
                  cmocka_unit_test(a_snapshot_may_be_installed_meanwhile))

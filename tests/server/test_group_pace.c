@@ -44,7 +44,7 @@ static int teardown(void **state)
 
     step_size_set(0);
     if (c->net->nodes[c->follower_id].up) {
-        c->follower->apply_warm.number = 0;
+        c->follower->cold.apply.ticket = 0;
         node_group_touch(c->follower->node, 1);
         group_on_warm(c->follower);
     }
@@ -74,13 +74,22 @@ static void keys_put(struct cluster *c, uint64_t options)
     net_run_ms(c->net, 200);
 }
 
-/* The follower applies `count` more entries. The next one's prefetch never ends. */
+/* The follower applies at most `count` more entries, and then waits for a fetch that
+ * never ends. */
 static void follower_allow(struct cluster *c, uint32_t count)
 {
-    c->follower->apply_warm.index = group_applied(c->follower) + count + 1;
-    c->follower->apply_warm.number = UINT64_MAX;
-    node_group_touch(c->follower->node, 1);
-    group_on_warm(c->follower);
+    struct group *g = c->follower;
+    uint32_t flush_max = g->options.limits.apply_flush_max;
+
+    if (count > 0) {
+        g->cold.apply.ticket = 0;
+        g->options.limits.apply_flush_max = count;
+        group_apply_flush(g);
+        g->options.limits.apply_flush_max = flush_max;
+    }
+    g->cold.apply.ticket = UINT64_MAX;
+    node_group_touch(g->node, 1);
+    group_on_warm(g);
 }
 
 static raft_index follower_lag(const struct cluster *c)

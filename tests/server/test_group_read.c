@@ -500,6 +500,7 @@ static void cool(void)
     me->group->options.limits.count_max = 100;
     mem_store_cool(me->mem, 1);
     submit(get("a")); /* Triggers a residency check of the state. */
+    mem_store_cool(me->mem, 1);
     world->reads_held = true;
     trace_clear();
 }
@@ -513,7 +514,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
     submit(limited(5, range(RPC_KV_RANGE, "t", "")));
     submit(range(RPC_KV_COUNT, "", ""));
     submit(txn("?a1"));
-    submit(txn("els gc."));
+    submit(txn("gc."));
     submit_local(0, stale(get("c")));
     submit(range(RPC_KV_RANGE, "c", "c"));
     advance(40);
@@ -528,9 +529,9 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
            "#8 at 1011 [t 4 ttl=2591799958]\n"
            "#9 at 1011 count=3\n"
            "#10 at 1011 succeeded\n"
-           "#11 at 1011 succeeded\n"
+           "#11 at 1011 succeeded [1006 33]\n"
            "#12 at 1011 stale age=40 33 found rev=1006\n"
-           "= reads+6 served+213");
+           "= reads+6 served+215");
 }
 
 /* ---- quorum reads ---- */
@@ -539,7 +540,9 @@ static struct peer_quorum_answer quorum_answer(const char *key)
 {
     struct peer_quorum_answer a;
 
-    group_quorum_answer(me->group, kv_bytes_str(key), &me->group->records_arena, &a);
+    assert_true(group_quorum_answer(me->group, kv_bytes_str(key),
+                                    &(struct warm_wait){0}, &me->group->records_arena,
+                                    &a));
     assert_int_equal(a.group, FAKE_GROUP);
     assert_int_equal(a.replica, 13);
     group_wake(me->group);
@@ -584,87 +587,7 @@ static void a_rolled_back_replica_abstains_from_quorum_reads(void **state)
     assert_false(quorum_answer("a").ok);
 }
 
-/* ---- readahead and stage times ---- */
-
-static void a_read_prefetches_all_its_rows(void **state)
-{
-    (void)state;
-    cool();
-    stubs.shows_spans = true;
-    submit(get("a"));
-    submit(range(RPC_KV_RANGE, "a", "b"));
-    submit(limited(5, range(RPC_KV_RANGE, "b", "")));
-    submit(limited(KV_RANGE_ITEMS_MAX + 1, range(RPC_KV_RANGE, "c", "d")));
-    submit(range(RPC_KV_COUNT, "d", "e"));
-    submit(range(RPC_KV_COUNT, "e", "e"));
-    submit(txn("?f1 ?g1 gh. els gj."));
-    expect("wants key a\n"
-           "wants ttl a\n"
-           "wants key a to b rows=1264 bytes=2097152\n"
-           "wants key b rows=269 bytes=2097152\n"
-           "wants ttl b rows=269 bytes=2097152\n"
-           "wants key c to d rows=10264 bytes=2097152\n"
-           "wants ttl c to d rows=10264 bytes=2097152\n"
-           "wants key d to e rows=364 keys_only\n"
-           "#11 at 1011\n"
-           "wants key f\n"
-           "wants ttl f\n"
-           "wants key g\n"
-           "wants ttl g\n"
-           "wants key h\n"
-           "wants ttl h\n"
-           "wants key j\n"
-           "wants ttl j\n"
-           "= reads+1 reads_cold+6 waiting:6");
-}
-
-static void an_entry_prefetches_the_rows_that_it_reads(void **state)
-{
-    struct request *req;
-
-    (void)state;
-    advance(2 * QUIET_MS);
-    mem_store_cool(me->mem, 1);
-    submit(get("a"));
-    trace_clear();
-    stubs.shows_spans = true;
-    history_keep_prev(group_history(me->group), true, 0);
-    submit(put("w", "1")); /* A watch wants the value before. */
-    history_keep_prev(group_history(me->group), false, 0);
-    submit(put("b", "1"));
-    submit(request_of(RPC_KV_DEL, "b", NULL));
-    submit(request_of(RPC_KV_DEL, "c", NULL));
-    req = put("d", "1");
-    OPTION(req, if_rev, 0);
-    submit(req);
-    submit(txn("?e1 pf1"));
-    submit(with_ttl(900, put("g", "1")));
-    submit(put("h", "1"));
-    expect("wants key w\n"
-           "1004 KV_PUT w\n"
-           "#2 at 1004\n"
-           "1005 KV_PUT b\n"
-           "#3 at 1005\n"
-           "1006 KV_DEL b\n"
-           "#4 at 1006 deleted\n"
-           "wants key c\n"
-           "1007 KV_DEL c\n"
-           "#5 at 1007\n"
-           "wants key d\n"
-           "1008 KV_PUT d\n"
-           "#6 at 1008 swapped\n"
-           "wants key e\n"
-           "wants key f\n"
-           "1009 TXN_WIDE\n"
-           "#7 at 1009\n"
-           "1010 KV_PUT g\n"
-           "#8 at 1010\n"
-           "wants key h\n"
-           "wants ttl h\n"
-           "1011 KV_PUT h\n"
-           "#9 at 1011\n"
-           "= proposals+8");
-}
+/* ---- stage times ---- */
 
 static void a_read_reports_its_stage_times(void **state)
 {
@@ -689,7 +612,7 @@ static void a_read_reports_its_stage_times(void **state)
     expect("+30 1012 KV_PUT x\n"
            "+30 #9 at 1012\n"
            "+30 #8 at 1012 1 found apply:30\n"
-           "= proposals+1 reads+1 reads_following+1 reads_cold+1 served+1");
+           "= proposals+1 reads+1 reads_following+1 served+1");
 }
 
 static void all_reads_that_wait_leave_a_replica_that_halts(void **state)
@@ -761,8 +684,6 @@ GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_rea
                  TRACE_TEST(cold_reads_wait_for_the_disk_until_their_deadlines),
                  TRACE_TEST(a_replica_reports_its_state_to_a_quorum_read),
                  TRACE_TEST(a_rolled_back_replica_abstains_from_quorum_reads),
-                 TRACE_TEST(a_read_prefetches_all_its_rows),
-                 TRACE_TEST(an_entry_prefetches_the_rows_that_it_reads),
                  TRACE_TEST(a_read_reports_its_stage_times),
                  TRACE_TEST(all_reads_that_wait_leave_a_replica_that_halts),
                  TRACE_TEST(a_short_deadline_of_a_read_that_waits_here_is_kept))

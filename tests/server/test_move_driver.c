@@ -193,51 +193,6 @@ static void continues_after_a_voter_was_rolled_back(void **state)
     net_free(net);
 }
 
-/* Runs the request or job `act` on cold disks. Returns the fewest spans that a node has
- * prefetched meanwhile. */
-static uint64_t fewest_prefetches(void (*act)(struct net *net))
-{
-    struct net *net = net_with_keys(2);
-    uint64_t fewest = UINT64_MAX;
-
-    for (uint32_t id = 1; id <= 3; id++) {
-        net->nodes[id].node->config.cold_bytes_min = 0;
-        mem_store_cool(net->nodes[id].store, 1);
-    }
-    net_run_ms(net, 2000);
-    act(net);
-    net_run_ms(net, 1000);
-    for (uint32_t id = 1; id <= 3; id++) {
-        fewest = KV_MIN(fewest, mem_store_warmed(net->nodes[id].store));
-    }
-    net_free(net);
-    return fewest;
-}
-
-static void group_2_remove(struct net *net)
-{
-    reshard_to(net, "1");
-}
-
-static void keys_delete(struct net *net)
-{
-    struct net_answer answer;
-    struct rpc_request q;
-
-    rpc_request_init(&q, RPC_KV_DELRANGE, 0);
-    q.begin = kv_bytes_str("key");
-    q.end = kv_bytes_str("kez");
-    assert_int_equal(net_call_once(net, 1, &q, &answer), 0);
-}
-
-/* A scan of cold pages on the event loop would delay the heartbeats of all groups. */
-static void every_replica_prefetches_what_a_purge_or_range_delete_scans(void **state)
-{
-    (void)state;
-    assert_int_not_equal(fewest_prefetches(group_2_remove), 0);
-    assert_int_not_equal(fewest_prefetches(keys_delete), 0);
-}
-
 static bool has_purge_in_flight(struct net *net, void *ctx)
 {
     (void)ctx;
@@ -259,11 +214,10 @@ static void a_purge_waits_for_a_follower_that_applies_slowly(void **state)
     leader = node_group(net->nodes[net_leader(net, 2)].node, 2);
     follower = node_group(net->nodes[net_leader(net, 2) % 3 + 1].node, 2);
     before = leader->last.index;
-    follower->apply_warm.index = before + 1; /* Its prefetch does not complete. */
-    follower->apply_warm.number = UINT64_MAX;
+    follower->cold.apply.ticket = UINT64_MAX; /* A fetch that does not complete. */
     net_run_ms(net, 500);
     assert_in_range(leader->last.index, before + 1, before + 5);
-    follower->apply_warm.number = 0;
+    follower->cold.apply.ticket = 0;
     group_on_warm(follower);
     net_run_ms(net, 300);
     assert_int_equal(group_move_state(follower)->rule.hidden, MOVE_HIDDEN_NONE);
@@ -320,7 +274,6 @@ int main(void)
         cmocka_unit_test(survives_the_crash_of_each_leader_at_each_step),
         cmocka_unit_test(waits_for_a_node_that_is_down_and_names_it),
         cmocka_unit_test(continues_after_a_voter_was_rolled_back),
-        cmocka_unit_test(every_replica_prefetches_what_a_purge_or_range_delete_scans),
         cmocka_unit_test(a_purge_waits_for_a_follower_that_applies_slowly),
         cmocka_unit_test(cancel_restores_the_former_groups),
         cmocka_unit_test(a_node_that_restarts_deletes_retired_replicas),

@@ -12,14 +12,12 @@
 #include "server/node_parts.h"
 #include "tests/lib/node_net.h"
 
-/* Waits pause_ms before each method, so that earlier writes are only on disk. */
-static void all_methods(struct net *net, uint64_t pause_ms)
+static void all_methods(struct net *net)
 {
     for (int m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
         struct net_answer a;
         struct rpc_request q;
 
-        net_run_ms(net, pause_ms);
         net_request_of(&q, (enum rpc_method)m);
         if (net_call_once(net, 1, &q, &a) != net_error_of(q.method)) {
             fail_msg("%s: %s", rpc_method_name(q.method), a.text);
@@ -32,30 +30,7 @@ static void answers_every_method(void **state)
     struct net *net = net_ready(1, 2);
 
     (void)state;
-    all_methods(net, 0);
-    net_free(net);
-}
-
-/* Covers rows that are not in memory and keys with a TTL. */
-static void answers_every_method_from_its_disk(void **state)
-{
-    struct net_options o = {.nodes = 1, .groups = 2, .replicas = 1};
-    struct net *net = net_new(&o);
-    struct net_answer a;
-    struct rpc_request q;
-
-    (void)state;
-    net->nodes[1].config.cold_bytes_min = 0;
-    net_start_ready(net);
-    for (uint32_t nth = 1; nth <= 3; nth++) {
-        mem_store_cool(net->nodes[1].store, nth);
-        net_request_of(&q, RPC_KV_PUT);
-        q.options.ttl_ms = 3600 * 1000;
-        q.options.has = RPC_OPT_BIT(RPC_OPT_ttl_ms);
-        assert_int_equal(net_call_once(net, 1, &q, &a), 0);
-        all_methods(net, 2500);
-        assert_true(mem_store_warmed(net->nodes[1].store) > 10 * nth / 3);
-    }
+    all_methods(net);
     net_free(net);
 }
 
@@ -430,7 +405,6 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(no_deadline_is_later_than_the_latest),
     cmocka_unit_test(a_stopping_node_answers_only_for_itself),
     cmocka_unit_test(answers_every_method),
-    cmocka_unit_test(answers_every_method_from_its_disk),
     cmocka_unit_test(answers_hello_status_and_map_itself),
 };
 

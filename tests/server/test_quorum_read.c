@@ -85,6 +85,7 @@ static void replicas_read_their_disks_first(void **state)
     for (uint32_t i = 0; i < 9; i++) {
         uint64_t before = mem_store_warmed(net->nodes[1 + i % 3].store);
 
+        mem_store_cool(net->nodes[1 + i % 3].store, 1);
         read_at(net, 1 + i % 3, i < 6 ? 0 : 3, 2000, &a);
         assert_int_equal(a.error, 0);
         assert_string_equal(a.value, "v");

@@ -27,7 +27,7 @@ static const struct {
     LIMIT(limit_scrub, 100, 100000),   LIMIT(limit_deadline, 50, 2000),
     LIMIT(limit_election, 60, 1000),   LIMIT(limit_retention, 200, 6000),
     LIMIT(limit_results, 1, 6),        LIMIT(limit_history, 1, 4000),
-    LIMIT(limit_cold, 1, 4), /* One read of so many has to wait for the disk. */
+    LIMIT(limit_cold, 1, 4), /* One page of so many is evicted now and then. */
 #undef LIMIT
 };
 
@@ -46,6 +46,9 @@ void limits_draw(struct sim *s)
     /* Half of all seeds work in small steps; the results are the same. */
     f->limit_portion = faults_draw_between(s, 1, 6);
     f->limit_portion = f->limit_portion <= 3 ? f->limit_portion : 0;
+    if (s->seed % 4 == 3) { /* Each kind of read must often meet a missing page. */
+        f->limit_cold = 1 + (uint32_t)(s->seed / 4 % 4);
+    }
 #define COUNT_LIMIT(name) s->counts.name += f->name != 0;
     SIM_LIMIT_MAP(COUNT_LIMIT)
 #undef COUNT_LIMIT
@@ -100,7 +103,11 @@ void limits_apply(const struct sim *s, struct node_config *c)
         /* During a job, a snapshot can contain a map with its 32 KiB table of slots. */
         l->raft.snapshot_chunk_bytes += 256;
     }
-    if (f->limit_cold != 0) {
+    if (f->limit_delta % 2 == 1) { /* As under a small memory limit. */
+        c->page_bytes = 4096;
+        c->commit_bytes_max = (size_t)(4 + f->limit_delta % 32) * c->page_bytes;
+    }
+    if (f->limit_cold != 0 && !s->swarm.lmdb) { /* The real page cache is not seeded. */
         c->cold_bytes_min = 0;
     }
     if (f->upgrade_every_ms != 0) {

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/lib/mem_store.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/shards.h"
@@ -77,7 +78,7 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
     n->running[lane] = job;
     if (lane == DISK_LANE_LOG) {
         s->counts.log_jobs++;
-    } else if (lane == DISK_LANE_READ) {
+    } else if (lane == DISK_LANE_READ || lane == DISK_LANE_SCAN) {
         s->counts.read_jobs++;
     } else if (lane != DISK_LANE_AUTH) {
         s->counts.state_jobs++;
@@ -141,6 +142,10 @@ void world_disk_event(struct sim *s, uint32_t id, enum disk_lane lane)
         auth_sim_hash(job);
     } else {
         store_run(n, job);
+    }
+    if (n->disk != NULL && s->swarm.f.limit_cold != 0 &&
+        prng_below(&n->prng, 16) == 0) {
+        mem_store_cool(n->disk, s->swarm.f.limit_cold);
     }
     s->cover.job[job->kind]++;
     cover_error(s->cover.job_error, job->result);

@@ -220,7 +220,7 @@ static void a_damaged_leaf_is_not_copied(void **state)
     assert_int_equal(mdb_get(r.txn, ls->state.dbis[STATE_ROWS], &key, &value), 0);
     leaf = lmdb_page_of(&ls->state.pages, value.mv_data);
     lower = (uint16_t)((leaf[12] | leaf[13] << 8) - 2);
-    write_at(ls->dir_fd, "state/data.mdb", leaf + 12 - ls->warm.map, &lower,
+    write_at(ls->dir_fd, "state/data.mdb", leaf + 12 - ls->state.map, &lower,
              sizeof lower);
     lmdb_reader_close(&r);
     for (int i = 0; i < 20 && done.file == NULL; i++) {
@@ -266,18 +266,14 @@ static void *other_threads(void *arg)
 {
     struct readers *r = arg;
     struct store *s = r->fixture->s;
-    const struct store_span span = {.group = GROUP,
-                                    .kind = ROW_KV,
-                                    .rows_max = 50,
-                                    .bytes_max = 1 << 20,
-                                    .missing = 2};
+    const struct store_span span = {
+        .group = GROUP, .kind = ROW_KV, .rows_max = 50, .bytes_max = 1 << 20};
     char text[300];
 
     for (raft_term term = 1; !r->is_done; term++) {
         const struct log_write vote = {.group = 1, .store_hard = true, .term = term};
 
-        s->ops->span_fetch(s, &span);
-        s->ops->span_warm(s, &span);
+        s->ops->spans_warm(s, &span);
         (void)s->ops->all_is_warm(s);
         r->failures += s->ops->log_write(s, &vote, 1) != 0;
         r->failures += store_check_files(s, r->fixture->dir, text, sizeof text) != 0;

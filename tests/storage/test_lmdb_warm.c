@@ -48,6 +48,14 @@ __attribute__((no_sanitize_thread)) void *mmap(void *at, size_t len, int prot,
     return (void *)syscall(SYS_mmap, at, len, prot, flags, fd, offset);
 }
 
+static size_t requested_bytes; /* With MADV_WILLNEED. */
+
+__attribute__((no_sanitize_thread)) int madvise(void *at, size_t len, int advice)
+{
+    requested_bytes += advice == MADV_WILLNEED ? len : 0;
+    return (int)syscall(SYS_madvise, at, len, advice);
+}
+
 struct fixture {
     char dir[STORE_DIR_BYTES];
     struct store *s;
@@ -68,9 +76,9 @@ static void fill(void)
     static uint8_t value[WARM_LARGE_BYTES];
     static char keys[WARM_ROWS][32];
     static struct row rows[WARM_ROWS];
-    struct state_meta meta = {.applied = {.pos = {1, 1}, .hash = 7}};
     struct raft_meta last = {0};
     struct kv_bytes record = model_record(&last, 1, 1, 50, 1, &last);
+    struct state_meta meta = {.applied = {last.pos, last.hash, last.time_ms}};
     struct log_write w = {.group = WARM_GROUP,
                           .records = &record,
                           .records_count = 1,
@@ -94,8 +102,8 @@ static void fill(void)
     assert_int_equal(f.s->ops->checkpoint(f.s, WARM_GROUP, &meta, rows, WARM_ROWS), 0);
 }
 
-/* Throws the state's pages out of memory. False where that cannot be done. */
-static bool cool(void)
+/* Evicts the pages of an environment. False where that cannot be done. */
+static bool file_cool(const char *name)
 {
     char path[STORE_DIR_BYTES + 32];
     char line[512];
@@ -104,7 +112,7 @@ static bool cool(void)
     FILE *maps = fopen("/proc/self/maps", "r");
     int fd;
 
-    snprintf(path, sizeof path, "%s/state/data.mdb", f.dir);
+    snprintf(path, sizeof path, "%s/%s/data.mdb", f.dir, name);
     while (maps != NULL && fgets(line, sizeof line, maps) != NULL) {
         uintptr_t begin;
         uintptr_t end;
@@ -127,6 +135,11 @@ static bool cool(void)
            (in[0] & 1) == 0 && (in[63] & 1) == 0;
 }
 
+static bool cool(void)
+{
+    return file_cool("state");
+}
+
 static long disk_faults(void)
 {
     struct rusage use;
@@ -135,7 +148,7 @@ static long disk_faults(void)
     return use.ru_majflt;
 }
 
-static bool is_warm(struct store_span *span)
+static bool is_warm(const struct store_span *span)
 {
     return f.s->ops->span_is_warm(f.s, span, f.now_ms);
 }
@@ -212,8 +225,7 @@ static void a_read_that_is_warm_reads_no_disk(void **state)
             warm++;
         } else {
             cold++;
-            f.s->ops->span_fetch(f.s, &span);
-            f.s->ops->span_warm(f.s, &span);
+            f.s->ops->spans_warm(f.s, &span);
         }
         faults += read_one(&span, i % 2 == 0);
     }
@@ -222,32 +234,108 @@ static void a_read_that_is_warm_reads_no_disk(void **state)
     assert_int_equal(faults, 0);
 }
 
-/* Each look names the next page that is missing. */
-static void a_long_value_is_warm_once_all_its_pages_are(void **state)
+static void a_fetch_requests_its_pages_before_it_waits(void **state)
 {
-    uint32_t fetches = 0;
-    uint32_t values = 0;
+    static struct store_span spans[WARM_ROWS / 40];
+    static char keys[KV_ARRAY_COUNT(spans)][32];
+    struct store_span all = {.group = WARM_GROUP,
+                             .kind = ROW_KV,
+                             .rows_max = WARM_ROWS,
+                             .bytes_max = SIZE_MAX};
+    const struct store_span *lists[] = {spans, &all};
 
     (void)state;
-    if (!cool()) {
-        skip();
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(spans); i++) {
+        key_of(40 * i + 7, keys[i]); /* Each on another leaf; some have long values. */
+        spans[i] = one(keys[i]);
+        spans[i].next = i + 1 < KV_ARRAY_COUNT(spans) ? &spans[i + 1] : NULL;
     }
-    for (uint32_t i = 7; i < WARM_ROWS; i += WARM_LARGE_EVERY) {
-        char key[32];
-        struct store_span span;
-
-        key_of(i, key);
-        span = one(key);
-        while (!is_warm(&span)) {
-            assert_true(span.missing != 0);
-            f.s->ops->span_fetch(f.s, &span);
-            fetches++;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(lists); i++) {
+        if (!cool()) {
+            skip();
         }
-        assert_int_equal(read_one(&span, true), 0);
-        values++;
+        requested_bytes = 0;
+        f.s->ops->spans_warm(f.s, lists[i]);
+        assert_true(requested_bytes >= KV_ARRAY_COUNT(spans) * 4096);
+        for (const struct store_span *s = lists[i]; s != NULL; s = s->next) {
+            assert_true(is_warm(s));
+        }
     }
-    print_message("%u looks for %u values\n", fetches, values);
-    assert_true(fetches >= values * (WARM_LARGE_BYTES / 4096));
+}
+
+static void a_checkpoint_requests_missing_pages_only(void **state)
+{
+    static struct row rows[WARM_ROWS / 40];
+    static char keys[KV_ARRAY_COUNT(rows)][32];
+    struct state_meta meta;
+
+    (void)state;
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        key_of(40 * i, keys[i]);
+        rows[i] = (struct row){.kind = ROW_KV, .rev = 2, .key = kv_bytes_str(keys[i])};
+    }
+    assert_int_equal(f.s->ops->state_load(f.s, WARM_GROUP, &meta), 0);
+    for (int is_cold = 0; is_cold <= 1; is_cold++) {
+        if (is_cold && !cool()) {
+            skip();
+        }
+        requested_bytes = 0;
+        assert_int_equal(
+            f.s->ops->checkpoint(f.s, WARM_GROUP, &meta, rows, KV_ARRAY_COUNT(rows)),
+            0);
+        assert_int_equal(requested_bytes >= KV_ARRAY_COUNT(rows) * 4096, is_cold);
+        assert_int_equal(requested_bytes > 0, is_cold);
+    }
+}
+
+/* Entries are in the journal at first, and in LMDB after a clean stop. */
+static void log_entries_are_tested_and_fetched(void **state)
+{
+    struct store_span span = {
+        .group = WARM_GROUP, .index = 500, .rows_max = 300, .bytes_max = SIZE_MAX};
+    struct raft_meta last;
+
+    (void)state;
+    assert_int_equal(f.s->ops->log_meta(f.s, WARM_GROUP, 1, &last), 0);
+    while (last.pos.index < 1000) {
+        struct kv_bytes records[111];
+        struct log_write w = {.group = WARM_GROUP,
+                              .records = records,
+                              .records_count = KV_ARRAY_COUNT(records),
+                              .first_index = last.pos.index + 1};
+
+        for (size_t i = 0; i < KV_ARRAY_COUNT(records); i++) {
+            records[i] = model_record(&last, 1, 1, 1500, 1, &last);
+        }
+        assert_int_equal(f.s->ops->log_write(f.s, &w, 1), 0);
+        for (size_t i = 0; i < KV_ARRAY_COUNT(records); i++) {
+            kv_mem_free((void *)(uintptr_t)records[i].data);
+        }
+    }
+    for (int is_sealed = 0; is_sealed <= 1; is_sealed++) {
+        struct kv_bytes *records;
+        struct disklog *log;
+        uint32_t count;
+        long before;
+
+        assert_int_equal(is_sealed ? store_seal(f.s) : 0, 0);
+        f.s->ops->close(f.s);
+        assert_int_equal(store_dir_open(f.dir, &f.s), 0);
+        log = &lmdb_store_of(f.s)->log;
+        (void)posix_fadvise(log->journal.disk.fd, 0, 0, POSIX_FADV_DONTNEED);
+        if (!file_cool("log")) {
+            skip();
+        }
+        assert_false(is_warm(&span));
+        f.s->ops->spans_warm(f.s, &span);
+        assert_true(is_warm(&span));
+        before = disk_faults();
+        assert_int_equal(f.s->ops->log_read(f.s, WARM_GROUP, 500, 800, 1 << 20,
+                                            &f.arena, &records, &count),
+                         0);
+        assert_int_equal(count, 300);
+        assert_int_equal(disk_faults() - before, 0);
+    }
 }
 
 /* The test can fail: without the other thread the reads are what reads the disk. */
@@ -303,7 +391,7 @@ static void a_range_is_warmed_as_a_whole(void **state)
         if (is_warm(&span)) {
             warm++;
         } else {
-            f.s->ops->span_warm(f.s, &span);
+            f.s->ops->spans_warm(f.s, &span);
             warm_then += is_warm(&span);
         }
         before = disk_faults();
@@ -318,7 +406,8 @@ static void a_range_is_warmed_as_a_whole(void **state)
     }
     print_message("%u ranges were in memory, and %u of the others behind the job\n",
                   warm, warm_then);
-    assert_true(warm > 10 && warm_then > (200 - warm) / 2);
+    assert_true(warm > 10 && warm < 200);
+    assert_int_equal(warm_then, 200 - warm);
 }
 
 static void everything_is_warm_where_it_was_just_written(void **state)
@@ -421,11 +510,23 @@ static int state_open_to_write(void)
     return fd;
 }
 
+/* Fetches two single rows and a long range, which must not crash. */
+static void damaged_fetch(const struct store_span *span)
+{
+    struct store_span spans[] = {*span, *span, *span};
+
+    spans[0].next = &spans[1];
+    spans[1].next = &spans[2];
+    spans[2].is_one = false;
+    spans[2].rows_max = WARM_ROWS;
+    f.s->ops->spans_warm(f.s, spans);
+}
+
 /* The walk looks at nothing outside of the map; the read says what is damaged. */
 static void a_page_behind_the_map_is_left_to_the_read(void **state)
 {
     const uint64_t end = lmdb_store_of(f.s)->state.map_bytes / 4096;
-    const uint64_t pages[] = {end, end + 1, end + 63, end + 64, 1ULL << 47};
+    const uint64_t pages[] = {end / 2, end, end + 1, end + 63, end + 64, 1ULL << 47};
     char key[32];
     int fd = state_open_to_write();
 
@@ -436,6 +537,7 @@ static void a_page_behind_the_map_is_left_to_the_read(void **state)
             struct store_span span = one(key);
 
             state_mislead(fd, is_branch, pages[i]);
+            damaged_fetch(&span);
             assert_true(is_warm(&span));
         }
     }
@@ -458,6 +560,7 @@ static void a_node_behind_its_page_is_left_to_the_read(void **state)
             struct store_span span = one(key);
 
             state_misplace(fd, is_branch, offsets[i]);
+            damaged_fetch(&span);
             assert_true(is_warm(&span));
             assert_true(is_warm(&range));
         }
@@ -473,7 +576,7 @@ static void another_group_is_empty_and_warm(void **state)
     (void)state;
     for (span.group = WARM_GROUP + 1; span.group <= STORE_DIR_GROUPS; span.group++) {
         assert_true(is_warm(&span));
-        f.s->ops->span_warm(f.s, &span);
+        f.s->ops->spans_warm(f.s, &span);
     }
 }
 
@@ -482,7 +585,9 @@ int main(int argc, char **argv)
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         T(a_read_that_is_warm_reads_no_disk),
-        T(a_long_value_is_warm_once_all_its_pages_are),
+        T(a_fetch_requests_its_pages_before_it_waits),
+        T(a_checkpoint_requests_missing_pages_only),
+        T(log_entries_are_tested_and_fetched),
         T(a_read_that_is_cold_reads_the_disk),
         T(a_range_is_warmed_as_a_whole),
         T(everything_is_warm_where_it_was_just_written),

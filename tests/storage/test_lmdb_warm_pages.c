@@ -87,7 +87,7 @@ static void kernel_begin(struct fixture *b)
 
     assert_int_equal(mdb_env_info(ls->state.env, &info), 0);
     memset(&kernel, 0, sizeof kernel);
-    kernel.map = (uint8_t *)(uintptr_t)ls->warm.map;
+    kernel.map = (uint8_t *)(uintptr_t)ls->state.map;
     kernel.pages = info.me_last_pgno + 1;
     assert_in_range(kernel.pages, 1, PAGES_MAX);
 }
@@ -127,41 +127,38 @@ static bool is_warm_without(struct fixture *b, struct store_span *span, size_t p
 
     kernel.now_ms += 10000;
     kernel.is_missing[page] = true;
-    span->missing = 0;
     is_warm = b->s->ops->span_is_warm(b->s, span, kernel.now_ms);
     kernel.is_missing[page] = false;
     return is_warm;
 }
 
 struct tally {
-    unsigned at_an_edge; /* Spans that begin with a page, and are never warm. */
     unsigned needless_looks, needless_touches;
 };
 
 static void span_judge(struct fixture *b, struct store_span span, struct tally *t)
 {
     static bool is_read[PAGES_MAX], is_warmed[PAGES_MAX], is_always[PAGES_MAX];
-    bool is_at_an_edge = !is_warm_without(b, &span, PAGES_MAX - 1);
 
+    assert_true(is_warm_without(b, &span, PAGES_MAX - 1));
     watch_begin(); /* LMDB's meta pages, database names and branch pages. */
-    (void)b->s->ops->span_is_warm(b->s, &(struct store_span){.group = GROUP}, 0);
+    (void)b->s->ops->span_is_warm(
+        b->s, &(struct store_span){.group = GROUP, .kind = ROW_KV}, 0);
     watch_end(is_always);
     watch_begin();
     span_read(b, &span);
     watch_end(is_read);
     watch_begin();
-    b->s->ops->span_warm(b->s, &span);
+    b->s->ops->spans_warm(b->s, &span);
     watch_end(is_warmed);
-    t->at_an_edge += is_at_an_edge;
     for (size_t page = 0; page < kernel.pages; page++) {
         bool is_warm = is_warm_without(b, &span, page);
 
         if (is_read[page] && !is_always[page] && (is_warm || !is_warmed[page])) {
             fail_msg("%.6s, %u rows: page %zu", span.begin.data, span.rows_max, page);
         }
-        assert_true(is_warm || is_at_an_edge || span.missing == page);
-        t->needless_looks += !is_read[page] && !is_warm && !is_at_an_edge;
-        t->needless_touches += !is_read[page] && is_warmed[page];
+        t->needless_looks += !is_read[page] && !is_warm;
+        t->needless_touches += !is_read[page] && !is_always[page] && is_warmed[page];
     }
 }
 
@@ -180,7 +177,6 @@ static void small_rows_depend_on_their_leaves(void **state)
         span_judge(b, span_of(b, key, key + 4, 1000), &t);
     }
     span_judge(b, span_of(b, 3, 0, 1000), &t);
-    assert_in_range(t.at_an_edge, 1, 14);
     assert_int_equal(t.needless_looks + t.needless_touches, 0);
 }
 
@@ -199,8 +195,7 @@ static void long_values_depend_on_all_their_pages(void **state)
         span_judge(b, span_of(b, key, key + 4, 1000), &t);
     }
     /* The value after the end of a range is not read. */
-    assert_true(t.at_an_edge == 0 && t.needless_looks <= 18 &&
-                t.needless_touches <= 18);
+    assert_true(t.needless_looks <= 18 && t.needless_touches <= 18);
 }
 
 /* Checks how many additional pages the span depends on, and warming touches. */
@@ -211,7 +206,7 @@ static void more_pages(struct fixture *b, struct store_span span, const int want
 
     for (int sign = 1; sign >= -1; sign -= 2, span = span_of(b, 4, 0, 0)) {
         watch_begin();
-        b->s->ops->span_warm(b->s, &span);
+        b->s->ops->spans_warm(b->s, &span);
         watch_end(is_warmed);
         for (size_t page = 0; page < kernel.pages; page++) {
             got[0] += is_warm_without(b, &span, page) ? 0 : sign;
@@ -237,7 +232,7 @@ static void a_span_ends_where_its_read_does(void **state)
         {0, 9, 1, false, {2, 2}},
         {0, 9, LONG + ROW_HEAD_BYTES, false, {2, 2}},
         {0, 9, LONG + ROW_HEAD_BYTES + 1, false, {4, 4}},
-        {0, 9, SIZE_MAX, true, {-2, 0}},
+        {0, 9, SIZE_MAX, true, {2, 2}}, /* The first row and the one before. */
     };
     struct fixture *b = *state;
 
@@ -261,10 +256,9 @@ static void mincore_results_are_cached(void **state)
         bool is_missing;
         unsigned asked;
     } rows[] = {
-        {1000, false, 1}, {1499, false, 0},  {1500, false, 1},  {2000, true, 1},
-        {2001, true, 1},  {2002, false, 1},  {2011, false, 0},  {2012, false, 1},
-        {7000, false, 1}, {7009, false, 0},  {7010, false, 1},  {7509, false, 0},
-        {7510, true, 1},  {12510, false, 1}, {13009, false, 0},
+        {1000, false, 1}, {1499, false, 0}, {1500, false, 1}, {2000, true, 2},
+        {2001, true, 1},  {2002, false, 1}, {2499, false, 0}, {2500, false, 1},
+        {2509, false, 0}, {2510, false, 1}, {7001, false, 1}, {7500, false, 0},
     };
     struct fixture *b = *state;
     struct store_span span = span_of(b, 4, 0, 0);
@@ -279,31 +273,26 @@ static void mincore_results_are_cached(void **state)
         assert_int_equal(kernel.asked, rows[i].asked);
     }
     kernel.fails = true;
-    assert_false(b->s->ops->span_is_warm(b->s, &span, 20000));
-    assert_false(b->s->ops->all_is_warm(b->s));
+    memset(kernel.is_missing, true, sizeof kernel.is_missing);
+    assert_true(b->s->ops->span_is_warm(b->s, &span, 20000));
+    assert_true(b->s->ops->all_is_warm(b->s));
 }
 
 static void missing_pages_are_requested_together(void **state)
 {
     struct fixture *b = *state;
     struct store_span span = span_of(b, 4, 0, 0);
-    size_t first = 0;
 
     (void)fixture_fill(b, GROUP, 8, LONG);
     kernel_begin(b);
-    b->s->ops->span_fetch(b->s, &span);
-    assert_int_equal(kernel.advised_bytes, 0);
-    b->s->ops->span_warm(b->s, &span);
+    b->s->ops->spans_warm(b->s, &span);
     assert_int_equal(kernel.advised_bytes, 2 * LMDB_PAGE);
-    first = kernel.advised_page;
-    assert_false(is_warm_without(b, &span, first + 1));
-    b->s->ops->span_fetch(b->s, &span);
-    assert_true(kernel.advised_page == first + 1 && kernel.advised_bytes == LMDB_PAGE);
+    assert_false(is_warm_without(b, &span, kernel.advised_page + 1));
     /* A dropped state is not read. */
     assert_int_equal(b->s->ops->state_drop(b->s, GROUP), 0);
     (void)fixture_fill(b, GROUP + 1, 8, LONG);
     kernel.advised_bytes = 0;
-    b->s->ops->span_warm(b->s, &span);
+    b->s->ops->spans_warm(b->s, &span);
     assert_int_equal(kernel.advised_bytes, 0);
 }
 

@@ -80,7 +80,7 @@ static void compare(struct context *l, bool is_exact)
 
     assert_int_equal(lmdb_read_begin(&l->rows.env, &reader), 0);
     for (group_id g = 0; g < GROUPS; g++) {
-        const struct log_rows_span *span = &l->rows.spans[g];
+        const struct log_rows_bounds *span = &l->rows.spans[g];
         raft_index first = 0, end = 0;
 
         for (raft_index i = 1; i < INDEXES; i++) {

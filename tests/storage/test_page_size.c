@@ -68,7 +68,7 @@ static void row_hide(struct lmdb_store *ls)
     page = lmdb_page_of(&ls->state.pages, key.mv_data);
     memcpy(&lower, page + 12, sizeof lower);
     lower -= 2;
-    assert_int_equal(pwrite(ls->state.fd, &lower, 2, page + 12 - ls->warm.map), 2);
+    assert_int_equal(pwrite(ls->state.fd, &lower, 2, page + 12 - ls->state.map), 2);
     mdb_cursor_close(cursor);
     lmdb_reader_close(&r);
 }
@@ -103,8 +103,8 @@ static void store_works(long kernel_bytes, size_t lmdb_bytes, uint64_t journal_b
     assert_true(STORE_DIR_SLOW || lmdb_store_of(s)->state.pages.shift == 4096);
     s->ops->stats(s, &stats);
     assert_int_equal(stats.state_bytes % lmdb_bytes, 0);
-    assert_non_null(lmdb_store_of(s)->warm.map);
-    s->ops->span_warm(s, &span);
+    assert_non_null(lmdb_store_of(s)->state.map);
+    s->ops->spans_warm(s, &span);
     assert_true(s->ops->span_is_warm(s, &span, 1));
     assert_false(scrub_finds_damage(s));
     row_hide(lmdb_store_of(s));

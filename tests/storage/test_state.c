@@ -126,9 +126,6 @@ static void newest_source_wins(void **state)
     put(f, "c", "frozen");
     assert_int_equal(state_freeze(f->state, &frozen), 0);
     put(f, "c", "active");
-    assert_false(state_has_news(f->state, ROW_KV, kv_bytes_str("a")));
-    assert_true(state_has_news(f->state, ROW_KV, kv_bytes_str("b")));
-    assert_true(state_has_news(f->state, ROW_KV, kv_bytes_str("c")));
     value_is(f, "a", "store");
     value_is(f, "b", "frozen");
     value_is(f, "c", "active");

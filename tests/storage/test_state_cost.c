@@ -310,7 +310,7 @@ static void no_operation_accepts_an_invalid_group(void **state)
     assert_int_equal(s->ops->state_drop(s, g), KV_EINVAL);
     assert_int_equal(s->ops->mark_clear(s, g), KV_EINVAL);
     assert_true(s->ops->span_is_warm(s, &span, 1));
-    s->ops->span_warm(s, &span);
+    s->ops->spans_warm(s, &span);
 }
 
 static void a_dropped_state_takes_only_an_empty_checkpoint(void **state)

@@ -123,8 +123,7 @@ static void *reading_thread(void *arg)
     struct shared *sh = arg;
 
     while (!atomic_load(&sh->is_done)) {
-        sh->s->ops->span_fetch(sh->s, &everything);
-        sh->s->ops->span_warm(sh->s, &everything);
+        sh->s->ops->spans_warm(sh->s, &everything);
         (void)sh->s->ops->all_is_warm(sh->s);
     }
     return NULL;
