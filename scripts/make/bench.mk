@@ -66,6 +66,10 @@ bench-replace: all ## measure the time to replace a lost disk, idle and under lo
 bench-reshard: all ## measure adding and removing groups (MB=1000 PARTS="idle loaded empty cycle")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/reshard.sh $(PARTS)
 
+.PHONY: bench-cold
+bench-cold: all ## measure three nodes with data larger than their memory (LIMIT_MB=256 KEYS=600000 PARTS="waits scan add")
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/cold.sh $(PARTS)
+
 bench-backup: all ## compare put throughput before and during a backup
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/backup.sh
 

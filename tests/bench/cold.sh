@@ -1,126 +1,165 @@
 #!/bin/bash
-# tests/bench/cold.sh - do reads of cold data hold up Raft or other clients?
+# tests/bench/cold.sh - `make bench-cold`: three nodes whose data is larger than their memory.
 #
-#   cold.sh [KVD...]             (the one of BIN); several: in turn, on the same data
+#   cold.sh [PART...]        (waits scan add)
 #
-# A cluster of its own is filled and stopped, the page cache of its files dropped, and it
-# is started again. Then one client reads a few warm keys and one writes a few, at a fixed
-# rate, first alone, then beside others that read random cold keys.
-# Prints the latency of the two, where the longest is also the longest gap, how often a
-# leader was elected, how often a node's loop itself waited for the disk to read a page, and
-# how many reads waited for that elsewhere. On a busy machine the last but one is what
-# can be compared.
+#   waits  the pages that the nodes read, and those for which their event loops wait, during
+#          each kind of work
+#   scan   a cold count against reading the state file; gets alone and beside counts
+#   add    `kvctl group add` under 200 puts/s, with enough memory and with the limit
 #
-# Env: KEYS (10000000; 1200000 is the least with a state that kvd takes for large),
-# VALUE_BYTES (256), SECONDS_EACH (10), COLD (5000 reads a second of cold keys, over 64
-# clients; 512 under way at most), RATE (100 a second, of reader and writer each), BENCH_NODES (3), READS_PER_S
-# (the disk gives each node so many; needs root and cgroups of version 1; as it is).
-. "$(dirname "$0")/../e2e/lib.sh"
+# Each node runs in a memory cgroup, and its files leave the page cache before each
+# measurement. The scrubber is off, because its reads would be counted. Needs root.
+#
+# Env: LIMIT_MB (256), KEYS (600000, of 1,000 bytes), KVD_ARGS, TMPDIR (must be on a disk).
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../e2e/memory_lib.sh"
 
-keys=${KEYS:-10000000}
-bytes=${VALUE_BYTES:-256}
-seconds=${SECONDS_EACH:-10}
-nodes=${BENCH_NODES:-3}
-programs=$BIN
-limit=/sys/fs/cgroup/blkio/kvd-cold-$$
-[ $# -gt 0 ] || set -- "$BIN/kvd"
-export KVD_ARGS="--scrub-bytes-per-s 0 ${KVD_ARGS:-}" # Reading over everything would warm it.
-
-end() {
-  cluster wipe > /dev/null 2>&1
-  [ ! -d "$limit" ] || rmdir "$limit"/* "$limit" 2> /dev/null
-}
-at_exit end
-
-# Files that nobody has mapped leave the page cache.
-drop() {
-  local file
-  sync
-  find "$CLUSTER_DIR"/n*/data -type f | while read -r file; do
-    dd if="$file" iflag=nocache count=0 status=none
-  done
-}
-
-# Bounds what each node reads from the disk.
-slow_down() {
-  local device i
-  device=$(stat -c '%Hd:0' "$CLUSTER_DIR")
-  for ((i = 1; i <= nodes; i++)); do
-    mkdir -p "$limit/n$i" &&
-      echo "$device $READS_PER_S" > "$limit/n$i/blkio.throttle.read_iops_device" &&
-      cat "$CLUSTER_DIR/n$i/pid" > "$limit/n$i/cgroup.procs" || return 1
-  done
-}
-
-# Sums a counter over groups and nodes.
-counter() {
-  local i
-  for ((i = 1; i <= nodes; i++)); do
-    curl -s "http://127.0.0.1:$(http_port $i)/metrics"
-  done | awk -v name="kvd_$1{" 'index($1, name) == 1 { n += $2 } END { printf "%d\n", n }'
-}
-
-# Pages that the disk had to be asked for, by the first thread of each node: its loop.
-loop_reads() {
-  cat "$CLUSTER_DIR"/n*/pid | while read -r pid; do
-    sed 's/.*) //' "/proc/$pid/task/$pid/stat"
-  done | awk '{ n += $10 } END { printf "%d\n", n }'
-}
-
-bench() {
-  "$programs/kvctl" --endpoints "$(endpoints)" -o simple bench --bytes "$bytes" "$@"
-}
-
-# row KVD WHAT: the two clients beside whatever else goes on.
-row() {
-  local elected cold reads op
-  elected=$(counter group_elections_won_total)
-  cold=$(counter group_reads_cold_total)
-  reads=$(loop_reads)
-  local benches=()
-  for op in get put; do
-    # The reader's keys are others than those that the writer has in memory.
-    bench --mix $op --clients 1 --flight 1000 --rate "${RATE:-100}" --keys "$([ $op = get ] && echo 200 || echo 20)" \
-      --warmup 1s --duration "${seconds}s" > "$work/$op" &
-    benches+=($!)
-  done
-  wait "${benches[@]}"
-  reads=$(($(loop_reads) - reads))
-  elected=$(($(counter group_elections_won_total) - elected))
-  cold=$(($(counter group_reads_cold_total) - cold))
-  for op in get put; do
-    # shellcheck disable=SC2046,SC2059
-    printf "$format" "$1" "$2" $op $(numbers "$work/$op") $elected $reads $cold
-  done
-}
-
-# Of kvctl bench: done, p50, p99.9, longest, refused or unknown.
-numbers() {
-  awk 'NR == 2 { print $2, $4, $7, $8, $9 + $10 }' "$1"
-}
-format='%-10s %-10s %-4s %7s %8s %8s %8s %6s %9s %10s %10s\n'
-
-up "$nodes" > "$work/up.out" 2>&1 || { cat "$work/up.out"; exit 1; }
-bench --fill --keys "$keys" --clients 64 --flight 16 --mix get --warmup 0s --count 1 > "$work/fill" ||
-  { cat "$work/fill"; exit 1; }
-sleep 3 # Until all of it is in the state's file.
-# shellcheck disable=SC2059
-printf "$format" kvd beside op done p50_ms p99.9_ms max_ms failed elections loop_reads cold_reads
-for kvd in "$@"; do
-  cluster down > /dev/null
-  mkdir -p "$work/bin" && cp "$kvd" "$work/bin/kvd" && cp "$programs/kvctl" "$work/bin/" || exit 2
-  export BIN=$work/bin
-  drop
-  up "$nodes" > "$work/up.out" 2>&1 || { cat "$work/up.out"; exit 1; }
-  [ -z "${READS_PER_S:-}" ] || slow_down || { echo "cold: READS_PER_S cannot be enforced on this machine" >&2; exit 2; }
-  name=${kvd##*/}
-  sleep 12 # Leaders go home.
-  row "$name" nothing
-  bench --mix get --clients 64 --flight 8 --rate "${COLD:-5000}" --keys "$keys" --warmup 0s \
-    --duration "$((seconds + 2))s" > "$work/cold" &
-  others=$!
-  row "$name" cold
-  wait $others
-  # shellcheck disable=SC2046,SC2059
-  printf "$format" "$name" '' cold $(numbers "$work/cold") '' '' ''
+keys=${KEYS:-600000}
+export KVD_ARGS="--scrub-bytes-per-s 0 ${KVD_ARGS:-}"
+[ $# -gt 0 ] || set -- waits scan add
+for part in "$@"; do
+  [[ $part =~ ^(waits|scan|add)$ ]] || die "$part: expected waits, scan or add"
 done
+memory_cgroups_create "${LIMIT_MB:-256}" || die "cannot create memory cgroups; run as root"
+
+bench() { ctl -o simple --timeout 30s bench --warmup 0s --connections shared --bytes 1000 --keys "$keys" "$@"; }
+load() { quietly "$python" tests/bench/cold_load.py "$(client_port 1)" "$1" "$2" "$keys"; }
+ms() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
+calc() { awk "BEGIN { printf \"%.1f\", $1 }"; }
+
+evict() {
+  find "$CLUSTER_DIR/n$1/data" -type f -exec sync {} \; -exec dd if={} iflag=nocache count=0 status=none \;
+}
+
+# restart stop|kill START: restarts all nodes without their page cache.
+restart() {
+  local i
+  for i in 1 2 3; do quietly cluster "$1" $i; done
+  for i in 1 2 3; do evict $i; done
+  began=$(ms)
+  for i in 1 2 3; do quietly "$2" $i; done
+  quietly all_ready
+}
+start_unlimited() { cluster start "$1"; }
+
+# Prints the pages that the nodes have read, and the major faults of their first threads.
+counters() {
+  local pid
+  for pid in $(node_pids); do
+    awk '/^read_bytes/ { printf "%d ", $2 / 4096 }' "/proc/$pid/io"
+    sed 's/.*) //' "/proc/$pid/task/$pid/stat" | cut -d' ' -f10
+  done | awk '{ pages += $1; faults += $2 } END { print pages, faults }'
+}
+
+# waits_row NAME PAGES FAULTS: prints the difference from those counters.
+waits_row() {
+  local pages faults
+  read -r pages faults < <(counters)
+  pages=$((pages - $2)) faults=$((faults - $3))
+  printf '%-12s %7d pages read, %6d faults of event loops, %5s %%, %6s s\n' "$1" $pages $faults \
+    "$(calc "100 * $faults / ($pages + 1)")" "$(calc "($(ms) - $began) / 1000")"
+}
+
+# waits NAME COMMAND...
+waits() {
+  local name=$1 before
+  shift
+  restart stop start_limited
+  before=$(counters) began=$(ms)
+  "$@"
+  # shellcheck disable=SC2086
+  waits_row "$name" $before
+}
+
+redis_keys() {
+  local reply
+  exec 3<> "/dev/tcp/127.0.0.1/$(client_port 1)"
+  printf 'KEYS *nothing\r\n' >&3
+  read -r -t 300 reply <&3
+  exec 3>&-
+  [[ $reply == '*0'* ]] || die "KEYS: $reply"
+}
+
+# Each node has applied what the leaders have committed.
+has_caught_up() {
+  local i
+  for i in 1 2 3; do ctl_at $i --timeout 60s range --keys-only --limit 1 || return; done
+  [ "$(node_metrics max | awk '/^kvd_group_applied_index/ { n += $2 } END { print 3 * n }')" = \
+    "$(node_metrics sum | awk '/^kvd_group_applied_index/ { n += $2 } END { print n }')" ]
+}
+
+part_waits() {
+  local before
+  waits cas quietly bench --mix cas --clients 64 --count 20000
+  waits transaction load txn 20000
+  waits redis load redis 20000
+  waits redis-keys redis_keys
+  quietly bench --mix put=1,cas=1 --clients 16 --flight 16 --count 40000
+  restart kill start_limited
+  quietly within 300 has_caught_up
+  waits_row replay 0 0
+  quietly cluster stop 3
+  quietly within 60 ctl put --timeout 1s key value
+  quietly bench --mix put=1,cas=1 --clients 16 --flight 16 --count 50000
+  restart stop start_limited
+  quietly within 300 has_caught_up
+  waits_row catch-up 0 0
+  load ttl 20000
+  waits expiry sleep 22
+}
+
+p90() { bench --mix get --clients 1 --flight 1000 --rate 200 --seed "$1" --count 600 | awk '$1 == "get" { print $5 }'; }
+
+part_scan() {
+  local i file_ms count_ms alone beside counter
+  for i in 1 2 3; do quietly cluster stop $i; done
+  evict 1
+  began=$(ms)
+  cat "$CLUSTER_DIR/n1/data/state/data.mdb" > /dev/null
+  file_ms=$(($(ms) - began))
+  restart stop start_limited
+  began=$(ms)
+  quietly ctl count --prefix bench/
+  count_ms=$(($(ms) - began))
+  echo "count        $count_ms ms, state file $file_ms ms: $(calc "$count_ms / $file_ms") times"
+  restart stop start_limited
+  alone=$(p90 1)
+  while ctl count --prefix bench/ > /dev/null; do [ ! -e "$work/enough" ] || break; done &
+  counter=$!
+  beside=$(p90 2)
+  touch "$work/enough"
+  wait $counter
+  echo "p90 of gets  $beside ms beside counts, $alone ms alone: $(calc "$beside / $alone") times"
+}
+
+# add_ms START: the time of a job from 8 to 9 groups.
+add_ms() {
+  local puts
+  restart stop "$1"
+  [ "$1" = start_limited ] || quietly ctl count
+  [ "$1" = start_limited ] || cat "$CLUSTER_DIR"/n*/data/state/data.mdb > /dev/null
+  bench --mix put --rate 200 --duration 1h > "$work/puts" &
+  puts=$!
+  began=$(ms)
+  quietly ctl group add --wait 1h
+  took=$(($(ms) - began))
+  pkill -INT -P $puts
+  wait $puts
+  failed=$(awk '$1 == "put" { print $9 + $10 }' "$work/puts")
+}
+
+part_add() {
+  local unlimited_ms
+  add_ms start_unlimited
+  unlimited_ms=$took
+  quietly ctl group set-count 8 --wait 1h
+  add_ms start_limited
+  echo "group add    $took ms, $unlimited_ms ms with enough memory: $(calc "$took / $unlimited_ms") times; $failed failed puts"
+}
+
+NGROUPS=8 quietly up 3
+quietly bench --fill --clients 16 --flight 16 --mix get --count 1
+# Random writes scatter the leaves over the file, as in a store that has been in use.
+quietly bench --mix put --clients 16 --flight 16 --count $((keys / 4))
+for part in "$@"; do "part_$part"; done

@@ -5,34 +5,16 @@
 # The bounds are meant for 256 MiB; other limits serve to measure.
 # Env: LIMIT_MB (256), KEYS (200000), LOAD_S (6).
 . "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/memory_lib.sh"
 count=11
 plan $count
 
 limit_mb=${LIMIT_MB:-256} keys=${KEYS:-200000}
-if [ -d /sys/fs/cgroup/memory ]; then
-  cgroup=/sys/fs/cgroup/memory/kvd-e2e-$$ limit_file=memory.limit_in_bytes
-else
-  cgroup=/sys/fs/cgroup/kvd-e2e-$$ limit_file=memory.max
-fi
-cgroups_remove() {
-  [ ! -f "$CLUSTER_DIR/params" ] || cluster kill 1 2 3 > /dev/null 2>&1
-  rmdir "$cgroup"-[123] 2> /dev/null
-}
-cgroups_create() {
-  local i
-  at_exit cgroups_remove
-  for i in 1 2 3; do
-    mkdir "$cgroup-$i" && [ -e "$cgroup-$i/$limit_file" ] &&
-      echo "${limit_mb}M" > "$cgroup-$i/$limit_file" || return
-  done
-}
-if [ "${KV_TEST_LONG:-}" != 1 ] || ! cgroups_create 2> /dev/null; then
+if [ "${KV_TEST_LONG:-}" != 1 ] || ! memory_cgroups_create "$limit_mb" 2> /dev/null; then
   skip_all $count "memory limit" "needs KV_TEST_LONG=1 and a memory cgroup"
   done_testing
 fi
 
-start() { (echo "$BASHPID" > "$cgroup-$1/cgroup.procs" && cluster start "$1"); }
-is_ready() { curl -fsS --max-time 60 "http://127.0.0.1:$(http_port "$1")/readyz"; }
 metric() { curl -fsS --max-time 60 "http://127.0.0.1:$(http_port 1)/metrics" | awk -v name="$1" '$1 == name { print $2 }'; }
 puts() { ctl -o simple bench --warmup 0s --connections shared --clients 64 --duration "${LOAD_S:-6}s" "$@"; }
 small_puts() { puts --flight 4 --bytes 1000 --keys "$keys" "$@"; }
@@ -63,23 +45,19 @@ fits() {
   tail -n 4 "$work/load.out" | sed 's/^/# /'
   ok "$sentence: $peak MiB" test $status = 0 -a "$peak" -lt $((limit_mb * 6 / 10))
 }
-all_ready() {
-  local i
-  for i in 1 2 3; do within 30 is_ready $i > /dev/null || return; done
-}
 is_below() { [ "$(peak_mb < /dev/null)" -lt "$1" ]; }
 
-catch_up() { cluster kill 3 && small_puts --count 20000 && start 3 && small_puts; }
+catch_up() { cluster kill 3 && small_puts --count 20000 && start_limited 3 && small_puts; }
 install_snapshots() {
   cluster stop 3 && ctl bench --warmup 0s --connections shared --flight 16 --bytes 8 --keys 1000 --count 400000 &&
-    start 3 && small_puts && within 60 grep -q snapshot=installed "$CLUSTER_DIR/n3/log"
+    start_limited 3 && small_puts && within 60 grep -q snapshot=installed "$CLUSTER_DIR/n3/log"
 }
 add_group() { ctl group add && small_puts && ctl group set-count 9 --wait 10m; }
-replay() { small_puts && cluster kill 1 2 3 && start 1 && start 2 && start 3; }
+replay() { small_puts && cluster kill 1 2 3 && start_limited 1 && start_limited 2 && start_limited 3; }
 
 must up 3
 must cluster down
-for i in 1 2 3; do must start $i; done
+for i in 1 2 3; do must start_limited $i; done
 must all_ready
 is "a node finds its limit" $((limit_mb << 20)) metric kvd_memory_limit_bytes
 fits "puts of 1,000 bytes" small_puts --fill
@@ -94,7 +72,7 @@ ok "idle nodes give memory back" within 10 is_below $((limit_mb / 8 + 48))
 echo "# idle: $(peak_mb < /dev/null) MiB"
 
 must cluster stop 3
-KVD_ARGS="--memory-bytes ${limit_mb}M" must start 3
+KVD_ARGS="--memory-bytes ${limit_mb}M" must start_limited 3
 must all_ready
 ok "the log warns of a budget that is too large" grep -q memory_limit=too_small "$CLUSTER_DIR/n3/log"
 check_warns() { ctl check | grep "node 3 may be killed"; }
