@@ -10,9 +10,9 @@ enum {
     /* Keys in one round of a partial count, over all groups. A slow disk must be able
      * to read them well within a deadline. */
     ROUND_KEYS = 16 * 1024,
-    /* A partial count stops advancing after this fraction of its time. The rest is for
-     * the round in flight and for settling. */
-    STOP_DIVISOR = 3,
+    /* A partial count stops advancing after this fraction of its time. With the round in
+     * flight and settling, it must reply before libkv asks another node at a third. */
+    STOP_DIVISOR = 6,
     MARKS = 3,
     LAST = MARKS - 1,
 };
