@@ -224,6 +224,7 @@ void warm_on_job(struct node *n, struct disk_job *job)
     q->done += spans_free(job->u.warm.spans);
     job->u.warm.spans = NULL;
     KV_ASSERT(q->done <= q->wanted);
+    warm_flush(n); /* The disk goes on while the loop reads these pages. */
 }
 
 void warm_check(const struct warm *w)

@@ -7,6 +7,7 @@
  * Source: LMDB 0.9, mdb.c: MDB_page, MDB_node, MDB_db. */
 #include "storage/lmdb_warm.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
 #include <sys/mman.h>
@@ -16,12 +17,12 @@
 #include "common/base/err.h"
 
 enum {
-    WARM_RUN_PAGES = 64,     /* Pages per mincore() call; one bit each. */
-    WARM_TRUST_MS = 500,     /* How long its result is used, */
-    WARM_DOUBT_MS = 10,      /* and how long if a page was missing */
-    WARM_DOUBTS_MS = 5000,   /* within this time, which shows that memory is short. */
-    WARM_FLIGHT_PAGES = 128, /* Leaves that a scan requests at once. */
-    WARM_AHEAD_ROWS = 8192,  /* The step of lmdb_warm_ahead(), */
+    WARM_RUN_PAGES = 64,      /* Pages per mincore() call; one bit each. */
+    WARM_TRUST_MS = 500,      /* How long its result is used, */
+    WARM_DOUBT_MS = 10,       /* and how long if a page was missing */
+    WARM_DOUBTS_MS = 5000,    /* within this time, which shows that memory is short. */
+    WARM_AHEAD_LEAVES = 1024, /* That a scan requests before it waits for them. */
+    WARM_AHEAD_ROWS = 8192,   /* The step of lmdb_warm_ahead(), */
     WARM_AHEAD_BYTES = 1024 * 1024,
     WARM_ALL_PAGES = 4096, /* Pages per mincore() call of lmdb_warm_has_all(), */
     WARM_ALL_READS = 64,   /* which reads up to this many missing ones. */
@@ -51,14 +52,23 @@ enum walk_mode {
     WALK_FETCH,   /* Waits for all. */
 };
 
+/* Pages that are yet to be requested. They are sorted first, because leaves that one
+ * commit has written are often adjacent in the file, and then need only one read. */
+struct requests {
+    size_t count;
+    struct page_run {
+        uint64_t begin, end;
+    } runs[WARM_AHEAD_LEAVES];
+};
+
 struct tree {
     const uint8_t *map;
     size_t page_bytes;
     size_t kernel_page_bytes; /* The unit of mincore() and madvise(). */
     uint64_t pages_end;
     uint64_t root;
-    uint32_t depth;              /* 1: the root is a leaf. */
-    uint64_t run_begin, run_end; /* Adjacent pages that are yet to be requested. */
+    uint32_t depth;            /* 1: the root is a leaf. */
+    struct requests *requests; /* NULL in a test. */
 };
 
 struct walk {
@@ -70,9 +80,9 @@ struct walk {
     uint32_t rows_left; /* 0: the walk has ended. */
     size_t bytes_left;
     uint32_t rows_seen;
-    size_t leaves_left;  /* An estimate from the last leaf. */
-    uint64_t left_pgno;  /* The nearest subtree before `begin`; 0: none. */
-    uint32_t left_depth; /* Its depth. */
+    size_t leaves_requested; /* After the current one. */
+    uint64_t left_pgno;      /* The nearest subtree before `begin`; 0: none. */
+    uint32_t left_depth;     /* Its depth. */
 };
 
 /* ---- LMDB's pages ---- */
@@ -191,7 +201,7 @@ static uint64_t pages_end(const struct lmdb_env *e, bool waits)
 }
 
 static bool tree_open(struct tree *t, const struct lmdb_env *e, MDB_txn *txn,
-                      bool waits)
+                      struct requests *requests)
 {
     MDB_val record;
 
@@ -201,9 +211,13 @@ static bool tree_open(struct tree *t, const struct lmdb_env *e, MDB_txn *txn,
     *t = (struct tree){.map = e->map,
                        .page_bytes = e->pages.bytes,
                        .kernel_page_bytes = e->kernel_page_bytes,
-                       .pages_end = pages_end(e, waits),
+                       .pages_end = pages_end(e, requests != NULL),
+                       .requests = requests,
                        .root = u64_at((const uint8_t *)record.mv_data + DB_ROOT_AT),
                        .depth = u16_at((const uint8_t *)record.mv_data + DB_DEPTH_AT)};
+    if (requests != NULL) {
+        requests->count = 0;
+    }
     return t->depth >= 1 && t->depth <= TREE_DEPTH_MAX;
 }
 
@@ -260,30 +274,46 @@ static bool page_is_resident(const struct walk *w, uint64_t pgno)
     return true;
 }
 
-static void requests_flush(struct tree *t)
+static int run_compare(const void *a, const void *b)
 {
-    uintptr_t begin = (uintptr_t)page_at(t, t->run_begin);
-    size_t head = begin % t->kernel_page_bytes;
+    const struct page_run *x = a, *y = b;
 
-    if (t->run_end > t->run_begin) {
-        (void)madvise((void *)(begin - head),
-                      head + (t->run_end - t->run_begin) * t->page_bytes,
-                      MADV_WILLNEED);
+    return (x->begin > y->begin) - (x->begin < y->begin);
+}
+
+static void requests_flush(const struct tree *t)
+{
+    struct requests *r = t->requests;
+
+    if (r->count > 1) {
+        qsort(r->runs, r->count, sizeof r->runs[0], run_compare);
     }
-    t->run_begin = t->run_end = 0;
+    for (size_t i = 0; i < r->count;) {
+        struct page_run run = r->runs[i];
+        uintptr_t begin = (uintptr_t)page_at(t, run.begin);
+        size_t head = begin % t->kernel_page_bytes;
+
+        for (i++; i < r->count && r->runs[i].begin <= run.end; i++) {
+            run.end = KV_MAX(run.end, r->runs[i].end);
+        }
+        (void)madvise((void *)(begin - head),
+                      head + (run.end - run.begin) * t->page_bytes, MADV_WILLNEED);
+    }
+    r->count = 0;
 }
 
 /* Starts reading pages, at the latest in requests_flush(). */
-static void pages_request(struct tree *t, uint64_t pgno, uint64_t count)
+static void pages_request(const struct tree *t, uint64_t pgno, uint64_t count)
 {
-    if (pgno >= t->pages_end || (pgno >= t->run_begin && pgno + count <= t->run_end)) {
-        return;
-    }
-    if (pgno != t->run_end) {
+    struct requests *r = t->requests;
+
+    if (r->count == KV_ARRAY_COUNT(r->runs)) {
         requests_flush(t);
-        t->run_begin = pgno;
     }
-    t->run_end = KV_MIN(pgno + count, t->pages_end);
+    if (count > 0 && pgno < t->pages_end) {
+        r->runs[r->count++] =
+            (struct page_run){pgno, KV_MIN(pgno + count, t->pages_end)};
+    }
 }
 
 /* Returns false if the page is not resident and the walk does not wait. */
@@ -404,44 +434,79 @@ static bool rows_visit(struct walk *w, const uint8_t *page, size_t count, bool i
     return true;
 }
 
+/* Requests up to *io_left of the span's leaves in a subtree: if `after` is not NULL,
+ * those after the leaf of that key. */
+static void leaves_request(struct walk *w, uint64_t pgno, uint32_t depth,
+                           const struct kv_bytes *after, size_t *io_left)
+{
+    struct tree *t = w->tree;
+    const uint8_t *page;
+    size_t count;
+
+    if (pgno >= t->pages_end) {
+        *io_left = 0;
+        return;
+    }
+    if (depth == 1) {
+        pages_request(t, pgno, after == NULL);
+        w->leaves_requested += after == NULL;
+        *io_left -= after == NULL;
+        return;
+    }
+    page = page_at(t, pgno);
+    count = page_nodes(t, page, depth);
+    *io_left = count == 0 ? 0 : *io_left;
+    for (size_t at = after != NULL && count > 0 ? branch_search(t, page, count, *after)
+                                                : 0;
+         at<count && * io_left> 0; at++, after = NULL) {
+        struct kv_bytes key;
+        uint64_t child = child_at(t, page, at, &key);
+
+        if (after == NULL && at > 0 && !span_has(w->span, key)) {
+            *io_left = 0;
+        } else {
+            leaves_request(w, child, depth - 1, after, io_left);
+        }
+    }
+}
+
+/* Requests the leaves that the rest of the span needs if they resemble this one, which
+ * has `count` rows with values of `bytes`. */
+static void leaves_request_after(struct walk *w, const uint8_t *page, size_t count,
+                                 size_t bytes)
+{
+    size_t left = KV_MIN(w->rows_left / count, w->bytes_left / (bytes + 1)) + 1;
+    struct kv_bytes last;
+
+    left = KV_MIN(left, (size_t)WARM_AHEAD_LEAVES);
+    if (left > 1 && node_at(w->tree, page, count - 1, &last) != NULL) {
+        leaves_request(w, w->tree->root, w->tree->depth, &last, &left);
+        requests_flush(w->tree);
+    }
+}
+
 static bool leaf_visit(struct walk *w, const uint8_t *page, size_t count, bool is_first)
 {
-    struct walk first = *w;
+    const bool is_scan = w->mode == WALK_FETCH && !w->span->is_one;
     size_t bytes = w->bytes_left;
     uint32_t rows = w->rows_seen;
 
-    if (w->mode == WALK_FETCH && !w->span->is_one) {
-        first.mode = WALK_REQUEST;
-        (void)rows_visit(&first, page, count, is_first);
+    if (is_scan) {
+        struct walk values = *w;
+
+        values.mode = WALK_REQUEST;
+        (void)rows_visit(&values, page, count, is_first);
         requests_flush(w->tree);
     }
     if (!rows_visit(w, page, count, is_first)) {
         return false;
     }
     rows = w->rows_seen - rows;
-    bytes = rows == 0 ? 0 : (bytes - w->bytes_left) / rows * count;
-    w->leaves_left = KV_MIN(w->rows_left / count, w->bytes_left / (bytes + 1)) + 1;
-    return true;
-}
-
-/* Requests the leaves from node `at` of a branch on that the span probably needs.
- * Returns the node after them. */
-static size_t leaves_request(struct walk *w, const uint8_t *page, size_t at,
-                             size_t count)
-{
-    size_t end = KV_MIN(count, at + KV_MIN(w->leaves_left, (size_t)WARM_FLIGHT_PAGES));
-
-    for (size_t i = at; end > at + 1 && i < end; i++) {
-        struct kv_bytes key;
-        uint64_t pgno = child_at(w->tree, page, i, &key);
-
-        if (i > at && !span_has(w->span, key)) {
-            break;
-        }
-        pages_request(w->tree, pgno, 1);
+    w->leaves_requested -= w->leaves_requested > 0;
+    if (is_scan && w->leaves_requested == 0 && w->rows_left > 0 && rows > 0) {
+        leaves_request_after(w, page, count, (bytes - w->bytes_left) / rows * count);
     }
-    requests_flush(w->tree);
-    return end;
+    return true;
 }
 
 /* Visits the span's pages in a subtree. is_first: the span begins in it. */
@@ -450,7 +515,7 @@ static bool tree_visit(struct walk *w, uint64_t pgno, uint32_t depth, bool is_fi
     const struct tree *t = w->tree;
     const uint8_t *page;
     struct kv_bytes key;
-    size_t count, at, requested = 0;
+    size_t count, at;
 
     if (pgno >= t->pages_end) {
         w->rows_left = 0;
@@ -474,9 +539,6 @@ static bool tree_visit(struct walk *w, uint64_t pgno, uint32_t depth, bool is_fi
         w->left_depth = depth - 1;
     }
     for (; at < count && w->rows_left > 0; at++, is_first = false) {
-        if (depth == 2 && w->mode == WALK_FETCH && at >= requested) {
-            requested = leaves_request(w, page, at, count);
-        }
         if (!tree_visit(w, child_at(t, page, at, &key), depth - 1, is_first)) {
             return false;
         }
@@ -491,8 +553,7 @@ static struct walk walk_of(struct tree *t, const struct lmdb_span *span,
                          .span = span,
                          .mode = mode,
                          .rows_left = span->rows_max,
-                         .bytes_left = span->bytes_max,
-                         .leaves_left = 1};
+                         .bytes_left = span->bytes_max};
 }
 
 /* ---- open and close ---- */
@@ -554,16 +615,17 @@ bool lmdb_warm_has(struct lmdb_warm *w, const struct lmdb_env *e, MDB_txn *txn,
 
     walk.cache = w;
     walk.now_ms = now_ms;
-    return !tree_open(&t, e, txn, false) || tree_visit(&walk, t.root, t.depth, true);
+    return !tree_open(&t, e, txn, NULL) || tree_visit(&walk, t.root, t.depth, true);
 }
 
 uint32_t lmdb_warm_fetch(const struct lmdb_env *e, MDB_txn *txn,
                          const struct lmdb_span *span)
 {
+    struct requests requests;
     struct tree t;
     struct walk w = walk_of(&t, span, WALK_FETCH);
 
-    if (tree_open(&t, e, txn, true)) {
+    if (tree_open(&t, e, txn, &requests)) {
         (void)tree_visit(&w, t.root, t.depth, true);
     }
     return w.rows_seen;
@@ -575,10 +637,11 @@ void lmdb_warm_fetch_keys(const struct lmdb_env *e, MDB_txn *txn, lmdb_key_fn *k
     struct lmdb_span span = {.rows_max = 1, .bytes_max = SIZE_MAX, .is_one = true};
     uint64_t pgnos[LMDB_WARM_KEYS_MAX];
     uint8_t room[TREE_KEY_BYTES_MAX];
+    struct requests requests;
     struct tree t;
 
     KV_ASSERT(count <= LMDB_WARM_KEYS_MAX);
-    if (!tree_open(&t, e, txn, true)) {
+    if (!tree_open(&t, e, txn, &requests)) {
         return;
     }
     for (uint32_t depth = t.depth; depth > 1 && count > 1; depth--) {
