@@ -72,7 +72,8 @@ bool group_cold_begin(struct group *g, const struct warm_wait *w,
 /* Ends the attempt and returns `rc`, its result. With KV_ECOLD, `w` waits. */
 int group_cold_end(struct group *g, struct warm_wait *w, int rc);
 
-/* The caller does without the rows. They are fetched all the same. */
+/* The caller does without the rows, and no outcome may depend on that. They are fetched
+ * all the same. */
 void group_cold_skip(struct group *g);
 
 /* ---- the log ---- */

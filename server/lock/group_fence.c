@@ -143,15 +143,46 @@ static bool view_lets_in(const struct node *n, struct command_fence *io)
     return true;
 }
 
+/* As apply_fence_look(), after marks_are_cold() has returned false. */
+static int mark_look(struct group *g, const struct command_fence *fence,
+                     enum fence_verdict *out)
+{
+    bool waited = state_wait(g->st, true);
+    int rc = apply_fence_look(&g->apply, fence, out);
+
+    (void)state_wait(g->st, waited);
+    return rc;
+}
+
+/* Returns true if it has taken the request until the rows of its fences are fetched.
+ * How a request is admitted must not depend on the page cache. */
+static bool marks_are_cold(struct group *g, struct request *req)
+{
+    struct command_fence fence = fence_of(req);
+    enum fence_verdict verdict;
+    int rc;
+
+    if (!warm_is_needed(g->node)) {
+        return false;
+    }
+    if (group_cold_begin(g, &req->warm, GROUP_COLD_REQUEST)) {
+        state_gather_begin(g->st);
+        rc = state_gather_end(g->st, apply_fence_look(&g->apply, &fence, &verdict));
+        if (group_cold_end(g, &req->warm, rc) != KV_ECOLD) {
+            return false;
+        }
+    }
+    group_reroute(g, req, true);
+    return true;
+}
+
 /* Is the token the group's mark, or below it? That stays so: marks only grow. */
 static bool mark_decides(struct group *g, const struct command_fence *fence)
 {
     struct command_fence alone = {.lock = fence->lock, .token = fence->token};
     enum fence_verdict verdict;
-    int rc = apply_fence_look(&g->apply, &alone, &verdict);
 
-    group_cold_skip(g);
-    return rc == 0 && verdict != FENCE_MARK;
+    return mark_look(g, &alone, &verdict) == 0 && verdict != FENCE_MARK;
 }
 
 /* Rules 3 and 4. Returns false unless a recent view covers the token. */
@@ -294,6 +325,9 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
     if (KV_BUG(n->config, K45)) {
         return false;
     }
+    if (marks_are_cold(g, req)) {
+        return true;
+    }
     fence = fence_of(req);
     KV_ASSERT(req->rpc.options.under.len == 0 || req->outer_fences.len > 0);
     if (!outer_validate(g, req) || !validate_or_take(g, req, &fence)) {
@@ -381,14 +415,9 @@ bool group_fence_wants_mark(struct group *g, const struct request *req)
 {
     struct command_fence fence = mark_of(req);
     enum fence_verdict verdict;
-    int rc;
 
-    if (fence.lock.len == 0) {
-        return false;
-    }
-    rc = apply_fence_look(&g->apply, &fence, &verdict);
-    group_cold_skip(g); /* group_fence_pass() reads the mark again. */
-    return rc == 0 && verdict == FENCE_MARK;
+    return fence.lock.len > 0 && mark_look(g, &fence, &verdict) == 0 &&
+           verdict == FENCE_MARK;
 }
 
 bool group_fence_pass(struct group *g, struct request *req)

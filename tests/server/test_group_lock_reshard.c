@@ -413,6 +413,30 @@ static void a_revoked_token_is_refused_everywhere_throughout_jobs(void **state)
     }
 }
 
+/* A group that has taken part in a handoff trusts its mark, so the revocation must raise
+ * that mark even if its row is not in the page cache. */
+static void a_revocation_raises_a_mark_that_is_on_disk_only(void **state)
+{
+    struct fixture *f = *state;
+    struct name lock = name_in(f, "l", 2, 2), key = name_in(f, "k", 1, 1);
+    struct rpc_request q = request_of(RPC_LOCK_REVOKE, lock.text);
+
+    job_start(f, "1-5");
+    assert_true(net_run_until(f->net, job_has_ended, NULL, 60000));
+    q.token = hold_long(f, lock.text, "ann");
+    assert_int_equal(fenced_put(f, key.text, lock.text, q.token), 0);
+    for (int round = 0; round < 2; round++) { /* A checkpoint; a test of the state. */
+        net_run_ms(f->net, 3000);
+        for (uint32_t id = 1; id <= f->net->nodes_count; id++) {
+            f->net->nodes[id].node->config.cold_bytes_min = 0;
+            mem_store_cool(f->net->nodes[id].store, 1);
+        }
+    }
+    assert_int_equal(call(f, &q), 0);
+    assert_true(f->reply.released);
+    assert_int_equal(fenced_put(f, key.text, lock.text, q.token), KV_EFENCED);
+}
+
 /* ---- waits ---- */
 
 static uint32_t waiters_count(struct fixture *f)
@@ -468,6 +492,7 @@ int main(int argc, char **argv)
         CASE(a_replaced_holder_of_a_semaphore_stays_refused),
         CASE(a_retry_gets_its_result_after_its_lock_is_lost),
         CASE(a_revoked_token_is_refused_everywhere_throughout_jobs),
+        CASE(a_revocation_raises_a_mark_that_is_on_disk_only),
         CASE(only_a_real_deadlock_has_a_victim_across_a_job),
     };
 
