@@ -268,6 +268,9 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     g->eval_state->count++;
     n->served_bytes += out->work;
     n->served_last = g->id;
+    if (rc != 0) {
+        *out = (struct eval_result){0}; /* The request may be evaluated again. */
+    }
     req->run.count = out->count;
     req->run.answers = out->answers;
     req->run.audit = out->audit;

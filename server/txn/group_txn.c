@@ -468,13 +468,9 @@ static int decisions_scan(struct group *g)
         struct row *rows = NULL;
         uint32_t count = 0;
 
-        if (!group_cold_begin(g, &g->txn_state->warm, GROUP_COLD_LOG)) {
-            return KV_ECOLD;
-        }
         rc = state_range(g->st, ROW_TXN, begin, kv_bytes(bounds + 1, 1),
                          step_size(CROSS_SCAN_ROWS), KV_RANGE_BYTES_MAX,
                          &g->records_arena, &rows, &count, &more);
-        rc = group_cold_end(g, &g->txn_state->warm, rc);
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             struct part p;
 
@@ -559,7 +555,9 @@ void group_txn_flush(struct group *g)
         forget_propose(g);
     }
     if (c->scan_ms <= g->now_ms && is_settled(g)) {
-        rc = decisions_scan(g);
+        rc = group_cold_begin(g, &c->warm, GROUP_COLD_LOG)
+                 ? group_cold_end(g, &c->warm, decisions_scan(g))
+                 : KV_ECOLD;
         c->scan_ms =
             rc == 0 ? UINT64_MAX : g->now_ms + (rc == KV_ECOLD ? 1 : CROSS_FORGET_MS);
         if (rc == KV_EDAMAGED) {
