@@ -187,12 +187,12 @@ static void memory_print(const struct node_config *c, FILE *to)
 {
     const char *remedy = diag_memory_remedy(c->memory_limit_bytes, c->memory_bytes_max);
 
-    if (remedy != NULL) {
-        line_print(
-            to, "!",
-            "memory: a limit of %llu MiB is too small for a budget of %zu MiB; %s",
-            (unsigned long long)(c->memory_limit_bytes >> 20),
-            c->memory_bytes_max >> 20, remedy);
+    if (c->memory_limit_bytes != 0) {
+        line_print(to, remedy != NULL ? "!" : "ok",
+                   "memory: a limit of %llu MiB, and a budget of %zu MiB%s%s",
+                   (unsigned long long)(c->memory_limit_bytes >> 20),
+                   c->memory_bytes_max >> 20, remedy != NULL ? "; " : "",
+                   remedy != NULL ? remedy : "");
     }
 }
 

@@ -52,6 +52,8 @@ static void warnings_do_not_prevent_a_start(void **state)
     expect_verdict(&p, true, "!  data: /d is on overlay");
     config.node.memory_limit_bytes = 100 << 20;
     expect_verdict(&well, true, "!  memory: a limit of 100 MiB");
+    config.node.memory_limit_bytes = 1 << 30;
+    expect_verdict(&well, true, "ok memory: a limit of 1024 MiB");
     config.node.memory_limit_bytes = 0;
 }
 
