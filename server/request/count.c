@@ -10,8 +10,8 @@ enum {
     /* Keys in one round of a partial count, over all groups. A slow disk must be able
      * to read them well within a deadline. */
     ROUND_KEYS = 16 * 1024,
-    /* A partial count stops advancing after this fraction of its time. With the round in
-     * flight and settling, it must reply before libkv asks another node at a third. */
+    /* A partial count stops advancing after this fraction of its time. It must reply
+     * by a third, when libkv asks another node. */
     STOP_DIVISOR = 6,
     MARKS = 3,
     LAST = MARKS - 1,

@@ -413,7 +413,7 @@ static void a_revoked_token_is_refused_everywhere_throughout_jobs(void **state)
     }
 }
 
-/* A group that has taken part in a handoff trusts its mark, so the revocation must raise
+/* A group that has taken part in a handoff trusts its mark, so a revocation must raise
  * that mark even if its row is not in the page cache. */
 static void a_revocation_raises_a_mark_that_is_on_disk_only(void **state)
 {
