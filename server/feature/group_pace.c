@@ -1,4 +1,4 @@
-/* server/feature/group_pace.c - back pressure from the followers on bulk work.
+/* server/feature/group_pace.c - back pressure on bulk work.
  *
  * A bulk step is an entry that is small in the log, may take many disk reads to apply,
  * and is followed by the next step as soon as the leader has applied it: a step of a
@@ -11,9 +11,13 @@
  * acknowledged count against the window, so its distance from the leader costs nothing.
  * The delay is bounded, and ends for a voter that is down or makes no progress.
  *
+ * Bulk steps also wait while the leader's checkpoints are behind. Otherwise they would
+ * fill the delta, and clients' writes would be refused.
+ *
  * Only timing depends on the reports. They may be lost, and older nodes send none. */
 #include "server/feature/group_pace.h"
 
+#include "server/group/group_store.h"
 #include "server/peer/peers.h"
 
 enum {
@@ -118,6 +122,16 @@ static bool voters_check(struct group *g)
     return waits;
 }
 
+bool group_pace_awaits_checkpoint(const struct group *g)
+{
+    return group_store_is_writing(g) && state_is_due(g->st);
+}
+
+static bool must_wait(struct group *g)
+{
+    return voters_check(g) || group_pace_awaits_checkpoint(g);
+}
+
 void group_pace_applied(struct group *g, const struct raft_entry *entry,
                         const struct apply_result *result)
 {
@@ -138,7 +152,7 @@ void group_pace_applied(struct group *g, const struct raft_entry *entry,
             *p = (struct group_pace){.term = g->term, .is_expiring = p->is_expiring};
         }
         p->steps[p->steps_count++ % PACE_STEPS] = entry->pos.index;
-        if (p->until_ms == 0 && voters_check(g)) {
+        if (p->until_ms == 0 && must_wait(g)) {
             p->until_ms = g->now_ms + PACE_DELAY_MS;
         }
     }
@@ -162,7 +176,7 @@ void group_on_peer_applied(struct group *g, uint32_t node, raft_index applied)
 void group_pace_flush(struct group *g)
 {
     if (group_pace_waits(g) &&
-        (!group_leads(g) || g->now_ms >= g->pace_state->until_ms || !voters_check(g))) {
+        (!group_leads(g) || g->now_ms >= g->pace_state->until_ms || !must_wait(g))) {
         g->pace_state->until_ms = 0;
     }
 }

@@ -15,4 +15,8 @@ bool group_pace_delays_expiry(const struct group *g);
 void group_pace_applied(struct group *g, const struct raft_entry *entry,
                         const struct apply_result *result);
 
+/* True if the next checkpoint is due before the last one has ended. The rest of the
+ * delta is then left to clients. */
+bool group_pace_awaits_checkpoint(const struct group *g);
+
 #endif

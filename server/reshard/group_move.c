@@ -176,7 +176,8 @@ static enum peer_move_wait step_propose(struct group *g, struct request *req,
         return PEER_MOVE_WAIT_SPACE;
     }
     if (!group_move_holds(g) &&
-        (!is_import || (!state_full(g->st) && group_backlog_has_room(g, 0))) &&
+        (!is_import ||
+         (!group_pace_awaits_checkpoint(g) && group_backlog_has_room(g, 0))) &&
         body_propose(g, step->verb, step_body(req)) == 0) {
         req->pos = g->last;
     } else {

@@ -165,7 +165,9 @@ under_puts() {
   wait "$load" || die "kvctl bench failed"
   read -r rate errors < <("$python" -c 'import json, sys
 r = json.load(sys.stdin)
-print(round(r["ops"]["put"]["per_s"]), sum(r["errors"].values()))' < "$work/bench.json")
+print(round(r["ops"]["put"]["per_s"]), sum(r["errors"].values()))
+if r["errors"]: print("failed puts:", r["errors"], file=sys.stderr)' < "$work/bench.json")
+  [ "$errors" -eq 0 ] || grep -h 'request=slow' "$CLUSTER_DIR"/n*/log | sort | tail -n 10 >&2
   failed=$((failed + errors))
 }
 

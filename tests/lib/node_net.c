@@ -130,7 +130,8 @@ static void job_start(struct net_node *n, enum disk_lane lane)
     struct disk_job *job = n->queue[lane];
 
     if (job == NULL || n->running[lane] != NULL ||
-        (n->disk_hangs && lane == DISK_LANE_LOG)) {
+        (n->disk_hangs && lane == DISK_LANE_LOG) ||
+        (n->state_hangs && lane == DISK_LANE_STATE)) {
         return;
     }
     n->queue[lane] = job->next;
@@ -146,6 +147,14 @@ void net_hang(struct net *net, uint32_t id, bool hangs)
 {
     net->nodes[id].disk_hangs = hangs;
     job_start(&net->nodes[id], DISK_LANE_LOG);
+}
+
+void net_hang_states(struct net *net, bool hangs)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        net->nodes[id].state_hangs = hangs;
+        job_start(&net->nodes[id], DISK_LANE_STATE);
+    }
 }
 
 static void env_disk_submit(struct env *e, struct disk_job *job)

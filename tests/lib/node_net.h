@@ -85,7 +85,8 @@ struct net_node {
     struct node_config config;
     struct disk_job *running[DISK_LANES_COUNT];
     struct disk_job *queue[DISK_LANES_COUNT];
-    bool disk_hangs; /* No commit of the log begins. */
+    bool disk_hangs;  /* No commit of the log begins. */
+    bool state_hangs; /* No job of the state lane begins. */
     int halt_code;
     char halt_text[256];
     char error_text[256];
@@ -149,6 +150,8 @@ void net_kill(struct net *net, uint32_t id);
 void net_wipe(struct net *net, uint32_t id);
 /* Its disk takes no commits from now on, or again those that wait. */
 void net_hang(struct net *net, uint32_t id, bool hangs);
+/* The same for the checkpoints of all nodes. */
+void net_hang_states(struct net *net, bool hangs);
 /* Nothing arrives from a at b and back. */
 void net_cut(struct net *net, uint32_t a, uint32_t b, bool cut);
 void net_isolate(struct net *net, uint32_t id, bool cut);

@@ -1,7 +1,8 @@
-/* tests/server/test_group_pace.c - bulk work and followers that apply slowly. */
+/* tests/server/test_group_pace.c - bulk work, slow followers and slow checkpoints. */
 #include "common/base/step_size.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
+#include "server/group/group_store.h"
 #include "tests/lib/node_reshard_fixture.h"
 
 enum {
@@ -226,6 +227,83 @@ static void a_receipt_sweep_keeps_pace_with_a_slow_follower(void **state)
                                   RPC_OPT_BIT(RPC_OPT_stamp));
 }
 
+/* ---- checkpoints that are slow ---- */
+
+enum {
+    DELTA_BYTES = 32 * 1024,
+    MANY_KEYS = 600,
+};
+
+static bool has_begun_to_import(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return reshard_has_imported(net, &(group_id){1});
+}
+
+/* Returns a cluster whose keys fill a delta several times, also as tombstones. */
+static struct net *net_with_small_deltas(uint32_t groups)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = groups, .replicas = 1});
+    char key[200];
+
+    net->nodes[1].config.delta_bytes_max = DELTA_BYTES;
+    net_start_ready(net);
+    for (uint32_t i = 0; i < MANY_KEYS; i++) {
+        (void)snprintf(key, sizeof key, "key%0190u", i);
+        assert_int_equal(net_put(net, 1, key, "v"), 0);
+    }
+    net_run_ms(net, 3000);
+    step_size_set(4);
+    return net;
+}
+
+static void assert_has_room_for_clients(struct net *net)
+{
+    net_run_ms(net, 3000);
+    assert_true(group_store_is_writing(node_group(net->nodes[1].node, 1)));
+    assert_true(state_has_room(node_group(net->nodes[1].node, 1)->st));
+    net_hang_states(net, false);
+}
+
+static void an_import_leaves_room_for_clients(void **state)
+{
+    struct net *net = net_with_small_deltas(2);
+
+    (void)state;
+    reshard_start(net, "1");
+    reshard_run_until(net, has_begun_to_import, NULL);
+    net_hang_states(net, true);
+    assert_has_room_for_clients(net);
+    reshard_finish(net);
+    net_free(net);
+    step_size_set(0);
+}
+
+static void expiry_leaves_room_for_clients(void **state)
+{
+    struct net *net = net_with_small_deltas(1);
+    struct net_answer answer;
+    struct rpc_request q;
+    char key[200];
+
+    (void)state;
+    for (uint32_t i = 0; i < MANY_KEYS; i++) {
+        (void)snprintf(key, sizeof key, "key%0190u", i);
+        rpc_request_init(&q, RPC_KV_PUT, 0);
+        q.key = q.value = kv_bytes_str(key);
+        q.options.ttl_ms = 8000;
+        q.options.has = RPC_OPT_BIT(RPC_OPT_ttl_ms);
+        assert_int_equal(net_call_once(net, 1, &q, &answer), 0);
+    }
+    net_run_ms(net, 4000);
+    net_hang_states(net, true);
+    net_run_ms(net, 3000);
+    assert_has_room_for_clients(net);
+    net_free(net);
+    step_size_set(0);
+}
+
 #define PACE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -238,6 +316,8 @@ int main(int argc, char **argv)
         PACE_TEST(a_distant_or_dead_follower_costs_no_time),
         PACE_TEST(expiry_keeps_pace_with_a_slow_follower),
         PACE_TEST(a_receipt_sweep_keeps_pace_with_a_slow_follower),
+        cmocka_unit_test(an_import_leaves_room_for_clients),
+        cmocka_unit_test(expiry_leaves_room_for_clients),
     };
 
     if (argc > 1) {
