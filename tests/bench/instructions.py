@@ -2,6 +2,7 @@
 
 Runs one node under callgrind, and prints "operation instructions" for each load: the user-space
 instructions of all threads per request, including the background work that follows the requests.
+What an idle node executes in the same time is subtracted, so a slow machine gets the same count.
 The node's data and the profiles, DIRECTORY/OPERATION.callgrind, stay in DIRECTORY.
 """
 import contextlib
@@ -80,21 +81,30 @@ def control(node, option):
     subprocess.run(["callgrind_control", option, str(node.pid)], capture_output=True, check=True)
 
 
+def measure(node, directory, name, work):
+    """Returns the instructions and the seconds of work(), and keeps its profile."""
+    control(node, "--zero")
+    began = time.monotonic()
+    work()
+    control(node, "--dump")
+    seconds = time.monotonic() - began
+    profile = next(directory.glob("dump.*")).rename(directory / f"{name}.callgrind")
+    return int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1]), seconds
+
+
 def main(kvd, port, directory):
     data = directory / "data"
     node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={directory}/dump", kvd,
-                             "--id", "1", "--data-dir", data, "--listen", f"127.0.0.1:{port}"])
+                             "--id", "1", "--data-dir", data, "--listen", f"127.0.0.1:{port}",
+                             "--scrub-bytes-per-s", "0"])
     try:
         conn = connect(node, port)
-        time.sleep(PREVIOUS_VALUES_S)
         wait_until_quiet(data)
-        for number, (load, count) in enumerate([(put, 25600), (get, 25600), (scan, 256)], 1):
-            control(node, "--zero")
-            run(conn, load, count)
-            wait_until_quiet(data)
-            control(node, "--dump")
-            profile = (directory / f"dump.{number}").rename(directory / f"{load.__name__}.callgrind")
-            print(load.__name__, int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1]) // count, flush=True)
+        idle, idle_s = measure(node, directory, "idle", lambda: time.sleep(PREVIOUS_VALUES_S - QUIET_S))
+        for load, count in [(put, 25600), (get, 25600), (scan, 256)]:
+            used, seconds = measure(node, directory, load.__name__,
+                                    lambda: (run(conn, load, count), wait_until_quiet(data)))
+            print(load.__name__, round((used - idle * seconds / idle_s) / count), flush=True)
     finally:
         node.kill()
         node.wait()

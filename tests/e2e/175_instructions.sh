@@ -25,12 +25,8 @@ count() {
       { print $1, $2, budget[$1] }' tests/bench/instructions.tsv "$1/used" > "$work/counts"
 }
 
-# A busy machine adds a few percent, because timers fire more often per request. It never lowers a count.
-for attempt in 1 2 3; do
-  must count "$work/$attempt"
-  awk 'NF == 3 && $2 > $3 { exit 1 }' "$work/counts" && break
-done
-[ -z "${PROFILES:-}" ] || must install -D -m 644 -t "$PROFILES" "$work/$attempt"/*.callgrind
+must count "$work/run"
+[ -z "${PROFILES:-}" ] || must install -D -m 644 -t "$PROFILES" "$work/run"/*.callgrind
 
 while read -r load used budget; do
   if [ -n "$budget" ]; then
