@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "common/base/step_size.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 
 enum {
@@ -159,6 +160,7 @@ static struct net_client *large_fill(struct net *net)
     struct net_client *c = net_connect(net, 1);
     struct store *s = net->nodes[1].node->store;
 
+    step_size_set(UINT32_MAX); /* The tests count the steps of the usual size. */
     for (int k = 0; k < 5000; k += 100) {
         say(net, c, "select %d\n", k < 2500 ? 0 : 12);
         for (int i = k; i < k + 100; i++) {
@@ -196,6 +198,7 @@ static void info_reads_no_keys_of_large_databases(void **state)
     assert_true(keys_read > 5000);
     has_stored_counts = true;
     assert_asks(c, "flushall\ninfo keyspace", "+OK # Keyspace\r\n");
+    step_size_set(0);
 }
 
 /* Each step has its own deadline, so its size decides whether DBSIZE finishes. */
@@ -209,11 +212,13 @@ static void dbsize_is_exact_and_counts_1000_keys_per_step(void **state)
             ->groups[net->nodes[1].node->map.slots[slot_of(kv_bytes_str("{db12}"))]];
     struct group_stats before, after;
 
+    g->options.limits.count_max = 10000; /* As without KV_PORTION. */
     assert_asks(c, "select 12\nset new v", "+OK +OK");
     group_stats_get(g, &before);
     assert_asks(c, "dbsize", ":2501");
     group_stats_get(g, &after);
     assert_int_equal(after.reads - before.reads, 3);
+    step_size_set(0);
 }
 
 static void wait_counts_the_disks_that_hold_what_was_written(void **state)
