@@ -161,6 +161,9 @@ static struct net_client *large_fill(struct net *net)
     struct store *s = net->nodes[1].node->store;
 
     step_size_set(UINT32_MAX); /* The tests count the steps of the usual size. */
+    for (group_id id = 1; id < net->nodes[1].node->groups_end; id++) {
+        net->nodes[1].node->groups[id]->options.limits.count_max = 10000;
+    }
     for (int k = 0; k < 5000; k += 100) {
         say(net, c, "select %d\n", k < 2500 ? 0 : 12);
         for (int i = k; i < k + 100; i++) {
@@ -212,7 +215,6 @@ static void dbsize_is_exact_and_counts_1000_keys_per_step(void **state)
             ->groups[net->nodes[1].node->map.slots[slot_of(kv_bytes_str("{db12}"))]];
     struct group_stats before, after;
 
-    g->options.limits.count_max = 10000; /* As without KV_PORTION. */
     assert_asks(c, "select 12\nset new v", "+OK +OK");
     group_stats_get(g, &before);
     assert_asks(c, "dbsize", ":2501");
