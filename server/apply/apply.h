@@ -194,6 +194,9 @@ struct ttl {
 KV_MUST_CHECK int apply_ttl_find(struct apply *a, struct kv_bytes key,
                                  struct arena *arena, struct ttl *out);
 
+/* Shows the state's gate the row of a key and that of its TTL (state_prefetch()). */
+void apply_key_prefetch(struct apply *a, struct kv_bytes key);
+
 enum fence_verdict {
     FENCE_PASSES,
     FENCE_STALE, /* A higher token was seen, or it is not held any more. */

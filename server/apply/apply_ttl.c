@@ -54,6 +54,14 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
     return 0;
 }
 
+void apply_key_prefetch(struct apply *a, struct kv_bytes key)
+{
+    state_prefetch(a->st, ROW_KV, key);
+    if (a->has_ttls) {
+        state_prefetch(a->st, ROW_TTL, key);
+    }
+}
+
 /* ---- two rows ---- */
 
 static int rows_drop(struct apply *a, struct kv_bytes key, const struct ttl *t)

@@ -314,10 +314,7 @@ static void key_prefetch(void *ctx, struct kv_bytes key)
     struct group *g = ctx;
 
     if (!warm_is_busy(g->node)) {
-        state_prefetch(g->st, ROW_KV, key);
-        if (g->apply.has_ttls) {
-            state_prefetch(g->st, ROW_TTL, key);
-        }
+        apply_key_prefetch(&g->apply, key);
     }
 }
 

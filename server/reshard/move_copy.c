@@ -212,9 +212,10 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
 
 static void row_prefetch(const struct move_copy *c, uint8_t kind, struct kv_bytes key)
 {
-    state_prefetch(c->g->st, kind, key);
-    if (kind == ROW_KV && c->g->apply.has_ttls) {
-        state_prefetch(c->g->st, ROW_TTL, key);
+    if (kind == ROW_KV) {
+        apply_key_prefetch(&c->g->apply, key);
+    } else {
+        state_prefetch(c->g->st, kind, key);
     }
 }
 
