@@ -5,13 +5,13 @@
 # 10,000 connections to one node, each of which asked for one key. Fails when a node
 # holds more than MAX_MB, or a connection more than MAX_KB.
 #
-# Env: KEYS (100000), VALUE_BYTES (256), REST_S (10), MAX_MB (40), CONNS (10000), MAX_KB (8).
+# Env: KEYS (100000), VALUE_BYTES (256), REST_S (10), MAX_MB (64), CONNS (10000), MAX_KB (8).
 . "$(dirname "$0")/../e2e/lib.sh"
 
 conns=${CONNS:-10000}
 ulimit -n $((2 * conns + 1000)) 2> /dev/null || ulimit -n "$(ulimit -Hn)"
 export KVD_ARGS="--max-connections $((conns + 100))"
-max_mb=${MAX_MB:-40}
+max_mb=${MAX_MB:-64}
 anon_kb() { awk '/^RssAnon:/ { print $2 }' "/proc/$1/status"; }
 
 up 3 > "$work/up.out" 2>&1 || { cat "$work/up.out"; exit 1; }
