@@ -18,10 +18,10 @@ const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes)
         return NULL;
     }
     if (limit_bytes < KV_MEMORY_LIMIT_BYTES_MIN) {
-        return "raise the limit to at least 256 MiB and twice --memory-bytes";
+        return "raise the limit to at least 256 MiB, and restart the node";
     }
     return budget_bytes > limit_bytes / 2
-               ? "remove --memory-bytes, or raise the limit to twice its size"
+               ? "lower --memory-bytes to half of the limit, and restart the node"
                : NULL;
 }
 

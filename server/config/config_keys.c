@@ -97,7 +97,7 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      1024 * GIB, "BYTES",
      "memory budget for requests, buffers, queues and changes that are not yet "
      "checkpointed; default 256M, or 1/8 of the memory limit (of the cgroup, or "
-     "physical memory) if that is less"},
+     "physical memory) if that is less, but at least 16M"},
     {"request-deadline-ms", CONFIG_MS, AT(node.request_deadline_ms), 10, 60000, "MS",
      "deadline of requests that do not specify one; default 5000 ms"},
     {"redis-deadline-ms", CONFIG_MS, AT(node.redis_deadline_ms), 10, 60000, "MS",

@@ -509,13 +509,13 @@ static void warns_of_a_memory_limit_that_is_too_small(void **state)
     FINDS("memory-limit", "");
     f->memory_budget_bytes++;
     FINDS("memory-limit", "warn 3 node 3 may be killed: its memory limit is 128 MiB, "
-                          "its budget 64 MiB -> remove --memory-bytes, or raise the "
-                          "limit to twice its size\n");
+                          "its budget 64 MiB -> lower --memory-bytes to half of the "
+                          "limit, and restart the node\n");
     f->memory_budget_bytes = 16 << 20;
     f->memory_limit_bytes--;
     FINDS("memory-limit", "warn 3 node 3 may be killed: its memory limit is 127 MiB, "
-                          "its budget 16 MiB -> raise the limit to at least 256 MiB "
-                          "and twice --memory-bytes\n");
+                          "its budget 16 MiB -> raise the limit to at least 256 MiB, "
+                          "and restart the node\n");
 }
 
 static void clock_skew_excludes_round_trip_time(void **state)
