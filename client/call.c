@@ -525,7 +525,8 @@ static void call_try_elsewhere(struct kv_call *call)
     struct kv_conn *conn = call->conn;
     bool is_silent = conn->heard_at <= call->sent_at;
 
-    if (call->is_outdated) {
+    /* Calls that are queued behind a blocked write leave only with a silent call. */
+    if (call->is_outdated && !(is_silent && call->socket->is_writing)) {
         call->moves++;
         kv_call_detach(call);
         kv_conn_settle(conn);
