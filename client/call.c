@@ -280,6 +280,12 @@ void kv_call_end_all(struct kv_client *c, bool only_internal)
 
 /* ---- trying ---- */
 
+/* How long a call waits for one node, before and again after it is sent. */
+static uint32_t try_ms(const struct kv_call *call)
+{
+    return KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
+}
+
 /* Finds a connection and hands the call over, or waits for one. */
 static void call_dispatch(struct kv_call *call)
 {
@@ -306,7 +312,8 @@ static void call_dispatch(struct kv_call *call)
         return;
     }
     call->hint = NULL;
-    wake_set(call, call->deadline_at);
+    call->is_outdated = false;
+    wake_set(call, kv_client_now(c) + try_ms(call));
     if (kv_conn_has_room(conn, call->bytes_count)) {
         kv_conn_take(conn, call);
     } else {
@@ -428,6 +435,9 @@ static bool may_move(const struct kv_call *call)
     if (call->client->options.retries == 0 || call->is_copy) {
         return false;
     }
+    if (call->phase == CALL_QUEUED) {
+        return true;
+    }
     return call->is_write ? call->is_repeatable && call->moves < WRITE_MOVES_MAX
                           : call->moves < READ_MOVES_MAX;
 }
@@ -445,22 +455,19 @@ void kv_call_sent(struct kv_call *call)
     call->hedge_at = kv_hedge_at(call);
     if (may_move(call) && (kv_route_has_choice(c) ||
                            call->sent_at - call->conn->heard_at >= CONN_IDLE_MS)) {
-        call->move_at =
-            call->sent_at + KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
-        wake_set(call, call->move_at);
+        call->move_at = call->sent_at + try_ms(call);
     }
-    if (call->hedge_at != 0 && call->hedge_at < call->move_at) {
-        wake_set(call, call->hedge_at);
-    } else {
+    if (call->hedge_at >= call->move_at) {
         call->hedge_at = 0;
     }
+    wake_set(call, call->hedge_at != 0 ? call->hedge_at : call->move_at);
 }
 
 void kv_call_outdated(struct kv_call *call)
 {
     uint64_t at = kv_client_now(call->client) + OUTDATED_MS;
 
-    if (call->phase == CALL_SENT && !call->is_outdated && may_move(call)) {
+    if (!call->is_outdated && may_move(call)) {
         call->is_outdated = true;
         wake_set(call, KV_MIN(at, call->wake_at));
     }
@@ -517,6 +524,39 @@ static void call_expire(struct kv_call *call)
     call_end_error(call, call->last_error, KV_OUTCOME_NOT_DONE);
 }
 
+static void call_follow_leader(struct kv_call *call)
+{
+    struct kv_conn *conn = call->conn;
+    bool was_sent = call->phase == CALL_SENT;
+
+    call->moves += was_sent;
+    kv_call_detach(call);
+    kv_conn_settle(conn);
+    kv_call_failed(call, KV_ECLOSED,
+                   was_sent ? silence_outcome(call) : KV_OUTCOME_NOT_DONE,
+                   "the group has a new leader");
+}
+
+/* A call is still unsent. It leaves a node that neither reads nor sends; a connection
+ * that is not open yet has its own timer. */
+static void call_check_queue(struct kv_call *call, uint64_t now)
+{
+    struct kv_conn *conn = call->conn;
+    const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
+
+    if (conn->state != CONN_OPEN || !socket->is_writing || !may_move(call) ||
+        !kv_route_has_choice(call->client)) {
+        wake_set(call, now + try_ms(call));
+    } else if (now < socket->heard_at + try_ms(call)) {
+        wake_set(call, socket->heard_at + try_ms(call));
+    } else {
+        conn->is_suspect = true;
+        kv_health_silence(call);
+        kv_route_suspect(call->client, conn);
+        kv_conn_empty(conn);
+    }
+}
+
 /* A call has waited long enough for a node: another one may answer. A node that talks
  * is only slow, and a read that is asked twice would make it slower; but a write may
  * hang on a leader that is cut off, while another one was elected. */
@@ -525,15 +565,6 @@ static void call_try_elsewhere(struct kv_call *call)
     struct kv_conn *conn = call->conn;
     bool is_silent = conn->heard_at <= call->sent_at;
 
-    /* Calls that are queued behind a blocked write leave only with a silent call. */
-    if (call->is_outdated && !(is_silent && call->socket->is_writing)) {
-        call->moves++;
-        kv_call_detach(call);
-        kv_conn_settle(conn);
-        kv_call_failed(call, KV_ECLOSED, silence_outcome(call),
-                       "the group has a new leader");
-        return;
-    }
     if (!is_silent && (!call->is_write || !kv_route_has_choice(call->client))) {
         wake_set(call, call->deadline_at);
         return;
@@ -570,15 +601,16 @@ void kv_call_on_timer(uv_timer_t *timer)
             call_expire(call);
         } else if (call->phase == CALL_WAITING) {
             call_dispatch(call);
-        } else if (call->phase == CALL_SENT && call->hedge_at != 0 &&
-                   !call->is_outdated) {
+        } else if (call->is_outdated) {
+            call_follow_leader(call);
+        } else if (call->phase == CALL_QUEUED) {
+            call_check_queue(call, now);
+        } else if (call->hedge_at != 0) {
             call->hedge_at = 0;
             wake_set(call, call->move_at);
             kv_hedge_begin(call);
-        } else if (call->phase == CALL_SENT) {
-            call_try_elsewhere(call);
         } else {
-            wake_set(call, call->deadline_at);
+            call_try_elsewhere(call);
         }
     }
     timer_arm(c);
@@ -593,6 +625,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     size_t bytes = from->key.len + from->value.len + from->expected.len +
                    from->owner.len + from->fence_lock.len + from->idem.len +
                    (from->trace ? TRACE_PARENT_BYTES : 0);
+    uint64_t now = kv_client_now(c);
     uint64_t wait_ms = 0;
     struct kv_conn *conn;
     struct kv_call *call;
@@ -616,8 +649,8 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->ctx = spec->ctx;
     call->deadline_ms =
         from->deadline_ms != 0 ? from->deadline_ms : c->options.deadline_ms;
-    call->deadline_at = kv_client_now(c) + call->deadline_ms;
-    call->wake_at = call->deadline_at;
+    call->deadline_at = now + call->deadline_ms;
+    call->wake_at = KV_MIN(now + try_ms(call), call->deadline_at);
     rpc_request_init(&call->request, from->permits > 1 ? RPC_SEM_ACQUIRE : spec->method,
                      0);
     kv_call_request_fill(call, spec);
@@ -637,7 +670,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     if (!kv_session_admit(call)) {
         timer_arm(c);
     } else if (conn == NULL) {
-        wake_set(call, kv_client_now(c) + (kv_auth_is_denied(c) ? 0 : wait_ms));
+        wake_set(call, now + (kv_auth_is_denied(c) ? 0 : wait_ms));
     } else {
         timer_arm(c);
         kv_conn_take(conn, call);

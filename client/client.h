@@ -110,7 +110,7 @@ struct kv_call {
     bool is_write;          /* Its outcome can be unknown. */
     bool is_repeatable;     /* A write that may be sent again: session or idem. */
     bool is_unknown;        /* A sending of it ended without saying what it did. */
-    bool is_outdated;       /* Another node leads than the one that it was sent to. */
+    bool is_outdated;       /* Another node leads than the one that it waits for. */
     uint8_t restamps;       /* How often its stamp was refused and replaced. */
     bool may_be_partial;    /* A count sends the option if the cluster knows it. */
     bool is_turned_away;    /* The error at hand is a node's answer. */

@@ -517,22 +517,27 @@ void kv_route_learn(struct kv_client *c, const struct kv_call *call,
     }
 }
 
+static void ring_outdate(struct call_link *ring, const struct map *map, uint32_t group)
+{
+    for (struct call_link *at = ring->next; at != ring; at = at->next) {
+        struct kv_call *call = (struct kv_call *)at;
+
+        if (has_one_key(call) && call->request.method != RPC_KV_WATCH &&
+            call->request.options.level == RPC_LINEARIZABLE &&
+            map_group_for_key(map, call->request.key) == group) {
+            kv_call_outdated(call);
+        }
+    }
+}
+
 /* Calls that wait for a node which does not lead their group any more. */
 static void calls_outdate(struct kv_client *c, uint32_t group,
                           const struct kv_conn *leader)
 {
     for (uint32_t i = 0; i < c->conns_count; i++) {
-        struct kv_conn *conn = c->conns[i];
-        struct call_link *at = &conn->sent;
-
-        while (conn != leader && (at = at->next) != &conn->sent) {
-            struct kv_call *call = (struct kv_call *)at;
-
-            if (has_one_key(call) && call->request.method != RPC_KV_WATCH &&
-                call->request.options.level == RPC_LINEARIZABLE &&
-                map_group_for_key(c->route.map, call->request.key) == group) {
-                kv_call_outdated(call);
-            }
+        if (c->conns[i] != leader) {
+            ring_outdate(&c->conns[i]->sent, c->route.map, group);
+            ring_outdate(&c->conns[i]->queued, c->route.map, group);
         }
     }
 }

@@ -215,6 +215,52 @@ static void unsent_requests_fail_over_too(void **state)
     assert_null(fx.nodes[1].tcp);
 }
 
+/* The write that blocks the connection has no session, so it must stay. */
+static void unsent_requests_leave_a_silent_node_by_themselves(void **state)
+{
+    struct kv_options options = fx_options(TWO);
+
+    (void)state;
+    options.deadline_ms = 900;
+    fx_new_client(&options);
+    all_open();
+    fx.nodes[1].write_bytes_max = 3;
+    put();
+    fx_advance(50);
+    put();
+    fx_advance(100);
+    send_heartbeat(1);
+    AFTER(300, PUT(2));
+    fx_reply_put(2);
+    EXPECT("put: OK rev=6\n");
+    get();
+    EXPECT(GET(2));
+}
+
+static void unsent_requests_leave_a_shared_connection_that_is_blocked(void **state)
+{
+    struct kv_options options = fx_options(TWO);
+    struct kv_client *other;
+
+    (void)state;
+    options.deadline_ms = 900;
+    fx_new_client(&options);
+    options.beside = fx.client;
+    assert_int_equal(kv_new(&options, &other), 0);
+    other->cursor = fx.client->cursor;
+    all_open();
+    kv_conn_wake(other->conns[0]);
+    fx_clear_trace();
+    assert_non_null(other->conns[0]->via);
+    fx.nodes[1].write_bytes_max = 3;
+    assert_int_equal(
+        kv_start(other, kv_put(kv_str("k"), kv_str("v")), fx_on_done, "other"), 0);
+    fx_advance(50);
+    get();
+    AFTER(300, GET(2));
+    kv_free(other);
+}
+
 /* ---- backoff ---- */
 
 static void each_error_has_its_backoff(void **state)
@@ -347,6 +393,23 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
     EXPECT("put: OK rev=6\n");
     get();
     EXPECT(GET(1));
+}
+
+static void an_unsent_call_follows_a_new_leader(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx_reply_map(1, 3, "123");
+    all_open();
+    fx.nodes[1].write_bytes_max = 3;
+    put();
+    fx_advance(1);
+    get();
+    send_leader(2, 3, 5);
+    fx_advance(9);
+    EXPECT("");
+    fx_advance(1);
+    assert_int_equal(fx.nodes[3].pending_count, 2);
 }
 
 static void send_hello_as(uint32_t at, uint32_t node, uint64_t cluster)
@@ -518,10 +581,13 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(live_node_keeps_reads_but_not_writes),
         WITH_FAKE_UV(reconnects_to_the_only_node_after_an_idle_second),
         WITH_FAKE_UV(unsent_requests_fail_over_too),
+        WITH_FAKE_UV(unsent_requests_leave_a_silent_node_by_themselves),
+        WITH_FAKE_UV(unsent_requests_leave_a_shared_connection_that_is_blocked),
         WITH_FAKE_UV(each_error_has_its_backoff),
         WITH_FAKE_UV(backoff_stays_within_the_deadline),
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
+        WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
         WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),
         WITH_FAKE_UV(a_node_is_asked_at_the_endpoint_that_leads_to_it),
         WITH_FAKE_UV(follows_leader_hints),
