@@ -77,16 +77,18 @@ def wait_until_quiet(data):
     sys.exit("instructions: the node keeps writing")
 
 
-def control(node, option):
-    subprocess.run(["callgrind_control", option, str(node.pid)], capture_output=True, check=True)
+def control(node, directory, command):
+    """Waits until the node polls for the command. By default vgdb would interrupt a slow node with ptrace."""
+    subprocess.run(["vgdb", f"--vgdb-prefix={directory}/vgdb", f"--pid={node.pid}", "--max-invoke-ms=0", command],
+                   capture_output=True, check=True, timeout=HANG_S)
 
 
 def measure(node, directory, name, work):
     """Returns the instructions and the seconds of work(), and keeps its profile."""
-    control(node, "--zero")
+    control(node, directory, "zero")
     began = time.monotonic()
     work()
-    control(node, "--dump")
+    control(node, directory, "dump")
     seconds = time.monotonic() - began
     profile = next(directory.glob("dump.*")).rename(directory / f"{name}.callgrind")
     return int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1]), seconds
@@ -94,7 +96,8 @@ def measure(node, directory, name, work):
 
 def main(kvd, port, directory):
     data = directory / "data"
-    node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={directory}/dump", kvd,
+    node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={directory}/dump",
+                             f"--vgdb-prefix={directory}/vgdb", kvd,
                              "--id", "1", "--data-dir", data, "--listen", f"127.0.0.1:{port}",
                              "--scrub-bytes-per-s", "0"])
     try:
