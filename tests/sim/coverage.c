@@ -46,6 +46,7 @@ static const struct exception {
     {"method", "cluster.waits", "read-only; server/test_waiting.c"},
     {"method", "lock.list", "read-only; server/test_lock_admin.c"},
     {"method", "lock.revoke", "a release and fenced reads; server/test_lock_admin.c"},
+    {"event", "doubted", "no copy is restored in place; server/test_rollback_detect.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
     {"count", "refused_directory",
      "an empty data directory waits until it is admitted"},

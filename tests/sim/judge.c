@@ -599,7 +599,7 @@ void judge_step(struct judge *j, const struct judge_view *v,
     }
     check_leader(j, v, p, same_life);
     judge_stands(j, v, p, ev);
-    judge_leads(j, v, p, ev);
+    judge_leads(j, v, p, ev, rc);
     judge_trusts(j, v, p, ev);
     check_commit(j, v, p, same_life);
     check_applied(j, v, p);

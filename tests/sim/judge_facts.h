@@ -70,6 +70,6 @@ void judge_trusts(struct judge *j, const struct judge_view *v, struct judge_last
                   const struct raft_event *ev);
 /* 13. A leader without its quorum steps down. */
 void judge_leads(struct judge *j, const struct judge_view *v, struct judge_last *p,
-                 const struct raft_event *ev);
+                 const struct raft_event *ev, int rc);
 
 #endif

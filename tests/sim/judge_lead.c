@@ -66,7 +66,7 @@ static uint64_t patience_ms(const struct raft_status *st, const struct judge_las
 }
 
 void judge_leads(struct judge *j, const struct judge_view *v, struct judge_last *p,
-                 const struct raft_event *ev)
+                 const struct raft_event *ev, int rc)
 {
     const struct alive a = {.v = v, .now_ms = ev->now_ms};
     uint64_t heard_ms;
@@ -90,7 +90,8 @@ void judge_leads(struct judge *j, const struct judge_view *v, struct judge_last 
     if (p->alone_ms == 0) {
         p->alone_ms = ev->now_ms;
     }
-    if (p->alone_ms + patience_ms(&v->st, p) <= ev->now_ms) {
+    /* A refused event runs no timer. It may be the first event after a pause. */
+    if (rc == 0 && p->alone_ms + patience_ms(&v->st, p) <= ev->now_ms) {
         judge_fail(j, JUDGE_LIVENESS,
                    "group %u: node %u leads term %llu and has not heard from a quorum "
                    "for %llu ms",

@@ -553,6 +553,10 @@ static void sees_a_leader_that_nobody_hears(void **ctx)
     step_event(c, 1, &tick, NULL);
     assert_int_equal(c->judge.violated, JUDGE_NOTHING);
     tick.now_ms = 1800;
+    judge_step(&c->judge, &c->view[1],
+               &(struct raft_event){.kind = RAFT_EV_READ, .now_ms = 1800},
+               &(struct raft_update){0}, KV_EBUSY);
+    assert_int_equal(c->judge.violated, JUDGE_NOTHING);
     step_event(c, 1, &tick, NULL);
     end(c, JUDGE_LIVENESS);
 }
