@@ -13,26 +13,13 @@
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator_internal.h"
 #include "server/request/reply.h"
-#include "server/stages.h"
 #include "server/txn/group_txn.h"
 
 enum {
     CROSS_LOCKLESS_TRIES_MAX = 3,
-    CROSS_PAUSE_MS = 10,                  /* Before a retry after an error. */
     CROSS_PREPARE_TIMEOUT_SCALE_MAX = 16, /* The timeout doubles up to this multiple. */
     CROSS_END_DEADLINE_MS = 1000,         /* If no client is waiting. */
-    CROSS_AGE_SHIFT = 20,
     CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
-    CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
-};
-
-struct crosses {
-    struct cross *all;
-    struct cross *ready, **ready_end;
-    uint64_t number;   /* Of the latest attempt. */
-    uint64_t pause_ms; /* The earliest end of a pause. */
-    raft_term terms[KV_GROUPS_MAX];
-    struct heat_table heat;
 };
 
 /* The client's options that the entry with the receipt inherits. */
@@ -41,63 +28,6 @@ static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_idem) | RPC_OPT_BIT(RPC_OPT_idem_ttl_ms) |
     RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
     RPC_OPT_BIT(RPC_OPT_under);
-
-/* ---- life cycle ---- */
-
-static struct crosses *crosses_of(struct node *n)
-{
-    if (n->crosses == NULL &&
-        (n->crosses = kv_mem_zalloc(sizeof *n->crosses)) != NULL) {
-        n->crosses->ready_end = &n->crosses->ready;
-        n->crosses->number = n->boot_nonce; /* A rescued group may reuse a term. */
-        n->crosses->pause_ms = UINT64_MAX;
-    }
-    return n->crosses;
-}
-
-static void make_ready(struct cross *x)
-{
-    struct crosses *xs = x->node->crosses;
-
-    x->next_ready = NULL;
-    *xs->ready_end = x;
-    xs->ready_end = &x->next_ready;
-}
-
-/* Skips the pause if the deadline has passed, because the reply is due. */
-static void make_pause(struct cross *x)
-{
-    if (x->req != NULL && x->node->now_ms >= x->req->deadline_ms) {
-        make_ready(x);
-        return;
-    }
-    x->pause_ms = x->node->now_ms + CROSS_PAUSE_MS;
-    x->node->crosses->pause_ms = KV_MIN(x->node->crosses->pause_ms, x->pause_ms);
-}
-
-static void cross_add(struct node *n, struct cross *x)
-{
-    x->node = n;
-    x->next = n->crosses->all;
-    if (x->next != NULL) {
-        x->next->prev = x;
-    }
-    n->crosses->all = x;
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        x->shares[i].cross = x;
-    }
-    make_ready(x);
-}
-
-static void cross_free(struct cross *x)
-{
-    KV_ASSERT(x->req == NULL && x->pending == 0);
-    *(x->prev == NULL ? &x->node->crosses->all : &x->prev->next) = x->next;
-    if (x->next != NULL) {
-        x->next->prev = x->prev;
-    }
-    kv_mem_free(x);
-}
 
 /* Returns the local replica of the first group, marked for flushing, or NULL. */
 static struct group *group_of(const struct cross *x)
@@ -111,30 +41,6 @@ static struct group *group_of(const struct cross *x)
 }
 
 /* ---- contended keys ---- */
-
-static struct heat_table *heat_of(const struct node *n)
-{
-    heat_advance(&n->crosses->heat, n->now_ms, coordinator_lock_wait_ms(n));
-    return &n->crosses->heat;
-}
-
-/* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
- * These keys are not locked, so this keeps them hot while they would conflict. */
-static void overlap_count(const struct cross *x)
-{
-    const struct claim *met = NULL;
-    uint32_t left = CROSS_OVERLAP_MAX;
-
-    for (const struct cross *y = x->next; y != NULL && met == NULL && left-- > 0;
-         y = y->next) {
-        if (y->req != NULL && y->id.group == x->id.group) {
-            met = claims_meet(&x->shares[0].claims, &y->shares[0].claims);
-        }
-    }
-    if (met != NULL) {
-        coordinator_conflict_count(x->node, met);
-    }
-}
 
 /* Returns the heat from which another group should decide, or 0 if none may. Delegation
  * locks the first group's keys, so it needs a much hotter key than those. */
@@ -217,7 +123,7 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
     }
     if (s->vote.word == VOTE_HOT) {
         s->is_sent = false;
-        heat_merge(heat_of(x->node),
+        heat_merge(cross_heat(x->node),
                    (struct hot_key){reply->rev, s->vote.sums[0].bytes});
         return;
     }
@@ -244,7 +150,7 @@ static void pending_release(struct cross *x)
 {
     KV_ASSERT(x->pending > 0);
     if (--x->pending == 0) {
-        make_ready(x);
+        cross_make_ready(x);
     }
 }
 
@@ -336,19 +242,11 @@ static void shares_drop(struct cross *x)
 
 /* ---- completion ---- */
 
-static struct request *request_take(struct cross *x)
-{
-    struct request *req = x->req;
-
-    x->req = NULL;
-    return req;
-}
-
 /* Completes the request as not applied, and frees `x`. */
 static void refuse(struct cross *x)
 {
     const struct share *s = x->failed;
-    struct request *req = request_take(x);
+    struct request *req = cross_request_take(x);
 
     if (s == NULL && x->first != NULL && x->first->vote.word == VOTE_MOVED) {
         reply_error(req, KV_ETIMEOUT,
@@ -441,7 +339,7 @@ static void delegation_send(struct cross *x, struct share *s)
 /* Routes the request again, and frees `x`. A delegate returns it to the first group. */
 static void resubmit(struct cross *x)
 {
-    struct request *req = request_take(x);
+    struct request *req = cross_request_take(x);
 
     if (req->is_part) {
         reply_error(req, KV_EBUSY, "group %u cannot decide the transaction",
@@ -480,7 +378,7 @@ static void try_begin(struct cross *x)
         return;
     }
     x->id.term = group_term(g);
-    x->id.number = ++n->crosses->number;
+    x->id.number = cross_number_next(n);
     x->is_lost = false;
     x->sum = (struct txn_sum){0};
     for (uint32_t i = 0; i < x->shares_count; i++) {
@@ -507,9 +405,9 @@ static void try_again(struct cross *x, struct share *s)
     x->phase = CROSS_BEGIN;
     if (s != NULL && s->error == 0 &&
         (s->vote.word == VOTE_LOCKED || s->vote.word == VOTE_HOT)) {
-        make_ready(x);
+        cross_make_ready(x);
     } else {
-        make_pause(x);
+        cross_make_pause(x);
     }
 }
 
@@ -532,7 +430,7 @@ static void on_reads(struct cross *x)
     }
     x->rev = x->shares[0].at.rev;
     if (x->sum.code != 0) {
-        coordinator_refuse_too_large(request_take(x));
+        coordinator_refuse_too_large(cross_request_take(x));
     } else {
         cross_answer(x);
     }
@@ -681,11 +579,11 @@ static void ends_send(struct cross *x)
     }
     if (x->failed != NULL) {
         x->failed = NULL;
-        make_pause(x);
+        cross_make_pause(x);
         return;
     }
     if (x->req != NULL && n->now_ms >= x->req->deadline_ms) {
-        struct request *req = request_take(x);
+        struct request *req = cross_request_take(x);
 
         reply_error(
             req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
@@ -723,7 +621,7 @@ static void decision_unknown(struct cross *x)
         refuse(x);
         return;
     }
-    reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+    reply_error(cross_request_take(x), KV_EUNKNOWN, "%s", x->text);
     cross_free(x);
 }
 
@@ -765,7 +663,7 @@ static void on_delegation(struct cross *x)
         cross_answer(x);
         cross_free(x);
     } else if (kv_err_outcome(x->failed->error) == KV_OUTCOME_UNKNOWN) {
-        reply_error(request_take(x), KV_EUNKNOWN, "%s", x->text);
+        reply_error(cross_request_take(x), KV_EUNKNOWN, "%s", x->text);
         cross_free(x);
     } else if (is_transient(x->failed->error)) {
         refuse(x);
@@ -785,7 +683,7 @@ static struct share *share_find_moved(struct cross *x)
     return NULL;
 }
 
-static void step(struct cross *x)
+void cross_step(struct cross *x)
 {
     if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
         (x->failed != NULL || share_find_moved(x) != NULL)) {
@@ -819,182 +717,4 @@ static void step(struct cross *x)
         on_delegation(x);
         return;
     }
-}
-
-/* ---- entry points ---- */
-
-void coordinator_submit(struct node *n, struct request *req)
-{
-    struct cross *x = crosses_of(n) == NULL ? NULL : cross_split(n, req);
-    uint64_t random_bits = n->env->ops->random(n->env);
-
-    if (x == NULL) {
-        reply_error(req, KV_EBUSY, "no memory for the transaction; try again");
-        return;
-    }
-    stages_enter(req, TRACE_PEERS, node_recent_us(n));
-    x->id.group = x->shares[0].member.group;
-    x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
-             random_bits >> (64 - CROSS_AGE_SHIFT);
-    if (req->is_part) {
-        x->age = part_of(req->rpc.value).age;
-    }
-    x->begin_ms = n->now_ms;
-    x->prepare_timeout_ms = coordinator_lock_wait_ms(n);
-    cross_add(n, x);
-    overlap_count(x);
-}
-
-static const struct cross *cross_find(const struct node *n, const struct try_id *id)
-{
-    const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
-
-    /* A transaction in CROSS_COUNT no longer drives its decision. */
-    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
-        x = x->next;
-    }
-    return x;
-}
-
-bool coordinator_is_open(const struct node *n, const struct try_id *id)
-{
-    const struct cross *x = cross_find(n, id);
-
-    return x != NULL && (x->phase == CROSS_PREPARE || x->phase == CROSS_DECIDE);
-}
-
-int coordinator_resume(struct node *n, const struct part *decision)
-{
-    const struct cross *known = cross_find(n, &decision->id);
-    struct kv_bytes members = decision->members;
-    uint32_t count = 1 + (uint32_t)(members.len / PART_MEMBER_BYTES);
-    struct cross *x;
-
-    if (known != NULL) {
-        return 0;
-    }
-    x = crosses_of(n) == NULL ? NULL
-                              : kv_mem_zalloc(sizeof *x + count * sizeof(struct share));
-    if (x == NULL) {
-        return KV_ENOMEM;
-    }
-    x->id = decision->id;
-    x->phase = CROSS_END;
-    x->list = decision->list;
-    x->shares_count = count;
-    x->shares[0].has_ended = true;
-    for (struct share *s = x->shares + 1;
-         s < x->shares + count && part_member_next(&members, &s->member); s++) {
-        s->has_ended = !txn_rule_has_work(&s->member, x->list);
-    }
-    cross_add(n, x);
-    return 0;
-}
-
-void coordinator_term_observe(struct node *n, group_id group, raft_term term)
-{
-    if (crosses_of(n) != NULL) {
-        n->crosses->terms[group] = KV_MAX(n->crosses->terms[group], term);
-    }
-}
-
-bool coordinator_is_outdated(const struct node *n, const struct try_id *id)
-{
-    return n->crosses != NULL && id->term < n->crosses->terms[id->group];
-}
-
-void coordinator_conflict_count(struct node *n, const struct claim *claim)
-{
-    if (crosses_of(n) != NULL) {
-        heat_count(heat_of(n), claim->begin);
-    }
-}
-
-struct hot_key coordinator_hot_key(struct node *n, const struct claims *claims)
-{
-    return n->crosses == NULL ? (struct hot_key){0} : heat_find(heat_of(n), claims);
-}
-
-/* ---- event loop ---- */
-
-bool coordinator_flush(struct node *n)
-{
-    struct cross *x = n->crosses == NULL ? NULL : n->crosses->ready;
-    struct cross *next;
-
-    if (x == NULL) {
-        return false;
-    }
-    n->crosses->ready = NULL;
-    n->crosses->ready_end = &n->crosses->ready;
-    for (; x != NULL; x = next) {
-        next = x->next_ready;
-        step(x);
-    }
-    return true;
-}
-
-void coordinator_tick(struct node *n)
-{
-    struct crosses *xs = n->crosses;
-
-    if (xs == NULL || n->now_ms < xs->pause_ms) {
-        return;
-    }
-    xs->pause_ms = UINT64_MAX;
-    for (struct cross *x = xs->all; x != NULL; x = x->next) {
-        if (x->pause_ms > n->now_ms) {
-            xs->pause_ms = KV_MIN(xs->pause_ms, x->pause_ms);
-        } else if (x->pause_ms != 0) {
-            x->pause_ms = 0;
-            make_ready(x);
-        }
-    }
-}
-
-uint64_t coordinator_deadline_ms(const struct node *n)
-{
-    return n->crosses == NULL          ? UINT64_MAX
-           : n->crosses->ready != NULL ? n->now_ms
-                                       : n->crosses->pause_ms;
-}
-
-void coordinator_free(struct node *n)
-{
-    struct cross *next;
-
-    for (struct cross *x = n->crosses == NULL ? NULL : n->crosses->all; x != NULL;
-         x = next) {
-        bool may_be_done =
-            x->phase >= CROSS_DECIDE && x->req != NULL && x->req->is_write;
-
-        next = x->next;
-        /* A local delegate's reply makes a transaction later in the list ready. */
-        n->crosses->ready_end = &n->crosses->ready;
-        if (x->req != NULL) {
-            reply_error(request_take(x), may_be_done ? KV_EUNKNOWN : KV_ENOLEADER,
-                        "the node has stopped");
-        }
-        cross_free(x);
-    }
-    kv_mem_free(n->crosses);
-    n->crosses = NULL;
-}
-
-void coordinator_check(const struct node *n)
-{
-    uint32_t idle = 0;
-
-    if (n->crosses == NULL) {
-        return;
-    }
-    for (const struct cross *x = n->crosses->all; x != NULL; x = x->next) {
-        KV_ASSERT(x->req != NULL || x->phase == CROSS_END);
-        KV_ASSERT(x->pause_ms == 0 || x->pause_ms >= n->crosses->pause_ms);
-        idle += x->pending == 0 && x->pause_ms == 0;
-    }
-    for (const struct cross *x = n->crosses->ready; x != NULL; x = x->next_ready) {
-        idle--;
-    }
-    KV_ASSERT(idle == 0); /* Every transaction is pending, paused or ready. */
 }

@@ -1,5 +1,4 @@
-/* server/txn/coordinator_internal.h - state shared by coordinator.c and
- * coordinator_split.c.
+/* server/txn/coordinator_internal.h - state shared by the files of the coordinator.
  *
  * Threads: loop thread. */
 #ifndef KV_SERVER_TXN_COORDINATOR_INTERNAL_H
@@ -85,6 +84,23 @@ static inline bool share_is_first(const struct share *s)
 {
     return s->cross->place > 0 && s == &s->cross->shares[1];
 }
+
+/* ---- coordinator.c ---- */
+
+/* Starts the next phase of a transaction that is ready. May free `x`. */
+void cross_step(struct cross *x);
+
+/* ---- coordinator_table.c ---- */
+
+/* Schedule cross_step(): for the next flush, or after a short pause. */
+void cross_make_ready(struct cross *x);
+void cross_make_pause(struct cross *x);
+/* Needs a transaction without a request and without pending replies. */
+void cross_free(struct cross *x);
+/* Returns x->req, which the caller must complete, and clears it. */
+struct request *cross_request_take(struct cross *x);
+uint64_t cross_number_next(struct node *n);
+struct heat_table *cross_heat(const struct node *n);
 
 /* ---- coordinator_split.c ---- */
 
