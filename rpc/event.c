@@ -36,7 +36,7 @@ void rpc_event_begin(struct rpc_event_writer *w, struct buf *b, uint64_t watch)
 
 void rpc_event_add(struct rpc_event_writer *w, const struct rpc_event *event)
 {
-    pack_array(w->b, event->ttl_ms == 0 ? 5 : 6);
+    pack_array(w->b, event->ttl_ms == 0 ? 5 : 6u + event->leased);
     pack_str(w->b, event_names[event->type]);
     pack_bin_or_nil(w->b, event->key.len > 0, event->key);
     pack_bin_or_nil(w->b, event->has_value, event->value);
@@ -44,6 +44,9 @@ void rpc_event_add(struct rpc_event_writer *w, const struct rpc_event *event)
     pack_bin_or_nil(w->b, event->has_prev, event->prev);
     if (event->ttl_ms != 0) {
         pack_uint(w->b, event->ttl_ms);
+        if (event->leased) {
+            pack_bool(w->b, true);
+        }
     }
     w->count++;
 }
@@ -88,7 +91,8 @@ static bool read_event(const msgpack_object *o, struct rpc_event *out)
 
     *out = (struct rpc_event){0};
     return (unpack_is_array(o, 5) ||
-            (unpack_is_array(o, 6) &&
+            ((unpack_is_array(o, 6) ||
+              (unpack_is_array(o, 7) && unpack_bool(&items[6], &out->leased))) &&
              unpack_uint(&items[5], UINT64_MAX, &out->ttl_ms))) &&
            unpack_bytes(&items[0], &name) && type_find(name, &out->type) &&
            read_bytes(&items[1], &has_key, &out->key) &&

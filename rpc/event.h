@@ -2,7 +2,8 @@
  *
  *   [2, "kv.event", [watch, events, pos]]     event: [type, key, value, rev, prev]
  *
- * With option ttl, the put of a key that ends has one more element: ttl_ms.
+ * With option ttl, the put of a key that ends has one more element: ttl_ms. With
+ * option leased, that of a leased key has another one: true.
  *
  * Types: put, del, expire, delrange; progress (nothing changed, pos moved); end (the
  * watch is over: its value is "CODE text", and pos is where another one may go on).
@@ -40,6 +41,7 @@ struct rpc_event {
     bool has_prev; /* The value before was asked for, and there was one. */
     struct kv_bytes prev;
     uint64_t ttl_ms; /* What is left of the key; 0: no end, or not asked for. */
+    bool leased;     /* As in struct rpc_item. */
 };
 
 const char *rpc_event_name(enum rpc_event_type type);

@@ -28,7 +28,7 @@
     X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")         \
     X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")    \
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
-    X(LEVEL_ATTEMPTS, 15, "polls of watches; lock attempts; PART_GUARD; partial")
+    X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

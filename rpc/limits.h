@@ -22,6 +22,7 @@ enum {
     KV_REQUEST_BYTES_MAX = 1536 * 1024, /* One whole request message. */
     KV_REQUEST_NODES_MAX = 4096,        /* MessagePack items in one request. */
     KV_TXN_OPS_MAX = 128,               /* Compares, thens and elses, each. */
+    KV_TXN_WIDE_RANGES_MAX = 16,        /* Ranges without a {tag} in one transaction. */
     KV_RANGE_ITEMS_DEFAULT = 1000,      /* Without option `limit`. */
     KV_RANGE_ITEMS_MAX = 10000,
     KV_RANGE_BYTES_MAX = 1024 * 1024,    /* Keys and values of a range reply: the item
@@ -34,6 +35,7 @@ enum {
     KV_LOCK_VALUE_BYTES_MAX = 512, /* Option value: what lock.info shows. */
     KV_LOCK_PERMITS_MAX = 512,     /* Of a semaphore. */
     KV_LOCK_CLAIMS_MAX = 1024,     /* Holders and waiters of one lock. */
+    KV_LEASE_KEYS_MAX = 256,       /* Keys that are bound to one lease. */
     KV_LOCK_TTL_MS_MIN = 100,      /* A lease, and a place in the queue. */
     KV_LOCK_TTL_MS_DEFAULT = 10000,
     KV_OPTION_MS_MAX =

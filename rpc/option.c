@@ -88,13 +88,6 @@ static int decode_event_filter(const struct parse *p, const struct option_row *r
     return *out != 0 ? 0 : MUST_BE(p, row, "%s", "put or del");
 }
 
-static bool unpack_lock(const msgpack_object *o, struct rpc_under *out)
-{
-    return unpack_is_array(o, 2) && unpack_bytes(&o->via.array.ptr[0], &out->lock) &&
-           out->lock.len >= 1 && out->lock.len <= KV_LOCK_NAME_BYTES_MAX &&
-           unpack_uint(&o->via.array.ptr[1], UINT64_MAX, &out->token) && out->token > 0;
-}
-
 static int decode_locks(const struct parse *p, const struct option_row *row,
                         const msgpack_object *o, struct kv_bytes *out)
 {
@@ -202,6 +195,14 @@ static int decode_value(const struct parse *p, const struct option_row *row,
         return decode_locks(p, row, o, member);
     case OPTION_TYPE_FENCE:
         return decode_fence(p, row, o);
+    case OPTION_TYPE_LEASE:
+        return unpack_lock(o, member)
+                   ? 0
+                   : MUST_BE(
+                         p, row,
+                         "[lock, token] with a lock of 1 to %u bytes and a token of "
+                         "at least 1",
+                         (unsigned)row->most);
     case OPTION_TYPE_PREFIX:
         return decode_prefix(p, row, o, member);
     case OPTION_TYPE_TRACE:
@@ -352,9 +353,7 @@ static void encode_locks(struct buf *b, struct kv_bytes locks)
     }
     pack_array(b, count);
     while (rpc_under_next(&locks, &one)) {
-        pack_array(b, 2);
-        pack_bin(b, one.lock);
-        pack_uint(b, one.token);
+        pack_lock(b, &one);
     }
 }
 
@@ -393,6 +392,9 @@ static void encode_value(struct buf *b, const struct option_row *row,
         if (o->fence_oldest != 0) {
             pack_uint(b, o->fence_oldest);
         }
+        break;
+    case OPTION_TYPE_LEASE:
+        pack_lock(b, member);
         break;
     case OPTION_TYPE_PREFIX:
         if (o->prefix_bytes.data != NULL) {

@@ -34,6 +34,7 @@ enum option_type {
     OPTION_TYPE_EVENT_FILTER, /* "put" or "del": RPC_ONLY_PUT or RPC_ONLY_DEL. */
     OPTION_TYPE_LOCKS,        /* A list of [lock, token], decoded as in rpc/waits.h. */
     OPTION_TYPE_FENCE,        /* [lock, token] or [lock, token, oldest] */
+    OPTION_TYPE_LEASE,        /* [lock, token] */
     OPTION_TYPE_PREFIX,       /* A bool, or the bytes of the prefix. */
     OPTION_TYPE_TRACE,        /* A bool, or a traceparent (rpc/trace.h). */
 };
@@ -48,6 +49,7 @@ enum option_type {
 #define OPTION_MEMBER_EVENT_FILTER(M, name) M(uint8_t, name)
 #define OPTION_MEMBER_LOCKS(M, name)        M(struct kv_bytes, name)
 #define OPTION_MEMBER_FENCE(M, name)        M(struct kv_bytes, name##_lock)
+#define OPTION_MEMBER_LEASE(M, name)        M(struct rpc_under, name)
 #define OPTION_MEMBER_PREFIX(M, name)       M(bool, name)
 #define OPTION_MEMBER_TRACE(M, name)        M(bool, name)
 

@@ -15,6 +15,7 @@
 #include <msgpack.h>
 
 #include "common/util/buf.h"
+#include "rpc/waits.h"
 
 /* For a frequent encoder: inlines the packer, so that a constant name or a small number
  * is a few stores. */
@@ -103,6 +104,13 @@ static inline void pack_bin_or_nil(struct buf *b, bool has, struct kv_bytes byte
     } else {
         pack_nil(b);
     }
+}
+
+static inline void pack_lock(struct buf *b, const struct rpc_under *held)
+{
+    pack_array(b, 2);
+    pack_bin(b, held->lock);
+    pack_uint(b, held->token);
 }
 
 #endif

@@ -30,12 +30,15 @@ static void encode_at(struct buf *b, const struct rpc_at *at)
 
 PACK_INLINE static void encode_item(struct buf *b, const struct rpc_item *item)
 {
-    pack_array(b, item->ttl_ms == 0 ? 3 : 4);
+    pack_array(b, item->ttl_ms == 0 ? 3 : 4u + item->leased);
     pack_bin(b, item->key);
     pack_bin(b, item->value);
     pack_uint(b, item->rev);
     if (item->ttl_ms != 0) {
         pack_uint(b, item->ttl_ms);
+        if (item->leased) {
+            pack_bool(b, true);
+        }
     }
 }
 
@@ -224,7 +227,8 @@ static uint32_t at_extras_count(const struct rpc_at *at)
 {
     return (at->token.len > 0 ? 1u : 0u) + (at->ttl_ms > 0 ? 1u : 0u) +
            (at->replicas > 0 ? 1u : 0u) + (at->fill > 0 ? 1u : 0u) + at->has_swapped +
-           at->repeated + (at->audit.len > 0 ? 1u : 0u) + (at->version > 0 ? 1u : 0u);
+           at->repeated + at->leased + (at->audit.len > 0 ? 1u : 0u) +
+           (at->version > 0 ? 1u : 0u);
 }
 
 static void encode_at_extras(struct buf *b, const struct rpc_at *at)
@@ -239,6 +243,10 @@ static void encode_at_extras(struct buf *b, const struct rpc_at *at)
     }
     if (at->ttl_ms > 0) {
         encode_number(b, "ttl_ms", at->ttl_ms);
+    }
+    if (at->leased) {
+        pack_str(b, "leased");
+        pack_bool(b, true);
     }
     if (at->replicas > 0) {
         encode_number(b, "replicas", at->replicas);

@@ -33,6 +33,7 @@ struct rpc_at {
     uint64_t version; /* 0: none; a group's reply to a fan-out: the group's version. */
     bool has_swapped; /* A write with option if_rev: it was carried out; */
     bool swapped;
+    bool leased;   /* A get: the key is bound to a lease, whose TTL is ttl_ms. */
     bool repeated; /* A write that was applied before: this is what came of it then. */
 };
 
@@ -46,6 +47,7 @@ struct rpc_item {
     struct kv_bytes value;
     uint64_t rev;
     uint64_t ttl_ms; /* A range with option ttl: until it ends; 0: it does not. */
+    bool leased;     /* Only with the option leased; ttl_ms is then the lease's. */
 };
 
 /* ---- encoders: each appends one whole response ---- */
@@ -326,6 +328,7 @@ struct rpc_reply {
     struct rpc_at at;             /* The first one. */
     struct rpc_list ats;          /* All of them (rpc_reply_at_get()). */
     bool found;                   /* get */
+    bool leased;                  /* get */
     bool deleted;                 /* del */
     uint64_t deleted_count;       /* delrange: `deleted` */
     uint64_t count;               /* count */

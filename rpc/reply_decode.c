@@ -29,8 +29,10 @@ static bool decode_item(const msgpack_object *o, struct rpc_item *out)
     const msgpack_object *items = o->via.array.ptr;
 
     out->ttl_ms = 0;
+    out->leased = false;
     return (unpack_is_array(o, 3) ||
-            (unpack_is_array(o, 4) &&
+            ((unpack_is_array(o, 4) ||
+              (unpack_is_array(o, 5) && unpack_bool(&items[4], &out->leased))) &&
              unpack_uint(&items[3], UINT64_MAX, &out->ttl_ms))) &&
            unpack_bytes(&items[0], &out->key) && unpack_bytes(&items[1], &out->value) &&
            unpack_uint(&items[2], UINT64_MAX, &out->rev);
@@ -231,8 +233,10 @@ static const msgpack_object *list_object(const struct rpc_list *l, uint32_t i)
 
 void rpc_reply_at_get(const struct rpc_reply *r, uint32_t i, struct rpc_at *out)
 {
-    bool ok = decode_at(list_object(&r->ats, i), out);
+    bool ok;
 
+    *out = (struct rpc_at){0};
+    ok = decode_at(list_object(&r->ats, i), out);
     KV_ASSERT(ok);
 }
 

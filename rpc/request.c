@@ -3,6 +3,7 @@
 
 #include "rpc/method.h"
 #include "common/util/text.h"
+#include "rpc/slot.h"
 #include "rpc/unpack.h"
 
 /* Where an error text is to say it happened. */
@@ -208,6 +209,37 @@ static int request_lock_check(const struct request_parse *p)
     return 0;
 }
 
+static int request_lease(const struct request_parse *p)
+{
+    const struct rpc_options *o = &p->q->options;
+    uint64_t others = o->has & (RPC_OPT(ttl_ms) | RPC_OPT(long_ttl_ms) | RPC_OPT(fill));
+
+    if (others != 0) {
+        return REFUSE(p, "options lease and %s are mutually exclusive",
+                      option_rows[__builtin_ctzll(others)].name);
+    }
+    return slot_may_lease(p->q->key, o->lease.lock)
+               ? 0
+               : rpc_error_set(p->error, KV_ECROSSSLOT, "kv.put: " SLOT_LEASE_TEXT);
+}
+
+static int request_snapshot(const struct request_parse *p)
+{
+    const struct rpc_options *o = &p->q->options;
+    uint64_t others = o->has & (RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(fence) |
+                                RPC_OPT(r) | RPC_OPT(max_age_ms));
+
+    others |= (o->ttl ? RPC_OPT(ttl) : 0) | (o->leased ? RPC_OPT(leased) : 0);
+    if (others != 0) {
+        return REFUSE(p, "options snapshot and %s are mutually exclusive",
+                      option_rows[__builtin_ctzll(others)].name);
+    }
+    return o->level == RPC_LINEARIZABLE
+               ? 0
+               : REFUSE(p, "option snapshot requires consistency level %s",
+                        "linearizable");
+}
+
 static int request_watch(const struct request_parse *p)
 {
     const struct rpc_request *q = p->q;
@@ -302,6 +334,12 @@ static int request_body(const struct request_parse *p, const msgpack_object *par
     }
     if (rc == 0 && rpc_method_kind(p->q->method) == RPC_KIND_LOCK) {
         rc = request_lock_check(p);
+    }
+    if (rc == 0 && p->q->options.lease.token != 0) {
+        rc = request_lease(p);
+    }
+    if (rc == 0 && p->q->options.snapshot) {
+        rc = request_snapshot(p);
     }
     return rc == 0 && p->q->method == RPC_KV_WATCH ? request_watch(p) : rc;
 }

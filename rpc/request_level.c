@@ -50,6 +50,8 @@ static struct feature option_feature(enum rpc_option option)
     } else if (option == RPC_OPT_fill || option == RPC_OPT_fill_ms ||
                option == RPC_OPT_early_ms) {
         f.text = "fill tokens need";
+    } else if (option == RPC_OPT_lease) {
+        f.text = "leased keys need";
     }
     return f;
 }
@@ -75,6 +77,8 @@ static struct feature txn_feature(const struct rpc_request *q, struct feature f)
             rpc_txn_op_get(&q->txn[l], i, &op);
             if (op.verb == RPC_TXN_ADD) {
                 f = higher(f, method_feature(RPC_KV_ADD));
+            } else if (op.lease.token != 0) {
+                f = higher(f, option_feature(RPC_OPT_lease));
             } else if (op.keep_ttl || (op.verb == RPC_TXN_INCR && op.ttl_ms > 0)) {
                 f = higher(f, option_feature(RPC_OPT_keep_ttl));
             }

@@ -90,7 +90,8 @@ RESULT(item,
     SAME(key, BIN, REQUIRED),
     SAME(value, BIN, REQUIRED),
     SAME(rev, UINT, REQUIRED),
-    SAME(ttl_ms, UINT, IF(ttl_ms)));
+    SAME(ttl_ms, UINT, IF(ttl_ms)),
+    SAME(leased, BOOL, IF(leased)));
 #undef SOURCE
 
 #define SOURCE struct rpc_lock_holder
@@ -185,6 +186,7 @@ RESULT(operation,
     SESSION_TOKEN,                                                                     \
     FIELD(audit, BIN, at.audit, at.audit, IF(at.audit), INTERNAL),                     \
     EXTRA(ttl_ms, UINT, ttl_ms, ttl_ms, fill_ms), /* That is, kv.get. */               \
+    EXTRA(leased, BOOL, leased, leased, fill_ms),                                      \
     EXTRA(replicas, UINT, replicas, replicas, w),                                      \
     EXTRA(fill, UINT, fill, fill, fill_ms),                                            \
     GROUP_VERSION,                                                                     \

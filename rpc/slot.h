@@ -26,4 +26,14 @@ uint16_t slot_of(struct kv_bytes key);
  * within the keys that begin with one prefix{tag}. An empty `end` is unbounded. */
 bool slot_holds_range(struct kv_bytes begin, struct kv_bytes end);
 
+/* Returns true if the key can be bound to a lease of the lock: they have the same
+ * {tag}, or the same name. Keys that share a slot only by chance do not count. */
+static inline bool slot_may_lease(struct kv_bytes key, struct kv_bytes lock)
+{
+    return kv_bytes_equal(slot_tag(key), slot_tag(lock));
+}
+
+#define SLOT_LEASE_TEXT \
+    "a leased key needs the {tag} of its lock, or a lock with the key's own name"
+
 #endif

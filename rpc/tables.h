@@ -154,7 +154,13 @@
     X(partial, BOOL, 0, 0, LEVEL_ATTEMPTS,                                             \
       "Lets a count return after a part of its range; see [Ranges](#ranges).")         \
     X(step_keys, U32, 1, KV_RANGE_ITEMS_MAX, LEVEL_ATTEMPTS,                           \
-      "The maximum number of keys in one step of a group's count.")
+      "The maximum number of keys in one step of a group's count.")                    \
+    X(lease, LEASE, 1, KV_LOCK_NAME_BYTES_MAX, LEVEL_ATTEMPTS,                         \
+      "Binds the key to a held lock; see [leased keys](locks.md#leased-keys).")        \
+    X(leased, BOOL, 0, 0, LEVEL_ATTEMPTS,                                              \
+      "As `ttl`, and appends `true` after the `ttl_ms` of a leased key.")             \
+    X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS,                                            \
+      "Reads the whole range [at one point in time](transactions.md#snapshot-ranges).")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
@@ -175,7 +181,7 @@
 #define RPC_TAKES_COUNT (RPC_TAKES_SPAN | RPC_OPT(partial) | RPC_OPT(step_keys))
 #define RPC_TAKES_RANGE                                                                \
     (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |           \
-     RPC_OPT(long_ttl))
+     RPC_OPT(long_ttl) | RPC_OPT(leased) | RPC_OPT(snapshot))
 #define RPC_TAKES_LOCKS (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(by))
 #define RPC_TAKES_PREPARE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \
@@ -186,7 +192,8 @@
 #define RPC_TAKES_TXN      (RPC_TAKES_WRITE | RPC_OPT(one_slot))
 #define RPC_TAKES_END      (RPC_TAKES_ANY | RPC_OPT(w))
 #define RPC_TAKES_PUT      (RPC_TAKES_WRITE | RPC_OPT(ttl_ms) | RPC_OPT(if_rev))
-#define RPC_TAKES_FILL     (RPC_TAKES_PUT | RPC_OPT(fill) | RPC_OPT(long_ttl_ms))
+#define RPC_TAKES_FILL                                                                 \
+    (RPC_TAKES_PUT | RPC_OPT(fill) | RPC_OPT(long_ttl_ms) | RPC_OPT(lease))
 #define RPC_TAKES_DEL      (RPC_TAKES_WRITE | RPC_OPT(if_rev))
 #define RPC_TAKES_APPEND   (RPC_TAKES_WRITE | RPC_OPT(ttl_ms))
 #define RPC_TAKES_DELRANGE (RPC_TAKES_WRITE | RPC_OPT(limit) | RPC_OPT(prefix))
@@ -216,7 +223,7 @@
 #define RPC_TAKES_WATCH                                                                \
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
-     RPC_OPT(wait_ms))
+     RPC_OPT(wait_ms) | RPC_OPT(leased))
 
 /* ---- parameters ---- */
 

@@ -5,6 +5,7 @@
 #include "common/util/text.h"
 #include "rpc/msg.h"
 #include "rpc/pack.h"
+#include "rpc/slot.h"
 #include "rpc/unpack.h"
 
 /* ---- names ---- */
@@ -202,9 +203,14 @@ static bool compare_read(struct item *it, const msgpack_object *o,
 
 static bool range_read(struct item *it, struct rpc_txn_op *out)
 {
-    if (!unpack_bytes(&it->fields[2], &out->value) || out->value.len == 0 ||
+    bool is_unbounded = unpack_bytes(&it->fields[1], &out->key) && out->key.len == 0;
+
+    if (!is_unbounded && !item_key(it, 1, &out->key)) {
+        return false;
+    }
+    if (!unpack_bytes(&it->fields[2], &out->value) ||
         out->value.len > KV_KEY_BYTES_MAX) {
-        return refuse(it, KV_EBADREQUEST, "the range end must be 1 to 480 bytes");
+        return refuse(it, KV_EBADREQUEST, "the range end must be up to 480 bytes");
     }
     return it->count == 3 ||
            (unpack_u32(&it->fields[3], KV_RANGE_ITEMS_MAX, &out->limit) &&
@@ -212,9 +218,25 @@ static bool range_read(struct item *it, struct rpc_txn_op *out)
            refuse(it, KV_EBADREQUEST, "the limit must be an int from 1 to 10000");
 }
 
-/* Reads the optional ttl_ms and keep_ttl. ttl_ms may be nil if keep_ttl follows. */
+static bool lease_read(struct item *it, struct rpc_txn_op *out)
+{
+    if (out->verb != RPC_TXN_PUT || it->count != 4) {
+        return refuse(it, KV_EBADREQUEST, "only a put without keep_ttl takes a lease");
+    }
+    if (!unpack_lock(&it->fields[3], &out->lease)) {
+        return refuse(it, KV_EBADREQUEST, "the lease must be [lock, token]");
+    }
+    return slot_may_lease(out->key, out->lease.lock) ||
+           refuse(it, KV_ECROSSSLOT, SLOT_LEASE_TEXT);
+}
+
+/* Reads the optional ttl_ms or lease, and keep_ttl. ttl_ms may be nil if keep_ttl
+ * follows. */
 static bool ttl_read(struct item *it, struct rpc_txn_op *out)
 {
+    if (it->count > 3 && it->fields[3].type == MSGPACK_OBJECT_ARRAY) {
+        return lease_read(it, out);
+    }
     if (it->count == 5 && !unpack_bool(&it->fields[4], &out->keep_ttl)) {
         return refuse(it, KV_EBADREQUEST, "keep_ttl must be true or false");
     }
@@ -251,7 +273,7 @@ static bool op_read(struct item *it, const msgpack_object *o, struct rpc_txn_op 
         it->count - fields[out->verb] > optional[out->verb]) {
         return refuse(it, KV_EBADREQUEST, "wrong number of arguments");
     }
-    if (!item_key(it, 1, &out->key)) {
+    if (out->verb != RPC_TXN_RANGE && !item_key(it, 1, &out->key)) {
         return false;
     }
     switch (out->verb) {
@@ -367,10 +389,11 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
     bool has_limit = op->verb == RPC_TXN_RANGE && op->limit > 0;
     bool has_ttl = verb_has_ttl(op->verb) && op->ttl_ms > 0;
     bool is_short = op->verb == RPC_TXN_GET || op->verb == RPC_TXN_DEL;
+    bool has_lease = op->lease.token != 0;
 
-    pack_array(b, (is_short ? 2u : 3u) + (op->keep_ttl           ? 2u
-                                          : has_limit || has_ttl ? 1u
-                                                                 : 0u));
+    pack_array(b, (is_short ? 2u : 3u) + (op->keep_ttl                        ? 2u
+                                          : has_limit || has_ttl || has_lease ? 1u
+                                                                              : 0u));
     pack_str(b, rpc_txn_verb_name(op->verb));
     pack_bin(b, op->key);
     if (op->verb == RPC_TXN_INCR) {
@@ -378,7 +401,9 @@ static void op_pack(struct buf *b, const struct rpc_txn_op *op)
     } else if (!is_short) {
         pack_bin(b, op->value);
     }
-    if (has_limit || has_ttl) {
+    if (has_lease) {
+        pack_lock(b, &op->lease);
+    } else if (has_limit || has_ttl) {
         pack_uint(b, has_ttl ? op->ttl_ms : op->limit);
     } else if (op->keep_ttl) {
         pack_nil(b);

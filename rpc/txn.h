@@ -6,7 +6,7 @@
  *                                            "number": the value as a decimal int64
  *   operation  ["get", key]  ["put", key, value, ttl_ms?, keep_ttl?]  ["del", key]
  *              ["incr", key, delta, ttl_ms?, keep_ttl?]  ["range", begin, end, limit?]
- *              ["add", prefix, value, ttl_ms?]
+ *              ["add", prefix, value, ttl_ms?]  ["put", key, value, [lock, token]]
  *   result     a map per operation that was carried out, as of the method of that name
  *
  * The request's lists are checked when it is decoded, so that the getters cannot fail.
@@ -24,6 +24,7 @@
 #include "common/base/bytes.h"
 #include "common/base/check.h"
 #include "rpc/limits.h"
+#include "rpc/waits.h"
 
 struct buf;
 struct rpc_error;
@@ -91,11 +92,13 @@ struct rpc_txn_compare {
 struct rpc_txn_op {
     enum rpc_txn_verb verb;
     struct kv_bytes key;   /* range: where it begins; add: the prefix. */
-    struct kv_bytes value; /* put, add: the value. range: the end, not empty. */
+    struct kv_bytes value; /* put, add: the value. range: the end; empty: none. */
     int64_t delta;         /* incr */
     uint32_t limit;  /* range: items at most, 1..KV_RANGE_ITEMS_MAX; 0: default. */
     uint32_t ttl_ms; /* put, add, incr: 1..KV_TTL_MS_MAX; 0: the key does not end. */
     bool keep_ttl;   /* put, incr: an existing TTL takes precedence over ttl_ms. */
+    bool is_wide;    /* range: it spans all groups. Only server/apply/txn.c sets it. */
+    struct rpc_under lease; /* put, without ttl_ms and keep_ttl. Token 0: none. */
 };
 
 /* A list of a decoded request. Valid until the decoder's next message. */

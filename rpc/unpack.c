@@ -104,3 +104,10 @@ const char *unpack_type_name(const msgpack_object *o)
         return "ext";
     }
 }
+
+bool unpack_lock(const msgpack_object *o, struct rpc_under *out)
+{
+    return unpack_is_array(o, 2) && unpack_bytes(&o->via.array.ptr[0], &out->lock) &&
+           out->lock.len >= 1 && out->lock.len <= KV_LOCK_NAME_BYTES_MAX &&
+           unpack_uint(&o->via.array.ptr[1], UINT64_MAX, &out->token) && out->token > 0;
+}

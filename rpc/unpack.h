@@ -15,6 +15,7 @@
 
 #include "common/base/bytes.h"
 #include "rpc/msg.h"
+#include "rpc/waits.h"
 
 /* Unpacks exactly one object; what the zone held before is gone.
  * Returns 0; KV_EPROTO (not MessagePack, truncated, bytes behind it); KV_ENOMEM. */
@@ -107,5 +108,8 @@ bool unpack_name(const msgpack_object *o, size_t least, char *out, size_t size);
 
 /* The type's name for error texts: "int", "map"... */
 const char *unpack_type_name(const msgpack_object *o);
+
+/* Reads [lock, token], with a valid name and a token above 0. */
+bool unpack_lock(const msgpack_object *o, struct rpc_under *out);
 
 #endif

@@ -28,6 +28,7 @@ enum {
     RPC_WAIT_WHO_BYTES_MAX = 80,
 };
 
+/* A held lock: an element of `under`, or the option `lease`. */
 struct rpc_under {
     struct kv_bytes lock;
     uint64_t token;

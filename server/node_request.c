@@ -23,6 +23,7 @@
 #include "server/request/eval_request.h"
 #include "server/lock/waiting.h"
 #include "server/txn/coordinator.h"
+#include "server/txn/snapshot_range.h"
 #include "server/stages.h"
 #include "server/watch/watch.h"
 
@@ -62,7 +63,7 @@ static int request_defaults(struct request *req)
     if (d == NULL || d->has == 0 || !rpc_method_reads_keys(method) ||
         (o->has & (RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_fence))) != 0 ||
         (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM) ||
-        request_is_redis_batch(req)) {
+        o->snapshot || request_is_redis_batch(req)) {
         return 0;
     }
     o->level = d->level;
@@ -214,7 +215,8 @@ static void request_span(struct node *n, struct request *req, submit_fn *fan_out
 
 static void request_range(struct node *n, struct request *req)
 {
-    request_span(n, req, range_submit);
+    request_span(n, req,
+                 req->rpc.options.snapshot ? snapshot_range_submit : range_submit);
 }
 
 static void request_count(struct node *n, struct request *req)

@@ -88,6 +88,7 @@ enum row_kind {
     ROW_USER = 22,    /* In meta: a user (rpc/user.h). */
     ROW_SEAL = 23,    /* In meta: where a node's audit log stood (apply_seal.c). */
     ROW_BLOOM = 26,   /* Bits of a filter (server/redis/eval/eval_bloom.c). */
+    ROW_BINDING = 27, /* A leased key, by its lease (apply_binding.c). */
 };
 
 /* One row of a group's state. Rows are ordered by (kind, key bytes). */

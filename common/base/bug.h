@@ -251,7 +251,13 @@
     X(K198, "the timeouts of a transaction ignore the round trip", "")                \
     X(LATE_ATTEMPT, "a lock attempt leaves no record", "")                            \
     X(RELAY_GAP, "a relay drops events but passes their position", "")                \
-    X(COLD_UNHANDLED, "a lock read does not wait for missing pages", "")
+    X(COLD_UNHANDLED, "a lock read does not wait for missing pages", "")              \
+    X(LEASE_COMMIT_BINDS, "a prepared put binds its key to a lease that has ended",   \
+      "")                                                                             \
+    X(LEASE_REPLY_EARLY, "a release does not wait for the lease's keys", "")          \
+    X(LEASE_NOT_MOVED, "a move drops the lease of a key", "")                         \
+    X(SNAPSHOT_UNCHECKED, "a snapshot range ignores changes between its rounds", "")  \
+    X(SNAPSHOT_VERSION, "a snapshot range ignores handoffs of slots", "")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "raft/record.h"
+#include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
 #include "server/apply/initial_rev.h"
@@ -74,6 +75,7 @@ static int load(struct apply *a)
     a->has_receipts = true;
     a->is_idem_known = false;
     a->has_blooms = true;
+    a->has_bindings = true;
     a->due_ms = 0;
     a->marks_count = 0;
     memset(a->slots, 0, sizeof a->slots);
@@ -348,7 +350,8 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
 {
     switch (c->kind) {
     case COMMAND_KV_PUT:
-        return put_row(a, c, c->value, out->rev);
+        return c->lease_lock.len > 0 ? apply_binding_put(a, c, out)
+                                     : put_row(a, c, c->value, out->rev);
     case COMMAND_KV_GETSET:
         return do_getset(a, c, keep, out);
     case COMMAND_KV_DEL:
@@ -426,6 +429,15 @@ static int do_write(struct apply *a, const struct command *c, struct arena *keep
     return do_kind(a, c, keep, out);
 }
 
+/* From the first BEGIN on, a range delete needs no slot for its receipt. A part with a
+ * wide range goes to groups that may own none. */
+static bool needs_slot(const struct apply *a, const struct command *c)
+{
+    return c->kind == COMMAND_KV_DELRANGE
+               ? !a->move.has_begun
+               : c->part.len == 0 || txn_wide_bytes(c->txn) == 0;
+}
+
 /* What has a slot: owned, not locked, not done before, then done and kept. */
 static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
                       struct arena *keep, struct apply_result *out)
@@ -433,9 +445,7 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
     struct apply_receipt receipt;
     int rc;
 
-    /* From the first BEGIN on, a range delete needs no slot for its receipt. */
-    if (!apply_owns(a, c->slot) &&
-        !(c->kind == COMMAND_KV_DELRANGE && a->move.has_begun) && !KV_BUG(*a, K68)) {
+    if (!apply_owns(a, c->slot) && needs_slot(a, c) && !KV_BUG(*a, K68)) {
         out->code = KV_ENOTFOUND;
         return 0;
     }

@@ -18,6 +18,7 @@
 #include "rpc/msg.h"
 #include "server/apply/apply_attempt.h"
 #include "server/apply/apply_move.h"
+#include "server/apply/binding_rule.h"
 #include "server/apply/command.h"
 #include "server/apply/lock.h"
 #include "server/apply/txn_locks.h"
@@ -47,7 +48,10 @@ struct apply {
     uint32_t marks_max;   /* at most so many; the same on all replicas. */
     uint64_t map_epoch;   /* Of the map in the state; 0: none. */
     bool has_ttls;        /* There may be keys with a time to live; */
-    uint64_t due_ms; /* none of them ends before this; UINT64_MAX: there is none. */
+    uint64_t due_ms;   /* none of them ends before this; UINT64_MAX: there is none. */
+    bool has_bindings; /* There may be leased keys. */
+    uint64_t
+        bindings_cleared; /* Counts due leased keys and prepared puts that ended. */
     uint64_t time_ms, entry_rev; /* Of the entry that is being applied. */
     raft_term entry_term;        /* The same. */
     struct txn_locks locks;      /* The parts that are prepared here. */
@@ -125,6 +129,8 @@ struct apply_result {
     bool is_lock;                  /* A lock's command: */
     struct kv_bytes lock_name;     /* a view into the entry, */
     struct lock_change lock;       /* views that live until the next call. */
+    bool has_former_keys;          /* As apply_binding_lingers(). */
+    bool is_lease_over;            /* KV_EFENCED is due to the lease of a put. */
     struct attempt_result attempt; /* Of ATTEMPT_ACQUIRE and ATTEMPT_CANCEL. */
 };
 
@@ -165,8 +171,8 @@ KV_MUST_CHECK int apply_fence_load(struct apply *a);
 KV_MUST_CHECK int apply_fence(struct apply *a, const struct command_fence *fence,
                               struct apply_result *out);
 
-/* apply_ttl.c: reads from the state which key ends first: has_ttls, due_ms. 0,
- * KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT. */
+/* apply_ttl.c: reads from the state which key ends first: has_ttls, due_ms,
+ * has_bindings. 0, KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT. */
 KV_MUST_CHECK int apply_ttl_load(struct apply *a, struct arena *arena);
 
 /* ---- looking in ---- */
@@ -178,6 +184,10 @@ KV_MUST_CHECK int apply_vote(struct apply *a, const struct part *p,
 /* Does a decision name the one member of `ask`, and work for it? Errors as above. */
 KV_MUST_CHECK int apply_decision_names(struct apply *a, const struct part *ask,
                                        struct arena *arena, bool *out);
+/* True if the group has the keys that a transaction claims. A part of a cross-group
+ * transaction needs no slot for a wide range, and a whole one needs all. */
+bool apply_owns_claims(const struct apply *a, const struct claims *claims,
+                       bool is_part);
 /* May a key of a transaction's claims have changed behind this revision? */
 bool apply_has_changed(const struct apply *a, const struct claims *claims,
                        uint64_t rev);
@@ -188,7 +198,22 @@ struct ttl {
     uint64_t unix_ms;  /* That time as a Redis client gave it; 0: none. */
     uint64_t rev;      /* Of its row. */
     uint16_t ordinal;  /* Among the keys of that revision. */
+    /* Of a leased key, whose until_ms is 0 until the lease has ended. */
+    uint32_t lease_ms; /* The lease's TTL, or 1 after its end. */
+    struct binding binding;
 };
+
+/* Returns the expiry time as readers get it; see BINDING_UNTIL. */
+static inline uint64_t ttl_until_shown(const struct ttl *t)
+{
+    return t->binding.token != 0 ? BINDING_UNTIL | t->lease_ms : t->until_ms;
+}
+
+/* False if no key has a TTL or a lease. */
+static inline bool apply_has_ttl_rows(const struct apply *a)
+{
+    return a->has_ttls || a->has_bindings;
+}
 
 /* Errors as apply_ttl_load(). */
 KV_MUST_CHECK int apply_ttl_find(struct apply *a, struct kv_bytes key,

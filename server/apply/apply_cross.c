@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/apply_receipt.h"
+#include "server/apply/history.h"
 #include "server/apply/txn_eval.h"
 #include "server/apply/txn_rule.h"
 
@@ -158,6 +159,22 @@ int apply_decision_names(struct apply *a, const struct part *ask, struct arena *
 
 /* ---- lock conflicts ---- */
 
+bool apply_owns_claims(const struct apply *a, const struct claims *claims, bool is_part)
+{
+    bool owns = true;
+
+    for (uint32_t i = 0; owns && i < claims->count; i++) {
+        uint16_t slot = claims->items[i].slot;
+
+        owns = slot == KV_SLOTS || apply_owns(a, slot);
+        for (size_t at = 0; slot == KV_SLOTS && !is_part && at < sizeof a->slots;
+             at++) {
+            owns = owns && a->slots[at] == UINT8_MAX;
+        }
+    }
+    return owns;
+}
+
 int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
                       struct apply_result *out)
 {
@@ -169,10 +186,9 @@ int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
         !KV_BUG(*a, K162)) {
         out->vote.word = VOTE_VOID;
     }
-    for (uint32_t i = 0; c->txn.len > 0 && i < claims.count; i++) {
-        if (c->kind != COMMAND_KV_TXN && !apply_owns(a, claims.items[i].slot)) {
-            out->code = KV_ENOTFOUND;
-        }
+    if (c->txn.len > 0 && c->kind != COMMAND_KV_TXN &&
+        !apply_owns_claims(a, &claims, c->part.len > 0)) {
+        out->code = KV_ENOTFOUND;
     }
     if (out->vote.word == VOTE_DONE &&
         txn_locks_holder(&a->locks, &claims, c->part.len > 0 ? &p.id : NULL) != NULL) {
@@ -347,6 +363,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     if (p.list != RPC_TXN_COMPARES) {
         txn_eval_init(&e, a, held->part.txn, keep);
         e.number = held->part.rev; /* Sequential keys must match the vote. */
+        e.is_decided = true;
         rc = apply_txn_list(&e, c, p.list, out);
     }
     if (rc == 0 && (held->part.flags & PART_FIRST) != 0) {
@@ -356,6 +373,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     }
     rc = rc != 0 ? rc : pieces_del(a, &held->part);
     if (rc == 0 && !state_is_gathering(a->st)) {
+        a->bindings_cleared += held->claims.has_bindings;
         txn_locks_remove(&a->locks, held);
         out->is_unlocked = true;
     }
@@ -384,7 +402,14 @@ bool apply_has_changed(const struct apply *a, const struct claims *claims, uint6
     bool changed = rev < a->loaded_rev;
 
     for (uint32_t i = 0; i < claims->count && !changed; i++) {
-        changed = a->changed[claims->items[i].slot % APPLY_CHANGED_CELLS] > rev;
+        const struct claim *c = &claims->items[i];
+
+        if (c->slot < KV_SLOTS) {
+            changed = a->changed[c->slot % APPLY_CHANGED_CELLS] > rev;
+        } else if (!KV_BUG(*a, SNAPSHOT_UNCHECKED)) {
+            changed = a->history == NULL ||
+                      history_has_changed(a->history, c->begin, c->end, rev);
+        }
     }
     return changed;
 }

@@ -1,6 +1,6 @@
 /* server/apply/apply_lock.c - what the commands of locks do to the state. */
 #include "common/base/err.h"
-#include "server/apply/apply.h"
+#include "server/apply/apply_binding.h"
 
 int apply_lock_read(struct state *st, struct kv_bytes name, struct arena *arena,
                     struct lock *out)
@@ -104,6 +104,12 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     }
     if (out->lock.changed) {
         rc = lock_write(a, c, &l, out->rev);
+    }
+    if (rc == 0 && out->lock.released && a->has_bindings) {
+        rc = apply_binding_end(a, c->key, out->lock.ended);
+    }
+    if (rc == 0 && (a->has_bindings || a->locks.count > 0)) {
+        rc = apply_binding_lingers(a, c->key, &a->scratch, &out->has_former_keys);
     }
     if (rc == 0 && c->attempt != 0 && out->lock.code == 0 &&
         !KV_BUG(*a, LATE_ATTEMPT)) {

@@ -159,7 +159,11 @@ static int import_row(struct apply *a, const struct move_step *step,
                       const struct move_row *r, uint16_t ordinal)
 {
     uint16_t slot = move_row_slot(r->kind, r->key);
-    struct ttl ttl = {.unix_ms = r->unix_ms, .rev = a->entry_rev, .ordinal = ordinal};
+    struct ttl ttl = {.unix_ms = r->unix_ms,
+                      .rev = a->entry_rev,
+                      .ordinal = ordinal,
+                      .lease_ms = r->lease_ms,
+                      .binding = r->binding};
     struct row row = {.kind = r->kind,
                       .slot = slot < KV_SLOTS ? slot : 0,
                       .rev = r->rev,

@@ -102,11 +102,16 @@ struct ttl apply_ttl_of(const struct apply *a, uint64_t ttl_ms, uint64_t rev,
  * longer counts, and it may get a new one. Errors as apply_entry() for rows. */
 KV_MUST_CHECK int apply_key_put(struct apply *a, const struct row *row,
                                 const struct ttl *t);
-/* As apply_key_put(), but a key that has a TTL keeps its expiry time. */
+/* As apply_key_put(), but a key that has a TTL keeps its expiry time, and a leased key
+ * its lease. */
 KV_MUST_CHECK int apply_key_put_keep_ttl(struct apply *a, const struct row *row,
                                          const struct ttl *t);
 KV_MUST_CHECK int apply_key_del(struct apply *a, struct kv_bytes key,
                                 bool *out_existed);
+
+/* Replaces the TTL of the key in `kv`, whose slot and revision must be set. */
+KV_MUST_CHECK int apply_ttl_replace(struct apply *a, const struct row *kv,
+                                    const struct ttl *t);
 
 /* Carries out an EXPIRE: deletes keys whose time ended at the entry's or before, those
  * that ended first, as many as it names or 1 MiB. */

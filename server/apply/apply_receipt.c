@@ -304,7 +304,7 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
     io->time_ms = move_rule_stamp_time(time_ms, a->move.stamp_floor_ms);
     out->hash =
         kv_hash64_seed(c->body.data, c->body.len, (uint64_t)c->kind) +
-        (c->has_if_rev ? 1 + c->if_rev : 0) +
+        (c->has_if_rev ? 1 + c->if_rev : 0) + (c->lease_lock.len > 0 ? ~c->token : 0) +
         (command_is(c->kind, COMMAND_TTL) ? c->ttl_ms << 32 | c->ttl_ms >> 32 : 0);
     rc = key_of(a, c, &out->key);
     if (rc == 0) {

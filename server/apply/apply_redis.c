@@ -51,6 +51,10 @@ static int apply_effect(struct apply *a, const struct effect *e, struct row *row
         apply_receipt_note(a, row);
     }
     a->has_blooms |= e->kind == ROW_BLOOM;
+    if (binding_until_is(e->until_ms)) {
+        ttl.until_ms = 0;
+        return apply_key_put_keep_ttl(a, row, &ttl);
+    }
     return e->kind == ROW_KV ? apply_key_put(a, row, &ttl) : state_put(a->st, row);
 }
 

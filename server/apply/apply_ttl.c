@@ -10,15 +10,21 @@
  * little-endian where nothing else is said; rev is that of the entry that gave the
  * time, and the ordinal tells its keys apart. ROW_DUE is the order in which keys
  * end: finding the next ones takes no walk.
+ *
+ * The ROW_TTL of a leased key has u64 lock, u64 token and u32 lease ms in place of the
+ * Unix time. The key also has a ROW_BINDING (apply_binding.c), and no ROW_DUE until its
+ * lease has ended.
  */
 #include "common/base/err.h"
 #include "rpc/slot.h"
+#include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/history.h"
 
 enum {
     TTL_ROW_BYTES = 8 + 2,
     TTL_ROW_UNIX_BYTES = TTL_ROW_BYTES + 8,
+    TTL_ROW_LEASED_BYTES = TTL_ROW_BYTES + 8 + 8 + 4,
     TTL_DUE_BYTES = 8 + 8 + 2,
     TTL_EXPIRE_BYTES = 256 * 1024, /* Of ROW_DUE rows, looked at by one entry. */
 };
@@ -36,13 +42,15 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
                    struct ttl *out)
 {
     struct row row;
-    int rc = a->has_ttls ? state_get(a->st, ROW_TTL, key, arena, &row) : KV_ENOTFOUND;
+    int rc = apply_has_ttl_rows(a) ? state_get(a->st, ROW_TTL, key, arena, &row)
+                                   : KV_ENOTFOUND;
 
     *out = (struct ttl){0};
     if (rc != 0) {
         return rc == KV_ENOTFOUND ? 0 : rc;
     }
-    if (row.value.len != TTL_ROW_BYTES && row.value.len != TTL_ROW_UNIX_BYTES) {
+    if (row.value.len != TTL_ROW_BYTES && row.value.len != TTL_ROW_UNIX_BYTES &&
+        row.value.len != TTL_ROW_LEASED_BYTES) {
         return KV_EFORMAT;
     }
     *out = (struct ttl){.until_ms = kv_get_u64le(row.value.data),
@@ -50,6 +58,10 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
                         .ordinal = kv_get_u16le(row.value.data + 8)};
     if (row.value.len == TTL_ROW_UNIX_BYTES) {
         out->unix_ms = kv_get_u64le(row.value.data + TTL_ROW_BYTES);
+    } else if (row.value.len == TTL_ROW_LEASED_BYTES) {
+        out->binding.lock = kv_get_u64le(row.value.data + TTL_ROW_BYTES);
+        out->binding.token = kv_get_u64le(row.value.data + TTL_ROW_BYTES + 8);
+        out->lease_ms = kv_get_u32le(row.value.data + TTL_ROW_BYTES + 16);
     }
     return 0;
 }
@@ -57,56 +69,75 @@ int apply_ttl_find(struct apply *a, struct kv_bytes key, struct arena *arena,
 void apply_key_prefetch(struct apply *a, struct kv_bytes key)
 {
     state_prefetch(a->st, ROW_KV, key);
-    if (a->has_ttls) {
+    if (apply_has_ttl_rows(a)) {
         state_prefetch(a->st, ROW_TTL, key);
     }
 }
 
-/* ---- two rows ---- */
+/* ---- the rows beside a key ---- */
+
+static bool has_rows(const struct ttl *t)
+{
+    return (t->until_ms | t->binding.token) != 0;
+}
 
 static int rows_drop(struct apply *a, struct kv_bytes key, const struct ttl *t)
 {
     uint8_t due[TTL_DUE_BYTES];
     bool existed;
-    int rc = state_del(a->st, ROW_DUE, due_key(t, due), &existed);
+    int rc = t->binding.token != 0 ? apply_binding_row_drop(a, key, t) : 0;
 
+    if (rc == 0 && t->until_ms != 0) {
+        rc = state_del(a->st, ROW_DUE, due_key(t, due), &existed);
+    }
     return rc != 0 ? rc : state_del(a->st, ROW_TTL, key, &existed);
 }
 
 static int rows_add(struct apply *a, const struct row *kv, const struct ttl *t)
 {
-    uint8_t bytes[TTL_DUE_BYTES]; /* Also holds the value of the ROW_TTL. */
+    uint8_t bytes[TTL_ROW_LEASED_BYTES]; /* First holds the key of the ROW_DUE. */
     struct row row = {
         .kind = ROW_DUE, .slot = kv->slot, .rev = kv->rev, .value = kv->key};
-    int rc;
+    bool is_leased = t->binding.token != 0;
+    int rc = is_leased ? apply_binding_row_add(a, kv, t) : 0;
 
-    row.key = due_key(t, bytes);
-    rc = state_put(a->st, &row);
-    if (rc != 0) {
-        return rc;
+    if (rc == 0 && t->until_ms != 0) {
+        row.key = due_key(t, bytes);
+        rc = state_put(a->st, &row);
+        a->has_ttls = true;
+        a->due_ms = KV_MIN(a->due_ms, t->until_ms);
     }
     kv_put_u64le(bytes, t->until_ms);
     kv_put_u16le(bytes + 8, t->ordinal);
-    kv_put_u64le(bytes + TTL_ROW_BYTES, t->unix_ms);
+    kv_put_u64le(bytes + TTL_ROW_BYTES, is_leased ? t->binding.lock : t->unix_ms);
+    kv_put_u64le(bytes + TTL_ROW_BYTES + 8, t->binding.token);
+    kv_put_u32le(bytes + TTL_ROW_BYTES + 16, t->lease_ms);
     row.kind = ROW_TTL;
     row.rev = t->rev;
     row.key = kv->key;
-    row.value = kv_bytes(bytes, t->unix_ms != 0 ? TTL_ROW_UNIX_BYTES : TTL_ROW_BYTES);
-    a->has_ttls = true;
-    a->due_ms = KV_MIN(a->due_ms, t->until_ms);
-    return state_put(a->st, &row);
+    row.value = kv_bytes(bytes, is_leased         ? TTL_ROW_LEASED_BYTES
+                                : t->unix_ms != 0 ? TTL_ROW_UNIX_BYTES
+                                                  : TTL_ROW_BYTES);
+    return rc != 0 ? rc : state_put(a->st, &row);
 }
 
 /* The key's old time to live ends to count. */
-static int lease_clear(struct apply *a, struct kv_bytes key)
+static int ttl_clear(struct apply *a, struct kv_bytes key)
 {
     struct ttl old;
     int rc = apply_ttl_find(a, key, &a->scratch, &old);
 
-    if (rc == 0 && old.until_ms != 0 && !KV_BUG(*a, K39)) {
+    if (rc == 0 && has_rows(&old) && !KV_BUG(*a, K39)) {
         rc = rows_drop(a, key, &old);
     }
     return rc;
+}
+
+int apply_ttl_replace(struct apply *a, const struct row *kv, const struct ttl *t)
+{
+    int rc = ttl_clear(a, kv->key);
+
+    return rc == 0 && has_rows(t) ? rows_add(a, kv, t) : rc;
 }
 
 /* ---- changes of keys ---- */
@@ -127,16 +158,16 @@ static void slot_changed(struct apply *a, uint16_t slot)
 
 int apply_key_put(struct apply *a, const struct row *row, const struct ttl *t)
 {
-    int rc = lease_clear(a, row->key);
+    int rc = ttl_clear(a, row->key);
 
     slot_changed(a, row->slot);
     if (a->history != NULL) {
-        a->history->until_ms = t->until_ms;
+        a->history->until_ms = ttl_until_shown(t);
     }
     if (rc == 0) {
         rc = state_put(a->st, row);
     }
-    return rc == 0 && t->until_ms != 0 ? rows_add(a, row, t) : rc;
+    return rc == 0 && has_rows(t) ? rows_add(a, row, t) : rc;
 }
 
 int apply_key_put_keep_ttl(struct apply *a, const struct row *row, const struct ttl *t)
@@ -145,14 +176,16 @@ int apply_key_put_keep_ttl(struct apply *a, const struct row *row, const struct 
     struct ttl old;
     int rc = apply_ttl_find(a, row->key, &a->scratch, &old);
 
-    kept.until_ms = old.until_ms != 0 ? old.until_ms : t->until_ms;
+    kept.until_ms = has_rows(&old) ? old.until_ms : t->until_ms;
+    kept.binding = old.binding;
+    kept.lease_ms = old.lease_ms;
     kept.unix_ms = old.unix_ms;
     return rc != 0 ? rc : apply_key_put(a, row, &kept);
 }
 
 int apply_key_del(struct apply *a, struct kv_bytes key, bool *out_existed)
 {
-    int rc = lease_clear(a, key);
+    int rc = ttl_clear(a, key);
 
     slot_changed(a, slot_of(key));
     return rc != 0 ? rc : state_del(a->st, ROW_KV, key, out_existed);
@@ -175,8 +208,7 @@ int apply_touch(struct apply *a, const struct command *c, struct apply_result *o
     }
     row.key = c->key;
     slot_changed(a, c->slot);
-    rc = lease_clear(a, c->key);
-    return rc == 0 && t.until_ms != 0 ? rows_add(a, &row, &t) : rc;
+    return apply_ttl_replace(a, &row, &t);
 }
 
 /* ---- what is due ---- */
@@ -207,7 +239,7 @@ int apply_ttl_load(struct apply *a, struct arena *arena)
     }
     a->has_ttls = count > 0;
     a->due_ms = count > 0 ? kv_get_u64be(rows[0].key.data) : UINT64_MAX;
-    return 0;
+    return a->has_bindings ? apply_binding_load(a, arena) : 0;
 }
 
 /* The source still decides when an imported key expires: a transaction may hold it
@@ -216,12 +248,15 @@ static int expire_hidden(struct apply *a, struct row *row, uint16_t ordinal)
 {
     struct ttl later = apply_ttl_of(a, MOVE_POSTPONE_MS, a->entry_rev, ordinal);
     bool was_open = a->history != NULL && a->history->is_open;
+    struct ttl old;
     bool existed;
     int rc;
 
     if (a->move.rule.hidden == MOVE_HIDDEN_IMPORTED && !KV_BUG(*a, K177)) {
-        rc = lease_clear(a, row->key);
-        return rc != 0 ? rc : rows_add(a, row, &later);
+        rc = apply_ttl_find(a, row->key, &a->scratch, &old);
+        later.binding = old.binding;
+        later.lease_ms = old.lease_ms;
+        return rc != 0 ? rc : apply_ttl_replace(a, row, &later);
     }
     if (was_open) {
         a->history->is_open = false;

@@ -2,6 +2,7 @@
  * nothing. It is evaluated first (txn_eval.h), and written if nothing fails. */
 #include "common/base/err.h"
 #include "rpc/slot.h"
+#include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/txn_eval.h"
 
@@ -27,6 +28,10 @@ static int write_one(const struct txn_eval *e, const struct command *c, uint32_t
         return apply_key_del(e->a, w->key, &existed);
     }
     row.slot = c->kind == COMMAND_KV_TXN ? c->slot : slot_of(w->key);
+    if (w->lease.token != 0) {
+        return apply_binding_write(e->a, &row, w->lease.lock, w->lease.token,
+                                   ttl.ordinal);
+    }
     return w->keep_ttl ? apply_key_put_keep_ttl(e->a, &row, &ttl)
                        : apply_key_put(e->a, &row, &ttl);
 }
@@ -73,6 +78,7 @@ int apply_txn_list(struct txn_eval *e, const struct command *c, enum rpc_txn_lis
     int rc = txn_eval_list(e, list);
 
     out->code = e->sum.code;
+    out->is_lease_over = out->code == KV_EFENCED;
     if (rc != 0 || out->code != 0) {
         return rc == 0 && c->kind == COMMAND_KV_TXN ? write_and_take_back(e, c) : rc;
     }

@@ -20,11 +20,19 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+
 /* A lease within a slot, whose tokens are all different. */
 struct binding {
     uint64_t lock;  /* The hash of the lock's name. */
     uint64_t token; /* 0: no lease. */
 };
+
+static inline struct binding binding_of(struct kv_bytes lock, uint64_t token)
+{
+    return (struct binding){kv_hash64(lock.data, lock.len), token};
+}
 
 enum binding_verdict {
     BINDING_REFUSED,

@@ -2,6 +2,7 @@
 #include "server/apply/command.h"
 
 #include "common/base/err.h"
+#include "rpc/slot.h"
 #include "rpc/user.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
@@ -24,7 +25,8 @@ enum {
     COMMAND_PREFIX_OUTER = 128,
     COMMAND_PREFIX_ATTEMPT = 256,
     COMMAND_PREFIX_WIDE_IDEM = 512,
-    COMMAND_PREFIXES_KNOWN = 1023,
+    COMMAND_PREFIX_LEASE = 1024,
+    COMMAND_PREFIXES_KNOWN = 2047,
     COMMAND_SESSION_BYTES = 4 * 8,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
@@ -54,6 +56,7 @@ const struct command_traits *command_traits(enum command_kind kind)
 static uint32_t prefix_mask(const struct command *c)
 {
     return (uint32_t)((c->attempt != 0 ? COMMAND_PREFIX_ATTEMPT : 0) |
+                      (c->lease_lock.len > 0 ? COMMAND_PREFIX_LEASE : 0) |
                       (c->idem.is_wide ? COMMAND_PREFIX_WIDE_IDEM : 0) |
                       (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
                       (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
@@ -84,15 +87,17 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
     return command_is(kind, COMMAND_SLOT) &&
            ((mask & COMMAND_PREFIX_ATTEMPT) == 0 ||
             command_is(kind, COMMAND_ATTEMPT)) &&
+           ((mask & COMMAND_PREFIX_LEASE) == 0 ||
+            (kind == COMMAND_KV_PUT &&
+             (mask & (COMMAND_PREFIX_TTL | COMMAND_PREFIX_LONG_TTL)) == 0)) &&
            ((mask & COMMAND_PREFIX_WIDE_IDEM) == 0 ||
             (mask & COMMAND_PREFIX_IDEM) != 0) &&
            ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER)) == 0 ||
             (mask & COMMAND_PREFIX_FENCE) != 0);
 }
 
-static size_t prefix_bytes(const struct command *c)
+static size_t prefix_bytes(const struct command *c, uint32_t mask)
 {
-    uint32_t mask = prefix_mask(c);
     size_t bytes = mask <= UINT8_MAX ? 1 : 4;
 
     if (mask == 0) {
@@ -124,6 +129,9 @@ static size_t prefix_bytes(const struct command *c)
     }
     if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
         bytes += COMMAND_ATTEMPT_BYTES;
+    }
+    if ((mask & COMMAND_PREFIX_LEASE) != 0) {
+        bytes += COMMAND_FENCE_BYTES + c->lease_lock.len;
     }
     return bytes;
 }
@@ -191,10 +199,15 @@ static bool has_ttl_flag(enum command_kind kind)
     return kind == COMMAND_KV_CAS_TTL || kind == COMMAND_KV_INCR_TTL;
 }
 
+static size_t encoded_bytes(const struct command *c, uint32_t mask)
+{
+    return COMMAND_HEAD_BYTES + prefix_bytes(c, mask) +
+           (has_ttl_flag(c->kind) ? 1u : 0u) + body_bytes(c);
+}
+
 size_t command_bytes(const struct command *c)
 {
-    return COMMAND_HEAD_BYTES + prefix_bytes(c) + (has_ttl_flag(c->kind) ? 1u : 0u) +
-           body_bytes(c);
+    return encoded_bytes(c, prefix_mask(c));
 }
 
 static uint8_t *write_cas(uint8_t *p, const struct command *c)
@@ -399,6 +412,10 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c, uint32_t mas
     if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
         p = fields_put_u8(fields_put_u64(p, c->attempt), c->acts_again);
     }
+    if ((mask & COMMAND_PREFIX_LEASE) != 0) {
+        p = fields_put_u16(fields_put_u64(p, c->token), c->lease_lock.len);
+        p = fields_put_bytes(p, c->lease_lock);
+    }
     return p;
 }
 
@@ -425,7 +442,7 @@ void command_encode(const struct command *c, uint8_t *out)
         *end++ = c->keep_ttl;
     }
     end = write_body(end, c);
-    KV_ASSERT((size_t)(end - out) == command_bytes(c));
+    KV_ASSERT((size_t)(end - out) == encoded_bytes(c, mask));
 }
 
 /* ---- reading ---- */
@@ -777,6 +794,11 @@ static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
     if ((mask & COMMAND_PREFIX_ATTEMPT) != 0) {
         read_attempt(r, c);
     }
+    if ((mask & COMMAND_PREFIX_LEASE) != 0) {
+        c->token = fields_u64(r);
+        c->lease_lock = read_name(r, fields_u16(r));
+        r->bad = r->bad || c->token == 0;
+    }
     c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
     r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==
@@ -814,6 +836,7 @@ static int read_command(struct fields *r, uint8_t version, struct command *c)
     if (r->bad || r->left > 0 || c->slot >= KV_SLOTS ||
         !oldest_fits(c->fence.oldest,
                      c->fence.lock.len > 0 ? c->fence.token : c->token) ||
+        (c->lease_lock.len > 0 && !slot_may_lease(c->key, c->lease_lock)) ||
         (c->has_if_rev && !command_is(c->kind, COMMAND_IF_REV))) {
         return KV_ECORRUPT;
     }

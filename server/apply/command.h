@@ -25,6 +25,8 @@
  *   256 ATTEMPT u64 attempt, u8 flags (1: a repeated attempt acts again): the rules of
  *               attempt_rule.h apply. From LEVEL_ATTEMPTS on
  *   512 WIDE_IDEM  no bytes: command_idem.is_wide; only with IDEM
+ *   1024 LEASE  as FENCE: a KV_PUT without a TTL binds its key (binding_rule.h). From
+ *               LEVEL_ATTEMPTS on
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -244,6 +246,7 @@ struct command {
     uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
                                   * GETSET: the prefix; 0: the key does not end. */
     uint64_t token;              /* LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK; > 0. */
+    struct kv_bytes lease_lock;  /* PUT: with `token`, the prefix LEASE; or empty. */
     struct kv_bytes owner;       /* LOCK_*: 1..KV_LOCK_OWNER_BYTES_MAX bytes. */
     struct kv_bytes txn;         /* TXN: a valid body (server/apply/txn.h). */
     struct kv_bytes part;        /* PREPARE, DECIDE, END; `txn` is a view into it. */

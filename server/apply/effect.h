@@ -18,6 +18,8 @@
  * With a PATCH or SPLICE, changing one field of a large hash or a few bits of a Bloom
  * filter takes only a few bytes of the log. A SPLICE can also move bytes.
  *
+ * An expiry time with the bit BINDING_UNTIL keeps the lease of a leased key.
+ *
  * If the verb has the bit 0x80, the expiry time is followed by u64 Unix time in ms: the
  * expiry time as the client gave it.
  *

@@ -50,7 +50,7 @@ struct history_change {
     struct kv_bytes key;
     struct kv_bytes value; /* put */
     struct kv_bytes prev;
-    uint64_t until_ms; /* put: when the key ends, in replicated time; 0: never. */
+    uint64_t until_ms; /* put: when the key ends, as ttl_until_shown(); 0: never. */
 };
 
 /* A change of the newest batch whose value is a SPLICE of the previous one. */
@@ -121,6 +121,9 @@ uint64_t history_floor(const struct history *h, bool wants_prev);
 bool history_quarter(const struct history *h, uint64_t *io_mark);
 /* The place of the first batch behind `rev`. Needs rev >= floor. */
 struct history_place history_find(const struct history *h, uint64_t rev);
+/* May a key in [begin, end) have changed after `rev`? An empty `end` is unbounded. */
+bool history_has_changed(const struct history *h, struct kv_bytes begin,
+                         struct kv_bytes end, uint64_t rev);
 /* The place of the batch added last; there must be one. */
 struct history_place history_newest(const struct history *h);
 /* Reads the batch behind the place and steps over it. False: there is none yet. */

@@ -7,6 +7,7 @@
 
 enum {
     ROW_HAS_UNIX = 2, /* In the field `deleted`. */
+    ROW_HAS_LEASE = 3,
 };
 
 enum {
@@ -25,8 +26,9 @@ static bool kind_moves(enum row_kind kind)
     case ROW_LOCK:
     case ROW_BLOOM:
         return true;
-    case ROW_TTL: /* Both are written and deleted with their key. */
+    case ROW_TTL: /* These three are written and deleted with their key. */
     case ROW_DUE:
+    case ROW_BINDING:
     case ROW_FENCE: /* The destination asks the lock instead. */
     case ROW_TXN:   /* Prepared parts drain, and decisions stay. */
     case ROW_OWNED:
@@ -98,15 +100,23 @@ void move_row_encode(struct buf *b, const struct move_row *row)
 {
     uint8_t head[MOVE_ROW_HEAD_BYTES];
     uint8_t *p = fields_put_u8(fields_put_u8(head, row->kind),
-                               row->unix_ms != 0 ? ROW_HAS_UNIX : row->is_deleted);
+                               row->binding.token != 0 ? ROW_HAS_LEASE
+                               : row->unix_ms != 0     ? ROW_HAS_UNIX
+                                                       : row->is_deleted);
 
     p = fields_put_u64(fields_put_u64(p, row->rev), row->until_ms);
     (void)fields_put_u32(fields_put_u16(p, row->key.len), row->value.len);
     buf_append(b, head, sizeof head);
     buf_append_bytes(b, row->key);
     buf_append_bytes(b, row->value);
-    kv_put_u64le(head, row->unix_ms);
-    buf_append(b, head, row->unix_ms != 0 ? 8 : 0);
+    p = head;
+    if (row->binding.token != 0) {
+        p = fields_put_u64(fields_put_u64(p, row->binding.lock), row->binding.token);
+        p = fields_put_u32(p, row->lease_ms);
+    } else if (row->unix_ms != 0) {
+        p = fields_put_u64(p, row->unix_ms);
+    }
+    buf_append(b, head, (size_t)(p - head));
 }
 
 /* ---- decoding ---- */
@@ -127,7 +137,12 @@ bool move_row_next(struct kv_bytes *io_rest, struct move_row *out)
     row.key = fields_bytes(&f, key_len, 1, MOVE_KEY_BYTES_MAX);
     row.value = fields_bytes(&f, value_len, 0, row.is_deleted ? 0 : KV_VALUE_BYTES_MAX);
     row.unix_ms = deleted == ROW_HAS_UNIX ? fields_u64(&f) : 0;
-    if (f.bad || (deleted > 1 && row.unix_ms == 0) ||
+    if (deleted == ROW_HAS_LEASE && row.kind == ROW_KV) {
+        row.binding.lock = fields_u64(&f);
+        row.binding.token = fields_u64(&f);
+        row.lease_ms = fields_u32(&f);
+    }
+    if (f.bad || (deleted > 1 && (row.unix_ms | row.binding.token) == 0) ||
         !kind_moves((enum row_kind)row.kind) ||
         (row.kind == ROW_RECEIPT && !row.is_deleted &&
          !apply_receipt_until(row.value, &until_ms))) {

@@ -12,13 +12,16 @@
  *   u16 key bytes, u32 value bytes, key, value
  *
  * If `deleted` is 2, the row is not deleted, and its value is followed by u64 Unix time
- * of expiry (struct ttl). Only a cluster at LEVEL_API has such rows.
+ * of expiry (struct ttl). Only a cluster at LEVEL_API has such rows. If it is 3, the
+ * value is followed by the key's lease: u64 lock, u64 token, u32 lease ms. That needs
+ * LEVEL_ATTEMPTS.
  *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_MOVE_STEP_H
 #define KV_SERVER_APPLY_MOVE_STEP_H
 
 #include "common/util/buf.h"
+#include "server/apply/binding_rule.h"
 #include "server/apply/command.h"
 #include "server/apply/move_rule.h"
 #include "storage/store.h"
@@ -26,11 +29,13 @@
 enum {
     MOVE_STEP_HEAD_BYTES = 1 + 1 + 2 + 6 * 8,
     MOVE_ROW_HEAD_BYTES = 1 + 1 + 8 + 8 + 2 + 4,
+    MOVE_ROW_LEASE_BYTES = 8 + 8 + 4,
     MOVE_KEY_BYTES_MAX = 480, /* Of any row. */
     MOVE_BATCH_ROWS_MAX = 1000,
     MOVE_BATCH_BYTES = 256 * 1024, /* Exceeded only by a batch of one row. */
     MOVE_STEP_BYTES_MAX = MOVE_STEP_HEAD_BYTES + MOVE_ROW_HEAD_BYTES +
-                          MOVE_KEY_BYTES_MAX + KV_VALUE_BYTES_MAX + 8,
+                          MOVE_KEY_BYTES_MAX + KV_VALUE_BYTES_MAX +
+                          MOVE_ROW_LEASE_BYTES,
     MOVE_PURGE_ROWS_MAX = 1024,
 
     MOVE_SLOT_GROUP = 0xffff, /* In a receipt's key: it belongs to no slot. */
@@ -44,7 +49,10 @@ struct move_row {
     uint64_t rev;
     uint64_t until_ms; /* ROW_KV: when it expires, by the source's clock; 0: never. */
     struct kv_bytes key, value;
-    uint64_t unix_ms; /* As in struct ttl. */
+    /* As in struct ttl. */
+    uint64_t unix_ms;
+    uint32_t lease_ms;
+    struct binding binding;
 };
 
 static inline enum command_kind move_step_kind(enum move_verb verb)

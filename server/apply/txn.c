@@ -10,14 +10,24 @@ enum {
     TXN_PUT_KEEP_TTL = 8,
     TXN_INCR_TTL = 9,
     TXN_INCR_KEEP_TTL = 10,
+    TXN_PUT_LEASED = 11,
+    TXN_RANGE_WIDE = 12,
 };
 
 _Static_assert(RPC_TXN_RANGE + 2 == TXN_PUT_TTL && RPC_TXN_VERBS_COUNT + 1 == TXN_ADD,
                "these numbers are stored in Raft logs");
 
-/* Returns the number that encodes the operation. From TXN_PUT_TTL on, a TTL follows. */
+static bool number_has_ttl(uint32_t number)
+{
+    return number >= TXN_PUT_TTL && number <= TXN_INCR_KEEP_TTL;
+}
+
+/* Returns the number that encodes the operation. */
 static uint8_t op_number(const struct rpc_txn_op *op)
 {
+    if (op->lease.token != 0 || op->is_wide) {
+        return op->is_wide ? TXN_RANGE_WIDE : TXN_PUT_LEASED;
+    }
     if (op->verb == RPC_TXN_PUT && (op->keep_ttl || op->ttl_ms > 0)) {
         return op->keep_ttl ? TXN_PUT_KEEP_TTL : TXN_PUT_TTL;
     }
@@ -44,6 +54,8 @@ static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_
                                    .ttl_ms = q->options.ttl_ms};
     } else {
         rpc_txn_op_get(&q->txn[list], i, out);
+        out->is_wide =
+            out->verb == RPC_TXN_RANGE && !slot_holds_range(out->key, out->value);
     }
 }
 
@@ -52,6 +64,7 @@ static void list_op(const struct rpc_request *q, enum rpc_txn_list list, uint32_
 struct slot_check {
     struct txn_shape shape;
     struct rpc_error *error;
+    struct rpc_txn_op wide; /* The first wide range, or one that has a limit. */
 };
 
 /* True: it has the slot of the first key. */
@@ -59,7 +72,8 @@ static bool slot_add(struct slot_check *c, struct kv_bytes key)
 {
     uint16_t slot = slot_of(key);
 
-    if (c->shape.key.len == 0) {
+    if (!c->shape.has_items) {
+        c->shape.has_items = true;
         c->shape.slot = slot;
         c->shape.key = key;
     }
@@ -80,25 +94,36 @@ static void slot_add_compare(struct slot_check *c,
     }
 }
 
-/* Both bounds begin with the same bytes up to the end of the tag. */
-static int slot_add_range(struct slot_check *c, struct kv_bytes begin,
-                          struct kv_bytes end)
+static void slot_add_wide(struct slot_check *c, const struct rpc_txn_op *op)
+{
+    if (!c->shape.has_items) {
+        (void)slot_add(c, op->key); /* Any slot can determine the first group. */
+    }
+    if (c->shape.wide_count++ == 0 || op->limit != 0) {
+        c->wide = *op;
+    }
+}
+
+static int wide_check(const struct slot_check *c)
 {
     char one[TEXT_QUOTE_BYTES];
     char two[TEXT_QUOTE_BYTES];
-    struct kv_bytes tag = slot_tag(begin);
-    size_t len = (size_t)(tag.data - begin.data) + tag.len + 1;
 
-    if (tag.len == begin.len || end.len < len ||
-        memcmp(begin.data, end.data, len) != 0) {
+    if (c->shape.writes || c->wide.limit != 0) {
         return rpc_error_set(
             c->error, KV_ECROSSSLOT,
-            "kv.txn: the range from %s to %s may span several slots; both bounds must "
-            "begin with the same {tag}",
-            text_quote(begin, one), text_quote(end, two));
+            "kv.txn: the range from %s to %s may span several slots; %s, both bounds "
+            "must begin with the same {tag}",
+            text_quote(c->wide.key, one), text_quote(c->wide.value, two),
+            c->shape.writes ? "beside a write" : "with a limit");
     }
-    (void)slot_add(c, begin);
-    return 0;
+    return c->shape.wide_count <= KV_TXN_WIDE_RANGES_MAX
+               ? 0
+               : rpc_error_set(
+                     c->error, KV_ETOOLARGE,
+                     "kv.txn: %u ranges lack a {tag}, at most %d may; read fewer, "
+                     "wider ranges",
+                     c->shape.wide_count, KV_TXN_WIDE_RANGES_MAX);
 }
 
 /* Whatever number stands behind it, the key has the prefix's slot. */
@@ -127,8 +152,9 @@ static int slot_add_prefix(struct slot_check *c, struct kv_bytes prefix)
 static int slot_add_op(struct slot_check *c, const struct rpc_txn_op *op)
 {
     c->shape.writes = c->shape.writes || txn_verb_writes(op->verb);
-    if (op->verb == RPC_TXN_RANGE) {
-        return slot_add_range(c, op->key, op->value);
+    if (op->is_wide) {
+        slot_add_wide(c, op);
+        return 0;
     }
     if (op->verb == RPC_TXN_ADD) {
         return slot_add_prefix(c, op->key);
@@ -154,7 +180,9 @@ static size_t op_bytes(const struct rpc_txn_op *op)
         [RPC_TXN_PUT] = 4, [RPC_TXN_INCR] = 8, [RPC_TXN_RANGE] = 6, [RPC_TXN_ADD] = 4};
 
     return 3 + op->key.len + argument[op->verb] + op->value.len +
-           (op_number(op) >= TXN_PUT_TTL ? 4u : 0u);
+           (op->lease.token != 0            ? 8 + 2 + op->lease.lock.len
+            : number_has_ttl(op_number(op)) ? 4u
+                                            : 0u);
 }
 
 /* Adds up the bytes and checks the slots of one list. */
@@ -211,7 +239,10 @@ static uint8_t *write_op(uint8_t *p, const struct rpc_txn_op *op)
     *p++ = op_number(op);
     p = fields_put_u16(p, op->key.len);
     p = fields_put_bytes(p, op->key);
-    if (op_number(op) >= TXN_PUT_TTL) {
+    if (op->lease.token != 0) {
+        p = fields_put_u16(fields_put_u64(p, op->lease.token), op->lease.lock.len);
+        p = fields_put_bytes(p, op->lease.lock);
+    } else if (number_has_ttl(op_number(op))) {
         p = fields_put_u32(p, op->ttl_ms);
     }
     switch (op->verb) {
@@ -266,10 +297,13 @@ int txn_encode(const struct rpc_request *q, struct arena *arena,
     for (uint32_t l = 0; l < RPC_TXN_LISTS_COUNT && rc == 0; l++) {
         rc = list_measure(q, (enum rpc_txn_list)l, &slots, &bytes);
     }
+    if (rc == 0 && slots.shape.wide_count > 0) {
+        rc = wide_check(&slots);
+    }
     if (rc != 0) {
         return rc;
     }
-    if (slots.shape.key.len == 0) {
+    if (!slots.shape.has_items) {
         return rpc_error_set(out_error, KV_EBADREQUEST,
                              "kv.txn: the transaction has no compare and no operation");
     }
@@ -366,17 +400,26 @@ void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out)
     KV_UNREACHABLE();
 }
 
+static struct kv_bytes read_bound(struct fields *f, bool is_wide)
+{
+    return fields_bytes(f, fields_u16(f), is_wide ? 0 : KV_KEY_BYTES_MIN,
+                        KV_KEY_BYTES_MAX);
+}
+
 void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
 {
+    static const uint8_t verbs[] = {
+        [TXN_PUT_TTL] = RPC_TXN_PUT,        [TXN_ADD] = RPC_TXN_ADD,
+        [TXN_PUT_KEEP_TTL] = RPC_TXN_PUT,   [TXN_INCR_TTL] = RPC_TXN_INCR,
+        [TXN_INCR_KEEP_TTL] = RPC_TXN_INCR, [TXN_PUT_LEASED] = RPC_TXN_PUT,
+        [TXN_RANGE_WIDE] = RPC_TXN_RANGE};
     struct fields *f = &r->fields;
-    uint32_t number = read_enum(f, TXN_INCR_KEEP_TTL) + 1;
+    uint32_t number = read_enum(f, TXN_RANGE_WIDE) + 1;
 
     *out = (struct rpc_txn_op){0};
-    out->verb = number == TXN_PUT_TTL || number == TXN_PUT_KEEP_TTL ? RPC_TXN_PUT
-                : number >= TXN_INCR_TTL                            ? RPC_TXN_INCR
-                : number == TXN_ADD                                 ? RPC_TXN_ADD
-                                    : (enum rpc_txn_verb)(number - 1);
-    out->key = read_key(f);
+    out->verb = (enum rpc_txn_verb)(number < TXN_PUT_TTL ? number - 1 : verbs[number]);
+    out->is_wide = number == TXN_RANGE_WIDE;
+    out->key = read_bound(f, out->is_wide);
     out->keep_ttl = number == TXN_PUT_KEEP_TTL || number == TXN_INCR_KEEP_TTL;
     if (out->keep_ttl) {
         out->ttl_ms = fields_u32(f);
@@ -386,6 +429,11 @@ void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
     } else if (number == TXN_ADD) {
         out->ttl_ms = fields_u32(f);
         f->bad = f->bad || out->key.len > RPC_TXN_PREFIX_BYTES_MAX;
+    } else if (number == TXN_PUT_LEASED) {
+        out->lease.token = fields_u64(f);
+        out->lease.lock = fields_bytes(f, fields_u16(f), 1, KV_LOCK_NAME_BYTES_MAX);
+        f->bad = f->bad || out->lease.token == 0 ||
+                 !slot_may_lease(out->key, out->lease.lock);
     }
     switch (out->verb) {
     case RPC_TXN_PUT:
@@ -396,7 +444,7 @@ void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out)
         out->delta = (int64_t)fields_u64(f);
         return;
     case RPC_TXN_RANGE:
-        out->value = read_key(f);
+        out->value = read_bound(f, out->is_wide);
         out->limit = fields_u32(f);
         f->bad = f->bad || out->limit > KV_RANGE_ITEMS_MAX;
         return;
@@ -421,7 +469,7 @@ struct kv_bytes txn_next_item(struct txn_reader *r, enum rpc_txn_list list,
         *out_slot = slot_of(compare.key);
     } else {
         txn_next_op(r, &op);
-        *out_slot = slot_of(op.key);
+        *out_slot = op.is_wide ? (uint16_t)KV_SLOTS : slot_of(op.key);
     }
     return kv_bytes(begin, (size_t)(r->fields.at - begin));
 }
@@ -451,7 +499,22 @@ uint16_t txn_first_slot(struct kv_bytes body)
     txn_reader_init(&r, body);
     (void)txn_next_item(
         &r, r.counts[RPC_TXN_COMPARES] > 0 ? RPC_TXN_COMPARES : RPC_TXN_THEN, &slot);
-    return slot;
+    return slot % KV_SLOTS;
+}
+
+size_t txn_wide_bytes(struct kv_bytes body)
+{
+    struct rpc_txn_op op;
+    struct txn_reader r;
+    size_t bytes = 0;
+
+    for (uint32_t left =
+             txn_reader_at(&r, body, RPC_TXN_THEN) + body.data[RPC_TXN_ELSE];
+         left > 0; left--) {
+        txn_next_op(&r, &op);
+        bytes += op.is_wide ? op_bytes(&op) : 0;
+    }
+    return bytes;
 }
 
 bool txn_is_valid(struct kv_bytes body)

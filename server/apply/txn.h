@@ -8,7 +8,10 @@
  *             incr i64; range u16 end bytes, end, u32 limit; 6, a put that ends: u32
  *             ttl ms, then as put; 7, an add (from LEVEL_PATTERNS on): u32 ttl ms or 0,
  *             then as put; from LEVEL_API on, with u32 ttl ms or 0 first: 8, a put that
- *             keeps the TTL; 9, an incr that sets it; 10, an incr that keeps it
+ *             keeps the TTL; 9, an incr that sets it; 10, an incr that keeps it; from
+ *             LEVEL_ATTEMPTS on: 11, a leased put: u64 token, u16 lock bytes, lock,
+ *             then as put; 12, a wide range: as range with the limit 0, and either
+ *             bound may be empty
  *
  * Little-endian. The numbers of what, test and the other verbs are those of rpc/txn.h
  * plus one: a zero is never right.
@@ -33,7 +36,8 @@ struct txn_shape {
     uint16_t slot;              /* Of its first key. */
     struct kv_bytes key, other; /* That one, and the first of another slot, if any. */
     struct kv_bytes far_lock;   /* A lock that is compared in another slot, if any. */
-    bool has_lock, writes;
+    uint32_t wide_count;        /* Ranges that are not within one {tag}. */
+    bool has_items, has_lock, writes;
 };
 
 static inline bool txn_verb_writes(enum rpc_txn_verb verb)
@@ -41,13 +45,14 @@ static inline bool txn_verb_writes(enum rpc_txn_verb verb)
     return verb != RPC_TXN_GET && verb != RPC_TXN_RANGE;
 }
 
-/* Encodes the lists of a decoded request into `arena`, and finds its shape. Both
- * bounds of a range must begin with the same {tag}: all keys between them have its slot
- * then. kv.add becomes a transaction of one add.
+/* Encodes the lists of a decoded request into `arena`, and finds its shape. A
+ * range within one {tag} has that tag's slot. Any other range is wide: every group
+ * reads all its keys between the bounds. kv.add becomes a transaction of one add.
  *
  * Returns 0; KV_EBADREQUEST (no operation and no compare, so no slot); KV_ECROSSSLOT
- * (a range or a prefix without a {tag}); KV_ETOOLARGE (more than
- * KV_REQUEST_BYTES_MAX in the log; a prefix without room for its number); KV_ENOMEM. */
+ * (a prefix without a {tag}; a wide range with a limit, or beside a write);
+ * KV_ETOOLARGE (more than KV_REQUEST_BYTES_MAX in the log; a prefix without room for
+ * its number; too many wide ranges); KV_ENOMEM. */
 KV_MUST_CHECK int txn_encode(const struct rpc_request *q, struct arena *arena,
                              struct kv_bytes *out_body, struct txn_shape *out_shape,
                              struct rpc_error *out_error);
@@ -69,11 +74,15 @@ uint32_t txn_reader_at(struct txn_reader *r, struct kv_bytes body,
 /* The next item; the caller keeps count. Zeroes once bad. Views into the body. */
 void txn_next_compare(struct txn_reader *r, struct rpc_txn_compare *out);
 void txn_next_op(struct txn_reader *r, struct rpc_txn_op *out);
-/* The next item of any list, as its bytes; *out_slot is that of its key. */
+/* The next item of any list, as its bytes; *out_slot is that of its key, or KV_SLOTS
+ * for a wide range. */
 struct kv_bytes txn_next_item(struct txn_reader *r, enum rpc_txn_list list,
                               uint16_t *out_slot);
 
-/* Of the first item of a body that has one. */
+/* Returns the encoded size of a body's wide ranges, or 0 if it has none. */
+size_t txn_wide_bytes(struct kv_bytes body);
+
+/* Of the first item of a body that has one; 0 for a wide range. */
 uint16_t txn_first_slot(struct kv_bytes body);
 
 #endif

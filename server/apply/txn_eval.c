@@ -3,10 +3,15 @@
 #include "server/apply/txn_eval.h"
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
+#include "server/apply/apply_binding.h"
 #include "server/apply/number.h"
 
 enum {
     TXN_READ_BLOCK_BYTES = 4096,
+    /* A wide range gives up after passing this many hidden rows. They are keys of the
+     * range that another group has, or recently had. */
+    TXN_HIDDEN_ROWS_MAX = 10 * KV_RANGE_ITEMS_MAX,
 };
 
 void txn_eval_init(struct txn_eval *e, struct apply *a, struct kv_bytes body,
@@ -76,13 +81,42 @@ static int write_add(struct txn_eval *e, struct txn_write w, bool *out_existed)
     return rc;
 }
 
+static int lease_admit(struct txn_eval *e, struct txn_write *w)
+{
+    struct binding_put put = {
+        .key = w->key, .lock = w->lease.lock, .token = w->lease.token};
+    bool is_counted = false;
+    struct arena reads;
+    int rc;
+
+    for (const struct txn_write *v = e->writes; v < e->writes + e->writes_count; v++) {
+        if (v->adds_to_lease && v->lease.token == put.token &&
+            kv_bytes_equal(v->lease.lock, put.lock)) {
+            is_counted = is_counted || kv_bytes_equal(v->key, w->key);
+            put.others++;
+        }
+    }
+    if (is_counted) {
+        return 0;
+    }
+    arena_init(&reads, TXN_READ_BLOCK_BYTES, 0);
+    rc = apply_binding_admit(e->a, &put, &reads);
+    e->a->looked_bytes += reads.used_bytes;
+    arena_close(&reads);
+    e->sum.code = put.code;
+    w->adds_to_lease = put.is_new;
+    return rc;
+}
+
 static int row_set(struct txn_eval *e, struct kv_bytes key, struct kv_bytes value,
                    const struct rpc_txn_op *op)
 {
-    struct txn_write w = {key, value, op->ttl_ms, false, op->keep_ttl};
+    struct txn_write w = {key,          value, op->ttl_ms, false,
+                          op->keep_ttl, false, op->lease};
+    int rc = op->lease.token != 0 && !e->is_decided ? lease_admit(e, &w) : 0;
     bool existed;
 
-    return write_add(e, w, &existed);
+    return rc != 0 || e->sum.code != 0 ? rc : write_add(e, w, &existed);
 }
 
 /* ---- compares ---- */
@@ -129,7 +163,9 @@ static int lease_holds(struct txn_eval *e, const struct rpc_txn_compare *c,
     uint64_t left = 0;
     int rc = apply_ttl_find(e->a, c->key, reads, &ttl);
 
-    if (rc == 0 && ttl.until_ms != 0) {
+    if (rc == 0 && ttl.binding.token != 0) {
+        left = ttl.lease_ms;
+    } else if (rc == 0 && ttl.until_ms != 0) {
         left = ttl.until_ms > e->time_ms ? ttl.until_ms - e->time_ms : 1;
     }
     *out = test_holds(c->test, (left > c->rev) - (left < c->rev));
@@ -312,8 +348,8 @@ static void walk_keep(struct txn_eval *e, struct walk *w, const struct row *row)
         w->items = items;
         w->room = room;
     }
-    w->items[w->count] = (struct rpc_item){keep_bytes(e, row->key),
-                                           keep_bytes(e, row->value), row->rev, 0};
+    w->items[w->count] = (struct rpc_item){
+        keep_bytes(e, row->key), keep_bytes(e, row->value), row->rev, 0, false};
 }
 
 static void walk_take(struct txn_eval *e, struct walk *w, const struct row *row)
@@ -391,6 +427,42 @@ static int do_range(struct txn_eval *e, const struct rpc_txn_op *op,
     return rc;
 }
 
+/* Reads all of the group's keys in the range, or exceeds the limit. The transaction has
+ * no writes to overlay. */
+static int do_wide_range(struct txn_eval *e, const struct rpc_txn_op *op,
+                         struct rpc_txn_result *out)
+{
+    struct walk w = {.limit = KV_RANGE_ITEMS_MAX};
+    struct apply_range page = {.kind = ROW_KV, .end = op->value, .next = op->key};
+    uint32_t pages_left = TXN_HIDDEN_ROWS_MAX / step_size(MOVE_SKIP_MAX) + 1;
+    uint8_t room[KV_BOUND_BYTES_MAX];
+    int rc = 0;
+
+    arena_init(&w.stretch, TXN_READ_BLOCK_BYTES, 0);
+    page.more = op->value.len == 0 || kv_bytes_compare(op->key, op->value) < 0;
+    while (rc == 0 && page.more && !w.more && pages_left-- > 0) {
+        page.begin = kv_bytes(room, (size_t)(fields_put_bytes(room, page.next) - room));
+        page.rows_max = w.limit - w.count + 1;
+        page.bytes_max =
+            TXN_RESULT_BYTES_MAX - KV_MIN(w.bytes, TXN_RESULT_BYTES_MAX) + 1;
+        arena_reset(&w.stretch);
+        rc = apply_range(e->a, &page, &w.stretch);
+        for (uint32_t i = 0; rc == 0 && i < page.count; i++) {
+            walk_take(e, &w, &page.rows[i]);
+        }
+        e->a->looked_bytes += w.stretch.used_bytes;
+    }
+    arena_close(&w.stretch);
+    if (rc == 0 && (page.more || w.more)) {
+        e->sum.code = KV_ETOOLARGE;
+    } else if (rc == 0 && read_fits(e, w.bytes, w.count) && w.items != NULL &&
+               !e->is_lost) {
+        out->items = w.items;
+        out->items_count = w.count;
+    }
+    return rc;
+}
+
 /* ---- operation lists ---- */
 
 static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t place,
@@ -409,7 +481,7 @@ static int op_run(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     case RPC_TXN_INCR:
         return do_incr(e, op, out);
     case RPC_TXN_RANGE:
-        return do_range(e, op, out);
+        return op->is_wide ? do_wide_range(e, op, out) : do_range(e, op, out);
     case RPC_TXN_ADD:
         return do_add(e, op, place, out);
     case RPC_TXN_VERBS_COUNT:

@@ -17,6 +17,8 @@ struct txn_write {
     uint32_t ttl_ms;
     bool deletes;
     bool keep_ttl;
+    bool adds_to_lease; /* The key did not have `lease` before. */
+    struct rpc_under lease;
 };
 
 struct txn_eval {
@@ -25,6 +27,7 @@ struct txn_eval {
     uint64_t time_ms;      /* Group time, for TTL compares. */
     uint64_t rev;          /* The revision that the writes will have. */
     uint64_t number;       /* The number in the sequential keys of `add`. */
+    bool is_decided;       /* The transaction has committed, so no lease refuses it. */
     struct arena *scratch; /* For rows read and values computed. */
     struct arena *keep;    /* For the results; NULL if they are not wanted. */
 

@@ -30,7 +30,7 @@ struct claims claims_of_range(struct kv_bytes begin, struct kv_bytes end, bool w
 {
     struct claims c = {.items = room};
 
-    claims_add(&c, (struct claim){begin, end, CLAIM_RANGE, KV_SLOTS, writes});
+    claims_add(&c, (struct claim){begin, end, CLAIM_RANGE, KV_SLOTS, writes, {0}});
     return c;
 }
 
@@ -57,14 +57,18 @@ static struct claims txn_claims(struct kv_bytes body, struct claim *room)
     for (uint32_t i = 0; i < r.counts[RPC_TXN_THEN] + r.counts[RPC_TXN_ELSE]; i++) {
         txn_next_op(&r, &op);
         claims_add(&c,
-                   (struct claim){.begin = op.key,
-                                  .end = op.verb == RPC_TXN_RANGE ? op.value
-                                                                  : kv_bytes(NULL, 0),
-                                  .span = op.verb == RPC_TXN_RANGE ? CLAIM_RANGE
-                                          : op.verb == RPC_TXN_ADD ? CLAIM_PREFIX
-                                                                   : CLAIM_KEY,
-                                  .slot = slot_of(op.key),
-                                  .writes = txn_verb_writes(op.verb)});
+                   (struct claim){
+                       .begin = op.key,
+                       .end = op.verb == RPC_TXN_RANGE ? op.value : kv_bytes(NULL, 0),
+                       .span = op.verb == RPC_TXN_RANGE ? CLAIM_RANGE
+                               : op.verb == RPC_TXN_ADD ? CLAIM_PREFIX
+                                                        : CLAIM_KEY,
+                       .slot = op.is_wide ? (uint16_t)KV_SLOTS : slot_of(op.key),
+                       .writes = txn_verb_writes(op.verb)});
+        if (op.lease.token != 0) {
+            c.items[c.count - 1].binding = binding_of(op.lease.lock, op.lease.token);
+            c.has_bindings = true;
+        }
     }
     return c;
 }

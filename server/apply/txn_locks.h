@@ -15,6 +15,7 @@
 #ifndef KV_SERVER_APPLY_TXN_LOCKS_H
 #define KV_SERVER_APPLY_TXN_LOCKS_H
 
+#include "server/apply/binding_rule.h"
 #include "server/apply/command.h"
 #include "server/apply/txn_message.h"
 
@@ -37,11 +38,13 @@ struct claim {
     enum claim_span span;
     uint16_t slot; /* KV_SLOTS: any slot. */
     bool writes;
+    struct binding binding; /* Of a leased put. */
 };
 
 struct claims {
     struct claim *items;
     uint32_t count;
+    bool has_bindings;
     uint64_t slots; /* Bit (slot % 64) of each claim, to rule out conflicts quickly. */
 };
 

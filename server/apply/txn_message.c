@@ -10,13 +10,14 @@ enum {
         PART_ALONE | PART_FAILS | PART_FENCED | PART_FIRST | PART_WHOLE | PART_GUARD,
 };
 
-_Static_assert(PART_HEAD_BYTES + PART_MEMBERS_MAX * PART_MEMBER_BYTES +
+_Static_assert(PART_HEAD_BYTES + 3 * KV_TXN_OPS_MAX * PART_MEMBER_BYTES +
                        PART_TXN_BYTES_MAX <=
                    KV_RUN_BYTES_MAX,
                "the largest DECIDE must fit in one parameter");
 
 /* Indexes into this array are stored in Raft logs; do not reorder it. */
-static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE};
+static const int sum_codes[] = {0, KV_EBADREQUEST, KV_EOVERFLOW, KV_ETOOLARGE,
+                                KV_EFENCED};
 
 /* ---- sums ---- */
 

@@ -37,10 +37,12 @@ enum {
     PART_HEAD_BYTES = PART_ID_BYTES + 3 * 8 + 1 + 1 + 2 * PART_SUM_BYTES + 2,
     PART_MEMBER_BYTES = 2 + 8 + 1,
     PART_VOTE_BYTES = 1 + 2 * PART_SUM_BYTES,
-    PART_MEMBERS_MAX = 3 * KV_TXN_OPS_MAX,
+    PART_MEMBERS_MAX = KV_GROUPS_MAX,
     /* The largest cross-group body. The rest of a request is reserved for the header,
      * the members and the options. */
     PART_TXN_BYTES_MAX = KV_REQUEST_BYTES_MAX - 8192,
+    /* With a wide range, there can be more members than items. */
+    PART_WIDE_TXN_BYTES_MAX = PART_TXN_BYTES_MAX - PART_MEMBERS_MAX * PART_MEMBER_BYTES,
     PART_FORGET_MAX = 256, /* Ids per TXN_FORGET entry. */
 };
 
@@ -66,7 +68,9 @@ struct try_id {
 /* How much an operation list reads, and why it fails. The limits of a single kv.txn
  * apply to the total over all groups. */
 struct txn_sum {
-    int code; /* 0, KV_EBADREQUEST (not a number), KV_EOVERFLOW or KV_ETOOLARGE */
+    /* 0, KV_EBADREQUEST (not a number), KV_EOVERFLOW, KV_ETOOLARGE or KV_EFENCED (the
+     * lease of a put has ended). */
+    int code;
     uint32_t bytes, items;
 };
 

@@ -137,8 +137,20 @@ static uint32_t put_needs(uint32_t actions, uint64_t ttl_ms)
     return actions | (ttl_ms != 0 ? USER_DELETE : 0);
 }
 
+/* The end of the lease deletes the key. */
+static int need_lease(const struct acl_check *a, struct kv_bytes key,
+                      const struct rpc_under *lease)
+{
+    int rc = need_key(a, USER_WRITE | USER_DELETE, key);
+
+    return rc != 0 ? rc : need_key(a, USER_LOCK, lease->lock);
+}
+
 static int need_op(const struct acl_check *a, const struct rpc_txn_op *op)
 {
+    if (op->lease.token != 0) {
+        return need_lease(a, op->key, &op->lease);
+    }
     switch (op->verb) {
     case RPC_TXN_GET:
         return need_key(a, rpc_method_needs(RPC_KV_GET), op->key);
@@ -213,6 +225,9 @@ static int need_method(const struct acl_check *a, const struct rpc_request *q)
     }
     switch (rpc_method_kind(q->method)) {
     case RPC_KIND_KEY:
+        if (q->options.lease.token != 0) {
+            return need_lease(a, q->key, &q->options.lease);
+        }
         actions = q->method == RPC_KV_CAS && !q->has_replacement
                       ? USER_READ | USER_DELETE
                       : put_needs(actions, q->options.ttl_ms | q->options.long_ttl_ms);

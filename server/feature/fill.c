@@ -221,7 +221,7 @@ bool fill_get(struct group *g, struct request *req, struct reply_result *io)
     struct fill *f;
 
     if (io->found && !has_option(req, RPC_OPT_fill) &&
-        (io->at.ttl_ms == 0 || io->at.ttl_ms > o->early_ms)) {
+        (io->at.ttl_ms == 0 || io->at.leased || io->at.ttl_ms > o->early_ms)) {
         return true;
     }
     if (req->is_local || !group_leads(g) ||

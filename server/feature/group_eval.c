@@ -89,6 +89,21 @@ static bool is_hidden_filter(const struct group *g, struct kv_bytes key,
            !apply_owns(&g->apply, slot);
 }
 
+/* Returns KV_EAGAIN if an unapplied entry may delete the leased key that a write
+ * reads. */
+static int lease_check(const struct view *s, struct kv_bytes key,
+                       const struct eval_row *row)
+{
+    const struct group *g = s->g;
+    bool is_leased = s->writes && binding_until_is(row->until_ms);
+
+    return binding_rule_delays_eval(
+               is_leased, is_leased && pending_find(&g->pending, key, group_applied(g),
+                                                    g->last.index) != 0)
+               ? KV_EAGAIN
+               : 0;
+}
+
 static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *arena,
                     struct eval_row *out)
 {
@@ -118,7 +133,7 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
     }
     if (ahead != NULL) {
         *out = ahead->row;
-        return ahead->exists ? 0 : KV_ENOTFOUND;
+        return ahead->exists ? lease_check(s, key, out) : KV_ENOTFOUND;
     }
     rc = state_get(g->st, kind, key, arena, &row);
     if (rc == 0 && kind == ROW_KV) {
@@ -127,9 +142,10 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         rc = KV_ENOTFOUND;
     }
     if (rc == 0) {
-        *out = (struct eval_row){row.value, row.rev, ttl.until_ms, ttl.unix_ms};
+        *out =
+            (struct eval_row){row.value, row.rev, ttl_until_shown(&ttl), ttl.unix_ms};
     }
-    return rc;
+    return rc != 0 ? rc : lease_check(s, key, out);
 }
 
 static int view_range(void *ctx, struct eval_range *io, struct arena *arena)

@@ -152,6 +152,14 @@ static void reply_too_large(struct request *req)
             USERS_MAX, USERS_BYTES_MAX);
         return;
     }
+    if (req->rpc.method == RPC_KV_PUT) {
+        reply_error(
+            req, KV_ETOOLARGE,
+            "the lease has reached its limit of %d keys; nothing was changed; use "
+            "another lock for more keys",
+            KV_LEASE_KEYS_MAX);
+        return;
+    }
     coordinator_refuse_too_large(req);
 }
 
@@ -200,6 +208,18 @@ static void reply_not_a_number(struct request *req)
                                  : "the key's value");
 }
 
+/* A receipt does not say which token was refused. */
+static void reply_fenced(struct group *g, struct done *d)
+{
+    if (d->result.is_lease_over || d->req->rpc.options.fence_lock.len == 0) {
+        reply_error(d->req, KV_EFENCED,
+                    "the token of the put's lease does not hold its lock; nothing was "
+                    "changed; acquire the lock again");
+    } else {
+        group_fence_refused(g, d->req);
+    }
+}
+
 static void reply_done(struct group *g, struct done *d)
 {
     const struct apply_result *r = &d->result;
@@ -243,7 +263,7 @@ static void reply_done(struct group *g, struct done *d)
         reply_record(g, d->req, r);
         return;
     case KV_EFENCED:
-        group_fence_refused(g, d->req);
+        reply_fenced(g, d);
         return;
     case KV_EOVERFLOW:
         reply_error(d->req, r->code,

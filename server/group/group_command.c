@@ -53,6 +53,8 @@ void group_command_put(const struct group *g, const struct request *req,
 {
     (void)g;
     io->kind = COMMAND_KV_PUT;
+    io->lease_lock = req->rpc.options.lease.lock;
+    io->token = req->rpc.options.lease.token;
     io->value = req->rpc.value;
     io->ttl_ms = req->rpc.options.long_ttl_ms != 0 ? req->rpc.options.long_ttl_ms
                                                    : req->rpc.options.ttl_ms;

@@ -37,9 +37,9 @@
 
 #include "common/base/when.h"
 
-/* The order matters in three places: pace precedes the features that ask whether it
- * waits; barrier precedes txn, which deletes decisions for it; and store precedes
- * snapshot, which waits for a checkpoint. */
+/* The order matters in four places: pace precedes the features that ask whether it
+ * waits; barrier precedes txn, which deletes decisions for it; binding renews leases
+ * before lock ends them; and store precedes snapshot, which waits for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  requests  slots  close */ \
@@ -56,6 +56,7 @@
     X(eval,         BEFORE, NO,    NO,       YES,   YES)     \
     X(fill,         BEFORE, NO,    YES,      YES,   NO)      \
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \
+    X(binding,      AFTER,  NO,    YES,      NO,    NO)      \
     X(lock,         AFTER,  YES,   YES,      YES,   YES)     \
     X(store,        AFTER,  YES,   NO,       NO,    YES)     \
     X(snapshot,     AFTER,  YES,   NO,       NO,    YES)

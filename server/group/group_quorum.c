@@ -9,7 +9,6 @@
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer.h"
 #include "rpc/slot.h"
-#include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 
 static bool can_answer(const struct group *g)
@@ -51,7 +50,7 @@ static void fill_expiry(const struct group *g, uint64_t until_ms,
     if (until_ms != 0 && until_ms <= applied_ms) {
         out->ttl_ms = PEER_QUORUM_EXPIRED;
     } else if (until_ms != 0) {
-        out->ttl_ms = until_ms - KV_MIN(until_ms - 1, group_time_ms(g));
+        out->ttl_ms = group_left_ms(g, until_ms, true);
     }
 }
 
@@ -98,7 +97,7 @@ bool group_quorum_answer(struct group *g, struct kv_bytes key, struct warm_wait 
         out->key_rev = row.rev;
     }
     if (sends_ttl) {
-        fill_expiry(g, ttl.until_ms, out);
+        fill_expiry(g, ttl_until_shown(&ttl), out);
     }
     g->stats.reads++;
     return true;

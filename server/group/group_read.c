@@ -173,16 +173,20 @@ uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long)
 {
     uint64_t now_ms = until_ms == 0 ? 0 : KV_MIN(group_time_ms(g), until_ms - 1);
 
+    if (binding_until_is(until_ms)) {
+        return binding_until_resolve(until_ms, 0);
+    }
     return KV_MIN(until_ms - now_ms, is_long ? KV_LONG_TTL_MS_MAX : UINT32_MAX);
 }
 
 static int ttl_left(struct group *g, struct request *req, struct kv_bytes key,
-                    uint64_t *out)
+                    struct reply_ttl *out)
 {
     struct ttl ttl;
     int rc = apply_ttl_find(&g->apply, key, &req->arena, &ttl);
 
-    *out = rc == 0 ? group_left_ms(g, ttl.until_ms, req->rpc.options.long_ttl) : 0;
+    out->ttl_ms = group_left_ms(g, ttl_until_shown(&ttl), req->rpc.options.long_ttl);
+    out->leased = ttl.binding.token != 0;
     return rc;
 }
 
@@ -195,6 +199,7 @@ static void served(struct group *g, size_t bytes)
 
 void group_read_get(struct group *g, struct request *req, struct reply_result *reply)
 {
+    struct reply_ttl ttl = {0};
     struct row row;
     int rc;
 
@@ -203,13 +208,15 @@ void group_read_get(struct group *g, struct request *req, struct reply_result *r
         return;
     }
     rc = state_read(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
-    if (rc == KV_ECOLD && g->apply.has_ttls) {
+    if (rc == KV_ECOLD && apply_has_ttl_rows(&g->apply)) {
         state_prefetch(g->st, ROW_TTL, req->rpc.key);
     }
-    if (rc == 0) {
-        rc = ttl_left(g, req, req->rpc.key, &reply->at.ttl_ms);
+    if (rc == 0 && apply_has_ttl_rows(&g->apply)) {
+        rc = ttl_left(g, req, req->rpc.key, &ttl);
     }
     if (rc == 0) {
+        reply->at.ttl_ms = ttl.ttl_ms;
+        reply->at.leased = ttl.leased;
         reply->found = true;
         reply->has_value = true;
         reply->value = row.value;
@@ -256,10 +263,11 @@ static struct kv_bytes bound_fit(struct kv_bytes bound, uint8_t *room)
 /* Option ttl: what is left of each row. */
 static int range_ttls(struct group *g, struct request *req, struct reply_result *reply)
 {
-    uint64_t *ttls;
+    struct reply_ttl *ttls;
     int rc = 0;
 
-    if (!req->rpc.options.ttl || !g->apply.has_ttls) {
+    if (!(req->rpc.options.ttl || req->rpc.options.leased) ||
+        !apply_has_ttl_rows(&g->apply)) {
         return 0;
     }
     ttls = arena_alloc(&req->arena, (reply->rows_count + 1) * sizeof *ttls);

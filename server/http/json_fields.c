@@ -20,6 +20,7 @@ static enum http_json_type option_type(enum option_type type)
         return FIELD_WORD;
     case OPTION_TYPE_LOCKS:
     case OPTION_TYPE_FENCE:
+    case OPTION_TYPE_LEASE:
         return FIELD_LIST;
     case OPTION_TYPE_TRACE:
         return FIELD_ANY;

@@ -13,8 +13,8 @@
 
 /* An event is an array on the wire (rpc/event.h) and an object in JSON. */
 static const struct result_field event_fields[] = {
-    {.name = "type"}, {.name = "key"},  {.name = "value"},
-    {.name = "rev"},  {.name = "prev"}, {.name = "ttl_ms"},
+    {.name = "type"}, {.name = "key"},    {.name = "value"},  {.name = "rev"},
+    {.name = "prev"}, {.name = "ttl_ms"}, {.name = "leased"},
 };
 static const struct result_shape event_shape = {.fields = event_fields,
                                                 .count = KV_ARRAY_COUNT(event_fields)};

@@ -189,7 +189,8 @@ static int refuse_type(const struct convert *c, const struct http_json_field *fi
  * the write unconditional. */
 static bool is_condition(const struct http_json_field *field)
 {
-    static const char *const names[] = {"if_rev", "fence", "under", "fill", "compare"};
+    static const char *const names[] = {"if_rev", "fence", "under",
+                                        "fill",   "lease", "compare"};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         if (strcmp(field->name, names[i]) == 0) {

@@ -22,6 +22,7 @@
 
 #include "common/base/step_size.h"
 #include "server/lock/deadlock.h"
+#include "server/lock/group_binding.h"
 
 enum {
     LOCK_LOOK_MS = 100,   /* While there are leases, the loop should come by. */
@@ -57,15 +58,15 @@ static struct rpc_at at_applied(const struct group *g)
 }
 
 static void answer_held(struct group *g, struct request *req,
-                        const struct lock_change *c, const struct lock_claim *holder)
+                        const struct apply_result *r, const struct lock_claim *holder)
 {
     struct reply_result reply = {.at = at_applied(g)};
 
     reply.lock = (struct rpc_lock_result){.acquired = true,
                                           .token = holder->id,
-                                          .oldest = c->oldest,
+                                          .oldest = r->lock.oldest,
                                           .ttl_ms = holder->ttl_ms};
-    reply_result(req, &reply);
+    group_binding_reply(g, req, &reply, r->has_former_keys);
 }
 
 /* place 0: not in the queue. */
@@ -87,11 +88,12 @@ static void answer_gave_up(struct group *g, struct request *req, const struct le
     reply_result(req, &reply);
 }
 
-static void answer_release(struct group *g, struct request *req, bool released)
+static void answer_release(struct group *g, struct request *req,
+                           const struct apply_result *r)
 {
-    struct reply_result reply = {.at = at_applied(g), .released = released};
+    struct reply_result reply = {.at = at_applied(g), .released = r->lock.changed};
 
-    reply_result(req, &reply);
+    group_binding_reply(g, req, &reply, r->has_former_keys);
 }
 
 /* ---- leases ---- */
@@ -164,7 +166,7 @@ static void lease_granted(struct group *g, const struct apply_result *r, uint16_
     }
     lease_begin(g, r->lock_name, slot, &r->lock.next, true);
     if (req != NULL) {
-        answer_held(g, req, &r->lock, &r->lock.next);
+        answer_held(g, req, r, &r->lock.next);
     }
 }
 
@@ -297,7 +299,7 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
         if (l != NULL) {
             lease_renew(g, l);
         }
-        answer_held(g, req, c, &c->own);
+        answer_held(g, req, r, &c->own);
     } else if (c->place == 0) {
         answer_not_held(g, req, 0);
     } else if (l != NULL) {
@@ -326,7 +328,7 @@ static void cancel_applied(struct group *g, struct request *req)
     if (l != NULL && !l->deciding && l->waiter == req->rpc.options.waiter) {
         leases_set(&g->lock_state->leases, l, g->now_ms);
     }
-    answer_release(g, req, false);
+    reply_result(req, &(struct reply_result){.at = at_applied(g)});
 }
 
 void group_lock_refused(struct request *req, const struct apply_result *r)
@@ -422,7 +424,7 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
     } else if (req->rpc.options.waiter != 0) {
         cancel_applied(g, req);
     } else {
-        answer_release(g, req, c->changed);
+        answer_release(g, req, r);
     }
 }
 
@@ -627,16 +629,21 @@ uint64_t group_lock_deadline_ms(const struct group *g)
 
 /* ---- keepalive and info ---- */
 
+bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token)
+{
+    struct lease *l = leases_find(&g->lock_state->leases, name, token);
+
+    if (l == NULL || !l->is_holder) {
+        return g->lock_state->is_scanning;
+    }
+    lease_renew(g, l);
+    return !l->deciding;
+}
+
 void group_lock_arrived(struct group *g, const struct request *req)
 {
-    struct lease *l;
-
-    if (rpc_method_lock(req->rpc.method) != RPC_LOCK_KEEPALIVE || !is_active(g)) {
-        return;
-    }
-    l = leases_find(&g->lock_state->leases, req->rpc.key, req->rpc.token);
-    if (l != NULL && l->is_holder) {
-        lease_renew(g, l);
+    if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE && is_active(g)) {
+        (void)group_lock_renew(g, req->rpc.key, req->rpc.token);
     }
 }
 

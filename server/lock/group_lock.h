@@ -28,6 +28,9 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
                         struct apply_result *r, struct request **io_req);
 /* Completes a lock request whose command was applied with an error. */
 void group_lock_refused(struct request *req, const struct apply_result *r);
+/* Restarts a holder's lease. Returns false if it is known to have ended, or its end is
+ * proposed. */
+bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token);
 /* Call when the leader takes a read. A keepalive extends its lease from this moment. */
 void group_lock_arrived(struct group *g, const struct request *req);
 /* Completes or parks a read whose lock or token met the error `rc`. */

@@ -418,7 +418,7 @@ static const struct fanout_ops range_ops = {
     .options = RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms) |
                RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_fence) |
                RPC_OPT_BIT(RPC_OPT_ttl) | RPC_OPT_BIT(RPC_OPT_long_ttl) |
-               RPC_OPT_BIT(RPC_OPT_by),
+               RPC_OPT_BIT(RPC_OPT_leased) | RPC_OPT_BIT(RPC_OPT_by),
     .prepare = part_prepare,
     .gather = part_gather,
     .finish = round_finish,

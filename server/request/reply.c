@@ -39,7 +39,11 @@ static void encode_page(struct buf *b, struct request *req,
     }
     for (uint32_t i = 0; i < count; i++) {
         items[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev,
-                                     r->ttls == NULL ? 0 : r->ttls[i]};
+                                     0, false};
+        if (r->ttls != NULL) {
+            items[i].ttl_ms = r->ttls[i].ttl_ms;
+            items[i].leased = r->ttls[i].leased && req->rpc.options.leased;
+        }
     }
     page.ats = &r->at;
     page.ats_count = 1;

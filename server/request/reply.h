@@ -17,6 +17,11 @@
 void reply_error(struct request *req, int code, const char *format, ...)
     KV_PRINTF(3, 4);
 
+struct reply_ttl {
+    uint64_t ttl_ms;
+    bool leased;
+};
+
 /* Completes it with a result. Members that the method does not send are ignored. */
 struct reply_result {
     union {
@@ -26,8 +31,8 @@ struct reply_result {
         };
     };
     /* These are converted into members of `wire`. */
-    const struct row *rows; /* The items of a range. */
-    const uint64_t *ttls;   /* Their TTLs in ms; NULL if none are sent. */
+    const struct row *rows;       /* The items of a range. */
+    const struct reply_ttl *ttls; /* Their TTLs; NULL if none are sent. */
     uint32_t rows_count;
     const struct rpc_txn_more *txn_more; /* Of a cross-group transaction, or NULL. */
     struct vote vote;                    /* Of txn.*. */

@@ -190,6 +190,9 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
         out.value = row.value;
         out.until_ms = ttl.until_ms;
         out.unix_ms = ttl.unix_ms;
+        out.lease_ms = ttl.lease_ms;
+        out.binding =
+            KV_BUG(g->node->config, LEASE_NOT_MOVED) ? out.binding : ttl.binding;
     }
     if (kind == ROW_RECEIPT) {
         receipt_add(b, out);

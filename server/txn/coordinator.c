@@ -163,7 +163,11 @@ static void share_done(struct node *n, void *owner, const struct rpc_reply *repl
         error_note(s, reply->error, reply->error_detail);
     } else if (!vote_decode(reply->value, &s->vote)) {
         error_note(s, KV_EUNKNOWN, kv_bytes_str("a group's reply cannot be decoded"));
+    } else if (s->cross->phase < CROSS_DECIDE && share_is_outdated(s, reply)) {
+        s->vote.word = VOTE_MOVED; /* A prepared part stays to be aborted. */
     } else {
+        s->cross->is_lost |=
+            s->cross->phase <= CROSS_END && share_is_outdated(s, reply);
         answer_take(s, reply);
     }
     pending_release(s->cross);
@@ -379,8 +383,7 @@ static void try_begin(struct cross *x)
     }
     x->id.term = group_term(g);
     x->id.number = cross_number_next(n);
-    x->is_lost = false;
-    x->sum = (struct txn_sum){0};
+    cross_results_clear(x);
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->shares[i].has_vote = false;
         x->shares[i].vote.word = VOTE_DONE;

@@ -17,7 +17,9 @@
  * of the original are applied by then.
  *
  * A read-only transaction is atomic if no group changed or locked its keys between the
- * two rounds. After three failed attempts it takes locks.
+ * two rounds. After three failed attempts it takes locks. Only such a transaction may
+ * have a wide range (server/apply/txn.h), which goes to every group. The results must
+ * then come from the groups' versions in one cluster map, as in fanout.h.
  *
  * Slots may move between groups (move_rule.h), but never out of a group with a prepared
  * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The

@@ -12,6 +12,7 @@ struct share {
     struct part_member member;
     struct kv_bytes txn;  /* The group's items, in the request's arena. */
     struct claims claims; /* Of `txn`, in the request's arena. */
+    uint64_t version;     /* With a wide range: the group's, in the map of the split. */
 
     /* State of the current attempt. */
     bool is_sent;  /* txn.prepare was sent, so the group may hold locks. */
@@ -25,7 +26,7 @@ struct share {
 
 /* Where a compare or an operation was routed when the transaction was split. */
 struct cross_route {
-    uint16_t slot, group;
+    uint16_t slot, group; /* A wide range has KV_SLOTS, and goes to every group. */
 };
 
 enum cross_phase {
@@ -74,6 +75,7 @@ struct cross {
     struct share *failed;             /* The share whose error is reported, or NULL. */
 
     struct cross_route *routes; /* One per item, in the request's arena. */
+    bool has_wide_range;
     uint32_t routes_count;
     uint32_t shares_count;
     struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
@@ -111,6 +113,11 @@ struct cross *cross_split(struct node *n, struct request *req);
 uint64_t cross_guard_set(const struct cross *x, struct part *p);
 /* Returns true if the map routes an item of x->req to another group than `x` does. */
 bool cross_is_outdated(const struct cross *x);
+/* Returns true if the group has gained or lost slots of a wide range since the
+ * split. */
+bool share_is_outdated(const struct share *s, const struct rpc_reply *reply);
+/* Discards the results of an earlier attempt. */
+void cross_results_clear(struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
 /* Copies the whole outcome from a delegate's reply. */

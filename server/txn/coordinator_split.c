@@ -1,5 +1,7 @@
 /* server/txn/coordinator_split.c - splits a transaction by group, and combines the
  * results into one reply. */
+#include <stdlib.h>
+
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -30,7 +32,20 @@ static void refuse_slots(struct request *req, const struct txn_shape *s,
         why);
 }
 
-/* Stores the distinct groups of a body's items in order, and returns their number. */
+static uint32_t data_groups(const struct map *map, uint16_t out[PART_MEMBERS_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < map->groups_count; i++) {
+        if (map->groups[i].id != MAP_GROUP_META) {
+            out[count++] = map->groups[i].id;
+        }
+    }
+    return count;
+}
+
+/* Stores the distinct groups of a body's items in order, and returns their number. With
+ * a wide range these are all groups, in the map's order. */
 static uint32_t groups_of(const struct node *n, struct kv_bytes body,
                           uint16_t out[PART_MEMBERS_MAX], uint32_t most)
 {
@@ -44,6 +59,9 @@ static uint32_t groups_of(const struct node *n, struct kv_bytes body,
             uint16_t slot;
 
             (void)txn_next_item(&r, list, &slot);
+            if (slot == KV_SLOTS) {
+                return data_groups(&n->map, out);
+            }
             while (at < count && out[at] != n->map.slots[slot]) {
                 at++;
             }
@@ -61,10 +79,34 @@ static bool spans_groups(const struct node *n, struct kv_bytes body)
     return groups_of(n, body, groups, 2) > 1;
 }
 
+/* Validates the use of wide ranges. Returns false if it has completed `req`. */
+static bool ranges_request(const struct node *n, struct request *req)
+{
+    const struct rpc_options *o = &req->rpc.options;
+
+    if (o->one_slot || o->idem.len > 0 || o->fence_lock.len > 0 || o->w != 0) {
+        reply_error(
+            req, KV_ECROSSSLOT,
+            "kv.txn: with one_slot, idem, fence or w, both bounds of a range must "
+            "begin with the same {tag}");
+    } else if (!has_level(n, LEVEL_ATTEMPTS)) {
+        if (!level_gate_defers(n, req)) {
+            reply_error(
+                req, KV_ECROSSSLOT,
+                "kv.txn: both bounds of a range must begin with the same {tag}, or "
+                "run: kvctl cluster upgrade");
+        }
+    } else {
+        return true;
+    }
+    return false;
+}
+
 /* Validates a multi-slot transaction. Returns false if it has completed `req`. */
 static bool wide_request(const struct node *n, struct request *req,
                          const struct txn_shape *s)
 {
+    size_t bytes_max = s->wide_count > 0 ? PART_WIDE_TXN_BYTES_MAX : PART_TXN_BYTES_MAX;
     char quoted[TEXT_QUOTE_BYTES];
 
     if (req->rpc.options.one_slot) {
@@ -79,12 +121,12 @@ static bool wide_request(const struct node *n, struct request *req,
             "kv.txn: the lock %s must be in the slot of the first compare; put the "
             "lock first. Nothing was changed",
             text_quote(s->far_lock, quoted));
-    } else if (req->txn.len > PART_TXN_BYTES_MAX) {
+    } else if (req->txn.len > bytes_max) {
         reply_error(
             req, KV_ETOOLARGE,
-            "kv.txn: %zu bytes exceed the limit of %d for a transaction over several "
+            "kv.txn: %zu bytes exceed the limit of %zu for a transaction over several "
             "slots; split it",
-            req->txn.len, PART_TXN_BYTES_MAX);
+            req->txn.len, bytes_max);
     } else {
         req->is_wide = true;
         req->is_cross = spans_groups(n, req->txn);
@@ -116,7 +158,11 @@ bool coordinator_request(struct node *n, struct request *req)
         return false;
     }
     req->slot = shape.slot;
-    if (shape.other.len > 0 && !wide_request(n, req, &shape)) {
+    if (shape.wide_count > 0 && !ranges_request(n, req)) {
+        return false;
+    }
+    if ((shape.other.len > 0 || shape.wide_count > 0) &&
+        !wide_request(n, req, &shape)) {
         return false;
     }
     req->is_write = !only_reads(n, req, &shape);
@@ -147,10 +193,12 @@ void coordinator_classify(const struct node *n, struct request *req)
 
 void coordinator_refuse_too_large(struct request *req)
 {
-    reply_error(req, KV_ETOOLARGE,
-                "the transaction reads more than %d bytes or %d items, or replaces "
-                "more than %d bytes; nothing was changed",
-                TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX, APPLY_TXN_REPLACED_BYTES_MAX);
+    reply_error(
+        req, KV_ETOOLARGE,
+        "the transaction reads more than %d bytes or %d items, replaces "
+        "more than %d bytes, or gives a lease more than %d keys; nothing was changed",
+        TXN_RESULT_BYTES_MAX, KV_RANGE_ITEMS_MAX, APPLY_TXN_REPLACED_BYTES_MAX,
+        KV_LEASE_KEYS_MAX);
 }
 
 /* ---- shares ---- */
@@ -172,7 +220,7 @@ static uint8_t *share_write(struct share *s, const struct node *n,
             uint16_t slot;
             struct kv_bytes item = txn_next_item(&r, list, &slot);
 
-            if (n->map.slots[slot] == s->member.group) {
+            if (slot == KV_SLOTS || n->map.slots[slot] == s->member.group) {
                 *route = (struct cross_route){slot, s->member.group};
                 p = fields_put_bytes(p, item);
                 counts[list]++;
@@ -222,8 +270,9 @@ struct cross *cross_split(struct node *n, struct request *req)
     uint32_t items = (uint32_t)req->txn.data[RPC_TXN_COMPARES] +
                      req->txn.data[RPC_TXN_THEN] + req->txn.data[RPC_TXN_ELSE];
     struct cross_route *routes = arena_alloc(&req->arena, items * sizeof *routes);
+    size_t wide_bytes = txn_wide_bytes(req->txn);
     uint8_t *p =
-        arena_alloc(&req->arena, req->txn.len + (size_t)count * TXN_HEAD_BYTES);
+        arena_alloc(&req->arena, req->txn.len + count * (TXN_HEAD_BYTES + wide_bytes));
     struct rpc_txn_result *space =
         arena_alloc(&req->arena, (results + 1) * sizeof *space);
     struct cross *x = routes == NULL || p == NULL || space == NULL
@@ -239,8 +288,14 @@ struct cross *cross_split(struct node *n, struct request *req)
     x->routes_count = items;
     x->shares_count = count;
     x->place = req->is_part ? group_move_first(groups, count, req->group) : 0;
+    x->has_wide_range = wide_bytes > 0;
+    if (x->has_wide_range) {
+        (void)group_move_first(groups, count, req->group);
+    }
     for (struct share *s = x->shares; s < x->shares + count; s++) {
         s->member.group = groups[s - x->shares];
+        s->version =
+            x->has_wide_range ? map_group_find(&n->map, s->member.group)->version : 0;
         p = share_write(s, n, req->txn, routes, p);
         if (claims_of_txn(s->txn, &req->arena, &s->claims) != 0) {
             kv_mem_free(x);
@@ -264,12 +319,29 @@ uint64_t cross_guard_set(const struct cross *x, struct part *p)
            RPC_OPT_BIT(RPC_OPT_stamp);
 }
 
+/* Groups at the versions of one map own each slot exactly once. A group that this map
+ * lacks can get slots only from one that it has, whose version then changes. */
+bool share_is_outdated(const struct share *s, const struct rpc_reply *reply)
+{
+    return s->cross->has_wide_range && s->vote.word == VOTE_DONE &&
+           reply->at.version != s->version &&
+           !KV_BUG(s->cross->node->config, SNAPSHOT_VERSION);
+}
+
 bool cross_is_outdated(const struct cross *x)
 {
     const struct map *map = &x->node->map;
 
+    for (uint32_t i = 0; x->has_wide_range && i < x->shares_count; i++) {
+        const struct map_group *mg = map_group_find(map, x->shares[i].member.group);
+
+        if (mg == NULL || mg->version != x->shares[i].version) {
+            return true;
+        }
+    }
     for (uint32_t i = 0; map->last_group != 0 && i < x->routes_count; i++) {
-        if (map->slots[x->routes[i].slot] != x->routes[i].group) {
+        if (x->routes[i].slot < KV_SLOTS &&
+            map->slots[x->routes[i].slot] != x->routes[i].group) {
             return true;
         }
     }
@@ -286,29 +358,85 @@ static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
     return out;
 }
 
-static void result_keep(struct cross *x, enum rpc_txn_verb verb,
+/* The room of a wide range's items doubles as the groups add theirs. */
+static size_t items_room(uint32_t count, bool is_wide)
+{
+    size_t room = is_wide && count > 0 ? 1 : count;
+
+    while (room < count) {
+        room *= 2;
+    }
+    return room;
+}
+
+static void items_append(struct cross *x, const struct rpc_list *more, bool is_wide,
+                         struct rpc_txn_result *io)
+{
+    struct rpc_item *items = (struct rpc_item *)io->items;
+    size_t room = items_room(io->items_count + more->count, is_wide);
+
+    if (room > items_room(io->items_count, is_wide)) {
+        items = arena_alloc(&x->req->arena, room * sizeof *items);
+        if (items == NULL) {
+            x->is_lost = true;
+            return;
+        }
+        if (io->items_count > 0) {
+            memcpy(items, io->items, io->items_count * sizeof *items);
+        }
+        io->items = items;
+    }
+    for (uint32_t i = 0; i < more->count; i++) {
+        struct rpc_item *item = &items[io->items_count++];
+
+        rpc_reply_list_item_get(more, i, item);
+        item->key = bytes_keep(x, item->key);
+        item->value = bytes_keep(x, item->value);
+    }
+}
+
+static void result_keep(struct cross *x, const struct rpc_txn_op *asked,
                         const struct rpc_reply_op *op, struct rpc_txn_result *out)
 {
-    struct rpc_item *items = NULL;
+    *out =
+        (struct rpc_txn_result){.verb = asked->verb,
+                                .found = op->found,
+                                .deleted = op->deleted,
+                                .more = op->more,
+                                .value = bytes_keep(x, op->value),
+                                .next = bytes_keep(x, op->next),
+                                .number = op->number,
+                                .rev = op->rev,
+                                .items = asked->is_wide ? out->items : NULL,
+                                .items_count = asked->is_wide ? out->items_count : 0};
+    items_append(x, &op->items, asked->is_wide, out);
+}
 
-    *out = (struct rpc_txn_result){.verb = verb,
-                                   .found = op->found,
-                                   .deleted = op->deleted,
-                                   .more = op->more,
-                                   .value = bytes_keep(x, op->value),
-                                   .next = bytes_keep(x, op->next),
-                                   .number = op->number,
-                                   .rev = op->rev};
-    if (op->items.count > 0) {
-        items = arena_alloc(&x->req->arena, op->items.count * sizeof *items);
-        x->is_lost = x->is_lost || items == NULL;
-    }
-    for (uint32_t i = 0; items != NULL && i < op->items.count; i++) {
-        rpc_reply_list_item_get(&op->items, i, &items[i]);
-        items[i].key = bytes_keep(x, items[i].key);
-        items[i].value = bytes_keep(x, items[i].value);
-        out->items = items;
-        out->items_count++;
+void cross_results_clear(struct cross *x)
+{
+    const uint8_t *counts = x->req->txn.data;
+
+    x->is_lost = false;
+    x->sum = (struct txn_sum){0};
+    memset(x->results, 0,
+           KV_MAX(counts[RPC_TXN_THEN], counts[RPC_TXN_ELSE]) * sizeof *x->results);
+}
+
+static int item_compare(const void *a, const void *b)
+{
+    return kv_bytes_compare(((const struct rpc_item *)a)->key,
+                            ((const struct rpc_item *)b)->key);
+}
+
+static void results_sort(const struct reply_result *reply)
+{
+    for (uint32_t i = 0; i < reply->results_count; i++) {
+        const struct rpc_txn_result *r = &reply->results[i];
+
+        if (r->items_count > 1) {
+            qsort((struct rpc_item *)r->items, r->items_count, sizeof *r->items,
+                  item_compare);
+        }
     }
 }
 
@@ -326,7 +454,8 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
 
     for (uint32_t i = 0; i < count; i++) {
         txn_next_op(&r, &op);
-        if (routes[i].group != s->member.group && x->phase != CROSS_DELEGATE) {
+        if (routes[i].group != s->member.group && !op.is_wide &&
+            x->phase != CROSS_DELEGATE) {
             continue;
         }
         if (taken == reply->results.count) {
@@ -334,7 +463,7 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
             return;
         }
         rpc_reply_result_get(reply, taken++, &result);
-        result_keep(x, op.verb, &result, &x->results[i]);
+        result_keep(x, &op, &result, &x->results[i]);
     }
 }
 
@@ -395,6 +524,9 @@ void cross_answer(struct cross *x)
                 ? "the transaction was applied, but its results are lost; read the keys"
                 : "the transaction's results are lost; try again");
         return;
+    }
+    if (x->has_wide_range) {
+        results_sort(&reply);
     }
     if (req->is_part) {
         more.vote = vote_encode(&reply.vote, vote);

@@ -71,7 +71,7 @@ static bool lacks_slot(const struct group *g, const struct request *req)
     for (enum rpc_txn_list list = 0; list < RPC_TXN_LISTS_COUNT; list++) {
         for (uint32_t i = 0; i < r.counts[list]; i++) {
             (void)txn_next_item(&r, list, &slot);
-            if (!apply_owns(&g->apply, slot)) {
+            if (slot < KV_SLOTS && !apply_owns(&g->apply, slot)) {
                 return true;
             }
         }
@@ -183,11 +183,9 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     struct claims claims;
     int rc = claims_of_txn(req->txn, &req->arena, &claims);
 
-    for (uint32_t i = 0; rc == 0 && i < claims.count; i++) {
-        if (!apply_owns(&g->apply, claims.items[i].slot)) {
-            turn_away(g, req);
-            return;
-        }
+    if (rc == 0 && !apply_owns_claims(&g->apply, &claims, req->is_part)) {
+        turn_away(g, req);
+        return;
     }
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
         apply_has_changed(&g->apply, &claims, p.rev) &&

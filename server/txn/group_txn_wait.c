@@ -356,7 +356,7 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
     p->room = one->items[0];
     p->room.begin = bound_keep(p->room.begin, p->bounds[0]);
     p->room.end = bound_keep(p->room.end, p->bounds[1]);
-    p->claims = (struct claims){&p->room, 1, one->slots};
+    p->claims = (struct claims){.items = &p->room, .count = 1, .slots = one->slots};
     return KV_EBUSY;
 }
 

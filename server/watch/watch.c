@@ -444,7 +444,8 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->parts_count = parts;
     w->conn = req->origin == REQ_FROM_CONN ? req->conn : 0;
     w->wants_prev = req->rpc.options.prev;
-    w->wants_ttl = req->rpc.options.ttl;
+    w->wants_leased = req->rpc.options.leased;
+    w->wants_ttl = req->rpc.options.ttl || w->wants_leased;
     w->wants_long_ttl = req->rpc.options.long_ttl;
     w->only = req->rpc.options.only;
     w->scope = what->scope;

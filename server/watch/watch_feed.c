@@ -7,6 +7,7 @@
 #include "server/group/group.h"
 #include "server/request/conn.h"
 #include "server/node_parts.h"
+#include "server/apply/binding_rule.h"
 #include "server/watch/watch_parts.h"
 
 #include <stdio.h>
@@ -289,6 +290,7 @@ static void add_batch(struct watches *ws, struct rpc_event_writer *out,
             }
             event.ttl_ms =
                 w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
+            event.leased = w->wants_leased && binding_until_is(c.until_ms);
             rpc_event_add(out, &event);
         }
     }

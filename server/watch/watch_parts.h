@@ -76,7 +76,7 @@ struct watch {
     struct watch *prev, *next; /* Of its list. */
     enum watch_list_id list;
     bool wants_prev;
-    bool wants_ttl, wants_long_ttl;
+    bool wants_ttl, wants_long_ttl, wants_leased;
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */

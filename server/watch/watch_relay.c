@@ -437,10 +437,12 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
     o->prev = w->wants_prev;
     o->ttl = w->wants_ttl;
     o->long_ttl = w->wants_long_ttl;
+    o->leased = w->wants_leased;
     o->only = w->only;
     o->has = RPC_OPT_BIT(RPC_OPT_prev) | RPC_OPT_BIT(RPC_OPT_ttl) |
              RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_pos) |
              RPC_OPT_BIT(RPC_OPT_wait_ms) | RPC_OPT_BIT(RPC_OPT_deadline_ms) |
+             (o->leased ? RPC_OPT_BIT(RPC_OPT_leased) : 0) |
              (w->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0) |
              (w->scope == WATCH_SLOT
                   ? 0

@@ -469,12 +469,12 @@ static void say_events(struct buf *b, const struct rpc_request *q)
     static const struct rpc_at at = {.group = 1, .node = 1, .rev = 3, .term = 1};
     const struct kv_bytes key = kv_bytes_str("k0"), value = kv_bytes_str("v");
     const struct rpc_event events[] = {
-        {RPC_EVENT_PUT, key, true, value, 5, true, kv_bytes_str("before"), 0},
-        {RPC_EVENT_PUT, key, true, kv_bytes_str(""), 6, false, value, 0},
+        {RPC_EVENT_PUT, key, true, value, 5, true, kv_bytes_str("before"), 0, false},
+        {RPC_EVENT_PUT, key, true, kv_bytes_str(""), 6, false, value, 0, false},
         {.type = RPC_EVENT_PROGRESS}, /* Must not hide later events. */
-        {RPC_EVENT_DEL, key, false, value, 7, true, kv_bytes_str(""), 0},
-        {RPC_EVENT_EXPIRE, key, false, value, 8, true, value, 0},
-        {RPC_EVENT_DELRANGE, key, false, value, 9, false, value, 0},
+        {RPC_EVENT_DEL, key, false, value, 7, true, kv_bytes_str(""), 0, false},
+        {RPC_EVENT_EXPIRE, key, false, value, 8, true, value, 0, false},
+        {RPC_EVENT_DELRANGE, key, false, value, 9, false, value, 0, false},
     };
     const struct rpc_event progress = {.type = RPC_EVENT_PROGRESS};
     uint8_t token[TOKEN_ONE_BYTES_MAX];

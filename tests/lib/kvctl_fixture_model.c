@@ -209,7 +209,7 @@ static uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
     model.items_count += has - had;
     if (value != NULL) {
         model.items[at] =
-            (struct rpc_item){model_copy(key), model_copy(*value), rev, ttl_ms};
+            (struct rpc_item){model_copy(key), model_copy(*value), rev, ttl_ms, false};
         event.type = RPC_EVENT_PUT;
         event.has_value = true;
         event.value = *value;

@@ -105,6 +105,11 @@ static uint32_t op_of(const char **words, struct rpc_txn_op *out)
     }
     out->value = value_of(out->verb == RPC_TXN_RANGE ? key(words[2]) : words[2]);
     out->delta = strtoll(words[2], NULL, 10);
+    if (strcmp(words[3], "lease") == 0) {
+        out->lease = (struct rpc_under){kv_bytes_str(key((char[]){words[1][0], 0})),
+                                        strtoull(words[4], NULL, 10)};
+        return 5;
+    }
     return 3;
 }
 

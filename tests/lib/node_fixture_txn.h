@@ -6,6 +6,8 @@
  *
  *   "if A1 = 5 then incr A1 -2 put B1 x else get B1"      "then 3 ok"
  *
+ * "put B1 x lease 7" binds B1 to the token 7 of the lock B.
+ *
  * A test stops a transaction in a phase by holding the frames that would end the phase.
  * Include node_fixture.h too: that line links the fixture.
  */

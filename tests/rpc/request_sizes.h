@@ -26,6 +26,7 @@ enum as {
     AS_ONLY,
     AS_TEST,     /* The operator with this number. */
     AS_FENCE,    /* A lock's name of so many bytes, with the greatest tokens. */
+    AS_LEASE,    /* The same, for the key "x". */
     AS_UNDER,    /* So many locks, with the longest names. */
     AS_BEGIN,    /* [so many bytes, ""] */
     AS_END,      /* ["", so many bytes] */
@@ -238,6 +239,12 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return ANY_INT("waiter");
     case RPC_OPT_partial:
         return FLAG("partial");
+    case RPC_OPT_lease:
+        return (struct field){"lease", AS_LEASE, 1, KV_LOCK_NAME_BYTES_MAX, 0};
+    case RPC_OPT_leased:
+        return FLAG("leased");
+    case RPC_OPT_snapshot:
+        return FLAG("snapshot");
     case RPC_OPT_step_keys:
         return NUMBER("step_keys", 1, KV_RANGE_ITEMS_MAX);
     case RPC_OPT_layout:
@@ -323,7 +330,8 @@ static inline void op_sizes(enum rpc_txn_verb verb, struct field out[ITEM_FIELDS
         out[1] = DELTA;
         return;
     case RPC_TXN_RANGE:
-        out[1] = BYTES("end", 1, KV_KEY_BYTES_MAX);
+        out[0].least = 0;
+        out[1] = BYTES("end", 0, KV_KEY_BYTES_MAX);
         out[2] = NUMBER("limit", 1, KV_RANGE_ITEMS_MAX);
         return;
     case RPC_TXN_VERBS_COUNT:
@@ -414,6 +422,13 @@ static inline void pack_field(struct buf *b, const struct field *f, uint64_t siz
         pack_uint(b, UINT64_MAX);
         pack_uint(b, UINT64_MAX);
         return;
+    case AS_LEASE: {
+        char name[KV_LOCK_NAME_BYTES_MAX + 1] = "{x}";
+
+        pack_lock(b, &(struct rpc_under){
+                         size < 3 ? bytes_of(size) : kv_bytes(name, size), UINT64_MAX});
+        return;
+    }
     case AS_UNDER:
         pack_array(b, (uint32_t)size);
         for (uint64_t i = 0; i < size; i++) {

@@ -239,8 +239,8 @@ static void response_seeds(void **state)
     static struct map m;
     const struct rpc_at at = {
         .group = 1, .rev = 2, .term = 3, .node = 4, .level = RPC_STALE};
-    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 5, 0},
-                                     {BYTES("b"), BYTES(""), 6, 0}};
+    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 5, 0, false},
+                                     {BYTES("b"), BYTES(""), 6, 0, false}};
     const struct rpc_cas_result cas = {
         .rev = 5, .has_value = true, .value = BYTES("v")};
     const struct rpc_range_result range = {.ats = &at,

@@ -98,8 +98,8 @@ static void the_documented_example_is_right(void **state)
 static void range_has_one_at_per_group(void **state)
 {
     const struct rpc_at ats[] = {at, {.group = 4, .rev = 5, .term = 1, .node = 2}};
-    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0},
-                                     {BYTES("b"), BYTES("2"), 11, 0}};
+    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0, false},
+                                     {BYTES("b"), BYTES("2"), 11, 0, false}};
     struct rpc_range_result r = {.ats = ats,
                                  .ats_count = 2,
                                  .items = items,

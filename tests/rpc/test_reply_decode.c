@@ -319,7 +319,7 @@ static void refuses_what_is_no_response(void **state)
 static void refuses_every_truncation(void **state)
 {
     struct fixture *f = *state;
-    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0}};
+    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0, false}};
     struct rpc_range_result range = {
         .ats = &at, .ats_count = 1, .items = items, .items_count = 1};
 
@@ -339,8 +339,8 @@ static void refuses_every_truncation(void **state)
 static void every_mutated_reply_gets_a_verdict(void **state)
 {
     struct fixture *f = *state;
-    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0},
-                                     {BYTES("b"), BYTES("2"), 11, 0}};
+    const struct rpc_item items[] = {{BYTES("a"), BYTES("1"), 10, 0, false},
+                                     {BYTES("b"), BYTES("2"), 11, 0, false}};
     struct rpc_range_result range = {
         .ats = &at, .ats_count = 1, .items = items, .items_count = 2};
     uint32_t accepted = 0;

@@ -283,8 +283,8 @@ static void numbered(struct said *s)
     s->ats[0] = s->r.at;
     s->ats[1] = (struct rpc_at){.group = 2};
     s->items_count = 2;
-    s->items[0] = (struct rpc_item){kv_bytes_str("a"), kv_bytes_str("b"), 6, 0};
-    s->items[1] = (struct rpc_item){kv_bytes_str("c"), kv_bytes_str("d"), 7, 1};
+    s->items[0] = (struct rpc_item){kv_bytes_str("a"), kv_bytes_str("b"), 6, 0, false};
+    s->items[1] = (struct rpc_item){kv_bytes_str("c"), kv_bytes_str("d"), 7, 1, false};
     s->holders_count = 1;
     s->holders[0] =
         (struct rpc_lock_holder){8, kv_bytes_str("o"), kv_bytes_str("v"), 9};

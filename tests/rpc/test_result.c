@@ -92,11 +92,11 @@ static void get_and_put_encode_as_their_rows_do(void **state)
 
     (void)state;
     /* After adding a field to these results, set it below. */
-    assert_int_equal(result_get.count, 13);
-    assert_int_equal(result_put.count, 11);
+    assert_int_equal(result_get.count, 14);
+    assert_int_equal(result_put.count, 12);
     buf_init(&by_hand, 4096);
     buf_init(&by_rows, 4096);
-    for (uint32_t bits = 0; bits < 1u << 10; bits++) {
+    for (uint32_t bits = 0; bits < 1u << 11; bits++) {
         struct rpc_result r = {.at = {.group = 1,
                                       .node = 2,
                                       .rev = 3,
@@ -111,6 +111,7 @@ static void get_and_put_encode_as_their_rows_do(void **state)
                                       .version = bits & 32,
                                       .has_swapped = (bits & 64) != 0,
                                       .swapped = (bits & 128) != 0,
+                                      .leased = (bits & 1024) != 0,
                                       .repeated = (bits & 256) != 0},
                                .found = (bits & 512) != 0,
                                .rev = bits & 512,

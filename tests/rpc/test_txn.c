@@ -241,8 +241,7 @@ static void a_wrong_item_is_refused_by_name(void **state)
          {"s:incr", "s:k", "s:5"},
          KV_EBADREQUEST,
          "delta must be a signed 64-bit int"},
-        {1, {"s:range", "s:a", "s:"}, KV_EBADREQUEST, "end must be 1 to 480"},
-        {1, {"s:range", "s:a", "l:481"}, KV_EBADREQUEST, "end must be 1 to 480"},
+        {1, {"s:range", "s:a", "l:481"}, KV_EBADREQUEST, "end must be up to 480"},
         {1, {"s:range", "s:a", "s:b", "i:0"}, KV_EBADREQUEST, "limit must be an int"},
         {1, {"s:range", "s:a", "s:b", "i:10001"}, KV_EBADREQUEST, "limit must be"},
     };
@@ -283,8 +282,9 @@ static void a_list_too_long_is_refused(void **state)
 static void results_go_there_and_back(void **state)
 {
     struct fixture *f = *state;
-    const struct rpc_item items[] = {{kv_bytes_str("a"), kv_bytes_str("1"), 3, 0},
-                                     {kv_bytes_str("b"), kv_bytes_str(""), 4, 0}};
+    const struct rpc_item items[] = {
+        {kv_bytes_str("a"), kv_bytes_str("1"), 3, 0, false},
+        {kv_bytes_str("b"), kv_bytes_str(""), 4, 0, false}};
     const struct rpc_txn_result results[] = {
         {.verb = RPC_TXN_GET, .found = true, .value = kv_bytes_str("v"), .rev = 9},
         {.verb = RPC_TXN_GET},

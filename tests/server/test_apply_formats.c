@@ -213,9 +213,10 @@ static void a_command_that_no_encoder_writes_is_refused(void **state)
         "b3 b2 h9 w256 q5 b0 h1 'k",
         "b3 b9 h9 w256 q0 b0 q5 h1 'l",
         "b3 b2 h9 w512 h1 'k",
+        "b3 b2 h9 w1024 q5 h1 'k h1 'k",
     };
     static const char *const later[] = {
-        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w1024 h1 'k",
+        "b0 b2 h9 h1 'k", "b4 b2 h9 h1 'k", "b3 b2 h9 w2048 h1 'k",
         "b1 b0 h9",       "b1 b255 h9",
     };
     struct command c;
@@ -402,14 +403,15 @@ static void an_invalid_transaction_gets_a_reason(void **state)
 {
     static const uint8_t prefix[KV_KEY_BYTES_MAX] = "{t}";
     struct rpc_txn_op ops[102] = {{RPC_TXN_RANGE, B("{a}1"), .value = B("{ab}")},
-                                  {RPC_TXN_GET, .key = B("k")}};
+                                  {RPC_TXN_DEL, .key = B("k")}};
 
     (void)state;
     expect_made(ops, 0, KV_EBADREQUEST,
                 "kv.txn: the transaction has no compare and no operation");
     expect_made(
         ops, 2, KV_ECROSSSLOT,
-        "kv.txn: the range from \"{a}1\" to \"{ab}\" may span several slots; both "
+        "kv.txn: the range from \"{a}1\" to \"{ab}\" may span several slots; beside a "
+        "write, both "
         "bounds must begin with the same {tag}");
     ops[0] = (struct rpc_txn_op){RPC_TXN_ADD, .key = B("q/")};
     expect_made(

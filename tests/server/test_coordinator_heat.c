@@ -69,7 +69,7 @@ static void the_hottest_claim_is_found_and_merged(void **state)
     count(&t, "a", 2);
     count(&t, "b", 9);
     count(&t, "c", 3);
-    key = heat_find(&t, &(struct claims){items, 3, 0});
+    key = heat_find(&t, &(struct claims){.items = items, .count = 3});
     heat_merge(&other, key);
     heat_merge(&other, (struct hot_key){key.hash, 1});
     assert_int_equal(heat_of(&other, "b"), 9);

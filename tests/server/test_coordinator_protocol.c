@@ -364,8 +364,10 @@ static void a_read_validates_and_falls_back_to_locks(void **state)
     goes_on();
     trace_restart();
     votes(2, VOTE_DONE, .sum = {.code = KV_ETOOLARGE});
-    assert_trace("#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
-                 "items, or replaces more than 16777216 bytes; nothing was changed\n");
+    assert_trace(
+        "#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
+        "items, replaces more than 16777216 bytes, or gives a lease more than 256 "
+        "keys; nothing was changed\n");
 }
 
 static void a_recovered_decision_goes_to_groups_with_work(void **state)

@@ -100,7 +100,9 @@ static void one_slot_refuses_several(void **state)
         assert_has(last.words, key("A1"));
         assert_null(strstr(last.words, "upgrade"));
     }
-    assert_has(run(2, txn("range A B")), "CROSS_SLOT");
+    q = txn("range A B");
+    OPTION(q, one_slot, true);
+    assert_has(run(2, q), "CROSS_SLOT");
     assert_get(1, "A1", "100");
 }
 

@@ -34,7 +34,7 @@ static void lists(group_id group, const char *keys, bool more)
 
     for (; keys[r.items_count] != '\0'; r.items_count++) {
         items[r.items_count] = (struct rpc_item){kv_bytes(keys + r.items_count, 1),
-                                                 kv_bytes_str("v"), group, 0};
+                                                 kv_bytes_str("v"), group, 0, false};
     }
     rpc_reply_range(&clients.reply, 0, &r);
     leader_replies(clients.last[group]);

@@ -172,7 +172,7 @@ static void a_body_is_taken_apart_by_lists_and_items(void **state)
     arena_close(&arena);
 }
 
-static void a_range_stays_behind_one_tag(void **state)
+static void a_range_beside_a_write_stays_behind_one_tag(void **state)
 {
     static const struct {
         const char *begin, *end;
@@ -194,7 +194,8 @@ static void a_range_stays_behind_one_tag(void **state)
     arena_init(&arena, 4096, 0);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         const struct rpc_txn_op op = op_of(RPC_TXN_RANGE, rows[i].begin, rows[i].end);
-        const struct rpc_txn txn = {NULL, {&op, NULL}, 0, {1, 0}};
+        const struct rpc_txn_op del = {.verb = RPC_TXN_DEL, .key = op.key};
+        const struct rpc_txn txn = {NULL, {&op, &del}, 0, {1, 1}};
         int rc = txn_make(&txn, &arena, &body, &slot, &error);
 
         if (rc != rows[i].code) {
@@ -279,7 +280,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_body_reads_as_it_was_written),
         cmocka_unit_test(the_shape_names_the_first_key_and_one_of_another_slot),
         cmocka_unit_test(a_body_is_taken_apart_by_lists_and_items),
-        cmocka_unit_test(a_range_stays_behind_one_tag),
+        cmocka_unit_test(a_range_beside_a_write_stays_behind_one_tag),
         cmocka_unit_test(an_empty_txn_is_refused),
         cmocka_unit_test(what_is_accepted_can_be_applied),
         cmocka_unit_test(no_bytes_lead_astray),

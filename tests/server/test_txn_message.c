@@ -65,10 +65,10 @@ static void what_no_encoder_writes_is_refused(void **state)
         {1, KV_GROUPS_MAX >> 8},
         {AT_FLAGS, 64},
         {AT_LIST, RPC_TXN_LISTS_COUNT},
-        {AT_SUMS, 4},
+        {AT_SUMS, 5},
         {AT_SUMS + 3, 0x20},
         {AT_SUMS + 6, 0x28},
-        {AT_SUMS + PART_SUM_BYTES, 4},
+        {AT_SUMS + PART_SUM_BYTES, 5},
         {PART_HEAD_BYTES - 2, 2},
         {sizeof written - 4, 0},
     };

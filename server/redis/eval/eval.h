@@ -65,7 +65,7 @@ struct eval_head {
 struct eval_row {
     struct kv_bytes value; /* Valid as long as the batch's result. */
     uint64_t rev;
-    uint64_t until_ms; /* The expiry time, or 0 for none. */
+    uint64_t until_ms; /* The expiry time, or 0 for none. It may have BINDING_UNTIL. */
     uint64_t unix_ms;  /* With until_ms: the Unix time that the client gave, or 0. */
 };
 

@@ -1,4 +1,5 @@
 /* server/redis/eval/eval_key.c - generic key commands, TTLs, keyless commands. */
+#include "server/apply/binding_rule.h"
 #include "server/redis/eval/eval_internal.h"
 
 /* ---- TTLs ---- */
@@ -86,7 +87,9 @@ void eval_cmd_expire(struct eval *r, struct resp_args a)
     }
     /* Two conversions of one Unix time to group time may differ. */
     by_unix = k->row.until_ms != 0 && k->row.unix_ms != 0 && expiry.unix_ms != 0;
-    old_ms = (int64_t)(by_unix ? k->row.unix_ms : k->row.until_ms);
+    old_ms =
+        (int64_t)(by_unix ? k->row.unix_ms
+                          : binding_until_resolve(k->row.until_ms, r->world->now_ms));
     new_ms = by_unix ? expiry.unix_ms : expiry.until_ms;
     holds = k->exists && (old_ms == 0 ? !c.xx && !c.gt
                                       : !c.nx && (!c.gt || new_ms > old_ms) &&
@@ -111,7 +114,8 @@ void eval_cmd_ttl(struct eval *r, struct resp_args a)
         resp_int(r->out, k->exists ? -1 : -2);
         return;
     }
-    ms = k->row.until_ms - KV_MIN(k->row.until_ms, w->now_ms);
+    ms = binding_until_resolve(k->row.until_ms, w->now_ms);
+    ms -= KV_MIN(ms, w->now_ms);
     if (a.v[0].len > strlen("pttl")) {
         ms = k->row.unix_ms != 0 ? k->row.unix_ms : ms + w->wall_ms(w->ctx);
     }
@@ -210,7 +214,7 @@ void eval_cmd_memory(struct eval *r, struct resp_args a)
 
 static void duplicate(struct eval *r, struct eval_key *from, struct eval_key *to)
 {
-    to->row.until_ms = from->row.until_ms;
+    to->row.until_ms = binding_until_resolve(from->row.until_ms, r->world->now_ms);
     to->row.unix_ms = from->row.unix_ms;
     eval_key_put(r, to, eval_key_value(r, from));
     from->space = NULL; /* Both keys share the bytes, so neither may write in place. */

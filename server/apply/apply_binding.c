@@ -1,0 +1,248 @@
+/* server/apply/apply_binding.c - finds the keys of a lease, and makes them due.
+ *
+ * The ROW_TTL of a leased key names its lease (apply_ttl.c). The other direction is
+ *
+ *   ROW_BINDING  key: u16 slot, u64 lock, u64 token, u64 rev, u16 ordinal; big-endian
+ *                value: the key
+ *
+ * `rev` and `ordinal` are those of the ROW_TTL, and the row has the revision of the
+ * key. The token is 0 once the key is due, so one read finds the due keys of all former
+ * leases of a lock. binding_rule.h has the rules. */
+#include "server/apply/apply_binding.h"
+
+#include "common/base/err.h"
+#include "common/base/step_size.h"
+#include "rpc/slot.h"
+#include "server/apply/apply_parts.h"
+
+enum {
+    LEASE_BYTES = 2 + 8 + 8,
+    KEY_BYTES = LEASE_BYTES + 8 + 2,
+    DUE_MS = 1, /* The keys of a lease expire before any backlog of TTLs. */
+};
+
+/* The bounds of the rows of one lease. */
+struct span {
+    uint8_t begin[KEY_BYTES + 1], end[KEY_BYTES + 1];
+};
+
+static void lease_put(uint8_t *p, uint16_t slot, struct binding b)
+{
+    p[0] = (uint8_t)(slot >> 8);
+    p[1] = (uint8_t)slot;
+    kv_put_u64be(p + 2, b.lock);
+    kv_put_u64be(p + 10, b.token);
+}
+
+static struct span span_of(uint16_t slot, struct binding b)
+{
+    struct span s = {0};
+
+    memset(s.end, 0xff, sizeof s.end);
+    lease_put(s.begin, slot, b);
+    lease_put(s.end, slot, b);
+    return s;
+}
+
+static int rows_count(struct apply *a, uint16_t slot, struct binding b, uint32_t most,
+                      struct arena *arena, uint32_t *out_count)
+{
+    struct span s = span_of(slot, b);
+    struct kv_bytes next;
+
+    *out_count = 0;
+    return !a->has_bindings
+               ? 0
+               : state_count(a->st, ROW_BINDING, kv_bytes(s.begin, LEASE_BYTES),
+                             kv_bytes(s.end, sizeof s.end), most, arena, out_count,
+                             &next);
+}
+
+/* ---- rows ---- */
+
+static struct kv_bytes row_key(uint16_t slot, const struct ttl *t,
+                               uint8_t room[KEY_BYTES])
+{
+    lease_put(
+        room, slot,
+        (struct binding){t->binding.lock, t->until_ms != 0 ? 0 : t->binding.token});
+    kv_put_u64be(room + LEASE_BYTES, t->rev);
+    room[KEY_BYTES - 2] = (uint8_t)(t->ordinal >> 8);
+    room[KEY_BYTES - 1] = (uint8_t)t->ordinal;
+    return kv_bytes(room, KEY_BYTES);
+}
+
+int apply_binding_row_add(struct apply *a, const struct row *kv, const struct ttl *t)
+{
+    uint8_t room[KEY_BYTES];
+
+    a->has_bindings = true;
+    return state_put(a->st, &(struct row){.kind = ROW_BINDING,
+                                          .slot = kv->slot,
+                                          .rev = kv->rev,
+                                          .key = row_key(kv->slot, t, room),
+                                          .value = kv->key});
+}
+
+int apply_binding_row_drop(struct apply *a, struct kv_bytes key, const struct ttl *t)
+{
+    uint8_t room[KEY_BYTES];
+    bool existed;
+
+    a->bindings_cleared += t->until_ms != 0;
+    return state_del(a->st, ROW_BINDING, row_key(slot_of(key), t, room), &existed);
+}
+
+int apply_binding_load(struct apply *a, struct arena *arena)
+{
+    struct kv_bytes next, all = {0};
+    uint32_t count = 0;
+    int rc = state_count(a->st, ROW_BINDING, all, all, 1, arena, &count, &next);
+
+    a->has_bindings = rc != 0 || count > 0;
+    return rc;
+}
+
+/* ---- puts ---- */
+
+/* Sets *out_ttl_ms to the duration of the lease, or to 0 if it has ended. */
+static int lease_find(struct apply *a, struct kv_bytes name, uint64_t token,
+                      struct arena *arena, uint32_t *out_ttl_ms)
+{
+    struct lock lock;
+    int rc = apply_lock_read(a->st, name, arena, &lock);
+    const struct lock_claim *holder = rc == 0 ? lock_holder(&lock, token) : NULL;
+
+    *out_ttl_ms = holder != NULL ? holder->ttl_ms : 0;
+    return rc;
+}
+
+/* Counts the prepared puts of the lock's leases: those with the token `b.token` or, if
+ * `lock` is given, those whose token does not hold it. */
+static uint32_t prepared_count(const struct apply *a, uint16_t slot, struct binding b,
+                               const struct lock *lock)
+{
+    uint32_t count = 0;
+
+    for (const struct prepared *p = a->locks.first; p != NULL; p = p->next) {
+        for (uint32_t i = 0; p->claims.has_bindings && i < p->claims.count; i++) {
+            const struct claim *c = &p->claims.items[i];
+
+            count += c->binding.token != 0 && c->slot == slot &&
+                     c->binding.lock == b.lock &&
+                     (lock != NULL ? lock_holder(lock, c->binding.token) == NULL
+                                   : c->binding.token == b.token);
+        }
+    }
+    return count;
+}
+
+int apply_binding_admit(struct apply *a, struct binding_put *io, struct arena *arena)
+{
+    struct binding b = binding_of(io->lock, io->token);
+    uint16_t slot = slot_of(io->key);
+    uint32_t ttl_ms, count;
+    struct ttl old;
+    int rc = lease_find(a, io->lock, io->token, arena, &ttl_ms);
+
+    rc = rc != 0 ? rc : apply_ttl_find(a, io->key, arena, &old);
+    rc = rc != 0 ? rc : rows_count(a, slot, b, KV_LEASE_KEYS_MAX, arena, &count);
+    if (rc != 0) {
+        return rc;
+    }
+    io->is_new = old.binding.token != io->token;
+    count += io->others + prepared_count(a, slot, b, NULL);
+    io->code = binding_rule_put(ttl_ms != 0, false) == BINDING_REFUSED ? KV_EFENCED
+               : io->is_new && count >= KV_LEASE_KEYS_MAX              ? KV_ETOOLARGE
+                                                                       : 0;
+    return 0;
+}
+
+int apply_binding_write(struct apply *a, const struct row *row, struct kv_bytes lock,
+                        uint64_t token, uint16_t ordinal)
+{
+    struct ttl t = {
+        .rev = row->rev, .ordinal = ordinal, .binding = binding_of(lock, token)};
+    int rc = lease_find(a, lock, token, &a->scratch, &t.lease_ms);
+
+    if (binding_rule_put(t.lease_ms != 0, true) == BINDING_DUE) {
+        t.until_ms = KV_BUG(*a, LEASE_COMMIT_BINDS) ? 0 : DUE_MS;
+        t.lease_ms = 1;
+    }
+    return rc != 0 ? rc : apply_key_put(a, row, &t);
+}
+
+int apply_binding_put(struct apply *a, const struct command *c,
+                      struct apply_result *out)
+{
+    struct binding_put put = {.key = c->key, .lock = c->lease_lock, .token = c->token};
+    struct row row = {.kind = ROW_KV,
+                      .slot = c->slot,
+                      .rev = out->rev,
+                      .key = c->key,
+                      .value = c->value};
+    int rc = apply_binding_admit(a, &put, &a->scratch);
+
+    out->code = put.code;
+    out->is_lease_over = put.code == KV_EFENCED;
+    return rc != 0 || put.code != 0
+               ? rc
+               : apply_binding_write(a, &row, put.lock, put.token, 0);
+}
+
+/* ---- the end of a lease ---- */
+
+static int key_make_due(struct apply *a, const struct row *binding)
+{
+    struct row kv = {.slot = binding->slot, .rev = binding->rev, .key = binding->value};
+    struct ttl t;
+    int rc = apply_ttl_find(a, kv.key, &a->scratch, &t);
+
+    if (rc != 0 || t.binding.token == 0) {
+        return rc; /* A rehearsal may not see the row. */
+    }
+    t.until_ms = DUE_MS;
+    t.lease_ms = 1;
+    return apply_ttl_replace(a, &kv, &t);
+}
+
+int apply_binding_end(struct apply *a, struct kv_bytes lock, uint64_t token)
+{
+    struct span s = span_of(slot_of(lock), binding_of(lock, token));
+    bool more = a->has_bindings;
+    int rc = 0;
+
+    while (rc == 0 && more) {
+        struct row *rows;
+        uint32_t count = 0;
+
+        rc = state_range(a->st, ROW_BINDING, kv_bytes(s.begin, sizeof s.begin),
+                         kv_bytes(s.end, sizeof s.end), step_size(KV_LEASE_KEYS_MAX),
+                         KV_RANGE_BYTES_MAX, &a->scratch, &rows, &count, &more);
+        for (uint32_t i = 0; rc == 0 && i < count; i++) {
+            if (rows[i].key.len != KEY_BYTES) {
+                return KV_EFORMAT;
+            }
+            memcpy(s.begin, rows[i].key.data, KEY_BYTES); /* A zero byte follows. */
+            rc = key_make_due(a, &rows[i]);
+        }
+    }
+    return rc;
+}
+
+int apply_binding_lingers(struct apply *a, struct kv_bytes name, struct arena *arena,
+                          bool *out)
+{
+    struct binding ended = binding_of(name, 0);
+    uint16_t slot = slot_of(name);
+    uint32_t due = 0, prepared = prepared_count(a, slot, ended, &(struct lock){0});
+    struct lock lock;
+    int rc = rows_count(a, slot, ended, 1, arena, &due);
+
+    if (rc == 0 && prepared > 0) {
+        rc = apply_lock_read(a->st, name, arena, &lock);
+        prepared = rc == 0 ? prepared_count(a, slot, ended, &lock) : 0;
+    }
+    *out = binding_rule_delays_reply(due > 0, prepared > 0);
+    return rc;
+}

@@ -1,0 +1,137 @@
+/* server/lock/group_binding.c - delays the reply to a release, and the grant to the
+ * next holder, until the keys of the former lease are deleted.
+ *
+ * Whether a reply must wait follows from the state alone, so a request that is repeated
+ * at another leader or group waits there too. A new holder cannot send keepalives
+ * before it has its reply, so its lease is renewed meanwhile. */
+#include "server/lock/group_binding.h"
+
+#include "server/apply/apply_binding.h"
+#include "server/lock/group_lock.h"
+
+struct group_binding {
+    struct request_list replies; /* Each has its result in `held`. */
+    uint64_t cleared;            /* apply.bindings_cleared at the last check. */
+};
+
+GROUP_FEATURE_STATE(binding);
+
+static void reply_unknown(struct group *g, struct request *req)
+{
+    reply_error(
+        req, KV_EUNKNOWN,
+        req->held->lock.acquired
+            ? "group %u: the lock is granted, but the keys of its former lease "
+              "are not deleted yet; retry as the same owner, or release the lock"
+            : "group %u: the lock is released, but the keys of its lease are not "
+              "deleted yet; repeat the release to wait for that",
+        g->id);
+}
+
+/* An acquire finds its token again at the next leader. A repeated release would report
+ * that the lock was not held. */
+static void give_up(struct group *g, struct request *req)
+{
+    if (req->held->lock.acquired) {
+        req->held = NULL;
+        req->may_be_held = true;
+        group_reroute(g, req, true);
+    } else {
+        reply_unknown(g, req);
+    }
+}
+
+void group_binding_reply(struct group *g, struct request *req,
+                         const struct reply_result *reply, bool lingers)
+{
+    if (!lingers || KV_BUG(g->node->config, LEASE_REPLY_EARLY)) {
+        reply_result(req, reply);
+        return;
+    }
+    req->held = arena_alloc(&req->arena, sizeof *reply);
+    if (req->held == NULL) {
+        reply_error(req, KV_EUNKNOWN, "no memory for the reply; repeat the request");
+        return;
+    }
+    *req->held = *reply;
+    request_move(req, REQ_WAITING);
+    request_list_push(&g->binding_state->replies, req);
+    group_note_deadline(g, req);
+    group_wake(g);
+}
+
+/* An unreadable row counts as a key. The entry that reads it next reports the
+ * damage. */
+static bool lingers(struct group *g, struct request *req)
+{
+    bool waited = state_wait(g->st, true); /* The lock's entry has read these rows. */
+    struct arena arena;
+    bool is_left;
+    int rc;
+
+    arena_init(&arena, 1024, 0);
+    rc = apply_binding_lingers(&g->apply, req->rpc.key, &arena, &is_left);
+    arena_close(&arena);
+    (void)state_wait(g->st, waited);
+    return rc != 0 || is_left;
+}
+
+void group_binding_flush(struct group *g)
+{
+    struct group_binding *s = g->binding_state;
+    struct request_list replies = s->replies;
+    bool has_changed = s->cleared != g->apply.bindings_cleared;
+    struct request *req;
+
+    if (replies.head == NULL) {
+        return;
+    }
+    s->replies = (struct request_list){0};
+    s->cleared = g->apply.bindings_cleared;
+    while ((req = request_list_pop(&replies)) != NULL) {
+        struct rpc_lock_result *lock = &req->held->lock;
+
+        if (!group_leads(g) || !group_can_show(g) ||
+            !apply_owns(&g->apply, req->slot)) {
+            give_up(g, req);
+        } else if (lock->acquired && !group_lock_renew(g, req->rpc.key, lock->token)) {
+            *lock = (struct rpc_lock_result){.ttl_ms = lock->ttl_ms}; /* Released. */
+            reply_result(req, req->held);
+        } else if (has_changed && !lingers(g, req)) {
+            req->held->at = group_at(g, group_rev(g));
+            reply_result(req, req->held);
+        } else {
+            request_list_push(&s->replies, req);
+        }
+    }
+}
+
+void group_binding_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct request_list late =
+        request_list_expire(&g->binding_state->replies, now_ms, io_next_ms);
+    struct request *req;
+
+    while ((req = request_list_pop(&late)) != NULL) {
+        reply_unknown(g, req);
+    }
+}
+
+void group_binding_stop(struct group *g)
+{
+    struct request *req;
+
+    while ((req = request_list_pop(&g->binding_state->replies)) != NULL) {
+        give_up(g, req);
+    }
+}
+
+uint32_t group_binding_requests_count(const struct group *g)
+{
+    return g->binding_state->replies.count;
+}
+
+void group_binding_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->binding_state->replies, is_quiet);
+}

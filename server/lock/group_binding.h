@@ -1,0 +1,15 @@
+/* server/lock/group_binding.h - replies to lock requests that wait until the keys of a
+ * former lease are deleted (server/apply/binding_rule.h).
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_LOCK_GROUP_BINDING_H
+#define KV_SERVER_LOCK_GROUP_BINDING_H
+
+#include "server/group/group_internal.h"
+
+/* Completes a release or a successful acquire with `reply`. If `lingers`, which is
+ * apply_result.has_former_keys, that happens once the keys are gone. */
+void group_binding_reply(struct group *g, struct request *req,
+                         const struct reply_result *reply, bool lingers);
+
+#endif
