@@ -624,6 +624,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     const struct kv_request *from = &spec->request;
     size_t bytes = from->key.len + from->value.len + from->expected.len +
                    from->owner.len + from->fence_lock.len + from->idem.len +
+                   spec->extension.lease_lock.len +
                    (from->trace ? TRACE_PARENT_BYTES : 0);
     uint64_t now = kv_client_now(c);
     uint64_t wait_ms = 0;

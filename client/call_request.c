@@ -74,6 +74,7 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
     o->prev = watch->prev;
     o->ttl = watch->ttl;
     o->long_ttl = watch->long_ttl;
+    o->leased = watch->leased;
     o->only = (uint8_t)watch->only;
     o->group = group;
     o->has |= (group != 0 ? RPC_OPT_BIT(RPC_OPT_group) : 0) |
@@ -82,6 +83,7 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
               (o->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
               (o->ttl ? RPC_OPT_BIT(RPC_OPT_ttl) : 0) |
               (o->long_ttl ? RPC_OPT_BIT(RPC_OPT_long_ttl) : 0) |
+              (o->leased ? RPC_OPT_BIT(RPC_OPT_leased) : 0) |
               (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
 }
 
@@ -175,6 +177,26 @@ static void read_fill(struct rpc_request *q, const struct kv_request *from)
     }
 }
 
+static void extension_fill(struct kv_call *call, const struct kv_extension *from)
+{
+    struct rpc_options *o = &call->request.options;
+
+    if (from->lease_token != 0 && call->op == KV_OP_PUT) {
+        o->lease =
+            (struct rpc_under){bytes_take(call, from->lease_lock), from->lease_token};
+        o->has |= RPC_OPT_BIT(RPC_OPT_lease);
+    }
+    if (from->leased != 0) {
+        o->leased = true;
+        o->has |= RPC_OPT_BIT(RPC_OPT_leased);
+    }
+    if (from->snapshot != 0) {
+        o->snapshot = true;
+        o->has |= RPC_OPT_BIT(RPC_OPT_snapshot);
+    }
+    call->may_be_partial = from->partial != 0;
+}
+
 void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
 {
     const struct kv_request *from = &spec->request;
@@ -224,6 +246,7 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     }
     read_fill(q, from);
     long_ttl_fill(q, from);
+    extension_fill(call, &spec->extension);
     if (from->idem.len > 0) {
         q->options.idem = bytes_take(call, from->idem);
         q->options.has |= RPC_OPT_BIT(RPC_OPT_idem);

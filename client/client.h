@@ -160,6 +160,7 @@ struct kv_call_spec {
     uint32_t watch_group;                 /* kv.watch; 0: all groups. */
     const uint64_t *watch_layout;         /* kv.watch: option `layout`; NULL: none. */
     uint64_t watch_id;                    /* kv.unwatch */
+    struct kv_extension extension;        /* Zero if the request has none. */
     bool only_reads;                      /* kv.txn: see kv_txn_only_reads(). */
 };
 
@@ -708,7 +709,8 @@ void kv_watch_end_all(struct kv_client *c);
 
 /* Checks a transaction and packs its parameters. *out_key: its first key, borrowed.
  * 0; KV_EINVAL, KV_ETOOLARGE, KV_ENOMEM with a text. */
-KV_MUST_CHECK int kv_txn_pack(const struct kv_txn *txn, struct buf *out,
+KV_MUST_CHECK int kv_txn_pack(const struct kv_txn *txn,
+                              const struct kv_extension *extension, struct buf *out,
                               struct kv_view *out_key, const char **out_wrong);
 
 /* Does a request that kv_txn_pack() took leave nothing behind, however often it is

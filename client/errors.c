@@ -152,6 +152,12 @@ static const char *upgrade_step(int error, const char *cause)
         return "; this needs feature level 12: install a newer kvd on all nodes, "
                "then run: kvctl cluster upgrade";
     }
+    if (error == KV_EBADREQUEST &&
+        (strstr(cause, "unknown option \"lease") != NULL ||
+         strstr(cause, "unknown option \"snapshot") != NULL)) {
+        return "; this needs feature level 15: install a newer kvd on all nodes, "
+               "then run: kvctl cluster upgrade";
+    }
     return "";
 }
 

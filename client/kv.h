@@ -281,7 +281,8 @@ KV_INLINE struct kv_compare kv_compare_number(struct kv_view key, enum kv_test t
 
 /* One operation of a transaction: KV_OP_GET, PUT, DEL, INCR, RANGE or ADD. The fields
  * mean the same as in struct kv_request. Both bounds of a range must begin with the
- * same {tag}. */
+ * same {tag}, except in a transaction that counts as a read (see kv_transact()). Such a
+ * range takes no limit, may have empty bounds, and needs feature level 15. */
 struct kv_txn_op {
     enum kv_op op;
     struct kv_view key;
@@ -296,6 +297,7 @@ struct kv_txn_op {
 enum {
     KV_TXN_SET_TTL = 0x40000001,  /* An INCR gives the key the TTL ttl_ms. */
     KV_TXN_KEEP_TTL = 0x40000002, /* As kv_keep_ttl(). */
+    KV_TXN_LEASE = 0x40000003,    /* A PUT binds its key to kv_extension.lease_lock. */
 };
 
 /* A transaction. Its keys may be in any slots and groups. Each list has at most 128
@@ -385,7 +387,25 @@ struct kv_extension {
      * number then covers the keys below `next`; count from there, and add the numbers.
      * Below feature level 15, one call counts the whole range. */
     uint64_t partial;
+    /* For kv_put(), and for the puts of a transaction that have KV_TXN_LEASE: binds the
+     * key to this held lock, so that it expires when the lease ends (docs/locks.md).
+     * The key needs the lock's {tag} or name, and takes no TTL. KV_ERR_FENCED means
+     * that the token does not hold the lock. Needs feature level 15. */
+    struct kv_view lease_lock;
+    uint64_t lease_token;
+    /* For kv_range(): 1 implies with_ttl, and sets KV_TTL_LEASED in the TTL of each
+     * leased key. Needs feature level 15. */
+    uint64_t leased;
+    /* For kv_range(): 1 reads the whole range at one point in time, in the same order
+     * as transactions. It takes no limit, level, TTLs or fence. KV_ERR_TOO_LARGE means
+     * more than 10,000 keys or 2 MiB. Needs feature level 15. Result: items, value (the
+     * position from which a watch reports exactly the later changes). */
+    uint64_t snapshot;
 };
+
+/* Marks the TTL of a leased key, if the range or watch has the option `leased`. The
+ * other bits are the TTL of the lease. */
+#define KV_TTL_LEASED (UINT64_C(1) << 63)
 
 /* Attaches `extension`, whose unused members must be zero, to a request that has none.
  * `size` is sizeof *extension. The extension is borrowed until the call has started. */
@@ -402,7 +422,7 @@ KV_INLINE struct kv_request kv_request_make(enum kv_op op, struct kv_view key)
     return request;
 }
 
-/* Reads a key. Result: found, value, rev, ttl_ms. */
+/* Reads a key. Result: found, value, rev, ttl_ms, leased. */
 KV_INLINE struct kv_request kv_get(struct kv_view key)
 {
     return kv_request_make(KV_OP_GET, key);
@@ -540,9 +560,8 @@ KV_INLINE struct kv_request kv_add(struct kv_view prefix, struct kv_view value)
 }
 
 /* Reads the keys in [begin, end) in bytewise order. An empty bound is unlimited. Each
- * group answers separately, so the result is not a snapshot. For a snapshot, get the
- * keys in kv_transact(), or give them the same {tag} and read their range there.
- * Result: items, more, next. */
+ * group answers separately, so the result is not a snapshot. For a snapshot, see
+ * kv_extension.snapshot. Result: items, more, next. */
 KV_INLINE struct kv_request kv_range(struct kv_view begin, struct kv_view end)
 {
     struct kv_request request = kv_request_make(KV_OP_RANGE, begin);
@@ -582,8 +601,8 @@ KV_INLINE struct kv_request kv_delrange(struct kv_view begin, struct kv_view end
  * results, ats, tries, waited_ms; rev and at refer to the first key's group.
  *
  * These additional errors leave all keys unchanged:
- *   KV_ERR_CROSS_SLOT   a range or add has no {tag}, or the keys are in several slots
- *                       below feature level 9
+ *   KV_ERR_CROSS_SLOT   an add, or a range in a write, has no {tag}, or the keys are
+ *                       in several slots below feature level 9
  *   KV_ERR_BAD_REQUEST  an incr found a value that is not a number
  *   KV_ERR_OVERFLOW     the result of an incr does not fit in an int64
  *   KV_ERR_TOO_LARGE    the transaction reads more than 2 MiB */
@@ -1092,6 +1111,7 @@ struct kv_result {
     bool deleted;         /* A del removed a key. */
     bool swapped;         /* The condition of a cas or of if_rev was met. */
     bool more;            /* A range or delrange has more keys, from `next` on. */
+    bool leased;          /* A get found a leased key; ttl_ms is that of its lease. */
     struct kv_view value; /* The value for get, getset and cas; nil if not found. */
     int64_t number;       /* The new value (incr) or key count (count, delrange). */
     uint64_t rev;         /* The revision; it grows with every write of the key. */
@@ -1466,7 +1486,7 @@ struct kv_watch;
 enum kv_event_type {
     KV_EVENT_PUT = 0,
     KV_EVENT_DEL,
-    KV_EVENT_EXPIRE,   /* The key's TTL expired. */
+    KV_EVENT_EXPIRE,   /* The key's TTL expired, or its lease ended. */
     KV_EVENT_DELRANGE, /* The key was deleted as part of a range. */
 };
 
@@ -1520,6 +1540,7 @@ struct kv_watch_options {
     bool prev;          /* Events include the previous value. */
     bool ttl;      /* Batches include ttl_ms. Older nodes answer KV_ERR_BAD_REQUEST. */
     bool long_ttl; /* ttl_ms is not capped at UINT32_MAX. Needs feature level 11. */
+    bool leased;   /* Implies ttl, with KV_TTL_LEASED. Needs feature level 15. */
     enum kv_watch_only only;
     kv_watch_callback callback;
     void *ctx;

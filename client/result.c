@@ -72,7 +72,8 @@ int kv_result_items(struct kv_client *c, const struct rpc_list *list,
         items[i].key = kv_result_view(item.key);
         items[i].value = kv_result_view(item.value);
         items[i].rev = item.rev;
-        ttl_split(item.ttl_ms, &items[i].ttl_ms, &items[i].ttl_ms_high);
+        ttl_split(item.ttl_ms | (item.leased ? KV_TTL_LEASED : 0), &items[i].ttl_ms,
+                  &items[i].ttl_ms_high);
     }
     *out_items = items;
     *out_count = list->count;
@@ -421,6 +422,20 @@ static const struct kv_trace *build_trace(struct kv_client *c,
     return to;
 }
 
+static void build_key(const struct kv_call *call, const struct rpc_reply *reply,
+                      struct kv_result *out)
+{
+    out->found = call->op == KV_OP_CAS ? reply->has_value : reply->found;
+    out->leased = reply->leased;
+    out->deleted = reply->deleted;
+    out->swapped = reply->swapped;
+    out->value = call->request.options.snapshot ? kv_result_view(reply->token)
+                 : reply->has_value             ? kv_result_view(reply->value)
+                                                : kv_nil();
+    out->number = reply->number;
+    out->rev = reply->rev;
+}
+
 int kv_result_build(struct kv_client *c, const struct kv_call *call,
                     const struct rpc_reply *reply, struct kv_result *out)
 {
@@ -431,13 +446,8 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->op = call->op;
     out->outcome = KV_DONE;
     out->text = "";
-    out->found = call->op == KV_OP_CAS ? reply->has_value : reply->found;
-    out->deleted = reply->deleted;
-    out->swapped = reply->swapped;
+    build_key(call, reply, out);
     out->succeeded = reply->succeeded;
-    out->value = reply->has_value ? kv_result_view(reply->value) : kv_nil();
-    out->number = reply->number;
-    out->rev = reply->rev;
     out->held = reply->acquired;
     out->released = reply->released;
     out->token = call->op == KV_OP_GET ? reply->fill : reply->lock_token;

@@ -326,6 +326,17 @@ static int extension_take(struct kv_client *c, struct kv_request *q,
     if (out->partial != 0 && q->op != KV_OP_COUNT) {
         return refuse(c, KV_EINVAL, "only kv_count() can be partial");
     }
+    if ((out->leased != 0 || out->snapshot != 0) && q->op != KV_OP_RANGE) {
+        return refuse(c, KV_EINVAL, "only kv_range() takes `leased` and `snapshot`");
+    }
+    if ((out->lease_lock.len > 0 || out->lease_token != 0) &&
+        ((q->op != KV_OP_PUT && q->op != KV_OP_TXN) || out->lease_token == 0 ||
+         out->lease_lock.data == NULL || out->lease_lock.len == 0 ||
+         out->lease_lock.len > KV_LOCK_NAME_BYTES_MAX)) {
+        return refuse(c, KV_EINVAL,
+                      "a lease applies only to kv_put() and kv_transact(), and needs a "
+                      "lock name of 1 to 256 bytes and a token");
+    }
     q->txn = out->txn;
     q->change &= (uint8_t)~KV_CHANGE_EXTENDED;
     return 0;
@@ -340,15 +351,16 @@ static int start(struct kv_client *c, const struct kv_request *request,
         .callback = callback,
         .ctx = ctx,
     };
-    struct kv_extension extension = {0};
     const char *wrong = NULL;
     struct kv_call *call;
     uint8_t under[RPC_UNDER_BYTES_MAX];
     struct buf packed;
     int rc;
 
-    level_take(&c->options, &spec.request);
-    rc = extension_take(c, &spec.request, &extension);
+    rc = extension_take(c, &spec.request, &spec.extension);
+    if (spec.extension.snapshot == 0) {
+        level_take(&c->options, &spec.request);
+    }
     rc = rc != 0 ? rc : request_check(c, &spec.request);
     rc = rc != 0 ? rc : held_pack(c, &spec.request, under);
     if (rc != 0) {
@@ -356,7 +368,8 @@ static int start(struct kv_client *c, const struct kv_request *request,
     }
     buf_init(&packed, KV_REQUEST_BYTES_MAX);
     if (request->op == KV_OP_TXN) {
-        rc = kv_txn_pack(spec.request.txn, &packed, &spec.request.key, &wrong);
+        rc = kv_txn_pack(spec.request.txn, &spec.extension, &packed, &spec.request.key,
+                         &wrong);
         if (rc != 0) {
             buf_close(&packed);
             return refuse(c, rc, wrong);
@@ -379,9 +392,8 @@ static int start(struct kv_client *c, const struct kv_request *request,
     if ((request->change & KV_CHANGE_FILL) != 0) {
         fill_take(request, &call->request.options);
     }
-    call->may_be_partial = extension.partial != 0;
-    if (extension.attempt != 0) {
-        kv_session_attempt_set(call, extension.attempt);
+    if (spec.extension.attempt != 0) {
+        kv_session_attempt_set(call, spec.extension.attempt);
     }
     kv_route_refresh(c);
     return 0;

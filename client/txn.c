@@ -15,6 +15,7 @@ _Static_assert((int)KV_TEST_GE == (int)RPC_TXN_GE, "the same numbers");
 struct lists {
     struct rpc_txn_compare compares[KV_TXN_OPS_MAX];
     struct rpc_txn_op ops[2][KV_TXN_OPS_MAX];
+    struct rpc_under lease; /* For KV_TXN_LEASE. */
 };
 
 static int wrong_set(const char **out_wrong, int error, const char *wrong)
@@ -94,11 +95,31 @@ static int ttl_take(const struct kv_txn_op *from, struct rpc_txn_op *out,
                : 0;
 }
 
-static int op_take(const struct kv_txn_op *from, struct kv_view *io_first,
-                   struct rpc_txn_op *out, const char **out_wrong)
+static int lease_take(const struct kv_txn_op *from, const struct rpc_under *lease,
+                      struct rpc_txn_op *out, const char **out_wrong)
 {
-    int rc = key_take(from->key, io_first, &out->key, out_wrong);
+    out->lease = *lease;
+    return from->op != KV_OP_PUT || from->ttl_ms != 0 || lease->token == 0
+               ? wrong_set(out_wrong, KV_EINVAL,
+                           "KV_TXN_LEASE needs a put without a TTL, and a lease in the "
+                           "request's kv_extension")
+               : 0;
+}
 
+static int op_take(const struct kv_txn_op *from, const struct rpc_under *lease,
+                   struct kv_view *io_first, struct rpc_txn_op *out,
+                   const char **out_wrong)
+{
+    int rc = 0;
+
+    if (from->op != KV_OP_RANGE || from->key.len > 0) {
+        rc = key_take(from->key, io_first, &out->key, out_wrong);
+    } else if (io_first->data == NULL) {
+        *io_first = kv_str("");
+    }
+    if (rc == 0 && from->limit == KV_TXN_LEASE) {
+        rc = lease_take(from, lease, out, out_wrong);
+    }
     if (rc != 0) {
         return rc;
     }
@@ -146,7 +167,7 @@ static int lists_take(const struct kv_txn *txn, struct lists *l,
     }
     for (size_t k = 0; k < 2; k++) {
         for (size_t i = 0; i < counts[k] && rc == 0; i++) {
-            rc = op_take(&from[k][i], out_key, &l->ops[k][i], out_wrong);
+            rc = op_take(&from[k][i], &l->lease, out_key, &l->ops[k][i], out_wrong);
         }
     }
     return rc;
@@ -161,16 +182,18 @@ static size_t lists_bytes(const struct kv_txn *txn, const struct lists *l)
         bytes += l->compares[i].key.len + l->compares[i].value.len;
     }
     for (size_t i = 0; i < txn->then_count; i++) {
-        bytes += l->ops[0][i].key.len + l->ops[0][i].value.len;
+        bytes +=
+            l->ops[0][i].key.len + l->ops[0][i].value.len + l->ops[0][i].lease.lock.len;
     }
     for (size_t i = 0; i < txn->otherwise_count; i++) {
-        bytes += l->ops[1][i].key.len + l->ops[1][i].value.len;
+        bytes +=
+            l->ops[1][i].key.len + l->ops[1][i].value.len + l->ops[1][i].lease.lock.len;
     }
     return bytes;
 }
 
-int kv_txn_pack(const struct kv_txn *txn, struct buf *out, struct kv_view *out_key,
-                const char **out_wrong)
+int kv_txn_pack(const struct kv_txn *txn, const struct kv_extension *extension,
+                struct buf *out, struct kv_view *out_key, const char **out_wrong)
 {
     struct lists *l;
     struct rpc_txn packed;
@@ -188,6 +211,9 @@ int kv_txn_pack(const struct kv_txn *txn, struct buf *out, struct kv_view *out_k
     if (l == NULL) {
         return wrong_set(out_wrong, KV_ENOMEM, "out of memory");
     }
+    l->lease = (struct rpc_under){
+        kv_bytes(extension->lease_lock.data, extension->lease_lock.len),
+        extension->lease_token};
     *out_key = kv_nil();
     rc = lists_take(txn, l, out_key, out_wrong);
     if (rc == 0 && out_key->data == NULL) {

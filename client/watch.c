@@ -439,7 +439,7 @@ static int events_build(struct kv_client *c, const struct rpc_events *from,
             e.has_value ? kv_result_view(e.value) : kv_nil();
         events[out->events_count].prev = e.has_prev ? kv_result_view(e.prev) : kv_nil();
         if (ttls != NULL) {
-            ttls[out->events_count] = e.ttl_ms;
+            ttls[out->events_count] = e.ttl_ms | (e.leased ? KV_TTL_LEASED : 0);
         }
         events[out->events_count++].rev = e.rev;
     }
@@ -477,7 +477,7 @@ int kv_watch_deliver(struct kv_conn *conn, struct kv_bytes message)
     }
     memset(&batch, 0, sizeof batch);
     batch.text = "";
-    rc = events_build(c, &events, w->options.ttl, &batch);
+    rc = events_build(c, &events, w->options.ttl || w->options.leased, &batch);
     if (rc == 0) {
         rc = kv_watch_pos(w, events.pos);
     }

@@ -294,8 +294,17 @@ static int letter_find(char letter)
     return -1;
 }
 
-/* An option at argv[*at]; its value may be the next argument. */
-static int option_parse(struct ctl *ctl, int argc, char **argv, int *at)
+/* --lease is a flag for put, and takes a duration elsewhere. `command` may be NULL. */
+static bool takes_value(int option, const char *command)
+{
+    return ctl_option_syntax[option].has_value &&
+           (option != CTL_OPT_LEASE || command == NULL || strcmp(command, "put") != 0);
+}
+
+/* An option at argv[*at]; its value may be the next argument. `command` is NULL if the
+ * option precedes it. */
+static int option_parse(struct ctl *ctl, const char *command, int argc, char **argv,
+                        int *at)
 {
     const char *text = argv[*at];
     const char *name = text + (text[1] == '-' ? 2 : 1);
@@ -315,7 +324,8 @@ static int option_parse(struct ctl *ctl, int argc, char **argv, int *at)
                                   text);
     }
     ctl->given |= (ctl_bits)1 << found;
-    if (!ctl_option_syntax[found].has_value) {
+    if (!takes_value(found,
+                     command == NULL && *at + 1 < argc ? argv[*at + 1] : command)) {
         return name[len] == '\0' ? CTL_OK
                                  : ctl_fail(CTL_USAGE, "option --%s takes no value",
                                             ctl_option_syntax[found].name);
@@ -372,7 +382,7 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
             is_ended = true;
             ctl->words_ended = ctl->words_count;
         } else if (!is_ended && is_option(argv[i])) {
-            status = option_parse(ctl, argc, argv, &i);
+            status = option_parse(ctl, name, argc, argv, &i);
             if (status != CTL_OK) {
                 return status;
             }

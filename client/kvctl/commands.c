@@ -30,14 +30,16 @@ static const char tools[] = "testing and help";
 const struct ctl_command ctl_commands[] = {
     {keys, "put", "KEY VALUE|-", "set the value of a key",
      "Sets KEY to VALUE, or to the bytes of stdin if VALUE is -. A key has up to 480\n"
-     "bytes and a value up to 1 MiB. The write replaces any earlier TTL. Exit status\n"
-     "1 if --if-rev does not match.\n",
+     "bytes and a value up to 1 MiB. The write replaces any earlier TTL or lease.\n"
+     "With --lease, KEY needs the {tag} or the name of the lock. Exit status 1 if\n"
+     "--if-rev does not match.\n",
      "  kvctl put greeting hello\n"
      "  kvctl put config - < file\n"
      "  kvctl put --ttl 10s greeting hi    # expires after 10 seconds\n"
      "  kvctl put --if-rev 12 greeting hi  # only if unchanged since revision 12\n"
-     "  kvctl put -- offset --5            # a value that looks like an option\n",
-     CTL_BIT(TTL) | CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_put},
+     "  kvctl put -- offset --5            # a value that looks like an option\n"
+     "  kvctl lock {a} -- sh -c 'kvctl put --lease {a}addr host:80 && ./serve'\n",
+     CTL_BIT(TTL) | CTL_BIT(LEASE) | CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_put},
     {keys, "get", "KEY", "print the value of a key",
      "Prints the value and a newline. With -o json, also prints the revision and the\n"
      "remaining TTL. Exit status 1 if the key does not exist.\n",
@@ -95,12 +97,14 @@ const struct ctl_command ctl_commands[] = {
     {keys, "range", "[BEGIN [END]]", "list keys and values in key order",
      "Lists the keys from BEGIN up to, but excluding, END (default: all keys). Each\n"
      "line has the key, a tab and the value. Unprintable bytes are shown as \\xNN\n"
-     "unless --raw is given.\n",
+     "unless --raw is given. Without --snapshot, the list can mix keys from before\n"
+     "and after a concurrent transaction.\n",
      "  kvctl range\n"
      "  kvctl range a b --limit 10\n"
-     "  kvctl range --prefix user/ --keys-only\n",
-     OPTIONS_READ | CTL_BIT(PREFIX) | CTL_BIT(LIMIT) | CTL_BIT(KEYS_ONLY) |
-         CTL_BIT(RAW),
+     "  kvctl range --prefix user/ --keys-only\n"
+     "  kvctl range --prefix cfg/ --snapshot\n",
+     OPTIONS_READ | CTL_BIT(SNAPSHOT) | CTL_BIT(POS) | CTL_BIT(PREFIX) |
+         CTL_BIT(LIMIT) | CTL_BIT(KEYS_ONLY) | CTL_BIT(RAW),
      0, 2, ctl_range},
     {keys, "count", "[BEGIN [END]]", "count the keys in a range",
      "Counts the keys from BEGIN up to, but excluding, END (default: all keys). The\n"
@@ -129,9 +133,11 @@ const struct ctl_command ctl_commands[] = {
      "Write \"then\" or \"else\" before each operation.\n"
      "  get KEY                      read a key\n"
      "  put KEY VALUE [ttl TIME]     set a key\n"
+     "  put KEY VALUE lease          set a key as put --lease does\n"
      "  del KEY                      delete a key\n"
      "  incr KEY DELTA               add to an integer value\n"
-     "  range BEGIN END              read a range; BEGIN and END need the same {tag}\n"
+     "  range BEGIN END              read a range; beside a write, BEGIN and END need\n"
+     "                               the same {tag}\n"
      "  add PREFIX VALUE [ttl TIME]  create a key named PREFIX plus a sequence\n"
      "                               number\n"
      "\n"
@@ -509,8 +515,8 @@ const struct ctl_command ctl_commands[] = {
     {backup, "export", "[PREFIX]", "print keys and values as JSON lines",
      "Exports all keys, or those that begin with PREFIX. Bytes that are not UTF-8\n"
      "appear in base64 as key_b64 and value_b64. An export is not a snapshot:\n"
-     "concurrent writes may or may not be included. --timeout applies to each page\n"
-     "of keys.\n",
+     "concurrent writes may or may not be included. Leased keys are skipped.\n"
+     "--timeout applies to each page of keys.\n",
      "  kvctl export > all.jsonl\n"
      "  kvctl export user/ --from user/7 >> users.jsonl  # resume an export\n"
      "  kvctl export --level stale > rest.jsonl          # works without a quorum\n",

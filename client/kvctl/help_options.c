@@ -24,6 +24,8 @@ static const struct help_option rows[] = {
     {CTL_OPT_RANGE, NULL, "",
      "select the keys from BEGIN up to, but excluding, END; an empty END is "
      "unbounded"},
+    {CTL_OPT_SNAPSHOT, NULL, "",
+     "read all keys at one point in time; up to 10,000 keys and 2 MiB"},
     {CTL_OPT_KEYS_ONLY, NULL, "", "print keys without their values"},
     {CTL_OPT_LIMIT, " user ", "N/s",
      "maximum requests per second for the user at each node; 0 is unlimited "
@@ -114,10 +116,14 @@ static const struct help_option rows[] = {
     {CTL_OPT_FOLLOW, NULL, "", "print a line whenever the leader changes"},
     {CTL_OPT_PREV, NULL, "", "include the previous value in each change"},
     {CTL_OPT_ONLY, NULL, "put|del", "report only puts, or only deletions"},
+    {CTL_OPT_POS, " range ", "",
+     "print the snapshot's position to stderr, for use with watch --from"},
     {CTL_OPT_POS, NULL, "", "print the watch position to stderr, for use with --from"},
     {CTL_OPT_STALE, NULL, "TIME",
      "serve expired output for TIME longer while it is refreshed in the background "
      "(default: 0)"},
+    {CTL_OPT_LEASE, " put ", "",
+     "delete the key when the enclosing lock, or that of --fence, is released or lost"},
     {CTL_OPT_LEASE, NULL, "TIME",
      "how long after a worker's failure another may take over (default: 30s, "
      "minimum: 1s)"},

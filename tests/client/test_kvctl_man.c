@@ -87,7 +87,9 @@ static void help_describes_each_option_of_each_command(void **state)
 
                 assert_non_null(at);
                 at += strlen("\n  -- ") + strlen(s->name);
-                assert_int_equal(*at != ' ', s->has_value);
+                assert_int_equal(*at != ' ',
+                                 s->has_value && (i != CTL_OPT_LEASE ||
+                                                  strcmp(c->name, "put") != 0));
             }
         }
     }

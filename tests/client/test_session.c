@@ -386,6 +386,37 @@ static void a_count_is_partial_only_on_request_and_from_level_15(void **state)
     }
 }
 
+static void leases_and_snapshots_are_refused_where_they_do_not_apply(void **state)
+{
+    const struct kv_txn_op put = {.op = KV_OP_PUT,
+                                  .key = kv_str("k"),
+                                  .value = kv_str("v"),
+                                  .limit = KV_TXN_LEASE};
+    const struct kv_txn txn = {.then = &put, .then_count = 1};
+    struct {
+        struct kv_request request;
+        struct kv_extension e;
+        const char *text;
+    } rows[] = {
+        {kv_get(put.key), {.snapshot = 1}, "only kv_range()"},
+        {kv_count(put.key, put.key), {.leased = 1}, "only kv_range()"},
+        {kv_del(put.key), {.lease_lock = put.key, .lease_token = 1}, "a lease applies"},
+        {kv_put(put.key, put.value), {.lease_lock = put.key}, "and a token"},
+        {kv_put(put.key, put.value), {.lease_token = 1}, "needs a lock name"},
+        {kv_transact(&txn), {0}, "KV_TXN_LEASE needs"},
+    };
+    struct rig *rig = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        assert_int_equal(
+            kv_start(rig->client,
+                     kv_extend(rows[i].request, &rows[i].e, sizeof rows[i].e),
+                     on_unexpected, NULL),
+            KV_EINVAL);
+        assert_non_null(strstr(kv_last_error(rig->client), rows[i].text));
+    }
+}
+
 /* ---- stamps ---- */
 
 static void a_stamp_that_is_refused_is_replaced_by_the_groups_time(void **state)
@@ -692,6 +723,7 @@ int main(int argc, char **argv)
         WITH_RIG(an_extension_carries_the_callers_attempt),
         WITH_RIG(an_older_cluster_gets_no_attempt),
         WITH_RIG(a_count_is_partial_only_on_request_and_from_level_15),
+        WITH_RIG(leases_and_snapshots_are_refused_where_they_do_not_apply),
         WITH_RIG(a_token_says_what_was_seen_and_is_passed_on),
     };
 

@@ -306,8 +306,8 @@ static void limit_selects_the_ttl_options(void **state)
     (void)state;
     buf_init(&got, 4096);
     buf_init(&want, 4096);
-    assert_int_equal(kv_txn_pack(&(struct kv_txn){.then = ops, .then_count = 4}, &got,
-                                 &first, &wrong),
+    assert_int_equal(kv_txn_pack(&(struct kv_txn){.then = ops, .then_count = 4},
+                                 &(struct kv_extension){0}, &got, &first, &wrong),
                      0);
     rpc_txn_encode(&want, &(struct rpc_txn){.ops = {sent}, .ops_count = {4}});
     assert_true(kv_bytes_equal(buf_bytes(&got), buf_bytes(&want)));

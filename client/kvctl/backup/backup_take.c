@@ -57,15 +57,17 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     for (size_t i = 0; i < batch->events_count; i++) {
         const struct kv_event *e = &batch->events[i];
         uint64_t ttl_ms = batch->ttl_ms == NULL ? 0 : batch->ttl_ms[i];
+        /* A leased key is left out, so for the backup its put is a deletion. */
+        bool is_gone = e->type != KV_EVENT_PUT || (ttl_ms & KV_TTL_LEASED) != 0;
 
         backup_merge_change(&b->merge,
                             &(struct backup_change){
                                 .key = kv_bytes(e->key.data, e->key.len),
                                 .value = kv_bytes(e->value.data, e->value.len),
                                 .rev = e->rev,
-                                .until_ms = until_of(now_ms, ttl_ms),
+                                .until_ms = is_gone ? 0 : until_of(now_ms, ttl_ms),
                                 .group = b->slots[kv_slot(e->key)],
-                                .is_gone = e->type != KV_EVENT_PUT,
+                                .is_gone = is_gone,
                             });
     }
     b->is_starved |= batch->events_count > 0 && pos.len == 0;
@@ -85,6 +87,7 @@ static int watch_begin(struct backup *b)
     options.key = kv_str("");
     options.ttl = true;
     options.long_ttl = b->head.level >= LEVEL_NUMBERS;
+    options.leased = b->head.level >= LEVEL_ATTEMPTS;
     options.callback = on_batch;
     options.ctx = b;
     if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
@@ -98,6 +101,7 @@ static int page_take(struct backup *b)
     struct kv_bytes token;
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
     struct kv_request request = kv_range(kv_mem(from.data, from.len), kv_str(""));
+    struct kv_extension extension = {.leased = b->head.level >= LEVEL_ATTEMPTS};
     const struct kv_result *r;
     uint64_t now_ms;
     int status;
@@ -109,7 +113,7 @@ static int page_take(struct backup *b)
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
         return ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     }
-    status = backup_ask(b, request, 0, &r);
+    status = backup_ask(b, kv_extend(request, &extension, sizeof extension), 0, &r);
     if (status != CTL_OK) {
         return status;
     }
@@ -117,6 +121,9 @@ static int page_take(struct backup *b)
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
 
+        if ((kv_item_ttl_ms(item) & KV_TTL_LEASED) != 0) {
+            continue;
+        }
         key_write(b, &(struct backup_line){.kind = BACKUP_KEY,
                                            .key = item->key,
                                            .value = item->value,

@@ -16,12 +16,14 @@
 #include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 #include "client/kvctl/core/ttl.h"
 #include "common/base/step_size.h"
+#include "rpc/feature_level.h"
 
 enum {
     IO_KEY_MAX = 480,
@@ -32,12 +34,19 @@ enum {
 
 /* ---- export ---- */
 
-static void export_page(const struct kv_result *r)
+/* Returns the number of keys printed. */
+static size_t export_page(const struct kv_result *r)
 {
+    size_t count = 0;
+
     for (size_t i = 0; i < r->items_count; i++) {
         uint64_t ttl_ms = kv_item_ttl_ms(&r->items[i]);
-        json_t *line = json_object();
+        json_t *line;
 
+        if ((ttl_ms & KV_TTL_LEASED) != 0) {
+            continue;
+        }
+        line = json_object();
         ctl_json_bytes(line, "key", r->items[i].key);
         ctl_json_bytes(line, "value", r->items[i].value);
         ctl_json_set(line, "rev", json_integer((json_int_t)r->items[i].rev));
@@ -45,7 +54,9 @@ static void export_page(const struct kv_result *r)
             ctl_json_set(line, "ttl_ms", json_integer((json_int_t)ttl_ms));
         }
         ctl_json_print(line);
+        count++;
     }
+    return count;
 }
 
 /* How long the file is that is written to; -1: it is none. */
@@ -64,6 +75,7 @@ struct export
     size_t begin_len, end_len;
     struct ctl_progress progress;
     struct kv_request request;
+    struct kv_extension extension;
     enum kv_level fallback; /* Where there is no leader; DEFAULT: none. */
     uint64_t age_ms;        /* The oldest answer. */
     bool has_capped_ttl;
@@ -90,7 +102,8 @@ static int export_begin(const struct ctl *ctl, struct export *e)
     if (kv_bytes_compare(kv_bytes(e->begin, e->begin_len), kv_bytes_str(prefix)) < 0) {
         return ctl_fail(CTL_USAGE, "the --from key sorts before the prefix");
     }
-    e->request = kv_range(kv_nil(), kv_nil());
+    e->request =
+        kv_extend(kv_range(kv_nil(), kv_nil()), &e->extension, sizeof e->extension);
     e->request.limit = step_size(IO_PAGE);
     e->request.with_ttl = true;
     status = ctl_level_take(ctl, &e->request);
@@ -140,10 +153,9 @@ static int export_read(struct ctl *ctl, struct export *e, const struct kv_result
 static int export_write(struct export *e, const struct kv_result *r)
 {
     off_t whole = file_end();
-    int status;
+    size_t count = export_page(r);
+    int status = ctl_flush(CTL_OK);
 
-    export_page(r);
-    status = ctl_flush(CTL_OK);
     if (status != CTL_OK) {
         /* Half a line would stay on a full disk. */
         if (whole >= 0 && ftruncate(STDOUT_FILENO, whole) == 0) {
@@ -151,7 +163,7 @@ static int export_write(struct export *e, const struct kv_result *r)
         }
         return status;
     }
-    ctl_progress_show(&e->progress, e->progress.count + r->items_count);
+    ctl_progress_show(&e->progress, e->progress.count + count);
     if (r->more && r->next.len <= sizeof e->begin) {
         e->begin_len = r->next.len;
         memcpy(e->begin, r->next.data, e->begin_len);
@@ -180,11 +192,13 @@ int ctl_export(struct ctl *ctl)
     struct export e = {.progress = {.what = "keys exported"}};
     const struct kv_result *r;
     int status = export_begin(ctl, &e);
+    uint32_t level = 0;
     bool more = true;
 
-    if (status == CTL_OK) {
-        status = ctl_loop_open(ctl);
-    }
+    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
+    status = status == CTL_OK ? ctl_feature_level(ctl, &level) : status;
+    e.request.change |= level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
+    e.extension.leased = level >= LEVEL_ATTEMPTS;
     while (more && status == CTL_OK) {
         status = export_read(ctl, &e, &r);
         if (status == CTL_OK) {

@@ -51,14 +51,11 @@ int service_words(struct ctl *ctl, int words, const char **out_prefix,
     return CTL_OK;
 }
 
-int service_open(struct ctl *ctl)
+int service_open(struct ctl *ctl, uint32_t *out_level)
 {
-    const struct kv_result *r = NULL;
     int status = ctl_loop_open(ctl);
 
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_status(), &r);
-    kv_result_free(r);
-    return status;
+    return status != CTL_OK ? status : ctl_feature_level(ctl, out_level);
 }
 
 /* ---- one list ---- */
@@ -202,10 +199,10 @@ static void list_print(const struct buf *items)
 
 /* ---- follow ---- */
 
-/* While the cluster is unavailable, instances cannot touch their keys, and all keys
- * expire when it recovers. A follower therefore reads the list four times per TTL. If
- * half of an instance's TTL has passed between two reads, there was an outage, and the
- * instance stays listed for another TTL unless it deletes its key. */
+/* While the cluster is unavailable, instances without a lease cannot touch their keys,
+ * which expire when it recovers. A follower therefore reads the list four times per
+ * TTL. If half of an instance's TTL has passed between two reads, there was an outage,
+ * and the instance stays listed for another TTL unless it deletes its key. */
 
 struct follow {
     struct list list;
@@ -430,6 +427,7 @@ static int follow_step(struct follow *f)
 static int list_open(struct ctl *ctl, struct list *l, const char *const **out_command)
 {
     int status = service_words(ctl, 2, &l->prefix, out_command);
+    uint32_t level;
 
     l->ctl = ctl;
     buf_init(&l->items, SERVICE_LIST_BYTES_MAX);
@@ -437,7 +435,7 @@ static int list_open(struct ctl *ctl, struct list *l, const char *const **out_co
         return status;
     }
     l->end_len = ctl_prefix_end(l->prefix, l->end);
-    return service_open(ctl);
+    return service_open(ctl, &level);
 }
 
 /* Frees the client first, because the callbacks of requests in flight write to `l`. */

@@ -1,9 +1,9 @@
 /* client/kvctl/coord/service.h - service registration and discovery.
  *
- * An instance is the key {svc/NAME}/ADDRESS with a TTL. Its value is the time of
- * registration, in ms since 1970. The hash tag puts a service's keys into one Raft
- * group, so one range read sees them at one point in time. Instances renew their keys
- * with kv.touch, which causes no watch event. */
+ * An instance is the key {svc/NAME}/ADDRESS with a lease or a TTL. Its value is the
+ * time of registration, in ms since 1970. The hash tag puts a service's keys into one
+ * Raft group, so one range read sees them at one point in time. Instances renew their
+ * keys with lock.keepalive or kv.touch, which cause no watch event. */
 #ifndef KV_CLIENT_KVCTL_COORD_SERVICE_H
 #define KV_CLIENT_KVCTL_COORD_SERVICE_H
 
@@ -15,9 +15,9 @@
 int service_words(struct ctl *ctl, int words, const char **out_prefix,
                   const char *const **out_command);
 
-/* Opens the event loop and the client, and checks that a node is reachable. Returns
+/* Opens the event loop and the client, and asks a node for the feature level. Returns
  * CTL_OK, or an exit status after a message. */
-int service_open(struct ctl *ctl);
+int service_open(struct ctl *ctl, uint32_t *out_level);
 
 /* service_join.c */
 int service_join(struct ctl *ctl);

@@ -1,9 +1,12 @@
 /* client/kvctl/coord/service_join.c - `service join`: keeps an instance registered.
  *
- * Three times per TTL, the health check is started and the key is touched, or put again
+ * Three times per TTL, the health check is started and the key is renewed, or put again
  * if it has disappeared. Every write after the first put is conditional on the key's
- * revision, so an exiting instance cannot deregister its successor at the same
- * address. */
+ * revision, so an exiting instance cannot deregister its successor at the same address.
+ *
+ * The key is leased to a lock that only this process uses, so it survives an outage of
+ * the cluster. A renewal is then a keepalive and a get. Where the lock is not
+ * available, the key has a TTL, and a renewal is a touch. */
 #include <fcntl.h>
 #include <signal.h>
 #include <spawn.h>
@@ -20,6 +23,8 @@
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "common/util/text.h"
+#include "rpc/feature_level.h"
+#include "rpc/limits.h"
 
 enum {
     JOIN_TTL_MS = 15 * 1000,
@@ -36,6 +41,11 @@ struct join {
     uint32_t ttl_ms;
     uint64_t rev; /* Revision of our key; 0: not known to exist. */
     bool is_gone; /* Our key has disappeared; another instance may own the address. */
+    const char *lock; /* The name and owner of the lease's lock; NULL: use a TTL. */
+    uint64_t token;   /* 0: the lock is not held. */
+    bool is_renewed;  /* The lease was renewed; the key's turn is next. */
+    bool is_unbound;  /* Our key has lost its lease, to a touch for example. */
+    bool was_fenced;  /* A request was fenced since the lock was acquired. */
     bool is_asking, has_warned;
     uint64_t ask_at;
     const char *check; /* The --check command, or NULL. */
@@ -60,13 +70,62 @@ static bool is_wanted(const struct join *j)
 
 /* ---- the key ---- */
 
+static void key_lose(struct join *j)
+{
+    j->is_gone = j->is_gone || j->rev != 0;
+    j->rev = 0;
+}
+
+/* Handles the answers that only an instance with a lease gets. Returns false for all
+ * others. */
+static bool lease_answered(struct join *j, const struct kv_result *r)
+{
+    bool is_lock = r->op == KV_OP_LOCK || r->op == KV_OP_LOCK_KEEPALIVE;
+
+    if (r->op == KV_OP_LOCK_RELEASE) {
+        j->token = 0; /* After a failure the lease expires. */
+    } else if (is_lock && r->error == KV_ERR_DENIED) {
+        j->lock = NULL;
+        j->token = 0;
+    } else if (is_lock && r->error == KV_ERR_FENCED) {
+        j->token = 0;
+        key_lose(j);
+    } else if (is_lock && r->error == 0) {
+        j->token = r->op == KV_OP_LOCK ? r->token : j->token;
+        j->was_fenced = j->was_fenced && r->op != KV_OP_LOCK;
+        j->is_renewed = j->token != 0;
+        if (j->token == 0) {
+            return true;
+        }
+    } else if (j->token != 0 && r->error == KV_ERR_FENCED && !j->was_fenced) {
+        /* By the lease or by an enclosing lock: the next keepalive shows which. */
+        j->was_fenced = true;
+    } else if (r->op == KV_OP_GET && r->error == 0) {
+        if (r->found && r->rev == j->rev && r->leased) {
+            return true;
+        }
+        j->is_renewed = j->is_unbound = true;
+        if (!r->found || r->rev != j->rev) {
+            key_lose(j);
+        }
+    } else {
+        return false;
+    }
+    j->ask_at = 0;
+    return true;
+}
+
 static void on_answer(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct join *j = ctx;
-    bool is_first = r->op == KV_OP_PUT && !j->is_gone;
+    bool is_first = r->op == KV_OP_PUT && !j->is_gone && j->rev == 0;
 
     (void)client;
-    j->is_asking = false;
+    j->is_asking = j->is_renewed = false;
+    if (j->lock != NULL && lease_answered(j, r)) {
+        j->has_warned = j->has_warned && r->op != KV_OP_GET;
+        return;
+    }
     if (ctl_error_is_final(r->error) || r->error == KV_ERR_FENCED) {
         j->status = j->is_ending ? j->status : ctl_result_fail(j->ctl, r);
         j->is_ending = true;
@@ -75,10 +134,14 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
             ctl_say("%s may not be registered; retrying: %s", j->key, r->text);
         }
         /* After an unknown outcome, an existing key may be our own. */
-        j->is_gone = j->is_gone && r->outcome != KV_UNKNOWN;
+        if (r->outcome == KV_UNKNOWN && r->op != KV_OP_LOCK) {
+            j->is_gone = false;
+            j->rev = r->op == KV_OP_PUT ? 0 : j->rev;
+        }
         j->ask_at = now_ms() + JOIN_PAUSE_MS;
     } else if (r->op != KV_OP_DEL && (r->swapped || is_first)) {
         j->rev = r->rev;
+        j->is_unbound = false;
     } else {
         j->ask_at = r->op == KV_OP_PUT ? j->ask_at : 0;
         j->rev = 0;
@@ -87,19 +150,55 @@ static void on_answer(struct kv_client *client, const struct kv_result *r, void 
     j->has_warned = r->error != 0;
 }
 
-static void key_ask(struct join *j)
+/* Returns the request for the lock that is due. */
+static struct kv_request lock_request(const struct join *j)
+{
+    struct kv_view name = kv_str(j->lock);
+    struct kv_request q = kv_lock(name, kv_str(strrchr(j->lock, '/') + 1));
+
+    if (j->token != 0) {
+        return is_wanted(j) ? kv_lock_keepalive(name, j->token)
+                            : kv_lock_release(name, j->token);
+    }
+    q.ttl_ms = j->ttl_ms;
+    q.value = kv_str(j->ctl->words[2]);
+    return q;
+}
+
+/* Returns the request for the key that is due. It may borrow `room`. */
+static struct kv_request key_request(const struct join *j, struct kv_extension *room)
 {
     struct kv_view key = kv_str(j->key);
-    struct kv_request q = !is_wanted(j) ? kv_del(key)
-                          : j->rev != 0 ? kv_touch(key, j->ttl_ms)
-                                        : kv_put(key, kv_str(j->since));
+    struct kv_request q = kv_put(key, kv_str(j->since));
 
-    q.ttl_ms = q.op == KV_OP_PUT ? j->ttl_ms : 0;
+    if (!is_wanted(j)) {
+        q = kv_del(key);
+    } else if (j->lock == NULL) {
+        q.ttl_ms = j->ttl_ms;
+        q = j->rev != 0 ? kv_touch(key, j->ttl_ms) : q;
+    } else if (j->rev != 0 && !j->is_unbound) {
+        q = kv_get(key);
+        q.level = KV_LEVEL_LINEARIZABLE;
+        return q;
+    } else {
+        *room = (struct kv_extension){.lease_lock = kv_str(j->lock),
+                                      .lease_token = j->token};
+        q = kv_extend(q, room, sizeof *room);
+    }
     q.has_if_rev = j->rev != 0 || j->is_gone;
     q.if_rev = j->rev;
+    return q;
+}
+
+static void key_ask(struct join *j)
+{
+    bool is_lock = j->lock != NULL && (is_wanted(j) ? !j->is_renewed : j->rev == 0);
+    struct kv_extension room;
+    struct kv_request q = is_lock ? lock_request(j) : key_request(j, &room);
+
     q.deadline_ms = KV_MIN(j->ttl_ms / 3, j->ctl->timeout_ms);
     j->ask_at = now_ms() + j->ttl_ms / 3;
-    j->is_asking = ctl_fence(j->ctl, &q) == CTL_OK &&
+    j->is_asking = (is_lock || ctl_fence(j->ctl, &q) == CTL_OK) &&
                    kv_start(j->ctl->client, q, on_answer, j) == 0;
 }
 
@@ -198,7 +297,7 @@ static int stay_registered(struct join *j)
         if (j->check != NULL && now_ms() >= j->check_at) {
             check_begin(j);
         }
-        has_work = !j->is_asking && (is_wanted(j) || j->rev != 0);
+        has_work = !j->is_asking && (is_wanted(j) || j->rev != 0 || j->token != 0);
         if (has_work && now_ms() >= j->ask_at) {
             key_ask(j);
         }
@@ -213,16 +312,17 @@ static int stay_registered(struct join *j)
 }
 
 /* Deletes the key before stopping the command, so that no client is sent to an instance
- * that is shutting down. One attempt suffices, because the key has a TTL. */
+ * that is shutting down. One attempt suffices, because the key expires. */
 static void leave(struct join *j, int signal)
 {
-    bool has_asked = false;
+    bool has_deleted = false;
 
     check_end(j);
-    while (j->is_asking || (j->rev != 0 && !has_asked)) {
+    while (j->is_asking || (j->rev != 0 && !has_deleted) || j->token != 0) {
         if (!j->is_asking) {
+            j->rev = has_deleted ? 0 : j->rev;
+            has_deleted = true;
             key_ask(j);
-            has_asked = true;
         }
         (void)ctl_loop_signal(j->ctl);
         ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
@@ -276,16 +376,30 @@ static int words_read(struct join *j, const char *const **out_command)
     return CTL_OK;
 }
 
+/* Names the lock {svc/NAME}/RANDOM, unless the instance must use a TTL. */
+static void lock_choose(struct join *j, uint32_t level)
+{
+    int prefix_len = (int)(strlen(j->key) - strlen(j->ctl->words[2]));
+    uint8_t id[16];
+
+    if (level >= LEVEL_ATTEMPTS && j->ttl_ms <= KV_OPTION_MS_MAX &&
+        uv_random(NULL, NULL, id, sizeof id, 0, NULL) == 0) {
+        j->lock = ctl_text(j->ctl, "%.*s%s", prefix_len, j->key,
+                           ctl_hex(j->ctl, id, sizeof id));
+    }
+}
+
 int service_join(struct ctl *ctl)
 {
     const char *variables[3] = {0};
     struct join j = {.ctl = ctl, .child = {.variables = variables, .input = -1}};
     struct kv_request put = kv_put(kv_nil(), kv_nil());
     int status = words_read(&j, &j.child.words);
+    uint32_t level = 0;
 
     ctl->is_long_running = true;
     status = status != CTL_OK ? status : ctl_fence(ctl, &put); /* Checks the syntax. */
-    status = status != CTL_OK ? status : service_open(ctl);
+    status = status != CTL_OK ? status : service_open(ctl, &level);
     if (status == CTL_OK && j.child.words != NULL) {
         ctl_variables(ctl, variables);
         status = ctl_child_start(&j.child, &ctl->arena);
@@ -293,6 +407,7 @@ int service_join(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
+    lock_choose(&j, level);
     leave(&j, stay_registered(&j));
     return j.status;
 }

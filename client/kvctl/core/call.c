@@ -365,6 +365,38 @@ static void trace_print(const struct kv_trace *t, uint64_t total_ns)
         t->disk_us / 1e3, t->peers_us / 1e3, t->apply_us / 1e3, t->answer_us / 1e3);
 }
 
+/* A snapshot takes no fence, so a plain range first shows the fences to all groups. */
+static int snapshot_fences_read(struct ctl *ctl, const struct kv_request *snapshot)
+{
+    struct kv_request request = kv_range(snapshot->key, snapshot->value);
+    const struct kv_result *result = NULL;
+    int status = ctl_fence(ctl, &request);
+
+    if (status != CTL_OK || request.fence_token == 0) {
+        return status;
+    }
+    request.limit = 1;
+    status = outer_fences_read(ctl, request);
+    status = status == CTL_OK ? call_done(ctl, request, &result) : status;
+    if (status == CTL_OK) {
+        kv_result_free(result);
+    }
+    return status;
+}
+
+int ctl_feature_level(struct ctl *ctl, uint32_t *out_level)
+{
+    const struct kv_result *result = NULL;
+    int status = ctl->client == NULL ? ctl_open(ctl) : CTL_OK;
+
+    status = status == CTL_OK ? call_done(ctl, kv_status(), &result) : status;
+    if (status == CTL_OK) {
+        *out_level = result->cluster->level;
+        kv_result_free(result);
+    }
+    return status;
+}
+
 int ctl_call(struct ctl *ctl, struct kv_request request,
              const struct kv_result **out_result)
 {
@@ -375,12 +407,14 @@ int ctl_call(struct ctl *ctl, struct kv_request request,
     if (status != CTL_OK) {
         return status;
     }
-    if (takes_fence(request.op)) {
+    if (ctl_has(ctl, CTL_OPT_SNAPSHOT)) {
+        status = snapshot_fences_read(ctl, &request);
+    } else if (takes_fence(request.op)) {
         status = ctl_fence(ctl, &request);
         status = status == CTL_OK ? outer_fences_read(ctl, request) : status;
-        if (status != CTL_OK) {
-            return status;
-        }
+    }
+    if (status != CTL_OK) {
+        return status;
     }
     request.has_if_rev = ctl_has(ctl, CTL_OPT_IF_REV); /* So does --if-rev. */
     request.if_rev = ctl->if_rev;

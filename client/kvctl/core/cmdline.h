@@ -28,6 +28,7 @@
     X(IF_REV, "if-rev", 0, true)              \
     X(SKIP, "skip", 0, true)                  \
     X(GROUP, "group", 0, true)                \
+    X(SNAPSHOT, "snapshot", 0, false)         \
     X(LIMIT, "limit", 0, true)                \
     X(KEYS_ONLY, "keys-only", 0, false)       \
     X(MIX, "mix", 0, true)                    \

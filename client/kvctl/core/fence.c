@@ -144,6 +144,21 @@ int ctl_fence(struct ctl *ctl, struct kv_request *request)
     return CTL_OK;
 }
 
+int ctl_lease(struct ctl *ctl, struct kv_extension *out)
+{
+    struct kv_request probe = kv_get(kv_nil());
+    int status = ctl_fence(ctl, &probe);
+
+    if (status == CTL_OK && probe.fence_token == 0) {
+        return ctl_fail(CTL_USAGE,
+                        "a leased key needs a held lock; run this within kvctl lock "
+                        "NAME -- COMMAND, or add --fence NAME:TOKEN");
+    }
+    out->lease_lock = probe.fence_lock;
+    out->lease_token = probe.fence_token;
+    return status;
+}
+
 size_t ctl_outer_fences_for_read(const struct ctl *ctl,
                                  const struct kv_request *request,
                                  const struct kv_held **out_fences)

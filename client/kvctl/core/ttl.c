@@ -18,22 +18,17 @@ static bool has_capped_ttl(const struct kv_result *r)
 int ctl_call_with_ttls(struct ctl *ctl, struct kv_request *io_request,
                        const struct kv_result **out_result, bool *io_is_capped)
 {
-    const struct kv_result *r;
+    uint32_t level = 0;
     int status = ctl_call(ctl, *io_request, out_result);
 
     if (status != CTL_OK || (io_request->change & KV_CHANGE_LONG_TTL) != 0 ||
         !has_capped_ttl(*out_result)) {
         return status;
     }
-    status = ctl_call(ctl, kv_status(), &r);
-    if (status == CTL_OK) {
-        uint32_t level = r->cluster->level;
-
-        kv_result_free(r);
-        if (level < LEVEL_NUMBERS) {
-            *io_is_capped = true;
-            return CTL_OK;
-        }
+    status = ctl_feature_level(ctl, &level);
+    if (status == CTL_OK && level < LEVEL_NUMBERS) {
+        *io_is_capped = true;
+        return CTL_OK;
     }
     kv_result_free(*out_result);
     io_request->change |= KV_CHANGE_LONG_TTL;

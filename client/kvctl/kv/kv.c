@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
@@ -139,8 +140,16 @@ static int ttl_take(const struct ctl *ctl, struct kv_request *out)
 static int set_call(struct ctl *ctl, enum kv_op op, const struct kv_result **out)
 {
     struct kv_request request = kv_request_make(op, kv_str(ctl->words[0]));
+    struct kv_extension extension = {0};
     int status = ctl_value_take(ctl, ctl->words[1], &request.value);
 
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_LEASE)) {
+        status = ctl_has(ctl, CTL_OPT_TTL)
+                     ? ctl_fail(CTL_USAGE, "--lease and --ttl are mutually exclusive; "
+                                           "give the TTL to the lock")
+                     : ctl_lease(ctl, &extension);
+        request = kv_extend(request, &extension, sizeof extension);
+    }
     if (status == CTL_OK) {
         status = ttl_take(ctl, &request);
     }
@@ -204,6 +213,9 @@ int ctl_get(struct ctl *ctl)
         ctl_json_bytes(out, "value", r->value);
         if (kv_result_ttl_ms(r) > 0) {
             ctl_json_set(out, "ttl_ms", json_integer((json_int_t)kv_result_ttl_ms(r)));
+        }
+        if (r->leased) {
+            ctl_json_set(out, "leased", json_true());
         }
         ctl_json_print(out);
     } else if (!r->found) {
@@ -445,6 +457,7 @@ struct range_out {
     json_t *items;
     json_t *ats; /* Of all groups, page by page. */
     uint64_t count;
+    const char *pos; /* Of a snapshot, in hex; otherwise NULL. */
 };
 
 static void range_json_item(struct ctl *ctl, struct range_out *out,
@@ -553,6 +566,33 @@ static int range_pages(struct ctl *ctl, struct kv_view begin, struct kv_view end
     return CTL_OK;
 }
 
+static int range_snapshot(struct ctl *ctl, struct kv_view begin, struct kv_view end,
+                          struct range_out *out)
+{
+    struct kv_extension extension = {.snapshot = 1};
+    struct kv_request request =
+        kv_extend(kv_range(begin, end), &extension, sizeof extension);
+    const struct kv_result *r;
+    int status = ctl_level_take(ctl, &request);
+
+    if (status == CTL_OK && (ctl->limit != 0 || request.level > KV_LEVEL_LINEARIZABLE ||
+                             request.max_age_ms != 0)) {
+        return ctl_fail(CTL_USAGE, "--snapshot reads the current state of the whole "
+                                   "range; omit --limit, --level and --max-age");
+    }
+    status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    range_print(ctl, out, r);
+    out->pos = ctl_hex(ctl, r->value.data, r->value.len);
+    if (ctl_has(ctl, CTL_OPT_POS)) {
+        (void)fprintf(stderr, "pos %s\n", out->pos);
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}
+
 /* BEGIN and END, or --prefix; `end_bytes` has room for a key. CTL_OK, or CTL_USAGE
  * after a message. */
 static int range_bounds(struct ctl *ctl, uint8_t *end_bytes, struct kv_view *out_begin,
@@ -582,8 +622,12 @@ int ctl_range(struct ctl *ctl)
     struct kv_view begin;
     struct kv_view end;
     struct range_out out = {0};
+    bool is_snapshot = ctl_has(ctl, CTL_OPT_SNAPSHOT);
     int status = range_bounds(ctl, end_bytes, &begin, &end);
 
+    if (status == CTL_OK && ctl_has(ctl, CTL_OPT_POS) && !is_snapshot) {
+        return ctl_fail(CTL_USAGE, "only a snapshot has a position; add --snapshot");
+    }
     if (status == CTL_OK) {
         status = ctl_open(ctl);
     }
@@ -592,12 +636,15 @@ int ctl_range(struct ctl *ctl)
     }
     out.items = ctl->format == CTL_JSON ? json_array() : NULL;
     out.ats = ctl->format == CTL_JSON ? json_array() : NULL;
-    status = range_pages(ctl, begin, end, &out);
+    status = (is_snapshot ? range_snapshot : range_pages)(ctl, begin, end, &out);
     if (ctl->format == CTL_JSON && status == CTL_OK) {
         json_t *object = json_object();
 
         ctl_json_set(object, "items", out.items);
         ctl_json_set(object, "at", out.ats);
+        if (out.pos != NULL) {
+            ctl_json_set(object, "pos", json_string(out.pos));
+        }
         out.items = NULL;
         out.ats = NULL;
         ctl_json_print(object);

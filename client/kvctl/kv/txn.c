@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
 
@@ -115,11 +116,17 @@ static int parse_compare(struct parse *p)
     return CTL_OK;
 }
 
-/* `ttl 10s` behind a put or add. */
+/* `ttl 10s` behind a put or add, or `lease` behind a put. */
 static int parse_ttl(struct parse *p, struct kv_txn_op *op)
 {
     const char *const *w;
 
+    if (p->at < p->words_count && op->op == KV_OP_PUT &&
+        strcmp(p->words[p->at], "lease") == 0) {
+        op->limit = KV_TXN_LEASE;
+        p->at++;
+        return CTL_OK;
+    }
     if (p->at >= p->words_count || strcmp(p->words[p->at], "ttl") != 0) {
         return CTL_OK;
     }
@@ -453,6 +460,16 @@ static int at_end_note(struct ctl *ctl)
                       : ctl_fail(CTL_DATA, "cannot pass the transaction to the worker");
 }
 
+static bool has_lease(const struct kv_txn_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i].limit == KV_TXN_LEASE) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --at-end: the job's worker carries it out. */
 static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
 {
@@ -463,13 +480,16 @@ static int txn_note(struct ctl *ctl, const struct kv_txn *txn)
             "txn --at-end accepts neither else nor other options; a false comparison "
             "fails the job's attempt");
     }
-    return at_end_note(ctl);
+    return has_lease(txn->then, txn->then_count)
+               ? ctl_fail(CTL_USAGE, "txn --at-end cannot write leased keys; use a TTL")
+               : at_end_note(ctl);
 }
 
 int ctl_txn(struct ctl *ctl)
 {
     const struct kv_result *r;
     struct kv_txn txn = {0};
+    struct kv_extension extension = {0};
     struct kv_request request =
         ctl_has(ctl, CTL_OPT_ONE_SLOT) ? kv_transact_one_slot(&txn) : kv_transact(&txn);
     int status = ctl_txn_parse(&ctl->arena, ctl->words, ctl->words_count, &txn);
@@ -477,6 +497,11 @@ int ctl_txn(struct ctl *ctl)
     bytewise_warn(ctl, &txn);
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_AT_END)) {
         return txn_note(ctl, &txn);
+    }
+    if (has_lease(txn.then, txn.then_count) ||
+        has_lease(txn.otherwise, txn.otherwise_count)) {
+        status = ctl_lease(ctl, &extension);
+        request = kv_extend(request, &extension, sizeof extension);
     }
     status = status == CTL_OK ? ctl_call(ctl, request, &r) : status;
     if (status != CTL_OK) {
