@@ -10,6 +10,7 @@
 #include "jepsen/checker/bank.h"
 #include "jepsen/checker/availability.h"
 #include "jepsen/checker/counter.h"
+#include "jepsen/checker/leased.h"
 #include "jepsen/checker/leases.h"
 #include "jepsen/checker/linear.h"
 #include "jepsen/checker/once.h"
@@ -279,6 +280,9 @@ static void check_run(struct run *r, enum workload_check check)
         break;
     case WORKLOAD_CHECK_LEASES:
         leases_check(&r->history, v);
+        break;
+    case WORKLOAD_CHECK_LEASED:
+        leased_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_SCAN:
         scan_check(&r->history, v);

@@ -51,9 +51,10 @@ struct worker {
 static int marks_add(struct worker *w, const struct kv_result *r)
 {
     struct history *h = w->all->o.history;
+    bool is_atomic = r->op == KV_OP_TXN || (r->op == KV_OP_RANGE && r->value.len > 0);
     int rc = 0;
 
-    for (size_t i = 1; r->op == KV_OP_TXN && i < r->ats_count && rc == 0; i++) {
+    for (size_t i = 1; is_atomic && i < r->ats_count && rc == 0; i++) {
         rc = history_mark_add(
             h, (struct history_mark){HISTORY_MARK_AT, r->ats[i].group, r->ats[i].rev});
     }

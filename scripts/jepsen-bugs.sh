@@ -47,6 +47,8 @@ K119 leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
 K121 pause-redis-register redis-register pause:leaders 3 24 -
 K122 kill-redis-counter redis-counter kill:leaders 3 24 -
 K123 leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
+LEASE_REPLY_EARLY partition-leased leased partition 3 24 -
+SNAPSHOT_UNCHECKED partition-bank-groups bank-groups partition 3 24 -
 END
 }
 

@@ -64,6 +64,8 @@ groups-power bank-groups power 3
 member append member:one 3
 member-remove set member:remove-leaders,kill:one 4 --replicas 3
 heal append heal:leaders,partition:one 4 --replicas 3
+leased leased groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 200 --rate-min 50
+snapshot bank-groups groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 300
 reshard scan groups:cancel,kill:one,partition:one 3 --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
 upgrade register upgrade,pause:one 3
 secure-certs append certs,partition:one 3 --secure
@@ -180,7 +182,7 @@ END
 reshard_matrix() {
   local workload nodes more
   for workload in register set counter append ids txn bank once session watch watch-ring \
-    lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan; do
+    lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan leased; do
     for nodes in 3 5; do
       case $workload-$nodes in
         once-* | queue-*) more='--deadline 5000' ;;
@@ -297,7 +299,7 @@ long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
   local -a workloads=(register set counter append ids txn bank once session lock-set watch
-    redis-register redis-counter http-register txn-groups bank-groups scan)
+    redis-register redis-counter http-register txn-groups bank-groups scan leased)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))

@@ -6,8 +6,9 @@
  * that need only the first account to be as it was. A look reads all accounts in one
  * kv.txn, by gets or by a range. Every look must add up to the same total.
  *
- * The accounts of `bank` share a {tag}. Those of `bank-groups` lie in any groups, so no
- * range reads them; and the revisions that were read and written go into the history.
+ * The accounts of `bank` share a {tag}. Those of `bank-groups` lie in any groups, and
+ * its range is a snapshot range; the revisions that were read and written go into the
+ * history.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -45,8 +46,11 @@ static void look_make(struct work *w, int64_t how)
     for (int64_t i = 0; i < BANK_ACCOUNTS; i++) {
         account_add(w, i);
     }
-    snprintf(w->name, sizeof w->name, "{bank/%u}/", w->key);
-    snprintf(w->end, sizeof w->end, "{bank/%u}0", w->key); /* '0' follows '/'. */
+    snprintf(w->name, sizeof w->name, w->txn.is_spread ? "bank/%u/" : "{bank/%u}/",
+             w->key);
+    /* '0' follows '/'. */
+    snprintf(w->end, sizeof w->end, w->txn.is_spread ? "bank/%u0" : "{bank/%u}0",
+             w->key);
 }
 
 static void bank_next(struct workload_state *s, struct work *w)
@@ -56,7 +60,7 @@ static void bank_next(struct workload_state *s, struct work *w)
 
     workload_lane(s, w);
     if (workload_is_reader(s, w->worker)) {
-        look_make(w, w->txn.is_spread ? BY_GETS : (int64_t)prng_below(w->prng, 2));
+        look_make(w, (int64_t)prng_below(w->prng, 2));
         return;
     }
     to += to >= from;
@@ -118,6 +122,11 @@ static struct kv_request bank_request(struct workload_state *s, struct work *w)
     if (w->f == HISTORY_TRANSFER || w->extra == BY_GETS) {
         return workload_txn_read(w);
     }
+    if (t->is_spread) {
+        w->extension = (struct kv_extension){.snapshot = 1};
+        return kv_extend(kv_range(kv_str(w->name), kv_str(w->end)), &w->extension,
+                         sizeof w->extension);
+    }
     t->ops[0] = (struct kv_txn_op){
         .op = KV_OP_RANGE, .key = kv_str(w->name), .value = kv_str(w->end)};
     t->txn = (struct kv_txn){.then = t->ops, .then_count = 1};
@@ -157,6 +166,11 @@ static bool balances_take(struct work *w, const struct kv_result *r)
     for (uint32_t i = 0; i < t->keys_count; i++) {
         t->keys[i].number = BANK_BEGIN; /* An earlier try may have found more. */
         t->keys[i].rev = 0;
+    }
+    if (r->op == KV_OP_RANGE) {
+        return range_take(w, &(struct kv_txn_result){.more = r->more,
+                                                     .items = r->items,
+                                                     .items_count = r->items_count});
     }
     if (!r->succeeded) {
         return false;

@@ -35,6 +35,7 @@ static const struct workload *const workloads[] = {
     &workload_http_lock,
     &workload_http_watch,
     &workload_revisions,
+    &workload_leased,
 };
 
 const struct workload *workload_at(uint32_t at)

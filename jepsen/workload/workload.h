@@ -60,6 +60,7 @@ enum workload_check {
     WORKLOAD_CHECK_SPANS,    /* Enough transactions had keys of several groups. */
     WORKLOAD_CHECK_SCAN,     /* Each scan finds every key once. */
     WORKLOAD_CHECK_LEASES,   /* No two owners hold a lock within their leases. */
+    WORKLOAD_CHECK_LEASED,   /* A leased key lives as long as its lease. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -100,6 +101,7 @@ struct work {
     char *expected;                /* cas: what must be there; workload_expect(). */
     size_t expected_len, expected_cap; /* bytes */
     struct work_txn txn;
+    struct kv_extension extension;                /* The request may point to it. */
     struct history_mark marks[WORKLOAD_TXN_KEYS]; /* Set by result(), for its row. */
     uint32_t marks_count;
     uint64_t token;    /* Of a lock that was taken for the operation. */
@@ -284,6 +286,7 @@ extern const struct workload workload_revisions;
 extern const struct workload workload_queue;
 extern const struct workload workload_scan;
 extern const struct workload workload_large;
+extern const struct workload workload_leased;
 extern const struct workload workload_txn; /* Both in txn.c. */
 extern const struct workload workload_txn_groups;
 extern const struct workload workload_bank; /* Both in bank.c. */

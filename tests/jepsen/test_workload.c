@@ -689,10 +689,15 @@ static void a_bank_of_any_groups_names_what_it_read_and_wrote(void **unused)
     workload_work_close(&k);
 
     k = work_of(4); /* A reader. */
-    for (int i = 0; i < 20; i++) {
+    do {
         next_of(w, &k, HISTORY_READ);
-        assert_int_equal(w->request(&state, &k).txn->then_count, 5);
-    }
+    } while (w->request(&state, &k).op != KV_OP_RANGE);
+    assert_int_equal(k.extension.snapshot, 1);
+    assert_string_equal(k.name, "bank/1/");
+    do {
+        next_of(w, &k, HISTORY_READ);
+    } while (w->request(&state, &k).op != KV_OP_TXN);
+    assert_int_equal(w->request(&state, &k).txn->then_count, 5);
     r = lists_found(values, 5, results);
     assert_int_equal(w->result(&state, &k, &r), WORK_OK);
     assert_int_equal(k.marks_count, 5);

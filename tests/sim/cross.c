@@ -113,7 +113,7 @@ void cross_close(struct sim *s)
     }
 }
 
-static int64_t amount_of(struct sim *s, struct kv_bytes value)
+int64_t cross_amount(struct sim *s, struct kv_bytes value)
 {
     int64_t amount = 0;
 
@@ -123,7 +123,7 @@ static int64_t amount_of(struct sim *s, struct kv_bytes value)
     return amount;
 }
 
-static void sum_check(struct sim *s, int64_t sum, const char *when)
+void cross_sum_check(struct sim *s, int64_t sum, const char *when)
 {
     s->counts.cross_sums++;
     if (sum != 0) {
@@ -148,10 +148,10 @@ void cross_judge(struct sim *s, const struct peace *p)
     }
     for (uint32_t i = 0; i < CROSS_ACCOUNTS && has_all; i++) {
         has_all = kinds_peek(s, p, kv_bytes_str(s->crossers->accounts[i]), &value);
-        sum += has_all ? amount_of(s, value) : 0;
+        sum += has_all ? cross_amount(s, value) : 0;
     }
     if (has_all && tries_can_all_end(s, p)) {
-        sum_check(s, sum, "after the faults");
+        cross_sum_check(s, sum, "after the faults");
     }
 }
 
@@ -375,9 +375,9 @@ static void bank_take(struct sim *s, const struct crosser *k, const struct rpc_r
         struct rpc_reply_op op;
 
         rpc_reply_result_get(r, i, &op);
-        sum += amount_of(s, op.value);
+        sum += cross_amount(s, op.value);
     }
-    sum_check(s, sum, "in a transaction");
+    cross_sum_check(s, sum, "in a transaction");
 }
 
 /* ---- shared keys: each operation enters its key's history ---- */

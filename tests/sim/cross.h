@@ -3,6 +3,8 @@
  *   cross.c        transfers between accounts without a {tag}, which sum to 0;
  *                  transactions on the keys that all clients share
  *   cross_lists.c  list reads and appends, also as single requests and in RESP
+ *   cross_leases.c    puts with leases, alone and in transactions
+ *   cross_snapshot.c  snapshot ranges of the accounts
  *   once.c         one client that retries transfers
  *
  * They send in synchronized bursts (beats), so that locks conflict even at a low rate.
@@ -18,7 +20,8 @@
 enum {
     CROSS_ACCOUNTS = 12,
     CROSS_LEGS_MAX = 8, /* Accounts per transfer. */
-    CROSS_LISTS = 8,    /* Lists in use at a time. */
+    CROSS_LEASES = 3,
+    CROSS_LISTS = 8, /* Lists in use at a time. */
 };
 
 /* State shared by a seed's clients. */
@@ -33,9 +36,16 @@ struct crossers {
         uint32_t adds;    /* Odd keys: appends requested. */
         struct list seen; /* Even keys: the longest list read. */
     } in_use[CROSS_LISTS];
+    struct cross_lease {
+        uint64_t granted; /* The highest token that a client has got. */
+        uint64_t cleared; /* Replies have promised that the keys up to it are gone. */
+        uint64_t ended;   /* The highest token of which a key was missing. */
+    } leases[CROSS_LEASES];
+    uint32_t racing_lease; /* 1 + the lock that a prompted client releases; 0: none. */
 };
 
-extern const struct client_kind kind_cross_lists, kind_cross_redis;
+extern const struct client_kind kind_cross_lists, kind_cross_redis, kind_cross_leases,
+    kind_cross_snapshot;
 
 /* Draws the faults of ambush.h, and bounds the load on a shared key. */
 void cross_swarm(struct sim *s, const struct sim_swarm *fixed);
@@ -50,6 +60,10 @@ bool cross_is_beat(struct sim *s, struct sim_client *c);
 /* Writes increments that sum to 0. Returns their count. */
 uint32_t cross_transfer(struct sim *s, struct sim_client *c,
                         struct rpc_txn_op out[CROSS_LEGS_MAX]);
+/* Returns the amount in an account's value. */
+int64_t cross_amount(struct sim *s, struct kv_bytes value);
+/* Fails the seed unless the sum of all accounts is 0. */
+void cross_sum_check(struct sim *s, int64_t sum, const char *when);
 /* Sends a kv.txn after ask_begin(), sometimes with a short deadline. */
 void cross_send(struct sim *s, struct sim_client *c, struct rpc_request *q,
                 const struct rpc_txn *txn, struct buf *b);

@@ -13,6 +13,7 @@
 #include "tests/sim/shards.h"
 
 enum {
+    TTL_BINDING_AT = 10,       /* In the value of a ROW_TTL. */
     RECEIPT_UNTIL_END = 1 + 8, /* A receipt begins with its format and expiry. */
     BLOOM_ID_BYTES = 10,
     BLOOM_KEY_BYTES_MAX = 32,
@@ -148,6 +149,11 @@ static void differs(const struct comparison *k, const struct row *row, const cha
                k->h->move, k->h->from, k->h->to, (int)len, name, row->kind, how);
 }
 
+static struct kv_bytes bytes_after(struct kv_bytes b, size_t skipped)
+{
+    return kv_bytes(b.data + skipped, b.len - skipped);
+}
+
 /* The lifetime left at some time after BEGIN is added to the destination's time. */
 static void expiry_compare(const struct comparison *k, const struct row *source,
                            const struct row *copy)
@@ -157,7 +163,13 @@ static void expiry_compare(const struct comparison *k, const struct row *source,
     uint64_t least_ms = until_ms - KV_MIN(until_ms, k->from->time_ms);
     uint64_t most_ms = until_ms - KV_MIN(until_ms, k->from->begun_ms);
 
-    if (copy_ms < k->to->begun_ms + least_ms) {
+    if (until_ms == 0 || copy_ms == 0) { /* A leased key that is not due. */
+        if (until_ms != copy_ms ||
+            !kv_bytes_equal(bytes_after(source->value, TTL_BINDING_AT),
+                            bytes_after(copy->value, TTL_BINDING_AT))) {
+            differs(k, source, "has another lease");
+        }
+    } else if (copy_ms < k->to->begun_ms + least_ms) {
         differs(k, source, "expires early");
     } else if (copy_ms > k->to->time_ms + KV_MAX(most_ms, (uint64_t)MOVE_POSTPONE_MS)) {
         differs(k, source, "expires late");
@@ -192,11 +204,6 @@ static void named_compare(const struct comparison *k, enum table_number number)
             differs(k, copy, "is not in the source");
         }
     }
-}
-
-static struct kv_bytes bytes_after(struct kv_bytes b, size_t skipped)
-{
-    return kv_bytes(b.data + skipped, b.len - skipped);
 }
 
 /* The destination may have swept a receipt that could expire during the move. */

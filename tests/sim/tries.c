@@ -162,7 +162,8 @@ static uint64_t keys_digest(const struct applied *a, struct kv_bytes txn)
     return rc == 0 ? digest : 0;
 }
 
-static void keys_check(struct applied *a)
+/* A move's entries change hidden rows, which a range without a {tag} may enclose. */
+static void keys_check(struct applied *a, bool is_move)
 {
     for (const struct prepared *p = a->g->apply.locks.first; p != NULL; p = p->next) {
         uint64_t digest = keys_digest(a, p->part.txn);
@@ -172,6 +173,8 @@ static void keys_check(struct applied *a)
         seen = part_find(a->try, a->g->id, 0);
         if (seen == NULL) {
             broken(a, JUDGE_OUTCOME, "holds locks of a part that has ended");
+        } else if (is_move && txn_wide_bytes(p->part.txn) > 0) {
+            seen->keys = digest;
         } else if (digest != 0 && seen->keys != 0 && digest != seen->keys) {
             broken(a, JUDGE_OUTCOME, "is prepared, and one of its keys has changed");
         } else if (digest != 0) {
@@ -306,7 +309,7 @@ void tries_applied(struct env *e, struct group *g, const struct raft_entry *entr
     command_seen(&a, &c);
     if (a.is_first) {
         a.s->tries->applied[g->id] = entry->pos.index;
-        keys_check(&a);
+        keys_check(&a, c.step.len > 0);
     }
 }
 
