@@ -9,6 +9,7 @@
 #   ci         test, and what the longer stages need: clang, linters, shells, clients, a browser
 #   old        what kvd 0.1.0 needs, for the mixed-version tests
 #   deb        what `make deb` needs
+#   wheel      what `make wheel` needs
 #   deb-test   what tests in empty Debian roots need
 #   bench      what `make bench-versus` needs
 #   etcd       etcd, unpacked into $BUILD/tools
@@ -26,10 +27,11 @@ build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-
   libisal-dev libmd-dev libssl-dev liburing-dev"
 jepsen_packages="libhiredis-dev"
 test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils procps"
+wheel_packages="python3-pip python3-setuptools python3-wheel"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim ca-certificates iproute2 nftables openssl redis-tools python3-redis
   jq zstd btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 libnghttp2-dev
-  valgrind chromium-headless-shell|chromium"
+  golang-go $wheel_packages python3-venv git valgrind chromium-headless-shell|chromium"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
   eslint@9.39.5 @eslint/js@9.39.5 globals@17.15.1"
 
@@ -51,7 +53,8 @@ for kind in "${@:-build}"; do
       command -v npm > /dev/null || want="$want nodejs npm"
       ;;
     old) want="$want $build_packages libinih-dev" ;;
-    deb) want="$want $build_packages build-essential debhelper" ;;
+    deb) want="$want $build_packages build-essential debhelper dh-python python3" ;;
+    wheel) want="$want $wheel_packages" ;;
     deb-test)
       want="$want lintian mmdebstrap iproute2 e2fsprogs"
       [ "$(uname -m)" != x86_64 ] || want="$want qemu-system-x86"
@@ -59,7 +62,7 @@ for kind in "${@:-build}"; do
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|deb-test|bench|etcd|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|bench|etcd|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done

@@ -3,13 +3,14 @@
 #
 #   package.sh dist VERSION    $BUILD/kvd-VERSION.tar.gz
 #   package.sh deb VERSION     the same, then $BUILD/deb/*.deb; symbols in $BUILD/deb/debug/
+#   package.sh wheel VERSION   $BUILD/wheel/*.whl, the Python client
 #
 # It packs the files that git knows, as they are now; without git, those that the tar file
 # had. Nothing is written outside $BUILD.
 # Env: BUILD (build), JOBS (1).
 set -euo pipefail
 umask 022
-name=kvd-${2:?usage: package.sh dist|deb VERSION}
+name=kvd-${2:?usage: package.sh dist|deb|wheel VERSION}
 mkdir -p "${BUILD:-build}"
 build=$(cd "${BUILD:-build}" && pwd)
 
@@ -57,8 +58,22 @@ deb() {
   echo "Install them: sudo apt install $(printf %q "$out")/*.deb"
 }
 
+# setuptools writes into the source directory, so it gets a copy.
+wheel() {
+  local out=$build/wheel
+  rm -rf "$out"
+  mkdir "$out"
+  cp -RL client/python "$out/source"
+  /usr/bin/python3 -m pip wheel --quiet --no-deps --no-index --no-build-isolation --no-cache-dir --wheel-dir "$out" "$out/source"
+  rm -rf "$out/source"
+  [ -f "$out/$name-py3-none-any.whl" ] ||
+    die "client/python/pyproject.toml does not have the Makefile's VERSION ${name#kvd-}; change it there"
+  echo "$out/$name-py3-none-any.whl"
+}
+
 case $1 in
   dist) dist; echo "$build/$name.tar.gz" ;;
   deb) dist; deb ;;
-  *) die "usage: package.sh dist|deb VERSION" ;;
+  wheel) wheel ;;
+  *) die "usage: package.sh dist|deb|wheel VERSION" ;;
 esac

@@ -20,7 +20,7 @@ part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist deb deb-test debian-test
+.PHONY: install install-service uninstall dist wheel deb deb-test debian-test
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -55,8 +55,12 @@ uninstall: ## remove the installed files, except the configuration and the data
 dist: ## create the source archive $(BUILD)/kvd-VERSION.tar.gz
 	@BUILD='$(BUILD)' scripts/package.sh dist '$(VERSION)'
 
+wheel: ## build the Python client's wheel in $(BUILD)/wheel
+	@scripts/deps.sh wheel
+	@BUILD='$(BUILD)' scripts/package.sh wheel '$(VERSION)'
+
 # The package's own make is not to hear of this one's variables.
-deb: ## build the Debian packages kvd, kvctl, libkv0 and libkv-dev in $(BUILD)/deb
+deb: ## build the Debian packages kvd, kvctl, libkv0, libkv-dev and python3-kvd in $(BUILD)/deb
 	@scripts/deps.sh deb
 	@env -i PATH="$$PATH" HOME="$$HOME" TMPDIR="$${TMPDIR:-/tmp}" BUILD='$(BUILD)' JOBS='$(JOBS)' \
 	  scripts/package.sh deb '$(VERSION)'

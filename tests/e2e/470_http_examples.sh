@@ -9,9 +9,9 @@
 
 page=$PWD/docs/http-examples.md
 out=$work/out
-export no_proxy=127.0.0.1 PYTHONUNBUFFERED=1
-declare -A interpreter=([sh]=sh [py]=$python [mjs]=node) pid
-languages=(sh py)
+export no_proxy=127.0.0.1
+declare -A interpreter=([sh]=sh [mjs]=node) pid
+languages=(sh)
 ! command -v node > /dev/null || languages+=(mjs)
 plan $((8 + 14 * ${#languages[@]}))
 if command -v node > /dev/null; then ok "Node runs" node --version; else skip "Node runs" "node is not installed"; fi
@@ -27,7 +27,7 @@ extract() {
 
 # shown PROGRAM: the output that the page shows for it.
 shown() {
-  awk -v name=" $1.py" '/^```/ { on = 0 } /^\$ / { on = on || index($0, name); next } on' "$page"
+  awk -v name=" $1.mjs" '/^```/ { on = 0 } /^\$ / { on = on || index($0, name); next } on' "$page"
 }
 mask_tokens() { sed -E 's/token [0-9]+/token N/g' "$@"; }
 
@@ -72,19 +72,19 @@ ok "three nodes start" up 3 || done_testing
 
 # Writes the values 1 to 300 to ten keys; at least half of them after the kill.
 write_events() {
-  cd "$work/direct" && "$python" - "$work/killed" << 'END'
-import os, sys, time
-from kv import kv
+  PYTHONPATH=client/python KVCTL_ENDPOINTS=$(endpoints) "$python" -B - "$work/killed" << 'END'
+import os, sys, time, kvd
+kv = kvd.Client(timeout=60)
 for i in range(1, 301):
     time.sleep(0 if i > 150 else 0.005)
     while i > 150 and not os.path.exists(sys.argv[1]):
         time.sleep(0.01)
-    kv("kv.put", key=f"cfg/{i % 10}", value=str(i))
+    kv.put(f"cfg/{i % 10}", str(i))
 END
 }
 
 # Each CAS loop is paused after its first increment, so that all compete during the kill.
-declare -A increments=([sh]=3 [py]=147 [mjs]=50)
+declare -A increments=([sh]=3 [mjs]=150)
 total=0
 must ctl put cfg/color red
 for l in "${languages[@]}"; do

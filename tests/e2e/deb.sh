@@ -11,7 +11,7 @@
 . "$e2e/systemd.sh"
 cd "$checkout" || exit 1 # The sources are packed as files, not as links.
 machine_tests=$(($(systemd_checks | wc -l) + 1))
-tests=$((26 + machine_tests))
+tests=$((27 + machine_tests))
 
 plan $tests
 if why=$(root_impossible); then
@@ -35,7 +35,7 @@ else
   ok "make deb" make deb BUILD="$built"
   is "the checkout and its builds stay as they were" "$before" around
 fi
-is "there are four packages" "kvctl kvd libkv-dev libkv0" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
+is "there are five packages" "kvctl kvd libkv-dev libkv0 python3-kvd" sh -c "cd '$debs' && ls *.deb | sed 's/_.*//' | paste -sd ' '"
 lintian --fail-on error,warning "$debs"/*.deb > "$work/lintian.log" 2>&1 &
 linter=$!
 waited() { wait "$1" || ! cat "$2"; }
@@ -130,7 +130,8 @@ ok "pages, completion and the rest are in their places" inside "cd /usr/share; l
 ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f in /usr/share/doc/libkv-dev/examples/*.c; do
   gcc $f $(pkg-config --cflags --libs libkv libuv) -o $(basename $f .c)
   gcc $f $(pkg-config --cflags --libs --static libkv | sed s/-lkv/-l:libkv.a/) -o static; done'
-is "and one runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
+is "python3-kvd writes and reads a key" hi serving "$node" "python3 -c 'import kvd; kv = kvd.Client(); kv.put(\"py\", \"hi\"); print(kv.get(\"py\"))'"
+is "a C example runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
 
 echo "zone = mine" >> "$root/etc/kvd/kvd.conf"
 is "an upgrade stops nothing, and leaves the restart to kvd-restart" "start --no-block kvd-restart.service" asked "dpkg -i /newer.deb"
@@ -139,7 +140,7 @@ is "a stopped node stays so" "" asked "rm /run/active; dpkg -i /newer.deb"
 is "settings and data are kept" "zone = mine hello" serving "$node" 'echo $(tail -n 1 /etc/kvd/kvd.conf) $(kvctl get greeting)'
 is "removing stops it" stop asked "touch /run/active; dpkg --remove kvd"
 is "installing it again starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"
-asked "dpkg --purge kvd kvctl libkv0 libkv-dev" > /dev/null
+asked "dpkg --purge kvd kvctl libkv0 libkv-dev python3-kvd" > /dev/null
 ok "purging says that the data stays" grep 'the data in /var/lib/kvd stays' "$work/said"
 is "and leaves nothing else" "" find "$root/etc" "$root/usr" -name 'kvd*' -o -name '*kvctl*' -o -name 'libkv*'
 asked "dpkg -i /debs/kvd_*.deb /debs/kvctl_*.deb" > /dev/null

@@ -52,10 +52,13 @@ lint() {
   fi
 }
 
-echo "1..5"
+echo "1..7"
 lint shellcheck '\.sh$|^\.ci/run$|^debian/.*\.p(re|ost)(inst|rm)$' 10 shellcheck -f gcc
 lint clang-tidy '\.[ch]$' 1 bash -c 'clang_tidy_cached "$0"'
 lint pyflakes3 '\.py$' 100 pyflakes3
 lint mypy '^(?!tests/).*\.py$' 100 env MYPYPATH=scripts mypy --strict --cache-dir=/dev/null --no-error-summary
 lint eslint '\.[cm]?js$' 100 eslint --config "$here/eslint.config.js"
+lint gofmt '\.go$' 100 sh -c '! gofmt -d "$@" 2>&1 | grep .' gofmt
+# shellcheck disable=SC2016  # for the inner shell
+lint go '\.go$' 1 sh -c 'cd "${0%/*}" && GOFLAGS=-buildvcs=false go vet .'
 exit $failed

@@ -184,6 +184,8 @@ printf '#!/bin/bash\nrm -- $1\n' > scripts/zz.sh
 printf 'def zz(a):\n    return a\n' > scripts/zz.py
 echo 'print(missing)' > tests/zz.py
 echo 'missing();' > tests/zz.js
+printf 'module zz\n' > tests/go.mod
+printf 'package zz\nfunc zz(a int) { a = a }\n' > tests/zz.go
 lint
 say $((! $?)) "lint: its exit status"
 finds '^scripts/zz.sh:2:.*SC2086' shellcheck
@@ -198,6 +200,8 @@ finds '^tests/zz.py:1:.*missing' pyflakes3
 say $? "lint: an undefined name in Python"
 finds 'no-undef' eslint
 say $? "lint: an undefined name in JavaScript"
+finds '^+func zz' gofmt && finds 'zz.go:2:.*self-assignment' 'go$'
+say $? "lint: Go that is not formatted, and assigns a variable to itself"
 
 commit() { git add . && git -c user.name=test -c user.email=test@example.org commit -q -m "$1"; }
 git init -q && commit released && cp scripts/zz.sh scripts/committed.sh && commit later && cp scripts/zz.sh scripts/untracked.sh

@@ -1,0 +1,213 @@
+package kvd
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Item is a key and its value.
+type Item struct {
+	Key, Value string
+	Rev        int64
+	TTL        time.Duration // The remaining time, or the TTL of the key's lease; 0 if none.
+	Leased     bool
+}
+
+// reply has the fields of all results of keys, and of a range's items.
+type reply struct {
+	Key, Value, Next             data
+	Rev                          int64
+	TTL                          int64 `json:"ttl_ms"`
+	Found, Leased, Deleted, More bool
+	Swapped                      *bool
+	Items                        []reply
+	Token                        string
+}
+
+func (r *reply) item(key string) Item {
+	const longest = 1<<63 - 1
+	ttl := shorter(time.Duration(r.TTL), longest/time.Millisecond) * time.Millisecond
+	return Item{Key: key, Value: string(r.Value), Rev: r.Rev, TTL: ttl, Leased: r.Leased}
+}
+
+func (r *reply) items() []Item {
+	items := make([]Item, len(r.Items))
+	for i := range r.Items {
+		items[i] = r.Items[i].item(string(r.Items[i].Key))
+	}
+	return items
+}
+
+// An Option changes a request. The cluster refuses an option that the method does not take.
+type Option func(params)
+
+// TTL makes the key of a Put or Incr expire.
+func TTL(d time.Duration) Option { return func(p params) { p["ttl_ms"] = milliseconds(d) } }
+
+// KeepTTL makes an Incr keep the key's TTL; the option TTL then applies only if it has none.
+func KeepTTL() Option { return func(p params) { p["keep_ttl"] = true } }
+
+// IfRev makes a Put or Delete fail with ErrConflict unless the key has this revision. 0
+// requires a missing key.
+func IfRev(rev int64) Option { return func(p params) { p["if_rev"] = rev } }
+
+// Quorum makes a Get ask a quorum of replicas instead of the leader.
+func Quorum() Option { return func(p params) { p["level"] = "quorum" } }
+
+// Stale lets any replica serve a Get or Range. If maxAge is not 0, it limits the staleness.
+func Stale(maxAge time.Duration) Option {
+	return func(p params) { p["level"], p["max_age_ms"] = "stale", milliseconds(maxAge) }
+}
+
+// Between restricts a Range or Snapshot to [begin, end). An empty bound is unlimited.
+func Between(begin, end string) Option {
+	return func(p params) { p["begin"], p["end"] = data(begin), data(end) }
+}
+
+// Idem applies the writes with this id once within a day, even across processes.
+func Idem(id string) Option {
+	return func(p params) { p["idem"], p["idem_ttl_ms"] = data(id), milliseconds(24*time.Hour) }
+}
+
+func (p params) with(options []Option) params {
+	for _, option := range options {
+		option(p)
+	}
+	return p
+}
+
+type session struct {
+	turn  chan struct{} // Is full during a request.
+	mutex sync.Mutex
+	token string
+}
+
+// Session returns a client whose reads use any replica, but see at least what it has
+// written or read. Its requests take turns. token is "", or the Token of another session.
+func (c *Client) Session(token string) *Client {
+	return &Client{transport: c.transport, session: &session{turn: make(chan struct{}, 1), token: token}}
+}
+
+// Token returns the token of a Session, and otherwise "".
+func (c *Client) Token() string {
+	if c.session == nil {
+		return ""
+	}
+	c.session.mutex.Lock()
+	defer c.session.mutex.Unlock()
+	return c.session.token
+}
+
+// do calls a method on keys. token points to the field of out that receives the token.
+func (c *Client) do(ctx context.Context, r request, out any, token *string) error {
+	if c.session != nil {
+		select {
+		case c.session.turn <- struct{}{}:
+			defer func() { <-c.session.turn }()
+		case <-ctx.Done():
+			return &Error{Code: "TIMEOUT", Message: "the session was busy", cause: ctx.Err()}
+		}
+		r.params["token"] = c.Token()
+		if (r.method == "kv.get" || r.method == "kv.range") && r.params["level"] == nil {
+			r.params["level"] = "session"
+		}
+	}
+	_, err := c.call(ctx, r, out)
+	if c.session != nil && err == nil && *token != "" {
+		c.session.mutex.Lock()
+		defer c.session.mutex.Unlock()
+		c.session.token = *token
+	}
+	return err
+}
+
+func (c *Client) read(ctx context.Context, method string, p params) (r reply, err error) {
+	err = c.do(ctx, request{method: method, params: p}, &r, &r.Token)
+	return r, err
+}
+
+func (c *Client) write(ctx context.Context, method, key string, p params) (r reply, err error) {
+	p["key"] = data(key)
+	err = c.do(ctx, request{method: method, params: p, write: true}, &r, &r.Token)
+	if err == nil && p["if_rev"] != nil && r.Swapped != nil && !*r.Swapped {
+		return reply{}, &Error{Code: "CONFLICT", Message: fmt.Sprintf("%q has revision %d, not %d", key, r.Rev, p["if_rev"])}
+	}
+	return r, err
+}
+
+// Get reads a key, or fails with ErrNotFound. By default the read is linearizable.
+func (c *Client) Get(ctx context.Context, key string, options ...Option) (Item, error) {
+	r, err := c.read(ctx, "kv.get", params{"key": data(key), "long_ttl": true}.with(options))
+	if err == nil && !r.Found {
+		err = &Error{Code: "NOT_FOUND", Message: fmt.Sprintf("%q does not exist", key)}
+	}
+	return r.item(key), err
+}
+
+// Put sets a key and returns its revision.
+func (c *Client) Put(ctx context.Context, key, value string, options ...Option) (int64, error) {
+	r, err := c.write(ctx, "kv.put", key, params{"value": data(value)}.with(options))
+	return r.Rev, err
+}
+
+// Delete deletes a key and reports whether it existed.
+func (c *Client) Delete(ctx context.Context, key string, options ...Option) (bool, error) {
+	r, err := c.write(ctx, "kv.del", key, params{}.with(options))
+	return r.Deleted, err
+}
+
+// CAS sets a key if it has the expected value. To require a missing key, use Put with IfRev(0).
+func (c *Client) CAS(ctx context.Context, key, expected, value string, options ...Option) (bool, error) {
+	r, err := c.write(ctx, "kv.cas", key, params{"expected": data(expected), "new": data(value)}.with(options))
+	return r.Swapped != nil && *r.Swapped, err
+}
+
+// Incr adds to an integer value and returns the sum. A missing key counts as 0.
+func (c *Client) Incr(ctx context.Context, key string, delta int64, options ...Option) (int64, error) {
+	var r struct {
+		Value int64
+		Token string
+	}
+	p := params{"key": data(key), "delta": delta}.with(options)
+	err := c.do(ctx, request{method: "kv.incr", params: p, write: true}, &r, &r.Token)
+	return r.Value, err
+}
+
+// pages calls each for the items of a range, and returns the first page's token.
+func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (pos string, err error) {
+	for {
+		page, err := c.read(ctx, "kv.range", p)
+		if err != nil {
+			return "", err
+		}
+		if pos == "" {
+			pos = page.Token
+		}
+		for _, item := range page.items() {
+			if err := each(item); err != nil {
+				return "", err
+			}
+		}
+		if !page.More {
+			return pos, nil
+		}
+		p["begin"] = page.Next
+	}
+}
+
+// Range calls each for the keys with the prefix, in order, until it returns an error.
+// The keys are read in pages, so they are not a snapshot.
+func (c *Client) Range(ctx context.Context, prefix string, each func(Item) error, options ...Option) error {
+	_, err := c.pages(ctx, params{"prefix": data(prefix), "leased": true, "long_ttl": true}.with(options), each)
+	return err
+}
+
+// Snapshot reads the keys with the prefix at one point in time. A watch from pos reports
+// exactly the later changes. It fails with ErrTooLarge above 10,000 keys or 2 MiB.
+func (c *Client) Snapshot(ctx context.Context, prefix string, options ...Option) (items []Item, pos string, err error) {
+	p := params{"prefix": data(prefix), "snapshot": true, "level": "linearizable"}
+	r, err := c.read(ctx, "kv.range", p.with(options))
+	return r.items(), r.Token, err
+}

@@ -1,0 +1,130 @@
+package kvd
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"time"
+)
+
+// Txn is a transaction. If all comparisons are true it applies Then, and otherwise Else.
+type Txn struct {
+	If         []Compare
+	Then, Else []Op
+}
+
+// Compare is a comparison of a Txn. An operator is =, !=, <, >, <= or >=.
+type Compare []any
+
+// Value compares the value bytewise. A missing key differs from every value.
+func Value(key, operator, operand string) Compare {
+	return Compare{"value", data(key), operator, data(operand)}
+}
+
+// Number compares the value as an integer. A missing key counts as 0.
+func Number(key, operator string, operand int64) Compare {
+	return Compare{"number", data(key), operator, operand}
+}
+
+// Rev compares the revision, which is 0 for a missing key.
+func Rev(key, operator string, operand int64) Compare {
+	return Compare{"rev", data(key), operator, operand}
+}
+
+// Exists tests whether the key exists.
+func Exists(key string, expected bool) Compare { return Compare{"exists", data(key), "=", expected} }
+
+// Op is an operation of a Txn.
+type Op struct{ fields []any }
+
+// MarshalJSON encodes the operation for the protocol.
+func (op Op) MarshalJSON() ([]byte, error) { return json.Marshal(op.fields) }
+
+// OpGet reads a key. Result: Found, Item.
+func OpGet(key string) Op { return Op{[]any{"get", data(key)}} }
+
+// OpPut sets a key. Result: Rev.
+func OpPut(key, value string) Op { return Op{[]any{"put", data(key), data(value)}} }
+
+// OpPutTTL sets a key that expires. Result: Rev.
+func OpPutTTL(key, value string, ttl time.Duration) Op {
+	return Op{append(OpPut(key, value).fields, milliseconds(ttl))}
+}
+
+// OpPutLeased sets a key as Lease.Put does. Result: Rev.
+func OpPutLeased(key, value string, lease *Lease) Op {
+	return Op{append(OpPut(key, value).fields, lease.held())}
+}
+
+// OpDelete deletes a key. Result: Found.
+func OpDelete(key string) Op { return Op{[]any{"del", data(key)}} }
+
+// OpIncr adds to an integer value. Result: Number, Rev.
+func OpIncr(key string, delta int64) Op { return Op{[]any{"incr", data(key), delta}} }
+
+// OpRange reads [begin, end). Beside a write, both bounds need the same {tag}. Result:
+// Items, Next.
+func OpRange(begin, end string) Op { return Op{[]any{"range", data(begin), data(end)}} }
+
+// OpResult is the result of an Op.
+type OpResult struct {
+	Item
+	Found  bool
+	Number int64
+	Items  []Item
+	Next   string // The key at which a range continues, or "".
+}
+
+// TxnResult is the result of a Txn.
+type TxnResult struct {
+	Succeeded bool // All comparisons were true.
+	// Results has one element per operation. It is nil if the transaction writes and its
+	// first response was lost.
+	Results []OpResult
+}
+
+type opReply struct {
+	reply
+	Value json.RawMessage // A number for incr.
+}
+
+func (r *opReply) result(op Op) (out OpResult, err error) {
+	if op.fields[0] == "incr" {
+		out.Number, err = strconv.ParseInt(string(r.Value), 10, 64)
+	} else if r.Value != nil {
+		err = json.Unmarshal(r.Value, &r.reply.Value)
+	}
+	out.Item, out.Found = r.item(string(op.fields[1].(data))), r.Found || r.Deleted
+	out.Items, out.Next = r.items(), string(r.Next)
+	return out, err
+}
+
+// Txn runs a transaction atomically, in whichever groups its keys are.
+func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult, error) {
+	p := params{"compare": append([]Compare{}, txn.If...), "then": txn.Then, "else": txn.Else}
+	q := request{method: "kv.txn", params: p.with(options)}
+	for _, op := range append(append([]Op{}, txn.Then...), txn.Else...) {
+		q.write = q.write || len(op.fields) > 0 && op.fields[0] != "get" && op.fields[0] != "range"
+	}
+	var r struct {
+		Succeeded bool
+		Results   []opReply
+		Token     string
+	}
+	if err := c.do(ctx, q, &r, &r.Token); err != nil {
+		return TxnResult{}, err
+	}
+	ops := txn.Else
+	if r.Succeeded {
+		ops = txn.Then
+	}
+	out := TxnResult{Succeeded: r.Succeeded}
+	for i := 0; i < len(ops) && len(r.Results) == len(ops); i++ {
+		result, err := r.Results[i].result(ops[i])
+		if err != nil {
+			return TxnResult{}, &Error{Code: "PROTOCOL", Message: err.Error(), unknown: q.write}
+		}
+		out.Results = append(out.Results, result)
+	}
+	return out, nil
+}

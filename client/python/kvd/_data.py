@@ -1,0 +1,83 @@
+"""Results, and the conversion of keys, values and durations."""
+
+import base64
+import math
+from typing import Any, NamedTuple
+
+Data = str | bytes
+Json = dict[str, Any]
+
+
+def encode(data: Data) -> Json:
+    if isinstance(data, str):
+        data = data.encode("utf-8", "surrogateescape")
+    elif not isinstance(data, (bytes, bytearray)):
+        raise TypeError(f"a key or value must be str or bytes, not {type(data).__name__}")
+    return {"b64": base64.b64encode(data).decode()}
+
+
+def decode(field: str | Json) -> str:
+    if isinstance(field, str):
+        return field
+    return base64.b64decode(field["b64"]).decode("utf-8", "surrogateescape")
+
+
+def milliseconds(seconds: float | None) -> int | None:
+    return None if seconds is None else math.ceil(seconds * 1000)
+
+
+class Item(NamedTuple):
+    """A key and its value. Bytes that are not UTF-8 appear as surrogate escapes."""
+
+    key: str
+    value: str
+    rev: int
+    ttl: float | None = None  # The remaining seconds, or the TTL of the key's lease.
+    leased: bool = False
+
+    @property
+    def data(self) -> bytes:
+        """The exact bytes of the value."""
+        return self.value.encode("utf-8", "surrogateescape")
+
+
+def item_of(fields: Json, key: str | Json | None = None) -> Item:
+    ttl_ms = fields.get("ttl_ms")
+    return Item(decode(key or fields["key"]), decode(fields["value"]), fields["rev"],
+                ttl_ms / 1000 if ttl_ms else None, fields.get("leased", False))
+
+
+class Page(NamedTuple):
+    """The result of a range in a transaction."""
+
+    items: list[Item]
+    next: str | None  # The key at which the range continues, if it has more keys.
+
+
+class Snapshot(NamedTuple):
+    """The keys of a range at one point in time."""
+
+    items: list[Item]
+    pos: str  # A watch from this position reports exactly the later changes.
+
+
+class Event(NamedTuple):
+    """A change of a key."""
+
+    type: str  # put, del, delrange or expire.
+    key: str
+    value: str | None  # None unless the type is put.
+    rev: int
+
+
+class TxnResult(NamedTuple):
+    """Whether the comparisons were true, and one result per operation.
+
+    `results` is None if the transaction writes and its first response was lost.
+    """
+
+    succeeded: bool
+    results: list[Any] | None
+
+    def __bool__(self) -> bool:
+        return self.succeeded

@@ -1,0 +1,58 @@
+"""Exceptions. Each one is either NotApplied or OutcomeUnknown."""
+
+
+class Error(Exception):
+    """A request failed. `code` is an error code of the protocol, such as FENCED."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class OutcomeUnknown(Error):
+    """The write may have been applied, or may be applied later."""
+
+
+class NotApplied(Error):
+    """The request had no effect and never will."""
+
+
+class Unavailable(NotApplied):
+    """No node could serve the request before its timeout."""
+
+
+class Fenced(NotApplied):
+    """The lock or lease is no longer held."""
+
+
+class LockTimeout(NotApplied):
+    """The lock was not acquired within `wait`."""
+
+
+class Conflict(NotApplied):
+    """The key does not have the revision `if_rev`."""
+
+
+class Compacted(NotApplied):
+    """The changes after a watch position were discarded."""
+
+
+class TooLarge(NotApplied):
+    """A key, a value, a transaction or a snapshot exceeds a limit."""
+
+
+class Denied(NotApplied):
+    """The login or a certificate was rejected, or a permission is missing."""
+
+
+BY_CODE: dict[str, type[NotApplied]] = {
+    "FENCED": Fenced,
+    "COMPACTED": Compacted,
+    "TOO_LARGE": TooLarge,
+    "DENIED": Denied,
+    "TLS": Denied,
+}

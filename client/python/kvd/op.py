@@ -1,0 +1,46 @@
+"""The operations of Client.txn()."""
+
+from typing import TYPE_CHECKING, Any
+
+from ._data import Data, Json, Page, decode, encode, item_of, milliseconds
+
+if TYPE_CHECKING:
+    from ._lock import Lease
+
+Op = list[Any]
+
+
+def get(key: Data) -> Op:
+    """Result: an Item, or None."""
+    return ["get", encode(key)]
+
+
+def put(key: Data, value: Data, *, ttl: float | None = None, lease: "Lease | None" = None) -> Op:
+    """Result: the revision."""
+    if lease is not None and ttl is not None:
+        raise ValueError("a key has a lease or a TTL; pass only one of them")
+    end = milliseconds(ttl) if lease is None else [encode(lease.name), lease.token]
+    return ["put", encode(key), encode(value)] + ([] if end is None else [end])
+
+
+def delete(key: Data) -> Op:
+    """Result: whether the key existed."""
+    return ["del", encode(key)]
+
+
+def incr(key: Data, delta: int = 1) -> Op:
+    """Result: the new value."""
+    return ["incr", encode(key), delta]
+
+
+def range(begin: Data, end: Data) -> Op:
+    """Result: a Page. Beside a write, both bounds need the same {tag}."""
+    return ["range", encode(begin), encode(end)]
+
+
+def _result(op: Op, reply: Json) -> Any:
+    if op[0] == "get":
+        return item_of(reply, op[1]) if reply["found"] else None
+    if op[0] == "range":
+        return Page([item_of(i) for i in reply["items"]], decode(reply["next"]) if reply["more"] else None)
+    return reply[{"put": "rev", "del": "deleted", "incr": "value"}[op[0]]]

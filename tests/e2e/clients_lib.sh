@@ -1,0 +1,52 @@
+#!/bin/bash
+# tests/e2e/clients_lib.sh - installs the Python and Go clients, and extracts their manuals' programs.
+#
+# Sourced after lib.sh. Everything is installed below $work, outside the checkout.
+# shellcheck disable=SC2154  # $work, $python and $checkout are from lib.sh
+
+export PYTHONPATH=$work/site PYTHONUNBUFFERED=1 GOFLAGS=-buildvcs=false GOPROXY=off GOCACHE=$BUILD/go-cache
+programs=$work/programs
+
+# pip_install DIRECTORY WHAT
+pip_install() {
+  PYTHONPATH='' "$python" -m pip install --quiet --no-index --no-build-isolation --no-cache-dir --target "$1" "$2"
+}
+
+# Skips the whole script if a tool is missing, as after `make test` alone.
+clients_need_tools() {
+  command -v go > /dev/null && "$python" -c 'import setuptools, wheel, pip' 2> /dev/null && return
+  plan 1
+  skip "the clients are tested" "Go, pip or wheel is not installed; run: make deps"
+  done_testing
+}
+
+python_install() {
+  local wheel
+  wheel=$(make -s --no-print-directory wheel BUILD="$work/build") && pip_install "$work/site" "$wheel"
+}
+
+# Saves each block of the manuals under the name in its first line. Go programs get the
+# module that docs/go.md sets up, and are built into $programs/bin.
+programs_build() {
+  local file
+  mkdir -p "$programs/bin"
+  awk -v dir="$programs" '
+    /^```/ { file = ""; first = FNR + 1; next }
+    FNR == first && /^(#|\/\/) [a-z]+\.(py|go|sh)$/ { file = dir "/" $2; next }
+    file { print > file }' docs/python.md docs/go.md README.md
+  (cd "$programs" && KVD=$checkout sh -e module.sh) || return
+  for file in "$programs"/*.go; do
+    # Like the manual, the files omit the lines that all programs share.
+    { echo "package main; import ($(grep -oE '\b(context|errors|fmt|kvd|log|os|strconv|time)\.' "$file" | sort -u | sed 's/\(.*\)\./"\1"/' | paste -sd ';'))" &&
+      cat "$file"; } > "$file.whole" && mv "$file.whole" "$file"
+  done
+  for file; do
+    (cd "$programs" && go build -o "bin/$file" connect.go "$file.go") || return
+  done
+}
+
+# program LANGUAGE NAME ARG...: becomes the program; run it in a subshell.
+program() {
+  [ "$1" = go ] && exec "$programs/bin/$2" "${@:3}"
+  exec "$python" "$programs/$2.py" "${@:3}"
+}
