@@ -188,6 +188,7 @@ OPTION_TYPES = {
     "EVENT_FILTER": "`put` or `del`",
     "LOCKS": "list of {range} `[name, token]`",
     "FENCE": "`[name, token]` or `[name, token, oldest]`",
+    "LEASE": "`[name, token]`",
     "PREFIX": "bool, or bin of {range} bytes",
     "TRACE": "bool, or a W3C `traceparent` of version `00`",
 }

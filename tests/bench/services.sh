@@ -2,7 +2,7 @@
 # tests/bench/services.sh - the cost of service heartbeats; checks that no instance expires.
 #
 # INSTANCES keys of 100 services are touched three times per TTL_S, as `kvctl service join`
-# does, for three times that long. Half-way node 3 is killed.
+# does without a lease, for three times that long. Half-way node 3 is killed.
 #
 # Env: INSTANCES (10000), TTL_S (15).
 # shellcheck source=tests/bench/lib.sh
