@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Item is a key and its value.
+// Item is a key and its value. Snapshots, transactions and quorum reads do not report TTL
+// and Leased.
 type Item struct {
 	Key, Value string
 	Rev        int64
@@ -43,8 +44,16 @@ func (r *reply) items() []Item {
 // An Option changes a request. The cluster refuses an option that the method does not take.
 type Option func(params)
 
-// TTL makes the key of a Put or Incr expire.
-func TTL(d time.Duration) Option { return func(p params) { p["ttl_ms"] = milliseconds(d) } }
+// TTL makes the key of a write expire after 1 ms to 30 days.
+func TTL(d time.Duration) Option { return func(p params) { p["ttl_ms"] = ttlMilliseconds(d) } }
+
+// ttlMilliseconds gives an invalid TTL for a number without a unit, such as TTL(60).
+func ttlMilliseconds(d time.Duration) int64 {
+	if d < time.Millisecond {
+		return 0
+	}
+	return milliseconds(d)
+}
 
 // KeepTTL makes an Incr keep the key's TTL; the option TTL then applies only if it has none.
 func KeepTTL() Option { return func(p params) { p["keep_ttl"] = true } }
@@ -66,7 +75,7 @@ func Between(begin, end string) Option {
 	return func(p params) { p["begin"], p["end"] = data(begin), data(end) }
 }
 
-// Idem applies the writes with this id once within a day, even across processes.
+// Idem names a write. Repeating it within a day has no effect, even in another process.
 func Idem(id string) Option {
 	return func(p params) { p["idem"], p["idem_ttl_ms"] = data(id), milliseconds(24*time.Hour) }
 }
@@ -107,7 +116,7 @@ func (c *Client) do(ctx context.Context, r request, out any, token *string) erro
 		case c.session.turn <- struct{}{}:
 			defer func() { <-c.session.turn }()
 		case <-ctx.Done():
-			return &Error{Code: "TIMEOUT", Message: "the session was busy", cause: ctx.Err()}
+			return &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
 		}
 		r.params["token"] = c.Token()
 		if (r.method == "kv.get" || r.method == "kv.range") && r.params["level"] == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 )
@@ -92,7 +93,8 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 	h.owner = randomID()
 	sent, err := h.acquire(ctx, method, p)
 	if err != nil {
-		_ = h.release(context.Background(), time.Second) // A request without a response may have been granted.
+		// A request without a response may have been granted.
+		_ = h.release(shorter(h.client.config.Timeout, time.Second))
 		return err
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
@@ -119,6 +121,9 @@ func (h *holder) nextAttempt(p params) {
 
 func (h *holder) acquire(ctx context.Context, method string, p params) (time.Time, error) {
 	p["name"], p["owner"], p["ttl_ms"] = data(h.name), h.owner, milliseconds(h.ttl)
+	if host, err := os.Hostname(); err == nil && p["value"] == nil {
+		p["value"] = fmt.Sprintf("%s:%d", host, os.Getpid()) // For kvctl locks.
+	}
 	q := request{method: method, params: p, prepare: h.nextAttempt}
 	if p["wait_ms"] == nil {
 		// A request that ends before its wait_ms keeps the place in the queue.
@@ -138,8 +143,8 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 			return sent, nil
 		case err == nil && q.wait > 0:
 			hasAnswer = true
-		case err == nil || hasAnswer && ctx.Err() != nil:
-			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name), cause: ctx.Err()}
+		case err == nil:
+			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name)}
 		case errors.As(err, &failure) && failure.Code == "SESSION_EXPIRED" && h.attempt >= 0:
 			h.attempt = -1 // The owner is unique anyway.
 		case !hasAnswer || !errors.Is(err, ErrUnavailable):
@@ -148,9 +153,10 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 	}
 }
 
-func (h *holder) release(ctx context.Context, timeout time.Duration) error {
+func (h *holder) release(timeout time.Duration) error {
 	p := params{"name": data(h.name), "owner": h.owner}
-	_, err := h.client.call(ctx, request{method: "lock.release", params: p, timeout: timeout, prepare: h.nextAttempt}, &struct{}{})
+	q := request{method: "lock.release", params: p, timeout: timeout, prepare: h.nextAttempt}
+	_, err := h.client.call(context.Background(), q, &struct{}{})
 	return err
 }
 
@@ -208,11 +214,12 @@ func (h *holder) Err() error {
 }
 
 // Release releases the lock or lease. After an error, it expires after its TTL instead.
-func (h *holder) Release(ctx context.Context) error {
+// It takes no context, so that it also works after the caller's context has ended.
+func (h *holder) Release() error {
 	h.cancel()
 	var failure *Error
-	err := h.release(ctx, 0)
-	if errors.As(err, &failure) && (failure.unavailable || failure.cause != nil) {
+	err := h.release(0)
+	if errors.As(err, &failure) && failure.unavailable {
 		failure.unknown = true
 	}
 	return err

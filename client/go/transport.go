@@ -192,15 +192,17 @@ func (t *transport) call(ctx context.Context, r request, out any) (time.Time, er
 	if r.write && r.params["idem"] == nil {
 		r.params["idem"] = randomID()
 	}
-	deadline := time.Now().Add(r.timeout + r.wait)
+	deadline, waitLeft := time.Now().Add(r.timeout), r.wait
 	index, pause, mayBeApplied := int(t.preferred.Load()), 20*time.Millisecond, false
 	var failure, refusal *Error
 	for attempts := 1; ; attempts++ {
 		sent := time.Now()
 		var status int
-		if status, failure = t.send(ctx, t.nodes[index], r, shorter(r.timeout/3+r.wait, deadline.Sub(sent)), out); failure == nil {
+		if status, failure = t.send(ctx, t.nodes[index], r, shorter(r.timeout/3, deadline.Sub(sent))+r.wait, out); failure == nil {
 			return sent, nil
 		}
+		waited := shorter(time.Since(sent), waitLeft) // Does not count toward the timeout.
+		deadline, waitLeft = deadline.Add(waited), waitLeft-waited
 		failure.Message += fmt.Sprintf(" (%s at %s)", r.method, t.nodes[index])
 		mayBeApplied = mayBeApplied || r.write && failure.unknown
 		if failure.Code == "COMPACTED" || failure.Code == "TLS" {
@@ -223,7 +225,9 @@ func (t *transport) call(ctx context.Context, r request, out any) (time.Time, er
 			pause = shorter(2*pause, shorter(500*time.Millisecond, r.timeout/10))
 		}
 		if failure.cause = ctx.Err(); failure.cause != nil || !time.Now().Before(deadline) {
-			failure.unavailable = failure.cause == nil
+			if failure.unavailable = failure.cause == nil; !failure.unavailable && failure.Code == "CONNECT" {
+				failure.Code = "CANCELED"
+			}
 			break
 		}
 	}
@@ -267,11 +271,12 @@ func (t *transport) send(ctx context.Context, node string, r request, limit time
 		}
 	} else if err == nil {
 		if json.Unmarshal(text, &reply) == nil && reply.Outcome != "" {
-			return status, &Error{Code: reply.Error, Message: reply.Message, unknown: reply.Outcome != "not_done"}
+			message := strings.ReplaceAll(reply.Message, "https://", "kvds://")
+			return status, &Error{Code: reply.Error, Message: message, unknown: reply.Outcome != "not_done"}
 		}
-		err = fmt.Errorf("status %d is not a response of kvd", status)
+		err = fmt.Errorf("status %d is not a response of a node's client port", status)
 	}
-	failure := &Error{Code: "CONNECT", Message: err.Error(), unknown: connected.Load()}
+	failure := &Error{Code: "CONNECT", Message: err.Error(), unknown: connected.Load() && status/100 != 4}
 	if errors.As(err, &x509.UnknownAuthorityError{}) || errors.As(err, &x509.HostnameError{}) ||
 		errors.As(err, &x509.CertificateInvalidError{}) {
 		failure.Code = "TLS"

@@ -48,7 +48,7 @@ func OpPut(key, value string) Op { return Op{[]any{"put", data(key), data(value)
 
 // OpPutTTL sets a key that expires. Result: Rev.
 func OpPutTTL(key, value string, ttl time.Duration) Op {
-	return Op{append(OpPut(key, value).fields, milliseconds(ttl))}
+	return Op{append(OpPut(key, value).fields, ttlMilliseconds(ttl))}
 }
 
 // OpPutLeased sets a key as Lease.Put does. Result: Rev.

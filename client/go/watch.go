@@ -87,7 +87,7 @@ func (w *Watch) Next(ctx context.Context) (Event, error) {
 	return event, nil
 }
 
-// Pos returns a position from which a new watch misses no event that Next has not returned.
+// Pos returns where a new watch resumes without a gap. It may repeat events of the current batch.
 func (w *Watch) Pos() string {
 	if len(w.events) > 0 {
 		return w.pos

@@ -46,7 +46,7 @@ must kvctl group add 2 --wait 5m
 is "the keys stay leased when their slots move" 20 jq '[.items[] | select(.leased and (.key | endswith("a")))] | length' <(post kv.range '{"leased":true}')
 pos=$(post kv.range '{"snapshot":true}' | jq -r .token)
 for tag in $tags; do must kvctl locks release "{$tag}"; done
-no_leased_key() { ! keys | grep '}a'; }
+no_leased_key() { keys --prefix '{' > "$work/keys" && ! grep '}a' "$work/keys"; }
 ok "and end with their locks, also if those are revoked" no_leased_key
 says "a watch reports expire" 0 '*"type":"expire"*' post kv.watch '{"key":"{1}a","pos":"'"$pos"'"}'
 

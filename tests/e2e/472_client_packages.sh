@@ -47,7 +47,7 @@ must within 10 grep ready "$work/proxy"
 must within 10 grep ready "$work/silent"
 run_clients env CTL=kvctl CLUSTER=scripts/cluster.sh TTL=3 ALL="$KVCTL_ENDPOINTS" NODE1="127.0.0.1:$(client_port 1)" \
   LOSSY="127.0.0.1:$(client_port 7)" SILENT="127.0.0.1:$(client_port 8)" NOBODY="127.0.0.1:$(client_port 9)" \
-  "$python" "$scenarios/run.py" "$scenarios/scenarios.txt" "${drivers[@]}"
+  MONITORING="127.0.0.1:$(http_port 1)" "$python" "$scenarios/run.py" "$scenarios/scenarios.txt" "${drivers[@]}"
 
 must cluster wipe
 unset KVCTL_ENDPOINTS

@@ -35,11 +35,6 @@ programs_build() {
     FNR == first && /^(#|\/\/) [a-z]+\.(py|go|sh)$/ { file = dir "/" $2; next }
     file { print > file }' docs/python.md docs/go.md README.md
   (cd "$programs" && KVD=$checkout sh -e module.sh) || return
-  for file in "$programs"/*.go; do
-    # Like the manual, the files omit the lines that all programs share.
-    { echo "package main; import ($(grep -oE '\b(context|errors|fmt|kvd|log|os|strconv|time)\.' "$file" | sort -u | sed 's/\(.*\)\./"\1"/' | paste -sd ';'))" &&
-      cat "$file"; } > "$file.whole" && mv "$file.whole" "$file"
-  done
   for file; do
     (cd "$programs" && go build -o "bin/$file" connect.go "$file.go") || return
   done

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Literal, Self
 
 from . import op
-from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, milliseconds
+from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds
 from ._errors import Conflict
 from ._lock import Lease, Lock
 from ._transport import Transport
@@ -48,6 +48,8 @@ class Client:
         return Session(self._transport, token)
 
     def _call(self, method: str, params: Json, *, write: bool = False) -> Json:
+        if params.get("level") == "session" and "token" not in params:
+            raise ValueError("a session read needs a session; use Client.session()")
         return self._transport.call(method, params, write=write)
 
     def _write_if(self, method: str, key: Data, params: Json) -> Json:
@@ -71,7 +73,7 @@ class Client:
 
     def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | None = None) -> int:
         """Sets a key and returns its revision. if_rev=0 requires a missing key."""
-        params = {"value": encode(value), "ttl_ms": milliseconds(ttl), "if_rev": if_rev}
+        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl), "if_rev": if_rev}
         return int(self._write_if("kv.put", key, params)["rev"])
 
     def delete(self, key: Data, *, if_rev: int | None = None) -> bool:
@@ -86,15 +88,17 @@ class Client:
 
     def incr(self, key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool = False) -> int:
         """Adds to an integer value and returns the sum. A missing key counts as 0."""
-        params = {"key": encode(key), "delta": delta, "ttl_ms": milliseconds(ttl), "keep_ttl": keep_ttl or None}
+        params = {"key": encode(key), "delta": delta, "ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl or None}
         return int(self._call("kv.incr", params, write=True)["value"])
 
     def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = (), otherwise: Sequence[op.Op] = (),
             *, idem: str | None = None) -> TxnResult:
         """Applies `then` if all comparisons are true, and else `otherwise`, atomically.
 
-        Transactions with the same `idem` are applied once within a day, even across processes.
+        Repeating a transaction with its `idem` within a day has no effect, even in another process.
         """
+        if any(c[0] in ("get", "put", "del", "incr", "range") for c in compare):
+            raise TypeError("the first argument takes comparisons; pass operations as then=[...]")
         params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise)}
         if idem is not None:
             params.update(idem=encode(idem), idem_ttl_ms=86_400_000)

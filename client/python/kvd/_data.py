@@ -26,8 +26,17 @@ def milliseconds(seconds: float | None) -> int | None:
     return None if seconds is None else math.ceil(seconds * 1000)
 
 
+def key_ttl_ms(ttl: float | None) -> int | None:
+    if ttl is not None and not 0 < ttl <= 30 * 86400:
+        raise ValueError(f"ttl is {ttl} seconds; it must be above 0 and at most 30 days, or None")
+    return milliseconds(ttl)
+
+
 class Item(NamedTuple):
-    """A key and its value. Bytes that are not UTF-8 appear as surrogate escapes."""
+    """A key and its value. Bytes that are not UTF-8 appear as surrogate escapes.
+
+    Snapshots, transactions and quorum reads do not report `ttl` and `leased`.
+    """
 
     key: str
     value: str

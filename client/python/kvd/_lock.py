@@ -3,6 +3,7 @@
 import contextlib
 import math
 import os
+import socket
 import threading
 import time
 import uuid
@@ -58,10 +59,12 @@ class _Holder:
         self._lost = _Lost()
         if not ttl >= 0.1 or not (wait is None or wait >= 0):
             raise ValueError("ttl must be at least 0.1 seconds, and wait must not be negative")
+        label = f"{socket.gethostname()}:{os.getpid()}"  # For kvctl locks.
         try:
-            grant = self._acquire(method, {"ttl_ms": milliseconds(ttl), **params}, wait)
+            grant = self._acquire(method, {"ttl_ms": milliseconds(ttl), "value": label, **params}, wait)
         except BaseException:
-            self._release(1)  # A request without a response may have been granted.
+            # A request without a response may have been granted.
+            self._release(min(client._transport.timeout, 1))
             raise
         self.token = grant["token"]
         self._confirm(grant.sent)

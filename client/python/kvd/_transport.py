@@ -71,7 +71,10 @@ class Transport:
         if tls is None and url[1] == "kvds":
             if re.fullmatch("[0-9a-fA-F]{64}", url[5] or ""):
                 raise ValueError("ca=HASH is not supported; use ca=FILE, with the cluster's ca.crt")
-            tls = ssl.create_default_context(cafile=url[5] and urllib.parse.unquote(url[5]))
+            try:
+                tls = ssl.create_default_context(cafile=url[5] and urllib.parse.unquote(url[5]))
+            except OSError as error:
+                raise ValueError(f"cannot read the CA {url[5]}: {error}") from None
         user = user or urllib.parse.unquote(url[2] or "")
         secret = secret or urllib.parse.unquote(url[3] or "")
         if tls is None and (user or secret or url[5]):
@@ -98,7 +101,7 @@ class Transport:
         differ between attempts. Parameters that are None are omitted, except for kv.cas.
         """
         timeout = timeout or self.timeout
-        deadline = now() + timeout + wait
+        deadline, wait_left = now() + timeout, wait
         params = {name: v for name, v in params.items() if v is not None or name in ("expected", "new")}
         if write:
             params.setdefault("idem", uuid.uuid4().hex)
@@ -106,13 +109,15 @@ class Transport:
         refusal: Error | None = None
         while True:
             node, sent = self.nodes[index], now()
-            limit = max(min(timeout / 3 + wait, deadline - sent), 0.001)
+            limit = max(min(timeout / 3, deadline - sent), 0.001) + wait
             body = {"deadline_ms": max(int(limit * 1000), 1), **params, **prepare()}
             status, reply = self._send(node, method, body, limit + RESPONSE_GRACE, timeout / 3)
             if status == 200:
                 reply.sent = sent
                 return reply
-            code, message = reply["error"], f"{reply['message']} ({method} at {node})"
+            waited = min(now() - sent, wait_left)  # Does not count toward the timeout.
+            deadline, wait_left = deadline + waited, wait_left - waited
+            code, message = reply["error"], f"{reply['message']} ({method} at {node})".replace("https://", "kvds://")
             may_be_applied = may_be_applied or (write and reply["outcome"] != "not_done")
             error: Error = BY_CODE.get(code, NotApplied)(code, message)
             if code in NODE_CODES:
@@ -155,10 +160,11 @@ class Transport:
             outcome = "unknown"
             connection.request("POST", f"/v1/{method}", data, self._headers)
             response = connection.getresponse()
-            reply = json.loads(response.read())
-            if not isinstance(reply, dict) or (response.status != 200 and
-                                               not {"error", "message", "outcome"} <= reply.keys()):
-                raise ValueError(f"status {response.status} is not a response of kvd")
+            text = response.read()
+            reply = json.loads(text) if text.startswith(b"{") else None
+            if reply is None or (response.status != 200 and not {"error", "message", "outcome"} <= reply.keys()):
+                outcome = "not_done" if 400 <= response.status < 500 else outcome
+                raise ValueError(f"status {response.status} is not a response of a node's client port")
             is_reusable = len(idle) < IDLE_CONNECTIONS
             return response.status, Reply(reply)
         except (OSError, http.client.HTTPException, ValueError) as error:

@@ -28,7 +28,7 @@ class Watch:
 
     @property
     def pos(self) -> str:
-        """A position from which a new watch misses no event that was not yet returned."""
+        """Where a new watch resumes without a gap. It may repeat events of the current batch."""
         return self._pos if self._events else self._next_pos
 
     def __iter__(self) -> Self:

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from ._data import Data, Json, Page, decode, encode, item_of, milliseconds
+from ._data import Data, Json, Page, decode, encode, item_of, key_ttl_ms
 
 if TYPE_CHECKING:
     from ._lock import Lease
@@ -19,7 +19,7 @@ def put(key: Data, value: Data, *, ttl: float | None = None, lease: "Lease | Non
     """Result: the revision."""
     if lease is not None and ttl is not None:
         raise ValueError("a key has a lease or a TTL; pass only one of them")
-    end = milliseconds(ttl) if lease is None else [encode(lease.name), lease.token]
+    end = key_ttl_ms(ttl) if lease is None else [encode(lease.name), lease.token]
     return ["put", encode(key), encode(value)] + ([] if end is None else [end])
 
 

@@ -73,7 +73,12 @@ func keys(command string, a []string) (any, error) {
 	case "put-if":
 		return ok(kv.Put(ctx, a[0], a[1], kvd.IfRev(number(a[2]))))
 	case "put-ttl":
-		return ok(kv.Put(ctx, a[0], a[1], kvd.TTL(seconds(a[2]))))
+		// For 0, this is the mistake of passing 60 without a unit.
+		_, err := kv.Put(ctx, a[0], a[1], kvd.TTL(seconds(a[2])+60))
+		if errors.Is(err, kvd.ErrNotApplied) {
+			return "invalid", nil
+		}
+		return "ok", err
 	case "put-big":
 		return ok(kv.Put(ctx, a[0], strings.Repeat("x", 1<<20+1)))
 	case "cas":
@@ -217,7 +222,7 @@ func locks(command string, a []string) (any, error) {
 			return false, nil
 		}
 	case "release":
-		return "ok", held[a[0]].(interface{ Release(context.Context) error }).Release(ctx)
+		return "ok", held[a[0]].(interface{ Release() error }).Release()
 	}
 	return counters(command, a)
 }
