@@ -14,7 +14,7 @@ exits "what cannot be carried out to its end is refused" 4 ctl txn then put '{a}
 is "and leaves no trace" $'2\n(not found)' ctl txn then get '{a}x' then get '{a}y'
 exits "with --one-slot keys of two slots are refused" 4 ctl txn --one-slot then put foo 1 then put bar 2
 ok "and named" grep 'CROSS_SLOT.*"foo".*"bar".*{tag}' "$work/exits.out"
-exits "a range over several slots too" 4 ctl txn then range a b
+exits "a range over several slots too" 4 ctl txn --one-slot then range a b
 results() { ctl -o json txn then get '{a}x' then del '{a}x' | "$python" -c '
 import json, sys
 r = json.load(sys.stdin)
