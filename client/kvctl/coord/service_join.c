@@ -312,17 +312,17 @@ static int stay_registered(struct join *j)
 }
 
 /* Deletes the key before stopping the command, so that no client is sent to an instance
- * that is shutting down. One attempt suffices, because the key expires. */
+ * that is shutting down. One attempt suffices, because the key expires. The lock is
+ * released only if the key is gone, so that an outage costs one timeout. */
 static void leave(struct join *j, int signal)
 {
-    bool has_deleted = false;
+    int asked = 0;
 
     check_end(j);
-    while (j->is_asking || (j->rev != 0 && !has_deleted) || j->token != 0) {
+    while (j->is_asking || (j->rev != 0 ? asked == 0 : j->token != 0 && asked < 2)) {
         if (!j->is_asking) {
-            j->rev = has_deleted ? 0 : j->rev;
-            has_deleted = true;
             key_ask(j);
+            asked++;
         }
         (void)ctl_loop_signal(j->ctl);
         ctl_loop_turn(j->ctl, JOIN_PAUSE_MS);
