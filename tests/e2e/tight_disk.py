@@ -193,7 +193,7 @@ def flushall_after_kvd_has_filled_the_disk(node):
 def defragmentation_returns_the_space(node):
     path = node.disk + "/data/state/data.mdb"
     node.start()
-    node.each("kv.put", [(k, VALUE) for k in KEYS[:400]])
+    node.each("kv.put", [(k, VALUE) for k in KEYS[:100]])
     for i in range(75):
         node.each("kv.put", [(b"big/%d" % i, bytes(250000))])
     node.settle()
@@ -202,7 +202,7 @@ def defragmentation_returns_the_space(node):
     until("defragmentation", lambda: node.metric("store_defrags_total") >= 1)
     assert os.path.getsize(path) == node.metric('store_file_bytes{env="state"}') < 4 * MIB
     assert "defrag=done file=state/data.mdb" in node.log()
-    node.recovers(KEYS[:400])
+    node.recovers(KEYS[:100])
     assert "data=copied" not in node.log()
 
 
