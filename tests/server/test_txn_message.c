@@ -11,7 +11,8 @@ enum {
     AT_SUMS,
 };
 
-static uint8_t room[KV_REQUEST_BYTES_MAX], body[KV_REQUEST_BYTES_MAX];
+static uint8_t room[KV_REQUEST_BYTES_MAX + PART_MEMBERS_MAX * PART_MEMBER_BYTES];
+static uint8_t body[KV_REQUEST_BYTES_MAX];
 
 /* Logs and rows hold this. */
 /* clang-format off */
