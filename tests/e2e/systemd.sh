@@ -2,7 +2,8 @@
 # tests/e2e/systemd.sh - runs the units under a real systemd in qemu; sourced by deb.sh.
 #
 # The machine has no network. It boots Debian's cloud kernel, which needs no initrd for an
-# NVMe disk with ext4, and runs systemd_guest.sh. Without KVM it uses software emulation.
+# NVMe disk with ext4, and runs systemd_guest.sh. It uses software emulation,
+# because KVM can stop with an internal error inside another virtual machine.
 # shellcheck disable=SC2154  # lib.sh sets $work and $e2e, deb.sh sets $root
 
 systemd_checks() {
@@ -40,7 +41,7 @@ StandardOutput=tty
 TTYPath=/dev/ttyS0
 UNIT
   mke2fs -q -t ext4 -d "$root" "$work/disk" 3G || return
-  timeout --foreground 1500 qemu-system-x86_64 -machine accel=kvm:tcg -cpu max -m 1G -nic none -display none -no-reboot \
+  timeout --foreground 1500 qemu-system-x86_64 -machine accel=tcg -cpu max -m 1G -nic none -display none -no-reboot \
     -serial "file:$work/console" -kernel "$work/vmlinuz" \
     -drive "file=$work/disk,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=kvd \
     -append "root=/dev/nvme0n1 rw console=ttyS0 quiet panic=-1 mitigations=off systemd.unit=guest.service" < /dev/null
