@@ -40,13 +40,24 @@ void admission_reply(struct request *req, uint64_t length, const char *format, .
     reply_error(req, KV_EBUSY, "%s", error.text);
 }
 
+/* The txn.end of an aborted attempt outlives its transaction, so these can pile up at a
+ * slow group. They must leave room for keepalives. A refused end is repeated, or its
+ * part asks for the outcome. */
+static bool is_surplus_end(const struct node *n, enum lane lane,
+                           struct kv_bytes message)
+{
+    return lane == LANE_URGENT && !request_pool_has_half_reserve(n->requests) &&
+           rpc_head_method(message) == RPC_TXN_END;
+}
+
 struct request *admission_admit(struct node *n, struct kv_bytes message,
                                 struct rpc_error *out_error)
 {
     enum lane lane = lane_of_message(message);
     struct request *req = NULL;
 
-    if (request_new_in(n->requests, KV_BUG(n->config, K114) ? LANE_ORDINARY : lane,
+    if (is_surplus_end(n, lane, message) ||
+        request_new_in(n->requests, KV_BUG(n->config, K114) ? LANE_ORDINARY : lane,
                        message, &req) != 0) {
         admission_pool_error(n, lane, out_error);
         return NULL;

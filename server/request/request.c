@@ -292,6 +292,11 @@ static bool pool_holds(const struct request_pool *p, enum lane lane, uint32_t co
            bytes <= lane_bound(lane, p->bytes_max);
 }
 
+bool request_pool_has_half_reserve(const struct request_pool *p)
+{
+    return p->count < (p->requests_max + lane_bound(LANE_URGENT, p->requests_max)) / 2;
+}
+
 bool request_fits_lane(const struct request *req)
 {
     const struct request_pool *p = ((const struct pooled *)(const void *)req)->pool;

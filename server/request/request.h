@@ -210,6 +210,8 @@ KV_MUST_CHECK int request_new(struct request_pool *p, struct kv_bytes message,
 /* The same, with the room of another lane than the ordinary one. */
 KV_MUST_CHECK int request_new_in(struct request_pool *p, enum lane lane,
                                  struct kv_bytes message, struct request **out);
+/* Returns true while more than half of the headroom for urgent requests is free. */
+bool request_pool_has_half_reserve(const struct request_pool *p);
 /* Would the pool have taken it in the lane that it is in now? */
 bool request_fits_lane(const struct request *req);
 /* Gives it back; reply.c only. Must be REQ_REPLIED and in no list. */
