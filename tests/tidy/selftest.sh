@@ -200,7 +200,7 @@ finds '^tests/zz.py:1:.*missing' pyflakes3
 say $? "lint: an undefined name in Python"
 finds 'no-undef' eslint
 say $? "lint: an undefined name in JavaScript"
-finds '^+func zz' gofmt && finds 'zz.go:2:.*self-assignment' 'go$'
+finds '^diff.*zz.go' gofmt && finds 'zz.go:2:.*self-assignment' 'go$'
 say $? "lint: Go that is not formatted, and assigns a variable to itself"
 
 commit() { git add . && git -c user.name=test -c user.email=test@example.org commit -q -m "$1"; }
