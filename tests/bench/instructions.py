@@ -17,10 +17,13 @@ from rpc import Conn, RpcError
 
 KEYS, VALUE, SCAN_KEYS = 2000, b"v" * 256, 100
 IN_FLIGHT = 128
-# An idle node starts its checkpoints after one second, and flushes its journal within two.
-QUIET_S = 3
-# A node retains previous values for watches for this long after its start, which no metric shows.
-PREVIOUS_VALUES_S = 10
+# By default a pause of 1 s, or 30 s of load, starts a checkpoint, and each adds 3 % to the count of a put. With this
+# interval a busy machine also has only the one that follows the load.
+CHECKPOINT_S = 150
+# An idle node starts its checkpoints after 1/30 of that interval, and flushes its journal within two seconds.
+QUIET_S = CHECKPOINT_S / 30 + 2
+# With QUIET_S, longer than the 10 s after its start for which a node retains previous values for watches.
+IDLE_S = 4
 HANG_S = 300
 
 
@@ -99,11 +102,11 @@ def main(kvd, port, directory):
     node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={directory}/dump",
                              f"--vgdb-prefix={directory}/vgdb", kvd,
                              "--id", "1", "--data-dir", data, "--listen", f"127.0.0.1:{port}",
-                             "--scrub-bytes-per-s", "0"])
+                             "--scrub-bytes-per-s", "0", "--checkpoint-ms", str(CHECKPOINT_S * 1000)])
     try:
         conn = connect(node, port)
         wait_until_quiet(data)
-        idle, idle_s = measure(node, directory, "idle", lambda: time.sleep(PREVIOUS_VALUES_S - QUIET_S))
+        idle, idle_s = measure(node, directory, "idle", lambda: time.sleep(IDLE_S))
         for load, count in [(put, 25600), (get, 25600), (scan, 256)]:
             used, seconds = measure(node, directory, load.__name__,
                                     lambda: (run(conn, load, count), wait_until_quiet(data)))
