@@ -274,6 +274,16 @@ struct history_mark history_mark_at(const struct history *h,
                                  (uint64_t)ints[2]};
 }
 
+bool history_has_positions(const struct history *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        if (h->ops[i].at_rev != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool history_writes(const struct history *h, const struct history_op *op)
 {
     struct history_micro m;

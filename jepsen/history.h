@@ -122,6 +122,12 @@ struct history_op {
 
 #define HISTORY_NO_MATE UINT64_MAX
 
+/* nil as one side of a cas, or as a balance. */
+#define HISTORY_NIL_INT INT64_MIN
+
+/* The text of an invocation that its file omits, and whose time is therefore unknown. */
+#define HISTORY_IMPLIED "the invocation was not recorded"
+
 /* One micro-operation of a list-append transaction, as it is read out of a value. */
 struct history_micro {
     bool is_append;     /* Else a read. */
@@ -183,6 +189,9 @@ const int64_t *history_ints(const struct history *h, const struct history_value 
 /* The at-th mark of a row, at < op->marks_count. */
 struct history_mark history_mark_at(const struct history *h,
                                     const struct history_op *op, uint32_t at);
+
+/* Does any row have kvd's group and revision? Histories of other tools have none. */
+bool history_has_positions(const struct history *h);
 
 /* Is it a write, cas, add or transfer, or a txn that appends? */
 bool history_writes(const struct history *h, const struct history_op *op);

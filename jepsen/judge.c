@@ -233,13 +233,29 @@ static void judge_logs(struct run *r)
 
 /* ---- what clients saw ---- */
 
+static struct bank_rules bank_rules(const struct run *r)
+{
+    struct bank_rules rules = {.total = r->is_foreign ? BANK_TOTAL_UNKNOWN
+                                                      : WORKLOAD_BANK_TOTAL,
+                               .allows_negative = r->o->negative_balances,
+                               .allows_omissions = r->is_foreign};
+
+    if (options_has(r->o, "total")) {
+        rules.total = (int64_t)r->o->total;
+    }
+    return rules;
+}
+
 static void check_run(struct run *r, enum workload_check check)
 {
     struct verdict *v = run_verdict(r, "append");
 
     switch (check) {
     case WORKLOAD_CHECK_LINEAR:
-        linear_check(&r->history, &LINEAR_LIMITS_DEFAULT, v);
+        linear_check_from(&r->history,
+                          options_has(r->o, "initial") ? (int64_t)r->o->initial
+                                                       : HISTORY_NIL_INT,
+                          &LINEAR_LIMITS_DEFAULT, v);
         break;
     case WORKLOAD_CHECK_REPLAY:
         if (options_level(r->o) == KV_LEVEL_QUORUM) {
@@ -249,7 +265,7 @@ static void check_run(struct run *r, enum workload_check check)
         }
         break;
     case WORKLOAD_CHECK_SET: /* A read asks group after group: it is no one look. */
-        set_check(&r->history, SET_FRESH, v);
+        set_check(&r->history, r->allows_stale ? SET_EVENTUAL : SET_FRESH, v);
         break;
     case WORKLOAD_CHECK_COUNTER:
         counter_check(&r->history, v);
@@ -267,7 +283,7 @@ static void check_run(struct run *r, enum workload_check check)
         append_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_BANK: /* Of all banks at once: each has the same total. */
-        bank_check(&r->history, WORKLOAD_BANK_TOTAL, v);
+        bank_check(&r->history, bank_rules(r), v);
         break;
     case WORKLOAD_CHECK_WATCH:
         watch_check(&r->history, v);
@@ -294,15 +310,28 @@ static void check_run(struct run *r, enum workload_check check)
 
 /* ---- all ---- */
 
+static bool needs_positions(enum workload_check check)
+{
+    return check == WORKLOAD_CHECK_REPLAY || check == WORKLOAD_CHECK_VERSIONS ||
+           check == WORKLOAD_CHECK_SPANS;
+}
+
 void judge_history(struct run *r)
 {
     for (const enum workload_check *c = r->workload->checks; *c != WORKLOAD_CHECK_END;
          c++) {
-        check_run(r, *c);
+        if (!r->is_foreign || !needs_positions(*c)) {
+            check_run(r, *c);
+        }
     }
     r->valid = VERDICT_VALID;
     for (uint32_t i = 0; i < r->verdicts_count; i++) {
-        r->valid = verdict_worse(r->valid, r->verdicts[i].valid);
+        struct verdict *v = &r->verdicts[i];
+
+        if (r->is_foreign && v->is_vacuous) {
+            v->valid = VERDICT_VALID;
+        }
+        r->valid = verdict_worse(r->valid, v->valid);
     }
 }
 

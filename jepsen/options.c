@@ -86,7 +86,15 @@ static const struct option_row rows[] = {
      "run without the disk layer, which injects disk and clock faults"},
     {"no-progress", OPTION_FLAG, AT(quiet), 0, 0,
      "do not print a status line every second"},
+    {"initial", OPTION_U64, AT(initial), 0, INT64_MAX,
+     "for check: the first value of each register (default: nil)"},
+    {"total", OPTION_U64, AT(total), 0, INT64_MAX,
+     "for check: the sum of a bank's accounts (default: that of the first read)"},
+    {"negative-balances", OPTION_FLAG, AT(negative_balances), 0, 0,
+     "for check: allow negative balances in a bank"},
 };
+
+_Static_assert(KV_ARRAY_COUNT(rows) <= 64, "a bit of options.given for each");
 
 void options_init(struct options *o)
 {
@@ -114,6 +122,28 @@ static const struct option_row *row_find(const char *name)
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         if (strcmp(rows[i].name, name) == 0) {
             return &rows[i];
+        }
+    }
+    return NULL;
+}
+
+bool options_has(const struct options *o, const char *name)
+{
+    const struct option_row *row = row_find(name);
+
+    KV_ASSERT(row != NULL);
+    return (o->given >> (row - rows) & 1) != 0;
+}
+
+const char *options_first_of(const struct options *o, const char *names)
+{
+    char list[256], word[32];
+
+    snprintf(list, sizeof list, " %s ", names);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        snprintf(word, sizeof word, " %s ", rows[i].name);
+        if ((o->given >> i & 1) != 0 && strstr(list, word) != NULL) {
+            return rows[i].name;
         }
     }
     return NULL;
@@ -163,6 +193,7 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
             snprintf(error, error_bytes, "%s: no such option", argv[i]);
             return KV_EINVAL;
         }
+        o->given |= UINT64_C(1) << (row - rows);
         if (row->kind == OPTION_FLAG) {
             *(bool *)field_of(o, row) = true;
             continue;

@@ -51,6 +51,10 @@ struct options {
     bool keep_data;
     bool bare_disk; /* Without the disk layer. */
     bool quiet;     /* No status lines. */
+    /* Only for `kvjepsen check`; see options_has(). */
+    uint64_t initial, total;
+    bool negative_balances;
+    uint64_t given; /* A bit for each option that the command line has. */
     /* Not from the command line: derived by options_finish(). */
     char name_text[128];
     char args_text[1024];
@@ -69,6 +73,12 @@ KV_MUST_CHECK int options_parse(struct options *o, int argc, char **argv, char *
 /* Checks the values against each other and derives what was not given; the seed must
  * be set. Returns 0 or KV_EINVAL. */
 KV_MUST_CHECK int options_finish(struct options *o, char *error, size_t error_bytes);
+
+/* Does the command line have the option? `name` lacks the dashes. */
+bool options_has(const struct options *o, const char *name);
+
+/* Returns the first of the space-separated `names` that the command line has, or NULL. */
+const char *options_first_of(const struct options *o, const char *names);
 
 /* The level that --read-level names; KV_LEVEL_DEFAULT: it was not given, or is none. */
 enum kv_level options_level(const struct options *o);

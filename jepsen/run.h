@@ -84,6 +84,8 @@ struct run {
     struct verdict verdicts[RUN_VERDICTS_MAX];
     uint32_t verdicts_count;
     enum verdict_valid valid; /* The worst of them. */
+    bool is_foreign;          /* A stored history that lacks kvd's revisions. */
+    bool allows_stale;        /* A read of a set may miss an element for a while. */
     bool interrupted;
     char error[512]; /* Why the harness failed; "" it did not. */
 };

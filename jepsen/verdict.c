@@ -73,6 +73,12 @@ void verdict_doubt(struct verdict *v, const char *format, ...)
     va_end(args);
 }
 
+void verdict_vacuous(struct verdict *v, const char *reason)
+{
+    v->is_vacuous = v->valid == VERDICT_VALID;
+    verdict_doubt(v, "%s", reason);
+}
+
 void verdict_fact(struct verdict *v, const char *name, double value)
 {
     struct verdict_fact *f = &v->facts[v->facts_count];

@@ -9,6 +9,7 @@
 #ifndef KV_JEPSEN_VERDICT_H
 #define KV_JEPSEN_VERDICT_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -47,6 +48,7 @@ struct verdict_fact {
 struct verdict {
     char checker[32];
     enum verdict_valid valid;
+    bool is_vacuous;                   /* See verdict_vacuous(). */
     char text[512];                    /* One line: the reason. */
     struct verdict_anomaly *anomalies; /* [anomalies_count], owned. */
     uint32_t anomalies_count;
@@ -68,6 +70,10 @@ void verdict_add(struct verdict *v, const struct verdict_anomaly *anomaly);
 
 /* Makes a valid verdict unknown, with the reason; any other stays as it is. */
 void verdict_doubt(struct verdict *v, const char *format, ...) KV_PRINTF(2, 3);
+
+/* Like verdict_doubt(), for a history that has nothing to check. That makes a run
+ * useless, but Jepsen's corresponding checker calls such a history valid. */
+void verdict_vacuous(struct verdict *v, const char *reason);
 
 /* Adds a number; at most 32 of them, later ones are dropped. */
 void verdict_fact(struct verdict *v, const char *name, double value);

@@ -526,7 +526,9 @@ static void time_edges(struct append *a)
         if (op->type == HISTORY_INVOKE && keys_end(a->h, op) != HISTORY_FAIL) {
             KV_ASSERT(a->txns[t].call == i);
             edge(a, last[op->process], t, CYCLES_PROCESS);
-            edge(a, moment, t, CYCLES_REALTIME);
+            if (op->text == NULL || strcmp(op->text, HISTORY_IMPLIED) != 0) {
+                edge(a, moment, t, CYCLES_REALTIME);
+            }
             last[op->process] = t++;
         } else if (op->type == HISTORY_OK) {
             edge(a, moment, next_moment, CYCLES_REALTIME);

@@ -22,8 +22,9 @@ static void blame(struct verdict *v, const struct history_op *op, const char *ki
     verdict_add(v, &a);
 }
 
-void bank_check(const struct history *h, int64_t total, struct verdict *out)
+void bank_check(const struct history *h, struct bank_rules rules, struct verdict *out)
 {
+    int64_t total = rules.total;
     uint32_t accounts = 0;
     uint64_t reads = 0;
 
@@ -39,8 +40,14 @@ void bank_check(const struct history *h, int64_t total, struct verdict *out)
             continue;
         }
         for (uint32_t j = 0; j < op->value.count; j++) {
+            if (balances[j] == HISTORY_NIL_INT) {
+                blame(out, op, "nil-balance",
+                      "row %" PRIu64 " read no balance in account %" PRIu32, op->index,
+                      j);
+                continue;
+            }
             fits &= !__builtin_add_overflow(sum, balances[j], &sum);
-            if (balances[j] < 0) {
+            if (balances[j] < 0 && !rules.allows_negative) {
                 blame(out, op, "negative-balance",
                       "row %" PRIu64 " read the negative balance %" PRId64 " in "
                       "account %" PRIu32,
@@ -49,7 +56,7 @@ void bank_check(const struct history *h, int64_t total, struct verdict *out)
         }
         accounts = reads++ == 0 ? op->value.count : accounts;
         total = total == BANK_TOTAL_UNKNOWN ? sum : total;
-        if (op->value.count != accounts) {
+        if (op->value.count != accounts && !rules.allows_omissions) {
             blame(out, op, "wrong-accounts",
                   "row %" PRIu64 " read %" PRIu32 " accounts instead of "
                   "%" PRIu32,
@@ -62,7 +69,7 @@ void bank_check(const struct history *h, int64_t total, struct verdict *out)
         }
     }
     if (reads == 0) {
-        verdict_doubt(out, "no balances were read");
+        verdict_vacuous(out, "no balances were read");
     }
     verdict_fact(out, "reads", (double)reads);
     verdict_fact(out, "accounts", accounts);

@@ -14,10 +14,15 @@
 
 #define BANK_TOTAL_UNKNOWN INT64_MIN
 
-/* Judges the reads of a history. `total` is the sum at first; BANK_TOTAL_UNKNOWN: that
- * of the first read. Facts: reads, accounts, total. Anomalies: wrong-total,
- * negative-balance, wrong-accounts. Unknown without a read. *out is initialised here.
- */
-void bank_check(const struct history *h, int64_t total, struct verdict *out);
+struct bank_rules {
+    int64_t total; /* The sum at first; BANK_TOTAL_UNKNOWN: that of the first read. */
+    bool allows_negative;
+    bool allows_omissions; /* A read may omit accounts, which then count as empty. */
+};
+
+/* Judges the reads of a history. Facts: reads, accounts, total. Anomalies: wrong-total,
+ * negative-balance, nil-balance, wrong-accounts. Unknown without a read. *out is
+ * initialised here. */
+void bank_check(const struct history *h, struct bank_rules rules, struct verdict *out);
 
 #endif

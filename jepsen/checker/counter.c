@@ -131,7 +131,7 @@ void counter_check(const struct history *h, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (c.reads == 0) {
-        verdict_doubt(out, "no counter was read");
+        verdict_vacuous(out, "no counter was read");
     }
     verdict_fact(out, "adds", (double)c.adds);
     verdict_fact(out, "reads", (double)c.reads);

@@ -28,17 +28,15 @@ static void problem_close(struct problem *p)
 }
 
 /* The small number of a value; 0 for nil. Returns KV_ENOMEM. */
-static int value_number(struct problem *p, const struct history *h,
-                        const struct history_value *v, uint32_t i, uint32_t *out)
+static int value_number(struct problem *p, int64_t value, uint32_t *out)
 {
     uint64_t *number;
 
-    if (v->kind == HISTORY_NIL) {
+    if (value == HISTORY_NIL_INT) {
         *out = LINEAR_NIL;
         return 0;
     }
-    number =
-        pairs_at(&p->values, (uint64_t)history_ints(h, v)[i], 0, p->values.count + 1);
+    number = pairs_at(&p->values, (uint64_t)value, 0, p->values.count + 1);
     if (number == NULL) {
         return KV_ENOMEM;
     }
@@ -73,16 +71,17 @@ static int op_make(struct problem *p, const struct history *h,
         if (value->kind != HISTORY_PAIR) {
             return KV_EINVAL;
         }
-        rc = value_number(p, h, value, 0, &out->a);
-        return rc != 0 ? rc : value_number(p, h, value, 1, &out->b);
+        rc = value_number(p, history_ints(h, value)[0], &out->a);
+        return rc != 0 ? rc : value_number(p, history_ints(h, value)[1], &out->b);
     }
     out->f = call->f == HISTORY_READ ? LINEAR_READ : LINEAR_WRITE;
     value = call->f == HISTORY_READ ? &end->value : value;
-    if (value->kind != HISTORY_INT &&
-        (value->kind != HISTORY_NIL || call->f == HISTORY_WRITE)) {
-        return KV_EINVAL;
+    if (value->kind == HISTORY_NIL) {
+        return value_number(p, HISTORY_NIL_INT, &out->a);
     }
-    return value_number(p, h, value, 0, &out->a);
+    return value->kind == HISTORY_INT
+               ? value_number(p, history_ints(h, value)[0], &out->a)
+               : KV_EINVAL;
 }
 
 /* Returns 0; KV_ENOMEM; KV_EINVAL with *out_row, which is not a register's. */
@@ -160,15 +159,17 @@ struct totals {
 };
 
 static void key_check(const struct history *h, const struct keys *keys, uint32_t k,
-                      const struct linear_limits *limits, struct totals *t,
-                      struct verdict *v)
+                      int64_t initial, const struct linear_limits *limits,
+                      struct totals *t, struct verdict *v)
 {
     struct linear_limits left = *limits;
     struct linear_outcome found = {0};
     struct problem p;
     uint64_t row = 0;
+    uint32_t first = LINEAR_NIL;
     int rc = problem_init(&p, h, keys, k, &row);
 
+    rc = rc != 0 ? rc : value_number(&p, initial, &first);
     left.steps_max -= KV_MIN(t->steps, left.steps_max);
     if (rc == KV_EINVAL) {
         verdict_doubt(v, "row %" PRIu64 " is not a register operation", row);
@@ -176,7 +177,7 @@ static void key_check(const struct history *h, const struct keys *keys, uint32_t
         verdict_doubt(v, "key %" PRIu32 ": out of memory", keys->keys[k]);
     } else {
         found.order = p.order;
-        linear_search(p.ops, p.count, LINEAR_NIL, &left, &found);
+        linear_search(p.ops, p.count, first, &left, &found);
         t->ops += p.count;
         t->steps += found.steps;
         t->configurations += found.configurations;
@@ -199,6 +200,12 @@ static void key_check(const struct history *h, const struct keys *keys, uint32_t
 void linear_check(const struct history *h, const struct linear_limits *limits,
                   struct verdict *out)
 {
+    linear_check_from(h, HISTORY_NIL_INT, limits, out);
+}
+
+void linear_check_from(const struct history *h, int64_t initial,
+                       const struct linear_limits *limits, struct verdict *out)
+{
     struct totals t = {0};
     struct keys keys;
 
@@ -208,10 +215,10 @@ void linear_check(const struct history *h, const struct linear_limits *limits,
         return;
     }
     for (uint32_t k = 0; k < keys.count; k++) {
-        key_check(h, &keys, k, limits, &t, out);
+        key_check(h, &keys, k, initial, limits, &t, out);
     }
     if (t.ops == 0) {
-        verdict_doubt(out, "no register operation has a known outcome");
+        verdict_vacuous(out, "no register operation has a known outcome");
     }
     verdict_fact(out, "ops", (double)t.ops);
     verdict_fact(out, "keys", keys.count);

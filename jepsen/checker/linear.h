@@ -30,6 +30,10 @@
 void linear_check(const struct history *h, const struct linear_limits *limits,
                   struct verdict *out);
 
+/* The same for registers whose first value is `initial`. */
+void linear_check_from(const struct history *h, int64_t initial,
+                       const struct linear_limits *limits, struct verdict *out);
+
 /* The longest order that was found for the operations of a key, as rows of their
  * invocations. out_rows [out, cap]. Returns how many there are, also when that is more
  * than cap. */

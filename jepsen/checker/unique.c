@@ -58,7 +58,7 @@ void unique_check(const struct history *h, struct verdict *out)
     if (rc != 0) {
         verdict_doubt(out, "out of memory");
     } else if (ids == 0) {
-        verdict_doubt(out, "no id was generated");
+        verdict_vacuous(out, "no id was generated");
     }
     verdict_fact(out, "ids", (double)ids);
     if (ids > 0) {

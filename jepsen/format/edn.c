@@ -60,7 +60,7 @@ static struct kv_bytes token(struct edn_reader *r)
 }
 
 /* [+-]digits[N], within 64 bits. */
-static int integer_read(struct edn_reader *r, struct kv_bytes t, struct edn_node *n)
+static int integer_read(struct kv_bytes t, struct edn_node *n)
 {
     bool is_negative = t.data[0] == '-';
     size_t i = t.data[0] == '-' || t.data[0] == '+' ? 1 : 0;
@@ -78,7 +78,8 @@ static int integer_read(struct edn_reader *r, struct kv_bytes t, struct edn_node
             return 0;
         }
         if (sum > (limit - digit) / 10) {
-            return wrong(r, "an integer overflows 64 bits");
+            n->kind = EDN_OTHER;
+            return 0;
         }
         sum = sum * 10 + digit;
     }
@@ -103,10 +104,11 @@ static int token_read(struct edn_reader *r, struct edn_node *n)
     }
     sign = t.data[0] == '-' || t.data[0] == '+';
     if (t.len > sign && t.data[sign] >= '0' && t.data[sign] <= '9') {
-        return integer_read(r, t, n);
+        return integer_read(t, n);
     }
     n->kind = EDN_OTHER;
-    if (kv_bytes_equal(t, kv_bytes_str("nil"))) {
+    if (kv_bytes_equal(t, kv_bytes_str("nil")) ||
+        kv_bytes_equal(t, kv_bytes_str("null"))) {
         n->kind = EDN_NIL;
     } else if (kv_bytes_equal(t, kv_bytes_str("true")) ||
                kv_bytes_equal(t, kv_bytes_str("false"))) {
@@ -128,6 +130,7 @@ static int string_read(struct edn_reader *r, struct edn_node *n)
             n->kind = EDN_STRING;
             n->text = kv_bytes(r->data + begin, r->at - begin);
             r->at++;
+            r->at += peek(r) == ':'; /* It ends a key in JSON. */
             return 0;
         }
         r->at += c == '\\';
@@ -189,6 +192,9 @@ static int hash_read(struct edn_reader *r, struct arena *a, uint32_t depth,
         n->kind = EDN_LIST;
         return rc;
     }
+    if (peek(r) == '"' || peek(r) == '#') { /* A regular expression, or ##NaN. */
+        return peek(r) == '"' ? string_read(r, *out) : token_read(r, *out);
+    }
     if (depth >= EDN_DEPTH_MAX) {
         return wrong(r, "nesting is too deep");
     }
@@ -234,9 +240,10 @@ static int form_read(struct edn_reader *r, struct arena *a, uint32_t depth,
     case '#':
         return hash_read(r, a, depth, out);
     case '\\':
-        r->at += r->len - r->at > 1 ? 2 : 1; /* The character may be a border. */
+        n->text = kv_bytes(r->data + r->at, KV_MIN(r->len - r->at, (size_t)2));
+        r->at += n->text.len; /* The character may be a border. */
         n->kind = EDN_OTHER;
-        (void)token(r);
+        n->text.len += token(r).len;
         return 0;
     default:
         return token_read(r, n);
@@ -280,8 +287,13 @@ int edn_next(struct edn_reader *r, struct arena *a, struct edn_node **out)
 
 bool edn_is(const struct edn_node *n, const char *keyword)
 {
-    return n != NULL && n->kind == EDN_KEYWORD &&
+    return n != NULL && (n->kind == EDN_KEYWORD || n->kind == EDN_STRING) &&
            kv_bytes_equal(n->text, kv_bytes_str(keyword));
+}
+
+bool edn_is_set(const struct edn_node *n)
+{
+    return n->kind == EDN_LIST && n->text.data[0] == '{';
 }
 
 const struct edn_node *edn_get(const struct edn_node *map, const char *keyword)

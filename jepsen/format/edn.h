@@ -5,6 +5,7 @@
  * integers, strings, keywords, symbols, vectors, lists, sets, maps; commas, comments,
  * #_ and tags (which are passed over) too. Other numbers and characters are kept as
  * text. Brackets around everything (a file that is one vector of maps) are passed over.
+ * It also reads JSON, whose strings then stand for keywords.
  *
  * Threads:  one per reader.
  * Source:   github.com/edn-format/edn.
@@ -25,7 +26,7 @@ enum edn_kind {
     EDN_INT,
     EDN_STRING,  /* text: between the quotes, escapes not resolved */
     EDN_KEYWORD, /* text: without the colon */
-    EDN_OTHER,   /* Symbol, character, ratio, decimal. */
+    EDN_OTHER,   /* Symbol, character, ratio, decimal, or an integer above 64 bits. */
     EDN_LIST,    /* Vector, list or set. */
     EDN_MAP,     /* Children are key, value, key, value ... */
 };
@@ -59,7 +60,9 @@ KV_MUST_CHECK int edn_next(struct edn_reader *r, struct arena *a,
 /* The value of a keyword in a map; NULL where it is not in. */
 const struct edn_node *edn_get(const struct edn_node *map, const char *keyword);
 
-/* Is it this keyword? NULL is none. */
+/* Is it this keyword, or the same string? NULL is none. */
 bool edn_is(const struct edn_node *n, const char *keyword);
+
+bool edn_is_set(const struct edn_node *n);
 
 #endif

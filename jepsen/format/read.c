@@ -1,37 +1,25 @@
-/* jepsen/format/read.c - reads history.edn, ours, Jepsen's or elle-cli's. */
-#include "jepsen/format/read.h"
+/* jepsen/format/read.c - reads the rows of a history; see read.h. */
+#include "jepsen/format/read_internal.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <sys/mman.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#include "jepsen/format/edn.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/util/parse.h"
 
 enum {
-    TEXT_MAX = 1000, /* Bytes of an error or of a nemesis' value that are kept. */
+    READ_CHUNK_BYTES = 1 << 16,
 };
 
-struct reading {
-    enum history_workload workload;
-    struct history *h;
-    struct read_error *error;
-    uint64_t line; /* Where the row begins. */
-    int64_t *ints; /* Of the row's value. */
-    size_t count, cap;
-    int64_t index;       /* Of the last row, -1 before the first. */
-    char text[TEXT_MAX]; /* Of the row that is read. */
-};
+/* A first :time above a day does not count from the start of the test. */
+#define FIRST_TIME_NS_MAX (INT64_C(86400) * 1000000000)
 
-static int wrong(struct reading *r, const char *format, ...) KV_PRINTF(2, 3);
-
-static int wrong(struct reading *r, const char *format, ...)
+int read_fail(struct reading *r, const char *format, ...)
 {
     va_list args;
 
@@ -42,232 +30,43 @@ static int wrong(struct reading *r, const char *format, ...)
     return KV_EFORMAT;
 }
 
-/* ---- values ---- */
+/* ---- fields ---- */
 
-static int push(struct reading *r, int64_t value)
-{
-    if (r->count == r->cap) {
-        size_t cap = r->cap == 0 ? 64 : r->cap * 2;
-        int64_t *bigger = kv_mem_realloc(r->ints, cap * sizeof *bigger);
-
-        if (bigger == NULL) {
-            return KV_ENOMEM;
-        }
-        r->ints = bigger;
-        r->cap = cap;
-    }
-    r->ints[r->count++] = value;
-    return 0;
-}
-
-static int push_all(struct reading *r, const struct edn_node *list)
-{
-    for (const struct edn_node *n = list->first; n != NULL; n = n->next) {
-        int rc = n->kind == EDN_INT ? push(r, n->integer)
-                                    : wrong(r, "a list element is not an integer");
-
-        if (rc != 0) {
-            return rc;
-        }
-    }
-    return 0;
-}
-
-static bool is_key(const struct edn_node *n)
-{
-    return n != NULL && n->kind == EDN_INT && n->integer >= 0 &&
-           n->integer <= UINT32_MAX;
-}
-
-/* [:append key element] or [:r key ids-or-nil]. */
-static int micro_read(struct reading *r, const struct edn_node *n)
-{
-    const struct edn_node *key = n->first == NULL ? NULL : n->first->next;
-    const struct edn_node *value = key == NULL ? NULL : key->next;
-    struct history_micro m = {0};
-    size_t ids = r->count;
-    uint32_t need;
-    int rc;
-
-    if (n->kind != EDN_LIST || n->count != 3 || !is_key(key)) {
-        return wrong(
-            r, "a transaction's operations must be [:append key element] or [:r key "
-               "list]");
-    }
-    m.key = (uint32_t)key->integer;
-    if (edn_is(n->first, "append") && value->kind == EDN_INT) {
-        m.is_append = true;
-        m.element = value->integer;
-    } else if (edn_is(n->first, "r") && value->kind == EDN_NIL) {
-        m.is_nil = true;
-    } else if (edn_is(n->first, "r") && value->kind == EDN_LIST) {
-        m.ids_count = value->count;
-    } else {
-        return wrong(r, "a transaction contains an unknown operation");
-    }
-    need = history_micro_pack(&(struct history_micro){.key = m.key,
-                                                      .is_append = m.is_append,
-                                                      .is_nil = m.is_nil,
-                                                      .element = m.element},
-                              1, NULL, 0);
-    for (uint32_t i = 0; i < need; i++) {
-        rc = push(r, 0);
-        if (rc != 0) {
-            return rc;
-        }
-    }
-    if (m.ids_count == 0) {
-        (void)history_micro_pack(&m, 1, r->ints + ids, need);
-        return 0;
-    }
-    rc = push_all(r, value);
-    if (rc == 0) {
-        m.ids = r->ints + ids + need; /* They lie where they belong: packed in place. */
-        (void)history_micro_pack(&m, 1, r->ints + ids, need);
-    }
-    return rc;
-}
-
-static int micros_read(struct reading *r, const struct edn_node *value)
-{
-    for (const struct edn_node *n = value->first; n != NULL; n = n->next) {
-        int rc = micro_read(r, n);
-
-        if (rc != 0) {
-            return rc;
-        }
-    }
-    return 0;
-}
-
-/* {0 10, 1 20}: balances of accounts 0, 1, 2 ..., in any order. */
-static int balances_read(struct reading *r, const struct edn_node *map)
-{
-    uint32_t accounts = map->count / 2;
-    int rc = 0;
-
-    for (uint32_t i = 0; i < accounts && rc == 0; i++) {
-        rc = push(r, INT64_MIN);
-    }
-    for (const struct edn_node *n = map->first; n != NULL && rc == 0;
-         n = n->next->next) {
-        if (n->kind != EDN_INT || n->integer < 0 || n->integer >= accounts ||
-            n->next->kind != EDN_INT || r->ints[n->integer] != INT64_MIN) {
-            return wrong(r, "the balances must be for accounts 0, 1, 2 ...");
-        }
-        r->ints[n->integer] = n->next->integer;
-    }
-    return rc;
-}
-
-static int transfer_read(struct reading *r, const struct edn_node *map)
-{
-    static const char *const names[] = {"from", "to", "amount"};
-
-    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        const struct edn_node *n = edn_get(map, names[i]);
-        int rc = n != NULL && n->kind == EDN_INT
-                     ? push(r, n->integer)
-                     : wrong(r, "a transfer without :from, :to or :amount");
-
-        if (rc != 0) {
-            return rc;
-        }
-    }
-    return 0;
-}
-
-/* Is it [key value], where the workload's value alone would be something else? */
-static bool is_tuple(const struct reading *r, enum history_f f,
-                     const struct edn_node *n)
-{
-    const struct edn_node *second;
-
-    if (n->kind != EDN_LIST || n->count != 2 || !is_key(n->first)) {
-        return false;
-    }
-    second = n->first->next;
-    switch (f) {
-    case HISTORY_READ: /* Sets read lists of integers, others no lists. */
-        return r->workload != HISTORY_BANK &&
-               (r->workload != HISTORY_SET || second->kind != EDN_INT);
-    case HISTORY_CAS:
-        return second->kind != EDN_INT;
-    case HISTORY_WRITE: /* Those beside watches are lists, always with their key. */
-    case HISTORY_ADD:
-    case HISTORY_WATCH:
-        return true;
-    default:
-        return false;
-    }
-}
-
-/* Takes the value in; *out_kind is what it is. What a failed or unknown operation
- * carries may be anything: only an invocation and a success must have the shape. */
-static int value_read(struct reading *r, const struct history_op *op,
-                      const struct edn_node *n, enum history_kind *out_kind)
-{
-    bool is_loose = op->type == HISTORY_FAIL || op->type == HISTORY_INFO;
-
-    *out_kind = HISTORY_NIL;
-    if (n == NULL || n->kind == EDN_NIL) {
-        bool may = op->f == HISTORY_READ || op->f == HISTORY_GENERATE || is_loose;
-
-        return may ? 0 : wrong(r, "%s without a value", history_f_name(op->f));
-    }
-    if (n->kind == EDN_INT &&
-        (op->f == HISTORY_WRITE || op->f == HISTORY_ADD || op->f == HISTORY_GENERATE ||
-         r->workload == HISTORY_LOCKS ||
-         (op->f == HISTORY_READ && r->workload != HISTORY_SET &&
-          r->workload != HISTORY_BANK))) {
-        *out_kind = HISTORY_INT;
-        return push(r, n->integer);
-    }
-    if (op->f == HISTORY_CAS && n->kind == EDN_LIST && n->count == 2) {
-        *out_kind = HISTORY_PAIR;
-        return push_all(r, n);
-    }
-    if (op->f == HISTORY_READ && r->workload == HISTORY_SET && n->kind == EDN_LIST) {
-        *out_kind = HISTORY_LIST;
-        return push_all(r, n);
-    }
-    if (r->workload == HISTORY_WATCHES && n->kind == EDN_LIST) {
-        *out_kind = HISTORY_LIST;
-        return push_all(r, n);
-    }
-    if (op->f == HISTORY_READ && r->workload == HISTORY_BANK && n->kind == EDN_MAP) {
-        *out_kind = HISTORY_LIST;
-        return balances_read(r, n);
-    }
-    if (op->f == HISTORY_TRANSFER && n->kind == EDN_MAP) {
-        *out_kind = HISTORY_LIST;
-        return transfer_read(r, n);
-    }
-    if (op->f == HISTORY_TXN && n->kind == EDN_LIST) {
-        *out_kind = HISTORY_MICRO;
-        return micros_read(r, n);
-    }
-    return is_loose ? 0
-                    : wrong(r, "the value of this %s has the wrong type",
-                            history_f_name(op->f));
-}
-
-/* ---- rows ---- */
-
-/* An integer of the row that may be missing, in [low, high]. */
-static int number_read(struct reading *r, const struct edn_node *row, const char *name,
-                       int64_t high, int64_t *inout)
+/* Returns a field that is an integer from 0 to `max`, or else 0. Other tests use names
+ * such as :term and :group for their own purposes. */
+static int64_t number_read(const struct edn_node *row, const char *name, int64_t max)
 {
     const struct edn_node *n = edn_get(row, name);
 
-    if (n == NULL || n->kind == EDN_NIL) {
-        return 0;
+    return n != NULL && n->kind == EDN_INT && n->integer >= 0 && n->integer <= max
+               ? n->integer
+               : 0;
+}
+
+static int64_t time_read(struct reading *r, const struct edn_node *row)
+{
+    const struct edn_node *n = edn_get(row, "time");
+    int64_t before = r->h->count == 0 ? 0 : r->h->ops[r->h->count - 1].time_ns;
+    int64_t ns = number_read(row, "time", INT64_MAX);
+
+    if (n == NULL) {
+        return before + (r->h->count > 0 && before < INT64_MAX);
     }
-    if (n->kind != EDN_INT || n->integer < 0 || n->integer > high) {
-        return wrong(r, ":%s must be an integer from 0 to %" PRId64, name, high);
+    if (r->h->count == 0 && ns > FIRST_TIME_NS_MAX) {
+        r->epoch_ns = ns;
     }
-    *inout = n->integer;
-    return 0;
+    return KV_MAX(ns - r->epoch_ns, before);
+}
+
+/* Only kvjepsen writes :at-rev, so the other fields are kvd's if that one is there. */
+static void position_read(const struct edn_node *row, struct history_op *op)
+{
+    if (edn_get(row, "at-rev") != NULL) {
+        op->group = (uint32_t)number_read(row, "group", UINT32_MAX);
+        op->rev = (uint64_t)number_read(row, "rev", INT64_MAX);
+        op->at_rev = (uint64_t)number_read(row, "at-rev", INT64_MAX);
+        op->term = (uint64_t)number_read(row, "term", INT64_MAX);
+    }
 }
 
 static int type_read(struct reading *r, const struct edn_node *n,
@@ -279,10 +78,26 @@ static int type_read(struct reading *r, const struct edn_node *n,
             return 0;
         }
     }
-    return wrong(r, ":type must be :invoke, :ok, :fail or :info");
+    return read_fail(r, ":type must be :invoke, :ok, :fail or :info");
 }
 
-static int f_read(struct reading *r, const struct edn_node *n, enum history_f *out)
+/* Returns the operation that :f names in any workload, or HISTORY_FAULT. */
+static enum history_f f_find(const struct reading *r, const struct edn_node *row)
+{
+    const struct edn_node *value = edn_get(row, "value");
+    enum history_f f = HISTORY_READ;
+
+    if (r->workload == HISTORY_APPEND && value != NULL && value->first != NULL &&
+        value->kind == EDN_LIST && value->first->kind == EDN_LIST) {
+        return HISTORY_TXN; /* Elle ignores :f. */
+    }
+    while (f < HISTORY_FAULT && !edn_is(edn_get(row, "f"), history_f_name(f))) {
+        f++;
+    }
+    return f;
+}
+
+static bool workload_has(enum history_workload workload, enum history_f f)
 {
     static const unsigned fs[] = {
         [HISTORY_REGISTER] =
@@ -296,14 +111,7 @@ static int f_read(struct reading *r, const struct edn_node *n, enum history_f *o
         [HISTORY_LOCKS] = 1u << HISTORY_ACQUIRE | 1u << HISTORY_RELEASE,
     };
 
-    for (enum history_f f = HISTORY_READ; f < HISTORY_FAULT; f++) {
-        if ((fs[r->workload] >> f & 1) != 0 && edn_is(n, history_f_name(f))) {
-            *out = f;
-            return 0;
-        }
-    }
-    return wrong(r, ":f is not an operation of the workload %s",
-                 history_workload_name(r->workload));
+    return (fs[workload] >> f & 1) != 0;
 }
 
 /* "n3" or 3. */
@@ -348,123 +156,80 @@ static size_t text_copy(const struct edn_node *n, char *out, size_t cap)
     return len;
 }
 
+/* ---- processes ---- */
+
+/* Returns the number that a :process has in the history, or NULL without memory.
+ * It is PAIRS_NONE - 1 until process_assign() sets it. */
+static uint64_t *process_find(struct reading *r, const struct edn_node *process)
+{
+    return pairs_at(&r->processes, names_hash(process, 1), names_hash(process, 2),
+                    PAIRS_NONE - 1);
+}
+
+/* A process keeps its own number if that is valid and unused. */
+static int process_assign(struct reading *r, const struct edn_node *process,
+                          uint64_t *out_number)
+{
+    uint64_t number =
+        process->kind == EDN_INT ? (uint64_t)process->integer : PAIRS_NONE;
+
+    while (number >= HISTORY_PROCESSES_MAX ||
+           pairs_find(&r->numbers_taken, number, 0) != PAIRS_NONE) {
+        if (r->number_next == HISTORY_PROCESSES_MAX) {
+            return read_fail(r, "the history has too many processes");
+        }
+        number = r->number_next++;
+    }
+    *out_number = number;
+    return pairs_put(&r->numbers_taken, number, 0, 0);
+}
+
+/* Returns the invocation that a process has not completed, or NULL. */
+static const struct history_op *open_find(const struct history *h, uint64_t process)
+{
+    uint64_t row = process < h->open_cap ? h->open[process] : HISTORY_NO_MATE;
+
+    return row < h->count ? &h->ops[row] : NULL;
+}
+
+/* ---- rows ---- */
+
+static int row_append(struct reading *r, const struct history_op *op,
+                      enum history_kind kind)
+{
+    int rc = r->count > HISTORY_INTS_MAX
+                 ? read_fail(r, "the value is too long")
+                 : history_append(r->h, op, kind, r->ints, (uint32_t)r->count);
+
+    if (rc == KV_EINVAL) {
+        return read_fail(r, "this row is inconsistent with the previous row of its "
+                            "process; each :invoke needs a completion with the same :f "
+                            "and key before the next");
+    }
+    if (rc == 0) {
+        buf_append(&r->source->lines, &r->line, sizeof r->line);
+    }
+    return rc == 0 && r->source->lines.error != 0 ? KV_ENOMEM : rc;
+}
+
 static int nemesis_read(struct reading *r, const struct edn_node *row,
                         struct history_op *op)
 {
     const struct edn_node *f = edn_get(row, "f");
     const struct edn_node *value = edn_get(row, "value");
-    char *text = r->text;
-    size_t len = 0;
-    int rc;
+    size_t len =
+        text_copy(f != NULL ? f : &(struct edn_node){0}, r->text, sizeof r->text / 2);
 
-    if (f == NULL || f->kind != EDN_KEYWORD) {
-        return wrong(r, "a nemesis row without :f");
-    }
-    len = text_copy(f, text, TEXT_MAX / 2);
     if (value != NULL && value->kind != EDN_NIL) {
-        text[len++] = ' ';
-        (void)text_copy(value, text + len, TEXT_MAX - len);
+        r->text[len++] = ' ';
+        (void)text_copy(value, r->text + len, sizeof r->text - len);
     }
     op->process = HISTORY_NEMESIS;
     op->type = HISTORY_INFO;
     op->f = HISTORY_FAULT;
-    op->text = text;
-    rc = history_append(r->h, op, HISTORY_TEXT, NULL, 0);
-    return rc == KV_EINVAL ? wrong(r, ":time decreases") : rc;
-}
-
-/* What all rows have: index, time, node, position. */
-static int head_read(struct reading *r, const struct edn_node *row,
-                     struct history_op *op)
-{
-    int64_t index = r->index + 1;
-    int64_t group = 0;
-    int64_t rev = 0;
-    int64_t at_rev = 0;
-    int64_t term = 0;
-    int rc;
-
-    op->time_ns = r->h->count == 0 ? 0 : r->h->ops[r->h->count - 1].time_ns + 1;
-    rc = number_read(r, row, "index", INT64_MAX - 1, &index);
-    if (rc == 0 && index <= r->index) {
-        rc = wrong(r, ":index %" PRId64 " follows %" PRId64, index, r->index);
-    }
-    if (rc == 0) {
-        rc = number_read(r, row, "time", INT64_MAX - 1, &op->time_ns);
-    }
-    if (rc == 0) {
-        rc = number_read(r, row, "group", UINT32_MAX, &group);
-    }
-    if (rc == 0) {
-        rc = number_read(r, row, "rev", INT64_MAX, &rev);
-    }
-    if (rc == 0) {
-        rc = number_read(r, row, "at-rev", INT64_MAX, &at_rev);
-    }
-    if (rc == 0) {
-        rc = number_read(r, row, "term", INT64_MAX, &term);
-    }
-    r->index = index;
-    op->group = (uint32_t)group;
-    op->rev = (uint64_t)rev;
-    op->at_rev = (uint64_t)at_rev;
-    op->term = (uint64_t)term;
-    op->node = node_read(row);
-    return rc;
-}
-
-/* The key that the client's open operation has; completions may leave it out. */
-static uint32_t open_key(const struct history *h, int32_t process)
-{
-    uint64_t row = (size_t)process < h->open_cap ? h->open[process] : HISTORY_NO_MATE;
-
-    return row < h->count ? h->ops[row].key : 0;
-}
-
-static int client_read(struct reading *r, const struct edn_node *row,
-                       struct history_op *op)
-{
-    const struct edn_node *process = edn_get(row, "process");
-    const struct edn_node *value = edn_get(row, "value");
-    const struct edn_node *error = edn_get(row, "error");
-    enum history_kind kind;
-    int rc;
-
-    if (process == NULL || process->kind != EDN_INT || process->integer < 0 ||
-        process->integer >= HISTORY_PROCESSES_MAX) {
-        return wrong(r, ":process must be a client number or :nemesis");
-    }
-    op->process = (int32_t)process->integer;
-    rc = type_read(r, edn_get(row, "type"), &op->type);
-    if (rc == 0) {
-        rc = f_read(r, edn_get(row, "f"), &op->f);
-    }
-    if (rc != 0) {
-        return rc;
-    }
-    op->key = op->type == HISTORY_INVOKE ? 0 : open_key(r->h, op->process);
-    if (value != NULL && is_tuple(r, op->f, value)) {
-        op->key = (uint32_t)value->first->integer;
-        value = value->first->next;
-    }
-    rc = value_read(r, op, value, &kind);
-    if (rc != 0) {
-        return rc;
-    }
-    if (error != NULL && error->kind != EDN_NIL) {
-        (void)text_copy(error, r->text, sizeof r->text);
-        op->text = r->text;
-    }
-    if (r->count > HISTORY_INTS_MAX) {
-        return wrong(r, "the value is too long");
-    }
-    rc = history_append(r->h, op, kind, r->ints, (uint32_t)r->count);
-    return rc != KV_EINVAL
-               ? rc
-               : wrong(r,
-                       "this row of process %" PRId32 " is inconsistent with its "
-                       "previous row, or :time decreases",
-                       op->process);
+    op->text = r->text;
+    r->count = 0;
+    return row_append(r, op, HISTORY_TEXT);
 }
 
 /* [:at group rev], [:r key rev] or [:w key rev], of the row that was just added. */
@@ -475,20 +240,21 @@ static int mark_read(struct reading *r, const struct edn_node *n)
 
     for (enum history_mark_kind k = 0; rev != NULL && k < HISTORY_MARK_KINDS; k++) {
         if (n->kind == EDN_LIST && n->count == 3 &&
-            edn_is(n->first, history_mark_name(k)) && is_key(id) &&
-            rev->kind == EDN_INT && rev->integer >= 0) {
+            edn_is(n->first, history_mark_name(k)) && id->kind == EDN_INT &&
+            id->integer >= 0 && id->integer <= UINT32_MAX && rev->kind == EDN_INT &&
+            rev->integer >= 0) {
             struct history_mark m = {k, (uint32_t)id->integer, (uint64_t)rev->integer};
 
             return history_mark_add(r->h, m);
         }
     }
-    return wrong(
+    return read_fail(
         r, ":marks entries must be [:at group rev], [:r key rev] or [:w key rev]");
 }
 
 static int marks_read(struct reading *r, const struct edn_node *marks)
 {
-    int rc = marks->kind == EDN_LIST ? 0 : wrong(r, ":marks is not a list");
+    int rc = marks->kind == EDN_LIST ? 0 : read_fail(r, ":marks is not a list");
 
     for (const struct edn_node *n = marks->first; n != NULL && rc == 0; n = n->next) {
         rc = mark_read(r, n);
@@ -496,38 +262,122 @@ static int marks_read(struct reading *r, const struct edn_node *marks)
     return rc;
 }
 
-static int row_read(struct reading *r, const struct edn_node *row)
+static void row_skip(struct reading *r)
 {
-    struct history_op op = {0};
-    const struct edn_node *marks;
-    int rc;
+    if (r->source->skipped++ == 0) {
+        r->source->skipped_line = r->line;
+    }
+}
 
-    if (row->kind != EDN_MAP) {
-        return wrong(r, "a row is not a map");
+/* `number` is that of process_find(). */
+static int client_read(struct reading *r, const struct edn_node *row,
+                       struct history_op *op, uint64_t *number)
+{
+    const struct history_op *open = open_find(r->h, *number);
+    const struct edn_node *error = edn_get(row, "error");
+    const struct edn_node *marks = edn_get(row, "marks");
+    bool is_implied =
+        open == NULL && op->type != HISTORY_INVOKE && op->f == HISTORY_TXN;
+    enum history_kind kind = HISTORY_NIL;
+    int rc = 0;
+
+    if (open == NULL && op->type == HISTORY_INFO && !is_implied) {
+        row_skip(r); /* A remark of the test, not a completion. */
+        return 0;
     }
-    r->count = 0;
-    rc = head_read(r, row, &op);
-    if (rc != 0) {
-        return rc;
+    if (*number >= HISTORY_PROCESSES_MAX) {
+        rc = process_assign(r, edn_get(row, "process"), number);
     }
-    if (edn_is(edn_get(row, "process"), "nemesis")) {
-        return nemesis_read(r, row, &op);
+    op->process = (int32_t)(rc == 0 ? *number : 0);
+    op->key = open == NULL ? 0 : open->key;
+    rc = rc != 0 ? rc : read_value(r, op, edn_get(row, "value"), &kind);
+    if (rc == 0 && is_implied && kind == HISTORY_MICRO) {
+        rc = row_append(r,
+                        &(struct history_op){.time_ns = op->time_ns,
+                                             .process = op->process,
+                                             .f = op->f,
+                                             .text = HISTORY_IMPLIED},
+                        kind);
     }
-    rc = client_read(r, row, &op);
-    marks = edn_get(row, "marks");
+    if (error != NULL && error->kind != EDN_NIL) {
+        (void)text_copy(error, r->text, sizeof r->text);
+        op->text = r->text;
+    }
+    position_read(row, op);
+    rc = rc != 0 ? rc : row_append(r, op, kind);
+    if (op->type == HISTORY_INFO) {
+        *number = PAIRS_NONE - 1; /* If it continues, then as a new process. */
+    }
     return rc != 0 || marks == NULL ? rc : marks_read(r, marks);
 }
 
-int read_history(struct kv_bytes input, enum history_workload workload,
-                 struct history *h, struct read_error *out_error)
+static int row_read(struct reading *r, const struct edn_node *row)
 {
-    struct reading r = {.workload = workload, .h = h, .error = out_error, .index = -1};
+    const struct edn_node *process = edn_get(row, "process");
+    struct history_op op = {0};
+    uint64_t *number;
+
+    if (row->kind != EDN_MAP || process == NULL) {
+        return read_fail(r, "a row is not a map with :process, :type, :f and :value");
+    }
+    op.time_ns = time_read(r, row);
+    op.node = node_read(row);
+    op.f = f_find(r, row);
+    if (edn_is(process, "nemesis") ||
+        (op.f == HISTORY_FAULT && (process->kind != EDN_INT || process->integer < 0))) {
+        return nemesis_read(r, row, &op);
+    }
+    if (type_read(r, edn_get(row, "type"), &op.type) != 0) {
+        return KV_EFORMAT;
+    }
+    /* As in Jepsen, only the checkers of registers and transactions need every
+     * operation. An operation of another workload shows that --workload is wrong. */
+    if (op.f == HISTORY_FAULT && r->workload != HISTORY_REGISTER &&
+        r->workload != HISTORY_APPEND) {
+        row_skip(r);
+        return 0;
+    }
+    if (!workload_has(r->workload, op.f)) {
+        return read_fail(r,
+                         ":f is not an operation of the workload %s; check --workload",
+                         history_workload_name(r->workload));
+    }
+    number = process_find(r, process);
+    return number == NULL ? KV_ENOMEM : client_read(r, row, &op, number);
+}
+
+/* ---- files ---- */
+
+static void source_init(struct read_source *source)
+{
+    *source = (struct read_source){0};
+    names_init(&source->names);
+    buf_init(&source->lines, SIZE_MAX / 2);
+}
+
+void read_source_close(struct read_source *source)
+{
+    names_close(&source->names);
+    buf_close(&source->lines);
+}
+
+uint64_t read_source_line(const struct read_source *source, uint64_t row)
+{
+    uint64_t line;
+
+    KV_ASSERT(row < source->lines.len / sizeof line);
+    memcpy(&line, source->lines.data + row * sizeof line, sizeof line);
+    return line;
+}
+
+static int rows_read(struct kv_bytes input, struct reading *r)
+{
     struct edn_reader edn;
     struct arena arena;
     int rc = 0;
 
-    *out_error = (struct read_error){0};
-    history_init(h);
+    pairs_init(&r->processes);
+    pairs_init(&r->numbers_taken);
     edn_init(&edn, input);
     arena_init(&arena, 1 << 16, READ_FORM_BYTES_MAX);
     while (rc == 0) {
@@ -535,47 +385,94 @@ int read_history(struct kv_bytes input, enum history_workload workload,
 
         arena_reset(&arena);
         rc = edn_next(&edn, &arena, &row);
-        r.line = edn.line;
+        r->line = edn.line;
         if (rc == 0) {
-            rc = row_read(&r, row);
+            rc = row_read(r, row);
         } else if (rc == KV_EFORMAT) {
-            rc = wrong(&r, "%s", edn.why);
+            rc = read_fail(r, "%s", edn.why);
         }
     }
-    kv_mem_free(r.ints);
+    if (rc == KV_ENOMEM) {
+        (void)read_fail(r, "out of memory");
+    }
+    kv_mem_free(r->ints);
+    pairs_close(&r->processes);
+    pairs_close(&r->numbers_taken);
     arena_close(&arena);
     return rc == KV_ENOTFOUND ? 0 : rc;
 }
 
-int read_history_file(const char *path, enum history_workload workload,
-                      struct history *h, struct read_error *out_error)
+int read_history(struct kv_bytes input, enum history_workload workload,
+                 struct history *h, struct read_error *out_error)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    void *data = MAP_FAILED;
-    struct stat st = {0};
-    int rc = 0;
+    struct read_source source;
+    struct reading r = {
+        .workload = workload, .h = h, .source = &source, .error = out_error};
+    int rc;
 
     *out_error = (struct read_error){0};
     history_init(h);
-    if (fd < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
-        rc = KV_EIO;
-    } else if (st.st_size > 0) {
-        data = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
-        rc = data == MAP_FAILED ? KV_EIO : 0;
+    source_init(&source);
+    rc = rows_read(input, &r);
+    read_source_close(&source);
+    return rc;
+}
+
+/* Appends the file to `out`. Returns NULL, or the reason of a failure. */
+static const char *file_load(const char *path, struct buf *out)
+{
+    int fd =
+        strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+    uint8_t chunk[READ_CHUNK_BYTES];
+    const char *why = NULL;
+    ssize_t got = 1;
+
+    if (fd < 0) {
+        return strerror(errno);
     }
-    if (rc == 0) {
-        rc =
-            read_history(kv_bytes(data == MAP_FAILED ? NULL : data, (size_t)st.st_size),
-                         workload, h, out_error);
+    while (got > 0 && why == NULL) {
+        got = read(fd, chunk, sizeof chunk);
+        if (got < 0) {
+            why = strerror(errno);
+            break;
+        }
+        buf_append(out, chunk, (size_t)got);
+        if (out->error != 0) {
+            why = "out of memory";
+        } else if (out->len >= 2 && parse_utf16_high(buf_bytes(out)) < 0 &&
+                   memchr(chunk, '\0', (size_t)got) != NULL) {
+            why = "not a text file; decompress it, or use the test's history.edn";
+        }
+    }
+    close(fd);
+    return why;
+}
+
+int read_history_file(const char *path, enum history_workload workload,
+                      struct history *h, struct read_source *source,
+                      struct read_error *out_error)
+{
+    struct reading r = {
+        .workload = workload, .h = h, .source = source, .error = out_error};
+    struct buf file, text;
+    const char *why;
+    int rc = KV_EIO;
+
+    *out_error = (struct read_error){0};
+    history_init(h);
+    source_init(source);
+    buf_init(&file, SIZE_MAX / 2);
+    buf_init(&text, SIZE_MAX / 2);
+    why = file_load(path, &file);
+    if (why == NULL && (!parse_decode(buf_bytes(&file), &text) || text.error != 0)) {
+        why = text.error != 0 ? "out of memory" : "not valid UTF-16";
+    }
+    buf_close(&file);
+    if (why == NULL) {
+        rc = rows_read(buf_bytes(&text), &r);
     } else {
-        snprintf(out_error->text, sizeof out_error->text, "%.100s: %s", path,
-                 errno != 0 ? strerror(errno) : "not a regular file");
+        snprintf(out_error->text, sizeof out_error->text, "%s", why);
     }
-    if (data != MAP_FAILED) {
-        munmap(data, (size_t)st.st_size);
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
+    buf_close(&text);
     return rc;
 }

@@ -1,24 +1,29 @@
-/* jepsen/format/read.h - reads history.edn, ours, Jepsen's or elle-cli's.
+/* jepsen/format/read.h - reads the histories of kvjepsen, Jepsen, Knossos and Elle.
  *
- * Every row is checked as it is taken in: indices ascend, invocations and completions
- * pair, values have the shape that the workload's operations have, integers are
- * integers. The first row that is otherwise ends the reading, with its line.
- *
- * :time may be missing (rows are then one nanosecond apart), so may :index; :node,
- * :group, :rev, :at-rev, :term, :error are taken where they are there. Values may be
- * independent tuples [key value] or bare.
+ * README.md says what is accepted. The order of the rows is the order of events; :index
+ * is ignored, and a :time that is missing or decreases is adjusted. The first row that
+ * cannot be interpreted ends the reading, with its line.
  *
  * Threads:  any.
  */
 #ifndef KV_JEPSEN_FORMAT_READ_H
 #define KV_JEPSEN_FORMAT_READ_H
 
+#include "jepsen/format/names.h"
 #include "jepsen/history.h"
 
 /* Why a history was not read. */
 struct read_error {
     uint64_t line;  /* From 1; 0: none. */
-    char text[160]; /* What is wrong there. */
+    char text[256]; /* What is wrong there. */
+};
+
+/* What relates a history to its file. */
+struct read_source {
+    struct names names;
+    struct buf lines;      /* A uint64_t for each row: the line on which it ends. */
+    uint64_t skipped;      /* Client rows that are not operations of the workload. */
+    uint64_t skipped_line; /* The line of the first. */
 };
 
 enum {
@@ -31,8 +36,15 @@ enum {
 KV_MUST_CHECK int read_history(struct kv_bytes input, enum history_workload workload,
                                struct history *h, struct read_error *out_error);
 
-/* The same from a file. Also KV_EIO: it cannot be opened or read (text says which). */
+/* The same from a file or a pipe, in UTF-8 or UTF-16; "-" is stdin. Also returns KV_EIO
+ * with *out_error. Initializes `source`, which the caller closes in any case. */
 KV_MUST_CHECK int read_history_file(const char *path, enum history_workload workload,
-                                    struct history *h, struct read_error *out_error);
+                                    struct history *h, struct read_source *source,
+                                    struct read_error *out_error);
+
+/* Returns the line of a row. */
+uint64_t read_source_line(const struct read_source *source, uint64_t row);
+
+void read_source_close(struct read_source *source);
 
 #endif

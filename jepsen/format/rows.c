@@ -114,7 +114,15 @@ static void value_write(const struct writer *w, const struct history_op *op)
         fprintf(w->out, "%" PRId64, ints[0]);
         break;
     case HISTORY_PAIR:
-        ints_write(w->out, ints, 2);
+        for (int i = 0; i < 2; i++) {
+            fputs(i == 0 ? "[" : " ", w->out);
+            if (ints[i] == HISTORY_NIL_INT) {
+                fputs("nil", w->out);
+            } else {
+                fprintf(w->out, "%" PRId64, ints[i]);
+            }
+        }
+        fputc(']', w->out);
         break;
     case HISTORY_LIST:
         if (w->workload == HISTORY_BANK) {

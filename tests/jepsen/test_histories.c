@@ -42,6 +42,7 @@ static void check_file(const char *name, const char *workload, const char *valid
                        const char *kind)
 {
     enum history_workload w = history_workload_find(workload);
+    struct read_source source;
     struct read_error error;
     struct history h;
     struct verdict v;
@@ -49,9 +50,10 @@ static void check_file(const char *name, const char *workload, const char *valid
 
     assert_true(w != HISTORY_WORKLOADS);
     snprintf(path, sizeof path, FOLDER "%s", name);
-    if (read_history_file(path, w, &h, &error) != 0) {
+    if (read_history_file(path, w, &h, &source, &error) != 0) {
         fail_msg("%s:%d: %s", name, (int)error.line, error.text);
     }
+    read_source_close(&source);
     judge(&h, w, &v);
     if (strcmp(verdict_name(v.valid), valid) != 0) {
         fail_msg("%s: %s %s", name, verdict_name(v.valid), v.text);

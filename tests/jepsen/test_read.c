@@ -54,7 +54,6 @@ static void refuses_what_is_no_edn(void **state)
     refuse(HISTORY_REGISTER, "#", 1, "without a tag");
     refuse(HISTORY_REGISTER, "#tag", 1, "end of input");
     refuse(HISTORY_REGISTER, "[" INVOKE, 2, "unclosed bracket");
-    refuse(HISTORY_REGISTER, "{:index 9223372036854775808}", 1, "64 bits");
     memset(deep, '[', sizeof deep);
     deep[sizeof deep - 1] = '\0';
     refuse(HISTORY_REGISTER, deep, 1, "too deep");
@@ -74,24 +73,21 @@ static void refuses_rows_that_are_not_of_the_workload(void **state)
            ":type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :sleep, :value 1}", 1,
            ":f");
-    refuse(HISTORY_REGISTER, "{:type :invoke, :process -1, :f :write, :value 1}", 1,
-           ":process");
-    refuse(HISTORY_REGISTER, "{:type :invoke, :process 99999999, :f :write, :value 1}",
-           1, ":process");
-    refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write, :value \"1\"}", 1,
+    refuse(HISTORY_REGISTER, "{:type :invoke, :f :write, :value 1}", 1, ":process");
+    refuse(HISTORY_COUNTER, INVOKE, 1, ":f");
+    refuse(HISTORY_COUNTER, "{:type :invoke, :process 0, :f :add, :value 1.5}", 1,
            "wrong type");
-    refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write, :value 1.5}", 1,
+    refuse(HISTORY_COUNTER,
+           "{:type :invoke, :process 0, :f :add, :value 9223372036854775808}", 1,
            "wrong type");
     refuse(HISTORY_REGISTER, "{:type :invoke, :process 0, :f :write}", 1,
            "without a value");
     refuse(HISTORY_APPEND, "{:type :invoke, :process 0, :f :txn, :value [[:w 1 2]]}", 1,
-           "unknown");
-    refuse(HISTORY_APPEND, "{:type :invoke, :process 0, :f :txn, :value [[:r -1 nil]]}",
-           1, "must be [:append");
-    refuse(HISTORY_SET, "{:type :invoke, :process 0, :f :read, :value [1 2 :a]}", 1,
-           "not an integer");
-    refuse(HISTORY_BANK, "{:type :invoke, :process 0, :f :read, :value {0 1, 2 3}}", 1,
-           "accounts");
+           "must be [:append");
+    refuse(HISTORY_APPEND, "{:type :ok, :process 0, :value [[:r 4000000000] [:r :x]]}",
+           1, "mixed");
+    refuse(HISTORY_BANK, "{:type :ok, :process 0, :f :read, :value {0 :a}}", 1,
+           "balance");
     refuse(HISTORY_BANK, "{:type :invoke, :process 0, :f :transfer, :value {:from 0}}",
            1, "transfer");
 }
@@ -103,15 +99,9 @@ static void refuses_rows_that_do_not_follow(void **state)
     refuse(HISTORY_REGISTER, "{:type :ok, :process 0, :f :write, :value 1}", 1,
            "inconsistent");
     refuse(HISTORY_REGISTER,
-           "{:index 3, :type :invoke, :process 0, :f :write, :value 1}\n"
-           "{:index 3, :type :ok, :process 0, :f :write, :value 1}",
-           2, ":index 3 follows 3");
-    refuse(HISTORY_REGISTER,
-           "{:time 3, :type :invoke, :process 0, :f :write, :value 1}\n"
-           "{:time 2, :type :ok, :process 0, :f :write, :value 1}",
-           2, ":time decreases");
-    refuse(HISTORY_REGISTER, "{:time -1, :type :invoke, :process 0, :f :write}", 1,
-           ":time must be an integer");
+           "{:type :invoke, :process 0, :f :write, :value [1 1]}\n"
+           "{:type :ok, :process 0, :f :write, :value [2 1]}",
+           2, "inconsistent");
 }
 
 static void reads_what_jepsen_and_elle_cli_write(void **state)
@@ -223,18 +213,6 @@ static void the_rules_refuse_what_breaks_them(void **state)
     }
 }
 
-static void a_file_that_is_not_there_is_named(void **state)
-{
-    struct read_error error;
-    struct history h;
-
-    (void)state;
-    assert_int_equal(read_history_file("/nonexistent/x.edn", HISTORY_SET, &h, &error),
-                     KV_EIO);
-    assert_non_null(strstr(error.text, "/nonexistent/x.edn"));
-    history_close(&h);
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -244,7 +222,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(reads_what_jepsen_and_elle_cli_write),
         cmocka_unit_test(what_is_written_obeys_the_rules_and_reads_the_same),
         cmocka_unit_test(the_rules_refuse_what_breaks_them),
-        cmocka_unit_test(a_file_that_is_not_there_is_named),
     };
 
     if (argc > 1) {

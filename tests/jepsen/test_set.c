@@ -323,7 +323,7 @@ static void a_bank_keeps_its_total(void **state)
         struct verdict v;
 
         load(&h, HISTORY_BANK, cases[i].text);
-        bank_check(&h, cases[i].total, &v);
+        bank_check(&h, (struct bank_rules){.total = cases[i].total}, &v);
         expect(&v, cases[i].kind);
         verdict_close(&v);
         history_close(&h);

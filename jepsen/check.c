@@ -1,0 +1,170 @@
+/* jepsen/check.c - judges a stored history; see check.h. */
+#include "jepsen/check.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "common/base/arena.h"
+#include "jepsen/format/read.h"
+#include "jepsen/judge.h"
+#include "jepsen/report/report.h"
+#include "jepsen/store.h"
+#include "jepsen/summary.h"
+
+enum {
+    CHECK_LINES_MAX = 16, /* Lines of the first anomaly that are listed. */
+};
+
+/* What a run would have counted, out of the rows. */
+static void count_rows(struct run *r)
+{
+    const struct history *h = &r->history;
+
+    for (size_t i = 0; i < h->count; i++) {
+        const struct history_op *op = &h->ops[i];
+        uint64_t second = (uint64_t)op->time_ns / 1000000000;
+        bool has_room = second < r->seconds_cap;
+        struct run_second *s = &r->seconds[has_room ? second : 0];
+
+        if (op->process == HISTORY_NEMESIS || op->type == HISTORY_INVOKE) {
+            continue;
+        }
+        r->count.ok += op->type == HISTORY_OK;
+        r->count.fail += op->type == HISTORY_FAIL;
+        r->count.info += op->type == HISTORY_INFO;
+        if (has_room) {
+            s->ok += op->type == HISTORY_OK;
+            s->fail += op->type == HISTORY_FAIL;
+            s->info += op->type == HISTORY_INFO;
+            r->seconds_count = (uint32_t)second + 1;
+        }
+        r->times.quiet_ns = op->time_ns;
+    }
+}
+
+/* Also accepts the names of elle-cli's models. */
+static const char *workload_name_of(const char *typed)
+{
+    enum history_workload history = history_workload_find(typed);
+    const struct workload *w;
+
+    for (uint32_t i = 0; workload_find(typed) == NULL && (w = workload_at(i)) != NULL;
+         i++) {
+        if (w->history == history) {
+            return w->name;
+        }
+    }
+    return typed;
+}
+
+static void names_show(struct run *r, const struct names *names)
+{
+    for (struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count; v++) {
+        names_restore(names, v->text, sizeof v->text);
+        for (uint32_t i = 0; i < v->anomalies_count; i++) {
+            names_restore(names, v->anomalies[i].text, sizeof v->anomalies[i].text);
+        }
+    }
+}
+
+static void notes_print(FILE *out, const struct run *r,
+                        const struct read_source *source)
+{
+    const struct verdict *v = r->verdicts;
+
+    if (source->skipped > 0) {
+        fprintf(out,
+                "  skipped    %" PRIu64
+                " rows that are not operations of the workload; "
+                "the first is on line %" PRIu64 "\n",
+                source->skipped, source->skipped_line);
+    }
+    while (v < r->verdicts + r->verdicts_count && v->anomalies_count == 0) {
+        v++;
+    }
+    if (v == r->verdicts + r->verdicts_count || v->anomalies[0].ops_count == 0) {
+        return;
+    }
+    fputs("  lines      ", out);
+    for (uint32_t i = 0; i < KV_MIN(v->anomalies[0].ops_count, CHECK_LINES_MAX); i++) {
+        uint64_t line = read_source_line(source, v->anomalies[0].ops[i]);
+
+        if (i == 0 || line != read_source_line(source, v->anomalies[0].ops[i - 1])) {
+            fprintf(out, "%" PRIu64 " ", line);
+        }
+    }
+    fprintf(out, "%sof the file show the first anomaly\n",
+            v->anomalies[0].ops_count > CHECK_LINES_MAX ? "and others " : "");
+    if (r->is_foreign && strcmp(v->anomalies[0].kind, "stale-element") == 0) {
+        fputs("  note       --workload set-full allows stale reads, as Jepsen does by "
+              "default\n",
+              out);
+    }
+}
+
+static int file_check(struct run *r, const char *path, struct read_source *source,
+                      FILE *out, FILE *err)
+{
+    struct read_error error;
+
+    if (read_history_file(path, r->workload->history, &r->history, source, &error) !=
+        0) {
+        fprintf(err, "kvjepsen: %s", path);
+        if (error.line > 0) {
+            fprintf(err, ":%" PRIu64, error.line);
+        }
+        fprintf(err, ": %s\n", error.text);
+        return SUMMARY_EXIT_HARNESS;
+    }
+    count_rows(r);
+    snprintf(r->env, sizeof r->env, "stored");
+    r->is_foreign = r->history.count > 0 && !history_has_positions(&r->history);
+    judge_history(r);
+    names_show(r, &source->names);
+    if (options_has(r->o, "store") &&
+        (store_begin(r) != 0 || store_write(r) != 0 || report_write(r) != 0 ||
+         report_index(r->o->store) != 0)) {
+        fprintf(err, "kvjepsen: %s\n", r->error);
+        return SUMMARY_EXIT_HARNESS;
+    }
+    fprintf(out, "%s  %s\n", path, r->workload->name);
+    summary_verdicts(out, r);
+    notes_print(out, r, source);
+    return summary_end(out, r);
+}
+
+int check_command(int argc, char **argv, FILE *out, FILE *err)
+{
+    struct run *r = kv_mem_zalloc(sizeof *r);
+    char error[256] = "check needs a history file first: check FILE --workload W";
+    struct read_source source;
+    struct options o;
+    bool allows_stale;
+    int status;
+
+    options_init(&o);
+    if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0 ||
+        options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0) {
+        goto usage;
+    }
+    allows_stale = strcmp(o.workload, "set-full") == 0;
+    o.workload = workload_name_of(o.workload);
+    if (options_finish(&o, error, sizeof error) != 0) {
+        goto usage;
+    }
+    if (run_open(r, &o) != 0) {
+        snprintf(error, sizeof error, "%.200s; see: kvjepsen list", r->error);
+        goto usage;
+    }
+    r->allows_stale = allows_stale;
+    status = file_check(r, argv[0], &source, out, err);
+    read_source_close(&source);
+    run_close(r);
+    kv_mem_free(r);
+    return status;
+
+usage:
+    kv_mem_free(r);
+    fprintf(err, "kvjepsen: %s\n", error);
+    return SUMMARY_EXIT_HARNESS;
+}

@@ -1,0 +1,74 @@
+/* jepsen/summary.c - prints the verdicts of a run; see summary.h. */
+#include "jepsen/summary.h"
+
+#include <inttypes.h>
+
+static const char *verdict_word(enum verdict_valid valid)
+{
+    return valid == VERDICT_VALID     ? "VALID"
+           : valid == VERDICT_UNKNOWN ? "UNKNOWN"
+                                      : "INVALID";
+}
+
+void summary_verdicts(FILE *out, const struct run *r)
+{
+    for (uint32_t i = 0; i < r->verdicts_count; i++) {
+        const struct verdict *v = &r->verdicts[i];
+
+        fprintf(out, "  %-10s %-8s", v->checker, verdict_name(v->valid));
+        if (v->text[0] != '\0') {
+            fprintf(out, " %.200s", v->text);
+        } else {
+            for (uint32_t j = 0; j < KV_MIN(v->facts_count, 5); j++) {
+                fprintf(out, " %s=%.10g", v->facts[j].name, v->facts[j].value);
+            }
+        }
+        fprintf(out, "\n");
+        for (uint32_t j = 1; j < KV_MIN(v->anomalies_count, 3); j++) {
+            fprintf(out, "  %-19s %.200s\n", "", v->anomalies[j].text);
+        }
+        if (v->anomalies_total > 3) {
+            fprintf(out, "  %-19s and %" PRIu64 " more\n", "", v->anomalies_total - 3);
+        }
+    }
+}
+
+/* The worst time to recover over all faults. */
+static double worst_recovery(const struct run *r)
+{
+    double worst = 0;
+
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        const struct run_fault *f = &r->faults[i];
+        double ms = f->recover_ms >= 0 ? f->recover_ms : f->recover_end_ms;
+
+        worst = KV_MAX(worst, ms);
+    }
+    return worst;
+}
+
+void summary_run(FILE *out, const struct run *r)
+{
+    double seconds = (double)KV_MAX(r->times.quiet_ns, 1) / 1e9;
+    uint64_t all = r->count.ok + r->count.fail + r->count.info;
+
+    fprintf(out, "\n%s  %s, %s, %u nodes (%s)\n", r->o->name, r->workload->name,
+            r->o->nemesis, r->o->nodes, r->env);
+    fprintf(out,
+            "  operations %" PRIu64 " (%.0f/s): ok %" PRIu64 ", fail %" PRIu64
+            ", info %" PRIu64 "\n",
+            all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info);
+    fprintf(out, "  faults     %u, %u confirmed by a probe; slowest recovery %.0f ms\n",
+            r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
+    summary_verdicts(out, r);
+    fprintf(out, "  repeat     %s\n", r->command);
+}
+
+int summary_end(FILE *out, const struct run *r)
+{
+    if (r->dir[0] != '\0') {
+        fprintf(out, "  report     %s/report.html\n", r->dir);
+    }
+    fprintf(out, "\n%s\n", verdict_word(r->valid));
+    return r->valid == VERDICT_VALID ? 0 : r->valid == VERDICT_INVALID ? 1 : 2;
+}
