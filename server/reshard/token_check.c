@@ -4,6 +4,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/apply/move_rule.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/cluster/status_broadcast.h"
 
 struct token_check {
@@ -22,11 +23,14 @@ static bool position_passes(const void *ctx, struct token_at at)
     if (map_group_find(&n->map, (uint16_t)at.group) == NULL) {
         return map_group_is_retired(&n->map, at.group);
     }
+    if (n->map.level < LEVEL_RESHARD && node_group(n, at.group) == NULL &&
+        !rollback_detect_is_suspected(n)) {
+        return true;
+    }
     return at.rev < status_broadcast_known_rev(n, at.group) + MOVE_REV_GAP;
 }
 
 bool token_check_passes(const struct node *n, struct kv_bytes token, group_id except)
 {
-    return n->map.level < LEVEL_RESHARD ||
-           token_every(token, position_passes, &(struct token_check){n, except});
+    return token_every(token, position_passes, &(struct token_check){n, except});
 }

@@ -194,8 +194,8 @@ bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope s
                     "the map of node %u does not have group %u at layout %llu; fetch "
                     "the cluster map and try again",
                     n->config.id, o->group, (unsigned long long)o->layout);
-    } else if (n->map.level >= LEVEL_RESHARD && o->pos.len > 0 &&
-               !KV_BUG(n->config, K79) && !token_check_passes(n, o->pos, 0)) {
+    } else if (o->pos.len > 0 && !KV_BUG(n->config, K79) &&
+               !token_check_passes(n, o->pos, 0)) {
         reply_error(req, KV_ENOLEADER,
                     "the watch position is far ahead of node %u; try again",
                     n->config.id);
