@@ -568,6 +568,7 @@ void node_turn_end(struct node *n)
         }
         leader_cache_flush(n);
         conns_flush(n);
+        peers_flush_late(n);
         http_turn_end(n);
         (void)KV_FAILPOINT(turn_done);
     }

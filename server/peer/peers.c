@@ -297,8 +297,9 @@ static void peer_reset_out(struct peer *p)
 static int output_send(struct node *n, const struct link *l,
                        const struct peer_output *out)
 {
-    int rc = out->frames.len == 0
-                 ? 0
+    int rc = out->frames.len == 0 ? 0
+             : l->is_cut
+                 ? KV_ECLOSED
                  : n->env->ops->link_send(n->env, l->id, buf_bytes(&out->frames));
 
     n->peers->stats.bytes_out += rc == 0 ? out->frames.len : 0;
@@ -365,6 +366,15 @@ void peers_flush(struct node *n)
     if (ps->any_changed) {
         memset(ps->changed, 0, sizeof(ps->changed));
         ps->any_changed = false;
+    }
+}
+
+void peers_flush_late(struct node *n)
+{
+    for (uint32_t i = 0; i < n->peers->count; i++) {
+        if (n->peers->peers[i].out.frames.len > 0) {
+            peer_flush(n, &n->peers->peers[i]);
+        }
     }
 }
 

@@ -50,6 +50,9 @@ void peers_link_closed(struct node *n, uint64_t link, bool refused);
 void peers_loop_stalled(struct node *n, uint32_t ms);
 /* Turn end: everything that is to be said, one link_send() per node. */
 void peers_flush(struct node *n);
+/* Sends the frames that were queued after peers_flush(), such as the kv.unwatch for a
+ * client connection that this node has closed. */
+void peers_flush_late(struct node *n);
 
 /* This node is formed: the others hear by which id it goes from now on. */
 void peers_formed(struct node *n);

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "common/base/step_size.h"
+#include "server/request/conn.h"
 #include "server/watch/watch.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
@@ -261,6 +262,15 @@ static void a_relayed_poll_waits_for_an_event_and_leaves_nothing_behind(void **s
     web_post(net, c, "kv.watch", "{'prefix':''}");
     net_run_ms(net, 100);
     net_disconnect(net, c);
+    assert_no_watches(net);
+
+    /* The node itself closes a connection, after it has flushed its links. */
+    c = net_connect(net, stranger_to(net, "k"));
+    web_post(net, c, "kv.watch", "{'key':'k'}");
+    net_run_ms(net, 100);
+    conn_finish(net->nodes[c->node].node, c->conn, false);
+    node_turn_end(net->nodes[c->node].node);
+    node_check(net->nodes[c->node].node, false);
     assert_no_watches(net);
 }
 

@@ -98,6 +98,24 @@ static void a_cut_certificate_loses_its_link_and_gets_no_other(void **state)
     net_free(net);
 }
 
+static void a_cut_link_sends_nothing_before_it_is_closed(void **state)
+{
+    struct net *net = cluster_with_auth();
+    struct node *n = net->nodes[1].node;
+    struct peer *p = peers_find(n->peers, 2);
+    uint64_t before = n->peers->stats.bytes_out;
+
+    (void)state;
+    p->state_due = true;
+    node_turn_end(n);
+    assert_true(n->peers->stats.bytes_out > before);
+    before = n->peers->stats.bytes_out;
+    p->state_due = p->link->is_cut = true;
+    node_turn_end(n);
+    assert_int_equal(n->peers->stats.bytes_out, before);
+    net_free(net);
+}
+
 static bool readyz_has(struct net *net, const char *words)
 {
     const char *type;
@@ -160,6 +178,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_hello_must_be_of_the_certificates_node),
         cmocka_unit_test(the_dialled_node_must_be_the_certificates),
         cmocka_unit_test(a_cut_certificate_loses_its_link_and_gets_no_other),
+        cmocka_unit_test(a_cut_link_sends_nothing_before_it_is_closed),
         cmocka_unit_test(each_node_knows_where_authentication_is_optional),
         cmocka_unit_test(expiry_is_reported_in_the_warning_period),
     };
