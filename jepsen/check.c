@@ -22,9 +22,6 @@ static void count_rows(struct run *r)
 
     for (size_t i = 0; i < h->count; i++) {
         const struct history_op *op = &h->ops[i];
-        uint64_t second = (uint64_t)op->time_ns / 1000000000;
-        bool has_room = second < r->seconds_cap;
-        struct run_second *s = &r->seconds[has_room ? second : 0];
 
         if (op->process == HISTORY_NEMESIS || op->type == HISTORY_INVOKE) {
             continue;
@@ -32,12 +29,6 @@ static void count_rows(struct run *r)
         r->count.ok += op->type == HISTORY_OK;
         r->count.fail += op->type == HISTORY_FAIL;
         r->count.info += op->type == HISTORY_INFO;
-        if (has_room) {
-            s->ok += op->type == HISTORY_OK;
-            s->fail += op->type == HISTORY_FAIL;
-            s->info += op->type == HISTORY_INFO;
-            r->seconds_count = (uint32_t)second + 1;
-        }
         r->times.quiet_ns = op->time_ns;
     }
 }

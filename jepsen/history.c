@@ -284,6 +284,23 @@ bool history_has_positions(const struct history *h)
     return false;
 }
 
+bool history_is_mismatch(const struct history_op *op)
+{
+    return op->type == HISTORY_FAIL &&
+           (op->text == NULL ? op->f == HISTORY_CAS
+                             : strcmp(op->text, HISTORY_MISMATCH) == 0);
+}
+
+uint64_t history_mismatches(const struct history *h)
+{
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        count += history_is_mismatch(&h->ops[i]);
+    }
+    return count;
+}
+
 bool history_writes(const struct history *h, const struct history_op *op)
 {
     struct history_micro m;

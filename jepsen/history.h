@@ -125,6 +125,9 @@ struct history_op {
 /* nil as one side of a cas, or as a balance. */
 #define HISTORY_NIL_INT INT64_MIN
 
+/* The text of an operation that failed because its condition was false. */
+#define HISTORY_MISMATCH "did not match"
+
 /* The text of an invocation that its file omits, and whose time is therefore unknown. */
 #define HISTORY_IMPLIED "the invocation was not recorded"
 
@@ -192,6 +195,10 @@ struct history_mark history_mark_at(const struct history *h,
 
 /* Does any row have kvd's group and revision? Histories of other tools have none. */
 bool history_has_positions(const struct history *h);
+
+/* Did the operation fail without an error, like a cas that found another value? */
+bool history_is_mismatch(const struct history_op *op);
+uint64_t history_mismatches(const struct history *h);
 
 /* Is it a write, cas, add or transfer, or a txn that appends? */
 bool history_writes(const struct history *h, const struct history_op *op);

@@ -146,6 +146,7 @@ static void judge_health(struct run *r)
 static void judge_nodes(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nodes");
+    uint32_t starts = 0;
 
     if (!r->healed) {
         anomaly(v, "not-healed",
@@ -155,7 +156,7 @@ static void judge_nodes(struct run *r)
     for (uint32_t i = 0; i < r->o->nodes; i++) {
         const struct cluster_node_info *n = &r->nodes[i];
 
-        verdict_fact(v, "starts", n->starts);
+        starts += n->starts;
         if (n->deaths > 0 && (r->damaged & CLUSTER_BIT(i + 1)) == 0) {
             anomaly(
                 v, "died",
@@ -167,6 +168,7 @@ static void judge_nodes(struct run *r)
             anomaly(v, "no-end", "node %u did not exit in time after SIGTERM", i + 1);
         }
     }
+    verdict_fact(v, "starts", starts);
     if ((r->final_failed & ~r->damaged) != 0) {
         for (uint32_t i = 1; i <= r->o->nodes; i++) {
             if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {

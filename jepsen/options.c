@@ -109,7 +109,7 @@ void options_init(struct options *o)
         .quiet_s = 3,
         .interval_s = 5,
         .rate = 1000,
-        .rate_min = 500,
+        .rate_min = 20,
         .keys = 4,
         .ops_per_key = 500,
         .deadline_ms = 1000,
@@ -339,6 +339,9 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
         snprintf(error, error_bytes, "--env %s: must be auto, netns, veth or proxy",
                  o->env);
         return KV_EINVAL;
+    }
+    if (!options_has(o, "rate-min")) {
+        o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
     }
     o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
     o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;

@@ -60,7 +60,7 @@ struct run_loop {
     struct run_fault *fault; /* Of the job; NULL: healing, or too many. */
     char now_broken[64];     /* For the status line. */
     /* The status line. */
-    struct workers_count second_count;
+    uint64_t second_count; /* Operations that had completed a second ago. */
     int64_t second_end_ns;
     bool tty;
 };
@@ -83,7 +83,7 @@ static const char *phase_text(enum run_phase phase)
     return texts[phase];
 }
 
-static void status_print(struct run_loop *l, const struct run_second *s)
+static void status_print(struct run_loop *l, uint64_t completed)
 {
     const struct run *r = l->r;
     const char *what = l->now_broken[0] != '\0' ? l->now_broken : phase_text(l->phase);
@@ -91,32 +91,22 @@ static void status_print(struct run_loop *l, const struct run_second *s)
     if (r->o->quiet) {
         return;
     }
-    printf("%s%4" PRId64 "/%u s  %6u ops/s  ok %-8" PRIu64 " fail %-6" PRIu64
+    printf("%s%4" PRId64 "/%u s  %6" PRIu64 " ops/s  ok %-8" PRIu64 " fail %-6" PRIu64
            " info %-6" PRIu64 " %-40.40s%s",
-           l->tty ? "\r" : "", l->second_end_ns / NS_PER_S, r->o->time_s,
-           s->ok + s->fail + s->info, l->workers.count.ok, l->workers.count.fail,
-           l->workers.count.info, what, l->tty ? "" : "\n");
+           l->tty ? "\r" : "", l->second_end_ns / NS_PER_S, r->o->time_s, completed,
+           l->workers.count.ok, l->workers.count.fail, l->workers.count.info, what,
+           l->tty ? "" : "\n");
     fflush(stdout);
 }
 
 /* Closes the seconds that are over. */
 static void seconds_count(struct run_loop *l)
 {
-    struct run *r = l->r;
     const struct workers_count *c = &l->workers.count;
 
     while (now_ns(l) >= l->second_end_ns) {
-        struct run_second s = {
-            .ok = (uint32_t)(c->ok - l->second_count.ok),
-            .fail = (uint32_t)(c->fail - l->second_count.fail),
-            .info = (uint32_t)(c->info - l->second_count.info),
-        };
-
-        if (r->seconds_count < r->seconds_cap) {
-            r->seconds[r->seconds_count++] = s;
-        }
-        l->second_count = *c;
-        status_print(l, &s);
+        status_print(l, c->ok + c->fail + c->info - l->second_count);
+        l->second_count = c->ok + c->fail + c->info;
         l->second_end_ns += NS_PER_S;
     }
 }

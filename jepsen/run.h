@@ -52,11 +52,6 @@ struct run_times {
     int64_t clean_ns, faults_ns, heal_ns, quiet_ns, drain_ns, final_ns;
 };
 
-/* What happened within one second. */
-struct run_second {
-    uint32_t ok, fail, info;
-};
-
 struct run {
     const struct options *o; /* Borrowed. */
     const struct workload *workload;
@@ -76,8 +71,6 @@ struct run {
     bool healed;      /* All nodes were ready again at the end. */
     char heal_why[NEMESIS_WHY_BYTES];
     struct run_times times;
-    struct run_second *seconds; /* [seconds_count] */
-    uint32_t seconds_count, seconds_cap;
     double clean_rate; /* Known completions per second before the first fault. */
     struct cluster_node_info nodes[CLUSTER_NODES_MAX];
     uint32_t stops_late; /* Nodes that SIGTERM did not end in time, a mask. */

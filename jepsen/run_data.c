@@ -22,10 +22,8 @@ int run_open(struct run *r, const struct options *o)
     }
     history_init(&r->history);
     options_command(o, r->command, sizeof r->command);
-    r->seconds_cap = o->time_s + o->quiet_s + 300;
-    r->seconds = kv_mem_zalloc(r->seconds_cap * sizeof *r->seconds);
     r->faults = kv_mem_zalloc(RUN_FAULTS_MAX * sizeof *r->faults);
-    if (r->seconds == NULL || r->faults == NULL) {
+    if (r->faults == NULL) {
         run_close(r);
         return KV_ENOMEM;
     }
@@ -39,9 +37,7 @@ void run_close(struct run *r)
     }
     r->verdicts_count = 0;
     history_close(&r->history);
-    kv_mem_free(r->seconds);
     kv_mem_free(r->faults);
-    r->seconds = NULL;
     r->faults = NULL;
 }
 

@@ -176,6 +176,11 @@ static int file_write(struct run *r, const char *name,
         return complain(r, path);
     }
     rc = write(f, r);
+    if (rc == KV_EINVAL) {
+        fclose(f);
+        snprintf(r->error, sizeof r->error, "%.400s: a map has a key twice", path);
+        return KV_EIO;
+    }
     if (fclose(f) != 0 || rc != 0) {
         return complain(r, path);
     }
@@ -185,12 +190,9 @@ static int file_write(struct run *r, const char *name,
 static int write_results(FILE *f, const struct run *r, enum emit_style style)
 {
     const struct results_note notes[] = {
-        {"name", r->o->name},
-        {"time", r->begun},
-        {"env", r->env},
-        {"workload", r->workload->name},
-        {"nemesis", r->o->nemesis},
-        {"command", r->command},
+        {"name", r->o->name},      {"time", r->begun},
+        {"env", r->env},           {"workload", r->workload->name},
+        {"faults", r->o->nemesis}, {"command", r->command},
     };
     const struct results results = {.notes = notes,
                                     .notes_count = KV_ARRAY_COUNT(notes),

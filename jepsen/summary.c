@@ -56,8 +56,9 @@ void summary_run(FILE *out, const struct run *r)
             r->o->nemesis, r->o->nodes, r->env);
     fprintf(out,
             "  operations %" PRIu64 " (%.0f/s): ok %" PRIu64 ", fail %" PRIu64
-            ", info %" PRIu64 "\n",
-            all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info);
+            ", info %" PRIu64 "; %" PRIu64 " of the fails are mismatches, not errors\n",
+            all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info,
+            history_mismatches(&r->history));
     fprintf(out, "  faults     %u, %u confirmed by a probe; slowest recovery %.0f ms\n",
             r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
     summary_verdicts(out, r);

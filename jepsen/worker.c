@@ -348,7 +348,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
         worker_end(w, HISTORY_OK, r, NULL);
         break;
     case WORK_FAIL:
-        worker_end(w, HISTORY_FAIL, r, "did not match");
+        worker_end(w, HISTORY_FAIL, r, HISTORY_MISMATCH);
         break;
     case WORK_MORE:
         w->work.stage++;

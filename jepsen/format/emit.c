@@ -33,7 +33,14 @@ static void separate(struct emit *e)
 
 void emit_name(struct emit *e, const char *name)
 {
-    KV_ASSERT(e->depth > 0 && e->is_map[e->depth - 1] && !e->after_name);
+    unsigned at = e->depth - 1;
+
+    KV_ASSERT(e->depth > 0 && e->is_map[at] && !e->after_name);
+    KV_ASSERT(e->names_count[at] < EMIT_NAMES_MAX);
+    for (unsigned i = 0; i < e->names_count[at]; i++) {
+        e->has_duplicate |= strcmp(e->names[at][i], name) == 0;
+    }
+    e->names[at][e->names_count[at]++] = name;
     separate(e);
     fprintf(e->out, e->style == EMIT_EDN ? ":%s " : "\"%s\": ", name);
     e->after_name = true;
@@ -46,6 +53,7 @@ static void begin(struct emit *e, bool is_map)
     fputc(is_map ? '{' : '[', e->out);
     e->is_map[e->depth] = is_map;
     e->has_some[e->depth] = false;
+    e->names_count[e->depth] = 0;
     e->depth++;
 }
 

@@ -18,6 +18,7 @@ enum emit_style {
 
 enum {
     EMIT_DEPTH_MAX = 16,
+    EMIT_NAMES_MAX = 64, /* In one map. */
 };
 
 struct emit {
@@ -26,14 +27,18 @@ struct emit {
     unsigned depth;
     bool is_map[EMIT_DEPTH_MAX];
     bool has_some[EMIT_DEPTH_MAX]; /* Something stands in it already. */
-    bool after_name;               /* A name was written, its value follows. */
+    const char *names[EMIT_DEPTH_MAX][EMIT_NAMES_MAX]; /* Of the open maps. */
+    unsigned names_count[EMIT_DEPTH_MAX];
+    bool has_duplicate; /* A map got a name twice, so readers will reject the output. */
+    bool after_name;    /* A name was written, its value follows. */
 };
 
 void emit_init(struct emit *e, FILE *out, enum emit_style style);
 
 /* ---- within a map or list ---- */
 
-/* The name of what comes next, in a map: ":name " or "name": . */
+/* The name of what comes next, in a map: ":name " or "name": . `name` must stay
+ * valid until the map ends. */
 void emit_name(struct emit *e, const char *name);
 
 void emit_map_begin(struct emit *e);

@@ -84,5 +84,8 @@ int results_write(FILE *out, const struct results *r, enum emit_style style)
         verdict_write(&e, &r->verdicts[i]);
     }
     emit_end(&e);
+    if (e.has_duplicate) {
+        return KV_EINVAL;
+    }
     return fflush(out) != 0 || ferror(out) != 0 ? KV_EIO : 0;
 }

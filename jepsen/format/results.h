@@ -12,7 +12,7 @@
 #include "jepsen/format/emit.h"
 #include "jepsen/verdict.h"
 
-/* Something to know of the run: "nemesis", "partition". */
+/* Something to know of the run: "workload", "register". */
 struct results_note {
     const char *name; /* Letters, digits and dashes. */
     const char *text;
@@ -28,7 +28,8 @@ struct results {
 /* The worst of them; unknown where there are none. */
 enum verdict_valid results_valid(const struct results *r);
 
-/* Writes results.edn or results.json. Returns 0 or KV_EIO. */
+/* Writes results.edn or results.json. Returns 0, KV_EIO, or KV_EINVAL if two notes
+ * or checkers, or two facts of a checker, have the same name. */
 KV_MUST_CHECK int results_write(FILE *out, const struct results *r,
                                 enum emit_style style);
 

@@ -8,8 +8,9 @@
 #include "common/base/arena.h"
 
 enum {
-    PLOT_BANDS_MAX = 12, /* Kinds of faults side by side. */
-    PLOT_WINDOWS = 90,   /* Of quantiles. */
+    PLOT_BANDS_MAX = 12,  /* Kinds of faults side by side. */
+    PLOT_WINDOWS = 90,    /* Of quantiles. */
+    PLOT_RATES_MAX = 600, /* Points of a line of the rate. */
 };
 
 #define NS_PER_S 1e9
@@ -104,16 +105,16 @@ static void axis_label(FILE *f, const struct plot *p, double value, const char *
 }
 
 static void plot_begin(FILE *f, const struct run *r, const struct plot *p,
-                       const char *id, const char *title, const char *unit)
+                       const char *id, const char *unit)
 {
     double step = tick_step(p->seconds);
 
     fprintf(f,
-            "<h2>%s</h2>\n<svg id=\"%s\" class=\"plot\" viewBox=\"0 0 %d %d\" "
+            "<svg id=\"%s\" class=\"plot\" viewBox=\"0 0 %d %d\" "
             "width=\"%d\" height=\"%d\" data-seconds=\"%.3f\" data-low=\"%g\" "
             "data-high=\"%g\">\n",
-            title, id, REPORT_WIDTH, REPORT_HEIGHT, REPORT_WIDTH, REPORT_HEIGHT,
-            p->seconds, p->low, p->high);
+            id, REPORT_WIDTH, REPORT_HEIGHT, REPORT_WIDTH, REPORT_HEIGHT, p->seconds,
+            p->low, p->high);
     fault_bands(f, r, p);
     for (double t = 0; t <= p->seconds; t += step) {
         fprintf(f,
@@ -150,31 +151,37 @@ static double begun_s(const struct history *h, const struct history_op *op)
     return (double)h->ops[op->mate].time_ns / NS_PER_S;
 }
 
-/* Every how-manieth operation of a type is drawn. */
-static uint64_t stride_of(const struct history *h, enum history_type type)
+static bool ends_as(const struct history_op *op, enum report_outcome outcome)
+{
+    return op->process >= 0 && op->type != HISTORY_INVOKE &&
+           report_outcome(op) == outcome;
+}
+
+/* Only every n-th operation with this outcome is drawn. Returns n. */
+static uint64_t stride_of(const struct history *h, enum report_outcome outcome)
 {
     uint64_t count = 0;
 
     for (size_t i = 0; i < h->count; i++) {
-        count += h->ops[i].type == type && h->ops[i].process >= 0;
+        count += ends_as(&h->ops[i], outcome);
     }
     return count / REPORT_POINTS_MAX + 1;
 }
 
-/* One path for all points of a type: a browser draws it at once. */
+/* One path for all points of an outcome: a browser draws it at once. */
 static void points_write(FILE *f, const struct history *h, const struct plot *p,
-                         enum history_type type)
+                         enum report_outcome outcome)
 {
-    uint64_t stride = stride_of(h, type);
+    uint64_t stride = stride_of(h, outcome);
     uint64_t count = 0;
 
-    fprintf(f, "<path class=\"points %s\" d=\"", history_type_name(type));
+    fprintf(f, "<path class=\"points %s\" d=\"", report_outcome_name(outcome));
     for (size_t i = 0; i < h->count; i++) {
         const struct history_op *op = &h->ops[i];
-        double ms = latency_ms(h, op);
 
-        if (op->type == type && ms >= 0 && count++ % stride == 0) {
-            fprintf(f, "M%.1f %.1fh0", plot_x(p, begun_s(h, op)), plot_y(p, ms));
+        if (ends_as(op, outcome) && count++ % stride == 0) {
+            fprintf(f, "M%.1f %.1fh0", plot_x(p, begun_s(h, op)),
+                    plot_y(p, latency_ms(h, op)));
         }
     }
     fputs("\"/>\n", f);
@@ -187,21 +194,22 @@ static void points_data(FILE *f, const struct history *h)
     char value[48];
 
     fputs("<script type=\"application/json\" id=\"ops\">[", f);
-    for (int type = HISTORY_OK; type <= HISTORY_INFO; type++) {
-        uint64_t stride = stride_of(h, (enum history_type)type) * 4;
+    for (enum report_outcome outcome = REPORT_OK; outcome < REPORT_OUTCOMES;
+         outcome++) {
+        uint64_t stride = stride_of(h, outcome) * 4;
         uint64_t count = 0;
 
         for (size_t i = 0; i < h->count; i++) {
             const struct history_op *op = &h->ops[i];
-            double ms = latency_ms(h, op);
 
-            if ((int)op->type != type || ms < 0 || count++ % stride != 0) {
+            if (!ends_as(op, outcome) || count++ % stride != 0) {
                 continue;
             }
             report_value(h, op, value, sizeof value);
             fprintf(f, "%s[%.3f,%.3f,\"%s %s\",%" PRId32 ",%u,%u,%zu,\"%s\"]",
-                    separator, begun_s(h, op), ms, history_type_name(op->type),
-                    history_f_name(op->f), op->process, op->node, op->key, i, value);
+                    separator, begun_s(h, op), latency_ms(h, op),
+                    report_outcome_name(outcome), history_f_name(op->f), op->process,
+                    op->node, op->key, i, value);
             separator = ",\n";
         }
     }
@@ -210,10 +218,13 @@ static void points_data(FILE *f, const struct history *h)
 
 static void plot_latency(FILE *f, const struct run *r, const struct plot *p)
 {
-    plot_begin(f, r, p, "latency", "Latency of each operation", " ms");
-    points_write(f, &r->history, p, HISTORY_OK);
-    points_write(f, &r->history, p, HISTORY_FAIL);
-    points_write(f, &r->history, p, HISTORY_INFO);
+    fputs("<h2>Latency of each operation</h2>\n", f);
+    report_legend(f);
+    plot_begin(f, r, p, "latency", " ms");
+    points_write(f, &r->history, p, REPORT_MISMATCH); /* Below the others. */
+    points_write(f, &r->history, p, REPORT_OK);
+    points_write(f, &r->history, p, REPORT_FAIL);
+    points_write(f, &r->history, p, REPORT_INFO);
     fputs("</svg>\n<p id=\"under\">&nbsp;</p>\n", f);
     points_data(f, &r->history);
 }
@@ -286,10 +297,13 @@ static void plot_quantiles(FILE *f, const struct run *r, const struct plot *p)
     for (int w = 0; w < PLOT_WINDOWS; w++) {
         qsort(sorted[w], counts[w], sizeof *all, compare_doubles);
     }
-    plot_begin(f, r, p, "quantiles",
-               "Latency quantiles: <i class=\"q1\">0.5</i> <i class=\"q2\">0.95</i> <i "
-               "class=\"q3\">0.99</i> <i class=\"q4\">1</i>",
-               " ms");
+    fputs("<h2>Latency quantiles of applied operations</h2>\n<p class=\"legend\">"
+          "<span><span class=\"swatch q1\"></span>median</span> "
+          "<span><span class=\"swatch q2\"></span>p95</span> "
+          "<span><span class=\"swatch q3\"></span>p99</span> "
+          "<span><span class=\"swatch q4\"></span>maximum</span></p>\n",
+          f);
+    plot_begin(f, r, p, "quantiles", " ms");
     quantile_write(f, p, sorted, counts, 0.5, "q1");
     quantile_write(f, p, sorted, counts, 0.95, "q2");
     quantile_write(f, p, sorted, counts, 0.99, "q3");
@@ -300,26 +314,34 @@ static void plot_quantiles(FILE *f, const struct run *r, const struct plot *p)
 
 /* ---- rate ---- */
 
-static uint32_t second_count(const struct run_second *s, enum history_type type)
-{
-    return type == HISTORY_OK ? s->ok : type == HISTORY_FAIL ? s->fail : s->info;
-}
-
 static void plot_rate(FILE *f, const struct run *r, const struct plot *like)
 {
+    const struct history *h = &r->history;
     struct plot p = {.seconds = like->seconds, .high = 10};
+    double step_s = ceil(p.seconds / PLOT_RATES_MAX);
+    /* The last interval is incomplete, and is not drawn. */
+    size_t count = (size_t)(p.seconds / step_s);
+    double rates[REPORT_OUTCOMES][PLOT_RATES_MAX] = {{0}};
 
-    for (uint32_t i = 0; i < r->seconds_count; i++) {
-        p.high = KV_MAX(p.high, r->seconds[i].ok * 1.1);
-        p.high = KV_MAX(p.high, r->seconds[i].fail * 1.1);
+    for (size_t i = 0; i < h->count; i++) {
+        const struct history_op *op = &h->ops[i];
+        size_t at = (size_t)((double)op->time_ns / NS_PER_S / step_s);
+
+        if (op->process >= 0 && op->type != HISTORY_INVOKE && at < count) {
+            rates[report_outcome(op)][at] += 1 / step_s;
+            p.high = KV_MAX(p.high, rates[report_outcome(op)][at] * 1.1);
+        }
     }
-    plot_begin(f, r, &p, "rate", "Completions per second", "");
-    for (int type = HISTORY_OK; type <= HISTORY_INFO; type++) {
-        fprintf(f, "<path class=\"line %s\" d=\"",
-                history_type_name((enum history_type)type));
-        for (uint32_t i = 0; i < r->seconds_count; i++) {
-            fprintf(f, "%c%.1f %.1f", i == 0 ? 'M' : 'L', plot_x(&p, i + 0.5),
-                    plot_y(&p, second_count(&r->seconds[i], (enum history_type)type)));
+    fputs("<h2>Completions per second</h2>\n", f);
+    report_legend(f);
+    plot_begin(f, r, &p, "rate", "");
+    for (enum report_outcome outcome = REPORT_OK; outcome < REPORT_OUTCOMES;
+         outcome++) {
+        fprintf(f, "<path class=\"line %s\" d=\"", report_outcome_name(outcome));
+        for (size_t i = 0; i < count; i++) {
+            fprintf(f, "%c%.1f %.1f", i == 0 ? 'M' : 'L',
+                    plot_x(&p, ((double)i + 0.5) * step_s),
+                    plot_y(&p, rates[outcome][i]));
         }
         fputs("\"/>\n", f);
     }

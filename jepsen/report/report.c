@@ -103,6 +103,39 @@ void report_value(const struct history *h, const struct history_op *op, char *ou
     }
 }
 
+enum report_outcome report_outcome(const struct history_op *op)
+{
+    if (op->type == HISTORY_FAIL) {
+        return history_is_mismatch(op) ? REPORT_MISMATCH : REPORT_FAIL;
+    }
+    return op->type == HISTORY_OK ? REPORT_OK : REPORT_INFO;
+}
+
+static const struct {
+    const char *name, *meaning;
+} outcomes[REPORT_OUTCOMES] = {
+    [REPORT_OK] = {"ok", "applied"},
+    [REPORT_MISMATCH] = {"mismatch",
+                         "no error, but a condition was false, as in a CAS"},
+    [REPORT_FAIL] = {"fail", "an error, not applied"},
+    [REPORT_INFO] = {"info", "outcome unknown"},
+};
+
+const char *report_outcome_name(enum report_outcome outcome)
+{
+    return outcomes[outcome].name;
+}
+
+void report_legend(FILE *f)
+{
+    fputs("<p class=\"legend\">", f);
+    for (int i = 0; i < REPORT_OUTCOMES; i++) {
+        fprintf(f, "<span><span class=\"swatch %s\"></span><b>%s</b>: %s</span> ",
+                outcomes[i].name, outcomes[i].name, outcomes[i].meaning);
+    }
+    fputs("</p>\n", f);
+}
+
 const char *report_colour(const char *kind)
 {
     /* Jepsen's, and for what it does not have, colours near to them. */
@@ -134,6 +167,7 @@ const char *report_colour(const char *kind)
 static void head_write(FILE *f, const struct run *r)
 {
     const char *valid = verdict_name(r->valid);
+    uint64_t mismatches = history_mismatches(&r->history);
 
     fprintf(f, "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
                "<meta name=\"viewport\" content=\"width=device-width\">\n<title>");
@@ -150,12 +184,14 @@ static void head_write(FILE *f, const struct run *r)
     report_text(f, r->env);
     fprintf(f,
             ", %u nodes; %" PRIu64 " operations: %" PRIu64 " ok, %" PRIu64
-            " failed, %" PRIu64 " unknown; %u faults, %u confirmed by a probe. "
+            " mismatches, %" PRIu64 " failed, %" PRIu64
+            " unknown; %u faults, %u confirmed by a probe. "
             "Data: <a href=\"history.txt\">history.txt</a>, "
             "<a href=\"history.edn\">history.edn</a>, "
             "<a href=\"results.json\">results.json</a></p>\n<pre>",
             r->o->nodes, r->count.ok + r->count.fail + r->count.info, r->count.ok,
-            r->count.fail, r->count.info, r->nemesis.begun, r->nemesis.effective);
+            mismatches, r->count.fail - mismatches, r->count.info, r->nemesis.begun,
+            r->nemesis.effective);
     report_text(f, r->command);
     fputs("</pre>\n", f);
 }
@@ -277,7 +313,8 @@ static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly
             "<tr><td class=\"n\">%" PRIu64 "</td><td class=\"n\">%.6f s</td>"
             "<td class=\"n\">%d</td><td class=\"n\">%u</td><td>%s</td><td>%s</td><td>",
             op->index, (double)op->time_ns / 1e9, op->process, op->node,
-            history_type_name(op->type), history_f_name(op->f));
+            history_is_mismatch(op) ? "mismatch" : history_type_name(op->type),
+            history_f_name(op->f));
         report_text(f, value);
         fputs("</td><td class=\"small\">", f);
         if (op->rev != 0 || op->at_rev != 0) {

@@ -39,6 +39,23 @@ void report_text(FILE *f, const char *text);
 void report_value(const struct history *h, const struct history_op *op, char *out,
                   size_t bytes);
 
+/* How an operation ended. Unlike the history, the report tells mismatches from errors. */
+enum report_outcome {
+    REPORT_OK,
+    REPORT_MISMATCH,
+    REPORT_FAIL,
+    REPORT_INFO, /* Also an operation that never completed. */
+    REPORT_OUTCOMES,
+};
+
+enum report_outcome report_outcome(const struct history_op *op);
+
+/* "ok", "mismatch", "fail" or "info", which is also its CSS class. Static. */
+const char *report_outcome_name(enum report_outcome outcome);
+
+/* The legend for the colours of outcomes. */
+void report_legend(FILE *f);
+
 /* The colour that a kind of fault is shaded with, "#e9dca0". Static. */
 const char *report_colour(const char *kind);
 

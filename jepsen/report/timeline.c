@@ -102,7 +102,7 @@ static void op_write(FILE *f, struct timeline *t, const struct history_op *op)
     fprintf(f,
             "<g class=\"op %s%s\"><rect x=\"%d\" y=\"%.1f\" width=\"%d\" "
             "height=\"%.1f\"/><text x=\"%d\" y=\"%.1f\">%s ",
-            history_type_name(end->type),
+            report_outcome_name(report_outcome(end)),
             is_marked(t, op->index, op->mate) ? " marked" : "",
             column * TIMELINE_COLUMN + 2, top, TIMELINE_COLUMN - 4,
             KV_MAX(bottom - top, (double)TIMELINE_ROW_MIN - 1),
@@ -112,7 +112,7 @@ static void op_write(FILE *f, struct timeline *t, const struct history_op *op)
             op->process, op->node, op->key, history_f_name(op->f));
     report_text(f, asked);
     fprintf(f, ", after %.3f ms %s ", (double)(end->time_ns - op->time_ns) / 1e6,
-            history_type_name(end->type));
+            report_outcome_name(report_outcome(end)));
     report_text(f, answered);
     if (end->rev != 0 || end->at_rev != 0) {
         fprintf(f, ", group %u rev %" PRIu64 " at %" PRIu64, end->group, end->rev,
@@ -173,6 +173,7 @@ void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *
             (void)column_of(t, h->ops[i].process);
         }
     }
+    report_legend(f);
     fprintf(f,
             "<div class=\"scroll\"><svg class=\"timeline\" width=\"%u\" "
             "height=\"%.0f\">\n",

@@ -40,7 +40,7 @@ static int begin(void **state)
     snprintf(run.nodes[0].log_path, sizeof run.nodes[0].log_path, "%s", log_path);
     run.nodes[0].starts = 1;
     run.healed = true;
-    run.clean_rate = 1000;
+    run.clean_rate = 20;
     run.ok_by_f[HISTORY_GENERATE] = 9;
     run.nemesis = (struct nemesis_summary){.begun = 2, .effective = 2, .kinds = 1};
     return 0;
@@ -79,7 +79,7 @@ static void a_run_with_all_it_needs_is_valid(void **state)
 static void too_few_operations_before_the_first_fault_are_unknown(void **state)
 {
     (void)state;
-    run.clean_rate = 499;
+    run.clean_rate = 19;
     assert_int_equal(valid_of("rate"), VERDICT_UNKNOWN);
     assert_int_not_equal(run.valid, VERDICT_VALID);
 }

@@ -35,6 +35,7 @@ static void row(int32_t process, enum history_type type, enum history_f f, int64
     bool nil = f == HISTORY_READ && type == HISTORY_INVOKE;
 
     op.text = type == HISTORY_INFO ? "UNKNOWN: <gone>" : NULL;
+    op.text = type == HISTORY_FAIL && f == HISTORY_CAS ? HISTORY_MISMATCH : op.text;
     assert_int_equal(history_append(&run.history, &op, nil ? HISTORY_NIL : HISTORY_INT,
                                     &value, nil ? 0 : 1),
                      0);
@@ -81,9 +82,6 @@ static int begin(void **state)
                                        .recover_ms = 250,
                                        .recover_end_ms = -1};
     run.faults_count = 1;
-    run.seconds[0] = (struct run_second){.ok = 1};
-    run.seconds[1] = (struct run_second){.ok = 1, .fail = 1, .info = 1};
-    run.seconds_count = 2;
     v = run_verdict(&run, "linear");
     snprintf(a.text, sizeof a.text, "key 3: read \"0\" & not 1");
     verdict_add(v, &a);
@@ -142,6 +140,28 @@ static void the_page_shows_verdict_faults_points_and_anomaly(void **state)
     assert_false(has("https://"));
 }
 
+static void a_mismatch_is_not_drawn_as_an_error(void **state)
+{
+    char path[CLUSTER_PATH_BYTES + 32];
+    int legends = 0;
+
+    (void)state;
+    run.history.count -= 2; /* The failed write. */
+    row(4, HISTORY_INVOKE, HISTORY_CAS, 1400, 1);
+    row(4, HISTORY_FAIL, HISTORY_CAS, 1402, 1);
+    run.count.fail = 1;
+    assert_int_equal(report_write(&run), 0);
+    snprintf(path, sizeof path, "%s/report.html", run.dir);
+    load(path);
+    assert_true(has("class=\"points mismatch\" d=\"M"));
+    assert_true(has("class=\"points fail\" d=\"\""));
+    assert_true(has("1 mismatches, 0 failed"));
+    for (const char *at = page; (at = strstr(at, "class=\"legend\"")) != NULL; at++) {
+        legends++;
+    }
+    assert_int_equal(legends, 4); /* Three plots and the anomaly's timeline. */
+}
+
 static void the_index_lists_runs_with_their_verdicts(void **state)
 {
     char path[CLUSTER_PATH_BYTES + 32];
@@ -198,6 +218,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(the_page_shows_verdict_faults_points_and_anomaly),
         CASE(a_circle_of_transactions_is_shown_whole),
+        CASE(a_mismatch_is_not_drawn_as_an_error),
         CASE(the_index_lists_runs_with_their_verdicts),
         CASE(a_run_that_never_ended_is_listed_as_failed),
     };

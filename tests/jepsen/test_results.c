@@ -80,6 +80,25 @@ static void both_forms_can_be_read(void **state)
     verdict_close(&verdicts[1]);
 }
 
+static void a_key_that_occurs_twice_is_refused(void **state)
+{
+    const struct results_note notes[] = {{"nodes", "5"}};
+    struct verdict v;
+    FILE *out = fopen("/dev/null", "w");
+
+    (void)state;
+    verdict_init(&v, "nodes");
+    verdict_fact(&v, "starts", 1);
+    assert_int_equal(results_write(out, &(struct results){notes, 0, &v, 1}, EMIT_EDN),
+                     0);
+    assert_int_equal(results_write(out, &(struct results){notes, 1, &v, 1}, EMIT_EDN),
+                     KV_EINVAL);
+    verdict_fact(&v, "starts", 2);
+    assert_int_equal(results_write(out, &(struct results){notes, 0, &v, 1}, EMIT_EDN),
+                     KV_EINVAL);
+    fclose(out);
+}
+
 static void no_verdict_is_unknown(void **state)
 {
     struct results r = {0};
@@ -92,6 +111,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(both_forms_can_be_read),
+        cmocka_unit_test(a_key_that_occurs_twice_is_refused),
         cmocka_unit_test(no_verdict_is_unknown),
     };
 
