@@ -60,7 +60,7 @@ static int run_all(struct run *r)
     if (rc == 0) {
         printf("%s\n", r->command);
         fflush(stdout);
-        rc = run_cluster(r);
+        rc = run_cluster(r, &run_local);
     }
     if (rc == 0) {
         judge_run(r);

@@ -92,10 +92,13 @@ void run_close(struct run *r);
 
 /* ---- work ---- */
 
-/* Starts the cluster, lets clients and nemesis work, does the final reads, compares
- * states, stops the cluster. Adds the verdicts on what only a living cluster shows.
+/* Starts the cluster; in the end it compares the nodes' states and stops them. */
+extern const struct run_target run_local;
+
+/* Lets the clients work under the target's faults, and does the final reads.
+ * Adds the verdicts on what only a living cluster shows.
  * Returns 0; KV_EIO: the harness could not do its work, the reason is in `error`. */
-KV_MUST_CHECK int run_cluster(struct run *r);
+KV_MUST_CHECK int run_cluster(struct run *r, const struct run_target *target);
 
 /* A fresh verdict of the run; when there are too many, the last one again. */
 struct verdict *run_verdict(struct run *r, const char *checker);

@@ -1,0 +1,79 @@
+/* jepsen/run_internal.h - the interface between the phases of a run and its cluster.
+ *
+ * run.c drives the clients through the phases. A *target* provides the cluster and its
+ * faults: run_local.c starts a cluster, and remote/ uses an existing one.
+ *
+ * Threads: the main thread. */
+#ifndef KV_JEPSEN_RUN_INTERNAL_H
+#define KV_JEPSEN_RUN_INTERNAL_H
+
+#include <uv.h>
+
+#include "jepsen/run.h"
+
+#define NS_PER_MS INT64_C(1000000)
+#define NS_PER_S  INT64_C(1000000000)
+
+enum {
+    RUN_HEAL_MS = 60000, /* For all nodes to be ready again. */
+};
+
+enum run_phase {
+    RUN_CLEAN,
+    RUN_FAULTS,
+    RUN_HEAL,
+    RUN_QUIET,
+    RUN_DRAIN,
+    RUN_FINAL,
+    RUN_OVER,
+};
+
+/* What lives only while the cluster is in use. */
+struct run_loop {
+    struct run *r;
+    const struct run_target *target;
+    void *state; /* The target's own. */
+    uv_loop_t loop;
+    uv_timer_t tick;
+    uv_signal_t on_int, on_term;
+    /* The target's open() completes these with the endpoints and the login. */
+    struct workers_options workers_options;
+    struct workers workers;
+    enum run_phase phase;
+    uint64_t begin_ns; /* uv_hrtime() of the run's time 0. */
+    uint64_t seed_nemesis;
+    /* The status line. */
+    char now_broken[64];
+    uint64_t second_count; /* Operations that had completed a second ago. */
+    int64_t second_end_ns;
+    bool tty;
+};
+
+/* A failure of the harness sets r->error, which also stops the loop. */
+struct run_target {
+    /* Prepares the cluster. It may fork, because there is no loop or thread yet. */
+    void (*open)(struct run_loop *l);
+    /* Runs every 10 ms. It injects faults in RUN_FAULTS, and calls run_heal_begin() and
+     * run_heal_end(). */
+    void (*tick)(struct run_loop *l);
+    /* Runs once after open(), even if that has failed, when the loop is closed. */
+    void (*close)(struct run_loop *l);
+};
+
+/* Returns the time since the run began. */
+int64_t run_now_ns(const struct run_loop *l);
+
+/* Appends a row of the nemesis to the history. */
+void run_nemesis_row(struct run_loop *l, const char *f, const char *value);
+
+/* Records a fault that begins now. Returns NULL if the run has too many. */
+struct run_fault *run_fault_add(struct run_loop *l, const char *kind, uint32_t number);
+
+/* Returns true, and enters RUN_HEAL, if the time for faults is over. */
+bool run_heal_begin(struct run_loop *l);
+
+/* Enters RUN_QUIET. `why` says what is still wrong if the cluster is not healed. */
+void run_heal_end(struct run_loop *l, bool is_healed, const char *value,
+                  const char *why);
+
+#endif

@@ -1,0 +1,293 @@
+/* jepsen/run_local.c - the target that starts its own cluster and runs a nemesis. */
+#include "jepsen/run_internal.h"
+
+#include <stdio.h>
+
+#include "common/base/arena.h"
+#include "common/base/err.h"
+#include "jepsen/liveness.h"
+#include "jepsen/status.h"
+
+enum {
+    RUN_READY_MS = 60000, /* For the first start of all nodes. */
+    RUN_EQUAL_MS = 20000, /* For all states to become equal. */
+    RUN_STOP_MS = 10000,  /* For a node to end by SIGTERM. */
+};
+
+struct local {
+    struct cluster *cluster;
+    struct nemesis *nemesis;
+    const char *endpoints[CLUSTER_NODES_MAX];
+    bool has_begun; /* The first step has been drawn. */
+    uv_work_t job;
+    bool job_runs;
+    bool job_works;  /* It is a turn of the task, not a step; or the last job was. */
+    int64_t work_ns; /* The next turn is not before. */
+    bool has_step;
+    struct nemesis_step step;
+    struct nemesis_outcome outcome;
+    struct run_fault *fault; /* Of the job; NULL: healing, or too many. */
+};
+
+/* ---- the nemesis ---- */
+
+static struct run_fault *fault_find(struct run *r, uint32_t number)
+{
+    for (uint32_t i = r->faults_count; i > 0; i--) {
+        if (r->faults[i - 1].number == number) {
+            return &r->faults[i - 1];
+        }
+    }
+    return NULL;
+}
+
+/* Notes that a step begins; returns its fault, NULL where there is no room. */
+static struct run_fault *fault_note(struct run_loop *l)
+{
+    struct local *t = l->state;
+    struct run *r = l->r;
+    const struct nemesis_step *step = &t->step;
+    struct run_fault *f = NULL;
+
+    if (!step->begins) {
+        f = fault_find(r, step->fault);
+        if (f != NULL) {
+            f->ended = true;
+            f->end_ns = run_now_ns(l);
+        }
+        return f;
+    }
+    return run_fault_add(l, step->kind, step->fault);
+}
+
+/* A fault with a task lasts until that is done, and only then it is proven. */
+static void task_note(struct run_loop *l, uint32_t number)
+{
+    struct run_fault *f = fault_find(l->r, number);
+
+    if (f != NULL) {
+        f->effective = true;
+        f->why[0] = '\0';
+        f->ended = true;
+        f->end_ns = f->ended_ns = run_now_ns(l);
+    }
+}
+
+static void job_work(uv_work_t *job)
+{
+    struct run_loop *l = job->data;
+    struct local *t = l->state;
+
+    if (l->phase == RUN_HEAL) {
+        nemesis_heal(t->nemesis, RUN_HEAL_MS, &t->outcome);
+    } else if (t->job_works) {
+        nemesis_work(t->nemesis, &t->outcome);
+    } else {
+        nemesis_do(t->nemesis, &t->step, &t->outcome);
+    }
+}
+
+static void job_done(uv_work_t *job, int status)
+{
+    struct run_loop *l = job->data;
+    struct local *t = l->state;
+    struct run_fault *f = t->fault;
+
+    (void)status; /* It is never cancelled. */
+    t->job_runs = false;
+    task_note(l, t->outcome.finished);
+    task_note(l, t->outcome.finished_job);
+    if (l->phase == RUN_HEAL) {
+        run_heal_end(l, t->outcome.effective, t->outcome.value, t->outcome.why);
+        return;
+    }
+    if (t->job_works) {
+        if (t->outcome.value[0] != '\0') {
+            run_nemesis_row(l, "task", t->outcome.value);
+        } else {
+            t->work_ns = run_now_ns(l) + NEMESIS_WORK_MS * NS_PER_MS;
+        }
+        return;
+    }
+    run_nemesis_row(l, t->step.f, t->outcome.value);
+    if (f != NULL && t->step.begins) {
+        f->begun_ns = run_now_ns(l);
+        f->effective = t->outcome.effective;
+        if (t->outcome.served_ms != 0) {
+            f->serves_ns = f->begun_ns - t->outcome.served_ms * NS_PER_MS;
+        }
+        snprintf(f->value, sizeof f->value, "%.60s %.90s", t->step.value,
+                 t->outcome.value);
+        snprintf(f->why, sizeof f->why, "%.159s", t->outcome.why);
+    } else if (f != NULL) {
+        f->ended_ns = run_now_ns(l);
+    }
+    t->has_step = nemesis_next(t->nemesis, &t->step);
+}
+
+static void job_begin(struct run_loop *l)
+{
+    struct local *t = l->state;
+
+    t->job_runs = true;
+    t->job.data = l;
+    if (uv_queue_work(&l->loop, &t->job, job_work, job_done) != 0) {
+        KV_UNREACHABLE(); /* Only for a NULL callback. */
+    }
+}
+
+static void faults_turn(struct run_loop *l)
+{
+    struct local *t = l->state;
+    struct run *r = l->r;
+    int64_t ms = (run_now_ns(l) - r->times.clean_ns) / NS_PER_MS;
+    bool due = t->has_step && (int64_t)t->step.at_ms <= ms;
+
+    if (t->job_runs) {
+        return;
+    }
+    if (run_heal_begin(l)) {
+        job_begin(l);
+        return;
+    }
+    /* Where both are due they take turns. */
+    if (nemesis_has_task(t->nemesis) && run_now_ns(l) >= t->work_ns &&
+        !(due && t->job_works)) {
+        t->job_works = true;
+        job_begin(l);
+    } else if (due) {
+        t->job_works = false;
+        t->fault = fault_note(l);
+        run_nemesis_row(l, t->step.f, t->step.value);
+        if (t->step.begins) {
+            snprintf(l->now_broken, sizeof l->now_broken, "%s %.40s", t->step.f,
+                     t->step.value);
+        } else {
+            l->now_broken[0] = '\0';
+        }
+        job_begin(l);
+    }
+}
+
+/* ---- the cluster ---- */
+
+static int cluster_begin(struct run_loop *l)
+{
+    struct local *t = l->state;
+    struct run *r = l->r;
+    char error[CLUSTER_ERROR_BYTES] = "";
+    struct cluster_options co = {
+        .nodes = r->o->nodes,
+        .groups = r->o->groups,
+        .lead = r->o->lead,
+        .kvd = r->o->kvd,
+        .kvd_old = r->o->kvd_old,
+        .dir = r->dir,
+        .seed = r->o->seed,
+        .bare_disk = r->o->bare_disk,
+        .secure = r->o->secure,
+        .kvd_args = r->o->args,
+    };
+    const struct nemesis_options no = {
+        .text = r->o->nemesis,
+        .seed = l->seed_nemesis,
+        .interval_ms = r->o->period_ms != 0 ? r->o->period_ms : r->o->interval_s * 1000,
+        .fault_ms = r->o->fault_ms,
+        .replicas = r->o->replicas,
+        .late_ms = (r->o->time_s - r->o->clean_s) * UINT64_C(1000) * 2 / 3,
+    };
+
+    if (!cluster_env_of(r->o->env, &co.env)) {
+        return KV_EINVAL; /* options_finish() has looked. */
+    }
+    if (cluster_open(&co, &t->cluster, error) != 0) {
+        snprintf(r->error, sizeof r->error, "environment: %s", error);
+        return KV_EIO;
+    }
+    snprintf(r->env, sizeof r->env, "%s", cluster_env_name(t->cluster));
+    if (nemesis_open(t->cluster, &no, &t->nemesis, error) != 0) {
+        snprintf(r->error, sizeof r->error, "nemesis %s: %s", r->o->nemesis, error);
+        return KV_EIO;
+    }
+    if (cluster_start(t->cluster, CLUSTER_ALL(r->o->nodes)) != 0 ||
+        cluster_wait_ready(t->cluster, CLUSTER_ALL(r->o->nodes), RUN_READY_MS) != 0 ||
+        (co.secure && !auth_admit(t->cluster, RUN_READY_MS))) {
+        snprintf(r->error, sizeof r->error, "the cluster did not start: %s",
+                 cluster_error(t->cluster));
+        return KV_EIO;
+    }
+    for (uint32_t i = 0; i < r->o->nodes; i++) {
+        cluster_node(t->cluster, i + 1, &r->nodes[i]);
+        t->endpoints[i] = r->nodes[i].client;
+    }
+    return 0;
+}
+
+static void cluster_end(struct run_loop *l)
+{
+    struct local *t = l->state;
+    struct run *r = l->r;
+
+    if (t->nemesis != NULL) {
+        nemesis_summary(t->nemesis, &r->nemesis);
+        r->damaged = nemesis_damaged(t->nemesis);
+    }
+    if (t->cluster != NULL && r->error[0] == '\0' && !cluster_stands(t->cluster)) {
+        snprintf(r->error, sizeof r->error, "environment: %s",
+                 cluster_error(t->cluster));
+    }
+    if (r->error[0] == '\0') {
+        status_compare(r, t->cluster, RUN_EQUAL_MS);
+        liveness_check(r, t->cluster);
+    }
+    for (uint32_t i = 1; t->cluster != NULL && i <= r->o->nodes; i++) {
+        struct cluster_node_info *n = &r->nodes[i - 1];
+
+        cluster_node(t->cluster, i, n);
+        if (r->error[0] == '\0' && n->state == CLUSTER_NODE_UP) {
+            if (cluster_stop(t->cluster, CLUSTER_BIT(i), RUN_STOP_MS) != 0) {
+                r->stops_late |= CLUSTER_BIT(i);
+            }
+            cluster_node(t->cluster, i, n); /* It may crash while it ends. */
+        }
+    }
+    nemesis_close(t->nemesis);
+    cluster_close(t->cluster);
+}
+
+/* ---- the target ---- */
+
+static void local_open(struct run_loop *l)
+{
+    struct local *t = kv_mem_zalloc(sizeof *t);
+
+    l->state = t;
+    if (t == NULL) {
+        snprintf(l->r->error, sizeof l->r->error, "out of memory");
+    } else if (cluster_begin(l) == 0) {
+        l->workers_options.endpoints = t->endpoints;
+        l->workers_options.cluster = t->cluster;
+    }
+}
+
+static void local_tick(struct run_loop *l)
+{
+    struct local *t = l->state;
+
+    if (l->phase == RUN_FAULTS && !t->has_begun) {
+        t->has_begun = true;
+        t->has_step = nemesis_next(t->nemesis, &t->step);
+    } else if (l->phase == RUN_FAULTS) {
+        faults_turn(l);
+    }
+}
+
+static void local_close(struct run_loop *l)
+{
+    if (l->state != NULL) {
+        cluster_end(l);
+        kv_mem_free(l->state);
+    }
+}
+
+const struct run_target run_local = {local_open, local_tick, local_close};
