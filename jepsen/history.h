@@ -128,7 +128,7 @@ struct history_op {
 /* The text of an operation that failed because its condition was false. */
 #define HISTORY_MISMATCH "did not match"
 
-/* The text of an invocation that its file omits, and whose time is therefore unknown. */
+/* The text of an invocation that its file omits. Its time is unknown. */
 #define HISTORY_IMPLIED "the invocation was not recorded"
 
 /* One micro-operation of a list-append transaction, as it is read out of a value. */

@@ -77,7 +77,7 @@ KV_MUST_CHECK int options_finish(struct options *o, char *error, size_t error_by
 /* Does the command line have the option? `name` lacks the dashes. */
 bool options_has(const struct options *o, const char *name);
 
-/* Returns the first of the space-separated `names` that the command line has, or NULL. */
+/* Returns one of the space-separated `names` that the command line has, or NULL. */
 const char *options_first_of(const struct options *o, const char *names);
 
 /* The level that --read-level names; KV_LEVEL_DEFAULT: it was not given, or is none. */

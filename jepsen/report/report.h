@@ -39,7 +39,7 @@ void report_text(FILE *f, const char *text);
 void report_value(const struct history *h, const struct history_op *op, char *out,
                   size_t bytes);
 
-/* How an operation ended. Unlike the history, the report tells mismatches from errors. */
+/* How an operation ended. The report distinguishes mismatches from errors. */
 enum report_outcome {
     REPORT_OK,
     REPORT_MISMATCH,
