@@ -11,6 +11,7 @@
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/tls/base64.h"
+#include "rpc/user.h"
 
 static bool is_raw(const struct http_call *call)
 {
@@ -133,10 +134,13 @@ void http_call_write(const struct http_call *call, struct buf *out)
                                        : fields_write(q, levels[q->level], ms, &body));
         buf_printf(&body, "}");
     }
-    buf_printf(out, " HTTP/1.1\r\nHost: %s\r\n%s", call->host,
-               is_raw(call) ? "" : "Content-Type: application/json\r\n");
+    buf_printf(out,
+               strchr(call->host, ':') != NULL ? " HTTP/1.1\r\nHost: [%s]\r\n%s"
+                                               : " HTTP/1.1\r\nHost: %s\r\n%s",
+               call->host, is_raw(call) ? "" : "Content-Type: application/json\r\n");
     if (call->user != NULL) {
-        char login[256], encoded[BASE64_LEN(sizeof login) + 1];
+        char login[USER_NAME_BYTES_MAX + USER_SECRET_BYTES_MAX + 2];
+        char encoded[BASE64_LEN(sizeof login) + 1];
 
         snprintf(login, sizeof login, "%s:%s", call->user, call->secret);
         base64_encode(kv_bytes_str(login), encoded);

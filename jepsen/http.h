@@ -23,7 +23,7 @@
 #include "common/util/buf.h"
 
 enum {
-    HTTP_CALL_BYTES = 1024, /* The maximum size of a request or of a reply's body. */
+    HTTP_CALL_BYTES = 8192, /* The maximum size of a request or of a reply's body. */
     HTTP_POLL_BYTES = 1024 * 1024, /* Of the reply to a poll. */
     HTTP_TXN_OPS_MAX = 8,
 };

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/url.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "common/util/address.h"
@@ -16,8 +17,9 @@
 #include "jepsen/http.h"
 
 enum {
-    REDIS_BYTES = 1024, /* The maximum size of a command or reply. */
-    REDIS_SEALED_BYTES = 16 * 1024,
+    REDIS_BYTES = 1024, /* The maximum size of a reply. */
+    REDIS_OUT_BYTES = 2 * HTTP_CALL_BYTES,
+    REDIS_SEALED_BYTES = 2 * REDIS_OUT_BYTES,
 };
 
 /* The command whose reply is pending. A transaction's commands are not pipelined,
@@ -43,6 +45,7 @@ struct redis_conn {
     uv_connect_t connect;
     struct redis_client *client;
     struct tls *tls; /* NULL without TLS. */
+    bool is_connected;
     bool is_handshaking;
     bool is_logging_in; /* The reply to AUTH is pending. */
     uint8_t sealed[REDIS_BYTES];
@@ -54,7 +57,9 @@ struct redis_conn {
 
 struct redis_client {
     struct redis_client_options o;
-    struct sockaddr_in address;
+    struct url url;
+    struct addrinfo *addresses;
+    const struct addrinfo *address; /* Of `addresses`; it changes after a failure. */
     uv_timer_t timer;
     struct redis_conn *conn; /* NULL if not connected. */
     char host[ADDRESS_HOST_BYTES];
@@ -82,6 +87,10 @@ static void on_closed(uv_handle_t *handle)
 static void conn_drop(struct redis_client *c)
 {
     if (c->conn != NULL) {
+        if (!c->conn->is_connected) {
+            c->address =
+                c->address->ai_next != NULL ? c->address->ai_next : c->addresses;
+        }
         tls_free(c->conn->tls);
         redisReaderFree(c->conn->reader);
         uv_close((uv_handle_t *)&c->conn->tcp, on_closed);
@@ -219,6 +228,11 @@ static bool out_write(struct redis_client *c)
            uv_try_write((uv_stream_t *)&c->conn->tcp, &b, 1) == (int)b.len;
 }
 
+static bool step_writes(enum redis_step step)
+{
+    return (step >= STEP_SET && step <= STEP_EVAL) || step == STEP_EXEC;
+}
+
 /* An idle socket accepts a short command in one write. If it does not, no complete
  * command was sent, and the timer fails the request. */
 static void command_send(struct redis_client *c, enum redis_step step)
@@ -230,7 +244,7 @@ static void command_send(struct redis_client *c, enum redis_step step)
         uv_timer_start(&c->timer, on_timeout, 0, 0);
         return;
     }
-    c->may_be_done = (step >= STEP_SET && step <= STEP_EVAL) || step == STEP_EXEC;
+    c->may_be_done = step_writes(step);
 }
 
 /* ---- replies: these functions return false for an invalid reply ---- */
@@ -409,15 +423,15 @@ static void on_alloc(uv_handle_t *handle, size_t wanted, uv_buf_t *out)
                                            (unsigned)(conn->in_cap - conn->in_len));
 }
 
-/* Continues the TLS handshake, and sends AUTH or the HTTP request when it completes. */
+/* Continues the TLS handshake, and sends AUTH or the request when it completes. */
 static int conn_handshake(struct redis_client *c, struct kv_bytes *io_in)
 {
     int rc = tls_handshake(c->conn->tls, io_in, &c->sealed);
 
     buf_reset(&c->out);
-    if (rc == 0 && c->o.is_http) {
+    if (rc == 0 && (c->o.is_http || c->o.user == NULL)) {
         c->conn->is_handshaking = false;
-        c->may_be_done = c->step != STEP_GET;
+        c->may_be_done = step_writes(c->step);
         command_write(c);
     } else if (rc == 0) {
         c->conn->is_handshaking = false;
@@ -455,7 +469,11 @@ static bool sealed_take(struct redis_client *c, struct kv_bytes in)
  * rotated. */
 static void tls_begin(struct redis_client *c)
 {
-    const struct tls_source source = {.dir = c->o.tls_dir};
+    const struct tls_source source = {
+        .dir = c->o.tls_dir,
+        .ca_file = c->url.ca_file[0] != '\0' ? c->url.ca_file : NULL,
+        .ca_hash = c->url.has_ca_hash ? c->url.ca_hash : NULL,
+    };
     struct tls_context *context = NULL;
     char why[TLS_WHY_BYTES] = "out of memory";
     int rc = tls_context_new(&source, &context, why);
@@ -512,7 +530,8 @@ static void on_connect(uv_connect_t *connect, int status)
     }
     uv_timer_start(&c->timer, on_timeout,
                    c->end_ms - KV_MIN(c->end_ms, uv_now(c->o.loop)), 0);
-    if (c->o.tls_dir != NULL) {
+    conn->is_connected = true;
+    if (c->o.tls_dir != NULL || c->url.scheme == URL_TLS) {
         tls_begin(c);
     } else {
         command_send(c, c->step);
@@ -536,8 +555,8 @@ static void conn_open(struct redis_client *c)
         conn->client = c;
         conn->in_cap = in_cap;
         c->conn = conn;
-        if (uv_tcp_connect(&conn->connect, &conn->tcp,
-                           (const struct sockaddr *)&c->address, on_connect) == 0) {
+        if (uv_tcp_connect(&conn->connect, &conn->tcp, c->address->ai_addr,
+                           on_connect) == 0) {
             ms = KV_MIN(c->o.connect_ms, c->request.deadline_ms);
         }
     }
@@ -546,27 +565,45 @@ static void conn_open(struct redis_client *c)
 
 /* ---- lifecycle ---- */
 
-int redis_client_new(const struct redis_client_options *o, struct redis_client **out)
+static bool endpoint_resolve(struct redis_client *c)
 {
-    struct sockaddr_in address;
-    struct redis_client *c;
-    char host[ADDRESS_HOST_BYTES] = "";
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    uv_getaddrinfo_t lookup;
+    char service[8];
     uint16_t port;
 
-    if (address_parse(kv_bytes_str(o->endpoint), host, &port) != NULL ||
-        uv_ip4_addr(host, port, &address) != 0) {
-        return KV_EINVAL;
+    if (url_parse(kv_bytes_str(c->o.endpoint), &c->url) != NULL ||
+        address_parse(c->url.hosts, c->host, &port) != NULL) {
+        return false;
     }
-    c = kv_mem_zalloc(sizeof *c);
+    snprintf(service, sizeof service, "%u", port);
+    if (uv_getaddrinfo(c->o.loop, &lookup, NULL, c->host, service, &hints) != 0) {
+        return false;
+    }
+    c->address = c->addresses = lookup.addrinfo;
+    return true;
+}
+
+int redis_client_new(const struct redis_client_options *o, struct redis_client **out)
+{
+    struct redis_client *c = kv_mem_zalloc(sizeof *c);
+
     if (c == NULL) {
         return KV_ENOMEM;
     }
     c->o = *o;
-    c->address = address;
-    memcpy(c->host, host, sizeof host);
-    c->http = (struct http_call){
-        .request = &c->request, .host = c->host, .user = o->user, .secret = o->secret};
-    buf_init(&c->out, REDIS_BYTES);
+    if (!endpoint_resolve(c)) {
+        kv_mem_free(c);
+        return KV_EINVAL;
+    }
+    if (c->o.user == NULL && c->url.user[0] != '\0') {
+        c->o.user = c->url.user;
+    }
+    c->http = (struct http_call){.request = &c->request,
+                                 .host = c->host,
+                                 .user = c->o.user,
+                                 .secret = o->secret};
+    buf_init(&c->out, REDIS_OUT_BYTES);
     buf_init(&c->sealed, REDIS_SEALED_BYTES);
     uv_timer_init(o->loop, &c->timer);
     c->timer.data = c;
@@ -622,6 +659,7 @@ void redis_client_free(struct redis_client *c)
 {
     if (c != NULL) {
         broken(c, KV_ERR_CLOSED, "the client was closed");
+        uv_freeaddrinfo(c->addresses);
         buf_close(&c->out);
         buf_close(&c->sealed);
         uv_close((uv_handle_t *)&c->timer, on_closed);

@@ -29,12 +29,12 @@ struct redis_client;
 
 struct redis_client_options {
     uv_loop_t *loop;
-    const char *endpoint; /* An IPv4 address and port, such as "127.0.0.1:7410". */
+    const char *endpoint; /* One node, as "host:port" or a URL; see kv_new(). */
     uint32_t node;        /* Reported in each result's at.node. */
     uint32_t connect_ms;
     bool is_http;
-    /* For TLS: a directory with ca.crt, and the arguments of AUTH. All are borrowed,
-     * and NULL without TLS. */
+    /* As in struct kv_options, and borrowed. Without a user, the client sends no AUTH,
+     * and its certificate logs in. */
     const char *tls_dir, *user, *secret;
     /* Called once per request, with a NULL client. `r` is valid only during the
      * call. */
@@ -42,8 +42,8 @@ struct redis_client_options {
     void *ctx;
 };
 
-/* Creates a client without connecting. Returns 0, KV_ENOMEM, or KV_EINVAL for an
- * invalid endpoint. */
+/* Creates a client without connecting; it blocks to resolve the host. Returns 0,
+ * KV_ENOMEM, or KV_EINVAL for an invalid or unknown endpoint. */
 KV_MUST_CHECK int redis_client_new(const struct redis_client_options *o,
                                    struct redis_client **out);
 

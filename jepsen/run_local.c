@@ -5,6 +5,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "jepsen/env/auth.h"
 #include "jepsen/liveness.h"
 #include "jepsen/status.h"
 
@@ -257,6 +258,11 @@ static void cluster_end(struct run_loop *l)
 
 /* ---- the target ---- */
 
+static void local_login(void *cluster, struct kv_options *options)
+{
+    auth_options(cluster, auth_worker(cluster), options);
+}
+
 static void local_open(struct run_loop *l)
 {
     struct local *t = kv_mem_zalloc(sizeof *t);
@@ -266,7 +272,8 @@ static void local_open(struct run_loop *l)
         snprintf(l->r->error, sizeof l->r->error, "out of memory");
     } else if (cluster_begin(l) == 0) {
         l->workers_options.endpoints = t->endpoints;
-        l->workers_options.cluster = t->cluster;
+        l->workers_options.login = local_login;
+        l->workers_options.login_ctx = t->cluster;
     }
 }
 

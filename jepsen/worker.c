@@ -10,14 +10,15 @@
 #include "common/base/arena.h"
 #include "common/base/check.h"
 #include "common/base/err.h"
+#include "common/util/address.h"
 
 enum {
     WORKER_TICK_MS = 1,
-    WORKER_CONNECT_MS = 500,
+    WORKER_CONNECT_MS = 500, /* Or half of the deadline, if that is longer. */
     WORKER_FINAL_DEADLINE_MS = 5000,
     WORKER_FINAL_PAUSE_MS = 100, /* Before a final read is tried again. */
     WORKER_TEXT_BYTES = 200,
-    WORKER_ENDPOINTS_BYTES = 64 * WORKERS_NODES_MAX,
+    WORKER_ENDPOINTS_BYTES = (ADDRESS_HOST_BYTES + 10) * WORKERS_NODES_MAX,
     WORKER_TOKENS_PART = 3, /* Before one read of so many a token is taken over. */
 };
 
@@ -35,6 +36,7 @@ struct worker {
     enum work_step poll_step;
     uint32_t number;    /* 0..workers-1 */
     uint32_t node;      /* 1..nodes */
+    uint32_t id;        /* That node's id in the cluster. */
     int32_t process;    /* Grows by the number of workers after each info. */
     int32_t former;     /* The one before, until a read has taken it over; -1. */
     uint64_t end_ns;    /* Deadline of the operation under way. */
@@ -74,7 +76,7 @@ static void row_add(struct worker *w, enum history_type type, const struct kv_re
         .type = type,
         .f = w->work.f,
         .key = w->work.key,
-        .node = w->node,
+        .node = w->id,
         .text = text,
     };
 
@@ -145,27 +147,34 @@ static void worker_end_error(struct worker *w, enum kv_result_outcome outcome,
     worker_end(w, outcome == KV_NOT_DONE ? HISTORY_FAIL : HISTORY_INFO, NULL, text);
 }
 
-/* An answer that no kvd may give: kept for the verdict. */
-/* The workers' user never loses a right, and a node that may be behind must not
- * judge. */
-static void denied_note(struct worker *w, const char *text)
+/* DENIED is an anomaly: the workers' user never loses a permission, and a node that may
+ * be behind must not reject a login. */
+static void refusal_note(struct worker *w, int error, const char *text)
 {
-    if (w->all->bad[0] == '\0') {
-        snprintf(w->all->bad, sizeof w->all->bad, "through node %u: %s", w->node, text);
+    struct workers *all = w->all;
+    bool is_denied = error == KV_ERR_DENIED;
+    bool is_refusal = error == KV_ERR_BAD_REQUEST || error == KV_ERR_CROSS_SLOT ||
+                      error == KV_ERR_TOO_LARGE;
+
+    if (is_denied ? all->refusal != error : is_refusal && all->refusal == 0) {
+        all->refusal = error;
+        snprintf(all->refusal_text, sizeof all->refusal_text, "through node %u: %s",
+                 w->id, text);
+    }
+    if (is_denied && all->bad[0] == '\0') {
+        memcpy(all->bad, all->refusal_text, sizeof all->bad);
     }
 }
 
+/* An answer that no kvd may give: kept for the verdict. */
 static void worker_end_bad(struct worker *w, const struct kv_result *r)
 {
     struct workers *all = w->all;
 
-    if (r->error == KV_ERR_DENIED) {
-        denied_note(w, r->text);
-    }
     if (all->bad[0] == '\0') {
         snprintf(all->bad, sizeof all->bad,
                  "%s of key %u through node %u: invalid response: \"%.*s\"",
-                 history_f_name(w->work.f), w->work.key, w->node,
+                 history_f_name(w->work.f), w->work.key, w->id,
                  (int)KV_MIN(r->value.len, 64),
                  r->value.data == NULL ? "" : (const char *)r->value.data);
         for (char *p = all->bad; *p != '\0'; p++) {
@@ -203,9 +212,7 @@ static void worker_on_watch(struct kv_client *client, struct kv_watch *watch,
 
     (void)client;
     (void)watch;
-    if (batch->error == KV_ERR_DENIED) {
-        denied_note(w, batch->text);
-    }
+    refusal_note(w, batch->error, batch->text);
     if (batch->error != 0) {
         w->watch = NULL; /* Freed behind this call. */
     }
@@ -325,6 +332,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
     struct workers *all = w->all;
 
     (void)client;
+    refusal_note(w, r->error, r->text);
     if ((w->redis != NULL && r->error == KV_ERR_PROTOCOL) ||
         r->error == KV_ERR_DENIED) {
         worker_end_bad(w, r);
@@ -371,6 +379,7 @@ static void worker_send(struct worker *w)
         worker_end_error(w, KV_NOT_DONE, KV_ERR_NO_MEMORY, "out of memory");
         return;
     }
+    KV_ASSERT(workload_is_confined(&w->work, &request));
     if (w->work.f == HISTORY_READ &&
         (request.op == KV_OP_GET || request.op == KV_OP_RANGE)) {
         request.level = all->o.level;
@@ -577,6 +586,7 @@ static int worker_open(struct workers *all, uint32_t number)
 {
     char endpoints[WORKER_ENDPOINTS_BYTES];
     struct worker *w = &all->list[number];
+    uint32_t connect_ms = KV_MAX(all->o.deadline_ms / 2, (uint32_t)WORKER_CONNECT_MS);
     struct kv_options options;
     int rc;
 
@@ -585,9 +595,17 @@ static int worker_open(struct workers *all, uint32_t number)
     w->process = (int32_t)number;
     w->former = -1;
     w->node = workload_node(&all->o.setup, number);
+    w->id = all->o.ids != NULL ? all->o.ids[w->node - 1] : w->node;
+    snprintf(w->work.prefix, sizeof w->work.prefix, "%s",
+             all->o.prefix != NULL ? all->o.prefix : "");
     kv_options_init(&options);
-    if (all->o.cluster != NULL) {
-        auth_options(all->o.cluster, auth_worker(all->o.cluster), &options);
+    options.endpoints = all->o.endpoints[w->node - 1];
+    if (all->o.workload->retries || all->o.workload->knows_all) {
+        endpoints_join(all, w->node, endpoints);
+        options.endpoints = endpoints;
+    }
+    if (all->o.login != NULL) {
+        all->o.login(all->o.login_ctx, &options);
     }
     if (all->o.workload->speaks_redis || all->o.workload->speaks_http) {
         const struct redis_client_options redis = {
@@ -595,9 +613,9 @@ static int worker_open(struct workers *all, uint32_t number)
             .user = options.user,
             .secret = options.secret,
             .loop = all->o.loop,
-            .endpoint = all->o.endpoints[w->node - 1],
-            .node = w->node,
-            .connect_ms = WORKER_CONNECT_MS,
+            .endpoint = options.endpoints,
+            .node = w->id,
+            .connect_ms = connect_ms,
             .is_http = all->o.workload->speaks_http,
             .on_result = worker_on_result,
             .ctx = w,
@@ -605,15 +623,10 @@ static int worker_open(struct workers *all, uint32_t number)
 
         return redis_client_new(&redis, &w->redis);
     }
-    options.endpoints = all->o.endpoints[w->node - 1];
     options.loop = all->o.loop;
     options.deadline_ms = all->o.deadline_ms;
-    options.connect_ms = WORKER_CONNECT_MS;
+    options.connect_ms = connect_ms;
     options.retries = 0;
-    if (all->o.workload->retries || all->o.workload->knows_all) {
-        endpoints_join(all, w->node, endpoints);
-        options.endpoints = endpoints;
-    }
     if (all->o.workload->retries) {
         options.retries = KV_RETRIES_UNLIMITED;
     }

@@ -17,7 +17,6 @@
 #include <stdint.h>
 #include <uv.h>
 
-#include "jepsen/env/auth.h"
 #include "jepsen/history.h"
 #include "jepsen/workload/workload.h"
 #include "common/base/prng.h"
@@ -36,11 +35,15 @@ struct workers_options {
     uv_loop_t *loop;
     const struct workload *workload;
     struct workload_setup setup;
-    const char *const *endpoints;  /* [nodes], "host:port" of node i + 1. Borrowed. */
-    const struct cluster *cluster; /* Says how to log in; NULL: nobody does. */
-    uint32_t rate;                 /* Operations per second, all workers together. */
-    uint32_t deadline_ms;          /* Of one operation. */
-    enum kv_level level;           /* Of reads. */
+    const char *const *endpoints; /* [nodes], "host:port" of node i + 1. Borrowed. */
+    const uint32_t *ids;          /* [nodes], their ids in the cluster; NULL: i + 1. */
+    const char *prefix;           /* Of all keys and lock names; NULL: none. */
+    /* Adds the credentials to options whose endpoints are set. NULL: none. */
+    void (*login)(void *login_ctx, struct kv_options *options);
+    void *login_ctx;
+    uint32_t rate;        /* Operations per second, all workers together. */
+    uint32_t deadline_ms; /* Of one operation. */
+    enum kv_level level;  /* Of reads. */
     uint64_t seed;
     uint64_t begin_ns;       /* uv_hrtime() of the history's time 0. */
     struct history *history; /* Others write to it on the same thread only. */
@@ -72,6 +75,9 @@ struct workers {
     uint64_t ok_by_f[HISTORY_F_COUNT];
     bool failed;   /* No memory, or the history refused a row: a harness error. */
     char bad[256]; /* First answer that made no sense; "" none. */
+    /* The first error that a retry cannot overcome, or 0, and its message. */
+    int refusal;
+    char refusal_text[256];
 };
 
 /* Makes the clients; connects none of them yet.

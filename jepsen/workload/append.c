@@ -25,7 +25,7 @@ static void txn_make(struct work *w, bool appends)
     };
 
     w->f = HISTORY_TXN;
-    snprintf(w->name, sizeof w->name, "list/%u", w->key);
+    workload_name(w, w->name, "list/%u", w->key);
     workload_micros(w, micros, appends ? 2 : 1);
 }
 

@@ -32,9 +32,9 @@ static void account_add(struct work *w, int64_t account)
     struct work_key *k = &w->txn.keys[w->txn.keys_count++];
 
     *k = (struct work_key){.number = BANK_BEGIN};
-    snprintf(k->name, sizeof k->name,
-             w->txn.is_spread ? "bank/%u/%" PRId64 : "{bank/%u}/%" PRId64, w->key,
-             account);
+    workload_name(w, k->name,
+                  w->txn.is_spread ? "bank/%u/%" PRId64 : "{bank/%u}/%" PRId64, w->key,
+                  account);
 }
 
 static void look_make(struct work *w, int64_t how)
@@ -46,11 +46,9 @@ static void look_make(struct work *w, int64_t how)
     for (int64_t i = 0; i < BANK_ACCOUNTS; i++) {
         account_add(w, i);
     }
-    snprintf(w->name, sizeof w->name, w->txn.is_spread ? "bank/%u/" : "{bank/%u}/",
-             w->key);
+    workload_name(w, w->name, w->txn.is_spread ? "bank/%u/" : "{bank/%u}/", w->key);
     /* '0' follows '/'. */
-    snprintf(w->end, sizeof w->end, w->txn.is_spread ? "bank/%u0" : "{bank/%u}0",
-             w->key);
+    workload_name(w, w->end, w->txn.is_spread ? "bank/%u0" : "{bank/%u}0", w->key);
 }
 
 static void bank_next(struct workload_state *s, struct work *w)

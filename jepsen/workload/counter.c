@@ -9,8 +9,6 @@
  * In `redis-counter` it is the client's node that sends again, to the next leader.
  * Each fault of that node leaves unknown increments, too many for the checker `once`.
  */
-#include <stdio.h>
-
 #include "jepsen/workload/workload.h"
 
 enum {
@@ -21,7 +19,7 @@ static void read_make(struct work *w)
 {
     w->f = HISTORY_READ;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "counter/%u", w->key);
+    workload_name(w, w->name, "counter/%u", w->key);
 }
 
 static void counter_next(struct workload_state *s, struct work *w)

@@ -4,8 +4,6 @@
  * over all of them. The workload `revisions` uses group and revision of a put as its
  * id, as a fencing token does.
  */
-#include <stdio.h>
-
 #include "jepsen/workload/workload.h"
 
 static void ids_next(struct workload_state *s, struct work *w)
@@ -14,7 +12,7 @@ static void ids_next(struct workload_state *s, struct work *w)
     w->key = w->worker % s->setup.keys;
     w->f = HISTORY_GENERATE;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "ids/%u", w->key);
+    workload_name(w, w->name, "ids/%u", w->key);
 }
 
 static struct kv_request ids_request(struct workload_state *s, struct work *w)

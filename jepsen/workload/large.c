@@ -1,7 +1,6 @@
 /* jepsen/workload/large.c - registers with large values: read and write.
  *
  * A value is one digit, repeated. The history contains only the digit. */
-#include <stdio.h>
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
@@ -21,7 +20,7 @@ static struct kv_request large_request(struct workload_state *s, struct work *w)
     static const char blank[WORKLOAD_LARGE_BYTES];
 
     (void)s;
-    snprintf(w->name, sizeof w->name, "large/%u", w->key);
+    workload_name(w, w->name, "large/%u", w->key);
     if (w->f == HISTORY_READ) {
         return kv_get(kv_str(w->name));
     }

@@ -4,7 +4,6 @@
  * groups, reads the key and renews the lease. Then it releases the lock, or waits for
  * it as another owner, and reads the key again. Rows: jepsen/checker/leased.h. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "jepsen/workload/workload.h"
 
@@ -27,8 +26,8 @@ static void leased_next(struct workload_state *s, struct work *w)
     workload_lane(s, w);
     w->f = HISTORY_READ;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "leased/%" PRIu64, ++s->begun);
-    snprintf(w->end, sizeof w->end, "leased-other/%u", w->worker);
+    workload_name(w, w->name, "leased/%" PRIu64, ++s->begun);
+    workload_name(w, w->end, "leased-other/%u", w->worker);
 }
 
 static struct kv_request acquire(const struct work *w, const char *owner)

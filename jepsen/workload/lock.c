@@ -36,7 +36,7 @@ static void lock_next(struct workload_state *s, struct work *w)
     w->kind = HISTORY_INT;
     w->extra = at;
     workload_push(w, at);
-    (void)snprintf(w->name, sizeof w->name, "lock/%u", w->key);
+    workload_name(w, w->name, "lock/%u", w->key);
     (void)snprintf(w->end, sizeof w->end, "owner-%u", at);
 }
 

@@ -36,7 +36,7 @@ static void read_make(struct work *w)
 {
     w->f = HISTORY_READ;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "lockset/%u", w->key);
+    workload_name(w, w->name, "lockset/%u", w->key);
 }
 
 /* The owner is the element: each add is an owner of its own. */
@@ -50,7 +50,7 @@ static void lockset_next(struct workload_state *s, struct work *w)
         w->kind = HISTORY_INT;
         w->extra = lane->counter++;
         workload_push(w, w->extra);
-        snprintf(w->end, sizeof w->end, "lockset-lock/%u", w->key);
+        workload_name(w, w->end, "lockset-lock/%u", w->key);
     }
 }
 

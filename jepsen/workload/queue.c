@@ -17,8 +17,8 @@ static void work_make(struct work *w, enum history_f f)
 {
     w->f = f;
     w->kind = f == HISTORY_ADD ? HISTORY_INT : HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "{queue%u}q/", w->key);
-    snprintf(w->end, sizeof w->end, "{queue%u}q0", w->key); /* '0' follows '/'. */
+    workload_name(w, w->name, "{queue%u}q/", w->key);
+    workload_name(w, w->end, "{queue%u}q0", w->key); /* '0' follows '/'. */
 }
 
 static void queue_next(struct workload_state *s, struct work *w)

@@ -14,7 +14,7 @@ enum {
 
 static void name_set(struct work *w)
 {
-    snprintf(w->name, sizeof w->name, "register/%u", w->key);
+    workload_name(w, w->name, "register/%u", w->key);
 }
 
 static int64_t value_draw(struct work *w)

@@ -22,6 +22,8 @@ static void read_make(struct work *w, uint32_t kind)
 {
     w->f = HISTORY_READ;
     w->key = kind;
+    workload_name(w, w->name, SCAN_BEGIN);
+    workload_name(w, w->end, SCAN_END);
     w->extra = (int64_t)prng_between(w->prng, SCAN_PAGE_MIN, SCAN_PAGE_MAX);
 }
 
@@ -42,7 +44,7 @@ static void scan_next(struct workload_state *s, struct work *w)
     w->kind = HISTORY_INT;
     w->extra = key;
     workload_push(w, key);
-    snprintf(w->name, sizeof w->name, SCAN_BEGIN "%02u", key);
+    workload_name(w, w->name, SCAN_BEGIN "%02u", key);
     workload_text(w, text, (size_t)snprintf(text, sizeof text, "%" PRIu64, ++s->begun));
 }
 
@@ -56,9 +58,9 @@ static struct kv_request scan_request(struct workload_state *s, struct work *w)
         return kv_put(kv_str(w->name), text);
     }
     if (w->key == SCAN_COUNT) {
-        return kv_count(kv_str(SCAN_BEGIN), kv_str(SCAN_END));
+        return kv_count(kv_str(w->name), kv_str(w->end));
     }
-    request = kv_range(w->stage == 0 ? kv_str(SCAN_BEGIN) : text, kv_str(SCAN_END));
+    request = kv_range(w->stage == 0 ? kv_str(w->name) : text, kv_str(w->end));
     request.limit = (uint32_t)w->extra;
     return request;
 }
@@ -66,7 +68,7 @@ static struct kv_request scan_request(struct workload_state *s, struct work *w)
 static enum work_step scan_result(struct workload_state *s, struct work *w,
                                   const struct kv_result *r)
 {
-    const size_t len = strlen(SCAN_BEGIN);
+    const size_t len = strlen(w->name);
     int64_t number;
 
     if (w->f == HISTORY_ADD) {
@@ -81,7 +83,7 @@ static enum work_step scan_result(struct workload_state *s, struct work *w,
     for (size_t i = 0; i < r->items_count; i++) {
         struct kv_view key = r->items[i].key;
 
-        if (key.len <= len || memcmp(key.data, SCAN_BEGIN, len) != 0 ||
+        if (key.len <= len || memcmp(key.data, w->name, len) != 0 ||
             !workload_number(kv_mem((const char *)key.data + len, key.len - len),
                              &number)) {
             return WORK_BAD;

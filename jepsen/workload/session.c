@@ -14,7 +14,7 @@ static void read_make(struct work *w)
 {
     w->f = HISTORY_READ;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "session/%u", w->key);
+    workload_name(w, w->name, "session/%u", w->key);
 }
 
 static void session_next(struct workload_state *s, struct work *w)

@@ -6,7 +6,6 @@
  * element whose add ended before the read began.
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "jepsen/workload/workload.h"
@@ -19,8 +18,8 @@ static void read_make(struct work *w)
 {
     w->f = HISTORY_READ;
     w->kind = HISTORY_NIL;
-    snprintf(w->name, sizeof w->name, "set/%u/", w->key);
-    snprintf(w->end, sizeof w->end, "set/%u0", w->key); /* '0' follows '/'. */
+    workload_name(w, w->name, "set/%u/", w->key);
+    workload_name(w, w->end, "set/%u0", w->key); /* '0' follows '/'. */
 }
 
 static void set_next(struct workload_state *s, struct work *w)
@@ -34,7 +33,7 @@ static void set_next(struct workload_state *s, struct work *w)
     w->f = HISTORY_ADD;
     w->kind = HISTORY_INT;
     workload_push(w, lane->counter);
-    snprintf(w->name, sizeof w->name, "set/%u/%" PRId64, w->key, lane->counter);
+    workload_name(w, w->name, "set/%u/%" PRId64, w->key, lane->counter);
     lane->counter++;
 }
 
@@ -58,7 +57,7 @@ static bool element_of(const struct work *w, struct kv_view key, int64_t *out)
     char prefix[WORKLOAD_KEY_BYTES];
     size_t len;
 
-    snprintf(prefix, sizeof prefix, "set/%u/", w->key);
+    workload_name(w, prefix, "set/%u/", w->key);
     len = strlen(prefix);
     if (key.len <= len || memcmp(key.data, prefix, len) != 0) {
         return false;

@@ -50,8 +50,8 @@ static struct work_key *list_of(struct work *w, uint32_t list)
     }
     KV_ASSERT(t->keys_count < WORKLOAD_TXN_KEYS);
     t->keys[t->keys_count] = (struct work_key){.number = list};
-    snprintf(t->keys[t->keys_count].name, WORKLOAD_KEY_BYTES,
-             t->is_spread ? "txn/%u/%u" : "{txn/%u}/%u", w->key, list % TXN_LISTS);
+    workload_name(w, t->keys[t->keys_count].name,
+                  t->is_spread ? "txn/%u/%u" : "{txn/%u}/%u", w->key, list % TXN_LISTS);
     return &t->keys[t->keys_count++];
 }
 

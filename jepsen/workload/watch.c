@@ -37,10 +37,10 @@ _Static_assert(WORKLOAD_LANES_MAX *WATCH_TAG_KEYS <= WATCH_KEYS_MAX, "and each k
 /* ---- keys ---- */
 
 /* Key numbers and names have the same order. */
-static void name_make(char *out, uint32_t key)
+static void name_make(const struct work *w, char *out, uint32_t key)
 {
-    snprintf(out, WORKLOAD_KEY_BYTES, "watch/{t%02" PRIu32 "}/%" PRIu32,
-             key / WATCH_TAG_KEYS, key % WATCH_TAG_KEYS);
+    workload_name(w, out, "watch/{t%02" PRIu32 "}/%" PRIu32, key / WATCH_TAG_KEYS,
+                  key % WATCH_TAG_KEYS);
 }
 
 static bool digits_read(const char *p, size_t count, uint32_t *out)
@@ -55,15 +55,20 @@ static bool digits_read(const char *p, size_t count, uint32_t *out)
     return true;
 }
 
-static bool name_read(struct kv_view name, uint32_t *out_key)
+static bool name_read(const struct work *w, struct kv_view name, uint32_t *out_key)
 {
     static const char form[] = "watch/{t00}/0";
-    const char *p = name.data;
+    size_t skip = strlen(w->prefix);
+    const char *p;
     uint32_t tag, sub;
 
-    if (name.len != sizeof form - 1 || memcmp(p, form, 8) != 0 ||
-        memcmp(p + 10, "}/", 2) != 0 || !digits_read(p + 8, 2, &tag) ||
-        !digits_read(p + 12, 1, &sub) || sub >= WATCH_TAG_KEYS) {
+    if (name.len != skip + sizeof form - 1 || !workload_has_prefix(w, name)) {
+        return false;
+    }
+    p = (const char *)name.data + skip;
+    if (memcmp(p, form, 8) != 0 || memcmp(p + 10, "}/", 2) != 0 ||
+        !digits_read(p + 8, 2, &tag) || !digits_read(p + 12, 1, &sub) ||
+        sub >= WATCH_TAG_KEYS) {
         return false;
     }
     *out_key = tag * WATCH_TAG_KEYS + sub;
@@ -152,12 +157,12 @@ static struct kv_watch_options watch_options(struct workload_state *s, struct wo
              : scope.only == WATCH_DELS ? KV_WATCH_DELETES
                                         : KV_WATCH_ALL;
     o.prev = scope.prev;
-    name_make(w->name, scope.begin);
+    name_make(w, w->name, scope.begin);
     o.key = kv_str(w->name);
     if (o.what == KV_WATCH_PREFIX) { /* "watch/", or "watch/{t00}/" */
-        o.key.len = scope.end - scope.begin > WATCH_TAG_KEYS ? 6 : o.key.len - 1;
+        o.key.len -= scope.end - scope.begin > WATCH_TAG_KEYS ? strlen("{t00}/0") : 1;
     } else if (o.what == KV_WATCH_RANGE) {
-        name_make(w->end, scope.end);
+        name_make(w, w->end, scope.end);
         o.end = kv_str(w->end);
     }
     if (wr->resumes) {
@@ -178,7 +183,7 @@ static bool event_take(struct work *w, const struct kv_event *e, bool prev)
     int64_t before = prev ? WATCH_NONE : WATCH_NOT_ASKED;
     uint32_t key;
 
-    if (!name_read(e->key, &key) ||
+    if (!name_read(w, e->key, &key) ||
         (e->type == KV_EVENT_PUT && !workload_number(e->value, &id)) ||
         (e->prev.data != NULL && !workload_number(e->prev, &before))) {
         return false;
@@ -344,7 +349,7 @@ static struct kv_request watch_request(struct workload_state *s, struct work *w)
     workload_text(w, text, (size_t)len);
     for (uint32_t i = 0; i < WATCH_TAG_KEYS; i++) {
         if (((puts | dels) >> i & 1) != 0) {
-            name_make(t->keys[n].name, w->key * WATCH_TAG_KEYS + i);
+            name_make(w, t->keys[n].name, w->key * WATCH_TAG_KEYS + i);
             t->ops[n] = (struct kv_txn_op){
                 .op = (dels >> i & 1) != 0 ? KV_OP_DEL : KV_OP_PUT,
                 .key = kv_str(t->keys[n].name),

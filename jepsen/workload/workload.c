@@ -2,6 +2,8 @@
 #include "jepsen/workload/workload.h"
 
 #include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -102,6 +104,53 @@ uint32_t workload_node(const struct workload_setup *setup, uint32_t worker)
     uint32_t place = worker / setup->keys;
 
     return (place / 2 + lane) % setup->nodes + 1;
+}
+
+/* ---- names ---- */
+
+void workload_name(const struct work *w, char *out, const char *format, ...)
+{
+    size_t len = strlen(w->prefix);
+    va_list args;
+
+    memcpy(out, w->prefix, len);
+    va_start(args, format);
+    len += (size_t)vsnprintf(out + len, WORKLOAD_KEY_BYTES - len, format, args);
+    va_end(args);
+    KV_ASSERT(len < WORKLOAD_KEY_BYTES);
+}
+
+bool workload_has_prefix(const struct work *w, struct kv_view name)
+{
+    size_t len = strlen(w->prefix);
+
+    return len == 0 || (name.len >= len && memcmp(name.data, w->prefix, len) == 0);
+}
+
+bool workload_is_confined(const struct work *w, const struct kv_request *request)
+{
+    const struct kv_txn *t = request->txn;
+    bool is_confined = true;
+
+    if (request->op == KV_OP_RANGE || request->op == KV_OP_COUNT) {
+        return workload_has_prefix(w, request->key) &&
+               workload_has_prefix(w, request->value);
+    }
+    if (request->op != KV_OP_TXN) {
+        return workload_has_prefix(w, request->key) &&
+               (request->fence_token == 0 ||
+                workload_has_prefix(w, request->fence_lock));
+    }
+    for (size_t i = 0; i < t->compares_count; i++) {
+        is_confined &= workload_has_prefix(w, t->compares[i].key);
+    }
+    for (size_t i = 0; i < t->then_count; i++) {
+        const struct kv_txn_op *op = &t->then[i];
+
+        is_confined &= workload_has_prefix(w, op->key) &&
+                       (op->op != KV_OP_RANGE || workload_has_prefix(w, op->value));
+    }
+    return is_confined && t->otherwise_count == 0;
 }
 
 /* ---- values ---- */

@@ -27,11 +27,13 @@
 
 #include "client/kv.h"
 #include "jepsen/history.h"
+#include "common/base/check.h"
 #include "common/base/prng.h"
 #include "rpc/limits.h"
 
 enum {
-    WORKLOAD_KEY_BYTES = 64,
+    WORKLOAD_PREFIX_BYTES = 96,
+    WORKLOAD_KEY_BYTES = WORKLOAD_PREFIX_BYTES + 64,
     WORKLOAD_LANES_MAX = 64,
     WORKLOAD_CHECKERS_MAX = 8,
     WORKLOAD_ROOM = 128,   /* Bytes left behind a text, for a transaction's elements. */
@@ -81,15 +83,16 @@ struct work_txn {
     bool is_spread; /* They share no {tag}. */
 };
 
-/* One operation under way. The runner makes it zero but for worker and prng; next()
- * fills f, key and the value asked; result() may replace the value by the one that was
+/* One operation under way. The runner makes it zero but for worker, prng and prefix;
+ * next() fills f, key and the value asked; result() may replace the value by the one that was
  * answered. */
 struct work {
-    uint32_t worker;   /* 0..workers-1 */
-    struct prng *prng; /* The run's. */
-    enum history_f f;  /* What is done. */
-    uint32_t key;      /* To what. */
-    uint32_t stage;    /* Requests already answered. */
+    uint32_t worker;                    /* 0..workers-1 */
+    struct prng *prng;                  /* The run's. */
+    char prefix[WORKLOAD_PREFIX_BYTES]; /* Of every key and lock name; may be "". */
+    enum history_f f;                   /* What is done. */
+    uint32_t key;                       /* To what. */
+    uint32_t stage;                     /* Requests already answered. */
     enum history_kind kind;
     int64_t *ints; /* The value; workload_push(). Owned by the runner. */
     uint32_t ints_count, ints_cap;
@@ -236,6 +239,17 @@ bool workload_is_reader(const struct workload_state *s, uint32_t worker);
 /* The node that a worker talks to, 1..nodes: each lane has readers and writers on
  * every node where there are enough workers. */
 uint32_t workload_node(const struct workload_setup *setup, uint32_t worker);
+
+/* ---- names ---- */
+
+/* Formats the name of a key or lock after w->prefix, into out[WORKLOAD_KEY_BYTES]. */
+void workload_name(const struct work *w, char *out, const char *format, ...)
+    KV_PRINTF(3, 4);
+
+bool workload_has_prefix(const struct work *w, struct kv_view name);
+
+/* Does every key, bound and lock name of the request begin with w->prefix? */
+bool workload_is_confined(const struct work *w, const struct kv_request *request);
 
 /* ---- values ---- */
 

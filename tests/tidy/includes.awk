@@ -27,7 +27,8 @@ BEGIN {
                           raft_public
     may["server/redis/eval"] = util " server/redis/eval/ server/apply/ rpc/ storage/store.h"
     may["client"] = "common/ client/ rpc/"
-    may["jepsen"] = "common/ jepsen/ rpc/ client/kv.h"
+    may["jepsen"] = "common/ jepsen/ rpc/ client/kv.h client/url.h"
+    may["jepsen/remote"] = may["jepsen"] " client/kvctl/core/"
 
     # A library's header, and the only files that may include it.
     only["xxhash.h"] = "common/base/hash_xxh3.h"
