@@ -135,7 +135,8 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
 
     options_init(&o);
     if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0 ||
-        options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0) {
+        options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0 ||
+        options_admit(&o, true, error, sizeof error) != 0) {
         goto usage;
     }
     allows_stale = strcmp(o.workload, "set-full") == 0;

@@ -81,7 +81,8 @@ static void judge_nemesis(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nemesis");
     const struct nemesis_summary *s = &r->nemesis;
-    bool wanted = strcmp(r->o->nemesis, "none") != 0;
+    bool wanted = r->observed != NULL ? r->o->fault_start != NULL
+                                      : strcmp(r->o->nemesis, "none") != 0;
     bool draws = strstr(r->o->nemesis, "swarm") != NULL;
 
     verdict_fact(v, "begun", s->begun);
@@ -344,8 +345,10 @@ void judge_run(struct run *r)
     judge_nemesis(r);
     handoffs_judge(r);
     judge_availability(r);
-    judge_health(r);
-    judge_nodes(r);
-    judge_logs(r);
+    if (r->observed == NULL) {
+        judge_health(r);
+        judge_nodes(r);
+        judge_logs(r);
+    }
     judge_history(r);
 }

@@ -10,6 +10,7 @@
 
 #include "jepsen/check.h"
 #include "jepsen/judge.h"
+#include "jepsen/remote/remote.h"
 #include "jepsen/report/report.h"
 #include "jepsen/run.h"
 #include "jepsen/store.h"
@@ -21,6 +22,9 @@ static int usage(FILE *to)
 {
     fputs(
         "usage: kvjepsen [--workload W] [--nemesis N] [--time SECONDS] ...\n"
+        "       kvjepsen --endpoints HOST:PORT,... [--fault-start CMD --fault-heal "
+        "CMD] ...\n"
+        "                                test a running cluster\n"
         "       kvjepsen list            list the workloads and nemeses\n"
         "       kvjepsen check FILE [--workload W]\n"
         "                                check a history of kvjepsen, Jepsen or Elle\n"
@@ -53,14 +57,13 @@ static int list_all(void)
 
 /* ---- run ---- */
 
-static int run_all(struct run *r)
+static int run_all(struct run *r, struct remote *remote)
 {
     int rc = store_begin(r);
 
     if (rc == 0) {
-        printf("%s\n", r->command);
-        fflush(stdout);
-        rc = run_cluster(r, &run_local);
+        summary_text(stdout, "", r->command);
+        rc = run_cluster(r, remote != NULL ? &remote_target : &run_local, remote);
     }
     if (rc == 0) {
         judge_run(r);
@@ -74,51 +77,63 @@ static int run_all(struct run *r)
     }
     store_trim(r);
     if (rc != 0) {
-        fprintf(stderr, "kvjepsen: %s\n",
-                r->error[0] != '\0' ? r->error : kv_err_text(rc));
+        summary_text(stderr,
+                     "kvjepsen: ", r->error[0] != '\0' ? r->error : kv_err_text(rc));
         return SUMMARY_EXIT_HARNESS;
     }
     summary_run(stdout, r);
-    return summary_end(stdout, r);
+    rc = summary_end(stdout, r);
+    if (r->cut_short[0] != '\0') {
+        summary_text(stderr, "kvjepsen: ", r->cut_short);
+    }
+    return r->cut_short[0] != '\0' && r->valid != VERDICT_INVALID ? SUMMARY_EXIT_HARNESS
+                                                                  : rc;
+}
+
+static int options_fail(const char *error)
+{
+    char line[512];
+
+    snprintf(line, sizeof line, "%.480s; try `kvjepsen help`", error);
+    summary_text(stderr, "kvjepsen: ", line);
+    return SUMMARY_EXIT_HARNESS;
 }
 
 static int run_main(int argc, char **argv)
 {
-    struct run *r = kv_mem_zalloc(sizeof *r);
+    struct remote *remote = NULL;
     struct options o;
     char error[256];
-    int rc;
+    struct run *r;
+    int status;
 
     options_init(&o);
-    if (r == NULL || options_parse(&o, argc, argv, error, sizeof error) != 0) {
-        goto usage;
-    }
-    if (options_first_of(&o, "initial total negative-balances") != NULL) {
-        snprintf(error, sizeof error, "--%s applies only to `kvjepsen check`",
-                 options_first_of(&o, "initial total negative-balances"));
-        goto usage;
+    if (options_parse(&o, argc, argv, error, sizeof error) != 0 ||
+        options_admit(&o, false, error, sizeof error) != 0) {
+        return options_fail(error);
     }
     if (o.seed == 0) {
         o.seed = (uv_hrtime() ^ (uint64_t)getpid() << 40) % UINT64_C(1000000000) + 1;
     }
-    if (options_finish(&o, error, sizeof error) != 0) {
-        goto usage;
+    if (options_is_remote(&o)) {
+        remote = remote_new(&o);
+        if (remote == NULL) {
+            return SUMMARY_EXIT_HARNESS;
+        }
+    } else if (options_finish(&o, error, sizeof error) != 0) {
+        return options_fail(error);
     }
-    rc = run_open(r, &o);
-    if (rc != 0) {
-        snprintf(error, sizeof error, "%.250s",
-                 r->error[0] != '\0' ? r->error : kv_err_text(rc));
-        goto usage;
+    r = kv_mem_zalloc(sizeof *r);
+    if (r == NULL || run_open(r, &o) != 0) {
+        status =
+            options_fail(r != NULL && r->error[0] != '\0' ? r->error : "out of memory");
+    } else {
+        status = run_all(r, remote);
+        run_close(r);
     }
-    rc = run_all(r);
-    run_close(r);
     kv_mem_free(r);
-    return rc;
-
-usage:
-    kv_mem_free(r);
-    fprintf(stderr, "kvjepsen: %s; try `kvjepsen help`\n", error);
-    return SUMMARY_EXIT_HARNESS;
+    remote_free(remote);
+    return status;
 }
 
 int main(int argc, char **argv)

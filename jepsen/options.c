@@ -10,6 +10,10 @@
 #include "jepsen/env/cluster.h"
 #include "jepsen/workload/workload.h"
 #include "common/base/err.h"
+#include "common/util/buf.h"
+#include "common/util/parse.h"
+
+#define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
 enum option_kind {
     OPTION_TEXT,
@@ -18,80 +22,121 @@ enum option_kind {
     OPTION_FLAG,
 };
 
+/* Where an option applies. */
+enum option_scope {
+    SCOPE_ANY,
+    SCOPE_LOCAL,  /* Not to an existing cluster. */
+    SCOPE_REMOTE, /* Only to an existing cluster. */
+    SCOPE_CHECK,  /* Only to `kvjepsen check`. */
+};
+
 struct option_row {
     const char *name;
     enum option_kind kind;
     size_t at;         /* Offset in struct options. */
     uint64_t min, max; /* Of numbers. */
     const char *help;
+    enum option_scope scope;
 };
 
 #define AT(field) offsetof(struct options, field)
 
 static const struct option_row rows[] = {
     {"workload", OPTION_TEXT, AT(workload), 0, 0,
-     "what the clients do; see `kvjepsen list`"},
+     "what the clients do; see `kvjepsen list`", SCOPE_ANY},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
-     "faults to inject, such as kill or partition:bridge,pause; also swarm or none"},
-    {"nodes", OPTION_U32, AT(nodes), 1, 9, "number of nodes"},
-    {"groups", OPTION_U32, AT(groups), 1, 256, "number of Raft groups that hold keys"},
+     "faults to inject, such as kill or partition:bridge,pause; also swarm or none",
+     SCOPE_LOCAL},
+    {"nodes", OPTION_U32, AT(nodes), 1, OPTIONS_NODES_MAX, "number of nodes",
+     SCOPE_LOCAL},
+    {"groups", OPTION_U32, AT(groups), 1, 256, "number of Raft groups that hold keys",
+     SCOPE_LOCAL},
     {"replicas", OPTION_U32, AT(replicas), 1, 9,
-     "replicas of each group (default: one on every node)"},
+     "replicas of each group (default: one on every node)", SCOPE_LOCAL},
     {"lead", OPTION_U32, AT(lead), 0, 9,
-     "id of the node to start with kvd's --lead (default: none)"},
+     "id of the node to start with kvd's --lead (default: none)", SCOPE_LOCAL},
     {"env", OPTION_TEXT, AT(env), 0, 0,
-     "network between the nodes: netns, veth, proxy or auto"},
+     "network between the nodes: netns, veth, proxy or auto", SCOPE_LOCAL},
     {"kvd", OPTION_TEXT, AT(kvd), 0, 0,
-     "path of kvd (default: in the directory of kvjepsen)"},
+     "path of kvd (default: in the directory of kvjepsen)", SCOPE_LOCAL},
     {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0,
-     "path of kvd 0.1.0, for the nemesis upgrade"},
+     "path of kvd 0.1.0, for the nemesis upgrade", SCOPE_LOCAL},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
-     "extra options for kvd, as one space-separated argument"},
+     "extra options for kvd, as one space-separated argument", SCOPE_LOCAL},
     {"secure", OPTION_FLAG, AT(secure), 0, 0,
-     "run the nodes with --tls, and make the clients log in"},
+     "run the nodes with --tls, and make the clients log in", SCOPE_LOCAL},
+    {"endpoints", OPTION_TEXT, AT(endpoints), 0, 0,
+     "test the running nodes HOST:PORT,... or kvds://USER@HOST:PORT,.../?ca=FILE "
+     "instead of starting a cluster",
+     SCOPE_REMOTE},
+    {"context", OPTION_TEXT, AT(context), 0, 0,
+     "test the running cluster of this kvctl context, with its credentials",
+     SCOPE_REMOTE},
+    {"secret-file", OPTION_TEXT, AT(secret_file), 0, 0,
+     "for a running cluster: file with the user's secret; - is stdin", SCOPE_REMOTE},
+    {"prefix", OPTION_TEXT, AT(prefix), 0, 0,
+     "for a running cluster: the run's keys begin with this and a random part",
+     SCOPE_REMOTE},
+    {"fault-start", OPTION_TEXT, AT(fault_start), 0, 0,
+     "for a running cluster: shell command that starts a fault in each period; it "
+     "gets KVJEPSEN_HOST, KVJEPSEN_NODE and KVJEPSEN_FAULT",
+     SCOPE_REMOTE},
+    {"fault-heal", OPTION_TEXT, AT(fault_heal), 0, 0,
+     "for a running cluster: shell command that heals the fault, also after an "
+     "interruption",
+     SCOPE_REMOTE},
+    {"fault-timeout", OPTION_U32, AT(fault_timeout_s), 1, 3600,
+     "for a running cluster: seconds that each of those commands may take",
+     SCOPE_REMOTE},
     {"time", OPTION_U32, AT(time_s), 1, 86400,
-     "seconds until the faults end, including --clean"},
+     "seconds until the faults end, including --clean", SCOPE_ANY},
     {"clean", OPTION_U32, AT(clean_s), 0, 3600,
-     "seconds of load before the first fault"},
+     "seconds of load before the first fault", SCOPE_ANY},
     {"quiet", OPTION_U32, AT(quiet_s), 0, 3600,
-     "seconds of load after the faults have ended"},
+     "seconds of load after the faults have ended", SCOPE_ANY},
     {"interval", OPTION_U32, AT(interval_s), 1, 3600,
-     "seconds per nemesis period, which has one fault of each kind"},
+     "seconds per nemesis period, which has one fault of each kind", SCOPE_ANY},
     {"period-ms", OPTION_U32, AT(period_ms), 0, 3600000,
-     "milliseconds per nemesis period; overrides --interval"},
+     "milliseconds per nemesis period; overrides --interval", SCOPE_ANY},
     {"fault-ms", OPTION_U32, AT(fault_ms), 0, 3600000,
-     "milliseconds that each fault lasts (default: 25% to 50% of the period)"},
-    {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second"},
+     "milliseconds that each fault lasts (default: 25% to 50% of the period; 50% "
+     "for --fault-start)",
+     SCOPE_ANY},
+    {"rate", OPTION_U32, AT(rate), 1, 100000, "operations per second", SCOPE_ANY},
     {"rate-min", OPTION_U32, AT(rate_min), 0, 100000,
      "minimum operations per second before the first fault; below it the verdict is "
-     "unknown"},
+     "unknown",
+     SCOPE_ANY},
     {"concurrency", OPTION_U32, AT(concurrency), 1, 1024,
-     "number of workers (default: 2 x nodes x keys)"},
-    {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time"},
+     "number of workers (default: 2 x nodes x keys)", SCOPE_ANY},
+    {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time", SCOPE_ANY},
     {"ops-per-key", OPTION_U32, AT(ops_per_key), 10, 1000000,
-     "operations on a key before it is replaced by a new key"},
+     "operations on a key before it is replaced by a new key", SCOPE_ANY},
     {"deadline", OPTION_U32, AT(deadline_ms), 10, 60000,
-     "milliseconds that an operation may take"},
+     "milliseconds that an operation may take", SCOPE_ANY},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "
-     "set by the workload)"},
+     "set by the workload)",
+     SCOPE_ANY},
     {"seed", OPTION_U64, AT(seed), 0, UINT64_MAX,
-     "seed of all random choices (default: random)"},
-    {"store", OPTION_TEXT, AT(store), 0, 0, "directory in which runs are stored"},
+     "seed of all random choices (default: random)", SCOPE_ANY},
+    {"store", OPTION_TEXT, AT(store), 0, 0, "directory in which runs are stored",
+     SCOPE_ANY},
     {"name", OPTION_TEXT, AT(name), 0, 0,
-     "name of the run's directory (default: WORKLOAD-NEMESIS)"},
+     "name of the run's directory (default: WORKLOAD-NEMESIS)", SCOPE_ANY},
     {"keep-data", OPTION_FLAG, AT(keep_data), 0, 0,
-     "keep the nodes' data even if the run is valid"},
+     "keep the nodes' data even if the run is valid", SCOPE_LOCAL},
     {"bare-disk", OPTION_FLAG, AT(bare_disk), 0, 0,
-     "run without the disk layer, which injects disk and clock faults"},
+     "run without the disk layer, which injects disk and clock faults", SCOPE_LOCAL},
     {"no-progress", OPTION_FLAG, AT(quiet), 0, 0,
-     "do not print a status line every second"},
+     "do not print a status line every second", SCOPE_ANY},
     {"initial", OPTION_U64, AT(initial), 0, INT64_MAX,
-     "for check: the first value of each register (default: nil)"},
+     "for check: the first value of each register (default: nil)", SCOPE_CHECK},
     {"total", OPTION_U64, AT(total), 0, INT64_MAX,
-     "for check: the sum of a bank's accounts (default: that of the first read)"},
+     "for check: the sum of a bank's accounts (default: that of the first read)",
+     SCOPE_CHECK},
     {"negative-balances", OPTION_FLAG, AT(negative_balances), 0, 0,
-     "for check: allow negative balances in a bank"},
+     "for check: allow negative balances in a bank", SCOPE_CHECK},
 };
 
 _Static_assert(KV_ARRAY_COUNT(rows) <= 64, "a bit of options.given for each");
@@ -104,6 +149,8 @@ void options_init(struct options *o)
         .nodes = 5,
         .groups = 4,
         .env = "auto",
+        .prefix = "kvjepsen/",
+        .fault_timeout_s = 60,
         .time_s = 60,
         .clean_s = 10,
         .quiet_s = 3,
@@ -135,18 +182,14 @@ bool options_has(const struct options *o, const char *name)
     return (o->given >> (row - rows) & 1) != 0;
 }
 
-const char *options_first_of(const struct options *o, const char *names)
+bool options_is_remote(const struct options *o)
 {
-    char list[256], word[32];
+    return o->endpoints != NULL || o->context != NULL;
+}
 
-    snprintf(list, sizeof list, " %s ", names);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        snprintf(word, sizeof word, " %s ", rows[i].name);
-        if ((o->given >> i & 1) != 0 && strstr(list, word) != NULL) {
-            return rows[i].name;
-        }
-    }
-    return NULL;
+uint32_t options_period_ms(const struct options *o)
+{
+    return o->period_ms != 0 ? o->period_ms : o->interval_s * 1000;
 }
 
 static void *field_of(struct options *o, const struct option_row *row)
@@ -190,7 +233,12 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
             strncmp(argv[i], "--", 2) == 0 ? row_find(argv[i] + 2) : NULL;
 
         if (row == NULL) {
-            snprintf(error, error_bytes, "%s: no such option", argv[i]);
+            /* The value after a '=' may be a URL with a secret. */
+            size_t len = strcspn(argv[i], "=");
+
+            snprintf(error, error_bytes, "%.*s%s", (int)len, argv[i],
+                     argv[i][len] == '=' ? "=...: give the value as a separate argument"
+                                         : ": no such option");
             return KV_EINVAL;
         }
         o->given |= UINT64_C(1) << (row - rows);
@@ -213,6 +261,81 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
             return KV_EINVAL;
         }
         i++;
+    }
+    return 0;
+}
+
+/* Returns why a given option does not apply, or NULL. */
+static const char *scope_refusal(const struct options *o, const struct option_row *row,
+                                 bool is_check)
+{
+    switch (row->scope) {
+    case SCOPE_ANY:
+        break;
+    case SCOPE_CHECK:
+        return is_check ? NULL : "applies only to `kvjepsen check`";
+    case SCOPE_REMOTE:
+        return is_check ? "does not apply to `kvjepsen check`"
+               : options_is_remote(o)
+                   ? NULL
+                   : "needs a running cluster; add --endpoints or --context";
+    case SCOPE_LOCAL:
+        if (is_check || !options_is_remote(o) ||
+            (row->at == AT(nemesis) && strcmp(o->nemesis, "none") == 0)) {
+            break;
+        }
+        return row->at == AT(nemesis)
+                   ? "needs nodes that kvjepsen starts; give your own fault with "
+                     "--fault-start and --fault-heal"
+                   : "applies only to nodes that kvjepsen starts; omit it";
+    }
+    return NULL;
+}
+
+static bool is_command(const char *text)
+{
+    return text == NULL || (strlen(text) <= OPTIONS_FAULT_BYTES_MAX &&
+                            parse_is_utf8(kv_bytes_str(text)));
+}
+
+/* Returns what is wrong with the options for an existing cluster, or NULL. */
+static const char *remote_refusal(const struct options *o)
+{
+    if ((o->fault_start == NULL) != (o->fault_heal == NULL)) {
+        return "--fault-start and --fault-heal need each other; give both";
+    }
+    if (!is_command(o->fault_start) || !is_command(o->fault_heal)) {
+        return "a fault command is not UTF-8 or has more than 4096 bytes; put it in a "
+               "script";
+    }
+    if (o->fault_start != NULL && o->fault_ms >= options_period_ms(o)) {
+        return "--fault-ms must be less than the period; raise --interval";
+    }
+    /* A brace would begin a hash tag, and the HTTP workloads do not escape keys. */
+    if (strlen(o->prefix) > OPTIONS_PREFIX_BYTES_MAX ||
+        o->prefix[strspn(o->prefix, ALPHANUMERIC "_./:-")] != '\0') {
+        return "--prefix must be at most 64 letters, digits and characters of _./:-";
+    }
+    return NULL;
+}
+
+int options_admit(const struct options *o, bool is_check, char *error,
+                  size_t error_bytes)
+{
+    const char *refusal;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        refusal =
+            (o->given >> i & 1) != 0 ? scope_refusal(o, &rows[i], is_check) : NULL;
+        if (refusal != NULL) {
+            snprintf(error, error_bytes, "--%s %s", rows[i].name, refusal);
+            return KV_EINVAL;
+        }
+    }
+    refusal = remote_refusal(o);
+    if (refusal != NULL) {
+        snprintf(error, error_bytes, "%s", refusal);
+        return KV_EINVAL;
     }
     return 0;
 }
@@ -343,6 +466,12 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
     if (!options_has(o, "rate-min")) {
         o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
     }
+    if (options_is_remote(o)) {
+        o->nemesis = o->fault_start != NULL ? "commands" : "manual";
+    }
+    if (o->fault_start != NULL && o->fault_ms == 0) {
+        o->fault_ms = options_period_ms(o) / 2;
+    }
     o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
     o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
     if (o->replicas > o->nodes) {
@@ -422,40 +551,57 @@ void options_help(void)
     options_init(&o);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         value_print(&o, &rows[i], value, sizeof value);
-        printf("  --%-12s %s%s%s%s\n", rows[i].name, rows[i].help,
+        printf("  --%-13s %s%s%s%s\n", rows[i].name, rows[i].help,
                value[0] != '\0' ? " (default: " : "", value,
                value[0] != '\0' ? ")" : "");
     }
 }
 
+/* Appends a shell word. Only a path can be invalid UTF-8; such bytes become '?'. */
+static void word_print(struct buf *out, const char *word)
+{
+    struct kv_bytes rest = kv_bytes_str(word);
+    bool is_plain = word[strspn(word, ALPHANUMERIC "._-/:@+,=%")] == '\0';
+
+    buf_printf(out, is_plain ? " " : " '");
+    while (rest.len > 0) {
+        size_t len = parse_char_len(rest.data, rest.len);
+
+        if (len == 0 || rest.data[0] == '\'') {
+            buf_printf(out, len == 0 ? "?" : "'\\''");
+            len = 1;
+        } else {
+            buf_append(out, rest.data, len);
+        }
+        rest = kv_bytes(rest.data + len, rest.len - len);
+    }
+    buf_append(out, "'", !is_plain);
+}
+
 void options_command(const struct options *o, char *out, size_t bytes)
 {
+    char mine[OPTIONS_FAULT_BYTES_MAX + 1], theirs[128];
     struct options usual;
-    char mine[512], theirs[512];
-    size_t len;
+    struct buf text;
 
     options_init(&usual);
-    len = (size_t)snprintf(out, bytes, "kvjepsen");
-    for (size_t i = 0; i < KV_ARRAY_COUNT(rows) && len < bytes; i++) {
-        bool shown = strcmp(rows[i].name, "workload") == 0 ||
-                     strcmp(rows[i].name, "nemesis") == 0;
+    buf_init(&text, bytes - 1);
+    buf_printf(&text, "kvjepsen");
+    for (const struct option_row *row = rows; row < rows + KV_ARRAY_COUNT(rows);
+         row++) {
+        bool shown = row->at == AT(workload) || row->at == AT(nemesis);
 
-        value_print(o, &rows[i], mine, sizeof mine);
-        value_print(&usual, &rows[i], theirs, sizeof theirs);
-        if (!shown && (strcmp(mine, theirs) == 0 || rows[i].at == AT(name))) {
+        value_print(o, row, mine, sizeof mine);
+        value_print(&usual, row, theirs, sizeof theirs);
+        if ((!shown && (strcmp(mine, theirs) == 0 || row->at == AT(name))) ||
+            (row->scope == SCOPE_LOCAL && options_is_remote(o))) {
             continue;
         }
-        if (mine[0] == '\0') {
-            snprintf(mine, sizeof mine, "0"); /* No text is empty: a number. */
-        }
-        if (rows[i].kind == OPTION_FLAG) {
-            len += (size_t)snprintf(out + len, bytes - len, " --%s", rows[i].name);
-        } else if (strchr(mine, ' ') != NULL) {
-            len += (size_t)snprintf(out + len, bytes - len, " --%s '%s'", rows[i].name,
-                                    mine);
-        } else {
-            len += (size_t)snprintf(out + len, bytes - len, " --%s %s", rows[i].name,
-                                    mine);
+        buf_printf(&text, " --%s", row->name);
+        if (row->kind != OPTION_FLAG) { /* No text is empty, so "" is a number. */
+            word_print(&text, mine[0] != '\0' ? mine : "0");
         }
     }
+    snprintf(out, bytes, "%.*s", (int)text.len, (const char *)text.data);
+    buf_close(&text);
 }

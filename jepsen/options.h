@@ -14,6 +14,9 @@
 
 enum {
     OPTIONS_ARGS_MAX = 64, /* Words of --kvd-args. */
+    OPTIONS_NODES_MAX = 9,
+    OPTIONS_PREFIX_BYTES_MAX = 64,
+    OPTIONS_FAULT_BYTES_MAX = 4096, /* Of --fault-start and of --fault-heal. */
 };
 
 struct options {
@@ -29,6 +32,11 @@ struct options {
     const char *kvd_old; /* kvd 0.1.0, for the nemesis upgrade; NULL: none. */
     const char *kvd_args;
     bool secure; /* TLS everywhere, and clients log in. */
+    /* An existing cluster; see options_is_remote(). */
+    const char *endpoints, *context, *secret_file; /* As for kvctl. */
+    const char *prefix;
+    const char *fault_start, *fault_heal;
+    uint32_t fault_timeout_s;
     /* How much. */
     uint32_t time_s;      /* Clean phase and faults together. */
     uint32_t clean_s;     /* Before the first fault. */
@@ -70,6 +78,17 @@ void options_init(struct options *o);
 KV_MUST_CHECK int options_parse(struct options *o, int argc, char **argv, char *error,
                                 size_t error_bytes);
 
+/* Rejects options that do not apply to `kvjepsen check`, or to the kind of run that the
+ * command line selects. Returns 0 or KV_EINVAL. */
+KV_MUST_CHECK int options_admit(const struct options *o, bool is_check, char *error,
+                                size_t error_bytes);
+
+/* Does the command line name an existing cluster? */
+bool options_is_remote(const struct options *o);
+
+/* Returns the period of the faults, from --period-ms or --interval. */
+uint32_t options_period_ms(const struct options *o);
+
 /* Checks the values against each other and derives what was not given; the seed must
  * be set. Returns 0 or KV_EINVAL. */
 KV_MUST_CHECK int options_finish(struct options *o, char *error, size_t error_bytes);
@@ -77,16 +96,13 @@ KV_MUST_CHECK int options_finish(struct options *o, char *error, size_t error_by
 /* Does the command line have the option? `name` lacks the dashes. */
 bool options_has(const struct options *o, const char *name);
 
-/* Returns one of the space-separated `names` that the command line has, or NULL. */
-const char *options_first_of(const struct options *o, const char *names);
-
 /* The level that --read-level names; KV_LEVEL_DEFAULT: it was not given, or is none. */
 enum kv_level options_level(const struct options *o);
 
 /* Writes the table of options to standard output. */
 void options_help(void);
 
-/* Writes the command that repeats the run. */
+/* Writes the command that repeats the run, quoted for a shell. It is valid UTF-8. */
 void options_command(const struct options *o, char *out, size_t bytes);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -14,7 +15,10 @@ enum {
     RUN_TICK_MS = 10,
     RUN_FINAL_MS = 30000, /* For all final reads. */
     RUN_FAULT_WORD_BYTES = 1024,
+    RUN_SIGNAL_ECHO_MS = 1000, /* timeout(1) and make deliver one signal twice. */
 };
+
+static const int run_signals[] = {SIGINT, SIGTERM, SIGHUP};
 
 int64_t run_now_ns(const struct run_loop *l)
 {
@@ -81,6 +85,38 @@ void run_nemesis_row(struct run_loop *l, const char *f, const char *value)
     }
 }
 
+void run_nemesis_text(struct run_loop *l, const char *f, const char *text)
+{
+    char value[RUN_FAULT_WORD_BYTES / 2] = "\"";
+    size_t len = 1;
+
+    for (; *text != '\0' && len + 4 < sizeof value; text++) {
+        if (*text == '"' || *text == '\\') {
+            value[len++] = '\\';
+        }
+        value[len++] = *text;
+    }
+    value[len] = '"';
+    run_nemesis_row(l, f, value);
+}
+
+void run_cut_short(struct run_loop *l, const char *format, ...)
+{
+    va_list args;
+
+    if (l->r->cut_short[0] == '\0') {
+        va_start(args, format);
+        vsnprintf(l->r->cut_short, sizeof l->r->cut_short, format, args);
+        va_end(args);
+    }
+}
+
+/* Has the current phase reached its end at `end_ns`? */
+static bool phase_is_over(const struct run_loop *l, int64_t end_ns)
+{
+    return run_now_ns(l) >= end_ns || l->r->cut_short[0] != '\0';
+}
+
 struct run_fault *run_fault_add(struct run_loop *l, const char *kind, uint32_t number)
 {
     struct run *r = l->r;
@@ -97,7 +133,7 @@ struct run_fault *run_fault_add(struct run_loop *l, const char *kind, uint32_t n
 
 bool run_heal_begin(struct run_loop *l)
 {
-    if (run_now_ns(l) < l->r->o->time_s * NS_PER_S) {
+    if (!phase_is_over(l, l->r->o->time_s * NS_PER_S)) {
         return false;
     }
     l->r->times.faults_ns = run_now_ns(l);
@@ -130,7 +166,8 @@ static void run_on_idle(void *ctx)
         r->times.drain_ns = run_now_ns(l);
         memcpy(r->ok_by_f, l->workers.ok_by_f, sizeof r->ok_by_f);
         l->phase = RUN_FINAL;
-        workers_read_last(&l->workers, RUN_FINAL_MS);
+        workers_read_last(&l->workers, r->cut_short[0] != '\0' ? (uint64_t)RUN_SHORT_MS
+                                                               : RUN_FINAL_MS);
         return;
     }
     KV_ASSERT(l->phase == RUN_FINAL);
@@ -145,13 +182,13 @@ static void run_on_tick(uv_timer_t *timer)
     struct run *r = l->r;
 
     seconds_count(l);
-    if (l->phase == RUN_CLEAN && run_now_ns(l) >= r->o->clean_s * NS_PER_S) {
+    if (l->phase == RUN_CLEAN && phase_is_over(l, r->o->clean_s * NS_PER_S)) {
         r->times.clean_ns = run_now_ns(l);
         r->clean_rate = (double)(l->workers.count.ok + l->workers.count.fail) * 1e9 /
                         (double)run_now_ns(l);
         l->phase = RUN_FAULTS;
     } else if (l->phase == RUN_QUIET &&
-               run_now_ns(l) - r->times.heal_ns >= r->o->quiet_s * NS_PER_S) {
+               phase_is_over(l, r->times.heal_ns + r->o->quiet_s * NS_PER_S)) {
         r->times.quiet_ns = run_now_ns(l);
         l->phase = RUN_DRAIN;
         workers_stop(&l->workers);
@@ -169,11 +206,38 @@ static void run_on_tick(uv_timer_t *timer)
 static void run_on_signal(uv_signal_t *handle, int number)
 {
     struct run_loop *l = handle->data;
+    const char *name = number == SIGINT   ? "Ctrl-C"
+                       : number == SIGHUP ? "SIGHUP"
+                                          : "SIGTERM";
 
-    l->r->interrupted = true;
-    snprintf(l->r->error, sizeof l->r->error, "interrupted by %s",
-             number == SIGINT ? "Ctrl-C" : "SIGTERM");
-    uv_stop(&l->loop);
+    if (l->target->finishes_after_signal && l->signal_ns == 0) {
+        l->signal_ns = run_now_ns(l);
+        run_cut_short(l, "interrupted by %s", name);
+        fprintf(
+            stderr,
+            "%skvjepsen: healing and finishing the run; interrupt again to skip its "
+            "report\n",
+            l->tty ? "\n" : "");
+    } else if (l->signal_ns == 0 ||
+               run_now_ns(l) - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
+        snprintf(l->r->error, sizeof l->r->error, "interrupted by %s", name);
+        uv_stop(&l->loop);
+    }
+}
+
+static void signals_open(struct run_loop *l)
+{
+    for (size_t i = 0; i < KV_ARRAY_COUNT(run_signals); i++) {
+        struct sigaction old = {.sa_handler = SIG_DFL};
+
+        uv_signal_init(&l->loop, &l->signals[i]);
+        l->signals[i].data = l;
+        (void)sigaction(run_signals[i], NULL, &old);
+        if (run_signals[i] != SIGHUP ||
+            old.sa_handler != SIG_IGN) { /* As under nohup. */
+            uv_signal_start(&l->signals[i], run_on_signal, run_signals[i]);
+        }
+    }
 }
 
 static int loop_open(struct run_loop *l)
@@ -186,18 +250,21 @@ static int loop_open(struct run_loop *l)
     l->tty = isatty(STDOUT_FILENO) == 1;
     l->workers_options.begin_ns = l->begin_ns;
     uv_timer_init(&l->loop, &l->tick);
-    uv_signal_init(&l->loop, &l->on_int);
-    uv_signal_init(&l->loop, &l->on_term);
-    l->tick.data = l->on_int.data = l->on_term.data = l;
+    l->tick.data = l;
+    signals_open(l);
     return workers_open(&l->workers, &l->workers_options);
 }
 
 static void loop_close(struct run_loop *l)
 {
+    if (l->target->stop != NULL) {
+        l->target->stop(l);
+    }
     workers_close(&l->workers);
     uv_close((uv_handle_t *)&l->tick, NULL);
-    uv_close((uv_handle_t *)&l->on_int, NULL);
-    uv_close((uv_handle_t *)&l->on_term, NULL);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(run_signals); i++) {
+        uv_close((uv_handle_t *)&l->signals[i], NULL);
+    }
     uv_run(&l->loop, UV_RUN_DEFAULT); /* Also waits for a job under way. */
     uv_loop_close(&l->loop);
 }
@@ -210,8 +277,6 @@ static void loop_run(struct run_loop *l)
     if (loop_open(l) != 0) {
         snprintf(r->error, sizeof r->error, "cannot create the clients");
     } else {
-        uv_signal_start(&l->on_int, run_on_signal, SIGINT);
-        uv_signal_start(&l->on_term, run_on_signal, SIGTERM);
         uv_timer_start(&l->tick, run_on_tick, RUN_TICK_MS, RUN_TICK_MS);
         workers_start(&l->workers);
         uv_run(&l->loop, UV_RUN_DEFAULT);
@@ -247,7 +312,7 @@ static struct workers_options workers_options_of(struct run_loop *l, uint64_t se
     };
 }
 
-int run_cluster(struct run *r, const struct run_target *target)
+int run_cluster(struct run *r, const struct run_target *target, void *state)
 {
     struct run_loop *l = kv_mem_zalloc(sizeof *l);
     struct prng seeds;
@@ -257,6 +322,7 @@ int run_cluster(struct run *r, const struct run_target *target)
     }
     l->r = r;
     l->target = target;
+    l->state = state;
     prng_init(&seeds, r->o->seed);
     l->workers_options = workers_options_of(l, prng_next(&seeds));
     l->seed_nemesis = prng_next(&seeds);

@@ -26,14 +26,16 @@
 enum {
     RUN_FAULTS_MAX = 4096, /* More are in the history, but not in the report. */
     RUN_VERDICTS_MAX = 24,
+    RUN_COMMAND_BYTES = 64 * 1024,
 };
 
 /* One fault from its beginning to its end; times since the run began. */
 struct run_fault {
     char kind[32];     /* Name of the nemesis: "partition". */
     char value[160];   /* What was asked, ":bridge", and what was done. */
-    char why[160];     /* When it was not effective: what its probe saw. */
+    char why[160];     /* What its probe saw; may be "" if it was effective. */
     uint32_t number;   /* The nemesis' own. */
+    uint32_t node;     /* KVJEPSEN_NODE of a fault command; otherwise 0. */
     bool effective;    /* Its probe saw it. */
     bool ended;        /* Else it lasted until all was healed. */
     int64_t begin_ns;  /* Its first step was begun. */
@@ -55,10 +57,10 @@ struct run_times {
 struct run {
     const struct options *o; /* Borrowed. */
     const struct workload *workload;
-    char dir[CLUSTER_PATH_BYTES]; /* Of this run, in the store. */
-    char begun[32];               /* Local time, the name of that folder. */
-    char command[1024];           /* Repeats it. */
-    char env[16];                 /* "netns", "veth" or "proxy". */
+    char dir[CLUSTER_PATH_BYTES];    /* Of this run, in the store. */
+    char begun[32];                  /* Local time, the name of that folder. */
+    char command[RUN_COMMAND_BYTES]; /* Repeats it. */
+    char env[16];                    /* "netns", "veth", "proxy" or "existing". */
     struct history history;
     struct workers_count count;        /* Final reads included. */
     uint64_t ok_by_f[HISTORY_F_COUNT]; /* Without final reads. */
@@ -79,8 +81,9 @@ struct run {
     enum verdict_valid valid; /* The worst of them. */
     bool is_foreign;          /* A stored history that lacks kvd's revisions. */
     bool allows_stale;        /* A read of a set may miss an element for a while. */
-    bool interrupted;
-    char error[512]; /* Why the harness failed; "" it did not. */
+    const struct observed *observed; /* Of an existing cluster, or NULL; borrowed. */
+    char cut_short[512]; /* Why the faults ended before --time; "" they did not. */
+    char error[512];     /* Why the harness failed; "" it did not. */
 };
 
 /* ---- life ---- */
@@ -95,10 +98,12 @@ void run_close(struct run *r);
 /* Starts the cluster; in the end it compares the nodes' states and stops them. */
 extern const struct run_target run_local;
 
-/* Lets the clients work under the target's faults, and does the final reads.
+/* Lets the clients work under the target's faults, and does the final reads. `state` is
+ * the target's; run_local needs none.
  * Adds the verdicts on what only a living cluster shows.
  * Returns 0; KV_EIO: the harness could not do its work, the reason is in `error`. */
-KV_MUST_CHECK int run_cluster(struct run *r, const struct run_target *target);
+KV_MUST_CHECK int run_cluster(struct run *r, const struct run_target *target,
+                              void *state);
 
 /* A fresh verdict of the run; when there are too many, the last one again. */
 struct verdict *run_verdict(struct run *r, const char *checker);

@@ -15,7 +15,8 @@
 #define NS_PER_S  INT64_C(1000000000)
 
 enum {
-    RUN_HEAL_MS = 60000, /* For all nodes to be ready again. */
+    RUN_HEAL_MS = 60000,  /* For all nodes to be ready again. */
+    RUN_SHORT_MS = 10000, /* For each wait after run_cut_short(). */
 };
 
 enum run_phase {
@@ -35,7 +36,8 @@ struct run_loop {
     void *state; /* The target's own. */
     uv_loop_t loop;
     uv_timer_t tick;
-    uv_signal_t on_int, on_term;
+    uv_signal_t signals[3];
+    int64_t signal_ns; /* When the first signal arrived; 0: none has. */
     /* The target's open() completes these with the endpoints and the login. */
     struct workers_options workers_options;
     struct workers workers;
@@ -56,8 +58,12 @@ struct run_target {
     /* Runs every 10 ms. It injects faults in RUN_FAULTS, and calls run_heal_begin() and
      * run_heal_end(). */
     void (*tick)(struct run_loop *l);
+    /* Closes the target's handles before the loop is closed. May be NULL. */
+    void (*stop)(struct run_loop *l);
     /* Runs once after open(), even if that has failed, when the loop is closed. */
     void (*close)(struct run_loop *l);
+    /* The first signal only cuts the run short, so that it still has a report. */
+    bool finishes_after_signal;
 };
 
 /* Returns the time since the run began. */
@@ -65,6 +71,12 @@ int64_t run_now_ns(const struct run_loop *l);
 
 /* Appends a row of the nemesis to the history. */
 void run_nemesis_row(struct run_loop *l, const char *f, const char *value);
+
+/* The same with a string as the value, even if `text` looks like EDN. */
+void run_nemesis_text(struct run_loop *l, const char *f, const char *text);
+
+/* Ends the faults now, and shortens the remaining phases. The first reason is kept. */
+void run_cut_short(struct run_loop *l, const char *format, ...) KV_PRINTF(2, 3);
 
 /* Records a fault that begins now. Returns NULL if the run has too many. */
 struct run_fault *run_fault_add(struct run_loop *l, const char *kind, uint32_t number);

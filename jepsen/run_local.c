@@ -192,7 +192,7 @@ static int cluster_begin(struct run_loop *l)
     const struct nemesis_options no = {
         .text = r->o->nemesis,
         .seed = l->seed_nemesis,
-        .interval_ms = r->o->period_ms != 0 ? r->o->period_ms : r->o->interval_s * 1000,
+        .interval_ms = options_period_ms(r->o),
         .fault_ms = r->o->fault_ms,
         .replicas = r->o->replicas,
         .late_ms = (r->o->time_s - r->o->clean_s) * UINT64_C(1000) * 2 / 3,
@@ -297,4 +297,5 @@ static void local_close(struct run_loop *l)
     }
 }
 
-const struct run_target run_local = {local_open, local_tick, local_close};
+const struct run_target run_local = {
+    .open = local_open, .tick = local_tick, .close = local_close};

@@ -15,6 +15,7 @@
 
 #include "jepsen/format/results.h"
 #include "jepsen/format/rows.h"
+#include "jepsen/remote/observed.h"
 #include "common/base/err.h"
 
 enum {
@@ -133,6 +134,32 @@ static json_t *fault_json(const struct run_fault *f)
                      "recover_end_ms", f->recover_end_ms);
 }
 
+static json_t *observed_json(const struct observed *o)
+{
+    json_t *outages = json_array();
+    json_t *changes = json_array();
+
+    for (uint32_t i = 0; i < o->outages_count; i++) {
+        const struct observed_outage *x = &o->outages[i];
+
+        json_array_append_new(outages, json_pack("{s:i,s:s,s:I,s:I}", "node",
+                                                 (int)o->nodes[x->node].id, "state",
+                                                 observed_state_name(x->state),
+                                                 "begin_ns", (json_int_t)x->begin_ns,
+                                                 "end_ns", (json_int_t)x->end_ns));
+    }
+    for (uint32_t i = 0; i < o->changes_count; i++) {
+        const struct observed_change *x = &o->changes[i];
+
+        json_array_append_new(changes,
+                              json_pack("{s:I,s:i,s:i,s:i,s:I}", "time_ns",
+                                        (json_int_t)x->time_ns, "group", (int)x->group,
+                                        "from", (int)x->from, "to", (int)x->to, "term",
+                                        (json_int_t)x->term));
+    }
+    return json_pack("{s:o,s:o}", "outages", outages, "leader_changes", changes);
+}
+
 /* What the index and the tables of cells want to know. NULL without memory. */
 static json_t *run_json(const struct run *r)
 {
@@ -225,10 +252,15 @@ static int write_history_txt(FILE *f, const struct run *r)
 static int write_run_json(FILE *f, const struct run *r)
 {
     json_t *root = run_json(r);
-    int rc = root == NULL
-                 ? KV_ENOMEM
-                 : json_dumpf(root, f, JSON_INDENT(1) | JSON_REAL_PRECISION(10));
+    int rc = root == NULL ? KV_ENOMEM : 0;
 
+    if (rc == 0 && r->observed != NULL &&
+        json_object_set_new(root, "cluster", observed_json(r->observed)) != 0) {
+        rc = KV_ENOMEM;
+    }
+    if (rc == 0) {
+        rc = json_dumpf(root, f, JSON_INDENT(1) | JSON_REAL_PRECISION(10));
+    }
     json_decref(root);
     return rc;
 }

@@ -5,7 +5,9 @@
  *   results.json, results.edn       verdicts, with their rows
  *   run.json                        numbers of the run and its faults, for tables
  *   report.html                     to look at
- *   nI/                             log and data of each node
+ *   nI/                             log and data of each node that kvjepsen started
+ *   faults.log                      output of --fault-start and --fault-heal
+ *   mark                            during a run with --endpoints: remote/faults.h
  *
  * STORE/latest and STORE/NAME/latest point to the newest run, STORE/index.html lists
  * all of them.

@@ -3,11 +3,23 @@
 
 #include <inttypes.h>
 
+#include "common/util/parse.h"
+
 static const char *verdict_word(enum verdict_valid valid)
 {
     return valid == VERDICT_VALID     ? "VALID"
            : valid == VERDICT_UNKNOWN ? "UNKNOWN"
                                       : "INVALID";
+}
+
+void summary_text(FILE *out, const char *label, const char *text)
+{
+    char shown[RUN_COMMAND_BYTES];
+
+    parse_escape(text, shown, sizeof shown);
+    fflush(stdout);
+    fprintf(out, "%s%s\n", label, shown);
+    fflush(out);
 }
 
 void summary_verdicts(FILE *out, const struct run *r)
@@ -62,7 +74,7 @@ void summary_run(FILE *out, const struct run *r)
     fprintf(out, "  faults     %u, %u confirmed by a probe; slowest recovery %.0f ms\n",
             r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
     summary_verdicts(out, r);
-    fprintf(out, "  repeat     %s\n", r->command);
+    summary_text(out, "  repeat     ", r->command);
 }
 
 int summary_end(FILE *out, const struct run *r)

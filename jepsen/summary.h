@@ -22,4 +22,7 @@ void summary_run(FILE *out, const struct run *r);
  * valid, 1 for invalid and 2 for unknown. */
 int summary_end(FILE *out, const struct run *r);
 
+/* Prints a line, with the control characters of `text` escaped. */
+void summary_text(FILE *out, const char *label, const char *text);
+
 #endif

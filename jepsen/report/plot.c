@@ -104,11 +104,37 @@ static void axis_label(FILE *f, const struct plot *p, double value, const char *
             REPORT_LEFT, y, REPORT_WIDTH - 8, REPORT_LEFT - 6, y + 4, value, unit);
 }
 
+/* The right end of the time axis. */
+static double seconds_of(const struct run *r)
+{
+    const struct history *h = &r->history;
+
+    return h->count == 0 ? 1
+                         : KV_MAX((double)h->ops[h->count - 1].time_ns / NS_PER_S, 1.0);
+}
+
+double plot_x_of(const struct run *r, double seconds)
+{
+    const struct plot p = {.seconds = seconds_of(r)};
+
+    return plot_x(&p, KV_MIN(seconds, p.seconds));
+}
+
+void plot_time_axis(FILE *f, const struct run *r, int height)
+{
+    double step = tick_step(seconds_of(r));
+
+    for (int i = 0; i * step <= seconds_of(r); i++) {
+        fprintf(f,
+                "<text class=\"axis\" x=\"%.1f\" y=\"%d\" "
+                "text-anchor=\"middle\">%g s</text>\n",
+                plot_x_of(r, i * step), height - 8, i * step);
+    }
+}
+
 static void plot_begin(FILE *f, const struct run *r, const struct plot *p,
                        const char *id, const char *unit)
 {
-    double step = tick_step(p->seconds);
-
     fprintf(f,
             "<svg id=\"%s\" class=\"plot\" viewBox=\"0 0 %d %d\" "
             "width=\"%d\" height=\"%d\" data-seconds=\"%.3f\" data-low=\"%g\" "
@@ -116,18 +142,14 @@ static void plot_begin(FILE *f, const struct run *r, const struct plot *p,
             id, REPORT_WIDTH, REPORT_HEIGHT, REPORT_WIDTH, REPORT_HEIGHT, p->seconds,
             p->low, p->high);
     fault_bands(f, r, p);
-    for (double t = 0; t <= p->seconds; t += step) {
-        fprintf(f,
-                "<text class=\"axis\" x=\"%.1f\" y=\"%d\" "
-                "text-anchor=\"middle\">%g s</text>\n",
-                plot_x(p, t), REPORT_HEIGHT - 8, t);
-    }
+    plot_time_axis(f, r, REPORT_HEIGHT);
     if (p->log) {
         for (double v = p->low; v <= p->high * 1.01; v *= 10) {
             axis_label(f, p, v, unit);
         }
     } else {
-        step = tick_step(p->high - p->low);
+        double step = tick_step(p->high - p->low);
+
         for (double v = p->low; v <= p->high; v += step) {
             axis_label(f, p, v, unit);
         }
@@ -351,11 +373,8 @@ static void plot_rate(FILE *f, const struct run *r, const struct plot *like)
 void plot_write(FILE *f, const struct run *r)
 {
     const struct history *h = &r->history;
-    struct plot p = {.low = 0.1, .high = 10, .log = true};
+    struct plot p = {.seconds = seconds_of(r), .low = 0.1, .high = 10, .log = true};
 
-    p.seconds = h->count == 0
-                    ? 1
-                    : KV_MAX((double)h->ops[h->count - 1].time_ns / NS_PER_S, 1.0);
     for (size_t i = 0; i < h->count; i++) {
         while (latency_ms(h, &h->ops[i]) > p.high && p.high < 1e6) {
             p.high *= 10;

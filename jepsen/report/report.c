@@ -143,15 +143,15 @@ const char *report_colour(const char *kind)
         const char *part; /* Of the kind's name. */
         const char *colour;
     } colours[] = {
-        {"kill", "#e9a4a0"},   {"term", "#e9b8a0"},  {"restart", "#e9a4a0"},
-        {"power", "#d98f8b"},  {"pause", "#a0b1e9"}, {"partition", "#e9dca0"},
-        {"packet", "#d1e8a0"}, {"loss", "#d1e8a0"},  {"delay", "#d1e8a0"},
-        {"link", "#d1e8a0"},   {"net", "#d1e8a0"},   {"clock", "#a0e9e3"},
-        {"bit", "#99f2e2"},    {"trunc", "#99f2e2"}, {"roll", "#99f2e2"},
-        {"damage", "#99f2e2"}, {"copy", "#99f2e2"},  {"wipe", "#99f2e2"},
-        {"member", "#99f2e2"}, {"clone", "#99f2e2"}, {"disk", "#d9b3e6"},
-        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},   {"slow", "#e9c8a0"},
-        {"groups", "#b5e9a0"},
+        {"kill", "#e9a4a0"},   {"term", "#e9b8a0"},    {"restart", "#e9a4a0"},
+        {"power", "#d98f8b"},  {"pause", "#a0b1e9"},   {"partition", "#e9dca0"},
+        {"packet", "#d1e8a0"}, {"loss", "#d1e8a0"},    {"delay", "#d1e8a0"},
+        {"link", "#d1e8a0"},   {"net", "#d1e8a0"},     {"clock", "#a0e9e3"},
+        {"bit", "#99f2e2"},    {"trunc", "#99f2e2"},   {"roll", "#99f2e2"},
+        {"damage", "#99f2e2"}, {"copy", "#99f2e2"},    {"wipe", "#99f2e2"},
+        {"member", "#99f2e2"}, {"clone", "#99f2e2"},   {"disk", "#d9b3e6"},
+        {"full", "#c9a0e9"},   {"cpu", "#e9c8a0"},     {"slow", "#e9c8a0"},
+        {"groups", "#b5e9a0"}, {"command", "#e9dca0"}, {"manual", "#b5e9a0"},
     };
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(colours); i++) {
@@ -251,7 +251,9 @@ static void faults_write(FILE *f, const struct run *r)
         report_text(f, fault->kind);
         fprintf(f, "</td><td class=\"n\">%.2f s</td><td class=\"n\">%.2f s</td><td>%s ",
                 (double)fault->begin_ns / 1e9, (double)end / 1e9,
-                fault->effective ? "confirmed" : "not confirmed:");
+                !fault->effective       ? "not confirmed:"
+                : fault->why[0] != '\0' ? "confirmed:"
+                                        : "confirmed");
         report_text(f, fault->why);
         fputs("</td>", f);
         milliseconds(f, fault->recover_ms);
@@ -387,9 +389,12 @@ int report_write(struct run *r)
     if (f != NULL) {
         head_write(f, r);
         verdicts_write(f, r);
+        if (r->observed != NULL) {
+            report_cluster_timeline(f, r);
+        }
         plot_write(f, r);
         faults_write(f, r);
-        handoffs_write(f, r);
+        (r->observed != NULL ? report_cluster_tables : handoffs_write)(f, r);
         anomalies_write(f, r);
         fprintf(f, "<script>\n%s</script>\n</body></html>\n", page_script);
         rc = ferror(f) != 0;

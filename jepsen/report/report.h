@@ -62,6 +62,14 @@ const char *report_colour(const char *kind);
 /* Pictures of latencies, quantiles and rate, with the faults behind them. */
 void plot_write(FILE *f, const struct run *r);
 
+/* The time axis that all pictures share: the x of a time, and the labels. */
+double plot_x_of(const struct run *r, double seconds);
+void plot_time_axis(FILE *f, const struct run *r, int height);
+
+/* The faults, outages and leader changes of a run that has r->observed. */
+void report_cluster_timeline(FILE *f, const struct run *r);
+void report_cluster_tables(FILE *f, const struct run *r);
+
 /* Who did what around an anomaly, or between two times where `a` is NULL. */
 void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *a,
                     int64_t begin_ns, int64_t end_ns);

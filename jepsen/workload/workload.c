@@ -129,7 +129,8 @@ bool workload_has_prefix(const struct work *w, struct kv_view name)
 
 bool workload_is_confined(const struct work *w, const struct kv_request *request)
 {
-    const struct kv_txn *t = request->txn;
+    const struct kv_txn *t =
+        (request->change & KV_CHANGE_EXTENDED) != 0 ? w->extension.txn : request->txn;
     bool is_confined = true;
 
     if (request->op == KV_OP_RANGE || request->op == KV_OP_COUNT) {

@@ -84,8 +84,8 @@ struct work_txn {
 };
 
 /* One operation under way. The runner makes it zero but for worker, prng and prefix;
- * next() fills f, key and the value asked; result() may replace the value by the one that was
- * answered. */
+ * next() fills f, key and the value asked; result() may replace the value by the one
+ * that was answered. */
 struct work {
     uint32_t worker;                    /* 0..workers-1 */
     struct prng *prng;                  /* The run's. */

@@ -125,7 +125,9 @@ $(eval $(call archive,$(LIBSTORAGE),$(call obj,$(STORAGE_SRC))))
 $(eval $(call archive,$(LIBSERVER),$(call obj,$(SERVER_SRC)) $(LLHTTP_OBJ)))
 $(eval $(call archive,$(LIBSIM),$(call obj,$(SIM_SRC))))
 $(eval $(call archive,$(LIBTEST),$(call obj,$(TESTLIB_SRC))))
-$(eval $(call archive,$(LIBJEPSEN),$(call obj,$(JEPSEN_SRC))))
+# kvjepsen selects endpoints and credentials with kvctl's code.
+LOGIN_SRC := $(patsubst %,client/kvctl/core/%.c,context endpoints installed out secret)
+$(eval $(call archive,$(LIBJEPSEN),$(call obj,$(JEPSEN_SRC) $(LOGIN_SRC))))
 $(eval $(call archive,$(LIBCLIENT),$(call pic,$(CLIENT_SRC) $(KVBASE_SRC))))
 
 # libkv.a is for others: one object in which only what kv.h declares has a name.

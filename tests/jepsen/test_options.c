@@ -169,6 +169,77 @@ static void transactions_over_groups_need_two_groups(void **state)
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
 }
 
+static int admit(bool is_check, char **argv)
+{
+    int argc = 0;
+
+    while (argv[argc] != NULL) {
+        argc++;
+    }
+    options_init(&o);
+    error[0] = '\0';
+    assert_int_equal(options_parse(&o, argc, argv, error, sizeof error), 0);
+    return options_admit(&o, is_check, error, sizeof error);
+}
+
+static void options_apply_only_to_their_kind_of_run(void **state)
+{
+    static struct {
+        const char *error; /* Its beginning. */
+        bool is_check;
+        char *argv[9];
+    } cases[] = {
+        {"", false, {"--context", "c", "--nemesis", "none", "--prefix", "a-b_c.d:/"}},
+        {"", true, {"--nodes", "3", "--total", "5"}},
+        {"--nemesis needs", false, {"--endpoints", "h:1", "--nemesis", "kill"}},
+        {"--nodes applies only", false, {"--context", "c", "--nodes", "3"}},
+        {"--prefix needs a running", false, {"--prefix", "p"}},
+        {"--endpoints does not apply", true, {"--endpoints", "h:1"}},
+        {"--total applies only", false, {"--total", "5"}},
+        {"--prefix must", false, {"--context", "c", "--prefix", "{tag}"}},
+        {"--fault-start and", false, {"--context", "c", "--fault-start", "x"}},
+        {"--fault-start and", false, {"--context", "c", "--fault-heal", "x"}},
+        {"a fault command",
+         false,
+         {"--context", "c", "--fault-start", "\xff", "--fault-heal", "y"}},
+        {"--fault-ms must",
+         false,
+         {"--context", "c", "--fault-start", "x", "--fault-heal", "y", "--fault-ms",
+          "5000"}},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(cases); i++) {
+        assert_int_equal(admit(cases[i].is_check, cases[i].argv),
+                         cases[i].error[0] == '\0' ? 0 : KV_EINVAL);
+        error[strlen(cases[i].error)] = '\0';
+        assert_string_equal(error, cases[i].error);
+    }
+}
+
+static void the_repeated_command_is_quoted_and_has_no_local_options(void **state)
+{
+    char command[256];
+
+    (void)state;
+    assert_int_equal(admit(false, (char *[]){"--context", "a\xff", "--fault-start",
+                                             "echo '$X'", "--fault-heal", "a;b", NULL}),
+                     0);
+    o.nodes = 3;
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    options_command(&o, command, sizeof command);
+    assert_string_equal(command, "kvjepsen --workload register --context 'a?' "
+                                 "--fault-start 'echo '\\''$X'\\''' --fault-heal 'a;b' "
+                                 "--fault-ms 2500 --concurrency 24");
+}
+
+static void an_unknown_option_is_named_without_its_value(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("--endpoints=kvds://ann:hunter2@h:1", NULL), KV_EINVAL);
+    assert_null(strstr(error, "hunter2"));
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +252,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(splits_the_flags_for_kvd),
         cmocka_unit_test(refuses_values_that_contradict),
         cmocka_unit_test(says_the_command_that_repeats_a_run),
+        cmocka_unit_test(options_apply_only_to_their_kind_of_run),
+        cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
+        cmocka_unit_test(an_unknown_option_is_named_without_its_value),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
     };
 

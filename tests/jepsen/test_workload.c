@@ -67,6 +67,57 @@ static void each_workload_is_found_by_its_name(void **unused)
     assert_null(workload_find("nothing"));
 }
 
+/* Checks the requests of one operation, with results that let it continue. */
+static void requests_have_the_prefix(const struct workload *w, struct work *k)
+{
+    const struct kv_txn_result results[WORKLOAD_TXN_KEYS] = {{0}};
+    struct work other = {.prefix = "other/"};
+    enum work_step step = WORK_MORE;
+
+    if (k->f == HISTORY_WATCH) {
+        struct kv_watch_options o = w->watch(&state, k);
+
+        assert_true(workload_has_prefix(k, o.key));
+        assert_true(o.what != KV_WATCH_RANGE || workload_has_prefix(k, o.end));
+        return;
+    }
+    for (k->stage = 0; step == WORK_MORE; k->stage++) {
+        struct kv_request q = w->request(&state, k);
+
+        other.extension = k->extension;
+        assert_true(workload_is_confined(k, &q));
+        assert_false(workload_is_confined(&other, &q));
+        step = w->result(&state, k,
+                         &(struct kv_result){.op = q.op,
+                                             .held = true,
+                                             .token = 1,
+                                             .succeeded = true,
+                                             .results = results,
+                                             .results_count = k->txn.keys_count});
+    }
+}
+
+static void every_workload_stays_under_the_longest_prefix(void **unused)
+{
+    const struct workload *w;
+
+    for (uint32_t at = 0; (w = workload_at(at)) != NULL; at++) {
+        (void)begin(unused);
+        for (uint32_t i = 0; i < 400; i++) {
+            struct work k = work_of(i % setup.workers);
+
+            memset(k.prefix, 'p', sizeof k.prefix - 1);
+            if (i < 390) {
+                w->next(&state, &k);
+            }
+            if (i < 390 || (w->last != NULL && w->last(&state, i % 2, &k))) {
+                requests_have_the_prefix(w, &k);
+            }
+            workload_work_close(&k);
+        }
+    }
+}
+
 static void a_lane_moves_to_a_fresh_key_after_its_share(void **unused)
 {
     struct work k = work_of(4);
@@ -710,6 +761,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(each_workload_is_found_by_its_name, begin),
         cmocka_unit_test_setup(a_lane_moves_to_a_fresh_key_after_its_share, begin),
+        cmocka_unit_test(every_workload_stays_under_the_longest_prefix),
         cmocka_unit_test_setup(each_lane_reads_and_writes_on_every_node, begin),
         cmocka_unit_test_setup(reads_only_whole_decimal_numbers, begin),
         cmocka_unit_test_setup(a_large_value_is_read_back_whole_or_is_invalid, begin),

@@ -10,6 +10,7 @@
 #include "client/kvctl/cluster/moves.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
 #include "common/util/address.h"

@@ -4,6 +4,7 @@
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 
 enum {

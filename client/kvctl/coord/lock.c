@@ -22,6 +22,7 @@
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/fence.h"
 #include "client/kvctl/core/loop.h"
+#include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 #include "common/util/suggest.h"
 #include "rpc/waits.h"

@@ -23,6 +23,19 @@ const char *ctl_level_name(enum kv_level level)
     return (size_t)level < KV_ARRAY_COUNT(level_names) ? level_names[level] : "";
 }
 
+json_t *ctl_json_at(const struct kv_at *at)
+{
+    json_t *out = json_object();
+
+    ctl_json_set(out, "group", json_integer(at->group));
+    ctl_json_set(out, "rev", json_integer((json_int_t)at->rev));
+    ctl_json_set(out, "term", json_integer((json_int_t)at->term));
+    ctl_json_set(out, "node", json_integer(at->node));
+    ctl_json_set(out, "level", json_string(ctl_level_name(at->level)));
+    ctl_json_set(out, "age_ms", json_integer((json_int_t)at->age_ms));
+    return out;
+}
+
 /* Both: CTL_OK, or CTL_USAGE after a message that says where the text is `from`. */
 static int level_parse(const char *text, const char *from, enum kv_level *out)
 {

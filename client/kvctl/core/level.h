@@ -4,6 +4,8 @@
 #ifndef KV_CLIENT_KVCTL_CORE_LEVEL_H
 #define KV_CLIENT_KVCTL_CORE_LEVEL_H
 
+#include <jansson.h>
+
 #include "client/kvctl/core/ctl.h"
 
 /* Applies KVCTL_LEVEL and KVCTL_MAX_AGE. Returns CTL_OK, or CTL_USAGE after a
@@ -14,6 +16,8 @@ int ctl_level_default(struct kv_options *out);
 int ctl_level_take(const struct ctl *ctl, struct kv_request *out);
 
 const char *ctl_level_name(enum kv_level level);
+
+json_t *ctl_json_at(const struct kv_at *at);
 
 /* With --explain, prints to stderr which replica served the result, for each group. */
 void ctl_explain(const struct ctl *ctl, const struct kv_result *r);

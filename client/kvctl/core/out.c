@@ -6,12 +6,16 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "client/kvctl/core/level.h"
 #include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
 
 /* ---- texts ---- */
+
+__attribute__((weak)) const char *ctl_program(void)
+{
+    return "kvctl";
+}
 
 void ctl_say(const char *format, ...)
 {
@@ -24,7 +28,7 @@ void ctl_say(const char *format, ...)
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     parse_escape(text, shown, sizeof shown);
-    (void)fprintf(stderr, "kvctl: %s\n", shown);
+    (void)fprintf(stderr, "%s: %s\n", ctl_program(), shown);
 }
 
 const char *ctl_text(struct ctl *ctl, const char *format, ...)
@@ -194,19 +198,6 @@ json_t *ctl_json_ids(const uint32_t *nodes, size_t count)
     for (size_t i = 0; i < count; i++) {
         (void)json_array_append_new(out, json_integer(nodes[i]));
     }
-    return out;
-}
-
-json_t *ctl_json_at(const struct kv_at *at)
-{
-    json_t *out = json_object();
-
-    ctl_json_set(out, "group", json_integer(at->group));
-    ctl_json_set(out, "rev", json_integer((json_int_t)at->rev));
-    ctl_json_set(out, "term", json_integer((json_int_t)at->term));
-    ctl_json_set(out, "node", json_integer(at->node));
-    ctl_json_set(out, "level", json_string(ctl_level_name(at->level)));
-    ctl_json_set(out, "age_ms", json_integer((json_int_t)at->age_ms));
     return out;
 }
 

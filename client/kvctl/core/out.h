@@ -16,6 +16,9 @@ enum {
     CTL_COLUMNS_MAX = 10,
 };
 
+/* Returns "kvctl". Another program that links this code defines its own. */
+const char *ctl_program(void);
+
 /* Prints one line "kvctl: ..." to stderr. ctl_fail() also evaluates to `status`. */
 void ctl_say(const char *format, ...) KV_PRINTF(1, 2);
 #define ctl_fail(status, ...) (ctl_say(__VA_ARGS__), (status))
@@ -47,7 +50,6 @@ void ctl_json_bytes(json_t *object, const char *name, struct kv_view bytes);
 /* Takes ownership of `value`. A NULL value sets nothing. */
 void ctl_json_set(json_t *object, const char *name, json_t *value);
 json_t *ctl_json_ids(const uint32_t *nodes, size_t count);
-json_t *ctl_json_at(const struct kv_at *at);
 /* Prints the object as one line and releases it. */
 void ctl_json_print(json_t *object);
 

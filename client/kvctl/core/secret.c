@@ -21,7 +21,7 @@ static int argument_refuse(void)
 }
 
 /* Matches by shape instead of parsing, to catch otherwise malformed URLs too. */
-int ctl_secret_refuse(const char *word)
+bool ctl_secret_is_in(const char *word)
 {
     const char *scheme = word == NULL ? NULL : strstr(word, "://");
     const char *rest = scheme != NULL ? scheme + 3 : word;
@@ -29,7 +29,12 @@ int ctl_secret_refuse(const char *word)
     const char *query = rest == NULL ? NULL : strstr(rest, "?ca=");
     const char *at = colon == NULL ? NULL : strchr(colon, '@');
 
-    return at != NULL && (query == NULL || at < query) ? argument_refuse() : CTL_OK;
+    return at != NULL && (query == NULL || at < query);
+}
+
+int ctl_secret_refuse(const char *word)
+{
+    return ctl_secret_is_in(word) ? argument_refuse() : CTL_OK;
 }
 
 /* Copies the secret to `out` and wipes `text`. Surrounding spaces may be part of a

@@ -1,6 +1,6 @@
 /* client/kvctl/core/secret.h - reads a secret from a file or the terminal.
  *
- * `out` must hold USER_SECRET_BYTES_MAX + 1 bytes. All functions return CTL_OK, or an
+ * `out` must hold USER_SECRET_BYTES_MAX + 1 bytes. An int result is CTL_OK, or an
  * exit status after a message.
  *
  * Threads:  one. */
@@ -9,8 +9,11 @@
 
 #include "client/kvctl/core/ctl.h"
 
-/* Rejects a command line argument that looks like a URL with a secret, because other
- * users of the machine can read it. `word` may be NULL. */
+/* Does `word`, which may be NULL, look like a URL with a secret? */
+bool ctl_secret_is_in(const char *word);
+
+/* Rejects such a command line argument, because other users of the machine can read
+ * it. */
 int ctl_secret_refuse(const char *word);
 
 /* Reads the secret from a file, or from stdin if `path` is "-". */

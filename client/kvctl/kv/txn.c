@@ -8,6 +8,7 @@
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/fence.h"
+#include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/kv/commands.h"
 

@@ -1,0 +1,65 @@
+/* jepsen/remote/observer.c - polls the status of every endpoint; see observer.h. */
+#include "jepsen/remote/observer.h"
+
+#include "common/base/err.h"
+
+static int64_t now_ns(const struct observer *o)
+{
+    return (int64_t)(uv_hrtime() - o->begin_ns);
+}
+
+static void on_status(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct observer_poll *poll = ctx;
+    struct observer *o = poll->observer;
+
+    (void)client;
+    poll->is_in_flight = false;
+    /* BUSY comes from a node that is up, such as for a user's rate limit. */
+    if (o->observed != NULL && r->error != KV_ERR_BUSY) {
+        observed_add(o->observed, (uint32_t)(poll - o->polls),
+                     r->error == 0 ? r->cluster : NULL, poll->asked_ns, now_ns(o));
+    }
+}
+
+int observer_open(struct observer *o, uv_loop_t *loop, struct login *login)
+{
+    for (uint32_t i = 0; i < o->observed->nodes_count; i++) {
+        struct kv_options options;
+
+        kv_options_init(&options);
+        options.endpoints = o->observed->nodes[i].endpoint;
+        options.loop = loop;
+        options.deadline_ms = options.connect_ms = o->deadline_ms;
+        options.retries = 0;
+        options.routing = KV_ROUTE_ENDPOINTS;
+        login_apply(login, &options);
+        o->polls[i] = (struct observer_poll){.observer = o};
+        if (kv_new(&options, &o->polls[i].client) != 0) {
+            return KV_ENOMEM;
+        }
+    }
+    return 0;
+}
+
+void observer_poll(struct observer *o)
+{
+    for (uint32_t i = 0; i < o->observed->nodes_count; i++) {
+        struct observer_poll *poll = &o->polls[i];
+
+        if (!poll->is_in_flight) {
+            poll->asked_ns = now_ns(o);
+            poll->is_in_flight =
+                kv_start(poll->client, kv_status(), on_status, poll) == 0;
+        }
+    }
+}
+
+void observer_close(struct observer *o)
+{
+    o->observed = NULL;
+    for (uint32_t i = 0; i < OPTIONS_NODES_MAX; i++) {
+        kv_free(o->polls[i].client);
+        o->polls[i].client = NULL;
+    }
+}

@@ -1,0 +1,37 @@
+/* jepsen/remote/observer.h - polls the status of every endpoint during a run.
+ *
+ * Threads: the loop's thread. */
+#ifndef KV_JEPSEN_REMOTE_OBSERVER_H
+#define KV_JEPSEN_REMOTE_OBSERVER_H
+
+#include <uv.h>
+
+#include "jepsen/remote/login.h"
+#include "jepsen/remote/observed.h"
+
+struct observer_poll {
+    struct observer *observer;
+    struct kv_client *client;
+    int64_t asked_ns;
+    bool is_in_flight;
+};
+
+struct observer {
+    struct observed *observed; /* NULL: not open. */
+    uint64_t begin_ns;         /* uv_hrtime() of the history's time 0. */
+    uint32_t deadline_ms;
+    struct observer_poll polls[OPTIONS_NODES_MAX];
+};
+
+/* Creates a client for each node of o->observed; the caller sets the fields before
+ * `polls`. Returns 0 or KV_ENOMEM. Call observer_close() in either case. */
+KV_MUST_CHECK int observer_open(struct observer *o, uv_loop_t *loop,
+                                struct login *login);
+
+/* Sends a status request to each node that has none in flight. */
+void observer_poll(struct observer *o);
+
+/* Discards the requests in flight. Run the loop once more before closing it. */
+void observer_close(struct observer *o);
+
+#endif

@@ -1,0 +1,295 @@
+/* jepsen/remote/remote.c - the target that tests an existing cluster; see remote.h. */
+#include "jepsen/remote/remote.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
+#include "client/kvctl/core/out.h"
+#include "jepsen/remote/faults.h"
+#include "jepsen/remote/observer.h"
+#include "jepsen/remote/prefix.h"
+#include "jepsen/remote/survey.h"
+
+enum {
+    REMOTE_REMOVE_MS = 60000,
+    REMOTE_REFUSAL_MS = 2000, /* A rejected request stops a run at least until then. */
+    REMOTE_STATUS_DEADLINE_MS = 1000,
+};
+
+struct remote {
+    struct login *login;
+    struct kv_client *client; /* Blocking, for the prefix. */
+    struct survey survey;
+    char prefix[WORKLOAD_PREFIX_BYTES];
+    const char *endpoints[OPTIONS_NODES_MAX];
+    uint32_t ids[OPTIONS_NODES_MAX];
+    struct remote_faults faults;
+    struct observer observer;
+    int64_t poll_ns;   /* When the next status requests are due. */
+    int64_t healed_ns; /* When the last command had ended in RUN_HEAL; 0: not yet. */
+    struct observed observed;
+};
+
+/* ---- before the run ---- */
+
+static bool cluster_admit(struct remote *t, struct options *o)
+{
+    const struct workload *w = workload_find(o->workload);
+    char error[SURVEY_ERROR_BYTES];
+
+    if (w == NULL) {
+        return ctl_fail(false, "--workload %s: no such workload; see: kvjepsen list",
+                        o->workload);
+    }
+    if (survey_take(t->login, &t->observed, &t->survey, error) != 0 ||
+        survey_admit(&t->survey, w, error) != 0) {
+        return ctl_fail(false, "%s", error);
+    }
+    o->nodes = t->observed.nodes_count;
+    o->groups = t->survey.groups;
+    if (options_finish(o, error, sizeof error) != 0) {
+        return ctl_fail(false, "%s", error);
+    }
+    t->client = survey_client_new(t->login, login_hosts(t->login));
+    if (t->client == NULL) {
+        return ctl_fail(false, "out of memory");
+    }
+    if (prefix_choose(t->client, o->prefix, t->prefix, error) != 0) {
+        return ctl_fail(false, "cannot use keys under --prefix %s: %s", o->prefix,
+                        error);
+    }
+    return true;
+}
+
+struct remote *remote_new(struct options *o)
+{
+    const struct commands_options commands = {.start = o->fault_start,
+                                              .heal = o->fault_heal,
+                                              .timeout_ms = o->fault_timeout_s * 1000};
+    struct remote *t = kv_mem_zalloc(sizeof *t);
+
+    if (t == NULL) {
+        ctl_say("out of memory");
+        return NULL;
+    }
+    if (o->fault_start != NULL && commands_open(&t->faults.commands, &commands) != 0) {
+        ctl_say("cannot start a process for the fault commands: %s", strerror(errno));
+        goto fail;
+    }
+    t->login = login_new(o);
+    if (t->login == NULL || !cluster_admit(t, o)) {
+        goto fail;
+    }
+    return t;
+
+fail:
+    remote_free(t);
+    return NULL;
+}
+
+void remote_free(struct remote *t)
+{
+    if (t != NULL) {
+        (void)commands_close(&t->faults.commands); /* Open only if nothing has run. */
+        kv_free(t->client);
+        login_free(t->login);
+        kv_mem_free(t);
+    }
+}
+
+static void remote_open(struct run_loop *l)
+{
+    struct remote *t = l->state;
+    struct run *r = l->r;
+
+    for (uint32_t i = 0; i < t->observed.nodes_count; i++) {
+        t->endpoints[i] = t->observed.nodes[i].endpoint;
+        t->ids[i] = t->observed.nodes[i].id;
+    }
+    l->workers_options.endpoints = t->endpoints;
+    l->workers_options.ids = t->ids;
+    l->workers_options.prefix = t->prefix;
+    l->workers_options.login = login_apply;
+    l->workers_options.login_ctx = t->login;
+    r->observed = &t->observed;
+    snprintf(r->env, sizeof r->env, "existing");
+    remote_faults_open(&t->faults, r);
+    printf("testing %u of the cluster's %u nodes, with keys under %s\n",
+           t->observed.nodes_count, t->survey.nodes, t->prefix);
+    fflush(stdout);
+}
+
+/* ---- during the run ---- */
+
+/* After a normal close, the kernel would keep retransmitting a write that a fault has
+ * blocked, and could deliver it after the prefix was removed. */
+static void connection_reset_on_close(uv_handle_t *handle, void *unused)
+{
+    const struct linger reset = {.l_onoff = 1};
+    uv_os_fd_t fd;
+
+    (void)unused;
+    if (handle->type == UV_TCP && uv_fileno(handle, &fd) == 0) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+    }
+}
+
+static void poll_tick(struct remote *t, struct run_loop *l)
+{
+    if (t->observer.observed == NULL) {
+        t->observer = (struct observer){
+            .observed = &t->observed,
+            .begin_ns = l->begin_ns,
+            .deadline_ms =
+                KV_MAX(l->r->o->deadline_ms, (uint32_t)REMOTE_STATUS_DEADLINE_MS)};
+        if (observer_open(&t->observer, &l->loop, t->login) != 0) {
+            snprintf(l->r->error, sizeof l->r->error, "cannot create the clients");
+            return;
+        }
+    }
+    t->poll_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
+    observer_poll(&t->observer);
+    uv_walk(&l->loop, connection_reset_on_close, NULL);
+}
+
+static void heal_tick(struct remote *t, struct run_loop *l)
+{
+    int64_t limit_ms = l->r->cut_short[0] != '\0' ? RUN_SHORT_MS : RUN_HEAL_MS;
+    const struct observed_node *down;
+    char why[NEMESIS_WHY_BYTES];
+
+    if (t->healed_ns == 0) {
+        t->healed_ns = run_now_ns(l);
+    }
+    down = observed_find_down(&t->observed, t->healed_ns);
+    if (down == NULL) {
+        run_heal_end(l, true, ":serving", "");
+    } else if (run_now_ns(l) - t->healed_ns >= limit_ms * NS_PER_MS) {
+        snprintf(why, sizeof why, "node %u (%.100s) %s", down->id, down->endpoint,
+                 down->state == OBSERVED_NO_LEADER ? "has no leader"
+                                                   : "is unreachable");
+        run_heal_end(l, false, why, why);
+    }
+}
+
+static void remote_tick(struct run_loop *l)
+{
+    struct remote *t = l->state;
+    struct run *r = l->r;
+    bool is_early =
+        l->phase == RUN_CLEAN || run_now_ns(l) < REMOTE_REFUSAL_MS * NS_PER_MS;
+
+    if (l->workers.refusal == KV_ERR_DENIED || (l->workers.refusal != 0 && is_early)) {
+        snprintf(r->error, sizeof r->error, "the cluster refuses the workload %s %s",
+                 r->workload->name, l->workers.refusal_text);
+        return;
+    }
+    if (run_now_ns(l) >= t->poll_ns) {
+        poll_tick(t, l);
+    }
+    if (l->phase == RUN_FAULTS) {
+        (void)run_heal_begin(l);
+    }
+    remote_faults_tick(&t->faults, l);
+    if (l->phase == RUN_HEAL && t->faults.state == REMOTE_FAULTS_IDLE) {
+        heal_tick(t, l);
+    }
+}
+
+static void remote_stop(struct run_loop *l)
+{
+    struct remote *t = l->state;
+
+    uv_walk(&l->loop, connection_reset_on_close, NULL);
+    observer_close(&t->observer);
+    observed_end(&t->observed, run_now_ns(l));
+}
+
+/* ---- after the run ---- */
+
+static void faults_confirm(const struct remote *t, struct run *r)
+{
+    for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        const char *effect =
+            observed_effect(&t->observed, &r->history, f->node,
+                            KV_MIN(r->times.clean_ns, r->faults[0].begin_ns),
+                            f->begin_ns, f->ended ? f->ended_ns : r->times.faults_ns);
+
+        f->effective = effect != NULL;
+        snprintf(f->why, sizeof f->why, "%s",
+                 effect != NULL
+                     ? effect
+                     : "no outage, leader change, error or slowdown was seen");
+        r->nemesis.begun++;
+        r->nemesis.effective += f->effective;
+        r->nemesis.failed += !f->effective;
+    }
+}
+
+/* A node that stays down may be the result of the user's fault, so it is no anomaly. */
+static void cluster_judge(const struct remote *t, struct run *r)
+{
+    struct verdict *v = run_verdict(r, "cluster");
+
+    verdict_fact(v, "leader_changes", (double)t->observed.changes_total);
+    verdict_fact(v, "outages", (double)t->observed.outages_total);
+    if (t->observed.differing > 0) {
+        verdict_add(v,
+                    &(struct verdict_anomaly){
+                        .kind = "diverged",
+                        .text = "a node reports diverged replicas; see: kvctl check"});
+    }
+    if (r->cut_short[0] != '\0') {
+        verdict_doubt(v, "the run ended early: %s", r->cut_short);
+    }
+    if (!r->healed) {
+        verdict_doubt(v, "after the faults, %s", r->heal_why);
+    }
+    if (r->final_failed != 0) {
+        verdict_doubt(v, "a final read through node %u did not succeed",
+                      t->ids[__builtin_ctz(r->final_failed)]);
+    }
+}
+
+static void keys_remove(struct remote *t, struct run *r)
+{
+    bool is_short = r->cut_short[0] != '\0' || r->error[0] != '\0';
+    struct verdict *v = run_verdict(r, "cleanup");
+    char why[PREFIX_WHY_BYTES];
+    uint64_t count;
+
+    if (prefix_remove(t->client, t->prefix, is_short ? RUN_SHORT_MS : REMOTE_REMOVE_MS,
+                      &count, why) != 0) {
+        verdict_doubt(v, "keys may remain; remove them with: kvctl del --prefix %s",
+                      t->prefix);
+        ctl_say("cannot remove the run's keys (%s); remove them with: kvctl del "
+                "--prefix %s",
+                why, t->prefix);
+    }
+    verdict_fact(v, "deleted_keys", (double)count);
+}
+
+static void remote_close(struct run_loop *l)
+{
+    const struct sigaction ignore = {.sa_handler = SIG_IGN};
+    struct remote *t = l->state;
+    struct run *r = l->r;
+
+    (void)sigaction(SIGHUP, &ignore, NULL); /* A closing terminal may send several. */
+    if (!remote_faults_close(&t->faults, r)) {
+        run_cut_short(l, "a fault may still be active");
+    }
+    faults_confirm(t, r);
+    cluster_judge(t, r);
+    keys_remove(t, r);
+}
+
+const struct run_target remote_target = {
+    .open = remote_open,
+    .tick = remote_tick,
+    .stop = remote_stop,
+    .close = remote_close,
+    .finishes_after_signal = true,
+};

@@ -1,0 +1,170 @@
+/* jepsen/report/cluster.c - the faults, outages and leader changes of an existing
+ * cluster, as a timeline and as tables. */
+#include <inttypes.h>
+
+#include "jepsen/remote/observed.h"
+#include "jepsen/report/report.h"
+
+enum {
+    ROW_HEIGHT = 22, /* Pixels. */
+    BAR_HEIGHT = 14,
+    TABLE_ROWS_MAX = 200,
+};
+
+static double seconds(int64_t ns)
+{
+    return (double)ns / 1e9;
+}
+
+/* Row 0 has the faults, and row I + 1 node I. */
+static int row_middle(uint32_t row)
+{
+    return REPORT_TOP + (int)row * ROW_HEIGHT + ROW_HEIGHT / 2;
+}
+
+/* Leaves the <title> open. */
+static void bar_begin(FILE *f, const struct run *r, uint32_t row, const char *class,
+                      int64_t begin_ns, int64_t end_ns)
+{
+    double x = plot_x_of(r, seconds(begin_ns));
+
+    fprintf(f,
+            "<rect class=\"%s\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" height=\"%d\">"
+            "<title>%.1f s to %.1f s: ",
+            class, x, row_middle(row) - BAR_HEIGHT / 2,
+            KV_MAX(plot_x_of(r, seconds(end_ns)) - x, 2.0), BAR_HEIGHT,
+            seconds(begin_ns), seconds(end_ns));
+}
+
+static const char *class_of(enum observed_state state)
+{
+    return state == OBSERVED_NO_LEADER ? "leaderless" : "unreachable";
+}
+
+/* Nodes that are not endpoints share the last row. */
+static uint32_t row_of(const struct observed *o, uint32_t id)
+{
+    uint32_t at = 0;
+
+    while (at < o->nodes_count && o->nodes[at].id != id) {
+        at++;
+    }
+    return at + 1;
+}
+
+static void labels_write(FILE *f, const struct observed *o, uint32_t rows)
+{
+    for (uint32_t row = 0; row < rows; row++) {
+        fprintf(f,
+                "<path class=\"grid\" d=\"M%d %dH%d\"/><text class=\"axis\" x=\"%d\" "
+                "y=\"%d\" text-anchor=\"end\">",
+                REPORT_LEFT, row_middle(row), REPORT_WIDTH - 8, REPORT_LEFT - 6,
+                row_middle(row) + 4);
+        if (row == 0 || row > o->nodes_count) {
+            fputs(row == 0 ? "faults" : "others", f);
+        } else {
+            fprintf(f, "node %u<title>", o->nodes[row - 1].id);
+            report_text(f, o->nodes[row - 1].endpoint);
+            fputs("</title>", f);
+        }
+        fputs("</text>\n", f);
+    }
+}
+
+void report_cluster_timeline(FILE *f, const struct run *r)
+{
+    const struct observed *o = r->observed;
+    uint32_t rows = o->nodes_count + 1;
+    int height;
+
+    for (uint32_t i = 0; i < o->changes_count; i++) {
+        rows = KV_MAX(rows, row_of(o, o->changes[i].to) + 1);
+    }
+    height = REPORT_TOP + (int)rows * ROW_HEIGHT + REPORT_BOTTOM;
+    fprintf(f,
+            "<h2>Timeline of faults and leader changes</h2>\n<p class=\"legend\">"
+            "<span><span class=\"swatch command\"></span>fault by command</span> "
+            "<span><span class=\"swatch manual\"></span>fault by hand</span> "
+            "<span><span class=\"swatch unreachable\"></span>node unreachable</span> "
+            "<span><span class=\"swatch leaderless\"></span>node has no leader</span> "
+            "<span>&#9670; node became a leader</span></p>\n"
+            "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
+            "height=\"%d\">\n",
+            REPORT_WIDTH, height, REPORT_WIDTH, height);
+    labels_write(f, o, rows);
+    plot_time_axis(f, r, height);
+    for (const struct run_fault *x = r->faults; x < r->faults + r->faults_count; x++) {
+        bar_begin(f, r, 0, x->kind, x->begin_ns,
+                  x->ended ? x->end_ns : r->times.faults_ns);
+        report_text(f, x->value);
+        fputs("</title></rect>\n", f);
+    }
+    for (uint32_t i = 0; i < o->outages_count; i++) {
+        const struct observed_outage *x = &o->outages[i];
+
+        bar_begin(f, r, x->node + 1, class_of(x->state), x->begin_ns, x->end_ns);
+        fprintf(f, "%s</title></rect>\n", observed_state_name(x->state));
+    }
+    for (uint32_t i = 0; i < o->changes_count; i++) {
+        const struct observed_change *x = &o->changes[i];
+
+        fprintf(f,
+                "<path class=\"leader\" d=\"M%.1f %dl5 5l-5 5l-5-5z\"><title>%.1f s: "
+                "group %u, from node %u to node %u</title></path>\n",
+                plot_x_of(r, seconds(x->time_ns)), row_middle(row_of(o, x->to)) - 5,
+                seconds(x->time_ns), x->group, x->from, x->to);
+    }
+    fputs("</svg>\n", f);
+}
+
+static void table_end(FILE *f, uint64_t total)
+{
+    fputs("</table>\n", f);
+    if (total > TABLE_ROWS_MAX) {
+        fprintf(f,
+                "<p class=\"small\">These are the first %d of %" PRIu64
+                ". <a href=\"run.json\">run.json</a> has up to %d.</p>\n",
+                TABLE_ROWS_MAX, total, OBSERVED_EVENTS_MAX);
+    }
+}
+
+void report_cluster_tables(FILE *f, const struct run *r)
+{
+    const struct observed *o = r->observed;
+
+    if (o->outages_count > 0) {
+        fputs("<h2>Outages</h2>\n<table id=\"outages\"><tr><th class=\"n\">node</th>"
+              "<th>endpoint</th><th>state</th><th class=\"n\">start</th>"
+              "<th class=\"n\">end</th></tr>\n",
+              f);
+        for (uint32_t i = 0; i < KV_MIN(o->outages_count, TABLE_ROWS_MAX); i++) {
+            const struct observed_outage *x = &o->outages[i];
+
+            fprintf(f, "<tr><td class=\"n\">%u</td><td>", o->nodes[x->node].id);
+            report_text(f, o->nodes[x->node].endpoint);
+            fprintf(f,
+                    "</td><td>%s</td><td class=\"n\">%.1f s</td>"
+                    "<td class=\"n\">%.1f s</td></tr>\n",
+                    observed_state_name(x->state), seconds(x->begin_ns),
+                    seconds(x->end_ns));
+        }
+        table_end(f, o->outages_total);
+    }
+    if (o->changes_count > 0) {
+        fputs("<h2>Leader changes</h2>\n<table id=\"leaders\"><tr><th "
+              "class=\"n\">time</th>"
+              "<th class=\"n\">group</th><th class=\"n\">from node</th>"
+              "<th class=\"n\">to node</th><th class=\"n\">term</th></tr>\n",
+              f);
+        for (uint32_t i = 0; i < KV_MIN(o->changes_count, TABLE_ROWS_MAX); i++) {
+            const struct observed_change *x = &o->changes[i];
+
+            fprintf(f,
+                    "<tr><td class=\"n\">%.1f s</td><td class=\"n\">%u</td>"
+                    "<td class=\"n\">%u</td><td class=\"n\">%u</td>"
+                    "<td class=\"n\">%" PRIu64 "</td></tr>\n",
+                    seconds(x->time_ns), x->group, x->from, x->to, x->term);
+        }
+        table_end(f, o->changes_total);
+    }
+}
