@@ -506,6 +506,7 @@ void group_expire(struct group *g, uint64_t now_ms)
         return;
     }
     g->now_ms = KV_MAX(g->now_ms, now_ms);
+    g->expire_ms = UINT64_MAX; /* A reply to an internal request may submit another. */
     group_write_expire(g, now_ms, &next_ms);
     group_read_expire(g, now_ms, &next_ms);
     group_local_expire(g, now_ms, &next_ms);
@@ -513,6 +514,7 @@ void group_expire(struct group *g, uint64_t now_ms)
 #define EXPIRE(name, flush, timer, requests, ...) \
     WHEN(requests, group_##name##_expire(g, now_ms, &next_ms);)
     GROUP_FEATURES(EXPIRE)
+    next_ms = KV_MIN(next_ms, g->expire_ms);
     /* Not sooner than in a while, so that a scan is shared by many deadlines. */
     g->expire_ms =
         next_ms == UINT64_MAX ? UINT64_MAX : KV_MAX(next_ms, now_ms + GROUP_EXPIRE_MS);

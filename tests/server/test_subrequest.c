@@ -139,6 +139,37 @@ static void silence_ends_at_the_deadline(void **state)
     net_free(net);
 }
 
+static void write_three_times(struct node *n, void *owner,
+                              const struct rpc_reply *reply)
+{
+    struct heard *h = owner;
+    struct rpc_request q;
+
+    if (reply != NULL) {
+        on_done(n, owner, reply);
+    }
+    if (h->times < 3) {
+        rpc_request_init(&q, RPC_KV_DELRANGE, 0);
+        subrequest_group(n, 1, &q, n->now_ms + 30, write_three_times, h);
+    }
+}
+
+/* As a long wait for a lock does, with one request after another. */
+static void a_request_sent_from_a_timeout_has_its_own_deadline(void **state)
+{
+    struct net *net = net_ready(3, GROUPS);
+    uint32_t leader = net_leader(net, 1);
+    struct heard h = {0};
+
+    (void)state;
+    net_isolate(net, leader, true);
+    write_three_times(net->nodes[leader].node, &h, NULL);
+    net_run_ms(net, 130);
+    assert_int_equal(h.times, 3);
+    assert_int_equal(h.error, KV_EUNKNOWN);
+    net_free(net);
+}
+
 static void a_node_that_ends_tells_whoever_still_waits(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
@@ -164,6 +195,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_write_is_done_in_that_group_only),
         cmocka_unit_test(what_cannot_be_asked_is_told_at_once),
         cmocka_unit_test(silence_ends_at_the_deadline),
+        cmocka_unit_test(a_request_sent_from_a_timeout_has_its_own_deadline),
         cmocka_unit_test(a_node_that_ends_tells_whoever_still_waits),
     };
 
