@@ -400,17 +400,18 @@ void reply_result(struct request *req, const struct reply_result *result)
     send_answer(req, 0, &answer);
 }
 
-void reply_tail(struct request *req, struct kv_bytes tail)
+bool reply_tail(struct request *req, struct kv_bytes tail)
 {
     struct kv_bytes text;
-    int code = rpc_tail_error(tail, &text);
+    int given = rpc_tail_error(tail, &text), code = given;
+    bool is_intact = true;
     struct buf *b;
     size_t mark;
 
     KV_ASSERT(req->magic == REQUEST_MAGIC);
     if (hides_earlier_attempt(req, code)) {
         reply_error(req, code, "%.*s", (int)text.len, (const char *)text.data);
-        return;
+        return false;
     }
     request_move(req, REQ_REPLIED);
     if (req->origin != REQ_FROM_CONN) {
@@ -428,23 +429,26 @@ void reply_tail(struct request *req, struct kv_bytes tail)
             }
             if (b->error != 0) {
                 encode_without_room(b, mark, req, code);
+                is_intact = false;
             }
             code = output_admit(req, b, mark, code);
+            is_intact = is_intact && code == given;
         }
         conn_reply_end(req->node, req, code);
     }
     stages_end(req, code);
     request_free(req);
+    return is_intact;
 }
 
-void reply_encoded(struct request *req, struct buf *b)
+bool reply_encoded(struct request *req, struct buf *b)
 {
     struct kv_bytes tail;
     uint32_t msgid;
 
     if (b->error != 0 || rpc_response_split(buf_bytes(b), &msgid, &tail) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the reply");
-    } else {
-        reply_tail(req, tail);
+        return false;
     }
+    return reply_tail(req, tail);
 }

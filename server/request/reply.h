@@ -49,12 +49,13 @@ KV_MUST_CHECK bool reply_token(struct request *req, const struct rpc_at *ats,
  * worth its work: a client may ask for a thousand large values and read none. */
 bool reply_has_room(const struct request *req);
 
-/* Ends it with the tail (error and result) of another node's response. */
-void reply_tail(struct request *req, struct kv_bytes tail);
+/* Ends it with the tail (error and result) of another node's response. Returns false if
+ * the client gets another error instead, such as for lack of memory. */
+bool reply_tail(struct request *req, struct kv_bytes tail);
 
 /* Completes the request with the whole response that is encoded in `b`, or with
- * KV_EBUSY if b->error is set. The caller still owns `b`. */
-void reply_encoded(struct request *req, struct buf *b);
+ * KV_EBUSY if b->error is set. The caller still owns `b`. Returns as reply_tail(). */
+bool reply_encoded(struct request *req, struct buf *b);
 
 /* As reply_error(), for an error that programs act on. */
 static inline void reply_detail(struct request *req, struct rpc_error_detail detail,

@@ -581,6 +581,7 @@ struct watch *watch_add_bare(struct watches *ws)
 void watch_reply(struct watches *ws, struct request *req, struct watch *w)
 {
     struct rpc_at at = {.node = ws->node->config.id, .level = RPC_STALE};
+    uint64_t id = w->id;
     struct buf b;
 
     if (w->parts_count == 1) {
@@ -594,12 +595,11 @@ void watch_reply(struct watches *ws, struct request *req, struct watch *w)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_watch(&b, 0, &at, w->id, watch_token(ws, w));
-    if (b.error != 0) {
+    watch_told(ws, w);
+    /* A client that gets an error does not know the watch's id. */
+    if (!reply_encoded(req, &b) && idmap_find(&ws->table, id) != NULL) {
         watch_remove(ws, w);
-    } else {
-        watch_told(ws, w);
     }
-    reply_encoded(req, &b);
     buf_close(&b);
 }
 

@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "server/node_parts.h"
+#include "server/watch/watch.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
 #include "tests/lib/node_net.h"
@@ -165,7 +166,42 @@ static void each_method_may_meet_a_lack_of_memory_anywhere(void **state)
     net = NULL;
 }
 
-/* As above, without the buffers that earlier requests leave behind. */
+static void a_watch_whose_reply_lacked_memory_is_not_open(void **state)
+{
+    struct rpc_decoder decoder;
+    uint32_t refusals = 0;
+    bool failed = true;
+
+    (void)state;
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    for (uint32_t nth = 1; failed; nth++) {
+        struct watches_stats stats;
+        struct net_client *c;
+        struct rpc_request q;
+        struct rpc_reply reply;
+        int rc;
+
+        net = net_ready(1, 1);
+        c = net_connect(net, 1);
+        net_run_ms(net, 10);
+        net_request_of(&q, RPC_KV_WATCH);
+        fail_next(nth);
+        rc = net_call(net, c, &q, &decoder, &reply);
+        failed = has_failed();
+        fail_next(0);
+        if (rc == 0) {
+            watches_stats_get(net->nodes[1].node->watches, &stats);
+            assert_int_equal(stats.open, reply.error == 0);
+            refusals += reply.error != 0;
+        }
+        net_free(net);
+        net = NULL;
+    }
+    assert_true(refusals > 0);
+    rpc_decoder_close(&decoder);
+}
+
+/* Like each_method_may_meet_a_lack_of_memory_anywhere, without the buffers that earlier requests leave behind. */
 static void the_first_requests_may_meet_it_too(void **state)
 {
     bool failed = true;
@@ -314,6 +350,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_start_without_memory_says_so_and_can_be_repeated),
         cmocka_unit_test(a_cluster_is_formed_without_memory_at_any_place),
         cmocka_unit_test(each_method_may_meet_a_lack_of_memory_anywhere),
+        cmocka_unit_test(a_watch_whose_reply_lacked_memory_is_not_open),
         cmocka_unit_test(the_first_requests_may_meet_it_too),
         cmocka_unit_test(a_cluster_is_formed_whatever_write_fails),
         cmocka_unit_test(disks_may_fail_at_any_call),

@@ -174,7 +174,7 @@ static void trace_report(const struct diag_report *r)
     trace("\n");
 }
 
-void reply_encoded(struct request *req, struct buf *b)
+bool reply_encoded(struct request *req, struct buf *b)
 {
     struct diag_report report;
     struct rpc_reply reply;
@@ -188,6 +188,7 @@ void reply_encoded(struct request *req, struct buf *b)
     trace("%d:", (int)(req - world.requests));
     trace_report(&report);
     arena_close(&arena);
+    return true;
 }
 
 void request_move(struct request *req, enum request_phase to)

@@ -247,13 +247,13 @@ static inline void trace_pos(struct kv_bytes pos)
     trace("\n");
 }
 
-void reply_encoded(struct request *req, struct buf *b)
+bool reply_encoded(struct request *req, struct buf *b)
 {
     struct rpc_reply r;
 
     if (b->error != 0) {
         trace("no answer\n");
-        return;
+        return false;
     }
     assert_int_equal(
         rpc_reply_decode(&world.decoder, buf_bytes(b), req->rpc.method, &r), 0);
@@ -265,6 +265,7 @@ void reply_encoded(struct request *req, struct buf *b)
               LLU(r.at.age_ms));
         trace_pos(r.pos);
     }
+    return true;
 }
 
 /* ---- helpers ---- */
