@@ -84,8 +84,9 @@ static void notes_print(FILE *out, const struct run *r,
             fprintf(out, "%" PRIu64 " ", line);
         }
     }
-    fprintf(out, "%sof the file show the first anomaly\n",
-            v->anomalies[0].ops_count > CHECK_LINES_MAX ? "and others " : "");
+    fprintf(out, "%sof the file show the first anomaly, %s\n",
+            v->anomalies[0].ops_count > CHECK_LINES_MAX ? "and others " : "",
+            v->anomalies[0].kind);
     if (r->is_foreign && strcmp(v->anomalies[0].kind, "stale-element") == 0) {
         fputs("  note       --workload set-full allows stale reads, as Jepsen does by "
               "default\n",
@@ -145,7 +146,10 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
         goto usage;
     }
     if (run_open(r, &o) != 0) {
-        snprintf(error, sizeof error, "%.200s; see: kvjepsen list", r->error);
+        snprintf(error, sizeof error,
+                 "%.100s; use cas-register, list-append, set, set-full, counter, bank, "
+                 "unique-ids, or a name from: kvjepsen list",
+                 r->error);
         goto usage;
     }
     r->allows_stale = allows_stale;

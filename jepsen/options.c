@@ -91,7 +91,8 @@ static const struct option_row rows[] = {
     {"time", OPTION_U32, AT(time_s), 1, 86400,
      "seconds until the faults end, including --clean", SCOPE_ANY},
     {"clean", OPTION_U32, AT(clean_s), 0, 3600,
-     "seconds of load before the first fault", SCOPE_ANY},
+     "seconds of load before the first fault; half of a --time that is not longer",
+     SCOPE_ANY},
     {"quiet", OPTION_U32, AT(quiet_s), 0, 3600,
      "seconds of load after the faults have ended", SCOPE_ANY},
     {"interval", OPTION_U32, AT(interval_s), 1, 3600,
@@ -453,6 +454,24 @@ static int protocols_check(const struct options *o, const struct workload *w,
     return 0;
 }
 
+static void defaults_derive(struct options *o)
+{
+    if (!options_has(o, "rate-min")) {
+        o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
+    }
+    if (options_has(o, "time") && !options_has(o, "clean") && o->clean_s >= o->time_s) {
+        o->clean_s = o->time_s / 2;
+    }
+    if (options_is_remote(o)) {
+        o->nemesis = o->fault_start != NULL ? "commands" : "manual";
+    }
+    if (o->fault_start != NULL && o->fault_ms == 0) {
+        o->fault_ms = options_period_ms(o) / 2;
+    }
+    o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
+    o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
+}
+
 int options_finish(struct options *o, char *error, size_t error_bytes)
 {
     const struct workload *w = workload_find(o->workload);
@@ -463,17 +482,7 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
                  o->env);
         return KV_EINVAL;
     }
-    if (!options_has(o, "rate-min")) {
-        o->rate_min = KV_MIN(o->rate_min, o->rate / 2);
-    }
-    if (options_is_remote(o)) {
-        o->nemesis = o->fault_start != NULL ? "commands" : "manual";
-    }
-    if (o->fault_start != NULL && o->fault_ms == 0) {
-        o->fault_ms = options_period_ms(o) / 2;
-    }
-    o->replicas = o->replicas == 0 ? o->nodes : o->replicas;
-    o->concurrency = o->concurrency == 0 ? 2 * o->nodes * o->keys : o->concurrency;
+    defaults_derive(o);
     if (o->replicas > o->nodes) {
         snprintf(error, error_bytes, "--replicas %u: there are only %u nodes",
                  o->replicas, o->nodes);

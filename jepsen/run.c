@@ -40,16 +40,17 @@ static const char *phase_text(enum run_phase phase)
 
 static void status_print(struct run_loop *l, uint64_t completed)
 {
+    const struct workers_count *c = &l->workers.count;
     const struct run *r = l->r;
     const char *what = l->now_broken[0] != '\0' ? l->now_broken : phase_text(l->phase);
 
     if (r->o->quiet) {
         return;
     }
-    printf("%s%4" PRId64 "/%u s  %6" PRIu64 " ops/s  ok %-8" PRIu64 " fail %-6" PRIu64
-           " info %-6" PRIu64 " %-40.40s%s",
+    printf("%s%4" PRId64 "/%u s %5" PRIu64 " ops/s  ok %-7" PRIu64
+           " mismatch %-6" PRIu64 " fail %-5" PRIu64 " info %-5" PRIu64 " %-32.32s%s",
            l->tty ? "\r" : "", l->second_end_ns / NS_PER_S, r->o->time_s, completed,
-           l->workers.count.ok, l->workers.count.fail, l->workers.count.info, what,
+           c->ok, c->mismatch, c->fail - c->mismatch, c->info, what,
            l->tty ? "" : "\n");
     fflush(stdout);
 }
@@ -83,21 +84,6 @@ void run_nemesis_row(struct run_loop *l, const char *f, const char *value)
     if (history_append(&l->r->history, &op, HISTORY_NIL, NULL, 0) != 0) {
         l->workers.failed = true;
     }
-}
-
-void run_nemesis_text(struct run_loop *l, const char *f, const char *text)
-{
-    char value[RUN_FAULT_WORD_BYTES / 2] = "\"";
-    size_t len = 1;
-
-    for (; *text != '\0' && len + 4 < sizeof value; text++) {
-        if (*text == '"' || *text == '\\') {
-            value[len++] = '\\';
-        }
-        value[len++] = *text;
-    }
-    value[len] = '"';
-    run_nemesis_row(l, f, value);
 }
 
 void run_cut_short(struct run_loop *l, const char *format, ...)
@@ -166,8 +152,9 @@ static void run_on_idle(void *ctx)
         r->times.drain_ns = run_now_ns(l);
         memcpy(r->ok_by_f, l->workers.ok_by_f, sizeof r->ok_by_f);
         l->phase = RUN_FINAL;
-        workers_read_last(&l->workers, r->cut_short[0] != '\0' ? (uint64_t)RUN_SHORT_MS
-                                                               : RUN_FINAL_MS);
+        workers_read_last(&l->workers, r->cut_short[0] != '\0' || !r->healed
+                                           ? (uint64_t)RUN_SHORT_MS
+                                           : RUN_FINAL_MS);
         return;
     }
     KV_ASSERT(l->phase == RUN_FINAL);

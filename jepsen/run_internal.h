@@ -15,8 +15,9 @@
 #define NS_PER_S  INT64_C(1000000000)
 
 enum {
-    RUN_HEAL_MS = 60000,  /* For all nodes to be ready again. */
-    RUN_SHORT_MS = 10000, /* For each wait after run_cut_short(). */
+    RUN_HEAL_MS = 60000, /* For all nodes to be ready again. */
+    RUN_SHORT_MS =
+        10000, /* For each wait after run_cut_short() or a failure to heal. */
 };
 
 enum run_phase {
@@ -71,9 +72,6 @@ int64_t run_now_ns(const struct run_loop *l);
 
 /* Appends a row of the nemesis to the history. */
 void run_nemesis_row(struct run_loop *l, const char *f, const char *value);
-
-/* The same with a string as the value, even if `text` looks like EDN. */
-void run_nemesis_text(struct run_loop *l, const char *f, const char *text);
 
 /* Ends the faults now, and shortens the remaining phases. The first reason is kept. */
 void run_cut_short(struct run_loop *l, const char *format, ...) KV_PRINTF(2, 3);

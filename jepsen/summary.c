@@ -32,7 +32,8 @@ void summary_verdicts(FILE *out, const struct run *r)
             fprintf(out, " %.200s", v->text);
         } else {
             for (uint32_t j = 0; j < KV_MIN(v->facts_count, 5); j++) {
-                fprintf(out, " %s=%.10g", v->facts[j].name, v->facts[j].value);
+                fprintf(out, " %s=%.10g", v->facts[j].name,
+                        verdict_fact_rounded(&v->facts[j]));
             }
         }
         fprintf(out, "\n");
@@ -45,7 +46,7 @@ void summary_verdicts(FILE *out, const struct run *r)
     }
 }
 
-/* The worst time to recover over all faults. */
+/* The worst time to recover over all faults, or -1 if one had no recovery. */
 static double worst_recovery(const struct run *r)
 {
     double worst = 0;
@@ -54,6 +55,9 @@ static double worst_recovery(const struct run *r)
         const struct run_fault *f = &r->faults[i];
         double ms = f->recover_ms >= 0 ? f->recover_ms : f->recover_end_ms;
 
+        if (ms < 0) {
+            return -1;
+        }
         worst = KV_MAX(worst, ms);
     }
     return worst;
@@ -71,8 +75,13 @@ void summary_run(FILE *out, const struct run *r)
             ", info %" PRIu64 "; %" PRIu64 " of the fails are mismatches, not errors\n",
             all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info,
             history_mismatches(&r->history));
-    fprintf(out, "  faults     %u, %u confirmed by a probe; slowest recovery %.0f ms\n",
-            r->nemesis.begun, r->nemesis.effective, worst_recovery(r));
+    fprintf(out, "  faults     %u, %u confirmed by a probe; ", r->nemesis.begun,
+            r->nemesis.effective);
+    if (worst_recovery(r) < 0) {
+        fputs("writes did not recover from all of them\n", out);
+    } else {
+        fprintf(out, "slowest recovery %.0f ms\n", worst_recovery(r));
+    }
     summary_verdicts(out, r);
     summary_text(out, "  repeat     ", r->command);
 }

@@ -91,6 +91,14 @@ void verdict_fact(struct verdict *v, const char *name, double value)
     v->facts_count++;
 }
 
+double verdict_fact_rounded(const struct verdict_fact *fact)
+{
+    double scale = fact->value >= 100 ? 1 : 1000;
+
+    return fact->value < 0 ? fact->value
+                           : (double)(uint64_t)(fact->value * scale + 0.5) / scale;
+}
+
 enum verdict_valid verdict_worse(enum verdict_valid a, enum verdict_valid b)
 {
     return a > b ? a : b;

@@ -78,6 +78,10 @@ void verdict_vacuous(struct verdict *v, const char *reason);
 /* Adds a number; at most 32 of them, later ones are dropped. */
 void verdict_fact(struct verdict *v, const char *name, double value);
 
+/* Returns a fact's value as people read it: a whole number from 100 on, and otherwise
+ * with three decimals. */
+double verdict_fact_rounded(const struct verdict_fact *fact);
+
 /* The worse of two. */
 enum verdict_valid verdict_worse(enum verdict_valid a, enum verdict_valid b);
 

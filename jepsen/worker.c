@@ -162,7 +162,7 @@ static void refusal_note(struct worker *w, int error, const char *text)
                  w->id, text);
     }
     if (is_denied && all->bad[0] == '\0') {
-        memcpy(all->bad, all->refusal_text, sizeof all->bad);
+        snprintf(all->bad, sizeof all->bad, "%.255s", all->refusal_text);
     }
 }
 
@@ -356,6 +356,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
         worker_end(w, HISTORY_OK, r, NULL);
         break;
     case WORK_FAIL:
+        all->count.mismatch++;
         worker_end(w, HISTORY_FAIL, r, HISTORY_MISMATCH);
         break;
     case WORK_MORE:

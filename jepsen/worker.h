@@ -29,6 +29,7 @@ enum {
 /* How operations ended so far. */
 struct workers_count {
     uint64_t ok, fail, info;
+    uint64_t mismatch; /* Those of `fail` that are not errors. */
 };
 
 struct workers_options {
@@ -77,7 +78,7 @@ struct workers {
     char bad[256]; /* First answer that made no sense; "" none. */
     /* The first error that a retry cannot overcome, or 0, and its message. */
     int refusal;
-    char refusal_text[256];
+    char refusal_text[400];
 };
 
 /* Makes the clients; connects none of them yet.

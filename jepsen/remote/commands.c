@@ -18,6 +18,7 @@
 
 enum {
     COMMANDS_POLL_MS = 5,
+    COMMANDS_HEAL_ATTEMPTS = 2,
     COMMANDS_EXEC_FAILED = 127,
 };
 
@@ -109,6 +110,7 @@ static _Noreturn void child_main(const struct commands_options *o, int fd)
     struct commands_fault fault = {0};
     char why[COMMANDS_WHY_BYTES] = "", log[COMMANDS_PATH_BYTES];
     struct request request;
+    uint32_t heals = 0; /* Since the last start. */
     bool is_broken = false;
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
 
@@ -119,11 +121,13 @@ static _Noreturn void child_main(const struct commands_options *o, int fd)
     while (recv(fd, &request, sizeof request, 0) == (ssize_t)sizeof request) {
         fault = request.is_start ? request.fault : fault;
         command_run(o, request.is_start, &fault, why);
+        heals = request.is_start ? 0 : heals + 1;
         is_broken = request.is_start || why[0] != '\0';
         (void)send(fd, why, sizeof why, MSG_NOSIGNAL);
     }
-    if (is_broken) {
+    for (; is_broken && heals < COMMANDS_HEAL_ATTEMPTS; heals++) {
         command_run(o, false, &fault, why);
+        is_broken = why[0] != '\0';
     }
     if (why[0] != '\0') {
         parse_escape(fault.log, log, sizeof log);

@@ -1,9 +1,9 @@
 /* jepsen/remote/commands.h - runs the user's commands that start and heal a fault.
  *
  * A child process in a session of its own runs them, one at a time. When its socket to
- * kvjepsen closes, it lets a running command finish, and then runs the healing command
- * unless that has succeeded since the last start. A fault is therefore healed however
- * kvjepsen ends, even by SIGKILL.
+ * kvjepsen closes, it lets a running command finish, and then runs the healing command,
+ * up to twice, unless that has succeeded since the last start. A fault is therefore
+ * healed however kvjepsen ends, even by SIGKILL.
  *
  * Threads: one. commands_open() forks, so no other thread may exist yet. */
 #ifndef KV_JEPSEN_REMOTE_COMMANDS_H

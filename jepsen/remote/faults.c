@@ -49,7 +49,7 @@ static void start_begin(struct remote_faults *f, struct run_loop *l)
     }
     snprintf(value, sizeof value, "{:fault %u :node %u}", f->started, node->id);
     run_nemesis_row(l, "start-command", value);
-    snprintf(l->now_broken, sizeof l->now_broken, "fault %u", f->started);
+    snprintf(l->now_broken, sizeof l->now_broken, "waiting for --fault-start");
     commands_start(&f->commands, &fault);
     f->state = REMOTE_FAULTS_STARTING;
 }
@@ -58,6 +58,7 @@ static void heal_begin(struct remote_faults *f, struct run_loop *l)
 {
     fault_end(l, f->commanded);
     run_nemesis_row(l, "stop-command", "nil");
+    snprintf(l->now_broken, sizeof l->now_broken, "waiting for --fault-heal");
     commands_heal(&f->commands);
     f->state = REMOTE_FAULTS_HEALING;
 }
@@ -73,8 +74,9 @@ static void command_end(struct remote_faults *f, struct run_loop *l, const char 
     if (f->commanded != NULL) {
         *(is_start ? &f->commanded->begun_ns : &f->commanded->ended_ns) = run_now_ns(l);
     }
-    if (!is_start) {
-        l->now_broken[0] = '\0';
+    l->now_broken[0] = '\0';
+    if (is_start) {
+        snprintf(l->now_broken, sizeof l->now_broken, "fault %u", f->started);
     }
     if (why[0] != '\0') {
         run_cut_short(l, "%s %s; its output is in %s/faults.log",
@@ -127,7 +129,7 @@ static void text_clean(struct kv_bytes text, char *out)
 
 static void mark_take(struct remote_faults *f, struct run_loop *l)
 {
-    char text[sizeof f->line + 1];
+    char text[sizeof f->line + 1], value[sizeof text + 16];
 
     text_clean(parse_trim(kv_bytes(f->line, f->line_len)), text);
     f->line_len = 0;
@@ -145,7 +147,9 @@ static void mark_take(struct remote_faults *f, struct run_loop *l)
     if (f->manual != NULL) {
         f->manual->begun_ns = f->manual->begin_ns;
         snprintf(f->manual->value, sizeof f->manual->value, "%s", text);
-        run_nemesis_text(l, "start-manual", text);
+        /* With this label it is written as a string, even if it looks like EDN. */
+        snprintf(value, sizeof value, "by hand: %s", text);
+        run_nemesis_row(l, "start-manual", value);
     }
 }
 

@@ -112,6 +112,26 @@ const char *login_host(const struct login *login, uint32_t at)
     return at < login->hosts_count ? login->hosts[at] : NULL;
 }
 
+const char *login_kvctl(struct login *login)
+{
+    static const struct {
+        enum ctl_option option;
+        const char *name;
+    } options[] = {{CTL_OPT_ENDPOINTS, "endpoints"},
+                   {CTL_OPT_CONTEXT, "context"},
+                   {CTL_OPT_SECRET_FILE, "secret-file"}};
+    struct ctl *ctl = &login->ctl;
+    const char *text = "kvctl";
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(options); i++) {
+        if (ctl_has(ctl, options[i].option)) {
+            text = ctl_text(ctl, "%s --%s %s", text, options[i].name,
+                            ctl_quoted(ctl, ctl->values[options[i].option]));
+        }
+    }
+    return text;
+}
+
 void login_apply(void *login, struct kv_options *options)
 {
     struct kv_options selected;

@@ -27,6 +27,9 @@ const char *login_hosts(const struct login *login);
 /* Returns "host:port" of an endpoint, or NULL after the last. */
 const char *login_host(const struct login *login, uint32_t at);
 
+/* Returns "kvctl" with the options that select this cluster and user, for a shell. */
+const char *login_kvctl(struct login *login);
+
 /* Adds the credentials to options whose endpoints are some of login_hosts(). */
 void login_apply(void *login, struct kv_options *options);
 

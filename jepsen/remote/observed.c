@@ -25,7 +25,8 @@ static void outage_end(struct observed *o, uint32_t node, int64_t end_ns)
 /* An isolated node still names a former leader, so only a higher term counts. */
 static void leader_take(struct observed *o, const struct kv_group *g, int64_t now_ns)
 {
-    if (g->id >= KV_GROUPS_MAX || g->leader == 0 || g->term <= o->terms[g->id]) {
+    if (g->id >= KV_GROUPS_MAX || g->applied == 0 || g->leader == 0 ||
+        g->term <= o->terms[g->id]) {
         return;
     }
     if (o->leaders[g->id] != 0 && o->leaders[g->id] != g->leader) {
@@ -39,20 +40,25 @@ static void leader_take(struct observed *o, const struct kv_group *g, int64_t no
     o->leaders[g->id] = g->leader;
 }
 
+enum observed_state observed_state_of(const struct kv_cluster *status)
+{
+    for (size_t i = 0; status != NULL && i < status->groups_count; i++) {
+        /* Without a replica, `applied` is 0. */
+        if (status->groups[i].applied != 0 && status->groups[i].leader == 0) {
+            return OBSERVED_NO_LEADER;
+        }
+    }
+    return status != NULL ? OBSERVED_SERVING : OBSERVED_UNREACHABLE;
+}
+
 void observed_add(struct observed *o, uint32_t node, const struct kv_cluster *status,
                   int64_t asked_ns, int64_t now_ns)
 {
     struct observed_node *n = &o->nodes[node];
-    enum observed_state state =
-        status != NULL ? OBSERVED_SERVING : OBSERVED_UNREACHABLE;
+    enum observed_state state = observed_state_of(status);
 
     for (size_t i = 0; status != NULL && i < status->groups_count; i++) {
-        const struct kv_group *g = &status->groups[i];
-
-        if (g->applied != 0) { /* The node has a replica. */
-            state = g->leader == 0 ? OBSERVED_NO_LEADER : state;
-            leader_take(o, g, now_ns);
-        }
+        leader_take(o, &status->groups[i], now_ns);
     }
     if (status != NULL) {
         o->differing = KV_MAX(o->differing, status->differing);
@@ -157,7 +163,7 @@ const char *observed_effect(const struct observed *o, const struct history *h,
     }
     for (uint32_t i = 0; i < o->changes_count; i++) {
         if (o->changes[i].time_ns >= begin_ns && o->changes[i].time_ns < end_ns &&
-            (node == 0 || o->changes[i].from == node)) {
+            o->changes[i].from == node) {
             return "a leader changed";
         }
     }

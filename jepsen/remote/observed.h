@@ -59,6 +59,9 @@ struct observed {
     struct observed_change changes[OBSERVED_EVENTS_MAX];
 };
 
+/* `status` is NULL if the request failed. */
+enum observed_state observed_state_of(const struct kv_cluster *status);
+
 /* Takes a node's response to a request that was sent at `asked_ns`. `status` is NULL if
  * the request failed. An outage is recorded when it ends, unless it consisted of a
  * single response without a leader, as a transfer of leadership can cause. */
@@ -78,7 +81,7 @@ const char *observed_state_name(enum observed_state state);
 
 /* Returns what a fault in [begin_ns, end_ns) visibly caused, as a static string, or
  * NULL. Requests are compared with those before `clean_ns`. Because leaders also move
- * for balance, only a change away from `node` counts, unless `node` is 0. */
+ * for balance, only a change away from `node` counts. */
 const char *observed_effect(const struct observed *o, const struct history *h,
                             uint32_t node, int64_t clean_ns, int64_t begin_ns,
                             int64_t end_ns);

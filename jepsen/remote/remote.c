@@ -34,6 +34,19 @@ struct remote {
 
 /* ---- before the run ---- */
 
+/* A node's hint grants one permission on this run's prefix, which the next run does not
+ * use. Replaces it with all permissions on --prefix. */
+static void grant_widen(char *text, size_t bytes, const struct options *o)
+{
+    static const char command[] = "kvctl user allow ";
+    char *user = strstr(text, command);
+    char *end = user != NULL ? strchr(user + strlen(command), ' ') : NULL;
+
+    if (end != NULL) {
+        snprintf(end, bytes - (size_t)(end - text), " all:%s", o->prefix);
+    }
+}
+
 static bool cluster_admit(struct remote *t, struct options *o)
 {
     const struct workload *w = workload_find(o->workload);
@@ -57,6 +70,7 @@ static bool cluster_admit(struct remote *t, struct options *o)
         return ctl_fail(false, "out of memory");
     }
     if (prefix_choose(t->client, o->prefix, t->prefix, error) != 0) {
+        grant_widen(error, sizeof error, o);
         return ctl_fail(false, "cannot use keys under --prefix %s: %s", o->prefix,
                         error);
     }
@@ -166,10 +180,25 @@ static void heal_tick(struct remote *t, struct run_loop *l)
     down = observed_find_down(&t->observed, t->healed_ns);
     if (down == NULL) {
         run_heal_end(l, true, ":serving", "");
-    } else if (run_now_ns(l) - t->healed_ns >= limit_ms * NS_PER_MS) {
-        snprintf(why, sizeof why, "node %u (%.100s) %s", down->id, down->endpoint,
-                 down->state == OBSERVED_NO_LEADER ? "has no leader"
-                                                   : "is unreachable");
+        return;
+    }
+    if (down->state != OBSERVED_SERVING) {
+        snprintf(l->now_broken, sizeof l->now_broken, "waiting for node %u: %s",
+                 down->id, observed_state_name(down->state));
+    }
+    if (run_now_ns(l) - t->healed_ns >= limit_ms * NS_PER_MS) {
+        uint32_t others = 0;
+
+        for (uint32_t i = 0; i < t->observed.nodes_count; i++) {
+            const struct observed_node *n = &t->observed.nodes[i];
+
+            others += n != down && n->state != OBSERVED_SERVING;
+        }
+        snprintf(why, sizeof why,
+                 "node %u (%.80s) %s; other endpoints that are down: %u", down->id,
+                 down->endpoint,
+                 down->state == OBSERVED_NO_LEADER ? "has no leader" : "is unreachable",
+                 others);
         run_heal_end(l, false, why, why);
     }
 }
@@ -184,6 +213,7 @@ static void remote_tick(struct run_loop *l)
     if (l->workers.refusal == KV_ERR_DENIED || (l->workers.refusal != 0 && is_early)) {
         snprintf(r->error, sizeof r->error, "the cluster refuses the workload %s %s",
                  r->workload->name, l->workers.refusal_text);
+        grant_widen(r->error, sizeof r->error, r->o);
         return;
     }
     if (run_now_ns(l) >= t->poll_ns) {
@@ -255,35 +285,44 @@ static void cluster_judge(const struct remote *t, struct run *r)
 
 static void keys_remove(struct remote *t, struct run *r)
 {
-    bool is_short = r->cut_short[0] != '\0' || r->error[0] != '\0';
     struct verdict *v = run_verdict(r, "cleanup");
+    bool is_short = !r->healed || r->cut_short[0] != '\0' || r->error[0] != '\0';
     char why[PREFIX_WHY_BYTES];
     uint64_t count;
 
     if (prefix_remove(t->client, t->prefix, is_short ? RUN_SHORT_MS : REMOTE_REMOVE_MS,
                       &count, why) != 0) {
-        verdict_doubt(v, "keys may remain; remove them with: kvctl del --prefix %s",
-                      t->prefix);
-        ctl_say("cannot remove the run's keys (%s); remove them with: kvctl del "
-                "--prefix %s",
-                why, t->prefix);
+        verdict_doubt(v, "keys may remain under %s", t->prefix);
+        ctl_say("cannot remove the run's keys: %s", why);
+        ctl_say("remove them later with: %s del --prefix %s", login_kvctl(t->login),
+                t->prefix);
     }
     verdict_fact(v, "deleted_keys", (double)count);
 }
 
+/* A repeated Ctrl-C must not leave the keys behind; all waits here are bounded. */
 static void remote_close(struct run_loop *l)
 {
     const struct sigaction ignore = {.sa_handler = SIG_IGN};
+    struct sigaction on_int, on_term;
     struct remote *t = l->state;
     struct run *r = l->r;
 
-    (void)sigaction(SIGHUP, &ignore, NULL); /* A closing terminal may send several. */
+    (void)sigaction(SIGHUP, &ignore, NULL);
+    (void)sigaction(SIGINT, &ignore, &on_int);
+    (void)sigaction(SIGTERM, &ignore, &on_term);
+    if (t->faults.state != REMOTE_FAULTS_IDLE) {
+        ctl_say("waiting for the fault commands, each for at most %u s",
+                r->o->fault_timeout_s);
+    }
     if (!remote_faults_close(&t->faults, r)) {
         run_cut_short(l, "a fault may still be active");
     }
     faults_confirm(t, r);
     cluster_judge(t, r);
     keys_remove(t, r);
+    (void)sigaction(SIGINT, &on_int, NULL);
+    (void)sigaction(SIGTERM, &on_term, NULL);
 }
 
 const struct run_target remote_target = {

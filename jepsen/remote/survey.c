@@ -2,6 +2,7 @@
 #include "jepsen/remote/survey.h"
 
 #include <stdio.h>
+#include <uv.h>
 
 #include "common/base/err.h"
 
@@ -9,6 +10,7 @@ enum {
     SURVEY_DEADLINE_MS = 10000,
     SURVEY_CONNECT_MS = 3000,
     SURVEY_CONNECT_ROUNDS = 2,
+    SURVEY_LEADER_POLLS = 50,      /* OBSERVED_POLL_MS apart. */
     SURVEY_WATCH_GROUPS_MAX = 160, /* Their position fits into WORKLOAD_POS_BYTES. */
 };
 
@@ -43,6 +45,26 @@ static const struct kv_result *ask(struct login *login, const char *host,
              "%.255s failed: %.400s",
              host, r != NULL ? r->text : "out of memory");
     kv_result_free(r);
+    return NULL;
+}
+
+/* As ask(), but waits until the node knows the leaders of its groups. */
+static const struct kv_result *status_ask(struct login *login, const char *host,
+                                          char *error)
+{
+    for (uint32_t i = 0; i < SURVEY_LEADER_POLLS; i++) {
+        const struct kv_result *r = ask(login, host, kv_status(), error);
+
+        if (r == NULL || observed_state_of(r->cluster) == OBSERVED_SERVING) {
+            return r;
+        }
+        kv_result_free(r);
+        uv_sleep(OBSERVED_POLL_MS);
+    }
+    snprintf(error, SURVEY_ERROR_BYTES,
+             "%.255s has a group without a leader before the run; heal any earlier "
+             "fault, and see: kvctl status",
+             host);
     return NULL;
 }
 
@@ -107,7 +129,7 @@ int survey_take(struct login *login, struct observed *observed, struct survey *o
         s.groups += map->cluster->groups[i].slots_count > 0;
     }
     for (uint32_t i = 0; rc == 0 && (host = login_host(login, i)) != NULL; i++) {
-        const struct kv_result *r = ask(login, host, kv_status(), out_error);
+        const struct kv_result *r = status_ask(login, host, out_error);
 
         rc = r != NULL
                  ? node_take(host, r->cluster, map->cluster, observed, &s, out_error)

@@ -214,7 +214,7 @@ static void verdicts_write(FILE *f, const struct run *r)
         fputs("<span class=\"small\">", f);
         for (uint32_t j = 0; j < v->facts_count; j++) {
             fprintf(f, "%s%s %.10g", j > 0 ? ", " : "", v->facts[j].name,
-                    v->facts[j].value);
+                    verdict_fact_rounded(&v->facts[j]));
         }
         fputs("</span></td></tr>\n", f);
     }
@@ -369,7 +369,7 @@ static void anomalies_write(FILE *f, const struct run *r)
         int64_t begin = r->faults_count > 0 ? r->faults[0].begin_ns - 5000000 : 0;
 
         fputs(
-            "<h2>Timeline</h2>\n"
+            "<h2>Operations</h2>\n"
             "<p class=\"small\">No anomaly was found. These are the operations around "
             "the start of the first fault.</p>\n",
             f);

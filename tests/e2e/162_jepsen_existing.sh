@@ -2,7 +2,7 @@
 # tests/e2e/162_jepsen_existing.sh - kvjepsen --endpoints: every workload, logins, interruptions, marks and refusals.
 . "$(dirname "$0")/lib.sh"
 mapfile -t workloads < <("$BIN/kvjepsen" list | sed -n '2,/^nemeses/s/^  \([a-z-]*\) .*/\1/p' | grep -vx lock-set-unfenced)
-plan $((${#workloads[@]} + 37))
+plan $((${#workloads[@]} + 41))
 export SECURE=1
 must up 3
 tls=$CLUSTER_DIR/tls
@@ -26,9 +26,10 @@ left() { ctl range --keys-only | grep -v '^other/'; ctl locks --output json | gr
 
 # ---- every workload, beside another client ----
 
-while ctl incr other/busy; do sleep 0.02; done > /dev/null &
+touch "$work/busy"
+while [ -e "$work/busy" ]; do ctl incr other/busy || exit; sleep 0.02; done > /dev/null &
 busy=$!
-at_exit kill $busy
+at_exit rm -f "$work/busy"
 for workload in "${workloads[@]}"; do
   exits "$workload is valid for a user who has only the prefix" 0 jepsen "${by_secret[@]}" "${short[@]}" --workload "$workload"
 done
@@ -56,6 +57,11 @@ for signal in INT TERM HUP; do
   ok "the fault is healed and the report written" test ! -e "$fault" -a -s "$store/latest/report.html"
   is "no key is left" "" left
 done
+long_run
+while kill -INT $pid 2> /dev/null; do sleep 0.1; done
+wait $pid
+ok "repeated signals leave neither the fault" test ! -e "$fault"
+is "nor a key" "" left
 long_run
 kill -KILL $pid
 wait $pid 2> /dev/null
@@ -110,6 +116,7 @@ refused "an endpoint that is down" "127.0.0.1:$(client_port 9) failed" \
 refused "a node that is listed twice" "are both node 1" \
   "${by_secret[@]}" --endpoints "kvds://tester@$hosts,127.0.0.1:$(client_port 1)/?ca=$tls/ca.crt"
 refused "a prefix that the user lacks" "cannot use keys under --prefix kvjepsen/" "${by_certificate[@]}" --store "$store"
+ok "its hint also serves the next run" grep 'kvctl user allow tester all:kvjepsen/$' "$work/says.out"
 refused "a user who could not remove the keys" "cannot use keys under" --context "$tls/user-nodelete" "${short[@]}"
 refused "a workload whose permission the user lacks" "refuses the workload lock-set" \
   --context "$tls/user-nolock" "${short[@]}" --workload lock-set
@@ -117,5 +124,13 @@ KVCTL_CONTEXT=$tls/root refused "a cluster that only the environment names" "nam
 KVCTL_ENDPOINTS=$hosts refused "fault commands without a cluster" "add --endpoints or --context" "${commands[@]}"
 is "none of these runs leaves a key" "" left
 is "another client's key is unchanged" value ctl get other/key
-ok "and that client has never failed" kill -0 $busy
+rm "$work/busy"
+wait $busy
+is "and that client has never failed" 0 echo $?
+must cluster kill 2
+must cluster kill 3
+lacks_leader() { ctl_at 1 status --output json | grep -E '"leader":(0|null)'; }
+must within 30 lacks_leader
+has_no_leader() { says "without a leader before the run" "${by_certificate[@]}" --endpoints "127.0.0.1:$(client_port 1)" "${short[@]}"; }
+ok "a node without a leader is refused before the run" has_no_leader
 done_testing

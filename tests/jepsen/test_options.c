@@ -233,6 +233,14 @@ static void the_repeated_command_is_quoted_and_has_no_local_options(void **state
                                  "--fault-ms 2500 --concurrency 24");
 }
 
+static void a_short_run_gets_a_shorter_clean_phase(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("--time", "5"), 0);
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    assert_int_equal(o.clean_s, 2);
+}
+
 static void an_unknown_option_is_named_without_its_value(void **state)
 {
     (void)state;
@@ -254,6 +262,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(says_the_command_that_repeats_a_run),
         cmocka_unit_test(options_apply_only_to_their_kind_of_run),
         cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
+        cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
         cmocka_unit_test(an_unknown_option_is_named_without_its_value),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
     };

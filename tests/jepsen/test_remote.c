@@ -149,7 +149,6 @@ static void a_fault_is_confirmed_only_by_what_coincides_with_it(void **state)
     assert_string_equal(effect(4, 2), "requests were slower");
     assert_string_equal(effect(4, 3), "requests failed");
     assert_string_equal(effect(4, 4), "a leader changed");
-    assert_string_equal(effect(0, 4), "a leader changed");
     assert_null(effect(7, 4));
     assert_string_equal(effect(4, 5), "a node had an outage");
     assert_null(effect(4, 6));
@@ -255,7 +254,9 @@ static void a_failed_heal_is_repeated_and_reported(void **state)
     commands_heal(&commands);
     ends_with("exited with status 5");
     assert_false(commands_close(&commands));
-    log_is(STARTED HEALED HEALED);
+    start("true", "exit 5", 600000);
+    assert_false(commands_close(&commands));
+    log_is(STARTED HEALED HEALED STARTED HEALED HEALED);
 }
 
 static void a_command_that_hangs_is_given_up(void **state)

@@ -201,7 +201,7 @@ static void a_watch_whose_reply_lacked_memory_is_not_open(void **state)
     rpc_decoder_close(&decoder);
 }
 
-/* Like each_method_may_meet_a_lack_of_memory_anywhere, without the buffers that earlier requests leave behind. */
+/* Requests of any kind, without the buffers that earlier requests leave behind. */
 static void the_first_requests_may_meet_it_too(void **state)
 {
     bool failed = true;
