@@ -222,16 +222,15 @@ const struct node_address *node_address_dial(const struct node *n, uint32_t node
                                              uint32_t failures)
 {
     uint32_t at = node_position(n, node), count = 0;
-    const struct node_address *known[4], *distinct[4];
+    const struct node_address *known[4], *distinct[4], *flagged = in_flags(n, node);
 
     KV_ASSERT(at != UINT32_MAX);
     known[0] = &n->routes[at].hint;
     known[1] = &n->nodes[at];
-    known[2] = in_flags(n, node);
+    known[2] = flagged != NULL ? flagged : known[1];
     known[3] = &n->routes[at].mapped;
     for (size_t i = 0; i < KV_ARRAY_COUNT(known); i++) {
-        bool is_new =
-            known[i] != NULL && known[i]->id == node && !is_forbidden(n, at, known[i]);
+        bool is_new = known[i]->id == node && !is_forbidden(n, at, known[i]);
 
         for (uint32_t k = 0; is_new && k < count; k++) {
             is_new = !is_same_peer_address(known[i], distinct[k]);

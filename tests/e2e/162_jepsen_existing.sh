@@ -72,7 +72,12 @@ must ctl del --prefix "$(sed -n 's/.* with keys under //p' "$work/run.out")"
 
 # refused "sentence" TEXT ARG...: kvjepsen exits with status 3 and prints TEXT.
 refused() { ok "$1" says "$2" "${@:3}"; }
-says() { jepsen "${@:2}" > "$work/says.out" 2>&1 < /dev/null; status=$?; cat "$work/says.out"; [ $status -eq 3 ] && grep -qFe "$1" "$work/says.out"; }
+says() {
+  local status=0
+  jepsen "${@:2}" > "$work/says.out" 2>&1 < /dev/null || status=$?
+  cat "$work/says.out"
+  [ "$status" -eq 3 ] && grep -qFe "$1" "$work/says.out"
+}
 tester=("${by_certificate[@]}" "${short[@]}")
 refused "a failed start ends the run" "--fault-start exited with status 7" \
   "${tester[@]}" --fault-start 'touch "$fault"; echo no route; exit 7' --fault-heal 'rm "$fault"'
