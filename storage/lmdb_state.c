@@ -584,7 +584,7 @@ static int checkpoint_apply(struct lmdb_store *ls, MDB_txn *txn, group_id group,
     struct state_meta old;
     struct state_meta next = *meta;
     struct key_counts counts = {0};
-    uint32_t generation;
+    uint32_t generation = 0;
     int rc = lmdb_state_meta(ls, txn, group, &old, &generation);
     bool has_counts = rc == 0 && lmdb_key_counts_get(ls, txn, group, &old, &counts);
 

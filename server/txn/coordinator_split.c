@@ -386,6 +386,7 @@ static void items_append(struct cross *x, const struct rpc_list *more, bool is_w
         }
         io->items = items;
     }
+    KV_ASSERT(items != NULL || more->count == 0);
     for (uint32_t i = 0; i < more->count; i++) {
         struct rpc_item *item = &items[io->items_count++];
 
