@@ -8,8 +8,8 @@ static const struct help_option rows[] = {
      "nodes to connect to; HOST:PORT,... or a kvds:// URL (default: "
      "$KVCTL_ENDPOINTS)"},
     {CTL_OPT_TIMEOUT, NULL, "TIME",
-     "time limit for the whole command; some commands apply it to each step "
-     "(default: 5s)"},
+     "time limit for the whole command; some commands apply it to each step; "
+     "connecting to a node may take a twentieth of it, from 1s to 5s (default: 5s)"},
     {CTL_OPT_OUTPUT, NULL, "FORMAT",
      "output format; simple, json or table (default: $KVCTL_OUTPUT, or simple)"},
     {CTL_OPT_CONTEXT, NULL, "NAME",

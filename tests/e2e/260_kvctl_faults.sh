@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/260_kvctl_faults.sh - kvctl's errors while nodes are paused or down.
 . "$(dirname "$0")/lib.sh"
-plan 10
+plan 11
 
 ok "three nodes start" up 3
 ok "a key is there" ctl put k 1
@@ -10,6 +10,8 @@ kill -STOP "$first"
 is "a first endpoint that stands still does not keep a read from the others" 1 ctl --timeout 1m get k
 is "nor a quorum read" 1 ctl --timeout 1m get --level quorum k
 ok "nor a write" ctl --timeout 1m put k 2
+waits_longer() { ctl_at 1 --timeout 40s get k 2>&1 | grep 'within 2000 ms'; }
+ok "a long timeout also allows more time to connect" waits_longer
 kill -CONT "$first"
 must cluster kill 1 2
 # timed STATUSES COMMAND...: one of these exit statuses, and not before the deadline of 2 s:

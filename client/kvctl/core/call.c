@@ -17,6 +17,8 @@
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
     CONNECT_MS = 1000,
+    CONNECT_MS_MAX = 5000,
+    CONNECT_PART = 20, /* Of a long timeout, for a slow link or an overloaded node. */
     RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };
@@ -58,6 +60,8 @@ int ctl_open(struct ctl *ctl)
     ctl_options(ctl, ctl->endpoints, &options);
     /* A node that stands still takes connections and says nothing: on to the next. */
     options.connect_ms = KV_MIN((ctl->timeout_ms + 2) / 3, CONNECT_MS);
+    options.connect_ms = KV_MAX(options.connect_ms,
+                                KV_MIN(ctl->timeout_ms / CONNECT_PART, CONNECT_MS_MAX));
     options.connect_rounds = 1;
     options.routing = is_long_running ? KV_ROUTE_LEADER : KV_ROUTE_ENDPOINTS;
     options.log = on_log;
