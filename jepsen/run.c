@@ -244,14 +244,14 @@ static int loop_open(struct run_loop *l)
 
 static void loop_close(struct run_loop *l)
 {
+    for (size_t i = 0; i < KV_ARRAY_COUNT(run_signals); i++) {
+        uv_close((uv_handle_t *)&l->signals[i], NULL);
+    }
     if (l->target->stop != NULL) {
         l->target->stop(l);
     }
     workers_close(&l->workers);
     uv_close((uv_handle_t *)&l->tick, NULL);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(run_signals); i++) {
-        uv_close((uv_handle_t *)&l->signals[i], NULL);
-    }
     uv_run(&l->loop, UV_RUN_DEFAULT); /* Also waits for a job under way. */
     uv_loop_close(&l->loop);
 }

@@ -59,7 +59,8 @@ struct run_target {
     /* Runs every 10 ms. It injects faults in RUN_FAULTS, and calls run_heal_begin() and
      * run_heal_end(). */
     void (*tick)(struct run_loop *l);
-    /* Closes the target's handles before the loop is closed. May be NULL. */
+    /* Closes the target's handles before the loop is closed, and directly after the
+     * signals have their default actions again. May be NULL. */
     void (*stop)(struct run_loop *l);
     /* Runs once after open(), even if that has failed, when the loop is closed. */
     void (*close)(struct run_loop *l);

@@ -29,6 +29,7 @@ struct remote {
     struct observer observer;
     int64_t poll_ns;   /* When the next status requests are due. */
     int64_t healed_ns; /* When the last command had ended in RUN_HEAL; 0: not yet. */
+    struct sigaction on_int, on_term; /* Before remote_stop(). */
     struct observed observed;
 };
 
@@ -228,10 +229,16 @@ static void remote_tick(struct run_loop *l)
     }
 }
 
+/* A repeated Ctrl-C must not leave the keys behind, so signals are ignored until the
+ * end of remote_close(), whose waits are bounded. */
 static void remote_stop(struct run_loop *l)
 {
+    const struct sigaction ignore = {.sa_handler = SIG_IGN};
     struct remote *t = l->state;
 
+    (void)sigaction(SIGHUP, &ignore, NULL);
+    (void)sigaction(SIGINT, &ignore, &t->on_int);
+    (void)sigaction(SIGTERM, &ignore, &t->on_term);
     uv_walk(&l->loop, connection_reset_on_close, NULL);
     observer_close(&t->observer);
     observed_end(&t->observed, run_now_ns(l));
@@ -300,17 +307,11 @@ static void keys_remove(struct remote *t, struct run *r)
     verdict_fact(v, "deleted_keys", (double)count);
 }
 
-/* A repeated Ctrl-C must not leave the keys behind; all waits here are bounded. */
 static void remote_close(struct run_loop *l)
 {
-    const struct sigaction ignore = {.sa_handler = SIG_IGN};
-    struct sigaction on_int, on_term;
     struct remote *t = l->state;
     struct run *r = l->r;
 
-    (void)sigaction(SIGHUP, &ignore, NULL);
-    (void)sigaction(SIGINT, &ignore, &on_int);
-    (void)sigaction(SIGTERM, &ignore, &on_term);
     if (t->faults.state != REMOTE_FAULTS_IDLE) {
         ctl_say("waiting for the fault commands, each for at most %u s",
                 r->o->fault_timeout_s);
@@ -321,8 +322,8 @@ static void remote_close(struct run_loop *l)
     faults_confirm(t, r);
     cluster_judge(t, r);
     keys_remove(t, r);
-    (void)sigaction(SIGINT, &on_int, NULL);
-    (void)sigaction(SIGTERM, &on_term, NULL);
+    (void)sigaction(SIGINT, &t->on_int, NULL);
+    (void)sigaction(SIGTERM, &t->on_term, NULL);
 }
 
 const struct run_target remote_target = {
