@@ -28,13 +28,14 @@
     X(LEVEL_RESHARD, 12, "resharding: map with \"v\": 6, the entries MOVE_*")         \
     X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")    \
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
-    X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")
+    X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
+    X(LEVEL_PROGRESS, 16, "read claims in memory; voters of meta spread over zones")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_ATTEMPTS,
+    LEVEL_NEWEST = LEVEL_PROGRESS,
 };
 
 #endif
