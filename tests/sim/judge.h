@@ -65,7 +65,8 @@ enum {
     X(40, JUDGE_OWNERS, "a slot has one owner")                             \
     X(41, JUDGE_HIDDEN, "no hidden row reaches a client")                   \
     X(42, JUDGE_STEADY, "a slow network alone is not a fault")              \
-    X(43, JUDGE_LEASE, "a leased key lives as long as its lease")
+    X(43, JUDGE_LEASE, "a leased key lives as long as its lease")           \
+    X(44, JUDGE_READ_CLAIMS, "a read leaves nothing behind")
 
 enum judge_number {
     JUDGE_NOTHING = 0,
