@@ -11,7 +11,8 @@
  * The position advances only with what the client was sent. Any answer may therefore be
  * dropped, and no poll is sent while the client has no room for events. A part tries
  * the replicas in turn. The watch ends with COMPACTED if all of them lack the position,
- * and with NO_LEADER if a part makes no progress for RELAY_STUCK_MS.
+ * and with NO_LEADER if a part's polls fail for RELAY_STUCK_MS. A replica that holds
+ * its events back, as during a restore, has not failed: the part backs off and goes on.
  *
  * kv.watch is answered when every part has had one answer, so that a refused position
  * is an error, and a short poll over HTTP returns the events of all groups. */
@@ -31,6 +32,7 @@ enum {
     RELAY_ANSWER_MS = 3000, /* For opening, and for a poll beyond its wait. */
     RELAY_STUCK_MS = 10 * 1000,
     RELAY_RETRY_MS = 50, /* After all replicas have failed, or at a handoff. */
+    RELAY_BACKOFF_MS_MAX = 400,
     RELAY_CHECK_MS = 100,
 };
 
@@ -46,14 +48,15 @@ struct relay_part {
     struct watch *watch;
     group_id group;
     enum relay_part_state state;
-    bool is_behind;     /* Its replica may have changes that the client lacks. */
-    uint32_t replica;   /* Modulo their number: whom it asks. */
-    uint32_t compacted; /* Replicas in a row that lack the position. */
-    uint32_t node;      /* ASKED: who was asked, */
-    uint64_t ask;       /* and the id of the poll. */
-    uint64_t due_ms;    /* IDLE: not before; ASKED: the deadline. */
-    uint64_t stuck_ms;  /* Since when it fails; 0 if it does not. */
-    struct buf answer;  /* ANSWERED: the notifications, then the position. */
+    bool is_behind;      /* Its replica may have changes that the client lacks. */
+    uint32_t replica;    /* Modulo their number: whom it asks. */
+    uint32_t compacted;  /* Replicas in a row that lack the position. */
+    uint32_t backoff_ms; /* After the last answer; 0 if that brought progress. */
+    uint32_t node;       /* ASKED: who was asked, */
+    uint64_t ask;        /* and the id of the poll. */
+    uint64_t due_ms;     /* IDLE: not before; ASKED: the deadline. */
+    uint64_t stuck_ms;   /* Since when it fails; 0 if it does not. */
+    struct buf answer;   /* ANSWERED: the notifications, then the position. */
     size_t notes_bytes;
 };
 
@@ -369,6 +372,8 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
     struct watch_relay *r = p->watch->relay;
     struct kv_bytes rest = kv_bytes(p->answer.data, p->notes_bytes), text = {0};
     uint64_t before = token_rev(buf_bytes(&r->pos), p->group);
+    uint64_t events_before = ws->stats.events;
+    bool has_advanced;
     bool is_written = b != NULL && p->answer.len > 0;
     int code = 0;
     struct scan scan;
@@ -394,7 +399,8 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
                                             kv_bytes(p->answer.data + p->notes_bytes,
                                                      p->answer.len - p->notes_bytes)));
     ws->looked_bytes += p->answer.len;
-    if (code == 0 || token_rev(buf_bytes(&r->pos), p->group) != before) {
+    has_advanced = token_rev(buf_bytes(&r->pos), p->group) != before;
+    if (code == 0 || has_advanced) {
         p->stuck_ms = p->compacted = 0;
     }
     if (code != 0) {
@@ -406,8 +412,17 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
         return;
     }
     part_reset(ws, p);
-    p->is_behind |= !is_written;
-    p->due_ms = is_written ? 0 : ws->node->now_ms + RELAY_RETRY_MS;
+    if (!is_written) {
+        p->is_behind = true;
+        p->backoff_ms = RELAY_RETRY_MS;
+    } else if (p->is_behind && !has_advanced && ws->stats.events == events_before) {
+        p->replica++;
+        p->backoff_ms =
+            KV_MIN(p->backoff_ms + RELAY_RETRY_MS, (uint32_t)RELAY_BACKOFF_MS_MAX);
+    } else {
+        p->backoff_ms = 0;
+    }
+    p->due_ms = ws->node->now_ms + p->backoff_ms;
 }
 
 /* ---- the watch ---- */
