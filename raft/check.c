@@ -44,7 +44,10 @@ static void check_role(const struct raft *r)
                                           r->reads_waiting_count == 0 &&
                                           !r->snapshot_wanted && !r->outgoing_ready);
     KV_ASSERT_IMPLIES(r->role == RAFT_PRE_CANDIDATE || r->role == RAFT_CANDIDATE,
-                      r->leader == 0 && r->tally.count >= 1);
+                      r->leader == 0 &&
+                          (r->role == RAFT_CANDIDATE ? r->votes : r->pre_votes).count >=
+                              1);
+    KV_ASSERT_IMPLIES(r->votes.count > 0, r->vote == r->o.id && r->leader == 0);
     KV_ASSERT_IMPLIES(raft_leads(r), r->incoming.state == RAFT_INCOMING_NONE);
     KV_ASSERT_IMPLIES(raft_installing(r), r->role == RAFT_FOLLOWER);
     KV_ASSERT_IMPLIES(raft_installing(r),

@@ -52,18 +52,30 @@ static uint64_t tally_of(const void *ctx, raft_id id)
 }
 
 /* A majority of each half said yes. */
-static bool tally_wins(const struct raft *r)
+static bool tally_wins(const struct raft *r, const struct raft_tally *tally)
 {
     if (KV_BUG(r->o, B20) || KV_BUG(r->o, B23)) {
-        return r->tally.count >= r->configs.now.voters_count / 2 + !KV_BUG(r->o, B23);
+        return tally->count >= r->configs.now.voters_count / 2 + !KV_BUG(r->o, B23);
     }
-    return raft_quorum_majority(&r->configs.now, tally_of, &r->tally) == 1;
+    return raft_quorum_majority(&r->configs.now, tally_of, tally) == 1;
 }
 
-static void tally_start(struct raft *r)
+static void tally_start(const struct raft *r, struct raft_tally *tally)
 {
-    r->tally.count = 1;
-    r->tally.granted[0] = r->o.id;
+    tally->count = 1;
+    tally->granted[0] = r->o.id;
+}
+
+/* Counts each voter of this configuration once. */
+static void tally_add(const struct raft *r, struct raft_tally *tally, raft_id voter)
+{
+    if (!raft_quorum_votes(&r->configs.now, voter) ||
+        (raft_quorum_lists(tally->granted, tally->count, voter) &&
+         !KV_BUG(r->o, B20))) {
+        return;
+    }
+    KV_ASSERT(tally->count < KV_ARRAY_COUNT(tally->granted));
+    tally->granted[tally->count++] = voter;
 }
 
 static void ask(struct raft *r, enum raft_msg_type type, raft_id id)
@@ -107,6 +119,13 @@ void raft_election_ask(struct raft *r)
         if (!raft_quorum_votes(&r->configs.now, r->rollback.logs_seen[i])) {
             ask(r, RAFT_MSG_PRE_VOTE, r->rollback.logs_seen[i]);
         }
+    }
+}
+
+void raft_election_announce(struct raft *r, raft_id old_leader)
+{
+    if (r->role == RAFT_CANDIDATE && r->campaign_transfer && !r->votes_asked) {
+        ask(r, RAFT_MSG_PRE_VOTE, old_leader);
     }
 }
 
@@ -183,7 +202,7 @@ void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
     }
     if (r->role != RAFT_FOLLOWER) {
         r->role = RAFT_FOLLOWER;
-        r->tally.count = 0;
+        r->votes.count = 0;
         raft_election_timer_reset(r);
     }
     r->leader = leader;
@@ -199,7 +218,7 @@ void raft_election_campaign(struct raft *r, bool transfer)
     r->votes_asked = false;
     r->campaign_ms = r->now_ms;
     r->campaign_transfer = transfer;
-    tally_start(r);
+    tally_start(r, &r->votes);
     raft_election_timer_reset(r);
 }
 
@@ -208,12 +227,12 @@ static void pre_campaign(struct raft *r)
 {
     r->role = RAFT_PRE_CANDIDATE;
     r->leader = 0;
-    tally_start(r);
+    tally_start(r, &r->pre_votes);
     raft_election_timer_reset(r);
     if (r->hint) {
         timer_set_soon(r, r->now_ms + r->o.heartbeat_ms + r->trip_ms);
     }
-    if (tally_wins(r) || KV_BUG(r->o, B26)) {
+    if (tally_wins(r, &r->pre_votes) || KV_BUG(r->o, B26)) {
         raft_election_campaign(r, false);
         return;
     }
@@ -229,7 +248,7 @@ static void lead(struct raft *r)
     r->role = RAFT_LEADER;
     r->leader = r->o.id;
     r->hint = false;
-    r->tally.count = 0;
+    r->votes.count = 0;
     r->incoming.state = RAFT_INCOMING_NONE; /* Half a snapshot is of no use any more. */
     raft_replication_start(r);
 }
@@ -246,11 +265,11 @@ void raft_election_tick(struct raft *r)
         raft_election_timer_reset(r); /* Another term would begin at the disk again. */
         return;
     }
-    if (raft_election_may_campaign(r)) {
+    if (raft_election_may_campaign(r) && raft_hard_is_durable(r)) {
         pre_campaign(r);
         return;
     }
-    /* A learner, a replica that waits to be told, an impaired one. */
+    /* A replica that cannot campaign yet only forgets the silent leader. */
     raft_election_follow(r, r->term, 0);
     raft_election_timer_reset(r);
 }
@@ -263,22 +282,39 @@ void raft_election_heard(struct raft *r)
     raft_election_timer_reset(r);
 }
 
-void raft_election_granted(struct raft *r, raft_id voter)
+void raft_election_pre_vote_granted(struct raft *r, raft_id voter)
 {
-    struct raft_tally *tally = &r->tally;
-
-    KV_ASSERT(r->role == RAFT_PRE_CANDIDATE || r->role == RAFT_CANDIDATE);
-    /* A voter of this configuration counts, and it counts once. */
-    if (!raft_quorum_votes(&r->configs.now, voter) ||
-        (raft_quorum_lists(tally->granted, tally->count, voter) &&
-         !KV_BUG(r->o, B20))) {
-        return;
-    }
-    KV_ASSERT(tally->count < KV_ARRAY_COUNT(tally->granted));
-    tally->granted[tally->count++] = voter;
-    if (r->role == RAFT_PRE_CANDIDATE && tally_wins(r)) {
+    KV_ASSERT(r->role == RAFT_PRE_CANDIDATE);
+    tally_add(r, &r->pre_votes, voter);
+    if (tally_wins(r, &r->pre_votes)) {
         raft_election_campaign(r, false);
     }
+}
+
+/* A late vote is as good as any: a pre-vote changes neither term, vote nor log. */
+void raft_election_vote_granted(struct raft *r, raft_id voter)
+{
+    if (r->votes.count == 0) {
+        return;
+    }
+    tally_add(r, &r->votes, voter);
+    if (tally_wins(r, &r->votes)) {
+        r->role = RAFT_CANDIDATE; /* raft_election_settle() makes it the leader. */
+    }
+}
+
+/* The other votes may take as long to become durable as our own just did. Rival
+ * candidates could otherwise form the majority that abandons the election. A single
+ * very slow write may have been a hang, so it counts in full only if the previous
+ * campaign confirms it. */
+static void timer_allow_for_disks(struct raft *r)
+{
+    uint64_t limit_ms =
+        KV_MAX(20 * (uint64_t)r->o.election_timeout_ms, r->votes_wait_ms);
+
+    r->votes_wait_ms = 3 * (r->now_ms - r->campaign_ms);
+    r->election_at_ms =
+        KV_MAX(r->election_at_ms, r->now_ms + KV_MIN(r->votes_wait_ms, limit_ms));
 }
 
 void raft_election_settle(struct raft *r)
@@ -292,13 +328,9 @@ void raft_election_settle(struct raft *r)
          * shorter log, while votes for the longer one are still on their way. */
         r->votes_asked = true;
         ask_voters(r, RAFT_MSG_VOTE);
-        /* Theirs have to become durable, too, which may take as long. */
-        r->election_at_ms =
-            KV_MAX(r->election_at_ms,
-                   r->now_ms + KV_MIN(3 * (r->now_ms - r->campaign_ms),
-                                      20 * (uint64_t)r->o.election_timeout_ms));
+        timer_allow_for_disks(r);
     }
-    if (tally_wins(r)) {
+    if (tally_wins(r, &r->votes)) {
         lead(r);
     }
 }
@@ -310,7 +342,7 @@ void raft_election_settle(struct raft *r)
  * rival may be unable to receive replies. */
 void raft_election_yield(struct raft *r, raft_id rival)
 {
-    if (!r->hint || r->has_yielded || r->role == RAFT_CANDIDATE ||
+    if (!r->hint || r->has_yielded || r->votes.count > 0 ||
         (r->role == RAFT_PRE_CANDIDATE && r->o.id < rival)) {
         return;
     }

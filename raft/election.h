@@ -11,6 +11,11 @@
  * cut off does not disturb a working leader, and a leader that lost its quorum
  * does not stay one.
  *
+ * An fsync may take longer than the election timeout. A replica whose term or vote is
+ * not yet durable therefore neither campaigns nor grants pre-votes, and a candidate
+ * that has timed out still counts the votes of its term. An election is thus abandoned
+ * only when a majority has finished writing.
+ *
  * Threads:  the object's owner.
  * Source:   §5.2, §5.4.1; diss. §3.10 (transfer), §9.6 (pre-vote).
  */
@@ -36,8 +41,13 @@ void raft_election_tick(struct raft *r);
 /* A message of this term's leader arrived. */
 void raft_election_heard(struct raft *r);
 
-/* A voter said yes to the current pre-vote or vote. */
-void raft_election_granted(struct raft *r, raft_id voter);
+/* A voter granted the current pre-vote, or its vote of the current term. */
+void raft_election_pre_vote_granted(struct raft *r, raft_id voter);
+void raft_election_vote_granted(struct raft *r, raft_id voter);
+
+/* If a transfer's campaign is waiting for the disk, tells the old leader so. The
+ * message is a pre-vote request, the only request that needs no durable term. */
+void raft_election_announce(struct raft *r, raft_id old_leader);
 
 /* Called after granting a pre-vote to `rival`. If the leader is known to be dead, this
  * replica may postpone or abandon its own campaign, to avoid a split vote. */

@@ -3,6 +3,7 @@
 #include "raft/recv.h"
 #include "raft/reply.h"
 #include "raft/state.h"
+#include "raft/transfer.h"
 #include "raft/update.h"
 
 /* Would, or do, we vote for the sender in m->term? It is not older than ours. */
@@ -25,8 +26,10 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     struct raft_msg *reply;
 
     raft_rollback_on_vote_request(r, m);
+    raft_transfer_extend(r, m);
     /* Our term and vote do not change, whatever we answer. */
-    granted = m->term >= r->term && !raft_election_leased(r) && would_grant(r, m);
+    granted = m->term >= r->term && raft_hard_is_durable(r) &&
+              !raft_election_leased(r) && would_grant(r, m);
     if (r->impaired || (!granted && r->term_durable != r->term) ||
         (KV_BUG(r->o, B27) && m->term < r->term)) {
         return 0;
@@ -51,7 +54,7 @@ int raft_recv_pre_vote_reply(struct raft *r, const struct raft_msg *m)
 {
     if (m->granted) {
         if (r->role == RAFT_PRE_CANDIDATE && m->term == r->term + 1) {
-            raft_election_granted(r, m->from);
+            raft_election_pre_vote_granted(r, m->from);
         }
         return 0;
     }
@@ -95,9 +98,8 @@ int raft_recv_vote_reply(struct raft *r, const struct raft_msg *m)
         return 0;
     }
     /* Answers of an older term are void. */
-    if ((m->term == r->term || KV_BUG(r->o, B21)) && r->role == RAFT_CANDIDATE &&
-        m->granted) {
-        raft_election_granted(r, m->from);
+    if ((m->term == r->term || KV_BUG(r->o, B21)) && m->granted) {
+        raft_election_vote_granted(r, m->from);
     }
     return 0;
 }

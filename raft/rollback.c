@@ -144,7 +144,7 @@ void raft_rollback_settle(struct raft *r)
         }
     }
     /* Leave the rollback state only once term, vote and log are durable. */
-    if (d->terms_known && r->term_durable == r->term && r->vote_durable == r->vote &&
+    if (d->terms_known && raft_hard_is_durable(r) &&
         (KV_BUG(r->o, K57) || has_caught_up(r) || has_newest(r))) {
         d->on = false;
         return;

@@ -145,8 +145,12 @@ struct raft {
     struct raft_rollback rollback;
 
     /* Candidates (election.c). */
-    struct raft_tally tally;
-    uint64_t campaign_ms; /* When it began. */
+    struct raft_tally pre_votes;
+    /* Of this term. A candidate keeps them when it times out and asks for pre-votes.
+     * Empty in followers and leaders. */
+    struct raft_tally votes;
+    uint64_t campaign_ms;   /* When it began. */
+    uint64_t votes_wait_ms; /* Estimated from the last write of our own vote. */
     bool votes_asked; /* VOTE went out, which waits for the own vote to be durable. */
     bool campaign_transfer; /* The old leader asked for this campaign. */
 
@@ -173,6 +177,7 @@ struct raft {
     uint64_t read_late_round; /* A late voter is not asked alone before it answered. */
     raft_id transfer_to;      /* 0: no transfer under way. */
     bool transfer_told;       /* TIMEOUT_NOW went out in this heartbeat interval. */
+    uint64_t transfer_begin_ms;
     uint64_t transfer_until_ms;
     bool outgoing_ready; /* `outgoing` may be sent. */
     bool snapshot_wanted;
@@ -193,6 +198,12 @@ struct raft {
 static inline bool raft_leads(const struct raft *r)
 {
     return r->role == RAFT_LEADER;
+}
+
+/* True if the disk has the current term and vote. */
+static inline bool raft_hard_is_durable(const struct raft *r)
+{
+    return r->term_durable == r->term && r->vote_durable == r->vote;
 }
 
 /* Leader whose no-op is committed: it knows what is committed (§8, diss. §6.4). */

@@ -6,6 +6,10 @@
 #include "raft/state.h"
 #include "raft/update.h"
 
+enum {
+    TRANSFER_TIMEOUTS_MAX = 10, /* The target's disk may be hung. */
+};
+
 static bool fit(const struct raft *r, const struct raft_progress *p)
 {
     const struct raft_config *c = &r->configs.now;
@@ -52,6 +56,7 @@ int raft_transfer_start(struct raft *r, raft_id to)
     }
     r->transfer_to = to;
     r->transfer_told = false;
+    r->transfer_begin_ms = r->now_ms;
     r->transfer_until_ms = r->now_ms + r->o.election_timeout_ms;
     return 0;
 }
@@ -74,6 +79,18 @@ void raft_transfer_advance(struct raft *r)
         r->now_ms + KV_MIN(r->trip_ms, r->o.election_timeout_ms / 4) <=
             r->transfer_until_ms) {
         r->transfer_told = raft_update_message(r, RAFT_MSG_TIMEOUT_NOW, p->id) != NULL;
+    }
+}
+
+void raft_transfer_extend(struct raft *r, const struct raft_msg *pre_vote)
+{
+    uint64_t timeout_ms = r->o.election_timeout_ms;
+
+    /* A pre-vote request carries the sender's term plus one. */
+    if (pre_vote->from == r->transfer_to && pre_vote->term - 1 > r->term) {
+        r->transfer_until_ms =
+            KV_MIN(r->now_ms + timeout_ms,
+                   r->transfer_begin_ms + TRANSFER_TIMEOUTS_MAX * timeout_ms);
     }
 }
 

@@ -241,14 +241,14 @@ static void follower_of_itself(struct raft *r)
 static void candidate_with_a_leader(struct raft *r)
 {
     r->role = RAFT_PRE_CANDIDATE;
-    r->tally.count = 1;
+    r->pre_votes.count = 1;
 }
 
 static void candidate_without_its_own_vote(struct raft *r)
 {
     r->role = RAFT_PRE_CANDIDATE;
     r->leader = 0;
-    r->tally.count = 0;
+    r->pre_votes.count = 0;
 }
 
 static void too_many_messages(struct raft *r)

@@ -288,6 +288,7 @@ static void candidate_recognizes_a_leader_of_its_term(void **state)
     deliver(c, 1, 3);
     deliver(c, 3, 1);
     persist(c, 1);
+    drop_all(c);
     raft_cluster_time_out(c, 1);
     deliver(c, 1, 3);
     deliver(c, 3, 1);

@@ -119,10 +119,10 @@ static uint64_t longest_trip_us(const struct sim *s)
     return us;
 }
 
-/* A transfer of leadership has no pre-vote, and does not count. */
+/* The target of a transfer is never a pre-candidate, and does not count. */
 static uint64_t campaigns(const struct sim *s)
 {
-    return s->cover.sent[RAFT_MSG_PRE_VOTE];
+    return s->cover.role[RAFT_PRE_CANDIDATE];
 }
 
 /* Do all running nodes follow one running leader, which has committed in its term? */
