@@ -1,6 +1,7 @@
 /* server/cluster/desired_config.c - the desired Raft configuration of one group. */
 #include "server/cluster/desired_config.h"
 
+#include "rpc/feature_level.h"
 #include "server/cluster/rescue.h"
 
 bool members_list_has(const raft_id *ids, uint32_t count, raft_id id)
@@ -36,23 +37,67 @@ static bool is_in(const struct desired_config *desired, const struct map_node *n
     return members_list_has(desired->voters, desired->voters_count, node->meta);
 }
 
-/* The first five nodes vote in `meta`, and further nodes are learners. A node that is
- * away keeps its vote unless another node takes it, so that the voters never shrink
- * automatically. */
+/* Older releases ignore zones in `meta`, and all nodes must derive the same voters. */
+static bool has_zone(const struct map *map, const struct map_node *node)
+{
+    return map->level >= LEVEL_PROGRESS && node->zone[0] != '\0';
+}
+
+/* Replaces *out with up to `limit` voters of `meta`. Each is the first node whose zone
+ * has the fewest voters so far; a node without a zone is its own zone. Returns true if
+ * a majority survives the loss of any zone. */
+static bool meta_voters_pick(const struct map *map, uint32_t limit,
+                             struct desired_config *out)
+{
+    uint32_t zone_voters[KV_NODES_MAX] = {0}; /* By index of the node. */
+    uint32_t zone_voters_max = 0;
+
+    *out = (struct desired_config){0};
+    while (out->voters_count < limit) {
+        uint32_t best = UINT32_MAX;
+
+        for (uint32_t i = 0; i < map->nodes_count; i++) {
+            const struct map_node *n = &map->nodes[i];
+
+            if (map_node_holds(n) && has_dir(n) && !is_in(out, n) &&
+                (best == UINT32_MAX || zone_voters[i] < zone_voters[best])) {
+                best = i;
+            }
+        }
+        if (best == UINT32_MAX) {
+            break;
+        }
+        members_list_add(out->voters, &out->voters_count, map->nodes[best].meta);
+        zone_voters_max = zone_voters[best] + 1;
+        for (uint32_t i = 0; i < map->nodes_count; i++) {
+            zone_voters[i] += has_zone(map, &map->nodes[i]) &&
+                              strcmp(map->nodes[i].zone, map->nodes[best].zone) == 0;
+        }
+    }
+    return 2 * zone_voters_max < out->voters_count;
+}
+
+/* Five nodes vote in `meta`, and further nodes are learners. With zones like a a b c,
+ * only three voters survive every zone; they suffice if the data groups have three
+ * replicas too. A node that is away keeps its vote unless another node takes it, or its
+ * vote would cost the tolerance of a zone failure. */
 static void desired_of_meta(const struct map *map, const raft_id *voters,
                             uint32_t voters_count, struct desired_config *out)
 {
     const struct map_node *end = map->nodes + map->nodes_count;
+    uint32_t limit = DESIRED_CONFIG_META_VOTERS_MAX;
+    struct desired_config fewer;
+    bool survives_zone = meta_voters_pick(map, limit, out);
 
-    for (const struct map_node *n = map->nodes; n < end; n++) {
-        if (n->state == MAP_HERE && !n->is_reader && has_dir(n) &&
-            out->voters_count < DESIRED_CONFIG_META_VOTERS_MAX) {
-            members_list_add(out->voters, &out->voters_count, n->meta);
-        }
+    if (!survives_zone && map->copies == 3 &&
+        meta_voters_pick(map, map->copies, &fewer)) {
+        *out = fewer;
+        limit = fewer.voters_count;
     }
     for (const struct map_node *n = map->nodes; n < end; n++) {
         if (n->state == MAP_AWAY && members_list_has(voters, voters_count, n->meta) &&
-            out->voters_count < DESIRED_CONFIG_META_VOTERS_MAX) {
+            !(survives_zone && out->voters_count == 3 && has_zone(map, n)) &&
+            out->voters_count < limit) {
             members_list_add(out->voters, &out->voters_count, n->meta);
         }
     }

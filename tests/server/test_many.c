@@ -373,6 +373,76 @@ static void a_cluster_grows_to_twenty(void **state)
     net_free(net);
 }
 
+/* Starts a node for each letter, which is its zone. */
+static struct net *make_in_zones(const char *zones, uint32_t level_max)
+{
+    uint32_t count = (uint32_t)strlen(zones);
+    struct net *net = plan(count, count);
+
+    for (uint32_t id = 1; id <= count; id++) {
+        net->nodes[id].config.zone[0] = zones[id - 1];
+        net->nodes[id].config.level_max = level_max;
+    }
+    net_start_all(net);
+    settle(net);
+    return net;
+}
+
+static void zone_kill(struct net *net, char zone)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        if (net->nodes[id].config.zone[0] == zone) {
+            net_kill(net, id);
+        }
+    }
+    net_run_ms(net, 1000); /* A leader without a quorum steps down. */
+}
+
+static void meta_survives_each_zone(void **state)
+{
+    /* In the last row, zone c has no founding replica of `meta`. */
+    static const char *const rows[] = {"aabc", "aaabbbccc", "aaaaaaaabbbbbbbbc"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = make_in_zones(rows[i], LEVEL_NEWEST);
+
+        for (const char *zone = "abc"; *zone != '\0'; zone++) {
+            restart_all(net);
+            zone_kill(net, *zone);
+            settle(net);
+            net_start_all(net);
+            settle(net);
+        }
+        net_free(net);
+    }
+}
+
+static void after_an_upgrade_a_lost_zone_can_be_removed(void **state)
+{
+    struct net *net = make_in_zones("aaabbbccc", LEVEL_PROGRESS - 1);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 9; id++) {
+        net->nodes[id].config.level_max = LEVEL_NEWEST;
+    }
+    restart_all(net);
+    settle(net);
+    assert_int_equal(
+        group_config(node_group(meta_leader(net), NODE_META_GROUP))->voters[4], 5);
+    done(net, 9, RPC_CLUSTER_UPGRADE, 0);
+    settle(net);
+    assert_meta(net, 5, 4);
+    zone_kill(net, 'a');
+    settle(net);
+    for (uint32_t id = 1; id <= 3; id++) {
+        done(net, 9, RPC_CLUSTER_REMOVE, id);
+    }
+    settle(net);
+    assert_meta(net, 5, 1);
+    net_free(net);
+}
+
 static void a_place_in_meta_is_taken_and_lost(void **state)
 {
     struct net *net = make(20, 20);
@@ -809,6 +879,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_bootstrap_node_is_down_at_the_first_map),
         cmocka_unit_test(sixty_four_nodes_are_all_that_fit),
         cmocka_unit_test(a_cluster_grows_to_twenty),
+        cmocka_unit_test(meta_survives_each_zone),
+        cmocka_unit_test(after_an_upgrade_a_lost_zone_can_be_removed),
         cmocka_unit_test(a_place_in_meta_is_taken_and_lost),
         cmocka_unit_test(a_map_comes_without_the_leader_of_meta),
         cmocka_unit_test(a_node_without_a_place_starts_alone),

@@ -1,5 +1,7 @@
 /* tests/server/test_reconcile.c - moving a group to its desired configuration, and the
  * status broadcasts that report the progress. */
+#include <ctype.h>
+
 #include "raft/quorum.h"
 #include "raft/record.h"
 #include "rpc/limits.h"
@@ -815,6 +817,59 @@ static void the_map_determines_voters_and_learners(void **state)
     assert_false(desired_config_of(&self->map, 3, NULL, 0, &desired));
 }
 
+static void zones_determine_the_voters_of_meta(void **state)
+{
+    static const struct {
+        /* By node: its zone, in upper case if it is away; '-' for no zone. */
+        const char *zones;
+        uint32_t level, copies;
+        const char *voters;
+    } rows[] = {
+        {"aaabbbccc", LEVEL_PROGRESS - 1, 3, "12345"},
+        {"aabc", LEVEL_PROGRESS - 1, 3, "1234"},
+        {"aaabbbccc", LEVEL_PROGRESS, 3, "12457"},
+        {"Aaabbbccc", LEVEL_PROGRESS, 3, "23457"},
+        {"aaaaa----", LEVEL_PROGRESS, 5, "16789"},
+        /* No move would help. */
+        {"---------", LEVEL_PROGRESS, 3, "12345"},
+        {"----", LEVEL_PROGRESS, 3, "1234"},
+        {"aaaaaa", LEVEL_PROGRESS, 3, "12345"},
+        {"aaabbb", LEVEL_PROGRESS, 3, "12345"},
+        {"abcabcabc", LEVEL_PROGRESS, 3, "12345"},
+        {"aabbcc", LEVEL_PROGRESS, 5, "12345"},
+        /* Only three voters survive the loss of zone a. */
+        {"abca", LEVEL_PROGRESS, 3, "123"},
+        {"aaaabc", LEVEL_PROGRESS, 3, "156"},
+        {"aaBbc", LEVEL_PROGRESS, 3, "145"},
+        {"Aabc", LEVEL_PROGRESS, 3, "234"},
+        {"aaaabc", LEVEL_PROGRESS, 5, "12356"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t count = (uint32_t)strlen(rows[i].zones);
+        raft_id now[RAFT_REPLICAS_MAX], wanted[RAFT_REPLICAS_MAX];
+        struct desired_config desired;
+
+        nodes_are(count);
+        self->map.level = rows[i].level;
+        self->map.copies = rows[i].copies;
+        for (uint32_t id = 1; id <= count; id++) {
+            char zone = rows[i].zones[id - 1];
+
+            mapped(id)->zone[0] = (char)(zone == '-' ? 0 : tolower(zone));
+            mapped(id)->state = isupper(zone) ? MAP_AWAY : MAP_HERE;
+        }
+        assert_true(desired_config_of(&self->map, NODE_META_GROUP, now,
+                                      replicas_of("12345", now), &desired));
+        if (desired.voters_count != replicas_of(rows[i].voters, wanted) ||
+            memcmp(desired.voters, wanted, desired.voters_count * sizeof *wanted) !=
+                0) {
+            fail_msg("row %zu: the voters are not %s", i, rows[i].voters);
+        }
+    }
+}
+
 static void w_is_kept_as_far_as_the_voters_can_have_it(void **state)
 {
     static const struct {
@@ -925,6 +980,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(a_status_broadcast_goes_stale),
         MEMBERSHIP_TEST(a_node_broadcasts_the_groups_that_it_leads),
         MEMBERSHIP_TEST(the_map_determines_voters_and_learners),
+        MEMBERSHIP_TEST(zones_determine_the_voters_of_meta),
         MEMBERSHIP_TEST(w_is_kept_as_far_as_the_voters_can_have_it),
         MEMBERSHIP_TEST(the_map_of_a_rescue_is_proposed_until_meta_has_it),
     };
