@@ -146,7 +146,7 @@ static void note_write(struct node *n)
     m->is_note_due = false;
     m->note_epoch = n->map.epoch;
     buf_reset(&m->note);
-    map_encode(&m->note, &n->map);
+    nodes_map_encode(n, &m->note);
     if (m->note.error != 0) {
         buf_close(&m->note);
         note_failed(n);

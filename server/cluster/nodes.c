@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "common/base/err.h"
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
@@ -273,6 +274,31 @@ void nodes_hint(struct node *n, const struct map *map, uint32_t from,
             n->routes[at].hint = hint;
         }
     }
+}
+
+void nodes_map_encode(const struct node *n, struct buf *out)
+{
+    struct map *map = kv_mem_zalloc(sizeof *map);
+
+    if (map == NULL) {
+        out->error = KV_ENOMEM;
+        return;
+    }
+    *map = n->map;
+    for (struct map_node *m = map->nodes; m < map->nodes + map->nodes_count; m++) {
+        uint32_t at = node_position(n, m->id);
+
+        if (at != UINT32_MAX && n->routes[at].mapped.id != 0) {
+            const struct node_address *a = &n->routes[at].mapped;
+
+            (void)snprintf(m->host, sizeof m->host, "%s", a->host);
+            m->client_port = a->client_port;
+            m->peer_port = a->peer_port;
+            m->http_port = a->http_port;
+        }
+    }
+    map_encode(out, map);
+    kv_mem_free(map);
 }
 
 bool nodes_has_moved(const struct node *n, uint32_t node)

@@ -43,6 +43,11 @@ void nodes_met(struct node *n, uint32_t node, uint64_t incarnation,
 void nodes_hint(struct node *n, const struct map *map, uint32_t from,
                 const struct node_address *contact);
 
+/* Appends node.map as it was committed, without the addresses that this node has
+ * learned since. Use it for every copy that a node may adopt, which would otherwise
+ * take those addresses for committed. Errors are in out->error. */
+void nodes_map_encode(const struct node *n, struct buf *out);
+
 /* Returns true if the node advertises another address than the cluster map has. */
 bool nodes_has_moved(const struct node *n, uint32_t node);
 /* Returns true if this node or the other one is known to have a new address. The other

@@ -494,7 +494,7 @@ void rescue_tick(struct node *n)
     }
     c.epoch_replaced = group_map_epoch(n->groups[NODE_META_GROUP]);
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
-    map_encode(&map, &n->map);
+    nodes_map_encode(n, &map);
     c.map = buf_bytes(&map);
     node_group_touch(n, NODE_META_GROUP);
     rc = map.error != 0 ? map.error : group_propose(n->groups[NODE_META_GROUP], &c);

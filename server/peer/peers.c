@@ -178,28 +178,23 @@ static uint64_t heard_ms(const struct peer *p)
     return p->up_since_ms != 0 && p->link != NULL ? p->link->heard_ms : p->heard_ms;
 }
 
-/* Normally the higher id dials. A node without any link dials all nodes: it may have
- * been removed while it was down, and then nobody dials it. The same is necessary after
- * a change of addresses. */
-static void alone_look(struct node *n)
+/* Normally the higher id dials. A silent node may be unable to: it lacks this node's
+ * new address, or has removed this node. Without a known change of address these dials
+ * are rare, because two dials that cross close each other. */
+static void silent_dial(struct node *n)
 {
     struct peers *ps = n->peers;
-    bool is_alone = n->phase == NODE_RUNNING && ps->linked_ms != 0;
 
-    for (uint32_t i = 0; i < ps->count; i++) {
-        is_alone = is_alone && ps->peers[i].up_since_ms == 0;
-    }
-    if (!is_alone) {
-        ps->linked_ms = n->now_ms;
-    }
     for (uint32_t i = 0; n->phase == NODE_RUNNING && i < ps->count; i++) {
         struct peer *p = &ps->peers[i];
+        uint64_t silent_ms;
 
-        if (p->node != 0 && p->node != n->config.id && !p->is_gone && p->link == NULL &&
-            n->now_ms >= p->dial_ms &&
-            (n->now_ms >= ps->linked_ms + PEERS_ALONE_MS ||
-             (peers_silent_ms(n, p->node) >= PEERS_MOVED_MS &&
-              nodes_must_dial(n, p->node)))) {
+        if (p->node == 0 || p->is_gone || p->link != NULL || n->now_ms < p->dial_ms) {
+            continue;
+        }
+        silent_ms = peers_silent_ms(n, p->node);
+        if (KV_MIN(silent_ms, n->now_ms - p->dial_ms) >= PEERS_REVERSE_DIAL_MS ||
+            (silent_ms >= PEERS_MOVED_MS && nodes_must_dial(n, p->node))) {
             link_dial(n, p, false);
         }
     }
@@ -230,7 +225,7 @@ void peers_tick(struct node *n)
         }
         links_look(n);
         pings_look(n);
-        alone_look(n);
+        silent_dial(n);
     }
     if (n->now_ms >= ps->state_ms) {
         ps->state_ms = n->now_ms + PEERS_STATE_MS;

@@ -1,8 +1,8 @@
 /* server/peer/peers.h - the other nodes: links, hello, and everything that crosses
  * them.
  *
- * One link per pair of nodes; the node with the higher id dials, and one without any
- * link all others. A link begins with HELLO in both directions; nothing else is
+ * One link per pair of nodes; the node with the higher id dials, and after some silence
+ * the other node too. A link begins with HELLO in both directions; nothing else is
  * believed before. Raft messages of a turn to one node leave in one frame, all frames
  * of a turn in one link_send(). What cannot be sent is lost: Raft sends again, a
  * forward is told to the router.

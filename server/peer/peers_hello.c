@@ -169,20 +169,21 @@ bool peers_have_fixed_replicas(const struct node *n)
 
 /* ---- maps ---- */
 
-/* Whoever has an older map, and can read this one, gets it. */
-static void map_offer(struct node *n, const struct link *l, uint32_t to,
-                      const struct peer_hello *hello)
+/* Sends the map, with the committed addresses or with those that this node uses. */
+static void map_send(struct node *n, const struct link *l, uint32_t to,
+                     bool is_committed)
 {
     struct peer_head head = peers_head(n, to, PEER_MAP);
     struct buf map, b;
     size_t mark;
 
-    if (hello->epoch >= cluster_map_epoch(n) || hello->level_max < n->map.level) {
-        return;
-    }
     buf_init(&map, PEERS_MAP_BYTES_MAX);
     buf_init(&b, PEER_FRAME_BYTES_MAX);
-    map_encode(&map, &n->map);
+    if (is_committed) {
+        nodes_map_encode(n, &map);
+    } else {
+        map_encode(&map, &n->map);
+    }
     mark = peer_frame_begin(&b, &head);
     peer_map_encode(&b, buf_bytes(&map));
     if (map.error == 0 && peer_frame_end(&b, mark) == 0 &&
@@ -192,6 +193,15 @@ static void map_offer(struct node *n, const struct link *l, uint32_t to,
     }
     buf_close(&b);
     buf_close(&map);
+}
+
+/* Sends the map to a node that has an older one and can read it. */
+static void map_offer(struct node *n, const struct link *l, uint32_t to,
+                      const struct peer_hello *hello)
+{
+    if (hello->epoch < cluster_map_epoch(n) && hello->level_max >= n->map.level) {
+        map_send(n, l, to, true);
+    }
 }
 
 /* Does this node lead `meta`, and the other one has no replica there? */
@@ -608,15 +618,16 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
     return false;
 }
 
-/* Answers a HELLO to node 0. The link is good for nothing else. */
+/* Answers a HELLO to node 0. The link is good for nothing else. A member whose map is
+ * not older adopts nothing, so it can be sent the current addresses, as hints. */
 static void contact_answer(struct node *n, struct link *l, const struct peer_head *h,
-                           struct peer_hello *hello)
+                           const struct peer_hello *hello)
 {
     bool joins = (h->flags & PEERS_FLAG_JOIN) != 0;
 
-    hello->epoch = 0; /* It has no map. */
-    if (joins || bootstrap_is_ours(n, h->cluster)) {
-        map_offer(n, l, h->from, hello);
+    if ((joins || bootstrap_is_ours(n, h->cluster)) && cluster_map_epoch(n) != 0 &&
+        hello->level_max >= n->map.level) {
+        map_send(n, l, h->from, joins || hello->epoch < cluster_map_epoch(n));
     }
     l->state = LINK_REFUSED;
     l->begin_ms = n->now_ms;

@@ -108,6 +108,28 @@ static bool misses_a_node(const struct node *n)
     return false;
 }
 
+/* Returns the next address to ask, or NULL. Two moved nodes know only each other's old
+ * addresses, and `meta` may need both to commit the new ones. A moved node therefore
+ * asks its connected peers, in addition to the addresses of --join. */
+static const struct node_address *contact_next(struct node *n)
+{
+    struct peers *ps = n->peers;
+    uint32_t contacts = n->config.contacts_count;
+    uint32_t count = contacts + (nodes_has_moved(n, n->config.id) ? ps->count : 0);
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t at = ps->contacted++ % count;
+
+        if (at < contacts) {
+            return &n->config.contacts[at];
+        }
+        if (ps->peers[at - contacts].up_since_ms != 0) {
+            return node_address_dial(n, ps->peers[at - contacts].node, 0);
+        }
+    }
+    return NULL;
+}
+
 void link_contact(struct node *n)
 {
     struct peers *ps = n->peers;
@@ -115,11 +137,13 @@ void link_contact(struct node *n)
     struct link *l;
     uint64_t id;
 
-    if (n->config.contacts_count == 0 || (n->map_known && !misses_a_node(n)) ||
-        ps->strangers >= PEERS_STRANGERS_MAX) {
+    if ((n->map_known && !misses_a_node(n)) || ps->strangers >= PEERS_STRANGERS_MAX) {
         return;
     }
-    a = &n->config.contacts[ps->contacted++ % n->config.contacts_count];
+    a = contact_next(n);
+    if (a == NULL) {
+        return;
+    }
     id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
     KV_ASSERT(id != 0);
     l = link_new(n, id, LINK_DIALING);

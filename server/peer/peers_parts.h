@@ -29,11 +29,10 @@ enum {
     PEERS_PROBE_PAUSE_MS_MIN = 5, /* Before a probe is repeated. */
     PEERS_BACKOFF_MS_MIN = 20,
     PEERS_BACKOFF_MS_MAX = 250,
-    PEERS_ALONE_MS = 2000, /* Without any link: then higher ids are dialled, too. */
-    PEERS_MOVED_MS =
-        500, /* Without a link to a node after an address change: the same. */
-    PEERS_FOREIGN_MS = 10000,  /* How long a foreign node or a twin is reported. */
-    PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
+    PEERS_REVERSE_DIAL_MS = 2000, /* Before and between dials to a silent higher id. */
+    PEERS_MOVED_MS = 500,         /* Before such dials if an address has changed. */
+    PEERS_FOREIGN_MS = 10000,     /* How long a foreign node or a twin is reported. */
+    PEERS_RECONNECT_MS = 2000,    /* A dial refused so soon after a loss: it died. */
 };
 
 /* Flags of frames, by kind. HELLO: */
@@ -193,7 +192,6 @@ struct peers {
     uint64_t look_ms;        /* When links are looked at. */
     uint32_t stall_ms;       /* The longest recent iteration of the event loop, */
     uint64_t stall_until_ms; /* and until when it counts. */
-    uint64_t linked_ms;      /* When a link was up, or this node began. */
     uint32_t asked;     /* Counts through the nodes that are asked for a newer map. */
     uint32_t contacted; /* The same through the addresses of --join. */
     uint64_t changed[NODE_GROUP_WORDS]; /* Groups to tell about. */
@@ -221,8 +219,8 @@ void peers_cut(struct node *n, struct peer *p);
 void link_dial(struct node *n, struct peer *p, bool probe);
 /* Dials the address of the peer's link a second time, for p->control. */
 void link_dial_control(struct node *n, struct peer *p);
-/* Dials the next address of --join that has no id, to ask for the map, if this node has
- * none or cannot reach one of its nodes. */
+/* Asks another node for the map and the addresses that it knows, if this node has no
+ * map or cannot reach a member. */
 void link_contact(struct node *n);
 /* Closes it from our side and forgets it. */
 void link_drop(struct node *n, struct link *l);

@@ -384,6 +384,107 @@ static void new_addresses_reach_the_map(void **state)
     }
 }
 
+/* Starts a node at a new address, which only its own flags name. */
+static void start_moved(struct net *net, uint32_t id)
+{
+    net->nodes[id].config.nodes[id - 1] = address_of(id, true);
+    net->nodes[id].peer_port = address_of(id, true).peer_port;
+    assert_int_equal(net_start(net, id), 0);
+}
+
+/* Makes node 3 the leader of `meta`, stops the nodes in `down`, and changes the map. */
+static struct net *cluster_with_missed_map(uint32_t nodes, const char *down)
+{
+    struct net *net = cluster_new(nodes, nodes, 3);
+    struct node *leader = net->nodes[net_leader(net, NODE_META_GROUP)].node;
+    uint64_t epoch = leader->map.epoch;
+
+    if (leader->config.id != 3) {
+        node_group_touch(leader, NODE_META_GROUP);
+        assert_int_equal(group_transfer(node_group(leader, NODE_META_GROUP), 3), 0);
+    }
+    net_run_ms(net, 3000);
+    assert_int_equal(net_leader(net, NODE_META_GROUP), 3);
+    for (; *down != '\0'; down++) {
+        net_kill(net, (uint32_t)(*down - '0'));
+    }
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 3600 * 1000);
+    net_run_ms(net, 3000);
+    assert_true(net->nodes[3].node->map.epoch > epoch);
+    return net;
+}
+
+static void moved_nodes_reach_all_peers_after_a_missed_map(void **state)
+{
+    static const struct {
+        uint32_t nodes;
+        const char *down;
+        char *moved;
+    } rows[] = {
+        {3, "2", "2"},
+        {6, "2", "2"},
+        {6, "246", "246"},
+        /* The only node that stays cannot lead `meta`: it lags, or is a learner. */
+        {5, "1", "2345"},
+        {6, "2", "12345"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = cluster_with_missed_map(rows[i].nodes, rows[i].down);
+
+        for (uint32_t id = 1; id <= rows[i].nodes; id++) {
+            if (has(rows[i].moved, id)) {
+                net_kill(net, id);
+                start_moved(net, id);
+            }
+        }
+        net_start_all(net);
+        if (!net_run_until(net, knows_addresses, rows[i].moved, 20000)) {
+            fail_msg("row %zu: an address is not known", i);
+        }
+        settle(net);
+        assert_keys(net);
+        net_free(net);
+    }
+}
+
+/* Node 2 has moved, and has received the newer map from node 1 alone. */
+static struct net *cluster_with_uncommitted_address(void)
+{
+    struct net *net = cluster_with_missed_map(3, "2");
+
+    net_cut(net, 2, 3, true);
+    start_moved(net, 2);
+    net_run_ms(net, 5000);
+    assert_int_equal(net->nodes[2].node->map.epoch, net->nodes[3].node->map.epoch);
+    return net;
+}
+
+static void peers_are_sent_only_committed_addresses(void **state)
+{
+    struct net *net = cluster_with_uncommitted_address();
+
+    (void)state;
+    assert_true(nodes_has_moved(net->nodes[2].node, 2));
+    net_free(net);
+}
+
+/* The map that release 0.4.0 sends makes a moved node believe that. */
+static void a_node_that_takes_its_address_for_committed_connects(void **state)
+{
+    struct net *net = cluster_with_uncommitted_address();
+    struct node *moved = net->nodes[2].node;
+
+    (void)state;
+    nodes_adopt(moved, &net->nodes[1].node->map);
+    assert_false(nodes_has_moved(moved, 2));
+    net_run_ms(net, 3000); /* Its last dial times out. */
+    net_cut(net, 2, 3, false);
+    assert_true(net_run_until(net, knows_addresses, "2", 20000));
+    net_free(net);
+}
+
 static void a_second_process_does_not_move_a_running_node(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
@@ -670,6 +771,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(fewer_replicas_while_a_node_is_down),
         cmocka_unit_test(what_cannot_be_is_refused),
         cmocka_unit_test(new_addresses_reach_the_map),
+        cmocka_unit_test(moved_nodes_reach_all_peers_after_a_missed_map),
+        cmocka_unit_test(peers_are_sent_only_committed_addresses),
+        cmocka_unit_test(a_node_that_takes_its_address_for_committed_connects),
         cmocka_unit_test(a_second_process_does_not_move_a_running_node),
         cmocka_unit_test(a_copy_at_new_addresses_stays_away_from_the_original),
         cmocka_unit_test(a_node_advertises_a_host_that_others_can_use),

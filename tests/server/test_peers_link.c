@@ -127,7 +127,7 @@ static void who_is_alone_dials_higher_ids_too(void **state)
     (void)state;
     fx.config.election_timeout_ms = 5000;
     start_formed();
-    advance(PEERS_ALONE_MS + 500);
+    advance(PEERS_REVERSE_DIAL_MS + 500);
     assert_trace("2000 ms, link 102 dials h3:301\n");
     hello(complete_dial(), .from = 3, .flags = USUAL);
     assert_trace("link 102 to 3: HELLO epoch=20 ask formed\n"
