@@ -310,6 +310,7 @@ struct range {
     uint8_t key[STATE_KEY_BYTES_MAX];
     struct kv_bytes end; /* Row key; empty: none. */
     uint32_t rows_max;
+    size_t bytes_left, value_bytes_max;
     bool keys_only;
     struct arena *arena;
     struct row *rows;
@@ -355,6 +356,9 @@ static int range_take(struct range *r, const MDB_val *key, const MDB_val *value)
                      key->mv_size - STATE_KEY_HEAD_BYTES);
     if (r->keys_only) {
         row = (struct row){.kind = r->kind, .key = bytes};
+    } else if (r->value_bytes_max != 0 &&
+               value->mv_size > ROW_HEAD_BYTES + r->value_bytes_max) {
+        row = (struct row){.kind = r->kind, .key = bytes, .omitted = true};
     } else {
         rc = row_decode(r->group, r->kind, bytes, lmdb_bytes(value), &row);
         if (rc != 0) {
@@ -366,6 +370,10 @@ static int range_take(struct range *r, const MDB_val *key, const MDB_val *value)
     }
     if (r->end.len > 0 && kv_bytes_compare(bytes, r->end) >= 0) {
         return MDB_NOTFOUND;
+    }
+    r->bytes_left -= KV_MIN(r->bytes_left, ROW_HEAD_BYTES + row.value.len);
+    if (row.omitted || r->bytes_left == 0) {
+        r->rows_max = r->count + 1;
     }
     return range_add(r, &row);
 }
@@ -433,30 +441,18 @@ static int range_find(struct lmdb_store *ls, struct kv_bytes begin, struct range
     return rc != 0 && rc != KV_ENOTFOUND ? lmdb_error(rc) : 0;
 }
 
-int lmdb_state_range(struct store *s, group_id group, uint8_t kind,
-                     struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+int lmdb_state_range(struct store *s, const struct store_span *span,
                      struct arena *arena, struct row **out_rows, uint32_t *out_count)
 {
-    struct range r = {
-        .group = group, .kind = kind, .end = end, .rows_max = rows_max, .arena = arena};
-    int rc = range_find(lmdb_store_of(s), begin, &r);
-
-    *out_rows = r.rows;
-    *out_count = r.count;
-    return rc;
-}
-
-int lmdb_state_keys(struct store *s, group_id group, uint8_t kind,
-                    struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
-                    struct arena *arena, struct row **out_rows, uint32_t *out_count)
-{
-    struct range r = {.group = group,
-                      .kind = kind,
-                      .end = end,
-                      .rows_max = rows_max,
-                      .keys_only = true,
+    struct range r = {.group = span->group,
+                      .kind = span->kind,
+                      .end = span->end,
+                      .rows_max = span->rows_max,
+                      .bytes_left = span->bytes_max,
+                      .value_bytes_max = span->value_bytes_max,
+                      .keys_only = span->keys_only,
                       .arena = arena};
-    int rc = range_find(lmdb_store_of(s), begin, &r);
+    int rc = range_find(lmdb_store_of(s), span->begin, &r);
 
     *out_rows = r.rows;
     *out_count = r.count;

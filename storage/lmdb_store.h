@@ -141,12 +141,8 @@ static inline struct kv_bytes lmdb_group_key(group_id group, uint8_t room[4])
 int lmdb_state_load(struct store *s, group_id group, struct state_meta *out);
 int lmdb_state_get(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
                    struct arena *arena, struct row *out);
-int lmdb_state_range(struct store *s, group_id group, uint8_t kind,
-                     struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+int lmdb_state_range(struct store *s, const struct store_span *span,
                      struct arena *arena, struct row **out_rows, uint32_t *out_count);
-int lmdb_state_keys(struct store *s, group_id group, uint8_t kind,
-                    struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
-                    struct arena *arena, struct row **out_rows, uint32_t *out_count);
 int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
                           const struct row *rows, size_t count);
 int lmdb_state_mark_clear(struct store *s, group_id group);

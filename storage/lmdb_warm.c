@@ -419,13 +419,17 @@ static bool rows_visit(struct walk *w, const uint8_t *page, size_t count, bool i
             w->rows_left = 0;
             break;
         }
+        bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
+        if (s->value_bytes_max != 0 && bytes > s->value_bytes_max) {
+            value_bytes_max = 0;
+            w->bytes_left = 0;
+        }
         if (!value_visit(w, page, node,
                          w->rows_seen == 0 && value_bytes_max == 0
                              ? LMDB_NEIGHBOR_BYTES_MAX
                              : value_bytes_max)) {
             return false;
         }
-        bytes = (size_t)u16_at(node) | (size_t)u16_at(node + 2) << 16;
         w->bytes_left -= KV_MIN(w->bytes_left, bytes);
         w->rows_seen++;
         w->rows_left =

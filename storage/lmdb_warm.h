@@ -25,9 +25,10 @@ struct lmdb_span {
     size_t prefix_bytes;
     struct kv_bytes end; /* Empty: no upper bound. */
     uint32_t rows_max;
-    size_t bytes_max; /* Of values; the row that reaches it is the last one. */
-    bool is_one;      /* Only the row at `begin`, or its neighbors if it is missing. */
-    bool keys_only;   /* Without the values that are on pages of their own. */
+    size_t bytes_max;       /* Of values; the row that reaches it is the last one. */
+    size_t value_bytes_max; /* A longer value ends the span unread; 0: no limit. */
+    bool is_one;    /* Only the row at `begin`, or its neighbors if it is missing. */
+    bool keys_only; /* Without the values that are on pages of their own. */
 };
 
 /* A cache of what mincore() has reported for one environment. */

@@ -19,6 +19,8 @@ enum {
     STATE_SCRATCH_BLOCK_BYTES = 16 * 1024,
     STATE_BATCH_FIRST = 8, /* Rows of the first look into the store for a range. */
     STATE_BATCH_MAX = 256,
+    STATE_BATCH_BYTES_MAX = 1024 * 1024,
+    STATE_ROW_BYTES = 1024,  /* Assumed of a row that is read only to be passed over. */
     STATE_AHEAD_KEYS = 2048, /* Fetched for a caller that pages through keys. */
     STATE_DELTA_SLACK_BYTES = STATE_ENTRY_BYTES_MAX + 8 * 1024 * 1024,
     STATE_LOOKS =
@@ -510,9 +512,10 @@ struct merge {
     uint32_t batch_at;
     bool batch_last; /* The store has nothing behind this batch. */
     bool keys_only;
-    uint32_t tombstones; /* That merge_next() has returned. */
-    uint32_t rows_left;  /* That the caller may still want, */
-    size_t bytes_left;   /* and their bytes. */
+    size_t value_bytes_max; /* As in struct store_span. */
+    uint32_t tombstones;    /* That merge_next() has returned. */
+    uint32_t rows_left;     /* That the caller may still want, */
+    size_t bytes_left;      /* and their bytes. */
 };
 
 /* The result under way, in the caller's arena. */
@@ -538,22 +541,49 @@ static const struct row *merge_delta_row(const struct merge *m,
     return &row->row;
 }
 
-static bool gate_refuses_batch(struct merge *m, struct kv_bytes begin, uint32_t count)
+static struct store_span batch_span(const struct merge *m, struct kv_bytes begin,
+                                    uint32_t count)
+{
+    size_t bytes = KV_MIN(m->bytes_left, (size_t)STATE_BATCH_BYTES_MAX) +
+                   ((size_t)m->tombstones + STATE_BATCH_FIRST) * STATE_ROW_BYTES;
+
+    return (struct store_span){
+        .group = m->st->group,
+        .kind = m->kind,
+        .keys_only = m->keys_only,
+        .begin = begin,
+        .end = m->end,
+        .rows_max = count,
+        .bytes_max =
+            m->keys_only ? SIZE_MAX : KV_MIN(bytes, (size_t)STATE_BATCH_BYTES_MAX),
+        .value_bytes_max = m->value_bytes_max};
+}
+
+/* Did one of the span's limits end the batch, and not the end of the range? */
+static bool batch_is_cut(const struct merge *m, const struct store_span *span)
+{
+    size_t bytes = 0;
+
+    if (m->batch_count == span->rows_max) {
+        return true;
+    }
+    for (uint32_t i = 0; i < m->batch_count; i++) {
+        bytes += ROW_HEAD_BYTES + m->batch[i].value.len;
+    }
+    return bytes >= span->bytes_max ||
+           (m->batch_count > 0 && m->batch[m->batch_count - 1].omitted);
+}
+
+static bool gate_refuses_batch(struct merge *m, struct store_span span)
 {
     uint64_t rows = (uint64_t)m->rows_left +
                     KV_MIN(m->rows_left, (uint32_t)STATE_BATCH_MAX) + m->tombstones +
                     STATE_BATCH_FIRST;
-    struct store_span span = {.group = m->st->group,
-                              .kind = m->kind,
-                              .keys_only = m->keys_only,
-                              .begin = begin,
-                              .end = m->end,
-                              .rows_max = count,
-                              .bytes_max = SIZE_MAX};
     struct store_span ahead = span;
 
     if (m->st->is_gathering) { /* The real pass must get past its own tombstones. */
         span.rows_max += 2 * KV_MIN(m->st->deletes_dropped, (uint32_t)STATE_BATCH_MAX);
+        span.bytes_max = m->st->deletes_dropped > 0 ? SIZE_MAX : span.bytes_max;
     }
     if (m->keys_only && rows > STATE_BATCH_MAX) {
         rows = KV_MAX(rows, (uint64_t)STATE_AHEAD_KEYS);
@@ -567,7 +597,8 @@ static bool gate_refuses_batch(struct merge *m, struct kv_bytes begin, uint32_t 
 static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
 {
     struct store *s = m->st->store;
-    uint8_t copy[ROW_BEGIN_BYTES_MAX];
+    uint8_t copy[ROW_BEGIN_BYTES_MAX] = {0};
+    struct store_span span = batch_span(m, kv_bytes(copy, begin.len), count);
     int rc;
 
     KV_ASSERT(begin.len <= sizeof copy);
@@ -577,14 +608,12 @@ static int merge_fetch(struct merge *m, struct kv_bytes begin, uint32_t count)
     arena_reset(&m->st->scratch);
     m->batch_at = 0;
     m->batch_count = 0;
-    if (gate_refuses_batch(m, kv_bytes(copy, begin.len), count)) {
+    if (gate_refuses_batch(m, span)) {
         m->batch_last = true;
         return m->st->is_gathering ? 0 : KV_ECOLD;
     }
-    rc = (m->keys_only ? s->ops->state_keys : s->ops->state_range)(
-        s, m->st->group, m->kind, kv_bytes(copy, begin.len), m->end, count,
-        &m->st->scratch, &m->batch, &m->batch_count);
-    m->batch_last = m->batch_count < count;
+    rc = s->ops->state_range(s, &span, &m->st->scratch, &m->batch, &m->batch_count);
+    m->batch_last = rc != 0 || !batch_is_cut(m, &span);
     return rc;
 }
 
@@ -714,6 +743,13 @@ static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,
             more = true;
             break;
         }
+        if (r->omitted ||
+            (m.value_bytes_max != 0 && r->value.len > m.value_bytes_max)) {
+            rc = range_add(
+                &o, &(struct row){.kind = m.kind, .key = r->key, .omitted = true});
+            more = true;
+            break;
+        }
         rc = range_add(&o,
                        m.keys_only ? &(struct row){.kind = m.kind, .key = r->key} : r);
     }
@@ -733,6 +769,18 @@ int state_range(struct state *st, uint8_t kind, struct kv_bytes begin,
 {
     return range_read((struct merge){.st = st, .kind = kind, .end = end}, begin,
                       rows_max, bytes_max, arena, out_rows, out_count, out_more);
+}
+
+int state_span(struct state *st, const struct store_span *span, struct arena *arena,
+               struct row **out_rows, uint32_t *out_count, bool *out_more)
+{
+    struct merge m = {.st = st,
+                      .kind = span->kind,
+                      .end = span->end,
+                      .value_bytes_max = span->value_bytes_max};
+
+    return range_read(m, span->begin, span->rows_max, span->bytes_max, arena, out_rows,
+                      out_count, out_more);
 }
 
 int state_keys(struct state *st, uint8_t kind, struct kv_bytes begin,

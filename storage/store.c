@@ -189,7 +189,6 @@ static const struct store_ops lmdb_ops = {
     .state_load = lmdb_state_load,
     .state_get = lmdb_state_get,
     .state_range = lmdb_state_range,
-    .state_keys = lmdb_state_keys,
     .key_counts = lmdb_key_counts,
     .span_is_warm = store_span_is_warm,
     .spans_warm = store_spans_warm,

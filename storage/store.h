@@ -97,6 +97,7 @@ struct row {
     bool deleted;  /* Tombstone in a delta; never stored. */
     bool blind;    /* In a delta: nobody looked at what it replaces in the store. */
     uint16_t slot; /* Slot of the key (rpc/slot.h); 0 for kinds without slots. */
+    bool omitted;  /* From a range: the value was too long, and only the key is set. */
     uint64_t rev;  /* Revision of the last change. */
     struct kv_bytes key;   /* 1..480 bytes. */
     struct kv_bytes value; /* Up to 1 MiB. */
@@ -142,6 +143,8 @@ struct store_span {
     raft_index index;    /* The first log entry. */
     uint32_t rows_max;   /* Rows or entries; 1 if is_one. */
     size_t bytes_max;    /* The row or entry that reaches it is the last one. */
+    /* Of a range; 0: no limit. A row with a longer value is omitted, and the last. */
+    size_t value_bytes_max;
 };
 
 /* Hash of one row for the state hash: XXH3 over kind, slot, rev, key and value. */
@@ -282,15 +285,10 @@ struct store_ops {
     /* Copies one row into `arena`. 0, KV_ENOTFOUND, KV_EDAMAGED, KV_ENOMEM. */
     int (*state_get)(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
                      struct arena *arena, struct row *out);
-    /* Copies up to rows_max rows of `kind` with begin <= key < end (end empty: no
-     * end) into `arena`, ascending. *out_rows: array of *out_count. */
-    int (*state_range)(struct store *s, group_id group, uint8_t kind,
-                       struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+    /* Copies the span's rows into `arena`, ascending. Each counts towards bytes_max with
+     * its value and ROW_HEAD_BYTES. *out_rows: array of *out_count. */
+    int (*state_range)(struct store *s, const struct store_span *span,
                        struct arena *arena, struct row **out_rows, uint32_t *out_count);
-    /* The same rows with their keys only: the rest of them is not read. */
-    int (*state_keys)(struct store *s, group_id group, uint8_t kind,
-                      struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
-                      struct arena *arena, struct row **out_rows, uint32_t *out_count);
     /* Gets the group's key counts as of its last checkpoint, without reading any row.
      * Loop thread. Returns false if they are not known: an older version has changed
      * the rows, and the scrubber has not passed over them since. */

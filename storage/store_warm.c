@@ -2,6 +2,7 @@
  * log entries in LMDB or in the journal. */
 #include "common/base/err.h"
 #include "storage/lmdb_store.h"
+#include "storage/row.h"
 
 enum {
     LOG_STEP_ENTRIES = 256, /* Whose places are copied at once. */
@@ -25,15 +26,17 @@ static struct lmdb_span rows_span(const struct lmdb_store *ls,
                                   const struct store_span *s,
                                   uint8_t room[STATE_KEY_BYTES_MAX])
 {
-    return (struct lmdb_span){.begin =
-                                  lmdb_state_key(s->group, generation_of(ls, s->group),
-                                                 s->kind, s->begin, room),
-                              .prefix_bytes = STATE_KEY_HEAD_BYTES,
-                              .end = s->end,
-                              .rows_max = s->rows_max,
-                              .bytes_max = s->bytes_max,
-                              .is_one = s->is_one,
-                              .keys_only = s->keys_only};
+    return (struct lmdb_span){
+        .begin = lmdb_state_key(s->group, generation_of(ls, s->group), s->kind,
+                                s->begin, room),
+        .prefix_bytes = STATE_KEY_HEAD_BYTES,
+        .end = s->end,
+        .rows_max = s->rows_max,
+        .bytes_max = s->bytes_max,
+        .is_one = s->is_one,
+        .value_bytes_max =
+            s->value_bytes_max == 0 ? 0 : ROW_HEAD_BYTES + s->value_bytes_max,
+        .keys_only = s->keys_only};
 }
 
 static bool rows_are_warm(struct lmdb_store *ls, const struct store_span *s,

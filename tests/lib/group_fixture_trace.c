@@ -360,14 +360,12 @@ static int faulty_get(struct store *s, group_id group, uint8_t kind,
                : trace.plain->state_get(s, group, kind, key, arena, out);
 }
 
-static int faulty_range(struct store *s, group_id group, uint8_t kind,
-                        struct kv_bytes begin, struct kv_bytes end, uint32_t max,
-                        struct arena *arena, struct row **rows, uint32_t *count)
+static int faulty_range(struct store *s, const struct store_span *span,
+                        struct arena *arena, struct row **out_rows, uint32_t *out_count)
 {
     return is_mine(s) && stubs.rows_code != 0
                ? stubs.rows_code
-               : trace.plain->state_range(s, group, kind, begin, end, max, arena, rows,
-                                          count);
+               : trace.plain->state_range(s, span, arena, out_rows, out_count);
 }
 
 static int faulty_log_read(struct store *s, group_id group, raft_index begin,

@@ -396,59 +396,51 @@ static int mem_state_get(struct store *s, group_id group, uint8_t kind,
     return read_end(m, row_give(v->rows[at], arena, out));
 }
 
-static int mem_state_range(struct store *s, group_id group, uint8_t kind,
-                           struct kv_bytes begin, struct kv_bytes end,
-                           uint32_t rows_max, struct arena *arena,
-                           struct row **out_rows, uint32_t *out_count)
+static int mem_state_range(struct store *s, const struct store_span *span,
+                           struct arena *arena, struct row **out_rows,
+                           uint32_t *out_count)
 {
     struct mem_store *m = mem_of(s);
     const struct mem_rows *v;
     struct row *rows;
     size_t at;
-    size_t stop;
+    size_t stop, bytes = 0;
     uint32_t count = 0;
     int rc = 0;
 
     if (read_begin(m) != 0) {
         return read_end(m, KV_EDAMAGED);
     }
-    v = &mem_store_group(m, group)->rows;
-    mem_cold_read(m, &(struct store_span){.group = group,
-                                          .kind = kind,
-                                          .begin = begin,
-                                          .end = end,
-                                          .rows_max = rows_max,
-                                          .bytes_max = SIZE_MAX});
-    at = mem_rows_seek(v, kind, begin);
-    stop = end.len > 0 ? mem_rows_seek(v, kind, end)
-                       : mem_rows_seek(v, (uint8_t)(kind + 1), kv_bytes(NULL, 0));
-    rows = arena_alloc(arena, KV_MIN((size_t)rows_max, v->count + 1) * sizeof *rows);
+    v = &mem_store_group(m, span->group)->rows;
+    mem_cold_read(m, span);
+    at = mem_rows_seek(v, span->kind, span->begin);
+    stop = span->end.len > 0
+               ? mem_rows_seek(v, span->kind, span->end)
+               : mem_rows_seek(v, (uint8_t)(span->kind + 1), kv_bytes(NULL, 0));
+    rows =
+        arena_alloc(arena, KV_MIN((size_t)span->rows_max, v->count + 1) * sizeof *rows);
     if (rows == NULL) {
         return read_end(m, KV_ENOMEM);
     }
-    for (; rc == 0 && at < stop && count < rows_max; at++) {
-        rc = row_give(v->rows[at], arena, &rows[count]);
-        count += rc == 0;
+    for (; at < stop && count < span->rows_max && bytes < span->bytes_max; at++) {
+        struct row *r = &rows[count++];
+
+        rc = row_give(v->rows[at], arena, r);
+        if (rc != 0) {
+            break;
+        }
+        if (span->keys_only ||
+            (span->value_bytes_max != 0 && r->value.len > span->value_bytes_max)) {
+            *r = (struct row){
+                .kind = r->kind, .key = r->key, .omitted = !span->keys_only};
+        }
+        bytes = r->omitted ? SIZE_MAX : bytes + ROW_HEAD_BYTES + r->value.len;
     }
     if (rc == 0) {
         *out_rows = rows;
         *out_count = count;
     }
     return read_end(m, rc);
-}
-
-static int mem_state_keys(struct store *s, group_id group, uint8_t kind,
-                          struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
-                          struct arena *arena, struct row **out_rows,
-                          uint32_t *out_count)
-{
-    int rc = mem_state_range(s, group, kind, begin, end, rows_max, arena, out_rows,
-                             out_count);
-
-    for (uint32_t i = 0; rc == 0 && i < *out_count; i++) {
-        (*out_rows)[i] = (struct row){.kind = kind, .key = (*out_rows)[i].key};
-    }
-    return rc;
 }
 
 static bool mem_key_counts(struct store *s, group_id group, struct key_counts *out)
@@ -661,7 +653,6 @@ static const struct store_ops mem_ops = {
     .state_load = mem_state_load,
     .state_get = mem_state_get,
     .state_range = mem_state_range,
-    .state_keys = mem_state_keys,
     .key_counts = mem_key_counts,
     .span_is_warm = mem_span_is_warm,
     .spans_warm = mem_spans_warm,

@@ -86,8 +86,12 @@ static void read_state(struct store *s, group_id g, struct damage_reads *a)
         record(a, rc, &hash, sizeof hash);
     }
     for (unsigned kind = ROW_KV; kind <= ROW_META; kind++) {
-        rc = s->ops->state_range(s, g, (uint8_t)kind, kv_bytes(NULL, 0),
-                                 kv_bytes(NULL, 0), 10000, &arena, &rows, &count);
+        rc = s->ops->state_range(s,
+                                 &(struct store_span){.group = g,
+                                                      .kind = (uint8_t)kind,
+                                                      .rows_max = 10000,
+                                                      .bytes_max = SIZE_MAX},
+                                 &arena, &rows, &count);
         hash = 0;
         for (uint32_t i = 0; rc == 0 && i < count; i++) {
             uint64_t one = row_hash(&rows[i]);

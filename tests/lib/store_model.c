@@ -729,8 +729,11 @@ static uint64_t print_rows(struct store *s, group_id g, uint8_t kind, uint64_t p
     int rc;
 
     arena_init(&arena, 4096, 0);
-    rc = s->ops->state_range(s, g, kind, kv_bytes(NULL, 0), kv_bytes(NULL, 0), 100000,
-                             &arena, &rows, &count);
+    rc = s->ops->state_range(
+        s,
+        &(struct store_span){
+            .group = g, .kind = kind, .rows_max = 100000, .bytes_max = SIZE_MAX},
+        &arena, &rows, &count);
     print = mix(print, &rc, sizeof rc);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         uint64_t hash = row_hash(&rows[i]);

@@ -20,13 +20,11 @@ static int count_get(struct store *s, group_id group, uint8_t kind, struct kv_by
     return real->state_get(s, group, kind, key, arena, out);
 }
 
-static int count_range(struct store *s, group_id group, uint8_t kind,
-                       struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+static int count_range(struct store *s, const struct store_span *span,
                        struct arena *arena, struct row **out_rows, uint32_t *out_count)
 {
-    looks += kind == ROW_KV;
-    return real->state_range(s, group, kind, begin, end, rows_max, arena, out_rows,
-                             out_count);
+    looks += span->kind == ROW_KV;
+    return real->state_range(s, span, arena, out_rows, out_count);
 }
 
 static void warm_nothing(struct store *s, const struct store_span *first)

@@ -231,10 +231,14 @@ static void rows_count(struct found *f, struct store *s, group_id group)
         struct row *rows;
         uint32_t count;
 
-        assert_int_equal(s->ops->state_range(s, group, (uint8_t)kind, kv_bytes(NULL, 0),
-                                             kv_bytes(NULL, 0), 10000, &arena, &rows,
-                                             &count),
-                         0);
+        assert_int_equal(
+            s->ops->state_range(s,
+                                &(struct store_span){.group = group,
+                                                     .kind = (uint8_t)kind,
+                                                     .rows_max = 10000,
+                                                     .bytes_max = SIZE_MAX},
+                                &arena, &rows, &count),
+            0);
         f->rows[kind] += count;
         for (uint32_t i = 0; i < count; i++) {
             const struct row *r = &rows[i];

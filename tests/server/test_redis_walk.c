@@ -136,14 +136,12 @@ static const struct store_ops *real_ops;
 static uint64_t keys_read;
 static bool has_stored_counts;
 
-static int keys_watched(struct store *s, group_id group, uint8_t kind,
-                        struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+static int keys_watched(struct store *s, const struct store_span *span,
                         struct arena *arena, struct row **out_rows, uint32_t *out_count)
 {
-    int rc = real_ops->state_keys(s, group, kind, begin, end, rows_max, arena, out_rows,
-                                  out_count);
+    int rc = real_ops->state_range(s, span, arena, out_rows, out_count);
 
-    keys_read += *out_count;
+    keys_read += span->keys_only ? *out_count : 0;
     return rc;
 }
 
@@ -175,7 +173,7 @@ static struct net_client *large_fill(struct net *net)
     net_run_ms(net, 3000); /* For the checkpoints. */
     real_ops = s->ops;
     watched = *s->ops;
-    watched.state_keys = keys_watched;
+    watched.state_range = keys_watched;
     watched.key_counts = counts_watched;
     s->ops = &watched;
     keys_read = 0;

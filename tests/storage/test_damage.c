@@ -507,8 +507,12 @@ static bool scrub_finds_hidden(struct damage *b, off_t block)
     fd = damage_file_open(b, "state/data.mdb");
     assert_int_equal(pwrite(fd, lower, 2, block * DAMAGE_BLOCK_BYTES + 12), 2);
     close(fd);
-    is_used = s->ops->state_range(s, group, ROW_KV, kv_bytes(NULL, 0),
-                                  kv_bytes(NULL, 0), 10000, &arena, &rows, &count) != 0;
+    is_used = s->ops->state_range(s,
+                                  &(struct store_span){.group = group,
+                                                       .kind = ROW_KV,
+                                                       .rows_max = 10000,
+                                                       .bytes_max = SIZE_MAX},
+                                  &arena, &rows, &count) != 0;
     for (int calls = 0; calls < 1000 && !scrub.found && scrub.round == 0; calls++) {
         assert_int_equal(s->ops->scrub(s, 700, &scrub), 0);
     }

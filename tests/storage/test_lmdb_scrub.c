@@ -50,10 +50,15 @@ static int range(struct fixture *b, uint32_t begin, uint32_t end, uint32_t most,
 {
     struct row *rows;
     uint32_t count;
-    int rc = (keys_only ? b->s->ops->state_keys : b->s->ops->state_range)(
-        b->s, GROUP, ROW_KV, fixture_key(&b->arena, begin),
-        end == 0 ? kv_bytes(NULL, 0) : fixture_key(&b->arena, end), most, &b->arena,
-        &rows, &count);
+    struct store_span span = {.group = GROUP,
+                              .kind = ROW_KV,
+                              .keys_only = keys_only,
+                              .begin = fixture_key(&b->arena, begin),
+                              .end = end == 0 ? kv_bytes(NULL, 0)
+                                              : fixture_key(&b->arena, end),
+                              .rows_max = most,
+                              .bytes_max = SIZE_MAX};
+    int rc = b->s->ops->state_range(b->s, &span, &b->arena, &rows, &count);
 
     return rc != 0 ? rc : (int)count;
 }
@@ -153,8 +158,11 @@ static void a_range_without_memory_says_so(void **state)
         int rc;
 
         arena_init(&arena, 256, most);
-        rc = b->s->ops->state_range(b->s, GROUP, ROW_KV, kv_bytes(NULL, 0),
-                                    kv_bytes(NULL, 0), 99, &arena, &rows, &count);
+        rc = b->s->ops->state_range(
+            b->s,
+            &(struct store_span){
+                .group = GROUP, .kind = ROW_KV, .rows_max = 99, .bytes_max = SIZE_MAX},
+            &arena, &rows, &count);
         arena_close(&arena);
         if (rc == 0) {
             assert_true(was_refused && count == 40);

@@ -378,8 +378,6 @@ static void a_range_is_warmed_as_a_whole(void **state)
     }
     for (uint32_t n = 0; n < 200; n++) {
         uint32_t first = (uint32_t)prng_below(&f.prng, WARM_ROWS - 200);
-        int (*read)(struct store *, group_id, uint8_t, struct kv_bytes, struct kv_bytes,
-                    uint32_t, struct arena *, struct row **, uint32_t *);
         long before;
 
         key_of(first, begin);
@@ -396,10 +394,7 @@ static void a_range_is_warmed_as_a_whole(void **state)
         }
         before = disk_faults();
         arena_reset(&f.arena);
-        read = span.keys_only ? f.s->ops->state_keys : f.s->ops->state_range;
-        assert_int_equal(read(f.s, WARM_GROUP, ROW_KV, span.begin, span.end,
-                              span.rows_max, &f.arena, &rows, &count),
-                         0);
+        assert_int_equal(f.s->ops->state_range(f.s, &span, &f.arena, &rows, &count), 0);
         assert_int_equal(count,
                          n % 2 == 0 ? KV_MIN(span.rows_max, 100u) : span.rows_max);
         assert_int_equal(disk_faults() - before, 0);

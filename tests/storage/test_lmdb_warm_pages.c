@@ -113,9 +113,7 @@ static void span_read(struct fixture *b, const struct store_span *p)
     uint32_t count;
     int rc = p->is_one
                  ? b->s->ops->state_get(b->s, GROUP, ROW_KV, p->begin, &b->arena, &row)
-                 : (p->keys_only ? b->s->ops->state_keys : b->s->ops->state_range)(
-                       b->s, GROUP, ROW_KV, p->begin, p->end, p->rows_max, &b->arena,
-                       &rows, &count);
+                 : b->s->ops->state_range(b->s, p, &b->arena, &rows, &count);
 
     assert_true(rc == 0 || rc == KV_ENOTFOUND);
 }

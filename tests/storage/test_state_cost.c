@@ -118,16 +118,18 @@ static const struct store_ops *real;
 static char asked[128];
 static int load_rc;
 
-static int watched_range(struct store *s, group_id group, uint8_t kind,
-                         struct kv_bytes begin, struct kv_bytes end, uint32_t rows_max,
+static size_t batch_bytes_max;
+
+static int watched_range(struct store *s, const struct store_span *span,
                          struct arena *arena, struct row **out_rows,
                          uint32_t *out_count)
 {
     size_t len = strlen(asked);
+    int rc = real->state_range(s, span, arena, out_rows, out_count);
 
-    (void)snprintf(asked + len, sizeof asked - len, "%u ", rows_max);
-    return real->state_range(s, group, kind, begin, end, rows_max, arena, out_rows,
-                             out_count);
+    (void)snprintf(asked + len, sizeof asked - len, "%u ", span->rows_max);
+    batch_bytes_max = KV_MAX(batch_bytes_max, arena->used_bytes);
+    return rc;
 }
 
 static int watched_load(struct store *s, group_id group, struct state_meta *out)
@@ -140,7 +142,7 @@ static void watch(struct fixture *b)
 {
     real = b->s->ops;
     watched = *real;
-    watched.state_range = watched.state_keys = watched_range;
+    watched.state_range = watched_range;
     watched.state_load = watched_load;
     b->s->ops = &watched;
     load_rc = 0;
@@ -189,6 +191,48 @@ static void the_store_is_asked_for_what_will_be_needed(void **state)
                      0);
     assert_true(count == 263 && kv_bytes_equal(next, fixture_key(&b->arena, 528)));
     assert_string_equal(asked, "8 256 ");
+    state_close(st);
+    b->s->ops = real;
+    step_size_set(0);
+}
+
+static void large_values_are_read_only_as_far_as_needed(void **state)
+{
+    enum {
+        VALUE = 100000
+    };
+    static const struct {
+        size_t bytes_max, value_bytes_max;
+        uint32_t count, batch_values;
+    } rows[] = {
+        {1, 0, 1, 1},
+        {SIZE_MAX, 0, 40, 11},
+        {SIZE_MAX, VALUE, 40, 11},
+        {SIZE_MAX, VALUE - 1, 1, 0},
+    };
+    struct fixture *b = *state;
+    struct state *st;
+    struct row *got;
+    uint32_t count;
+    bool more;
+
+    step_size_set(UINT32_MAX);
+    (void)fixture_fill(b, GROUP, 40, VALUE);
+    watch(b);
+    assert_int_equal(state_open(b->s, GROUP, 1 << 20, &st), 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        const struct store_span span = {.kind = ROW_KV,
+                                        .rows_max = 999,
+                                        .bytes_max = rows[i].bytes_max,
+                                        .value_bytes_max = rows[i].value_bytes_max};
+
+        asked[0] = 0;
+        batch_bytes_max = 0;
+        assert_int_equal(state_span(st, &span, &b->arena, &got, &count, &more), 0);
+        assert_true(count == rows[i].count && more == (count < 40));
+        assert_int_equal(batch_bytes_max / VALUE, rows[i].batch_values);
+        assert_int_equal(got[0].omitted, rows[i].batch_values == 0);
+    }
     state_close(st);
     b->s->ops = real;
     step_size_set(0);
@@ -302,9 +346,15 @@ static void no_operation_accepts_an_invalid_group(void **state)
     uint32_t count;
 
     assert_int_equal(s->ops->state_get(s, g, ROW_KV, key, &b->arena, &row), KV_EINVAL);
-    assert_int_equal(
-        s->ops->state_range(s, g, ROW_KV, key, key, 1, &b->arena, &rows, &count),
-        KV_EINVAL);
+    assert_int_equal(s->ops->state_range(s,
+                                         &(struct store_span){.group = g,
+                                                              .kind = ROW_KV,
+                                                              .begin = key,
+                                                              .end = key,
+                                                              .rows_max = 1,
+                                                              .bytes_max = SIZE_MAX},
+                                         &b->arena, &rows, &count),
+                     KV_EINVAL);
     assert_int_equal(s->ops->state_load(s, g, &meta), KV_EINVAL);
     assert_int_equal(s->ops->checkpoint(s, g, &meta, NULL, 0), KV_EINVAL);
     assert_int_equal(s->ops->state_drop(s, g), KV_EINVAL);
@@ -334,6 +384,7 @@ int main(int argc, char **argv)
         ON_LMDB(rows_in_their_order_fill_the_leaves),
         ON_LMDB(the_store_is_asked_for_what_will_be_needed),
         ON_LMDB(a_read_keeps_no_more_than_a_block),
+        ON_LMDB(large_values_are_read_only_as_far_as_needed),
         ON_LMDB(a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot),
         ON_LMDB(a_delta_is_due_above_half_and_full_at_its_bound),
         ON_LMDB(a_change_without_memory_changes_nothing),

@@ -308,8 +308,12 @@ static void a_group_beyond_the_last_is_refused(void **state)
     assert_int_equal(
         ops->state_get(b->s, beyond, ROW_KV, kv_bytes_str("k"), &b->arena, &row),
         KV_EINVAL);
-    assert_int_equal(ops->state_range(b->s, beyond, ROW_KV, kv_bytes(NULL, 0),
-                                      kv_bytes(NULL, 0), 1, &b->arena, &rows, &count),
+    assert_int_equal(ops->state_range(b->s,
+                                      &(struct store_span){.group = beyond,
+                                                           .kind = ROW_KV,
+                                                           .rows_max = 1,
+                                                           .bytes_max = SIZE_MAX},
+                                      &b->arena, &rows, &count),
                      KV_EINVAL);
     assert_int_equal(ops->checkpoint(b->s, beyond, &meta, NULL, 0), KV_EINVAL);
     assert_int_equal(ops->state_drop(b->s, beyond), KV_EINVAL);
@@ -452,13 +456,19 @@ static void same_rows(struct fixture *a, struct fixture *b, group_id group,
     assert_int_equal(ma.state_hash, mb.state_hash);
     assert_int_equal(ma.rows_count, mb.rows_count);
     assert_int_equal(ma.rows_bytes, mb.rows_bytes);
-    assert_int_equal(a->s->ops->state_range(a->s, group, ROW_KV, kv_bytes(NULL, 0),
-                                            kv_bytes(NULL, 0), UINT32_MAX, &a->arena,
-                                            &ra, &na),
+    assert_int_equal(a->s->ops->state_range(a->s,
+                                            &(struct store_span){.group = group,
+                                                                 .kind = ROW_KV,
+                                                                 .rows_max = UINT32_MAX,
+                                                                 .bytes_max = SIZE_MAX},
+                                            &a->arena, &ra, &na),
                      0);
-    assert_int_equal(b->s->ops->state_range(b->s, group, ROW_KV, kv_bytes(NULL, 0),
-                                            kv_bytes(NULL, 0), UINT32_MAX, &b->arena,
-                                            &rb, &nb),
+    assert_int_equal(b->s->ops->state_range(b->s,
+                                            &(struct store_span){.group = group,
+                                                                 .kind = ROW_KV,
+                                                                 .rows_max = UINT32_MAX,
+                                                                 .bytes_max = SIZE_MAX},
+                                            &b->arena, &rb, &nb),
                      0);
     assert_int_equal(na, rows_count);
     assert_int_equal(nb, rows_count);

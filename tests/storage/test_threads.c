@@ -150,8 +150,12 @@ static void loop_look(struct shared *sh, struct arena *arena)
     expect(sh, ops->state_load(sh->s, THREADS_GROUP, &sm) == 0, "the meta is read");
     expect(sh, sm.applied.pos.index >= checkpoint, "a finished checkpoint is seen");
     arena_reset(arena);
-    rc = ops->state_range(sh->s, THREADS_GROUP, ROW_KV, kv_bytes(NULL, 0),
-                          kv_bytes(NULL, 0), 1000, arena, &rows, &count);
+    rc = ops->state_range(sh->s,
+                          &(struct store_span){.group = THREADS_GROUP,
+                                               .kind = ROW_KV,
+                                               .rows_max = 1000,
+                                               .bytes_max = SIZE_MAX},
+                          arena, &rows, &count);
     expect(sh, rc == 0 && (count == 0 || count == THREADS_ROWS), "all rows or none");
     for (uint32_t i = 1; rc == 0 && i < count; i++) {
         expect(sh, rows[i].rev == rows[0].rev, "all rows are of one checkpoint");
