@@ -160,13 +160,17 @@
     X(leased, BOOL, 0, 0, LEVEL_ATTEMPTS,                                              \
       "As `ttl`, and appends `true` after the `ttl_ms` of a leased key.")             \
     X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS,                                            \
-      "Reads the whole range [at one point in time](transactions.md#snapshot-ranges).")
+      "Reads the whole range [at one point in time]"                                   \
+      "(transactions.md#snapshot-ranges).")                                            \
+    X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS,                         \
+      "A group's page ends at a larger value, with its key and the revision 0.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
 
 /* Options that only nodes send. The JSON API does not offer them. */
-#define RPC_OPTIONS_INTERNAL (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys))
+#define RPC_OPTIONS_INTERNAL                                                           \
+    (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys) | RPC_OPT(value_bytes))
 
 /* The sets of options that methods take. */
 #define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward))
@@ -181,7 +185,7 @@
 #define RPC_TAKES_COUNT (RPC_TAKES_SPAN | RPC_OPT(partial) | RPC_OPT(step_keys))
 #define RPC_TAKES_RANGE                                                                \
     (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(limit_bytes) | RPC_OPT(ttl) |           \
-     RPC_OPT(long_ttl) | RPC_OPT(leased) | RPC_OPT(snapshot))
+     RPC_OPT(long_ttl) | RPC_OPT(leased) | RPC_OPT(snapshot) | RPC_OPT(value_bytes))
 #define RPC_TAKES_LOCKS (RPC_TAKES_SPAN | RPC_OPT(limit) | RPC_OPT(by))
 #define RPC_TAKES_PREPARE                                                              \
     (RPC_TAKES_ANY | RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(ack) | RPC_OPT(idem) |  \

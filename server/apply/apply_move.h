@@ -85,6 +85,7 @@ struct apply_range {
     uint32_t rows_max;          /* At least 1. */
     size_t bytes_max;           /* As in state_range(). */
     bool counts_only;           /* `rows` stays NULL, and no value is read. */
+    size_t value_bytes_max;     /* As in struct store_span. */
     /* The result, in the caller's arena: */
     struct row *rows;
     uint32_t count;

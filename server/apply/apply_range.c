@@ -23,6 +23,12 @@ struct walk {
 
 static int range_whole(struct apply *a, struct apply_range *io, struct arena *arena)
 {
+    const struct store_span span = {.kind = io->kind,
+                                    .begin = io->begin,
+                                    .end = io->end,
+                                    .rows_max = io->rows_max,
+                                    .bytes_max = io->bytes_max,
+                                    .value_bytes_max = io->value_bytes_max};
     struct move_cursor next;
     int rc;
 
@@ -32,8 +38,7 @@ static int range_whole(struct apply *a, struct apply_range *io, struct arena *ar
         io->more = io->next.len > 0;
         return rc;
     }
-    rc = state_range(a->st, io->kind, io->begin, io->end, io->rows_max, io->bytes_max,
-                     arena, &io->rows, &io->count, &io->more);
+    rc = state_span(a->st, &span, arena, &io->rows, &io->count, &io->more);
     if (rc != 0 || !io->more) {
         return rc;
     }
@@ -67,6 +72,10 @@ static int row_add(struct walk *w, struct kv_bytes key)
         *row = (struct row){.kind = r->kind};
         w->bytes += COLD_ROW_BYTES;
         rc = 0;
+    }
+    if (rc == 0 && r->value_bytes_max != 0 && row->value.len > r->value_bytes_max) {
+        *row = (struct row){.kind = r->kind, .omitted = true};
+        w->bytes = r->bytes_max;
     }
     if (rc == 0 && w->arena->used_bytes == used_bytes) { /* It is a view of a delta. */
         rc = arena_copy(w->arena, row->value, &row->value);
@@ -120,9 +129,13 @@ int apply_range(struct apply *a, struct apply_range *io, struct arena *arena)
     bool more = true;
     int rc = 0;
 
-    *io = (struct apply_range){io->kind,      io->begin,
-                               io->end,       io->rows_max,
-                               io->bytes_max, .counts_only = io->counts_only};
+    *io = (struct apply_range){io->kind,
+                               io->begin,
+                               io->end,
+                               io->rows_max,
+                               io->bytes_max,
+                               .counts_only = io->counts_only,
+                               .value_bytes_max = io->value_bytes_max};
     if (a->move.rule.hidden == MOVE_HIDDEN_NONE) {
         return range_whole(a, io, arena);
     }

@@ -297,7 +297,8 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
     struct range_bounds bounds;
     struct apply_range range = {.kind = ROW_KV,
                                 .rows_max = KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX),
-                                .bytes_max = range_bytes_max(o)};
+                                .bytes_max = range_bytes_max(o),
+                                .value_bytes_max = o->value_bytes};
     int rc;
 
     if (!group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {

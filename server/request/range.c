@@ -13,17 +13,22 @@
 /* One group's share. `items` from `at` on are not merged yet. */
 struct range_part {
     struct fanout_part base;
-    uint32_t asks;          /* How often it was asked: each time for twice as much, */
-    bool is_long;           /* until that is as much as an answer can need. */
+    uint32_t asks; /* Each subrequest asks for at least twice as much as the last. */
+    uint32_t bytes_max, value_bytes_max; /* Of the last subrequest. */
+    bool is_long;                        /* It asked for as much as a page can need. */
     bool is_done;           /* No keys follow `items`, at least below `stop`. */
-    struct rpc_item *items; /* Of one answer, so of one moment. */
+    bool lacks_value;       /* The value of the last item exceeds value_bytes_max. */
+    bool is_wanted;         /* The page may need more than `items`. */
+    struct rpc_item *items; /* Of one reply; one allocation with keys and values. */
     uint32_t items_count, at;
+    size_t items_bytes; /* Of keys and values. */
 };
 
 /* A range under way. Lives until its request is answered and no part is under way. */
 struct range {
     struct fanout fanout; /* Its `req` is NULL once the request is answered. */
-    struct arena arena;   /* Everything here, the range itself included. */
+    struct arena arena;   /* Everything but the parts' items. */
+    size_t parts_bytes;   /* Of those. */
     size_t bytes;         /* Counted in ranges. */
     uint32_t limit;
     size_t limit_bytes;
@@ -33,18 +38,23 @@ struct range {
     uint32_t heap_count;
     struct rpc_item *items; /* Merged. */
     uint32_t items_count;
-    size_t items_bytes;
-    struct kv_bytes stop; /* The lowest resume key of an empty page; empty: none. */
-    bool is_at_stop;      /* All items below it are merged. */
+    uint32_t wanted_count; /* Parts in the next round. */
+    struct kv_bytes stop;  /* The page ends below this key; empty: none. */
+    bool is_at_stop;       /* All items below it are merged. */
 };
 
 struct ranges {
     size_t bytes, bytes_max;
     uint32_t count;
+    const struct range *oversized; /* The one range that ignores bytes_max, or NULL. */
 };
 
 enum {
     RANGE_ARENA_BLOCK_BYTES = 16 * 1024,
+    /* The parts of a round may exceed their shares of the page by this much in total. */
+    RANGE_EXCESS_BYTES = 4 * KV_VALUE_BYTES_MAX,
+    /* A range that holds more returns a shorter page instead of starting a round. */
+    RANGE_BYTES_ENOUGH = 2 * RANGE_EXCESS_BYTES,
 };
 
 #define RANGE_BUSY_TEXT \
@@ -84,9 +94,26 @@ uint32_t ranges_count(const struct ranges *rs)
 static void range_account(struct range *g)
 {
     struct ranges *rs = g->fanout.node->ranges;
+    size_t bytes = g->arena.taken_bytes + g->parts_bytes;
 
-    rs->bytes = rs->bytes - g->bytes + g->arena.taken_bytes;
-    g->bytes = g->arena.taken_bytes;
+    rs->bytes = rs->bytes - g->bytes + bytes;
+    g->bytes = bytes;
+}
+
+static void part_clear(struct range *g, struct range_part *p)
+{
+    g->parts_bytes -= p->items_count * sizeof *p->items + p->items_bytes;
+    kv_mem_free(p->items);
+    p->items = NULL;
+    p->items_count = 0;
+    p->items_bytes = 0;
+}
+
+static void parts_clear(struct range *g)
+{
+    for (uint32_t i = 0; g->parts_bytes > 0; i++) {
+        part_clear(g, &g->parts[i]);
+    }
 }
 
 static void range_free(struct range *g)
@@ -94,6 +121,8 @@ static void range_free(struct range *g)
     struct ranges *rs = g->fanout.node->ranges;
     struct arena arena = g->arena;
 
+    parts_clear(g);
+    rs->oversized = rs->oversized == g ? NULL : rs->oversized;
     rs->bytes -= g->bytes;
     rs->count--;
     arena_close(&arena);
@@ -156,17 +185,6 @@ static void heap_build(struct range *g)
     }
 }
 
-static bool range_is_full(const struct range *g)
-{
-    return g->items_count >= g->limit || g->items_bytes >= g->limit_bytes;
-}
-
-/* Is its next key not known? Then nothing more can be merged. */
-static bool part_is_short(const struct range_part *p)
-{
-    return !p->is_done && p->at == p->items_count;
-}
-
 /* Is there a next item that no unread key of an empty page can precede? */
 static bool range_has_next(const struct range *g)
 {
@@ -176,43 +194,69 @@ static bool range_has_next(const struct range *g)
            (g->stop.len == 0 || kv_bytes_compare(p->items[p->at].key, g->stop) < 0);
 }
 
-/* Takes items in order until enough, or until a part has run out that has more. False
- * when such a part has to be asked for more. */
+/* Lowers `stop` to `key`. Returns 0 or KV_ENOMEM. */
+static int range_stop_at(struct range *g, struct kv_bytes key)
+{
+    return g->stop.len == 0 || kv_bytes_compare(key, g->stop) < 0
+               ? arena_copy(&g->arena, key, &g->stop)
+               : 0;
+}
+
+/* Takes the item with the lowest key off the heap, and returns its part. */
+static struct range_part *heap_take(struct range *g)
+{
+    struct range_part *p = &g->parts[g->heap[0]];
+
+    if (++p->at == p->items_count) {
+        g->heap[0] = g->heap[--g->heap_count];
+    }
+    heap_down(g, 0);
+    return p;
+}
+
+/* Merges items up to the first gap: a missing value, or the end of a part that has
+ * more. Then it continues for the length of a page, to find all parts with gaps, so that
+ * one round fills them. Returns false if such a round is needed. */
 static bool range_merge(struct range *g)
 {
-    bool is_short = false, is_long = false;
+    bool is_full = false, lacks_values = false;
+    uint32_t count = 0;
+    size_t bytes = 0;
 
-    g->items_count = 0;
-    g->items_bytes = 0;
+    g->items_count = g->wanted_count = 0;
     for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
-        g->parts[i].at = 0;
-        is_short = is_short || part_is_short(&g->parts[i]);
-    }
-    if (is_short) {
-        return false;
+        struct range_part *p = &g->parts[i];
+
+        p->at = 0;
+        p->is_wanted = !p->is_done && p->items_count == 0;
+        g->wanted_count += p->is_wanted;
     }
     heap_build(g);
-    while (range_has_next(g) && !range_is_full(g)) {
-        struct range_part *p = &g->parts[g->heap[0]];
-        struct rpc_item *item = &p->items[p->at++];
+    while (range_has_next(g) && !is_full) {
+        struct range_part *p = heap_take(g);
+        const struct rpc_item *item = &p->items[p->at - 1];
+        bool is_short = !p->is_done && p->at == p->items_count;
+        bool lacks_value = is_short && p->lacks_value;
 
-        g->items[g->items_count++] = *item;
-        g->items_bytes += item->key.len + item->value.len;
-        if (p->at < p->items_count) {
-            heap_down(g, 0);
-        } else if (p->is_done) {
-            g->heap[0] = g->heap[--g->heap_count];
-            heap_down(g, 0);
-        } else {
-            break;
+        if (g->wanted_count == 0 && !lacks_value) {
+            g->items[g->items_count++] = *item;
         }
+        bytes += item->key.len + (lacks_value ? p->value_bytes_max : item->value.len);
+        is_full = ++count >= g->limit || bytes >= g->limit_bytes ||
+                  (is_short && p->is_long && !lacks_value);
+        p->is_wanted = lacks_value || (is_short && !is_full);
+        g->wanted_count += p->is_wanted;
+        lacks_values |= lacks_value;
     }
-    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
-        is_short = is_short || part_is_short(&g->parts[i]);
-        is_long = is_long || (part_is_short(&g->parts[i]) && g->parts[i].is_long);
+    g->is_at_stop = g->stop.len > 0 && g->wanted_count == 0 && !is_full;
+    if (lacks_values && range_has_next(g)) { /* Fetch no large value beyond the page. */
+        const struct range_part *p = &g->parts[g->heap[0]];
+
+        (void)range_stop_at(g, p->items[p->at].key);
+        range_account(g);
     }
-    g->is_at_stop = g->stop.len > 0 && !is_short && !range_is_full(g);
-    return range_is_full(g) || !is_short || is_long;
+    return g->wanted_count == 0 ||
+           (g->items_count > 0 && g->bytes > RANGE_BYTES_ENOUGH);
 }
 
 /* ---- the answer ---- */
@@ -260,13 +304,23 @@ static void range_answer(struct range *g)
 
 /* ---- parts ---- */
 
-/* Bytes that are taken of a part's answer. */
-static size_t part_bytes_max(const struct range *g, const struct range_part *p)
+/* Sets the size limits of a part's next subrequest. A page has room for few values above
+ * the previous limit, so four times that limit keeps a round near RANGE_EXCESS_BYTES. */
+static void part_limits_raise(const struct range *g, struct range_part *p)
 {
-    size_t share =
-        step_size((uint32_t)(2 * g->limit_bytes / g->fanout.parts_count + 1));
+    size_t bytes = 2 * KV_MAX((size_t)p->bytes_max, p->items_bytes);
+    uint32_t value_bytes = p->value_bytes_max;
 
-    return KV_MIN(share << KV_MIN(p->asks - 1, 20u), g->limit_bytes);
+    if (p->asks == 0) {
+        bytes = step_size((uint32_t)(2 * g->limit_bytes / g->fanout.parts_count + 1));
+        value_bytes = g->fanout.req->rpc.method == RPC_KV_RANGE
+                          ? step_size(RANGE_EXCESS_BYTES / g->fanout.parts_count)
+                          : KV_VALUE_BYTES_MAX;
+    } else if (p->lacks_value) {
+        value_bytes = KV_MAX(4 * value_bytes, RANGE_EXCESS_BYTES / g->wanted_count);
+    }
+    p->bytes_max = (uint32_t)KV_MIN(bytes, g->limit_bytes);
+    p->value_bytes_max = KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX);
 }
 
 /* How many of the first `limit` keys a group is asked for. Its share of hashed keys is
@@ -291,18 +345,25 @@ static bool part_prepare(void *state, void *part, struct rpc_request *q)
     struct range_part *p = part;
     uint32_t share;
 
-    if (!part_is_short(p)) {
+    if (p->asks > 0 && !p->is_wanted) {
         return false;
     }
     share = step_size(part_items_first(g)) << KV_MIN(p->asks, 16u);
+    part_limits_raise(g, p);
     p->asks++;
-    p->is_long = share >= g->limit && part_bytes_max(g, p) == g->limit_bytes;
+    p->is_long = share >= g->limit && p->bytes_max == g->limit_bytes;
     q->options.limit = KV_MIN(share, g->limit);
     q->options.has |= RPC_OPT_BIT(RPC_OPT_limit);
     if (q->method == RPC_KV_RANGE && g->fanout.node->map.level >= LEVEL_WAN) {
-        q->options.limit_bytes = (uint32_t)part_bytes_max(g, p);
+        q->options.limit_bytes = p->bytes_max;
         q->options.has |= RPC_OPT_BIT(RPC_OPT_limit_bytes);
     }
+    if (p->value_bytes_max < KV_VALUE_BYTES_MAX &&
+        g->fanout.node->map.level >= LEVEL_PROGRESS) {
+        q->options.value_bytes = p->value_bytes_max;
+        q->options.has |= RPC_OPT(value_bytes);
+    }
+    q->end = g->stop.len > 0 ? g->stop : q->end;
     return true;
 }
 
@@ -313,11 +374,14 @@ static void round_finish(void *state)
 {
     struct range *g = state;
 
+    if (g->fanout.is_outdated) {
+        parts_clear(g); /* A new plan overwrites the parts. */
+    }
     if (g->fanout.req != NULL && fanout_replan(&g->fanout, &g->arena)) {
         struct request *req = g->fanout.req;
         struct fanout_retry retry = g->fanout.retry;
 
-        range_free(g); /* Otherwise the items of all plans would add up. */
+        range_free(g);
         range_start(req->node, req, retry);
         return;
     }
@@ -333,57 +397,70 @@ static void round_finish(void *state)
     }
 }
 
-/* Makes key and value the arena's, in one piece. */
-static int item_copy(struct arena *a, struct rpc_item *item)
+/* Copies `bytes` to *io_at, advances it, and returns the copy. */
+static struct kv_bytes bytes_put(uint8_t **io_at, struct kv_bytes bytes)
 {
-    uint8_t *both = arena_alloc(a, item->key.len + item->value.len);
-
-    if (both == NULL) {
-        return KV_ENOMEM;
+    if (bytes.len > 0) {
+        memcpy(*io_at, bytes.data, bytes.len);
     }
-    memcpy(both, item->key.data, item->key.len);
-    if (item->value.len > 0) {
-        memcpy(both + item->key.len, item->value.data, item->value.len);
-    }
-    item->key.data = both;
-    item->value.data = both + item->key.len;
-    return 0;
+    *io_at += bytes.len;
+    return kv_bytes(*io_at - bytes.len, bytes.len);
 }
 
-/* Copies a part's items out of its reply, at first only as many as an answer is likely
- * to need. 0 or KV_ENOMEM. */
+/* Replaces a part's items with those of its reply. The size limits are applied here too,
+ * because groups do not get them at older feature levels. Returns 0 or KV_ENOMEM. */
 static int part_take(struct range *g, struct range_part *p,
                      const struct rpc_reply *reply)
 {
-    struct arena *a = &g->arena;
-    size_t bytes_max = part_bytes_max(g, p);
+    struct rpc_item *views = g->items; /* Unused during a round. */
+    uint32_t count = 0;
     size_t bytes = 0;
-    uint32_t i;
+    uint8_t *at;
 
-    p->items = arena_alloc(a, KV_MAX(reply->items.count, 1u) * sizeof(*p->items));
+    part_clear(g, p);
+    p->lacks_value = false;
+    while (count < KV_MIN(reply->items.count, g->limit) && bytes < p->bytes_max &&
+           !p->lacks_value) {
+        struct rpc_item *item = &views[count];
+
+        rpc_reply_item_get(reply, count++, item);
+        p->lacks_value = p->value_bytes_max < KV_VALUE_BYTES_MAX &&
+                         (item->rev == 0 || item->value.len > p->value_bytes_max);
+        item->value.len = p->lacks_value ? 0 : item->value.len;
+        bytes += item->key.len + item->value.len;
+    }
+    p->is_done = count == reply->items.count && !reply->more && !p->lacks_value;
+    if (count == 0) {
+        p->is_done |= reply->next.len > 0;
+        return reply->more && p->is_done ? range_stop_at(g, reply->next) : 0;
+    }
+    p->items = kv_mem_realloc(NULL, count * sizeof *views + bytes);
     if (p->items == NULL) {
         return KV_ENOMEM;
     }
-    for (i = 0; i < reply->items.count && bytes < bytes_max; i++) {
-        struct rpc_item item;
-
-        rpc_reply_item_get(reply, i, &item);
-        bytes += item.key.len + item.value.len;
-        if (item_copy(a, &item) != 0) {
-            return KV_ENOMEM;
-        }
-        p->items[i] = item;
+    at = (uint8_t *)(p->items + count);
+    for (uint32_t i = 0; i < count; i++) {
+        p->items[i] = views[i];
+        p->items[i].key = bytes_put(&at, views[i].key);
+        p->items[i].value = bytes_put(&at, views[i].value);
     }
-    p->items_count = i;
-    p->at = 0;
-    p->is_done = i == reply->items.count && !reply->more;
-    if (reply->items.count == 0 && reply->more && reply->next.len > 0) {
-        p->is_done = true;
-        if (g->stop.len == 0 || kv_bytes_compare(reply->next, g->stop) < 0) {
-            return arena_copy(a, reply->next, &g->stop);
-        }
-    }
+    p->items_count = count;
+    p->items_bytes = bytes;
+    g->parts_bytes += count * sizeof *views + bytes;
     return 0;
+}
+
+/* Decides whether a range may take another reply. Ranges that have items get twice the
+ * memory, and beyond that one of them continues, so that any budget serves any page. */
+static bool range_admit(const struct range *g)
+{
+    struct ranges *rs = g->fanout.node->ranges;
+
+    if (rs->bytes < (g->has_items ? 2 : 1) * rs->bytes_max) {
+        return true;
+    }
+    rs->oversized = rs->oversized == NULL && g->has_items ? g : rs->oversized;
+    return rs->oversized == g;
 }
 
 static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
@@ -396,12 +473,14 @@ static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
     }
     if (reply->error != 0) {
         range_fail(g, reply->error, reply->error_detail);
-    } else if (g->fanout.req != NULL && !g->has_items && range_memory_is_used(n)) {
+    } else if (g->fanout.req != NULL && !range_admit(g)) {
         struct rpc_error error;
 
         admission_error(n, g->fanout.req->lane, n->ranges->bytes / 1024,
                         RANGE_BUSY_TEXT, &error);
-        range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len)); /* Others get on. */
+        range_fail(g, KV_EBUSY, kv_bytes(error.text, error.len));
+        parts_clear(g);
+        range_account(g);
     } else if (g->fanout.req != NULL) {
         g->has_items = true;
         if (part_take(g, part, reply) != 0) {
@@ -432,7 +511,7 @@ static struct range *range_make(struct node *n, struct request *req)
     struct range *g;
     uint32_t limit = req->rpc.options.limit;
 
-    arena_init(&arena, RANGE_ARENA_BLOCK_BYTES, n->ranges->bytes_max / 2);
+    arena_init(&arena, RANGE_ARENA_BLOCK_BYTES, 0);
     g = fanout_new(&range_ops, req, &arena);
     if (g == NULL) {
         arena_close(&arena);
@@ -506,7 +585,7 @@ static void range_add_up(const struct request *req, void *ctx)
         const struct range *g = (const struct range *)f;
 
         sum->count++;
-        sum->bytes += g->arena.taken_bytes;
+        sum->bytes += g->arena.taken_bytes + g->parts_bytes;
         arena_check(&g->arena);
     }
 }

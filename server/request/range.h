@@ -6,6 +6,9 @@
  * sends to the group's leader. A part asks for little more than its share; if a group
  * has more in the merged order, it is asked again for twice as much, and so on.
  *
+ * A group returns only the key of a large value at first. Further rounds fetch the
+ * values that belong to the page, so its memory does not grow with the number of groups.
+ *
  * Each part is of one moment and linearizable by itself; there is no snapshot across
  * groups. The range starts over if slots change their group meanwhile (fanout.h).
  *

@@ -245,6 +245,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("leased");
     case RPC_OPT_snapshot:
         return FLAG("snapshot");
+    case RPC_OPT_value_bytes:
+        return NUMBER("value_bytes", 1, KV_VALUE_BYTES_MAX);
     case RPC_OPT_step_keys:
         return NUMBER("step_keys", 1, KV_RANGE_ITEMS_MAX);
     case RPC_OPT_layout:

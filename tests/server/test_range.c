@@ -401,52 +401,88 @@ static void limit_bytes_reaches_no_other_node_below_its_level(void **state)
     }
 }
 
-/* What many groups have to say at once is far more than one range may hold. */
-static void many_groups_need_little_memory(void **state)
+static bool bytes_count(struct net *net, uint32_t from, uint32_t to,
+                        struct kv_bytes frames)
 {
-    enum {
-        LARGE = 120
+    (void)from;
+    (void)to;
+    *(size_t *)net->lose_ctx += frames.len;
+    return false;
+}
+
+/* Reads `count` keys whose values have sizes[0] and sizes[1] bytes in turn. Returns the
+ * most bytes that nodes exchanged for one page. */
+static size_t full_pages_read(struct asker *a, uint32_t count, const uint32_t sizes[2])
+{
+    size_t sent = 0, sent_max = 0;
+    char key[16];
+
+    a->net->lose = bytes_count;
+    a->net->lose_ctx = &sent;
+    for (uint32_t seen = 0; seen < count; sent = 0) {
+        size_t bytes = 0;
+
+        snprintf(key, sizeof(key), "%04u", seen);
+        ask(a, key, "", 0);
+        assert_int_equal(a->r.error, 0);
+        for (uint32_t i = 0; i < a->r.items.count; i++, seen++) {
+            struct rpc_item item;
+
+            rpc_reply_item_get(&a->r, i, &item);
+            snprintf(key, sizeof(key), "%04u", seen);
+            assert_true(kv_bytes_equal(item.key, kv_bytes_str(key)));
+            assert_int_equal(item.value.len, sizes[seen % 2]);
+            bytes += item.key.len + item.value.len;
+        }
+        assert_int_equal(a->r.more, seen < count);
+        assert_true(!a->r.more || bytes >= KV_RANGE_BYTES_MAX);
+        sent_max = KV_MAX(sent_max, sent);
+    }
+    a->net->lose = NULL;
+    a->net->lose_ctx = NULL;
+    return sent_max;
+}
+
+static void the_smallest_budget_serves_full_pages(void **state)
+{
+    static uint8_t value[KV_VALUE_BYTES_MAX];
+    static const struct {
+        uint32_t groups, count, sizes[2];
+    } rows[] = {
+        {8, 300, {10000, 10000}},
+        {16, 120, {60000, 60000}},
+        {64, 100, {70000, 0}},
+        {32, 24, {KV_VALUE_BYTES_MAX, 600000}},
     };
-    const struct net_options o = {.nodes = 1, .groups = 16, .replicas = 1};
-    struct net *net = net_new(&o);
-    struct asker a = {.net = net};
-    uint8_t *value = kv_mem_zalloc(60 * 1000);
-    struct rpc_request q;
-    uint32_t seen = 0;
-    char key[16] = "";
 
-    step_size_set(UINT32_MAX); /* The memory of usual steps. */
     (void)state;
-    net->nodes[1].config.memory_bytes_max = (size_t)80 * 1024 * 1024;
-    net_start_all(net);
-    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
-    a.c = net_connect(net, 1);
-    assert_int_equal(rpc_decoder_init(&a.d), 0);
-    for (uint32_t i = 0; i < LARGE; i++) {
-        snprintf(key, sizeof(key), "%03u", i);
-        rpc_request_init(&q, RPC_KV_PUT, 0);
-        q.key = kv_bytes_str(key);
-        q.value = kv_bytes(value, 60 * 1000);
-        assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
-        assert_int_equal(a.r.error, 0);
-    }
-    while (seen < LARGE) {
-        struct rpc_item item;
+    step_size_set(UINT32_MAX);
+    for (size_t r = 0; r < KV_ARRAY_COUNT(rows); r++) {
+        struct net *net = net_new(
+            &(struct net_options){.nodes = 3, .groups = rows[r].groups, .replicas = 1});
+        struct asker a = {.net = net};
+        struct rpc_request q;
+        char key[16];
 
-        snprintf(key, sizeof(key), "%03u", seen);
-        rpc_request_init(&q, RPC_KV_RANGE, 0);
-        q.begin = kv_bytes_str(key);
-        assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
-        assert_int_equal(a.r.error, 0);
-        assert_true(a.r.items.count >= 1);
-        rpc_reply_item_get(&a.r, 0, &item);
-        assert_true(kv_bytes_equal(item.key, kv_bytes_str(key)));
-        seen += a.r.items.count;
-        assert_int_equal(a.r.more, seen < LARGE);
+        net->nodes[1].config.memory_bytes_max = (size_t)16 << 20;
+        net_start_all(net);
+        assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+        a.c = net_connect(net, 1);
+        assert_int_equal(rpc_decoder_init(&a.d), 0);
+        for (uint32_t i = 0; i < rows[r].count; i++) {
+            snprintf(key, sizeof(key), "%04u", i);
+            rpc_request_init(&q, RPC_KV_PUT, 0);
+            q.key = kv_bytes_str(key);
+            q.value = kv_bytes(value, rows[r].sizes[i % 2]);
+            assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
+            assert_int_equal(a.r.error, 0);
+        }
+        assert_in_range(full_pages_read(&a, rows[r].count, rows[r].sizes), 1, 6 << 20);
+        net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
+        (void)full_pages_read(&a, rows[r].count, rows[r].sizes);
+        rpc_decoder_close(&a.d);
+        net_free(net);
     }
-    kv_mem_free(value);
-    rpc_decoder_close(&a.d);
-    net_free(net);
     step_size_set(0);
 }
 
@@ -683,7 +719,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(large_values_end_a_reply_early),
         cmocka_unit_test(a_page_ends_with_the_item_that_reaches_limit_bytes),
         cmocka_unit_test(limit_bytes_reaches_no_other_node_below_its_level),
-        cmocka_unit_test(many_groups_need_little_memory),
+        cmocka_unit_test(the_smallest_budget_serves_full_pages),
         cmocka_unit_test(one_group_may_have_more_than_its_share_of_bytes),
         cmocka_unit_test(items_say_what_is_left_of_them),
         cmocka_unit_test(a_page_shows_all_that_its_token_has_seen),
