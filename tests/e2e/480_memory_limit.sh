@@ -19,23 +19,6 @@ metric() { curl -fsS --max-time 60 "http://127.0.0.1:$(http_port 1)/metrics" | a
 puts() { ctl -o simple bench --warmup 0s --connections shared --clients 64 --duration "${LOAD_S:-6}s" "$@"; }
 small_puts() { puts --flight 4 --bytes 1000 --keys "$keys" "$@"; }
 
-# Prints the highest anonymous memory of a node in MiB, until standard input ends.
-peak_mb() {
-  "$python" -c '
-import glob, re, select, sys
-peak = 0
-while True:
-    for name in glob.glob(sys.argv[1] + "/n*/pid"):
-        try:
-            status = open("/proc/%d/status" % int(open(name).read())).read()
-            peak = max(peak, int(re.search(r"RssAnon:\s*(\d+)", status)[1]))
-        except (OSError, ValueError, TypeError):
-            pass  # The node is down.
-    if select.select([sys.stdin], [], [], 0.02)[0]:
-        break
-print(peak // 1024)' "$CLUSTER_DIR"
-}
-
 # fits "sentence" COMMAND...: the command succeeds, all nodes serve, and none took too much.
 fits() {
   local sentence=$1 peak status

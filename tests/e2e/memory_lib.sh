@@ -29,3 +29,20 @@ all_ready() {
   local i
   for i in 1 2 3; do within 30 is_ready $i > /dev/null || return; done
 }
+
+# Prints the highest anonymous memory of a node in MiB, until standard input ends.
+peak_mb() {
+  "$python" -c '
+import glob, re, select, sys
+peak = 0
+while True:
+    for name in glob.glob(sys.argv[1] + "/n*/pid"):
+        try:
+            status = open("/proc/%d/status" % int(open(name).read())).read()
+            peak = max(peak, int(re.search(r"RssAnon:\s*(\d+)", status)[1]))
+        except (OSError, ValueError, TypeError):
+            pass  # The node is down.
+    if select.select([sys.stdin], [], [], 0.02)[0]:
+        break
+print(peak // 1024)' "$CLUSTER_DIR"
+}
