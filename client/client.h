@@ -16,6 +16,7 @@
 #include "client/budget.h"
 #include "client/kv.h"
 #include "client/latency.h"
+#include "common/io/lookup.h"
 #include "common/io/stream.h"
 #include "common/base/arena.h"
 #include "common/base/check.h"
@@ -215,7 +216,7 @@ struct kv_conn {
     bool is_writing;     /* stream_write is under way over `out`. */
     bool is_failing;     /* The timer will break it with `error`. */
     bool is_answer_late; /* `addrs` arrived after the attempt that looked them up. */
-    bool gai_busy;       /* uv_getaddrinfo has not called back. */
+    bool gai_busy;       /* The lookup `gai` has not called back. */
     bool has_timer;      /* `timer` was initialized. */
     bool is_separate;    /* It has left a share, and joins none again. */
     uint64_t heard_at;   /* Last byte received, ms. */
@@ -244,7 +245,7 @@ struct kv_conn {
     char port[8];
     struct call_link paced; /* PACED: on io->paced. */
     uv_timer_t timer;
-    uv_getaddrinfo_t gai;
+    struct lookup gai;
     uv_connect_t connect;
     struct sockaddr_storage addrs[CONN_ADDRS_MAX];
     uint32_t addrs_count;

@@ -142,7 +142,7 @@ void kv_conn_end(struct kv_conn *conn)
         call_link_remove(&conn->paced);
     }
     if (conn->gai_busy) {
-        (void)uv_cancel((uv_req_t *)&conn->gai);
+        lookup_cancel(&conn->gai);
     }
     if (conn->has_timer) {
         uv_close((uv_handle_t *)&conn->timer, on_timer_closed);
@@ -357,7 +357,7 @@ static void conn_connect_address(struct kv_conn *conn)
     }
 }
 
-static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *list)
+static void on_resolved(struct lookup *request, int status, const struct addrinfo *list)
 {
     struct kv_conn *conn = request->data;
     struct kv_client *c = conn->client;
@@ -366,7 +366,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     conn->gai_busy = false;
     if (!has_tcp(conn)) {
         conn->addrs_count = conn->addr_next = 0;
-        for (struct addrinfo *at = list; status == 0 && at != NULL; at = at->ai_next) {
+        for (const struct addrinfo *at = list; at != NULL; at = at->ai_next) {
             if (conn->addrs_count < CONN_ADDRS_MAX) {
                 memcpy(&conn->addrs[conn->addrs_count++], at->ai_addr, at->ai_addrlen);
             }
@@ -386,7 +386,6 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     } else if (conn->state == CONN_IDLE && ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
     }
-    uv_freeaddrinfo(list);
     kv_client_unhold(c);
 }
 
@@ -394,7 +393,6 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
 static void conn_resolve(struct kv_conn *conn)
 {
     struct kv_client *c = conn->client;
-    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM}; /* v4 and v6. */
     int port = (int)strtol(conn->port, NULL, 10);
     int rc;
 
@@ -407,10 +405,9 @@ static void conn_resolve(struct kv_conn *conn)
     }
     conn->gai.data = conn;
     conn->state = CONN_RESOLVING;
-    rc = uv_getaddrinfo(c->loop, &conn->gai, on_resolved, conn->host, conn->port,
-                        &hints);
+    rc = lookup_start(c->loop, &conn->gai, on_resolved, conn->host, conn->port);
     if (rc != 0) {
-        conn_fail_soon(conn, KV_ECONNECT, rc, "getaddrinfo");
+        conn_fail_soon(conn, KV_ECONNECT, rc, "cannot start a name lookup");
         return;
     }
     conn->gai_busy = true;

@@ -6,8 +6,7 @@
  * session for retries of the parent's.
  *
  * A client with a private loop therefore starts again with a new loop, session and
- * connections. It abandons the old ones instead of closing them: libuv cannot close a
- * loop whose name lookup was running in a thread of the parent, and a daemon may have
+ * connections. It abandons the old ones instead of closing them: a daemon may have
  * closed the descriptors and reused their numbers.
  *
  * A client on the caller's loop cannot leave that loop, so it refuses new calls. If the

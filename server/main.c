@@ -745,12 +745,6 @@ static int kvd_main(struct kvd *k, enum config_action action)
     if (status == 0 && action == CONFIG_RUN) {
         fprintf(stderr, "%skvd: stopped\n", mark(LOG_INFO));
     }
-    if (k->env.is_loop_busy) {
-        /* A thread that waits for a name server still uses the loop, and exit() would
-         * wait for that thread. */
-        (void)fflush(stdout);
-        _exit(status);
-    }
     return status;
 }
 

@@ -8,8 +8,6 @@
 
 /* Runs kvctl and returns its exit status. */
 int ctl_run(int argc, char **argv);
-/* The same for a process that exits afterward: it does not wait for name lookups. */
-int ctl_main(int argc, char **argv);
 
 /* Parses the command line into `ctl`. Returns CTL_OK, or CTL_USAGE after a message. */
 int ctl_args_parse(struct ctl *ctl, int argc, char **argv);

@@ -5,5 +5,5 @@
 
 int main(int argc, char **argv)
 {
-    return ctl_main(argc, uv_setup_args(argc, argv));
+    return ctl_run(argc, uv_setup_args(argc, argv));
 }

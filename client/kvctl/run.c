@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/kvctl/core/loop.h"
@@ -11,10 +10,6 @@
 #include "client/kvctl/core/token.h"
 #include "client/kvctl/kvctl.h"
 #include "common/util/parse.h"
-
-enum {
-    EXIT_WAIT_NS = 500 * 1000 * 1000,
-};
 
 /* Closed standard streams: their numbers must not go to sockets. What is opened in
  * their place fails as they do, so that a result that cannot be written is an error. */
@@ -49,32 +44,7 @@ static void environment_tidy(struct ctl *ctl)
     }
 }
 
-static void on_exit_due(int number, siginfo_t *info, void *context)
-{
-    (void)number;
-    (void)context;
-    _exit(info->si_value.sival_int);
-}
-
-/* kv_free() and exit() wait for name lookups, which cannot be canceled and take as long
- * as a dead name server needs. Ends the process soon in any case. */
-static void exit_soon(int status, int ended_by)
-{
-    struct sigaction action = {.sa_sigaction = on_exit_due, .sa_flags = SA_SIGINFO};
-    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL,
-                             .sigev_signo = SIGALRM,
-                             .sigev_value.sival_int =
-                                 ended_by != 0 ? 128 + ended_by : status};
-    struct itimerspec due = {.it_value.tv_nsec = EXIT_WAIT_NS};
-    timer_t timer;
-
-    if (sigaction(SIGALRM, &action, NULL) == 0 &&
-        timer_create(CLOCK_MONOTONIC, &event, &timer) == 0) {
-        (void)timer_settime(timer, 0, &due, NULL);
-    }
-}
-
-static int run(int argc, char **argv, bool is_process)
+int ctl_run(int argc, char **argv)
 {
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     static const struct sigaction usual = {.sa_handler = SIG_DFL};
@@ -103,15 +73,10 @@ static int run(int argc, char **argv, bool is_process)
         status = CTL_DATA;
     }
     status = ctl_flush(status);
-    if (is_process) {
-        exit_soon(status, ctl.ended_by);
-    }
     kv_free(ctl.client);
     ctl_loop_close(&ctl);
     url_wipe(&ctl.url);
-    if (!ctl.has_lookups) {
-        arena_close(&ctl.arena);
-    }
+    arena_close(&ctl.arena);
     terminal_filter_close(&out);
     terminal_filter_close(&err);
     if (ctl.ended_by != 0) {
@@ -120,14 +85,4 @@ static int run(int argc, char **argv, bool is_process)
         (void)raise(ctl.ended_by);
     }
     return status;
-}
-
-int ctl_run(int argc, char **argv)
-{
-    return run(argc, argv, false);
-}
-
-int ctl_main(int argc, char **argv)
-{
-    return run(argc, argv, true);
 }

@@ -143,10 +143,11 @@ $(LIBKV): $(LIBKV_OBJ) $(LIBCLIENT).list
 	$(Q)$(OBJCOPY) --localize-hidden $(O)/libkv.o
 	$(Q)rm -f $@ && $(AR) rcs $@ $(O)/libkv.o
 
+# nodelete: a thread of common/io/lookup.c may still run after dlclose().
 LIBKV_LINK := $(O)/libkv.so.$(SOVERSION)
 $(LIBKV_LINK): $(call pic,$(CLIENT_SRC) $(KVBASE_SRC)) $(LIBCLIENT).list $(wildcard client/libkv.map)
 	$(call say,LD,$@)
-	$(Q)$(CC) -shared -Wl,-soname,libkv.so.$(SOVERSION) \
+	$(Q)$(CC) -shared -Wl,-soname,libkv.so.$(SOVERSION) -Wl,-z,nodelete \
 	  $(if $(filter release,$(MODE)),-Wl$(comma)-z$(comma)defs) \
 	  $(patsubst %,-Wl$(comma)--version-script=%,$(wildcard client/libkv.map)) \
 	  $(filter-out -pie,$(ALL_LDFLAGS)) -o $@ $(filter %.o,$^) $(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls)

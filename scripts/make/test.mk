@@ -51,9 +51,10 @@ $(patsubst %.c,$(O)/%,$(shell grep -l '^\#include "$(1).h"' $(TEST_SRC))): $(cal
 endef
 $(foreach f,$(basename $(wildcard tests/lib/*_fixture.h)),$(eval $(call fixture_rule,$(f))))
 # What these tests put something in front of.
+$(TEST_BIN): private LDFLAGS += $(if $(filter %/fake_server_fixture_clock.o,$^),-Wl$(comma)--wrap=lookup_start)
 $(O)/tests/client/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc arena_zalloc arena_copy rpc_decoder_init rpc_reply_decode \
-  $(addprefix uv_,loop_init random tcp_init tcp_connect getaddrinfo) \
+  $(addprefix uv_,loop_init random tcp_init tcp_connect async_init) \
   $(addprefix stream_,open read_start try_write))
 $(O)/tests/storage/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc model_record)
@@ -70,7 +71,7 @@ UNIT_ONE_THREAD := %/test_linear_search.c %/test_append.c \
   backup_file backup_merge backup_out child demo_frame demo_keys demo_ledger hist import \
   installed job_rule keys local_directory partition_proxy rescue_decide top))
 ifeq ($(MODE)$(T),tsan)
-  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) \
+  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) tests/common/test_lookup.c \
     $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
     $(filter-out $(UNIT_ONE_THREAD) \
       $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
@@ -95,7 +96,7 @@ else ifeq ($(UNITS),slow)
 else ifeq ($(UNITS)-$(MODE),sanitized-asan)
   UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
-  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
+  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/common/% tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))

@@ -473,24 +473,17 @@ static void handles_init(struct uv_env *e)
     KV_ASSERT(rc == 0);
 }
 
-/* Closes the loop's own handles and runs the loop until nothing is left in it. Only a
- * name server that does not answer can make it give up, after two seconds. */
-static bool loop_drain(struct uv_env *e)
+/* Closes the loop's own handles and runs the loop until nothing is left in it. */
+static void loop_drain(struct uv_env *e)
 {
-    uint64_t end_ms = clock_ms() + 2000;
-
     uv_close((uv_handle_t *)&e->prepare, NULL);
     uv_close((uv_handle_t *)&e->check, NULL);
     uv_close((uv_handle_t *)&e->timer, NULL);
     uv_close((uv_handle_t *)&e->sweep, NULL);
-    while (uv_run(&e->loop, UV_RUN_NOWAIT) != 0) {
-        if (clock_ms() >= end_ms) {
-            return false;
-        }
-        uv_sleep(1);
+    while (uv_run(&e->loop, UV_RUN_DEFAULT) != 0) {
+        /* A pending uv_stop() has ended that run. */
     }
     KV_ASSERT(uv_loop_close(&e->loop) == 0);
-    return true;
 }
 
 int uv_env_init(struct uv_env *e, const struct uv_env_options *o)
@@ -569,12 +562,10 @@ void uv_env_close(struct uv_env *e)
     uv_disk_stop(&e->disk);
     uv_net_stop(&e->net);
     uv_handshakes_stop(&e->handshakes);
-    e->is_loop_busy = !loop_drain(e);
-    if (!e->is_loop_busy) {
-        uv_net_close(&e->net);
-        uv_handshakes_close(&e->handshakes);
-        uv_tls_close(&e->tls);
-    }
+    loop_drain(e);
+    uv_net_close(&e->net);
+    uv_handshakes_close(&e->handshakes);
+    uv_tls_close(&e->tls);
     if (e->log != NULL) {
         log_sink_flush(e->log, wall_ms(), true);
     }

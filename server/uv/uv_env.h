@@ -80,7 +80,6 @@ struct uv_env {
     bool halted; /* Nothing the node wants is carried out any more. */
     int halt_code;
     char halt_why[512];
-    bool is_loop_busy; /* After uv_env_close(): this memory must not be freed. */
     bool stopping;
     uint64_t stop_deadline_ms;
 

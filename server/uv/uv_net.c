@@ -490,7 +490,16 @@ uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms)
     return ms;
 }
 
-static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
+static void dial_fail_unresolved(struct uv_sock *s, int status)
+{
+    uv_env_log(s->net->e, LOG_WARN,
+               "dial=failed host=%s cause=\"the name does not resolve: %s\"",
+               s->dial.resolve.host, uv_strerror(status));
+    dial_done(s, status);
+}
+
+static void on_resolved(struct lookup *request, int status,
+                        const struct addrinfo *found)
 {
     struct uv_sock *s = request->data;
     struct sockaddr_storage address;
@@ -512,33 +521,25 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
             uv_sock_deadline(s, uv_env_now_ms(s->net->e) + UV_NET_DIAL_MS);
             dial_connect(s, &address);
         } else {
-            uv_env_log(s->net->e, LOG_WARN,
-                       "dial=failed host=%s cause=\"the name does not resolve: %s\"",
-                       s->dial.resolve.host, uv_strerror(status));
-            dial_done(s, status);
+            dial_fail_unresolved(s, status);
         }
     }
-    uv_freeaddrinfo(found);
 }
 
 /* Looks a name up; the dial goes on in on_resolved(). */
 static void dial_resolve(struct uv_sock *s, const char *host)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct uv_net *net = s->net;
-    int rc = UV_EAI_AGAIN;
+    int rc;
 
     s->dial.resolve.request.data = s;
     s->dial.resolve.begin_ms = uv_env_now_ms(net->e);
     uv_sock_deadline(s, s->dial.resolve.begin_ms + UV_NET_LOOKUP_MS);
     (void)snprintf(s->dial.resolve.host, sizeof s->dial.resolve.host, "%s", host);
-    if (net->unplaced < UV_NET_RESOLVES_MAX) {
-        rc = uv_getaddrinfo(&net->e->loop, &s->dial.resolve.request, on_resolved, host,
-                            NULL, &hints);
-    }
+    rc = lookup_start(&net->e->loop, &s->dial.resolve.request, on_resolved, host, "0");
     s->resolving = rc == 0;
     if (rc != 0) {
-        dial_done(s, rc);
+        dial_fail_unresolved(s, rc);
     }
 }
 

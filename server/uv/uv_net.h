@@ -45,7 +45,6 @@ enum {
     UV_NET_LOOKUP_SLOW_MS = 1000,    /* A longer lookup is logged and reported, */
     UV_NET_LOOKUP_REPORT_MS = 10000, /* for so long. */
     UV_NET_TURNS = 251,
-    UV_NET_RESOLVES_MAX = 64, /* Look-ups that outlive their dial; then names fail. */
     UV_NET_BACKLOG = 8192,
     UV_NET_PIECE_BYTES = 16 * 1024, /* Read from each of many sockets at once. */
     UV_NET_SPARE_FILES = 4,         /* To turn connections away when none is free. */
@@ -97,8 +96,7 @@ struct uv_net {
     uint32_t slots_free_count;
     uint64_t id_counter;
     uint32_t counts[UV_SOCK_KINDS_COUNT]; /* In slots, by kind. */
-    uint32_t unplaced; /* Without a slot and not yet given back: turned away, or still
-                        * resolving a name that nobody waits for any more. */
+    uint32_t unplaced; /* Sockets that were turned away and are not freed yet. */
 
     /* By a hash of name and port: which of the name's addresses is dialed next. It
      * advances with each dial that does not connect. */

@@ -181,12 +181,6 @@ void uv_sock_free(struct uv_sock *s)
 {
     struct uv_net *net = s->net;
 
-    if (s->closed && s->resolving && s->id != 0) {
-        /* A name server may take its time; the slot is not to wait for it. */
-        slot_give(net, s);
-        s->id = 0;
-        net->unplaced++;
-    }
     if (!s->closed || s->resolving) {
         return;
     }
@@ -273,7 +267,7 @@ void uv_sock_close(struct uv_sock *s)
         s->in_links = false;
     }
     if (s->resolving) {
-        uv_cancel((uv_req_t *)&s->dial.resolve.request);
+        lookup_cancel(&s->dial.resolve.request);
     }
     stream_close(&s->stream);
 }

@@ -13,6 +13,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "common/io/lookup.h"
 #include "common/io/stream.h"
 #include "common/base/bytes.h"
 #include "common/base/check.h"
@@ -106,7 +107,7 @@ struct uv_sock {
             struct sockaddr_storage address;
         } connect;
         struct {
-            uv_getaddrinfo_t request;
+            struct lookup request;
             char host[KV_HOST_BYTES_MAX + 1]; /* For the log. */
             uint64_t begin_ms;
         } resolve;

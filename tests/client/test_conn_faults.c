@@ -182,7 +182,7 @@ static void a_client_that_routes_asks_who_leads(void **state)
 /* Completes the lookup with 127.0.0.11, 127.0.0.12, ... */
 static void resolve(int status, uint32_t count)
 {
-    uv_getaddrinfo_t *request = fx.lookup;
+    struct lookup *request = fx.lookup;
     struct sockaddr_in addrs[8];
     struct addrinfo list[8];
 
@@ -273,7 +273,7 @@ static void a_lookup_may_fail_in_each_way(void **state)
     fx_advance(1000);
     fx.lookup_error = UV_ENOMEM;
     get();
-    EXPECT(FAILED(NAME, "CONNECT", "getaddrinfo: not enough memory"));
+    EXPECT(FAILED(NAME, "CONNECT", "cannot start a name lookup: not enough memory"));
     fx_advance(1000);
     get();
     resolve(0, 1);
@@ -306,7 +306,7 @@ static void slow_lookup_is_reused_or_discarded(void **state)
     fx_clear_trace();
     get();
     fx_free_client();
-    resolve(0, 1); /* Too late to cancel. */
+    resolve(UV_ECANCELED, 0);
     EXPECT(
         LOOKUP
         "get: CLOSED \"kv.get \"k\": CLOSED: the client was freed while the call was "

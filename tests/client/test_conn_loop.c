@@ -222,16 +222,17 @@ static void work_done(uv_work_t *work, int status)
     (void)status;
 }
 
-/* The pool is busy with the program's own work: the lookup has not begun, and does not
- * hold the client. */
-static void a_lookup_that_has_not_begun_is_given_up(void **state)
+static void a_lookup_does_not_wait_for_the_thread_pool(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
     struct probe p = {0};
     struct pool pool;
+    char endpoint[32];
 
-    options.endpoints = "localhost:1";
+    (void)snprintf(endpoint, sizeof endpoint, "localhost:%u",
+                   fake_server_port(rig->server));
+    options.endpoints = endpoint;
     rig_client(rig, &options);
     assert_int_equal(uv_sem_init(&pool.gate, 0), 0);
     for (int i = 0; i < POOL; i++) {
@@ -240,14 +241,10 @@ static void a_lookup_that_has_not_begun_is_given_up(void **state)
                          0);
     }
     assert_int_equal(kv_start(rig->client, put_request(), probe_on_done, &p), 0);
-    (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
+    rig_run(rig, &p, 1);
+    assert_int_equal(p.outcome, KV_DONE);
     kv_free(rig->client);
     rig->client = NULL;
-    assert_int_equal(p.outcome, KV_NOT_DONE);
-    for (int i = 0; i < 100; i++) { /* All that is left is the program's own. */
-        (void)uv_run(&rig->loop, UV_RUN_NOWAIT);
-    }
-    assert_int_equal(rig->loop.active_reqs.count, POOL);
     for (int i = 0; i < POOL; i++) {
         uv_sem_post(&pool.gate);
     }
@@ -311,7 +308,7 @@ int main(int argc, char **argv)
         ALONE(a_program_that_was_busy_loses_no_time),
         WITH_RIG(the_loop_runs_for_calls_and_connections_only),
         ALONE(a_client_that_waits_to_write_may_go),
-        WITH_RIG(a_lookup_that_has_not_begun_is_given_up),
+        WITH_RIG(a_lookup_does_not_wait_for_the_thread_pool),
         ALONE(many_clients_are_read_in_batches_once_per_iteration),
     };
 

@@ -46,10 +46,8 @@ WRAP(int, uv_tcp_connect,
      (uv_connect_t * request, uv_tcp_t *tcp, const struct sockaddr *to,
       uv_connect_cb callback),
      (request, tcp, to, callback), UV_EADDRNOTAVAIL)
-WRAP(int, uv_getaddrinfo,
-     (uv_loop_t * loop, uv_getaddrinfo_t *request, uv_getaddrinfo_cb callback,
-      const char *node, const char *service, const struct addrinfo *hints),
-     (loop, request, callback, node, service, hints), UV_ENOMEM)
+WRAP(int, uv_async_init, (uv_loop_t * loop, uv_async_t *async, uv_async_cb callback),
+     (loop, async, callback), UV_EMFILE)
 WRAP(int, stream_open, (struct stream * s), (s), UV_EMFILE)
 WRAP(int, stream_read_start, (struct stream * s), (s), UV_EIO)
 WRAP(ssize_t, stream_try_write, (struct stream * s, struct kv_bytes bytes), (s, bytes),

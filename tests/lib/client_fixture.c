@@ -444,7 +444,7 @@ int fx_teardown(void **state)
     fx_free_client();
     (void)fx_run();
     assert_int_equal(fx.handles, 0);
-    assert_int_equal(fx.lookups, 0);
+    assert_null(fx.lookup);
     buf_close(&fx.out);
     rpc_decoder_close(&fx.decoder);
     return 0;

@@ -89,9 +89,9 @@ struct client_fixture {
     bool traces_sockets, traces_deadlines, traces_nothing;
     struct buf out; /* What fx_send() sends next. */
     struct rpc_decoder decoder;
-    void (*on_block)(void);   /* Answers for node 1 during a blocking call. */
-    uv_getaddrinfo_t *lookup; /* In flight until the test calls on_lookup. */
-    uv_getaddrinfo_cb on_lookup;
+    void (*on_block)(void); /* Answers for node 1 during a blocking call. */
+    struct lookup *lookup;  /* In flight until the test calls on_lookup. */
+    lookup_done_fn *on_lookup;
     /* Fault injection. Each error fails the next such call. */
     int init_error, connect_error, read_error, write_error, lookup_error;
     uint32_t fail_alloc_in; /* The Nth allocation from now fails; 0: none. */
@@ -105,7 +105,6 @@ struct client_fixture {
     uv_handle_t *closing[FX_HANDLES];
     uv_close_cb on_closed[FX_HANDLES];
     uint32_t closing_count, handles;
-    uint32_t lookups; /* Address lists that the client has not freed. */
 };
 
 extern struct client_fixture fx;

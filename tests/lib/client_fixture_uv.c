@@ -217,34 +217,24 @@ int stream_write(struct stream *s, struct kv_bytes bytes)
     return 0;
 }
 
-int uv_getaddrinfo(uv_loop_t *loop, uv_getaddrinfo_t *request,
-                   uv_getaddrinfo_cb callback, const char *host, const char *port,
-                   const struct addrinfo *hints)
+int lookup_start(uv_loop_t *loop, struct lookup *lookup, lookup_done_fn *on_done,
+                 const char *host, const char *port)
 {
     (void)loop;
     assert_null(fx.lookup);
-    assert_int_equal(hints->ai_socktype, SOCK_STREAM);
     if (fx.lookup_error != 0) {
         return take_error(&fx.lookup_error);
     }
     TRACE("lookup of %s, port %s\n", host, port);
-    fx.lookup = request;
-    fx.on_lookup = callback;
-    fx.lookups++;
+    fx.lookup = lookup;
+    fx.on_lookup = on_done;
     return 0;
 }
 
-void uv_freeaddrinfo(struct addrinfo *list)
+void lookup_cancel(struct lookup *lookup)
 {
-    (void)list;
-    fx.lookups--;
-}
-
-int uv_cancel(uv_req_t *request)
-{
-    assert_ptr_equal(request, fx.lookup);
+    assert_ptr_equal(lookup, fx.lookup);
     TRACE("lookup cancelled\n");
-    return 0;
 }
 
 /* ---- the loop ---- */

@@ -11,7 +11,6 @@
  * These definitions take precedence over those of libc and libuv. */
 #include "tests/lib/fake_server_fixture.h"
 
-#include <dlfcn.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,6 +18,8 @@
 #include <sys/epoll.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "common/io/lookup.h"
 
 enum {
     MS = 1000 * 1000,
@@ -45,7 +46,7 @@ static struct waiter *waiters; /* Guarded by `lock`. */
 static pid_t test_pid;
 static _Thread_local bool is_test_thread;
 static uint32_t lookups; /* In flight. */
-static uv_getaddrinfo_cb on_lookup;
+static lookup_done_fn *on_lookup;
 
 __attribute__((constructor)) static void clock_init(void)
 {
@@ -185,24 +186,21 @@ void uv_sleep(unsigned msec)
     }
 }
 
-static void lookup_done(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
+static void lookup_done(struct lookup *req, int status, const struct addrinfo *res)
 {
     lookups--;
     on_lookup(req, status, res);
 }
 
-/* Only libkv calls it, always with the same callback. */
-int uv_getaddrinfo(uv_loop_t *loop, uv_getaddrinfo_t *req,
-                   uv_getaddrinfo_cb getaddrinfo_cb, const char *node,
-                   const char *service, const struct addrinfo *hints)
-{
-    void *found = dlsym(RTLD_NEXT, "uv_getaddrinfo");
-    __typeof__(uv_getaddrinfo) *real;
-    int rc;
+__typeof__(lookup_start) __real_lookup_start, __wrap_lookup_start;
 
-    memcpy(&real, &found, sizeof found);
-    on_lookup = getaddrinfo_cb;
-    rc = real(loop, req, lookup_done, node, service, hints);
+/* Only libkv calls it, always with the same callback. */
+int __wrap_lookup_start(uv_loop_t *loop, struct lookup *lookup, lookup_done_fn *on_done,
+                        const char *host, const char *port)
+{
+    int rc = __real_lookup_start(loop, lookup, lookup_done, host, port);
+
+    on_lookup = on_done;
     lookups += rc == 0;
     return rc;
 }

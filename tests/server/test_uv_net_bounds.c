@@ -26,6 +26,9 @@ int getaddrinfo(const char *restrict name, const char *restrict service,
     } * all;
 
     (void)service;
+    while (name[0] == 's') { /* "silent" */
+        (void)pause();
+    }
     while (is_server_slow) {
         uv_sleep(1);
     }
@@ -448,17 +451,16 @@ static void a_name_without_an_address_is_worth_a_line(void **state)
     }
 }
 
-static void names_fail_while_too_many_look_ups_hang(void **state)
+static void silent_names_delay_neither_other_names_nor_a_stop(void **state)
 {
+    static const char *const names[] = {"silent1", "silent2", "silent3", "silent4"};
+
     (void)state;
-    net->unplaced = UV_NET_RESOLVES_MAX;
-    (void)ops->link_dial(env, "4u", edge.peer_port);
-    EDGE_UNTIL(&edge, stub.links_closed == 1);
-    assert_false(stub.last_refused);
-    net->unplaced--;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        (void)ops->link_dial(env, names[i], edge.peer_port);
+    }
     (void)ops->link_dial(env, "4u", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 2);
-    net->unplaced = 0;
 }
 
 static void a_dial_has_its_time_and_no_more(void **state)
@@ -748,7 +750,7 @@ int main(int argc, char **argv)
         T(a_name_without_an_address_is_worth_a_line),
         T(each_address_of_a_name_gets_its_turn),
         T(a_slow_lookup_is_used_and_reported),
-        T(names_fail_while_too_many_look_ups_hang),
+        T(silent_names_delay_neither_other_names_nor_a_stop),
         T(a_dial_has_its_time_and_no_more),
         T(a_dial_without_memory_halts_the_node),
         T(an_id_counts_only_for_its_own_kind),

@@ -30,17 +30,15 @@ int getsockopt(int fd, int level, int name, void *restrict value,
     return rc;
 }
 
-/* A name server that takes its time, and knows nothing. */
-static uv_sem_t asked, answers;
+/* A name server that never answers. */
+static _Atomic uint32_t asked;
 
 int getaddrinfo(const char *restrict name, const char *restrict service,
                 const struct addrinfo *restrict hints, struct addrinfo **restrict out)
 {
     (void)name, (void)service, (void)hints, (void)out;
-    uv_sem_post(&asked);
-    for (int i = 0; i < 60000 && uv_sem_trywait(&answers) != 0; i++) {
-        uv_sleep(1);
-    }
+    asked++;
+    (void)pause();
     return EAI_NONAME;
 }
 
@@ -148,39 +146,24 @@ static void slow_clients_end_in_any_order(void **state)
     free(bytes);
 }
 
-/* Its slot is free at once, and its memory when the name server has answered. */
 static void cancelling_a_dial_does_not_wait_for_dns(void **state)
 {
-    enum {
-        DIALS = 2 /* libuv asks for no more at a time. */
-    };
     const struct env_ops *ops;
     uint32_t before;
 
     (void)state;
-    assert_int_equal(uv_sem_init(&asked, 0), 0);
-    assert_int_equal(uv_sem_init(&answers, 0), 0);
     edge_open(&edge, 100, 30000, -1);
     ops = edge.e.env.ops;
     before = uv_net_count(&edge.e.net);
-    for (uint32_t i = 0; i < DIALS; i++) {
-        uint64_t link = ops->link_dial(&edge.e.env, "kvd.invalid", 1);
-
-        uv_sem_wait(&asked);
-        ops->link_close(&edge.e.env, link);
-        EDGE_UNTIL(&edge, edge.e.net.counts[UV_SOCK_LINK_OUT] == 0);
+    for (uint32_t i = 0; i <= LOOKUP_THREADS_MAX; i++) {
+        ops->link_close(&edge.e.env, ops->link_dial(&edge.e.env, "kvd.invalid", 1));
+        EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == before);
         assert_int_equal(edge.e.net.slots_free_count, edge.e.net.slots_cap);
-        assert_int_equal(uv_net_count(&edge.e.net), before + i + 1);
     }
-    for (uint32_t i = 0; i < DIALS; i++) {
-        uv_sem_post(&answers);
-    }
-    EDGE_UNTIL(&edge, uv_net_count(&edge.e.net) == before);
+    EDGE_UNTIL(&edge, asked == 1);
     (void)ops->link_dial(&edge.e.env, "127.0.0.1", edge.peer_port);
     EDGE_UNTIL(&edge, stub.links_open == 2);
     edge_close(&edge);
-    uv_sem_destroy(&asked);
-    uv_sem_destroy(&answers);
 }
 
 /* A container may have a clock of its own, by which no note of another one is right. */

@@ -496,7 +496,7 @@ static int import_all(struct import *im)
     } else {
         kv_close(im->client, NULL, NULL);
     }
-    (void)ctl_loop_drain(im->loop);
+    ctl_loop_drain(im->loop);
     if (im->is_backup) {
         ctl_loop_close(ctl); /* While that is checked, a signal simply ends kvctl. */
         return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));

@@ -232,10 +232,9 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
         auth_status_request(views, count);
         auth_status_request(ends, ends_count);
     }
-    if (ctl_loop_drain(loop)) {
-        (void)uv_loop_close(loop);
-        kv_mem_free(loop);
-    }
+    ctl_loop_drain(loop);
+    (void)uv_loop_close(loop);
+    kv_mem_free(loop);
     return CTL_OK;
 }
 

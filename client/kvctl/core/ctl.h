@@ -78,7 +78,6 @@ struct ctl {
     struct kv_client *client;   /* Opened by ctl_open(). */
     struct ctl_loop *loop;      /* Where signals end calls; NULL: they end us. */
     int ended_by;               /* The signal that ended this run; 0: none. */
-    bool has_lookups;           /* Name lookups still use the arena. */
     bool is_long_running;       /* Set before ctl_open(): the client also uses the nodes
                                  * of the cluster map, so it outlives its endpoints. */
     bool has_answer;            /* A call of ctl_call() has succeeded. */

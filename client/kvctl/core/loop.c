@@ -78,22 +78,10 @@ int ctl_loop_open(struct ctl *ctl)
     return CTL_OK;
 }
 
-static void count_handle(uv_handle_t *handle, void *count)
+void ctl_loop_drain(uv_loop_t *loop)
 {
-    *(uint32_t *)count +=
-        uv_is_closing(handle) || (uv_is_active(handle) && uv_has_ref(handle));
-}
-
-bool ctl_loop_drain(uv_loop_t *loop)
-{
-    for (;;) {
-        uint32_t count = 0;
-
-        uv_walk(loop, count_handle, &count);
-        if (count == 0) {
-            return uv_run(loop, UV_RUN_NOWAIT) == 0;
-        }
-        (void)uv_run(loop, UV_RUN_ONCE);
+    while (uv_run(loop, UV_RUN_DEFAULT) != 0) {
+        /* A callback has called uv_stop(). */
     }
 }
 
@@ -108,11 +96,8 @@ void ctl_loop_close(struct ctl *ctl)
     for (int i = 0; i < LOOP_SIGNALS; i++) {
         uv_close((uv_handle_t *)&l->signals[i], NULL);
     }
-    if (ctl_loop_drain(&l->uv)) {
-        (void)uv_loop_close(&l->uv);
-    } else {
-        ctl->has_lookups = true;
-    }
+    ctl_loop_drain(&l->uv);
+    (void)uv_loop_close(&l->uv);
     kv_result_free(l->result);
     ctl->loop = NULL;
 }

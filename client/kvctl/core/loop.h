@@ -9,9 +9,8 @@
 /* Makes SIGINT, SIGTERM and SIGHUP interrupt calls instead of terminating kvctl. Must
  * precede ctl_open(). Returns CTL_OK, or CTL_DATA after a message. */
 int ctl_loop_open(struct ctl *ctl);
-/* Runs a loop whose clients were closed until they are gone. Returns false if only name
- * lookups keep it from ending; their threads then still use its memory. */
-bool ctl_loop_drain(struct uv_loop_s *loop);
+/* Runs a loop whose clients were closed until they are gone. */
+void ctl_loop_drain(struct uv_loop_s *loop);
 
 /* Must follow kv_free(). Does nothing if there is no loop. */
 void ctl_loop_close(struct ctl *ctl);
