@@ -257,7 +257,12 @@
     X(LEASE_REPLY_EARLY, "a release does not wait for the lease's keys", "")          \
     X(LEASE_NOT_MOVED, "a move drops the lease of a key", "")                         \
     X(SNAPSHOT_UNCHECKED, "a snapshot range ignores changes between its rounds", "")  \
-    X(SNAPSHOT_VERSION, "a snapshot range ignores handoffs of slots", "")
+    X(SNAPSHOT_VERSION, "a snapshot range ignores handoffs of slots", "")             \
+    X(READ_LOCKS, "a read-only transaction takes logged locks", "kvd 0.4.0")          \
+    X(READ_CLAIM_STAYS, "a read claim outlives its deadline", "")                     \
+    X(READ_CLAIM_TRUSTED, "a reader with a claim ignores changes of its keys", "")    \
+    X(EXPIRY_AWAITS_IDLE, "keys expire only if all entries are applied", "kvd 0.4.0") \
+    X(VOTER_CAMPAIGNS, "a voter campaigns before its vote is durable", "kvd 0.4.0")
 
 #ifdef KV_MUTANTS
 enum kv_bug {

@@ -123,6 +123,7 @@ int apply_open(struct apply *a, struct state *st)
 void apply_close(struct apply *a)
 {
     txn_locks_clear(&a->locks);
+    txn_locks_clear(&a->read_claims);
     arena_close(&a->scratch);
 }
 

@@ -76,6 +76,7 @@ struct apply {
         *history; /* [borrowed] Gets what entries change; NULL: nobody does. */
     uint8_t slots[COMMAND_SLOTS_BYTES]; /* has_slots: which they are. */
     struct apply_move move;
+    struct txn_locks read_claims; /* Not replicated; no entry depends on them. */
     /* No key of a slot has changed since the later one of these; not replicated.
      * `changed` comes last, because apply_rehearse() does not copy it. */
     uint64_t loaded_rev, changed[APPLY_CHANGED_CELLS];
@@ -191,6 +192,9 @@ bool apply_owns_claims(const struct apply *a, const struct claims *claims,
 /* May a key of a transaction's claims have changed behind this revision? */
 bool apply_has_changed(const struct apply *a, const struct claims *claims,
                        uint64_t rev);
+/* The same for the second round `read`. It is exact while the reader has its claim. */
+bool apply_read_has_changed(const struct apply *a, const struct claims *claims,
+                            const struct part *read);
 
 /* When a key ends, in replicated time. */
 struct ttl {

@@ -413,3 +413,15 @@ bool apply_has_changed(const struct apply *a, const struct claims *claims, uint6
     }
     return changed;
 }
+
+bool apply_read_has_changed(const struct apply *a, const struct claims *claims,
+                            const struct part *read)
+{
+    const struct prepared *claim = txn_locks_find(&a->read_claims, &read->id);
+
+    if (claim == NULL) {
+        return apply_has_changed(a, claims, read->rev);
+    }
+    return read->rev < KV_MAX(a->loaded_rev, claim->changed_rev) &&
+           !KV_BUG(*a, READ_CLAIM_TRUSTED);
+}

@@ -151,16 +151,19 @@ struct ttl apply_ttl_of(const struct apply *a, uint64_t ttl_ms, uint64_t rev,
     return t;
 }
 
-static void slot_changed(struct apply *a, uint16_t slot)
+static void key_changed(struct apply *a, struct kv_bytes key, uint16_t slot)
 {
     a->changed[slot % APPLY_CHANGED_CELLS] = a->entry_rev;
+    if (a->read_claims.count > 0 && apply_owns(a, slot)) {
+        txn_locks_key_changed(&a->read_claims, key, slot, a->entry_rev);
+    }
 }
 
 int apply_key_put(struct apply *a, const struct row *row, const struct ttl *t)
 {
     int rc = ttl_clear(a, row->key);
 
-    slot_changed(a, row->slot);
+    key_changed(a, row->key, row->slot);
     if (a->history != NULL) {
         a->history->until_ms = ttl_until_shown(t);
     }
@@ -187,7 +190,7 @@ int apply_key_del(struct apply *a, struct kv_bytes key, bool *out_existed)
 {
     int rc = ttl_clear(a, key);
 
-    slot_changed(a, slot_of(key));
+    key_changed(a, key, slot_of(key));
     return rc != 0 ? rc : state_del(a->st, ROW_KV, key, out_existed);
 }
 
@@ -207,7 +210,7 @@ int apply_touch(struct apply *a, const struct command *c, struct apply_result *o
         history_changing(a->history, &row, &row);
     }
     row.key = c->key;
-    slot_changed(a, c->slot);
+    key_changed(a, c->key, c->slot);
     return apply_ttl_replace(a, &row, &t);
 }
 

@@ -105,6 +105,16 @@ int claims_of_command(const struct command *c, struct arena *arena, struct claim
     return 0;
 }
 
+bool claims_have_write(const struct claims *c)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->items[i].writes) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* True unless `key` sorts after all keys of the claim. */
 static bool reaches(const struct claim *c, struct kv_bytes key)
 {
@@ -217,6 +227,19 @@ const struct prepared *txn_locks_holder(const struct txn_locks *l,
         }
     }
     return oldest;
+}
+
+void txn_locks_key_changed(const struct txn_locks *l, struct kv_bytes key,
+                           uint16_t slot, uint64_t rev)
+{
+    struct claim room;
+    struct claims write = claims_of_key(key, slot, true, &room);
+
+    for (struct prepared *p = l->first; p != NULL; p = p->next) {
+        if (claims_meet(&write, &p->claims) != NULL) {
+            p->changed_rev = KV_MAX(p->changed_rev, rev);
+        }
+    }
 }
 
 void txn_locks_check(const struct txn_locks *l)

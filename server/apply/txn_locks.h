@@ -48,7 +48,7 @@ struct claims {
     uint64_t slots; /* Bit (slot % 64) of each claim, to rule out conflicts quickly. */
 };
 
-/* A prepared part with its claims, in a single allocation. */
+/* A prepared part or a reader's part with its claims, in a single allocation. */
 struct prepared {
     struct prepared *next;
     struct part part; /* part.rev is the revision of its PREPARE entry. */
@@ -57,6 +57,9 @@ struct prepared {
     uint64_t since_ms, ask_ms;
     bool is_asking, is_void;
     bool is_unheard; /* The last query failed. */
+    /* Only in a read claim (group_read_claim.h). */
+    uint64_t until_ms;
+    uint64_t changed_rev; /* None of its keys has changed after this revision. */
 };
 
 /* A zeroed table is empty. */
@@ -81,6 +84,7 @@ KV_MUST_CHECK int claims_of_txn(struct kv_bytes body, struct arena *arena,
 KV_MUST_CHECK int claims_of_command(const struct command *c, struct arena *arena,
                                     struct claims *out);
 
+bool claims_have_write(const struct claims *c);
 /* Returns the first claim of `a` that conflicts with a claim of `b`, or NULL. */
 const struct claim *claims_meet(const struct claims *a, const struct claims *b);
 
@@ -99,6 +103,9 @@ struct prepared *txn_locks_find(const struct txn_locks *l, const struct try_id *
 const struct prepared *txn_locks_holder(const struct txn_locks *l,
                                         const struct claims *claims,
                                         const struct try_id *own);
+/* Raises changed_rev to `rev` in each part that claims the key. */
+void txn_locks_key_changed(const struct txn_locks *l, struct kv_bytes key,
+                           uint16_t slot, uint64_t rev);
 /* Asserts that the table's totals match its parts. */
 void txn_locks_check(const struct txn_locks *l);
 

@@ -9,16 +9,20 @@
  * rows share one little-endian format. Unused fields are zero.
  *
  *   field    encoding                                          used by
- *   id       u16 deciding group, u64 its term, u64 number      all but txn.read
+ *   id       u16 deciding group, u64 its term, u64 number      all
  *   hash     u64 hash of the whole transaction                 DECIDE, PART_FIRST
- *   age      u64; lower is older                               PREPARE, DECIDE
+ *   age      u64; lower is older                               PREPARE, DECIDE, read
  *   rev      u64; in DECIDE, part_hash_as_wide() or 0          END, read, DECIDE
  *            in PREPARE, the least heat for VOTE_HOT, or 0     PREPARE
  *   flags    u8                                                PREPARE, DECIDE
  *   list     u8 1: then, 2: else, 0: none                      END, read, decision
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
+ *            in a read, the most bytes to return, or 0         read
  *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision
  *   txn      the remaining bytes: a body of txn.h              PREPARE, DECIDE, read
+ *
+ * From LEVEL_PROGRESS on, a txn.read may have an id. Its first round then takes a read
+ * claim. Its second round releases the claim, and so does a txn.read without `txn`.
  *
  * A prepared part is identified by the revision of its PREPARE entry as well as by its
  * id. Messages can be delayed and duplicated: a duplicate PREPARE that arrives after
@@ -102,6 +106,7 @@ enum vote_word {
     /* PREPARE: a key is contended, and nothing was locked. The reply's `rev` is the
      * key's hash, and sums[0].bytes is its heat. */
     VOTE_HOT,
+    VOTE_LARGE, /* read: the results exceed sums[0].bytes; only their sum is sent. */
     VOTE_WORDS_COUNT,
 };
 

@@ -65,7 +65,7 @@ static int key_check_locks(const struct view *s, uint8_t kind, struct kv_bytes k
     struct claims one;
     struct claim room;
 
-    if (kind != ROW_KV || !group_txn_wait_has_locks(s->g)) {
+    if (kind != ROW_KV || !group_txn_wait_has_holders(s->g)) {
         return 0;
     }
     one = claims_of_key(key, slot_of(key), writes, &room);

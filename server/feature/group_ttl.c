@@ -17,6 +17,7 @@
 
 #include "common/base/step_size.h"
 #include "server/reshard/group_move.h"
+#include "server/txn/group_read_claim.h"
 
 enum {
     TTL_KEYS_MAX = 256,             /* Of one entry, */
@@ -44,7 +45,8 @@ static bool is_due_here(const struct group *g)
 {
     return group_is_leader(g) && needs_time(g) && g->ttl_state->wait_for == 0 &&
            group_applied(g) >= g->commit && !group_barrier_holds(g) &&
-           !group_move_holds(g) && !group_pace_delays_expiry(g) &&
+           !group_read_claim_holds_expiry(g) && !group_move_holds(g) &&
+           !group_pace_delays_expiry(g) &&
            warm_is_done(g->node, g->ttl_state->warm.ticket);
 }
 
@@ -85,6 +87,9 @@ static void propose_expire(struct group *g)
     struct command c = {.kind = COMMAND_EXPIRE,
                         .rows_max = (uint16_t)step_size(TTL_KEYS_MAX)};
 
+    if (group_read_claim_defer_expiry(g)) {
+        return;
+    }
     /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
     if (g->node->delete_rows_max != 0) {
         c.rows_max = (uint16_t)KV_MIN((uint32_t)c.rows_max, g->node->delete_rows_max);

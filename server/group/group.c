@@ -109,6 +109,7 @@ void group_limits_init(struct group_limits *l)
         .read_batches_max = GROUP_READ_BATCHES,
         .read_count_max = 4096,
         .serve_bytes_max = (size_t)1024 * 1024,
+        .unclaimed_tries = 3,
         .count_max = step_size(10000),
         .apply_flush_max = 2048,
         .read_ahead_count = 256,

@@ -37,9 +37,10 @@
 
 #include "common/base/when.h"
 
-/* The order matters in four places: pace precedes the features that ask whether it
- * waits; barrier precedes txn, which deletes decisions for it; binding renews leases
- * before lock ends them; and store precedes snapshot, which waits for a checkpoint. */
+/* The order matters in five places: pace precedes the features that ask whether it
+ * waits; barrier precedes txn, which deletes decisions for it; ttl expires keys before
+ * read_claim admits more readers; binding renews leases before lock ends them; and
+ * store precedes snapshot, which waits for a checkpoint. */
 /* clang-format off */
 #define GROUP_FEATURES(X)                                    \
     /* name         flush   timer  requests  slots  close */ \
@@ -53,6 +54,7 @@
     X(receipt,      BEFORE, YES,   NO,       YES,   NO)      \
     X(time,         BEFORE, NO,    NO,       NO,    NO)      \
     X(ttl,          BEFORE, YES,   NO,       NO,    NO)      \
+    X(read_claim,   BEFORE, NO,    YES,      NO,    NO)      \
     X(eval,         BEFORE, NO,    NO,       YES,   YES)     \
     X(fill,         BEFORE, NO,    YES,      YES,   NO)      \
     X(bloom,        BEFORE, YES,   NO,       YES,   NO)      \

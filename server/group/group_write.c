@@ -456,7 +456,8 @@ static void batch_encode(struct group *g, struct batch *b, uint32_t max)
         if (rc != 0) {
             return;
         }
-        if (!is_run && (group_txn_wait_has_locks(g) || c.kind == COMMAND_TXN_PREPARE) &&
+        if (!is_run &&
+            (group_txn_wait_has_holders(g) || c.kind == COMMAND_TXN_PREPARE) &&
             group_txn_wait_write(g, req, &c, g->last.index + b->count + 1)) {
             continue;
         }

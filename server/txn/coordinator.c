@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "rpc/feature_level.h"
 #include "server/apply/txn_rule.h"
 #include "server/group/group.h"
 #include "server/node.h"
@@ -16,9 +17,8 @@
 #include "server/txn/group_txn.h"
 
 enum {
-    CROSS_LOCKLESS_TRIES_MAX = 3,
-    CROSS_PREPARE_TIMEOUT_SCALE_MAX = 16, /* The timeout doubles up to this multiple. */
-    CROSS_END_DEADLINE_MS = 1000,         /* If no client is waiting. */
+    CROSS_EQUAL_TRIES_MAX = 8,    /* Then a reader counts as older than all writers. */
+    CROSS_END_DEADLINE_MS = 1000, /* If no client is waiting. */
     CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
 };
 
@@ -139,6 +139,7 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         x->rev = reply->rev;
     } else if (x->phase == CROSS_READ) { /* Results over the limit are dropped. */
         txn_sum_add(&x->sum, &s->vote.sums[0]);
+        s->is_sent &= s->vote.word != VOTE_DONE && s->vote.word != VOTE_CHANGED;
     }
     if ((x->phase == CROSS_DECIDE || x->phase == CROSS_READ) && !x->is_repeated &&
         s->vote.word == VOTE_DONE && x->sum.code == 0) {
@@ -219,8 +220,8 @@ static void reply_ignore(struct node *n, void *owner, const struct rpc_reply *re
     (void)reply;
 }
 
-/* Aborts a prepared part without waiting. If the abort is lost, the participant
- * requests the outcome. */
+/* Aborts a prepared part or releases a read claim, without waiting. If the message is
+ * lost, the participant requests the part's outcome, and the claim expires. */
 static void share_drop(struct share *s)
 {
     struct node *n = s->cross->node;
@@ -230,7 +231,7 @@ static void share_drop(struct share *s)
 
     if (s->is_sent) {
         s->is_sent = false;
-        rpc_request_init(&q, RPC_TXN_END, 0);
+        rpc_request_init(&q, s->cross->takes_claims ? RPC_TXN_READ : RPC_TXN_END, 0);
         q.value = part_encode(&p, bytes);
         subrequest_group(n, s->member.group, &q,
                          n->now_ms + coordinator_lock_wait_ms(n), reply_ignore, NULL);
@@ -239,7 +240,7 @@ static void share_drop(struct share *s)
 
 static void shares_drop(struct cross *x)
 {
-    for (uint32_t i = 1; i < x->shares_count; i++) {
+    for (uint32_t i = 0; i < x->shares_count; i++) {
         share_drop(&x->shares[i]);
     }
 }
@@ -278,18 +279,47 @@ static void refuse(struct cross *x)
 
 /* ---- phases ---- */
 
+static void attempt_timeout_double(struct cross *x)
+{
+    x->attempt_timeout_ms =
+        KV_MIN(2 * x->attempt_timeout_ms, coordinator_attempt_ms_max(x->node));
+}
+
+static uint64_t attempt_deadline_ms(const struct cross *x)
+{
+    return KV_MIN(x->req->deadline_ms, x->node->now_ms + x->attempt_timeout_ms);
+}
+
+/* `bytes_max` limits the results of a second round, unless it is 0. */
+static void read_send(struct share *s, uint32_t bytes_max)
+{
+    struct cross *x = s->cross;
+    uint64_t deadline_ms = x->req->deadline_ms;
+    struct part p = {.txn = s->txn};
+
+    if (x->takes_claims) {
+        p.id = x->id;
+        /* Ages come from wall clocks, so a writer's may always be the lower one. */
+        p.age = x->tries > CROSS_EQUAL_TRIES_MAX ? x->age / 2 : x->age;
+        s->is_sent = true;
+    }
+    if (x->phase == CROSS_READ) {
+        p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+        p.rev = s->at.rev;
+        p.sums[0].bytes = bytes_max;
+    } else if (x->takes_claims) {
+        deadline_ms = attempt_deadline_ms(x);
+    }
+    share_send(s, RPC_TXN_READ, &p, 0, deadline_ms);
+}
+
+/* Each group may have results up to the limit of the whole transaction. To bound the
+ * bytes in flight, a group with more than its share first returns only their size. */
 static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
 {
     step_begin(x, phase);
     for (uint32_t i = 0; i < count; i++) {
-        struct share *s = &x->shares[i];
-        struct part p = {.txn = s->txn};
-
-        if (phase == CROSS_READ) {
-            p.list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
-            p.rev = s->at.rev;
-        }
-        share_send(s, RPC_TXN_READ, &p, 0, x->req->deadline_ms);
+        read_send(&x->shares[i], 2 * TXN_RESULT_BYTES_MAX / count);
     }
     step_end(x);
 }
@@ -301,7 +331,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
     uint32_t heat = heat_limit(x);
 
     if (alone == NULL) {
-        deadline_ms = KV_MIN(deadline_ms, x->node->now_ms + x->prepare_timeout_ms);
+        deadline_ms = attempt_deadline_ms(x);
     }
     step_begin(x, CROSS_PREPARE);
     for (uint32_t i = 1; i < x->shares_count; i++) {
@@ -355,6 +385,25 @@ static void resubmit(struct cross *x)
     cross_free(x);
 }
 
+/* Starts an attempt of a read-only transaction, or returns false if it needs locks.
+ * After an error it takes no claims, so that it delays no writer while it waits for a
+ * group that is unavailable. */
+static bool read_begin(struct cross *x, bool follows_error)
+{
+    bool is_contended = x->tries > x->node->config.limits.unclaimed_tries;
+
+    if (is_contended &&
+        (x->node->map.level < LEVEL_PROGRESS || KV_BUG(x->node->config, READ_LOCKS))) {
+        return false;
+    }
+    x->takes_claims = is_contended && !follows_error;
+    if (x->takes_claims) {
+        attempt_timeout_double(x);
+    }
+    reads_send(x, CROSS_COMPARE, x->shares_count);
+    return true;
+}
+
 static void try_begin(struct cross *x)
 {
     struct node *n = x->node;
@@ -371,6 +420,7 @@ static void try_begin(struct cross *x)
         return;
     }
     x->first = NULL;
+    x->takes_claims = false;
     if (first == x->shares) {
         reads_send(x, CROSS_WAIT, 1);
         return;
@@ -389,9 +439,8 @@ static void try_begin(struct cross *x)
         x->shares[i].vote.word = VOTE_DONE;
         x->shares[i].member.rev = 0;
     }
-    if (x->tries++ < CROSS_LOCKLESS_TRIES_MAX && !x->req->is_write) {
-        reads_send(x, CROSS_COMPARE, x->shares_count);
-    } else {
+    x->tries++;
+    if (x->req->is_write || !read_begin(x, x->failed != NULL || first != NULL)) {
         prepares_send(x, x->shares_count == 2 ? &x->shares[1] : first);
     }
 }
@@ -423,14 +472,49 @@ static void on_compares(struct cross *x)
     reads_send(x, CROSS_READ, x->shares_count);
 }
 
-static void on_reads(struct cross *x)
+static struct share *share_find_vote(struct cross *x, enum vote_word word)
 {
     for (uint32_t i = 0; i < x->shares_count; i++) {
-        if (x->shares[i].vote.word != VOTE_DONE) {
-            try_begin(x);
-            return;
+        if (x->shares[i].vote.word == word) {
+            return &x->shares[i];
         }
     }
+    return NULL;
+}
+
+/* Repeats the second round in the groups that returned only a size. */
+static void large_reads_send(struct cross *x)
+{
+    step_begin(x, CROSS_READ);
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        if (s->vote.word == VOTE_LARGE) {
+            x->sum.bytes -= s->vote.sums[0].bytes;
+            x->sum.items -= s->vote.sums[0].items;
+            read_send(s, 0);
+        }
+    }
+    step_end(x);
+}
+
+/* Without compares, the other groups' replies cannot make the results smaller. */
+static bool is_too_large(const struct cross *x)
+{
+    return x->phase == CROSS_READ && x->sum.code != 0 &&
+           x->req->txn.data[RPC_TXN_COMPARES] == 0;
+}
+
+static void on_reads(struct cross *x)
+{
+    if (share_find_vote(x, VOTE_CHANGED) != NULL && !is_too_large(x)) {
+        shares_drop(x);
+        try_begin(x);
+        return;
+    }
+    if (x->sum.code == 0 && share_find_vote(x, VOTE_LARGE) != NULL) {
+        large_reads_send(x);
+        return;
+    }
+    shares_drop(x);
     x->rev = x->shares[0].at.rev;
     if (x->sum.code != 0) {
         coordinator_refuse_too_large(cross_request_take(x));
@@ -479,9 +563,7 @@ static void on_votes(struct cross *x)
     bool are_all = true;
 
     if (refused != NULL) {
-        x->prepare_timeout_ms =
-            KV_MIN(2 * x->prepare_timeout_ms,
-                   CROSS_PREPARE_TIMEOUT_SCALE_MAX * coordinator_lock_wait_ms(x->node));
+        attempt_timeout_double(x);
     }
     for (uint32_t i = 1; i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
@@ -676,21 +758,12 @@ static void on_delegation(struct cross *x)
     }
 }
 
-static struct share *share_find_moved(struct cross *x)
-{
-    for (uint32_t i = 0; i < x->shares_count; i++) {
-        if (x->shares[i].vote.word == VOTE_MOVED) {
-            return &x->shares[i];
-        }
-    }
-    return NULL;
-}
-
 void cross_step(struct cross *x)
 {
     if (x->phase >= CROSS_COMPARE && x->phase <= CROSS_WAIT &&
-        (x->failed != NULL || share_find_moved(x) != NULL)) {
-        try_again(x, share_find_moved(x));
+        (x->failed != NULL || share_find_vote(x, VOTE_MOVED) != NULL) &&
+        !is_too_large(x)) {
+        try_again(x, share_find_vote(x, VOTE_MOVED));
         return;
     }
     switch (x->phase) {

@@ -17,7 +17,8 @@
  * of the original are applied by then.
  *
  * A read-only transaction is atomic if no group changed or locked its keys between the
- * two rounds. After three failed attempts it takes locks. Only such a transaction may
+ * two rounds. After three failed attempts it holds writers back with read claims
+ * (group_read_claim.h), or below LEVEL_PROGRESS with locks. Only such a transaction may
  * have a wide range (server/apply/txn.h), which goes to every group. The results must
  * then come from the groups' versions in one cluster map, as in fanout.h.
  *
@@ -63,6 +64,13 @@ static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
     return COORDINATOR_LOCK_WAIT_MS +
            (KV_BUG(n->config, K198) ? 0 : 4 * n->timing.trip_ms);
+}
+
+/* An attempt's time for collecting votes, or for holding read claims, doubles after
+ * each failure, up to this limit. */
+static inline uint32_t coordinator_attempt_ms_max(const struct node *n)
+{
+    return 16 * coordinator_lock_wait_ms(n);
 }
 
 /* ---- requests ---- */

@@ -15,7 +15,7 @@ struct share {
     uint64_t version;     /* With a wide range: the group's, in the map of the split. */
 
     /* State of the current attempt. */
-    bool is_sent;  /* txn.prepare was sent, so the group may hold locks. */
+    bool is_sent;  /* The group may hold locks or a read claim. */
     bool has_vote; /* `member.rev`, `holds` and `vote` are valid. */
     bool has_ended;
     bool holds;
@@ -54,7 +54,8 @@ struct cross {
     uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
     uint32_t tries, waited_ms;
-    uint32_t prepare_timeout_ms;
+    uint32_t attempt_timeout_ms;
+    bool takes_claims;   /* The attempt is read-only, and takes read claims. */
     struct share *first; /* Where the last attempt failed, or NULL. */
 
     /* Delegation. */
@@ -71,6 +72,7 @@ struct cross {
     uint32_t replicas;
     struct txn_sum sum;               /* The size of the results so far. */
     struct rpc_txn_result *results;   /* In the request's arena. */
+    struct arena kept;                /* What the current attempt's results point to. */
     char text[KV_ERROR_TEXT_MAX + 1]; /* The error text of `failed`. */
     struct share *failed;             /* The share whose error is reported, or NULL. */
 

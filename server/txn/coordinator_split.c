@@ -323,7 +323,8 @@ uint64_t cross_guard_set(const struct cross *x, struct part *p)
  * lacks can get slots only from one that it has, whose version then changes. */
 bool share_is_outdated(const struct share *s, const struct rpc_reply *reply)
 {
-    return s->cross->has_wide_range && s->vote.word == VOTE_DONE &&
+    return s->cross->has_wide_range &&
+           (s->vote.word == VOTE_DONE || s->vote.word == VOTE_LARGE) &&
            reply->at.version != s->version &&
            !KV_BUG(s->cross->node->config, SNAPSHOT_VERSION);
 }
@@ -354,7 +355,7 @@ static struct kv_bytes bytes_keep(struct cross *x, struct kv_bytes bytes)
 {
     struct kv_bytes out = {0};
 
-    x->is_lost = arena_copy(&x->req->arena, bytes, &out) != 0 || x->is_lost;
+    x->is_lost = arena_copy(&x->kept, bytes, &out) != 0 || x->is_lost;
     return out;
 }
 
@@ -376,7 +377,7 @@ static void items_append(struct cross *x, const struct rpc_list *more, bool is_w
     size_t room = items_room(io->items_count + more->count, is_wide);
 
     if (room > items_room(io->items_count, is_wide)) {
-        items = arena_alloc(&x->req->arena, room * sizeof *items);
+        items = arena_alloc(&x->kept, room * sizeof *items);
         if (items == NULL) {
             x->is_lost = true;
             return;
@@ -417,6 +418,7 @@ void cross_results_clear(struct cross *x)
 {
     const uint8_t *counts = x->req->txn.data;
 
+    arena_reset(&x->kept);
     x->is_lost = false;
     x->sum = (struct txn_sum){0};
     memset(x->results, 0,

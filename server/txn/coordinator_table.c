@@ -9,6 +9,7 @@
 enum {
     CROSS_PAUSE_MS = 10, /* Before a retry after an error. */
     CROSS_AGE_SHIFT = 20,
+    CROSS_KEPT_BLOCK_BYTES = 1024,
     CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
 };
 
@@ -57,6 +58,7 @@ void cross_make_pause(struct cross *x)
 static void cross_add(struct node *n, struct cross *x)
 {
     x->node = n;
+    arena_init(&x->kept, CROSS_KEPT_BLOCK_BYTES, 0);
     x->next = n->crosses->all;
     if (x->next != NULL) {
         x->next->prev = x;
@@ -75,6 +77,7 @@ void cross_free(struct cross *x)
     if (x->next != NULL) {
         x->next->prev = x->prev;
     }
+    arena_close(&x->kept);
     kv_mem_free(x);
 }
 
@@ -136,7 +139,7 @@ void coordinator_submit(struct node *n, struct request *req)
         x->age = part_of(req->rpc.value).age;
     }
     x->begin_ms = n->now_ms;
-    x->prepare_timeout_ms = coordinator_lock_wait_ms(n);
+    x->attempt_timeout_ms = coordinator_lock_wait_ms(n);
     cross_add(n, x);
     overlap_count(x);
 }

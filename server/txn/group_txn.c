@@ -18,6 +18,7 @@
 #include "server/feature/group_time.h"
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator.h"
+#include "server/txn/group_read_claim.h"
 #include "server/txn/group_txn_wait.h"
 #include "storage/failpoint.h"
 
@@ -177,6 +178,20 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     return rc == 0 && e.is_lost ? KV_ENOMEM : rc;
 }
 
+/* Returns true if a first round has been queued or completed. An aborted transaction
+ * also sends one, to wait until it can write its keys. */
+static bool first_round_waits(struct group *g, struct request *req,
+                              const struct part *p)
+{
+    bool takes_claim = p->id.term != 0;
+
+    if ((takes_claim || g->apply.read_claims.count > 0) &&
+        group_txn_wait_read(g, req)) {
+        return true;
+    }
+    return takes_claim && group_read_claim_take(g, req);
+}
+
 static void serve_read(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct part p = req->is_part ? part_of(req->rpc.value) : (struct part){0};
@@ -187,14 +202,24 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
         turn_away(g, req);
         return;
     }
+    if (req->is_part && p.list == RPC_TXN_COMPARES && first_round_waits(g, req, &p)) {
+        return;
+    }
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
-        apply_has_changed(&g->apply, &claims, p.rev) &&
+        apply_read_has_changed(&g->apply, &claims, &p) &&
         !KV_BUG(g->node->config, K110)) {
+        group_read_claim_release(g, &p.id);
         group_txn_reply(g, req, VOTE_CHANGED);
         return;
     }
     rc = rc != 0 ? rc : read_evaluate(g, req, &p, reply);
     reply->rev = reply->at.rev;
+    if (p.sums[0].bytes != 0 && reply->vote.sums[0].bytes > p.sums[0].bytes) {
+        reply->vote.word = VOTE_LARGE;
+        reply->results_count = 0;
+    } else if (rc == 0 && p.list != RPC_TXN_COMPARES) {
+        group_read_claim_release(g, &p.id);
+    }
     if (rc != 0) {
         unreadable(g, req, rc);
     } else if (!req->is_part && reply->vote.sums[0].code != 0) {
@@ -215,6 +240,11 @@ void group_txn_serve(struct group *g, struct request *req, struct reply_result *
 
 /* ---- validation and results ---- */
 
+static bool is_claim_release(const struct request *req, const struct part *p)
+{
+    return req->rpc.method == RPC_TXN_READ && p->id.term != 0 && p->txn.len == 0;
+}
+
 static bool part_fits(const struct request *req, const struct part *p)
 {
     enum rpc_method method = req->rpc.method;
@@ -232,7 +262,8 @@ static bool part_fits(const struct request *req, const struct part *p)
         return false;
     }
     return !writes && (method != RPC_TXN_PREPARE || p->members.len == 0) &&
-           (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK);
+           (p->txn.len == 0) == (method == RPC_TXN_END || method == RPC_TXN_ASK ||
+                                 is_claim_release(req, p));
 }
 
 void group_txn_command(const struct group *g, const struct request *req,
@@ -275,6 +306,11 @@ bool group_txn_request(struct group *g, struct request *req)
     if (!part_decode(req->rpc.value, &p) || !part_fits(req, &p)) {
         reply_error(req, KV_EBADREQUEST, "%s: invalid transaction message",
                     rpc_method_name(req->rpc.method));
+        return false;
+    }
+    if (is_claim_release(req, &p)) {
+        group_read_claim_release(g, &p.id);
+        group_txn_reply(g, req, VOTE_DONE);
         return false;
     }
     req->txn = p.txn;

@@ -14,6 +14,8 @@
  * A PREPARE for a contended key does not wait if its coordinator can delegate the
  * transaction to this group (server/txn/coordinator.h). It gets VOTE_HOT.
  *
+ * Writes also wait here for read claims (group_read_claim.h).
+ *
  * Apply checks the locks again, so the safety of ordinary writes does not depend on
  * this file. The safety of reads and of Redis command batches does, because apply does
  * not check them. */
@@ -25,6 +27,7 @@
 #include "server/request/admission.h"
 #include "server/cluster/leader_cache.h"
 #include "server/txn/coordinator.h"
+#include "server/txn/group_read_claim.h"
 #include "server/txn/group_txn.h"
 
 enum {
@@ -41,6 +44,9 @@ struct parked {
     struct part part; /* For PREPARE and DECIDE; otherwise zero. */
     uint64_t order;   /* Sort key in the queue; 0: it has not waited yet. */
     uint64_t since_ms;
+    /* As in read_claim_rule_yields(). It is 1 for a write whose readers have gone, so
+     * that no new reader comes before its proposal. */
+    uint64_t awaited_age;
     struct claim room;
     /* Command batches only: the bounds of `room`. */
     uint8_t bounds[2][KV_BOUND_BYTES_MAX];
@@ -94,6 +100,41 @@ static const struct prepared *holder_of(const struct group *g,
     return holder_find(g, &req->parked->claims,
                        is_of_attempt(req) ? &req->parked->part.id : NULL,
                        req->is_write);
+}
+
+/* Checks a request against the read claims, and records which readers it waits for. A
+ * request that waits for the lock `holder` delays no reader. */
+static enum read_claim_verdict readers_check(const struct group *g, struct request *req,
+                                             const struct prepared *holder)
+{
+    struct parked *p = req->parked;
+    struct read_claim_ages ages = {0};
+
+    if (holder == NULL && claims_have_write(&p->claims)) {
+        ages = group_read_claim_ages(g, &p->claims);
+    }
+    p->awaited_age = holds_locks(req) ? 0 : ages.youngest;
+    return read_claim_rule_write(&ages, holds_locks(req) ? p->part.age : 0);
+}
+
+static bool list_precedes_reader(const struct request_list *l,
+                                 const struct parked *read, uint64_t age)
+{
+    for (const struct request *w = l->head; w != NULL; w = w->next) {
+        if (w->parked != NULL && read_claim_rule_yields(age, w->parked->awaited_age) &&
+            claims_meet(&w->parked->claims, &read->claims) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool group_txn_wait_precedes_reader(const struct group *g, const struct request *read,
+                                    uint64_t age)
+{
+    return read->parked != NULL &&
+           (list_precedes_reader(&g->txn_wait_state->parked, read->parked, age) ||
+            list_precedes_reader(&g->queued, read->parked, age));
 }
 
 static uint64_t held_ms(const struct group *g, const struct prepared *p)
@@ -254,7 +295,7 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
     if (refuse_if_hot(g, req)) {
         return true;
     }
-    if (holder == NULL &&
+    if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL &&
         (!is_prepare(req) || (!is_reserved(g, p) && proposed_add(g, p, index)))) {
         return false;
     }
@@ -316,6 +357,7 @@ static int claims_of_read(struct request *req, struct parked *p)
 bool group_txn_wait_read(struct group *g, struct request *req)
 {
     bool is_new = req->parked == NULL;
+    const struct prepared *holder;
     struct parked *p;
 
     if (!respects_locks(g, req) || request_is_redis_batch(req)) {
@@ -326,7 +368,8 @@ bool group_txn_wait_read(struct group *g, struct request *req)
         no_memory(req);
         return true;
     }
-    if (holder_of(g, req) == NULL) {
+    holder = holder_of(g, req);
+    if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
         return false;
     }
     park(g, req);
@@ -346,7 +389,8 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
     struct parked *p;
 
     if (!respects_locks(g, req) || KV_BUG(g->node->config, K164) ||
-        holder_find(g, one, NULL, req->is_write) == NULL) {
+        (holder_find(g, one, NULL, req->is_write) == NULL &&
+         (!claims_have_write(one) || group_read_claim_ages(g, one).oldest == 0))) {
         return 0;
     }
     p = parked_of(req);
@@ -364,6 +408,7 @@ void group_txn_wait_eval(struct group *g, struct request *req)
 {
     req->run.count = 0;
     req->run.answers = kv_bytes(NULL, 0);
+    (void)readers_check(g, req, holder_of(g, req));
     park(g, req);
 }
 
@@ -390,15 +435,18 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
     for (struct request *req = g->txn_wait_state->parked.head; req != NULL;
          req = next) {
         const struct prepared *holder = holder_of(g, req);
+        bool had_readers = req->parked->awaited_age != 0;
+        enum read_claim_verdict verdict = readers_check(g, req, holder);
 
         next = req->next;
-        if (holder != NULL && must_abort(g, req, holder)) {
+        if (holder != NULL ? must_abort(g, req, holder) : verdict == READ_CLAIM_ABORT) {
             request_list_remove(&g->txn_wait_state->parked, req);
             reply_locked(g, req);
-        } else if (holder == NULL &&
+        } else if (holder == NULL && verdict == READ_CLAIM_PASS &&
                    (!req->is_write ||
                     claims_meet(&req->parked->claims, taken) == NULL)) {
             request_list_remove(&g->txn_wait_state->parked, req);
+            req->parked->awaited_age = had_readers;
             request_list_push(req->is_write ? writes : reads, req);
             taken = is_prepare(req) ? &req->parked->claims : taken;
         }

@@ -13,13 +13,19 @@ struct group_txn_wait {
     bool may_go_on; /* The next flush checks the parked requests. */
 };
 
-/* If this is false, only a PREPARE needs the functions below. */
+/* True if a part is prepared, or its PREPARE is in the log. */
 static inline bool group_txn_wait_has_locks(const struct group *g)
 {
     return g->apply.locks.count + g->txn_wait_state->proposed.count > 0;
 }
 
-/* Call when an applied entry has released the locks of a transaction. */
+/* If this is false, only a PREPARE needs the functions below. */
+static inline bool group_txn_wait_has_holders(const struct group *g)
+{
+    return group_txn_wait_has_locks(g) || g->apply.read_claims.count > 0;
+}
+
+/* Call when the locks of a transaction or a read claim have been released. */
 static inline void group_txn_wait_unlocked(struct group *g)
 {
     g->txn_wait_state->may_go_on = true;
@@ -33,6 +39,10 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
 void group_txn_wait_proposed(struct group *g);
 /* Checks a read that is ready. Returns true if the read was parked or completed. */
 bool group_txn_wait_read(struct group *g, struct request *req);
+/* True if a waiting write must be proposed before the reader of this age claims its
+ * keys. `read` has passed group_txn_wait_read(). */
+bool group_txn_wait_precedes_reader(const struct group *g, const struct request *read,
+                                    uint64_t age);
 /* Checks one claim of a command batch. Returns 0, KV_ENOMEM, or KV_EBUSY on a conflict:
  * abandon the evaluation, then call group_txn_wait_eval(). */
 KV_MUST_CHECK int group_txn_wait_check_claim(struct group *g, struct request *req,

@@ -1,5 +1,6 @@
 /* tests/server/test_coordinator.c - cross-group transactions on three nodes: conflicts,
  * retries, options and failures. */
+#include "rpc/feature_level.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
@@ -263,13 +264,14 @@ static void a_trace_goes_along(void **state)
 /* ---- reads ---- */
 
 /* A key of A changes after each read of B. */
-static void a_read_that_is_disturbed_takes_locks_at_last(void **state)
+static void below_level_16_a_disturbed_read_takes_locks(void **state)
 {
     struct net_client *c = stop_at(hold_votes, txn("get A1 get B1"));
     uint64_t rev = group_rev(replica(2, "B"));
     uint32_t none = 0, count = 0;
     char want[32];
 
+    the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
     while (stats(2, "B").txn_open == 0) {
         assert_int_equal(group_rev(replica(2, "B")), rev);
         (void)run(1, on(RPC_KV_INCR, "A1", ""));
@@ -369,7 +371,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(the_younger_steps_back_and_holds_nothing),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
                  CROSS_TEST(a_copy_is_not_fenced), CROSS_TEST(a_trace_goes_along),
-                 CROSS_TEST(a_read_that_is_disturbed_takes_locks_at_last),
+                 CROSS_TEST(below_level_16_a_disturbed_read_takes_locks),
                  CROSS_TEST(a_read_compares_and_reads_atomically),
                  CROSS_TEST(a_node_that_stops_ends_what_it_has_begun),
                  CROSS_TEST(any_allocation_may_fail))

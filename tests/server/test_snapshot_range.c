@@ -70,6 +70,27 @@ static void a_larger_one_is_refused_with_the_alternatives(void **state)
     assert_has(last.words, "in pages without the option snapshot, or use kvctl backup");
 }
 
+static size_t bytes_to_coordinator;
+
+static bool bytes_count(struct net *net, const struct peer_frame *f)
+{
+    (void)net;
+    bytes_to_coordinator += f->head.kind == PEER_FORWARD_REPLY ? f->body.len : 0;
+    return false;
+}
+
+static void a_large_share_is_sent_only_if_the_total_fits(void **state)
+{
+    (void)state;
+    assert_txn(1, "put B2 *700000 put B3 *700000", "then ok ok");
+    assert_txn(1, "get A1 range A C9", "then 100 [5]");
+    assert_int_equal(last.reply.tries, 1);
+    assert_txn(1, "put C2 *700000 put C3 *700000", "then ok ok");
+    the_net->hold = bytes_count;
+    assert_has(run(1, txn("get A1 range A C9")), "TOO_LARGE");
+    assert_in_range(bytes_to_coordinator, 1, 10000);
+}
+
 static void options_that_it_cannot_honor_are_refused(void **state)
 {
     struct rpc_request limited = snapshot_of_all(), stale = limited;
@@ -102,5 +123,6 @@ REDIS_TESTS_MAIN(CROSS_TEST(it_reads_every_group_without_an_entry),
                  CROSS_TEST(it_waits_for_a_transaction_that_is_partly_applied),
                  CROSS_TEST(only_a_write_within_its_bounds_makes_it_read_again),
                  CROSS_TEST(a_larger_one_is_refused_with_the_alternatives),
+                 CROSS_TEST(a_large_share_is_sent_only_if_the_total_fits),
                  CROSS_TEST(options_that_it_cannot_honor_are_refused),
                  AUTH_TEST(it_needs_the_permission_to_read_its_whole_range))

@@ -92,7 +92,6 @@ static void snapshot_take(struct sim *s, struct sim_client *c,
     }
     cross_sum_check(s, sum, "in a snapshot range");
     s->counts.snapshot_ranges++;
-    s->counts.snapshot_ranges_locked += r->tries > 3;
 }
 
 static void snapshot_answer(struct sim *s, struct sim_client *c,

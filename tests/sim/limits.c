@@ -96,6 +96,9 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(l->results_max, limit_results);
     SET(c->history_bytes_max, limit_history);
 #undef SET
+    if (s->seed % 3 != 0) { /* Few readers would meet writers three times. */
+        l->unclaimed_tries = (uint32_t)(s->seed % 3 - 1);
+    }
     if (f->limit_history_disk != 0) {
         c->history_disk_bytes = f->limit_history_disk - 1; /* 0: no history on disk. */
     }

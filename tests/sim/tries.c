@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "rpc/feature_level.h"
 #include "server/group/group_internal.h"
 #include "server/txn/group_txn_wait.h"
 #include "tests/lib/mem_store.h"
@@ -15,6 +16,7 @@
 enum {
     TRIES_BUCKETS = 1024,
     TRIES_LOCKED_MS_MAX = 200,
+    TRIES_CLAIM_LATE_MS_MAX = 100,
     TRIES_RANGE_ROWS = 64,
 };
 
@@ -38,6 +40,7 @@ struct tries {
     struct try_seen *buckets[TRIES_BUCKETS];
     raft_index applied[SIM_GROUPS_MAX]; /* By any replica. */
     struct ambush ambush;
+    bool had_read_locks; /* A node has run at a feature level without read claims. */
     /* For the fault `single`. */
     uint64_t led_us; /* Total time in which all groups had a leader. */
     uint64_t looked_us;
@@ -191,6 +194,10 @@ static void prepare_seen(const struct applied *a)
         part_find(a->try, a->g->id, 0) != NULL) {
         return;
     }
+    /* Only a read-only transaction has a wide range. */
+    if (!a->s->tries->had_read_locks && txn_wide_bytes(a->part.txn) > 0) {
+        broken(a, JUDGE_READ_CLAIMS, "only reads, and takes locks without a deadline");
+    }
     p = kv_mem_zalloc(sizeof *p);
     KV_ASSERT(p != NULL);
     *p = (struct part_seen){.next = a->try->parts,
@@ -313,6 +320,24 @@ void tries_applied(struct env *e, struct group *g, const struct raft_entry *entr
     }
 }
 
+/* ---- invariant 44 ---- */
+
+/* A paused node is excused until it has run its timers, which advances expire_ms. */
+static void read_claims_check(struct sim *s, const struct group *g)
+{
+    s->tries->had_read_locks |= g->node->map.level < LEVEL_PROGRESS;
+    s->counts.read_claim_turns += g->apply.read_claims.count > 0;
+    for (const struct prepared *p = g->apply.read_claims.first; p != NULL;
+         p = p->next) {
+        if (KV_MIN(g->now_ms, g->expire_ms) > p->until_ms + TRIES_CLAIM_LATE_MS_MAX) {
+            judge_fail(&s->judge, JUDGE_READ_CLAIMS,
+                       "group %u on node %u keeps a read claim %" PRIu64
+                       " ms after its deadline",
+                       g->id, g->node->config.id, g->now_ms - p->until_ms);
+        }
+    }
+}
+
 /* ---- invariant 37 ---- */
 
 /* Ignores locks taken after the request was parked; the group rechecks those later. */
@@ -344,6 +369,9 @@ void tries_turn(struct sim *s, uint32_t node)
     for (uint32_t i = 1; s->tries != NULL && i <= s->last_group; i++) {
         const struct group *g = node_group(s->nodes[node].node, i);
 
+        if (g != NULL) {
+            read_claims_check(s, g);
+        }
         for (const struct request *req = g == NULL ? NULL
                                                    : g->txn_wait_state->parked.head;
              req != NULL; req = req->next) {

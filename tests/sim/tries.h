@@ -6,6 +6,7 @@
  *   37  An attempt that holds locks does not wait for an older attempt.
  *   38  If nodes crash one at a time and there is no other fault, a part is prepared
  *       for at most 200 ms, not counting time in which a group has no leader.
+ *   44  A read-only attempt prepares no part, and its claims end at their deadlines.
  *
  * Threads: one. */
 #ifndef KV_TESTS_SIM_TRIES_H

@@ -1,0 +1,172 @@
+/* server/txn/group_read_claim.c - grants and releases read claims. The claims are in
+ * g->apply.read_claims, where apply records the changes of their keys. */
+#include "server/txn/group_read_claim.h"
+
+#include "server/txn/coordinator.h"
+#include "server/txn/group_txn_wait.h"
+
+struct group_read_claim {
+    /* First rounds. Once a request has its claim, its `pos` is the end of the log at
+     * that time. The node's request pool bounds the list. */
+    struct request_list waiting;
+    uint64_t expiry_awaited_age; /* As in read_claim_rule_yields(). */
+};
+
+GROUP_FEATURE_STATE(read_claim);
+
+struct read_claim_ages group_read_claim_ages(const struct group *g,
+                                             const struct claims *claims)
+{
+    struct read_claim_ages ages = {0};
+
+    for (const struct prepared *p = g->apply.read_claims.first; p != NULL;
+         p = p->next) {
+        if (claims == NULL || claims_meet(claims, &p->claims) != NULL) {
+            read_claim_ages_add(&ages, p->part.age);
+        }
+    }
+    return ages;
+}
+
+/* ---- taking and releasing ---- */
+
+/* Without room for its claim a reader continues, and relies on the other claims. */
+static void claim_add(struct group *g, const struct request *req, const struct part *p)
+{
+    struct txn_locks *table = &g->apply.read_claims;
+    struct prepared *claim =
+        txn_locks_have_room(table, p) && txn_locks_find(table, &p->id) == NULL
+            ? txn_locks_add(table, p)
+            : NULL;
+
+    if (claim != NULL) {
+        claim->changed_rev = group_rev(g);
+        claim->until_ms =
+            KV_MIN(req->deadline_ms, g->now_ms + coordinator_attempt_ms_max(g->node));
+        g->expire_ms = KV_MIN(g->expire_ms, claim->until_ms);
+    }
+}
+
+static void claim_remove(struct group *g, struct prepared *claim)
+{
+    txn_locks_remove(&g->apply.read_claims, claim);
+    group_txn_wait_unlocked(g);
+    group_wake(g);
+}
+
+/* Takes the request's claim if it may. Returns true once it can be answered. */
+static bool request_advance(struct group *g, struct request *req)
+{
+    if (!group_leads(g)) {
+        return true;
+    }
+    if (req->pos.term != g->term) {
+        struct part p = part_of(req->rpc.value);
+
+        if (read_claim_rule_yields(p.age, g->read_claim_state->expiry_awaited_age) ||
+            group_txn_wait_precedes_reader(g, req, p.age)) {
+            return false;
+        }
+        claim_add(g, req, &p);
+        req->pos = (struct raft_pos){g->last.index, g->term};
+    }
+    return group_applied(g) >= req->pos.index;
+}
+
+bool group_read_claim_take(struct group *g, struct request *req)
+{
+    if (request_advance(g, req)) {
+        return false;
+    }
+    request_move(req, REQ_WAITING);
+    stages_enter(req, TRACE_QUEUE, node_recent_us(g->node));
+    request_list_push(&g->read_claim_state->waiting, req);
+    group_note_deadline(g, req);
+    return true;
+}
+
+void group_read_claim_release(struct group *g, const struct try_id *id)
+{
+    struct prepared *claim = txn_locks_find(&g->apply.read_claims, id);
+
+    if (claim != NULL) {
+        claim_remove(g, claim);
+    }
+}
+
+/* ---- expiry of keys ---- */
+
+bool group_read_claim_defer_expiry(struct group *g)
+{
+    g->read_claim_state->expiry_awaited_age = group_read_claim_ages(g, NULL).youngest;
+    return group_read_claim_holds_expiry(g);
+}
+
+bool group_read_claim_holds_expiry(const struct group *g)
+{
+    return g->apply.read_claims.count > 0 &&
+           g->read_claim_state->expiry_awaited_age != 0;
+}
+
+/* ---- flush and timeouts ---- */
+
+void group_read_claim_flush(struct group *g)
+{
+    struct group_read_claim *c = g->read_claim_state;
+    struct request *req;
+
+    if (c->expiry_awaited_age != 0) {
+        (void)group_read_claim_defer_expiry(g);
+    }
+    /* Answering a request may fail the replica, which empties the list. */
+    for (uint32_t left = c->waiting.count;
+         left > 0 && (req = request_list_pop(&c->waiting)) != NULL; left--) {
+        if (!group_leads(g) || !group_can_show(g)) {
+            group_reroute(g, req, false);
+        } else if (request_advance(g, req) && !group_share_is_used(g)) {
+            group_read_answer(g, req);
+        } else {
+            request_list_push(&c->waiting, req);
+        }
+    }
+}
+
+void group_read_claim_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)
+{
+    struct request_list late =
+        request_list_expire(&g->read_claim_state->waiting, now_ms, io_next_ms);
+    struct prepared *next;
+    struct request *req;
+
+    for (struct prepared *p = g->apply.read_claims.first; p != NULL; p = next) {
+        next = p->next;
+        if (p->until_ms > now_ms) {
+            *io_next_ms = KV_MIN(*io_next_ms, p->until_ms);
+        } else if (!KV_BUG(g->node->config, READ_CLAIM_STAYS)) {
+            claim_remove(g, p);
+        }
+    }
+    while ((req = request_list_pop(&late)) != NULL) {
+        g->stats.not_done++;
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: timed out while waiting for earlier writes; try again",
+                    g->id);
+    }
+}
+
+void group_read_claim_stop(struct group *g)
+{
+    txn_locks_clear(&g->apply.read_claims);
+    group_reroute_list(g, &g->read_claim_state->waiting, true);
+}
+
+uint32_t group_read_claim_requests_count(const struct group *g)
+{
+    return g->read_claim_state->waiting.count;
+}
+
+void group_read_claim_check(const struct group *g, bool is_quiet)
+{
+    group_list_check(g, &g->read_claim_state->waiting, is_quiet);
+    txn_locks_check(&g->apply.read_claims);
+}
