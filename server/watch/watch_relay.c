@@ -12,7 +12,7 @@
  * dropped, and no poll is sent while the client has no room for events. A part tries
  * the replicas in turn. The watch ends with COMPACTED if all of them lack the position,
  * and with NO_LEADER if a part's polls fail for RELAY_STUCK_MS. A replica that holds
- * its events back, as during a restore, has not failed: the part backs off and goes on.
+ * its events back for lack of memory has not failed: the part backs off and goes on.
  *
  * kv.watch is answered when every part has had one answer, so that a refused position
  * is an error, and a short poll over HTTP returns the events of all groups. */
@@ -551,6 +551,8 @@ static enum watch_list_id relay_advance(struct watches *ws, struct watch *w)
     struct watch_relay *r = w->relay;
     enum watch_list_id wait = WATCH_IDLE;
     uint64_t events = ws->stats.events;
+    bool is_closed =
+        ws->node->map.closed != 0; /* Replicas refuse polls during a restore. */
     bool has_room = !r->is_open || watch_out(ws, w) != NULL;
 
     for (uint32_t i = 0; r->is_open && i < r->parts_count && w->end_code == 0; i++) {
@@ -564,8 +566,9 @@ static enum watch_list_id relay_advance(struct watches *ws, struct watch *w)
     for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
         struct relay_part *p = &r->parts[i];
 
-        while (has_room && p->state == RELAY_IDLE && p->due_ms <= ws->node->now_ms &&
-               w->end_code == 0) {
+        p->stuck_ms = is_closed ? 0 : p->stuck_ms;
+        while (has_room && !is_closed && p->state == RELAY_IDLE &&
+               p->due_ms <= ws->node->now_ms && w->end_code == 0) {
             part_ask(ws, p);
         }
         wait = p->state == RELAY_IDLE ? WATCH_BLOCKED : wait;

@@ -340,6 +340,61 @@ static void relayed_polls_miss_and_repeat_nothing_across_resharding(void **state
     catch_up(net, &f, 2);
 }
 
+static void a_relay_waits_for_a_restore_without_polling(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, stranger_to(net, "k"));
+    struct net_client *admin = net_connect(net, 1);
+    struct rpc_request q;
+    uint64_t events = net->events, events_open;
+
+    web_post(net, c, "kv.watch", "{'prefix':'k','wait_ms':600000}");
+    net_run_ms(net, 20000);
+    events_open = net->events - events;
+    rpc_request_init(&q, RPC_CLUSTER_CLOSE, 0);
+    q.token = 7;
+    (void)net_ask(net, admin, &q);
+    events = net->events;
+    assert_false(net_run_until(net, web_has_response, c, 20000));
+    assert_int_equal(reshard_map(net)->closed, 7);
+    assert_in_range(net->events - events, 0, 2 * events_open);
+    q.method = RPC_CLUSTER_OPEN;
+    (void)net_ask(net, admin, &q);
+    net_run_ms(net, 500);
+    assert_int_equal(net_put(net, 1, "k", "new"), 0);
+    assert_true(net_run_until(net, web_has_response, c, 500));
+    assert_response(web_hear(net, c), 200, "'value':'new'");
+}
+
+static void a_relay_backs_off_and_finds_a_replica_that_can_deliver(void **state)
+{
+    static char large[CONN_OUTPUT_SMALL_BYTES + 1];
+    const int64_t held_bytes = (int64_t)1 << 40;
+    struct net *net = *state;
+    uint32_t relay = stranger_to(net, "k"), leader = leader_of(net, "k");
+    struct net_client *c = net_connect(net, relay);
+    uint64_t events = net->events, events_idle;
+
+    web_post(net, c, "kv.watch", "{'key':'k','wait_ms':600000}");
+    net_run_ms(net, 20000);
+    events_idle = net->events - events;
+    for (uint32_t id = 1; id <= MANY; id++) {
+        conn_output_hold(net->nodes[id].node, id != relay ? held_bytes : 0);
+    }
+    memset(large, 'v', sizeof large - 1);
+    assert_int_equal(net_put(net, relay, "k", large), 0);
+    events = net->events;
+    assert_false(net_run_until(net, web_has_response, c, 20000));
+    assert_in_range(net->events - events, 0, 2 * events_idle);
+    for (uint32_t id = 1; id <= MANY; id++) {
+        conn_output_hold(net->nodes[id].node,
+                         id != relay && id != leader ? -held_bytes : 0);
+    }
+    assert_true(net_run_until(net, web_has_response, c, 1000));
+    assert_response(web_hear(net, c), 200, "'key':'k'");
+    conn_output_hold(net->nodes[leader].node, -held_bytes);
+}
+
 static void a_relay_says_when_it_cannot_deliver(void **state)
 {
     struct net *net = *state;
@@ -493,6 +548,8 @@ REDIS_TESTS_MAIN(ALONE_TEST(a_poll_ends_with_the_first_event_or_after_its_wait),
                  MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_failures),
                  MANY_TEST(relayed_polls_miss_and_repeat_nothing_across_resharding),
                  MANY_TEST(polls_take_at_most_a_quarter_of_the_memory_for_requests),
+                 MANY_TEST(a_relay_waits_for_a_restore_without_polling),
+                 MANY_TEST(a_relay_backs_off_and_finds_a_replica_that_can_deliver),
                  MANY_TEST(a_relay_says_when_it_cannot_deliver),
                  MANY_TEST(keyspace_notifications_cover_all_groups_or_end),
                  SMALL_TEST(history_is_kept_between_polls_and_returned_in_portions),
