@@ -153,6 +153,7 @@ static bool on_peer_reply(struct node *n, uint32_t from, uint64_t id,
 
 static const struct node_hooks hooks = {
     .dispatch = node_request,
+    .resubmit = once_resubmit,
     .hello_resume = node_hello,
     .monitoring_get = admin_serve,
     .conn_closed = watches_conn_closed,

@@ -178,6 +178,8 @@ struct move_stats {
 struct node_hooks {
     /* Decodes, authorizes and routes a new request; takes ownership of it. */
     void (*dispatch)(struct node *n, struct request *req);
+    /* Returns true if it has taken a refused request back; see once_resubmit(). */
+    bool (*resubmit)(struct request *req, int code, struct kv_bytes text);
     /* Continues a `hello` that has waited for a password hash; takes ownership. */
     void (*hello_resume)(struct node *n, struct request *hello);
 

@@ -5,6 +5,8 @@
 #include "rpc/error_detail.h"
 #include "server/apply/apply_move.h"
 #include "server/group/group.h"
+#include "server/request/delrange.h"
+#include "server/request/router.h"
 #include "server/times.h"
 
 enum {
@@ -110,6 +112,21 @@ bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes
     buf_close(&stripped);
     buf_close(&stamped);
     return is_replaced;
+}
+
+bool once_resubmit(struct request *req, int code, struct kv_bytes text)
+{
+    if (!once_restamp(req->node, req, code, text)) {
+        return false;
+    }
+    request_move(req, REQ_WAITING);
+    req->parked = NULL;
+    if (req->rpc.method == RPC_KV_DELRANGE) {
+        delrange_submit(req->node, req);
+    } else {
+        router_submit(req->node, req);
+    }
+    return true;
 }
 
 /* ---- sessions ---- */

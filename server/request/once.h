@@ -59,5 +59,7 @@ uint64_t once_stamp(const struct node *n, uint16_t slot);
 /* Examines another node's error for `req`. Returns true if the request has a stamp from
  * resolve.h, which has now been replaced, and must be sent again. */
 bool once_restamp(struct node *n, struct request *req, int code, struct kv_bytes text);
+/* As once_restamp() for an error of this node, but also submits the request again. */
+bool once_resubmit(struct request *req, int code, struct kv_bytes text);
 
 #endif

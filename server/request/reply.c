@@ -328,6 +328,11 @@ static void send_error(struct request *req, const struct rpc_error *error)
 {
     struct rpc_error unknown;
 
+    if (req->restamps_left > 0 &&
+        req->node->hooks->resubmit(req, error->code,
+                                   kv_bytes(error->text, error->len))) {
+        return;
+    }
     if (hides_earlier_attempt(req, error->code)) {
         rpc_error_set(
             &unknown, KV_EUNKNOWN,
