@@ -111,6 +111,7 @@ static void client_destroy(struct kv_client *c)
     arena_close(&c->results);
     kv_mem_free(c->heap);
     kv_mem_free(c->fills);
+    kv_mem_free(c->session.slot_attempts);
     c->magic = 0;
     kv_mem_free(c);
     if (on_closed != NULL) {

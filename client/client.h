@@ -326,7 +326,10 @@ struct kv_session {
     bool has_time;     /* A node has told the cluster's time, */
     uint64_t ahead_ms; /* which is the client's clock plus this (it may wrap). */
     bool has_attempts; /* The cluster knows the options attempt and partial. */
-    uint64_t attempt;  /* The highest one that this client has used or was told. */
+    uint64_t attempt;  /* The highest one that this client has taken from its clock. */
+    /* By slot: the highest one used or told since a group refused one as too low, or 0.
+     * It may be too far ahead for other slots. NULL before the first refusal. */
+    uint64_t *slot_attempts;
     uint64_t attempt_skew_us; /* Added to the wall clock for them (it may wrap). */
     struct kv_session_bucket buckets[SESSION_BUCKETS];
 };

@@ -146,31 +146,43 @@ void kv_session_attempt_set(struct kv_call *call, uint64_t attempt)
 static void attempt_stamp(struct kv_call *call)
 {
     struct kv_session *s = &call->client->session;
-    struct rpc_options *o = &call->request.options;
+    uint64_t *of_slot;
 
-    if (s->has_attempts && o->attempt == 0 &&
-        (call->op == KV_OP_LOCK || call->op == KV_OP_LOCK_RELEASE)) {
-        s->attempt = KV_MAX(s->attempt + 1, wall_us() + s->attempt_skew_us);
-        attempt_set(call, s->attempt);
+    if (!s->has_attempts || call->request.options.attempt != 0 ||
+        (call->op != KV_OP_LOCK && call->op != KV_OP_LOCK_RELEASE)) {
+        return;
     }
+    of_slot =
+        s->slot_attempts != NULL ? &s->slot_attempts[slot_of(call->request.key)] : NULL;
+    s->attempt = KV_MAX(s->attempt + 1, wall_us() + s->attempt_skew_us);
+    attempt_set(call,
+                of_slot != NULL && *of_slot >= s->attempt ? ++*of_slot : s->attempt);
 }
 
 /* Corrects the clock of attempts after a refusal. Returns false if a later call of this
- * client has superseded the attempt. */
+ * client has superseded the attempt, or if there is no memory. */
 static bool attempt_restamp(struct kv_call *call, struct rpc_error_detail detail)
 {
     struct kv_session *s = &call->client->session;
-    uint64_t skew_us = detail.number - wall_us();
+    uint64_t *of_slot;
 
-    if (call->restamps == ATTEMPT_RESTAMPS_MAX ||
-        (detail.cause == RPC_CAUSE_ATTEMPT_SUPERSEDED && detail.number <= s->attempt)) {
+    if (s->slot_attempts == NULL) {
+        s->slot_attempts = kv_mem_zalloc(KV_SLOTS * sizeof *s->slot_attempts);
+    }
+    if (s->slot_attempts == NULL || call->restamps == ATTEMPT_RESTAMPS_MAX) {
+        return false;
+    }
+    of_slot = &s->slot_attempts[slot_of(call->request.key)];
+    if (detail.cause == RPC_CAUSE_ATTEMPT_SUPERSEDED &&
+        detail.number <= KV_MAX(s->attempt, *of_slot)) {
         return false;
     }
     if (detail.cause == RPC_CAUSE_ATTEMPT_AHEAD) {
         s->attempt = detail.number;
-        s->attempt_skew_us = skew_us;
+        s->attempt_skew_us = detail.number - wall_us();
+        *of_slot = *of_slot >= call->request.options.attempt ? 0 : *of_slot;
     } else {
-        s->attempt = KV_MAX(s->attempt, detail.number);
+        *of_slot = KV_MAX(*of_slot, detail.number);
     }
     call->restamps++;
     call->request.options.attempt = 0;

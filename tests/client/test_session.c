@@ -329,6 +329,22 @@ static void attempts_rise_and_a_lost_release_is_sent_again(void **state)
     assert_int_equal(rig_call(rig, acquire).error, KV_ESESSION);
 }
 
+static void a_floor_in_the_future_raises_only_the_attempts_of_its_slot(void **state)
+{
+    struct rig *rig = *state;
+    struct kv_request raised = kv_lock(kv_str("l"), kv_str("o"));
+
+    fake_server_level(rig->server, LEVEL_ATTEMPTS);
+    (void)rig_call(rig, raised);
+    error_script(rig, KV_ESESSION, "9000000000000000 is the latest forgotten attempt");
+    (void)rig_call(rig, raised);
+    error_script(rig, KV_EBUSY, "5000000 is the node's time in microseconds");
+    (void)rig_call(rig, kv_lock(kv_str("other"), kv_str("o")));
+    assert_true(attempt_at(rig, RPC_LOCK_ACQUIRE, 3) < 9000000000000000);
+    (void)rig_call(rig, raised);
+    assert_int_equal(attempt_at(rig, RPC_LOCK_ACQUIRE, 5), 9000000000000002);
+}
+
 static void on_unexpected(struct kv_client *c, const struct kv_result *result,
                           void *ctx)
 {
@@ -720,6 +736,7 @@ int main(int argc, char **argv)
         WITH_RIG(an_idempotency_key_is_sent_instead_of_a_number),
         WITH_RIG(an_idempotency_key_is_checked),
         WITH_RIG(attempts_rise_and_a_lost_release_is_sent_again),
+        WITH_RIG(a_floor_in_the_future_raises_only_the_attempts_of_its_slot),
         WITH_RIG(an_extension_carries_the_callers_attempt),
         WITH_RIG(an_older_cluster_gets_no_attempt),
         WITH_RIG(a_count_is_partial_only_on_request_and_from_level_15),
