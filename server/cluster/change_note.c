@@ -40,7 +40,9 @@ enum answer change_ask_note(const struct asked *a)
             map_note_name(note), (unsigned long long)(q->token - wall_ms) / 1000,
             a->n->config.id);
     }
-    if (q->token <= a->m->notes_ms[note]) {
+    /* A time that was recorded while the clock was ahead is replaced. */
+    if (q->token <= a->m->notes_ms[note] &&
+        a->m->notes_ms[note] <= wall_ms + NOTE_AHEAD_MS_MAX) {
         return change_describe(a, NOTHING, "this %s or a later one is recorded",
                                map_note_name(note));
     }

@@ -40,6 +40,22 @@ static void assert_closed(struct net *net)
     }
 }
 
+static void a_time_from_a_clock_that_was_ahead_is_replaced(void **state)
+{
+    struct net *net = cluster_new(3, 3, 3);
+    struct env *env = &net->nodes[1].env;
+
+    (void)state;
+    for (int64_t days = 1; days >= 0; days--) {
+        for (uint32_t id = 1; id <= 3; id++) {
+            net->nodes[id].wall_off_ms = days * 86400000;
+        }
+        assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", env->ops->wall_ms(env)), 0,
+                     "the backup is recorded");
+    }
+    net_free(net);
+}
+
 static void only_the_restore_gets_at_keys_until_it_opens(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
@@ -197,6 +213,7 @@ static void revisions_begin_where_the_setting_says(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_time_from_a_clock_that_was_ahead_is_replaced),
         cmocka_unit_test(only_the_restore_gets_at_keys_until_it_opens),
         cmocka_unit_test(it_is_closed_from_the_first_request_after_all_were_killed),
         cmocka_unit_test(what_waited_for_a_leader_is_refused_as_well),
