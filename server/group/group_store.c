@@ -155,6 +155,16 @@ static bool checkpoint_is_due(const struct group *g)
            log_has_grown(g) || group_snapshot_is_missing(g);
 }
 
+/* The state on disk never runs ahead of this node's own durable log. A replica with a
+ * slower disk than the quorum's is always ahead under load, so it freezes its delta
+ * first, and then waits for that fixed index. */
+static bool frozen_is_durable(const struct group *g)
+{
+    return g->store_state->checkpoint_job.u.checkpoint.meta.applied.pos.index <=
+               g->durable ||
+           KV_BUG(g->node->config, K11);
+}
+
 static void checkpoint_start(struct group *g)
 {
     struct group_store *store = g->store_state;
@@ -168,10 +178,15 @@ static void checkpoint_start(struct group *g)
     }
     (void)KV_FAILPOINT(checkpoint_freeze);
     history_disk_cut(g->node->history_disk, g->id, group_history_point(g));
-    store->checkpoint_running = true;
-    store->checkpoint_ms = UINT64_MAX;
     store->quiet_ms = UINT64_MAX;
-    disk_submit(g->node->disk, job);
+    if (frozen_is_durable(g)) {
+        store->checkpoint_running = true;
+        store->checkpoint_ms = UINT64_MAX;
+        disk_submit(g->node->disk, job);
+    } else {
+        store->checkpoint_retry = true;
+        store->checkpoint_ms = g->now_ms;
+    }
     if (group_applied(g) < g->commit) {
         group_wake(g); /* There is room again. */
     }
@@ -181,9 +196,7 @@ static bool checkpoint_may_begin(const struct group *g)
 {
     return !g->store_state->checkpoint_running &&
            g->install_phase == GROUP_INSTALL_NONE && group_state_is_whole(g) &&
-           /* The state on disk never runs ahead of this node's own durable log. */
-           (g->store_state->checkpoint_retry || group_applied(g) <= g->durable ||
-            KV_BUG(g->node->config, K11));
+           (!g->store_state->checkpoint_retry || frozen_is_durable(g));
 }
 
 /* Do entries or writes wait for a budget that other groups use up? */

@@ -24,7 +24,7 @@ struct group_log_mark {
 
 struct group_store {
     bool checkpoint_running;
-    bool checkpoint_retry;           /* It met a full disk; again at checkpoint_ms. */
+    bool checkpoint_retry;           /* The frozen delta awaits space or the log. */
     bool is_pressed;                 /* Space ran out: keep no more log than needed. */
     struct group_store_split *split; /* It is written in parts; else NULL. */
     uint64_t checkpoint_ms; /* When the next one is due; UINT64_MAX: not by time. */
