@@ -48,8 +48,10 @@ struct apply {
     uint32_t marks_max;   /* at most so many; the same on all replicas. */
     uint64_t map_epoch;   /* Of the map in the state; 0: none. */
     bool has_ttls;        /* There may be keys with a time to live; */
-    uint64_t due_ms;   /* none of them ends before this; UINT64_MAX: there is none. */
-    bool has_bindings; /* There may be leased keys. */
+    uint64_t due_ms; /* none of them ends before this; UINT64_MAX: there is none. */
+    uint64_t overdue_from_ms;     /* As due_ms, but with the real end of a lease. */
+    uint64_t ttl_keys, ttl_bytes; /* Count the keys that were given an expiry time. */
+    bool has_bindings;            /* There may be leased keys. */
     uint64_t
         bindings_cleared; /* Counts due leased keys and prepared puts that ended. */
     uint64_t time_ms, entry_rev; /* Of the entry that is being applied. */
@@ -244,6 +246,11 @@ KV_MUST_CHECK int apply_fence_verdict(struct apply *a,
  * KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT. */
 KV_MUST_CHECK int apply_lock_read(struct state *st, struct kv_bytes name,
                                   struct arena *arena, struct lock *out);
+
+/* Finds the stamp that the attempt of a lock command must exceed to be new, or 0.
+ * Errors as apply_lock_read(). */
+KV_MUST_CHECK int apply_lock_attempt_bound(struct apply *a, const struct command *c,
+                                           struct arena *arena, uint64_t *out_bound);
 
 /* May a key of this slot be read or written here? */
 static inline bool apply_owns(const struct apply *a, uint16_t slot)

@@ -18,7 +18,6 @@
 enum {
     LEASE_BYTES = 2 + 8 + 8,
     KEY_BYTES = LEASE_BYTES + 8 + 2,
-    DUE_MS = 1, /* The keys of a lease expire before any backlog of TTLs. */
 };
 
 /* The bounds of the rows of one lease. */
@@ -166,7 +165,7 @@ int apply_binding_write(struct apply *a, const struct row *row, struct kv_bytes 
     int rc = lease_find(a, lock, token, &a->scratch, &t.lease_ms);
 
     if (binding_rule_put(t.lease_ms != 0, true) == BINDING_DUE) {
-        t.until_ms = KV_BUG(*a, LEASE_COMMIT_BINDS) ? 0 : DUE_MS;
+        t.until_ms = KV_BUG(*a, LEASE_COMMIT_BINDS) ? 0 : BINDING_DUE_MS;
         t.lease_ms = 1;
     }
     return rc != 0 ? rc : apply_key_put(a, row, &t);
@@ -201,7 +200,7 @@ static int key_make_due(struct apply *a, const struct row *binding)
     if (rc != 0 || t.binding.token == 0) {
         return rc; /* A rehearsal may not see the row. */
     }
-    t.until_ms = DUE_MS;
+    t.until_ms = BINDING_DUE_MS;
     t.lease_ms = 1;
     return apply_ttl_replace(a, &kv, &t);
 }

@@ -106,6 +106,10 @@ static int rows_add(struct apply *a, const struct row *kv, const struct ttl *t)
         rc = state_put(a->st, &row);
         a->has_ttls = true;
         a->due_ms = KV_MIN(a->due_ms, t->until_ms);
+        a->overdue_from_ms =
+            KV_MIN(a->overdue_from_ms, KV_MAX(t->until_ms, a->time_ms));
+        a->ttl_keys++;
+        a->ttl_bytes += kv->key.len + kv->value.len;
     }
     kv_put_u64le(bytes, t->until_ms);
     kv_put_u16le(bytes + 8, t->ordinal);
@@ -227,6 +231,7 @@ static struct kv_bytes due_begin(const struct apply *a, uint8_t out[8])
 
 int apply_ttl_load(struct apply *a, struct arena *arena)
 {
+    bool is_first = a->due_ms == 0;
     uint8_t begin[8];
     struct row *rows;
     uint32_t count = 0;
@@ -242,6 +247,11 @@ int apply_ttl_load(struct apply *a, struct arena *arena)
     }
     a->has_ttls = count > 0;
     a->due_ms = count > 0 ? kv_get_u64be(rows[0].key.data) : UINT64_MAX;
+    if (a->due_ms > BINDING_DUE_MS) {
+        a->overdue_from_ms = a->due_ms;
+    } else if (is_first) { /* The state does not say when the lease ended. */
+        a->overdue_from_ms = state_meta_get(a->st)->applied.time_ms;
+    }
     return a->has_bindings ? apply_binding_load(a, arena) : 0;
 }
 

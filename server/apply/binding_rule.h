@@ -23,6 +23,11 @@
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 
+enum {
+    /* The expiry time of the keys of an ended lease, before any backlog of TTLs. */
+    BINDING_DUE_MS = 1,
+};
+
 /* A lease within a slot, whose tokens are all different. */
 struct binding {
     uint64_t lock;  /* The hash of the lock's name. */

@@ -50,9 +50,9 @@ bool group_pace_waits(const struct group *g)
     return g->pace_state->until_ms != 0;
 }
 
-bool group_pace_delays_expiry(const struct group *g)
+bool group_pace_is_expiring(const struct group *g)
 {
-    return g->pace_state->is_expiring && group_pace_waits(g);
+    return g->pace_state->is_expiring;
 }
 
 static bool is_bulk_step(const struct group *g, enum command_kind kind,

@@ -9,8 +9,8 @@
 /* True while the leader must not start another bulk step. The group is flushed when the
  * wait ends. */
 bool group_pace_waits(const struct group *g);
-/* True if group_pace_waits() and the last EXPIRE left keys that are due. */
-bool group_pace_delays_expiry(const struct group *g);
+/* True if the last EXPIRE left keys that are due. */
+bool group_pace_is_expiring(const struct group *g);
 /* Call after each command entry has been applied. */
 void group_pace_applied(struct group *g, const struct raft_entry *entry,
                         const struct apply_result *result);

@@ -5,6 +5,10 @@
  * deleted is decided when that is applied, by replicated time. After a round it sleeps
  * until the first receipt that it has seen is due. A group without receipts is looked
  * at once per term and then left alone until it gets one.
+ *
+ * The walk normally pauses after each stretch, and waits for each sweep. While most of
+ * the receipts that it meets have expired, it also advances by one stretch for every
+ * RECEIPT_MATCH_ENTRIES applied entries, and so deletes faster than clients write.
  */
 #include "server/feature/group_pace.h"
 #include "server/feature/group_time.h"
@@ -16,6 +20,8 @@
 enum {
     RECEIPT_LOOK_MS = 10,       /* Between two stretches of a round, */
     RECEIPT_ROUND_MS_MIN = 200, /* and between two rounds. */
+    RECEIPT_MATCH_ENTRIES = RECEIPT_SWEEP_ROWS_MAX / 4,
+    RECEIPT_LOOKS_MAX = 32, /* Per flush: enough for the entries that one applies. */
     RECEIPT_LOOK_BYTES = 256 * 1024,
 };
 
@@ -24,6 +30,8 @@ struct group_receipt {
     uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
     raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
     uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
+    raft_index
+        matched; /* While the walk is behind: entries that it has matched; or 0. */
     struct warm_wait warm;
     bool seen;         /* This round has met a receipt. */
     size_t cursor_len; /* Of the first key not looked at yet; 0: a round begins. */
@@ -36,27 +44,32 @@ uint64_t group_receipt_deadline_ms(const struct group *g)
 {
     const struct group_receipt *r = g->receipt_state;
 
-    /* Not while apply lags: its next step is a flush, which looks here again. */
-    if (!group_is_leader(g) || !g->apply.has_receipts || r->wait_for != 0 ||
-        group_applied(g) < g->commit || group_pace_waits(g) ||
+    if (!g->apply.has_receipts || !group_is_leader(g) || !group_has_applied_term(g) ||
         !warm_is_done(g->node, r->warm.ticket)) {
+        return UINT64_MAX;
+    }
+    if (r->matched != 0 && group_applied(g) >= r->matched + RECEIPT_MATCH_ENTRIES) {
+        return 0;
+    }
+    if (r->wait_for != 0 || group_pace_waits(g)) {
         return UINT64_MAX;
     }
     return r->term == g->term ? r->look_ms : 0;
 }
 
-static void propose_sweep(struct group *g, const struct row *first)
+static bool propose_sweep(struct group *g, const struct row *first)
 {
     struct group_receipt *r = g->receipt_state;
     struct command c = {.kind = COMMAND_RECEIPT_SWEEP,
                         .rows_max = (uint16_t)step_size(RECEIPT_SWEEP_ROWS_MAX),
                         .key = first->key};
 
-    if (group_propose(g, &c) == 0) {
-        r->wait_for = g->last.index;
-    } else {
+    if (group_propose(g, &c) != 0) {
         r->look_ms = g->now_ms + RECEIPT_ROUND_MS_MIN;
+        return false;
     }
+    r->wait_for = g->last.index;
+    return true;
 }
 
 static void round_end(struct group *g, uint64_t time_ms)
@@ -72,18 +85,51 @@ static void round_end(struct group *g, uint64_t time_ms)
 }
 
 /* Notes where to go on: behind the last row looked at. */
-static void cursor_set(struct group_receipt *r, struct kv_bytes key, bool behind)
+static void cursor_set(struct group_receipt *r, struct kv_bytes key)
 {
     KV_ASSERT(key.len < sizeof r->cursor);
     memcpy(r->cursor, key.data, key.len);
     r->cursor[key.len] = 0;
-    r->cursor_len = key.len + behind;
+    r->cursor_len = key.len + 1;
+}
+
+/* Sweeps the expired receipts among `rows`, and advances the cursor. Returns true if
+ * the walk is behind. */
+static bool stretch_sweep(struct group *g, const struct row *rows, uint32_t count,
+                          bool more)
+{
+    struct group_receipt *r = g->receipt_state;
+    uint64_t time_ms = group_time_ms(g);
+    uint32_t expired = 0, first = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t until_ms = 0;
+
+        r->seen = true;
+        apply_receipt_note(&g->apply, &rows[i]);
+        if (apply_receipt_until(rows[i].value, &until_ms) && until_ms >= time_ms) {
+            r->first_ms = KV_MIN(r->first_ms, until_ms);
+        } else if (expired++ == 0) {
+            first = i;
+        }
+    }
+    if (expired > 0) {
+        r->first_ms = time_ms; /* The next round finds what the sweep leaves. */
+    }
+    if (more) {
+        cursor_set(r, rows[count - 1].key);
+        r->look_ms = g->now_ms + RECEIPT_LOOK_MS;
+    } else {
+        round_end(g, time_ms);
+    }
+    return expired > 0 && propose_sweep(g, &rows[first]) && more &&
+           2 * expired >= count;
 }
 
 static void look(struct group *g)
 {
     struct group_receipt *r = g->receipt_state;
-    uint64_t time_ms = group_time_ms(g);
+    raft_index applied = group_applied(g);
     struct row *rows;
     uint32_t count = 0;
     bool more = false;
@@ -107,25 +153,13 @@ static void look(struct group *g)
     }
     if (rc != 0) {
         r->look_ms = g->now_ms + RECEIPT_ROUND_MS_MIN;
-        return;
     }
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t until_ms = 0;
-
-        r->seen = true;
-        apply_receipt_note(&g->apply, &rows[i]);
-        if (!apply_receipt_until(rows[i].value, &until_ms) || until_ms < time_ms) {
-            cursor_set(r, rows[i].key, false);
-            propose_sweep(g, &rows[i]);
-            return;
-        }
-        r->first_ms = KV_MIN(r->first_ms, until_ms);
-    }
-    if (more) {
-        cursor_set(r, rows[count - 1].key, true);
-        r->look_ms = g->now_ms + RECEIPT_LOOK_MS;
+    if (rc != 0 || !stretch_sweep(g, rows, count, more)) {
+        r->matched = 0;
     } else {
-        round_end(g, time_ms);
+        r->matched = r->matched == 0
+                         ? applied
+                         : KV_MIN(r->matched + RECEIPT_MATCH_ENTRIES, applied);
     }
 }
 
@@ -135,15 +169,16 @@ void group_receipt_flush(struct group *g)
 
     if (r->wait_for != 0 && (group_applied(g) >= r->wait_for || !group_is_leader(g))) {
         r->wait_for = 0;
-        r->look_ms = g->now_ms + RECEIPT_LOOK_MS;
+        r->look_ms = KV_MAX(r->look_ms, g->now_ms + RECEIPT_LOOK_MS);
     }
-    if (group_receipt_deadline_ms(g) > g->now_ms) {
-        return;
+    for (uint32_t i = 0;
+         i < RECEIPT_LOOKS_MAX && group_receipt_deadline_ms(g) <= g->now_ms; i++) {
+        if (r->term != g->term) {
+            *r = (struct group_receipt){.term = g->term};
+        }
+        look(g);
+        arena_reset(&g->records_arena);
     }
-    if (r->term != g->term) {
-        *r = (struct group_receipt){.term = g->term};
-    }
-    look(g);
 }
 
 void group_receipt_slots_changed(struct group *g)

@@ -1,36 +1,47 @@
-/* server/feature/group_ttl.c - the leader ends keys whose time to live has passed.
+/* server/feature/group_ttl.c - the leader expires keys.
  *
- * It knows when the first is due (apply_ttl_load()), sleeps until then, and proposes
- * an EXPIRE: what is deleted is decided when that is applied, by replicated time. So a
- * late one ends nothing that was written since. One entry at a time, of a bounded
- * number of keys, so that many that end together do not keep others waiting.
+ * The leader sleeps until the first key is due (apply_ttl_load()), and proposes an
+ * EXPIRE. That entry deletes a bounded number of keys, chosen at apply by replicated
+ * time, so a late or surplus EXPIRE does no harm. Two rules set the rate while keys
+ * remain overdue:
+ *
+ *   - Rounds of EXPIREs drain the backlog. A round starts when the last one is applied,
+ *     yields to back pressure (group_pace.c), and is sized by group_ttl_round_steps().
+ *   - Clients do not yield to that back pressure. For each EXPIRE's worth of keys that
+ *     they give a TTL, the leader therefore proposes one more at once.
  *
  * While keys wait for their end and nobody writes, an EXPIRE of none says what time it
  * is, once a minute: a replica that has started since knows the group's time only from
  * entries, and keys would stay for longer when it leads. Idempotency keys count as such
  * keys, because they also keep the group from catching up (group_time_flush()).
  */
+#include "server/feature/group_ttl.h"
+
 #include "server/feature/group_barrier.h"
 #include "server/feature/group_pace.h"
 #include "server/feature/group_time.h"
-#include "server/group/group_internal.h"
 
 #include "common/base/step_size.h"
 #include "server/reshard/group_move.h"
 #include "server/txn/group_read_claim.h"
 
 enum {
-    TTL_KEYS_MAX = 256,             /* Of one entry, */
-    TTL_STEP_MS = 10,               /* and between two. */
+    TTL_KEYS_MAX = 256,             /* Of one entry. */
+    TTL_STEP_MS = 10,               /* Between two rounds. */
+    TTL_DELTA_BYTES = 2048,         /* Per key of a round, so that clients keep most. */
     TTL_RETRY_MS = 200,             /* Keys were damaged or locked. */
     TTL_SILENCE_MS_MAX = 60 * 1000, /* Without any entry. */
 };
 
 struct group_ttl {
-    raft_term term;      /* It plans in; another one: anew. */
-    uint64_t due_ms;     /* What apply.due_ms was when it did. */
-    uint64_t look_ms;    /* Not before. */
-    raft_index wait_for; /* An EXPIRE was proposed: not before this is applied; 0. */
+    raft_term term;       /* It plans in; another one: anew. */
+    uint64_t due_ms;      /* What apply.due_ms was when it did. */
+    uint64_t look_ms;     /* Not before. */
+    raft_index wait_for;  /* The last entry of the round in flight; 0: none. */
+    uint32_t steps;       /* Entries of the last round; 0 if no key was due after it. */
+    uint64_t proposed_ms; /* When that round was proposed, */
+    uint64_t reached_ms;  /* and when apply reached it; 0: not yet. */
+    uint64_t matched_keys, matched_bytes; /* Of apply.ttl_keys and apply.ttl_bytes. */
     struct warm_wait warm;
 };
 
@@ -41,13 +52,31 @@ static bool needs_time(const struct group *g)
     return g->apply.has_ttls || group_time_keeps_idem(g);
 }
 
+static bool may_expire(const struct group *g)
+{
+    return group_is_leader(g) && needs_time(g) && group_has_applied_term(g) &&
+           !group_barrier_holds(g) && !group_move_holds(g);
+}
+
 static bool is_due_here(const struct group *g)
 {
-    return group_is_leader(g) && needs_time(g) && g->ttl_state->wait_for == 0 &&
-           group_applied(g) >= g->commit && !group_barrier_holds(g) &&
-           !group_read_claim_holds_expiry(g) && !group_move_holds(g) &&
-           !group_pace_delays_expiry(g) &&
+    return g->ttl_state->wait_for == 0 && may_expire(g) &&
+           !group_read_claim_holds_expiry(g) &&
+           !(group_pace_is_expiring(g) && group_pace_waits(g)) &&
            warm_is_done(g->node, g->ttl_state->warm.ticket);
+}
+
+/* True if the last EXPIRE was too small for the keys that were due. */
+static bool is_behind(const struct group *g)
+{
+    return group_pace_is_expiring(g) && !g->apply.is_expiry_held;
+}
+
+uint64_t group_ttl_overdue_ms(const struct group *g)
+{
+    uint64_t time_ms = group_leads(g) && g->apply.has_ttls ? group_time_ms(g) : 0;
+
+    return time_ms - KV_MIN(time_ms, g->apply.overdue_from_ms);
 }
 
 uint64_t group_ttl_deadline_ms(const struct group *g)
@@ -82,22 +111,83 @@ static void sleep_on(struct group *g, uint64_t time_ms, uint64_t least_ms)
     t->look_ms = g->now_ms + KV_MAX(wait_ms, least_ms);
 }
 
-static void propose_expire(struct group *g)
+/* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
+static uint32_t step_keys(const struct group *g)
 {
-    struct command c = {.kind = COMMAND_EXPIRE,
-                        .rows_max = (uint16_t)step_size(TTL_KEYS_MAX)};
+    uint32_t keys = step_size(TTL_KEYS_MAX);
+
+    return g->node->delete_rows_max != 0 ? KV_MIN(keys, g->node->delete_rows_max)
+                                         : keys;
+}
+
+static bool step_propose(struct group *g)
+{
+    struct command c = {.kind = COMMAND_EXPIRE, .rows_max = (uint16_t)step_keys(g)};
+
+    return group_propose(g, &c) == 0;
+}
+
+static void round_begin(struct group *g)
+{
+    struct group_ttl *t = g->ttl_state;
+    uint32_t steps = (t->steps + 1) / 2;
+    size_t fitting = g->options.delta_bytes_max / TTL_DELTA_BYTES / step_keys(g);
 
     if (group_read_claim_defer_expiry(g)) {
         return;
     }
-    /* A checkpoint cannot divide an entry, and this one must fit on a full disk. */
-    if (g->node->delete_rows_max != 0) {
-        c.rows_max = (uint16_t)KV_MIN((uint32_t)c.rows_max, g->node->delete_rows_max);
+    if (t->steps == 0 || disk_no_space(g->node->disk) ||
+        group_pace_awaits_checkpoint(g)) {
+        steps = 1;
+    } else if (is_behind(g)) {
+        uint64_t resumed_ms = KV_MIN(t->reached_ms + TTL_STEP_MS, g->now_ms);
+
+        steps = group_ttl_round_steps(t->steps, resumed_ms - t->proposed_ms,
+                                      g->now_ms - resumed_ms);
     }
-    if (group_propose(g, &c) == 0) {
-        g->ttl_state->wait_for = g->last.index;
-    } else {
-        g->ttl_state->look_ms = g->now_ms + TTL_STEP_MS;
+    steps = (uint32_t)KV_MIN(steps, KV_MAX(fitting, (size_t)1));
+    t->proposed_ms = g->now_ms;
+    t->reached_ms = 0;
+    t->look_ms = g->now_ms + TTL_STEP_MS;
+    for (t->steps = 0; t->steps < steps && step_propose(g); t->steps++) {
+        t->wait_for = g->last.index;
+    }
+}
+
+static void round_track(struct group *g)
+{
+    struct group_ttl *t = g->ttl_state;
+    raft_index before = t->wait_for - t->steps;
+    uint64_t time_ms = group_time_ms(g);
+    bool leads = group_is_leader(g);
+
+    if (t->reached_ms == 0 && g->commit > before && group_applied(g) >= before) {
+        t->reached_ms = g->now_ms;
+    }
+    if (leads && group_applied(g) < t->wait_for) {
+        return;
+    }
+    t->wait_for = 0;
+    t->steps = leads && g->apply.due_ms <= time_ms ? t->steps : 0;
+    sleep_on(g, time_ms, g->apply.is_expiry_held ? TTL_RETRY_MS : TTL_STEP_MS);
+}
+
+/* Proposes to delete as many keys as were given a TTL, while expiry is behind. */
+static void writes_match(struct group *g)
+{
+    struct group_ttl *t = g->ttl_state;
+    const struct apply *a = &g->apply;
+
+    if (!is_behind(g) || !may_expire(g)) {
+        t->matched_keys = a->ttl_keys;
+        t->matched_bytes = a->ttl_bytes;
+    }
+    while ((a->ttl_keys - t->matched_keys >= step_keys(g) ||
+            a->ttl_bytes - t->matched_bytes >= APPLY_DELRANGE_BYTES_MAX) &&
+           !group_read_claim_defer_expiry(g) && step_propose(g)) {
+        t->matched_keys = KV_MIN(t->matched_keys + step_keys(g), a->ttl_keys);
+        t->matched_bytes =
+            KV_MIN(t->matched_bytes + APPLY_DELRANGE_BYTES_MAX, a->ttl_bytes);
     }
 }
 
@@ -107,10 +197,11 @@ void group_ttl_flush(struct group *g)
     uint64_t time_ms;
     int rc;
 
-    if (t->wait_for != 0 && (group_applied(g) >= t->wait_for || !group_is_leader(g))) {
-        t->wait_for = 0;
-        sleep_on(g, group_time_ms(g),
-                 g->apply.is_expiry_held ? TTL_RETRY_MS : TTL_STEP_MS);
+    if (t->wait_for != 0) {
+        round_track(g);
+    }
+    if (t->matched_keys != g->apply.ttl_keys) {
+        writes_match(g);
     }
     if (!is_due_here(g)) {
         return;
@@ -134,7 +225,7 @@ void group_ttl_flush(struct group *g)
     if (rc != 0) {
         t->look_ms = g->now_ms + TTL_RETRY_MS;
     } else if (needs_time(g) && next_ms(g, time_ms) <= time_ms) {
-        propose_expire(g);
+        round_begin(g);
     } else {
         sleep_on(g, time_ms, TTL_STEP_MS);
     }

@@ -5,6 +5,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
 #include "server/feature/group_time.h"
+#include "server/feature/group_ttl.h"
 #include "server/group/group_internal.h"
 #include "server/group/group_snapshot.h"
 #include "server/group/group_store.h"
@@ -526,6 +527,7 @@ void group_expire(struct group *g, uint64_t now_ms)
  * leadership once that follower has caught up. */
 static void term_renew(struct group *g)
 {
+    raft_index goal = g->renew_goal.term == g->term ? g->renew_goal.index : g->commit;
     struct raft_status s;
 
     if (!group_is_leader(g) || g->now_ms < g->renew_ms) {
@@ -533,12 +535,13 @@ static void term_renew(struct group *g)
     }
     raft_status_get(g->raft, &s);
     for (uint32_t i = 0; i < s.peers_count; i++) {
-        if (s.peers[i].amnesiac && s.peers[i].match >= s.commit &&
+        if (s.peers[i].amnesiac && s.peers[i].match >= goal &&
             group_transfer(g, 0) == 0) {
             g->renew_ms = g->now_ms + GROUP_RENEW_MS;
             return;
         }
     }
+    g->renew_goal = (struct raft_pos){g->commit, g->term};
 }
 
 void group_tick(struct group *g)
@@ -715,6 +718,7 @@ void group_stats_get(const struct group *g, struct group_stats *out)
 {
     *out = g->stats;
     out->created_ms = g->apply.created_ms;
+    out->overdue_ms = group_ttl_overdue_ms(g);
     out->txn_open = g->apply.locks.count;
     out->txn_decisions = g->apply.decisions_count;
     out->tail_bytes = g->tail.bytes;

@@ -207,6 +207,7 @@ struct group_stats {
     uint32_t txn_open, txn_decisions; /* Now. */
     uint64_t leader_since_ms; /* Who leads has been so, on the node's clock; 0: ever. */
     uint64_t created_ms;      /* As in struct apply. */
+    uint64_t overdue_ms;      /* See group_ttl_overdue_ms(). */
     size_t tail_bytes, delta_bytes;
     bool state_lost; /* It waits for a snapshot of a leader. */
 };

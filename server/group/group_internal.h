@@ -132,6 +132,8 @@ struct group {
     uint64_t now_ms;   /* Of the last event; never goes back. */
     bool handing_over; /* Leader that takes no proposals: a transfer is going on. */
     uint64_t renew_ms; /* No earlier transfer for a rolled-back follower. */
+    struct raft_pos
+        renew_goal; /* That follower must hold the last tick's commit index. */
 
     /* The state may not be used while it is replaced or damaged. */
     enum group_install_phase install_phase;
@@ -210,6 +212,12 @@ static inline void group_wake(struct group *g)
 static inline raft_index group_applied(const struct group *g)
 {
     return state_meta_get(g->st)->applied.pos.index;
+}
+/* True once all entries of earlier terms are applied. Background work waits for this,
+ * and never for the commit index, which a busy replica does not reach. */
+static inline bool group_has_applied_term(const struct group *g)
+{
+    return state_meta_get(g->st)->applied.pos.term == g->term;
 }
 static inline void group_backlog_set(struct group *g, uint64_t bytes)
 {

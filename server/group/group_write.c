@@ -24,6 +24,11 @@
 #include "server/txn/group_txn.h"
 #include "server/txn/group_txn_wait.h"
 
+enum {
+    RESERVE_PART = 16, /* Of the Raft window, for the leader's own entries. */
+    RESERVE_MIN = 6,   /* More than the core keeps for itself. */
+};
+
 /* ---- admission ---- */
 
 /* Is it taken while the disk is full? Reads come here for a mark of their fence. */
@@ -547,6 +552,17 @@ static uint32_t backlog_room(const struct group *g, uint32_t max)
     return count;
 }
 
+/* Returns how many more writes may be in flight. Clients leave a part of the core's
+ * window to group_propose(), which they would otherwise starve. */
+static uint32_t flight_room(const struct group *g)
+{
+    uint32_t window = g->options.limits.raft.window;
+    uint32_t most = window - KV_MAX(window / RESERVE_PART, (uint32_t)RESERVE_MIN);
+    raft_index used = g->last.index - KV_MIN(g->commit, g->durable);
+
+    return used < most ? KV_MIN(most - (uint32_t)used, ring_room(g)) : 0;
+}
+
 static void propose_queued(struct group *g)
 {
     uint32_t max = g->options.limits.batch_max;
@@ -558,7 +574,7 @@ static void propose_queued(struct group *g)
         if (fitting == 0) {
             return; /* Apply or group_store_deadline_ms() wakes the group. */
         }
-        max = KV_MIN(max, ring_room(g));
+        max = KV_MIN(max, flight_room(g));
         rc = max == 0 ? KV_EBUSY : propose_some(g, KV_MIN(max, fitting));
         if (rc == KV_EAGAIN) {
             return; /* Apply, the disk or the next turn wakes the group. */

@@ -256,19 +256,6 @@ static void without_receipts_there_is_nothing_to_do(void **state)
     assert_true(group_receipt_deadline_ms(leader->group) == UINT64_MAX);
 }
 
-/* While apply waits for a checkpoint it cannot be done: to be due would be to spin. */
-static void nothing_is_due_while_apply_lags_behind(void **state)
-{
-    struct fake_world *w = *state;
-    struct group *g = fake_leader(w)->group;
-
-    (void)put_done(fake_leader(w), "a", 7, wall_ms(w));
-    assert_true(group_receipt_deadline_ms(g) < UINT64_MAX);
-    g->commit++;
-    assert_true(group_receipt_deadline_ms(g) == UINT64_MAX);
-    g->commit--;
-}
-
 #define CASE(name) \
     cmocka_unit_test_setup_teardown(name, setup_small, fake_cluster_teardown)
 
@@ -280,5 +267,4 @@ GROUP_TESTS_MAIN("server/group_receipt",
                  CASE(the_leader_forgets_in_time_and_not_before),
                  cmocka_unit_test(what_lay_there_at_the_start_is_forgotten_in_time),
                  CASE(many_receipts_are_forgotten_in_steps),
-                 CASE(without_receipts_there_is_nothing_to_do),
-                 CASE(nothing_is_due_while_apply_lags_behind))
+                 CASE(without_receipts_there_is_nothing_to_do))
