@@ -64,19 +64,21 @@ enum handler_flag {
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \
     X(RPC_LOCK_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                  \
-      NULL, NULL, group_lock_command)                                                  \
+      group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_SEM_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                   \
-      NULL, NULL, group_lock_command)                                                  \
+      group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_ELECTION_CAMPAIGN, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,             \
-      NULL, NULL, group_lock_command)                                                  \
+      group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_LOCK_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)   \
     X(RPC_SEM_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
     X(RPC_ELECTION_KEEPALIVE, URGENT, waiting_lock_submit,                             \
       NULL, group_lock_serve, NULL)                                                    \
-    X(RPC_LOCK_RELEASE, URGENT, waiting_lock_submit, NULL, NULL, group_lock_command)   \
-    X(RPC_SEM_RELEASE, URGENT, waiting_lock_submit, NULL, NULL, group_lock_command)    \
+    X(RPC_LOCK_RELEASE, URGENT, waiting_lock_submit,                                   \
+      group_lock_request, NULL, group_lock_command)                                    \
+    X(RPC_SEM_RELEASE, URGENT, waiting_lock_submit,                                    \
+      group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_ELECTION_RESIGN, URGENT, waiting_lock_submit,                                \
-      NULL, NULL, group_lock_command)                                                  \
+      group_lock_request, NULL, group_lock_command)                                    \
     X(RPC_LOCK_INFO, AWAITS_MAP, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
     X(RPC_SEM_INFO, AWAITS_MAP, waiting_lock_submit, NULL, group_lock_serve, NULL)     \
     X(RPC_ELECTION_LEADER, AWAITS_MAP, waiting_lock_submit,                            \

@@ -33,15 +33,15 @@ static struct kv_bytes record_key(const struct command *c,
     return kv_bytes(room, 11 + c->owner.len);
 }
 
-int apply_attempt_judge(struct apply *a, const struct command *c,
+int apply_attempt_judge(struct apply *a, const struct command *c, struct arena *arena,
                         struct attempt_result *out)
 {
     uint8_t room[ATTEMPT_KEY_BYTES_MAX];
     uint64_t recorded = 0, floor = 0;
-    int rc = apply_receipt_floor_get(a, record_key(c, room), &recorded);
+    int rc = apply_receipt_floor_get(a, record_key(c, room), arena, &recorded);
 
     if (rc == 0 && recorded == 0) {
-        rc = apply_receipt_floor_get(a, floor_key(c->slot, room), &floor);
+        rc = apply_receipt_floor_get(a, floor_key(c->slot, room), arena, &floor);
     }
     *out = (struct attempt_result){attempt_rule_verdict(c->attempt, recorded, floor),
                                    KV_MAX(recorded, floor)};
@@ -72,12 +72,14 @@ int apply_attempt_forget(struct apply *a, const struct row *record)
     int rc;
 
     memcpy(own, record->key.data, key.len); /* The row may be a view into the state. */
-    rc = apply_receipt_floor_get(a, key, &stamp);
+    rc = apply_receipt_floor_get(a, key, &a->scratch, &stamp);
     /* Only a slot's owner writes its floor, which a move could overwrite or miss. */
     if (rc == 0 && !apply_owns(a, slot)) {
         return apply_receipt_floor_put(a, key, stamp, a->time_ms + a->retention_ms);
     }
-    rc = rc != 0 ? rc : apply_receipt_floor_get(a, floor_key(slot, room), &floor);
+    rc = rc != 0
+             ? rc
+             : apply_receipt_floor_get(a, floor_key(slot, room), &a->scratch, &floor);
     if (rc == 0 && stamp > floor) {
         rc = apply_receipt_floor_put(a, floor_key(slot, room), stamp,
                                      a->time_ms + FLOOR_KEEP_MS);

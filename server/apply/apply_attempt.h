@@ -24,7 +24,7 @@ struct attempt_result {
 /* All functions return 0, or an error after which this replica cannot go on. */
 
 KV_MUST_CHECK int apply_attempt_judge(struct apply *a, const struct command *c,
-                                      struct attempt_result *out);
+                                      struct arena *arena, struct attempt_result *out);
 /* Records the attempt, or keeps its record for longer. */
 KV_MUST_CHECK int apply_attempt_record(struct apply *a, const struct command *c);
 

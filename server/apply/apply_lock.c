@@ -77,6 +77,26 @@ static struct command owner_add(const struct lock *l, struct command c,
     return c;
 }
 
+int apply_lock_attempt_bound(struct apply *a, const struct command *c,
+                             struct arena *arena, uint64_t *out_bound)
+{
+    uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
+    struct attempt_result result;
+    struct command owned = *c;
+    struct lock l;
+    int rc = apply_lock_read(a->st, c->key, arena, &l);
+
+    if (rc == 0 && c->kind == COMMAND_LOCK_RELEASE) {
+        owned.owner = kv_bytes_str(""); /* An ended token has only the floor. */
+        owned = owner_add(&l, owned, owner);
+    }
+    rc = rc != 0 ? rc : apply_attempt_judge(a, &owned, arena, &result);
+    if (rc == 0) {
+        *out_bound = result.bound;
+    }
+    return rc;
+}
+
 int apply_lock(struct apply *a, const struct command *c, struct apply_result *out)
 {
     uint8_t owner[KV_LOCK_OWNER_BYTES_MAX];
@@ -89,7 +109,7 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
         c = &owned;
     }
     if (rc == 0 && c->attempt != 0) {
-        rc = apply_attempt_judge(a, c, &out->attempt);
+        rc = apply_attempt_judge(a, c, &a->scratch, &out->attempt);
     }
     if (rc != 0) {
         return rc;

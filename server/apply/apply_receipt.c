@@ -418,10 +418,11 @@ void apply_receipt_note(struct apply *a, const struct row *row)
     }
 }
 
-int apply_receipt_floor_get(struct apply *a, struct kv_bytes key, uint64_t *out_floor)
+int apply_receipt_floor_get(struct apply *a, struct kv_bytes key, struct arena *arena,
+                            uint64_t *out_floor)
 {
     struct row row;
-    int rc = state_get(a->st, ROW_RECEIPT, key, &a->scratch, &row);
+    int rc = state_get(a->st, ROW_RECEIPT, key, arena, &row);
 
     if (rc == 0 && !value_fits(row.value)) {
         return KV_EFORMAT;

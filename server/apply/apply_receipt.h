@@ -116,7 +116,7 @@ KV_MUST_CHECK int apply_receipt_resolve(struct apply *a, struct kv_bytes key,
 /* For rows without results (apply_attempt.h). *out_floor is 0 if there is no such row.
  * Errors as apply_receipt_begin(). */
 KV_MUST_CHECK int apply_receipt_floor_get(struct apply *a, struct kv_bytes key,
-                                          uint64_t *out_floor);
+                                          struct arena *arena, uint64_t *out_floor);
 KV_MUST_CHECK int apply_receipt_floor_put(struct apply *a, struct kv_bytes key,
                                           uint64_t floor, uint64_t until_ms);
 

@@ -16,7 +16,10 @@
 #ifndef KV_SERVER_APPLY_ATTEMPT_RULE_H
 #define KV_SERVER_APPLY_ATTEMPT_RULE_H
 
+#include <stdbool.h>
 #include <stdint.h>
+
+#include "rpc/limits.h"
 
 enum attempt_verdict {
     ATTEMPT_NEW,
@@ -38,6 +41,16 @@ static inline enum attempt_verdict attempt_rule_verdict(uint64_t stamp,
     return stamp > recorded    ? ATTEMPT_NEW
            : stamp == recorded ? ATTEMPT_REPEATED
                                : ATTEMPT_SUPERSEDED;
+}
+
+/* True if the leader refuses to propose an attempt, which would raise the floor far
+ * above other clients' clocks. `bound` is the record or floor that it must exceed.
+ * A wrong clock may have put it into the future, and the stamps after it stay valid. */
+static inline bool attempt_rule_is_ahead(uint64_t stamp, uint64_t now_ms,
+                                         uint64_t bound)
+{
+    return stamp / 1000 > now_ms + KV_ATTEMPT_AHEAD_MS_MAX &&
+           stamp / 1000 > bound / 1000 + KV_ATTEMPT_AHEAD_MS_MAX;
 }
 
 #endif

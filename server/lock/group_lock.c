@@ -11,7 +11,8 @@
  * that a claim ends. It begins with the no-op of its term, and gives each claim its
  * full time then: the leader before it may have acknowledged a keepalive in its last
  * moment. A claim that it has proposed to end gets no acknowledgement any more until
- * that is applied. Time in which the loop did not run counts against no lease.
+ * that is applied. A lease is extended if the loop did not run, because its keepalive
+ * may be unread, but only LOCK_GRACES_MAX times: an overloaded loop is always late.
  *
  * A handoff of slots is like a change of leader for the locks in them. The source drops
  * their leases, and the destination gives each claim its full time. The source can only
@@ -23,11 +24,13 @@
 #include "common/base/step_size.h"
 #include "server/lock/deadlock.h"
 #include "server/lock/group_binding.h"
+#include "server/times.h"
 
 enum {
     LOCK_LOOK_MS = 100,   /* While there are leases, the loop should come by. */
     LOCK_LATE_MS = 100,   /* It came later by this: it was held up. */
     LOCK_GRACE_MS = 1000, /* Nothing ends then, for so long: keepalives may queue. */
+    LOCK_GRACES_MAX = 3,
     LOCK_RETRY_MS = 20,   /* Until a proposal that was not taken is made again. */
     LOCK_ANSWER_MS = 50,  /* Left of a deadline for the answer to come back. */
     LOCK_REREAD_MS = 250, /* The same for a follower, who is read for again. */
@@ -173,6 +176,7 @@ static void lease_granted(struct group *g, const struct apply_result *r, uint16_
 /* A holder proves that it lives. */
 static void lease_renew(struct group *g, struct lease *l)
 {
+    l->graces = 0;
     if (!l->deciding) {
         leases_set(&g->lock_state->leases, l,
                    KV_MAX(l->deadline_ms, g->now_ms + l->ttl_ms));
@@ -263,6 +267,7 @@ static void wait_begin(struct group *g, struct lease *l, struct request *req,
     l->req = req;
     l->waiter = req->rpc.options.waiter;
     l->gave_up = false;
+    l->graces = 0;
     if (!l->deciding) {
         (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     }
@@ -568,7 +573,9 @@ static void lease_due(struct group *g, struct lease *l)
         wait_pause(g, l);
         return;
     }
-    if (req == NULL && g->now_ms < g->lock_state->quiet_ms) {
+    if (req == NULL && g->now_ms < g->lock_state->quiet_ms &&
+        l->graces < LOCK_GRACES_MAX) {
+        l->graces++;
         leases_set(&g->lock_state->leases, l, g->lock_state->quiet_ms);
         return;
     }
@@ -769,6 +776,46 @@ void group_lock_command(const struct group *g, const struct request *req,
         out->attempt = q->options.attempt;
         out->give_back = true;
     }
+}
+
+bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound)
+{
+    uint64_t attempt = req->rpc.options.attempt;
+    uint64_t now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
+
+    if (!attempt_rule_is_ahead(attempt, now_ms, bound)) {
+        return false;
+    }
+    reply_detail(req, (struct rpc_error_detail){RPC_CAUSE_ATTEMPT_AHEAD, now_ms * 1000},
+                 (attempt / 1000 - now_ms) / 1000);
+    return true;
+}
+
+bool group_lock_request(struct group *g, struct request *req)
+{
+    struct env *env = g->node->env;
+    uint64_t bound = 0;
+    struct command c;
+    bool waited;
+    int rc;
+
+    if (!attempt_rule_is_ahead(req->rpc.options.attempt, env->ops->wall_ms(env), 0)) {
+        return true;
+    }
+    if (!group_has_applied_term(g) || !group_can_show(g) ||
+        !apply_owns(&g->apply, req->slot)) {
+        group_reroute(g, req, true);
+        return false;
+    }
+    group_command_of(g, req, &c);
+    waited = state_wait(g->st, true); /* Three rows, and only after a wrong clock. */
+    rc = apply_lock_attempt_bound(&g->apply, &c, &req->arena, &bound);
+    (void)state_wait(g->st, waited);
+    if (rc != 0) {
+        group_lock_unreadable(g, req, rc);
+        return false;
+    }
+    return !group_lock_refuses_attempt(g->node, req, bound);
 }
 
 void group_lock_expire(struct group *g, uint64_t now_ms, uint64_t *io_next_ms)

@@ -37,6 +37,10 @@ void group_lock_arrived(struct group *g, const struct request *req);
 void group_lock_unreadable(struct group *g, struct request *req, int rc);
 /* Serves a keepalive or an info method. */
 void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply);
+/* Validates the option attempt of an acquire or a release (server/handlers.h). */
+bool group_lock_request(struct group *g, struct request *req);
+/* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
+bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound);
 /* Fills in the command of an acquire or a release. */
 void group_lock_command(const struct group *g, const struct request *req,
                         struct command *out);

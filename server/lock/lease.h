@@ -31,6 +31,7 @@ struct lease {
     bool is_holder; /* Else it waits. */
     bool deciding;  /* Its end was proposed; nothing is said until it is applied. */
     bool gave_up;   /* req was told to wait no longer: it is to hear so. */
+    uint8_t graces; /* Extensions for a late event loop, since its last request. */
     struct kv_bytes name;     /* Of the lock; */
     struct kv_bytes owner;    /* both in `data`. */
     uint64_t since_ms;        /* When it began, here. */

@@ -2,15 +2,16 @@
 #include "server/lock/waiting.h"
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "rpc/waits.h"
 #include "server/lock/deadlock.h"
+#include "server/lock/group_lock.h"
 #include "server/request/fanout.h"
 #include "server/lock/lock_wait.h"
 #include "server/request/level_gate.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/times.h"
 
 enum {
     WAITING_BYTES_MAX = 1024 * 1024, /* A longer reply is truncated. */
@@ -29,24 +30,12 @@ struct waiting {
 /* Returns false if it has completed `req` with an error. */
 static bool attempt_admit(struct node *n, struct request *req)
 {
-    uint64_t attempt = req->rpc.options.attempt;
-    uint64_t now_ms;
-
-    if (!n->map_known) { /* The check below needs the time of the groups. */
+    if (!n->map_known) { /* The check below needs the feature level. */
         return !level_gate_defers(n, req);
     }
-    if (req->origin == REQ_FROM_PEER) {
-        return true;
-    }
-    /* A stamp from the future would raise the floor above other clients' clocks. */
-    now_ms = KV_MAX(n->env->ops->wall_ms(n->env), times_latest_ms(n));
-    if (attempt / 1000 > now_ms + KV_ATTEMPT_AHEAD_MS_MAX) {
-        reply_detail(req,
-                     (struct rpc_error_detail){RPC_CAUSE_ATTEMPT_AHEAD, now_ms * 1000},
-                     (attempt / 1000 - now_ms) / 1000);
-        return false;
-    }
-    return true;
+    /* Only the leader knows the floor, but an older one checks no forwarded stamp. */
+    return req->origin == REQ_FROM_PEER || n->map.level >= LEVEL_PROGRESS ||
+           !group_lock_refuses_attempt(n, req, 0);
 }
 
 /* True for an acquire or release that has waited in the socket of a paused node until

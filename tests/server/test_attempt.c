@@ -148,6 +148,45 @@ static void an_attempt_from_the_future_or_below_the_level_is_refused(void **stat
     assert_int_equal(info_of(net).holders.count, 0);
 }
 
+static void clocks_set(struct net *net, int64_t off_ms)
+{
+    for (uint32_t id = 1; id <= NODES; id++) {
+        net->nodes[id].wall_off_ms = off_ms;
+    }
+}
+
+static void a_lock_stays_usable_after_a_clock_was_ahead(void **state)
+{
+    const uint32_t hour_ms = 3600000;
+    struct net *net = *state;
+    uint64_t right = wall_of(net) * 1000, wrong = right + hour_ms * 1000;
+    struct rpc_request acquire = request_of(RPC_LOCK_ACQUIRE, "o", wrong);
+    struct rpc_request release = request_of(RPC_LOCK_RELEASE, "", wrong + 1);
+
+    net->nodes[follower_of(net, "a")].wall_off_ms = hour_ms;
+    assert_int_equal(deliver(net, acquire).error, KV_EBUSY);
+    clocks_set(net, hour_ms);
+    release.options.has = BIT(attempt);
+    release.token = deliver(net, acquire).reply.lock_token;
+    clocks_set(net, 0);
+    assert_true(deliver(net, release).reply.released);
+
+    net_run_ms(net, 4 * RETENTION_MS);
+    assert_refused(deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", right)),
+                   RPC_CAUSE_ATTEMPT_OLD, wrong + 1);
+    assert_int_equal(
+        deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", wrong + hour_ms * 1000)).error,
+        KV_EBUSY);
+    assert_true(
+        deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", wrong + 2)).reply.acquired);
+    assert_true(
+        deliver(net, request_of(RPC_LOCK_RELEASE, "p", wrong + 3)).reply.released);
+
+    net->nodes[follower_of(net, "a")].node->map.level = LEVEL_PROGRESS - 1;
+    assert_int_equal(deliver(net, request_of(RPC_LOCK_ACQUIRE, "p", wrong + 4)).error,
+                     KV_EBUSY);
+}
+
 static void a_campaign_with_another_value_is_refused(void **state)
 {
     struct net *net = *state;
@@ -230,6 +269,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_superseded_attempt_changes_nothing),
                  REDIS_TEST(a_late_release_by_token_does_not_end_the_renewed_grant),
                  REDIS_TEST(an_attempt_older_than_a_forgotten_one_is_refused),
                  REDIS_TEST(an_attempt_from_the_future_or_below_the_level_is_refused),
+                 REDIS_TEST(a_lock_stays_usable_after_a_clock_was_ahead),
                  REDIS_TEST(a_campaign_with_another_value_is_refused),
                  REDIS_TEST(a_request_whose_client_has_given_up_is_not_executed),
                  REDIS_TEST(a_late_disconnect_does_not_cancel_the_wait_of_a_retry),

@@ -209,6 +209,16 @@ static void a_late_loop_ends_no_lease_for_a_second(void **state)
            "+1201 1009 LOCK_EXPIRE L 1006");
 }
 
+static void a_loop_that_is_always_late_still_ends_leases(void **state)
+{
+    (void)state;
+    hold(150);
+    for (int i = 0; i < 16; i++) {
+        sleep_ms(250);
+    }
+    expect("+3250 1005 LOCK_EXPIRE L 1004");
+}
+
 static void a_new_leader_gives_all_claims_their_full_time(void **state)
 {
     (void)state;
@@ -713,6 +723,7 @@ GROUP_TESTS_MAIN("server/group_lock_timing",
                  TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
                  TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
                  TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
+                 TRACE_TEST(a_loop_that_is_always_late_still_ends_leases),
                  TRACE_TEST(a_new_leader_gives_all_claims_their_full_time),
                  TRACE_TEST(locks_that_cannot_be_read_are_read_again),
                  TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
