@@ -20,6 +20,10 @@ struct balance {
     uint32_t cursor;   /* Group to look at next, so that each has its turn. */
     uint64_t transfers;
     uint64_t again_ms[KV_GROUPS_MAX]; /* Not before, per group. */
+    /* Under load every follower misses many entries. A pass that finds such a target
+     * notes the commit index, and a second pass checks whether the target has it. */
+    raft_index goals[KV_GROUPS_MAX]; /* 0: none. */
+    bool has_goals;
 };
 
 NODE_SERVICE_STATE(balance);
@@ -79,8 +83,22 @@ static uint32_t balance_home(const struct node *n, const struct map_group *mg)
     return placement_preferred(mg);
 }
 
+static bool lag_check(struct balance *b, group_id group,
+                      const struct raft_status *status, raft_index match)
+{
+    if (match + BALANCE_LAG_MAX >= status->last.index) {
+        return true;
+    }
+    if (b->goals[group] != 0) {
+        return match >= b->goals[group];
+    }
+    b->goals[group] = status->commit;
+    b->has_goals = true;
+    return false;
+}
+
 /* Node that should lead the group instead of this one; 0: leave it. */
-static uint32_t balance_target(const struct node *n, group_id group)
+static uint32_t balance_target(struct node *n, group_id group)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)group);
     uint32_t to = mg == NULL ? 0 : balance_home(n, mg);
@@ -101,7 +119,7 @@ static uint32_t balance_target(const struct node *n, group_id group)
 
         if (node_of_replica(n, group, p->id) == to) {
             return !p->amnesiac && !p->in_snapshot &&
-                           p->match + BALANCE_LAG_MAX >= status.last.index
+                           lag_check(n->balance, group, &status, p->match)
                        ? to
                        : 0;
         }
@@ -172,6 +190,7 @@ void balance_tick(struct node *n)
     struct balance *b = n->balance;
     group_id group;
     uint32_t tries;
+    bool is_second;
 
     if (!b->is_off && n->phase == NODE_RUNNING) {
         flee(n);
@@ -180,14 +199,22 @@ void balance_tick(struct node *n)
         b->leading_count == 0 || n->now_ms < KV_MAX(b->next_ms, b->quiet_ms)) {
         return;
     }
+    is_second = b->has_goals && n->now_ms < b->next_ms + BALANCE_LAG_MS;
+    if (!is_second) {
+        memset(b->goals, 0, sizeof b->goals);
+    }
+    b->has_goals = false;
     b->next_ms = n->now_ms + balance_pace_ms(b);
     for (tries = 0; tries <= b->leading_count; tries++) {
         if (!node_bits_next(b->leading, &b->cursor, &group)) {
             b->cursor = 0;
         } else if (group != NODE_META_GROUP && balance_step(n, group)) {
+            b->has_goals = false;
             return;
         }
     }
+    b->has_goals = b->has_goals && !is_second;
+    b->next_ms = b->has_goals ? n->now_ms + BALANCE_LAG_MS : b->next_ms;
 }
 
 uint64_t balance_deadline_ms(const struct node *n)

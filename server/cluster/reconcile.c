@@ -149,6 +149,7 @@ struct reconcile {
     /* The commit index at the last poll in `term`; a replica that has reached it has
      * caught up. 0 if the leader did not know its commit index yet. */
     raft_index commit[KV_GROUPS_MAX];
+    uint64_t commit_ms[KV_GROUPS_MAX];
     raft_term term[KV_GROUPS_MAX];
     /* The map proposed in that term: its epoch, and the epoch that it replaces. */
     uint64_t proposed[KV_GROUPS_MAX];
@@ -182,8 +183,10 @@ static bool desired_here(const struct node *n, group_id group,
     return desired_config_of(&n->map, group, c->voters, c->voters_count, out);
 }
 
-/* Fills desired->fit with the live replicas that have reached the commit index of the
- * last poll in this term. Returns false if the leader does not know that index yet. */
+/* Fills desired->fit with the live replicas that have reached the commit index of an
+ * earlier poll in this term (diss. §4.2.1). Returns false until the leader has applied
+ * that index. It stays fixed until then, and for at least RECONCILE_LIVE_MS, so that
+ * busy or distant replicas can reach it. */
 static bool fit_collect(struct node *n, group_id group, struct desired_config *desired)
 {
     struct reconcile *m = n->reconcile;
@@ -211,7 +214,11 @@ static bool fit_collect(struct node *n, group_id group, struct desired_config *d
         m->proposed[group] = 0;
     }
     m->term[group] = status.term;
-    m->commit[group] = status.can_read ? status.commit : 0;
+    if (commit == 0 || !status.can_read ||
+        (knows && n->now_ms >= m->commit_ms[group] + RECONCILE_LIVE_MS)) {
+        m->commit[group] = status.can_read ? status.commit : 0;
+        m->commit_ms[group] = n->now_ms;
+    }
     return knows;
 }
 

@@ -37,7 +37,9 @@ enum {
     RESTART_MS = 200,   /* Until a failed attempt is followed by another. */
     PAUSE_MS_MIN = 100,
     PAUSE_MS_MAX = 1000,
-    PAUSE_REST_MS = 100,  /* Between pauses. */
+    PAUSE_WRITES = 4,          /* Or the time of this many writes, if that is longer, */
+    PAUSE_WRITE_MS_MAX = 5000, /* each counted with at most this. */
+    PAUSE_REST_MS = 100,       /* Between pauses. */
     PAUSE_FRESH_MS = 100, /* A pause begins only so soon after an acknowledgment. */
     STALLS_MAX = 8,       /* Batches after which the dirty set should be smaller. */
     EXPIRE_KEYS_MAX = 256,
@@ -88,12 +90,15 @@ struct move_driver {
 
     struct move_copy copy;
     uint64_t attempt, batch;
-    raft_index batch_index; /* The end of the log when the last batch was read. */
+    raft_index batch_index; /* The end of the log when a recent batch was read. */
     size_t batch_bytes;
     bool was_scanning, was_complete; /* Of the last batch. */
     uint32_t dirty_least, stalls;
 
-    uint64_t pause_ms; /* The time limit of the next pause. */
+    uint64_t pause_ms;                  /* The time limit of the next pause. */
+    uint64_t call_begin_ms, call_ms;    /* Of the last request, with its repetitions. */
+    raft_index sample_index;            /* The entry that is being timed; 0: none. */
+    uint64_t sample_begin_ms, write_ms; /* From proposal to apply, in this group. */
     uint64_t pause_end_ms, rest_end_ms;
     uint64_t pause_begin_us, pause_us; /* Of the last pause. */
 
@@ -187,6 +192,7 @@ static void call_done(struct node *n, void *owner, const struct rpc_reply *reply
     d->call = NULL;
     d->replied_ms = n->now_ms;
     if (reply_take(d, reply)) {
+        d->call_ms = n->now_ms - d->call_begin_ms;
         buf_reset(&d->message);
     } else {
         d->next_ms =
@@ -222,6 +228,7 @@ static bool call_begin(struct move_driver *d, enum rpc_method method, enum stage
         d->next_ms = d->g->now_ms + MOVE_RETRY_MS;
     } else {
         d->method = method;
+        d->call_begin_ms = d->g->now_ms;
         d->stage = next;
     }
     return true;
@@ -284,6 +291,27 @@ static bool propose(struct move_driver *d, struct move_step step, enum stage nex
 
 /* ---- the pause ---- */
 
+static void write_time_sample(struct move_driver *d)
+{
+    const struct group *g = d->g;
+
+    if (group_applied(g) < d->sample_index) {
+        return;
+    }
+    d->write_ms = d->sample_index != 0 ? g->now_ms - d->sample_begin_ms : d->write_ms;
+    d->sample_index = group_applied(g) < g->last.index ? g->last.index : 0;
+    d->sample_begin_ms = g->now_ms;
+}
+
+/* A pause must outlast the writes in flight here and a batch at the destination. */
+static uint64_t pause_ms_max(const struct move_driver *d)
+{
+    uint64_t write_ms = KV_MAX(d->write_ms, d->call_ms);
+
+    write_ms = KV_MIN(write_ms, (uint64_t)PAUSE_WRITE_MS_MAX);
+    return KV_MAX(PAUSE_WRITES * write_ms, (uint64_t)PAUSE_MS_MAX);
+}
+
 static void pause_end(struct move_driver *d)
 {
     struct group *g = d->g;
@@ -299,7 +327,7 @@ static void pause_end(struct move_driver *d)
     g->move_state->is_draining = g->move_state->is_paused = false;
     request_list_join(&g->move_state->prepares, &g->queued);
     d->rest_end_ms = g->now_ms + PAUSE_REST_MS;
-    d->pause_ms = KV_MIN(2 * d->pause_ms, (uint64_t)PAUSE_MS_MAX);
+    d->pause_ms = KV_MIN(2 * d->pause_ms, pause_ms_max(d));
     group_wake(g);
 }
 
@@ -430,7 +458,10 @@ static bool batch_send(struct move_driver *d)
         return start_over(d, kv_err_text(rc != 0 ? rc : KV_ENOMEM));
     }
     d->batch++;
-    d->batch_index = g->last.index;
+    /* A distant voter would never hold an index that advances with every batch. */
+    if (group_move_voters_hold(g, d->batch_index, &(uint32_t){0})) {
+        d->batch_index = g->last.index;
+    }
     d->batch_bytes = d->message.len - 1 - MOVE_STEP_HEAD_BYTES;
     d->was_complete = move_copy_is_complete(&d->copy);
     if (KV_BUG(g->node->config, K60) && g->move_state->is_paused && d->was_complete) {
@@ -695,6 +726,7 @@ static void drive(struct move_driver *d)
     struct group *g = d->g;
 
     goal_update(d);
+    write_time_sample(d);
     if (g->move_state->is_draining && g->now_ms >= d->pause_end_ms &&
         group_applied(g) >= g->move_state->handoff_index) {
         pause_end(d);
