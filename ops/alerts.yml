@@ -132,6 +132,16 @@ groups:
       summary: "the resharding job of cluster {{ $labels.cluster }} makes no progress"
       action: "kvctl moves"
 
+  # Only the leader reports the age, so the maximum lasts across leader changes.
+  - alert: KvdExpiryOverdue
+    expr: |
+      max by (cluster, group) (kvd_group_expiry_overdue_seconds * on (job, instance) group_left (cluster) kvd_node_info) >= 10
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "keys of group {{ $labels.group }} outlive their TTL or lease by 10 s or more"
+      action: "kvctl check"
+
   # Does not fire while more than 30% is free, so that a bulk import is not extrapolated.
   - alert: KvdDiskFillsUp
     expr: |

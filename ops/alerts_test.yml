@@ -79,6 +79,23 @@ tests:
         summary: "n1 is out of space"
         action: "delete keys, add disk space or raise --quota-bytes"
 
+- name: expiry is briefly late, and then stays late across a leader change
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x20'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x20'}
+  - {series: 'kvd_group_expiry_overdue_seconds{instance="n1",group="3"}', values: '40x2 9x6 40x2 0x7'}
+  - {series: 'kvd_group_expiry_overdue_seconds{instance="n2",group="3"}', values: '0x12 40x7'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: KvdExpiryOverdue, exp_alerts: []}
+  - eval_time: 16m
+    alertname: KvdExpiryOverdue
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, group: "3"}
+      exp_annotations:
+        summary: "keys of group 3 outlive their TTL or lease by 10 s or more"
+        action: "kvctl check"
+
 - name: old corruption; new corruption, corruption found at startup, diverging replicas
   interval: 1m
   input_series:

@@ -91,6 +91,7 @@ struct diag_replica {
     bool is_damaged;            /* The replica is impaired or has lost its state. */
     bool is_rollback_suspected; /* The replica does not vote until this clears. */
     uint64_t bytes;             /* Total size of keys and values. */
+    uint64_t overdue_ms;        /* On the leader: the age of the oldest overdue key. */
     /* The current configuration. voters_old is set only during joint consensus. */
     struct diag_ids voters, voters_old;
     uint64_t w, w_old; /* 0 means a majority. */

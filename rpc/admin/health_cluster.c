@@ -4,6 +4,7 @@
 
 enum {
     BEHIND_MS = 30000,
+    OVERDUE_MS = 10000,
     START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
 };
 
@@ -402,6 +403,29 @@ static void of_work(struct checker *j)
     }
 }
 
+static void of_expiry(struct checker *j)
+{
+    struct health_list late = {0};
+    uint64_t overdue_ms = 0;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        const struct diag_node *n = diag_node_find(j->r, j->leaders[i]);
+        const struct diag_replica *r =
+            n != NULL ? diag_replica_find(&n->diag, j->r->groups[i].id) : NULL;
+
+        if (r != NULL && r->overdue_ms >= OVERDUE_MS) {
+            health_list_add(&late, r->group);
+            overdue_ms = KV_MAX(overdue_ms, r->overdue_ms);
+        }
+    }
+    if (late.count > 0) {
+        health_add(j, (struct topic){HEALTH_WARN, "expiry-overdue", 0},
+                   "restore any lost quorum; then look for overload: kvctl top",
+                   "%s: a key has outlived its TTL or lease by %s",
+                   health_groups(j, &late), health_span(j, overdue_ms));
+    }
+}
+
 void health_of_cluster(struct checker *j)
 {
     of_nodes(j);
@@ -416,6 +440,9 @@ void health_of_cluster(struct checker *j)
         health_ok(j, "behind", "no replica is behind");
     }
     of_work(j);
+    if (!j->is_strict) { /* Late expiry does not make it unsafe to stop a node. */
+        of_expiry(j);
+    }
 }
 
 /* ---- fault tolerance ---- */

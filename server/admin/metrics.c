@@ -166,6 +166,9 @@ static void write_latency(const struct request_stats *m, struct buf *b)
       gs.tail_bytes)                                                                   \
     X("group_requests_waiting", "gauge", "Requests waiting in the group.",             \
       group_requests_count(g))                                                         \
+    X("group_expiry_overdue_seconds", "gauge",                                         \
+      "How long the oldest overdue key has outlived its TTL or lease; leader only.",   \
+      gs.overdue_ms / 1000)                                                            \
     X("group_proposals_total", "counter", "Writes proposed to Raft.", gs.proposals)    \
     X("group_applied_total", "counter", "Log entries applied.", gs.applied)            \
     X("group_reads_total", "counter", "Reads served by this replica.", gs.reads)       \

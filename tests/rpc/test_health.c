@@ -416,6 +416,18 @@ static void auth_is_off_somewhere(void **state)
     FINDS("note door-open");
 }
 
+static void keys_are_overdue(void **state)
+{
+    uint32_t leader = (uint32_t)world_replica(1, 2)->leader;
+
+    (void)state;
+    world_replica(leader % 3 + 1, 2)->overdue_ms = 60000; /* A deposed leader. */
+    world_replica(leader, 2)->overdue_ms = 9999;
+    FINDS("");
+    world_replica(leader, 2)->overdue_ms = 10000;
+    FINDS("warn expiry-overdue");
+}
+
 static void data_are_damaged(void **state)
 {
     (void)state;
@@ -548,6 +560,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_certificate_expires),
     CASE(each_certificate_has_its_warning_period),
     CASE(auth_is_off_somewhere),
+    CASE(keys_are_overdue),
     CASE(data_are_damaged),
     CASE(the_scrubber_does_not_finish),
     CASE(work_is_in_flight),

@@ -340,6 +340,7 @@ static inline void parts_open(void)
                                                .snapshots_installed = 126,
                                                .compactions = 127,
                                                .txn_open = 128,
+                                               .overdue_ms = 12999,
                                                .txn_decisions = 129,
                                                .txn_waits = 130,
                                                .txn_steps_back = 131,

@@ -330,6 +330,7 @@ static void each_metric_comes_from_its_module(void **state)
         "group_durable_index 105 group_commit_index 106 group_applied_index 107 "
         "group_base_index 108 group_rows 109 group_rows_bytes 110 "
         "group_delta_bytes 112 group_tail_bytes 113 group_requests_waiting 101 "
+        "group_expiry_overdue_seconds 12 "
         "group_proposals_total 114 group_applied_total 115 group_reads_total 116 "
         "group_reads_following_total 117 group_reads_cold_total 118 "
         "group_unknown_total 119 group_busy_total 120 group_role_changes_total 121 "
