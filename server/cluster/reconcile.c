@@ -243,7 +243,7 @@ static bool map_log_ensure(struct node *n, group_id group)
         return false; /* Already proposed. */
     }
     buf_init(&map, COMMAND_MAP_BYTES_MAX);
-    map_encode(&map, &n->map);
+    nodes_map_encode(n, &map);
     c.map = buf_bytes(&map);
     if (map.error == 0 && group_propose(n->groups[group], &c) == 0) {
         m->proposed[group] = n->map.epoch;
