@@ -12,7 +12,8 @@
  * The delay is bounded, and ends for a voter that is down or makes no progress.
  *
  * Bulk steps also wait while the leader's checkpoints are behind. Otherwise they would
- * fill the delta, and clients' writes would be refused.
+ * fill the delta, and clients' writes would be refused. Steps that only match the
+ * clients' writes never wait (group_ttl.c, group_receipt.c).
  *
  * Only timing depends on the reports. They may be lost, and older nodes send none. */
 #include "server/feature/group_pace.h"
