@@ -390,14 +390,17 @@ static void resubmit(struct cross *x)
  * group that is unavailable. */
 static bool read_begin(struct cross *x, bool follows_error)
 {
-    bool is_contended = x->tries > x->node->config.limits.unclaimed_tries;
+    bool is_late = 4 * (uint64_t)x->waited_ms > x->req->deadline_ms - x->begin_ms;
+    bool is_contended = x->tries > x->node->config.limits.unclaimed_tries ||
+                        (x->tries > 1 && is_late && !follows_error);
 
     if (is_contended &&
         (x->node->map.level < LEVEL_PROGRESS || KV_BUG(x->node->config, READ_LOCKS))) {
         return false;
     }
     x->takes_claims = is_contended && !follows_error;
-    if (x->takes_claims) {
+    if (x->takes_claims) { /* Slow attempts need claims that last as long. */
+        x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, x->waited_ms / 2);
         attempt_timeout_double(x);
     }
     reads_send(x, CROSS_COMPARE, x->shares_count);

@@ -103,6 +103,24 @@ static void only_an_older_transaction_passes_a_claim(void **state)
     assert_in_range(last.reply.tries, 2, 3);
 }
 
+/* Each round takes 300 ms, so the deadline leaves no time for a fourth attempt. */
+static void a_slow_reader_claims_sooner_and_for_longer(void **state)
+{
+    struct net_client *reader = stop_at(hold_votes, within(2000, txn(GETS)));
+
+    while (!is_answered(*state, reader)) {
+        struct net_client *writer = begin(1, on(RPC_KV_INCR, "A1", ""));
+
+        net_run_ms(*state, 300);
+        net_release(*state);
+        the_net->hold = hold_votes;
+        net_run_ms(*state, 5);
+        (void)end(writer);
+    }
+    assert_ends(reader, "then 102 50 0");
+    assert_int_equal(last.reply.tries, 2);
+}
+
 /* ---- steady load ---- */
 
 struct load {
@@ -199,6 +217,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
                  CROSS_TEST(a_claim_ends_without_its_coordinator),
                  CROSS_TEST(a_lost_claim_costs_one_attempt),
                  CROSS_TEST(only_an_older_transaction_passes_a_claim),
+                 CROSS_TEST(a_slow_reader_claims_sooner_and_for_longer),
                  CROSS_TEST(single_writes_and_overlapping_readers_take_turns),
                  CROSS_TEST(transactions_and_overlapping_readers_take_turns),
                  CROSS_TEST(writers_with_a_slow_clock_starve_no_reader),
