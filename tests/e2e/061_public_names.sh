@@ -2,7 +2,7 @@
 # tests/e2e/061_public_names.sh - every name in tests/data/public_names.txt still exists.
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
-plan 16
+plan 19
 
 # has_all KIND COMMAND...: COMMAND succeeds and prints each released name of KIND. It may
 # read the names from $work/names.
@@ -46,11 +46,12 @@ all_exported() {
     ! grep -vxFf "$work/exported" "$work/functions"
 }
 
-# Prints STRUCT/BYTES for each struct.
+# Prints STRUCT/BYTES for each struct, and STRUCT.MEMBER/OFFSET for each member.
 sizes() {
   {
     printf '%s\n' '#include <stdio.h>' '#include "client/kv.h"' 'int main(void) {'
-    sed -E 's|(.*)/.*|printf("\1/%zu\\n", sizeof(struct \1));|' "$work/names"
+    sed -E -e 's|(.*)\.(.*)/.*|printf("\1.\2/%zu\\n", offsetof(struct \1, \2));|; t' \
+      -e 's|(.*)/.*|printf("\1/%zu\\n", sizeof(struct \1));|' "$work/names"
     echo '}'
   } | cc -I. -x c - -o "$work/sizes" && "$work/sizes"
 }
@@ -116,6 +117,7 @@ NGROUPS=1 must up 1
 must ctl --timeout 60s put KEY value
 ok "kv.h declares its names" has_all header cc -E -dD -P client/kv.h
 ok "its structs have their sizes" has_all size sizes
+ok "struct kv_extension has grown only at its end" has_all offset sizes
 ok "libkv.so exports its symbols" has_all symbol nm -D --defined-only "$BIN/libkv.so"
 ok "libkv.so exports every function of kv.h" all_exported
 if [[ $(ldd "$BIN/libkv.so") == *lib?san* ]]; then
@@ -134,4 +136,10 @@ ok "kvd has its metrics" has_all metric metrics
 ok "the HTTP port serves its routes" has_all route routes "$(http_port 1)"
 ok "the client port serves its routes" has_all api routes "$(client_port 1)"
 ok "make has its targets" has_all target targets
+ok "the Python package has its names and parameters" has_all python "$python" tests/clients/names.py python client/python
+if command -v go > /dev/null; then
+  GOCACHE=$BUILD/go-cache ok "the Go package has its names" has_all go "$python" tests/clients/names.py go client/go
+else
+  skip "the Go package has its names" "Go is not installed; run: make deps"
+fi
 done_testing

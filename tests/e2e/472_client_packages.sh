@@ -15,15 +15,10 @@ from_git() {
     pip_install "$work/from-git" "git+file://$work/repository#subdirectory=client/python" &&
     diff -r -x __pycache__ "$work/site/kvd" "$work/from-git/kvd"
 }
-# The race detector needs a minute to build its standard library.
-go_driver() {
-  cp -RL "$scenarios/go" "$work/driver" && cd "$work/driver" &&
-    go mod edit -replace "kvd=$checkout/client/go" && go build ${KV_TEST_LONG:+-race} -o driver .
-}
 in_subshell() ("$@")
 ok "the Python package installs from its wheel" python_install || done_testing
 ok "and from a git URL" from_git
-ok "a Go program outside the checkout builds" in_subshell go_driver || done_testing
+ok "a Go program outside the checkout builds" go_driver "$scenarios" "$checkout" "$work/driver" || done_testing
 ok "the manuals' programs build" programs_build tour
 drivers=("py=exec $python $scenarios/driver.py" "go=GORACE=halt_on_error=1 exec $work/driver/driver")
 
@@ -38,16 +33,7 @@ is "README's Python example runs" 8 in_subshell program py example
 ok "the Python client works after fork()" "$python" "$scenarios/fork.py"
 ok "the package has type annotations" test -f "$work/site/kvd/py.typed"
 
-"$python" "$e2e/lossy_proxy.py" "$(client_port 7)" "$(client_port 2)" > "$work/proxy" 2> /dev/null &
-"$python" -c 'import signal, socket, sys
-listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
-print("ready", flush=True)
-signal.pause()' "$(client_port 8)" > "$work/silent" &
-must within 10 grep ready "$work/proxy"
-must within 10 grep ready "$work/silent"
-run_clients env CTL=kvctl CLUSTER=scripts/cluster.sh TTL=3 ALL="$KVCTL_ENDPOINTS" NODE1="127.0.0.1:$(client_port 1)" \
-  LOSSY="127.0.0.1:$(client_port 7)" SILENT="127.0.0.1:$(client_port 8)" NOBODY="127.0.0.1:$(client_port 9)" \
-  MONITORING="127.0.0.1:$(http_port 1)" "$python" "$scenarios/run.py" "$scenarios/scenarios.txt" "${drivers[@]}"
+scenarios_run "$scenarios" "${drivers[@]}"
 
 must cluster wipe
 unset KVCTL_ENDPOINTS

@@ -2,7 +2,7 @@
 # tests/e2e/clients_lib.sh - installs the Python and Go clients, and extracts their manuals' programs.
 #
 # Sourced after lib.sh. Everything is installed below $work, outside the checkout.
-# shellcheck disable=SC2154  # $work, $python and $checkout are from lib.sh
+# shellcheck disable=SC2154  # $work, $e2e, $python and $checkout are from lib.sh
 
 export PYTHONPATH=$work/site PYTHONUNBUFFERED=1 GOFLAGS=-buildvcs=false GOPROXY=off GOCACHE=$BUILD/go-cache
 programs=$work/programs
@@ -23,6 +23,27 @@ clients_need_tools() {
 python_install() {
   local wheel
   wheel=$(make -s --no-print-directory wheel BUILD="$work/build") && pip_install "$work/site" "$wheel"
+}
+
+# go_driver SCENARIOS TREE DIRECTORY: builds DIRECTORY/driver with the Go package of TREE.
+# The race detector needs a minute to build its standard library.
+go_driver() (
+  cp -RL "$1/go" "$3" && cd "$3" &&
+    go mod edit -replace "kvd=$2/client/go" && go build ${KV_TEST_LONG:+-race} -o driver .
+)
+
+# scenarios_run SCENARIOS NAME=DRIVER...: runs scenarios.txt on the nodes in KVCTL_ENDPOINTS.
+scenarios_run() {
+  "$python" "$e2e/lossy_proxy.py" "$(client_port 7)" "$(client_port 2)" > "$work/proxy" 2> /dev/null &
+  "$python" -c 'import signal, socket, sys
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+print("ready", flush=True)
+signal.pause()' "$(client_port 8)" > "$work/silent" &
+  must within 10 grep ready "$work/proxy"
+  must within 10 grep ready "$work/silent"
+  run_clients env CTL=kvctl CLUSTER=scripts/cluster.sh TTL=3 ALL="$KVCTL_ENDPOINTS" NODE1="127.0.0.1:$(client_port 1)" \
+    LOSSY="127.0.0.1:$(client_port 7)" SILENT="127.0.0.1:$(client_port 8)" NOBODY="127.0.0.1:$(client_port 9)" \
+    MONITORING="127.0.0.1:$(http_port 1)" "$python" "$1/run.py" "$1/scenarios.txt" "${@:2}"
 }
 
 # Saves each block of the manuals under the name in its first line. Go programs get the
