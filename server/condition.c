@@ -9,13 +9,12 @@
 
 static struct condition of_disk(const struct node *n)
 {
-    uint64_t stuck_ms = disk_stuck_ms(n->disk);
-    bool is_stuck = n->now_ms >= stuck_ms;
+    bool is_stuck = n->now_ms >= disk_stuck_ms(n->disk);
 
     return (struct condition){
         .is_full = disk_no_space(n->disk),
         .is_stuck = is_stuck,
-        .is_hung = is_stuck && n->now_ms - stuck_ms >= CONDITION_HUNG_MS,
+        .is_hung = is_stuck && n->now_ms >= disk_hung_ms(n->disk),
     };
 }
 

@@ -18,14 +18,10 @@
 
 #include "server/node.h"
 
-enum {
-    CONDITION_HUNG_MS = 3000, /* A disk that stays stuck (disk.h) so long is hung. */
-};
-
 struct condition {
     bool is_full;     /* Writes other than deletes do not fit. */
-    bool is_stuck;    /* A log commit is taking longer than any working disk needs. */
-    bool is_hung;     /* That has lasted for another CONDITION_HUNG_MS. */
+    bool is_stuck;    /* A log commit is taking much longer than usual. */
+    bool is_hung;     /* It is taking longer than any working disk needs. */
     uint32_t damaged; /* Replicas that wait for a repair, or have halted. */
     /* Replicas that have not caught up since the node started, which means applying a
      * commit index that their leader reported after they were opened (raft/fresh.h).

@@ -22,10 +22,12 @@
 enum {
     DISK_RETRY_MS = 250, /* Between tries on a full disk. */
     DISK_JOB_BYTES_MAX =
-        32 * 1024 * 1024, /* Record bytes of one commit, or one write. */
-    DISK_STATS_MS = 200,  /* Between two looks at the store's space. */
-    DISK_STUCK_MS = 2000, /* No commit of a disk that works takes so long. */
-    DISK_FREE_MAX = 256,  /* Idle write structs that are kept. */
+        32 * 1024 * 1024,   /* Record bytes of one commit, or one write. */
+    DISK_STATS_MS = 200,    /* Between two looks at the store's space. */
+    DISK_STUCK_MS = 2000,   /* A commit is stuck after this time, */
+    DISK_STUCK_COMMITS = 4, /* or this many times the duration of the previous one. */
+    DISK_HUNG_MS = 5000,    /* No commit of a disk that works takes so long. */
+    DISK_FREE_MAX = 256,    /* Idle write structs that are kept. */
 };
 
 /* One or more disk_log_add() of a group. */
@@ -49,6 +51,7 @@ struct disk {
     struct disk_job job; /* The one log job. */
     bool in_flight;
     uint64_t flight_ms; /* Since when. */
+    uint64_t slow_ms;   /* Added to DISK_STUCK_MS after a slow commit. */
     size_t flight_bytes;
     bool flight_is_all; /* It took all that was queued: its success means space. */
     struct log_write *writes; /* Of the job. */
@@ -540,11 +543,26 @@ static void log_job_requeue(struct disk *d)
     set_no_space(d, true);
 }
 
+/* If all disks are slow, a fixed limit would make the nodes hand their groups to each
+ * other at every commit. A hang says nothing about the disk's usual speed. */
+static void stuck_limit_update(struct disk *d)
+{
+    uint64_t took_ms = d->node->now_ms - d->flight_ms;
+
+    if (took_ms <= DISK_STUCK_MS / DISK_STUCK_COMMITS) {
+        d->slow_ms = 0;
+    } else if (took_ms < DISK_HUNG_MS) {
+        d->slow_ms = KV_MIN(DISK_STUCK_COMMITS * took_ms, (uint64_t)DISK_HUNG_MS) -
+                     DISK_STUCK_MS;
+    }
+}
+
 static void log_job_done(struct disk *d, const struct disk_job *job)
 {
     struct disk_write *q = d->flight;
 
     KV_ASSERT(d->in_flight && job == &d->job);
+    stuck_limit_update(d);
     d->in_flight = false;
     (void)KV_FAILPOINT(log_heard);
     if (job->result == KV_ENOSPACE) {
@@ -632,7 +650,12 @@ uint64_t disk_deadline_ms(const struct node *n)
 
 uint64_t disk_stuck_ms(const struct disk *d)
 {
-    return d->in_flight ? d->flight_ms + DISK_STUCK_MS : UINT64_MAX;
+    return d->in_flight ? d->flight_ms + DISK_STUCK_MS + d->slow_ms : UINT64_MAX;
+}
+
+uint64_t disk_hung_ms(const struct disk *d)
+{
+    return d->in_flight ? d->flight_ms + DISK_HUNG_MS : UINT64_MAX;
 }
 
 void disk_stats_get(const struct disk *d, struct disk_stats *out)

@@ -163,6 +163,8 @@ bool disk_no_space(const struct disk *d);
 /* When the commit under way has taken so long that the disk counts as stuck;
  * UINT64_MAX: none is under way. */
 uint64_t disk_stuck_ms(const struct disk *d);
+/* When the disk counts as hung, which is never before it is stuck. */
+uint64_t disk_hung_ms(const struct disk *d);
 
 /* Counters for /metrics. */
 struct disk_stats {

@@ -162,6 +162,7 @@ RETURNS(uint32_t, request_pool_count(const struct request_pool *p), 214)
 RETURNS(size_t, request_pool_bytes(const struct request_pool *p), 215)
 RETURNS(uint32_t, ranges_count(const struct ranges *rs), 216)
 RETURNS(uint64_t, disk_stuck_ms(const struct disk *d), UINT64_MAX)
+RETURNS(uint64_t, disk_hung_ms(const struct disk *d), UINT64_MAX)
 RETURNS(bool, disk_no_space(const struct disk *d), parts.has_no_space)
 FILLS(disk_stats_get(const struct disk *d, struct disk_stats *out), disk_stats,
       .log_us_total = 2500001, .log_jobs = 302, .log_writes = 303, .log_records = 304,

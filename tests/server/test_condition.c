@@ -377,6 +377,48 @@ static void a_restarted_full_node_is_ready(void **state)
     net_free(net);
 }
 
+/* Sends a put every 700 ms for a minute, and returns the sum of all groups' terms. */
+static raft_term terms_after_load(struct net *net)
+{
+    struct net_client *client = net_connect(net, 1);
+    raft_term terms = 0;
+
+    for (uint32_t ms = 0; ms < 60000; ms += 700) {
+        struct rpc_request q;
+
+        net_request_of(&q, RPC_KV_PUT);
+        (void)net_ask(net, client, &q);
+        net_run_ms(net, 700);
+    }
+    net_disconnect(net, client);
+    for (group_id id = 0; id <= GROUPS; id++) {
+        struct raft_status status;
+
+        group_raft_status(node_group(net->nodes[1].node, id), &status);
+        terms += status.term;
+    }
+    return terms;
+}
+
+static void leaders_stay_on_slow_disks_but_leave_a_hung_one(void **state)
+{
+    struct net *net = cluster();
+    raft_term terms;
+
+    (void)state;
+    net->disk_us = 2500 * 1000;
+    terms = terms_after_load(net);
+    assert_int_equal(terms_after_load(net), terms);
+    assert_int_equal(groups_led_by(net, 0), 0);
+    assert_true(groups_led_by(net, SICK) > 0);
+    one_hung(net);
+    (void)terms_after_load(net);
+    assert_int_equal(groups_led_by(net, 1) + groups_led_by(net, 2), GROUPS + 1);
+    net->disk_us = 300;
+    net_hang(net, SICK, false);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -384,6 +426,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_sick_node_leads_nothing_until_it_recovers),
         cmocka_unit_test(without_space_on_w_voters_any_leader_refuses_at_once),
         cmocka_unit_test(a_restarted_full_node_is_ready),
+        cmocka_unit_test(leaders_stay_on_slow_disks_but_leave_a_hung_one),
     };
 
     if (argc > 1) {
