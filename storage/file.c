@@ -80,3 +80,12 @@ ssize_t file_read(int fd, void *out, size_t len, uint64_t offset)
     }
     return (ssize_t)got;
 }
+
+void file_read_ahead(int fd, uint64_t offset, uint64_t bytes)
+{
+    for (uint64_t at = 0; at < bytes; at += FILE_AHEAD_BYTES) {
+        (void)posix_fadvise(fd, (off_t)(offset + at),
+                            (off_t)KV_MIN(bytes - at, (uint64_t)FILE_AHEAD_BYTES),
+                            POSIX_FADV_WILLNEED);
+    }
+}

@@ -29,4 +29,11 @@ KV_MUST_CHECK int file_write(int fd, const void *data, size_t len, uint64_t offs
 /* Returns the bytes read, fewer than `len` only at end of file, or -1 on failure. */
 KV_MUST_CHECK ssize_t file_read(int fd, void *out, size_t len, uint64_t offset);
 
+/* Linux silently shortens a read-ahead request to the device's limit, which is at least
+ * this much with default settings. */
+#define FILE_AHEAD_BYTES ((size_t)128 * 1024)
+
+/* Starts reading a part of a file into the page cache. */
+void file_read_ahead(int fd, uint64_t offset, uint64_t bytes);
+
 #endif

@@ -135,8 +135,7 @@ void journal_disk_request(const struct journal_disk *d, uint64_t place, uint64_t
 {
     uint64_t at = place % d->bytes;
 
-    (void)posix_fadvise(d->fd, (off_t)at, (off_t)KV_MIN(bytes, d->bytes - at),
-                        POSIX_FADV_WILLNEED);
+    file_read_ahead(d->fd, at, KV_MIN(bytes, d->bytes - at));
 }
 
 bool journal_disk_is_warm(const struct journal_disk *d, uint64_t place, bool waits)

@@ -361,8 +361,7 @@ int lmdb_snapshot_read(struct store *s, group_id group, uint64_t id, uint64_t of
     }
     got = file_read(fd, out, len, offset);
     /* The event loop reads the following chunks next. */
-    (void)posix_fadvise(fd, (off_t)(offset + len), (off_t)len * SNAP_AHEAD_CHUNKS,
-                        POSIX_FADV_WILLNEED);
+    file_read_ahead(fd, offset + len, (uint64_t)len * SNAP_AHEAD_CHUNKS);
     (void)close(fd);
     return got == (ssize_t)len ? 0 : KV_EIO;
 }

@@ -15,6 +15,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "storage/file.h"
 
 enum {
     WARM_RUN_PAGES = 64,      /* Pages per mincore() call; one bit each. */
@@ -290,14 +291,16 @@ static void requests_flush(const struct tree *t)
     }
     for (size_t i = 0; i < r->count;) {
         struct page_run run = r->runs[i];
-        uintptr_t begin = (uintptr_t)page_at(t, run.begin);
-        size_t head = begin % t->kernel_page_bytes;
+        uintptr_t at = (uintptr_t)page_at(t, run.begin), end;
 
         for (i++; i < r->count && r->runs[i].begin <= run.end; i++) {
             run.end = KV_MAX(run.end, r->runs[i].end);
         }
-        (void)madvise((void *)(begin - head),
-                      head + (run.end - run.begin) * t->page_bytes, MADV_WILLNEED);
+        end = at + (run.end - run.begin) * t->page_bytes;
+        for (at -= at % t->kernel_page_bytes; at < end; at += FILE_AHEAD_BYTES) {
+            (void)madvise((void *)at, KV_MIN(end - at, FILE_AHEAD_BYTES),
+                          MADV_WILLNEED);
+        }
     }
     r->count = 0;
 }

@@ -30,7 +30,7 @@ enum {
     WARM_GROUP = 3,
     WARM_ROWS = 20000,
     WARM_LARGE_EVERY = 500, /* One value of so many lies on pages of its own. */
-    WARM_LARGE_BYTES = 50000,
+    WARM_LARGE_BYTES = 250000,
     WARM_CLOCK_STEP_MS = 10000, /* More than any answer of the kernel is believed. */
 };
 
@@ -48,11 +48,11 @@ __attribute__((no_sanitize_thread)) void *mmap(void *at, size_t len, int prot,
     return (void *)syscall(SYS_mmap, at, len, prot, flags, fd, offset);
 }
 
-static size_t requested_bytes; /* With MADV_WILLNEED. */
+static size_t requested_bytes; /* With MADV_WILLNEED, as far as a small disk reads. */
 
 __attribute__((no_sanitize_thread)) int madvise(void *at, size_t len, int advice)
 {
-    requested_bytes += advice == MADV_WILLNEED ? len : 0;
+    requested_bytes += advice == MADV_WILLNEED ? KV_MIN(len, (size_t)128 * 1024) : 0;
     return (int)syscall(SYS_madvise, at, len, advice);
 }
 
@@ -257,6 +257,9 @@ static void a_fetch_requests_its_pages_before_it_waits(void **state)
         requested_bytes = 0;
         f.s->ops->spans_warm(f.s, lists[i]);
         assert_true(requested_bytes >= KV_ARRAY_COUNT(spans) * 4096);
+        assert_true(lists[i] != &all ||
+                    requested_bytes >= WARM_ROWS * 200 + WARM_ROWS / WARM_LARGE_EVERY *
+                                                             WARM_LARGE_BYTES);
         for (const struct store_span *s = lists[i]; s != NULL; s = s->next) {
             assert_true(is_warm(s));
         }
