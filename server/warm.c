@@ -20,10 +20,11 @@ struct queue {
 struct warm {
     struct queue queues[WARM_QUEUES_COUNT];
     bool is_log_large;
-    bool is_large;    /* The state may not fit in the page cache, */
-    bool is_warm;     /* but all of it was there at the last test. */
-    bool wants_look;  /* That test is due. */
-    uint64_t look_ms; /* When the sizes are read again. */
+    bool is_large;         /* The state may not fit in the page cache, */
+    bool is_warm;          /* but all of it was there at the last test. */
+    bool wants_look;       /* That test is due. */
+    uint64_t look_ms;      /* When the sizes are read again. */
+    uint64_t trust_ms_max; /* Between two tests; grows by 1 ms per MiB of state. */
 };
 
 /* ---- life ---- */
@@ -70,6 +71,7 @@ static void sizes_read(struct node *n)
     w->is_large = st.state_bytes >= n->config.cold_bytes_min;
     /* The journal is written past the page cache, so its size counts in full. */
     w->is_log_large = st.state_bytes + st.log_bytes >= n->config.cold_bytes_min;
+    w->trust_ms_max = 5 * (uint64_t)WARM_LOOK_MS + (st.state_bytes >> 20);
     w->wants_look = w->is_large;
     w->look_ms = n->now_ms + WARM_LOOK_MS;
 }
@@ -183,13 +185,16 @@ void warm_flush(struct node *n)
     }
 }
 
-/* The test of a large state is slow, and may take at most a hundredth of the time. */
+/* The test of a large state is slow, and may take at most a hundredth of the time. But
+ * a busy disk also slows it, just when pages are being evicted, so the pause is
+ * capped. */
 static void looked(struct node *n, const struct disk_job *job)
 {
     uint64_t us = job->done_us > job->submit_us ? job->done_us - job->submit_us : 0;
 
     n->warm->is_warm = job->u.warm.all;
-    n->warm->look_ms = n->now_ms + KV_MAX((uint64_t)WARM_LOOK_MS, us / 10);
+    n->warm->look_ms = n->now_ms + KV_MAX((uint64_t)WARM_LOOK_MS,
+                                          KV_MIN(us / 10, n->warm->trust_ms_max));
 }
 
 static void group_tell(struct node *n, group_id id)

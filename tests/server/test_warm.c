@@ -215,7 +215,8 @@ static void only_a_large_store_is_asked(void **state)
 
 static void a_large_state_is_probed_for_a_hundredth_of_the_time(void **state)
 {
-    static const uint64_t rows[][2] = {{7, WARM_LOOK_MS}, {50000, 5000}};
+    static const uint64_t rows[][2] = {
+        {7, WARM_LOOK_MS}, {40000, 4000}, {900000, 5000}};
 
     (void)state;
     disk.state_bytes = 99;
