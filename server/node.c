@@ -191,6 +191,7 @@ static int parts_new(struct node *n)
     size_t memory = n->config.memory_bytes_max;
     int rc;
 
+    n->history_pool.bytes_max = memory / 4;
     n->groups_cap = KV_GROUPS_MAX;
     n->groups = kv_mem_zalloc(n->groups_cap * sizeof(struct group *));
     n->timers = kv_mem_zalloc(sizeof(*n->timers));

@@ -15,6 +15,7 @@
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/user.h"
+#include "server/apply/history.h"
 #include "server/disk.h"
 #include "server/env.h"
 #include "server/node_services.h"
@@ -272,12 +273,13 @@ struct node {
         *deadlock; /* server/lock/deadlock.c: NULL while none is looked for */
     struct history_disk *history_disk; /* history/history_disk.c; NULL if disabled */
     struct upkeep *upkeep;             /* server/upkeep.c: sweeping and scrubbing */
-    struct state_budget deltas;   /* Of all groups; server/upkeep.c sets the limit. */
-    struct group_backlog backlog; /* The same. */
-    uint32_t delete_rows_max;     /* As in struct store_stats. */
-    struct ranges *ranges;        /* server/request/range.c */
-    struct quorums *quorums;      /* server/request/quorum_read.c: quorum reads */
-    struct crosses *crosses;      /* txn/coordinator.c; may be NULL */
+    struct state_budget deltas; /* Of all groups; server/upkeep.c sets the limit. */
+    struct history_pool history_pool;
+    struct group_backlog backlog;    /* The same. */
+    uint32_t delete_rows_max;        /* As in struct store_stats. */
+    struct ranges *ranges;           /* server/request/range.c */
+    struct quorums *quorums;         /* server/request/quorum_read.c: quorum reads */
+    struct crosses *crosses;         /* txn/coordinator.c; may be NULL */
     struct index_reads *index_reads; /* server/request/index_read.c */
     struct lock_views *lock_views;   /* server/lock/lock_view.c */
     struct watches *watches;         /* server/watch/watch.c */

@@ -497,6 +497,13 @@ int state_del(struct state *st, uint8_t kind, struct kv_bytes key, bool *out_exi
     return 0;
 }
 
+void state_trim(struct state *st)
+{
+    if (st->scratch.taken_bytes > STATE_SCRATCH_BLOCK_BYTES) {
+        arena_reset(&st->scratch);
+    }
+}
+
 /* ---- ranges: three ordered sources, merged ---- */
 
 /* A range under way. The store's rows come in batches; what a batch covers ends at

@@ -92,7 +92,11 @@ KV_MUST_CHECK int state_range(struct state *st, uint8_t kind, struct kv_bytes be
                               struct arena *arena, struct row **out_rows,
                               uint32_t *out_count, bool *out_more);
 
-/* As state_range() for the span's kind, bounds and limits, including value_bytes_max. */
+/* Frees the copy of a large value that the last change has replaced. */
+void state_trim(struct state *st);
+
+/* As state_range() for the span's kind, bounds and limits, including
+ * value_bytes_max. */
 KV_MUST_CHECK int state_span(struct state *st, const struct store_span *span,
                              struct arena *arena, struct row **out_rows,
                              uint32_t *out_count, bool *out_more);

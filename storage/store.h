@@ -285,8 +285,8 @@ struct store_ops {
     /* Copies one row into `arena`. 0, KV_ENOTFOUND, KV_EDAMAGED, KV_ENOMEM. */
     int (*state_get)(struct store *s, group_id group, uint8_t kind, struct kv_bytes key,
                      struct arena *arena, struct row *out);
-    /* Copies the span's rows into `arena`, ascending. Each counts towards bytes_max with
-     * its value and ROW_HEAD_BYTES. *out_rows: array of *out_count. */
+    /* Copies the span's rows into `arena`, ascending. Each counts towards bytes_max
+     * with its value and ROW_HEAD_BYTES. *out_rows: array of *out_count. */
     int (*state_range)(struct store *s, const struct store_span *span,
                        struct arena *arena, struct row **out_rows, uint32_t *out_count);
     /* Gets the group's key counts as of its last checkpoint, without reading any row.

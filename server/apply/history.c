@@ -20,11 +20,12 @@ enum {
     HISTORY_CHUNKS = 16,                        /* In a history, about. */
     HISTORY_BATCH_BYTES_MAX = 64 * 1024 * 1024, /* A txn replaces at most 16 MiB. */
     HISTORY_SPLICES_MAX = 256,
-    HISTORY_SPARE_BYTES = 64 * 1024, /* Kept for the next batch. */
 };
 
 struct history_chunk {
     struct history_chunk *prev, *next;
+    struct history *owner; /* Set only while the chunk is in the pool. */
+    struct history_chunk *older, *newer;
     uint64_t last_rev; /* Of its last batch. */
     size_t len, cap;
     size_t last_at; /* Where its last batch begins. */
@@ -45,6 +46,11 @@ static void drop_first(struct history *h)
 {
     struct history_chunk *c = h->first;
 
+    if (c->owner != NULL) {
+        *(c->older != NULL ? &c->older->newer : &h->pool->oldest) = c->newer;
+        *(c->newer != NULL ? &c->newer->older : &h->pool->newest) = c->older;
+        h->pool->bytes -= c->cap;
+    }
     h->first = c->next;
     if (h->first == NULL) {
         h->last = NULL;
@@ -72,11 +78,28 @@ void history_close(struct history *h)
     buf_close(&h->batch);
 }
 
-/* Drops what is too much; the newest chunk stays. */
+static void pool_add(struct history_pool *pool, struct history *h,
+                     struct history_chunk *c)
+{
+    while (pool->oldest != NULL && pool->bytes + c->cap > pool->bytes_max) {
+        drop_first(pool->oldest->owner);
+    }
+    c->owner = h;
+    c->older = pool->newest;
+    *(c->older != NULL ? &c->older->newer : &pool->oldest) = c;
+    pool->newest = c;
+    pool->bytes += c->cap;
+}
+
+/* Drops what is too much. The newest chunk stays, if need be in the pool. */
 static void trim(struct history *h)
 {
     while (h->taken_bytes > h->bytes_max && h->first != h->last) {
         drop_first(h);
+    }
+    if (h->pool != NULL && h->last != NULL && h->last->owner == NULL &&
+        h->taken_bytes > KV_MAX(h->bytes_max, h->chunk_bytes)) {
+        pool_add(h->pool, h, h->last);
     }
 }
 
@@ -241,7 +264,7 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
 void history_abort(struct history *h)
 {
     h->is_open = false;
-    if (h->batch.cap > HISTORY_SPARE_BYTES) {
+    if (h->batch.cap > h->chunk_bytes) {
         buf_close(&h->batch);
     }
 }

@@ -60,9 +60,17 @@ struct history_splice {
     struct kv_bytes payload; /* See effect.h. */
 };
 
+/* Memory that the histories of a node share for batches above their own limit. The
+ * oldest such batch is dropped first, and the newest always stays. */
+struct history_pool {
+    struct history_chunk *oldest, *newest;
+    size_t bytes, bytes_max;
+};
+
 /* taken_bytes <= bytes_max, or there is one chunk only. */
 struct history {
     struct history_chunk *first, *last;
+    struct history_pool *pool; /* Borrowed, and set by the owner; NULL: none. */
     size_t bytes_max;
     size_t chunk_bytes;
     size_t taken_bytes;

@@ -316,6 +316,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
     group_store_open(g);
     log_tail_init(&g->tail, 1);
     history_init(&g->history, group_history_bytes(n, false));
+    g->history.pool = &n->history_pool;
     pending_init(&g->pending);
     arena_init(&g->records_arena, GROUP_RECORDS_BLOCK_BYTES, 0);
     arena_init(&g->ahead_arena, GROUP_RECORDS_BLOCK_BYTES, 0);
@@ -562,6 +563,27 @@ void group_tick(struct group *g)
     }
 }
 
+/* A node may have a thousand groups, so none keeps large buffers between turns. */
+static void buffers_release(struct group *g)
+{
+    if (g->records_arena.used_bytes > 0) {
+        arena_reset(&g->records_arena);
+    }
+    if (g->batch.taken_bytes > g->batch.block_bytes) {
+        arena_reset(&g->batch);
+    }
+    if (g->apply.scratch.taken_bytes > g->apply.scratch.block_bytes) {
+        arena_reset(&g->apply.scratch);
+    }
+    if (g->ahead_arena.taken_bytes > 0 &&
+        (group_applied(g) + 1 >= g->ahead_begin + g->ahead_count ||
+         !state_has_room(g->st))) {
+        group_apply_forget(g);
+        arena_close(&g->ahead_arena);
+    }
+    state_trim(g->st);
+}
+
 void group_flush(struct group *g)
 {
     KV_ASSERT(g->magic == GROUP_MAGIC);
@@ -592,7 +614,7 @@ void group_flush(struct group *g)
         node_group_changed(g->node, g);
     }
     group_reroute_flush(g);
-    arena_reset(&g->records_arena);
+    buffers_release(g);
 }
 
 /* ---- looking in ---- */
