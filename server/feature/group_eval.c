@@ -352,7 +352,7 @@ void group_eval_serve(struct group *g, struct request *req, struct reply_result 
     struct view s = {.g = g, .req = req};
     struct eval_world w = world_of(&s);
     struct eval_result result;
-    int rc = n->run == NULL ? eval_new(&n->run) : 0;
+    int rc = n->run == NULL ? eval_new_within(n->config.memory_bytes_max, &n->run) : 0;
 
     request_fetch_rest(req);
     if (!req->is_part && !apply_owns(&g->apply, req->slot)) {
@@ -484,7 +484,9 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         w.stamp_ms = o->stamp;
     }
     rc = apply_owns(&g->apply, out->slot) ? fence_check(g, req, out, &w) : KV_ENOTFOUND;
-    rc = rc != 0 || n->run != NULL ? rc : eval_new(&n->run);
+    rc = rc != 0 || n->run != NULL
+             ? rc
+             : eval_new_within(n->config.memory_bytes_max, &n->run);
     if (rc == 0) {
         uint64_t begin_us = is_costly ? node_clock_us(n) : 0;
 

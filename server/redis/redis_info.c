@@ -171,7 +171,8 @@ void redis_cmd_role(struct redis_call *c)
 
 void redis_cmd_time(struct redis_call *c)
 {
-    if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
+    if (c->n->run == NULL &&
+        eval_new_within(c->n->config.memory_bytes_max, &c->n->run) != 0) {
         resp_error(c->out, "TRYAGAIN no memory for the command");
         return;
     }

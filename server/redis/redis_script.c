@@ -199,7 +199,8 @@ static bool compiles(struct redis_call *c, struct kv_bytes text)
                                c->n->env->ops->cpu_us != NULL ? check_cpu_us : NULL};
 
     c->s->frontend->loop_work += 64 * text.len;
-    if (c->n->run == NULL && eval_new(&c->n->run) != 0) {
+    if (c->n->run == NULL &&
+        eval_new_within(c->n->config.memory_bytes_max, &c->n->run) != 0) {
         resp_error(c->out, "TRYAGAIN no memory for the script");
         return false;
     }

@@ -115,7 +115,7 @@ void eval_quorum_submit(struct node *n, struct request *req)
 
     if (q == NULL || !eval_head_decode(body, &head) || !n->map_known ||
         n->map.level < LEVEL_API || !resp_skip(&rest) ||
-        (n->run == NULL && eval_new(&n->run) != 0)) {
+        (n->run == NULL && eval_new_within(n->config.memory_bytes_max, &n->run) != 0)) {
         leader_submit(n, req);
         return;
     }

@@ -16,6 +16,7 @@ enum {
     BATCH_COMMANDS_MAX = 1024,
     BATCH_BLOCK_BYTES = 16 * 1024,
     BATCH_MEMORY_MAX = 96 * 1024 * 1024,
+    BATCH_BUDGETS_MAX = 3, /* And at most this multiple of the memory budget. */
     BATCH_SPARE_BYTES_MAX = 64 * 1024, /* A buffer's capacity between batches. */
     BATCH_ANSWER_BYTES_ENOUGH = 1024 * 1024,
     BATCH_AUDIT_BYTES_ENOUGH = 64 * 1024,
@@ -43,6 +44,16 @@ int eval_new(struct eval **out)
                                      .item_free = kv_mem_free};
     *out = r;
     return 0;
+}
+
+int eval_new_within(size_t budget_bytes, struct eval **out)
+{
+    int rc = eval_new(out);
+
+    if (rc == 0 && budget_bytes < BATCH_MEMORY_MAX / BATCH_BUDGETS_MAX) {
+        (*out)->arena.max_bytes = BATCH_BUDGETS_MAX * budget_bytes;
+    }
+    return rc;
 }
 
 void eval_free(struct eval *r)
@@ -394,13 +405,16 @@ static uint32_t evaluate(struct eval *r, struct eval_head head, struct kv_bytes 
         begin(r, &head, body);
         eval_audit_begin(r);
         count = batch_execute(r, most);
-        if (r->error == KV_ENOMEM && r->arena.taken_bytes > BATCH_MEMORY_MAX / 2) {
+        if (r->error == KV_ENOMEM && r->arena.taken_bytes > r->arena.max_bytes / 2) {
             r->error = 0; /* A retry would fail in the same way. */
             eval_fail(
                 r,
-                "ERR the command, MULTI or script needs more than %d MiB of memory; "
-                "nothing was changed; split it into smaller steps",
-                BATCH_MEMORY_MAX >> 20);
+                "ERR the command, MULTI or script needs more than %zu MiB of memory; "
+                "nothing was changed; split it into smaller steps%s",
+                r->arena.max_bytes >> 20,
+                r->arena.max_bytes < BATCH_MEMORY_MAX
+                    ? ", or raise --memory-bytes to 32M"
+                    : "");
         }
         if (r->error != 0 || (r->failure[0] == '\0' && effects_fit(r))) {
             return count;

@@ -168,6 +168,8 @@ struct eval; /* The evaluator's reusable memory. */
 /* ---- life cycle ---- */
 
 KV_MUST_CHECK int eval_new(struct eval **out);
+/* As eval_new(), with less memory for a batch if --memory-bytes is small. */
+KV_MUST_CHECK int eval_new_within(size_t budget_bytes, struct eval **out);
 void eval_free(struct eval *r);
 
 /* ---- evaluation ---- */
