@@ -51,7 +51,8 @@ struct ranges {
 
 enum {
     RANGE_ARENA_BLOCK_BYTES = 16 * 1024,
-    /* The parts of a round may exceed their shares of the page by this much in total. */
+    /* The parts of a round may exceed their shares of the page by this much in
+     * total. */
     RANGE_EXCESS_BYTES = 4 * KV_VALUE_BYTES_MAX,
     /* A range that holds more returns a shorter page instead of starting a round. */
     RANGE_BYTES_ENOUGH = 2 * RANGE_EXCESS_BYTES,
@@ -215,8 +216,8 @@ static struct range_part *heap_take(struct range *g)
 }
 
 /* Merges items up to the first gap: a missing value, or the end of a part that has
- * more. Then it continues for the length of a page, to find all parts with gaps, so that
- * one round fills them. Returns false if such a round is needed. */
+ * more. Then it continues for the length of a page, to find all parts with gaps, so
+ * that one round fills them. Returns false if such a round is needed. */
 static bool range_merge(struct range *g)
 {
     bool is_full = false, lacks_values = false;
@@ -304,8 +305,9 @@ static void range_answer(struct range *g)
 
 /* ---- parts ---- */
 
-/* Sets the size limits of a part's next subrequest. A page has room for few values above
- * the previous limit, so four times that limit keeps a round near RANGE_EXCESS_BYTES. */
+/* Sets the size limits of a part's next subrequest. A page has room for few values
+ * above the previous limit, so four times that limit keeps a round near
+ * RANGE_EXCESS_BYTES. */
 static void part_limits_raise(const struct range *g, struct range_part *p)
 {
     size_t bytes = 2 * KV_MAX((size_t)p->bytes_max, p->items_bytes);
@@ -407,8 +409,9 @@ static struct kv_bytes bytes_put(uint8_t **io_at, struct kv_bytes bytes)
     return kv_bytes(*io_at - bytes.len, bytes.len);
 }
 
-/* Replaces a part's items with those of its reply. The size limits are applied here too,
- * because groups do not get them at older feature levels. Returns 0 or KV_ENOMEM. */
+/* Replaces a part's items with those of its reply. The size limits are applied here
+ * too, because groups do not get them at older feature levels. Returns 0 or
+ * KV_ENOMEM. */
 static int part_take(struct range *g, struct range_part *p,
                      const struct rpc_reply *reply)
 {

@@ -7,7 +7,7 @@
  * has more in the merged order, it is asked again for twice as much, and so on.
  *
  * A group returns only the key of a large value at first. Further rounds fetch the
- * values that belong to the page, so its memory does not grow with the number of groups.
+ * values that belong to the page, so memory does not grow with the number of groups.
  *
  * Each part is of one moment and linearizable by itself; there is no snapshot across
  * groups. The range starts over if slots change their group meanwhile (fanout.h).

@@ -58,12 +58,12 @@ static void a_group_that_runs_out_is_asked_for_twice_as_much(void **state)
     lists(FAR, "cf", true);
     assert_trace(
         "link 101 to 1: FORWARD 4 flags=8001 left=950 kv.range [a y {limit 90, ttl "
+        "true, limit_bytes 1048576}]\n"
+        "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
         "true, limit_bytes 1048576}]\n");
     lists(1, "adg", false);
     lists(FAR, "cf", false);
     assert_trace(
-        "link 101 to 1: FORWARD 5 flags=8046 left=950 kv.range [a y {limit 90, ttl "
-        "true, limit_bytes 1048576}]\n"
         "#1 {at [[1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0] [70 7011 7 "
         "1 linearizable 0]], more false, next nil, items [[a v 1] [b v 2] [c v 70] "
         "[d v 1] [e v 2] [f v 70] [g v 1]]}\n");
