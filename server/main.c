@@ -721,7 +721,8 @@ static int kvd_main(struct kvd *k, enum config_action action)
         .slow_ms = k->config.slow_ms,
         .unacked_ms = KV_MAX((uint32_t)UV_ENV_UNACKED_MS_MIN,
                              4 * k->config.node.election_timeout_ms),
-        .clients_out_max = k->config.node.memory_bytes_max / CLIENTS_OUT_SHARE,
+        .clients_out_max =
+            k->config.node.memory_bytes_max / CLIENTS_OUT_SHARE + CONN_REPLY_BYTES_MAX,
         .log = &k->log,
         .data_dir = k->config.data_dir,
     };

@@ -347,11 +347,18 @@ static void respond_converted(struct http_session *s, struct kv_bytes tail)
 
 void http_call_convert(struct http_session *s)
 {
+    struct node *n = s->frontend->node;
     struct buf *body = &s->frontend->body;
-    int status = http_json_reply(s->request.method, buf_bytes(&s->held), body);
+    int status;
 
-    conn_output_hold(s->frontend->node, -(int64_t)s->held.len);
-    conn_output_add(s->frontend->node, body->len);
+    /* JSON can be six times as large as the result that was admitted. */
+    if (conn_output_is_exceeded(n)) {
+        http_wake_at(s, n->now_ms + HTTP_ROOM_MS);
+        return;
+    }
+    status = http_json_reply(s->request.method, buf_bytes(&s->held), body);
+    conn_output_hold(n, -(int64_t)s->held.len);
+    conn_output_add(n, body->len);
     http_respond_json(s, status);
 }
 

@@ -16,7 +16,6 @@
 enum {
     /* After wait_ms, a poll without events may read the history for this long. */
     POLL_CATCH_UP_MS = 1000,
-    POLL_ROOM_MS = 20, /* Between two checks whether there is memory for a response. */
 };
 
 /* What the notifications contain. */
@@ -75,7 +74,7 @@ void http_poll_step(struct http_session *s)
     int rc;
 
     if (s->held.len > conn_output_room(n)) {
-        http_wake_at(s, n->now_ms + POLL_ROOM_MS);
+        http_wake_at(s, n->now_ms + HTTP_ROOM_MS);
         return;
     }
     http_json_events_begin(body);

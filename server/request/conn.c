@@ -250,9 +250,7 @@ bool conn_reply_has_room(const struct node *n, const struct request *req)
            (unread == 0 || cs->stats.output_bytes <= cs->output_bytes_max / 2);
 }
 
-/* A conn that has unread output gets more only up to half of the memory, so a single
- * one cannot reach this limit. */
-size_t conn_output_room(const struct node *n)
+static size_t output_used_bytes(const struct node *n)
 {
     const struct conns *cs = n->conns;
     size_t unread = cs->stats.output_bytes;
@@ -261,7 +259,21 @@ size_t conn_output_room(const struct node *n)
     if (unread > 0 && n->env->ops->conns_held != NULL) {
         unread = KV_MAX(unread, (size_t)n->env->ops->conns_held(n->env) / 2);
     }
-    return unread + cs->turn_bytes + cs->held_bytes > cs->output_bytes_max / 4 * 3
+    return unread + cs->turn_bytes;
+}
+
+bool conn_output_is_exceeded(const struct node *n)
+{
+    return output_used_bytes(n) > n->conns->output_bytes_max;
+}
+
+/* A conn that has unread output gets more only up to half of the memory, so a single
+ * one reaches this limit only with one large reply. */
+size_t conn_output_room(const struct node *n)
+{
+    const struct conns *cs = n->conns;
+
+    return output_used_bytes(n) + cs->held_bytes > cs->output_bytes_max / 4 * 3
                ? CONN_OUTPUT_SMALL_BYTES
                : SIZE_MAX;
 }
@@ -564,6 +576,10 @@ static bool conn_send(struct node *n, struct conn *c)
         rc = n->env->ops->conn_send(n->env, c->id, buf_bytes(&c->out));
         slow_set(cs, c, c->out.len, (size_t)n->env->ops->conn_queued(n->env, c->id));
     }
+    if (rc == KV_ECLOSED) { /* The client has disconnected. */
+        conn_end(n, c, true);
+        return false;
+    }
     if (rc != 0 || c->queued > CONN_OUTPUT_BYTES_MAX) {
         cs->stats.closed_slow++;
         node_log(n, cs->is_monitoring ? LOG_DEBUG : LOG_WARN,
@@ -626,9 +642,12 @@ static void conns_look(struct node *n, struct conns *cs)
         }
         c = next;
     }
-    /* Only output that cannot wait exceeds the limit: replies to writes, and
-     * Pub/Sub. */
-    if (stalled != NULL || cs->stats.output_bytes <= cs->output_bytes_max) {
+    /* Only output that cannot wait exceeds the limit by more than one reply: replies to
+     * writes, and Pub/Sub. */
+    if (stalled != NULL || worst == NULL ||
+        cs->stats.output_bytes <=
+            cs->output_bytes_max +
+                KV_MIN(worst->queued, (size_t)CONN_REPLY_BYTES_MAX)) {
         worst = conn_output_room(n) == SIZE_MAX ? NULL : stalled;
     }
     if (worst != NULL && !cs->is_monitoring) {

@@ -27,6 +27,9 @@ enum {
      * more, above the second it is closed. */
     CONN_OUTPUT_PAUSE_BYTES = 1024 * 1024,
     CONN_OUTPUT_BYTES_MAX = 32 * 1024 * 1024,
+    /* The largest reply of any protocol: 3 MiB of events, with six bytes of JSON for
+     * each. One such reply may exceed the node's memory for output. */
+    CONN_REPLY_BYTES_MAX = 20 * 1024 * 1024,
     /* A message that was begun must be whole after this. */
     CONN_PARTIAL_MS_MAX = 30 * 1000,
     /* Output up to this size fits into an empty socket buffer, and never waits. */
@@ -138,6 +141,9 @@ void conn_reply_end(struct node *n, const struct request *req, int code);
 /* Returns how many bytes a reply or notification may have that can wait or be refused:
  * SIZE_MAX, or CONN_OUTPUT_SMALL_BYTES while clients have too much left to read. */
 size_t conn_output_room(const struct node *n);
+/* True while the output alone, without what conn_output_hold() counts, exceeds its
+ * memory. */
+bool conn_output_is_exceeded(const struct node *n);
 /* Counts output of this turn towards that limit. */
 void conn_output_add(struct node *n, size_t bytes);
 /* Counts replies that a front end keeps beyond this turn; `bytes` is negative when it

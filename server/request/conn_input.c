@@ -63,12 +63,19 @@ static bool conn_append(struct conns *cs, struct buf *b, const uint8_t *data,
     return b->error == 0;
 }
 
+/* A conn's own message does not count, so that any budget admits the largest one. */
+static bool input_fits(const struct conn *c, size_t len)
+{
+    size_t others = c->conns->stats.input_bytes - c->in.cap;
+
+    return others == 0 || others + len <= c->conns->input_bytes_max;
+}
+
 /* Keeps bytes of the message at hand; false when there is no memory for them. As many
  * as an urgent request has are kept for each conn, whatever the others hold. */
 static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
 {
-    return (cs->stats.input_bytes + len <= cs->input_bytes_max ||
-            c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
+    return (input_fits(c, len) || c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
            conn_append(cs, &c->in, data, len);
 }
 
@@ -142,7 +149,7 @@ static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
              (is_its_turn || cs->deferred_head == NULL))) {
             return false;
         }
-        if (cs->stats.input_bytes + input.len > cs->input_bytes_max) {
+        if (!input_fits(c, input.len)) {
             c->is_dropping = true;
             return false;
         }

@@ -188,28 +188,32 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
 {
     (void)state;
     begin(4);
-    leaves_unread(1, 2 * MIB);
-    leaves_unread(2, 4 * MIB);
-    leaves_unread(3, 2 * MIB);
+    leaves_unread(1, SHARE / 2);
+    leaves_unread(2, CONN_REPLY_BYTES_MAX);
+    leaves_unread(3, SHARE / 2);
     trace_restart();
     advance_linked(5);
     assert_trace("");
     clients.unread[3]++;
     advance_linked(40);
     assert_trace(
-        "20 ms, warn: conn=2 node=2 closed=slow_reader queued=4194304 all=8388609\n"
+        "20 ms, warn: conn=2 node=2 closed=slow_reader queued=20971520 all=29360129\n"
         "20 ms, conn 2 closed at once\n");
     leaves_unread(4, CONN_OUTPUT_BYTES_MAX + 1);
     assert_true(node_conn_open(self, 5, NULL));
     clients.send_error = KV_EBUSY;
     leaves_unread(5, 0);
+    assert_true(node_conn_open(self, 6, NULL));
+    clients.send_error = KV_ECLOSED; /* This client is not slow. */
+    leaves_unread(6, 0);
     trace_conns();
     assert_trace("warn: conn=4 node=2 closed=slow_reader queued=33554468\n"
                  "conn 4 closed at once\n"
                  "warn: conn=5 node=2 closed=slow_reader queued=35\n"
                  "conn 5 closed at once\n"
-                 "open=2 paused=2 accepted=5 refused=0 protocol=0 slow=3 busy=0 "
-                 "unread=4194305\n");
+                 "conn 6 closed at once\n"
+                 "open=2 paused=2 accepted=6 refused=0 protocol=0 slow=3 busy=0 "
+                 "unread=8388609\n");
 }
 
 static bool has_room(uint64_t conn, enum lane lane, enum rpc_method method)
@@ -333,6 +337,25 @@ static void input_that_finds_no_memory_is_answered_busy(void **state)
         "open=4 paused=0 accepted=4 refused=0 protocol=0 slow=0 busy=2 unread=0\n");
 }
 
+static void a_single_message_fits_the_smallest_budget(void **state)
+{
+    static const char head[] = "\x94\x00\x07\xa6kv.put\x92\xa1k\xc6\x00\x10\x00\x00";
+    struct conns_stats s;
+
+    (void)state;
+    fx.config.memory_bytes_max = (size_t)16 * MIB;
+    begin(1);
+    sends(1, head, sizeof head - 1);
+    sends(1, zeroes, MIB - 1); /* The buffer now has the size of the whole share. */
+    conns_stats_get(self->conns, &s);
+    assert_int_equal(s.input_bytes, 2 * MIB);
+    clients.is_quiet = true;
+    sends(1, zeroes, 1);
+    conns_stats_get(self->conns, &s);
+    assert_int_equal(s.busy, 0);
+    trace_restart();
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -346,6 +369,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(a_client_may_disconnect_with_replies_pending),
         CLIENT_TEST(with_all_requests_open_only_urgent_ones_are_taken),
         CLIENT_TEST(input_that_finds_no_memory_is_answered_busy),
+        CLIENT_TEST(a_single_message_fits_the_smallest_budget),
     };
 
     if (argc > 1) {
