@@ -56,7 +56,7 @@ struct prepared {
     /* The leader's state for querying the outcome (group_txn.c); not replicated. */
     uint64_t since_ms, ask_ms;
     bool is_asking, is_void;
-    bool is_unheard; /* The last query failed. */
+    uint32_t failed_asks; /* Queries that have failed in a row. */
     /* Only in a read claim (group_read_claim.h). */
     uint64_t until_ms;
     uint64_t changed_rev; /* None of its keys has changed after this revision. */

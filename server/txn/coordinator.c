@@ -17,8 +17,7 @@
 #include "server/txn/group_txn.h"
 
 enum {
-    CROSS_EQUAL_TRIES_MAX = 8,    /* Then a reader counts as older than all writers. */
-    CROSS_END_DEADLINE_MS = 1000, /* If no client is waiting. */
+    CROSS_EQUAL_TRIES_MAX = 8, /* Then a reader counts as older than all writers. */
     CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
 };
 
@@ -690,10 +689,12 @@ static void ends_send(struct cross *x)
 
         if (!s->has_ended) {
             share_send(s, RPC_TXN_END, &p, 0,
-                       x->req != NULL ? x->req->deadline_ms
-                                      : n->now_ms + CROSS_END_DEADLINE_MS);
+                       x->req != NULL
+                           ? x->req->deadline_ms
+                           : n->now_ms + coordinator_recovery_ms(x->end_rounds));
         }
     }
+    x->end_rounds += x->req == NULL;
     step_end(x);
 }
 

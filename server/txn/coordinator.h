@@ -73,6 +73,13 @@ static inline uint32_t coordinator_attempt_ms_max(const struct node *n)
     return 16 * coordinator_lock_wait_ms(n);
 }
 
+/* The time for a txn.ask or txn.end for which no client waits. It grows, because a
+ * loaded group may need longer for every request. */
+static inline uint32_t coordinator_recovery_ms(uint32_t failures)
+{
+    return 1000u << KV_MIN(failures, 3u);
+}
+
 /* ---- requests ---- */
 
 /* Validates and encodes a new kv.txn or kv.add, and sets its routing fields. Returns

@@ -54,6 +54,7 @@ struct cross {
     uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
     uint32_t tries, waited_ms;
+    uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
     bool takes_claims;   /* The attempt is read-only, and takes read claims. */
     struct share *first; /* Where the last attempt failed, or NULL. */

@@ -23,7 +23,6 @@
 #include "storage/failpoint.h"
 
 enum {
-    CROSS_ASK_DEADLINE_MS = 1000,
     CROSS_FORGET_MS = 1000,
     CROSS_SCAN_ROWS = 256,
     CROSS_SCRATCH_BYTES = 1024,
@@ -389,7 +388,7 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
     }
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
-        p->is_unheard = !has_reply;
+        p->failed_asks = has_reply ? 0 : p->failed_asks + 1;
         p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
         p->ask_ms = n->now_ms + (p->is_void ? 0 : coordinator_lock_wait_ms(n));
         node_group_touch(n, q->group);
@@ -438,8 +437,9 @@ static void part_ask(struct group *g, struct prepared *p)
     q.value = part_encode(&ask, bytes);
     p->is_asking = true;
     g->stats.txn_asked++;
-    subrequest_group(g->node, p->part.id.group, &q, g->now_ms + CROSS_ASK_DEADLINE_MS,
-                     query_done, query);
+    subrequest_group(g->node, p->part.id.group, &q,
+                     g->now_ms + coordinator_recovery_ms(p->failed_asks), query_done,
+                     query);
 }
 
 static void parts_recover(struct group *g)

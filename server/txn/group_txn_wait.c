@@ -504,7 +504,8 @@ static void reply_timeout(struct group *g, struct request *req)
         g->id, wanted->span == CLAIM_KEY ? "" : "a key at or after ",
         text_quote(wanted->begin, quoted), (unsigned long long)held_ms(g, holder),
         holder->part.id.group,
-        holder->is_unheard || leader_cache_find(g->node, holder->part.id.group) == 0
+        holder->failed_asks > 0 ||
+                leader_cache_find(g->node, holder->part.id.group) == 0
             ? "has no leader; see kvctl status"
             : "has not completed it yet; try again");
 }

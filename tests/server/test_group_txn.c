@@ -44,6 +44,27 @@ static void a_part_asks_and_waits_while_its_try_is_open(void **state)
     assert_int_equal(last.reply.tries, 1);
 }
 
+static bool hold_recovery(struct net *net, const struct peer_frame *f)
+{
+    return hold_ends(net, f) || is_method(f, "txn.ask");
+}
+
+/* With a fixed deadline, a group that is slower than that would never be heard. */
+static void recovery_waits_longer_after_each_timeout(void **state)
+{
+    struct net *net = *state;
+    uint32_t sent;
+
+    assert_has(end(stop_at(hold_recovery, within(50, txn(PAIR)))), "UNKNOWN");
+    net_run_ms(net, 8000);
+    assert_int_equal(stats(2, "B").txn_asked, 4);
+    sent = net->held_count;
+    net_run_ms(net, 6000);
+    assert_int_equal(net->held_count, sent);
+    net_release(net);
+    assert_true(net_run_until(net, all_are_free, state, 1100));
+}
+
 static void the_first_leader_dies_before_it_decides(void **state)
 {
     (void)state;
@@ -365,6 +386,7 @@ static void decisions_are_forgotten_in_one_entry(void **state)
 REDIS_TESTS_MAIN(
     CROSS_TEST(a_client_that_goes_leaves_its_transaction_whole),
     CROSS_TEST(a_part_asks_and_waits_while_its_try_is_open),
+    CROSS_TEST(recovery_waits_longer_after_each_timeout),
     CROSS_TEST(the_first_leader_dies_before_it_decides),
     CROSS_TEST(the_first_leader_dies_after_its_decision),
     CROSS_TEST(each_node_dies_at_each_step),
