@@ -1,5 +1,6 @@
 /* tests/server/test_once.c - writes that the node numbers or stamps, through every
  * front end, when the group's time differs from the node's. */
+#include "server/apply/initial_rev.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/request/request_stats.h"
@@ -89,6 +90,11 @@ static void the_first_writes_to_a_new_cluster_are_applied_once(void **state)
 
     (void)state;
     for (uint32_t id = 1; id <= 3; id++) {
+        struct env *env = &net->nodes[id].env;
+
+        /* Initial revisions record the time of the bootstrap only from that day on. */
+        net->nodes[id].wall_off_ms =
+            (int64_t)(initial_rev_ms(initial_rev_at(0)) - env->ops->wall_ms(env));
         net_isolate(net, id, true);
     }
     net_start_all(net);
