@@ -14,6 +14,7 @@
 enum {
     ROLLBACK_POLL_MS = 100,      /* Poll interval during a suspected rollback. */
     ROLLBACK_LOG_MS = 10 * 1000, /* Between log lines about the wait. */
+    NOTE_RETRY_MS = 1000,        /* After a full disk. */
     NOTE_VERSION = 1,
     NOTE_HEAD_BYTES = 12,  /* u8 version, u8 flags, u64 place, u16 count. */
     NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
@@ -59,7 +60,7 @@ static void note_done(struct node *n, struct disk_job *job)
     }
     if (job->result == KV_ENOSPACE) {
         f->dirty = true;
-        f->save_ms = n->now_ms + ROLLBACK_LOG_MS;
+        f->save_ms = n->now_ms + NOTE_RETRY_MS;
     } else if (job->result != 0) {
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
