@@ -334,7 +334,8 @@ void rollback_detect_tick(struct node *n)
     rollback_detect_review(n);
     if (f->is_suspected && n->map_known) {
         groups = groups_suspected(n);
-        if (groups == 0) {
+        /* Peers report the rollback until they hear that it is stored. */
+        if (groups == 0 && f->rollback_stored) {
             f->is_suspected = false;
             f->dirty = true;
             node_log(
@@ -342,7 +343,7 @@ void rollback_detect_tick(struct node *n)
                 "node=%u data=whole text=\"this node has caught up with the others and "
                 "can vote again\"",
                 n->config.id);
-        } else if (n->now_ms >= f->log_ms) {
+        } else if (groups > 0 && n->now_ms >= f->log_ms) {
             if (f->log_ms != 0) {
                 waiting_log(n, groups);
             }

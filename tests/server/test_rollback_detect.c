@@ -330,32 +330,47 @@ static void a_full_disk_is_not_asked_again_at_once(void **state)
 }
 
 /* Node 2 accepts the lower start number of the restored node 3 while its disk is full.
- * If it forgot that in a restart, it would report the rollback a second time. */
-static void a_start_is_recorded_soon_after_a_full_disk(void **state)
+ * If it forgets that in a restart, it reports the rollback again. */
+static void restart_after_full_disk(bool stays_full)
 {
     struct net *net = only_one_knows(false);
 
-    (void)state;
     assert_int_equal(net_start(net, 1), 0);
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 2000);
     mem_store_full_to_the_brim(net->nodes[2].store);
     assert_int_equal(net_start(net, 3), 0);
     net_run_ms(net, 1000);
-    mem_store_full(net->nodes[2].store, false);
+    if (!stays_full) {
+        mem_store_full(net->nodes[2].store, false);
+    }
     assert_true(net_run_until(net, no_rollback_suspected, NULL, 5000));
     net_run_ms(net, 1500);
     net_kill(net, 2);
+    mem_store_full(net->nodes[2].store, false);
     assert_int_equal(net_start(net, 2), 0);
     net_run_ms(net, 2000);
-    assert_int_equal(net_lines(net, "node=3 data=older"), 0);
+    assert_int_equal(net_lines(net, "node=3 data=older"), stays_full ? 1 : 0);
     net_free(net);
+}
+
+static void a_start_is_recorded_soon_after_a_full_disk(void **state)
+{
+    (void)state;
+    restart_after_full_disk(false);
+}
+
+static void a_node_that_catches_up_at_once_is_reported_once(void **state)
+{
+    (void)state;
+    restart_after_full_disk(true);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_start_is_recorded_soon_after_a_full_disk),
+        cmocka_unit_test(a_node_that_catches_up_at_once_is_reported_once),
         cmocka_unit_test(a_cleared_suspicion_does_not_return),
         cmocka_unit_test(the_suspicion_clears_in_an_idle_cluster),
         cmocka_unit_test(the_suspicion_clears_once_the_data_is_durable),
