@@ -126,6 +126,14 @@ void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
 
 /* ---- what came of it ---- */
 
+struct rpc_error_detail ask_detail(const struct rpc_reply *r)
+{
+    struct kv_bytes text;
+    int code = rpc_error_read(r->error_text, &text);
+
+    return rpc_error_detail_parse(code, text);
+}
+
 void ask_history(struct sim *s, const struct linear_op *op)
 {
     if (s->ops_count == s->ops_cap) {

@@ -8,6 +8,7 @@
 #ifndef KV_TESTS_SIM_ASK_H
 #define KV_TESTS_SIM_ASK_H
 
+#include "rpc/error_detail.h"
 #include "tests/sim/sim.h"
 
 enum {
@@ -53,5 +54,7 @@ static inline enum linear_outcome ask_outcome(int error)
 }
 /* Puts an operation on a shared key into the history. */
 void ask_history(struct sim *s, const struct linear_op *op);
+/* The detail of an error reply. */
+struct rpc_error_detail ask_detail(const struct rpc_reply *r);
 
 #endif

@@ -8,6 +8,7 @@
 #include "tests/sim/ask.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/flood.h"
+#include "tests/sim/jumps.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
@@ -316,6 +317,9 @@ static void client_answer(struct sim *s, struct sim_client *c, struct kv_bytes m
     if (r.error == 0) {
         shards_answered(s, c, &r);
         levels_check(s, c, &r);
+    } else if (r.error == KV_EBADREQUEST && c->has_token &&
+               jumps_outdate(s, kv_bytes(c->token, c->token_len))) {
+        levels_session_reset(c);
     } else if (r.error == KV_EBADREQUEST && c->wants == 0 && c->level == RPC_SESSION &&
                s->counts.ruined == 0) {
         sim_fail(s, "node %u rejects a valid token: %.*s", c->node,

@@ -117,6 +117,9 @@ enum sim_chance {
     X(step_ms) /* Wall clocks jump by up to this much. */                       \
     X(full_ms)                                                                  \
     X(slow_ms)                                                                  \
+    X(apply_ms)        /* CPU time to apply a large entry (strain.h). */        \
+    X(fsync_ms)        /* Added to the durable writes of all nodes. */          \
+    X(restore)         /* 1: the fault `copy` also restores majorities. */      \
     X(wan_ms)          /* The longest possible round trip (wan.h). */           \
     X(bandwidth)       /* The least bytes per second between two nodes. */      \
     X(groups_every_ms) /* Between two actions of the operator (groups.h), */    \
@@ -214,6 +217,12 @@ struct sim_strengths {
     X(slow_all)                \
     X(stalls)                  \
     X(stalled_installs)        \
+    X(slow_failovers)          \
+    X(budgets_spent)           \
+    X(overdue_behind_apply)    \
+    X(majorities_copied)       \
+    X(majorities_restored)     \
+    X(revision_jumps)          \
     X(older_copies)
 
 /* EV_NEMESIS: arg is a row of SIM_NEMESIS_MAP, or one of these. */
@@ -284,6 +293,8 @@ void faults_copy(struct sim *s, uint32_t node);
 /* Its disk was put back to an older copy, and it has not caught up yet. */
 bool faults_is_old(struct sim *s, uint32_t node);
 bool faults_any_old(struct sim *s);
+/* Draws a majority of the nodes, or more. Returns a bit per node id. */
+uint32_t faults_majority_draw(struct sim *s);
 
 /* ---- faults_disk.c ---- */
 /* May a node lose what it promised? Only if all others still have it. */

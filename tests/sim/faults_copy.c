@@ -24,6 +24,39 @@ bool faults_any_old(struct sim *s)
     return any;
 }
 
+uint32_t faults_majority_draw(struct sim *s)
+{
+    uint32_t nodes = ((1u << s->swarm.nodes) - 1) << 1;
+
+    for (uint32_t i = faults_draw_between(s, 0, (s->swarm.nodes - 1) / 2); i > 0; i--) {
+        nodes &= ~(1u << faults_draw_between(s, 1, s->swarm.nodes));
+    }
+    return nodes;
+}
+
+/* Stops a majority, and replaces their directories with current copies. Revisions jump,
+ * but no write is lost, so all invariants still hold. */
+static void majority_copy(struct sim *s)
+{
+    uint32_t nodes = faults_majority_draw(s);
+
+    s->counts.majorities_copied++;
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        struct sim_node *n = &s->nodes[id];
+        struct mem_image *image;
+
+        if ((nodes >> id & 1) == 0) {
+            continue;
+        }
+        sim_note(s, id, "its data directory is replaced with a current copy");
+        faults_crash_idle(s, id);
+        image = mem_store_image(n->disk);
+        mem_store_put_back(n->disk, image, false);
+        mem_image_free(image);
+        n->is_old = true;
+    }
+}
+
 /* Takes a copy of the directory, or restores the copy. A restore often also crashes
  * another node, which may be the only node with newer data. */
 void faults_copy(struct sim *s, uint32_t node)
@@ -33,6 +66,10 @@ void faults_copy(struct sim *s, uint32_t node)
     bool copies_again = faults_draw_between(s, 0, 2) == 0;
 
     if (n->disk == NULL || !faults_may_lose(s, node)) {
+        return;
+    }
+    if (s->swarm.f.restore != 0 && faults_draw_between(s, 0, 3) == 0) {
+        majority_copy(s);
         return;
     }
     if (n->image == NULL || copies_again) {
@@ -49,8 +86,8 @@ void faults_copy(struct sim *s, uint32_t node)
     mem_store_put_back(n->disk, n->image, false);
     n->is_old = true;
     /* Copies of other nodes remember the starts that this node has now forgotten. Such
-     * a copy would make both nodes suspect a rollback, and revisions would jump. */
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+     * a copy makes both nodes suspect a rollback, and revisions jump. */
+    for (uint32_t i = 1; s->swarm.f.restore == 0 && i <= s->swarm.nodes; i++) {
         if (i != node) {
             mem_image_free(s->nodes[i].image);
             s->nodes[i].image = NULL;

@@ -46,8 +46,9 @@ void flood_judge(struct sim *s, const struct sim_client *c, const struct rpc_rep
         return;
     }
     s->counts.flood_leases += (s->swarm.kinds >> KINDS_flood & 1) != 0 && r->error == 0;
-    /* A failed allocation also returns BUSY. */
-    if (r->error == KV_EBUSY && s->swarm.f.memory_every_ms == 0) {
+    /* A failed allocation and a wrong clock also cause BUSY. */
+    if (r->error == KV_EBUSY && s->swarm.f.memory_every_ms == 0 &&
+        ask_detail(r).cause != RPC_CAUSE_ATTEMPT_AHEAD) {
         judge_fail(&s->judge, JUDGE_FLOOD, "node %u answers %s with %.*s", c->node,
                    rpc_method_name(c->method), (int)r->error_text.len,
                    (const char *)r->error_text.data);

@@ -66,7 +66,11 @@ enum {
     X(41, JUDGE_HIDDEN, "no hidden row reaches a client")                   \
     X(42, JUDGE_STEADY, "a slow network alone is not a fault")              \
     X(43, JUDGE_LEASE, "a leased key lives as long as its lease")           \
-    X(44, JUDGE_READ_CLAIMS, "a read leaves nothing behind")
+    X(44, JUDGE_READ_CLAIMS, "a read leaves nothing behind")                \
+    X(45, JUDGE_OVERDUE, "keys expire under load")                          \
+    X(46, JUDGE_ELECTS, "a connected quorum elects a leader")               \
+    X(47, JUDGE_SPIN, "the event loop does not spin")                       \
+    X(48, JUDGE_ATTEMPT, "a wrong clock locks out no other client")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

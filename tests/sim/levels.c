@@ -77,17 +77,23 @@ static void give_token(struct sim *s, struct sim_client *c, struct rpc_request *
     q->options.has |= RPC_OPT_BIT(RPC_OPT_token);
 }
 
+void levels_session_reset(struct sim_client *c)
+{
+    memset(c->seen, 0, sizeof c->seen);
+    memset(c->seen_key, 0, sizeof c->seen_key);
+    c->token_len = 0;
+}
+
 /* Begins a new session with the token of a client that has read only the destination.
  * Nothing but that revision tells the node that the source has released slots. */
 static void token_of_destination(struct sim_client *c, const struct shards_handoff *h)
 {
     uint8_t token[KV_TOKEN_BYTES_MAX];
+    uint32_t cluster = token_cluster(kv_bytes(c->token, c->token_len));
 
-    memset(c->seen, 0, sizeof c->seen);
-    memset(c->seen_key, 0, sizeof c->seen_key);
+    levels_session_reset(c);
     c->seen[h->to] = h->acquired_rev;
-    c->token_len = token_pack(token_cluster(kv_bytes(c->token, c->token_len)), c->seen,
-                              SIM_GROUPS_MAX, token);
+    c->token_len = token_pack(cluster, c->seen, SIM_GROUPS_MAX, token);
     memcpy(c->token, token, c->token_len);
 }
 

@@ -19,5 +19,7 @@ void levels_check(struct sim *s, struct sim_client *c, const struct rpc_reply *r
 /* After each event: what is committed in each group since when. */
 void levels_note(struct sim *s);
 void levels_free(struct sim *s);
+/* Drops the client's token, and what it stands for. */
+void levels_session_reset(struct sim_client *c);
 
 #endif

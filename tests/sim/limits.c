@@ -71,7 +71,7 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(c->tail_bytes_max, limit_tail);
     /* This limit counts the unused bytes of the tail's chunks. Large values can leave
      * as many as the tail holds, which kvd's own limit far exceeds. */
-    if ((s->swarm.kinds & 1u << KINDS_large) == 0) {
+    if ((s->swarm.kinds & 1u << KINDS_large) == 0 && f->apply_ms == 0) {
         SET(l->undurable_bytes_max, limit_undurable);
     }
     SET(l->read_batches_max, limit_read_batches);

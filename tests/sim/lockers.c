@@ -8,6 +8,8 @@
  * so are made-up ones: none of them may get a holder refused (fenced()).
  * In half of the rounds the requests carry the option attempt. Some of these are
  * abandoned and arrive late, while the client goes on as the same owner.
+ * Attempts come from the wall clock of the client's host, which also runs a node, and
+ * are corrected after a refusal as in libkv.
  * In one seed of four all of them take pairs of locks instead (pairs.c).
  */
 #include <inttypes.h>
@@ -58,6 +60,9 @@ struct locker {
     uint32_t lock, ttl_ms, wait_ms, rounds, owners;
     char owner[ASK_NAME_BYTES];
     bool has_attempts;
+    uint64_t attempt;               /* The latest one. */
+    uint64_t skew_us;               /* Added to the host's clock, modulo 2^64. */
+    uint64_t floors[HOLDERS_LOCKS]; /* By lock: attempts up to this one are too old. */
     char left[ASK_NAME_BYTES]; /* The last owner whose final attempt was a release. */
     uint64_t token;
     uint64_t sent_us;    /* The request under way. */
@@ -201,6 +206,13 @@ static bool is_attempt(const struct locker *l)
             l->wish == LOCKER_RELEASE);
 }
 
+static uint64_t host_wall_us(struct sim *s, const struct sim_client *c)
+{
+    struct env *host = &s->nodes[1 + c->number % s->swarm.nodes].env;
+
+    return host->ops->wall_ms(host) * 1000;
+}
+
 static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
                      struct buf *b)
 {
@@ -226,7 +238,8 @@ static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
         q.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms);
     }
     if (is_attempt(l)) {
-        q.options.attempt = s->now_us;
+        l->attempt = KV_MAX(l->attempt + 1, host_wall_us(s, c) + l->skew_us);
+        q.options.attempt = l->attempt;
         q.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
     }
     if (l->wish == LOCKER_RELEASE) {
@@ -547,6 +560,32 @@ static void failure(struct sim *s, struct locker *l, enum linear_outcome outcome
     }
 }
 
+/* Invariant 48: whatever other clocks have shown, some attempt is valid. That needs
+ * LEVEL_PROGRESS, which seeds with the fault `upgrade` may lack. */
+static void attempt_refused(struct sim *s, struct sim_client *c,
+                            struct rpc_error_detail detail)
+{
+    struct locker *l = c->own;
+
+    if (detail.cause == RPC_CAUSE_ATTEMPT_OLD) {
+        s->counts.locks_too_old++;
+        l->floors[l->lock] = detail.number;
+        l->attempt = KV_MAX(l->attempt, detail.number);
+    } else if (detail.cause == RPC_CAUSE_ATTEMPT_AHEAD) {
+        s->counts.locks_ahead++;
+        if (l->attempt == l->floors[l->lock] + 1 && s->swarm.f.upgrade_every_ms == 0) {
+            judge_fail(&s->judge, JUDGE_ATTEMPT,
+                       "lock %u accepts no attempt of client %u: %" PRIu64
+                       " is too old, and the next is %" PRIu64 " s ahead at node %u",
+                       l->lock, c->number, l->floors[l->lock],
+                       (l->attempt - detail.number) / 1000000, c->node);
+        }
+        l->attempt = detail.number;
+        l->skew_us = detail.number - host_wall_us(s, c);
+        forget(l); /* The attempts of one owner must not decrease. */
+    }
+}
+
 static void locker_answer(struct sim *s, struct sim_client *c,
                           const struct rpc_reply *r)
 {
@@ -559,6 +598,7 @@ static void locker_answer(struct sim *s, struct sim_client *c,
         success(s, l, r);
     } else {
         failure(s, l, outcome);
+        attempt_refused(s, c, ask_detail(r));
         if (r->error == KV_EFENCED) {
             fenced(s, l,
                    (l->wish == LOCKER_READ || l->wish == LOCKER_WRITE) && l->at.is_far);

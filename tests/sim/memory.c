@@ -5,6 +5,7 @@
 
 /* malloc() takes no context, so this has to be found without one. */
 static uint32_t *memory_countdown;
+static uint64_t memory_count;
 
 void memory_enter(uint32_t *countdown)
 {
@@ -29,8 +30,14 @@ void memory_back(uint32_t **was)
     memory_countdown = *was;
 }
 
+uint64_t memory_allocations(void)
+{
+    return memory_count;
+}
+
 bool memory_fails(void)
 {
+    memory_count += memory_countdown != NULL;
     if (memory_countdown == NULL || *memory_countdown == 0) {
         return false;
     }

@@ -23,6 +23,8 @@ void memory_leave(void);
 uint32_t *memory_pause(void);
 void memory_back(uint32_t **was);
 
+/* Counts the allocations of all nodes in this process. */
+uint64_t memory_allocations(void);
 /* Must this allocation fail? */
 bool memory_fails(void);
 

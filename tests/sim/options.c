@@ -270,6 +270,7 @@ static void usage(FILE *out)
         "  --reshard           give every seed the fault groups\n"
         "  --wan               give every seed long round trips and limited bandwidth\n"
         "  --steady            check latency, traffic and elections on such a network\n"
+        "  --strain            give every seed the faults apply and fsync\n"
         "  --probes            send health checks to the monitoring port of each node\n"
         "  --value-bytes N     size of large values; the bandwidth grows with it\n"
         "  --kinds A,B         client workloads, from:",
@@ -320,6 +321,7 @@ enum option_code {
     OPT_RESHARD,
     OPT_WAN,
     OPT_STEADY,
+    OPT_STRAIN,
     OPT_PROBES,
     OPT_VALUE_BYTES,
     OPT_BUG,
@@ -385,6 +387,8 @@ static bool option(int code, const char *arg, struct sim_command *c)
         return c->run.wan = true;
     case OPT_STEADY:
         return c->run.steady = true;
+    case OPT_STRAIN:
+        return c->run.strains = true;
     case OPT_PROBES:
         return c->run.probes = true;
     case OPT_VALUE_BYTES:
@@ -423,6 +427,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"reshard", no_argument, NULL, OPT_RESHARD},
         {"wan", no_argument, NULL, OPT_WAN},
         {"steady", no_argument, NULL, OPT_STEADY},
+        {"strain", no_argument, NULL, OPT_STRAIN},
         {"probes", no_argument, NULL, OPT_PROBES},
         {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
         {"quiet", no_argument, NULL, OPT_QUIET},
@@ -533,6 +538,7 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->reshards ? " --reshard" : "", out);
     fputs(o->wan ? " --wan" : "", out);
     fputs(o->steady ? " --steady" : "", out);
+    fputs(o->strains ? " --strain" : "", out);
     fputs(o->probes ? " --probes" : "", out);
     fputs(o->fixed.lmdb ? " --store lmdb" : "", out);
     if (o->fixed.bug != 0) {

@@ -28,6 +28,7 @@ struct sim_options {
     bool reshards;                      /* Every seed has the fault `groups`. */
     bool wan;                           /* Every seed has the fault `wan`. */
     bool steady;                        /* Every seed is a steady seed (wan.h). */
+    bool strains;                       /* Every seed has the faults of strain.h. */
     bool probes;                        /* Nodes get health checks (probes.h). */
     bool trace, heartbeats;
     bool silent;         /* No report of a failure. */

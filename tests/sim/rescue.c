@@ -6,6 +6,8 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/reconcile.h"
 #include "server/cluster/rescue.h"
+#include "server/cluster/revision_jump.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
@@ -13,7 +15,8 @@
 #include "tests/sim/shards.h"
 
 enum {
-    RESCUE_CUT_MS = 1000, /* The survivors are partitioned for about this long. */
+    RESCUE_CUT_MS = 1000,  /* The survivors are partitioned for about this long. */
+    RESCUE_LOST_MS = 1000, /* A restore loses the writes of up to this long. */
     RESCUE_NAME_BYTES = 40,
     RESCUE_KEYS = 12,      /* With the fault `groups`. */
     RESCUE_MOVE_MS = 3000, /* The longest wait for a move to interrupt. */
@@ -391,6 +394,90 @@ void rescue_run(struct sim *s)
         go_on(s, is_whole);
     } else {
         s->counts.rescues_refused++;
+    }
+    s->rescue = NULL;
+}
+
+/* ---- restored volumes ---- */
+
+static bool claims_have_ended(struct sim *s)
+{
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        const struct node *n = s->nodes[i].node;
+
+        if (n == NULL || revision_jump_own(n) != ROLLBACK_NONE) {
+            snprintf(s->rescue->why, sizeof s->rescue->why,
+                     "node %u is down or still suspects a rollback", i);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Nodes cannot detect a block-level snapshot, so the operator declares it. A move would
+ * be torn unless all volumes are restored. */
+static void volumes_restore(struct sim *s)
+{
+    uint32_t nodes = s->shards != NULL ? UINT32_MAX : faults_majority_draw(s);
+    bool is_block_level = faults_coin(s);
+
+    s->counts.majorities_restored++;
+    s->is_rescued = true;
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        struct sim_node *n = &s->nodes[i];
+
+        if ((nodes >> i & 1) != 0) {
+            sim_note(s, i, "its volume is restored");
+            mem_store_put_back(n->disk, n->image, is_block_level);
+        }
+        if (is_block_level && rollback_detect_declare(store_of(n)) != 0) {
+            sim_fail(s, "node %u: --restored fails", i);
+        }
+    }
+    for (uint32_t key = 1; key <= keys_count(s); key++) {
+        s->rescue->told[key].count = 0;
+    }
+}
+
+static bool can_restore(const struct sim *s)
+{
+    bool can = s->counts.ruined == 0;
+
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        const struct node *n = s->nodes[i].node;
+
+        can = can && n != NULL && n->map.level >= LEVEL_INITIAL_REV;
+    }
+    return can;
+}
+
+void rescue_restore_run(struct sim *s)
+{
+    struct rescue r = {0};
+
+    if (!can_restore(s)) {
+        return;
+    }
+    s->rescue = &r;
+    await(s, claims_have_ended);
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        mem_image_free(s->nodes[i].image);
+        s->nodes[i].image = mem_store_image(s->nodes[i].disk);
+    }
+    clients_go_on(s);
+    sim_run_for(s, faults_draw_between(s, 0, RESCUE_LOST_MS));
+    for (uint32_t i = 1; i <= s->swarm.nodes && !sim_failed(s); i++) {
+        world_crash_node(s, i);
+    }
+    clients_stop(s);
+    if (!sim_failed(s)) {
+        volumes_restore(s);
+        faults_heal(s);
+        clients_go_on(s);
+        await(s, groups_write);
+        clients_stop(s);
+        await(s, claims_have_ended);
+        await(s, groups_are_whole);
     }
     s->rescue = NULL;
 }

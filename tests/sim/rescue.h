@@ -28,6 +28,9 @@ extern const struct client_kind kind_rescue;
 
 /* Call after the liveness phase, with no client connected. */
 void rescue_run(struct sim *s);
+/* The same for the fault `restore`, which loses writes in another way: the volumes of a
+ * majority are restored from copies (docs/recovery.md). Checks 23 and 13. */
+void rescue_restore_run(struct sim *s);
 
 /* ---- rescue_plan.c: the operator ---- */
 

@@ -9,6 +9,7 @@
 #include "server/lock/group_lock.h"
 #include "tests/sim/holders.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/strain.h"
 
 enum {
     CLAIMS_MAX = 4 * SIM_CLIENTS_MAX, /* Per lock; further claims are ignored. */
@@ -182,8 +183,8 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
 static void deadlocks_watch(struct sim *s, struct rings *r)
 {
     const struct rings_claim *first = NULL;
-    bool can_end =
-             r->is_any && (s->healed || s->faults == 0) && operator_leader(s, 0) != 0,
+    bool can_end = r->is_any && (s->healed || s->faults == 0) &&
+                   strain_fsync_ms(s) == 0 && operator_leader(s, 0) != 0,
          stays = false;
 
     for (uint32_t i = 0; can_end && i < RINGS_LOCKS; i++) {

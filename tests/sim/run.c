@@ -18,8 +18,10 @@
 #include "tests/sim/options.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/probes.h"
+#include "tests/sim/progress.h"
 #include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/strain.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 #include "tests/sim/wan.h"
@@ -131,7 +133,7 @@ static void accounts_look(const struct sim *s)
     const struct sim_node *n =
         &s->nodes[1 + s->counts.events / RUN_CHECK_EVENTS % s->swarm.nodes];
 
-    if (n->node != NULL) {
+    if (n->node != NULL && !n->is_in_turn) {
         node_check(n->node, false);
     }
 }
@@ -161,6 +163,7 @@ static bool step(struct sim *s, uint64_t until_us)
         probes_step(s);
     }
     levels_note(s);
+    progress_event(s);
     tries_event(s);
     shards_import_replay(s);
     kv_mem_free(ev.data);
@@ -246,7 +249,7 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
         if (may_rest) {
             run_to_pause_of_auth(s, &s->nodes[i]);
         }
-        if (s->nodes[i].node != NULL && !sim_failed(s)) {
+        if (s->nodes[i].node != NULL && !s->nodes[i].is_in_turn && !sim_failed(s)) {
             node_check(s->nodes[i].node, may_rest);
         }
     }
@@ -309,6 +312,7 @@ static void world_free(struct sim *s)
     judge_close(&s->judge);
     kv_mem_free(s->heap);
     kv_mem_free(s->links);
+    kv_mem_free(s->jumps);
     kv_mem_free(s->ops);
     levels_free(s);
     arena_close(&s->peek);
@@ -415,7 +419,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     s->seed = seed;
     s->trace.print = o->trace;
     s->trace.heartbeats = o->heartbeats;
-    s->now_us = 1000000; /* Time 0 means "never" in places. */
+    s->now_us = SIM_BEGIN_US;
     s->options = o;
     chances_init(s);
     swarm_draw(s, &o->fixed);
@@ -440,6 +444,9 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
         run_to_a_worse_moment(s);
     }
     if (!sim_failed(s)) {
+        strain_run(s);
+    }
+    if (!sim_failed(s)) {
         run_to_peace(s);
     }
     if (!sim_failed(s)) {
@@ -448,6 +455,8 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     peace_us = s->now_us - KV_MIN(s->now_us, s->end_us);
     if (!sim_failed(s) && s->swarm.f.rescue_ms != 0) {
         rescue_run(s);
+    } else if (!sim_failed(s) && s->swarm.f.restore != 0) {
+        rescue_restore_run(s);
     }
     s->counts.leaders = s->judge.leaders;
     s->counts.commits = s->judge.commits;

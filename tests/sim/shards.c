@@ -9,6 +9,7 @@
 #include "server/reshard/move_driver.h"
 #include "server/request/subrequest.h"
 #include "tests/sim/groups.h"
+#include "tests/sim/jumps.h"
 #include "tests/sim/kinds.h"
 
 enum {
@@ -56,7 +57,7 @@ uint64_t shards_rev(const struct sim *s, uint32_t group, raft_index index)
             return g->eras[i - 1].rev + (index - g->eras[i - 1].index);
         }
     }
-    return index;
+    return jumps_rev(s, group, index);
 }
 
 raft_index shards_index(const struct sim *s, uint32_t group, uint64_t rev)
@@ -66,7 +67,7 @@ raft_index shards_index(const struct sim *s, uint32_t group, uint64_t rev)
     raft_index index;
 
     if (g == NULL || g->eras_count == 0) {
-        return rev;
+        return jumps_index(s, group, rev);
     }
     era = era_of(g, rev);
     index = era == NULL ? rev : era->index + (rev - era->rev);

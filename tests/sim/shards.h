@@ -6,8 +6,8 @@
  * changes across groups.
  *
  * Only seeds with the fault `groups` keep the record. In the others s->shards is NULL,
- * revisions equal log indexes, and the map says who owns a slot. The record ends when a
- * rescue is executed.
+ * revisions follow log indexes except at jumps (jumps.h), and the map says who owns a
+ * slot. The record ends when a rescue is executed.
  *
  * Threads: one. */
 #ifndef KV_TESTS_SIM_SHARDS_H

@@ -36,6 +36,7 @@ enum {
     SIM_GROUPS_MAX = 65,
     SIM_SLOT_ALL = KV_SLOTS, /* In place of a request's slot. */
     SIM_SLOT_UNKNOWN,
+    SIM_BEGIN_US = 1000000, /* Time 0 means "never" in places. */
     SIM_PORTS = 1000, /* + 10 * node id: for clients; the next one is for nodes. */
 };
 
@@ -134,6 +135,8 @@ struct sim_swarm {
     X(locks_made_up)         \
     X(locks_victims)         \
     X(locks_followed)        \
+    X(locks_too_old)         \
+    X(locks_ahead)           \
     X(locks_unsure)          \
     X(redis_pipelines)       \
     X(redis_scripts)         \
@@ -301,6 +304,11 @@ struct sim_node {
     int halt_code;
     char halt_why[256];
     uint64_t paused_until_us;
+    uint64_t busy_until_us; /* The end of the CPU time that it has used (strain.h). */
+    bool is_in_turn;        /* It has had events since its last node_turn_end(). */
+    uint64_t spin_us;       /* The latest instant at which it did not sleep, */
+    uint64_t spin_allocations; /* memory_allocations() when that began, */
+    uint32_t spins;            /* and the iterations since. */
     int64_t rate_ppm;
     uint64_t clock_base_us; /* What its clock showed when the world began. */
     /* What is wrong with its disk (faults_disk.c). */
@@ -315,11 +323,12 @@ struct sim_node {
     bool has_misread;        /* A read of this life will fail, or did. */
     bool has_io_error;       /* A write of this life will fail, or did. */
     uint64_t disk_slow_until_us;
-    uint32_t memory_in;    /* Allocations until one fails (memory.h). */
-    bool has_memory_fault; /* One will fail in this life, or did. */
-    uint64_t boots;        /* Names its steady clock; 0: that has no name. */
-    int64_t wall_off_ms;   /* What its wall clock is wrong by. */
-    uint64_t tick_at_us;   /* When the next tick event fires; 0 none. */
+    uint64_t disk_late_until_us; /* A job runs that `slow` or `stall` has delayed. */
+    uint32_t memory_in;          /* Allocations until one fails (memory.h). */
+    bool has_memory_fault;       /* One will fail in this life, or did. */
+    uint64_t boots;              /* Names its steady clock; 0: that has no name. */
+    int64_t wall_off_ms;         /* What its wall clock is wrong by. */
+    uint64_t tick_at_us;         /* When the next tick event fires; 0 none. */
     /* Moments (auth_sim.h): of its certificate, and of the one that it gets later. */
     uint64_t certificate, cut;
     uint64_t renews_us;
@@ -476,6 +485,35 @@ struct sim_probes {
     char statuses[32]; /* and of its responses, each followed by a space. */
 };
 
+/* The state of progress.h. */
+struct sim_progress {
+    uint64_t due_us; /* Of the next sample. */
+    uint64_t
+        setbacks; /* Crashes and resets so far; each restarts the elections' time. */
+    bool awaits_leader;
+    uint32_t leaderless_ms[SIM_GROUPS_MAX];
+    struct sim_overdue {
+        raft_term term; /* Of the leader; 0: no key is overdue. */
+        uint64_t since_us, due_ms;
+        uint64_t leased_gone; /* All leased keys are due at the same time. */
+        raft_index round_end;
+        uint32_t rounds;
+    } overdue[SIM_GROUPS_MAX];
+};
+
+/* The state of strain.h. */
+struct sim_strain {
+    bool is_fsync_over;
+    uint32_t in_flight; /* Requests of the batch job. */
+};
+
+/* An entry at which a group's revisions jump (jumps.h). */
+struct sim_jump {
+    uint32_t group;
+    raft_index index;
+    uint64_t rev;
+};
+
 struct sim {
     uint64_t seed;
     struct prng prng; /* The world's: networks, clients, and what happens at the end. */
@@ -494,6 +532,10 @@ struct sim {
     uint32_t last_group; /* The highest id that a group ever had. */
     struct sim_groups groups;
     struct sim_probes probes;
+    struct sim_progress progress;
+    struct sim_strain strain;
+    struct sim_jump *jumps; /* In the order in which they were applied. */
+    uint32_t jumps_count;
     struct shards *shards; /* NULL: the seed has no fault `groups`. */
     struct sim_counts counts;
     struct sim_event *heap;

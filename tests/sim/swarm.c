@@ -8,6 +8,7 @@
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"
+#include "tests/sim/strain.h"
 #include "tests/sim/wan.h"
 
 static uint32_t draw(struct sim *s, uint32_t low, uint32_t high)
@@ -218,6 +219,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     if (w->nodes == 1 || w->f.ruin_every_ms != 0 || !peace_disks_are_whole(s)) {
         w->f.rescue_ms = 0;
     }
+    strain_swarm(s);
     if (fixed->kinds == 0 && fixed->clients == 0) {
         pairs_swarm(s->seed, w);
         fill_swarm(s->seed, w);

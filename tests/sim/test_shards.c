@@ -5,6 +5,7 @@
 
 #include <cmocka.h>
 
+#include "tests/sim/jumps.h"
 #include "tests/sim/shards.h"
 
 enum {
@@ -144,9 +145,34 @@ static void detects_replies_from_the_wrong_owners(void **state)
     answer((uint64_t[]){0, 3}, RPC_KV_GET, JUDGE_HIDDEN);
 }
 
+static void a_jump_leaves_a_gap_in_its_group(void **state)
+{
+    struct sim *s = kv_mem_zalloc(sizeof *s);
+
+    (void)state;
+    assert_non_null(s);
+    s->counts.majorities_copied = 1;
+    jumps_note(s, 1, 10, 1000);
+    jumps_note(s, 1, 20, 5000);
+    jumps_note(s, 1, 10, 1000); /* Another replica applies the first. */
+    assert_int_equal(shards_rev(s, 1, 9), 9);
+    assert_int_equal(shards_rev(s, 1, 19), 1009);
+    assert_int_equal(shards_rev(s, 1, 21), 5001);
+    assert_int_equal(shards_rev(s, 2, 21), 21);
+    assert_int_equal(shards_index(s, 1, 999), 9);
+    assert_int_equal(shards_index(s, 1, 4999), 19);
+    assert_int_equal(shards_index(s, 1, 5001), 21);
+    assert_false(sim_failed(s));
+    jumps_note(s, 1, 30, 5005);
+    assert_int_equal(s->judge.violated, JUDGE_NUMBERS);
+    kv_mem_free(s->jumps);
+    kv_mem_free(s);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_jump_leaves_a_gap_in_its_group),
         cmocka_unit_test(follows_slots_across_the_revision_gap),
         cmocka_unit_test(detects_wrong_changes_of_ownership),
         cmocka_unit_test(detects_replies_from_the_wrong_owners),

@@ -2,10 +2,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/apply/apply.h"
+#include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/jumps.h"
 #include "tests/sim/probes.h"
+#include "tests/sim/progress.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/strain.h"
 #include "tests/sim/tries.h"
 #include "tests/sim/truth.h"
 
@@ -16,17 +21,22 @@ static struct sim_node *of_env(struct env *e)
 
 /* ---- struct env_ops ---- */
 
+static uint64_t node_time_us(const struct sim_node *n, uint64_t world_us)
+{
+    return n->clock_base_us + world_us * (uint64_t)(1000000 + n->rate_ppm) / 1000000;
+}
+
+/* Only this clock, which measures work, advances within an iteration. */
 static uint64_t env_now_us(struct env *e)
 {
     struct sim_node *n = of_env(e);
 
-    return n->clock_base_us +
-           n->sim->now_us * (uint64_t)(1000000 + n->rate_ppm) / 1000000;
+    return node_time_us(n, KV_MAX(n->sim->now_us, n->busy_until_us));
 }
 
 static uint64_t env_now_ms(struct env *e)
 {
-    return env_now_us(e) / 1000;
+    return node_time_us(of_env(e), of_env(e)->sim->now_us) / 1000;
 }
 
 static uint64_t env_wall_ms(struct env *e)
@@ -66,7 +76,7 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
 {
     struct sim *s = n->sim;
     struct disk_job *job = n->queue_head[lane];
-    uint64_t us;
+    uint64_t us, usual_us;
 
     if (job == NULL || n->running[lane] != NULL || n->dying) {
         return;
@@ -85,12 +95,19 @@ static void disk_start(struct sim_node *n, enum disk_lane lane)
         s->counts.checkpoints += job->kind == DISK_CHECKPOINT;
         s->counts.snapshots += job->kind == DISK_INSTALL;
     }
-    us = s->swarm.disk_us_min +
-         prng_below(&n->prng, 2 * (uint64_t)s->swarm.disk_us_mean + 1);
+    us = usual_us = s->swarm.disk_us_min +
+                    prng_below(&n->prng, 2 * (uint64_t)s->swarm.disk_us_mean + 1);
     if (s->now_us < n->disk_slow_until_us) {
         us *= s->slow_factor;
     }
     us += faults_job_stall_us(s, n->id, job);
+    if (us > usual_us) {
+        n->disk_late_until_us = KV_MAX(n->disk_late_until_us, s->now_us + us);
+    }
+    if (lane == DISK_LANE_LOG || job->kind == DISK_CHECKPOINT ||
+        job->kind == DISK_INSTALL) {
+        us += (uint64_t)strain_fsync_ms(s) * 1000;
+    }
     heap_push(s, (struct sim_event){.at_us = s->now_us + us,
                                     .kind = EV_DISK,
                                     .node = n->id,
@@ -261,8 +278,15 @@ static void env_applied(struct env *e, struct group *g, const struct raft_entry 
                         const struct apply_result *result)
 {
     MEMORY_OURS();
-    if (of_env(e)->sim->shards != NULL) {
-        shards_applied(of_env(e)->sim, of_env(e)->id, g, entry, result);
+    struct sim_node *n = of_env(e);
+    struct sim *s = n->sim;
+
+    n->busy_until_us = KV_MAX(n->busy_until_us, s->now_us) + strain_apply_us(s, entry);
+    if (result->is_founded && !result->is_slots && !s->is_rescued) {
+        jumps_note(s, group_id_get(g), entry->pos.index, result->entry_rev);
+    }
+    if (s->shards != NULL) {
+        shards_applied(s, n->id, g, entry, result);
     }
     tries_applied(e, g, entry, result);
 }
@@ -351,6 +375,11 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
 #ifdef KV_MUTANTS
     c->bug = s->swarm.bug;
 #endif
+    /* In half of the seeds, the first two to four nodes share a zone, so that `meta`
+     * replaces founding voters. */
+    if (s->seed / 2 % 2 == 1) {
+        c->zone[0] = (char)(id <= 2 + s->seed / 4 % 3 ? 'a' : 'b' + id % 2);
+    }
     c->level_max = s->nodes[id].level_max;
     c->wants_to_lead = s->swarm.f.transfer_every_ms % 2 == 1 &&
                        (s->seed + id + s->nodes[id].life) % 3 == 0;
@@ -433,6 +462,7 @@ void world_crash_node(struct sim *s, uint32_t id)
     n->node = NULL;
     store_crash_end(n);
     n->paused_until_us = 0;
+    n->busy_until_us = 0;
     n->doom_in = 0;
     n->doom_job = 0;
     n->has_io_error = false;
@@ -455,7 +485,8 @@ static uint64_t world_time_us(const struct sim_node *n, uint64_t node_ms)
            (uint64_t)(1000000 + n->rate_ppm);
 }
 
-/* After events: the turn's end, the next tick, the checks. */
+/* After events: the turn's end, the next tick, the checks. A node that is still busy
+ * with its last turn collects events, and ends one turn for all of them afterwards. */
 void world_turn_end(struct sim *s, uint32_t id)
 {
     struct sim_node *n = &s->nodes[id];
@@ -464,10 +495,12 @@ void world_turn_end(struct sim *s, uint32_t id)
     if (n->node == NULL) {
         return;
     }
-    if (!n->halted) {
+    n->is_in_turn = s->now_us < n->busy_until_us;
+    if (!n->halted && !n->is_in_turn) {
         memory_enter(&n->memory_in);
         node_turn_end(n->node);
         memory_leave();
+        s->counts.budgets_spent += !work_budget_lasts(&n->node->apply_budget);
     }
     s->counts.turns++;
     if (n->dying) {
@@ -486,6 +519,11 @@ void world_turn_end(struct sim *s, uint32_t id)
         return;
     }
     deadline_us = KV_MAX(world_time_us(n, node_deadline_ms(n->node)), s->now_us);
+    deadline_us =
+        n->is_in_turn ? n->busy_until_us : KV_MAX(deadline_us, n->busy_until_us);
+    if (deadline_us == s->now_us) {
+        progress_no_sleep(s, id);
+    }
     if (n->tick_at_us == 0 || deadline_us < n->tick_at_us) {
         n->tick_at_us = deadline_us;
         heap_push(s, (struct sim_event){.at_us = deadline_us,

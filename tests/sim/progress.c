@@ -1,0 +1,238 @@
+/* tests/sim/progress.c - checks that expiry, elections and the event loop advance. */
+#include "tests/sim/progress.h"
+
+#include <inttypes.h>
+
+#include "server/cluster/rollback_detect.h"
+#include "server/feature/group_barrier.h"
+#include "server/feature/group_pace.h"
+#include "server/feature/group_time.h"
+#include "server/reshard/group_move.h"
+#include "server/txn/group_read_claim.h"
+#include "tests/sim/disks.h"
+#include "tests/sim/peace.h"
+#include "tests/sim/strain.h"
+
+enum {
+    ELECTION_SLACK_MS = 3000, /* For reconnecting. */
+    ELECTION_TRIES = 20,      /* Each takes a timeout, a round trip and an fsync. */
+    ELECTION_LOSS_PPM_MAX = 10000,
+    /* At one instant. Allocations reveal a loop whose iterations are long. */
+    SPIN_TURNS_MAX = 20000,
+    SPIN_ALLOCATIONS_MAX = 500000,
+};
+
+/* No fault keeps the node from working at the speed that the seed has drawn. */
+static bool is_healthy(const struct sim *s, uint32_t id)
+{
+    const struct sim_node *n = &s->nodes[id];
+
+    return n->node != NULL && n->node->phase == NODE_RUNNING && !n->is_lost &&
+           s->now_us >= KV_MAX(n->paused_until_us, n->disk_late_until_us) &&
+           !disk_no_space(n->node->disk);
+}
+
+/* ---- 45: expiry ---- */
+
+/* Transactions, backups, handoffs and back pressure delay expiry by design. */
+static bool may_delay_expiry(const struct group *g)
+{
+    return g->apply.locks.count > 0 || group_read_claim_holds_expiry(g) ||
+           group_barrier_holds(g) || group_move_holds(g) || group_pace_waits(g);
+}
+
+static void expiry_check(struct sim *s, uint32_t group)
+{
+    struct sim_overdue *o = &s->progress.overdue[group];
+    uint32_t leader = operator_leader(s, group);
+    const struct group *g =
+        leader == 0 ? NULL : node_group(s->nodes[leader].node, group);
+
+    if (g == NULL || !is_healthy(s, leader) || !g->apply.has_ttls ||
+        g->apply.due_ms > group_time_ms(g) || may_delay_expiry(g)) {
+        o->term = 0;
+        return;
+    }
+    if (o->term != g->term || o->due_ms != g->apply.due_ms ||
+        o->leased_gone != g->apply.bindings_cleared) {
+        *o = (struct sim_overdue){.term = g->term,
+                                  .since_us = s->now_us,
+                                  .due_ms = g->apply.due_ms,
+                                  .leased_gone = g->apply.bindings_cleared,
+                                  .round_end = g->last.index};
+        s->counts.overdue_behind_apply += group_applied(g) < g->commit;
+        return;
+    }
+    if (group_applied(g) < o->round_end) {
+        return;
+    }
+    o->round_end = g->last.index;
+    if (++o->rounds == PROGRESS_EXPIRY_ROUNDS) {
+        judge_fail(&s->judge, JUDGE_OVERDUE,
+                   "group %u: a key has been overdue for %" PRIu64
+                   " ms, or %u write latencies; leader %u has %" PRIu64
+                   " entries to apply",
+                   group, (s->now_us - o->since_us) / 1000, o->rounds, leader,
+                   g->commit - group_applied(g));
+    }
+}
+
+/* ---- 46: elections ---- */
+
+static bool is_blocked(const struct sim *s, uint32_t from, uint32_t to)
+{
+    return s->cut[from][to] || s->now_us < s->clogged_until_us[from][to];
+}
+
+/* Returns the node of the core that cannot reach the most others; 0 if all can. */
+static uint32_t least_connected(const struct sim *s, const bool *core)
+{
+    uint32_t worst = 0, most = 0;
+
+    for (uint32_t a = 1; a <= s->swarm.nodes; a++) {
+        uint32_t count = 0;
+
+        for (uint32_t b = 1; core[a] && b <= s->swarm.nodes; b++) {
+            count += core[b] && a != b && (is_blocked(s, a, b) || is_blocked(s, b, a));
+        }
+        worst = count > most ? a : worst;
+        most = KV_MAX(most, count);
+    }
+    return worst;
+}
+
+/* Finds healthy nodes that can all communicate with each other. */
+static void core_find(const struct sim *s, bool *out_core)
+{
+    const struct sim_strengths *f = &s->swarm.f;
+    bool delivers = s->healed || (f->loss_ppm <= ELECTION_LOSS_PPM_MAX &&
+                                  f->capacity == 0 && f->stray_ppm == 0);
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        out_core[id] = delivers && is_healthy(s, id) && disks_is_member(s, id) &&
+                       s->now_us >= s->nodes[id].renews_us &&
+                       !rollback_detect_is_suspected(s->nodes[id].node);
+    }
+    for (uint32_t id; (id = least_connected(s, out_core)) != 0;) {
+        out_core[id] = false;
+    }
+}
+
+static uint32_t election_ms_max(const struct sim *s)
+{
+    uint32_t timeout_ms = 0;
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct node *n = s->nodes[id].node;
+
+        timeout_ms = KV_MAX(timeout_ms, n == NULL ? 0 : n->config.election_timeout_ms);
+    }
+    return ELECTION_SLACK_MS +
+           ELECTION_TRIES * (timeout_ms + s->swarm.f.wan_ms + s->swarm.f.fsync_ms);
+}
+
+/* A leader stops the count, but resets it only by applying an entry of its term. */
+static void election_check(struct sim *s, const struct peace *p, uint32_t group)
+{
+    uint32_t *ms = &s->progress.leaderless_ms[group];
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct sim_node *n = &s->nodes[id];
+        const struct group *g = n->node == NULL ? NULL : node_group(n->node, group);
+
+        if (g != NULL && group_leads(g) && s->now_us >= n->paused_until_us) {
+            *ms = group_state_meta(g)->applied.pos.term == g->term ? 0 : *ms;
+            return;
+        }
+    }
+    *ms = peace_lives(s, p, group) ? *ms + PROGRESS_STEP_MS : 0;
+    s->progress.awaits_leader |= *ms != 0;
+    if (*ms > election_ms_max(s)) {
+        judge_fail(&s->judge, JUDGE_ELECTS,
+                   "group %u: a connected quorum has had no leader for %u ms; an fsync "
+                   "takes %u ms",
+                   group, *ms, strain_fsync_ms(s) + s->swarm.disk_us_mean / 1000);
+    }
+}
+
+void progress_event(struct sim *s)
+{
+    struct sim_progress *progress = &s->progress;
+    uint64_t setbacks = s->counts.crashes + s->counts.resets;
+    struct peace p;
+
+    if (s->now_us < progress->due_us || s->is_rescued) {
+        return;
+    }
+    progress->due_us = s->now_us + (uint64_t)PROGRESS_STEP_MS * 1000;
+    progress->awaits_leader = false;
+    if (setbacks != progress->setbacks) {
+        progress->setbacks = setbacks;
+        memset(progress->leaderless_ms, 0, sizeof progress->leaderless_ms);
+    }
+    p = (struct peace){0};
+    core_find(s, p.core);
+    for (uint32_t group = 0; group <= s->last_group; group++) {
+        expiry_check(s, group);
+        election_check(s, &p, group);
+    }
+}
+
+bool progress_awaits_leader(const struct sim *s)
+{
+    return s->progress.awaits_leader;
+}
+
+/* ---- 47: the event loop ---- */
+
+static const char *group_culprit(const struct group *g, uint64_t now_ms)
+{
+    const char *name = group_is_dirty(g) ? "group_wake" : "group_deadline_ms";
+
+#define FEATURE(feature, flush, timer, ...)                                           \
+    WHEN(timer, name = group_##feature##_deadline_ms(g) <= now_ms ? "group_" #feature \
+                                                                    "_deadline_ms"    \
+                                                                  : name;)
+    GROUP_FEATURES(FEATURE)
+#undef FEATURE
+    return name;
+}
+
+/* Returns the name of a function that asks for an iteration now. */
+static const char *culprit(const struct node *n)
+{
+    const char *name = "node_deadline_ms";
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        const struct group *g = node_group(n, id);
+
+        if (g != NULL && group_deadline_ms(g) <= n->now_ms) {
+            name = group_culprit(g, n->now_ms);
+        }
+    }
+#define SERVICE(service, tick, deadline, ...)                              \
+    WHEN(deadline, name = service##_deadline_ms(n) <= n->now_ms ? #service \
+                              "_deadline_ms"                               \
+                                                                : name;)
+    NODE_SERVICES(SERVICE)
+#undef SERVICE
+    return name;
+}
+
+void progress_no_sleep(struct sim *s, uint32_t node)
+{
+    struct sim_node *n = &s->nodes[node];
+
+    if (n->spin_us != s->now_us) {
+        n->spin_us = s->now_us;
+        n->spin_allocations = memory_allocations();
+        n->spins = 0;
+    }
+    if (++n->spins == SPIN_TURNS_MAX ||
+        memory_allocations() - n->spin_allocations > SPIN_ALLOCATIONS_MAX) {
+        judge_fail(&s->judge, JUDGE_SPIN,
+                   "node %u has run %u iterations at one instant, and %s() asks for "
+                   "another",
+                   node, n->spins, culprit(n->node));
+    }
+}
