@@ -230,7 +230,7 @@ static void a_large_state_is_probed_for_a_hundredth_of_the_time(void **state)
     assert_true(warm_is_needed(&node));
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         disk.all_is_there = i == 0;
-        assert_int_equal(warm_is_needed(&node), i == 0);
+        assert_int_equal(warm_is_needed(&node), i != 1);
         node.now_ms += 3;
         assert_string_equal(run(DISK_LANE_SCAN, rows[i][0]), "");
         node.now_ms += rows[i][1] - 1;
