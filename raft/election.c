@@ -265,7 +265,8 @@ void raft_election_tick(struct raft *r)
         raft_election_timer_reset(r); /* Another term would begin at the disk again. */
         return;
     }
-    if (raft_election_may_campaign(r) && raft_hard_is_durable(r)) {
+    if (raft_election_may_campaign(r) &&
+        (raft_hard_is_durable(r) || KV_BUG(r->o, VOTER_CAMPAIGNS))) {
         pre_campaign(r);
         return;
     }

@@ -28,7 +28,8 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     raft_rollback_on_vote_request(r, m);
     raft_transfer_extend(r, m);
     /* Our term and vote do not change, whatever we answer. */
-    granted = m->term >= r->term && raft_hard_is_durable(r) &&
+    granted = m->term >= r->term &&
+              (raft_hard_is_durable(r) || KV_BUG(r->o, VOTER_CAMPAIGNS)) &&
               !raft_election_leased(r) && would_grant(r, m);
     if (r->impaired || (!granted && r->term_durable != r->term) ||
         (KV_BUG(r->o, B27) && m->term < r->term)) {
