@@ -55,7 +55,10 @@ void raft_rollback_on_append(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
 
-    if (d->on) {
+    /* A usable goal stays fixed: under load, a slow disk would never reach the latest
+     * commit index. This is as safe as a delay of the later messages. */
+    if (d->on && (!d->terms_known || d->commit_term != m->term ||
+                  raft_rollback_needs_commit(r))) {
         d->commit =
             d->commit_term == m->term ? KV_MAX(d->commit, m->commit) : m->commit;
         d->commit_term = m->term;

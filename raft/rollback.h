@@ -7,7 +7,7 @@
  *           seen the term of every other voter.
  *   BEHIND  Acknowledges entries. Votes only once every other voter has reported its
  *           log, and only for the newest one. Ends when its own log is as new as all
- *           of those, or holds everything that its leader has committed.
+ *           of those, or reaches a commit index that its leader has reported since.
  *
  * Safety: a candidate stores its term before it requests votes, so no forgotten vote or
  * acknowledgment has a higher term than the highest one seen. An entry that was
@@ -35,7 +35,7 @@ struct raft_rollback {
     struct raft_pos newest;                /* The newest reported log. */
     uint64_t newest_voters;                /* Its hash of voters; 0 if not reported. */
     raft_term commit_term; /* Term of the leader that reported `commit`. */
-    raft_index commit;     /* That leader's highest commit index. */
+    raft_index commit;     /* Its commit index, which the log must reach. */
     uint64_t poll_ms;      /* Earliest time for the next pre-votes. */
 };
 

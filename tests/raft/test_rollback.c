@@ -119,6 +119,37 @@ static void ends_when_it_is_durable(void **state)
     raft_cluster_free(c);
 }
 
+/* Replica 3 always learns of a newer commit before its disk has the previous one. */
+static void ends_on_a_disk_that_stays_behind(void **state)
+{
+    struct raft_cluster *c = cluster_of(3);
+    raft_index forgotten;
+
+    (void)state;
+    elect(c, 1);
+    raft_cluster_keep(c, 3);
+    assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
+    idle(c, 100);
+    forgotten = status_of(c, 1).commit;
+    raft_cluster_crash(c, 3, 0);
+    raft_cluster_roll_back(c, 3);
+    raft_cluster_start(c, 3);
+    for (uint32_t i = 0; i < 100 && status_of(c, 3).doubtful; i++) {
+        pass_ms(c, 10);
+        assert_int_equal(raft_cluster_propose(c, 1, 1), 0);
+        for (raft_id id = 1; id <= 3; id++) {
+            deliver(c, 0, id);
+        }
+        persist(c, 1);
+        persist(c, 2);
+        (void)raft_cluster_persist(c, 3, i % 8 == 7, false);
+    }
+    assert_false(status_of(c, 3).doubtful);
+    assert_in_range(status_of(c, 3).last_durable, forgotten,
+                    status_of(c, 1).commit - 1);
+    raft_cluster_free(c);
+}
+
 /* The restored log names a voter that is gone, and the leader's match index is too
  * high. */
 static void ends_though_a_voter_of_the_copy_is_gone(void **state)
@@ -366,6 +397,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(ends_in_all_at_once),
         cmocka_unit_test(ends_in_a_learner_and_with_w_of_all),
         cmocka_unit_test(ends_when_it_is_durable),
+        cmocka_unit_test(ends_on_a_disk_that_stays_behind),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
         cmocka_unit_test(a_copy_without_voters_does_not_vote),
         cmocka_unit_test(a_copy_without_voters_lets_another_end_its_rollback),
