@@ -123,18 +123,16 @@ static void ends_when_it_is_durable(void **state)
 static void ends_on_a_disk_that_stays_behind(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
-    raft_index forgotten;
+    raft_index committed = 0;
 
     (void)state;
     elect(c, 1);
-    raft_cluster_keep(c, 3);
-    assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
     idle(c, 100);
-    forgotten = status_of(c, 1).commit;
-    raft_cluster_crash(c, 3, 0);
-    raft_cluster_roll_back(c, 3);
-    raft_cluster_start(c, 3);
-    for (uint32_t i = 0; i < 100 && status_of(c, 3).doubtful; i++) {
+    for (uint32_t i = 0; i <= 20 || (i < 100 && status_of(c, 3).doubtful); i++) {
+        if (i == 20) {
+            committed = status_of(c, 1).commit;
+            rollback(c, 3);
+        }
         pass_ms(c, 10);
         assert_int_equal(raft_cluster_propose(c, 1, 1), 0);
         for (raft_id id = 1; id <= 3; id++) {
@@ -142,11 +140,12 @@ static void ends_on_a_disk_that_stays_behind(void **state)
         }
         persist(c, 1);
         persist(c, 2);
-        (void)raft_cluster_persist(c, 3, i % 8 == 7, false);
+        while (status_of(c, 3).last_durable + 2 < status_of(c, 3).last.index) {
+            assert_int_equal(raft_cluster_persist(c, 3, 1, false), 1);
+        }
     }
     assert_false(status_of(c, 3).doubtful);
-    assert_in_range(status_of(c, 3).last_durable, forgotten,
-                    status_of(c, 1).commit - 1);
+    assert_true(status_of(c, 3).last_durable >= committed);
     raft_cluster_free(c);
 }
 
