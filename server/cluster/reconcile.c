@@ -291,7 +291,13 @@ static bool config_is_committed(const struct group *g)
 static void propose(struct node *n, group_id group, const struct raft_config *next,
                     const struct desired_config *desired)
 {
+    struct raft_status status;
+
     if (group_propose_config(n->groups[group], next) == 0) {
+        /* A new learner must get everything that was committed before it. */
+        group_raft_status(n->groups[group], &status);
+        n->reconcile->commit[group] = status.commit;
+        n->reconcile->commit_ms[group] = n->now_ms;
         node_log(n, LOG_INFO, "group=%u node=%u voters=%u learners=%u members=%s",
                  group, n->config.id, next->voters_count, next->learners_count,
                  next->voters_count == desired->voters_count ? "follow_map" : "change");
