@@ -15,7 +15,7 @@
 
 enum {
     ELECTION_SLACK_MS = 3000, /* For reconnecting. */
-    ELECTION_TRIES = 20,      /* Each takes a timeout, a round trip and an fsync. */
+    ELECTION_TRIES = 20,      /* Each takes a timeout, a round trip and two fsyncs. */
     ELECTION_LOSS_PPM_MAX = 10000,
     /* At one instant. Allocations reveal a loop whose iterations are long. */
     SPIN_TURNS_MAX = 20000,
@@ -128,7 +128,7 @@ static uint32_t election_ms_max(const struct sim *s)
         timeout_ms = KV_MAX(timeout_ms, n == NULL ? 0 : n->config.election_timeout_ms);
     }
     return ELECTION_SLACK_MS +
-           ELECTION_TRIES * (timeout_ms + s->swarm.f.wan_ms + s->swarm.f.fsync_ms);
+           ELECTION_TRIES * (timeout_ms + s->swarm.f.wan_ms + 2 * s->swarm.f.fsync_ms);
 }
 
 /* A leader stops the count, but resets it only by applying an entry of its term. */
