@@ -259,8 +259,11 @@ int log_plan_reserve(struct disklog *l)
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < p->changes_count; i++) {
-        rc = log_index_reserve(&l->index, p->changes[i].group, UINT64_MAX,
-                               (uint32_t)p->items_count);
+        /* A group with several changes may have all entries of the commit. */
+        uint32_t count =
+            is_newest(p, i) ? p->changes[i].count : (uint32_t)p->items_count;
+
+        rc = log_index_reserve(&l->index, p->changes[i].group, UINT64_MAX, count);
     }
     return rc;
 }

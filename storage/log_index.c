@@ -6,6 +6,8 @@
 
 enum {
     PLACES_CAP_MIN = 16,
+    PLACES_CAP_KEPT =
+        256, /* More are freed after their entries have left the journal. */
 };
 
 #define PLACES_MAX (1u << 26) /* Of one group: 1 GiB of index. */
@@ -71,14 +73,11 @@ void log_index_check(struct log_index *ix)
     pthread_mutex_unlock(&ix->lock);
 }
 
-static int places_room(struct log_group *p, uint64_t count)
+static int places_resize(struct log_group *p, uint64_t count)
 {
-    uint32_t cap = KV_MAX(p->cap, (uint32_t)PLACES_CAP_MIN);
+    uint32_t cap = PLACES_CAP_MIN;
     struct log_place *places;
 
-    if (count <= p->cap) {
-        return 0;
-    }
     if (count > PLACES_MAX) {
         return KV_ENOMEM;
     }
@@ -96,6 +95,11 @@ static int places_room(struct log_group *p, uint64_t count)
     p->places = places;
     p->cap = cap;
     return 0;
+}
+
+static int places_room(struct log_group *p, uint64_t count)
+{
+    return count <= p->cap ? 0 : places_resize(p, count);
 }
 
 /* Has places from `index` on: those of rows, for which there is room. */
@@ -232,6 +236,7 @@ int log_index_reserve(struct log_index *ix, group_id group, raft_index first,
     pthread_mutex_lock(&ix->lock);
     before = p->begin > first ? p->begin - first : 0;
     rc = places_room(p, before + p->count + entries);
+    p->is_reserved = true;
     pthread_mutex_unlock(&ix->lock);
     return rc;
 }
@@ -259,6 +264,7 @@ static void change_apply(struct log_index *ix, const struct log_change *c,
         p->count++;
         *place_at(p, c->first + i) = places[i];
     }
+    p->is_reserved = false;
     p->head = c->head;
     p->head_hash = c->head_hash;
     ix->moves += c->base > 0;
@@ -328,6 +334,14 @@ void log_index_left(struct log_index *ix, uint64_t from)
 {
     pthread_mutex_lock(&ix->lock);
     ix->from = from;
+    for (struct log_group *p = ix->groups; p < ix->groups + ix->groups_max; p++) {
+        if (p->cap > PLACES_CAP_KEPT && !p->is_reserved) {
+            rows_forget(ix, p);
+            if (p->count < p->cap / 8) {
+                (void)places_resize(p, 2 * (uint64_t)p->count);
+            }
+        }
+    }
     ix->moves++;
     pthread_mutex_unlock(&ix->lock);
 }

@@ -38,6 +38,7 @@ struct log_group {
     raft_index begin;
     uint32_t count;
     uint32_t cap;             /* A power of two, or 0. */
+    bool is_reserved;         /* A commit relies on `cap`. */
     struct log_place *places; /* Entry i is at i mod cap. */
 };
 

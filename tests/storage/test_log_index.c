@@ -169,6 +169,29 @@ static void room_is_what_is_needed_and_has_a_limit(void **state)
     log_index_close(&ix);
 }
 
+static void room_is_freed_unless_a_commit_has_reserved_it(void **state)
+{
+    const struct log_change c = {
+        .cut = UINT64_MAX, .first = 1, .count = 1, .head.last.pos.index = 1};
+    const struct log_commit done = {
+        .changes = &c, .changes_count = 1, .places = &(struct log_place){.commit = 9}};
+    struct log_place place;
+    struct log_state head;
+    struct log_index ix;
+
+    (void)state;
+    assert_int_equal(log_index_open(&ix, 1), 0);
+    assert_int_equal(log_index_reserve(&ix, 0, UINT64_MAX, 4096), 0);
+    log_index_left(&ix, 2);
+    assert_int_equal(ix.groups[0].cap, 4096);
+    log_index_commit(&ix, &done);
+    log_index_left(&ix, 3);
+    assert_int_equal(ix.groups[0].cap, 16);
+    (void)log_index_get(&ix, 0, 1, 2, &head, &place);
+    assert_int_equal(place.commit, 9);
+    log_index_close(&ix);
+}
+
 static void a_moment_has_the_heads_that_are_not_known(void **state)
 {
     const struct log_change c = {.group = 2,
@@ -202,6 +225,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equals_an_array_after_random_steps),
         cmocka_unit_test(room_is_what_is_needed_and_has_a_limit),
+        cmocka_unit_test(room_is_freed_unless_a_commit_has_reserved_it),
         cmocka_unit_test(a_moment_has_the_heads_that_are_not_known),
     };
 
