@@ -192,6 +192,21 @@ static size_t tail_share(const struct node *n)
                   (size_t)NODE_TAIL_BYTES_MAX);
 }
 
+/* A group has two rings for the entries in flight. They are made smaller if those of
+ * all groups would take more than half of the budget, but still hold one whole
+ * message. */
+static void rings_fit(const struct node *n, struct group_limits *l)
+{
+    size_t share = n->config.memory_bytes_max / 2 / (node_data_groups_count(n) + 1);
+
+    while (l->raft.window > RAFT_ENTRIES_MAX &&
+           l->raft.window * sizeof(struct raft_meta) + l->ring_max * sizeof(void *) >
+               share) {
+        l->raft.window /= 2;
+        l->ring_max = KV_MIN(l->ring_max, l->raft.window);
+    }
+}
+
 int node_group_open(struct node *n, group_id id)
 {
     struct group_options o = {
@@ -213,6 +228,7 @@ int node_group_open(struct node *n, group_id id)
 
     KV_ASSERT(id < n->groups_cap && n->groups[id] == NULL);
     KV_ASSERT(o.self != 0);
+    rings_fit(n, &o.limits);
     config_initial(n, id, o.self, &o.initial);
     rc = group_open(n, &o, &g);
     if (rc != 0) {

@@ -321,7 +321,7 @@ int group_open(struct node *n, const struct group_options *o, struct group **out
     arena_init(&g->records_arena, GROUP_RECORDS_BLOCK_BYTES, 0);
     arena_init(&g->ahead_arena, GROUP_RECORDS_BLOCK_BYTES, 0);
     arena_init(&g->batch, GROUP_BATCH_BLOCK_BYTES, 0);
-    g->ring = kv_mem_zalloc(GROUP_RING_CAP * sizeof *g->ring);
+    g->ring = kv_mem_zalloc(o->limits.ring_max * sizeof *g->ring);
     rc = g->ring == NULL ? KV_ENOMEM : open_parts(g);
     if (rc != 0) {
         group_free(g);
@@ -582,6 +582,9 @@ static void buffers_release(struct group *g)
         arena_close(&g->ahead_arena);
     }
     state_trim(g->st);
+    if (g->options.tail_bytes_max < 2 * (size_t)TAIL_CHUNK_BYTES) {
+        log_tail_free_spare(&g->tail);
+    }
 }
 
 void group_flush(struct group *g)

@@ -24,8 +24,8 @@ static uint32_t proposed_in(const struct group *g)
     uint32_t count = 0;
 
     for (raft_index i = g->ring_begin; i < g->ring_end; i++) {
-        for (const struct request *req = g->ring[i % GROUP_RING_CAP]; req != NULL;
-             req = req->next) {
+        for (const struct request *req = g->ring[i % g->options.limits.ring_max];
+             req != NULL; req = req->next) {
             KV_ASSERT(req->pos.index == i);
             deadline_check(g, req);
             count++;

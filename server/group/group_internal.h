@@ -144,7 +144,7 @@ struct group {
     struct request_list queued; /* WAITING, in the order in which they came. */
     uint32_t proposed_count;
     bool propose_blocked;  /* The window or ring is full; wait for progress. */
-    struct request **ring; /* PROPOSED: chain of index i at i % GROUP_RING_CAP. */
+    struct request **ring; /* PROPOSED: chain of index i at i % ring_max. */
     raft_index ring_begin; /* Requests have indexes in [ring_begin, ring_end). */
     raft_index ring_end;
     raft_term matched_term; /* Of the last applied entry. */

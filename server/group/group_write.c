@@ -259,7 +259,7 @@ void group_reroute_flush(struct group *g)
 
 static struct request **ring_slot(struct group *g, raft_index index)
 {
-    return &g->ring[index % GROUP_RING_CAP];
+    return &g->ring[index % g->options.limits.ring_max];
 }
 
 /* Indexes that may still be proposed with a request. Requests of an older term may
@@ -288,7 +288,7 @@ static void ring_put(struct group *g, struct request *req, struct raft_pos pos)
     }
     g->ring_begin = KV_MIN(g->ring_begin, pos.index);
     g->ring_end = KV_MAX(g->ring_end, pos.index + 1);
-    KV_ASSERT(g->ring_end - g->ring_begin <= GROUP_RING_CAP);
+    KV_ASSERT(g->ring_end - g->ring_begin <= g->options.limits.ring_max);
     req->next = *slot; /* An older term's request may still be undecided there. */
     *slot = req;
     g->proposed_count++;

@@ -180,6 +180,15 @@ void log_tail_drop(struct log_tail *t, raft_index upto)
     tail_reclaim(t);
 }
 
+void log_tail_free_spare(struct log_tail *t)
+{
+    if (t->spare != NULL) {
+        t->chunks_bytes -= t->spare->size_bytes;
+        kv_mem_free(t->spare);
+        t->spare = NULL;
+    }
+}
+
 void log_tail_handed_out(struct log_tail *t, uint64_t write)
 {
     KV_ASSERT(write > t->writes_done);

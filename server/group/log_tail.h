@@ -62,6 +62,8 @@ void log_tail_cut(struct log_tail *t, raft_index from);
 
 /* Drops [begin, upto). */
 void log_tail_drop(struct log_tail *t, raft_index upto);
+/* Frees the empty chunk that is otherwise kept for the next records. */
+void log_tail_free_spare(struct log_tail *t);
 
 /* Records appended since the last call now belong to disk write number `write`, which
  * grows from call to call. */

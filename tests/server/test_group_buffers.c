@@ -55,10 +55,29 @@ static void buffers_are_freed_and_histories_share_the_budget(void **state)
     net_free(net);
 }
 
+static void the_rings_of_many_groups_take_half_of_the_budget(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 256, .replicas = 1});
+    const struct group_limits *l;
+
+    (void)state;
+    net->nodes[1].config.memory_bytes_max = BUDGET_BYTES;
+    net_start_all(net);
+    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    l = &node_group(net->nodes[1].node, 1)->options.limits;
+    assert_in_range(l->raft.window * sizeof(struct raft_meta) +
+                        l->ring_max * sizeof(void *),
+                    1, BUDGET_BYTES / 2 / 256);
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(buffers_are_freed_and_histories_share_the_budget),
+        cmocka_unit_test(the_rings_of_many_groups_take_half_of_the_budget),
     };
 
     if (argc > 1) {

@@ -482,6 +482,7 @@ static void a_group_gets_the_settings_of_its_node(void **state)
     c->delta_bytes_max = 25;
     c->checkpoint_ms_max = 26;
     memset(&c->limits, 3, sizeof c->limits);
+    c->limits.raft.window = RAFT_ENTRIES_MAX;
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(tails); i++) {
         c->memory_bytes_max = tails[i][0];
         c->tail_bytes_max = tails[i][1];
