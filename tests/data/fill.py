@@ -6,6 +6,8 @@
     fill.py all PORT              the rest; prints what clients must see afterwards
     fill.py more PORT             what kvd 0.2.0 added; prints read-only requests that a restored backup passes, too
     fill.py options PORT          the same for the TTL options and Redis effects of kvd 0.3.0
+    fill.py leases PORT           leased keys, lock attempts and snapshots of kvd 0.4.0; prints what clients must see
+    fill.py forget PORT           waits five minutes, until an attempt is forgotten; prints the same
     fill.py reshard PORT          adds group 4; prints what clients must see afterwards
     fill.py cancel PORT PID       cancels a job during a move, which waits while node 3 (PID) is paused
     fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
@@ -245,6 +247,76 @@ def options(c):
         print(json.dumps(line))
 
 
+def leased_keys(c, tag):
+    """Binds keys to a lease that ends and to one that lasts, with each kind of put."""
+    lock, first = "leased/" + tag, c.stamp * 1000
+
+    def attempt(number, owner="first", **more):
+        return {"owner": owner, "attempt": first + number, **more}
+
+    former = c.call("lock.acquire", lock, attempt(1, ttl_ms=DAY))["token"]
+    c.call("kv.put", lock + "/former", "x", {"lease": [lock, former]})
+    c.call("lock.release", lock, former, attempt(2))
+    token = c.call("lock.acquire", lock, attempt(3, ttl_ms=DAY))["token"]
+    c.call("lock.acquire", lock, attempt(1, "second", ttl_ms=DAY, wait_ms=50))  # It gives up.
+    c.call("lock.release", lock, 0, attempt(2, "second"))
+    lease = [lock, token]
+    for name in ("/put", "/unbound"):
+        c.call("kv.put", lock + name, "x", {"lease": lease})
+    c.call("kv.put", lock + "/unbound", "stays")
+    c.call("kv.txn", [], [["put", lock + "/txn", "x", lease]], [])
+    c.call("kv.txn", [], [["put", lock + "/cross", "x", lease], *(["incr", "leases/" + t, 1] for t in TAGS)], [])
+    bound = [lock + name for name in ("/put", "/txn", "/cross")]
+
+    yield "a late release is refused", ["lock.release", lock, 0, attempt(2)], "SESSION_EXPIRED"
+    yield "so is a late acquire", ["lock.acquire", lock, attempt(1, "second")], "SESSION_EXPIRED"
+    yield "a repeated attempt reports its token", ["lock.acquire", lock, attempt(3, ttl_ms=DAY)], {"token": token}
+    yield "the key of a former lease is gone", ["kv.get", lock + "/former"], {"found": False}
+    yield "that lease binds no key", ["kv.put", lock + "/former", "x", {"lease": [lock, former]}], "FENCED"
+    for key in bound:
+        yield "a key is leased", ["kv.get", key], {"value": "x", "leased": True}
+    yield "a higher attempt releases the lock", ["lock.release", lock, token, attempt(4)], {"released": True}
+    for key in bound:
+        yield "which deletes its keys", ["kv.get", key], {"found": False}
+    yield "but not one that was unbound", ["kv.get", lock + "/unbound"], {"value": "stays"}
+
+
+def contended_snapshots(c):
+    """Reads snapshots between writes, so that some of them take locks through the log."""
+    request = ["kv.range", "busy/", "busy0", {"snapshot": True}]
+    writes = [["kv.incr", "busy/" + t, 1] for t in TAGS]
+    writes.append(["kv.txn", [], [["incr", "busy/txn" + t, 1] for t in TAGS], []])
+    in_flight = 24
+    for i, (method, *params) in enumerate([request, *writes * 3] * 12):
+        c.conn.conn.send(method, params)
+        if i >= in_flight:
+            c.conn.conn.receive()
+    for _ in range(in_flight):
+        c.conn.conn.receive()
+    yield "a snapshot has the same keys", request, {"items": c.call(*request)["items"]}
+    for t in TAGS:
+        yield "no snapshot has left a lock", ["kv.del", "busy/absent" + t], {"deleted": False}
+
+
+def leases(c):
+    for line in (*(line for t in (*TAGS, MOVED) for line in leased_keys(c, t)), *contended_snapshots(c)):
+        print(json.dumps(line))
+
+
+def forget(c):
+    def release(owner):
+        return ["lock.release", MOVED + "forgotten", 0, {"owner": owner, "attempt": c.stamp * 1000}]
+
+    for i in range(20):
+        if old_data.ask(c.conn, release(f"owner {i}")) == "SESSION_EXPIRED":
+            print(json.dumps(["an attempt at a slot's floor is refused", release("another"), "SESSION_EXPIRED"]))
+            return
+        for t in TAGS:  # An idle group would checkpoint.
+            c.call("kv.incr", "awake/" + t, 1)
+        select.select([], [], [], 32)
+    raise SystemExit("no attempt was forgotten")
+
+
 def hot_key(c):
     """Transactions contend for their second key, so that its group decides most of them."""
     requests = [["kv.txn", [], [["incr", f"{{a}}cold/{i}", 1], ["incr", "{b}hot", 1]], [],
@@ -298,6 +370,12 @@ def reshard(c):
         lines.append(("a write from before the job comes again", request,
                       {"value": answer["value"], "rev": answer["rev"], "repeated": True}))
 
+    waiter = old_data.connect(c.port)
+    if c.call("cluster.status")["level"] >= 15:  # The handoff makes the leader repeat the waiter's attempt.
+        c.call("lock.acquire", t + "awaited", {"owner": "holder", "ttl_ms": DAY})
+        waiter.send("lock.acquire", [t + "awaited", {
+            "owner": "waiter", "attempt": c.stamp * 1000, "wait_ms": 50000, "deadline_ms": 60000}])
+        c.until(lambda a: a["waiting"], "lock.info", t + "awaited")
     c.call("cluster.set_groups", "1-4", 3)
     job_ends(c)
     groups = [c.call("kv.get", tag)["at"][0] for tag in tags]
@@ -373,5 +451,5 @@ def prepare(c, *pids):
 
 if __name__ == "__main__":
     steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options,
-             "reshard": reshard, "cancel": cancel, "prepare": prepare}
+             "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel, "prepare": prepare}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

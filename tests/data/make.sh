@@ -6,7 +6,7 @@
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
 # the one group that node 2 got as a snapshot. Node 1 writes its state at once, and keeps a
 # short log. From kvd 0.2.0 on the cluster uses TLS, and VERSION/backup.jsonl.gz is made, too.
-# From 0.3.0 on it is resharded.
+# From 0.3.0 on it is resharded. From 0.4.0 on it takes six minutes, for a lock attempt to expire.
 # Needs unshare(1) and faketime(1). Check the result with `make unit T=server/old_data`.
 # Env: PORT_BASE (22900).
 set -eu -o pipefail
@@ -110,6 +110,11 @@ until_is "0 0 1 0" metric 2 group_snapshots_installed_total
 up "$later"
 
 files=(n1 n2 n3 keys.jsonl requests.jsonl)
+if since 0.4.0; then
+  fill forget > "$work/leased.jsonl"
+  fill leases >> "$work/leased.jsonl"
+  files+=(leased.jsonl)
+fi
 # A job checkpoints group 0 on every node, so it comes before the users' entries.
 if since 0.3.0; then
   fill options > "$work/reads.jsonl"

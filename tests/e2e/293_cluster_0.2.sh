@@ -7,7 +7,11 @@
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 release=${1:-0.2.0}
-if [ "$release" = 0.2.0 ]; then plan 37; else plan 39; fi
+case $release in
+  0.2.0) plan 37 ;;
+  0.3.0) plan 39 ;;
+  *) plan 41 ;;
+esac
 
 data=$work/data
 mkdir "$data"
@@ -63,6 +67,8 @@ if [ "$release" != 0.2.0 ]; then
   ok "moved keys, locks and receipts are there, and a watch resumes across the job" requests resharded
   ok "each group has its slots" same_ring
 fi
+has_leases() { [ -e "$data/leased.jsonl" ]; }
+! has_leases || ok "leased keys end with their leases, and late lock attempts are refused" requests leased
 for i in 1 2 3; do
   ok "node $i has every key and revision" within 30 same_keys without_pending ctl_at $i export --level stale
 done
@@ -84,5 +90,6 @@ start_empty() { NGROUPS=2 KVD_ARGS="--first-rev $first_rev" up 1; }
 ok "an empty node starts" start_empty
 ok "the backup is restored" root restore "$data/backup.jsonl"
 ok "with every key" same_keys without_revs root export
+! has_leases || is "except the leased ones" "$(printf 'leased/{%s}/unbound\n' a b c i)" root range --prefix leased/ --keys-only
 check_contents
 done_testing

@@ -23,7 +23,7 @@ enum {
     GROUPS_MAX = 8,
     KINDS_MAX = 64, /* Of rows, commands, entries. */
     READ_BYTES = 1024 * 1024,
-    IDS_MAX = 256,
+    IDS_MAX = 4096,
 };
 
 /* X(name, feature level, test of the command `c` and its `body`): optional fields, each
@@ -49,7 +49,21 @@ enum {
     X(splice, LEVEL_API, body.splice)                                                 \
     X(unix_time, LEVEL_API, body.unix_time)                                           \
     X(events, LEVEL_API, body.events)                                                 \
-    X(moved_unix_time, LEVEL_API, body.moved_unix_time)
+    X(moved_unix_time, LEVEL_API, body.moved_unix_time)                               \
+    X(acquire_attempt, LEVEL_ATTEMPTS,                                                \
+      c->kind == COMMAND_LOCK_ACQUIRE && c->attempt != 0)                             \
+    X(release_attempt, LEVEL_ATTEMPTS,                                                \
+      c->kind == COMMAND_LOCK_RELEASE && c->attempt != 0)                             \
+    X(cancel_attempt, LEVEL_ATTEMPTS,                                                 \
+      c->kind == COMMAND_LOCK_CANCEL && c->attempt != 0)                              \
+    X(acts_again, LEVEL_ATTEMPTS, c->acts_again)                                      \
+    X(wide_idem, LEVEL_ATTEMPTS, c->idem.is_wide)                                     \
+    X(idem_guard, LEVEL_ATTEMPTS,                                                     \
+      c->kind == COMMAND_TXN_PREPARE && (part_of(c->part).flags & PART_GUARD) != 0)   \
+    X(lease, LEVEL_ATTEMPTS, c->lease_lock.len > 0)                                   \
+    X(txn_lease, LEVEL_ATTEMPTS, body.lease)                                          \
+    X(moved_lease, LEVEL_ATTEMPTS, body.moved_lease)                                  \
+    X(snapshot_lock, LEVEL_ATTEMPTS, c->kind == COMMAND_TXN_PREPARE && body.wide_range)
 
 enum command_part {
 #define PART_ENUM(name, since, test) PART_##name,
@@ -59,14 +73,17 @@ enum command_part {
 };
 
 /* X(name, feature level, test of the row `r`): forms of rows within their kind. */
-#define ROW_FORMS(X)                                                               \
-    X(move_state, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'm')    \
-    X(handoff, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'h')       \
-    X(group_wide_receipt, LEVEL_RESHARD,                                           \
-      r->kind == ROW_RECEIPT && move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP) \
-    X(moved_filter, LEVEL_RESHARD,                                                 \
-      r->kind == ROW_BLOOM && move_row_slot(r->kind, r->key) != MOVE_SLOT_NONE)    \
-    X(ttl_with_unix_time, LEVEL_API, r->kind == ROW_TTL && r->value.len == 8 + 2 + 8)
+#define ROW_FORMS(X)                                                                  \
+    X(move_state, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'm')       \
+    X(handoff, LEVEL_RESHARD, r->kind == ROW_OWNED && r->key.data[0] == 'h')          \
+    X(group_wide_receipt, LEVEL_RESHARD,                                              \
+      r->kind == ROW_RECEIPT && move_row_slot(r->kind, r->key) == MOVE_SLOT_GROUP)    \
+    X(moved_filter, LEVEL_RESHARD,                                                    \
+      r->kind == ROW_BLOOM && move_row_slot(r->kind, r->key) != MOVE_SLOT_NONE)       \
+    X(ttl_with_unix_time, LEVEL_API, r->kind == ROW_TTL && r->value.len == 8 + 2 + 8) \
+    X(binding, LEVEL_ATTEMPTS, r->kind == ROW_BINDING)                                \
+    X(attempt, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'a')       \
+    X(attempt_floor, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'f')
 
 enum row_form {
 #define FORM_ENUM(name, since, test) FORM_##name,
@@ -123,8 +140,9 @@ static bool ids_contain(const struct ids *ids, const struct try_id *id)
 /* Fields inside the body of a command. */
 struct body {
     bool number, put_keep_ttl, incr_ttl, incr_keep_ttl; /* Of a transaction. */
-    bool splice, unix_time, events;                     /* Of Redis commands. */
-    bool moved_unix_time;
+    bool lease, wide_range;
+    bool splice, unix_time, events; /* Of Redis commands. */
+    bool moved_unix_time, moved_lease;
 };
 
 static void txn_scan(struct body *b, struct kv_bytes txn)
@@ -142,6 +160,8 @@ static void txn_scan(struct body *b, struct kv_bytes txn)
         struct rpc_txn_op op;
 
         txn_next_op(&reader, &op);
+        b->lease |= op.lease.token != 0;
+        b->wide_range |= op.is_wide;
         b->put_keep_ttl |= op.verb == RPC_TXN_PUT && op.keep_ttl;
         b->incr_ttl |= op.verb == RPC_TXN_INCR && !op.keep_ttl && op.ttl_ms != 0;
         b->incr_keep_ttl |= op.verb == RPC_TXN_INCR && op.keep_ttl;
@@ -158,6 +178,8 @@ static struct body body_scan(const struct command *c)
 
     if (c->kind == COMMAND_KV_TXN) {
         txn_scan(&b, c->txn);
+    } else if (c->kind == COMMAND_TXN_PREPARE) {
+        txn_scan(&b, part_of(c->part).txn);
     }
     while (effect_next(&rest, &effect)) {
         b.splice |= effect.verb == EFFECT_SPLICE;
@@ -167,6 +189,7 @@ static struct body body_scan(const struct command *c)
     if (c->kind == COMMAND_MOVE_IMPORT) {
         assert_true(move_step_decode(c->step, &step));
         while (move_row_next(&step.data, &row)) {
+            b.moved_lease |= row.lease_ms != 0;
             b.moved_unix_time |= row.unix_ms != 0;
         }
     }
@@ -335,6 +358,7 @@ static struct found releases[] = {
     {.version = "0.1.0", .level = LEVEL_FIRST, .groups = 4},
     {.version = "0.2.0", .level = LEVEL_CROSS, .groups = 4},
     {.version = "0.3.0", .level = LEVEL_API, .groups = 5},
+    {.version = "0.4.0", .level = LEVEL_ATTEMPTS, .groups = 5},
 };
 static struct found *release; /* Of the running group of tests. */
 
