@@ -46,10 +46,11 @@ static uint32_t level_supported(struct node *n, struct request *req)
                 "node %u runs %s (feature level %u); restart it with the new kvd and "
                 "try again, or if it is permanently down, add --without %u",
                 id,
-                supported == LEVEL_FIRST   ? "0.1.0"
-                : supported == LEVEL_CROSS ? "0.2.0"
-                : supported == LEVEL_API   ? "0.3.0"
-                                           : "an older kvd",
+                supported == LEVEL_FIRST      ? "0.1.0"
+                : supported == LEVEL_CROSS    ? "0.2.0"
+                : supported == LEVEL_API      ? "0.3.0"
+                : supported == LEVEL_ATTEMPTS ? "0.4.0"
+                                              : "an older kvd",
                 supported, id);
             return 0;
         }
