@@ -144,6 +144,17 @@ static void judge_health(struct run *r)
 
 /* ---- nodes ---- */
 
+static void judge_final_reads(const struct run *r, struct verdict *v)
+{
+    for (uint32_t i = 1; i <= r->o->nodes; i++) {
+        if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {
+            anomaly(v, "no-final-read",
+                    "no final read through node %u succeeded after the faults ended",
+                    i);
+        }
+    }
+}
+
 static void judge_nodes(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nodes");
@@ -170,16 +181,7 @@ static void judge_nodes(struct run *r)
         }
     }
     verdict_fact(v, "starts", starts);
-    if ((r->final_failed & ~r->damaged) != 0) {
-        for (uint32_t i = 1; i <= r->o->nodes; i++) {
-            if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {
-                anomaly(
-                    v, "no-final-read",
-                    "no final read through node %u succeeded after the faults ended",
-                    i);
-            }
-        }
-    }
+    judge_final_reads(r, v);
 }
 
 /* Blanks the run's folder out: its name may be that of a nemesis. */
@@ -335,6 +337,32 @@ void judge_history(struct run *r)
             v->valid = VERDICT_VALID;
         }
         r->valid = verdict_worse(r->valid, v->valid);
+    }
+}
+
+void judge_beside(struct run *r, struct run *side)
+{
+    const struct verdict *worst = side->verdicts;
+    char name[sizeof worst->checker];
+    struct verdict *v;
+
+    judge_rate(side);
+    judge_stats(side);
+    judge_availability(side);
+    judge_final_reads(side, run_verdict(side, "nodes"));
+    judge_history(side);
+    while (worst->valid != side->valid) {
+        worst++;
+    }
+    snprintf(name, sizeof name, "beside/%s", side->workload->name);
+    v = run_verdict(r, name);
+    verdict_fact(v, "ok", (double)side->count.ok);
+    verdict_fact(v, "fail", (double)side->count.fail);
+    verdict_fact(v, "info", (double)side->count.info);
+    if (side->valid == VERDICT_INVALID) {
+        anomaly(v, worst->checker, "%s", worst->text);
+    } else if (side->valid == VERDICT_UNKNOWN) {
+        verdict_doubt(v, "%s", worst->text);
     }
 }
 

@@ -20,6 +20,9 @@ void judge_run(struct run *r);
 /* Adds the verdicts of a workload's checkers only: for a stored history. */
 void judge_history(struct run *r);
 
+/* Judges the run of a workload of --beside, and adds its worst verdict to `r`. */
+void judge_beside(struct run *r, struct run *side);
+
 /* Looks for lines in a log that must not be there. Fills v; `node` names it. */
 void judge_log(const char *path, uint32_t node, struct verdict *v);
 

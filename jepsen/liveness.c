@@ -17,8 +17,7 @@ enum {
     LIVENESS_SENT_PERCENT = 150,
 };
 
-/* The sum of the samples whose lines begin with `prefix`. */
-static uint64_t metric_sum(const char *text, const char *prefix)
+uint64_t liveness_metric_sum(const char *text, const char *prefix)
 {
     uint64_t sum = 0;
 
@@ -34,9 +33,10 @@ static uint64_t metric_sum(const char *text, const char *prefix)
 
 void liveness_metrics_add(const char *text, struct liveness_counts *io)
 {
-    io->elections += metric_sum(text, "kvd_group_elections_won_total") -
-                     metric_sum(text, "kvd_group_elections_asked_total");
-    io->sent_bytes += metric_sum(text, "kvd_peer_bytes_total{direction=\"out\"}");
+    io->elections += liveness_metric_sum(text, "kvd_group_elections_won_total") -
+                     liveness_metric_sum(text, "kvd_group_elections_asked_total");
+    io->sent_bytes +=
+        liveness_metric_sum(text, "kvd_peer_bytes_total{direction=\"out\"}");
 }
 
 static void limit_check(struct verdict *v, const char *name, uint64_t value,

@@ -19,6 +19,9 @@ struct liveness_counts {
     uint64_t value_bytes; /* The most that the successful operations had to send. */
 };
 
+/* Returns the sum of the samples whose lines in `text` begin with `prefix`. */
+uint64_t liveness_metric_sum(const char *text, const char *prefix);
+
 /* Adds the elections and the bytes sent in a node's /metrics to *io. */
 void liveness_metrics_add(const char *text, struct liveness_counts *io);
 

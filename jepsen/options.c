@@ -44,6 +44,10 @@ struct option_row {
 static const struct option_row rows[] = {
     {"workload", OPTION_TEXT, AT(workload), 0, 0,
      "what the clients do; see `kvjepsen list`", SCOPE_ANY},
+    {"beside", OPTION_TEXT, AT(beside), 0, 0,
+     "further workloads, separated by commas, that use the cluster at the same time; "
+     "each has its own keys and --rate",
+     SCOPE_LOCAL},
     {"nemesis", OPTION_TEXT, AT(nemesis), 0, 0,
      "faults to inject, such as kill or partition:bridge,pause; also swarm or none",
      SCOPE_LOCAL},
@@ -63,6 +67,10 @@ static const struct option_row rows[] = {
      "path of kvd 0.1.0, for the nemesis upgrade", SCOPE_LOCAL},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
      "extra options for kvd, as one space-separated argument", SCOPE_LOCAL},
+    {"evict", OPTION_FLAG, AT(evict), 0, 0,
+     "keep evicting the nodes' data from the page cache, so that reads wait for "
+     "the disk",
+     SCOPE_LOCAL},
     {"secure", OPTION_FLAG, AT(secure), 0, 0,
      "run the nodes with --tls, and make the clients log in", SCOPE_LOCAL},
     {"endpoints", OPTION_TEXT, AT(endpoints), 0, 0,
@@ -352,6 +360,10 @@ static int args_split(struct options *o, char *error, size_t error_bytes)
     o->args[count++] = o->replicas_text;
     o->args[count++] = "--journal-bytes"; /* Its space is used again within seconds. */
     o->args[count++] = "16M";
+    if (o->evict) { /* Only rows of a checkpoint are read from the disk. */
+        o->args[count++] = "--cold-bytes=0";
+        o->args[count++] = "--checkpoint-ms=200";
+    }
     if (o->kvd_args != NULL) {
         if (strlen(o->kvd_args) >= sizeof o->args_text) {
             snprintf(error, error_bytes, "--kvd-args: too long");
@@ -431,14 +443,14 @@ static int protocols_check(const struct options *o, const struct workload *w,
 {
     if (o->kvd_old != NULL && w != NULL && (w->speaks_redis || w->speaks_http)) {
         snprintf(error, error_bytes,
-                 "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks",
-                 o->workload, w->speaks_http ? "the HTTP API" : "the Redis protocol");
+                 "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks", w->name,
+                 w->speaks_http ? "the HTTP API" : "the Redis protocol");
         return KV_EINVAL;
     }
     if (w != NULL && w->spans_groups && (o->kvd_old != NULL || o->groups < 2)) {
         snprintf(error, error_bytes,
                  "%s: the workload %s needs transactions across at least two groups",
-                 o->groups < 2 ? "--groups 1" : "--kvd-old", o->workload);
+                 o->groups < 2 ? "--groups 1" : "--kvd-old", w->name);
         return KV_EINVAL;
     }
     if (o->lead > o->nodes) {
@@ -450,6 +462,34 @@ static int protocols_check(const struct options *o, const struct workload *w,
         snprintf(error, error_bytes,
                  "--secure: kvd 0.1.0 has no TLS; remove --kvd-old");
         return KV_EINVAL;
+    }
+    return 0;
+}
+
+static int beside_split(struct options *o, char *error, size_t error_bytes)
+{
+    o->beside_count = 0;
+    for (const char *at = o->beside; at != NULL;) {
+        size_t len = strcspn(at, ",");
+        const struct workload *w;
+        char name[64];
+
+        snprintf(name, sizeof name, "%.*s", (int)len, at);
+        w = workload_find(name);
+        if (w == NULL) {
+            snprintf(error, error_bytes, "--beside: no such workload: \"%s\"", name);
+            return KV_EINVAL;
+        }
+        if (o->beside_count == OPTIONS_BESIDE_MAX) {
+            snprintf(error, error_bytes, "--beside: give at most %d workloads",
+                     OPTIONS_BESIDE_MAX);
+            return KV_EINVAL;
+        }
+        if (protocols_check(o, w, error, error_bytes) != 0) {
+            return KV_EINVAL;
+        }
+        o->beside_names[o->beside_count++] = w->name;
+        at = at[len] == ',' ? at + len + 1 : NULL;
     }
     return 0;
 }
@@ -526,7 +566,8 @@ int options_finish(struct options *o, char *error, size_t error_bytes)
             "this level");
         return KV_EINVAL;
     }
-    if (protocols_check(o, w, error, error_bytes) != 0) {
+    if (protocols_check(o, w, error, error_bytes) != 0 ||
+        beside_split(o, error, error_bytes) != 0) {
         return KV_EINVAL;
     }
     name_derive(o);

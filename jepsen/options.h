@@ -14,6 +14,7 @@
 
 enum {
     OPTIONS_ARGS_MAX = 64, /* Words of --kvd-args. */
+    OPTIONS_BESIDE_MAX = 16,
     OPTIONS_NODES_MAX = 9,
     OPTIONS_PREFIX_BYTES_MAX = 64,
     OPTIONS_FAULT_BYTES_MAX = 4096, /* Of --fault-start and of --fault-heal. */
@@ -22,6 +23,7 @@ enum {
 struct options {
     /* What is tested. */
     const char *workload;
+    const char *beside; /* Further workloads, separated by commas; NULL: none. */
     const char *nemesis;
     uint32_t nodes;
     uint32_t groups;
@@ -31,6 +33,7 @@ struct options {
     const char *kvd;     /* Program; NULL: beside this one. */
     const char *kvd_old; /* kvd 0.1.0, for the nemesis upgrade; NULL: none. */
     const char *kvd_args;
+    bool evict;
     bool secure; /* TLS everywhere, and clients log in. */
     /* An existing cluster; see options_is_remote(). */
     const char *endpoints, *context, *secret_file; /* As for kvctl. */
@@ -64,6 +67,8 @@ struct options {
     bool negative_balances;
     uint64_t given; /* A bit for each option that the command line has. */
     /* Not from the command line: derived by options_finish(). */
+    const char *beside_names[OPTIONS_BESIDE_MAX];
+    uint32_t beside_count;
     char name_text[128];
     char args_text[1024];
     char replicas_text[16];

@@ -287,7 +287,8 @@ static struct workers_options workers_options_of(struct run_loop *l, uint64_t se
         .setup = {.keys = r->o->keys,
                   .workers = r->o->concurrency,
                   .nodes = r->o->nodes,
-                  .ops_per_key = r->o->ops_per_key},
+                  .ops_per_key = r->o->ops_per_key,
+                  .deadline_ms = r->o->deadline_ms},
         .rate = r->o->rate,
         .deadline_ms = r->o->deadline_ms,
         .level = options_level(r->o) == KV_LEVEL_DEFAULT ? r->workload->level
@@ -317,7 +318,9 @@ int run_cluster(struct run *r, const struct run_target *target, void *state)
     if (r->error[0] == '\0') {
         loop_run(l);
     }
-    target->close(l);
+    if (target->close != NULL) {
+        target->close(l);
+    }
     kv_mem_free(l);
     run_recoveries(r);
     return r->error[0] == '\0' ? 0 : KV_EIO;

@@ -8,7 +8,7 @@
  * second, on a thread of libuv's pool, for its verbs block. Then everything is healed,
  * clients go on for a moment, end what is under way, and do the final reads.
  *
- * Threads:  the main thread; nothing else may run when run_cluster() is called.
+ * Threads:  the main thread; nothing else may run when the target run_local starts.
  */
 #ifndef KV_JEPSEN_RUN_H
 #define KV_JEPSEN_RUN_H
@@ -25,7 +25,7 @@
 
 enum {
     RUN_FAULTS_MAX = 4096, /* More are in the history, but not in the report. */
-    RUN_VERDICTS_MAX = 24,
+    RUN_VERDICTS_MAX = 24 + OPTIONS_BESIDE_MAX,
     RUN_COMMAND_BYTES = 64 * 1024,
 };
 

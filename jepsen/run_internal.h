@@ -3,7 +3,7 @@
  * run.c drives the clients through the phases. A *target* provides the cluster and its
  * faults: run_local.c starts a cluster, and remote/ uses an existing one.
  *
- * Threads: the main thread. */
+ * Threads: the main thread, and one for each run of beside.h. */
 #ifndef KV_JEPSEN_RUN_INTERNAL_H
 #define KV_JEPSEN_RUN_INTERNAL_H
 
@@ -62,7 +62,8 @@ struct run_target {
     /* Closes the target's handles before the loop is closed, and directly after the
      * signals have their default actions again. May be NULL. */
     void (*stop)(struct run_loop *l);
-    /* Runs once after open(), even if that has failed, when the loop is closed. */
+    /* Runs once after open(), even if that has failed, when the loop is closed.
+     * May be NULL. */
     void (*close)(struct run_loop *l);
     /* The first signal only cuts the run short, so that it still has a report. */
     bool finishes_after_signal;

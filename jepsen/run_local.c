@@ -5,7 +5,9 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "jepsen/beside.h"
 #include "jepsen/env/auth.h"
+#include "jepsen/eviction.h"
 #include "jepsen/liveness.h"
 #include "jepsen/status.h"
 
@@ -18,6 +20,7 @@ enum {
 struct local {
     struct cluster *cluster;
     struct nemesis *nemesis;
+    struct beside *beside;
     const char *endpoints[CLUSTER_NODES_MAX];
     bool has_begun; /* The first step has been drawn. */
     uv_work_t job;
@@ -100,6 +103,7 @@ static void job_done(uv_work_t *job, int status)
     task_note(l, t->outcome.finished_job);
     if (l->phase == RUN_HEAL) {
         run_heal_end(l, t->outcome.effective, t->outcome.value, t->outcome.why);
+        beside_heal_end(t->beside, t->outcome.effective);
         return;
     }
     if (t->job_works) {
@@ -240,6 +244,7 @@ static void cluster_end(struct run_loop *l)
     if (r->error[0] == '\0') {
         status_compare(r, t->cluster, RUN_EQUAL_MS);
         liveness_check(r, t->cluster);
+        eviction_check(r, t->cluster);
     }
     for (uint32_t i = 1; t->cluster != NULL && i <= r->o->nodes; i++) {
         struct cluster_node_info *n = &r->nodes[i - 1];
@@ -274,6 +279,8 @@ static void local_open(struct run_loop *l)
         l->workers_options.endpoints = t->endpoints;
         l->workers_options.login = local_login;
         l->workers_options.login_ctx = t->cluster;
+        eviction_begin(l->r, t->cluster);
+        t->beside = beside_start(l);
     }
 }
 
@@ -291,9 +298,13 @@ static void local_tick(struct run_loop *l)
 
 static void local_close(struct run_loop *l)
 {
-    if (l->state != NULL) {
+    struct local *t = l->state;
+
+    if (t != NULL) {
+        beside_join(t->beside);
         cluster_end(l);
-        kv_mem_free(l->state);
+        beside_finish(t->beside);
+        kv_mem_free(t);
     }
 }
 

@@ -6,6 +6,7 @@
  *   run.json                        numbers of the run and its faults, for tables
  *   report.html                     to look at
  *   nI/                             log and data of each node that kvjepsen started
+ *   beside/                         a store with the runs of --beside
  *   faults.log                      output of --fault-start and --fault-heal
  *   mark                            during a run with --endpoints: remote/faults.h
  *

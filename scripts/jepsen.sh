@@ -67,6 +67,7 @@ heal append heal:leaders,partition:one 4 --replicas 3
 leased leased groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 200 --rate-min 50
 snapshot bank-groups groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 300
 reshard scan groups:cancel,kill:one,partition:one 3 --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
+mixed bank-groups groups:add,kill:one,partition:one 3 --beside leased,txn-groups,watch,lock,lock-set,scan,set,queue,redis-counter,http-register --evict --interval 3 --rate 30 --keys 2 --deadline 5000
 upgrade register upgrade,pause:one 3
 secure-certs append certs,partition:one 3 --secure
 secure-users watch users,kill:one 3 --secure

@@ -118,6 +118,17 @@ int fault_disk(struct cluster *c, uint32_t node, const struct fault_disk *d)
     return 0;
 }
 
+int fault_evict(struct cluster *c, uint32_t node)
+{
+    struct layer_control *l = layer_of(c, node);
+
+    if (l == NULL) {
+        return KV_EINVAL;
+    }
+    atomic_store(&l->evicts, 1);
+    return 0;
+}
+
 int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *out)
 {
     struct layer_control *l = layer_of(c, node);
@@ -130,6 +141,7 @@ int fault_disk_seen(struct cluster *c, uint32_t node, struct fault_disk_seen *ou
         .syncs = atomic_load(&l->syncs),
         .refused = atomic_load(&l->refused),
         .failed = atomic_load(&l->failed),
+        .fetches = atomic_load(&l->fetches),
         .held = atomic_load(&l->held),
         .sync_us_max = atomic_exchange(&l->sync_us_max, 0),
     };

@@ -86,6 +86,7 @@ struct fault_disk_seen {
     uint64_t refused; /* Writes, and questions for space, told that there is none. */
     uint64_t failed;  /* Failed with EIO. */
     uint64_t held;    /* Calls that `hung` or `lookup_delay_ms` delayed. */
+    uint64_t fetches; /* Requests to read pages that the page cache lacked. */
     uint32_t sync_us_max; /* Longest sync since the last call. */
 };
 
@@ -93,6 +94,9 @@ KV_MUST_CHECK int fault_disk(struct cluster *c, uint32_t node,
                              const struct fault_disk *d);
 KV_MUST_CHECK int fault_disk_seen(struct cluster *c, uint32_t node,
                                   struct fault_disk_seen *out);
+
+/* Keeps evicting the node's pages from the page cache, until the cluster is closed. */
+KV_MUST_CHECK int fault_evict(struct cluster *c, uint32_t node);
 
 /* Power failure: kills the nodes of the mask at once, then takes back what they wrote
  * and did not sync. Each piece of 512 bytes that was not synced is kept nevertheless

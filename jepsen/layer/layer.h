@@ -36,6 +36,7 @@ struct layer_control {
     _Atomic uint32_t failing;
     _Atomic uint32_t hung;
     _Atomic uint32_t lookup_delay_ms;
+    _Atomic uint32_t evicts;
     _Atomic int64_t free_bytes; /* While full: what was freed and not yet used. */
     _Atomic int64_t clock_offset_ms;
     _Atomic uint32_t clock_strobe_ms;
@@ -44,6 +45,7 @@ struct layer_control {
     _Atomic uint64_t syncs;
     _Atomic uint64_t refused;
     _Atomic uint64_t failed;
+    _Atomic uint64_t evict_due_ms, fetches; /* See evict.c. */
     _Atomic uint64_t held;        /* Calls that a hung disk or a slow lookup delayed. */
     _Atomic uint32_t sync_us_max; /* The harness sets it back to 0. */
     _Atomic uint32_t broken;      /* The undo log is not whole: no power failure. */

@@ -8,7 +8,8 @@
 #include "jepsen/workload/workload.h"
 
 enum {
-    LEASED_TTL_MS = 300,
+    LEASED_TTL_MS_MIN = 300,
+    LEASED_TTL_MS_MAX = 1500,
     LEASED_EXPIRY_ODDS = 16, /* One lease in so many expires instead of a release. */
 };
 
@@ -30,12 +31,15 @@ static void leased_next(struct workload_state *s, struct work *w)
     workload_name(w, w->end, "leased-other/%u", w->worker);
 }
 
-static struct kv_request acquire(const struct work *w, const char *owner)
+/* A run with a long deadline expects slow requests, and a lease must outlast three. */
+static struct kv_request acquire(const struct workload_state *s, const struct work *w,
+                                 const char *owner)
 {
     struct kv_request request = kv_lock(kv_str(w->name), kv_str(owner));
 
-    request.ttl_ms = LEASED_TTL_MS;
-    request.wait_ms = 2 * LEASED_TTL_MS;
+    request.ttl_ms = KV_MAX(s->setup.deadline_ms * 3 / 10, (uint32_t)LEASED_TTL_MS_MIN);
+    request.ttl_ms = KV_MIN(request.ttl_ms, (uint32_t)LEASED_TTL_MS_MAX);
+    request.wait_ms = 2 * request.ttl_ms;
     return request;
 }
 
@@ -62,17 +66,16 @@ static struct kv_request leased_request(struct workload_state *s, struct work *w
 {
     struct kv_request get = kv_get(kv_str(w->name));
 
-    (void)s;
     switch (w->stage) {
     case STAGE_ACQUIRE:
-        return acquire(w, "first");
+        return acquire(s, w, "first");
     case STAGE_PUT:
         return put(w);
     case STAGE_KEEPALIVE:
         return kv_lock_keepalive(kv_str(w->name), w->token);
     case STAGE_END:
         return prng_below(w->prng, LEASED_EXPIRY_ODDS) == 0
-                   ? acquire(w, "second")
+                   ? acquire(s, w, "second")
                    : kv_lock_release(kv_str(w->name), w->token);
     default:
         get.level = prng_below(w->prng, 2) == 0 ? KV_LEVEL_QUORUM : KV_LEVEL_DEFAULT;

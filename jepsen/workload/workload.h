@@ -127,6 +127,7 @@ struct workload_setup {
     uint32_t workers; /* >= keys */
     uint32_t nodes;
     uint32_t ops_per_key; /* About; then a fresh key. */
+    uint32_t deadline_ms; /* Of an operation. */
 };
 
 struct workload_state;

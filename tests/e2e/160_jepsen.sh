@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/160_jepsen.sh - kvjepsen's verdicts, exit statuses, cleanup and HTML report.
 . "$(dirname "$0")/lib.sh"
-plan 19
+plan 21
 
 store=$work/store
 # Prints the processes that use the store.
@@ -41,6 +41,9 @@ else
   skip "it runs as root without /dev/net/tun" "not root, or no mount namespaces"
 fi
 
+exits "the same workload runs beside it, with other keys" 0 "$BIN/kvjepsen" "${no_faults[@]}" --beside register --name two
+ok "and has its own report" test -s "$store/two/latest/beside/register/latest/report.html"
+
 # ---- other ends ----
 
 exits "a bad history is judged invalid" 1 \
@@ -55,7 +58,7 @@ exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
 
 # ---- Ctrl-C ----
 
-"$BIN/kvjepsen" "${run[@]}" --time 600 --name ended > "$work/ended.out" 2>&1 &
+"$BIN/kvjepsen" "${run[@]}" --time 600 --beside set,watch --name ended > "$work/ended.out" 2>&1 &
 pid=$!
 must within 20 grep -q 'ops/s' "$work/ended.out"
 must pgrep -f -- "--data-dir $store/"

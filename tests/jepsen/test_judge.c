@@ -66,6 +66,25 @@ static enum verdict_valid valid_of(const char *checker)
     return VERDICT_UNKNOWN;
 }
 
+static void a_workload_beside_contributes_its_worst_verdict(void **state)
+{
+    static struct run side;
+
+    (void)state;
+    for (uint32_t final_failed = 0; final_failed <= 1; final_failed++) {
+        const struct verdict *v = &run.verdicts[run.verdicts_count];
+
+        assert_int_equal(run_open(&side, &options), 0);
+        side.final_failed = final_failed;
+        judge_beside(&run, &side);
+        run_close(&side);
+        assert_string_equal(v->checker, "beside/ids");
+        assert_int_equal(v->valid, final_failed ? VERDICT_INVALID : VERDICT_UNKNOWN);
+    }
+    judge_run(&run);
+    assert_int_equal(run.valid, VERDICT_INVALID);
+}
+
 static void a_run_with_all_it_needs_is_valid(void **state)
 {
     (void)state;
@@ -274,6 +293,7 @@ int main(int argc, char **argv)
         CASE(a_swarm_without_any_effect_is_unknown),
         CASE(a_node_that_should_have_been_refused_is_invalid),
         CASE(a_node_that_died_by_itself_is_invalid),
+        CASE(a_workload_beside_contributes_its_worst_verdict),
         CASE(a_damaged_node_may_die),
         CASE(a_final_read_that_never_succeeds_is_invalid),
         CASE(a_cluster_that_does_not_come_back_is_invalid),

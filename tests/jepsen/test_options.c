@@ -47,6 +47,25 @@ static void numbers_have_bounds(void **state)
     assert_int_equal(parse("--seed", "18446744073709551616"), KV_EINVAL);
 }
 
+static void workloads_beside_are_checked(void **state)
+{
+    char *refused[] = {
+        "set,", ",set", "set,nothing",
+        "set,set,set,set,set,set,set,set,set,set,set,set,set,set,set,set,set"};
+
+    (void)state;
+    assert_int_equal(parse("--beside", "watch,bank-groups"), 0);
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    assert_int_equal(o.beside_count, 2);
+    assert_string_equal(o.beside_names[1], "bank-groups");
+    o.groups = 1;
+    assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        assert_int_equal(parse("--beside", refused[i]), 0);
+        assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
+    }
+}
+
 static void a_read_level_is_checked(void **state)
 {
     (void)state;
@@ -253,6 +272,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(refuses_what_it_does_not_know),
         cmocka_unit_test(numbers_have_bounds),
+        cmocka_unit_test(workloads_beside_are_checked),
         cmocka_unit_test(a_read_level_is_checked),
         cmocka_unit_test(the_old_kvd_is_refused_for_a_workload_in_resp),
         cmocka_unit_test(an_environment_is_checked),
