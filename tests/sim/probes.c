@@ -82,7 +82,8 @@ void probes_step(struct sim *s)
     s->probes.due_us = s->now_us + PROBES_EVERY_US;
     s->probes.rounds++;
     for (uint32_t id = 1; id <= s->swarm.nodes && !sim_failed(s); id++) {
-        if (world_is_up(s, id) && s->nodes[id].paused_until_us <= s->now_us) {
+        if (world_is_up(s, id) && s->nodes[id].paused_until_us <= s->now_us &&
+            s->nodes[id].busy_until_us <= s->now_us) {
             probe(s, id, s->probes.rounds % PROBES_CROWD_EVERY == 0);
         }
     }
