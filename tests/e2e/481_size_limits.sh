@@ -7,9 +7,9 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/memory_lib.sh"
 
-groups=32 limit_mb=${LIMIT_MB:-256} is_limited=
+groups=32 limit_mb=${LIMIT_MB:-256} is_limited='' slow=redis_keys
 if [ "${KV_TEST_LONG:-}" = 1 ]; then
-  groups=512
+  groups=512 slow=none
   ! memory_cgroups_create "$limit_mb" 2> /dev/null || is_limited=1
 fi
 groups=${NGROUPS:-$groups}
@@ -17,7 +17,7 @@ groups=${NGROUPS:-$groups}
 export KVD_ARGS="--election-timeout-ms 3000 --heartbeat-ms 250 --request-deadline-ms 60000 --redis-deadline-ms 60000"
 [ -n "$is_limited" ] || KVD_ARGS+=" --memory-bytes 16M"
 
-mapfile -t checks < <("$python" "$e2e/size_limits.py" | grep -E "${ONLY:-.}")
+mapfile -t checks < <("$python" "$e2e/size_limits.py" | grep -E "${ONLY:-.}" | grep -vx "$slow")
 plan ${#checks[@]}
 
 NGROUPS=$groups REPLICAS=${REPLICAS:-2} must up 3
