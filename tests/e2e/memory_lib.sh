@@ -32,7 +32,7 @@ all_ready() {
 
 # Prints the highest anonymous memory of a node in MiB, until standard input ends.
 peak_mb() {
-  "$python" -c '
+  "${python:?}" -c '
 import glob, re, select, sys
 peak = 0
 while True:

@@ -450,7 +450,7 @@ static void the_smallest_budget_serves_full_pages(void **state)
         uint32_t groups, count, sizes[2];
     } rows[] = {
         {8, 300, {10000, 10000}},
-        {16, 120, {60000, 60000}},
+        {32, 128, {65000, 131000}},
         {64, 100, {70000, 0}},
         {32, 24, {KV_VALUE_BYTES_MAX, 600000}},
     };
