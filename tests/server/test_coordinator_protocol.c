@@ -282,7 +282,7 @@ static void a_decision_is_resent_until_acknowledged(void **state)
                   NULL, 0);
     leader_replies(clients.last[2]); /* Without a vote. */
     advance_linked(10);
-    assert_trace("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=950 txn.end flags=0 "
+    assert_trace("50 ms, link 101 to 1: FORWARD 5 flags=8002 left=1950 txn.end flags=0 "
                  "list=1 rev=212 try=70.1.1\n");
     votes(2, VOTE_DONE);
     advance_linked(2000);
@@ -310,7 +310,7 @@ static void missing_results_are_reported_as_lost(void **state)
         "keys\n");
 }
 
-static void a_read_validates_and_falls_back_to_locks(void **state)
+static void a_read_validates_and_locks_below_level_16(void **state)
 {
     (void)state;
     begin();
@@ -327,6 +327,7 @@ static void a_read_validates_and_falls_back_to_locks(void **state)
         "#1 {at [70 2 1 2 linearizable 0], ats [[70 2 1 2 linearizable 0] [2 211 7 "
         "1 linearizable 0]], tries 1, waited_ms 0, succeeded true, rev 2, results "
         "[{found true, rev 33, value two}]}\n");
+    self->map.level = LEVEL_PROGRESS - 1;
     ask(READ_TWO "]");
     for (int i = 0; i < 3; i++) {
         goes_on();
@@ -397,9 +398,9 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     advance_linked(10); /* Each decision has its own backoff. */
     assert_trace("link 101 to 1: FORWARD 2 flags=8002 left=950 txn.end flags=0 list=2 "
                  "rev=42 try=70.1.10\n"
-                 "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=950 txn.end flags=0 "
+                 "10 ms, link 101 to 1: FORWARD 3 flags=8002 left=1950 txn.end flags=0 "
                  "list=2 rev=42 try=70.1.9\n"
-                 "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=950 txn.end flags=0 "
+                 "14 ms, link 101 to 1: FORWARD 4 flags=8002 left=1950 txn.end flags=0 "
                  "list=2 rev=42 try=70.1.10\n");
     decision.id.group = 2; /* That group's next leader resumes it. */
     assert_int_equal(coordinator_resume(self, &decision), 0);
@@ -600,7 +601,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(the_votes_determine_the_outcome),
         CLIENT_TEST(a_decision_is_resent_until_acknowledged),
         CLIENT_TEST(missing_results_are_reported_as_lost),
-        CLIENT_TEST(a_read_validates_and_falls_back_to_locks),
+        CLIENT_TEST(a_read_validates_and_locks_below_level_16),
         CLIENT_TEST(a_recovered_decision_goes_to_groups_with_work),
         CLIENT_TEST(tries_of_older_terms_are_known),
         CLIENT_TEST(only_a_plain_read_goes_without_an_entry),

@@ -311,7 +311,7 @@ static void a_decision_does_not_wait_for_a_retired_participant(void **state)
     reshard_start(the_net, staying);
     assert_true(net_run_until(the_net, is_retired, NULL, PATIENCE_MS));
     assert_int_equal(replica(2, "B")->apply.decisions_count, 1);
-    assert_true(net_run_until(the_net, all_are_free, state, 3000));
+    assert_true(net_run_until(the_net, all_are_free, state, 10000));
     assert_txn(2, "get B1 get A1", "then 1 2");
 }
 

@@ -65,7 +65,8 @@ static void faults_try(struct reader *x, uint32_t *left, int error)
         int rc;
 
         assert_int_equal(eval_new(&r), 0);
-        arena_init(&r->arena, 64, 0); /* Forces a malloc() for most objects. */
+        /* Forces a malloc() for most objects. */
+        arena_init(&r->arena, 64, r->arena.max_bytes);
         r->time_us = time_us;
         *left = nth;
         rc = eval_evaluate(r, &f->world, buf_bytes(&f->body), &got);

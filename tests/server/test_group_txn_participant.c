@@ -175,7 +175,7 @@ static void a_part_that_stays_asks_until_it_is_void(void **state)
     advance(100);
     expect("group 7 is in term 6\n"
            "+100 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
-           "+200 sends group 7 txn.ask within 1000: try 4, part 1/1004\n"
+           "+200 sends group 7 txn.ask within 2000: try 4, part 1/1004\n"
            "= txn_asked+2 txn_open:1");
     reply_vote(VOTE_VOID);
     advance(2000);

@@ -205,11 +205,11 @@ static void the_data_dir_note_is_retried_on_a_full_disk(void **state)
     store_identity(false);
     assert_int_equal(start_node(), 0);
     trace_restart();
-    advance(10000);
+    advance(1000);
     fx.store_error = KV_EIO;
-    advance(10000);
-    assert_trace("10000 ms, notes folder\n"
-                 "20000 ms, notes folder\n"
+    advance(1000);
+    assert_trace("1000 ms, notes folder\n"
+                 "2000 ms, notes folder\n"
                  "halt KV_EIO: disk job note failed: disk or socket I/O error\n");
     store_note("folder", kv_bytes_str("\1"));
     assert_true(rollback_detect_would_suspect(mem_store_base(fx.store)));
