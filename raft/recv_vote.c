@@ -1,6 +1,7 @@
 /* raft/recv_vote.c - pre-votes and votes, asked and answered. */
 #include "raft/election.h"
 #include "raft/recv.h"
+#include "raft/quorum.h"
 #include "raft/reply.h"
 #include "raft/state.h"
 #include "raft/transfer.h"
@@ -47,6 +48,12 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
         reply->granted = granted;
         /* A yes names the term asked for, a no our own. */
         reply->term = granted ? m->term : r->term;
+    }
+    /* We vote only in the candidate's newer log. Restored replicas need a report of our
+     * log before they vote for that one (rollback.h). */
+    if (granted && !r->rollback.on && !raft_quorum_votes(&r->configs.now, r->o.id) &&
+        (m->last.index != r->log.last.index || m->last.term != r->log.last.term)) {
+        raft_election_ask(r);
     }
     return 0;
 }

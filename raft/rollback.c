@@ -7,6 +7,10 @@
 #include "raft/reply.h"
 #include "raft/state.h"
 
+enum {
+    ROLLBACK_REPORTERS_MAX = 11, /* is_sum_of() takes 3 to this power of steps. */
+};
+
 void raft_rollback_begin(struct raft *r)
 {
     r->rollback = (struct raft_rollback){.on = !KV_BUG(r->o, K56)};
@@ -42,6 +46,10 @@ void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
     }
     if (term > r->term) {
         raft_election_follow(r, term, 0);
+    }
+    if (!raft_quorum_lists(d->logs_seen, d->logs_seen_count, m->from) &&
+        !raft_quorum_votes(&r->configs.now, m->from)) {
+        d->terms_known = false; /* A forgotten voter may have our vote in this term. */
     }
     raft_rollback_on_term(r, m->from);
     id_add(d->logs_seen, &d->logs_seen_count, m->from);
@@ -167,13 +175,43 @@ bool raft_rollback_is_silent(const struct raft *r)
     return d->on && !(d->terms_known && all_in(r, d->terms_seen, d->terms_seen_count));
 }
 
-/* Returns true if a log newer than ours has a different set of voters. */
-static bool voters_changed(const struct raft *r)
+/* Returns true if `sum` has each of the hashes at most twice, and nothing else. A voter
+ * counts twice if it is in both halves of a joint configuration. */
+static bool is_sum_of(uint64_t sum, const uint64_t *hashes, uint32_t count)
+{
+    uint8_t times[ROLLBACK_REPORTERS_MAX] = {0};
+
+    while (sum != 0) {
+        uint32_t i = 0;
+
+        for (; i < count && times[i] == 2; i++) {
+            times[i] = 0;
+            sum += 2 * hashes[i];
+        }
+        if (i == count) {
+            return false;
+        }
+        times[i]++;
+        sum -= hashes[i];
+    }
+    return true;
+}
+
+/* Returns true if a log newer than ours may have a voter that has not reported. */
+static bool misses_a_voter(const struct raft *r)
 {
     const struct raft_rollback *d = &r->rollback;
+    uint64_t hashes[ROLLBACK_REPORTERS_MAX] = {kv_hash64_seed("", 0, r->o.id)};
+    uint32_t count = 1;
 
-    return is_newer(d->newest, r->log.last) && d->newest_voters != 0 &&
-           d->newest_voters != raft_rollback_voters_hash(r);
+    if (!is_newer(d->newest, r->log.last) ||
+        d->newest_voters == raft_rollback_voters_hash(r)) {
+        return false;
+    }
+    for (; count <= d->logs_seen_count && count < ROLLBACK_REPORTERS_MAX; count++) {
+        hashes[count] = kv_hash64_seed("", 0, d->logs_seen[count - 1]);
+    }
+    return !is_sum_of(d->newest_voters, hashes, count);
 }
 
 bool raft_rollback_may_vote(const struct raft *r, struct raft_pos last)
@@ -181,5 +219,5 @@ bool raft_rollback_may_vote(const struct raft *r, struct raft_pos last)
     const struct raft_rollback *d = &r->rollback;
 
     return !d->on || (d->terms_known && all_in(r, d->logs_seen, d->logs_seen_count) &&
-                      !is_newer(d->newest, last) && !voters_changed(r));
+                      !is_newer(d->newest, last) && !misses_a_voter(r));
 }

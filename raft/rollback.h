@@ -15,8 +15,9 @@
  * every leader's log and in the newest log.
  *
  * The configuration may be forgotten too. A replica that knows no voters, or learns of
- * a voter whose term it has not seen, is SILENT. It does not vote for a newer log with
- * different voters, because one of those may hold the forgotten entries. */
+ * a voter whose term it has not seen, is SILENT. It votes for a newer log only after
+ * the voters of that log have reported too, because one of them may hold the forgotten
+ * entries. Vote requests carry a hash of those voters. */
 #ifndef KV_RAFT_ROLLBACK_H
 #define KV_RAFT_ROLLBACK_H
 

@@ -271,6 +271,36 @@ static void outdated_voters_do_not_end_the_rollback(void **state)
     raft_cluster_free(c);
 }
 
+/* Only replica 1 has the entry that makes the learner 4 a voter. */
+static void ends_in_a_majority_that_lacks_a_new_voter(void **state)
+{
+    struct raft_cluster *c = cluster_joining(4, 3);
+    struct raft_config config = voters_upto(3);
+
+    (void)state;
+    elect(c, 1);
+    config.learners[config.learners_count++] = 4;
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 500);
+    for (raft_id id = 2; id <= 4; id++) {
+        raft_cluster_crash(c, id, 0);
+    }
+    config = voters_upto(4);
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 2000);
+    for (raft_id id = 2; id <= 3; id++) {
+        raft_cluster_start(c, id);
+        rollback(c, id);
+    }
+    idle(c, 3000);
+    assert_int_equal(raft_cluster_leader(c), 0);
+    raft_cluster_start(c, 4);
+    idle(c, 5000);
+    assert_int_equal(raft_cluster_leader(c), 1);
+    assert_false(status_of(c, 2).doubtful || status_of(c, 3).doubtful);
+    raft_cluster_free(c);
+}
+
 /* ---- a single replica, step by step ---- */
 
 static void polls_voters_and_requesters_each_heartbeat(void **state)
@@ -325,6 +355,8 @@ static void vote_requests_hash_both_joint_halves(void **state)
 static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
 {
     const uint64_t ours = fingerprint(solo_three.voters, 3);
+    const uint64_t fewer = fingerprint((raft_id[]){5, 9}, 2);
+    const uint64_t others = fingerprint((raft_id[]){5, 9, 11}, 3);
     const struct {
         struct raft_pos of_7, of_9;
         uint64_t voters;
@@ -335,6 +367,10 @@ static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
         {{11, 3}, {11, 3}, ours, "9 t6 yes", true},
         {{11, 3}, {11, 3}, 0, "9 t6 yes", true},
         {{11, 3}, {11, 3}, 1, "9 t6 no", true},
+        {{11, 3}, {11, 3}, ours + ours, "9 t6 yes", true}, /* W changes. */
+        {{11, 3}, {11, 3}, ours + fewer, "9 t6 yes", true},
+        {{11, 3}, {11, 3}, fewer, "9 t6 yes", true},
+        {{11, 3}, {11, 3}, ours + others, "9 t6 no", true},
         {{12, 3}, {11, 3}, ours, "9 t6 no", true},
         {{8, 4}, {12, 3}, ours, "9 t6 no", true},
         {{12, 3}, {8, 4}, ours, "9 t6 yes", true},
@@ -356,6 +392,23 @@ static void in_rollback_only_the_newest_log_gets_a_vote(void **state)
         SENT(VOTE_REPLY, rows[i].answer);
         assert_int_equal(solo_status().doubtful, rows[i].doubtful);
     }
+}
+
+/* The replica may have voted for 11 in term 8, and forgotten both. */
+static void the_term_of_a_new_voter_gets_no_vote(void **state)
+{
+    const uint64_t voters = fingerprint((raft_id[]){5, 9, 11}, 3);
+
+    (void)state;
+    solo_start_with(&solo_three, 77);
+    FEED(RAFT_EV_ROLLBACK_SUSPECTED);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 4, .last = {10, 3});
+    RECV(RAFT_MSG_PRE_VOTE, .from = 9, .term = 4, .last = {11, 3}, .hash = voters);
+    RECV(RAFT_MSG_PRE_VOTE, .from = 11, .term = 9, .last = {11, 3}, .hash = voters);
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 8, .last = {11, 3}, .hash = voters);
+    assert_int_not_equal(solo.up.vote, 9);
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 9, .last = {11, 3}, .hash = voters);
+    assert_int_equal(solo.up.vote, 9);
 }
 
 static void rollback_ends_with_a_commit_of_the_leaders_term(void **state)
@@ -401,6 +454,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_copy_without_voters_does_not_vote),
         cmocka_unit_test(a_copy_without_voters_lets_another_end_its_rollback),
         cmocka_unit_test(outdated_voters_do_not_end_the_rollback),
+        cmocka_unit_test(ends_in_a_majority_that_lacks_a_new_voter),
+        cmocka_unit_test(the_term_of_a_new_voter_gets_no_vote),
         cmocka_unit_test(polls_voters_and_requesters_each_heartbeat),
         cmocka_unit_test(vote_requests_hash_both_joint_halves),
         cmocka_unit_test(in_rollback_only_the_newest_log_gets_a_vote),
