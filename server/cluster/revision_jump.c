@@ -5,6 +5,12 @@
 #include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
+#include "server/request/subrequest.h"
+
+enum {
+    JUMP_ASK_PAUSE_MS = 100,
+    JUMP_ASK_DEADLINE_MS = 5000,
+};
 
 struct revision_jump {
     struct jump_claim {
@@ -15,6 +21,11 @@ struct revision_jump {
     /* By group: it has jumped since this node's claim began, and since that of any node
      * with a replica did. */
     bool after_own[KV_GROUPS_MAX], after_all[KV_GROUPS_MAX];
+    /* The read that confirms a group's jump. */
+    group_id asked;
+    bool is_asking;
+    bool is_ask_outdated; /* This node's claim has changed since it was sent. */
+    uint64_t ask_ms;      /* The earliest time for the next one. */
 };
 
 /* ---- decision ---- */
@@ -45,6 +56,7 @@ void revision_jump_claim(struct node *n, uint32_t node, uint64_t nonce,
         return;
     }
     *known = (struct jump_claim){node, claim, nonce};
+    j->is_ask_outdated |= node == n->config.id;
     for (group_id id = 0; claim == ROLLBACK_CERTAIN && id < n->groups_end; id++) {
         if (n->groups[id] != NULL && node_replica_on(n, id, node) != 0) {
             j->after_all[id] = false;
@@ -127,13 +139,42 @@ bool revision_jump_is_due(const struct node *n, const struct group *g)
     return !n->revision_jump->after_all[group_id_get(g)] && is_claimed(n, g);
 }
 
-bool revision_jump_is_settled(const struct node *n)
+static void ask_done(struct node *n, void *owner, const struct rpc_reply *reply)
 {
+    struct revision_jump *j = owner;
+
+    (void)n;
+    j->is_asking = false;
+    j->after_own[j->asked] |= reply->error == 0 && !j->is_ask_outdated;
+}
+
+/* Sends a linearizable read of no keys, which follows this node's claim on the link. */
+static void leader_ask(struct node *n, group_id group)
+{
+    struct revision_jump *j = n->revision_jump;
+    struct rpc_request q;
+
+    j->asked = group;
+    j->is_asking = true;
+    j->is_ask_outdated = false;
+    j->ask_ms = n->now_ms + JUMP_ASK_PAUSE_MS;
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    q.begin = q.end = kv_bytes("", 1);
+    subrequest_group(n, group, &q, n->now_ms + JUMP_ASK_DEADLINE_MS, ask_done, j);
+}
+
+bool revision_jump_settle(struct node *n)
+{
+    const struct revision_jump *j = n->revision_jump;
     bool is_certain = revision_jump_own(n) == ROLLBACK_CERTAIN;
 
     for (group_id id = 0; is_certain && id < n->groups_end; id++) {
-        if (n->groups[id] != NULL && !n->revision_jump->after_own[id] &&
+        if (n->groups[id] != NULL && !j->after_own[id] &&
             is_claimed(n, n->groups[id])) {
+            if (!j->is_asking && n->now_ms >= j->ask_ms && n->phase == NODE_RUNNING &&
+                group_leader_node(n->groups[id]) != 0) {
+                leader_ask(n, id);
+            }
             return false;
         }
     }

@@ -49,7 +49,9 @@ void revision_jump_seen(struct node *n, group_id group);
 
 /* Returns true if the group must jump before this node serves it as its leader. */
 bool revision_jump_is_due(const struct node *n, const struct group *g);
-/* Returns true if this node may withdraw its claim. */
-bool revision_jump_is_settled(const struct node *n);
+/* Returns true if this node may withdraw its claim. A replica that got the jump from a
+ * later leader cannot tell it from a jump before the rollback, so this also reads from
+ * the group's leader. A leader that knows the claim replies only after a jump. */
+bool revision_jump_settle(struct node *n);
 
 #endif

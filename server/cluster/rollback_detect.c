@@ -351,7 +351,7 @@ void rollback_detect_tick(struct node *n)
         }
     }
     if (f->claim != ROLLBACK_NONE && !f->is_suspected && n->map_known &&
-        revision_jump_is_settled(n)) {
+        revision_jump_settle(n)) {
         claim_set(n, f, ROLLBACK_NONE);
         f->dirty = true;
         peers_rollback_stored(n);

@@ -1,5 +1,6 @@
 /* tests/server/test_revision_jump.c - revisions after a rollback: model and nodes. */
 #include "server/apply/initial_rev.h"
+#include "server/cluster/balance.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
@@ -246,6 +247,36 @@ static void one_restored_node_causes_no_jump_while_another_is_down(void **state)
     net_free(net);
 }
 
+static bool has_jumped(struct net *net, void *ctx)
+{
+    (void)ctx;
+    return net_lines(net, "revisions=jump") > 0;
+}
+
+/* Node 3 gets the jumps from later leaders. Its claim would make each new leader jump
+ * again. */
+static void a_claim_ends_although_its_node_missed_the_jump(void **state)
+{
+    uint64_t rev;
+    struct net *net = restored("ccc", &rev);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.election_timeout_ms *= id == 3 ? 10 : 1;
+        assert_int_equal(net_start(net, id), 0);
+        balance_enable(net->nodes[id].node, false);
+    }
+    assert_true(net_run_until(net, has_jumped, NULL, 20000));
+    net_isolate(net, 3, true);
+    net_run_ms(net, 3000);
+    net_isolate(net, 2, true);
+    net_run_ms(net, 3000);
+    net_isolate(net, 2, false);
+    net_isolate(net, 3, false);
+    assert_true(net_run_until(net, has_no_claims, NULL, 20000));
+    net_free(net);
+}
+
 static void a_crash_at_any_time_does_not_lose_the_jump(void **state)
 {
     (void)state;
@@ -285,6 +316,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(no_leader_of_a_restored_majority_serves_before_the_jump),
         cmocka_unit_test(revisions_jump_once_and_only_after_a_rollback),
         cmocka_unit_test(one_restored_node_causes_no_jump_while_another_is_down),
+        cmocka_unit_test(a_claim_ends_although_its_node_missed_the_jump),
         cmocka_unit_test(a_crash_at_any_time_does_not_lose_the_jump),
         cmocka_unit_test(a_clone_and_its_original_reject_each_other),
     };
