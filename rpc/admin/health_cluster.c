@@ -1,5 +1,6 @@
 /* rpc/admin/health_cluster.c - health checks of nodes, links, leaders and replicas. */
 #include "rpc/admin/health_internal.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 enum {
@@ -471,7 +472,10 @@ void health_of_fault_tolerance(struct checker *j)
                    "below the replica count");
     }
     if (s->has_zones && s->zones == 0 && s->nodes > 0) {
-        health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0}, "kvctl ring",
+        bool ignores_zones = s->zones_group == 0 && j->r->level < LEVEL_PROGRESS;
+
+        health_add(j, (struct topic){HEALTH_NOTE, "no-spare-zone", 0},
+                   ignores_zones ? "kvctl cluster upgrade" : "kvctl ring",
                    "no zone fault tolerance: one zone failure can stop %s",
                    health_groups(j, &(struct health_list){{s->zones_group}, 1}));
     } else if (s->has_zones && s->zones > 0) {

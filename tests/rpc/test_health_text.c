@@ -360,6 +360,10 @@ static void what_may_still_fail_is_counted(void **state)
     world.nodes[0].zone = "e";
     FINDS("no-spare-zone", "ok 0 can lose 1 zone\n");
     world.nodes[1].zone = "e";
+    world.r.level = 15;
+    FINDS("no-spare-zone", "note 0 no zone fault tolerance: one zone failure can stop "
+                           "group meta -> kvctl cluster upgrade\n");
+    world.r.level = 16;
     FINDS("no-spare-zone", "note 0 no zone fault tolerance: one zone failure can stop "
                            "group meta -> kvctl ring\n");
 }
