@@ -322,7 +322,8 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
         }
         buf_reset(&cs->response);
     }
-    if (c->is_paused && !c->is_closing && conn_has_room(c)) {
+    /* A deferred conn resumes from its queue, without a scan of all conns. */
+    if (c->is_paused && !c->is_deferred && !c->is_closing && conn_has_room(c)) {
         cs->resumable++;
     }
 }
