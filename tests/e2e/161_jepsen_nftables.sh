@@ -40,9 +40,9 @@ cat > bin/ssh << 'END'
 #!/bin/sh
 holder=$(cat "${1#root@}.pid") && shift && exec nsenter -n -t "$holder" sh -c "$*"
 END
-# The short form has two faults, and asks for no rate that a busy machine could miss.
-short="--rate-min 0 --rate 300 --clean 1 --time 11 --interval 6 --fault-ms 4000 --quiet 1"
-printf '#!/bin/sh\nexec "%s" "$@" %s $EXTRA\n' "$BIN/kvjepsen" "$([ -n "${KV_TEST_LONG:-}" ] || echo "$short")" > build/kvjepsen
+# The short form has two faults. Neither form asks for a rate that a busy machine could miss.
+short="--rate 300 --clean 1 --time 11 --interval 6 --fault-ms 4000 --quiet 1"
+printf '#!/bin/sh\nexec "%s" "$@" --rate-min 0 %s $EXTRA\n' "$BIN/kvjepsen" "$([ -n "${KV_TEST_LONG:-}" ] || echo "$short")" > build/kvjepsen
 chmod +x bin/ssh build/kvjepsen
 
 root() { kvctl --context prod/root --timeout 60s "$@"; }

@@ -63,6 +63,8 @@ wait $pid
 ok "repeated signals leave neither the fault" test ! -e "$fault"
 is "nor a key" "" left
 long_run
+has_written() { [ -n "$(left)" ]; }
+must within 60 has_written
 kill -KILL $pid
 wait $pid 2> /dev/null
 ok "the fault is healed after SIGKILL" within 10 test ! -e "$fault"
