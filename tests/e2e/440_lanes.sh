@@ -9,7 +9,7 @@ locks=6
 
 # Floods one node, which has capacity for about 7,000 requests.
 flood() {
-  "$python" -B "$e2e/flood.py" "$(client_port 1)" 2 16 "$locks" 3600000 > "$work/flood"
+  "$python" -B "$e2e/flood.py" "$(client_port 1)" 2 32 "$locks" 3600000 > "$work/flood"
 }
 figure() {
   awk -v name="$1" '$1 == name { print $2 }' "$work/flood"

@@ -6,8 +6,9 @@
 Each connection of the flood keeps 1,024 puts, gets and counts open, and does not wait
 after BUSY. Each lock has a connection of its own, and a keepalive five times in TTL_MS,
 or every 200 ms. Hello and status use new connections. The flood stops after SECONDS, but
-not before each lock was renewed three times after the first BUSY, and at most a
-minute later. The locks are released during the flood. Prints lines "name value".
+not before each lock was renewed three times after both a count and another request got
+BUSY, and at most a minute later. The locks are released during the flood.
+Prints lines "name value".
 """
 import collections
 import multiprocessing
@@ -22,13 +23,14 @@ import msgpack
 import rpc
 
 WAVE = 1024
+BULK_EVERY = 64
 GRACE_S = 60
 
 
 def wave():
     def one(i):
         key = f"flood/{i}"
-        if i % 64 == 0:
+        if i % BULK_EVERY == 0:
             return "kv.count", ["flood/", "flood0"]
         return ("kv.get", [key]) if i % 4 == 1 else ("kv.put", [key, bytes(100)])
 
@@ -37,6 +39,7 @@ def wave():
 
 def flood(ports, connections, until, refused, stop, result):
     data, counts, selector = wave(), collections.Counter(), selectors.DefaultSelector()
+    refused_classes = set()
     for i in range(connections):
         conn = rpc.Conn(ports[i % len(ports)], timeout=GRACE_S)
         conn.open = 0
@@ -48,12 +51,14 @@ def flood(ports, connections, until, refused, stop, result):
                 key.data.open = WAVE
         for key, _ in selector.select(0.1):
             key.data.unpacker.feed(key.fileobj.recv(1 << 18) or sys.exit("flood.py: closed"))
-            for _, _, error, _ in key.data.unpacker:
+            for _, i, error, _ in key.data.unpacker:
                 key.data.open -= 1
                 counts["requests_done" if error is None else "requests_failed"
                        if not error.startswith(b"BUSY") else "requests_refused"
                        if re.match(rb"BUSY [1-9]\d* ms: \w", error) else "refused_without_time"] += 1
-        if counts["requests_refused"] > 0:
+                if error is not None and error.startswith(b"BUSY"):
+                    refused_classes.add("bulk" if i % BULK_EVERY == 0 else "ordinary")
+        if len(refused_classes) == 2:
             refused.set()
     result.put(counts)
 
