@@ -192,11 +192,17 @@ size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
     return c->queued + c->out.len;
 }
 
+/* A deferred conn resumes from its queue, without a scan of all conns. */
+static bool is_resumable(const struct conn *c)
+{
+    return c->is_paused && !c->is_deferred && conn_has_room(c);
+}
+
 void conn_resp_go_on(struct node *n, uint64_t conn)
 {
     const struct conn *c = conn_find(n, conn);
 
-    c->conns->resumable += c->is_paused && conn_has_room(c);
+    c->conns->resumable += is_resumable(c);
 }
 
 void conn_finish(struct node *n, uint64_t conn, bool is_slow)
@@ -322,8 +328,7 @@ void conn_reply_end(struct node *n, const struct request *req, int code)
         }
         buf_reset(&cs->response);
     }
-    /* A deferred conn resumes from its queue, without a scan of all conns. */
-    if (c->is_paused && !c->is_deferred && !c->is_closing && conn_has_room(c)) {
+    if (is_resumable(c) && !c->is_closing) {
         cs->resumable++;
     }
 }
@@ -630,7 +635,7 @@ static void conns_look(struct node *n, struct conns *cs)
         struct conn *next = c->next_slow;
 
         slow_set(cs, c, 0, (size_t)n->env->ops->conn_queued(n->env, c->id));
-        if (c->is_paused && conn_has_room(c)) {
+        if (is_resumable(c)) {
             cs->resumable++;
         }
         if (c->protocol->drained != NULL) {
