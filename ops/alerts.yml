@@ -2,6 +2,11 @@
 #
 # Scrape /metrics of every node, at least once a minute. `severity: page` needs
 # immediate action; `ticket` can wait for working hours.
+#
+# If a target has a label with the name of one of kvd's, Prometheus renames kvd's label to
+# exported_NAME, unless the job has `honor_labels: true`. Every rule works in both cases. A
+# target's `cluster` and `env` stay beside kvd's, because alerts are often routed by them.
+# Its `node` and `group` may differ within a cluster, so kvd's replace them in aggregations.
 groups:
 - name: kvd
   rules:
@@ -20,7 +25,10 @@ groups:
   # A partitioned node knows no leader, so the alert fires only if no replica knows one.
   - alert: KvdGroupWithoutLeader
     expr: |
-      max by (cluster, group) (kvd_group_has_leader * on (job, instance) group_left (cluster) kvd_node_info) == 0
+      max by (cluster, exported_cluster, group) (
+        label_replace(kvd_group_has_leader, "group", "$1", "exported_group", "(.+)")
+        * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) == 0
     for: 2m
     labels: {severity: page}
     annotations:
@@ -30,32 +38,37 @@ groups:
   # A partitioned node underestimates the fault tolerance, so the maximum counts. Does not
   # fire for clusters that never tolerate a failure, such as a single node or W = N.
   - alert: KvdNextFailureIsFatal
-    expr: max by (cluster) (kvd_spare_nodes) < 1 and max by (cluster) (kvd_spare_nodes_whole) > 0
+    expr: |
+      max by (cluster, exported_cluster) (kvd_spare_nodes) < 1
+      and max by (cluster, exported_cluster) (kvd_spare_nodes_whole) > 0
     for: 15m
     labels: {severity: page}
     annotations:
-      summary: "cluster {{ $labels.cluster }} cannot tolerate another node failure"
+      summary: "cluster {{ or $labels.exported_cluster $labels.cluster }} cannot tolerate another node failure"
       action: "kvctl check"
 
   - alert: KvdNoWriteQuorum
-    expr: max by (cluster) (kvd_spare_nodes) < 0
+    expr: max by (cluster, exported_cluster) (kvd_spare_nodes) < 0
     for: 2m
     labels: {severity: page}
     annotations:
-      summary: "a group of cluster {{ $labels.cluster }} has too few healthy replicas for writes"
+      summary: "a group of cluster {{ or $labels.exported_cluster $labels.cluster }} has too few healthy replicas for writes"
       action: "kvctl check"
 
   # If a restore takes longer than this, silence the alert meanwhile.
   - alert: KvdClusterClosed
-    expr: max by (cluster) (kvd_cluster_closed * on (job, instance) group_left (cluster) kvd_node_info) == 1
+    expr: |
+      max by (cluster, exported_cluster) (
+        kvd_cluster_closed * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) == 1
     for: 15m
     labels: {severity: page}
     annotations:
-      summary: "cluster {{ $labels.cluster }} refuses requests until its restore completes"
+      summary: "cluster {{ or $labels.exported_cluster $labels.cluster }} refuses requests until its restore completes"
       action: "kvctl check; if the restore has ended, repeat it"
 
   - alert: KvdDiskHung
-    expr: kvd_disk_hung * on (job, instance) group_left (cluster) kvd_node_info == 1
+    expr: kvd_disk_hung * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
     for: 1m
     labels: {severity: page}
     annotations:
@@ -63,7 +76,7 @@ groups:
       action: "dmesg; check the volume"
 
   - alert: KvdNoSpace
-    expr: kvd_disk_no_space * on (job, instance) group_left (cluster) kvd_node_info == 1
+    expr: kvd_disk_no_space * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
     for: 1m
     labels: {severity: page}
     annotations:
@@ -77,14 +90,15 @@ groups:
         or (kvd_damages_found_total > 0 and kvd_uptime_seconds < 3600)
         or kvd_groups_differing > 0
         or kvd_replicas_damaged > 0
-      ) * on (job, instance) group_left (cluster) kvd_node_info
+      ) * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
     labels: {severity: page}
     annotations:
       summary: "{{ $labels.instance }} found corrupt data or diverging replicas"
       action: "kvctl check"
 
   - alert: KvdNodeDown
-    expr: max by (cluster, node) (kvd_hears) == 0
+    expr: |
+      max by (cluster, exported_cluster, node) (label_replace(kvd_hears, "node", "$1", "exported_node", "(.+)")) == 0
     for: 15m
     labels: {severity: ticket}
     annotations:
@@ -92,7 +106,7 @@ groups:
       action: "start the node; if its disk is lost, follow: kvctl check"
 
   - alert: KvdRollbackSuspected
-    expr: kvd_rollback_suspected * on (job, instance) group_left (cluster) kvd_node_info == 1
+    expr: kvd_rollback_suspected * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
     for: 15m
     labels: {severity: ticket}
     annotations:
@@ -100,15 +114,18 @@ groups:
       action: "start all other nodes; kvctl check"
 
   - alert: KvdTwin
-    expr: max by (cluster) (kvd_twins * on (job, instance) group_left (cluster) kvd_node_info) > 0
+    expr: |
+      max by (cluster, exported_cluster) (
+        kvd_twins * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) > 0
     for: 1m
     labels: {severity: ticket}
     annotations:
-      summary: "a second process runs on a copy of a node of cluster {{ $labels.cluster }}"
+      summary: "a second process runs on a copy of a node of cluster {{ or $labels.exported_cluster $labels.cluster }}"
       action: "stop it before that node restarts; kvctl check names its address"
 
   - alert: KvdCertificateRejected
-    expr: kvd_tls_files_rejected * on (job, instance) group_left (cluster) kvd_node_info == 1
+    expr: kvd_tls_files_rejected * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
     for: 5m
     labels: {severity: ticket}
     annotations:
@@ -125,17 +142,23 @@ groups:
 
   # A partitioned node sees no progress, so the alert fires only if all nodes agree.
   - alert: KvdReshardingStuck
-    expr: min by (cluster) (kvd_reshard_stuck * on (job, instance) group_left (cluster) kvd_node_info) == 1
+    expr: |
+      min by (cluster, exported_cluster) (
+        kvd_reshard_stuck * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) == 1
     for: 15m
     labels: {severity: ticket}
     annotations:
-      summary: "the resharding job of cluster {{ $labels.cluster }} makes no progress"
+      summary: "the resharding job of cluster {{ or $labels.exported_cluster $labels.cluster }} makes no progress"
       action: "kvctl moves"
 
   # Only the leader reports the age, so the maximum lasts across leader changes.
   - alert: KvdExpiryOverdue
     expr: |
-      max by (cluster, group) (kvd_group_expiry_overdue_seconds * on (job, instance) group_left (cluster) kvd_node_info) >= 10
+      max by (cluster, exported_cluster, group) (
+        label_replace(kvd_group_expiry_overdue_seconds, "group", "$1", "exported_group", "(.+)")
+        * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) >= 10
     for: 5m
     labels: {severity: ticket}
     annotations:
@@ -146,17 +169,19 @@ groups:
   - alert: KvdDiskFillsUp
     expr: |
       predict_linear(kvd_store_free_bytes[6h], 86400) < 0
-      and kvd_store_free_bytes < 0.3 * (kvd_store_free_bytes + on (job, instance, env) group_left kvd_store_used_bytes)
+      and kvd_store_free_bytes < 0.3 * (
+        kvd_store_free_bytes + on (job, instance, env, exported_env) group_left kvd_store_used_bytes
+      )
     for: 30m
     labels: {severity: ticket}
     annotations:
-      summary: "the {{ $labels.env }} storage of {{ $labels.instance }} will be full within a day"
+      summary: "the {{ or $labels.exported_env $labels.env }} storage of {{ $labels.instance }} will be full within a day"
       action: "delete keys, add disk space or raise --quota-bytes"
 
   - alert: KvdSlowDisk
     expr: |
       rate(kvd_log_commit_duration_seconds_sum[5m]) / rate(kvd_log_commit_duration_seconds_count[5m])
-      * on (job, instance) group_left (cluster) kvd_node_info > 0.05
+      * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info > 0.05
     for: 10m
     labels: {severity: ticket}
     annotations:
@@ -165,7 +190,10 @@ groups:
 
   # The median of all nodes' measurements identifies the clock that is wrong.
   - alert: KvdClockOff
-    expr: abs(quantile by (cluster, node) (0.5, kvd_clock_offset_seconds)) > 0.5
+    expr: |
+      abs(quantile by (cluster, exported_cluster, node) (
+        0.5, label_replace(kvd_clock_offset_seconds, "node", "$1", "exported_node", "(.+)")
+      )) > 0.5
     for: 5m
     labels: {severity: ticket}
     annotations:
@@ -175,9 +203,11 @@ groups:
   # Leadership transfers, for balancing or before a shutdown, are not counted.
   - alert: KvdElectionsOften
     expr: |
-      sum by (cluster, group) (
-        (increase(kvd_group_elections_won_total[1h]) - increase(kvd_group_elections_asked_total[1h]))
-        * on (job, instance) group_left (cluster) kvd_node_info
+      sum by (cluster, exported_cluster, group) (
+        label_replace(
+          increase(kvd_group_elections_won_total[1h]) - increase(kvd_group_elections_asked_total[1h]),
+          "group", "$1", "exported_group", "(.+)")
+        * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
       ) >= 6
     for: 5m
     labels: {severity: ticket}
@@ -187,20 +217,23 @@ groups:
 
   # 8 days, as in `kvctl check`. With daily backups, use 26 * 3600 for an earlier alert.
   - alert: KvdBackupTooOld
-    expr: time() - max by (cluster) (kvd_note_timestamp_seconds{note="backup"}) > 8 * 86400
+    expr: |
+      time() - max by (cluster, exported_cluster) (
+        kvd_note_timestamp_seconds{note="backup", exported_note=""} or kvd_note_timestamp_seconds{exported_note="backup"}
+      ) > 8 * 86400
     for: 5m
     labels: {severity: ticket}
     annotations:
-      summary: "cluster {{ $labels.cluster }} has not been backed up for 8 days"
+      summary: "cluster {{ or $labels.exported_cluster $labels.cluster }} has not been backed up for 8 days"
       action: "kvctl backup FILE"
 
   - alert: KvdCertificateEnds
     # Older nodes lack kvd_certificate_warning_seconds; for them the period is 60 days.
     expr: |
       (kvd_certificate_seconds < (kvd_certificate_warning_seconds or kvd_certificate_seconds * 0 + 60 * 86400))
-        * on (job, instance) group_left (cluster) kvd_node_info
+        * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
     for: 5m
     labels: {severity: ticket}
     annotations:
-      summary: "{{ $labels.file }} of {{ $labels.instance }} expires soon, or has expired"
+      summary: "{{ or $labels.exported_file $labels.file }} of {{ $labels.instance }} expires soon, or has expired"
       action: "kvctl check"

@@ -1,13 +1,23 @@
 #!/bin/bash
 # tests/e2e/351_alerts.sh - the alerts pass their tests and use only metrics that kvd exports.
 . "$(dirname "$0")/lib.sh"
-plan 12
+plan 15
 
 promtool=$(command -v promtool || echo "$tools/promtool")
 if [ -x "$promtool" ]; then
   ok "the alerts pass their tests" "$promtool" test rules ops/alerts_test.yml
 else
   skip "the alerts pass their tests" "promtool is not available"
+fi
+with_target_labels() {
+  "$python" "$e2e/target_labels.py" "$1" > "$work/$1.yml" && "$promtool" test rules "$work/$1.yml"
+}
+if [ -x "$promtool" ] && "$python" -c 'import yaml' 2> /dev/null; then
+  ok "also if the targets have labels with the names of kvd's" with_target_labels shared
+  ok "also if those labels differ between targets" with_target_labels distinct
+  ok "also with honor_labels" with_target_labels honored
+else
+  skip_all 3 "the alerts with target labels" "promtool or python3-yaml is not available"
 fi
 
 untested() {
