@@ -237,3 +237,46 @@ groups:
     annotations:
       summary: "{{ or $labels.exported_file $labels.file }} of {{ $labels.instance }} expires soon, or has expired"
       action: "kvctl check"
+
+  - alert: KvdConnectionsHigh
+    expr: |
+      (kvd_connections > 0.8 * kvd_connections_limit)
+      * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} uses over 80% of its client connections"
+      action: "raise --max-connections and the open file limit"
+
+  # Older nodes lack kvd_connections_limit, so the last line excludes their clusters.
+  - alert: KvdNoSpareConnections
+    expr: |
+      sum by (cluster, exported_cluster) (
+        (kvd_connections_limit - kvd_connections) * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      ) < max by (cluster, exported_cluster) (
+        kvd_connections_limit * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info
+      )
+      and max by (cluster, exported_cluster) (kvd_spare_nodes) > 0
+      unless count by (cluster, exported_cluster) (kvd_node_info unless on (job, instance) kvd_connections_limit)
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the clients of cluster {{ or $labels.exported_cluster $labels.cluster }} may not all get a connection if a node fails"
+      action: "raise --max-connections and the open file limit"
+
+  # A waiting node may not know its cluster yet.
+  - alert: KvdNodeWaiting
+    expr: kvd_waiting == 1
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} is waiting to form or join its cluster"
+      action: "kvctl check on that node"
+
+  - alert: KvdTrustDataSet
+    expr: kvd_trust_data * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} runs without rollback detection"
+      action: "remove trust-data from the settings and restart the node"

@@ -370,3 +370,66 @@ tests:
       exp_annotations:
         summary: "host name lookups on n1 take over a second"
         action: "check the name servers in /etc/resolv.conf"
+
+- name: conditions of a node, from minute 20 on; cluster d has an older node, and e a single node
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="n1"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="n1"}', values: '80 90 80x17 81x20'}
+  - {series: 'kvd_connections_limit{instance="n1"}', values: '100x40'}
+  - {series: 'kvd_spare_nodes{cluster="c",instance="n1"}', values: '1x40'}
+  - {series: 'kvd_node_info{cluster="c",node="2",instance="n2"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="n2"}', values: '60x40'}
+  - {series: 'kvd_connections_limit{instance="n2"}', values: '100x40'}
+  - {series: 'kvd_node_info{cluster="c",node="3",instance="n3"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="n3"}', values: '60x40'}
+  - {series: 'kvd_connections_limit{instance="n3"}', values: '100x40'}
+  - {series: 'kvd_node_info{cluster="d",node="1",instance="m1"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="m1"}', values: '60x40'}
+  - {series: 'kvd_connections_limit{instance="m1"}', values: '100x40'}
+  - {series: 'kvd_spare_nodes{cluster="d",instance="m1"}', values: '1x40'}
+  - {series: 'kvd_node_info{cluster="d",node="2",instance="m2"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="m2"}', values: '60x40'}
+  - {series: 'kvd_node_info{cluster="e",node="1",instance="s1"}', values: '1x40'}
+  - {series: 'kvd_connections{instance="s1"}', values: '60x40'}
+  - {series: 'kvd_connections_limit{instance="s1"}', values: '100x40'}
+  - {series: 'kvd_spare_nodes{cluster="e",instance="s1"}', values: '0x40'}
+  - {series: 'kvd_waiting{instance="n1"}', values: '0 1 0x17 1x20'}
+  - {series: 'kvd_trust_data{instance="n1"}', values: '0 1 0x17 1x20'}
+  alert_rule_test:
+  - {eval_time: 1m, alertname: KvdConnectionsHigh, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdConnectionsHigh, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdConnectionsHigh
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 uses over 80% of its client connections"
+        action: "raise --max-connections and the open file limit"
+  - {eval_time: 1m, alertname: KvdNoSpareConnections, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdNoSpareConnections, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdNoSpareConnections
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c}
+      exp_annotations:
+        summary: "the clients of cluster c may not all get a connection if a node fails"
+        action: "raise --max-connections and the open file limit"
+  - {eval_time: 1m, alertname: KvdNodeWaiting, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdNodeWaiting, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdNodeWaiting
+    exp_alerts:
+    - exp_labels: {severity: ticket, instance: n1}
+      exp_annotations:
+        summary: "n1 is waiting to form or join its cluster"
+        action: "kvctl check on that node"
+  - {eval_time: 1m, alertname: KvdTrustDataSet, exp_alerts: []}
+  - {eval_time: 19m, alertname: KvdTrustDataSet, exp_alerts: []}
+  - eval_time: 40m
+    alertname: KvdTrustDataSet
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, instance: n1}
+      exp_annotations:
+        summary: "n1 runs without rollback detection"
+        action: "remove trust-data from the settings and restart the node"
