@@ -298,10 +298,10 @@ bool parse_size(const char *text, uint64_t *out_bytes)
 {
     static const struct unit units[] = {
         {" b byte bytes ", 1},
-        {" k kb kib ", UINT64_C(1) << 10},
-        {" m mb mib ", UINT64_C(1) << 20},
-        {" g gb gib ", UINT64_C(1) << 30},
-        {" t tb tib ", UINT64_C(1) << 40},
+        {" k kb ki kib ", UINT64_C(1) << 10},
+        {" m mb mi mib ", UINT64_C(1) << 20},
+        {" g gb gi gib ", UINT64_C(1) << 30},
+        {" t tb ti tib ", UINT64_C(1) << 40},
     };
 
     /* Reject "1.000" without a unit: the dot may be a thousands separator. */

@@ -237,10 +237,10 @@ static void each_name_of_a_unit_is_known(void **state)
         bool is_time;
     } units[] = {
         {"b byte bytes", 1, false},
-        {"k kb kib", UINT64_C(1) << 10, false},
-        {"m mb mib", UINT64_C(1) << 20, false},
-        {"g gb gib", UINT64_C(1) << 30, false},
-        {"t tb tib", UINT64_C(1) << 40, false},
+        {"k kb ki kib", UINT64_C(1) << 10, false},
+        {"m mb mi mib", UINT64_C(1) << 20, false},
+        {"g gb gi gib", UINT64_C(1) << 30, false},
+        {"t tb ti tib", UINT64_C(1) << 40, false},
         {"ms msec msecs millisecond milliseconds", 1, true},
         {"s sec secs second seconds", 1000, true},
         {"m min mins minute minutes", 60000, true},
