@@ -110,7 +110,7 @@ int plan_init(struct plan *p, const struct nemesis_options *o, char *error)
         }
         text += len + (text[len] == ',');
     }
-    for (uint32_t i = 0; p->swarm && p->items_count == 0; i++) {
+    if (p->swarm && p->items_count == 0) {
         for (uint32_t j = 0; (k = nemesis_kind(j)) != NULL; j++) {
             if (k->in_swarm && p->items_count < PLAN_ITEMS_MAX) {
                 p->items[p->items_count++].kind = j;

@@ -271,7 +271,8 @@ static int redis_set_repl(lua_State *lua)
 {
     lua_Number flags = luaL_checknumber(lua, 1);
 
-    luaL_argcheck(lua, flags >= 0 && flags <= REPL_ALL, 1, "Invalid replication flags");
+    luaL_argcheck(lua, flags >= 0 && flags <= (lua_Number)REPL_ALL, 1,
+                  "Invalid replication flags");
     return 0;
 }
 
