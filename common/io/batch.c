@@ -8,14 +8,15 @@
 #include "common/base/arena.h"
 
 enum {
-    FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL,
+    SEND_FLAGS = MSG_DONTWAIT | MSG_NOSIGNAL,
+    RECV_FLAGS = MSG_DONTWAIT, /* gVisor rejects MSG_NOSIGNAL here. */
 };
 
 static void plain_run(enum batch_kind kind, struct batch_op *op)
 {
     do {
-        op->result = kind == BATCH_SEND ? send(op->fd, op->data, op->len, FLAGS)
-                                        : recv(op->fd, op->data, op->len, FLAGS);
+        op->result = kind == BATCH_SEND ? send(op->fd, op->data, op->len, SEND_FLAGS)
+                                        : recv(op->fd, op->data, op->len, RECV_FLAGS);
     } while (op->result < 0 && errno == EINTR);
     if (op->result < 0) {
         op->result = -errno;
@@ -88,9 +89,9 @@ static uint32_t ring_run(struct io_uring *ring, enum batch_kind kind,
 
         KV_ASSERT(sqe != NULL);
         if (kind == BATCH_SEND) {
-            io_uring_prep_send(sqe, ops[i].fd, ops[i].data, len, FLAGS);
+            io_uring_prep_send(sqe, ops[i].fd, ops[i].data, len, SEND_FLAGS);
         } else {
-            io_uring_prep_recv(sqe, ops[i].fd, ops[i].data, len, FLAGS);
+            io_uring_prep_recv(sqe, ops[i].fd, ops[i].data, len, RECV_FLAGS);
         }
         io_uring_sqe_set_data(sqe, &ops[i]);
     }

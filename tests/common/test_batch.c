@@ -17,6 +17,16 @@
 static struct batch batch;
 static int pairs[BATCH_OPS_MAX][2];
 
+/* Rejects the flag that only send() needs, as gVisor does. */
+ssize_t recv(int fd, void *data, size_t len, int flags)
+{
+    if ((flags & MSG_NOSIGNAL) != 0) {
+        errno = EINVAL;
+        return -1;
+    }
+    return recvfrom(fd, data, len, flags, NULL, NULL);
+}
+
 /* The sockets are blocking: only the batch's flags keep them from waiting. */
 static int setup_plain(void **state)
 {
