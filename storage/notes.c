@@ -3,7 +3,9 @@
  * Versions of kvd ignore names that they do not know, so optional node-local data can
  * be added without a format change. */
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "common/base/crc.h"
@@ -101,6 +103,25 @@ int note_save(struct store *s, const char *name, struct kv_bytes value)
 static const char place_text[] =
     "kvd tells by this file whether its folder was copied\n";
 
+/* Some file systems claim birth times and report 0 for every file. */
+static bool has_birth_time(const struct statx *about)
+{
+    return (about->stx_mask & STATX_BTIME) != 0 && about->stx_btime.tv_sec != 0;
+}
+
+/* gVisor presents a volume as 9p with such birth times; Linux's 9p claims none. It
+ * numbers inodes anew in each sandbox, and after a write it reports a ctime that differs
+ * from the one on disk. */
+static bool is_gvisor_volume(int dir)
+{
+    struct statx about;
+    struct statfs fs;
+
+    return fstatfs(dir, &fs) == 0 && fs.f_type == V9FS_MAGIC &&
+           statx(dir, ".", 0, STATX_BTIME, &about) == 0 &&
+           (about.stx_mask & STATX_BTIME) != 0 && !has_birth_time(&about);
+}
+
 /* PLACE is written only once, so copying over it shows in its ctime. */
 static void place_file_make(struct lmdb_store *ls)
 {
@@ -109,7 +130,9 @@ static void place_file_make(struct lmdb_store *ls)
     if (fd < 0) {
         return; /* It exists, or the disk is full; the inode checks still apply. */
     }
-    (void)!write(fd, place_text, sizeof place_text - 1);
+    if (!is_gvisor_volume(ls->dir_fd)) {
+        (void)!write(fd, place_text, sizeof place_text - 1);
+    }
     (void)fsync(fd);
     (void)close(fd);
     (void)fsync(ls->dir_fd);
@@ -134,6 +157,9 @@ static uint64_t place_hash(int dir, const char *path, uint64_t seed)
 
 static uint64_t files_hash(int dir, const char *state_file)
 {
+    if (is_gvisor_volume(dir)) {
+        return 0;
+    }
     return place_hash(dir, state_file, place_hash(dir, "log", 0));
 }
 
@@ -158,7 +184,7 @@ static uint64_t stop_hash(const struct lmdb_store *ls)
     struct statx about;
 
     return statx(ls->dir_fd, "STOPPED", 0, STATX_BTIME, &about) == 0 &&
-                   (about.stx_mask & STATX_BTIME) != 0
+                   has_birth_time(&about)
                ? place_hash(ls->dir_fd, "STOPPED", ls->files_place) | 1
                : 0;
 }

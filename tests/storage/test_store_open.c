@@ -4,8 +4,10 @@
 
 #include "tests/lib/store_fixture.h"
 
+#include <linux/magic.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
+#include <sys/vfs.h>
 
 #include "common/base/crc.h"
 #include "common/base/hash.h"
@@ -51,6 +53,18 @@ int statx(int dir, const char *name, int flags, unsigned mask, struct statx *out
     (void)dir, (void)flags, (void)mask;
     *out = born[name[0] == 's'];
     return 0;
+}
+
+static bool is_9p;
+
+int fstatfs(int fd, struct statfs *out)
+{
+    int rc = (int)syscall(SYS_fstatfs, fd, out);
+
+    if (is_9p) {
+        out->f_type = V9FS_MAGIC;
+    }
+    return rc;
 }
 
 struct context {
@@ -288,6 +302,30 @@ static void copy_detection_uses_inodes_and_birth_times(void **state)
         about->stx_btime.tv_nsec += i % 3 == 2;
         assert_int_equal(context_open(l), 0);
         assert_int_equal(l->s->ops->place(l->s) != place, i >= 6 || i % 3 == 0);
+    }
+}
+
+static void copy_detection_ignores_only_the_inodes_of_gvisor(void **state)
+{
+    static const struct {
+        uint32_t mask;
+        bool is_9p, is_copy;
+    } rows[] = {
+        {STATX_INO | STATX_BTIME, true, false},
+        {STATX_INO, true, true},
+        {STATX_INO | STATX_BTIME, false, true},
+    };
+    struct context *l = *state;
+    uint64_t place;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        is_9p = rows[i].is_9p;
+        born[0] = born[1] = (struct statx){.stx_mask = rows[i].mask};
+        assert_int_equal(context_open(l), 0);
+        place = l->s->ops->place(l->s);
+        born[0].stx_ino = born[1].stx_ino = 7;
+        assert_int_equal(context_open(l), 0);
+        assert_int_equal(l->s->ops->place(l->s) != place, rows[i].is_copy);
     }
 }
 
@@ -668,6 +706,7 @@ int main(int argc, char **argv)
         CASE(a_path_that_is_no_dir_is_named),
         CASE(what_cannot_be_written_to_is_named),
         CASE(copy_detection_uses_inodes_and_birth_times),
+        CASE(copy_detection_ignores_only_the_inodes_of_gvisor),
         CASE(a_journal_is_resized_only_if_it_fits),
         CASE(own_files_are_recognized_by_content),
         CASE(each_loss_of_the_log_has_its_message),
