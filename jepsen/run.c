@@ -30,9 +30,9 @@ int64_t run_now_ns(const struct run_loop *l)
 static const char *phase_text(enum run_phase phase)
 {
     static const char *const texts[] = {
-        [RUN_CLEAN] = "clean", [RUN_FAULTS] = "faults", [RUN_HEAL] = "healing",
-        [RUN_QUIET] = "quiet", [RUN_DRAIN] = "drain",   [RUN_FINAL] = "final reads",
-        [RUN_OVER] = "over",
+        [RUN_CONNECT] = "connecting", [RUN_CLEAN] = "clean", [RUN_FAULTS] = "faults",
+        [RUN_HEAL] = "healing",       [RUN_QUIET] = "quiet", [RUN_DRAIN] = "drain",
+        [RUN_FINAL] = "final reads",  [RUN_OVER] = "over",
     };
 
     return texts[phase];
@@ -168,6 +168,9 @@ static void run_on_tick(uv_timer_t *timer)
     struct run_loop *l = timer->data;
     struct run *r = l->r;
 
+    if (l->phase == RUN_CONNECT) {
+        return; /* The tick only ends each UV_RUN_ONCE. */
+    }
     seconds_count(l);
     if (l->phase == RUN_CLEAN && phase_is_over(l, r->o->clean_s * NS_PER_S)) {
         r->times.clean_ns = run_now_ns(l);
@@ -198,7 +201,7 @@ static void run_on_signal(uv_signal_t *handle, int number)
                                           : "SIGTERM";
 
     if (l->target->finishes_after_signal && l->signal_ns == 0) {
-        l->signal_ns = run_now_ns(l);
+        l->signal_ns = uv_hrtime();
         run_cut_short(l, "interrupted by %s", name);
         fprintf(
             stderr,
@@ -206,7 +209,7 @@ static void run_on_signal(uv_signal_t *handle, int number)
             "report\n",
             l->tty ? "\n" : "");
     } else if (l->signal_ns == 0 ||
-               run_now_ns(l) - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
+               uv_hrtime() - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
         snprintf(l->r->error, sizeof l->r->error, "interrupted by %s", name);
         uv_stop(&l->loop);
     }
@@ -235,7 +238,6 @@ static int loop_open(struct run_loop *l)
     l->begin_ns = uv_hrtime();
     l->second_end_ns = NS_PER_S;
     l->tty = isatty(STDOUT_FILENO) == 1;
-    l->workers_options.begin_ns = l->begin_ns;
     uv_timer_init(&l->loop, &l->tick);
     l->tick.data = l;
     signals_open(l);
@@ -265,6 +267,11 @@ static void loop_run(struct run_loop *l)
         snprintf(r->error, sizeof r->error, "cannot create the clients");
     } else {
         uv_timer_start(&l->tick, run_on_tick, RUN_TICK_MS, RUN_TICK_MS);
+        if (l->target->connect != NULL) {
+            l->target->connect(l);
+        }
+        l->begin_ns = l->workers.o.begin_ns = uv_hrtime();
+        l->phase = RUN_CLEAN;
         workers_start(&l->workers);
         uv_run(&l->loop, UV_RUN_DEFAULT);
         if (l->tty && !r->o->quiet) {

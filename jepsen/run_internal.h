@@ -21,6 +21,7 @@ enum {
 };
 
 enum run_phase {
+    RUN_CONNECT,
     RUN_CLEAN,
     RUN_FAULTS,
     RUN_HEAL,
@@ -38,7 +39,7 @@ struct run_loop {
     uv_loop_t loop;
     uv_timer_t tick;
     uv_signal_t signals[3];
-    int64_t signal_ns; /* When the first signal arrived; 0: none has. */
+    uint64_t signal_ns; /* uv_hrtime() of the first signal; 0: none has arrived. */
     /* The target's open() completes these with the endpoints and the login. */
     struct workers_options workers_options;
     struct workers workers;
@@ -56,6 +57,9 @@ struct run_loop {
 struct run_target {
     /* Prepares the cluster. It may fork, because there is no loop or thread yet. */
     void (*open)(struct run_loop *l);
+    /* Connects clients before the run's clock starts, and may run the loop for that.
+     * May be NULL. */
+    void (*connect)(struct run_loop *l);
     /* Runs every 10 ms. It injects faults in RUN_FAULTS, and calls run_heal_begin() and
      * run_heal_end(). */
     void (*tick)(struct run_loop *l);

@@ -284,6 +284,13 @@ static void local_open(struct run_loop *l)
     }
 }
 
+static void local_connect(struct run_loop *l)
+{
+    if (l->r->o->secure) {
+        workers_connect(&l->workers);
+    }
+}
+
 static void local_tick(struct run_loop *l)
 {
     struct local *t = l->state;
@@ -309,4 +316,8 @@ static void local_close(struct run_loop *l)
 }
 
 const struct run_target run_local = {
-    .open = local_open, .tick = local_tick, .close = local_close};
+    .open = local_open,
+    .connect = local_connect,
+    .tick = local_tick,
+    .close = local_close,
+};

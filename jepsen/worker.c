@@ -14,7 +14,8 @@
 
 enum {
     WORKER_TICK_MS = 1,
-    WORKER_CONNECT_MS = 500, /* Or half of the deadline, if that is longer. */
+    WORKER_CONNECT_MS = 500,       /* Or half of the deadline, if that is longer. */
+    WORKER_CONNECT_ERRORS_MAX = 2, /* Per node, in workers_connect(). */
     WORKER_FINAL_DEADLINE_MS = 5000,
     WORKER_FINAL_PAUSE_MS = 100, /* Before a final read is tried again. */
     WORKER_TEXT_BYTES = 200,
@@ -332,6 +333,11 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
     struct workers *all = w->all;
 
     (void)client;
+    if (all->connecting) {
+        all->busy--;
+        all->connects_failed += r->error != 0;
+        return;
+    }
     refusal_note(w, r->error, r->text);
     if ((w->redis != NULL && r->error == KV_ERR_PROTOCOL) ||
         r->error == KV_ERR_DENIED) {
@@ -630,6 +636,10 @@ static int worker_open(struct workers *all, uint32_t number)
     options.retries = 0;
     if (all->o.workload->retries) {
         options.retries = KV_RETRIES_UNLIMITED;
+    } else if (options.tls_dir != NULL || options.secret != NULL) {
+        /* libkv then paces the handshakes after a fault. Without retries it shares no
+         * connection. */
+        options.beside = all->list[0].client;
     }
     options.routing = KV_ROUTE_ENDPOINTS;
     options.seed = all->o.seed + number + 1;
@@ -662,6 +672,36 @@ int workers_open(struct workers *w, const struct workers_options *o)
     w->timer.data = w;
     w->timer_open = true;
     return 0;
+}
+
+void workers_connect(struct workers *w)
+{
+    const struct workload_setup *setup = &w->o.setup;
+    char key[WORKLOAD_PREFIX_BYTES + sizeof "connect"];
+    struct kv_request request;
+    uint32_t next = 0;
+
+    snprintf(key, sizeof key, "%sconnect", w->list[0].work.prefix);
+    request = kv_get(kv_str(key));
+    request.deadline_ms = WORKER_FINAL_DEADLINE_MS;
+    w->connecting = true;
+    while (next < setup->workers &&
+           w->connects_failed < WORKER_CONNECT_ERRORS_MAX * setup->nodes) {
+        while (next < setup->workers && w->busy < setup->nodes) {
+            struct worker *one = &w->list[next++];
+
+            if (one->redis != NULL) {
+                redis_client_start(one->redis, request);
+                w->busy++;
+            } else if (kv_start(one->client, request, worker_on_result, one) == 0) {
+                w->busy++;
+            }
+        }
+        while (w->busy > 0) {
+            uv_run(w->o.loop, UV_RUN_ONCE);
+        }
+    }
+    w->connecting = false;
 }
 
 void workers_start(struct workers *w)

@@ -62,6 +62,8 @@ struct workers {
     struct worker *list; /* [setup.workers] */
     uv_timer_t timer;
     bool timer_open;
+    bool connecting; /* In workers_connect(). */
+    uint32_t connects_failed;
     bool running;          /* Begins operations. */
     bool reading;          /* The final reads; begins those. */
     bool idle_owed;        /* on_idle is still to come. */
@@ -84,6 +86,12 @@ struct workers {
 /* Makes the clients; connects none of them yet.
  * Returns 0; KV_ENOMEM; KV_EINVAL: an endpoint is none. */
 KV_MUST_CHECK int workers_open(struct workers *w, const struct workers_options *o);
+
+/* Runs the loop until each worker has connected and logged in, by a read that is not in
+ * the history. Only one worker per node does so at a time: all TLS handshakes run on
+ * this thread, and together each would time out behind the others. Gives up after a few
+ * errors, which the operations will meet and report. */
+void workers_connect(struct workers *w);
 
 /* Begins operations at the rate. */
 void workers_start(struct workers *w);

@@ -16,7 +16,7 @@ static void on_status(struct kv_client *client, const struct kv_result *r, void 
     (void)client;
     poll->is_in_flight = false;
     /* BUSY comes from a node that is up, such as for a user's rate limit. */
-    if (o->observed != NULL && r->error != KV_ERR_BUSY) {
+    if (o->observed != NULL && o->begin_ns != 0 && r->error != KV_ERR_BUSY) {
         observed_add(o->observed, (uint32_t)(poll - o->polls),
                      r->error == 0 ? r->cluster : NULL, poll->asked_ns, now_ns(o));
     }
@@ -37,6 +37,12 @@ int observer_open(struct observer *o, uv_loop_t *loop, struct login *login)
         o->polls[i] = (struct observer_poll){.observer = o};
         if (kv_new(&options, &o->polls[i].client) != 0) {
             return KV_ENOMEM;
+        }
+    }
+    observer_poll(o);
+    for (uint32_t i = 0; i < o->observed->nodes_count; i++) {
+        while (o->polls[i].is_in_flight) {
+            uv_run(loop, UV_RUN_ONCE);
         }
     }
     return 0;

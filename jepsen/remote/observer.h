@@ -18,13 +18,13 @@ struct observer_poll {
 
 struct observer {
     struct observed *observed; /* NULL: not open. */
-    uint64_t begin_ns;         /* uv_hrtime() of the history's time 0. */
+    uint64_t begin_ns; /* uv_hrtime() of the history's time 0; 0: record nothing. */
     uint32_t deadline_ms;
     struct observer_poll polls[OPTIONS_NODES_MAX];
 };
 
-/* Creates a client for each node of o->observed; the caller sets the fields before
- * `polls`. Returns 0 or KV_ENOMEM. Call observer_close() in either case. */
+/* Creates a client for each node of o->observed, and runs the loop until each has
+ * connected or failed. The caller sets the fields before `polls`. Returns 0 or KV_ENOMEM. Call observer_close() in either case. */
 KV_MUST_CHECK int observer_open(struct observer *o, uv_loop_t *loop,
                                 struct login *login);
 

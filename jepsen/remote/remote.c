@@ -136,6 +136,20 @@ static void remote_open(struct run_loop *l)
     fflush(stdout);
 }
 
+static void remote_connect(struct run_loop *l)
+{
+    struct remote *t = l->state;
+
+    workers_connect(&l->workers);
+    t->observer =
+        (struct observer){.observed = &t->observed,
+                          .deadline_ms = KV_MAX(l->r->o->deadline_ms,
+                                                (uint32_t)REMOTE_STATUS_DEADLINE_MS)};
+    if (observer_open(&t->observer, &l->loop, t->login) != 0) {
+        snprintf(l->r->error, sizeof l->r->error, "cannot create the clients");
+    }
+}
+
 /* ---- during the run ---- */
 
 /* After a normal close, the kernel would keep retransmitting a write that a fault has
@@ -153,17 +167,7 @@ static void connection_reset_on_close(uv_handle_t *handle, void *unused)
 
 static void poll_tick(struct remote *t, struct run_loop *l)
 {
-    if (t->observer.observed == NULL) {
-        t->observer = (struct observer){
-            .observed = &t->observed,
-            .begin_ns = l->begin_ns,
-            .deadline_ms =
-                KV_MAX(l->r->o->deadline_ms, (uint32_t)REMOTE_STATUS_DEADLINE_MS)};
-        if (observer_open(&t->observer, &l->loop, t->login) != 0) {
-            snprintf(l->r->error, sizeof l->r->error, "cannot create the clients");
-            return;
-        }
-    }
+    t->observer.begin_ns = l->begin_ns;
     t->poll_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
     observer_poll(&t->observer);
     uv_walk(&l->loop, connection_reset_on_close, NULL);
@@ -328,6 +332,7 @@ static void remote_close(struct run_loop *l)
 
 const struct run_target remote_target = {
     .open = remote_open,
+    .connect = remote_connect,
     .tick = remote_tick,
     .stop = remote_stop,
     .close = remote_close,

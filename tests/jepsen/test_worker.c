@@ -114,6 +114,30 @@ static void operations_come_at_the_rate_and_end_once(void **state)
     assert_true(workers.ok_by_f[HISTORY_CAS] > 0);
 }
 
+static void workers_connect_before_their_first_operation(void **state)
+{
+    (void)state;
+    open_workers("register", 8, 1000);
+    workers_connect(&workers);
+    assert_int_equal(fake_server_requests(server, RPC_HELLO), 8);
+    assert_int_equal(history.count, 0);
+    work_for(100);
+    assert_int_equal(fake_server_requests(server, RPC_HELLO), 8);
+}
+
+static void connecting_gives_up_after_two_errors_per_node(void **state)
+{
+    const struct fake_step step = {
+        .method = RPC_KV_GET, .action = FAKE_DROP_DONE, .times = 8};
+
+    (void)state;
+    fake_server_script(server, step);
+    open_workers("register", 8, 1000);
+    workers_connect(&workers);
+    assert_int_equal(fake_server_requests(server, RPC_KV_GET), 2);
+    assert_int_equal(history.count, 0);
+}
+
 static void an_unknown_outcome_ends_the_process_not_the_worker(void **state)
 {
     const struct fake_step step = {
@@ -263,6 +287,8 @@ int main(int argc, char **argv)
     const struct sigaction ignore = {.sa_handler = SIG_IGN};
     const struct CMUnitTest tests[] = {
         CASE(operations_come_at_the_rate_and_end_once),
+        CASE(workers_connect_before_their_first_operation),
+        CASE(connecting_gives_up_after_two_errors_per_node),
         CASE(an_unknown_outcome_ends_the_process_not_the_worker),
         CASE(a_new_process_says_whose_token_it_goes_on_with),
         CASE(a_refusal_is_a_failure_of_the_same_process),
