@@ -13,6 +13,8 @@
 #   deb-test   what tests in empty Debian roots need
 #   bench      what `make bench-versus` needs
 #   etcd       etcd, unpacked into $BUILD/tools
+#   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
+#              without micromamba, their test is skipped
 #   tools      etcd, promtool and npm packages, unpacked into $BUILD/tools; a test
 #              is skipped if its tool cannot be downloaded
 #
@@ -38,6 +40,7 @@ npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
 want=
 want_tools=
 want_etcd=
+want_kubernetes=
 kinds=
 for kind in "${@:-build}"; do
   case $kind in
@@ -61,11 +64,24 @@ for kind in "${@:-build}"; do
       ;;
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
+    kubernetes) want_kubernetes=1 && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|bench|etcd|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|bench|etcd|kubernetes|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
+
+tools=${BUILD:-build}/tools
+
+# Debian has no package of the Kubernetes servers.
+if [ -n "$want_kubernetes" ] && [ ! -x "$tools/kubernetes/bin/kube-apiserver" ]; then
+  mkdir -p "$tools" || exit 1
+  if ! micromamba create -y -p "$(realpath "$tools")/kubernetes" --override-channels -c conda-forge \
+    kubernetes-server kubernetes-client etcd > "$tools/kubernetes.log" 2>&1; then
+    rm -rf "$tools/kubernetes"
+    echo "deps: micromamba is missing or cannot install kubernetes-server; see $tools/kubernetes.log" >&2
+  fi
+fi
 
 # On other systems the Makefile names a library that pkg-config does not find.
 command -v dpkg-query > /dev/null || exit 0
@@ -126,7 +142,6 @@ if [ -n "$missing" ]; then
 fi
 
 [ -n "$want_tools$want_etcd" ] || exit 0
-tools=${BUILD:-build}/tools
 mkdir -p "$tools" || exit 1
 
 # unpack PACKAGE DIR: a Debian package's files, without its service or its scripts.

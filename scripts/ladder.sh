@@ -90,6 +90,9 @@ tier_long() {
   if part packages; then
     stage deb - deb-test
   fi
+  if part kubernetes; then
+    stage kubernetes - kubernetes-test
+  fi
   if part lint; then
     stage lint - lint
     stage selftest - selftest

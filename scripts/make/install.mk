@@ -13,6 +13,8 @@ SHARED := 644:$(O)/share/kvd.8:MANDIR:man8/kvd.8 644:$(O)/share/kvd.conf.5:MANDI
   644:$(O)/share/kvctl.bash:DATADIR:bash-completion/completions/kvctl \
   644:$(O)/share/kvctl.fish:DATADIR:fish/vendor_completions.d/kvctl.fish \
   $(foreach f,$(wildcard ops/alerts*.yml),644:$(f):DATADIR:kvd/$(notdir $(f))) \
+  $(foreach f,$(wildcard ops/kubernetes/*.yaml ops/kubernetes/*/*.yaml),644:$(f):DATADIR:$(f:ops/%=kvd/%)) \
+  755:ops/kubernetes/rollout.sh:DATADIR:kvd/kubernetes/rollout.sh \
   $(foreach f,$(wildcard ops/*.py),755:$(f):DATADIR:kvd/$(notdir $(f)))
 SERVICE := $(foreach f,$(wildcard ops/*.service ops/*.timer),644:$(f):UNITDIR:$(notdir $(f))) \
   755:ops/restart.sh:PREFIX:lib/kvd/restart 644:ops/sysusers.conf:PREFIX:lib/sysusers.d/kvd.conf
@@ -20,7 +22,7 @@ part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist wheel deb deb-test debian-test
+.PHONY: install install-service uninstall dist wheel deb deb-test debian-test kubernetes-test
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -47,7 +49,8 @@ install-service: install ## install, and add the systemd units, the user kvd and
 uninstall: ## remove the installed files, except the configuration and the data
 	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
 	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
-	$(Q)rmdir '$(DESTDIR)$(DATADIR)/kvd' '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
+	$(Q)rmdir $(foreach d,kvd/kubernetes/base kvd/kubernetes/tls kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
+	  '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
 	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
 	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
@@ -68,6 +71,10 @@ deb: ## build the Debian packages kvd, kvctl, libkv0, libkv-dev and python3-kvd 
 deb-test: ## install, upgrade, remove and purge the Debian packages in an empty root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
+
+kubernetes-test: ## apply ops/kubernetes to a real API server and controller manager; needs micromamba
+	@BUILD='$(BUILD)' scripts/deps.sh kubernetes
+	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/e2e/kubernetes.sh
 
 debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb; README_USER=root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test

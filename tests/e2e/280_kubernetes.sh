@@ -1,67 +1,162 @@
 #!/bin/bash
-# tests/e2e/280_kubernetes.sh - the pod command of docs/kubernetes.md bootstraps a cluster and adds a node.
+# tests/e2e/280_kubernetes.sh - the pod commands of ops/kubernetes/ bootstrap, scale, back up and recover a cluster.
 #
-# Each pod is a network namespace on one bridge, all inside a namespace of this script.
-# A hosts file has the names that the headless service would provide.
+# Each pod is a network namespace on one bridge, all inside the namespace of this script.
+# A hosts file has the names that the headless service would provide, and pod.py mounts
+# the volumes. kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
+tests=$((${KV_TEST_LONG:-0} ? 20 : 14))
 if [ -z "${KVD_PODS:-}" ]; then
-  plan 7
-  if ! unshare -mn true 2> /dev/null || ! command -v ip > /dev/null; then
-    for i in 1 2 3 4 5 6 7; do skip "kubernetes $i" "no network namespaces here"; done
+  plan $tests
+  if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
+    skip_all $tests kubernetes "needs network namespaces and python3-yaml"
     done_testing
-    exit
   fi
   KVD_PODS=1 unshare -mn "$BASH" "$0"
   exit
 fi
 
-# The lines after "- |", without their indentation.
-awk '/^ *- \|$/ { on = 1; next } on && !/^          / { exit } on { sub(/^ +/, ""); print }' \
-  docs/kubernetes.md > "$work/command"
-domain=kvd.default.svc.cluster.local
-for i in 0 1 2 3; do echo "10.77.0.1$i kvd-$i.$domain"; done > "$work/hosts"
+must install -D -t "$work/image" "$BIN/kvd" "$BIN/kvctl" ops/kvd.conf
+install -m 644 /dev/null "$work/hosts"
 must mount --bind "$work/hosts" /etc/hosts
 ip link add br0 type bridge
-ip addr add 10.77.0.1/24 dev br0
+ip addr add 10.77.0.1/16 dev br0
 ip link set br0 up
 ip link set lo up
-pods=()
-pod() {
-  mkdir -p "$work/pod$1"
-  # shellcheck disable=SC2016 # The pod's shell is to read it.
-  HOSTNAME=kvd-$1 PATH=$BIN:$PATH unshare -mn sh -c '
-    mount --bind "$1" /mnt && mkdir -p /mnt/data && cd /mnt
-    until ip link show eth0 > /dev/null 2>&1; do sleep 0.05; done
-    ip link set lo up; ip addr add "$2/24" dev eth0; ip link set eth0 up
-    sed "s,/data/kvd,/mnt&,; s,/join/,/mnt&," "$3" > /mnt/command; exec sh /mnt/command' \
-    pod "$work/pod$1" "10.77.0.1$1" "$work/command" > "$work/log$1" 2>&1 &
-  pods[$1]=$!
-  in_pod() { [ "$(readlink "/proc/${pods[$1]}/ns/net")" != "$(readlink /proc/self/ns/net)" ]; }
-  within 10 in_pod "$1" || return
-  ip link add "pod$1" master br0 type veth peer name eth0 netns "${pods[$1]}"
-  ip link set "pod$1" up
-}
-ready() { curl -fsS --max-time 60 "http://kvd-$1.$domain:7412/readyz"; }
-lives() { curl -fsS --max-time 60 "http://kvd-$1.$domain:7412/livez"; }
-export KVCTL_ENDPOINTS=kvd-0.$domain:7410,kvd-1.$domain:7410,kvd-2.$domain:7410
+pods=() networks=() subnet=0
 
-must pod 0
+# use_namespace NAME VARIANT: creates the networks of four pods.
+use_namespace() {
+  local i
+  home=$work/$1 variant=$2 domain=kvd.$1.svc.cluster.local subnet=$((subnet + 1))
+  mkdir -p "$home"/kvd-{join,offline,tls,login}
+  is_unshared() { ! [ "/proc/$1/ns/net" -ef /proc/self/ns/net ]; }
+  for i in 0 1 2 3; do
+    echo "10.77.$subnet.1$i kvd-$i.$domain" >> "$work/hosts"
+    unshare -n sleep 3600 &
+    networks[i]=$!
+    must within 10 is_unshared $!
+    must ip link add "pod$subnet$i" up master br0 type veth peer name eth0 netns $!
+    must nsenter -n -t $! sh -ec "ip link set lo up; ip addr add 10.77.$subnet.1$i/16 dev eth0; ip link set eth0 up"
+  done
+}
+container() { exec nsenter -n -t "${networks[$1]}" unshare -m "$python" "$e2e/pod.py" "$variant" "$home" "kvd-$1" "${@:2}"; }
+in_pod() { (container "$@"); }
+start() {
+  local i
+  for i; do
+    container "$i" > "$home/log$i" 2>&1 &
+    pods[i]=$!
+  done
+}
+stop() {
+  local i
+  for i; do kill "${pods[i]}"; done
+  for i; do wait "${pods[i]}" || return; done
+}
+# each COMMAND POD...
+each() {
+  local i
+  for i in "${@:2}"; do "$1" "$i" || return; done
+}
+ready() { curl -fsS --noproxy '*' --max-time 60 "http://kvd-$1.$domain:7412/readyz"; }
+lives() { curl -fsS --noproxy '*' --max-time 60 "http://kvd-$1.$domain:7412/livez"; }
+is_offline() { grep 'kept stopped' "$home/log$1" && ! lives "$1"; }
+kvctl() { in_pod 0 kvctl --timeout 1m "$@"; }
+offline() { in_pod "$1" kvd --data-dir /data/kvd "${@:2}"; }
+add_node() { kvctl node add "$1" --listen "kvd-3.$domain:7410" | grep -oP -- '--join \K\S+' > "$home/kvd-join/kvd-3"; }
+back_up() { unshare -m "$python" "$e2e/pod.py" "$variant" "$home" kvd-backup && grep greeting "$home"/kvd-backup/kvd/*.jsonl; }
+show_logs() { [ $test_failed -eq 0 ] || tail -n 8 "$work"/*/log? | sed 's/^/# /'; }
+at_exit show_logs
+
+use_namespace shop base
+for i in 0 1 2; do echo "10.77.1.1$i kvd-$i.kvd"; done >> "$work/hosts" # The resolver's search path.
+start 0
 ok "the first pod is live" within 20 lives 0
 exits "it is not ready alone, which is why the pods must start in Parallel" 22 ready 0
-must pod 1
-must pod 2
-all_ready() { ready 0 && ready 1 && ready 2; }
-ok "all pods become ready once they are connected" within 30 all_ready
-ok "clients write by the pods' names" "$BIN/kvctl" --timeout 1m put greeting hello
-is "and read" hello "$BIN/kvctl" --timeout 1m get greeting
+start 1 2
+ok "all pods become ready once they are connected" within 30 each ready 0 1 2
+ok "kvctl writes from within a pod" kvctl put greeting hello
 is "HTTP clients read by the service's name" hello \
-  curl -fsS --max-time 60 --resolve "$domain:7410:10.77.0.10" "http://$domain:7410/v1/kv/greeting"
-mkdir -p "$work/pod3/join"
-"$BIN/kvctl" --timeout 1m node add 4 --listen "kvd-3.$domain:7410" | sed -n 's/.*--join //p' > "$work/pod3/join/kvd-3"
-must pod 3
-ok "a fourth pod joins with the same command" within 30 ready 3
-[ $test_failed -eq 0 ] || for i in 0 1 2; do tail -n 5 "$work/log$i" | sed "s/^/# pod $i: /"; done
-kill "${pods[@]}"
-wait
+  curl -fsS --noproxy '*' --max-time 60 --resolve "$domain:7410:10.77.1.10" "http://$domain:7410/v1/kv/greeting"
+ok "the backup job writes a backup" back_up
+must add_node 7
+start 3
+ok "a fourth pod joins, with any node ID" within 30 ready 3
+
+must stop 1
+touch "$home/kvd-offline/kvd-1"
+start 1
+ok "kvd-offline keeps a node stopped" within 20 is_offline 1
+ok "offline commands run in its pod" offline 1 --report
+rm "$home/kvd-offline/kvd-1"
+ok "the node starts once that is deleted" within 30 ready 1
+
+if [ "${KV_TEST_LONG:-0}" = 1 ]; then
+  # The command that rollout.sh passes to `kubectl exec POD -c kvd --`.
+  exec_in_pod() { in_pod "${2#kvd-}" "${@:6}"; }
+  eval "kubectl=(exec_in_pod); $(sed -n '/^check_without()/,/^}/p' ops/kubernetes/rollout.sh)"
+  ok "the check of rollout.sh passes in an initial and in an added pod" within 60 each check_without kvd-0 kvd-3
+
+  # recover COMMAND POD...: starts the pods offline, runs COMMAND for each, and reads a key.
+  recover() {
+    touch "$home/kvd-offline/all"
+    start "${@:2}"
+    within 20 each is_offline "${@:2}" >&2 && each "$@" >&2 && rm "$home/kvd-offline/all" &&
+      within 60 each ready "${@:2}" && [ "$(kvctl get greeting)" = hello ]
+  }
+  restored() { offline "$1" --restored; }
+  trusted() { offline "$1" --trusted; }
+  cloned() { offline "$1" --clone staging; }
+  must stop 0 1 2 3
+  ok "the pods serve after --restored" recover restored 0 1 2 3
+  must stop 0 1 2 3
+  must cp -a "$home" "$work/staging"
+  must cp -a "$home" "$work/moved"
+  rm -r "$home" && mv "$work/moved" "$home"
+  ok "three of four copied volumes serve after --trusted" recover trusted 0 1 2
+  must stop 0 1 2
+
+  use_namespace staging base
+  ok "copies in another namespace serve after --clone" recover cloned 0 1 2 3
+  names_only_staging() { kvctl status > "$work/status" && grep kvd-3.kvd.staging "$work/status" && ! grep kvd.shop "$work/status"; }
+  ok "all their addresses are in that namespace" within 30 names_only_staging
+  must stop 0 1 2 3
+  rescued() {
+    [ -e "$work/plan" ] || { offline 0 --report > "$work/n1.json" && offline 1 --report > "$work/n2.json" &&
+      "$BIN/kvctl" rescue plan --lost 3,7 "$work"/n[12].json > "$work/plan"; } || return
+    in_pod "$1" sh -c 'cat > /tmp/plan && kvd --data-dir /data/kvd --rescue /tmp/plan' < "$work/plan"
+  }
+  ok "two of four pods serve after --rescue" recover rescued 0 1
+  must stop 0 1
+else
+  must stop 0 1 2 3
+fi
+
+use_namespace vault tls
+# add_certificate POD NODE
+add_certificate() {
+  cp "$work/prod/node$2/ca.crt" "$home/kvd-tls/" &&
+    cp "$work/prod/node$2/tls.crt" "$home/kvd-tls/kvd-$1.crt" && cp "$work/prod/node$2/tls.key" "$home/kvd-tls/kvd-$1.key"
+}
+must "$BIN/kvctl" cert create "$work/prod" kvd-{0,1,2}."$domain"
+for i in 0 1 2; do must add_certificate $i $((i + 1)); done
+start 0 1 2
+ok "the pods of the TLS variant become ready" within 30 each ready 0 1 2
+exits "they refuse a client without a login" 6 "$BIN/kvctl" --endpoints "kvd-0.$domain:7410" get greeting
+must in_pod 0 tar -x -C /dev/shm < <(tar -c -C "$work/prod" root)
+must kvctl --context /dev/shm/root user add ops admin read,watch:
+must kvctl --context /dev/shm/root put greeting hello
+must "$BIN/kvctl" cert user "$work/prod" ops
+# The files of a mounted Secret are symbolic links.
+must install -D -t "$home/kvd-login/..data" "$work/prod/user-ops"/*
+must ln -sr "$home/kvd-login/..data"/* "$home/kvd-login/"
+ok "the backup job logs in" back_up
+must add_node 4
+must "$BIN/kvctl" cert node "$work/prod" 4 "kvd-3.$domain"
+must add_certificate 3 4
+start 3
+ok "a fourth pod joins with a certificate that was added to the Secret" within 30 ready 3
+must stop 0 1 2 3
 done_testing
