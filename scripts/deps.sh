@@ -11,6 +11,7 @@
 #   deb        what `make deb` needs
 #   wheel      what `make wheel` needs
 #   deb-test   what tests in empty Debian roots need
+#   arm64      clang and qemu-user, and the libraries for arm64, unpacked into $BUILD/tools
 #   bench      what `make bench-versus` needs
 #   etcd       etcd, unpacked into $BUILD/tools
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
@@ -62,11 +63,12 @@ for kind in "${@:-build}"; do
       want="$want lintian mmdebstrap iproute2 e2fsprogs"
       [ "$(uname -m)" != x86_64 ] || want="$want qemu-system-x86"
       ;;
+    arm64) want="$want $build_packages clang lld qemu-user" ;;
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
     kubernetes) want_kubernetes=1 && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|bench|etcd|kubernetes|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|arm64|bench|etcd|kubernetes|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
@@ -139,6 +141,16 @@ if [ -n "$missing" ]; then
     exit 2
   fi
   rm -f "$log"
+fi
+
+# The sudo line above must write nothing into the tree, and sudo does not pass BUILD on.
+if [[ "$kinds " == *" arm64 "* && -n ${BUILD:-} ]]; then
+  libraries=()
+  for p in $build_packages; do
+    p=$(available "$p")
+    [[ $p != gcc && $p != *-dev ]] || libraries+=("$p") # gcc brings libgcc.
+  done
+  "$(dirname "$0")/sysroot.sh" arm64 "$BUILD/tools/arm64" "${libraries[@]}" || exit 2
 fi
 
 [ -n "$want_tools$want_etcd" ] || exit 0

@@ -93,6 +93,9 @@ tier_long() {
   if part kubernetes; then
     stage kubernetes - kubernetes-test
   fi
+  if part arm64; then
+    stage arm64 - arm64-test
+  fi
   if part lint; then
     stage lint - lint
     stage selftest - selftest
