@@ -67,7 +67,7 @@ kvctl() { in_pod 0 kvctl --timeout 1m "$@"; }
 offline() { in_pod "$1" kvd --data-dir /data/kvd "${@:2}"; }
 add_node() { kvctl node add "$1" --listen "kvd-3.$domain:7410" | grep -oP -- '--join \K\S+' > "$home/kvd-join/kvd-3"; }
 back_up() { unshare -m "$python" "$e2e/pod.py" "$variant" "$home" kvd-backup && grep greeting "$home"/kvd-backup/kvd/*.jsonl; }
-show_logs() { [ $test_failed -eq 0 ] || tail -n 8 "$work"/*/log? | sed 's/^/# /'; }
+show_logs() { [ "$test_failed" -eq 0 ] || tail -n 8 "$work"/*/log? | sed 's/^/# /'; }
 at_exit show_logs
 
 use_namespace shop base

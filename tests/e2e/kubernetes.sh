@@ -24,7 +24,7 @@ serve() {
   disown $!
   at_exit kill -KILL $!
 }
-show_logs() { [ $test_failed -eq 0 ] || tail -n 8 "$work"/*.log | sed 's/^/# /'; }
+show_logs() { [ "$test_failed" -eq 0 ] || tail -n 8 "$work"/*.log | sed 's/^/# /'; }
 at_exit show_logs
 export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache
 etcd=http://127.0.0.1:$(client_port 1) etcd_peer=http://127.0.0.1:$(peer_port 1) token=$(openssl rand -hex 16)
@@ -147,13 +147,13 @@ complete_rollout() {
   local first second ready i
   rollout --wait 300 & first=$!
   rollout --wait 300 & second=$!
-  while kill -0 $first 2> /dev/null; do
+  while kill -0 "$first" 2> /dev/null; do
     sleep 2 # Gives the rollouts time to stop a second pod.
     ready=$(ready_pods)
     [[ $ready == *' '* ]] || { echo "ready: $ready" && return 1; }
-    for i in 0 1 2; do [[ $ready == *$i* ]] || set_ready True $i; done
+    for i in 0 1 2; do [[ $ready == *$i* ]] || set_ready True "$i"; done
   done
-  wait $first && wait $second && within 30 has statefulset '.status.updatedReplicas == 3'
+  wait "$first" && wait "$second" && within 30 has statefulset '.status.updatedReplicas == 3'
 }
 ok "two concurrent rollouts replace all pods, one at a time" complete_rollout
 
