@@ -110,8 +110,8 @@ static bool has_birth_time(const struct statx *about)
 }
 
 /* gVisor presents a volume as 9p with such birth times; Linux's 9p claims none. It
- * numbers inodes anew in each sandbox, and after a write it reports a ctime that differs
- * from the one on disk. */
+ * numbers inodes anew in each sandbox, and after a write it reports a ctime that
+ * differs from the one on disk. */
 static bool is_gvisor_volume(int dir)
 {
     struct statx about;

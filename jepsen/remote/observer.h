@@ -24,7 +24,8 @@ struct observer {
 };
 
 /* Creates a client for each node of o->observed, and runs the loop until each has
- * connected or failed. The caller sets the fields before `polls`. Returns 0 or KV_ENOMEM. Call observer_close() in either case. */
+ * connected or failed. The caller sets the fields before `polls`. Returns 0 or
+ * KV_ENOMEM. Call observer_close() in either case. */
 KV_MUST_CHECK int observer_open(struct observer *o, uv_loop_t *loop,
                                 struct login *login);
 
