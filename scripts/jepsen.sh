@@ -73,7 +73,7 @@ secure-certs append certs,partition:one 3 --secure
 secure-users watch users,kill:one 3 --secure
 END
   # One fault each: it lasts as long as its checkers need.
-  local nodes one='--time 4 --clean 3 --interval 60 --fault-ms 1 --quiet 1 --rate 300'
+  local nodes order one='--time 4 --clean 3 --interval 60 --fault-ms 1 --quiet 1 --rate 300'
   for nodes in 3 5; do
     cat << END
 sick-full-$nodes set sick:full $nodes $one
@@ -84,6 +84,9 @@ copy-twin-$nodes set twin:same $nodes $one
 copy-moved-$nodes set twin:moved $nodes $one
 copy-revert-$nodes revisions revert $nodes $one
 END
+  done
+  for order in first last first-marked last-marked; do
+    echo "copy-later-$order revisions revert:later-$order 4 --replicas 3 $one"
   done
 }
 

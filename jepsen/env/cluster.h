@@ -78,6 +78,7 @@ struct cluster_role {
     bool held;       /* cluster_start() passes it over. */
     bool old;        /* It runs kvd_old. */
     bool leaving;    /* It may end unasked with status 0: see `leaves`. */
+    bool is_refused; /* It may exit unasked with any status. */
     bool uses_names; /* Its flags list host names; all nodes must agree. */
     bool is_eager;   /* It checkpoints and scrubs about once a second. */
     uint32_t secret; /* Not 0: it is started with --join, and this secret. */

@@ -145,9 +145,9 @@ KV_MUST_CHECK int fault_restore(struct cluster *c, uint32_t node);
 /* Empties the data folder of a node that is down. */
 KV_MUST_CHECK int fault_wipe(struct cluster *c, uint32_t node);
 
-/* Runs `kvd --back-to-0.1` on the data folder of a node that is down; what it says goes
- * to the node's log. 0, KV_EINVAL, KV_EIO. */
-KV_MUST_CHECK int fault_back(struct cluster *c, uint32_t node);
+/* Runs kvd with `flag`, such as "--restored", on the data folder of a node that is
+ * down; what it says goes to the node's log. 0, KV_EINVAL, KV_EIO. */
+KV_MUST_CHECK int fault_offline(struct cluster *c, uint32_t node, const char *flag);
 
 /* Puts a copy of `from`'s data folder in place of node's, which is down; shared: a
  * link to the very folder. 0, KV_EINVAL, KV_EIO. */

@@ -188,11 +188,11 @@ int fault_wipe(struct cluster *c, uint32_t node)
     return rc;
 }
 
-int fault_back(struct cluster *c, uint32_t node)
+int fault_offline(struct cluster *c, uint32_t node, const char *flag)
 {
     char data[CLUSTER_PATH_BYTES];
     char log[CLUSTER_PATH_BYTES];
-    const char *const argv[] = {c->kvd, "--data-dir", data, "--back-to-0.1", NULL};
+    const char *const argv[] = {c->kvd, "--data-dir", data, flag, NULL};
     posix_spawn_file_actions_t files;
     int status = 0;
     pid_t pid;
@@ -215,7 +215,7 @@ int fault_back(struct cluster *c, uint32_t node)
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
     }
     if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) {
-        return cluster_fail(c, KV_EIO, "--back-to-0.1 failed, see %.200s", log);
+        return cluster_fail(c, KV_EIO, "%s failed, see %.200s", flag, log);
     }
     return 0;
 }

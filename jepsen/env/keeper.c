@@ -306,6 +306,9 @@ static bool ended_as_asked(const struct child *c, int status)
     if (WIFEXITED(status) && WEXITSTATUS(status) == KEEPER_EXIT_POINT) {
         return true; /* A node ends at a failpoint only if the run armed it. */
     }
+    if (WIFEXITED(status) && c->seen.role.is_refused) {
+        return true;
+    }
     return c->expected && (WIFSIGNALED(status) ? WTERMSIG(status) == SIGKILL ||
                                                      WTERMSIG(status) == SIGTERM
                                                : WEXITSTATUS(status) == 0);

@@ -47,7 +47,7 @@ static const struct task_stage replace_stages[] = {
 
 /* ---- removing and adding a node ---- */
 
-static bool node_mark_leaving(struct nemesis *n, struct task *t)
+bool member_mark_leaving(struct nemesis *n, struct task *t)
 {
     struct cluster_node_info info;
 
@@ -60,7 +60,7 @@ static bool node_mark_leaving(struct nemesis *n, struct task *t)
 
 /* If an earlier attempt succeeded but its response was lost, the retry is refused; the
  * map then decides. */
-static bool node_remove(struct nemesis *n, struct task *t)
+bool member_remove(struct nemesis *n, struct task *t)
 {
     const struct kv_result *r;
     bool is_in = false;
@@ -79,16 +79,8 @@ static bool node_remove(struct nemesis *n, struct task *t)
     return !is_in;
 }
 
-/* Waits for the removed node to exit. If another fault kills it first, it is restarted
- * and must discover its removal. */
-static bool node_leave(struct nemesis *n, struct task *t)
+bool member_empty(struct nemesis *n, struct task *t)
 {
-    struct cluster_node_info info;
-
-    cluster_node(n->c, t->node, &info);
-    if (info.leaves == t->leaves) {
-        return task_wait(t, "the removed node has not exited with status 0");
-    }
     t->secret = (uint32_t)prng_between(&t->prng, 1, UINT32_MAX);
     if (!disk_empty(n, t)) {
         return false;
@@ -98,7 +90,20 @@ static bool node_leave(struct nemesis *n, struct task *t)
     return true;
 }
 
-static bool node_add(struct nemesis *n, struct task *t)
+/* Waits for the removed node to exit. If another fault kills it first, it is restarted
+ * and must discover its removal. */
+bool member_leave(struct nemesis *n, struct task *t)
+{
+    struct cluster_node_info info;
+
+    cluster_node(n->c, t->node, &info);
+    if (info.leaves == t->leaves) {
+        return task_wait(t, "the removed node has not exited with status 0");
+    }
+    return member_empty(n, t);
+}
+
+bool member_add(struct nemesis *n, struct task *t)
 {
     struct cluster_node_info info;
 
@@ -108,12 +113,12 @@ static bool node_add(struct nemesis *n, struct task *t)
 }
 
 static const struct task_stage remove_stages[] = {
-    {"counted", task_count},       {"replicas-set", task_copies_change},
-    {"chosen", node_mark_leaving}, {"removed", node_remove},
-    {"ended", node_leave},         {"due", task_is_over},
-    {"added", node_add},           {"joined", task_settle},
-    {"given-work", task_has_work}, {"replicas-back", task_copies_restore},
-    {"settled", task_settle},      {NULL, NULL},
+    {"counted", task_count},         {"replicas-set", task_copies_change},
+    {"chosen", member_mark_leaving}, {"removed", member_remove},
+    {"ended", member_leave},         {"due", task_is_over},
+    {"added", member_add},           {"joined", task_settle},
+    {"given-work", task_has_work},   {"replicas-back", task_copies_restore},
+    {"settled", task_settle},        {NULL, NULL},
 };
 
 /* ---- changing the replication factor ---- */

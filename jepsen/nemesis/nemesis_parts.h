@@ -122,6 +122,16 @@ bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out
 
 void nemesis_sleep_ms(uint32_t ms);
 
+/* ---- members.c: stages that remove the task's node and add it again ---- */
+
+bool member_mark_leaving(struct nemesis *n, struct task *t);
+bool member_remove(struct nemesis *n, struct task *t);
+/* Waits for the removed node to exit, and calls member_empty(). */
+bool member_leave(struct nemesis *n, struct task *t);
+/* Holds the node down, empties its directory, and draws its next join secret. */
+bool member_empty(struct nemesis *n, struct task *t);
+bool member_add(struct nemesis *n, struct task *t);
+
 /* ---- tolerated.c: for faults that leave a healthy majority ---- */
 
 /* For `open`: these kinds run alone, without TLS, on at least three nodes. */

@@ -53,7 +53,7 @@ uint32_t task_excused(struct nemesis *n)
         return 0;
     }
     role = role_of(n, n->task.node);
-    return role.held || role.leaving ? CLUSTER_BIT(n->task.node) : 0;
+    return role.held || role.leaving || role.is_refused ? CLUSTER_BIT(n->task.node) : 0;
 }
 
 /* ---- for the actions ---- */

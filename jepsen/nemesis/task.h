@@ -50,6 +50,9 @@ struct task {
     bool adds;         /* groups: the job adds groups; otherwise it removes some. */
     bool retires;      /* groups: the job ends by retiring groups. */
     bool is_requested; /* groups: a request for the job has been sent. */
+    bool starts_first; /* revert: the later node starts before the restored ones. */
+    bool is_marked;    /* revert: `kvd --restored` runs on the later node too. */
+    long log_bytes;    /* revert: the size of that node's log before it starts. */
 };
 
 /* ---- for the nemesis ---- */

@@ -46,7 +46,7 @@ static bool node_swap(struct nemesis *n, struct task *t, uint32_t node)
 
     t->node = node;
     if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0 ||
-        (role.old && fault_back(n->c, t->node) != 0)) {
+        (role.old && fault_offline(n->c, t->node, "--back-to-0.1") != 0)) {
         return task_break(t, "%s", cluster_error(n->c));
     }
     cluster_role_set(n->c, t->node, &role);
