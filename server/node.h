@@ -321,7 +321,9 @@ struct node {
     bool decoder_open;
     bool in_turn_end; /* node_turn_end() is on the stack. */
 
-    char waiting_for[160]; /* What a starting node waits for; "" when nothing. */
+    /* Why this node does not serve, as "CONDITION; REMEDY", or "". /readyz, the
+     * metrics, `kvctl status` and `kvctl check` all report it. */
+    char waiting_for[256];
 };
 
 /* ---- life ---- */

@@ -6,11 +6,20 @@
 #include "rpc/pack.h"
 #include "rpc/scan.h"
 #include "rpc/unpack.h"
+#include "rpc/user.h"
 
 const uint64_t diag_bucket_us[DIAG_BUCKETS] = {
     100,   250,   500,    1000,   2500,    5000,     10000,
     25000, 50000, 100000, 250000, 1000000, 10000000, UINT64_MAX,
 };
+
+uint64_t diag_connections_limit(uint64_t connections_max, uint64_t auth)
+{
+    /* A quarter is reserved for logins and administrators. */
+    return auth == RPC_AUTH_REQUIRED && connections_max > 1
+               ? connections_max - KV_MAX(connections_max / 4, 1)
+               : connections_max;
+}
 
 const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes)
 {
@@ -102,7 +111,8 @@ SHAPE(peer_shape, diag_peer, false,
       PLAIN(diag_peer, is_heard, FLAG),
       PLAIN(diag_peer, silent_ms, NUMBER),
       PLAIN(diag_peer, trouble, TEXT),
-      PLAIN(diag_peer, twin, TEXT));
+      PLAIN(diag_peer, twin, TEXT),
+      PLAIN(diag_peer, source, TEXT));
 
 SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, group, NUMBER),
@@ -136,6 +146,8 @@ SHAPE(diag_shape, diag, false,
       PLAIN(diag, level_max, NUMBER),
       PLAIN(diag, epoch, NUMBER),
       PLAIN(diag, uptime_ms, NUMBER),
+      PLAIN(diag, waiting, TEXT),
+      PLAIN(diag, trusts_data, FLAG),
       PLAIN(diag, is_stopping, FLAG),
       PLAIN(diag, wants_to_lead, FLAG),
       PLAIN(diag, wall_at_ms, NUMBER),
@@ -252,6 +264,7 @@ SHAPE(report_shape, diag_report, false,
       {NAMED(diag_report, created_at_ms, NUMBER, "founded_at_ms")},
       PLAIN(diag_report, keeps_notes, FLAG),
       PLAIN(diag_report, is_restoring, FLAG),
+      PLAIN(diag_report, awaits_admission, FLAG),
       LIST(diag_report, nodes, node_shape, KV_NODES_MAX),
       LIST(diag_report, groups, group_shape, KV_GROUPS_MAX),
       LIST(diag_report, moves, move_shape, KV_GROUPS_MAX),

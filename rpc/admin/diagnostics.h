@@ -77,6 +77,7 @@ struct diag_peer {
     uint64_t silent_ms;  /* Time since data was last received. */
     const char *trouble; /* Why either node rejects the other. */
     const char *twin;    /* Address of a second process that is refused as that node. */
+    const char *source;  /* With `twin`: where the connected process connects from. */
 };
 
 /* A replica on this node. Group 0 is `meta`. */
@@ -113,6 +114,8 @@ struct diag {
     uint64_t level, level_max; /* Feature levels: of its map, and highest supported. */
     uint64_t epoch;
     uint64_t uptime_ms;
+    const char *waiting; /* Why the node does not serve: "CONDITION; REMEDY". */
+    bool trusts_data;    /* --trust-data */
     bool is_stopping;
     bool wants_to_lead; /* --lead */
     uint64_t wall_at_ms;
@@ -165,6 +168,14 @@ struct diag {
     uint32_t ignored_count;
 };
 
+static inline bool diag_is_waiting(const struct diag *f)
+{
+    return f->waiting != NULL && f->waiting[0] != '\0';
+}
+
+/* Returns the connections that users can get; `auth` is an enum rpc_auth_state. */
+uint64_t diag_connections_limit(uint64_t connections_max, uint64_t auth);
+
 /* Returns the remedy if a node may be killed under this memory limit, else NULL. */
 const char *diag_memory_remedy(uint64_t limit_bytes, uint64_t budget_bytes);
 
@@ -174,7 +185,7 @@ enum diag_answer {
     DIAG_RECEIVED,
 };
 
-/* A node of the map. */
+/* A node of the map, or of the settings of a node that has no map. */
 struct diag_node {
     uint64_t id;
     const char *host, *zone;
@@ -185,7 +196,7 @@ struct diag_node {
     /* Clock offset from the queried node, accurate to +- trip_ms / 2. */
     int64_t clock_ms;
     uint64_t trip_ms;
-    struct diag diag; /* Zeroed unless `answer` is DIAG_RECEIVED. */
+    struct diag diag; /* Unless `answer` is DIAG_RECEIVED, at most `waiting` is set. */
 };
 
 /* A group of the map, or `meta` (0). Its replicas report the current voters. */
@@ -229,6 +240,7 @@ struct diag_report {
     uint64_t created_at_ms;  /* 0 if bootstrapped below LEVEL_INITIAL_REV. */
     bool keeps_notes;        /* The cluster's feature level supports `notes`. */
     bool is_restoring;       /* The cluster is closed until a restore completes. */
+    bool awaits_admission;   /* The cluster has yet to admit the disk of `asked`. */
     struct diag_node *nodes; /* Sorted by id. */
     uint32_t nodes_count;
     const struct diag_group *groups; /* Sorted by id. */
@@ -251,6 +263,9 @@ void diag_encode(struct buf *b, const struct diag_report *r);
  * ids. */
 KV_MUST_CHECK int diag_decode(struct kv_bytes bytes, struct arena *arena,
                               struct diag_report *out);
+
+/* Inserts a node with this id, in order. r->nodes must have room for it. */
+struct diag_node *diag_node_insert(struct diag_report *r, uint64_t id);
 
 /* These return NULL if there is no match. */
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id);

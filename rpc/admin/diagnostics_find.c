@@ -3,6 +3,17 @@
 
 #include "rpc/map.h"
 
+struct diag_node *diag_node_insert(struct diag_report *r, uint64_t id)
+{
+    uint32_t at = r->nodes_count++;
+
+    for (; at > 0 && r->nodes[at - 1].id > id; at--) {
+        r->nodes[at] = r->nodes[at - 1];
+    }
+    r->nodes[at] = (struct diag_node){.id = id};
+    return &r->nodes[at];
+}
+
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id)
 {
     for (uint32_t i = 0; i < r->nodes_count; i++) {

@@ -131,7 +131,7 @@ static bool is_healthy(const struct diag_node *n, const struct diag_replica *vie
     const struct diag_replica *x = replica_on(n, view->group);
 
     return x != NULL && !n->diag.is_full && !n->diag.is_hung && !n->diag.is_stopping &&
-           !x->is_damaged && !x->is_rollback_suspected &&
+           !diag_is_waiting(&n->diag) && !x->is_damaged && !x->is_rollback_suspected &&
            !fault_tolerance_lags(view, x, FAULT_TOLERANCE_BEHIND_MS) &&
            (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }

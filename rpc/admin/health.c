@@ -182,6 +182,8 @@ static int checker_begin(struct checker *j, const struct diag_report *r,
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         j->is_trial = j->is_trial && health_is_local(&r->nodes[i]);
+        j->is_unformed |=
+            r->groups_count == 0 && r->epoch == 0 && diag_is_waiting(&r->nodes[i].diag);
     }
     return 0;
 }
@@ -219,7 +221,9 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
     health_of_cluster(&j);
     health_of_fault_tolerance(&j);
     health_of_machines(&j);
-    health_of_operations(&j);
+    if (!j.is_unformed) {
+        health_of_operations(&j);
+    }
     return checker_end(&j, HEALTH_OK);
 }
 

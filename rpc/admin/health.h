@@ -38,6 +38,8 @@ struct health {
     const char *verdict; /* See health_verdict(). */
     uint32_t down;       /* Nodes that did not answer and that no peer reaches. */
     uint32_t leaderless; /* Groups without a leader. */
+    /* All nodes run, and a change of leader may explain a finding, so check again. */
+    bool may_settle;
 };
 
 /* Runs all checks. The result is allocated in `arena`. Returns 0 or KV_ENOMEM. */

@@ -75,6 +75,9 @@ static const char *down_advice(struct checker *j, const struct diag_node *n)
 {
     const char *host = text_or_empty(n->host);
 
+    if (j->is_unformed) {
+        return health_text(j, "start kvd on %s", host);
+    }
     if (!all_have_majorities(j)) {
         return health_text(
             j, "start kvd on %s; if a majority is lost: kvctl help rescue", host);
@@ -115,21 +118,39 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
                h.trouble[0] != '\0' ? ": " : "", h.trouble);
 }
 
+/* Either process may be the copy, and both may advertise the same address. */
 static void of_twin(struct checker *j, const struct diag_node *n)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         const struct diag_peer *p = diag_peer_find(&j->r->nodes[i].diag, n->id);
 
         if (p != NULL && text_or_empty(p->twin)[0] != '\0') {
+            const char *source = text_or_empty(p->source);
+
             health_add(j, (struct topic){HEALTH_WARN, "twin", n->id},
                        "stop the process that runs on a copy of the data directory; to "
                        "keep the copy: kvd --clone NAME",
-                       "a second process runs as node %" PRIu64
-                       " at %s, and takes its place at its next restart",
-                       n->id, p->twin);
+                       "two processes run as node %" PRIu64
+                       ": the one at %s is refused until the other%s%s stops",
+                       n->id, p->twin, source[0] != '\0' ? " at " : "", source);
             return;
         }
     }
+}
+
+/* Reports a node's own reason for not serving. A member that runs without its data is
+ * down for its peers, and has the same finding id as in their reports. */
+static void of_waiting(struct checker *j, const struct diag_node *n)
+{
+    const char *reason = n->diag.waiting, *end = strstr(reason, "; ");
+    bool is_down = n->answer == DIAG_NONE && n->state != MAP_JOINING;
+
+    j->out->down += is_down;
+    health_add(j,
+               (struct topic){j->is_unformed ? HEALTH_BAD : HEALTH_WARN,
+                              is_down ? "node-down" : "waiting", n->id},
+               end != NULL ? end + 2 : "", "node %" PRIu64 " is waiting: %.*s", n->id,
+               (int)(end != NULL ? (size_t)(end - reason) : strlen(reason)), reason);
 }
 
 static void of_nodes(struct checker *j)
@@ -140,6 +161,10 @@ static void of_nodes(struct checker *j)
         const struct diag_node *n = &j->r->nodes[i];
 
         of_twin(j, n);
+        if (diag_is_waiting(&n->diag)) {
+            of_waiting(j, n);
+            continue;
+        }
         if (n->answer != DIAG_RECEIVED && n->answer != DIAG_UNSUPPORTED) {
             of_silent_node(j, n);
             continue;
@@ -150,7 +175,9 @@ static void of_nodes(struct checker *j)
                        "node %" PRIu64 " is stopping", n->id);
         }
     }
-    health_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
+    if (!j->is_unformed) {
+        health_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
+    }
 }
 
 /* ---- links ---- */
@@ -253,6 +280,7 @@ static void of_leaders(struct checker *j)
     }
     j->out->leaderless = without.count;
     if (without.count > 0) {
+        j->out->may_settle = j->out->down == 0;
         health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
                    lacks_majority
                        ? "start the nodes that are down; on permanent quorum loss: "
@@ -348,6 +376,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
         }
     }
     if (behind.count > 0) {
+        j->out->may_settle |= j->is_strict && j->out->down == 0;
         health_add(j, (struct topic){HEALTH_WARN, "behind", n->id},
                    "kvctl top; if the node does not catch up, check its disk and log",
                    "node %" PRIu64 " is behind in %s, by up to %" PRIu64 " entries",
@@ -357,8 +386,9 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
     if (is_rollback_suspected) {
         health_add(
             j, (struct topic){HEALTH_WARN, "doubtful", n->id},
-            "start all other nodes; if this data directory is certainly the "
-            "newest, restart the node once with --trust-data",
+            "start all other nodes; if one is lost, then for each node whose data "
+            "directory is certainly not an older copy: stop the node, run its kvd "
+            "command line once with --trusted, start it",
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
             "changed by chmod or chown without a clean stop; it cannot vote "
@@ -430,7 +460,9 @@ static void of_expiry(struct checker *j)
 void health_of_cluster(struct checker *j)
 {
     of_nodes(j);
-    of_links(j);
+    if (!j->is_unformed) { /* Otherwise each node names the peers that it lacks. */
+        of_links(j);
+    }
     of_leaders(j);
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         if (j->r->nodes[i].answer == DIAG_RECEIVED) {

@@ -28,7 +28,8 @@ struct checker {
     /* A test cluster of several nodes, all on loopback. Risks to data are only
      * notes. */
     bool is_trial;
-    bool is_strict; /* For health_without(): transient conditions are warnings. */
+    bool is_strict;   /* For health_without(): transient conditions are warnings. */
+    bool is_unformed; /* No node has a cluster map. */
     bool is_out_of_memory;
     struct health_finding *findings; /* In order of creation. */
     uint32_t count;

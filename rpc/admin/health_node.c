@@ -168,7 +168,7 @@ static void of_damage(struct checker *j, const struct diag_node *n)
 
     if (f->damages > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "damage-found", n->id},
-                   "check the node's log; test its disk and memory",
+                   "check the node's log; test its disk and memory, then restart it",
                    "node %" PRIu64 " has found %" PRIu64
                    " damaged record%s since startup",
                    n->id, f->damages, f->damages == 1 ? "" : "s");
@@ -188,12 +188,43 @@ static bool sees_differences(const struct diag *f)
     return f->differing > 0;
 }
 
+static bool trusts_data(const struct diag *f)
+{
+    return f->trusts_data;
+}
+
 static bool never_scrubs(const struct diag *f)
 {
     return f->scrub_bytes_per_s == 0;
 }
 
 /* ---- limits ---- */
+
+static uint64_t connections_limit(const struct diag *f)
+{
+    return diag_connections_limit(f->connections_max, f->auth);
+}
+
+/* Assumes that each client of a failed node opens a new connection to another node. */
+static void of_spare_connections(struct checker *j)
+{
+    uint64_t open = 0, limit = 0, largest = 0;
+
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct diag *f = &j->r->nodes[i].diag;
+
+        open += f->connections;
+        limit += connections_limit(f);
+        largest = KV_MAX(largest, connections_limit(f));
+    }
+    if (j->out->spare.nodes > 0 && open > limit - largest) {
+        health_add(j, (struct topic){HEALTH_WARN, "no-spare-connections", 0},
+                   "raise --max-connections and the open file limit",
+                   "%" PRIu64 " connections are open, and only %" PRIu64
+                   " fit if a node fails",
+                   open, limit - largest);
+    }
+}
 
 static void of_limits(struct checker *j, const struct diag_node *n)
 {
@@ -204,11 +235,11 @@ static void of_limits(struct checker *j, const struct diag_node *n)
         health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id}, raise,
                    "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " files open", n->id,
                    f->files_open, f->files_max);
-    } else if (percent(f->connections, f->connections_max) > FULL_PERCENT) {
+    } else if (percent(f->connections, connections_limit(f)) > FULL_PERCENT) {
         health_add(j, (struct topic){HEALTH_WARN, "open-files", n->id},
                    "raise --max-connections and the open file limit",
                    "node %" PRIu64 " has %" PRIu64 " of %" PRIu64 " connections", n->id,
-                   f->connections, f->connections_max);
+                   f->connections, connections_limit(f));
     } else if (f->files_max > 0 && f->files_max < FILES_LEAST) {
         health_add(j, (struct topic){HEALTH_NOTE, "open-files", n->id}, raise,
                    "node %" PRIu64 " may open only %" PRIu64 " files", n->id,
@@ -449,7 +480,15 @@ void health_of_machines(struct checker *j)
     if (given == 0) {
         return;
     }
-    of_clocks(j);
+    if (!j->is_unformed) { /* Offsets are measured within a cluster. */
+        of_clocks(j);
+    }
+    of_spare_connections(j);
+    add_for_nodes(
+        j, (struct topic){HEALTH_WARN, "trust-data", 0}, trusts_data,
+        "--trust-data is set, so an older copy of the data directory would lose "
+        "writes unnoticed",
+        "remove the setting and restart the node");
     health_ok(j, "disk-full", "disks %u %% full", full);
     add_for_nodes(j, (struct topic){HEALTH_BAD, "disk-hung", 0}, is_hung,
                   "the disk is hung: a write to the log does not complete",

@@ -81,7 +81,8 @@ bool admin_checks(const struct node *n, struct admin_check out[ADMIN_CHECKS])
 
     check_set(&out[0], "formed", n->phase != NODE_FORMING, "waiting: %s",
               n->waiting_for);
-    check_set(&out[1], "map", n->map_known, "waiting: %s", n->waiting_for);
+    check_set(&out[1], "map", n->map_known && n->waiting_for[0] == '\0', "waiting: %s",
+              n->waiting_for);
     check_set(&out[2], "groups", n->phase != NODE_FORMING && leaderless == 0,
               "%u groups have no known leader, starting with group %u", leaderless,
               first);

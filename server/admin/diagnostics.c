@@ -155,12 +155,13 @@ static void peers_fill(struct builder *m, struct diag *f)
         uint32_t id = n->map.nodes[i].id;
 
         if (id != n->config.id) {
-            peers[f->peers_count++] =
-                (struct diag_peer){.id = id,
-                                   .is_heard = peers_is_responsive(n, id),
-                                   .silent_ms = peers_silent_ms(n, id),
-                                   .trouble = peers_trouble(n, id),
-                                   .twin = twin_of(m, id)};
+            peers[f->peers_count++] = (struct diag_peer){
+                .id = id,
+                .is_heard = peers_is_responsive(n, id),
+                .silent_ms = peers_silent_ms(n, id),
+                .trouble = peers_trouble(n, id),
+                .twin = twin_of(m, id),
+                .source = peers_twin(n, id) != NULL ? peers_source(n, id) : ""};
         }
     }
     f->peers = peers;
@@ -260,6 +261,8 @@ static void own_fill(struct builder *m, struct diag *f)
                        .level_max = n->config.level_max,
                        .epoch = n->map.epoch,
                        .uptime_ms = n->now_ms - n->start_ms,
+                       .waiting = n->waiting_for,
+                       .trusts_data = n->config.trust_data,
                        .is_stopping = n->phase == NODE_STOPPING,
                        .wants_to_lead = n->config.wants_to_lead,
                        .wall_at_ms = n->env->ops->wall_ms(n->env),
@@ -281,15 +284,28 @@ static void own_fill(struct builder *m, struct diag *f)
 
 /* ---- the cluster map ---- */
 
+static void node_add(struct builder *m, struct diag_report *r,
+                     const struct node_address *a)
+{
+    const struct node_config *c = &m->node->config;
+
+    *diag_node_insert(r, a->id) =
+        (struct diag_node){.id = a->id,
+                           .host = a->host,
+                           .zone = a->id == c->id ? c->zone : "",
+                           .client_port = a->client_port,
+                           .http_port = a->http_port};
+}
+
 /* Lists the first `count` nodes of the map, ordered by id. This node is always
  * included, even if it has no map yet or was removed from it. */
 static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
 {
     const struct node *n = m->node;
     const struct node_address *own = node_address_find(n, n->config.id);
-    uint32_t at;
 
-    r->nodes = builder_alloc(m, count + 1, sizeof *r->nodes);
+    r->nodes =
+        builder_alloc(m, (n->map_known ? count : n->nodes_end) + 1, sizeof *r->nodes);
     if (r->nodes == NULL) {
         return;
     }
@@ -307,14 +323,24 @@ static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
     if (diag_node_find(r, n->config.id) != NULL) {
         return;
     }
-    for (at = r->nodes_count++; at > 0 && r->nodes[at - 1].id > n->config.id; at--) {
-        r->nodes[at] = r->nodes[at - 1];
-    }
-    r->nodes[at] = (struct diag_node){.id = n->config.id, .zone = n->config.zone};
     if (own != NULL) {
-        r->nodes[at].host = own->host;
-        r->nodes[at].client_port = own->client_port;
-        r->nodes[at].http_port = own->http_port;
+        node_add(m, r, own);
+    } else {
+        diag_node_insert(r, n->config.id)->zone = n->config.zone;
+    }
+}
+
+/* Adds the peers that a node without a map knows, by which kvctl finds the cluster. */
+static void contacts_fill(struct builder *m, struct diag_report *r)
+{
+    const struct node *n = m->node;
+
+    for (uint32_t i = 0; i < n->nodes_end && !m->has_failed; i++) {
+        const struct node_address *a = &n->nodes[i];
+
+        if (a->id != 0 && a->id != n->config.id && a->client_port != 0) {
+            node_add(m, r, a);
+        }
     }
 }
 
@@ -446,6 +472,7 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
                     struct diag_report *out)
 {
     struct builder m = {.node = n, .arena = arena};
+    bool with_contacts = with_map && !n->map_known;
     struct diag_node *own;
 
     with_map = with_map && n->map_known;
@@ -453,9 +480,13 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
                                 .epoch = n->map.epoch,
                                 .level = n->map.level,
                                 .asked = n->config.id,
+                                .awaits_admission = bootstrap_is_blank(n),
                                 .wall_at_ms = n->env->ops->wall_ms(n->env),
                                 .created_at_ms = created_at_ms(n)};
     nodes_fill(&m, with_map ? n->map.nodes_count : 0, out);
+    if (with_contacts) {
+        contacts_fill(&m, out);
+    }
     if (m.has_failed) {
         return KV_ENOMEM;
     }

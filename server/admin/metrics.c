@@ -363,6 +363,10 @@ static void write_condition(struct node *n, struct buf *b)
           "Replicas on this node that are damaged and not yet repaired.");
     gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
           "1 if this node does not vote, because its data may be an older copy.");
+    gauge(b, "trust_data", n->config.trust_data,
+          "1 if --trust-data is set, which turns rollback detection off.");
+    gauge(b, "waiting", n->waiting_for[0] != '\0',
+          "1 if this node does not serve, because it is waiting for its cluster.");
     gauge(b, "twins", twins,
           "Nodes for which this node is refusing a second process with the same id.");
     gauge(b, "cluster_closed", n->map.closed != 0,
@@ -415,6 +419,9 @@ static void write_network(struct node *n, struct buf *b)
     gauge(b, "peer_queued_bytes", p.queued_bytes,
           "Bytes queued for sending to other nodes.");
     gauge(b, "connections", c.open, "Open client connections.");
+    gauge(b, "connections_limit",
+          diag_connections_limit(n->config.max_connections, n->config.auth),
+          "Client connections that users without the admin permission can get.");
     gauge(b, "connections_paused", c.paused,
           "Client connections from which reading is paused.");
     counter(b, "connections_accepted_total", c.accepted,

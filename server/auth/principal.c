@@ -1,15 +1,11 @@
 /* server/auth/principal.c - login, revalidation and disconnection of principals. */
+#include "rpc/admin/diagnostics.h"
 #include "server/auth/auth_internal.h"
 
 #include "common/util/address.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "common/base/prefetch.h"
-
-enum {
-    /* One in this many connections is reserved for logins and administrators. */
-    PRINCIPAL_OUTSIDE_SHARE = 4,
-};
 
 /* ---- lists ---- */
 
@@ -82,9 +78,15 @@ static void disconnect(struct principal *g)
 
 /* ---- login ---- */
 
+static uint32_t inside_max(const struct auth *d)
+{
+    return (uint32_t)diag_connections_limit(d->node->config.max_connections,
+                                            RPC_AUTH_REQUIRED);
+}
+
 static uint32_t outside_max(const struct auth *d)
 {
-    return KV_MAX(d->node->config.max_connections / PRINCIPAL_OUTSIDE_SHARE, 1u);
+    return KV_MAX(d->node->config.max_connections - inside_max(d), 1u);
 }
 
 static int capacity_check(const struct principal *g, const struct account *a,
@@ -102,8 +104,7 @@ static int capacity_check(const struct principal *g, const struct account *a,
             "user %.*s has reached the limit of %u connections to this node",
             (int)a->item.name.len, (const char *)a->item.name.data, a->connections_max);
     }
-    if (d->node->config.auth == RPC_AUTH_REQUIRED &&
-        others + outside_max(d) >= KV_MAX(d->node->config.max_connections, 2u) &&
+    if (d->node->config.auth == RPC_AUTH_REQUIRED && others >= inside_max(d) &&
         (user_actions_on(permissions, kv_bytes(NULL, 0)) & USER_ADMIN) == 0) {
         return rpc_error_set(
             out_error, KV_EBUSY,

@@ -17,6 +17,7 @@ enum {
     BOOTSTRAP_LOG_MS = 10 * 1000, /* Between "waiting" log lines. */
     BOOTSTRAP_NOTE_BYTES = 13,    /* u8 version, u32 replica, u64 epoch. */
     BOOTSTRAP_NOTE_VERSION = 1,
+    BOOTSTRAP_MISSING_BYTES = 150, /* Leaves room for the remedy in waiting_for. */
 };
 
 static const char note_name[] = "replica";
@@ -402,20 +403,21 @@ static bool joining_describe(struct node *n)
     } else if (f->replaces) {
         snprintf(
             text, size,
-            "the cluster has not admitted node %u yet; if this persists, --join names "
-            "a node that was removed or has already joined; run: kvctl node add",
-            n->config.id);
+            "the cluster has not admitted node %u yet; if this persists, --join "
+            "names a node that was removed or has already joined; on a member, run: "
+            "kvctl node add %u",
+            n->config.id, n->config.id);
     } else if (n->config.join != 0) {
         snprintf(
             text, size,
             "to join the cluster: no node in --join has responded; check that they are "
             "running and that --join lists their peer ports");
     } else if (f->refused_by != 0) {
-        snprintf(
-            text, size,
-            "node %u belongs to a cluster without this node; check --initial-cluster, "
-            "--groups and --replicas, or join that cluster with: kvctl node add",
-            f->refused_by);
+        snprintf(text, size,
+                 "node %u belongs to a cluster without this node; check "
+                 "--initial-cluster, --groups and --replicas, or join that cluster: on "
+                 "node %u, run: kvctl node add %u",
+                 f->refused_by, f->refused_by, n->config.id);
     } else if (f->is_taken) {
         snprintf(
             text, size,
@@ -430,38 +432,34 @@ static bool joining_describe(struct node *n)
 /* Sets n->waiting_for to the missing nodes and the first known cause. */
 static void waiting_describe(struct node *n)
 {
-    char *text = n->waiting_for;
-    size_t size = sizeof(n->waiting_for);
+    char missing[BOOTSTRAP_MISSING_BYTES] = "";
     const char *trouble = "";
-    int used = snprintf(text, size, "to bootstrap the cluster:");
-    const int head = used;
-    uint32_t i;
 
     if (joining_describe(n)) {
         return;
     }
-    for (i = 0; i < n->config.nodes_count; i++) {
+    for (uint32_t i = 0; i < n->config.nodes_count; i++) {
         const struct node_address *a = &n->config.nodes[i];
+        size_t used = strlen(missing), left = sizeof missing - used;
 
         if (a->id == n->config.id ||
             (peer_in(&n->identity, a->id) != NULL && peers_is_confirmed(n, a->id))) {
             continue;
         }
         trouble = trouble[0] != '\0' ? trouble : peers_trouble(n, a->id);
-        if (used > 0 && (size_t)used < size) {
-            used += snprintf(text + used, size - (size_t)used, " node %u (%s:%u)",
-                             a->id, a->host, a->peer_port);
+        if (snprintf(missing + used, left, " node %u (%s:%u)", a->id, a->host,
+                     a->peer_port) >= (int)left) {
+            memcpy(missing + sizeof missing - sizeof "...", "...", sizeof "...");
         }
     }
-    if (used > 0 && (size_t)used < size) {
-        if (used == head) {
-            trouble = " storing the member list"; /* No node is missing. */
-        } else if (trouble[0] == '\0') {
-            trouble = "start them with the same --initial-cluster";
-        }
-        snprintf(text + used, size - (size_t)used, "%s%s", used == head ? "" : "; ",
-                 trouble);
+    if (missing[0] == '\0') {
+        trouble = "storing the member list";
+    } else if (trouble[0] == '\0') {
+        trouble =
+            "start them with the same --initial-cluster, and open their peer ports";
     }
+    snprintf(n->waiting_for, sizeof n->waiting_for, "to bootstrap the cluster:%s%s %s",
+             missing, missing[0] == '\0' ? "" : ";", trouble);
 }
 
 static bool all_nodes_confirmed(const struct node *n)
@@ -540,11 +538,11 @@ void bootstrap_flush(struct node *n)
         f->job.u.identity = f->wanted;
         disk_submit(n->disk, &f->job);
     }
+    waiting_describe(n);
     if (n->now_ms >= f->log_ms) {
         bool first = f->log_ms == 0;
 
         f->log_ms = n->now_ms + BOOTSTRAP_LOG_MS;
-        waiting_describe(n);
         if (f->replaces || f->is_taken || (!first && !all_nodes_confirmed(n))) {
             node_log(n, LOG_INFO, "node=%u waiting=\"%s\"", n->config.id,
                      n->waiting_for);
@@ -599,9 +597,6 @@ void bootstrap_on_job(struct node *n, struct disk_job *job)
         return;
     }
     peers_identity_stored(n);
-    if (n->phase == NODE_FORMING) {
-        waiting_describe(n);
-    }
 }
 
 int bootstrap_start(struct node *n)

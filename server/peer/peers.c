@@ -479,6 +479,13 @@ const struct peer_hello *peers_twin(const struct node *n, uint32_t node)
                : NULL;
 }
 
+const char *peers_source(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms != 0 ? p->link->source : "";
+}
+
 bool peers_was_met(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);

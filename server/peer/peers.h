@@ -143,8 +143,10 @@ bool peers_wants_to_lead(const struct node *n, uint32_t node);
 /* Returns true if the node is connected and reports that its disk is stuck. */
 bool peers_is_stuck(const struct node *n, uint32_t node);
 /* Returns the HELLO of a second process that was recently refused as this node, or
- * NULL. */
+ * NULL. Its host is the connection's source address. */
 const struct peer_hello *peers_twin(const struct node *n, uint32_t node);
+/* Returns the numeric address at the other end of the node's link, or "". */
+const char *peers_source(const struct node *n, uint32_t node);
 /* It has exchanged HELLO with us since our start. */
 bool peers_was_met(const struct node *n, uint32_t node);
 /* It confirmed that it has stored our incarnation (since our start). */

@@ -240,6 +240,14 @@ void peers_reauthorize(struct node *n)
     }
 }
 
+static bool link_identify(struct node *n, struct link *l, const struct env_from *from)
+{
+    if (from != NULL) {
+        memcpy(l->source, from->address, sizeof l->source);
+    }
+    return hello_prove(n, l, from);
+}
+
 void peers_link_open(struct node *n, uint64_t link, bool dialed,
                      const struct env_from *from)
 {
@@ -254,7 +262,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
             return;
         }
         ps->strangers++;
-        (void)hello_prove(n, l, from);
+        (void)link_identify(n, l, from);
         return;
     }
     l = idmap_find(&ps->links, link);
@@ -269,7 +277,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
-    if (!hello_prove(n, l, from)) {
+    if (!link_identify(n, l, from)) {
         return;
     }
     if (l->peer != NULL && l->peer->control == l) {

@@ -107,8 +107,9 @@ struct link {
     struct peer *peer; /* NULL: a stranger. */
     bool dialed;
     struct node_address address; /* That was dialed; id 0: a contact of --join. */
-    bool told_stored;            /* A HELLO with STORED went out. */
-    uint16_t told_claim;         /* The flag of this node's claim in its last HELLO. */
+    char source[sizeof((struct env_from *)0)->address]; /* Of the other end, or "". */
+    bool told_stored;    /* A HELLO with STORED went out. */
+    uint16_t told_claim; /* The flag of this node's claim in its last HELLO. */
     bool awaits_map; /* The other end has a newer map, and sends it before all else. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
@@ -151,8 +152,8 @@ struct peer {
 
     /* The last process that was refused because another one runs as this node. */
     uint64_t twin_nonce;
-    uint64_t twin_until_ms; /* It is reported until then. */
-    struct peer_hello twin_hello;
+    uint64_t twin_until_ms;       /* It is reported until then. */
+    struct peer_hello twin_hello; /* `host` is the source address, if that is known. */
 
     /* An empty data folder in place of this node's, as it was heard of last. */
     uint64_t blank;    /* Its incarnation; 0: none. */

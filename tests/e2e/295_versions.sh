@@ -83,6 +83,17 @@ replace() { # NODE BIN
   fi
   BIN=$2 up 3 && load_goes_on 200
 }
+# by_manual NODE: runs step 2 of docs/upgrading.md as on that node. The first health check fails, as it may at any time.
+# shellcheck disable=SC2317  # The manual's commands call these functions.
+by_manual() (
+  node=$1 checks=0
+  runuser() { "$BIN/kvd" --version; }
+  systemctl() { cluster stop "$node" && up 3; }
+  kvctl() { [ $((checks++)) -gt 0 ] && ctl_at "$node" "$@"; }
+  sleep() { [ $checks -lt 600 ] || exit 1; command sleep 0.2; }
+  eval "$(sed -n '/^2\. /,/^3\. /p' docs/upgrading.md | sed -n "/^ *runuser/,/\`/{/\`/d;s/without 2/without $node/;p}")" &&
+    [ "/proc/$(< "$CLUSTER_DIR/n$node/pid")/exe" -ef "$BIN/kvd" ] && load_goes_on 200
+)
 start_old() { BIN=$old NGROUPS=3 up 3; }
 refuses() {
   local said
@@ -113,7 +124,11 @@ for release in "${releases[@]}"; do
   count_up "$BIN/kvctl" by_new &
   count_up "$old/kvctl" by_old &
   for i in 1 2 3; do
-    ok "node $i restarts with the current kvd" replace $i "$BIN"
+    if [ "$release" = 0.1.0 ]; then # It sends no diagnostics, so the health check cannot pass.
+      ok "node $i restarts with the current kvd" replace $i "$BIN"
+    else
+      ok "the manual's commands restart node $i with the current kvd" by_manual $i
+    fi
   done
   ok "all nodes run the current kvd" all_run "$BIN"
   ok "kvctl $release works with them" works "$old/kvctl"

@@ -101,7 +101,7 @@ must cluster stop 3
 rm -rf "$CLUSTER_DIR/n3/data"
 must cluster start 3
 ok "a node with an empty disk does not count" within 60 prints 1 \
-  "*node 3 is running with an empty data directory*kvctl node replace 3*can lose 1 more node." ctl check
+  "*node 3 is waiting: this data directory is empty*kvctl node replace 3*can lose 1 more node." ctl check
 ok "until it is replaced" within 60 ctl node replace 3 --wait 1m
 ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
 must nodes_end

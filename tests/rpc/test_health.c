@@ -354,10 +354,10 @@ static void system_limits_are_low(void **state)
 
     (void)state;
     f->files_open = 4000;
-    f->connections = 3200;
+    f->connections = 2400; /* Users get 3,000 of 4,000. */
     f->swap_bytes = WORLD_GB / 10;
     FINDS("");
-    f->connections = 3300;
+    f->connections = 2430;
     f->swap_bytes++;
     f->is_uring_off = true;
     FINDS("warn open-files, warn swap, note io-uring");
@@ -367,6 +367,32 @@ static void system_limits_are_low(void **state)
     f->files_open = f->swap_bytes = 0;
     f->files_max = 1024;
     FINDS("note open-files, note io-uring");
+}
+
+static void connections_must_fit_after_a_failure(void **state)
+{
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_diag(id)->connections = 2000;
+    }
+    FINDS("");
+    world_diag(1)->connections++;
+    FINDS("warn no-spare-connections");
+    world_diag(1)->connections_max *= 2; /* This node may be the one that fails. */
+    FINDS("warn no-spare-connections");
+    assert_string_equal(found_without(2), ""); /* The remedy needs restarts. */
+    world_diag(2)->connections_max *= 2;
+    FINDS("");
+}
+
+static void a_waiting_node_does_not_count(void **state)
+{
+    (void)state;
+    world_diag(3)->waiting = "for node 2; start it; or not";
+    FINDS("warn waiting, warn no-spare");
+    SAYS("node 3 is waiting: for node 2");
+    assert_string_equal(health.findings[0].command, "start it; or not");
+    assert_string_equal(found_without(2), "warn waiting, warn needed");
 }
 
 static void a_certificate_expires(void **state)
@@ -557,6 +583,8 @@ static const struct CMUnitTest tests[] = {
     CASE(a_disk_is_slow),
     CASE(a_file_system_is_unfit),
     CASE(system_limits_are_low),
+    CASE(connections_must_fit_after_a_failure),
+    CASE(a_waiting_node_does_not_count),
     CASE(a_certificate_expires),
     CASE(each_certificate_has_its_warning_period),
     CASE(auth_is_off_somewhere),

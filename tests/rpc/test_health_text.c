@@ -255,12 +255,13 @@ static void lists_unhealthy_replicas_by_node(void **state)
     FINDS("behind", "warn 3 node 3 is behind in group 4, by up to 8 entries" CATCH_UP);
     FINDS("damaged", "bad 3 node 3 has damaged data in groups meta 1 -> running "
                      "replicas repair it; check the node's log and test its disk\n");
-    FINDS(
-        "doubtful",
-        "warn 3 node 3: suspected rollback: its data directory was copied or restored, "
-        "or changed by chmod or chown without a clean stop; it cannot vote until it "
-        "has reached all other nodes -> start all other nodes; if this data directory "
-        "is certainly the newest, restart the node once with --trust-data\n");
+    FINDS("doubtful",
+          "warn 3 node 3: suspected rollback: its data directory was copied or "
+          "restored, or changed by chmod or chown without a clean stop; it cannot vote"
+          " until it has reached all other nodes -> start all other nodes; if one is "
+          "lost, then for each node whose data directory is certainly not an older "
+          "copy: stop the node, run its kvd command line once with --trusted, start "
+          "it\n");
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */
@@ -443,7 +444,9 @@ static void explains_each_unsuitable_file_system(void **state)
     }
 }
 
-#define TEST_IT " since startup -> check the node's log; test its disk and memory\n"
+#define TEST_IT                                              \
+    " since startup -> check the node's log; test its disk " \
+    "and memory, then restart it\n"
 
 static void damage_and_the_scrubber(void **state)
 {
@@ -489,8 +492,8 @@ static void reports_limits_with_their_values(void **state)
     FINDS("open-files", "note 3 node 3 may open only 1 files" RAISE);
     f->files_max = 4095;
     FINDS("open-files", "note 3 node 3 may open only 4095 files" RAISE);
-    f->connections = 3240;
-    FINDS("open-files", "warn 3 node 3 has 3240 of 4000 connections -> raise "
+    f->connections = 2430;
+    FINDS("open-files", "warn 3 node 3 has 2430 of 3000 connections -> raise "
                         "--max-connections and the open file limit\n");
     f->files_open = 3317;
     FINDS("open-files", "warn 3 node 3 has 3317 of 4095 files open" RAISE);

@@ -113,6 +113,8 @@ RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(const struct peer_hello *,
         peers_twin(const struct node *n, uint32_t node), NULL)
+RETURNS(const char *, peers_source(const struct node *n, uint32_t node), "")
+RETURNS(bool, bootstrap_is_blank(const struct node *n), false)
 RETURNS(bool, peers_is_stuck(const struct node *n, uint32_t node), false)
 RETURNS(bool, status_broadcast_is_full(const struct node *n, uint32_t node), false)
 RETURNS(uint32_t, handover_successor(const struct node *n, const struct group *g), 0)

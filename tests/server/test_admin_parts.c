@@ -651,6 +651,7 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
         const char *ids;
     } rows[] = {
         {1, "1 2 5 7 9"}, {3, "2 3 5 7 9"}, {8, "2 5 7 8 9"}, {10, "2 5 7 9 10"}};
+    static struct node_address contacts[] = {{.id = 12, .client_port = 71}, {0}};
     const struct diag_node *self;
 
     (void)state;
@@ -664,9 +665,12 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
     }
     parts.has_address = true;
     n->map_known = false;
+    n->nodes = contacts;
+    n->nodes_end = KV_ARRAY_COUNT(contacts);
     (void)own(true);
     self = &r.nodes[0];
-    ARE("1 10 61 63 2", r.nodes_count, self->id, self->client_port, self->http_port,
+    ARE("12 71", r.nodes[1].id, r.nodes[1].client_port);
+    ARE("2 10 61 63 2", r.nodes_count, self->id, self->client_port, self->http_port,
         self->answer);
     is_text("own here", "%s %s", self->host, self->zone);
 }

@@ -26,7 +26,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "0 ms, notes folder\n"
         "0 ms, stores node=2 formed=0\n"
         "waits: to bootstrap the cluster: node 1 (h1:101) node 3 (h3:301); start them "
-        "with the same --initial-cluster\n");
+        "with the same --initial-cluster, and open their peer ports\n");
     hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
     assert_trace("link 101 to 1: HELLO epoch=0 ask\n"
                  "info: peer=1 node=2 link=up host=h1 port=101\n"
@@ -41,7 +41,7 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "stores node=2 formed=0 1:d1 3:d3\n"
         "link 1 to 3: HELLO epoch=0 stored\n"
         "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
-        "--initial-cluster\n");
+        "--initial-cluster, and open their peer ports\n");
     assert_int_equal(bootstrap_cluster_for_clients(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
     trace_waiting();
@@ -263,8 +263,8 @@ static void a_node_that_joins_asks_its_contacts_in_turn(void **state)
         "info: node=2 peer=1 is=new host=h1 port=101\n"
         "info: node=2 peer=3 is=new host=h3 port=301\n"
         "info: node=2 waiting=\"the cluster has not admitted node 2 yet; if this "
-        "persists, --join names a node that was removed or has already joined; run: "
-        "kvctl node add\"\n"
+        "persists, --join names a node that was removed or has already joined; on a "
+        "member, run: kvctl node add 2\"\n"
         "2000 ms, link 104 dials h1:101\n");
     assert_true(bootstrap_is_awaited(self));
     hello(complete_dial(), .from = 1, .cluster = CLUSTER,

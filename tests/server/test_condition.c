@@ -1,5 +1,6 @@
 /* tests/server/test_condition.c - sick nodes, and the table "States and signals" of
- * docs/monitoring.md, which supplies the expected values. */
+ * docs/monitoring.md, which supplies the expected values. Its life-cycle states are
+ * tested in tests/e2e/356_life_cycle.sh. */
 #include <jansson.h>
 #include <stdlib.h>
 
@@ -156,6 +157,75 @@ static void slow_lookups(struct net *net)
     sick_ops.machine = slow_machine;
 }
 
+static void restart(struct net *net, uint32_t node)
+{
+    net_kill(net, node);
+    assert_int_equal(net_start(net, node), 0);
+    net_run_ms(net, 3000);
+}
+
+static void trusting(struct net *net)
+{
+    net->nodes[SICK].config.trust_data = true;
+    restart(net, SICK);
+}
+
+static void crowd(struct net *net, uint32_t node, uint32_t limit, uint32_t clients)
+{
+    net->nodes[node].config.max_connections = limit;
+    restart(net, node);
+    for (uint32_t i = 0; i < clients; i++) {
+        assert_non_null(net_connect(net, node));
+    }
+}
+
+static void one_crowded(struct net *net)
+{
+    crowd(net, SICK, 20, 17);
+}
+
+static void all_crowded(struct net *net)
+{
+    for (uint32_t node = 1; node <= 3; node++) {
+        crowd(net, node, 20, 15);
+    }
+}
+
+/* ---- remedies ---- */
+
+static void start_all(struct net *net)
+{
+    for (uint32_t node = 1; node <= 3; node++) {
+        assert_true(net->nodes[node].up || net_start(net, node) == 0);
+    }
+}
+
+static void mend_machines(struct net *net)
+{
+    mem_store_full(net->nodes[2].store, false);
+    mem_store_full(net->nodes[SICK].store, false);
+    net_hang(net, SICK, false);
+    sick_ops = *net->nodes[1].env.ops;
+}
+
+static void restart_plain(struct net *net)
+{
+    net->nodes[SICK].config.trust_data = false;
+    restart(net, SICK);
+}
+
+static void stop_twin(struct net *net)
+{
+    (void)net; /* It dials no more. */
+}
+
+static void raise_limits(struct net *net)
+{
+    for (uint32_t node = 1; node <= 3; node++) {
+        crowd(net, node, 40, 17);
+    }
+}
+
 /* ---- signals ---- */
 
 static const char *page(struct net *net, uint32_t node, const char *path,
@@ -231,20 +301,29 @@ static char *text_from(const char *path, const char *start)
 static const struct state_row {
     const char *name;
     void (*enter)(struct net *net);
+    const char *advice; /* Words of the report's remedy, which `follow` carries out. */
+    void (*follow)(struct net *net); /* NULL for a restore, which needs kvctl. */
 } states[] = {
-    {"One node is down", one_down},
-    {"Two nodes are down", two_down},
-    {"One node is down, with W = 3", one_down_of_w},
-    {"One disk is full", one_full},
-    {"Two disks are full", two_full},
-    {"One disk is hung", one_hung},
-    {"A replica was damaged and repaired", one_damaged},
-    {"All replicas of a group are damaged", all_damaged},
-    {"A node suspects a rollback, and another is down", copied},
-    {"A twin is refused", twin},
-    {"A restore has not completed", closed},
-    {"New certificate files were rejected", rejected},
-    {"Name lookups are slow", slow_lookups},
+    {"One node is down", one_down, "start kvd on node3", start_all},
+    {"Two nodes are down", two_down, "start the nodes that are down", start_all},
+    {"One node is down, with W = 3", one_down_of_w, "start kvd on node3", start_all},
+    {"One disk is full", one_full, "delete keys", mend_machines},
+    {"Two disks are full", two_full, "delete keys", mend_machines},
+    {"One disk is hung", one_hung, "recovers when its disk does", mend_machines},
+    {"A replica was damaged and repaired", one_damaged, "then restart it",
+     restart_plain},
+    {"All replicas of a group are damaged", all_damaged, "kvctl help restore", NULL},
+    {"A node suspects a rollback, and another is down", copied, "start all other nodes",
+     start_all},
+    {"A twin is refused", twin, "stop the process", stop_twin},
+    {"A restore has not completed", closed, "kvctl restore FILE", NULL},
+    {"New certificate files were rejected", rejected, "copy tls.crt", mend_machines},
+    {"Name lookups are slow", slow_lookups, "check the name servers", mend_machines},
+    {"`trust-data` is set", trusting, "remove the setting and restart", restart_plain},
+    {"17 of a node's 20 connections are in use", one_crowded, "raise --max-connections",
+     raise_limits},
+    {"15 of 20 connections are in use on each node", all_crowded,
+     "raise --max-connections", raise_limits},
 };
 
 #define assert_signal(holds, signal)                         \
@@ -291,6 +370,14 @@ static void signals_check(const struct state_row *row)
     assert_signal(strstr(rule, metric) != NULL &&
                       strstr(rule, metric) < strstr(rule, "labels:"),
                   "the alert");
+    assert_signal(strstr(page(net, 1, "/v1/cluster", &status), row->advice) != NULL,
+                  "the advice");
+    if (row->follow != NULL) {
+        row->follow(net);
+        net_run_ms(net, 22000);
+        assert_signal(failed_puts(net) == 0, "writes afterwards");
+        assert_signal(!has_finding(net, finding), "the finding afterwards");
+    }
     net_free(net);
 }
 

@@ -439,7 +439,7 @@ static void tokens_cannot_be_validated_before_bootstrap(void **state)
     assert_trace(
         "#1 NO_LEADER the cluster has no map yet; waiting: to bootstrap the cluster: "
         "node 1 (h1:101) node 3 (h3:301); start them with the same "
-        "--initial-cluster\n");
+        "--initial-cluster, and open their peer ports\n");
 }
 
 /* ---- replies that exceed the output limit ---- */

@@ -326,6 +326,7 @@ static const struct figure {
     {"state_jobs_total{kind=\"note\"}", 1, 1},
     {"scrubbed_bytes_total", 1000, 1000000},
     {"scrub_rounds_total", 1, 500},
+    {"connections_limit", 6, 6},
     {"connections", 6, 6},
     {"connections_paused", 1, 1},
     {"connections_accepted_total", 15, 15},

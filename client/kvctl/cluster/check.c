@@ -3,31 +3,21 @@
 #include "client/kvctl/cluster/check.h"
 
 #include <stdio.h>
+#include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "common/util/text.h"
 
 enum {
     LINE_COLUMNS = 128, /* A longer finding has its remedy on the next line. */
     OK_SHOWN = 3,
+    SETTLE_MS_FIRST = 50, /* Pauses between reports double, and add up to 1,550 ms. */
+    SETTLE_MS_LAST = 800,
 };
 
 /* ---- findings that only kvctl can make ---- */
-
-/* A node that its peers report as down may be running with an empty data directory. */
-static void finding_refine(struct ctl *ctl, const struct status *s,
-                           struct health_finding *f)
-{
-    const struct node_view *v = view_node(s, f->node);
-
-    if (v != NULL && v->is_empty && strcmp(f->id, "node-down") == 0) {
-        f->what =
-            ctl_text(ctl, "node %u is running with an empty data directory", f->node);
-        f->command = ctl_text(
-            ctl, "mount its disk; if the disk is lost: kvctl node replace %u", f->node);
-    }
-}
 
 /* Uses the status responses, which nodes too old for diagnostics also provide. */
 static uint32_t leaderless_of(const struct status *s)
@@ -57,8 +47,7 @@ static int health_refine(struct ctl *ctl, const struct status *s, struct health 
         a->worst = HEALTH_BAD;
     }
     for (uint32_t i = 0; i < a->count; i++) {
-        all[count] = a->findings[i];
-        finding_refine(ctl, s, &all[count++]);
+        all[count++] = a->findings[i];
     }
     a->findings = all;
     a->count = count;
@@ -219,6 +208,31 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
     return status;
 }
 
+/* Checks the report. During a leadership transfer, replicas briefly know no leader, so
+ * such findings count only if they are still in a later report. */
+static int health_settle(struct ctl *ctl, const struct status *s, uint32_t without,
+                         struct diag_report *io_report, struct health *out)
+{
+    for (uint32_t pause_ms = SETTLE_MS_FIRST;; pause_ms *= 2) {
+        struct diag_report next;
+
+        if ((without != 0 ? health_without(io_report, without, &ctl->arena, out)
+                          : health_check(io_report, &ctl->arena, out)) != 0) {
+            return ctl_fail(CTL_DATA, "out of memory");
+        }
+        if (!out->may_settle || pause_ms > SETTLE_MS_LAST ||
+            pause_ms >= ctl_left_ms(ctl)) {
+            return CTL_OK;
+        }
+        uv_sleep(pause_ms);
+        kv_result_free(check_ask(ctl, s, &next));
+        if (next.asked == 0) {
+            return CTL_OK;
+        }
+        *io_report = next;
+    }
+}
+
 static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
 {
     struct diag_report report;
@@ -232,11 +246,8 @@ static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
         return ctl_fail(CTL_USAGE, "this cluster has no node %u. See: kvctl status",
                         without);
     }
-    if ((without != 0 ? health_without(&report, without, &ctl->arena, &health)
-                      : health_check(&report, &ctl->arena, &health)) != 0) {
-        return ctl_fail(CTL_DATA, "out of memory");
-    }
-    status = health_refine(ctl, s, &health);
+    status = health_settle(ctl, s, without, &report, &health);
+    status = status != CTL_OK ? status : health_refine(ctl, s, &health);
     if (status != CTL_OK) {
         return status;
     }
@@ -257,7 +268,7 @@ int ctl_check(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--without %s is not a node ID. See: kvctl status",
                         ctl_escape(ctl, kv_str(node)));
     }
-    status = view_all(ctl, &s, &map);
+    status = cluster_find_view(ctl, false, &s, &map);
     if (status != CTL_OK) {
         return status;
     }

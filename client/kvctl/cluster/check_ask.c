@@ -7,34 +7,12 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
-#include "client/kvctl/core/endpoints.h"
+#include "rpc/map.h"
 
 enum {
-    ASK_MS = 2000,     /* Deadline for one node. */
     ASK_ALL_MS = 5000, /* No further node is queried after this time. */
     NS_PER_MS = 1000000,
 };
-
-/* The caller frees the result. Returns NULL if out of memory. */
-static const struct kv_result *ask(const struct node_view *v, bool is_alone)
-{
-    struct kv_request request = kv_diagnostics();
-    const struct kv_result *r;
-    struct kv_options options;
-    struct kv_client *client;
-
-    ctl_options(v->ctl, v->reached_at, &options);
-    options.deadline_ms = ASK_MS;
-    options.connect_rounds = 1;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    if (kv_new(&options, &client) != 0) {
-        return NULL;
-    }
-    request.no_forward = is_alone;
-    r = kv_wait(client, request);
-    kv_free(client);
-    return r;
-}
 
 /* Accepts a report from any node of the cluster, since the address may be that of a
  * load balancer. */
@@ -109,7 +87,7 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
                      struct interval first, struct diag_node *n)
 {
     struct interval now = {.began = now_ms()};
-    const struct kv_result *r = ask(v, true);
+    const struct kv_result *r = view_diagnostics(v, true);
     const struct diag_node *own;
     struct diag_report one;
     bool has_report;
@@ -131,8 +109,8 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
     return own != NULL || !has_report;
 }
 
-const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
-                                  struct diag_report *out)
+static const struct kv_result *members_ask(struct ctl *ctl, const struct status *s,
+                                           struct diag_report *out)
 {
     const uint64_t until = now_ms() + ASK_ALL_MS;
     const struct kv_result *failure = NULL;
@@ -148,7 +126,7 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
         }
         kv_result_free(failure);
         first.began = now_ms();
-        failure = ask(v, false);
+        failure = view_diagnostics(v, false);
         first.ended = now_ms();
         has_report = report_take(v, failure, out);
     }
@@ -167,6 +145,68 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
         }
     }
     return NULL;
+}
+
+/* Without a cluster, no node collects the diagnostics of the others. */
+static void report_of_unformed(struct ctl *ctl, const struct status *s,
+                               struct diag_report *out)
+{
+    report_of_map(ctl, s, out);
+    for (uint32_t i = 0; i < out->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+        const struct diag_node *own =
+            v->is_up ? diag_node_find(v->report, v->id) : NULL;
+
+        if (own != NULL) {
+            out->nodes[i] = *own;
+            out->wall_at_ms = v->report->wall_at_ms;
+        }
+        out->nodes[i].diag.waiting = v->waiting;
+        out->asked = v->is_up ? v->id : out->asked;
+    }
+}
+
+/* Adds the reason of a node that is outside the cluster. */
+static void waiting_add(struct ctl *ctl, struct waiting_node w, struct diag_report *r)
+{
+    struct diag_node *n = diag_node_find(r, w.id);
+
+    if (n == NULL) {
+        struct diag_node *nodes =
+            arena_alloc(&ctl->arena, (r->nodes_count + 1) * sizeof *nodes);
+
+        if (nodes == NULL || r->nodes == NULL) {
+            return;
+        }
+        r->nodes = memcpy(nodes, r->nodes, r->nodes_count * sizeof *nodes);
+        n = diag_node_insert(r, w.id);
+        n->state = MAP_JOINING;
+    }
+    if (n->answer == DIAG_NONE) {
+        n->diag.waiting = w.reason;
+    }
+}
+
+const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
+                                  struct diag_report *out)
+{
+    const struct kv_result *failure;
+
+    if (s->is_unformed) {
+        report_of_unformed(ctl, s, out);
+        return NULL;
+    }
+    failure = members_ask(ctl, s, out);
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (s->views[i].is_empty) {
+            waiting_add(ctl, (struct waiting_node){s->views[i].id, s->views[i].waiting},
+                        out);
+        }
+    }
+    for (size_t i = 0; i < s->waiting_count; i++) {
+        waiting_add(ctl, s->waiting[i], out);
+    }
+    return failure;
 }
 
 json_t *check_json_tolerance(const struct fault_tolerance *s)

@@ -6,6 +6,7 @@
 #include "client/kvctl/cluster/moves.h"
 #include "client/kvctl/cluster/status_auth.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "common/util/text.h"
 
@@ -252,10 +253,11 @@ static const char *fault_of(const struct diag_node *n)
 
         fault = x->is_rollback_suspected ? "suspected rollback" : fault;
     }
-    return n == NULL         ? NULL
-           : n->diag.is_hung ? "disk hung"
-           : n->diag.is_full ? "full"
-                             : fault;
+    return n == NULL                   ? NULL
+           : diag_is_waiting(&n->diag) ? "waiting"
+           : n->diag.is_hung           ? "disk hung"
+           : n->diag.is_full           ? "full"
+                                       : fault;
 }
 
 static const char *state_text(struct ctl *ctl, const struct status *s,
@@ -308,6 +310,9 @@ static void status_tables(struct ctl *ctl, const struct status *s,
                                            "added, not joined yet", "-", "-"});
     }
     ctl_table_print(&t);
+    if (s->is_unformed) {
+        return;
+    }
     printf("\n");
     ctl_table_begin(&t, ctl, (uint32_t)s->groups_count, group_heads, 7);
     for (size_t i = 0; i < s->groups_count; i++) {
@@ -354,6 +359,9 @@ static json_t *json_node_view(const struct status *s, const struct node_view *v)
     ctl_json_set(out, "reachable", json_boolean(v->is_up));
     if (!v->is_up) {
         ctl_json_set(out, "error", json_string(v->error));
+    }
+    if (v->waiting != NULL) {
+        ctl_json_set(out, "waiting", json_string(v->waiting));
     }
     ctl_json_set(out, "leads", json_integer(leads));
     ctl_json_set(out, "votes", json_integer(votes));
@@ -421,7 +429,7 @@ static int status_verdict(struct ctl *ctl, const struct status *s)
     uint32_t differing = 0;
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        down += !s->views[i].is_up && !s->views[i].is_relayed;
+        down += !s->views[i].is_up && !s->views[i].is_relayed && !s->views[i].is_empty;
         differing = KV_MAX(differing, s->views[i].differing);
     }
     for (size_t i = 0; i < s->groups_count; i++) {
@@ -486,6 +494,31 @@ static int service_verdict(struct ctl *ctl, const struct diag_report *r,
                     group_name(ctl, tolerance->group), faults);
 }
 
+/* Prints the nodes that wait or run twice to stderr. Returns CTL_NO if there are any,
+ * and otherwise `status`. */
+static int processes_print(struct ctl *ctl, const struct diag_report *r, int status)
+{
+    struct health health;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if (diag_is_waiting(&r->nodes[i].diag)) {
+            status = ctl_fail(CTL_NO, "node %u is waiting: %s",
+                              (uint32_t)r->nodes[i].id, r->nodes[i].diag.waiting);
+        }
+    }
+    if (health_check(r, &ctl->arena, &health) != 0) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    for (uint32_t i = 0; i < health.count; i++) {
+        const struct health_finding *f = &health.findings[i];
+
+        if (strcmp(f->id, "twin") == 0) {
+            status = ctl_fail(CTL_NO, "%s; %s", f->what, f->command);
+        }
+    }
+    return status;
+}
+
 /* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
  * CTL_OK and a setting needs action. */
 static int ignored_print(const struct diag_report *r, int status)
@@ -511,7 +544,7 @@ int ctl_status(struct ctl *ctl)
     struct diag_report report;
     struct fault_tolerance tolerance;
     struct status s;
-    int status = view_auth(ctl, &s, &r);
+    int status = cluster_find_view(ctl, true, &s, &r);
 
     if (status != CTL_OK) {
         return status;
@@ -538,6 +571,7 @@ int ctl_status(struct ctl *ctl)
     }
     status = status_verdict(ctl, &s);
     status = status == CTL_OK ? service_verdict(ctl, &report, &tolerance) : status;
+    status = processes_print(ctl, &report, status);
     status = ignored_print(&report, status);
     kv_result_free(moves);
     kv_result_free(r);

@@ -9,7 +9,7 @@
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/moves.h"
 #include "client/kvctl/core/call.h"
-#include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 #include "common/tls/make.h"
@@ -143,6 +143,9 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
 
     request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
     *out_wait_ms = request.dry_run ? 0 : *out_wait_ms;
+    if (status == CTL_OK && ctl->client == NULL) {
+        status = cluster_find_for_change(ctl);
+    }
     return status != CTL_OK ? status : ctl_call(ctl, request, out);
 }
 
@@ -299,8 +302,9 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out,
                         uint32_t *out_local)
 {
     const struct kv_result *r;
-    int status = ctl_call(ctl, kv_map(), &r);
+    int status = cluster_find_for_change(ctl);
 
+    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
     if (status != CTL_OK) {
         return status;
     }

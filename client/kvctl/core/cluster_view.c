@@ -129,13 +129,15 @@ const char *view_address(struct ctl *ctl, const struct kv_node *node)
 /* Starts a status request to the view's address. */
 static void view_ask(struct node_view *view, uv_loop_t *loop)
 {
+    uint32_t left_ms =
+        view->deadline_ms != 0 ? view->deadline_ms : ctl_left_ms(view->ctl);
     struct kv_options options;
     int rc;
 
     view->reached_at = view->address;
     ctl_options(view->ctl, view->address, &options);
     options.loop = loop;
-    options.deadline_ms = KV_MAX(KV_MIN(ctl_left_ms(view->ctl), NODE_MS_MAX), 1);
+    options.deadline_ms = KV_MAX(KV_MIN(left_ms, NODE_MS_MAX), 1);
     options.connect_ms = options.deadline_ms;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
@@ -171,6 +173,52 @@ static void auth_status_request(struct node_view *views, size_t count)
             kv_close(v->client, NULL, NULL);
         }
     }
+}
+
+const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alone)
+{
+    struct kv_request request = kv_diagnostics();
+    const struct kv_result *r;
+    struct kv_options options;
+    struct kv_client *client;
+
+    ctl_options(v->ctl, v->reached_at, &options);
+    options.deadline_ms = NODE_MS_MAX;
+    options.connect_rounds = 1;
+    options.routing = KV_ROUTE_ENDPOINTS;
+    if (kv_new(&options, &client) != 0) {
+        return NULL;
+    }
+    request.no_forward = is_alone;
+    r = kv_wait(client, request);
+    kv_free(client);
+    return r;
+}
+
+/* Asks a node without a cluster map for its reason. Nodes before 0.5.0 send none. */
+static void waiting_ask(struct node_view *v)
+{
+    static const struct diag_report none;
+    const struct kv_result *r = view_diagnostics(v, true);
+    struct diag_report *report = arena_zalloc(&v->ctl->arena, sizeof *report);
+    const struct diag_node *own = NULL;
+
+    v->report = &none;
+    if (report != NULL && r != NULL && r->error == 0 &&
+        diag_decode(kv_bytes(r->value.data, r->value.len), &v->ctl->arena, report) ==
+            0) {
+        v->report = report;
+        own = diag_node_find(report, v->id);
+    }
+    kv_result_free(r);
+    v->waiting =
+        own != NULL && diag_is_waiting(&own->diag)
+            ? own->diag.waiting
+            : ctl_text(
+                  v->ctl,
+                  "for its cluster; see its log; if the cluster has lost its disk: "
+                  "kvctl node replace %u",
+                  v->id);
 }
 
 /* Marks the node as down if the response came from a different node or cluster. */
@@ -235,7 +283,23 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
     ctl_loop_drain(loop);
     (void)uv_loop_close(loop);
     kv_mem_free(loop);
+    /* A command that polls, and so has retry_until, prints no reasons. */
+    for (size_t i = 0; i < count + ends_count; i++) {
+        struct node_view *view = i < count ? &views[i] : &ends[i - count];
+
+        if (view->is_up && view->epoch == 0 && view->ctl->retry_until == 0) {
+            waiting_ask(view);
+        }
+    }
     return CTL_OK;
+}
+
+int view_each(struct node_view *views, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        views[i].deadline_ms = ctl_left_ms(views[i].ctl) / 2;
+    }
+    return views_ask(views, count, NULL, 0, false);
 }
 
 /* Returns true if the node responds, or if kvctl reaches the cluster only through its
@@ -309,7 +373,12 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
         view_verify(&s->views[i], s->map->id);
     }
     s->is_indirect = false;
+    s->waiting_count = 0;
     for (size_t i = 0; i < ends_count; i++) {
+        if (ends[i].waiting != NULL) {
+            s->waiting[s->waiting_count++] =
+                (struct waiting_node){ends[i].id, ends[i].waiting};
+        }
         is_indirect[i] = endpoint_view_take(s, &ends[i]);
         s->is_indirect = s->is_indirect || is_indirect[i];
     }

@@ -11,6 +11,7 @@
 #define KV_CLIENT_KVCTL_CORE_CLUSTER_VIEW_H
 
 #include "client/kvctl/core/ctl.h"
+#include "rpc/admin/diagnostics.h"
 
 /* One node's response. */
 struct node_view {
@@ -21,7 +22,7 @@ struct node_view {
     bool is_up;
     bool is_endpoint;  /* It has responded at one of the endpoints. */
     bool is_relayed;   /* Unreachable, but another node relayed its diagnostics. */
-    bool is_empty;     /* It has an empty data directory and awaits `node replace`. */
+    bool is_empty;     /* It runs, but with an empty data directory. */
     const char *error; /* Why the node is not up. */
     uint32_t id;       /* The ID that the node reported. */
     uint64_t cluster;  /* The cluster ID that it reported. */
@@ -49,6 +50,14 @@ struct node_view {
     bool wants_auth;
     bool has_auth; /* Older kvd versions do not report their authentication status. */
     struct kv_door_info auth;
+    const char *waiting; /* Why the node has no cluster map; NULL if it has one. */
+    const struct diag_report *report; /* With `waiting`: its report; may be empty. */
+    uint32_t deadline_ms;             /* Of the status request; 0 for the default. */
+};
+
+struct waiting_node {
+    uint32_t id;
+    const char *reason;
 };
 
 struct status {
@@ -60,6 +69,9 @@ struct status {
     size_t groups_max;
     /* A node responded through an endpoint, but not at its own address. */
     bool is_indirect;
+    bool is_unformed; /* No node has a cluster map; see cluster_find.h. */
+    struct waiting_node waiting[CTL_ENDPOINTS_MAX]; /* Endpoints without a map. */
+    size_t waiting_count;
     const struct kv_move *moves; /* Set by view_moves(). */
     size_t moves_count;
     const struct kv_job *job; /* Set by view_moves(); NULL without a resharding job. */
@@ -73,6 +85,13 @@ int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
  * repeats the queries without rereading the map. */
 int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth_again(struct ctl *ctl, struct status *s);
+
+/* Queries views of which `ctl` and `address` are set, in at most half the time left. */
+int view_each(struct node_view *views, size_t count);
+
+/* Requests the cluster's report from a node, or only its own diagnostics if `is_alone`.
+ * The caller frees the result. Returns NULL if out of memory. */
+const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alone);
 
 /* Sets s->moves and s->job if there are any and a node lists them in time. Returns
  * the result that owns them, which the caller must free, or NULL. */
