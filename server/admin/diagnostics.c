@@ -284,17 +284,11 @@ static void own_fill(struct builder *m, struct diag *f)
 
 /* ---- the cluster map ---- */
 
-static void node_add(struct builder *m, struct diag_report *r,
-                     const struct node_address *a)
+static void address_fill(const struct node_address *a, struct diag_node *out)
 {
-    const struct node_config *c = &m->node->config;
-
-    *diag_node_insert(r, a->id) =
-        (struct diag_node){.id = a->id,
-                           .host = a->host,
-                           .zone = a->id == c->id ? c->zone : "",
-                           .client_port = a->client_port,
-                           .http_port = a->http_port};
+    out->host = a->host;
+    out->client_port = a->client_port;
+    out->http_port = a->http_port;
 }
 
 /* Lists the first `count` nodes of the map, ordered by id. This node is always
@@ -303,6 +297,7 @@ static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
 {
     const struct node *n = m->node;
     const struct node_address *own = node_address_find(n, n->config.id);
+    struct diag_node *self;
 
     r->nodes =
         builder_alloc(m, (n->map_known ? count : n->nodes_end) + 1, sizeof *r->nodes);
@@ -323,10 +318,10 @@ static void nodes_fill(struct builder *m, uint32_t count, struct diag_report *r)
     if (diag_node_find(r, n->config.id) != NULL) {
         return;
     }
+    self = diag_node_insert(r, n->config.id);
+    self->zone = n->config.zone;
     if (own != NULL) {
-        node_add(m, r, own);
-    } else {
-        diag_node_insert(r, n->config.id)->zone = n->config.zone;
+        address_fill(own, self);
     }
 }
 
@@ -339,7 +334,7 @@ static void contacts_fill(struct builder *m, struct diag_report *r)
         const struct node_address *a = &n->nodes[i];
 
         if (a->id != 0 && a->id != n->config.id && a->client_port != 0) {
-            node_add(m, r, a);
+            address_fill(a, diag_node_insert(r, a->id));
         }
     }
 }

@@ -651,7 +651,7 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
         const char *ids;
     } rows[] = {
         {1, "1 2 5 7 9"}, {3, "2 3 5 7 9"}, {8, "2 5 7 8 9"}, {10, "2 5 7 9 10"}};
-    static struct node_address contacts[] = {{.id = 12, .client_port = 71}, {0}};
+    static const struct node_address contacts[] = {{.id = 12, .client_port = 71}, {0}};
     const struct diag_node *self;
 
     (void)state;
@@ -665,7 +665,7 @@ static void a_node_that_the_map_lacks_has_its_place_in_the_report(void **state)
     }
     parts.has_address = true;
     n->map_known = false;
-    n->nodes = contacts;
+    memcpy(n->nodes, contacts, sizeof contacts);
     n->nodes_end = KV_ARRAY_COUNT(contacts);
     (void)own(true);
     self = &r.nodes[0];
