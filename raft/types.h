@@ -31,6 +31,21 @@ struct raft_pos {
     raft_term term;
 };
 
+/* Compares the ends of two logs (§5.4.1). */
+static inline bool raft_pos_is_newer(struct raft_pos a, struct raft_pos b)
+{
+    return a.term != b.term ? a.term > b.term : a.index > b.index;
+}
+
+/* After all replicas were restored from copies: the newest log among them. An older log
+ * neither campaigns nor gets a vote, because it may lack committed entries. */
+struct raft_floor {
+    struct raft_pos last; /* Zeros: no restriction. */
+    /* This replica is no voter, but no voter has that log. It may lead without a vote
+     * of its own (diss. §4.2.2) until a later entry is committed. */
+    bool must_lead;
+};
+
 /* ---- entries ---- */
 
 enum raft_entry_type {

@@ -1,0 +1,79 @@
+/* rpc/peer/peer_generation.h - the PEER_GENERATION body: which history a data directory
+ * belongs to. server/cluster/generation_rule.h explains its use.
+ *
+ * The body is one array of unsigned integers: the fields of struct generation_report in
+ * their order, where a list is its count followed by the fields of its items. A node
+ * stores its generation in the same form.
+ *
+ * Threads:  a decoder has one owner at a time. */
+#ifndef KV_RPC_PEER_PEER_GENERATION_H
+#define KV_RPC_PEER_PEER_GENERATION_H
+
+#include "rpc/peer/peer.h"
+
+/* These numbers are stored. */
+enum generation_state {
+    GENERATION_RUNNING,
+    /* In these three states a node is held: it takes no part in Raft. */
+    GENERATION_COPIED,   /* It suspects a rollback. */
+    GENERATION_RESTORED, /* After --restored or --clone. */
+    GENERATION_RESCUED,  /* After --rescue. */
+    /* These two are never sent, but derived from a HELLO. */
+    GENERATION_BLANK,       /* It has no data yet. */
+    GENERATION_UNSUPPORTED, /* It runs a release without generations. */
+};
+
+/* One history of a cluster. That of the bootstrap is all zeros. */
+struct generation {
+    uint64_t id;     /* Random. */
+    uint64_t parent; /* The generation of the copies from which it began. */
+    uint64_t number; /* The parent's number plus one. */
+    uint64_t epoch;  /* Of its first map. */
+    uint64_t next;   /* That map's next replica id. */
+    uint64_t founders_count;
+    struct generation_founder {
+        uint64_t node, ticket, nonce; /* As in its report. */
+    } founders[KV_NODES_MAX];
+    uint64_t starts_count; /* 0 after a rescue, whose plan has chosen the logs. */
+    struct generation_start {
+        struct raft_pos last; /* The end of the newest log. */
+        uint64_t leader;      /* The node that has it, if no voter does; otherwise 0. */
+    } starts[KV_GROUPS_MAX];  /* By group id. */
+};
+
+/* About 60 KiB, so allocate it on the heap. */
+struct generation_report {
+    uint64_t node, incarnation;
+    uint64_t nonce;      /* Of the process. */
+    uint64_t state;      /* enum generation_state */
+    uint64_t ticket;     /* Drawn by the command that holds the node; otherwise 0. */
+    uint64_t is_trusted; /* The operator does not want to wait for all nodes. */
+    /* The receiver as the sender's map lists it, or zeros. */
+    uint64_t known_incarnation, known_replica;
+    /* Of the sender's newest map, committed or not. */
+    uint64_t epoch, next;
+    uint64_t shape; /* A hash of its members and its slots. */
+    uint64_t members_count;
+    struct generation_member {
+        uint64_t node, incarnation;
+    } members[KV_NODES_MAX]; /* The nodes that may be voters. */
+    uint64_t logs_count;
+    struct generation_log {
+        struct raft_pos last; /* Zeros if the node has no usable replica. */
+        uint64_t commit;
+        uint64_t flags;    /* GENERATION_LOG_* */
+    } logs[KV_GROUPS_MAX]; /* By group id. */
+    struct generation generation;
+};
+
+enum {
+    GENERATION_LOG_MAPPED = 1, /* The map has the group. */
+    GENERATION_LOG_VOTES = 2,  /* The replica is a voter. */
+};
+
+void peer_generation_encode(struct buf *b, const struct generation_report *report);
+/* Returns 0, KV_EPROTO, KV_ETOOLARGE or KV_ENOMEM. After an error *out is undefined. */
+KV_MUST_CHECK int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,
+                                         struct generation_report *out);
+
+#endif
