@@ -172,7 +172,7 @@ void raft_config_leave_joint(struct raft *r)
 void raft_config_step_down(struct raft *r)
 {
     if (raft_leads_surely(r) && r->configs.now_index <= r->commit &&
-        !raft_quorum_votes(&r->configs.now, r->o.id)) {
+        !raft_quorum_votes(&r->configs.now, r->o.id) && !raft_election_must_lead(r)) {
         /* §6: a leader that is not part of C_new steps down once it is committed. */
         raft_transfer_farewell(r);
         raft_election_follow(r, r->term, 0);

@@ -157,6 +157,12 @@ bool raft_election_leased(const struct raft *r)
            r->now_ms - r->heard_ms < r->o.election_timeout_ms;
 }
 
+bool raft_election_must_lead(const struct raft *r)
+{
+    return r->floor.must_lead && r->commit <= r->floor.last.index &&
+           r->configs.now.voters_count > 0;
+}
+
 bool raft_election_may_campaign(const struct raft *r)
 {
     const struct raft_configs *c = &r->configs;
@@ -165,6 +171,10 @@ bool raft_election_may_campaign(const struct raft *r)
     bool votes = raft_quorum_votes(&c->now, r->o.id) ||
                  (c->now_index > r->commit && raft_quorum_votes(&c->before, r->o.id));
 
+    if (raft_pos_is_newer(r->floor.last, r->log.last)) {
+        return false;
+    }
+    votes = votes || raft_election_must_lead(r);
     return (votes || KV_BUG(r->o, B25)) && !raft_impaired(r) && !r->rollback.on &&
            (!raft_installing(r) || KV_BUG(r->o, B31));
 }
@@ -272,6 +282,9 @@ void raft_election_tick(struct raft *r)
     }
     /* A replica that cannot campaign yet only forgets the silent leader. */
     raft_election_follow(r, r->term, 0);
+    if (raft_pos_is_newer(r->floor.last, r->log.last) && !r->impaired) {
+        raft_election_ask(r); /* A suspected rollback waits for a report of this log. */
+    }
     raft_election_timer_reset(r);
 }
 
@@ -389,6 +402,13 @@ void raft_election_rollback_suspected(struct raft *r)
 {
     raft_rollback_begin(r);
     r->owed.votes_count = 0;
+    step_back(r);
+}
+
+void raft_election_floor(struct raft *r, struct raft_floor floor, bool was_compared)
+{
+    r->floor = floor;
+    r->rollback.on = r->rollback.on && !was_compared;
     step_back(r);
 }
 

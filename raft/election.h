@@ -63,6 +63,10 @@ void raft_election_state_lost(struct raft *r, raft_index least);
 KV_MUST_CHECK int raft_election_impaired(struct raft *r,
                                          const struct raft_impaired *how);
 
+/* RAFT_EV_FLOOR. */
+void raft_election_floor(struct raft *r, struct raft_floor floor, bool was_compared);
+/* Returns true while the voters need this replica's log (struct raft_floor). */
+bool raft_election_must_lead(const struct raft *r);
 /* RAFT_EV_ROLLBACK_SUSPECTED. */
 void raft_election_rollback_suspected(struct raft *r);
 

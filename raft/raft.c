@@ -120,6 +120,7 @@ int raft_init(void *mem, const struct raft_options *o, const struct raft_restore
     if (KV_BUG(r->o, B12)) {
         r->configs.now.voters_old_count = 0;
     }
+    r->floor = found->floor;
     if (found->doubtful) {
         raft_rollback_begin(r);
     }
@@ -193,6 +194,9 @@ static int step_event(struct raft *r, const struct raft_event *ev)
         return 0;
     case RAFT_EV_ROLLBACK_SUSPECTED:
         raft_election_rollback_suspected(r);
+        return 0;
+    case RAFT_EV_FLOOR:
+        raft_election_floor(r, ev->u.floor.value, ev->u.floor.was_compared);
         return 0;
     case RAFT_EV_TIMING:
         raft_election_timing(r, &ev->u.timing);

@@ -64,6 +64,8 @@ enum raft_event_kind {
     RAFT_EV_STATE_LOST,
     /* The disk turned out to be an older copy: as raft_restore.doubtful. */
     RAFT_EV_ROLLBACK_SUSPECTED,
+    /* u.floor replaces raft_restore.floor. */
+    RAFT_EV_FLOOR,
     /* The measured round-trip time has changed: u.timing. */
     RAFT_EV_TIMING,
 };
@@ -109,6 +111,11 @@ struct raft_event {
         raft_id peer; /* TRANSFER, PEER_DOWN, PEER_GONE. */
         struct raft_persisted persisted;
         struct raft_timing timing;
+        struct {
+            struct raft_floor value;
+            /* This log was among those compared, so a suspected rollback ends. */
+            bool was_compared;
+        } floor;
         raft_index index;      /* APPLIED, STATE_LOST. */
         struct raft_base base; /* COMPACTED. */
         /* SNAPSHOT_READY, _INSTALLED. Borrowed. */
@@ -260,6 +267,7 @@ struct raft_restore {
     /* All this may be an older copy: promises that were made since are forgotten. No
      * vote, ack or lead until every other voter was heard (raft/rollback.h). */
     bool doubtful;
+    struct raft_floor floor;
 };
 
 /* Fills in the defaults for replica `id`. */

@@ -17,6 +17,9 @@ static bool would_grant(const struct raft *r, const struct raft_msg *m)
     free_vote =
         m->term > r->term || r->vote == m->from || (r->vote == 0 && r->leader == 0);
     free_vote = free_vote || KV_BUG(r->o, B19);
+    if (raft_pos_is_newer(r->floor.last, m->last)) {
+        return false;
+    }
     return free_vote && !r->impaired && raft_rollback_may_vote(r, m->last) &&
            (raft_election_up_to_date(r, m->last) || KV_BUG(r->o, K14));
 }

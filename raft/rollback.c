@@ -30,11 +30,6 @@ void raft_rollback_on_term(struct raft *r, raft_id from)
     }
 }
 
-static bool is_newer(struct raft_pos a, struct raft_pos b)
-{
-    return a.term != b.term ? a.term > b.term : a.index > b.index;
-}
-
 void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
 {
     struct raft_rollback *d = &r->rollback;
@@ -53,7 +48,7 @@ void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
     }
     raft_rollback_on_term(r, m->from);
     id_add(d->logs_seen, &d->logs_seen_count, m->from);
-    if (is_newer(m->last, d->newest)) {
+    if (raft_pos_is_newer(m->last, d->newest)) {
         d->newest = m->last;
         d->newest_voters = m->hash;
     }
@@ -133,7 +128,7 @@ static bool has_newest(const struct raft *r)
     const struct raft_rollback *d = &r->rollback;
 
     return all_in(r, d->logs_seen, d->logs_seen_count) &&
-           !is_newer(d->newest, r->log.last) &&
+           !raft_pos_is_newer(d->newest, r->log.last) &&
            r->log.last_durable == r->log.last.index && !r->impaired;
 }
 
@@ -204,7 +199,7 @@ static bool misses_a_voter(const struct raft *r)
     uint64_t hashes[ROLLBACK_REPORTERS_MAX] = {kv_hash64_seed("", 0, r->o.id)};
     uint32_t count = 1;
 
-    if (!is_newer(d->newest, r->log.last) ||
+    if (!raft_pos_is_newer(d->newest, r->log.last) ||
         d->newest_voters == raft_rollback_voters_hash(r)) {
         return false;
     }
@@ -219,5 +214,5 @@ bool raft_rollback_may_vote(const struct raft *r, struct raft_pos last)
     const struct raft_rollback *d = &r->rollback;
 
     return !d->on || (d->terms_known && all_in(r, d->logs_seen, d->logs_seen_count) &&
-                      !is_newer(d->newest, last) && !misses_a_voter(r));
+                      !raft_pos_is_newer(d->newest, last) && !misses_a_voter(r));
 }

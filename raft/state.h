@@ -143,6 +143,7 @@ struct raft {
 
     /* A disk that may be older than what was promised (rollback.c). */
     struct raft_rollback rollback;
+    struct raft_floor floor;
 
     /* Candidates (election.c). */
     struct raft_tally pre_votes;

@@ -447,25 +447,35 @@ static int kvd_rescue(struct kvd *k)
     return status;
 }
 
-/* --restored and --clone. 0 or an exit status. */
+/* --restored, --trusted and --clone. 0 or an exit status. */
 static int kvd_declare(struct kvd *k, enum config_action action)
 {
     const char *dir = k->config.data_dir;
     struct store_identity before = {0};
-    uint64_t id = 0;
+    uint64_t id = 0, ticket = k->env.env.ops->random(&k->env.env);
     int rc = kvd_store_open_old(k);
 
     if (rc != 0) {
         return rc;
     }
     (void)k->store->ops->identity_load(k->store, &before);
-    rc = action == CONFIG_CLONE ? bootstrap_clone(k->store, k->config.clone, &id)
-                                : rollback_detect_declare(k->store);
+    rc = action == CONFIG_CLONE
+             ? bootstrap_clone(k->store, k->config.clone, ticket, &id)
+         : action == CONFIG_TRUSTED ? rollback_detect_trust(k->store)
+                                    : rollback_detect_declare(k->store, ticket);
     if (rc != 0) {
         fprintf(stderr, "kvd: %s: %s\n", dir,
                 rc == KV_ENOTFOUND ? "this node has never been part of a cluster"
                                    : kv_err_text(rc));
         return UV_ENV_EXIT_DATA;
+    }
+    if (action == CONFIG_TRUSTED) {
+        fprintf(
+            stderr,
+            "kvd: %s is trusted in its present state; start the node with its usual "
+            "flags\n",
+            dir);
+        return 0;
     }
     if (action == CONFIG_CLONE && before.cluster == id) {
         fprintf(
@@ -707,6 +717,7 @@ static int kvd_do(struct kvd *k, enum config_action action)
     case CONFIG_RESCUE:
         return kvd_rescue(k);
     case CONFIG_RESTORED:
+    case CONFIG_TRUSTED:
     case CONFIG_CLONE:
         return kvd_declare(k, action);
     default:

@@ -10,6 +10,7 @@
 #include "server/group/group.h"
 #include "server/history/history_disk.h"
 #include "server/request/conn.h"
+#include "server/cluster/generation.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/bootstrap.h"
@@ -286,6 +287,11 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         rc = parts_new(n);
     }
     if (rc == 0) {
+        rc = generation_new(n, &n->generations);
+        snprintf(error_text, error_bytes, "the node's generation cannot be read: %s",
+                 kv_err_text(rc));
+    }
+    if (rc == 0) {
         rc = bootstrap_start(n);
         snprintf(error_text, error_bytes, "the stored groups cannot be opened: %s",
                  kv_err_text(rc));
@@ -328,6 +334,7 @@ void node_free(struct node *n)
     ranges_free(n->ranges);
     cluster_map_free(n->cluster_map);
     bootstrap_free(n->bootstrap);
+    generation_free(n->generations);
     rollback_detect_free(n->rollback_detect);
     upkeep_free(n->upkeep);
     times_free(n->times);

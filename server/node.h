@@ -138,6 +138,7 @@ struct watches;
 struct history_disk;
 struct leaders;
 struct warm;
+struct generations;
 struct rollback_detect;
 struct hash_check;
 struct crosses;
@@ -266,7 +267,9 @@ struct node {
     struct bootstrap *bootstrap; /* cluster/bootstrap.c */
     struct cluster_map *cluster_map; /* cluster/cluster_map.c: where `map` comes from */
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
-    struct hash_check *hash_check;           /* cluster/hash_check.c */
+    struct generations *generations;         /* cluster/generation.c */
+    bool is_held; /* It takes no part in Raft until it has a generation. */
+    struct hash_check *hash_check; /* cluster/hash_check.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */
     struct deadlock

@@ -36,6 +36,7 @@
     X(conns,            YES,  YES,      NO)       \
     X(auth,             YES,  YES,      NO)       \
     X(cluster_map,      YES,  YES,      NO)       \
+    X(generation,       YES,  YES,      NO)       \
     X(rollback_detect,  YES,  YES,      NO)       \
     X(node_condition,   YES,  NO,       NO)       \
     X(balance,          YES,  YES,      YES)      \

@@ -35,6 +35,7 @@
  *   CHANNELS           not MessagePack but RESP: server/redis/redis_channels.c; from
  *                      LEVEL_REDIS on
  *   PING               [stamp, is_reply]; to nodes that support LEVEL_WAN
+ *   GENERATION         peer_generation.h; to nodes that support LEVEL_PROGRESS
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -76,6 +77,7 @@ enum peer_kind {
     PEER_STATUS,
     PEER_CHANNELS,
     PEER_PING,
+    PEER_GENERATION,
     PEER_KINDS_END,
 };
 

@@ -13,10 +13,10 @@ enum {
 _Static_assert((int)WORDS_MAX < (int)KV_PEER_NODES_MAX, "the largest report fits");
 
 #define FIELD_BYTES(field) sizeof(((struct generation_report *)0)->field)
-#define LIST(field)                                                  \
-    {                                                                \
+#define LIST(field)                                                    \
+    {                                                                  \
         offsetof(struct generation_report, field), FIELD_BYTES(field), \
-            FIELD_BYTES(field[0])                                    \
+            FIELD_BYTES(field[0])                                      \
     }
 
 /* The lists of a report. Each directly follows its count. */

@@ -137,7 +137,8 @@ uint64_t bootstrap_initial_id(const struct node_config *c)
     return hash | 1; /* 0 means "no cluster id yet". */
 }
 
-int bootstrap_clone(struct store *s, const char *name, uint64_t *out_id)
+int bootstrap_clone(struct store *s, const char *name, uint64_t ticket,
+                    uint64_t *out_id)
 {
     static const char salt[] = "kvd-clone-1";
     struct store_identity id;
@@ -148,7 +149,7 @@ int bootstrap_clone(struct store *s, const char *name, uint64_t *out_id)
     }
     id.cluster =
         kv_hash64_seed(name, strlen(name), kv_hash64(salt, sizeof salt - 1)) | 1;
-    rc = rollback_detect_declare(s);
+    rc = rollback_detect_declare(s, ticket);
     rc = rc != 0 ? rc : s->ops->identity_save(s, &id);
     if (rc == 0) {
         *out_id = id.cluster;

@@ -40,7 +40,8 @@ uint64_t bootstrap_initial_id(const struct node_config *c);
 /* Gives a stopped node the cluster id of the clone called `name`, which depends only on
  * that name, and declares a rollback (rollback_detect.h). Returns 0, KV_ENOTFOUND if
  * the node has never been in a cluster, or an error of the store. */
-KV_MUST_CHECK int bootstrap_clone(struct store *s, const char *name, uint64_t *out_id);
+KV_MUST_CHECK int bootstrap_clone(struct store *s, const char *name, uint64_t ticket,
+                                  uint64_t *out_id);
 /* Returns true if a frame with this cluster id may come from a node of this cluster. */
 bool bootstrap_is_ours(const struct node *n, uint64_t cluster);
 /* Records the cluster id reported by a node that has completed its bootstrap. Returns

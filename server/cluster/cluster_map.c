@@ -406,8 +406,7 @@ int cluster_map_start(struct node *n)
 
     n->cluster_map->begin_ms = n->now_ms;
     n->map.cluster = n->identity.cluster;
-    snprintf(n->waiting_for, sizeof(n->waiting_for),
-             "for the first cluster map; a majority of the nodes must be up");
+    snprintf(n->waiting_for, sizeof(n->waiting_for), CLUSTER_MAP_WAITING);
     rc = node_meta_open(n);
     rc = rc != 0 ? rc : note_load(n);
     rc = rc != 0 || n->groups[NODE_META_GROUP] == NULL ? rc : map_load(n);

@@ -81,7 +81,8 @@ static const struct generation_log *log_find(const struct generation_report *rep
 
 /* Returns true if a member of `report` has a newer map. Otherwise those members found a
  * generation of their own. */
-static bool awaits_newer(const struct founders *f, const struct generation_report *report)
+static bool awaits_newer(const struct founders *f,
+                         const struct generation_report *report)
 {
     for (uint32_t i = 0; i < f->count; i++) {
         if (f->reports[i]->epoch > report->epoch &&
@@ -210,7 +211,7 @@ static bool is_continued(const struct generation_report *own,
         return true;
     }
     if (g->id == 0 || g->parent != own->generation.id || own->epoch > g->epoch ||
-        other->known_incarnation != own->incarnation) {
+        (other->epoch >= own->epoch && other->known_incarnation != own->incarnation)) {
         return false;
     }
     for (uint32_t id = 0; id < g->starts_count; id++) {

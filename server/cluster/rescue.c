@@ -14,6 +14,7 @@
 #include "server/apply/move_step.h"
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
+#include "server/cluster/generation_store.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -419,6 +420,7 @@ static int job_run(const struct rescue_run *run, struct rescue_job *job, char *t
     /* Store the map first, so that a node started after a crash here rejects the lost
      * disks. */
     rc = rc != 0 ? rc : note_write(s, run->next);
+    rc = rc != 0 ? rc : generation_store_hold(s, GENERATION_RESCUED, run->wall_ms);
     if (rc == 0 && drops > 0) { /* A group may restart behind a log that is dropped. */
         rc = drops_apply(run, false, &drops, text);
         rc = rc != 0 ? rc : job_make(run, job, text);
@@ -454,12 +456,12 @@ int rescue_apply(struct store *s, const struct rescue_order *plan, uint64_t wall
     if (rc == 0) {
         (void)snprintf(
             text, RESCUE_TEXT_BYTES,
-            "node %u is ready; %u of its logs were continued. Start it%s once the plan "
+            "node %u is ready; %u of its logs were continued. %s it once the plan "
             "is applied on all surviving nodes",
             id.node, job.count,
             rollback_detect_would_suspect(s) /* It would wait for the lost nodes. */
-                ? " with --trust-data, because this data directory is a copy,"
-                : "");
+                ? "This data directory is a copy, so run kvd --trusted on it. Start"
+                : "Start");
     }
     kv_mem_free(job.writes);
     kv_mem_free(job.parts);

@@ -7,7 +7,8 @@
  * impossible incarnation, so their old disks are rejected, and `kvctl node replace` can
  * admit empty ones. For each group without a majority, one log is continued: a
  * configuration of the surviving voters and a COMMAND_RESCUE entry are appended to it.
- * Nothing is deleted; the other replicas follow the new leader as usual.
+ * Nothing is deleted; the other replicas follow the new leader as usual. The survivors
+ * begin a new generation when they meet (generation_rule.h).
  *
  * A cluster that has resharded needs more (client/kvctl/cluster/rescue.h says why). Its
  * groups continue above the plan's revision. An empty group takes its slots and version

@@ -54,7 +54,10 @@ int rescue_report_log_read(struct store *s, group_id group,
         return rc;
     }
     *out = (struct rescue_report_log){
-        .term = log.term, .end = state.applied, .config = state.config};
+        .term = log.term,
+        .end = state.applied,
+        .commit = KV_MAX(log.commit_hint, state.applied.pos.index),
+        .config = state.config};
     arena_init(&arena, 64 * 1024, 0);
     for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.last.pos.index;
          i++) {

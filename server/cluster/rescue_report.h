@@ -39,6 +39,7 @@ struct rescue_report_log {
     struct raft_base end;      /* The last entry; index 0 if there is none. */
     bool is_damaged;           /* Committed data cannot be read. */
     bool is_dropped;           /* The replica was moved away and deleted. */
+    raft_index commit;         /* Known to be committed. */
     struct raft_config config; /* In effect at `end`. */
 };
 

@@ -8,6 +8,7 @@
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/generation_store.h"
 #include "server/cluster/revision_jump.h"
 #include "server/peer/peers.h"
 
@@ -19,7 +20,8 @@ enum {
     NOTE_HEAD_BYTES = 12,  /* u8 version, u8 flags, u64 place, u16 count. */
     NOTE_START_BYTES = 12, /* Per peer: u32 replica id in `meta`, u64 nonce. */
     NOTE_BYTES_MAX = NOTE_HEAD_BYTES + NOTE_START_BYTES * STORE_NODES_MAX,
-    START_SHIFT = 40, /* A nonce has a 24-bit start number and 40 random bits. */
+    START_SHIFT = 40,      /* A nonce has a 24-bit start number and 40 random bits. */
+    TRUSTED_STARTS = 4096, /* Start numbers that --trusted skips. */
 };
 
 /* Older releases suspect a rollback if any of these flags is set. */
@@ -29,6 +31,8 @@ enum {
 };
 
 static const char note_name[] = "folder";
+/* A u64 that is added to the start number; absent until the first --trusted. */
+static const char skip_note_name[] = "starts";
 
 struct rollback_detect {
     bool is_suspected;
@@ -140,18 +144,22 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
         return KV_ENOMEM;
     }
     note_read(n->store, f);
-    if (f->is_suspected && n->config.trust_data) {
+    if (n->config.trust_data) {
+        f->dirty = f->dirty || f->is_suspected;
         f->is_suspected = false;
         f->claim = f->claim == ROLLBACK_CERTAIN ? f->claim : ROLLBACK_NONE;
-        f->dirty = true;
-        node_log(n, LOG_WARN, "node=%u data=trusted why=\"--trust-data\"",
-                 n->config.id);
+        node_log(
+            n, LOG_WARN,
+            "node=%u data=trusted why=\"--trust-data\" text=\"rollback detection is "
+            "off, so an older copy of this data directory would lose writes\" "
+            "next=\"remove the setting; kvd --trusted trusts a copy once\"",
+            n->config.id);
     } else if (f->is_suspected) {
         node_log(
             n, LOG_WARN,
             "node=%u data=copied text=\"%s; this node cannot vote until it has reached "
             "all other nodes\" next=\"start all other nodes; if this data directory is "
-            "certainly the newest, start once with --trust-data\"",
+            "certainly the newest, stop the node and run kvd --trusted\"",
             n->config.id,
             f->claim == ROLLBACK_CERTAIN
                 ? "the data directory was restored or cloned"
@@ -171,14 +179,41 @@ bool rollback_detect_would_suspect(struct store *s)
     return f.is_suspected;
 }
 
-int rollback_detect_declare(struct store *s)
+int rollback_detect_declare(struct store *s, uint64_t ticket)
 {
     struct rollback_detect f = {0};
+    int rc;
 
     note_read(s, &f);
     f.is_suspected = true;
     f.claim = ROLLBACK_CERTAIN;
-    return s->ops->note_save(s, note_name, note_encode(s, &f));
+    rc = s->ops->note_save(s, note_name, note_encode(s, &f));
+    return rc != 0 ? rc : generation_store_hold(s, GENERATION_RESTORED, ticket);
+}
+
+static uint64_t starts_skipped(struct store *s)
+{
+    uint8_t note[8] = {0};
+    size_t bytes;
+
+    return s->ops->note_load(s, skip_note_name, note, sizeof note, &bytes) == 0
+               ? kv_get_u64le(note)
+               : 0;
+}
+
+/* The next start must look newer to the peers than the starts since the copy. They then
+ * detect later rollbacks as usual, including one to this very state. */
+int rollback_detect_trust(struct store *s)
+{
+    struct rollback_detect f = {0};
+    uint8_t skipped[8];
+    int rc;
+
+    kv_put_u64le(skipped, starts_skipped(s) + TRUSTED_STARTS);
+    rc = s->ops->note_save(s, skip_note_name, kv_bytes(skipped, sizeof skipped));
+    note_read(s, &f);
+    f.is_suspected = false;
+    return rc != 0 ? rc : s->ops->note_save(s, note_name, note_encode(s, &f));
 }
 
 void rollback_detect_free(struct rollback_detect *f)
@@ -190,7 +225,8 @@ void rollback_detect_free(struct rollback_detect *f)
 
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits)
 {
-    return n->identity.boots << START_SHIFT | (random_bits >> (64 - START_SHIFT)) | 1;
+    return (n->identity.boots + starts_skipped(n->store)) << START_SHIFT |
+           (random_bits >> (64 - START_SHIFT)) | 1;
 }
 
 static struct dir_start *start_of(struct node *n, uint32_t node)
@@ -277,6 +313,31 @@ bool rollback_detect_is_stored(const struct node *n)
 
 /* ---- ending the suspicion ---- */
 
+static void suspicion_end(struct node *n)
+{
+    n->rollback_detect->is_suspected = false;
+    n->rollback_detect->dirty = true;
+    node_log(n, LOG_INFO,
+             "node=%u data=whole text=\"this node has caught up with the others and "
+             "can vote again\"",
+             n->config.id);
+}
+
+void rollback_detect_generation_entered(struct node *n, bool was_compared)
+{
+    struct rollback_detect *f = n->rollback_detect;
+
+    f->starts_count =
+        0; /* This copy may be of a later moment than those of the peers. */
+    f->dirty = true;
+    if (was_compared) {
+        claim_set(n, f, ROLLBACK_CERTAIN);
+    }
+    if (was_compared && f->is_suspected) {
+        suspicion_end(n);
+    }
+}
+
 static uint32_t groups_suspected(const struct node *n)
 {
     uint32_t count = 0;
@@ -332,17 +393,11 @@ void rollback_detect_tick(struct node *n)
     uint32_t groups;
 
     rollback_detect_review(n);
-    if (f->is_suspected && n->map_known) {
+    if (f->is_suspected && n->map_known && !n->is_held) {
         groups = groups_suspected(n);
         /* Peers report the rollback until they hear that it is stored. */
         if (groups == 0 && f->rollback_stored) {
-            f->is_suspected = false;
-            f->dirty = true;
-            node_log(
-                n, LOG_INFO,
-                "node=%u data=whole text=\"this node has caught up with the others and "
-                "can vote again\"",
-                n->config.id);
+            suspicion_end(n);
         } else if (groups > 0 && n->now_ms >= f->log_ms) {
             if (f->log_ms != 0) {
                 waiting_log(n, groups);
@@ -350,7 +405,7 @@ void rollback_detect_tick(struct node *n)
             f->log_ms = n->now_ms + ROLLBACK_LOG_MS;
         }
     }
-    if (f->claim != ROLLBACK_NONE && !f->is_suspected && n->map_known &&
+    if (f->claim != ROLLBACK_NONE && !f->is_suspected && n->map_known && !n->is_held &&
         revision_jump_settle(n)) {
         claim_set(n, f, ROLLBACK_NONE);
         f->dirty = true;

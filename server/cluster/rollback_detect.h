@@ -9,7 +9,7 @@
  *
  *   same location ──────────────────────────────────────────────────────────► trusted
  *   other location, or still suspected ──► suspected ──all have caught up───► trusted
- *                                             └──────────--trust-data───────┘
+ *                                             └───────────--trusted─────────┘
  *
  * An older copy at the same location, such as a virtual machine snapshot, can be
  * detected only by the other nodes. Each node stores the latest start number of every
@@ -31,9 +31,16 @@ KV_MUST_CHECK int rollback_detect_new(struct node *n, struct rollback_detect **o
 void rollback_detect_free(struct rollback_detect *f);
 /* Returns true if a stopped node would suspect a rollback when it starts. */
 bool rollback_detect_would_suspect(struct store *s);
-/* Makes a stopped node suspect a rollback when it starts, and its groups' revisions
- * jump. Returns 0 or an error of the store. */
-KV_MUST_CHECK int rollback_detect_declare(struct store *s);
+/* Makes a stopped node suspect a rollback when it starts, its groups' revisions jump,
+ * and its cluster begin a generation. `ticket` is random. Returns 0 or an error of the
+ * store. */
+KV_MUST_CHECK int rollback_detect_declare(struct store *s, uint64_t ticket);
+/* Ends the suspicion of a stopped node, for the present state of its data directory.
+ * Returns 0 or an error of the store. */
+KV_MUST_CHECK int rollback_detect_trust(struct store *s);
+/* Reports a new generation. If it `was_compared` with this node's logs, the suspicion
+ * ends: the node has made no promise in that generation. */
+void rollback_detect_generation_entered(struct node *n, bool was_compared);
 
 /* Returns a nonce for this process: its start number followed by random bits. */
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits);

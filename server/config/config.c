@@ -19,6 +19,7 @@ enum {
     OPTION_REPORT,
     OPTION_RESCUE,
     OPTION_RESTORED,
+    OPTION_TRUSTED,
     OPTION_CLONE,
     OPTION_CHECK,
     OPTION_MAN,
@@ -35,6 +36,7 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"report", no_argument, NULL, OPTION_REPORT},
     {"rescue", required_argument, NULL, OPTION_RESCUE},
     {"restored", no_argument, NULL, OPTION_RESTORED},
+    {"trusted", no_argument, NULL, OPTION_TRUSTED},
     {"clone", required_argument, NULL, OPTION_CLONE},
     {"check", no_argument, NULL, OPTION_CHECK},
     {"man", no_argument, NULL, OPTION_MAN},
@@ -59,7 +61,7 @@ static void options_fill(struct option options[OPTIONS_COUNT])
 static const char *const offline_usages[] = {
     [CONFIG_BACK] = "--back-to-0.1",   [CONFIG_REPORT] = "--report",
     [CONFIG_RESCUE] = "--rescue PLAN", [CONFIG_RESTORED] = "--restored",
-    [CONFIG_CLONE] = "--clone NAME",
+    [CONFIG_TRUSTED] = "--trusted",    [CONFIG_CLONE] = "--clone NAME",
 };
 
 /* Reads one of those options; `value` is its argument, or "". */

@@ -76,7 +76,8 @@ enum config_action {
     CONFIG_REPORT,
     CONFIG_RESCUE,   /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
     CONFIG_RESTORED, /* --restored: declare a rollback. */
-    CONFIG_CLONE,    /* --clone NAME: the same, and take a new cluster id. */
+    CONFIG_TRUSTED,  /* --trusted: end a suspected rollback. */
+    CONFIG_CLONE,    /* --clone NAME: as --restored, with a new cluster id. */
 };
 
 /* Reads the command line, the file that it may name, fills in defaults, checks all.

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "server/cluster/generation.h"
 #include "server/cluster/rollback_detect.h"
 #include "common/base/step_size.h"
 #include "server/feature/group_time.h"
@@ -154,7 +155,8 @@ static int restore_of(struct group *g, const struct log_state *log,
                                  .commit_hint = log->commit_hint,
                                  .config = m->config,
                                  .config_index = m->config_index,
-                                 .doubtful = rollback_detect_is_suspected(g->node)};
+                                 .doubtful = rollback_detect_is_suspected(g->node),
+                                 .floor = generation_floor(g->node, g->id)};
     if (out->applied > out->last || out->applied < out->base.pos.index || m->mark) {
         return KV_ELOST; /* Parts of the directory do not belong together. */
     }
@@ -471,6 +473,15 @@ void group_on_timing(struct group *g)
 void group_suspect_rollback(struct group *g)
 {
     (void)group_feed_kind(g, RAFT_EV_ROLLBACK_SUSPECTED);
+}
+
+void group_on_floor(struct group *g, bool was_compared)
+{
+    struct raft_event ev = {.kind = RAFT_EV_FLOOR};
+
+    ev.u.floor.value = generation_floor(g->node, g->id);
+    ev.u.floor.was_compared = was_compared;
+    (void)group_feed(g, &ev);
 }
 
 int group_transfer(struct group *g, uint32_t node)

@@ -136,6 +136,8 @@ bool group_is_leader(const struct group *g);
 uint32_t group_leader_node(const struct group *g);
 /* The disk turned out to be an older copy: no promise before all voters were heard. */
 void group_suspect_rollback(struct group *g);
+/* Reports that generation_floor() has changed; see RAFT_EV_FLOOR. */
+void group_on_floor(struct group *g, bool was_compared);
 void group_raft_status(const struct group *g, struct raft_status *out);
 const struct raft_config *group_config(const struct group *g);
 /* Its core, to look into with the questions of raft/raft.h. */

@@ -66,6 +66,8 @@ bool peers_have_own_ids(const struct node *n);
  * replication factor. Peers that have not connected since this node started do not
  * count. */
 bool peers_have_fixed_replicas(const struct node *n);
+/* Closes all links soon, and ignores their frames from now on. */
+void peers_cut_all(struct node *n);
 /* The identity job that holds `incarnation` of `node` is durable (bootstrap.c). */
 void peers_identity_stored(struct node *n);
 

@@ -24,6 +24,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
+#include "server/cluster/generation.h"
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
@@ -84,18 +85,15 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
     if ((flags & PEERS_FLAG_REFUSED) == 0) {
         l->told_claim = claim_flag(n);
         head.flags |= l->told_claim;
+        head.flags |= generation_is_in_use(n) ? PEERS_FLAG_GENERATION : 0;
     }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
     peer_hello_encode(&b, &hello);
     (void)KV_FAILPOINT(hello_send);
-    if (peer_frame_end(&b, mark) == 0 &&
-        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
-        n->peers->stats.frames_out++;
-        n->peers->stats.bytes_out += b.len;
+    if (link_frame_send(n, l, &b, mark)) {
         l->told_stored = l->told_stored || (flags & PEERS_FLAG_STORED) != 0;
     }
-    buf_close(&b);
 }
 
 _Static_assert(sizeof(((struct peer_hello *)0)->host) ==
@@ -186,12 +184,8 @@ static void map_send(struct node *n, const struct link *l, uint32_t to,
     }
     mark = peer_frame_begin(&b, &head);
     peer_map_encode(&b, buf_bytes(&map));
-    if (map.error == 0 && peer_frame_end(&b, mark) == 0 &&
-        n->env->ops->link_send(n->env, l->id, buf_bytes(&b)) == 0) {
-        n->peers->stats.frames_out++;
-        n->peers->stats.bytes_out += b.len;
-    }
-    buf_close(&b);
+    b.error = b.error != 0 ? b.error : map.error;
+    (void)link_frame_send(n, l, &b, mark);
     buf_close(&map);
 }
 
@@ -300,7 +294,7 @@ bool map_take(struct node *n, struct link *l, const struct peer_frame *f)
                      : peer_map_decode(&n->peers->decoder, f->body, &encoded);
     rc = rc != 0 ? rc : map_decode(encoded, &scratch, map);
     arena_close(&scratch);
-    if (rc == 0) {
+    if (rc == 0 && !report_distrusts(n, l)) {
         is_news = map_look(n, encoded, map);
     }
     if (rc == 0 && l->dialed && l->peer == NULL &&
@@ -349,11 +343,17 @@ static bool is_awaited(const struct node *n, uint32_t node)
            peers_joining(n, node, m->incarnation) != NULL;
 }
 
-/* Records that a node of another, formed cluster has connected. */
-static void foreign_note(struct node *n, uint32_t node)
+/* Records the sender if it is a node of another, formed cluster and has dialed. */
+static void foreign_note(struct node *n, const struct link *l,
+                         const struct peer_head *h)
 {
     struct peers_foreign_node *all = n->peers->foreign, *entry = all;
+    uint32_t node = h->from;
 
+    if (l->dialed || n->identity.cluster == 0 || (h->flags & PEERS_FLAG_FORMED) == 0 ||
+        bootstrap_is_ours(n, h->cluster)) {
+        return;
+    }
     for (uint32_t i = 1; i < PEERS_FOREIGN_MAX && entry->node != node; i++) {
         if (all[i].node == node || all[i].until_ms < entry->until_ms) {
             entry = &all[i];
@@ -362,20 +362,24 @@ static void foreign_note(struct node *n, uint32_t node)
     *entry = (struct peers_foreign_node){node, n->now_ms + PEERS_FOREIGN_MS};
 }
 
-static void hello_refuse(struct node *n, struct link *l, uint32_t from,
-                         enum peers_refusal r)
+void hello_refusal_log(struct node *n, const struct link *l, struct peer *p,
+                       uint32_t from, enum peers_refusal r)
 {
-    struct peers *ps = n->peers;
-    struct peer *p = l->peer != NULL ? l->peer : peers_find(ps, from);
-
-    ps->stats.refused++;
-    hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
+    n->peers->stats.refused++;
     if (p != NULL) {
         peer_trouble(n, p, is_awaited(n, from) ? REFUSAL_NONE : r, false);
     } else {
         node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"",
                  (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r));
     }
+}
+
+static void hello_refuse(struct node *n, struct link *l, uint32_t from,
+                         enum peers_refusal r)
+{
+    hello_send(n, l, from, (uint16_t)(PEERS_FLAG_REFUSED | (unsigned)r << 8));
+    hello_refusal_log(n, l, l->peer != NULL ? l->peer : peers_find(n->peers, from),
+                      from, r);
     l->state = LINK_REFUSED;
     l->begin_ms = n->now_ms;
 }
@@ -434,7 +438,8 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
     }
 
     /* This halts the node, so it counts only from the expected node of its cluster. */
-    if (r == REFUSAL_INCARNATION && h->from == p->node && is_ours) {
+    if (r == REFUSAL_INCARNATION && h->from == p->node && is_ours &&
+        !report_distrusts(n, l)) {
         if (n->identity.cluster == 0 && (h->flags & PEERS_FLAG_FORMED) != 0) {
             bootstrap_replaces(n);
         } else if (bootstrap_replica(n) == 0) {
@@ -607,6 +612,9 @@ static bool hello_decide(struct node *n, struct link *l, const struct peer_frame
         p->twin_nonce = f->head.boot_nonce;
         p->twin_until_ms = n->now_ms + PEERS_FOREIGN_MS;
         p->twin_hello = *hello;
+        if (l->source[0] != '\0') { /* Both may advertise the same host. */
+            memcpy(p->twin_hello.host, l->source, sizeof l->source);
+        }
     }
     if (r == REFUSAL_INCARNATION) {
         blank_note(n, &f->head, hello, secret);
@@ -675,10 +683,9 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         link_drop(n, l);
         return false;
     }
-    if (!l->dialed && n->identity.cluster != 0 &&
-        (f->head.flags & PEERS_FLAG_FORMED) != 0 &&
-        !bootstrap_is_ours(n, f->head.cluster)) {
-        foreign_note(n, f->head.from);
+    foreign_note(n, l, &f->head);
+    if (report_defers_hello(n, l, &f->head, &hello)) {
+        return n->phase != NODE_HALTED;
     }
     if (f->head.to == 0 && l->peer == NULL) {
         contact_answer(n, l, &f->head, &hello);

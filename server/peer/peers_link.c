@@ -216,6 +216,17 @@ static void link_gone(struct node *n, struct link *l, bool refused)
     }
 }
 
+bool link_frame_send(struct node *n, const struct link *l, struct buf *b, size_t mark)
+{
+    bool is_sent = !l->is_cut && peer_frame_end(b, mark) == 0 &&
+                   n->env->ops->link_send(n->env, l->id, buf_bytes(b)) == 0;
+
+    n->peers->stats.frames_out += is_sent;
+    n->peers->stats.bytes_out += is_sent ? b->len : 0;
+    buf_close(b);
+    return is_sent;
+}
+
 void link_drop(struct node *n, struct link *l)
 {
     n->env->ops->link_close(n->env, l->id);
@@ -300,6 +311,10 @@ void peers_link_closed(struct node *n, uint64_t link, bool refused)
 
 static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f)
 {
+    if (n->is_held && f->head.kind != PEER_FORWARD &&
+        f->head.kind != PEER_FORWARD_REPLY) {
+        return 0;
+    }
     switch ((enum peer_kind)f->head.kind) {
     case PEER_RAFT:
         return raft_take(n, p, f->body);
@@ -326,6 +341,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
     case PEER_HELLO:
     case PEER_MAP:
     case PEER_PING:
+    case PEER_GENERATION:
     case PEER_KINDS_END:
         break;
     }
@@ -389,6 +405,9 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     if (f->head.kind == PEER_HELLO) {
         return hello_take(n, l, f);
     }
+    if (f->head.kind == PEER_GENERATION && (l->dialed || l->awaits_report)) {
+        return report_take(n, l, f);
+    }
     if (f->head.kind == PEER_MAP &&
         (l->state == LINK_UP ? hello_matches(n, l, &f->head)
                              : l->dialed || l->awaits_map)) {
@@ -429,7 +448,8 @@ static size_t link_frames(struct node *n, struct link *l, const uint8_t *data,
 
         if (rc == KV_EAGAIN) {
             if (l->peer == NULL &&
-                need > (l->awaits_map ? PEERS_MAP_BYTES_MAX : PEERS_HELLO_BYTES_MAX)) {
+                need > (l->awaits_map || l->awaits_report ? PEERS_MAP_BYTES_MAX
+                                                          : PEERS_HELLO_BYTES_MAX)) {
                 link_broken(n, l, KV_ETOOLARGE,
                             "frame too large for an unidentified peer");
                 return SIZE_MAX;

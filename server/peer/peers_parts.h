@@ -55,6 +55,7 @@ enum {
     /* The sender's enum rollback_claim. Never set with PEERS_FLAG_REFUSED either. */
     PEERS_FLAG_SUSPECTED = 0x0200,
     PEERS_FLAG_CERTAIN = 0x0400,
+    PEERS_FLAG_GENERATION = 0x0800, /* generation_is_in_use(); as the two above. */
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
@@ -80,7 +81,10 @@ enum {
     X(REFUSAL_TWIN, "two processes are running with the same --id")                    \
     X(REFUSAL_LEVEL, "the rejected node's kvd is too old for the cluster; upgrade it") \
     X(REFUSAL_CERTIFICATE, "the rejected node uses the certificate of another node")   \
-    X(REFUSAL_CUT, "the rejected node's certificate was revoked; run: kvctl cert node")
+    X(REFUSAL_CUT,                                                                     \
+      "the rejected node's certificate was revoked; run: kvctl cert node")             \
+    X(REFUSAL_GENERATION,                                                              \
+      "a restore or rescue has left out one of the two nodes; replace its disk")
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,
@@ -111,6 +115,8 @@ struct link {
     bool told_stored;    /* A HELLO with STORED went out. */
     uint16_t told_claim; /* The flag of this node's claim in its last HELLO. */
     bool awaits_map; /* The other end has a newer map, and sends it before all else. */
+    bool awaits_report; /* A GENERATION frame may come. */
+    bool is_compared;   /* That frame has allowed the link. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
     uint64_t begin_ms;      /* Of its state. */
@@ -223,6 +229,9 @@ void link_dial_control(struct node *n, struct peer *p);
 /* Asks another node for the map and the addresses that it knows, if this node has no
  * map or cannot reach a member. */
 void link_contact(struct node *n);
+/* Ends the frame that begins at `mark`, sends it at once, and closes `b`. Returns true
+ * if it was sent. */
+bool link_frame_send(struct node *n, const struct link *l, struct buf *b, size_t mark);
 /* Closes it from our side and forgets it. */
 void link_drop(struct node *n, struct link *l);
 /* The same for what no node sends, with a word in the log. */
@@ -246,10 +255,24 @@ void link_part(struct node *n, struct link *l);
 bool hello_matches(const struct node *n, const struct link *l,
                    const struct peer_head *h);
 const char *hello_refusal_text(enum peers_refusal r);
+/* Counts and logs that this node refuses `from`. `p` is NULL for a non-member. */
+void hello_refusal_log(struct node *n, const struct link *l, struct peer *p,
+                       uint32_t from, enum peers_refusal r);
 /* Tells the next node which map this one has: if it has a newer one, it sends that. */
 void map_ask(struct node *n);
 /* Another node's cluster map. False: the link is gone. */
 bool map_take(struct node *n, struct link *l, const struct peer_frame *f);
+
+/* ---- peers_generation.c ---- */
+
+/* Returns true if this HELLO must not be judged; it then asks for a report, or refuses
+ * the link. */
+bool report_defers_hello(struct node *n, struct link *l, const struct peer_head *h,
+                         const struct peer_hello *hello);
+/* Returns true if the map of the other end may be of another generation. */
+bool report_distrusts(const struct node *n, const struct link *l);
+/* Handles a GENERATION frame. False: the link is gone. */
+bool report_take(struct node *n, struct link *l, const struct peer_frame *f);
 
 /* ---- peers_ping.c ---- */
 

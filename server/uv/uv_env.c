@@ -165,7 +165,7 @@ static const char *halt_advice(int code)
         return "free space on the data directory's file system, then restart this node";
     case KV_ELOST:
         return "restore this node's current data directory, unless the node was "
-               "replaced";
+               "replaced or the cluster restored";
     default:
         return "leave the data directory untouched and report this as a bug";
     }

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/rollback_detect.h"
 #include "server/cluster/rescue_report.h"
 #include "server/peer/peers.h"
 #include "server/cluster/rescue.h"
@@ -282,7 +283,7 @@ static void lost_disks_stay_out(void **state)
     net_run_ms(net, 5000);
     for (uint32_t node = 2; node <= 3; node++) {
         assert_int_equal(net->nodes[node].halt_code, KV_ELOST);
-        assert_non_null(strstr(net->nodes[node].halt_text, "was replaced"));
+        assert_non_null(strstr(net->nodes[node].halt_text, "kvctl node replace"));
     }
     keys_are(net, 1, "new");
     kv_mem_free(plan);
@@ -545,8 +546,9 @@ static void copied_disks_go_on(void **state)
         char text[RESCUE_TEXT_BYTES];
 
         assert_int_equal(carry_out(net, node, plan, text), 0);
-        assert_non_null(strstr(text, "Start it with --trust-data"));
-        net->nodes[node].config.trust_data = true;
+        assert_non_null(strstr(text, "run kvd --trusted on it"));
+        assert_int_equal(rollback_detect_trust(mem_store_base(net->nodes[node].store)),
+                         0);
         assert_int_equal(net_start(net, node), 0);
     }
     assert_true(net_run_until(net, is_led, NULL, 20000));

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "raft/record.h"
-#include "rpc/peer/peer.h"
+#include "rpc/peer/peer_generation.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -113,6 +113,12 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
     case PEER_PING:
         (void)!peer_ping_decode(d, frame->body, &(struct peer_ping){0});
         break;
+    case PEER_GENERATION: {
+        static struct generation_report report;
+
+        (void)!peer_generation_decode(d, frame->body, &report);
+        break;
+    }
     case PEER_CHANNELS: /* The server reads it: fuzz_link.c. */
     case PEER_KINDS_END:
         break;

@@ -1,5 +1,6 @@
 /* tests/lib/group_fixture_node.c - replaces the node functions that a group calls, so
  * that the linker takes none of their files. */
+#include "server/cluster/generation.h"
 #include "server/reshard/reshard.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/request/range.h"
@@ -199,6 +200,13 @@ bool change_request(struct node *n, struct request *req)
     (void)n;
     assert_null(req);
     return false;
+}
+
+struct raft_floor generation_floor(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return (struct raft_floor){0};
 }
 
 bool rollback_detect_is_suspected(const struct node *n)

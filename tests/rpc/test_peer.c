@@ -3,7 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/pack.h"
-#include "rpc/peer/peer.h"
+#include "rpc/peer/peer_generation.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 
@@ -368,6 +368,24 @@ static int news_of(struct body *b, uint32_t more, bool has_reshard)
     return rc;
 }
 
+static struct generation_report report;
+
+static int generation_of(struct body *b, uint32_t more)
+{
+    int rc;
+
+    memset(&report, 0xee, sizeof report);
+    report.state = GENERATION_RESCUED;
+    report.members_count = report.generation.founders_count = KV_NODES_MAX;
+    report.logs_count = KV_GROUPS_MAX;
+    report.generation.starts_count = KV_GROUPS_MAX + more;
+    peer_generation_encode(&b->f->b, &report);
+    memset(&report, 0, sizeof report);
+    rc = peer_generation_decode(&b->f->decoder, buf_bytes(&b->f->b), &report);
+    peer_generation_encode(&b->again, &report);
+    return rc;
+}
+
 static int ping_of(struct body *b)
 {
     struct peer_ping ping = {UINT64_MAX, true};
@@ -495,6 +513,8 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         return rc;
     case PEER_PING:
         return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It has no variable size. */
+    case PEER_GENERATION:
+        return generation_of(b, more);
     case PEER_KINDS_END:
         break;
     }
@@ -719,6 +739,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_map_decode(d, body, &map);
     case PEER_PING:
         return peer_ping_decode(d, body, &(struct peer_ping){0});
+    case PEER_GENERATION:
+        return peer_generation_decode(d, body, &report);
     case PEER_RAFT: /* test_peer_raft.c */
     case PEER_CHANNELS:
     case PEER_KINDS_END:

@@ -1,10 +1,10 @@
 /* tests/server/test_generation_model.c - a model of generations.
  *
- * Nodes 2 to 4 were copied at two moments, and node 1 was added later. The operator puts
- * any copies back, with or without --restored and --trusted, or rescues node 2, or makes
- * a clone. At any later time the operator may begin again, while node 1 keeps running.
- * The model follows every order of the nodes' decisions, each on any subset of the
- * reports, and of restarts and writes. There is one group.
+ * Nodes 2 to 4 were copied at two moments, and node 1 was added later. The operator
+ * puts any copies back, with or without --restored and --trusted. At any later time the
+ * operator may restore them again, clone them, or rescue node 2, while the other nodes
+ * keep running. The model follows every order of the nodes' decisions, each on any
+ * subset of the reports, and of restarts and writes. There is one group.
  *
  * A history is the log up to one of the three moments, or the log after the one write
  * of a generation. */
@@ -34,7 +34,8 @@ enum bug {
 };
 
 static const char MIXED[] = "nodes with contradicting logs have a link";
-static const char STUCK[] = "a complete restore does not serve, or keeps the added node";
+static const char STUCK[] =
+    "a complete restore does not serve, or keeps the added node";
 static const char RIVALS[] = "a complete restore founds a generation on the added node";
 
 struct model_node {
@@ -115,7 +116,8 @@ static void generation_fill(const struct world *w, uint8_t id, struct generation
     }
 }
 
-static void report_fill(struct model *m, const struct world *w, uint32_t from, uint32_t to)
+static void report_fill(struct model *m, const struct world *w, uint32_t from,
+                        uint32_t to)
 {
     const struct model_node *n = &w->nodes[from];
     struct generation_report *r = &m->reports[from];
@@ -127,7 +129,8 @@ static void report_fill(struct model *m, const struct world *w, uint32_t from, u
     r->ticket = m->bug == BUG_NO_TICKET ? 0 : n->ticket;
     r->is_trusted = n->is_trusted;
     r->known_incarnation = (members >> to & 1) != 0 ? to + 1 : 0;
-    r->epoch = 1u + is_prefix(w, LATEST, n->history) + (n->is_rescued ? RESCUE_EPOCHS : 0);
+    r->epoch =
+        1u + is_prefix(w, LATEST, n->history) + (n->is_rescued ? RESCUE_EPOCHS : 0);
     r->shape = members;
     r->members_count = 0;
     for (uint32_t i = 0; i < NODES; i++) {
@@ -148,7 +151,8 @@ static bool can_meet(const struct world *w, uint32_t a, uint32_t b)
            w->nodes[a].is_clone == w->nodes[b].is_clone;
 }
 
-static bool runs_with(const struct model *m, const struct world *w, uint32_t a, uint32_t b)
+static bool runs_with(const struct model *m, const struct world *w, uint32_t a,
+                      uint32_t b)
 {
     const struct generation_report *x = &m->reports[a], *y = &m->reports[b];
 
@@ -160,7 +164,8 @@ static bool runs_with(const struct model *m, const struct world *w, uint32_t a, 
 
 /* ---- steps ---- */
 
-static uint8_t found(struct model *m, struct world *w, const struct generation_view *view)
+static uint8_t found(struct model *m, struct world *w,
+                     const struct generation_view *view)
 {
     uint8_t id = w->generations_count++;
     struct model_generation *g = &w->generations[id];
@@ -219,7 +224,8 @@ static bool decide(struct model *m, struct world w, uint32_t self, uint32_t seen
 
 /* The node is elected by `voters` and commits a write. Rollbacks within one generation
  * are the subject of raft/rollback.h, so the first generation writes nothing more. */
-static void commit_write(struct model *m, struct world w, uint32_t self, uint32_t voters)
+static void commit_write(struct model *m, struct world w, uint32_t self,
+                         uint32_t voters)
 {
     const struct model_node leader = w.nodes[self];
     struct model_generation *g = &w.generations[leader.generation];
@@ -266,13 +272,16 @@ static void attempts_add(struct model *m, struct world w)
     w.restarts = 1;
     rescued = w;
     rescued.is_complete = false;
-    rescued.nodes[SURVIVOR] = (struct model_node){
-        .state = GENERATION_RESCUED, .ticket = w.attempt, .is_trusted = 1, .is_rescued = 1};
+    rescued.nodes[SURVIVOR] = (struct model_node){.state = GENERATION_RESCUED,
+                                                  .ticket = w.attempt,
+                                                  .is_trusted = 1,
+                                                  .is_rescued = 1};
     search_add(&m->search, &rescued);
     for (uint8_t is_clone = 0; is_clone <= 1; is_clone++) {
         for (uint32_t i = ADDED + 1; i < NODES; i++) {
-            w.nodes[i] = (struct model_node){
-                .state = GENERATION_RESTORED, .ticket = w.attempt, .is_clone = is_clone};
+            w.nodes[i] = (struct model_node){.state = GENERATION_RESTORED,
+                                             .ticket = w.attempt,
+                                             .is_clone = is_clone};
         }
         w.is_complete = true;
         search_add(&m->search, &w);
@@ -325,7 +334,10 @@ static void starts_add(struct model *m)
 {
     static const struct model_node choices[] = {
         {.state = GENERATION_RUNNING, .history = LATEST},
-        {.state = GENERATION_RESTORED, .history = LATEST, .ticket = 1, .is_suspected = 1},
+        {.state = GENERATION_RESTORED,
+         .history = LATEST,
+         .ticket = 1,
+         .is_suspected = 1},
         {.state = GENERATION_RESTORED, .history = 0, .ticket = 1, .is_trusted = 1},
         {.state = GENERATION_RESTORED, .history = 0, .ticket = 1, .is_suspected = 1},
         {.state = GENERATION_RESTORED, .history = 1, .ticket = 1, .is_suspected = 1},
@@ -356,7 +368,8 @@ static const char *model_run(enum bug bug, uint32_t *out_states)
     while (search_next(&m.search, &w)) {
         steps_add(&m, &w);
     }
-    for (uint32_t i = 0; bug == BUG_NONE && m.search.violation != NULL && i < NODES; i++) {
+    for (uint32_t i = 0; bug == BUG_NONE && m.search.violation != NULL && i < NODES;
+         i++) {
         print_message("attempt %u, node %u: state %u, history %u, generation %u\n",
                       w.attempt, i + 1, w.nodes[i].state, w.nodes[i].history,
                       w.nodes[i].generation);

@@ -186,9 +186,10 @@ static struct net *restored(const char *how, uint64_t *out_rev)
             assert_int_equal(mem_store_reopen(n->store), 0);
         }
         assert_int_equal(
-            how[i] == 'd'   ? rollback_detect_declare(mem_store_base(n->store))
-            : how[i] == 'n' ? bootstrap_clone(mem_store_base(n->store), "staging", &id)
-                            : 0,
+            how[i] == 'd' ? rollback_detect_declare(mem_store_base(n->store), 1)
+            : how[i] == 'n'
+                ? bootstrap_clone(mem_store_base(n->store), "staging", 1, &id)
+                : 0,
             0);
         mem_image_free(images[i]);
     }

@@ -142,7 +142,37 @@ static void an_operator_can_clear_the_suspicion(void **state)
     assert_int_equal(net_start(net, 2), 0);
     assert_true(net_run_until(net, net_is_ready, NULL, 10000));
     expect_all(net, 2, "old"); /* Hence this is never automatic. */
+    net_kill(net, 3);
+    assert_int_equal(net_start(net, 3), 0);
+    assert_int_equal(net_lines(net, "rollback detection is off"), 2);
     net_free(net);
+}
+
+static void trust_applies_to_one_state_of_the_directory(void **state)
+{
+    (void)state;
+    for (int in_place = 0; in_place <= 1; in_place++) {
+        struct net *net = only_one_knows(in_place);
+        struct mem_store *disk = net->nodes[3].store;
+        struct mem_image *image;
+
+        assert_int_equal(mem_store_reopen(disk), 0);
+        assert_int_equal(rollback_detect_trust(mem_store_base(disk)), 0);
+        image = mem_store_image(disk);
+        assert_int_equal(net_start(net, 2), 0);
+        for (int start = 0; start < 2; start++) {
+            assert_int_equal(net_start(net, 3), 0);
+            net_run_ms(net, 3000);
+            put_all(net, 2, "newer");
+            net_kill(net, 3);
+        }
+        mem_store_put_back(disk, image, in_place);
+        mem_image_free(image);
+        assert_int_equal(net_start(net, 3), 0);
+        net_run_ms(net, 3000);
+        assert_true(rollback_detect_is_suspected(net->nodes[3].node));
+        net_free(net);
+    }
 }
 
 static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
@@ -379,6 +409,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_rolled_back_voter_counts_again_once_it_has_caught_up),
         cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
         cmocka_unit_test(the_suspicion_survives_a_restart),
+        cmocka_unit_test(trust_applies_to_one_state_of_the_directory),
         cmocka_unit_test(an_operator_can_clear_the_suspicion),
         cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
     };

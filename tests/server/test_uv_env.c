@@ -256,7 +256,8 @@ static void a_halt_says_why_and_what_to_do_and_has_its_status(void **state)
         {KV_ENOSPACE, 7,
          "free space on the data directory's file system, then restart this node"},
         {KV_ELOST, 7,
-         "restore this node's current data directory, unless the node was replaced"},
+         "restore this node's current data directory, unless the node was replaced or "
+         "the cluster restored"},
         {KV_EDAMAGED, 7, keep},
         {KV_EFORMAT, 7, keep},
         {KV_ENOMEM, 70, keep},

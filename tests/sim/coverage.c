@@ -112,6 +112,7 @@ static const char *event_name(uint32_t event)
         [RAFT_EV_SNAPSHOT_FAILED] = "snapshot_failed",
         [RAFT_EV_PEER_DOWN] = "peer_down",
         [RAFT_EV_PEER_GONE] = "peer_gone",
+        [RAFT_EV_FLOOR] = "floor",
         [RAFT_EV_TIMING] = "timing",
         [RAFT_EV_IMPAIRED] = "impaired",
         [RAFT_EV_STATE_LOST] = "state_lost",
@@ -138,6 +139,7 @@ static const char *frame_name(uint32_t kind)
         [PEER_STATUS] = "news",
         [PEER_CHANNELS] = "channels",
         [PEER_PING] = "ping",
+        [PEER_GENERATION] = "generation",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

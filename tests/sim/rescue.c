@@ -430,7 +430,8 @@ static void volumes_restore(struct sim *s)
             sim_note(s, i, "its volume is restored");
             mem_store_put_back(n->disk, n->image, is_block_level);
         }
-        if (is_block_level && rollback_detect_declare(store_of(n)) != 0) {
+        if (is_block_level &&
+            rollback_detect_declare(store_of(n), s->counts.majorities_restored) != 0) {
             sim_fail(s, "node %u: --restored fails", i);
         }
     }

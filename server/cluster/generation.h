@@ -1,0 +1,31 @@
+/* server/cluster/generation.h - collects the members' reports, and carries out the
+ * decisions of generation_rule.h.
+ *
+ * A node stores a generation before it uses it, and closes all its links before and
+ * after that write. No link therefore outlives the comparison that allowed it.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_CLUSTER_GENERATION_H
+#define KV_SERVER_CLUSTER_GENERATION_H
+
+#include "rpc/peer/peer_generation.h"
+#include "server/node.h"
+
+/* Loads the generation and sets node.is_held. Call it after rollback_detect_new(), and
+ * before opening any group. Returns 0 or an error of generation_store_load(). */
+KV_MUST_CHECK int generation_new(struct node *n, struct generations **out);
+void generation_free(struct generations *s);
+
+/* Returns true unless this node runs the generation of the bootstrap. */
+bool generation_is_in_use(const struct node *n);
+/* Returns the oldest log that may lead the group. While the node is held, none may. */
+struct raft_floor generation_floor(const struct node *n, group_id group);
+
+/* Encodes this node's report for the node `to`. */
+void generation_encode(struct node *n, uint32_t to, struct buf *out);
+/* Takes ownership of another node's report. Returns true if the two may have a link.
+ * A running node acts only on the reports of links that it has dialed, so that a copy
+ * of the cluster at other addresses cannot stop it. */
+bool generation_take(struct node *n, struct generation_report *report, bool is_dialed);
+
+#endif

@@ -1,0 +1,139 @@
+/* server/cluster/generation_store.c - reads and writes the note, and reads the logs. */
+#include "server/cluster/generation_store.h"
+
+#include "common/base/err.h"
+#include "common/base/hash.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/rescue.h"
+#include "server/cluster/rescue_report.h"
+
+/* ---- the note ---- */
+
+int generation_store_load(struct store *s, struct generation_report *io)
+{
+    const size_t room = 2 * sizeof *io;
+    uint8_t *note = kv_mem_zalloc(room);
+    struct rpc_decoder decoder;
+    size_t bytes = 0;
+    int rc = note == NULL ? KV_ENOMEM
+                          : s->ops->note_load(s, GENERATION_NOTE, note, room, &bytes);
+
+    rc = rc != 0 ? rc : rpc_decoder_init(&decoder);
+    if (rc == 0) {
+        rc = peer_generation_decode(&decoder, kv_bytes(note, bytes), io);
+        rc = rc == 0 || rc == KV_ENOMEM ? rc : KV_EFORMAT;
+        rpc_decoder_close(&decoder);
+    }
+    kv_mem_free(note);
+    return rc == KV_ENOTFOUND ? 0 : rc;
+}
+
+int generation_store_hold(struct store *s, enum generation_state state, uint64_t ticket)
+{
+    struct generation_report *note = kv_mem_zalloc(sizeof *note);
+    int rc = note == NULL ? KV_ENOMEM : generation_store_load(s, note);
+    struct buf b;
+
+    buf_init(&b, STORE_NOTE_BYTES_MAX);
+    if (rc == 0) {
+        note->state = state;
+        note->ticket = KV_MAX(ticket, (uint64_t)1);
+        if (state == GENERATION_RESCUED) { /* Those logs may be among the lost ones. */
+            note->generation.starts_count = 0;
+        }
+        peer_generation_encode(&b, note);
+        rc = b.error != 0 ? b.error
+                          : s->ops->note_save(s, GENERATION_NOTE, buf_bytes(&b));
+    }
+    buf_close(&b);
+    kv_mem_free(note);
+    return rc;
+}
+
+/* ---- the report ---- */
+
+static void member_add(const struct map *map, const struct store_identity *id,
+                       uint32_t node, struct generation_report *io)
+{
+    uint64_t incarnation =
+        node == id->node ? id->incarnation : rescue_incarnation(map, id, node);
+
+    for (uint32_t i = 0; i < io->members_count; i++) {
+        if (io->members[i].node == node) {
+            return;
+        }
+    }
+    if (node != 0 && incarnation != RESCUE_NO_DIR && io->members_count < KV_NODES_MAX) {
+        io->members[io->members_count++] =
+            (struct generation_member){node, incarnation};
+    }
+}
+
+void generation_store_describe(const struct map *map, const struct store_identity *id,
+                               struct generation_report *io)
+{
+    io->epoch = map->epoch;
+    io->next = map->next;
+    io->members_count = 0;
+    for (uint32_t i = 0; map->epoch != 0 && i < map->nodes_count; i++) {
+        const struct map_node *m = &map->nodes[i];
+
+        if (map_node_holds(m) || (m->state == MAP_LEAVING && !m->is_reader)) {
+            member_add(map, id, m->id, io);
+        }
+    }
+    for (uint32_t i = 0; map->epoch == 0 && i <= id->peers_count; i++) {
+        member_add(map, id, i < id->peers_count ? id->peers[i].node : id->node, io);
+    }
+    io->shape = kv_hash64_seed(io->members, io->members_count * sizeof *io->members,
+                               map->layout);
+}
+
+/* Adds the voters to the members, because a group follows the map with a delay. Returns
+ * true if this node is one of them. */
+static bool voters_add(const struct map *map, const struct store_identity *id,
+                       const struct raft_config *c, struct generation_report *io)
+{
+    bool votes = map->level < LEVEL_MEMBERS || c->voters_count == 0;
+
+    for (uint32_t i = 0;
+         map->level >= LEVEL_MEMBERS && i < c->voters_count + c->voters_old_count;
+         i++) {
+        uint32_t node = map_node_of_meta(map, i < c->voters_count
+                                                  ? c->voters[i]
+                                                  : c->voters_old[i - c->voters_count]);
+
+        member_add(map, id, node, io);
+        votes = votes || node == id->node;
+    }
+    return votes;
+}
+
+void generation_store_read(struct store *s, const struct store_identity *id,
+                           struct generation_report *io, struct map *out_map)
+{
+    (void)!rescue_report_map_read(s, true, out_map);
+    generation_store_describe(out_map, id, io);
+    memset(io->logs, 0, sizeof io->logs);
+    io->logs_count = 0;
+    /* A group can be newer than the map of `meta`. */
+    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
+        struct generation_log *log = &io->logs[group];
+        struct rescue_report_log found;
+
+        if (group == NODE_META_GROUP ||
+            map_group_find(out_map, (uint16_t)group) != NULL) {
+            log->flags = GENERATION_LOG_MAPPED;
+            io->logs_count = group + 1;
+        }
+        if (rescue_report_log_read(s, group, &found) != 0 || found.end.pos.index == 0 ||
+            found.is_dropped || found.is_damaged) {
+            continue;
+        }
+        log->last = found.end.pos;
+        log->commit = found.commit;
+        log->flags |=
+            voters_add(out_map, id, &found.config, io) ? GENERATION_LOG_VOTES : 0;
+        io->logs_count = group + 1;
+    }
+}
