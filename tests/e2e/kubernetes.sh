@@ -66,6 +66,7 @@ k() { kubectl -n "$namespace" "$@"; }
 use_namespace() {
   export namespace=$1
   must kubectl create namespace "$1"
+  must kubectl config set-context --current --namespace "$1" # For the commands of the manual.
   must kubectl label namespace "$1" pod-security.kubernetes.io/{enforce,warn}="$2"
   must within 30 k get serviceaccount default
 }
@@ -167,8 +168,7 @@ must k apply -f $released
 must set_ready True 0 1 2
 exits "rollout.sh refuses that StatefulSet" 1 rollout
 ok "the TLS variant can be applied over it" k apply --dry-run=server -k "$manifests/tls"
-ok "so can the kustomization, on the server side" k apply --dry-run=server --server-side --force-conflicts -k "$manifests"
-ok "and on the client side" k apply -k "$manifests"
+ok "so can the kustomization" k apply -k "$manifests"
 ok "that stops no pod" settle 3
 ok "rollout.sh then replaces all pods" complete_rollout
 
@@ -184,7 +184,7 @@ customize() {
 }
 ok "the manual's patch adds a flag" customize
 mount_backups() {
-  kubectl config set-context --current --namespace "$namespace" && bash -e <(block sh 'sleep') &&
+  bash -e <(block sh 'sleep') &&
     k get job kvd-files -o json | jq -e '.spec.template.spec.containers[0].command[0] == "sleep"'
 }
 ok "the manual's job for reading backups is accepted" mount_backups
@@ -194,4 +194,8 @@ add_certificate() (
     k get secret kvd-tls -o json | jq -e '.data | length == 9 and has("kvd-0.crt") and has("kvd-3.key")'
 )
 ok "the manual adds a certificate to the Secret and keeps the others" add_certificate
+use_namespace server-side baseline
+must k apply --server-side -f $released
+must bash -e <(block sh OnDelete)
+ok "after the manual's patch, server-side apply updates the manifest of 0.4.0" k apply --server-side -k "$manifests"
 done_testing
