@@ -34,7 +34,7 @@ on_arm64() { BIN=$arm64 "$@"; }
 start_as() {
   local i
   for i in 1 2 3; do
-    BIN=${!i} cluster start $i || return
+    BIN=${!i} cluster start "$i" || return
   done
   cluster wait
 }
@@ -48,7 +48,7 @@ write_some() {
 replicas_agree() {
   local i
   for i in 1 2 3; do
-    ctl_at $i range --level stale --output json > "$work/range" || return
+    ctl_at "$i" range --level stale --output json > "$work/range" || return
     grep -o '"key":[^}]*' "$work/range" > "$work/keys.$i" && cmp "$work/keys.1" "$work/keys.$i" || return
   done
 }
