@@ -296,7 +296,7 @@ static void a_rescue_can_be_done_again(void **state)
 {
     struct box *box = *state;
 
-    for (uint32_t lose = 0; lose < 5; lose++) {
+    for (uint32_t lose = 0; lose < 7; lose++) {
         struct net *net = net_ready(3, GROUPS);
         struct mem_store *disk = net->nodes[1].store;
         char text[RESCUE_TEXT_BYTES];
@@ -309,18 +309,18 @@ static void a_rescue_can_be_done_again(void **state)
         net_kill(net, 3);
         plan = plan_of(box, "--lost 2,3 n1.json");
         mem_store_hold(disk, true);
-        if (lose < 3) { /* Nothing; the logs' commit; and that of the map. */
+        if (lose < 4) { /* Nothing; the logs' commit; and those of the two notes. */
             assert_int_equal(rescue_apply(mem_store_base(disk), plan, wall_ms, text),
                              0);
-            assert_int_equal(mem_store_pending(disk, MEM_STATE), 1);
-            mem_store_crash(disk, lose >= 1, lose >= 2);
+            assert_int_equal(mem_store_pending(disk, MEM_STATE), 2);
+            mem_store_crash(disk, lose >= 1, lose >= 2 ? lose - 1 : 0);
         } else {
-            mem_store_fail(disk, lose - 2, KV_EIO, false);
+            mem_store_fail(disk, lose - 3, KV_EIO, false);
             assert_int_equal(rescue_apply(mem_store_base(disk), plan, wall_ms, text),
                              KV_EIO);
         }
         mem_store_hold(disk, false);
-        if (lose == 1) { /* Even started in between it only waits. */
+        if (lose == 1 || lose == 2) { /* Even started in between it only waits. */
             assert_int_equal(mem_store_reopen(disk), 0);
             net->nodes[1].fresh = false;
             assert_int_equal(net_start(net, 1), 0);

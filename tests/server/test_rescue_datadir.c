@@ -354,8 +354,8 @@ static void a_copied_dir_is_told_how_to_start(void **state)
     store_note("folder", kv_bytes_str("of another place"));
     carry_out();
     assert_trace(
-        "done: node 2 is ready; 0 of its logs were continued. Start it with "
-        "--trust-data, because this data directory is a copy, once the plan is applied "
+        "done: node 2 is ready; 0 of its logs were continued. This data directory is "
+        "a copy, so run kvd --trusted on it. Start it once the plan is applied "
         "on all surviving nodes\n");
 }
 
