@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "jepsen/checker/health.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 
 enum {
@@ -215,6 +216,9 @@ static bool later_is_refused(struct nemesis *n, struct task *t)
     char key[MARKER_BYTES];
 
     cluster_node(n->c, t->node, &info);
+    if (log_has(info.log_path, t->log_bytes, "kvctl node replace")) {
+        return task_break(t, "its log says to replace a node that is not a member");
+    }
     if (!log_has(info.log_path, t->log_bytes, "kvctl node add")) {
         return task_wait(t, "its log does not say to add the node again");
     }
@@ -236,8 +240,12 @@ static bool later_is_refused(struct nemesis *n, struct task *t)
 static bool replicas_are_intact(struct nemesis *n, struct task *t)
 {
     tolerated_end(n);
-    return strstr(n->report, "\"damage-found\"") == NULL ||
-           task_break(t, "kvctl check reports that replicas were damaged");
+    for (uint32_t node = 1; node <= n->nodes; node++) {
+        if (health_names(n->baseline, n->report, node)) {
+            return task_break(t, "kvctl check has a new finding about node %u", node);
+        }
+    }
+    return true;
 }
 
 static const struct task_stage later_stages[] = {
