@@ -38,7 +38,7 @@ static bool hello_login(struct request *req)
     const struct rpc_options *o = &req->rpc.options;
     struct login_error error;
     int rc = req->principal == NULL || o->user.len + o->secret.len == 0
-                 ? 0
+                 ? principal_greet(req->principal, &error.rpc)
                  : principal_login(req->principal, o->user, o->secret, req, &error);
 
     if (rc != 0 && rc != KV_EAGAIN) {

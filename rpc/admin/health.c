@@ -182,9 +182,10 @@ static int checker_begin(struct checker *j, const struct diag_report *r,
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         j->is_trial = j->is_trial && health_is_local(&r->nodes[i]);
-        j->is_unformed |=
-            r->groups_count == 0 && r->epoch == 0 && diag_is_waiting(&r->nodes[i].diag);
+        j->has_waiting |=
+            r->nodes[i].answer != DIAG_NONE && diag_is_waiting(&r->nodes[i].diag);
     }
+    j->is_unformed = j->has_waiting && r->groups_count == 0 && r->epoch == 0;
     return 0;
 }
 

@@ -9,6 +9,12 @@ enum {
     START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
 };
 
+static const char trust_advice[] =
+    "start all other nodes; if one is lost, then for each node whose data directory is "
+    "certainly not an older copy: stop the node, run its kvd command line once with "
+    "--trusted, start it";
+static const char see_waiting[] = "follow the advice for the waiting nodes";
+
 /* Returns the severity of a condition that normally clears by itself. */
 static enum health_severity transient_severity(const struct checker *j)
 {
@@ -75,7 +81,7 @@ static const char *down_advice(struct checker *j, const struct diag_node *n)
 {
     const char *host = text_or_empty(n->host);
 
-    if (j->is_unformed) {
+    if (j->has_waiting) {
         return health_text(j, "start kvd on %s", host);
     }
     if (!all_have_majorities(j)) {
@@ -91,7 +97,7 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
 {
     struct peer_reports h = peer_reports_of(j->r, n->id);
     /* A short outage may be a restart. Tolerate it only if another node may fail. */
-    bool is_new = h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
+    bool is_new = !j->has_waiting && h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
     if (h.is_heard) {
@@ -189,7 +195,9 @@ static const struct diag_peer *missed(const struct checker *j,
 {
     const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
 
+    /* A waiting node refuses links to nodes that serve. */
     return p != NULL && !p->is_heard &&
+                   diag_is_waiting(&a->diag) == diag_is_waiting(&b->diag) &&
                    (j->is_strict || p->silent_ms >= HEALTH_SILENT_MS)
                ? p
                : NULL;
@@ -241,7 +249,7 @@ static void of_links(struct checker *j)
                        trouble[0] != '\0' ? ": " : "", trouble);
         }
     }
-    if (asked > 1) {
+    if (asked > 1 && !j->has_waiting) {
         health_ok(j, "link-down", "all running nodes are connected");
     }
 }
@@ -280,9 +288,10 @@ static void of_leaders(struct checker *j)
     }
     j->out->leaderless = without.count;
     if (without.count > 0) {
-        j->out->may_settle = j->out->down == 0;
+        j->out->may_settle = j->out->down == 0 && !j->has_waiting;
         health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
-                   lacks_majority
+                   j->has_waiting ? see_waiting
+                   : lacks_majority
                        ? "start the nodes that are down; on permanent quorum loss: "
                          "kvctl help rescue"
                        : "kvctl status",
@@ -386,9 +395,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
     if (is_rollback_suspected) {
         health_add(
             j, (struct topic){HEALTH_WARN, "doubtful", n->id},
-            "start all other nodes; if one is lost, then for each node whose data "
-            "directory is certainly not an older copy: stop the node, run its kvd "
-            "command line once with --trusted, start it",
+            diag_is_waiting(&n->diag) ? see_waiting : trust_advice,
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
             "changed by chmod or chown without a clean stop; it cannot vote "

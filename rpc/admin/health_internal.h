@@ -29,6 +29,7 @@ struct checker {
      * notes. */
     bool is_trial;
     bool is_strict;   /* For health_without(): transient conditions are warnings. */
+    bool has_waiting; /* A member waits, and its own remedy comes first. */
     bool is_unformed; /* No node has a cluster map. */
     bool is_out_of_memory;
     struct health_finding *findings; /* In order of creation. */

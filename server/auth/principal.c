@@ -284,6 +284,14 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
     return rc;
 }
 
+int principal_greet(const struct principal *g, struct rpc_error *out_error)
+{
+    return principal_is_outside(g) && g->from.name.kind == TLS_USER &&
+                   !g->auth->node->map_known
+               ? auth_refuse_stale(g->auth, out_error)
+               : 0;
+}
+
 void principal_logout(struct principal *g)
 {
     if (g != NULL && (g->state != PRINCIPAL_REFUSED || g->conn != 0)) {

@@ -90,4 +90,9 @@ bool principal_permissions(const struct principal *g, struct kv_bytes *out_permi
 /* Returns true if the client has all `actions` on a key, lock name or channel name. */
 bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key);
 
+/* Checks a hello without a secret. Returns 0, or KV_ENOLEADER if the node cannot know
+ * the user of the certificate, because it is not in a cluster yet. */
+KV_MUST_CHECK int principal_greet(const struct principal *g,
+                                  struct rpc_error *out_error);
+
 #endif

@@ -90,7 +90,7 @@ by_manual() (
   runuser() { "$BIN/kvd" --version; }
   systemctl() { cluster stop "$node" && up 3; }
   kvctl() { [ $((checks++)) -gt 0 ] && ctl_at "$node" "$@"; }
-  sleep() { [ $checks -lt 600 ] || exit 1; command sleep 0.2; }
+  sleep() { [ "$checks" -lt 600 ] || exit 1; command sleep 0.2; }
   eval "$(sed -n '/^2\. /,/^3\. /p' docs/upgrading.md | sed -n "/^ *runuser/,/\`/{/\`/d;s/without 2/without $node/;p}")" &&
     [ "/proc/$(< "$CLUSTER_DIR/n$node/pid")/exe" -ef "$BIN/kvd" ] && load_goes_on 200
 )

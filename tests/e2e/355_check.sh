@@ -2,7 +2,7 @@
 # tests/e2e/355_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
-plan $((${KV_TEST_LONG:-0} == 1 ? 46 : 42))
+plan $((${KV_TEST_LONG:-0} == 1 ? 47 : 43))
 
 # prints STATUS PATTERN COMMAND...: all that it prints fits the shell's pattern.
 prints() {
@@ -102,7 +102,9 @@ rm -rf "$CLUSTER_DIR/n3/data"
 must cluster start 3
 ok "a node with an empty disk does not count" within 60 prints 1 \
   "*node 3 is waiting: this data directory is empty*kvctl node replace 3*can lose 1 more node." ctl check
-ok "until it is replaced" within 60 ctl node replace 3 --wait 1m
+ok "it knows no users, and refers them to root" within 60 prints '[34]' "*kvctl status as root*" \
+  as_shop --endpoints "127.0.0.1:$(client_port 3)" --timeout 1s check
+ok "it is replaced through itself" within 60 ctl_at 3 node replace 3 --wait 1m
 ok "the cluster is then healthy" within 60 prints 0 "The cluster is healthy*" ctl check --without 2
 must nodes_end
 unset KVD_ARGS

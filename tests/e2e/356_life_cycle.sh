@@ -6,6 +6,7 @@
 . "$(dirname "$0")/lib.sh"
 
 rows=$(sed -n '/^| State of the node |/,/^$/p' docs/monitoring.md | tail -n +3 | tr -d '`')
+[ "${KV_TEST_LONG:-}" = 1 ] || rows=$(grep -vE '^. (Restored|From an abandoned|Suspects)' <<< "$rows")
 plan $((2 * $(wc -l <<< "$rows") + 5))
 
 pids=()
@@ -39,6 +40,7 @@ signals() {
   [ "$(http "$1" /readyz -o /dev/null -w '%{http_code}')" = "${ready/none/000}" ] || return
   [ "$finding" != none ] || return 0
   cat "$work/check"
+  ! grep -E 'firewalls|help rescue' "$work/check" || return
   advice=$("$python" -c '
 import json, sys
 print(next(f["command"] for f in json.load(sys.stdin)["findings"]
@@ -158,4 +160,52 @@ configure 5 "id = 2" "initial-cluster = ${members/2=127.0.0.1/2=127.0.0.5}" "gro
 start 5
 ok "status fails for a twin, and names its source address" within 20 \
   fails_with "two processes run as node 2: the one at 127.0.0.1:" on 1 status
+[ "${KV_TEST_LONG:-}" = 1 ] || done_testing
+
+# ---- restored and copied directories ----
+
+offline() { "$BIN/kvd" --config "$work/$1.conf" "$2"; }
+put_back() { rm -r "$work/n$1" && cp -a "$work/copy$1" "$work/n$1"; }
+restore() { put_back "$1" && offline "$1" --restored && start "$1"; }
+snapshot() {
+  stop_all
+  for i in 1 2 3; do rm -rf "$work/copy$i" && cp -a "$work/n$i" "$work/copy$i" || return; done
+}
+trust() { stop "$1" && offline "$1" --trusted && start "$1"; }
+
+stop_all
+rm -r "$work"/n[1-5]
+for i in 1 2 3; do initial $i && start $i; done
+must within 30 serves 1
+must snapshot
+for i in 1 2; do must restore $i; done
+start 3
+state 1 "Restored, but another node was not" "stop node 3, restore its volume, run kvd --restored"
+must stop 3
+must restore 3
+ends 1
+
+must snapshot
+for i in 1 2 3; do start $i; done
+must within 30 serves 3
+stop_all
+for i in 1 2; do must restore $i; done
+state 1 "Restored, and a node is missing" "stop each waiting node, run kvd --trusted"
+for i in 1 2; do must trust $i; done
+ok "its advice ends that state" within 30 on 1 put k restored
+
+start 3
+must within 20 has_exited 3
+state 3 "From an abandoned history"
+advice=$(grep -o 'move this directory away.*kvctl [a-z0-9 ]*' "$work/3.log" | tail -n 1)
+mv "$work/n3" "$work/abandoned"
+start 3
+must within 20 follow 3 --wait 5m
+ends 3
+
+must snapshot
+for i in 1 2; do put_back $i && start $i; done
+state 2 "Suspects a rollback, like all running nodes" "stop each waiting node, run kvd --trusted"
+for i in 1 2; do must trust $i; done
+ok "its advice ends that state" within 30 on 2 put k trusted
 done_testing

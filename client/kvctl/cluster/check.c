@@ -3,7 +3,6 @@
 #include "client/kvctl/cluster/check.h"
 
 #include <stdio.h>
-#include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/call.h"
@@ -13,8 +12,6 @@
 enum {
     LINE_COLUMNS = 128, /* A longer finding has its remedy on the next line. */
     OK_SHOWN = 3,
-    SETTLE_MS_FIRST = 50, /* Pauses between reports double, and add up to 1,550 ms. */
-    SETTLE_MS_LAST = 800,
 };
 
 /* ---- findings that only kvctl can make ---- */
@@ -208,23 +205,20 @@ static int report_get(struct ctl *ctl, const struct status *s, struct diag_repor
     return status;
 }
 
-/* Checks the report. During a leadership transfer, replicas briefly know no leader, so
- * such findings count only if they are still in a later report. */
+/* Checks the report, and later ones while a change of leader may explain findings. */
 static int health_settle(struct ctl *ctl, const struct status *s, uint32_t without,
                          struct diag_report *io_report, struct health *out)
 {
-    for (uint32_t pause_ms = SETTLE_MS_FIRST;; pause_ms *= 2) {
+    for (uint32_t looks = 1;; looks++) {
         struct diag_report next;
 
         if ((without != 0 ? health_without(io_report, without, &ctl->arena, out)
                           : health_check(io_report, &ctl->arena, out)) != 0) {
             return ctl_fail(CTL_DATA, "out of memory");
         }
-        if (!out->may_settle || pause_ms > SETTLE_MS_LAST ||
-            pause_ms >= ctl_left_ms(ctl)) {
+        if (!out->may_settle || !check_pause(ctl, looks)) {
             return CTL_OK;
         }
-        uv_sleep(pause_ms);
         kv_result_free(check_ask(ctl, s, &next));
         if (next.asked == 0) {
             return CTL_OK;

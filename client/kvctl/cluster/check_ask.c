@@ -7,10 +7,13 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
+#include "client/kvctl/core/call.h"
 #include "rpc/map.h"
 
 enum {
     ASK_ALL_MS = 5000, /* No further node is queried after this time. */
+    PAUSE_MS_FIRST = 50,
+    PAUSES_MAX = 5,
     NS_PER_MS = 1000000,
 };
 
@@ -207,6 +210,18 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
         waiting_add(ctl, s->waiting[i], out);
     }
     return failure;
+}
+
+bool check_pause(const struct ctl *ctl, uint32_t looks)
+{
+    uint32_t pause_ms = (uint32_t)PAUSE_MS_FIRST << (looks - 1);
+
+    /* Most of the timeout is left for the next look. */
+    if (looks > PAUSES_MAX || ctl_left_ms(ctl) < pause_ms + ctl->timeout_ms / 2) {
+        return false;
+    }
+    uv_sleep(pause_ms);
+    return true;
 }
 
 json_t *check_json_tolerance(const struct fault_tolerance *s)

@@ -537,6 +537,22 @@ static int ignored_print(const struct diag_report *r, int status)
     return status;
 }
 
+/* Returns true if a change of leader may be the only reason for a failing status. */
+static bool may_settle(const struct status *s, const struct diag_report *r)
+{
+    bool is_failing = fault_tolerance_find(r, 0).nodes < 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if (r->nodes[i].answer != DIAG_RECEIVED || fault_of(&r->nodes[i]) != NULL) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < s->groups_count; i++) {
+        is_failing = is_failing || s->groups[i].leader == 0;
+    }
+    return is_failing;
+}
+
 int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
@@ -546,11 +562,19 @@ int ctl_status(struct ctl *ctl)
     struct status s;
     int status = cluster_find_view(ctl, true, &s, &r);
 
-    if (status != CTL_OK) {
-        return status;
+    for (uint32_t looks = 1;; looks++) {
+        if (status != CTL_OK) {
+            return status;
+        }
+        moves = view_moves(&s);
+        kv_result_free(check_ask(ctl, &s, &report));
+        if (!may_settle(&s, &report) || !check_pause(ctl, looks)) {
+            break;
+        }
+        kv_result_free(moves);
+        kv_result_free(r);
+        status = view_auth(ctl, &s, &r);
     }
-    moves = view_moves(&s);
-    kv_result_free(check_ask(ctl, &s, &report));
     for (size_t i = 0; s.is_indirect && i < s.map->nodes_count; i++) {
         const struct diag_node *n = diag_node_find(&report, s.views[i].node->id);
 

@@ -343,6 +343,11 @@ int ctl_top(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
+    if (map->cluster->epoch == 0) {
+        kv_result_free(map);
+        return ctl_fail(CTL_REFUSED,
+                        "the node is not in a cluster yet. See: kvctl check");
+    }
     cluster = map->cluster->id;
     urls_init(&t, map->cluster);
     kv_result_free(map);

@@ -81,8 +81,8 @@ static int client_reopen(struct ctl *ctl, const char *hosts)
     return status;
 }
 
-/* Sets *out_has_map if an endpoint promptly returns a map, which is the usual case. */
-static int probe(struct ctl *ctl, bool *out_has_map)
+/* Sets *out_is_done if an endpoint promptly returns a map or a final error. */
+static int probe(struct ctl *ctl, bool *out_is_done)
 {
     struct kv_request request = kv_map();
     const struct kv_result *r;
@@ -93,8 +93,9 @@ static int probe(struct ctl *ctl, bool *out_has_map)
     }
     request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 + 1, (uint32_t)PROBE_MS);
     r = kv_wait(ctl->client, request);
-    *out_has_map = r->error == 0 && r->cluster->epoch != 0;
-    status = ctl_error_is_final(r->error) ? ctl_result_fail(ctl, r) : CTL_OK;
+    *out_is_done =
+        r->error == 0 ? r->cluster->epoch != 0 : ctl_error_is_final(r->error);
+    status = r->error == KV_ERR_DENIED ? ctl_result_fail(ctl, r) : CTL_OK;
     kv_result_free(r);
     return status;
 }
@@ -102,11 +103,11 @@ static int probe(struct ctl *ctl, bool *out_has_map)
 static int search_run(struct ctl *ctl, bool is_change, struct search *s)
 {
     struct kv_bytes list, item;
-    bool has_map = false;
-    int status = probe(ctl, &has_map);
+    bool is_done = false;
+    int status = probe(ctl, &is_done);
 
     *s = (struct search){.members = ""};
-    if (status != CTL_OK || has_map) {
+    if (status != CTL_OK || is_done) {
         return status;
     }
     s->views = arena_zalloc(&ctl->arena, VIEWS_MAX * sizeof *s->views);
@@ -175,8 +176,16 @@ static int unformed_view(struct ctl *ctl, const struct search *found, struct sta
     }
     qsort(s->views, count, sizeof *s->views, by_id);
     for (size_t i = 0; i < count; i++) {
-        nodes[i] = (struct kv_node){
-            .id = s->views[i].id, .host = s->views[i].address, .zone = ""};
+        char host[ADDRESS_HOST_BYTES] = "";
+        uint16_t port = 0;
+
+        if (address_parse(kv_bytes_str(s->views[i].address), host, &port) != NULL) {
+            host[0] = '\0';
+        }
+        nodes[i] = (struct kv_node){.id = s->views[i].id,
+                                    .host = ctl_text(ctl, "%s", host),
+                                    .client_port = port,
+                                    .zone = ""};
         s->views[i].node = &nodes[i];
     }
     map->nodes = nodes;
