@@ -395,12 +395,13 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
                       : kind <= PEER_STATUS      ? LEVEL_NODES
                                                  : LEVEL_REDIS;
 
-    if (n != NULL && kind == PEER_PING) {
+    if (n != NULL && (kind == PEER_PING || kind == PEER_GENERATION)) {
         if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
-            LEVEL_WAN) {
-            judge_fail(&s->judge, JUDGE_LEVEL,
-                       "node %u sends a PING to node %u, but one of them is too old",
-                       node, to);
+            (kind == PEER_PING ? LEVEL_WAN : LEVEL_PROGRESS)) {
+            judge_fail(
+                &s->judge, JUDGE_LEVEL,
+                "node %u sends frame kind %u to node %u, but one of them is too old",
+                node, kind, to);
         }
     } else if (n != NULL && needed > (n->map_known ? n->map.level : LEVEL_FIRST)) {
         judge_fail(

@@ -221,6 +221,7 @@ struct sim_strengths {
     X(budgets_spent)           \
     X(overdue_behind_apply)    \
     X(majorities_copied)       \
+    X(abandoned_refused)       \
     X(majorities_restored)     \
     X(revision_jumps)          \
     X(older_copies)

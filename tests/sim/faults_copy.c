@@ -1,4 +1,5 @@
 /* tests/sim/faults_copy.c - rolls a data directory back to an older copy. */
+#include "server/cluster/generation_store.h"
 #include "server/cluster/rollback_detect.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/sim.h"
@@ -57,6 +58,18 @@ static void majority_copy(struct sim *s)
     }
 }
 
+static uint64_t generation_number(const struct sim_node *n)
+{
+    struct generation_report *note = kv_mem_zalloc(sizeof *note);
+    uint64_t number;
+
+    KV_ASSERT(note != NULL);
+    KV_ASSERT(generation_store_load(mem_store_base(n->disk), note) == 0);
+    number = note->generation.number;
+    kv_mem_free(note);
+    return number;
+}
+
 /* Takes a copy of the directory, or restores the copy. A restore often also crashes
  * another node, which may be the only node with newer data. */
 void faults_copy(struct sim *s, uint32_t node)
@@ -72,7 +85,10 @@ void faults_copy(struct sim *s, uint32_t node)
         majority_copy(s);
         return;
     }
-    if (n->image == NULL || copies_again) {
+    /* A copy from before the parent generation would be refused. */
+    if (n->image == NULL || copies_again ||
+        generation_number(n) > n->image_generation + 1) {
+        n->image_generation = generation_number(n);
         mem_image_free(n->image);
         n->image = mem_store_image(n->disk);
         sim_note(s, node, "its data directory is copied");

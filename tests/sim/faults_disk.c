@@ -10,6 +10,7 @@
 #include "raft/quorum.h"
 #include "server/group/group.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/rescue.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/store_lmdb.h"
 
@@ -331,7 +332,7 @@ bool faults_excuse_halt(struct sim *s, uint32_t node, int code)
 {
     struct sim_node *n = &s->nodes[node];
 
-    if (code == KV_ECLOSED && disks_left(s, node)) {
+    if ((code == KV_ECLOSED && disks_left(s, node)) || rescue_excuse_halt(s, node)) {
         return true;
     }
     if (n->is_lost && code == KV_ELOST) {

@@ -108,6 +108,7 @@ struct judge_view {
     struct raft_status st;
     const struct raft_config *config; /* In force. */
     raft_index config_index;
+    struct raft_floor floor;  /* Of its node's generation. */
     struct raft_base applied; /* What the state has applied, */
     uint64_t state_hash;      /* and what it then is; */
     bool state_is_broken;     /* but a part of the next entry may be in it. */

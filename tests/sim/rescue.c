@@ -9,6 +9,7 @@
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
+#include "server/peer/peers.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"
@@ -17,6 +18,7 @@
 enum {
     RESCUE_CUT_MS = 1000,  /* The survivors are partitioned for about this long. */
     RESCUE_LOST_MS = 1000, /* A restore loses the writes of up to this long. */
+    RESCUE_FOUND_MS = 300, /* Restored nodes meet within about this long. */
     RESCUE_NAME_BYTES = 40,
     RESCUE_KEYS = 12,      /* With the fault `groups`. */
     RESCUE_MOVE_MS = 3000, /* The longest wait for a move to interrupt. */
@@ -36,6 +38,7 @@ struct rescue {
     bool has_counted[SIM_GROUPS_MAX];    /* Since the rescue. */
     bool has_locked[SIM_GROUPS_MAX];
     bool left[SIM_NODES_MAX + 1]; /* By node: its disk survives. */
+    uint32_t outsider;            /* The node that may exit as abandoned now, or 0. */
     char why[256];                /* The condition being awaited. */
 };
 
@@ -414,29 +417,120 @@ static bool claims_have_ended(struct sim *s)
     return true;
 }
 
-/* Nodes cannot detect a block-level snapshot, so the operator declares it. A move would
- * be torn unless all volumes are restored. */
-static void volumes_restore(struct sim *s)
-{
-    uint32_t nodes = s->shards != NULL ? UINT32_MAX : faults_majority_draw(s);
-    bool is_block_level = faults_coin(s);
+struct restore {
+    uint32_t nodes;      /* A bit for each restored node. */
+    bool is_block_level; /* Nodes cannot detect that, so the operator declares it. */
+    bool is_staggered;   /* The copies are of different moments. */
+    uint32_t outsider;   /* It first starts with the abandoned history; 0: none. */
+    int64_t counts[SIM_GROUPS_MAX]; /* By key: acknowledged before the first copy. */
+};
 
+/* A move would be torn unless all volumes are restored, and to one moment. Only a new
+ * generation combines different moments, and it needs all nodes. */
+static struct restore restore_draw(struct sim *s)
+{
+    struct restore plan = {.nodes = UINT32_MAX, .is_block_level = faults_coin(s)};
+
+    if (s->shards != NULL) {
+        return plan;
+    }
+    plan.is_staggered = faults_draw_between(s, 0, 3) != 0;
+    if (!plan.is_staggered) {
+        plan.nodes = faults_majority_draw(s);
+    } else if (plan.is_block_level && s->swarm.nodes >= 3) {
+        plan.outsider = faults_draw_between(s, 0, s->swarm.nodes);
+    }
+    return plan;
+}
+
+/* The outsider's copy is the oldest, so that the new generation continues it. */
+static void volumes_copy(struct sim *s, struct restore *plan)
+{
+    uint32_t first = plan->outsider != 0 ? plan->outsider
+                                         : faults_draw_between(s, 1, s->swarm.nodes);
+
+    if (plan->is_staggered && plan->outsider == 0) {
+        clients_go_on(s);
+        sim_run_for(s, RESCUE_LOST_MS);
+    }
+    for (uint32_t key = 1; key <= keys_count(s); key++) {
+        plan->counts[key] = s->rescue->told[key].count;
+    }
+    for (uint32_t i = 0; i < s->swarm.nodes; i++) {
+        struct sim_node *n = &s->nodes[1 + (first - 1 + i) % s->swarm.nodes];
+
+        mem_image_free(n->image);
+        n->image = mem_store_image(n->disk);
+        if (plan->is_staggered) {
+            clients_go_on(s);
+            sim_run_for(s, faults_draw_between(s, 0, RESCUE_LOST_MS / 2));
+        }
+    }
+}
+
+static void volume_restore(struct sim *s, const struct restore *plan, uint32_t id)
+{
+    struct sim_node *n = &s->nodes[id];
+
+    if ((plan->nodes >> id & 1) != 0) {
+        sim_note(s, id, "its volume is restored");
+        mem_store_put_back(n->disk, n->image, plan->is_block_level);
+    }
+    if (plan->is_block_level && rollback_detect_declare(store_of(n), s->now_us) != 0) {
+        sim_fail(s, "node %u: --restored fails", id);
+    }
+    if (plan->outsider != 0 && id != plan->outsider &&
+        rollback_detect_trust(store_of(n)) != 0) {
+        sim_fail(s, "node %u: --trusted fails", id);
+    }
+}
+
+static void volumes_restore(struct sim *s, const struct restore *plan)
+{
     s->counts.majorities_restored++;
     s->is_rescued = true;
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        struct sim_node *n = &s->nodes[i];
-
-        if ((nodes >> i & 1) != 0) {
-            sim_note(s, i, "its volume is restored");
-            mem_store_put_back(n->disk, n->image, is_block_level);
-        }
-        if (is_block_level &&
-            rollback_detect_declare(store_of(n), s->counts.majorities_restored) != 0) {
-            sim_fail(s, "node %u: --restored fails", i);
+        if (i != plan->outsider) {
+            volume_restore(s, plan, i);
         }
     }
     for (uint32_t key = 1; key <= keys_count(s); key++) {
-        s->rescue->told[key].count = 0;
+        s->rescue->told[key].count = plan->counts[key];
+    }
+}
+
+/* An outsider that has nothing beyond the copies enters the generation. */
+static bool outsider_is_judged(struct sim *s)
+{
+    uint32_t id = s->rescue->outsider;
+    const struct node *n = s->nodes[id].node;
+
+    snprintf(s->rescue->why, sizeof s->rescue->why,
+             "node %u has neither exited nor entered the generation", id);
+    return n == NULL || peers_is_up(n, 1 + id % s->swarm.nodes);
+}
+
+bool rescue_excuse_halt(struct sim *s, uint32_t node)
+{
+    if (s->rescue == NULL || s->rescue->outsider != node ||
+        strstr(s->nodes[node].halt_why, "abandoned history") == NULL) {
+        return false;
+    }
+    s->counts.abandoned_refused++;
+    s->nodes[node].is_gone = true;
+    return true;
+}
+
+/* After the refusal, the operator restores that volume too. */
+static void outsider_await(struct sim *s, const struct restore *plan)
+{
+    s->rescue->outsider = plan->outsider;
+    await(s, outsider_is_judged);
+    s->rescue->outsider = 0;
+    if (!sim_failed(s) && !world_is_up(s, plan->outsider)) {
+        volume_restore(s, plan, plan->outsider);
+        s->nodes[plan->outsider].is_gone = false;
+        faults_heal(s);
     }
 }
 
@@ -455,16 +549,15 @@ static bool can_restore(const struct sim *s)
 void rescue_restore_run(struct sim *s)
 {
     struct rescue r = {0};
+    struct restore plan;
 
     if (!can_restore(s)) {
         return;
     }
     s->rescue = &r;
     await(s, claims_have_ended);
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        mem_image_free(s->nodes[i].image);
-        s->nodes[i].image = mem_store_image(s->nodes[i].disk);
-    }
+    plan = restore_draw(s);
+    volumes_copy(s, &plan);
     clients_go_on(s);
     sim_run_for(s, faults_draw_between(s, 0, RESCUE_LOST_MS));
     for (uint32_t i = 1; i <= s->swarm.nodes && !sim_failed(s); i++) {
@@ -472,8 +565,15 @@ void rescue_restore_run(struct sim *s)
     }
     clients_stop(s);
     if (!sim_failed(s)) {
-        volumes_restore(s);
+        volumes_restore(s, &plan);
         faults_heal(s);
+        if (plan.outsider != 0) {
+            outsider_await(s, &plan);
+        } else if (faults_coin(s)) { /* Perhaps while the generation begins. */
+            sim_run_for(s, faults_draw_between(s, 0, RESCUE_FOUND_MS));
+            world_crash_node(s, faults_draw_between(s, 1, s->swarm.nodes));
+            faults_heal(s);
+        }
         clients_go_on(s);
         await(s, groups_write);
         clients_stop(s);

@@ -31,6 +31,8 @@ void rescue_run(struct sim *s);
 /* The same for the fault `restore`, which loses writes in another way: the volumes of a
  * majority are restored from copies (docs/recovery.md). Checks 23 and 13. */
 void rescue_restore_run(struct sim *s);
+/* Returns true if the node has halted because that restore has left it out. */
+bool rescue_excuse_halt(struct sim *s, uint32_t node);
 
 /* ---- rescue_plan.c: the operator ---- */
 

@@ -319,9 +319,10 @@ struct sim_node {
     bool is_gone;       /* It was removed, and ended. */
     uint32_t join;      /* The secret that it was added with again; 0: a founder. */
     bool is_old;        /* An older copy of it lies there: it may have forgotten. */
-    struct mem_image *image; /* A copy of it; NULL: none yet. */
-    bool has_misread;        /* A read of this life will fail, or did. */
-    bool has_io_error;       /* A write of this life will fail, or did. */
+    struct mem_image *image;   /* A copy of it; NULL: none yet. */
+    uint64_t image_generation; /* The number of that copy's generation. */
+    bool has_misread;          /* A read of this life will fail, or did. */
+    bool has_io_error;         /* A write of this life will fail, or did. */
     uint64_t disk_slow_until_us;
     uint64_t disk_late_until_us; /* A job runs that `slow` or `stall` has delayed. */
     uint32_t memory_in;          /* Allocations until one fails (memory.h). */

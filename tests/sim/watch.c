@@ -1,5 +1,6 @@
 /* tests/sim/watch.c - what the judge, the trace and the coverage are told. */
 #include "raft/quorum.h"
+#include "server/cluster/generation.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
@@ -248,6 +249,9 @@ void watch_stepped(struct env *e, const struct env_step *step)
     v.life = group_life(n, v.group);
     v.config = raft_config_get(group_raft(step->group), &v.config_index);
     state = group_state_meta(step->group);
+    if (n->node != NULL) {
+        v.floor = generation_floor(n->node, v.group);
+    }
     v.applied = state->applied;
     v.state_hash = state->changes_hash;
     v.state_is_broken = !group_state_is_whole(step->group);
