@@ -157,6 +157,11 @@ bool raft_election_leased(const struct raft *r)
            r->now_ms - r->heard_ms < r->o.election_timeout_ms;
 }
 
+bool raft_election_awaits_floor(const struct raft *r)
+{
+    return r->floor.last.index > 0 && !raft_pos_is_newer(r->log.last, r->floor.last);
+}
+
 bool raft_election_must_lead(const struct raft *r)
 {
     return r->floor.must_lead && r->commit <= r->floor.last.index &&
@@ -282,7 +287,7 @@ void raft_election_tick(struct raft *r)
     }
     /* A replica that cannot campaign yet only forgets the silent leader. */
     raft_election_follow(r, r->term, 0);
-    if (raft_pos_is_newer(r->floor.last, r->log.last) && !r->impaired) {
+    if (raft_election_awaits_floor(r) && !r->impaired) {
         raft_election_ask(r); /* A suspected rollback waits for a report of this log. */
     }
     raft_election_timer_reset(r);

@@ -65,6 +65,8 @@ KV_MUST_CHECK int raft_election_impaired(struct raft *r,
 
 /* RAFT_EV_FLOOR. */
 void raft_election_floor(struct raft *r, struct raft_floor floor, bool was_compared);
+/* Returns true if there is a floor, and the log has no entry of a leader since. */
+bool raft_election_awaits_floor(const struct raft *r);
 /* Returns true while the voters need this replica's log (struct raft_floor). */
 bool raft_election_must_lead(const struct raft *r);
 /* RAFT_EV_ROLLBACK_SUSPECTED. */

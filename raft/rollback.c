@@ -37,6 +37,10 @@ void raft_rollback_on_vote_request(struct raft *r, const struct raft_msg *m)
     raft_term term = m->term - (m->type == RAFT_MSG_PRE_VOTE);
 
     if (!d->on) {
+        /* The newest log may be that of a learner that still waits for our report. */
+        if (raft_election_awaits_floor(r)) {
+            id_add(d->logs_seen, &d->logs_seen_count, m->from);
+        }
         return;
     }
     if (term > r->term) {

@@ -441,6 +441,107 @@ static void rollback_ends_with_a_commit_of_the_leaders_term(void **state)
     }
 }
 
+/* ---- struct raft_floor ---- */
+
+/* Replica 4 is a learner. All replicas restart from copies, and only that of `newest`
+ * has the last committed entries. `late` still suspects its rollback. */
+static struct raft_cluster *cluster_restored(raft_id newest, raft_id late)
+{
+    struct raft_cluster *c = cluster_joining(4, 3);
+    struct raft_config config = voters_upto(3);
+    struct raft_event ev = {.kind = RAFT_EV_FLOOR};
+
+    elect(c, 1);
+    config.learners[config.learners_count++] = 4;
+    assert_int_equal(raft_cluster_propose_config(c, 1, &config), 0);
+    idle(c, 500);
+    for (raft_id id = 1; id <= 4; id++) {
+        raft_cluster_keep(c, id);
+    }
+    assert_int_equal(raft_cluster_propose(c, 1, 5), 0);
+    idle(c, 500);
+    raft_cluster_keep(c, newest);
+    ev.u.floor.value.last = status_of(c, newest).last;
+    for (raft_id id = 1; id <= 4; id++) {
+        raft_cluster_crash(c, id, 0);
+        raft_cluster_roll_back(c, id);
+        raft_cluster_start(c, id);
+        ev.u.floor.value.must_lead = id == 4 && newest == 4;
+        ev.u.floor.was_compared = id != late;
+        assert_int_equal(raft_cluster_step(c, id, &ev), 0);
+        assert_int_equal(status_of(c, id).doubtful, id == late);
+    }
+    return c;
+}
+
+static void cut_off(struct raft_cluster *c, raft_id id, bool is_cut)
+{
+    for (raft_id other = 1; other <= 4; other++) {
+        c->blocked[id][other] = c->blocked[other][id] = is_cut;
+    }
+}
+
+/* A learner leads only until a voter can take over. */
+static void the_newest_copy_is_elected_first(void **state)
+{
+    (void)state;
+    for (raft_id newest = 3; newest <= 4; newest++) {
+        for (raft_id late = 0; late <= 4; late++) {
+            struct raft_cluster *c = cluster_restored(newest, late);
+            struct raft_pos last = status_of(c, newest).last;
+
+            cut_off(c, newest, true);
+            idle(c, 3000);
+            assert_int_equal(c->judge->leader_max, last.term);
+            cut_off(c, newest, false);
+            idle(c, 5000);
+            assert_int_equal(c->judge->leaders[last.term + 1], newest);
+            assert_in_range(raft_cluster_leader(c), 1, 3);
+            for (raft_id id = 1; id <= 4; id++) {
+                assert_true(status_of(c, id).commit > last.index);
+                assert_false(status_of(c, id).doubtful);
+            }
+            cut_off(c, 4, true);
+            idle(c, 3000);
+            assert_int_equal(status_of(c, 4).role, RAFT_FOLLOWER);
+            raft_cluster_free(c);
+        }
+    }
+}
+
+static void a_learner_that_must_lead_has_no_vote(void **state)
+{
+    struct raft_cluster *c = cluster_restored(4, 0);
+
+    (void)state;
+    cut_off(c, 1, true);
+    cut_off(c, 2, true);
+    idle(c, 3000);
+    assert_int_equal(status_of(c, 4).role, RAFT_PRE_CANDIDATE);
+    cut_off(c, 2, false);
+    idle(c, 3000);
+    assert_in_range(raft_cluster_leader(c), 2, 3);
+    raft_cluster_free(c);
+}
+
+static void a_log_below_the_floor_gets_no_vote(void **state)
+{
+    static const struct {
+        struct raft_pos last;
+        raft_id vote;
+    } rows[] = {{{11, 4}, 0}, {{20, 3}, 0}, {{12, 4}, 9}, {{11, 5}, 9}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        solo_start();
+        FEED(RAFT_EV_FLOOR, .u.floor.value.last = {12, 4});
+        solo_tick_at(2000);
+        assert_int_equal(solo_status().role, RAFT_FOLLOWER);
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = rows[i].last);
+        assert_int_equal(solo.up.vote, rows[i].vote);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -460,6 +561,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(vote_requests_hash_both_joint_halves),
         cmocka_unit_test(in_rollback_only_the_newest_log_gets_a_vote),
         cmocka_unit_test(rollback_ends_with_a_commit_of_the_leaders_term),
+        cmocka_unit_test(the_newest_copy_is_elected_first),
+        cmocka_unit_test(a_learner_that_must_lead_has_no_vote),
+        cmocka_unit_test(a_log_below_the_floor_gets_no_vote),
     };
 
     if (argc > 1) {
