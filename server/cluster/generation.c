@@ -42,7 +42,7 @@ struct generations {
 
 static bool has_other_voters(const struct generation_report *own)
 {
-    return own->members_count > 1 || own->members[0].node != own->node;
+    return own->members_count != 1 || own->members[0].node != own->node;
 }
 
 int generation_new(struct node *n, struct generations **out)
@@ -66,14 +66,15 @@ int generation_new(struct node *n, struct generations **out)
     own->nonce = n->boot_nonce;
     if (rc == 0 && n->is_held) {
         s->map = kv_mem_zalloc(sizeof *s->map);
-        rc = s->map == NULL ? KV_ENOMEM : 0;
+        rc = s->map == NULL
+                 ? KV_ENOMEM
+                 : generation_store_read(n->store, &n->identity, own, s->map);
     }
     if (rc != 0) {
         generation_free(s);
         return rc;
     }
     if (n->is_held) {
-        generation_store_read(n->store, &n->identity, own, s->map);
         /* One undeclared copy must not end the cluster that has grown from it. */
         n->is_held = own->ticket != 0 || has_other_voters(own);
         own->is_trusted = !is_suspected;
@@ -344,13 +345,11 @@ static bool own_refresh(struct node *n)
 
     if (!n->map_known) { /* Its groups are not open. */
         struct map *map = kv_mem_zalloc(sizeof *map);
+        bool is_read =
+            map != NULL && generation_store_read(n->store, &n->identity, own, map) == 0;
 
-        if (map == NULL) {
-            return false;
-        }
-        generation_store_read(n->store, &n->identity, own, map);
         kv_mem_free(map);
-        return true;
+        return is_read;
     }
     generation_store_describe(&n->map, &n->identity, own);
     own->logs_count = n->groups_end;
@@ -374,7 +373,7 @@ void generation_encode(struct node *n, uint32_t to, struct buf *out)
     const struct map_node *known = map_node_find(map, to);
 
     if (!is_held) {
-        own->epoch = map->epoch;
+        generation_store_describe(map, &n->identity, own);
         own->logs_count = 0;
     }
     own->known_incarnation = rescue_incarnation(map, &n->identity, to);
@@ -414,7 +413,7 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
             NULL);
     } else if (s->next == NULL && s->heard_count < KV_NODES_MAX &&
                (n->is_held || (is_dialed && !may_link && own_refresh(n))) &&
-               generation_is_member(&s->own, report)) {
+               generation_has_say(&s->own, report)) {
         s->heard[s->heard_count++] =
             (struct generation_heard){report, n->now_ms + GENERATION_REPORT_MS};
         report = NULL;

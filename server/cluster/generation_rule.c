@@ -6,15 +6,42 @@ bool generation_report_is_held(const struct generation_report *report)
     return report->state >= GENERATION_COPIED && report->state <= GENERATION_RESCUED;
 }
 
-bool generation_is_member(const struct generation_report *own,
-                          const struct generation_report *other)
+static bool has_member(const struct generation_report *report,
+                       struct generation_member m)
 {
-    for (uint32_t i = 0; i < own->members_count; i++) {
-        if (own->members[i].node == other->node) {
-            return own->members[i].incarnation == other->incarnation;
+    for (uint32_t i = 0; i < report->members_count; i++) {
+        if (report->members[i].node == m.node) {
+            return report->members[i].incarnation == m.incarnation;
         }
     }
     return false;
+}
+
+/* Returns true if `other` comes from a member of `own`. */
+static bool is_member(const struct generation_report *own,
+                      const struct generation_report *other)
+{
+    return has_member(own, (struct generation_member){other->node, other->incarnation});
+}
+
+/* Counts the other members of `own`, without those that have left a newer map. */
+static uint32_t remaining_count(const struct generation_report *own,
+                                const struct generation_report *other)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < own->members_count; i++) {
+        count += own->members[i].node != own->node &&
+                 (other->epoch <= own->epoch || has_member(other, own->members[i]));
+    }
+    return count;
+}
+
+bool generation_has_say(const struct generation_report *own,
+                        const struct generation_report *other)
+{
+    return is_member(own, other) || (other->known_incarnation == own->incarnation &&
+                                     remaining_count(own, other) == 0);
 }
 
 bool generation_may_link(const struct generation_report *own,
@@ -85,12 +112,11 @@ static bool awaits_newer(const struct founders *f,
                          const struct generation_report *report)
 {
     for (uint32_t i = 0; i < f->count; i++) {
-        if (f->reports[i]->epoch > report->epoch &&
-            generation_is_member(report, f->reports[i])) {
+        if (f->reports[i]->epoch > report->epoch && is_member(report, f->reports[i])) {
             return true;
         }
     }
-    return false;
+    return report->members_count == 0;
 }
 
 /* Returns a founder with a copy of the group if all copies predate a change of the
@@ -102,7 +128,7 @@ static const struct generation_report *outdated_find(const struct founders *f,
 
     for (uint32_t i = 0; i < f->count; i++) {
         if (log_find(f->reports[i], group) != NULL) {
-            if (f->reports[i]->shape == shape) {
+            if (f->reports[i]->shape == shape || f->reports[i]->members_count == 0) {
                 return NULL;
             }
             found = f->reports[i];
@@ -236,7 +262,7 @@ static uint32_t running_count(const struct generation_view *view,
         const struct generation_report *r = view->others[i];
 
         count += r->state == GENERATION_RUNNING && r->generation.id == g->id &&
-                 generation_is_member(view->own, r) &&
+                 is_member(view->own, r) &&
                  (!of_founders || founder_find(g, r->node) != NULL);
     }
     return count;
@@ -257,6 +283,11 @@ static enum generation_step member_decide(const struct generation_view *view,
     if (self != NULL && own->ticket != 0 && self->ticket == own->ticket) {
         return GENERATION_ENTER;
     }
+    /* The plan has changed the map and the logs, so they cannot be compared. */
+    if (self != NULL && !is_same && g->parent == own->generation.id &&
+        own->state == GENERATION_RESCUED && other->state == GENERATION_RESCUED) {
+        return GENERATION_ADVANCE;
+    }
     if (!is_continued(own, other)) {
         return has_majority || (g->number >= own->generation.number &&
                                 running_count(view, g, true) > g->founders_count / 2)
@@ -269,7 +300,9 @@ static enum generation_step member_decide(const struct generation_view *view,
     if (other->state != GENERATION_RUNNING) {
         return is_same ? GENERATION_STAY : GENERATION_ADVANCE;
     }
-    return is_eager || has_majority || running + 1 == own->members_count
+    /* No generation waits for a reader, which may know the address of only one node. */
+    is_eager = is_eager || (!is_same && !is_member(own, own));
+    return is_eager || has_majority || running >= remaining_count(own, other)
                ? GENERATION_ENTER
                : GENERATION_STAY;
 }
@@ -283,13 +316,14 @@ struct generation_decision generation_decide(const struct generation_view *view)
     founders_get(view, &f);
     is_enough = view->has_waited && f.is_trusted && f.count > own->members_count / 2;
     /* One running member then shows that the cluster as a whole was not restored. */
-    is_eager = own->state == GENERATION_COPIED ||
+    is_eager = own->state == GENERATION_COPIED || own->members_count == 0 ||
                (view->has_waited && own->is_trusted != 0 && !is_enough);
     for (uint32_t i = 0; i < view->count; i++) {
         const struct generation_report *r = view->others[i];
         enum generation_step step;
 
-        if (!generation_is_member(own, r) || r->state == GENERATION_BLANK) {
+        if (!(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
+            r->state == GENERATION_BLANK) {
             continue;
         }
         if (r->state == GENERATION_UNSUPPORTED) {

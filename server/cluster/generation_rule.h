@@ -6,7 +6,9 @@
  *
  * A node with such a copy is held until the reports of its members decide the matter.
  * Its members are the possible voters in its own map. Other nodes have no say, and so a
- * node that was added after the copies cannot impose its history.
+ * node that was added after the copies cannot impose its history. The exceptions are
+ * an undeclared or trusted copy whose members have all left, and a node whose map is
+ * damaged. They follow any node that knows their directory.
  *
  *   held ──all members are held──► the one with the newest map founds a generation
  *     ├────a member's generation lists this node's ticket──► enters it
@@ -53,9 +55,9 @@ struct generation_decision {
 };
 
 bool generation_report_is_held(const struct generation_report *report);
-/* Returns true if `other` comes from a member of `own`. */
-bool generation_is_member(const struct generation_report *own,
-                          const struct generation_report *other);
+/* Returns false if generation_decide() would ignore `other` at any time. */
+bool generation_has_say(const struct generation_report *own,
+                        const struct generation_report *other);
 /* Returns true if the two nodes may have a link. Held nodes use it only to learn each
  * other's addresses and to answer kvctl. */
 bool generation_may_link(const struct generation_report *own,

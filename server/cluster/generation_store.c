@@ -90,11 +90,11 @@ void generation_store_describe(const struct map *map, const struct store_identit
 }
 
 /* Adds the voters to the members, because a group follows the map with a delay. Returns
- * true if this node is one of them. */
+ * true if this node is known to be one of them. */
 static bool voters_add(const struct map *map, const struct store_identity *id,
                        const struct raft_config *c, struct generation_report *io)
 {
-    bool votes = map->level < LEVEL_MEMBERS || c->voters_count == 0;
+    bool votes = false;
 
     for (uint32_t i = 0;
          map->level >= LEVEL_MEMBERS && i < c->voters_count + c->voters_old_count;
@@ -109,15 +109,20 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
     return votes;
 }
 
-void generation_store_read(struct store *s, const struct store_identity *id,
-                           struct generation_report *io, struct map *out_map)
+int generation_store_read(struct store *s, const struct store_identity *id,
+                          struct generation_report *io, struct map *out_map)
 {
-    (void)!rescue_report_map_read(s, true, out_map);
+    int rc = rescue_report_map_read(s, true, out_map);
+
     generation_store_describe(out_map, id, io);
+    if (out_map->epoch == 0 && rc != KV_ENOTFOUND) {
+        io->members_count =
+            0; /* The cluster may have grown since the node's first start. */
+    }
     memset(io->logs, 0, sizeof io->logs);
     io->logs_count = 0;
     /* A group can be newer than the map of `meta`. */
-    for (group_id group = 0; group < KV_GROUPS_MAX; group++) {
+    for (group_id group = 0; rc != KV_ENOMEM && group < KV_GROUPS_MAX; group++) {
         struct generation_log *log = &io->logs[group];
         struct rescue_report_log found;
 
@@ -126,8 +131,9 @@ void generation_store_read(struct store *s, const struct store_identity *id,
             log->flags = GENERATION_LOG_MAPPED;
             io->logs_count = group + 1;
         }
-        if (rescue_report_log_read(s, group, &found) != 0 || found.end.pos.index == 0 ||
-            found.is_dropped || found.is_damaged) {
+        rc = rescue_report_log_read(s, group, &found);
+        if (rc != 0 || found.end.pos.index == 0 || found.is_dropped ||
+            found.is_damaged) {
             continue;
         }
         log->last = found.end.pos;
@@ -136,4 +142,5 @@ void generation_store_read(struct store *s, const struct store_identity *id,
             voters_add(out_map, id, &found.config, io) ? GENERATION_LOG_VOTES : 0;
         io->logs_count = group + 1;
     }
+    return rc == KV_ENOMEM ? rc : 0;
 }

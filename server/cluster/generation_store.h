@@ -24,8 +24,11 @@ KV_MUST_CHECK int generation_store_hold(struct store *s, enum generation_state s
  * passes an empty one. */
 void generation_store_describe(const struct map *map, const struct store_identity *id,
                                struct generation_report *io);
-/* Reads the newest map and all logs, and describes both. Damaged parts are left out. */
-void generation_store_read(struct store *s, const struct store_identity *id,
-                           struct generation_report *io, struct map *out_map);
+/* Reads the newest map and all logs, and describes both. Damaged parts are left out;
+ * without its map, the node has no members. Returns 0 or KV_ENOMEM. */
+KV_MUST_CHECK int generation_store_read(struct store *s,
+                                        const struct store_identity *id,
+                                        struct generation_report *io,
+                                        struct map *out_map);
 
 #endif

@@ -1,6 +1,8 @@
 /* tests/server/test_generation.c - whole clusters whose volumes are restored. */
 #include "rpc/feature_level.h"
+#include "server/apply/apply.h"
 #include "server/cluster/generation.h"
+#include "server/cluster/generation_rule.h"
 #include "server/cluster/rollback_detect.h"
 #include "tests/lib/node_admin_fixture.h"
 
@@ -83,7 +85,7 @@ static void add(const char *nodes)
     EACH(id, nodes)
     {
         assert_done(net, RPC_CLUSTER_ADD, id, 0);
-        start_joining(net, id, SECRET + id, 2);
+        start_joining(net, id, SECRET + id, id == 2 ? 1 : 2);
         settle(net);
     }
 }
@@ -397,6 +399,168 @@ static void releases_without_generations_are_judged_by_the_map(void **state)
     cluster_free();
 }
 
+static void remove_nodes(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_done(net, RPC_CLUSTER_REMOVE, id, 0);
+        assert_true(net_run_until(net, is_forgotten, &id, 60000));
+        net_run_ms(net, 3000);
+    }
+    stop(nodes);
+}
+
+static void a_copy_catches_up_after_all_its_members_have_left(void **state)
+{
+    (void)state;
+    cluster_begin(5, 3);
+    snapshot("1");
+    add("45");
+    remove_nodes("23");
+    marks(true, "new");
+    restore("1", false);
+    start("1");
+    assert_serves("145", "new");
+    cluster_free();
+}
+
+static void one_restored_node_does_not_wait_for_a_removed_one(void **state)
+{
+    (void)state;
+    cluster_begin(4, 3);
+    snapshot("1");
+    add("4");
+    remove_nodes("3");
+    marks(true, "new");
+    restore("1", true);
+    start("1");
+    assert_serves("124", "new");
+    cluster_free();
+}
+
+/* Without its map, node 1 knows only the cluster of one that it has bootstrapped. */
+static void a_node_with_a_damaged_map_founds_nothing(void **state)
+{
+    static const char *const rows[] = {"1", "123"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        net = cluster_new(3, 1, 1);
+        add("23");
+        assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 3);
+        settle(net);
+        marks(true, "old");
+        net_run_ms(net, 10000);
+        snapshot(rows[i]);
+        restore(rows[i], true);
+        assert_true(mem_store_flip_row(net->nodes[1].store, NODE_META_GROUP, ROW_META,
+                                       kv_bytes_str(APPLY_MAP_KEY), 100));
+        start(rows[i]);
+        assert_serves("123", "old");
+        cluster_free();
+    }
+}
+
+/* At new addresses, a reader knows only the node that --join names. */
+static void a_restored_reader_needs_only_one_voter(void **state)
+{
+    struct rpc_request q = admin_request(RPC_CLUSTER_ADD, 4, 0);
+
+    (void)state;
+    cluster_begin(4, 3);
+    q.options.has = RPC_OPT_BIT(RPC_OPT_reader);
+    q.options.reader = true;
+    assert_reply(net, q, 0, "");
+    start_joining(net, 4, SECRET + 4, 1);
+    net_run_ms(net, 10000);
+    snapshot("1234");
+    restore("1234", true);
+    start("123");
+    assert_serves("123", "old");
+    net_cut(net, 4, 2, true);
+    net_cut(net, 4, 3, true);
+    start("4");
+    net_run_ms(net, 3000);
+    assert_false(net->nodes[4].node->is_held);
+    net_isolate(net, 4, false);
+    assert_serves("1234", "again");
+    cluster_free();
+}
+
+static bool first_has_founded(struct net *at, void *ctx)
+{
+    (void)ctx;
+    return !at->nodes[1].node->is_held;
+}
+
+static void a_learner_with_the_newest_copy_may_restart(void **state)
+{
+    (void)state;
+    cluster_begin(6, 6);
+    snapshot("12345");
+    stop("12345");
+    start("12345");
+    snapshot("6");
+    restore("123456", true);
+    start("123456");
+    assert_true(net_run_until(net, first_has_founded, NULL, 10000));
+    stop("6");
+    start("6");
+    assert_serves("123456", "old");
+    assert_in_range(net_leader(net, NODE_META_GROUP), 1, 5);
+    cluster_free();
+}
+
+static void a_second_restore_leaves_out_a_lost_newest_copy(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    marks(true, "new");
+    snapshot("3");
+    restore("123", true);
+    start("123");
+    assert_true(net_run_until(net, first_has_founded, NULL, 10000));
+    stop("3");
+    assert_waits(1, "");
+    stop("12");
+    declare("12");
+    EACH(id, "12")
+    {
+        assert_int_equal(rollback_detect_trust(offline(id)), 0);
+    }
+    start("12");
+    assert_serves("12", "old");
+    cluster_free();
+}
+
+/* The quorum was lost when only node 2 had stored the generation of both. */
+static void a_rescue_completes_an_interrupted_generation(void **state)
+{
+    static struct generation_report reports[2];
+    struct generation_view view = {
+        .own = &reports[0], .count = 1, .others = {&reports[1]}};
+    struct generation *g = &reports[1].generation;
+
+    (void)state;
+    for (uint32_t i = 0; i < 2; i++) {
+        struct generation_report *r = &reports[i];
+
+        r->node = r->incarnation = i + 1;
+        r->known_incarnation = 2 - i;
+        r->state = GENERATION_RESCUED;
+        r->ticket = r->epoch = 100;
+        r->members_count = 2;
+        r->members[0] = (struct generation_member){1, 1};
+        r->members[1] = (struct generation_member){2, 2};
+    }
+    g->id = g->number = g->epoch = 1;
+    g->founders[g->founders_count++].node = 2;
+    assert_int_equal(generation_decide(&view).step, GENERATION_MISMATCH);
+    g->founders[g->founders_count++].node = 1;
+    assert_int_equal(generation_decide(&view).step, GENERATION_ADVANCE);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -412,6 +576,13 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
         cmocka_unit_test(a_full_disk_only_delays_the_generation),
         cmocka_unit_test(releases_without_generations_are_judged_by_the_map),
+        cmocka_unit_test(a_copy_catches_up_after_all_its_members_have_left),
+        cmocka_unit_test(one_restored_node_does_not_wait_for_a_removed_one),
+        cmocka_unit_test(a_node_with_a_damaged_map_founds_nothing),
+        cmocka_unit_test(a_restored_reader_needs_only_one_voter),
+        cmocka_unit_test(a_learner_with_the_newest_copy_may_restart),
+        cmocka_unit_test(a_second_restore_leaves_out_a_lost_newest_copy),
+        cmocka_unit_test(a_rescue_completes_an_interrupted_generation),
     };
 
     if (argc > 1) {
