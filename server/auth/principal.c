@@ -287,7 +287,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
 int principal_greet(const struct principal *g, struct rpc_error *out_error)
 {
     return principal_is_outside(g) && g->from.name.kind == TLS_USER &&
-                   !g->auth->node->map_known
+                   g->state == PRINCIPAL_ANONYMOUS && auth_table_is_stale(g->auth)
                ? auth_refuse_stale(g->auth, out_error)
                : 0;
 }

@@ -91,7 +91,7 @@ bool principal_permissions(const struct principal *g, struct kv_bytes *out_permi
 bool principal_may(const struct principal *g, uint32_t actions, struct kv_bytes key);
 
 /* Checks a hello without a secret. Returns 0, or KV_ENOLEADER if the node cannot know
- * the user of the certificate, because it is not in a cluster yet. */
+ * the user of the certificate, because its user table may be outdated. */
 KV_MUST_CHECK int principal_greet(const struct principal *g,
                                   struct rpc_error *out_error);
 

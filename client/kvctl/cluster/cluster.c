@@ -537,6 +537,16 @@ static int ignored_print(const struct diag_report *r, int status)
     return status;
 }
 
+static bool has_waiting(const struct diag_report *r)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        has = has || diag_is_waiting(&r->nodes[i].diag);
+    }
+    return has;
+}
+
 /* Returns true if a change of leader may be the only reason for a failing status. */
 static bool may_settle(const struct status *s, const struct diag_report *r)
 {
@@ -588,7 +598,9 @@ int ctl_status(struct ctl *ctl)
         auth_head_print(ctl);
         status_tables(ctl, &s, &report);
         job_print(ctl, &s);
-        auth_lines_print(ctl, &s);
+        if (!has_waiting(&report)) { /* Its silence would be blamed on certificates. */
+            auth_lines_print(ctl, &s);
+        }
         if (tolerance.is_known) {
             printf("\n%s\n", health_verdict(&tolerance, verdict));
         }
