@@ -195,6 +195,7 @@ static void enter_term(struct raft *r, raft_term term, raft_id vote)
     r->hard_dirty = true;
     r->proven = r->commit;
     r->round_seen = 0;
+    r->rival_wait_ms = 0;
     r->owed = (struct raft_owed){0};
     if (KV_BUG(r->o, B45)) {
         r->incoming.state = RAFT_INCOMING_NONE;
@@ -330,10 +331,16 @@ static void timer_allow_for_disks(struct raft *r)
 {
     uint64_t limit_ms =
         KV_MAX(20 * (uint64_t)r->o.election_timeout_ms, r->votes_wait_ms);
+    uint64_t wait_ms;
 
     r->votes_wait_ms = 3 * (r->now_ms - r->campaign_ms);
-    r->election_at_ms =
-        KV_MAX(r->election_at_ms, r->now_ms + KV_MIN(r->votes_wait_ms, limit_ms));
+    wait_ms = KV_MIN(r->votes_wait_ms, limit_ms);
+    if (r->now_ms + wait_ms > r->election_at_ms) {
+        /* §5.2: with equal waits, rivals would repeat a split vote forever. */
+        r->election_at_ms =
+            r->now_ms + prng_between(&r->prng, wait_ms, wait_ms + wait_ms / 3);
+        r->rival_wait_ms = wait_ms;
+    }
 }
 
 void raft_election_settle(struct raft *r)
@@ -361,6 +368,11 @@ void raft_election_settle(struct raft *r)
  * rival may be unable to receive replies. */
 void raft_election_yield(struct raft *r, raft_id rival)
 {
+    /* On slow disks, the rival asks for votes long after its pre-vote. */
+    if (r->votes.count > 0 && r->rival_wait_ms > 0) {
+        r->election_at_ms = KV_MAX(r->election_at_ms, r->now_ms + r->rival_wait_ms);
+        r->rival_wait_ms = 0;
+    }
     if (!r->hint || r->has_yielded || r->votes.count > 0 ||
         (r->role == RAFT_PRE_CANDIDATE && r->o.id < rival)) {
         return;

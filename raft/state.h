@@ -152,6 +152,7 @@ struct raft {
     struct raft_tally votes;
     uint64_t campaign_ms;   /* When it began. */
     uint64_t votes_wait_ms; /* Estimated from the last write of our own vote. */
+    uint64_t rival_wait_ms; /* Left to a rival's next campaign, once per term. */
     bool votes_asked; /* VOTE went out, which waits for the own vote to be durable. */
     bool campaign_transfer; /* The old leader asked for this campaign. */
 

@@ -406,15 +406,21 @@ static void election_timeout_grows_with_disk_latency(void **state)
     assert_timer_reset();
     solo_persist();
     SENT(VOTE, ASKED(4));
-    assert_int_equal(solo.up.deadline_ms, 3600);
+    assert_in_range(solo.up.deadline_ms, 3600, 4000);
     solo_tick_at(3599);
     SENT(VOTE, "");
     assert_int_equal(solo.up.role, RAFT_CANDIDATE);
-    campaign_at(3600);
-    solo_tick_at(5000);
+    campaign_at(4000);
+    solo_tick_at(6000);
     solo_persist();
     SENT(VOTE, ASKED(5));
-    assert_int_equal(solo.up.deadline_ms, 8000); /* Twenty timeouts at most. */
+    assert_in_range(solo.up.deadline_ms, 9000,
+                    10000); /* Twenty timeouts, and jitter. */
+    for (uint64_t ms = 8000; ms <= 9000; ms += 1000) { /* A rival gets them once. */
+        solo_tick_at(ms);
+        RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = {10, 3});
+        assert_int_equal(solo.up.deadline_ms, 11000);
+    }
 }
 
 static void peer_down_hint_shortens_timeouts_until_elected(void **state)

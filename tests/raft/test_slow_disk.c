@@ -16,6 +16,7 @@ struct timed {
     struct raft_cluster *c;
     struct prng prng;
     uint32_t voters;
+    bool is_steady; /* Every write takes exactly one fsync. */
     int slowest_ms; /* Of the disks that work. */
     struct {
         int fsync_ms;
@@ -73,7 +74,8 @@ static void timed_step(struct timed *t)
         }
         if (t->disks[id].jobs == 0) {
             t->disks[id].jobs = c->nodes[id].disk.jobs_count;
-            t->disks[id].done_ms = c->now_ms + prng_between(&t->prng, ms, 2 * ms);
+            t->disks[id].done_ms =
+                c->now_ms + prng_between(&t->prng, ms, t->is_steady ? ms : 2 * ms);
         }
     }
 }
@@ -207,12 +209,50 @@ static void a_transfer_to_a_hung_disk_or_dead_replica_ends(void **state)
     raft_cluster_free(dead.c);
 }
 
+/* Replica 1 is leaving and needs the votes of 2 and 3. Replica 3 needs that of 2, whose
+ * log is behind. Nobody wins a term in which 1 campaigns shortly before 3. */
+static void rivals_on_steady_disks_do_not_repeat_a_split_vote(void **state)
+{
+    const struct raft_config config = {.voters_count = 2, .voters = {2, 3}};
+    uint32_t failures = 0;
+
+    (void)state;
+    for (uint64_t seed = 1; seed <= fault_sample_count(60); seed++) {
+        struct timed t = timed_start((int[]){750, DOWN, 750, 0}, seed);
+        struct raft_msg campaign = {.type = RAFT_MSG_TIMEOUT_NOW, .from = 2, .term = 1};
+        uint64_t begin_ms = t.c->now_ms;
+
+        assert_int_equal(raft_cluster_propose_config(t.c, 1, &config), 0);
+        raft_cluster_settle(t.c);
+        for (raft_id id = 1; id <= 3; id += 2) {
+            raft_cluster_crash(t.c, id, 0);
+        }
+        t.disks[2].fsync_ms = 750;
+        t.is_steady = true;
+        raft_cluster_start(t.c, 2);
+        for (campaign.to = 1; campaign.to <= 3; campaign.to += 2) {
+            raft_cluster_start(t.c, campaign.to);
+            assert_int_equal(send_msg(t.c, &campaign), 0);
+            while (t.c->now_ms < begin_ms + 500) {
+                timed_step(&t);
+            }
+        }
+        while (new_leader(t.c) == 0 && t.c->now_ms < begin_ms + 20 * 750) {
+            timed_step(&t);
+        }
+        failures += new_leader(t.c) == 0;
+        raft_cluster_free(t.c);
+    }
+    assert_int_equal(failures, 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_majority_with_working_disks_elects),
         cmocka_unit_test(a_transfer_takes_one_term),
         cmocka_unit_test(a_transfer_to_a_hung_disk_or_dead_replica_ends),
+        cmocka_unit_test(rivals_on_steady_disks_do_not_repeat_a_split_vote),
     };
 
     if (argc > 1) {
