@@ -318,11 +318,14 @@ struct generation_decision generation_decide(const struct generation_view *view)
     /* One running member then shows that the cluster as a whole was not restored. */
     is_eager = own->state == GENERATION_COPIED || own->members_count == 0 ||
                (view->has_waited && own->is_trusted != 0 && !is_enough);
-    for (uint32_t i = 0; i < view->count; i++) {
-        const struct generation_report *r = view->others[i];
+    /* Other generations come first, because they may have abandoned this one. */
+    for (uint32_t i = 0; i < 2 * view->count; i++) {
+        const struct generation_report *r = view->others[i % view->count];
+        bool is_same = r->generation.id == own->generation.id;
         enum generation_step step;
 
-        if (!(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
+        if (is_same != (i >= view->count) ||
+            !(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
             r->state == GENERATION_BLANK) {
             continue;
         }

@@ -534,31 +534,56 @@ static void a_second_restore_leaves_out_a_lost_newest_copy(void **state)
     cluster_free();
 }
 
-/* The quorum was lost when only node 2 had stored the generation of both. */
-static void a_rescue_completes_an_interrupted_generation(void **state)
-{
-    static struct generation_report reports[2];
-    struct generation_view view = {
-        .own = &reports[0], .count = 1, .others = {&reports[1]}};
-    struct generation *g = &reports[1].generation;
+static struct generation_report reports[3];
 
-    (void)state;
-    for (uint32_t i = 0; i < 2; i++) {
+/* Returns node 1's view of `count` members in this state. */
+static struct generation_view view_of(uint32_t count, enum generation_state state)
+{
+    memset(reports, 0, sizeof reports);
+    for (uint32_t i = 0; i < count; i++) {
         struct generation_report *r = &reports[i];
 
         r->node = r->incarnation = i + 1;
-        r->known_incarnation = 2 - i;
-        r->state = GENERATION_RESCUED;
+        r->known_incarnation = 1;
+        r->state = state;
         r->ticket = r->epoch = 100;
-        r->members_count = 2;
-        r->members[0] = (struct generation_member){1, 1};
-        r->members[1] = (struct generation_member){2, 2};
+        for (uint32_t id = 1; id <= count; id++) {
+            r->members[r->members_count++] = (struct generation_member){id, id};
+        }
     }
+    return (struct generation_view){.own = &reports[0],
+                                    .count = count - 1,
+                                    .others = {&reports[1], &reports[2]},
+                                    .has_waited = true};
+}
+
+/* The quorum was lost when only node 2 had stored the generation of both. */
+static void a_rescue_completes_an_interrupted_generation(void **state)
+{
+    struct generation_view view = view_of(2, GENERATION_RESCUED);
+    struct generation *g = &reports[1].generation;
+
+    (void)state;
     g->id = g->number = g->epoch = 1;
     g->founders[g->founders_count++].node = 2;
     assert_int_equal(generation_decide(&view).step, GENERATION_MISMATCH);
     g->founders[g->founders_count++].node = 1;
     assert_int_equal(generation_decide(&view).step, GENERATION_ADVANCE);
+}
+
+/* Node 3 has founded a generation with node 1, and node 2 was never restored. */
+static void a_trusted_founder_does_not_follow_the_abandoned_node(void **state)
+{
+    struct generation_view view = view_of(3, GENERATION_RUNNING);
+    struct generation *g = &reports[2].generation;
+
+    (void)state;
+    reports[0].state = GENERATION_RESTORED;
+    reports[0].is_trusted = g->id = g->number = 1;
+    g->founders[g->founders_count++] =
+        (struct generation_founder){.node = 1, .ticket = reports[0].ticket};
+    assert_int_equal(generation_decide(&view).step, GENERATION_ENTER);
+    assert_int_equal(generation_decide(&view).node, 3);
 }
 
 int main(int argc, char **argv)
@@ -583,6 +608,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_learner_with_the_newest_copy_may_restart),
         cmocka_unit_test(a_second_restore_leaves_out_a_lost_newest_copy),
         cmocka_unit_test(a_rescue_completes_an_interrupted_generation),
+        cmocka_unit_test(a_trusted_founder_does_not_follow_the_abandoned_node),
     };
 
     if (argc > 1) {
