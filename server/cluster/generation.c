@@ -256,10 +256,11 @@ static void next_begin(struct node *n, struct generation_decision d,
 
 static void abandon(struct node *n, const struct generation_report *by)
 {
-    char command[32] = "add";
+    char command[64] = "add";
 
-    if (by->known_incarnation != 0) {
-        (void)snprintf(command, sizeof command, "replace %u", n->config.id);
+    if (by->known_incarnation != 0) { /* Its map may lag behind its log. */
+        (void)snprintf(command, sizeof command,
+                       "replace %u (if not a member: kvctl node add)", n->config.id);
     }
     node_halt(
         n, KV_ELOST,
