@@ -92,7 +92,8 @@ void generation_store_describe(const struct map *map, const struct store_identit
 /* Adds the voters to the members, because a group follows the map with a delay. Returns
  * true if this node is known to be one of them. */
 static bool voters_add(const struct map *map, const struct store_identity *id,
-                       const struct raft_config *c, struct generation_report *io)
+                       group_id group, const struct raft_config *c,
+                       struct generation_report *io)
 {
     bool votes = false;
 
@@ -102,8 +103,12 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
         uint32_t node = map_node_of_meta(map, i < c->voters_count
                                                   ? c->voters[i]
                                                   : c->voters_old[i - c->voters_count]);
+        const struct map_node *m = map_node_find(map, node);
 
-        member_add(map, id, node, io);
+        /* A healed node may keep its vote in `meta`, but no data waits for it. */
+        if (m != NULL && (group != NODE_META_GROUP || m->state != MAP_AWAY)) {
+            member_add(map, id, node, io);
+        }
         votes = votes || node == id->node;
     }
     return votes;
@@ -138,8 +143,9 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         }
         log->last = found.end.pos;
         log->commit = found.commit;
-        log->flags |=
-            voters_add(out_map, id, &found.config, io) ? GENERATION_LOG_VOTES : 0;
+        log->flags |= voters_add(out_map, id, group, &found.config, io)
+                          ? GENERATION_LOG_VOTES
+                          : 0;
         io->logs_count = group + 1;
     }
     return rc == KV_ENOMEM ? rc : 0;

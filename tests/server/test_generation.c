@@ -586,6 +586,25 @@ static void a_trusted_founder_does_not_follow_the_abandoned_node(void **state)
     assert_int_equal(generation_decide(&view).node, 3);
 }
 
+/* As after a power failure and chown on all nodes. */
+static void current_copies_do_not_wait_for_a_healed_node(void **state)
+{
+    (void)state;
+    cluster_begin(4, 4);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 5000);
+    stop("4");
+    net_run_ms(net, 10000);
+    settle(net);
+    marks(true, "new");
+    snapshot("123");
+    restore("123", false);
+    start("123");
+    assert_serves("123", "new");
+    start("4");
+    assert_serves("1234", "again");
+    cluster_free();
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -609,6 +628,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_second_restore_leaves_out_a_lost_newest_copy),
         cmocka_unit_test(a_rescue_completes_an_interrupted_generation),
         cmocka_unit_test(a_trusted_founder_does_not_follow_the_abandoned_node),
+        cmocka_unit_test(current_copies_do_not_wait_for_a_healed_node),
     };
 
     if (argc > 1) {
