@@ -48,6 +48,8 @@ static const struct exception {
     {"method", "lock.revoke", "a release and fenced reads; server/test_lock_admin.c"},
     {"event", "doubted", "no copy is restored in place; server/test_rollback_detect.c"},
     {"event", "peer_gone", "nobody vouches for a disk; server/test_moves.c"},
+    {"count", "abandoned_refused",
+     "too rare for 1,000 seeds; server/test_generation.c"},
     {"count", "refused_directory",
      "an empty data directory waits until it is admitted"},
 };

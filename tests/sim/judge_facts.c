@@ -403,7 +403,8 @@ void judge_sent(struct judge *j, const struct judge_view *v, const struct raft_m
     case RAFT_MSG_VOTE:
         vote_granted(j, v, m->term, v->node); /* It counts its own vote. */
         /* While the configuration that leaves it out is not known to be committed, its
-         * log may be needed (diss. §4.2.2), as may the newest copy after a restore. Any replica may send a pre-vote. */
+         * log may be needed (diss. §4.2.2), as may the newest copy after a restore.
+         * Any replica may send a pre-vote. */
         if (!raft_quorum_votes(v->config, v->node) && v->config_index <= v->st.commit &&
             !(v->floor.must_lead && v->st.commit <= v->floor.last.index)) {
             judge_fail(j, JUDGE_STRANGERS,

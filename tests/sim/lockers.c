@@ -30,8 +30,8 @@ enum {
     LOCKER_ROUNDS_MAX = 8, /* That one asks as the same owner. */
 };
 
-/* Above all tokens that are given: a sum with it is one that no client has. */
-#define MADE_UP ((uint64_t)1 << 40)
+/* Above all tokens that are given, even after revisions have jumped. */
+#define MADE_UP ((uint64_t)1 << 52)
 
 enum locker_wish {
     LOCKER_ACQUIRE,

@@ -461,6 +461,10 @@ static void volumes_copy(struct sim *s, struct restore *plan)
 
         mem_image_free(n->image);
         n->image = mem_store_image(n->disk);
+        if (n->id == plan->outsider) {
+            await(s, groups_are_whole);
+            sim_run_for(s, RESCUE_LOST_MS); /* Until the others have stored that. */
+        }
         if (plan->is_staggered) {
             clients_go_on(s);
             sim_run_for(s, faults_draw_between(s, 0, RESCUE_LOST_MS / 2));
