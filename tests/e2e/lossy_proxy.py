@@ -1,45 +1,252 @@
 #!/usr/bin/python3
-"""tests/e2e/lossy_proxy.py - an HTTP proxy that loses the first response to each request.
+"""tests/e2e/lossy_proxy.py - a proxy that injects faults between clients and nodes.
 
     lossy_proxy.py PORT NODE_PORT
 
-The node executes every request, but the client gets a response only when it sends the same
-bytes again, apart from a new `attempt`. Before the proxy returns the result of a kv.range,
-it writes the key cfg/late, which a watch reports only if it starts from that read.
-Prints "ready" once it listens.
+As a program, it has the fault `lossy`, and prints "ready" once it listens. Before it returns
+the result of a kv.range, it writes the key cfg/late, which a watch reports only if it starts
+from that read. tests/clients/run.py uses the classes instead.
+
+It understands HTTP and MessagePack-RPC. With TLS, only the first four faults work.
+
+    none         forwards everything
+    down         closes its connections, and refuses new ones
+    silent       accepts connections and forwards nothing, like a paused node
+    mute         forwards requests, but no responses
+    lossy        closes the connection in place of the response, unless the request is a retry
+    truncating   the same, after a part of the response
+    busy         answers BUSY
+    unavailable  answers NO_LEADER
+    partitioned  answers NO_LEADER at the request's deadline, like a node without a quorum
+
+The last five affect only requests for keys and locks.
 """
+import contextlib
 import http.client
-import http.server
+import json
 import re
+import signal
+import socket
 import sys
+import threading
 
-unanswered: set[bytes] = set()
+import msgpack
 
-
-def call(path: str, body: bytes) -> tuple[int, bytes]:
-    node = http.client.HTTPConnection("127.0.0.1", int(sys.argv[2]), timeout=60)
-    node.request("POST", path, body, {"Content-Type": "application/json"})
-    response = node.getresponse()
-    return response.status, response.read()
+REFUSALS = {"busy": (429, "BUSY"), "unavailable": (503, "NO_LEADER"), "partitioned": (503, "NO_LEADER")}
+FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", *REFUSALS}
+VARYING = {"attempt", "deadline_ms", "wait_ms", "ack"}  # Between the attempts of one request.
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"]))
-        status, reply = call(self.path, body)
-        request = re.sub(rb'"attempt": ?[0-9]+', b"", body)
-        if request not in unanswered:
-            unanswered.add(request)
-            return
-        unanswered.remove(request)
-        if self.path == "/v1/kv.range":
-            call("/v1/kv.put", b'{"key":"cfg/late","value":"yes"}')
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(reply)))
-        self.end_headers()
-        self.wfile.write(reply)
+def spawn(function, *arguments, after=0):
+    def run():
+        with contextlib.suppress(OSError):
+            function(*arguments)
+
+    thread = threading.Timer(after, run)
+    thread.daemon = True
+    thread.start()
 
 
-server = http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)
-print("ready", flush=True)
-server.serve_forever()
+def shut(*sockets):
+    for each in sockets:
+        with contextlib.suppress(OSError):
+            each.shutdown(socket.SHUT_RDWR)
+
+
+# These yield (bytes, id, method, positional parameters, options) for each message. A response has no method.
+
+def tls_messages(sock):
+    while data := sock.recv(65536):
+        yield data, None, "", [], {}
+
+
+def rpc_messages(sock):
+    unpacker = msgpack.Unpacker(strict_map_key=False)
+    while data := sock.recv(65536):
+        unpacker.feed(data)
+        for message in unpacker:
+            method, params = message[2:] if message[0] == 0 else ("", [])
+            options = params[-1] if params and isinstance(params[-1], dict) else {}
+            yield msgpack.packb(message), message[1], method, params[:-1], options
+
+
+def http_messages(sock):
+    with sock.makefile("rb") as file:
+        while head := file.readline():
+            while (line := file.readline()).strip():
+                head += b"Host: localhost\r\n" if line.lower().startswith(b"host:") else line
+            length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
+            body = file.read(int(length[1]) if length else 0)
+            method = re.match(rb"POST /v1/(\S+)", head) if body.rstrip().endswith(b"}") else None
+            yield head + line + body, None, method[1].decode() if method else "", [], json.loads(body) if method else {}
+
+
+def refusal(msgid, status, code):
+    if msgid is not None:
+        return msgpack.packb([1, msgid, f"{code} injected by the proxy", None])
+    body = json.dumps({"error": code, "message": "injected by the proxy", "outcome": "not_done"})
+    return f"HTTP/1.1 {status} Error\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+
+
+def listen(address, serve):
+    def accept():
+        with listener:
+            while True:
+                spawn(serve, listener.accept()[0])
+
+    listener = socket.create_server(address)
+    spawn(accept)
+    return listener
+
+
+class Link:
+    """The way to one node."""
+
+    def __init__(self, proxy, address, node_port):
+        self.proxy, self.address, self.node_port = proxy, address, node_port
+        self.fault, self.requests, self.connections = "none", 0, set()
+        self.listener = listen(address, self.serve)
+
+    def set(self, fault):
+        assert fault in FAULTS, fault
+        if fault == "down":
+            shut(self.listener, *self.connections)
+        elif self.fault == "down":
+            self.listener = listen(self.address, self.serve)
+        self.fault = fault
+
+    def serve(self, client):
+        self.proxy.trigger(self, "connection")
+        with client, socket.create_connection(("127.0.0.1", self.node_port)) as node:
+            self.connections.add(client)
+            try:
+                messages = {b"\x16": tls_messages, b"\x94": rpc_messages}.get(client.recv(1, socket.MSG_PEEK), http_messages)
+                pending = {}
+                spawn(self.forward_responses, messages(node), client, pending)
+                self.forward_requests(messages(client), client, node, pending)
+            finally:
+                self.connections.remove(client)
+                shut(client, node)
+
+    def forward_requests(self, messages, client, node, pending):
+        for data, msgid, method, params, options in messages:
+            if method.startswith(("kv.", "lock.", "sem.", "election.")):
+                self.requests += 1
+                self.proxy.trigger(self, "request")
+                if (fault := self.fault) in REFUSALS:
+                    delay = options.get("deadline_ms", 5000) / 1000 if fault == "partitioned" else 0
+                    spawn(client.sendall, refusal(msgid, *REFUSALS[fault]), after=delay)
+                    continue
+                pending[msgid] = method, repr([params, sorted(o for o in options.items() if o[0] not in VARYING)])
+            if self.fault != "silent":
+                node.sendall(data)
+
+    def forward_responses(self, messages, client, pending):
+        try:
+            for data, msgid, *_ in messages:
+                request = pending.pop(msgid, None)
+                if request and self.fault in ("lossy", "truncating") and not self.proxy.is_retry(request):
+                    client.sendall(data[:-10] if self.fault == "truncating" else b"")
+                    return
+                if self.fault not in ("silent", "mute"):
+                    client.sendall(data)
+        finally:
+            shut(client)
+
+
+class Proxy:
+    """Three links, and a load balancer that takes the first link without a fault. All have the same port."""
+
+    BALANCER, HOSTS = "127.0.0.10", ("127.0.0.11", "127.0.0.12", "127.0.0.13")
+
+    def __init__(self):
+        self.links, self.unanswered, self.mutex = [], set(), threading.Lock()
+        self.planned = {"connection": [], "request": []}
+
+    def open(self, node_ports):
+        self.balancer = listen((self.BALANCER, 0), lambda c: min(self.links, key=lambda x: x.fault != "none").serve(c))
+        self.port = self.balancer.getsockname()[1]
+        self.links = [Link(self, (host, self.port), int(port)) for host, port in zip(self.HOSTS, node_ports)]
+
+    def close(self):
+        self.fault("down")
+        shut(self.balancer)
+
+    def trigger(self, link, event):
+        with self.mutex:
+            if link.fault == "none" and self.planned[event]:
+                link.set(self.planned[event].pop(0))
+
+    def is_retry(self, request):
+        self.unanswered ^= {request}
+        return request not in self.unanswered
+
+    # ---- the commands of scenarios ----
+
+    def fault(self, fault, *numbers):
+        """Sets the fault of these links, or of all."""
+        for link in [self.links[int(n) - 1] for n in numbers] or self.links:
+            link.set(fault)
+
+    def on(self, event, *faults):
+        """Gives the faults to the next healthy links that get a connection or a request."""
+        self.planned[event] += faults
+
+    def used(self, fault):
+        """Gives the fault to the links that have had a request."""
+        assert any(link.requests for link in self.links)
+        self.fault(fault, *(n for n, link in enumerate(self.links, 1) if link.requests))
+
+    def cut(self):
+        for link in self.links:
+            shut(*link.connections)
+
+    def nodes(self, *ports):
+        """Leads new connections to other nodes."""
+        for link, port in zip(self.links, ports * 3):
+            link.node_port = int(port)
+
+    def recount(self):
+        for link in self.links:
+            link.requests = 0
+
+    def reached(self):
+        return " ".join(str(n) for n, link in enumerate(self.links, 1) if link.requests) or "none"
+
+    def faulted(self, least, most):
+        """Checks the number of requests at links with a fault."""
+        count = sum(link.requests for link in self.links if link.fault != "none")
+        return "ok" if int(least) <= count <= int(most) else str(count)
+
+
+def serve_names(server):
+    """Answers DNS queries. all.test has the three links' addresses. Of the names X.ZONE.slow.test,
+    the first two in each zone get no answer, and the others have the first address."""
+    ignored = {}
+    while True:
+        query, client = server.recvfrom(512)
+        end = query.index(0, 12) + 5
+        first, *zone = re.findall(rb"\w+", query[12:end - 5])
+        if b"slow" in zone:
+            names = ignored.setdefault(zone[0], set())
+            if first in names or len(names) < 2:
+                names.add(first)
+                continue
+        hosts = Proxy.HOSTS[:3 if first == b"all" else 1] if query[end - 4:end - 2] == b"\0\1" else ()
+        records = b"".join(b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(host) for host in hosts)
+        server.sendto(query[:2] + b"\x81\x80\0\1\0" + bytes([len(hosts), 0, 0, 0, 0]) + query[12:end] + records, client)
+
+
+class LateWriter(Proxy):
+    def is_retry(self, request):
+        if request in self.unanswered and request[0] == "kv.range":
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", int(sys.argv[2]), timeout=60)) as node:
+                node.request("PUT", "/v1/kv/cfg/late", "yes")
+                node.getresponse()
+        return super().is_retry(request)
+
+
+if __name__ == "__main__":
+    Link(LateWriter(), ("127.0.0.1", int(sys.argv[1])), int(sys.argv[2])).set("lossy")
+    print("ready", flush=True)
+    signal.pause()
