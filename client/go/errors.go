@@ -1,6 +1,10 @@
 package kvd
 
-import "errors"
+import (
+	"errors"
+	"strconv"
+	"strings"
+)
 
 // Every error of a request matches exactly one of these two with errors.Is.
 var (
@@ -20,6 +24,12 @@ var (
 	ErrCompacted   = errors.New("kvd: the changes after the position were discarded")
 	ErrTooLarge    = errors.New("kvd: a limit is exceeded")
 	ErrDenied      = errors.New("kvd: the login, a certificate or a permission was refused")
+)
+
+// These are results of a lock's Reason, besides the error with which a node refused it.
+var (
+	ErrReleased = errors.New("kvd: released")
+	ErrExpired  = errors.New("kvd: no renewal was confirmed within the TTL")
 )
 
 var reasons = map[string]error{
@@ -49,4 +59,11 @@ func (e *Error) Is(target error) bool {
 		return target == ErrUnknown
 	}
 	return target == ErrNotApplied || target == reasons[e.Code] || e.unavailable && target == ErrUnavailable
+}
+
+// number returns the number at the start of the message, if the phrase follows it.
+func (e *Error) number(phrase string) (int64, bool) {
+	digits, _, found := strings.Cut(e.Message, phrase)
+	n, err := strconv.ParseInt(digits, 10, 64)
+	return n, found && err == nil
 }

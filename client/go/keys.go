@@ -2,6 +2,7 @@ package kvd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ type Item struct {
 // reply has the fields of all results of keys, and of a range's items.
 type reply struct {
 	Key, Value, Next             data
-	Rev                          int64
+	Rev, Count                   int64
 	TTL                          int64 `json:"ttl_ms"`
 	Found, Leased, Deleted, More bool
 	Swapped                      *bool
@@ -65,15 +66,24 @@ func IfRev(rev int64) Option { return func(p params) { p["if_rev"] = rev } }
 // Quorum makes a Get ask a quorum of replicas instead of the leader.
 func Quorum() Option { return func(p params) { p["level"] = "quorum" } }
 
-// Stale lets any replica serve a Get or Range. If maxAge is not 0, it limits the staleness.
+// Stale lets any replica serve a Get, Range or Count. If maxAge is not 0, it limits the staleness.
 func Stale(maxAge time.Duration) Option {
 	return func(p params) { p["level"], p["max_age_ms"] = "stale", milliseconds(maxAge) }
 }
 
-// Between restricts a Range or Snapshot to [begin, end). An empty bound is unlimited.
+// Between restricts a Range, Count or Snapshot to [begin, end). An empty bound is unlimited.
 func Between(begin, end string) Option {
 	return func(p params) { p["begin"], p["end"] = data(begin), data(end) }
 }
+
+// Limit ends a Range after count keys, which must be at least 1.
+func Limit(count int) Option { return func(p params) { p["limit"] = count } }
+
+// KeysOnly leaves the values of a Range empty. The node still sends them.
+func KeysOnly() Option { return func(p params) { p["keys_only"] = true } }
+
+// Prev adds the previous values to the events of WatchWith and WatchPrefixWith.
+func Prev() Option { return func(p params) { p["prev"] = true } }
 
 // Idem names a write. Repeating it within a day has no effect, even in another process.
 func Idem(id string) Option {
@@ -119,7 +129,7 @@ func (c *Client) do(ctx context.Context, r request, out any, token *string) erro
 			return &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
 		}
 		r.params["token"] = c.Token()
-		if (r.method == "kv.get" || r.method == "kv.range") && r.params["level"] == nil {
+		if readMethods[r.method] && r.params["level"] == nil {
 			r.params["level"] = "session"
 		}
 	}
@@ -186,7 +196,16 @@ func (c *Client) Incr(ctx context.Context, key string, delta int64, options ...O
 
 // pages calls each for the items of a range, and returns the first page's token.
 func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (pos string, err error) {
+	const pageMax = 10000
+	left, hasLimit := p["limit"].(int)
+	isKeysOnly := p["keys_only"] != nil
+	delete(p, "keys_only")
 	for {
+		if left > pageMax {
+			p["limit"] = pageMax
+		} else if hasLimit {
+			p["limit"] = left
+		}
 		page, err := c.read(ctx, "kv.range", p)
 		if err != nil {
 			return "", err
@@ -195,11 +214,14 @@ func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (po
 			pos = page.Token
 		}
 		for _, item := range page.items() {
+			if isKeysOnly {
+				item.Value = ""
+			}
 			if err := each(item); err != nil {
 				return "", err
 			}
 		}
-		if !page.More {
+		if left -= len(page.Items); !page.More || hasLimit && left <= 0 {
 			return pos, nil
 		}
 		p["begin"] = page.Next
@@ -219,4 +241,43 @@ func (c *Client) Snapshot(ctx context.Context, prefix string, options ...Option)
 	p := params{"prefix": data(prefix), "snapshot": true, "level": "linearizable"}
 	r, err := c.read(ctx, "kv.range", p.with(options))
 	return r.items(), r.Token, err
+}
+
+// Count returns the number of keys with the prefix. Keys that are written or deleted
+// meanwhile may or may not be counted.
+func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (count int64, err error) {
+	p := params{"prefix": data(prefix), "partial": true}.with(options)
+	for {
+		page, err := c.read(ctx, "kv.count", p)
+		if err != nil {
+			return 0, err
+		}
+		if count += page.Count; !page.More {
+			return count, nil
+		}
+		p["begin"] = page.Next
+	}
+}
+
+// DeletePrefix deletes the keys with a prefix, which must not be empty, and returns their
+// number. It works in steps: after ErrUnknown, at least that number is deleted.
+func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error) {
+	for begin := data(""); ; {
+		var r struct {
+			Deleted int64
+			More    bool
+			Next    data
+			Token   string
+		}
+		p := params{"prefix": data(prefix), "begin": begin}
+		err := c.do(ctx, request{method: "kv.delrange", params: p, write: true}, &r, &r.Token)
+		var failure *Error
+		if errors.As(err, &failure) && deleted > 0 {
+			message := fmt.Sprintf("%d keys were deleted before %s: %s", deleted, failure.Code, failure.Message)
+			return deleted, &Error{Code: "UNKNOWN", Message: message, unknown: true, cause: failure.cause}
+		}
+		if deleted, begin = deleted+r.Deleted, r.Next; err != nil || !r.More {
+			return deleted, err
+		}
+	}
 }

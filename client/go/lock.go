@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,19 +15,58 @@ const lockPoll = 5 * time.Second
 
 // holder acquires a lock, and renews it until it is lost or released.
 type holder struct {
-	client  *Client
-	name    string
-	owner   string
-	token   int64
-	ttl     time.Duration
-	expires bool            // It is lost when no keepalive was confirmed for ttl.
-	ctx     context.Context // Is canceled once the lock is lost.
-	cancel  context.CancelFunc
+	client   *Client
+	name     string
+	owner    string
+	token    int64
+	ttl      time.Duration
+	expires  bool            // It is lost when no keepalive was confirmed for ttl.
+	ctx      context.Context // Is canceled once the lock is lost.
+	cancel   context.CancelFunc
+	attempts attemptClock
+	logged   chan struct{} // Is closed once the end is logged.
 
 	mutex   sync.Mutex
-	attempt int64 // -1: the cluster refuses this machine's clock.
 	until   time.Time
-	timer   *time.Timer
+	failure error // Of the last renewal.
+	reason  error
+}
+
+// attemptClock numbers the acquires and releases of one owner; see docs/locks.md.
+type attemptClock struct {
+	skew  *atomic.Int64
+	mutex sync.Mutex
+	last  int64
+	isOff bool
+}
+
+func (c *attemptClock) stamp(p params) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.last++
+	if now := time.Now().UnixMicro() + c.skew.Load(); now > c.last {
+		c.last = now
+	}
+	if !c.isOff {
+		p["attempt"] = c.last
+	}
+}
+
+// correct adopts the number in a refusal of an attempt. It returns false for other errors.
+func (c *attemptClock) correct(failure *Error, corrections int) bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if now, isAhead := failure.number(" is the node's time in microseconds"); isAhead {
+		c.last = now
+		c.skew.Store(now - time.Now().UnixMicro())
+	} else if failure.Code != "SESSION_EXPIRED" {
+		return false
+	} else if bound, _ := failure.number(" is "); bound > c.last {
+		c.last = bound
+	}
+	// Below feature level 16, no number may be acceptable. The owner is unique anyway.
+	c.isOff = corrections+1 == maxCorrections
+	return true
 }
 
 // Lock is a held lock, semaphore permit or leadership. It is reported lost no later than
@@ -90,33 +130,35 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 	if h.ttl < 100*time.Millisecond {
 		return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("the TTL %v is below 100ms", h.ttl)}
 	}
-	h.owner = randomID()
+	h.owner, h.attempts.skew = randomID(), &h.client.clockSkew
+	wasCanceled := ctx.Err() != nil
 	sent, err := h.acquire(ctx, method, p)
 	if err != nil {
-		// A request without a response may have been granted.
-		_ = h.release(shorter(h.client.config.Timeout, time.Second))
+		if !wasCanceled {
+			h.abandon()
+		}
 		return err
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
+	h.until, h.logged = sent.Add(h.ttl), make(chan struct{})
 	if h.expires {
-		h.until = sent.Add(h.ttl)
-		h.timer = time.AfterFunc(time.Until(h.until), h.cancel)
+		go func() {
+			for h.ctx.Err() == nil {
+				sleepUntil(h.ctx, h.checkExpiry())
+			}
+		}()
 	}
 	go h.renew(sent)
 	return nil
 }
 
-func (h *holder) nextAttempt(p params) {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-	if h.attempt < 0 {
-		return
+// abandon gives up the place in the queue, or a grant whose response was lost. After a
+// second, it continues in the background.
+func (h *holder) abandon() {
+	err := h.release(context.Background(), shorter(h.client.config.Timeout, time.Second))
+	if errors.Is(err, ErrUnavailable) && h.client.hasReached.Load() {
+		go h.release(context.Background(), 0)
 	}
-	h.attempt++
-	if now := time.Now().UnixMicro(); now > h.attempt {
-		h.attempt = now
-	}
-	p["attempt"] = h.attempt
 }
 
 func (h *holder) acquire(ctx context.Context, method string, p params) (time.Time, error) {
@@ -124,69 +166,94 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 	if host, err := os.Hostname(); err == nil && p["value"] == nil {
 		p["value"] = fmt.Sprintf("%s:%d", host, os.Getpid()) // For kvctl locks.
 	}
-	q := request{method: method, params: p, prepare: h.nextAttempt}
-	if p["wait_ms"] == nil {
-		// A request that ends before its wait_ms keeps the place in the queue.
-		q.wait = shorter(h.ttl/3, lockPoll)
-		p["wait_ms"], p["deadline_ms"] = milliseconds(24*time.Hour), milliseconds(q.wait)
-	}
-	for hasAnswer := false; ; {
+	q := request{method: method, params: p, attempts: &h.attempts, since: time.Now()}
+	mayWait := p["wait_ms"] == nil
+	for isFirst := true; ; isFirst = false {
+		if mayWait && !(isFirst && isShort(ctx)) {
+			// A request that ends before its wait_ms keeps the place in the queue.
+			q.wait, q.waitName = shorter(h.ttl/3, lockPoll), "deadline_ms"
+			p["wait_ms"] = milliseconds(24 * time.Hour)
+		}
 		var r struct {
 			Acquired bool
 			Token    int64
 		}
-		var failure *Error
 		sent, err := h.client.call(ctx, q, &r)
 		switch {
-		case err == nil && r.Acquired:
+		case mayWait && h.client.outlasts(err):
+		case err != nil || r.Acquired:
 			h.token = r.Token
-			return sent, nil
-		case err == nil && q.wait > 0:
-			hasAnswer = true
-		case err == nil:
-			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name)}
-		case errors.As(err, &failure) && failure.Code == "SESSION_EXPIRED" && h.attempt >= 0:
-			h.attempt = -1 // The owner is unique anyway.
-		case !hasAnswer || !errors.Is(err, ErrUnavailable):
 			return sent, err
+		case !mayWait:
+			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name)}
 		}
 	}
 }
 
-func (h *holder) release(timeout time.Duration) error {
+func (h *holder) release(ctx context.Context, timeout time.Duration) error {
 	p := params{"name": data(h.name), "owner": h.owner}
-	q := request{method: "lock.release", params: p, timeout: timeout, prepare: h.nextAttempt}
-	_, err := h.client.call(context.Background(), q, &struct{}{})
+	q := request{method: "lock.release", params: p, timeout: timeout, attempts: &h.attempts}
+	_, err := h.client.call(ctx, q, &struct{}{})
 	return err
 }
 
-func (h *holder) keepalive(ctx context.Context) (time.Time, error) {
+func (h *holder) renew(confirmed time.Time) {
 	p := params{"name": data(h.name), "token": h.token}
-	timeout := shorter(h.ttl/2, h.client.config.Timeout)
-	return h.client.call(ctx, request{method: "lock.keepalive", params: p, timeout: timeout}, &struct{}{})
+	q := request{method: "lock.keepalive", params: p, timeout: shorter(h.ttl/2, h.client.config.Timeout)}
+	for {
+		if sleepUntil(h.ctx, confirmed.Add(h.ttl/3)); h.Reason() != nil {
+			return
+		}
+		sent, err := h.client.call(h.ctx, q, &struct{}{})
+		if h.checkExpiry(); !h.client.outlasts(err) && err != nil {
+			h.end(err)
+		}
+		h.mutex.Lock()
+		if h.failure = err; err == nil {
+			confirmed, h.until = sent, sent.Add(h.ttl)
+		}
+		h.mutex.Unlock()
+	}
 }
 
-func (h *holder) renew(confirmed time.Time) {
-	defer h.cancel()
-	for {
-		sleep(h.ctx, time.Until(confirmed.Add(h.ttl/3)))
-		if h.Err() != nil {
-			return
-		}
-		sent, err := h.keepalive(h.ctx)
-		if errors.Is(err, ErrUnavailable) {
-			continue
-		}
-		if err != nil || h.Err() != nil {
-			return
-		}
-		if confirmed = sent; h.expires {
-			h.mutex.Lock()
-			h.until = sent.Add(h.ttl)
-			h.timer.Reset(time.Until(h.until))
-			h.mutex.Unlock()
+// checkExpiry ends a lock whose lease can have ended, and returns that time.
+func (h *holder) checkExpiry() time.Time {
+	h.mutex.Lock()
+	end, failure := h.until, h.failure
+	h.mutex.Unlock()
+	if h.expires && until(end) <= 0 {
+		if failure != nil {
+			h.end(fmt.Errorf("%w; the last one got %v", ErrExpired, failure))
+		} else {
+			h.end(fmt.Errorf("%w; the process may have been paused or suspended", ErrExpired))
 		}
 	}
+	return end
+}
+
+// end is the only place where a hold ends. The first reason counts.
+func (h *holder) end(reason error) {
+	h.mutex.Lock()
+	isFirst := h.reason == nil
+	if isFirst {
+		h.reason = reason
+		h.cancel() // Before the log line, which may block.
+	}
+	h.mutex.Unlock()
+	if isFirst {
+		if reason != ErrReleased {
+			h.client.config.warn("lost the lock %q with token %d: %v", h.name, h.token, reason)
+		}
+		close(h.logged)
+	}
+}
+
+// endIfFenced passes on the error of a write.
+func (h *holder) endIfFenced(err error) error {
+	if errors.Is(err, ErrFenced) {
+		h.end(err)
+	}
+	return err
 }
 
 func (h *holder) held() []any { return []any{data(h.name), h.token} }
@@ -202,47 +269,52 @@ func (h *holder) Context() context.Context { return h.ctx }
 
 // Err returns nil while the lock or lease is held, and then an error that is ErrFenced.
 func (h *holder) Err() error {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-	if h.expires && !time.Now().Before(h.until) {
-		h.cancel() // After a pause of the process, the timer may not have fired yet.
-	}
-	if h.ctx.Err() == nil {
+	if h.Reason() == nil {
 		return nil
 	}
 	return &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", h.name, h.token)}
 }
 
+// Reason returns nil while the lock or lease is held, and then why it ended: ErrReleased,
+// ErrExpired, or a node's refusal, such as ErrFenced or ErrDenied. Use errors.Is.
+func (h *holder) Reason() error {
+	h.checkExpiry() // After a pause of the process, no timer may have fired yet.
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	return h.reason
+}
+
 // Release releases the lock or lease. After an error, it expires after its TTL instead.
 // It takes no context, so that it also works after the caller's context has ended.
-func (h *holder) Release() error {
-	h.cancel()
+func (h *holder) Release() error { return h.ReleaseContext(context.Background()) }
+
+// ReleaseContext is like Release, but gives up when ctx ends. The renewals end in any case.
+func (h *holder) ReleaseContext(ctx context.Context) error {
+	h.checkExpiry()
+	h.end(ErrReleased)
 	var failure *Error
-	err := h.release(0)
-	if errors.As(err, &failure) && failure.unavailable {
-		failure.unknown = true
+	err := h.release(ctx, 0)
+	if errors.As(err, &failure) {
+		failure.unknown = failure.unavailable || failure.cause != nil
+		h.client.config.warn("cannot release the lock %q, so it expires after its TTL: %v", h.name, err)
+	}
+	select {
+	case <-h.logged: // The program may exit next.
+	case <-ctx.Done():
 	}
 	return err
 }
+
+// Lease returns the same hold as a Lease, whose keys are deleted when the lock ends.
+func (l *Lock) Lease() *Lease { return &Lease{l.holder} }
 
 // Txn runs a transaction while the lock is held, or fails with ErrFenced.
 func (l *Lock) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResult, error) {
 	if err := l.Err(); err != nil {
 		return TxnResult{}, err
 	}
-	isHeld := Compare{"lock", data(l.name), "=", l.token}
-	result, err := l.client.Txn(ctx, Txn{If: append([]Compare{isHeld}, compares...), Then: then})
-	if err != nil || result.Succeeded {
-		return result, err
-	}
-	if len(compares) > 0 {
-		// If the lock is still held, the caller's comparison was false.
-		if _, err = l.keepalive(ctx); !errors.Is(err, ErrFenced) {
-			return result, err
-		}
-	}
-	l.cancel()
-	return result, l.Err()
+	result, err := l.client.Fence(l.name, l.token).Txn(ctx, compares, then...)
+	return result, l.endIfFenced(err)
 }
 
 // Put sets a key while the lock is held, or fails with ErrFenced.
@@ -259,5 +331,6 @@ func (l *Lock) Delete(ctx context.Context, key string) error {
 
 // Put sets a key that has the lease's {tag} or name, and returns its revision.
 func (l *Lease) Put(ctx context.Context, key, value string) (int64, error) {
-	return l.client.Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
+	rev, err := l.client.Put(ctx, key, value, func(p params) { p["lease"] = l.held() })
+	return rev, l.endIfFenced(err)
 }

@@ -3,6 +3,7 @@ package kvd
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"time"
 )
@@ -78,8 +79,8 @@ type OpResult struct {
 // TxnResult is the result of a Txn.
 type TxnResult struct {
 	Succeeded bool // All comparisons were true.
-	// Results has one element per operation. It is nil if the transaction writes and its
-	// first response was lost.
+	// Results has one element per operation. It is nil if the transaction writes, its
+	// first response was lost, and the cluster has not kept the results; see docs/go.md.
 	Results []OpResult
 }
 
@@ -127,4 +128,59 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult
 		out.Results = append(out.Results, result)
 	}
 	return out, nil
+}
+
+// Update reads the keys at one point in time, and passes those that exist to change. It
+// then applies the map's changes atomically, unless change returns an error. If another
+// client has written one of the keys meanwhile, it starts again, and after the timeout
+// fails with ErrConflict. The keys keep their TTLs and leases.
+func (c *Client) Update(ctx context.Context, keys []string, change func(values map[string]string) error) error {
+	deadline := time.Now().Add(c.config.Timeout)
+	for pause := 2 * time.Millisecond; ; pause = shorter(2*pause, 128*time.Millisecond) {
+		txn, err := c.draft(ctx, keys, change)
+		if err != nil || len(txn.Then) == 0 {
+			return err
+		}
+		if result, err := c.Txn(ctx, txn); err != nil || result.Succeeded {
+			return err
+		}
+		if sleepUntil(ctx, time.Now().Add(jitter(pause))); until(deadline) <= 0 {
+			return &Error{Code: "CONFLICT", Message: fmt.Sprintf("other clients kept changing %q for %v", keys, c.config.Timeout)}
+		}
+	}
+}
+
+// draft runs change once, and returns the transaction that commits it.
+func (c *Client) draft(ctx context.Context, keys []string, change func(map[string]string) error) (txn Txn, err error) {
+	var gets []Op
+	for _, key := range keys {
+		gets = append(gets, OpGet(key))
+	}
+	read, err := c.Txn(ctx, Txn{Then: gets})
+	if err != nil {
+		return txn, err
+	}
+	values := map[string]string{}
+	for _, old := range read.Results {
+		if old.Found {
+			values[old.Key] = old.Value
+		}
+	}
+	if err := change(values); err != nil {
+		return txn, err
+	}
+	for key := range values {
+		if !contains(keys, key) {
+			return txn, &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("Update has not read %q; add it to the keys", key)}
+		}
+	}
+	for _, old := range read.Results {
+		txn.If = append(txn.If, Rev(old.Key, "=", old.Rev))
+		if value, exists := values[old.Key]; exists && (!old.Found || value != old.Value) {
+			txn.Then = append(txn.Then, Op{append(OpPut(old.Key, value).fields, nil, true)})
+		} else if !exists && old.Found {
+			txn.Then = append(txn.Then, OpDelete(old.Key))
+		}
+	}
+	return txn, nil
 }

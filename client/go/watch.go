@@ -14,6 +14,8 @@ type Event struct {
 	Type       string // put, del, delrange or expire.
 	Key, Value string // Only a put has a value.
 	Rev        int64
+	Prev       string // The previous value, if HasPrev. It needs the option Prev.
+	HasPrev    bool
 }
 
 // Watch reports the changes of keys, and resumes on other nodes. Use it in one goroutine.
@@ -23,6 +25,7 @@ type Watch struct {
 	keys         params
 	events       []Event
 	pos, nextPos string
+	answered     time.Time
 }
 
 // Watch watches a key from pos. If pos is "", it watches from this call.
@@ -35,41 +38,60 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix, pos string) (*Watch, e
 	return c.watch(ctx, params{"prefix": data(prefix)}, pos)
 }
 
+// WatchWith is Watch with options.
+func (c *Client) WatchWith(ctx context.Context, key, pos string, options ...Option) (*Watch, error) {
+	return c.watch(ctx, params{"key": data(key)}.with(options), pos)
+}
+
+// WatchPrefixWith is WatchPrefix with options.
+func (c *Client) WatchPrefixWith(ctx context.Context, prefix, pos string, options ...Option) (*Watch, error) {
+	return c.watch(ctx, params{"prefix": data(prefix)}.with(options), pos)
+}
+
 func (c *Client) watch(ctx context.Context, keys params, pos string) (*Watch, error) {
 	w := &Watch{client: c, keys: keys, nextPos: pos}
-	if err := w.poll(ctx, 0); err != nil {
+	if err := w.poll(ctx, 0, time.Now()); err != nil {
 		return nil, err
 	}
 	return w, nil
 }
 
-func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
+func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) error {
 	var r struct {
 		Pos    string
 		Events []struct {
 			Type       string
 			Key, Value data
+			Prev       *data
 			Rev        int64
 		}
 	}
-	w.keys["wait_ms"] = milliseconds(wait)
 	if w.nextPos != "" {
 		w.keys["pos"] = w.nextPos
 	}
-	if _, err := w.client.call(ctx, request{method: "kv.watch", params: w.keys, wait: wait}, &r); err != nil {
+	q := request{method: "kv.watch", params: w.keys, wait: wait, waitName: "wait_ms", since: since}
+	if _, err := w.client.call(ctx, q, &r); err != nil {
 		return err
 	}
 	for _, e := range r.Events {
-		w.events = append(w.events, Event{e.Type, string(e.Key), string(e.Value), e.Rev})
+		event := Event{Type: e.Type, Key: string(e.Key), Value: string(e.Value), Rev: e.Rev}
+		if e.Prev != nil {
+			event.Prev, event.HasPrev = string(*e.Prev), true
+		}
+		w.events = append(w.events, event)
 	}
-	w.pos, w.nextPos = w.nextPos, r.Pos
+	w.pos, w.nextPos, w.answered = w.nextPos, r.Pos, time.Now()
 	return nil
 }
 
 // fill waits for events, through any outage.
 func (w *Watch) fill(ctx context.Context) error {
-	for len(w.events) == 0 {
-		if err := w.poll(ctx, watchPoll); err != nil && !errors.Is(err, ErrUnavailable) {
+	for since := time.Now(); len(w.events) == 0; {
+		wait := watchPoll
+		if isShort(ctx) && time.Since(w.answered) > minPollPatience {
+			wait = 0
+		}
+		if err := w.poll(ctx, wait, since); !w.client.outlasts(err) && err != nil {
 			return err
 		}
 	}
@@ -95,6 +117,32 @@ func (w *Watch) Pos() string {
 	return w.nextPos
 }
 
+// Observe calls each with the value and token of an election's leader now, and after
+// changes, until ctx ends or each returns an error. The token is 0 while there is no
+// leader. It may skip leaders, but never returns to a former one.
+func (c *Client) Observe(ctx context.Context, name string, each func(value string, token int64) error) error {
+	q := request{method: "election.leader", params: params{"name": data(name)}, waitName: "wait_ms", since: time.Now()}
+	for {
+		var r struct {
+			Token   int64 `json:"last_token"`
+			Holders []struct{ Value data }
+		}
+		_, err := c.call(ctx, q, &r)
+		if c.outlasts(err) || err == nil && q.params["after"] == r.Token {
+			continue
+		}
+		if err == nil && len(r.Holders) > 0 {
+			err = each(string(r.Holders[0].Value), r.Token)
+		} else if err == nil {
+			err = each("", 0)
+		}
+		if err != nil {
+			return err
+		}
+		q.params["after"], q.wait = r.Token, watchPoll
+	}
+}
+
 // Follow calls each with the keys and values of a prefix now, and after changes, until ctx
 // ends or each returns an error. It may skip versions. Each map belongs to the caller, and
 // is a snapshot unless the prefix is too large for one.
@@ -113,7 +161,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, each func(map[string
 		if stop != nil {
 			return stop
 		}
-		if err != nil && !errors.Is(err, ErrCompacted) && (last == nil || !errors.Is(err, ErrUnavailable)) {
+		if err != nil && !errors.Is(err, ErrCompacted) && !c.outlasts(err) {
 			return err
 		}
 	}

@@ -4,8 +4,10 @@ package main
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"strconv"
 	"strings"
@@ -16,13 +18,14 @@ import (
 )
 
 var (
-	ctx     = context.Background()
-	kv      *kvd.Client
-	held    = map[string]any{} // *kvd.Lock or *kvd.Lease
-	copies  sync.Map
-	prefix  string
-	watch   *kvd.Watch
-	counted struct {
+	ctx         = context.Background()
+	kv          *kvd.Client
+	held, names sync.Map // A *kvd.Lock, *kvd.Lease or *kvd.Fence, and the name of its lock.
+	jobs        = map[string]job{}
+	copies      sync.Map
+	prefix      string
+	watch       *kvd.Watch
+	counted     struct {
 		stop  chan struct{}
 		group sync.WaitGroup
 		sync.Mutex
@@ -45,16 +48,52 @@ func seconds(text string) time.Duration {
 
 func ok[T any](_ T, err error) (any, error) { return "ok", err }
 
-func keep[T any](name string) func(T, error) (any, error) {
+func keep[T any](a []string) func(T, error) (any, error) {
 	return func(holder T, err error) (any, error) {
 		if err == nil {
-			held[name] = holder
+			held.Store(a[0], holder)
+			names.Store(a[0], a[1])
 		}
 		return "ok", err
 	}
 }
 
-func keys(command string, a []string) (any, error) {
+type job struct {
+	cancel func()
+	answer chan string
+}
+
+func start(run func(context.Context, *kvd.Client) string) job {
+	ctx, cancel := context.WithCancel(ctx)
+	j := job{cancel, make(chan string, 1)}
+	go func(kv *kvd.Client) { j.answer <- run(ctx, kv) }(kv)
+	return j
+}
+
+func (j job) stop() string {
+	j.cancel()
+	return <-j.answer
+}
+
+func update(ctx context.Context, count int, keys []string) (err error) {
+	errs := make(chan error, count)
+	for i := 0; i < count; i++ {
+		go func() {
+			errs <- kv.Update(ctx, keys, func(values map[string]string) error {
+				for _, key := range keys {
+					values[key] = fmt.Sprint(number(values[key]) + 1)
+				}
+				return nil
+			})
+		}()
+	}
+	for i := 0; i < count && err == nil; i++ {
+		err = <-errs
+	}
+	return err
+}
+
+func keys(ctx context.Context, command string, a []string) (any, error) {
 	switch command {
 	case "get":
 		options := map[string][]kvd.Option{"quorum": {kvd.Quorum()}, "stale": {kvd.Stale(0)}}[a[1]]
@@ -87,6 +126,16 @@ func keys(command string, a []string) (any, error) {
 		return kv.Incr(ctx, a[0], number(a[1]))
 	case "delete":
 		return kv.Delete(ctx, a[0])
+	case "update":
+		return "ok", update(ctx, int(number(a[0])), a[1:len(a)-1])
+	case "call":
+		var parameters map[string]any
+		var result map[string]json.RawMessage
+		err := json.Unmarshal([]byte(a[1]), &parameters)
+		if err == nil {
+			err = kv.Call(ctx, a[0], parameters, &result)
+		}
+		return strings.Trim(string(result[a[2]]), `"`), err
 	case "bytes":
 		return anyBytes(a[0])
 	case "session":
@@ -107,7 +156,7 @@ func keys(command string, a []string) (any, error) {
 		}
 		return "false " + r.Results[0].Value, err
 	}
-	return ranges(command, a)
+	return ranges(ctx, command, a)
 }
 
 func anyBytes(prefix string) (any, error) {
@@ -130,7 +179,7 @@ func anyBytes(prefix string) (any, error) {
 	return "same", nil
 }
 
-func ranges(command string, a []string) (answer any, err error) {
+func ranges(ctx context.Context, command string, a []string) (answer any, err error) {
 	switch command {
 	case "fill":
 		var ops []kvd.Op
@@ -151,6 +200,26 @@ func ranges(command string, a []string) (answer any, err error) {
 	case "snapshot":
 		items, _, err := kv.Snapshot(ctx, a[0])
 		return len(items), err
+	case "count":
+		return kv.Count(ctx, a[0])
+	case "delete-prefix":
+		return kv.DeletePrefix(ctx, a[0])
+	case "keys":
+		var found []string
+		err = kv.Range(ctx, a[0], func(item kvd.Item) error {
+			found = append(found, strings.TrimSuffix(item.Key+"="+item.Value, "="))
+			return nil
+		}, kvd.Limit(int(number(a[1]))), kvd.KeysOnly())
+		return strings.Join(found, " "), err
+	}
+	return watches(ctx, command, a)
+}
+
+func watches(ctx context.Context, command string, a []string) (answer any, err error) {
+	switch command {
+	case "watch-prev":
+		watch, err = kv.WatchPrefixWith(ctx, a[0], "", kvd.Prev())
+		return "ok", err
 	case "watch":
 		prefix = a[0]
 		watch, err = kv.WatchPrefix(ctx, prefix, "")
@@ -160,10 +229,15 @@ func ranges(command string, a []string) (answer any, err error) {
 		return "ok", err
 	case "next":
 		event, err := watch.Next(ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return "timeout", nil
+		} else if event.HasPrev {
+			event.Value = strings.TrimSpace(event.Value + " was " + event.Prev)
+		}
 		return event.Type + " " + event.Key + " " + event.Value, err
 	case "follow":
-		go func(kv *kvd.Client) {
-			fmt.Fprintln(os.Stderr, kv.Follow(ctx, a[1], func(values map[string]string) error {
+		jobs[a[0]] = start(func(ctx context.Context, kv *kvd.Client) string {
+			return describe(nil, kv.Follow(ctx, a[1], func(values map[string]string) error {
 				var sum int64
 				for _, value := range values {
 					sum += number(value)
@@ -171,25 +245,56 @@ func ranges(command string, a []string) (answer any, err error) {
 				copies.Store(a[0], fmt.Sprint(len(values), sum))
 				return nil
 			}))
-		}(kv)
+		})
 		return "ok", nil
-	case "followed":
+	case "unfollow":
+		return strings.Replace(jobs[a[0]].stop(), "cancelled", "ok", 1), nil
+	case "observe":
+		go kv.Observe(ctx, a[0], func(value string, token int64) error {
+			if token == 0 {
+				value = "none"
+			}
+			copies.Store("", value)
+			return nil
+		})
+		return "ok", nil
+	case "followed", "observed":
 		answer, _ = copies.Load(a[0])
 		return answer, nil
 	}
-	return locks(command, a)
+	return locks(ctx, command, a)
 }
 
-func locks(command string, a []string) (any, error) {
-	lock, _ := held[a[0]].(*kvd.Lock)
-	lease, _ := held[a[0]].(*kvd.Lease)
+func locks(ctx context.Context, command string, a []string) (any, error) {
+	holder, _ := held.Load(a[0])
+	lock, _ := holder.(*kvd.Lock)
+	lease, _ := holder.(*kvd.Lease)
 	switch command {
 	case "lock":
-		return keep[*kvd.Lock](a[0])(kv.Lock(ctx, a[1], seconds(a[2])))
+		lock, err := kv.Lock(ctx, a[1], seconds(a[2]))
+		if errors.Is(err, context.DeadlineExceeded) && errors.Is(err, kvd.ErrNotApplied) {
+			return "not-applied locked", nil
+		}
+		return keep[*kvd.Lock](a)(lock, err)
+	case "fence":
+		name, _ := names.Load(a[1])
+		holder, _ = held.Load(a[1])
+		return keep[*kvd.Fence](a)(kv.Fence(name.(string), holder.(interface{ Token() int64 }).Token()), nil)
+	case "fence-env":
+		return keep[*kvd.Fence](a)(kv.FenceFromEnv())
+	case "reason":
+		reason := holder.(interface{ Reason() error }).Reason()
+		for err, word := range map[error]string{nil: "none", kvd.ErrReleased: "released", kvd.ErrExpired: "expired",
+			kvd.ErrFenced: "fenced", kvd.ErrDenied: "denied"} {
+			if errors.Is(reason, err) {
+				return word, nil
+			}
+		}
+		return nil, reason
 	case "try-lock":
-		return keep[*kvd.Lock](a[0])(kv.TryLock(ctx, a[1], seconds(a[2])))
+		return keep[*kvd.Lock](a)(kv.TryLock(ctx, a[1], seconds(a[2])))
 	case "semaphore":
-		return keep[*kvd.Lock](a[0])(kv.Semaphore(ctx, a[1], int(number(a[2])), time.Minute))
+		return keep[*kvd.Lock](a)(kv.Semaphore(ctx, a[1], int(number(a[2])), time.Minute))
 	case "wait-semaphore":
 		wait, cancel := context.WithTimeout(ctx, seconds(a[3]))
 		defer cancel()
@@ -199,15 +304,20 @@ func locks(command string, a []string) (any, error) {
 		}
 		return "ok", err
 	case "campaign":
-		return keep[*kvd.Lock](a[0])(kv.Campaign(ctx, a[1], a[2], time.Minute))
+		return keep[*kvd.Lock](a)(kv.Campaign(ctx, a[1], a[2], time.Minute))
 	case "leader":
 		return kv.Leader(ctx, a[0])
 	case "lease":
-		return keep[*kvd.Lease](a[0])(kv.Lease(ctx, a[1], seconds(a[2])))
+		return keep[*kvd.Lease](a)(kv.Lease(ctx, a[1], seconds(a[2])))
 	case "put-leased":
+		if lock != nil {
+			lease = lock.Lease()
+		}
 		return ok(kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpPutLeased(a[1], a[2], lease)}}))
 	case "write":
-		if lease != nil {
+		if fence, isFence := holder.(*kvd.Fence); isFence {
+			return "ok", fence.Put(ctx, a[1], a[2])
+		} else if lease != nil {
 			return ok(lease.Put(ctx, a[1], a[2]))
 		}
 		return "ok", lock.Put(ctx, a[1], a[2])
@@ -216,13 +326,13 @@ func locks(command string, a []string) (any, error) {
 		return r.Succeeded, err
 	case "lost":
 		select {
-		case <-held[a[0]].(interface{ Lost() <-chan struct{} }).Lost():
+		case <-holder.(interface{ Lost() <-chan struct{} }).Lost():
 			return true, nil
 		default:
 			return false, nil
 		}
 	case "release":
-		return "ok", held[a[0]].(interface{ Release() error }).Release()
+		return "ok", holder.(interface{ Release() error }).Release()
 	}
 	return counters(command, a)
 }
@@ -269,20 +379,55 @@ func counters(command string, a []string) (any, error) {
 	return "exact", counted.err
 }
 
-func execute(words []string) string {
-	if words[0] == "connect" {
-		client, err := kvd.New(kvd.Config{Endpoints: words[1], Timeout: seconds(words[2])})
-		if err != nil {
-			return "invalid"
+func connect(a []string) string {
+	config := kvd.Config{Endpoints: strings.TrimPrefix(a[0], "-"), Timeout: seconds(a[1]), Logger: log.Default()}
+	for _, word := range a[2:] {
+		if word == "ordered" {
+			config.Ordered = true
+		} else {
+			config.Context = strings.TrimPrefix(word, "context=")
 		}
-		kv = client
-		return "ok"
 	}
-	answer, err := keys(words[0], append(words[1:], ""))
+	client, err := kvd.New(config)
+	if err != nil {
+		return "invalid"
+	}
+	kv = client
+	return "ok"
+}
+
+func execute(ctx context.Context, words []string) string {
+	a := append(append([]string{}, words[1:]...), "")
+	switch words[0] {
+	case "connect":
+		return connect(words[1:])
+	case "setenv":
+		os.Setenv(a[0], a[1])
+	case "close":
+		kv.Close()
+	case "within":
+		ctx, cancel := context.WithTimeout(ctx, seconds(a[0]))
+		defer cancel()
+		return execute(ctx, words[2:])
+	case "start":
+		jobs[""] = start(func(ctx context.Context, _ *kvd.Client) string { return execute(ctx, words[1:]) })
+	case "finish":
+		return <-jobs[""].answer
+	case "cancel":
+		return jobs[""].stop()
+	default:
+		return describe(keys(ctx, words[0], a))
+	}
+	return "ok"
+}
+
+func describe(answer any, err error) string {
 	var failure *kvd.Error
 	switch {
 	case err == nil:
 		return strings.TrimSpace(fmt.Sprint(answer))
+	case errors.Is(err, context.Canceled):
+		return "cancelled"
 	case errors.Is(err, kvd.ErrNotFound):
 		return "none"
 	case errors.Is(err, kvd.ErrUnknown):
@@ -300,6 +445,6 @@ func execute(words []string) string {
 
 func main() {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		fmt.Println(execute(strings.Fields(lines.Text())))
+		fmt.Println(execute(ctx, strings.Fields(lines.Text())))
 	}
 }
