@@ -1,8 +1,16 @@
 #!/usr/bin/python3
-"""tests/clients/driver.py - executes the commands of the scenarios with the Python client."""
+"""tests/clients/driver.py - executes the commands of the scenarios with the Python client.
+
+    driver.py [aio]
+"""
+import asyncio
+import importlib
+import inspect
+import json
+import os
 import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 
 import kvd
 from kvd import compare, op
@@ -15,14 +23,105 @@ def words(*values):
     return " ".join(str(v).lower() if v is None or isinstance(v, bool) else str(v) for v in values)
 
 
+def background(function):
+    future = Future()
+
+    def run():
+        try:
+            future.set_result(function())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+class OnLoop:
+    """Gives an object of kvd.aio the blocking API, by running its methods on an event loop in another thread."""
+
+    loop = None
+    tasks = {}  # The latest task of each calling thread.
+
+    def __init__(self, target):
+        self.target = target
+
+    def __getattr__(self, name):
+        value = getattr(self.target, name)
+        return (lambda *args, **options: self.run(lambda: value(*args, **options))) if callable(value) else value
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        try:
+            return self.run(lambda: anext(self.target))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+    def run(self, function):
+        async def call(thread):
+            self.tasks[thread] = asyncio.current_task()
+            result = function()
+            if inspect.isasyncgen(result):
+                return [item async for item in result]
+            result = await result if inspect.isawaitable(result) else result
+            return OnLoop(result) if type(result).__name__ in kvd.aio.__all__ else result
+
+        return asyncio.run_coroutine_threadsafe(call(threading.current_thread()), self.loop).result()
+
+
 class Driver:
     """A method that returns nothing answers "ok"."""
 
     def __init__(self):
-        self.held, self.copies = {}, {}
+        self.held, self.copies, self.followers, self.clients = {}, {}, {}, []
+        self.ever_held = set()
+        self.bound = self.observed_leader = None
 
-    def connect(self, endpoints, timeout):
-        self.kv = kvd.Client(endpoints, timeout=float(timeout))
+    def connect(self, endpoints, timeout, *more):
+        options = {name: value or True for name, _, value in (word.partition("=") for word in more)}
+        package = importlib.import_module("kvd.aio") if OnLoop.loop else kvd
+        client = package.Client(None if endpoints == "-" else endpoints, timeout=float(timeout), **options)
+        self.kv = OnLoop(client) if OnLoop.loop else client
+        self.clients.append(client)
+
+    def setenv(self, name, value=""):
+        os.environ[name] = value
+
+    def close(self):
+        self.kv.close()
+
+    def within(self, seconds, *command):
+        kv, self.bound = self.kv, float(seconds)
+        if command[0] not in ("next", "lock"):
+            self.kv = kv.with_timeout(self.bound)
+        try:
+            return self.answer(*command)
+        finally:
+            self.kv, self.bound = kv, None
+
+    def start(self, *command):
+        def run():
+            self.thread = threading.current_thread()
+            return self.answer(*command)
+
+        self.thread = None
+        self.started = background(run)
+
+    def finish(self):
+        return self.started.result()
+
+    def cancel(self):
+        while not self.started.done():  # The command may not have begun to wait.
+            if not OnLoop.loop:
+                self.kv.close()
+            elif task := OnLoop.tasks.pop(self.thread, None):
+                OnLoop.loop.call_soon_threadsafe(task.cancel)
+            wait([self.started], 0.1)
+        return self.finish()
+
+    def call(self, method, params, field):
+        return words(self.kv.call(method, json.loads(params))[field])
 
     def get(self, key, level=None):
         return words(self.kv.get(key, level=level))
@@ -84,32 +183,70 @@ class Driver:
         keys = [item.key for item in self.kv.range(prefix)]
         return words(len(keys), *keys[:1], *keys[-1:])
 
+    def keys(self, prefix, limit):
+        items = self.kv.range(prefix, limit=int(limit), keys_only=True)
+        return words(*(f"{item.key}={item.value}" if item.value else item.key for item in items))
+
+    def count(self, prefix):
+        return words(self.kv.count(prefix))
+
+    def delete_prefix(self, prefix=""):
+        return words(self.kv.delete_prefix(prefix))
+
+    def update(self, count, *keys):
+        def add():
+            self.kv.update_many(keys, lambda values: [str(int(value or 0) + 1) for value in values])
+
+        for future in [background(add) for _ in range(int(count))]:
+            future.result()
+
     def snapshot(self, prefix):
         return words(len(self.kv.snapshot(prefix).items))
 
     def watch(self, prefix, pos=None):
         self.prefix, self.events = prefix, self.kv.watch(prefix, prefix=True, pos=pos)
 
+    def watch_prev(self, prefix):
+        self.events = self.kv.watch(prefix, prefix=True, prev=True)
+
     def rewatch(self):
         self.watch(self.prefix, self.events.pos)
 
     def next(self):
-        event = next(self.events)
-        return words(event.type, event.key, event.value or "").strip()
+        event = next(self.events) if self.bound is None else self.events.next(self.bound)
+        prev = getattr(event, "prev", None)
+        return words(event.type, event.key, event.value or "").strip() + ("" if prev is None else f" was {prev}")
 
     def follow(self, name, prefix):
-        def run(versions):
+        def run():
             for version in versions:
                 self.copies[name] = version
 
-        threading.Thread(target=run, args=(self.kv.follow(prefix),), daemon=True).start()
+        versions = self.kv.follow(prefix)
+        self.followers[name] = versions, background(run)
+
+    def unfollow(self, name):
+        versions, future = self.followers[name]
+        versions.close()
+        future.result()
+
+    def observe(self, name):
+        def run():
+            for leader in leaders:
+                self.observed_leader = leader
+
+        leaders = self.kv.observe(name)
+        background(run)
+
+    def observed(self):
+        return words(self.observed_leader)
 
     def followed(self, name):
         copy = self.copies.get(name, {})
         return words(len(copy), sum(map(int, copy.values())))
 
     def lock(self, holder, name, ttl):
-        self.held[holder] = self.kv.lock(name, ttl=float(ttl))
+        self.held[holder] = self.kv.lock(name, ttl=float(ttl), wait=self.bound)
 
     def try_lock(self, holder, name, ttl):
         self.held[holder] = self.kv.lock(name, ttl=float(ttl), wait=0)
@@ -138,6 +275,15 @@ class Driver:
     def lost(self, holder):
         return words(self.held[holder].lost.is_set())
 
+    def reason(self, holder):
+        return words(self.held[holder].lost_reason)
+
+    def fence(self, fence, holder):
+        self.held[fence] = self.kv.fence(self.held[holder].name, self.held[holder].token)
+
+    def fence_env(self, fence):
+        self.held[fence] = self.kv.fence()
+
     def release(self, holder):
         self.held[holder].release()
 
@@ -156,16 +302,28 @@ class Driver:
         sums = sorted(n for counter in self.counters for n in counter.result())
         return "exact" if sums == list(range(1, int(self.kv.get(key)) + 1)) else "wrong"
 
+    def answer(self, command, *arguments):
+        try:
+            return getattr(self, command.replace("-", "_"))(*arguments) or "ok"
+        except kvd.NotApplied as error:
+            return "cancelled" if error.code == "CANCELLED" else f"not-applied {REASONS.get(type(error), error.code)}"
+        except kvd.OutcomeUnknown:
+            return "unknown"
+        except (CancelledError, StopIteration):
+            return "cancelled"
+        except TimeoutError:
+            return "timeout"
+        except ValueError:
+            return "invalid"
+        except Exception as error:
+            return f"error {error!r}"
+        finally:
+            self.ever_held.update(self.held.values())  # kvd.aio releases a lock without references.
 
+
+if sys.argv[1:] == ["aio"]:
+    OnLoop.loop = asyncio.new_event_loop()
+    background(OnLoop.loop.run_forever)
 driver = Driver()
 for line in sys.stdin:
-    command, *arguments = line.split()
-    try:
-        answer = getattr(driver, command.replace("-", "_"))(*arguments) or "ok"
-    except kvd.NotApplied as error:
-        answer = f"not-applied {REASONS.get(type(error), error.code)}"
-    except kvd.OutcomeUnknown:
-        answer = "unknown"
-    except ValueError:
-        answer = "invalid"
-    print(answer, flush=True)
+    print(driver.answer(*line.split()), flush=True)

@@ -1,9 +1,10 @@
-"""Client for kvd, a Raft-replicated key-value store. See docs/python.md."""
+"""Client for kvd, a Raft-replicated key-value store. kvd.aio is its asyncio form. See docs/python.md."""
 
 from . import compare, op
-from ._client import Client, Session
+from ._client import Client, Fence, Lease, Lock, Session, Stream, Watch
 from ._data import Event, Item, Page, Snapshot, TxnResult
 from ._errors import (
+    Cancelled,
     Compacted,
     Conflict,
     Denied,
@@ -15,12 +16,10 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
-from ._lock import Lease, Lock
-from ._watch import Watch
 
 __all__ = [
-    "Client", "Session", "Lock", "Lease", "Watch", "compare", "op",
+    "Client", "Session", "Lock", "Lease", "Fence", "Stream", "Watch", "compare", "op",
     "Event", "Item", "Page", "Snapshot", "TxnResult",
-    "Error", "NotApplied", "OutcomeUnknown", "Compacted", "Conflict", "Denied",
+    "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Denied",
     "Fenced", "LockTimeout", "TooLarge", "Unavailable",
 ]

@@ -1,41 +1,55 @@
-"""The client's methods."""
+"""The blocking API. It runs the shared coroutines in the caller's thread."""
 
-import os
-import ssl
+import copy
+import functools
 import threading
-from collections.abc import Iterator, Sequence
-from typing import Literal, Self
+import weakref
+from collections.abc import Callable, Coroutine, Iterator
+from typing import Any, Concatenate, Generic, ParamSpec, Self
 
-from . import op
-from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds
-from ._errors import Conflict
-from ._lock import Lease, Lock
+from . import _lock
+from ._config import Config, Endpoints, Tls
+from ._data import Data, Event, Item, encode
+from ._errors import Cancelled
+from ._io import Blocking, T, log, run
+from ._lock import Hold, Reason
+from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
-from ._watch import Watch, follow
-from .compare import Compare
+from ._watch import Events, Leaders, Source, Versions
 
-Level = Literal["linearizable", "quorum", "stale"]
-
-
-def _bounds(prefix: Data, begin: Data, end: Data) -> Json:
-    return {"prefix": encode(prefix), "begin": encode(begin), "end": encode(end)}
+P = ParamSpec("P")
 
 
-class Client:
-    """A client of one cluster. It is safe for concurrent use, and after fork().
+def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    """Returns a method with the same signature and docstring, which runs `method` on `self._shared`."""
+    @functools.wraps(method)
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run(method(self._shared, *args, **kwargs))
+    return call
 
-    `endpoints` is "HOST:PORT,..." or a kvds:// URL; the default is $KVCTL_ENDPOINTS, or the
-    nodes of `make up`. A request fails over and is retried for `timeout`, and a write is
-    applied at most once. All durations are in seconds.
-    """
 
-    def __init__(self, endpoints: str | Sequence[str] | None = None, *, timeout: float = 10,
-                 tls: ssl.SSLContext | None = None, user: str | None = None, secret: str | None = None) -> None:
-        self._transport = Transport(endpoints, timeout, tls, user, secret)
+class Stream(Generic[T]):
+    """An iterator that resumes on other nodes, and ends when it or its client is closed."""
+
+    def __init__(self, source: Source[T]) -> None:
+        self._source = source
+
+    def next(self, timeout: float | None = None) -> T:
+        """Returns the next value. Raises TimeoutError, which loses nothing, or Cancelled after close()."""
+        return run(self._source.next(timeout))
 
     def close(self) -> None:
-        """Closes the idle connections. Locks and leases stay held until they are released."""
-        self._transport.close()
+        """Ends the iteration. Another thread or a signal handler may call this."""
+        self._source.closed.set()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        try:
+            return self.next()
+        except Cancelled:
+            raise StopIteration from None
 
     def __enter__(self) -> Self:
         return self
@@ -43,145 +57,197 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+
+class Watch(Stream[Event]):
+    """A Stream of Events. Raises Compacted if the changes after its position were discarded."""
+
+    _source: Events
+
+    @property
+    def pos(self) -> str:
+        """Where a new watch resumes without a gap. It may repeat events of the current batch."""
+        return self._source.pos
+
+
+class Fence:
+    """Writes only while a lock is held with a token. It neither renews nor releases the lock."""
+
+    def __init__(self, shared: _lock.Fence) -> None:
+        self._shared, self.name, self.token = shared, shared.name, shared.token
+
+    txn = _blocking(_lock.Fence.txn)
+    put = _blocking(_lock.Fence.put)
+    delete = _blocking(_lock.Fence.delete)
+    update = _blocking(_lock.Fence.update)
+    update_many = _blocking(_lock.Fence.update_many)
+
+
+def _warn_unreachable(hold: Hold) -> None:
+    # Releasing it would break programs that take a lock for their lifetime and keep no reference.
+    if hold.is_own and not hold.lost.is_set():
+        log.warning("%r is renewed until the process exits, but the program has no reference to it; "
+                    "keep one, or end the wait with cancel= or kvd.aio", hold.name)
+
+
+class _Holder:
+    def __init__(self, hold: Hold) -> None:
+        self._hold, self.name, self.token = hold, hold.name, hold.token
+        setattr(weakref.finalize(self, _warn_unreachable, hold), "atexit", False)
+
+    @property
+    def lost(self) -> threading.Event:
+        """Is set once the lock or lease is lost or released, and then stays set."""
+        return self._hold.lost
+
+    @property
+    def lost_reason(self) -> Reason | None:
+        """Why `lost` is set, or None."""
+        return self._hold.lost.reason
+
+    def release(self) -> None:
+        """Releases the lock. If no node responds, it expires after its TTL instead."""
+        run(self._hold.release())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object = None, error: BaseException | None = None, _trace: object = None, /) -> None:
+        run(self._hold.exit(error))
+
+
+class Lock(_Holder, Fence):
+    """A held lock, semaphore permit or leadership, which a thread renews.
+
+    `lost` is set no later than the lease can have ended, even if no node responds.
+    """
+
+    def __init__(self, hold: Hold) -> None:
+        _Holder.__init__(self, hold)
+        Fence.__init__(self, _lock.Fence(hold.client, hold.name, hold.token, hold.lost))
+
+
+class Lease(_Holder):
+    """A lease for keys, which are deleted when it ends.
+
+    It is renewed through any outage. `lost` is set when the cluster refuses a renewal.
+    """
+
+    def put(self, key: Data, value: Data) -> int:
+        """Sets a key that has the lease's {tag} or name, and returns its revision."""
+        return run(self._hold.put_leased(key, value))
+
+
+class Client:
+    """A client of one cluster. It is safe for concurrent use, and after fork().
+
+    `endpoints` is "HOST:PORT,..." or a kvds:// URL; the default is $KVCTL_ENDPOINTS, $KVCTL_CONTEXT, or
+    the nodes of `make up`. A request fails over and is retried for `timeout`, and a write is
+    applied at most once. All durations are in seconds.
+    """
+
+    def __init__(self, endpoints: Endpoints = None, *, timeout: float = 10, tls: Tls = None, user: str | None = None,
+                 secret: str | None = None, context: str | None = None, ordered: bool = False) -> None:
+        self._shared = Requests(Transport(Config(endpoints, context, tls, user, secret), ordered), Blocking(), timeout)
+
+    close = _blocking(Requests.close)
+    call = _blocking(Requests.call)
+    get = _blocking(Requests.get)
+    get_item = _blocking(Requests.get_item)
+    put = _blocking(Requests.put)
+    delete = _blocking(Requests.delete)
+    cas = _blocking(Requests.cas)
+    incr = _blocking(Requests.incr)
+    txn = _blocking(Requests.txn)
+    update = _blocking(Requests.update)
+    update_many = _blocking(Requests.update_many)
+    snapshot = _blocking(Requests.snapshot)
+    count = _blocking(Requests.count)
+    delete_prefix = _blocking(Requests.delete_prefix)
+    leader = _blocking(Requests.leader)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def with_timeout(self, timeout: float) -> Self:
+        """Returns a client with another timeout and the same connections."""
+        other = copy.copy(self)
+        other._shared = self._shared.with_timeout(timeout)
+        return other
+
     def session(self, token: str = "") -> "Session":
         """Returns a client whose reads use any replica, but never go back in time."""
-        return Session(self._transport, token)
-
-    def _call(self, method: str, params: Json, *, write: bool = False) -> Json:
-        if params.get("level") == "session" and "token" not in params:
-            raise ValueError("a session read needs a session; use Client.session()")
-        return self._transport.call(method, params, write=write)
-
-    def _write_if(self, method: str, key: Data, params: Json) -> Json:
-        reply = self._call(method, {"key": encode(key), **params}, write=True)
-        if not reply.get("swapped", True):
-            raise Conflict("CONFLICT", f"{key!r} has revision {reply['rev']}, not {params['if_rev']}")
-        return reply
-
-    # Keys
-
-    def get(self, key: Data, *, level: Level | None = None, max_age: float | None = None) -> str | None:
-        """Returns the value, or None. The default level is linearizable."""
-        item = self.get_item(key, level=level, max_age=max_age)
-        return None if item is None else item.value
-
-    def get_item(self, key: Data, *, level: Level | None = None, max_age: float | None = None) -> Item | None:
-        """Like get(), with the revision, the TTL and the exact bytes."""
-        reply = self._call("kv.get", {"key": encode(key), "level": level, "long_ttl": True,
-                                      "max_age_ms": milliseconds(max_age)})
-        return item_of(reply, encode(key)) if reply["found"] else None
-
-    def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | None = None) -> int:
-        """Sets a key and returns its revision. if_rev=0 requires a missing key."""
-        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl), "if_rev": if_rev}
-        return int(self._write_if("kv.put", key, params)["rev"])
-
-    def delete(self, key: Data, *, if_rev: int | None = None) -> bool:
-        """Deletes a key and returns whether it existed."""
-        return bool(self._write_if("kv.del", key, {"if_rev": if_rev})["deleted"])
-
-    def cas(self, key: Data, expected: Data | None, new: Data | None) -> bool:
-        """Sets a key if it has the expected value. None stands for a missing key."""
-        params = {"key": encode(key), "expected": None if expected is None else encode(expected),
-                  "new": None if new is None else encode(new)}
-        return bool(self._call("kv.cas", params, write=True)["swapped"])
-
-    def incr(self, key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool = False) -> int:
-        """Adds to an integer value and returns the sum. A missing key counts as 0."""
-        params = {"key": encode(key), "delta": delta, "ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl or None}
-        return int(self._call("kv.incr", params, write=True)["value"])
-
-    def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = (), otherwise: Sequence[op.Op] = (),
-            *, idem: str | None = None) -> TxnResult:
-        """Applies `then` if all comparisons are true, and else `otherwise`, atomically.
-
-        Repeating a transaction with its `idem` within a day has no effect, even in another process.
-        """
-        if any(c[0] in ("get", "put", "del", "incr", "range") for c in compare):
-            raise TypeError("the first argument takes comparisons; pass operations as then=[...]")
-        params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise)}
-        if idem is not None:
-            params.update(idem=encode(idem), idem_ttl_ms=86_400_000)
-        reply = self._call("kv.txn", params, write=any(o[0] not in ("get", "range") for o in (*then, *otherwise)))
-        ops = then if reply["succeeded"] else otherwise
-        if len(reply["results"]) != len(ops):
-            return TxnResult(reply["succeeded"], None)
-        return TxnResult(reply["succeeded"], [op._result(o, r) for o, r in zip(ops, reply["results"])])
-
-    # Ranges and watches
-
-    def _pages(self, params: Json) -> Iterator[Json]:
-        while True:
-            page = self._call("kv.range", params)
-            yield page
-            if not page["more"]:
-                return
-            params = {**params, "begin": page["next"]}
+        return Session(self._shared, token)
 
     def range(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
-              max_age: float | None = None) -> Iterator[Item]:
+              max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> Iterator[Item]:
         """Yields the keys with the prefix in [begin, end), in order. This is not a snapshot."""
-        params = {"level": level, "max_age_ms": milliseconds(max_age), "leased": True, "long_ttl": True}
-        for page in self._pages({**_bounds(prefix, begin, end), **params}):
-            yield from map(item_of, page["items"])
+        pages = Pages(prefix, begin, end, level, max_age, limit, keys_only)
+        while pages.has_more:
+            yield from run(pages.read(self._shared))
 
-    def snapshot(self, prefix: Data = "", *, begin: Data = "", end: Data = "") -> Snapshot:
-        """Reads a range at one point in time. Raises TooLarge above 10,000 keys or 2 MiB."""
-        reply = self._call("kv.range", {**_bounds(prefix, begin, end), "snapshot": True, "level": "linearizable"})
-        return Snapshot([item_of(i) for i in reply["items"]], reply["token"])
-
-    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None) -> Watch:
+    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False) -> Watch:
         """Watches a key or a prefix, from `pos` or else from this call."""
-        watch = Watch(self._transport, {"prefix" if prefix else "key": encode(key)}, pos)
-        watch._poll(0)
-        return watch
+        events = Events(self._shared, key, prefix, pos, prev)
+        run(events.start())
+        return Watch(events)
 
-    def follow(self, prefix: Data) -> Iterator[dict[str, str]]:
+    def follow(self, prefix: Data) -> Stream[dict[str, str]]:
         """Yields the keys and values of a prefix now, and after changes. It may skip versions.
 
         Each dict is a snapshot, unless the prefix is too large for one.
         """
-        return follow(self, prefix)
+        return Stream(Versions(self._shared, prefix))
 
-    # Locks. Each method returns once it holds the lock, or raises LockTimeout after `wait`.
+    def observe(self, name: Data) -> Stream[str | None]:
+        """Yields the value of an election's leader, or None, now and after changes. It may skip leaders."""
+        return Stream(Leaders(self._shared, name))
 
-    def lock(self, name: Data, *, ttl: float = 10, wait: float | None = None) -> Lock:
+    def fence(self, name: Data | None = None, token: int | None = None) -> Fence:
+        """Returns a Fence for a lock that another process holds; by default, for those of `kvctl lock`."""
+        return Fence(_lock.Fence(self._shared, name, token))
+
+    # Each method returns once it holds the lock. It raises LockTimeout after `wait`, and Cancelled after `cancel`.
+
+    def lock(self, name: Data, *, ttl: float = 10, wait: float | None = None,
+             raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
         """Acquires a lock."""
-        return Lock(self, "lock.acquire", name, ttl, wait, {})
+        hold = Hold(self._shared, name, ttl, raise_if_lost)
+        return Lock(run(hold.acquire("lock.acquire", {}, wait, cancel)))
 
-    def semaphore(self, name: Data, permits: int, *, ttl: float = 10, wait: float | None = None) -> Lock:
+    def semaphore(self, name: Data, permits: int, *, ttl: float = 10, wait: float | None = None,
+                  raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
         """Acquires one permit of a semaphore."""
-        return Lock(self, "sem.acquire", name, ttl, wait, {"permits": permits})
+        hold = Hold(self._shared, name, ttl, raise_if_lost)
+        return Lock(run(hold.acquire("sem.acquire", {"permits": permits}, wait, cancel)))
 
-    def election(self, name: Data, value: Data, *, ttl: float = 10, wait: float | None = None) -> Lock:
+    def election(self, name: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
+                 raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lock:
         """Campaigns until this client is the leader, and publishes `value`."""
-        return Lock(self, "election.campaign", name, ttl, wait, {"value": encode(value)})
+        hold = Hold(self._shared, name, ttl, raise_if_lost)
+        return Lock(run(hold.acquire("election.campaign", {"value": encode(value)}, wait, cancel)))
 
-    def lease(self, name: Data, *, ttl: float = 10, wait: float | None = None) -> Lease:
+    def lease(self, name: Data, *, ttl: float = 10, wait: float | None = None,
+              raise_if_lost: bool = False, cancel: threading.Event | None = None) -> Lease:
         """Acquires the lock `name` as a lease for keys."""
-        return Lease(self, "lock.acquire", name, ttl, wait, {})
-
-    def leader(self, name: Data) -> str | None:
-        """Returns the value that the election's leader has published, or None."""
-        holders = self._transport.call("election.leader", {"name": encode(name)})["holders"]
-        return decode(holders[0]["value"] or "") if holders else None
+        hold = Hold(self._shared, name, ttl, raise_if_lost, is_lease=True)
+        return Lease(run(hold.acquire("lock.acquire", {}, wait, cancel)))
 
 
 class Session(Client):
-    """A client whose reads see at least what it has written or read. Its requests take turns.
+    """A client whose reads see at least what it has written or read. Its requests take turns."""
 
-    Another process continues the session with Client.session(token).
-    """
+    def __init__(self, parent: Requests, token: str) -> None:
+        self._state = SessionState(token)
+        self._shared = Requests(parent._transport, parent._io, parent._timeout, parent, self._state)
 
-    def __init__(self, transport: Transport, token: str) -> None:
-        self._transport = transport
-        self._mutexes: dict[int, threading.Lock] = {}  # By process, for fork().
-        self.token = token
+    @property
+    def token(self) -> str:
+        """Another process continues the session with Client.session(token)."""
+        return self._state.token
 
-    def _call(self, method: str, params: Json, *, write: bool = False) -> Json:
-        if method in ("kv.get", "kv.range"):
-            params = {**params, "level": params.get("level") or "session"}
-        with self._mutexes.setdefault(os.getpid(), threading.Lock()):
-            reply = super()._call(method, {**params, "token": self.token}, write=write)
-            self.token = reply.get("token", self.token)
-            return reply
+    @token.setter
+    def token(self, token: str) -> None:
+        self._state.token = token

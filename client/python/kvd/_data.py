@@ -22,6 +22,10 @@ def decode(field: str | Json) -> str:
     return base64.b64decode(field["b64"]).decode("utf-8", "surrogateescape")
 
 
+def present(params: Json) -> Json:
+    return {name: value for name, value in params.items() if value is not None}
+
+
 def milliseconds(seconds: float | None) -> int | None:
     return None if seconds is None else math.ceil(seconds * 1000)
 
@@ -78,11 +82,29 @@ class Event(NamedTuple):
     value: str | None  # None unless the type is put.
     rev: int
 
+    @property
+    def prev(self) -> str | None:
+        """The previous value, for a watch with prev=True. It is no field, because programs unpack events."""
+        return getattr(self, "_prev", None)
+
+
+class EventWithPrev(Event):
+    _prev: str
+
+
+def event_of(fields: Json) -> Event:
+    value = None if fields["value"] is None else decode(fields["value"])
+    event = Event(fields["type"], decode(fields["key"]), value, fields["rev"])
+    if fields.get("prev") is not None:
+        event = EventWithPrev(*event)
+        event._prev = decode(fields["prev"])
+    return event
+
 
 class TxnResult(NamedTuple):
     """Whether the comparisons were true, and one result per operation.
 
-    `results` is None if the transaction writes and its first response was lost.
+    `results` is None if the transaction was repeated and the cluster has not kept its results.
     """
 
     succeeded: bool

@@ -33,8 +33,12 @@ class LockTimeout(NotApplied):
     """The lock was not acquired within `wait`."""
 
 
+class Cancelled(NotApplied):
+    """A wait was ended by close(), or by its `cancel` event."""
+
+
 class Conflict(NotApplied):
-    """The key does not have the revision `if_rev`."""
+    """The key does not have the revision `if_rev`, or update() met only conflicts."""
 
 
 class Compacted(NotApplied):

@@ -1,195 +1,268 @@
-"""Locks and leases that a background thread renews."""
+"""Acquiring, renewing and releasing locks, and fenced writes, for both clients."""
 
 import contextlib
 import math
 import os
+import re
 import socket
 import threading
-import time
 import uuid
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Self
+from typing import Literal
 
 from . import op
-from ._data import Data, Json, TxnResult, encode, milliseconds
-from ._errors import Error, Fenced, LockTimeout, NotApplied, Unavailable
-from ._transport import Reply, log, now
+from ._data import Data, Json, TxnResult, encode, milliseconds, present
+from ._errors import Cancelled, Denied, Error, Fenced, LockTimeout, Unavailable
+from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
+from ._requests import Change, Changes, Requests
+from ._transport import Attempts, Call, Reply
 from .compare import Compare
 
-if TYPE_CHECKING:
-    from ._client import Client
+Reason = Literal["released", "expired", "fenced", "denied", "abandoned"]
 
 POLL_SECONDS = 5.0  # The longest time that one node holds a waiting acquire.
+LEAVE_SECONDS = 1.0  # How long a release may delay a cancellation.
 DAY = 86400.0
 
 
-class _Lost(threading.Event):
-    """An event that also counts as set from the time `until` on."""
+class Lost(Flag):
+    """The end of a hold, with its reason. It also counts as set from the time `until` on."""
 
-    until = math.inf
+    def __init__(self, name: Data) -> None:
+        super().__init__()
+        self.until = math.inf
+        self.pid = os.getpid()
+        self._name = name
+        self._ends: list[tuple[Reason, str]] = []  # The first one counts, so threads need no mutex.
+
+    def end(self, reason: Reason, detail: str, *, overrule: bool = False) -> None:
+        own = reason, detail
+        if overrule:
+            self._ends.insert(0, own)
+        elif not self._ends:
+            self._ends.append(own)
+        super().set()
+        if self._ends[0] is own and reason != "released" and self.pid == os.getpid():
+            log.warning("%s", self.error().message)
+
+    @property
+    def reason(self) -> Reason | None:
+        return self._ends[0][0] if self.is_set() else None
+
+    def error(self) -> Fenced:
+        reason, detail = self._ends[0]
+        return Fenced("FENCED", f"{self._name!r} is lost ({reason}): {detail}")
+
+    def set(self) -> None:
+        self.end("released", "the program has given it up")
 
     def is_set(self) -> bool:
-        if now() >= self.until:
-            self.set()
+        if not super().is_set() and now() >= self.until:
+            self.end("expired", "no renewal succeeded within its TTL; the process was paused or kvd was unavailable")
         return super().is_set()
 
     def wait(self, timeout: float | None = None) -> bool:
-        end = math.inf if timeout is None else now() + timeout
+        end = after(timeout)
         while not self.is_set() and now() < end:
-            super().wait(min(min(end, self.until) - now(), DAY))
+            super().wait(min(min(end, self.until) - now(), CLOCK_CHECK_SECONDS))
         return self.is_set()
 
 
-class _Holder:
-    """Acquires a lock when it is created, and renews it until release()."""
+class Hold:
+    """One acquisition, with its own owner. A lease for keys does not expire by the local clock."""
 
-    _expires_locally: bool
-
-    def __init__(self, client: "Client", method: str, name: Data, ttl: float, wait: float | None,
-                 params: Json) -> None:
-        self.name = name
-        self.token = 0
-        self._client = client
-        self._call = client._transport.call
-        self._ttl = ttl
-        self._pid = os.getpid()
+    def __init__(self, client: Requests, name: Data, ttl: float, raise_if_lost: bool, *, is_lease: bool = False) -> None:
+        self.client, self.name, self.token, self.lost = client, name, 0, Lost(name)
+        self._ttl, self._raise_if_lost, self._is_lease = ttl, raise_if_lost, is_lease
+        self._io = client._io.limited(pid=self.lost.pid)
+        self._stops = client._stops()
         self._owner = {"name": encode(name), "owner": uuid.uuid4().hex}
-        self._attempt: int | None = 0
+        self._attempts = Attempts()
         self._is_released = False
-        self._lost = _Lost()
-        if not ttl >= 0.1 or not (wait is None or wait >= 0):
-            raise ValueError("ttl must be at least 0.1 seconds, and wait must not be negative")
-        label = f"{socket.gethostname()}:{os.getpid()}"  # For kvctl locks.
-        try:
-            grant = self._acquire(method, {"ttl_ms": milliseconds(ttl), "value": label, **params}, wait)
-        except BaseException:
-            # A request without a response may have been granted.
-            self._release(min(client._transport.timeout, 1))
-            raise
-        self.token = grant["token"]
-        self._confirm(grant.sent)
-        threading.Thread(target=self._renew, args=(grant.sent,), name="kvd keepalive", daemon=True).start()
 
     @property
-    def lost(self) -> threading.Event:
-        """Is set once the lock or lease is lost or released, and then stays set."""
-        return self._lost
+    def is_own(self) -> bool:
+        """False in a forked child, which neither renews nor releases."""
+        return self.lost.pid == os.getpid()
 
-    def release(self) -> None:
-        """Releases the lock. If no node responds, it expires after its TTL instead."""
-        if os.getpid() == self._pid and not self._is_released:  # A child does not own it.
-            self._is_released = True
-            self._lost.set()
-            self._release(None)
+    async def acquire(self, method: str, params: Json, wait: float | None, cancel: threading.Event | None = None) -> "Hold":
+        if not self._ttl >= 0.1 or not (wait is None or wait >= 0):
+            raise ValueError("ttl must be at least 0.1 seconds, and wait must not be negative")
+        label = f"{socket.gethostname()}:{os.getpid()}"  # For kvctl locks.
+        params = {**self._owner, "ttl_ms": milliseconds(self._ttl), "value": label, **params}
+        io = self._io.limited(*self._stops, *([cancel] if cancel else []))
+        try:
+            grant = await self._queue(io, method, params, after(wait))
+            io.check()
+            self.token = grant["token"]
+            self._confirm(grant.sent)
+            self._io.spawn("kvd keepalive", lambda io: self._renew(io, grant.sent))
+            return self
+        except BaseException as error:
+            self.lost.set()
+            await self._leave(error)  # A request without a response may have been granted.
+            if isinstance(error, Stopped):
+                raise Cancelled("CANCELLED", f"the wait for {self.name!r} was cancelled") from None
+            raise
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.release()
-
-    def _next_attempt(self) -> Json:
-        if self._attempt is None:
-            return {}
-        self._attempt = max(self._attempt + 1, time.time_ns() // 1000)
-        return {"attempt": self._attempt}
-
-    def _acquire(self, method: str, params: Json, wait: float | None) -> Reply:
-        end = math.inf if wait is None else now() + wait
-        has_answer = False
+    async def _queue(self, io: IO, method: str, params: Json, end: float) -> Reply:
+        transport, poll, has_warned = self.client._transport, min(self._ttl / 3, POLL_SECONDS), False
         while True:
-            # A request that ends before its wait_ms keeps the place in the queue.
-            left = min(max(end - now(), 0), DAY)
-            poll = min(self._ttl / 3, POLL_SECONDS)
-            timing = {"wait_ms": milliseconds(left), "deadline_ms": milliseconds(poll) if left > poll else None}
+            # A request that ends before its wait_ms keeps the place in the queue, for one TTL.
+            left, timeout = min(max(end - now(), 0), DAY), self.client._timeout
+            timing = present({"wait_ms": milliseconds(left), "deadline_ms": milliseconds(poll) if left > poll else None})
+            if transport.has_reached and left > timeout:
+                timeout = min(timeout, max(self._ttl, 3))  # A silent node must not cost the place.
             try:
-                reply = self._call(method, {**self._owner, **params, **timing}, wait=min(left, poll),
-                                   prepare=self._next_attempt)
-            except Unavailable:
-                if not has_answer or now() >= end:
+                reply = await Call(transport, io, method, {**params, **timing}, timeout, wait=min(left, poll),
+                                   attempts=self._attempts).run()
+            except Unavailable as error:
+                if not transport.has_reached or now() >= end:
                     raise
-                continue
-            except NotApplied as error:
-                if error.code != "SESSION_EXPIRED" or self._attempt is None:
-                    raise
-                self._attempt = None  # This machine's clock is wrong; the owner is unique anyway.
+                if not has_warned:
+                    log.warning("kvd is unavailable; still waiting for %r: %s", self.name, error)
+                has_warned = True
                 continue
             if reply["acquired"]:
                 return reply
             if now() >= end:
                 raise LockTimeout("TIMEOUT", f"{self.name!r} is held by another client")
-            has_answer = True
-
-    def _release(self, timeout: float | None) -> None:
-        with contextlib.suppress(Error):
-            self._call("lock.release", self._owner, timeout=timeout, prepare=self._next_attempt)
 
     def _confirm(self, sent: float) -> None:
-        if self._expires_locally and not self._lost.is_set():
-            self._lost.until = sent + self._ttl
+        if not self._is_lease and not self.lost.is_set():
+            self.lost.until = sent + self._ttl
 
-    def _keepalive(self) -> float:
+    async def _renew(self, io: IO, sent: float) -> None:
         params = {"name": self._owner["name"], "token": self.token}
-        timeout = min(self._ttl / 2, self._client._transport.timeout)
-        return self._call("lock.keepalive", params, timeout=timeout).sent
+        timeout, has_warned = min(self._ttl / 2, self.client._timeout), False
+        try:
+            while not await io.sleep(sent + self._ttl / 3, self.lost):
+                try:
+                    limited = io.limited(self.lost, deadline=self.lost.until)
+                    sent = (await Call(self.client._transport, limited, "lock.keepalive", params, timeout).run()).sent
+                    self._confirm(sent)
+                    has_warned = False
+                except Unavailable as error:
+                    if not has_warned and not self.lost.is_set():
+                        log.warning("cannot renew %r; retrying: %s", self.name, error)
+                    has_warned = True
+        except Stopped:
+            pass
+        except Error as error:
+            self.lost.end("denied" if isinstance(error, Denied) else "fenced", str(error))
+        finally:
+            if self.is_own and not self.lost.is_set():
+                self.lost.end("abandoned", "its renewal was stopped before release()")
 
-    def _renew(self, sent: float) -> None:
-        while not self._lost.wait(sent + self._ttl / 3 - now()):
-            try:
-                sent = self._keepalive()
-                self._confirm(sent)
-            except Unavailable:
-                pass
-            except Error as error:
-                if not self._lost.is_set():
-                    log.warning("%r is lost: %s", self.name, error)
-                self._lost.set()
+    async def release(self, cause: BaseException | None = None) -> None:
+        """`cause` is the exception that ends the `with` block."""
+        if not self.is_own or self._is_released:
+            return
+        self._is_released = True
+        was_held = not self.lost.is_set()
+        self.lost.set()
+        if self._io.is_asyncio and cause is not None and not isinstance(cause, Exception):
+            await self._leave(cause)
+            return
+        try:
+            reply = await self._release_or_warn(self._io)
+        except BaseException as error:
+            await self._leave(error)
+            raise
+        if was_held and reply and not reply["released"] and not reply.is_repeated:
+            self.lost.end("fenced", "it had expired or was revoked before its release", overrule=True)
 
-    def _fenced(self) -> Fenced:
-        self._lost.set()
-        return Fenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
+    async def exit(self, cause: BaseException | None) -> None:
+        await self.release(cause)
+        if self._raise_if_lost and cause is None and self.is_own and self.lost.reason != "released":
+            raise self.lost.error()
 
+    async def _send_release(self, io: IO, timeout: float) -> Reply:
+        return await Call(self.client._transport, io, "lock.release", self._owner, timeout, attempts=self._attempts).run()
 
-class Lock(_Holder):
-    """A held lock, semaphore permit or leadership.
+    async def _release_or_warn(self, io: IO) -> Reply | None:
+        try:
+            return await self._send_release(io, self.client._timeout)
+        except Error as error:
+            log.warning("cannot release %r, so it may be held until its TTL ends: %s", self.name, error)
+        except Stopped:
+            pass
+        return None
 
-    `lost` is set no later than the lease can have ended, even if no node responds.
-    """
+    async def _leave(self, cause: BaseException) -> None:
+        """Releases for a caller that cannot wait long, and continues in the background if necessary."""
+        async def patiently(io: IO) -> None:
+            await self._release_or_warn(io)
 
-    _expires_locally = True
+        async def briefly(io: IO) -> None:
+            with contextlib.suppress(Error, Stopped):
+                try:
+                    await self._send_release(io, min(self.client._timeout, LEAVE_SECONDS))
+                except Unavailable:
+                    self._io.spawn("kvd release", patiently)
 
-    def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
-        """Runs a transaction while the lock is held, or raises Fenced."""
-        if self._lost.is_set():
-            raise self._fenced()
-        result = self._client.txn([["lock", self._owner["name"], "=", self.token], *compare], then)
-        if not result.succeeded:
-            if not compare:
-                raise self._fenced()
-            try:
-                self._keepalive()  # If the lock is still held, the caller's comparison was false.
-            except Fenced:
-                raise self._fenced() from None
-        return result
+        if not self._attempts.last:  # No request was sent.
+            return
+        if isinstance(cause, GeneratorExit):  # A coroutine that is being closed must not wait.
+            with contextlib.suppress(RuntimeError):  # Its event loop may be gone.
+                self._io.spawn("kvd release", patiently)
+        else:
+            await self._io.finish(briefly)
 
-    def put(self, key: Data, value: Data, *, ttl: float | None = None) -> None:
-        """Sets a key while the lock is held, or raises Fenced."""
-        self.txn(then=[op.put(key, value, ttl=ttl)])
-
-    def delete(self, key: Data) -> None:
-        """Deletes a key while the lock is held, or raises Fenced."""
-        self.txn(then=[op.delete(key)])
-
-
-class Lease(_Holder):
-    """A lease for keys, which are deleted when it ends.
-
-    It is renewed through any outage. `lost` is set when the cluster refuses a renewal.
-    """
-
-    _expires_locally = False
-
-    def put(self, key: Data, value: Data) -> int:
-        """Sets a key that has the lease's {tag} or name, and returns its revision."""
+    async def put_leased(self, key: Data, value: Data) -> int:
         params = {"key": encode(key), "value": encode(value), "lease": [self._owner["name"], self.token]}
-        return int(self._client._call("kv.put", params, write=True)["rev"])
+        try:
+            return int((await self.client.call("kv.put", params))["rev"])
+        except Fenced as error:
+            self.lost.end("fenced", str(error))
+            raise
+
+
+def _inherited_locks() -> list[tuple[Data, int]]:
+    """The locks of the enclosing `kvctl lock` commands, innermost first."""
+    inner = re.fullmatch(r"(.+):([1-9]\d*)(,\d+)?", os.environ.get("KVCTL_FENCE", ""), re.DOTALL)
+    outer = os.environ.get("KVCTL_OUTER_FENCES", "")
+    if not inner or not re.fullmatch(r"(\d+:([0-9a-fA-F]{2})+(,|$))*", outer):
+        raise ValueError("KVCTL_FENCE names no valid fence; run within kvctl lock, or pass a name and a token")
+    return [(inner[1], int(inner[2])), *((bytes.fromhex(n), int(t)) for t, n in re.findall(r"(\d+):(\w+)", outer))]
+
+
+class Fence:
+    """Writes only while a lock is held with a token. It neither renews nor releases the lock."""
+
+    def __init__(self, client: Requests, name: Data | None, token: int | None, lost: Lost | None = None) -> None:
+        if (name is None) != (token is None) or (token is not None and token <= 0):
+            raise ValueError("a fence needs a name and a token above 0, or neither to use KVCTL_FENCE")
+        locks = _inherited_locks() if name is None or token is None else [(name, token)]
+        self.name, self.token = locks[0]
+        self._client, self._lost = client, lost
+        self._held: list[Compare] = [["lock", encode(n), "=", t] for n, t in locks]
+
+    async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
+        """Runs a transaction while the lock is held, or raises Fenced."""
+        # A forked child does not see its parent's renewals, so it relies on the cluster alone.
+        if self._lost and self._lost.pid == os.getpid() and self._lost.is_set():
+            raise self._lost.error()
+        result = await self._client.txn([*self._held, *compare], then)
+        # If the lock is still held afterwards, the caller's comparison was false.
+        if result or (compare and await self._client.txn(self._held)):
+            return result
+        if self._lost:
+            self._lost.end("fenced", "the cluster has refused a write with its token")
+        raise Fenced("FENCED", f"{self.name!r} is no longer held with token {self.token}")
+
+    async def put(self, key: Data, value: Data, *, ttl: float | None = None, leased: bool = False) -> None:
+        """Sets a key while the lock is held, or raises Fenced. A leased key is deleted when the hold ends."""
+        await self.txn(then=[op.put(key, value, ttl=ttl, lease=self if leased else None)])
+
+    async def delete(self, key: Data) -> None:
+        """Deletes a key while the lock is held, or raises Fenced."""
+        await self.txn(then=[op.delete(key)])
+
+    async def update(self, key: Data, change: Change) -> str | None:
+        """Like Client.update() while the lock is held, or raises Fenced."""
+        return (await self.update_many([key], lambda values: [change(values[0])]))[0]
+
+    async def update_many(self, keys: Sequence[Data], change: Changes) -> list[str | None]:
+        """Like Client.update_many() while the lock is held, or raises Fenced."""
+        return await self._client._update(keys, change, self.txn)

@@ -1,182 +1,231 @@
-"""Sends requests to the nodes: connections, failover, retries and outcomes."""
+"""Sends requests to the nodes: failover, retries and outcomes."""
 
-import base64
-import http.client
 import json
-import logging
 import os
-import random
 import re
-import ssl
 import time
-import urllib.parse
-import uuid
-from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+import weakref
+from typing import Any
 
-from ._data import Json
+from ._addresses import CONNECTIONS, Address, Endpoint
+from ._config import Config
+from ._data import Json, encode
 from ._errors import BY_CODE, Error, NotApplied, OutcomeUnknown, Unavailable
+from ._http import Connection
+from ._io import IO, Gate, chance, now
+from ._tls import is_refusal
 
-DEFAULT_ENDPOINTS = "127.0.0.1:7410,127.0.0.1:7420,127.0.0.1:7430"
-IDLE_CONNECTIONS = 32  # For each node.
-TIMEOUT_MAX = 240.0  # The cluster remembers an idempotency key for 300 s.
 RESPONSE_GRACE = 0.1  # Lets a node's own timeout arrive, which has a known outcome.
+SILENCE_SECONDS = 0.05  # A request that is cancelled when this much overdue counts against its address.
+CORRECTIONS_MAX = 4
 # These errors are the outcome of every attempt of a write, not only of the last one.
 FINAL_CODES = {"BAD_REQUEST", "OVERFLOW", "TOO_LARGE", "CROSS_SLOT"}
-# Another node may not have these errors, so each node is asked once.
-NODE_CODES = {"COMPACTED", "TLS"}
-
-T = TypeVar("T")
-log = logging.getLogger("kvd")
-
-
-def now() -> float:
-    """Monotonic seconds. On Linux they include the time that the machine was suspended."""
-    if hasattr(time, "CLOCK_BOOTTIME"):
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    return time.monotonic()
-
-
-def persist(call: Callable[[], T]) -> T:
-    """Repeats a call until the cluster is available."""
-    has_warned = False
-    while True:
-        try:
-            return call()
-        except Unavailable as error:
-            if not has_warned:
-                log.warning("kvd is unavailable; retrying: %s", error)
-            has_warned = True
+# These count against the address. BUSY (429) does not: a group's leader returns it through any node.
+FAILURE_STATUSES = {0, 401, 408, 500, 502, 503, 504}
 
 
 class Reply(dict[str, Any]):
-    sent = 0.0  # When the attempt that got this reply began.
+    status = 0  # 0 without a valid response.
+    sent = 0.0  # When the request that got this reply was sent.
+    is_repeated = False  # An earlier attempt may have been applied.
+
+
+class Attempts:
+    """The option `attempt` of one lock owner: a rising clock in microseconds that the nodes correct."""
+
+    def __init__(self) -> None:
+        self.last = self._skew = 0
+
+    def next(self) -> int:
+        self.last = max(self.last + 1, time.time_ns() // 1000 + self._skew)
+        return self.last
+
+    def correct(self, message: str) -> bool:
+        """Returns whether the error message refuses an attempt; see rpc/error_detail.c."""
+        found = re.match(r"(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt)", message)
+        if found:
+            self.last = int(found[1])
+            self._skew = self.last - time.time_ns() // 1000
+        return bool(found)
+
+
+def _close(by_process: dict[int, list[Endpoint]]) -> None:
+    for endpoints in by_process.copy().values():
+        for endpoint in endpoints:
+            for address in endpoint.addresses:
+                address.close()
 
 
 class Transport:
-    """Safe for concurrent use, and after fork(): it has no mutex."""
+    """What the requests of a client share. Safe for concurrent use, and after fork(): it has no mutex."""
 
-    def __init__(self, endpoints: str | Sequence[str] | None, timeout: float,
-                 tls: ssl.SSLContext | None, user: str | None, secret: str | None) -> None:
-        if not 0 < timeout <= TIMEOUT_MAX:
-            raise ValueError(f"timeout must be above 0 and at most {TIMEOUT_MAX:g} seconds")
-        if endpoints is None:
-            endpoints = os.environ.get("KVCTL_ENDPOINTS") or DEFAULT_ENDPOINTS
-        text = (endpoints if isinstance(endpoints, str) else ",".join(endpoints)).strip()
-        url = re.fullmatch(r"(?:(kvds?)://)?(?:([^:/]*)(?::([^/]*))?@)?([^/?@]+)/?(?:\?ca=(.+))?", text)
-        self.nodes = [node.strip() for node in url[4].split(",")] if url else []
-        if not url or not all(re.fullmatch(r"(\[[\w:.%]+\]|[\w.-]+):\d{1,5}", n) for n in self.nodes):
-            raise ValueError("invalid endpoints; use HOST:PORT,... or kvds://USER@HOST:PORT,.../?ca=FILE")
-        if tls is None and url[1] == "kvds":
-            if re.fullmatch("[0-9a-fA-F]{64}", url[5] or ""):
-                raise ValueError("ca=HASH is not supported; use ca=FILE, with the cluster's ca.crt")
-            try:
-                tls = ssl.create_default_context(cafile=url[5] and urllib.parse.unquote(url[5]))
-            except OSError as error:
-                raise ValueError(f"cannot read the CA {url[5]}: {error}") from None
-        user = user or urllib.parse.unquote(url[2] or "")
-        secret = secret or urllib.parse.unquote(url[3] or "")
-        if tls is None and (user or secret or url[5]):
-            raise ValueError("a login or a CA needs TLS; use kvds:// endpoints, or pass tls")
-        self.timeout = timeout
-        self._tls = tls
-        self._headers = {"Content-Type": "application/json"}
-        if secret:
-            self._headers["Authorization"] = "Basic " + base64.b64encode(f"{user}:{secret}".encode()).decode()
-        self._preferred = 0
-        self._idle: dict[tuple[int, str], deque[http.client.HTTPConnection]] = {}  # By process and node.
+    def __init__(self, config: Config, ordered: bool) -> None:
+        self.config = config
+        self.gate = Gate(CONNECTIONS)
+        self.has_reached = False  # A request has succeeded, so the endpoints are right.
+        self._ordered = ordered
+        self._endpoints: dict[int, list[Endpoint]] = {}  # By process, so that forked workers spread too.
+        weakref.finalize(self, _close, self._endpoints)
 
     def close(self) -> None:
-        idle, self._idle = self._idle, {}
-        for connections in list(idle.values()):
-            for connection in list(connections):
-                connection.close()
+        _close(self._endpoints)
 
-    def call(self, method: str, params: Json, *, write: bool = False, timeout: float | None = None,
-             wait: float = 0, prepare: Callable[[], Json] = dict) -> Reply:
-        """Calls a method on one node after another, until one responds or the timeout passes.
+    def addresses(self) -> list[Address]:
+        if (pid := os.getpid()) not in self._endpoints:
+            names = self.config.nodes if self._ordered else chance.sample(self.config.nodes, len(self.config.nodes))
+            self._endpoints.setdefault(pid, [Endpoint(name, self._ordered) for name in names])
+        return [address for endpoint in self._endpoints[pid] for address in endpoint.addresses]
 
-        A node may hold the request for `wait` more seconds. `prepare` returns parameters that
-        differ between attempts. Parameters that are None are omitted, except for kv.cas.
-        """
-        timeout = timeout or self.timeout
-        deadline, wait_left = now() + timeout, wait
-        params = {name: v for name, v in params.items() if v is not None or name in ("expected", "new")}
-        if write:
-            params.setdefault("idem", uuid.uuid4().hex)
-        index, attempts, may_be_applied, pause = self._preferred, 0, False, 0.02
-        refusal: Error | None = None
+
+class Call:
+    """One request. It tries each address once per round, until one responds or `timeout` passes.
+
+    A node may hold the request for `wait` more seconds. The request must be safe to repeat.
+    """
+
+    def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
+                 write: bool = False, wait: float = 0, attempts: Attempts | None = None) -> None:
+        self._transport, self._io, self._method, self._params = transport, io, method, params
+        self._timeout, self._is_write, self._wait, self._attempts = timeout, write, wait, attempts
+        self._deadline = now() + timeout
+        # A shorter attempt would only turn a known outcome into an unknown one.
+        self._attempt_seconds_min = min(2 * RESPONSE_GRACE, timeout / 20)
+        self._waited = 0.0
+        self._rounds = self._corrections = 0
+        self._tried: set[Address] = set()  # In this round.
+        self._refusals: dict[Address, Error] = {}  # Errors that another node may not have.
+        self._may_be_applied = False
+
+    async def run_in_turn(self) -> Reply:
+        """Like run(), but a burst of tasks shares a limited number of connections."""
+        if not self._io.is_asyncio or self._wait:
+            return await self.run()
+        with self._transport.gate.place() as turn:
+            if not await self._io.sleep(self._deadline, turn) or self._is_late():
+                raise Unavailable("BUSY", f"{self._method} timed out behind {CONNECTIONS} other requests of this client")
+            return await self.run()
+
+    async def run(self) -> Reply:
+        try:
+            return await self._retry()
+        except NotApplied as error:
+            if not self._is_write or not self._may_be_applied or error.code in FINAL_CODES:
+                raise
+            raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}") from None
+
+    async def _retry(self) -> Reply:
+        has_response = False
         while True:
-            node, sent = self.nodes[index], now()
-            limit = max(min(timeout / 3, deadline - sent), 0.001) + wait
-            body = {"deadline_ms": max(int(limit * 1000), 1), **params, **prepare()}
-            status, reply = self._send(node, method, body, limit + RESPONSE_GRACE, timeout / 3)
-            if status == 200:
-                reply.sent = sent
+            address, reply = await self._attempt()
+            if reply.status == 200:
+                address.succeed(reply.sent)
+                self._transport.has_reached, reply.is_repeated = True, self._may_be_applied
                 return reply
-            waited = min(now() - sent, wait_left)  # Does not count toward the timeout.
-            deadline, wait_left = deadline + waited, wait_left - waited
-            code, message = reply["error"], f"{reply['message']} ({method} at {node})".replace("https://", "kvds://")
-            may_be_applied = may_be_applied or (write and reply["outcome"] != "not_done")
-            error: Error = BY_CODE.get(code, NotApplied)(code, message)
-            if code in NODE_CODES:
-                refusal = error
-            elif status not in (0, 408, 429, 500, 502, 503, 504):
-                may_be_applied = may_be_applied and code not in FINAL_CODES
-                break
-            attempts += 1
-            self._preferred = index = (index + 1) % len(self.nodes)
-            if attempts % len(self.nodes) == 0:
-                if refusal is None:
-                    time.sleep(max(min(random.uniform(pause / 2, pause), deadline - now()), 0))
-                    pause = min(2 * pause, 0.5, timeout / 10)
-                else:
-                    error = refusal
-                    break
-            if now() >= deadline:
-                error = Unavailable(code, message)
-                break
-        if may_be_applied:
-            raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
-        raise error
-
-    def _send(self, node: str, method: str, body: Json, limit: float, connect_limit: float) -> tuple[int, Reply]:
-        """Returns the HTTP status, or 0 without a valid response, and the result or error."""
-        data = json.dumps(body).encode()
-        idle = self._idle.setdefault((os.getpid(), node), deque())
-        try:
-            connection = idle.pop()
-        except IndexError:
-            connect_limit = min(connect_limit, limit)
-            connection = (http.client.HTTPSConnection(node, timeout=connect_limit, context=self._tls)
-                          if self._tls else http.client.HTTPConnection(node, timeout=connect_limit))
-        outcome, is_reusable = "not_done", False
-        try:
-            if connection.sock is None:
-                connection.connect()
-            assert connection.sock is not None
-            connection.sock.settimeout(limit)
-            outcome = "unknown"
-            connection.request("POST", f"/v1/{method}", data, self._headers)
-            response = connection.getresponse()
-            text = response.read()
-            reply = json.loads(text) if text.startswith(b"{") else None
-            if reply is None or (response.status != 200 and not {"error", "message", "outcome"} <= reply.keys()):
-                outcome = "not_done" if 400 <= response.status < 500 else outcome
-                raise ValueError(f"status {response.status} is not a response of a node's client port")
-            is_reusable = len(idle) < IDLE_CONNECTIONS
-            return response.status, Reply(reply)
-        except (OSError, http.client.HTTPException, ValueError) as error:
-            while idle and isinstance(error, ConnectionError):  # The others are broken too.
-                try:
-                    idle.pop().close()
-                except IndexError:
-                    break
-            code = "TLS" if isinstance(error, ssl.SSLCertVerificationError) else "CONNECT"
-            return 0, Reply(error=code, message=str(error) or type(error).__name__, outcome=outcome)
-        finally:
-            if is_reusable:
-                idle.append(connection)
+            code, detail = reply["error"], reply["message"].replace("https://", "kvds://")
+            message = f"{detail} ({self._method} at {address.endpoint.name})"
+            self._may_be_applied |= reply["outcome"] != "not_done"
+            if self._attempts and self._attempts.correct(detail):
+                self._corrections += 1
+                if self._corrections == CORRECTIONS_MAX:
+                    self._attempts = None  # The nodes' clocks disagree. Mutual exclusion needs none of them.
+                continue
+            self._tried.add(address)
+            if reply.status in FAILURE_STATUSES:
+                address.fail(detail)
+            if code in ("COMPACTED", "TLS") or reply.status == 401:
+                self._refusals[address] = BY_CODE.get(code, NotApplied)(code, message)
+            elif reply.status in FAILURE_STATUSES or reply.status == 429:
+                has_response |= reply.status != 0
             else:
-                connection.close()
+                raise BY_CODE.get(code, NotApplied)(code, message)
+            await self._back_off(detail)
+            if self._is_late():
+                raise self._refusals.popitem()[1] if self._refusals and not has_response else Unavailable(code, message)
+
+    async def _back_off(self, detail: str) -> None:
+        """Pauses after a round, or for as long as an overloaded node asks."""
+        pause = 0.0
+        if not self._untried():
+            # One node may have a wrong clock, or may not know a new user yet.
+            is_confirmed = len(self._refusals) >= min(2, len(self._transport.config.nodes))
+            for refusal in self._refusals.values():
+                if is_confirmed or refusal.code == "COMPACTED":
+                    raise refusal
+            pause = min(0.02 * 2 ** min(self._rounds, 5), 0.5, self._timeout / 10) * chance.uniform(0.5, 1)
+            self._rounds, self._tried = self._rounds + 1, set(self._refusals)
+        if asked := re.match(r"(\d{1,9}) ms:", detail):
+            pause = max(pause, min(int(asked[1]) / 1000 * chance.uniform(1, 1.5), (self._deadline - now()) / 2))
+        await self._io.sleep(min(now() + pause, self._deadline))
+
+    def _is_late(self) -> bool:
+        return self._deadline - now() < (self._attempt_seconds_min if self._rounds or not self._tried else 0)
+
+    def _untried(self) -> list[Address]:
+        return [address for address in self._transport.addresses() if address not in self._tried]
+
+    def _share(self) -> float:
+        """The time for the next attempt. In the first round, it leaves as much for each other address."""
+        count = 1 if self._rounds else max(len(self._untried()), 1)
+        # The deadline of an enclosing asyncio.timeout() is unknown, so the first address is left early.
+        is_hurried = self._io.is_asyncio and count > 1 and not self._tried
+        return min((self._deadline - now()) / count, self._timeout / (10 if is_hurried else 3))
+
+    async def _attempt(self) -> tuple[Address, Reply]:
+        self._io.check()
+        address = min(self._untried() or self._transport.addresses(), key=Address.rank)
+        address.begin()
+        endpoint, due, outcome = address.endpoint, now(), "not_done"
+        until = due + self._share()
+        connection = address.take()
+        try:
+            if connection is None:
+                await endpoint.resolve(self._io, until - now())
+                if address not in endpoint.addresses:
+                    address = min(endpoint.addresses, key=Address.rank)
+                    until = now() + self._share()
+                if address.target is None:
+                    raise OSError(f"cannot resolve {endpoint.host}: {endpoint.lookup_error}")
+                connection = await self._transport.config.connect(self._io, until, address.target, endpoint.host)
+            if now() >= until:  # After a suspend, the cluster may have forgotten the write's `idem`.
+                raise TimeoutError("no connection in time")
+            request = self._request(endpoint, until - now())
+            due, outcome = now() + self._wait, "unknown"
+            return address, await self._exchange(connection, request, until + self._wait)
+        except (OSError, ValueError) as error:
+            code, outcome = ("TLS", "not_done") if is_refusal(error) else ("CONNECT", outcome)
+            return address, Reply(error=code, message=str(error) or type(error).__name__, outcome=outcome)
+        except BaseException:
+            if now() > due + SILENCE_SECONDS:  # Callers with short timeouts must leave a silent node too.
+                address.fail("no response before the request was cancelled")
+            raise
+        finally:
+            if connection is not None:
+                address.give(connection)
+
+    def _request(self, endpoint: Endpoint, seconds: float) -> bytes:
+        params = dict(self._params)
+        deadline_ms = max(int((self._wait + seconds - min(RESPONSE_GRACE, seconds / 2)) * 1000), 1)
+        params["deadline_ms"] = min(params.get("deadline_ms") or deadline_ms, deadline_ms)
+        if params.get("wait_ms"):
+            params["wait_ms"] = max(params["wait_ms"] - int(self._waited * 1000), 0)
+        if self._attempts:
+            params["attempt"] = self._attempts.next()
+        body = json.dumps(params, default=encode).encode()
+        host = re.sub(r"%\w+", "", endpoint.name).encode("ascii" if endpoint.name.isascii() else "idna")
+        return b"POST /v1/%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s" % (
+            self._method.encode(), host, len(body), self._transport.config.login_header(), body)
+
+    async def _exchange(self, connection: Connection, request: bytes, until: float) -> Reply:
+        sent = now()
+        try:
+            status, text = await connection.exchange(self._io, until, request)
+        finally:
+            waited = min(now() - sent, self._wait)  # Does not count toward the timeout.
+            self._deadline, self._waited, self._wait = self._deadline + waited, self._waited + waited, self._wait - waited
+        reply = Reply(json.loads(text) if text.startswith(b"{") else {})
+        is_error = all(isinstance(reply.get(field), str) for field in ("error", "message", "outcome"))
+        if not ("at" in reply or "pos" in reply if status == 200 else is_error):
+            return Reply(error="CONNECT", message=f"status {status} is not a response of a node's client port",
+                         outcome="not_done" if 400 <= status < 500 else "unknown")
+        reply.status, reply.sent = status, sent
+        return reply

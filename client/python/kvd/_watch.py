@@ -1,102 +1,172 @@
-"""Watches, and copies of a prefix that stay current."""
+"""Watches, copies of a prefix and election observers, for both clients.
 
+Their state changes only after a response, so a wait that is interrupted loses nothing.
+"""
+
+import abc
+import copy
 from collections import deque
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Self
+from typing import Generic
 
-from ._data import Data, Event, Json, decode, encode, item_of
-from ._errors import Compacted, TooLarge
-from ._transport import Transport, persist
+from ._data import Data, Event, Json, encode, event_of, milliseconds
+from ._errors import Cancelled, Compacted, TooLarge, Unavailable
+from ._io import Flag, Stopped, T, after, log, now
+from ._requests import Pages, Requests, leader_of
 
-if TYPE_CHECKING:
-    from ._client import Client
-
-POLL_SECONDS = 3  # A paused node delays a watch by this, plus a third of the timeout.
+POLL_SECONDS = 3.0  # A paused node delays a watch by this, plus a third of the timeout.
+LAST_POLL_SECONDS = 0.25  # How long the response may take after the timeout of next().
 
 
-class Watch:
-    """An endless iterator of Events that resumes on other nodes. Use it in one thread.
+class Source(abc.ABC, Generic[T]):
+    """Produces values by long polls. Once it has started, it continues through any outage."""
 
-    Raises Compacted if the changes after its position were discarded.
-    """
+    def __init__(self, client: Requests) -> None:
+        self.closed = Flag()
+        self._client = client
+        self._io = client._io.limited(self.closed, *client._stops())
+        self._ready: deque[T] = deque()
+        self._has_started = self._has_warned = self._is_responding = self._is_in_use = False
 
-    def __init__(self, transport: Transport, keys: Json, pos: str | None) -> None:
-        self._transport = transport
-        self._keys = keys
-        self._events: deque[Event] = deque()
+    @abc.abstractmethod
+    async def _poll(self, client: Requests, wait: float) -> None:
+        """Makes one request, which a node may hold for `wait`, and adds any values to `_ready`."""
+
+    async def start(self) -> None:
+        if not self._has_started:
+            await self._poll(self._client, 0)
+            self._has_started = self._is_responding = True
+
+    async def next(self, timeout: float | None) -> T:
+        if self._is_in_use:
+            raise RuntimeError("another thread or task is waiting for this iterator; give each its own")
+        end = after(timeout)
+        try:
+            self._is_in_use = True
+            self._io.check()
+            while not self._ready:
+                await self._advance(end)
+                if not self._ready and now() >= end:
+                    raise Stopped
+            return self._ready.popleft()
+        except Stopped:
+            if any(stop.is_set() for stop in self._io.stops):
+                raise Cancelled("CANCELLED", "the iterator or its client is closed") from None
+            raise TimeoutError(f"no change was received within {timeout} seconds") from None
+        finally:
+            self._is_in_use = False
+
+    async def _advance(self, end: float) -> None:
+        client, left = copy.copy(self._client), max(end - now(), 0)
+        client._io = self._io.limited(deadline=end + LAST_POLL_SECONDS)
+        client._timeout = min(client._timeout, max(left, 1))
+        # After an interrupted poll, one that returns at once shows whether the node is silent.
+        wait = min(POLL_SECONDS, left, max(left / 3, 0.5)) if self._is_responding else 0
+        self._is_responding = False
+        try:
+            await self._poll(client, wait)
+        except Unavailable as error:
+            if not self._has_started:
+                raise
+            if not self._has_warned:
+                log.warning("kvd is unavailable; retrying: %s", error)
+            self._has_warned = True
+        else:
+            self._has_started, self._is_responding, self._has_warned = True, True, False
+
+
+class Events(Source[Event]):
+    def __init__(self, client: Requests, key: Data, prefix: bool, pos: str | None, prev: bool = False) -> None:
+        super().__init__(client)
+        self._params: Json = {"prefix" if prefix else "key": encode(key), "prev": prev or None}
         self._pos = self._next_pos = pos or ""
 
     @property
     def pos(self) -> str:
-        """Where a new watch resumes without a gap. It may repeat events of the current batch."""
-        return self._pos if self._events else self._next_pos
+        return self._pos if self._ready else self._next_pos
 
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Event:
-        while not self._events:
-            persist(lambda: self._poll(POLL_SECONDS))
-        return self._events.popleft()
-
-    def _batch(self) -> list[Event]:
-        events = [next(self), *self._events]
-        self._events.clear()
+    async def read(self, client: Requests, wait: float) -> list[Event]:
+        params = {**self._params, "pos": self._next_pos or None, "wait_ms": milliseconds(wait)}
+        reply = await client._call("kv.watch", params)
+        events = [event_of(fields) for fields in reply["events"]]
+        self._pos, self._next_pos = self._next_pos, reply["pos"]
         return events
 
-    def _poll(self, wait: int) -> None:
-        params = {**self._keys, "pos": self._next_pos or None, "wait_ms": wait * 1000}
-        reply = self._transport.call("kv.watch", params, wait=wait)
-        self._events.extend(
-            Event(e["type"], decode(e["key"]), None if e["value"] is None else decode(e["value"]), e["rev"])
-            for e in reply["events"])
-        self._pos, self._next_pos = self._next_pos, reply["pos"]
+    async def _poll(self, client: Requests, wait: float) -> None:
+        self._ready.extend(await self.read(client, wait))
 
 
-def _versions(client: "Client", prefix: Data) -> Iterator[dict[str, str]]:
-    """Reads the prefix, and yields it until it must be read again."""
-    keys = {"prefix": encode(prefix)}
-    try:
-        items, pos = client.snapshot(prefix)
-    except TooLarge:
-        pass
-    else:
-        yield {item.key: item.value for item in items}
-        # A watch delivers a transaction group by group, so only a snapshot is a whole version.
-        next(Watch(client._transport, keys, pos))
-        return
-    values, revs, pos = {}, {}, ""
-    for page in client._pages({**keys, "level": "linearizable"}):
-        pos = pos or page["token"]
-        for item in map(item_of, page["items"]):
-            values[item.key], revs[item.key] = item.value, item.rev
-    watch = Watch(client._transport, keys, pos)
-    while True:
-        yield dict(values)
-        for event in watch._batch():
-            if event.rev < revs.get(event.key, 0):
-                continue  # A later page has shown a newer value.
-            revs.pop(event.key, None)
-            if event.value is None:
-                values.pop(event.key, None)
-            else:
-                values[event.key] = event.value
+class Leaders(Source[str | None]):
+    def __init__(self, client: Requests, name: Data) -> None:
+        super().__init__(client)
+        self._name = encode(name)
+        self._token: int | None = None
+
+    async def _poll(self, client: Requests, wait: float) -> None:
+        params = {"after": self._token, "wait_ms": milliseconds(wait)} if wait else {}
+        reply = await client._call("election.leader", {"name": self._name, **params})
+        token = reply["last_token"] if reply["holders"] else 0
+        if token != self._token:
+            self._token = token
+            self._ready.append(leader_of(reply))
 
 
-def follow(client: "Client", prefix: Data) -> Iterator[dict[str, str]]:
-    versions = _versions(client, prefix)
-    version = next(versions)
+class Versions(Source[dict[str, str]]):
+    """Alternates between a snapshot and a watch. A larger prefix is read in pages, and updated from the watch."""
 
-    def advance() -> dict[str, str]:
-        nonlocal versions
-        while True:
+    def __init__(self, client: Requests, prefix: Data) -> None:
+        super().__init__(client)
+        self._prefix = prefix
+        self._last: dict[str, str] | None = None
+        self._restart()
+
+    def _restart(self) -> None:
+        self._pages: Pages | None = None
+        self._events: Events | None = None
+        self._values: dict[str, str] = {}
+        self._revs: dict[str, int] = {}
+
+    async def _poll(self, client: Requests, wait: float) -> None:
+        try:
+            if self._events:
+                self._apply(await self._events.read(client, wait))
+            elif pos := await self._read(client):
+                self._events = Events(self._client, self._prefix, True, pos)
+                self._publish()
+        except Compacted:
+            self._restart()
+
+    async def _read(self, client: Requests) -> str | None:
+        """Returns the position for the watch once the whole prefix is read."""
+        if self._pages is None:
             try:
-                return next(versions)
-            except (StopIteration, Compacted):  # Also after Unavailable has ended the generator.
-                versions = _versions(client, prefix)
+                items, pos = await client.snapshot(self._prefix)
+            except TooLarge:
+                self._pages = Pages(self._prefix, level="linearizable")
+            else:
+                self._values = {item.key: item.value for item in items}
+                return pos
+        for item in await self._pages.read(client):
+            self._values[item.key], self._revs[item.key] = item.value, item.rev
+        return None if self._pages.has_more else self._pages.pos
 
-    while True:
-        last = dict(version)
-        yield version
-        while (version := persist(advance)) == last:
-            pass
+    def _apply(self, events: list[Event]) -> None:
+        if not events:
+            return
+        if self._pages is None:
+            # A watch delivers a transaction group by group, so only a snapshot is a whole version.
+            self._restart()
+            return
+        for event in events:
+            if event.rev < self._revs.get(event.key, 0):
+                continue  # A later page has shown a newer value.
+            self._revs.pop(event.key, None)
+            if event.value is None:
+                self._values.pop(event.key, None)
+            else:
+                self._values[event.key] = event.value
+        self._publish()
+
+    def _publish(self) -> None:
+        if self._values != self._last:
+            self._last = dict(self._values)
+            self._ready.append(dict(self._values))

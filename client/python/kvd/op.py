@@ -1,13 +1,17 @@
 """The operations of Client.txn()."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ._data import Data, Json, Page, decode, encode, item_of, key_ttl_ms
 
-if TYPE_CHECKING:
-    from ._lock import Lease
-
 Op = list[Any]
+
+
+class _Held(Protocol):
+    """A Lease, a Lock or a Fence."""
+
+    name: Data
+    token: int
 
 
 def get(key: Data) -> Op:
@@ -15,7 +19,7 @@ def get(key: Data) -> Op:
     return ["get", encode(key)]
 
 
-def put(key: Data, value: Data, *, ttl: float | None = None, lease: "Lease | None" = None) -> Op:
+def put(key: Data, value: Data, *, ttl: float | None = None, lease: _Held | None = None) -> Op:
     """Result: the revision."""
     if lease is not None and ttl is not None:
         raise ValueError("a key has a lease or a TTL; pass only one of them")

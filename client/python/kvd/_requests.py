@@ -1,0 +1,255 @@
+"""The requests of both clients. kvd.aio.Client inherits them, and kvd.Client wraps them."""
+
+import copy
+import math
+import re
+import uuid
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Literal, Self
+
+from . import op
+from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds, present
+from ._errors import Conflict, NotApplied, OutcomeUnknown
+from ._io import IO, Flag, Gate, chance, now
+from ._transport import Attempts, Call, Transport
+from .compare import Compare, rev
+
+Level = Literal["linearizable", "quorum", "stale"]
+Change = Callable[[str | None], Data | None]
+Changes = Callable[[list[str | None]], Sequence[Data | None]]
+Commit = Callable[[Sequence[Compare], Sequence[op.Op]], Awaitable[TxnResult]]
+
+TIMEOUT_MAX = 240.0  # The cluster remembers an idempotency key for 300 s.
+PAGE_KEYS = 1000
+KEEP_TTL = [None, True]  # The last arguments of a put in a transaction.
+KEY_READS = {"kv.get", "kv.range", "kv.count"}
+KEY_WRITES = {"kv.put", "kv.del", "kv.cas", "kv.incr", "kv.getset", "kv.touch", "kv.add", "kv.delrange", "kv.txn"}
+LOCK_WRITES = (".acquire", ".campaign", ".release", ".resign", ".revoke")
+
+
+def _bounds(prefix: Data, begin: Data, end: Data) -> Json:
+    return {"prefix": encode(prefix), "begin": encode(begin), "end": encode(end)}
+
+
+def _writes_keys(method: str, params: Json) -> bool:
+    if method == "kv.txn":
+        return any(o[0] not in ("get", "range") for branch in ("then", "else") for o in params.get(branch) or ())
+    return method in KEY_WRITES
+
+
+def _checked(timeout: float) -> float:
+    if not 0 < timeout <= TIMEOUT_MAX:
+        raise ValueError(f"timeout must be above 0 and at most {TIMEOUT_MAX:g} seconds")
+    return timeout
+
+
+class SessionState:
+    def __init__(self, token: str) -> None:
+        self.token = token
+        self.gate = Gate(1)
+
+
+class Requests:
+    def __init__(self, transport: Transport, io: IO, timeout: float, parent: "Requests | None" = None,
+                 session: SessionState | None = None) -> None:
+        self._transport, self._io, self._timeout = transport, io, _checked(timeout)
+        self._parent, self._session = parent, session
+        self._closing = Flag()
+
+    async def close(self) -> None:
+        """Ends the watches and lock waits, and closes the idle connections.
+
+        Locks and leases stay held until they are released, and the client stays usable.
+        """
+        closing, self._closing = self._closing, Flag()
+        closing.set()
+        self._transport.close()
+
+    def with_timeout(self, timeout: float) -> Self:
+        """Returns a client with another timeout and the same connections."""
+        other = copy.copy(self)
+        other._timeout, other._parent, other._closing = _checked(timeout), self, Flag()
+        return other
+
+    def _stops(self) -> list[Flag]:
+        """The flags that the next close() of this client, or of one that it derives from, will set."""
+        return [self._closing, *(self._parent._stops() if self._parent else [])]
+
+    async def call(self, method: str, params: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Calls any method of docs/http.md with the usual retries, and returns its JSON result."""
+        if not re.fullmatch(r"[a-z_.]+", method):
+            raise ValueError(f"{method!r} is not the name of a method, such as kv.get")
+        fields = dict(params or {})
+        if self._session is None or not (method in KEY_READS or method in KEY_WRITES):
+            return await self._send(method, fields)
+        if method in KEY_READS:
+            fields.setdefault("level", "session")
+        with self._session.gate.place() as turn:
+            await self._io.sleep(math.inf, turn)  # Each request ahead ends within its timeout.
+            reply = await self._send(method, {**fields, "token": self._session.token})
+            self._session.token = reply.get("token", self._session.token)
+            return reply
+
+    async def _send(self, method: str, params: Json) -> Json:
+        if params.get("level") == "session" and "token" not in params:
+            raise ValueError("a session read needs a session; use Client.session()")
+        writes_keys = _writes_keys(method, params)
+        if writes_keys and params.get("idem") is None and params.get("session") is None:
+            params["idem"] = uuid.uuid4().hex
+        if method == "kv.watch" and params.get("wait_ms") is None:
+            params["wait_ms"] = 30_000
+        return await Call(self._transport, self._io, method, params, self._timeout,
+                          write=writes_keys or method.endswith(LOCK_WRITES), wait=(params.get("wait_ms") or 0) / 1000,
+                          attempts=Attempts() if "owner" in params and "attempt" not in params else None).run_in_turn()
+
+    async def _call(self, method: str, params: Json) -> Json:
+        return await self.call(method, present(params))
+
+    async def _write_if(self, method: str, key: Data, params: Json) -> Json:
+        reply = await self._call(method, {"key": encode(key), **params})
+        if not reply.get("swapped", True):
+            raise Conflict("CONFLICT", f"{key!r} has revision {reply['rev']}, not {params['if_rev']}")
+        return reply
+
+    # Keys
+
+    async def get(self, key: Data, *, level: Level | None = None, max_age: float | None = None) -> str | None:
+        """Returns the value, or None. The default level is linearizable."""
+        item = await self.get_item(key, level=level, max_age=max_age)
+        return None if item is None else item.value
+
+    async def get_item(self, key: Data, *, level: Level | None = None, max_age: float | None = None) -> Item | None:
+        """Like get(), with the revision, the TTL and the exact bytes."""
+        reply = await self._call("kv.get", {"key": encode(key), "level": level, "long_ttl": True,
+                                            "max_age_ms": milliseconds(max_age)})
+        return item_of(reply, encode(key)) if reply["found"] else None
+
+    async def put(self, key: Data, value: Data, *, ttl: float | None = None, if_rev: int | None = None) -> int:
+        """Sets a key and returns its revision. if_rev=0 requires a missing key."""
+        params = {"value": encode(value), "ttl_ms": key_ttl_ms(ttl), "if_rev": if_rev}
+        return int((await self._write_if("kv.put", key, params))["rev"])
+
+    async def delete(self, key: Data, *, if_rev: int | None = None) -> bool:
+        """Deletes a key and returns whether it existed."""
+        return bool((await self._write_if("kv.del", key, {"if_rev": if_rev}))["deleted"])
+
+    async def cas(self, key: Data, expected: Data | None, new: Data | None) -> bool:
+        """Sets a key if it has the expected value. None stands for a missing key."""
+        params = {"key": encode(key), "expected": None if expected is None else encode(expected),
+                  "new": None if new is None else encode(new)}
+        return bool((await self.call("kv.cas", params))["swapped"])
+
+    async def incr(self, key: Data, delta: int = 1, *, ttl: float | None = None, keep_ttl: bool = False) -> int:
+        """Adds to an integer value and returns the sum. A missing key counts as 0."""
+        params = {"key": encode(key), "delta": delta, "ttl_ms": key_ttl_ms(ttl), "keep_ttl": keep_ttl or None}
+        return int((await self._call("kv.incr", params))["value"])
+
+    async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = (), otherwise: Sequence[op.Op] = (),
+                  *, idem: str | None = None) -> TxnResult:
+        """Applies `then` if all comparisons are true, and else `otherwise`, atomically.
+
+        Repeating a transaction with its `idem` within a day has no effect, even in another process.
+        """
+        if any(c[0] in ("get", "put", "del", "incr", "range") for c in compare):
+            raise TypeError("the first argument takes comparisons; pass operations as then=[...]")
+        params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise)}
+        if idem is not None:
+            params.update(idem=encode(idem), idem_ttl_ms=86_400_000)
+        reply = await self._call("kv.txn", params)
+        ops = then if reply["succeeded"] else otherwise
+        if len(reply["results"]) != len(ops):
+            return TxnResult(reply["succeeded"], None)
+        return TxnResult(reply["succeeded"], [op._result(o, r) for o, r in zip(ops, reply["results"])])
+
+    async def update(self, key: Data, change: Change) -> str | None:
+        """Replaces a value by change(value) atomically, and returns the new one. None stands for a missing key.
+
+        The key keeps its TTL or lease. `change` runs again after each conflict, until the timeout raises Conflict.
+        """
+        return (await self.update_many([key], lambda values: [change(values[0])]))[0]
+
+    async def update_many(self, keys: Sequence[Data], change: Changes) -> list[str | None]:
+        """Like update(), for several keys. `change` takes and returns their values in the order of `keys`."""
+        return await self._update(keys, change, self.txn)
+
+    async def _update(self, keys: Sequence[Data], change: Changes, commit: Commit) -> list[str | None]:
+        if isinstance(keys, (str, bytes)) or len({decode(encode(key)) for key in keys}) != len(keys):
+            raise ValueError("keys must be a list of different keys")
+        deadline, pause = now() + self._timeout, 0.005
+        while True:
+            items = (await self.txn(then=[op.get(key) for key in keys])).results or []
+            old = [item and item.value for item in items]
+            values = change(list(old))
+            if isinstance(values, (str, bytes)) or len(values) != len(keys):
+                raise ValueError(f"change must return a list of {len(keys)} values, one for each key")
+            new = [None if value is None else decode(encode(value)) for value in values]
+            writes = [op.delete(key) if value is None else op.put(key, value) + KEEP_TTL
+                      for key, before, value in zip(keys, old, new) if value != before]
+            if await commit([rev(key, "=", item.rev if item else 0) for key, item in zip(keys, items)], writes):
+                return new
+            if now() + pause >= deadline:
+                raise Conflict("CONFLICT", f"other clients kept changing {keys!r} until the timeout")
+            await self._io.sleep(now() + chance.uniform(0, pause))
+            pause = min(2 * pause, 0.25)
+
+    # Ranges
+
+    async def snapshot(self, prefix: Data = "", *, begin: Data = "", end: Data = "") -> Snapshot:
+        """Reads a range at one point in time. Raises TooLarge above 10,000 keys or 2 MiB."""
+        reply = await self._call("kv.range", {**_bounds(prefix, begin, end), "snapshot": True, "level": "linearizable"})
+        return Snapshot([item_of(i) for i in reply["items"]], reply["token"])
+
+    async def count(self, prefix: Data = "", *, begin: Data = "", end: Data = "", level: Level | None = None,
+                    max_age: float | None = None) -> int:
+        """Counts the keys with the prefix in [begin, end). This is not a snapshot."""
+        params = {**_bounds(prefix, begin, end), "level": level, "max_age_ms": milliseconds(max_age), "partial": True}
+        count = 0
+        while True:
+            page = await self._call("kv.count", params)
+            count, params["begin"] = count + page["count"], page["next"]
+            if not page["more"]:
+                return count
+
+    async def delete_prefix(self, prefix: Data) -> int:
+        """Deletes the keys with a prefix, which must not be empty, and returns their number. This is not atomic."""
+        if not prefix:
+            raise ValueError("an empty prefix would delete all keys; use call('kv.delrange', ...) for that")
+        count, begin = 0, None
+        while True:
+            try:
+                page = await self._call("kv.delrange", {"prefix": encode(prefix), "begin": begin})
+            except NotApplied as error:
+                if count == 0:
+                    raise
+                raise OutcomeUnknown("UNKNOWN", f"only {count} keys were deleted; repeat the call after {error}") from None
+            count, begin = count + page["deleted"], page["next"]
+            if not page["more"]:
+                return count
+
+    async def leader(self, name: Data) -> str | None:
+        """Returns the value that the election's leader has published, or None."""
+        return leader_of(await self._call("election.leader", {"name": encode(name)}))
+
+
+def leader_of(reply: Json) -> str | None:
+    return decode(reply["holders"][0]["value"] or "") if reply["holders"] else None
+
+
+class Pages:
+    """Reads a range page by page, while `has_more`. `pos` is the position of the first page."""
+
+    def __init__(self, prefix: Data, begin: Data = "", end: Data = "", level: Level | None = None,
+                 max_age: float | None = None, limit: int | None = None, keys_only: bool = False) -> None:
+        if limit is not None and limit < 0:
+            raise ValueError("limit must not be negative")
+        self._params = {**_bounds(prefix, begin, end), "level": level, "max_age_ms": milliseconds(max_age),
+                        "leased": True, "long_ttl": True}
+        self._left, self._keys_only = math.inf if limit is None else limit, keys_only
+        self.has_more, self.pos = self._left > 0, ""
+
+    async def read(self, client: Requests) -> list[Item]:
+        page = await client._call("kv.range", {**self._params, "limit": min(self._left, PAGE_KEYS)})
+        self._left -= len(page["items"])
+        self._params["begin"] = page["next"]
+        self.has_more, self.pos = page["more"] and self._left > 0, self.pos or page.get("token", "")
+        return [item_of({**fields, "value": ""} if self._keys_only else fields) for fields in page["items"]]
