@@ -236,16 +236,19 @@ class Fence:
         locks = _inherited_locks() if name is None or token is None else [(name, token)]
         self.name, self.token = locks[0]
         self._client, self._lost = client, lost
-        self._held: list[Compare] = [["lock", encode(n), "=", t] for n, t in locks]
+        self._held: Compare = ["lock", encode(self.name), "=", self.token]
+        # A transaction compares the locks of only one slot, so outer locks are fences, as in kvctl.
+        inner, *outer = ([encode(n), t] for n, t in locks)
+        self._options: Json = {"fence": inner, "under": outer} if outer else {}
 
     async def txn(self, compare: Sequence[Compare] = (), then: Sequence[op.Op] = ()) -> TxnResult:
         """Runs a transaction while the lock is held, or raises Fenced."""
         # A forked child does not see its parent's renewals, so it relies on the cluster alone.
         if self._lost and self._lost.pid == os.getpid() and self._lost.is_set():
             raise self._lost.error()
-        result = await self._client.txn([*self._held, *compare], then)
+        result = await self._client._txn([self._held, *compare], then, (), self._options)
         # If the lock is still held afterwards, the caller's comparison was false.
-        if result or (compare and await self._client.txn(self._held)):
+        if result or (compare and await self._client.txn([self._held])):
             return result
         if self._lost:
             self._lost.end("fenced", "the cluster has refused a write with its token")

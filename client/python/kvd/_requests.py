@@ -150,11 +150,14 @@ class Requests:
 
         Repeating a transaction with its `idem` within a day has no effect, even in another process.
         """
+        options = {} if idem is None else {"idem": encode(idem), "idem_ttl_ms": 86_400_000}
+        return await self._txn(compare, then, otherwise, options)
+
+    async def _txn(self, compare: Sequence[Compare], then: Sequence[op.Op], otherwise: Sequence[op.Op],
+                   options: Json) -> TxnResult:
         if any(c[0] in ("get", "put", "del", "incr", "range") for c in compare):
             raise TypeError("the first argument takes comparisons; pass operations as then=[...]")
-        params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise)}
-        if idem is not None:
-            params.update(idem=encode(idem), idem_ttl_ms=86_400_000)
+        params: Json = {"compare": list(compare), "then": list(then), "else": list(otherwise), **options}
         reply = await self._call("kv.txn", params)
         ops = then if reply["succeeded"] else otherwise
         if len(reply["results"]) != len(ops):
@@ -206,7 +209,7 @@ class Requests:
         count = 0
         while True:
             page = await self._call("kv.count", params)
-            count, params["begin"] = count + page["count"], page["next"]
+            count, params["begin"] = count + int(page["count"]), page["next"]
             if not page["more"]:
                 return count
 
@@ -222,7 +225,7 @@ class Requests:
                 if count == 0:
                     raise
                 raise OutcomeUnknown("UNKNOWN", f"only {count} keys were deleted; repeat the call after {error}") from None
-            count, begin = count + page["deleted"], page["next"]
+            count, begin = count + int(page["deleted"]), page["next"]
             if not page["more"]:
                 return count
 

@@ -308,3 +308,7 @@ class Session(Client):
     def token(self) -> str:
         """Another process continues the session with Client.session(token)."""
         return self._state.token
+
+    @token.setter
+    def token(self, token: str) -> None:
+        self._state.token = token

@@ -1,0 +1,314 @@
+#!/usr/bin/python3
+"""tests/clients/python_test.py - tests of the Python client on the one node in KVCTL_ENDPOINTS."""
+import asyncio
+import contextlib
+import faulthandler
+import gc
+import inspect
+import itertools
+import logging
+import os
+import pickle
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import types
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import kvd
+import kvd.aio
+
+NODE = os.environ["KVCTL_ENDPOINTS"]
+HOUR = 3600  # Nothing that a test leaves behind expires.
+kv = kvd.Client(NODE, timeout=60)
+
+
+def state(name):
+    """The numbers of holders and waiters."""
+    info = kv.call("lock.info", {"name": name})
+    return len(info["holders"]), info["waiting"]
+
+
+async def until(condition):
+    async with asyncio.timeout(30):
+        while not condition():
+            await asyncio.sleep(0.005)
+
+
+def revoke(lock):
+    kv.call("lock.revoke", {"name": lock.name, "token": lock.token})
+
+
+@contextlib.contextmanager
+def fake_node(response=None):
+    """An address that sends one response in pieces, or else is silent."""
+    def serve():
+        with listener.accept()[0] as connection, contextlib.suppress(OSError):
+            connection.recv(65536)
+            for i in range(0, len(response), 7):
+                connection.sendall(response[i:i + 7])
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        if response is not None:
+            threading.Thread(target=serve, daemon=True).start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+@contextlib.contextmanager
+def suspended(seconds):
+    """Advances the client's clock, but not that of timers."""
+    real = time.clock_gettime
+    with mock.patch("time.clock_gettime", lambda clock: real(clock) + seconds):
+        yield
+
+
+@types.coroutine
+def stepped(coroutine, on_suspend):
+    """Awaits a coroutine, and calls on_suspend(n) at its nth suspension."""
+    error = None
+    for n in itertools.count():
+        try:
+            future = coroutine.throw(error) if error else coroutine.send(None)
+        except StopIteration:
+            return
+        on_suspend(n)
+        try:
+            error = yield future
+        except asyncio.CancelledError as cancelled:
+            error = cancelled
+
+
+class Blocking(unittest.TestCase):
+    def test_both_clients_have_the_same_methods_and_parameters(self):
+        def api(cls):
+            members = {n: v for n, v in inspect.getmembers(cls) if n[0] != "_" and n != "aclose"}
+            return {n: callable(v) and [p for p in inspect.signature(v).parameters.values() if p.name != "cancel"]
+                    for n, v in members.items()}
+        for name in "Client", "Session", "Lock", "Lease", "Fence", "Watch":
+            self.assertEqual(api(getattr(kvd, name)), api(getattr(kvd.aio, name)))
+
+    def test_an_event_with_prev_still_has_four_fields(self):
+        kv.put("prev", "")
+        with kv.watch("prev", prev=True) as watch:
+            rev = kv.put("prev", "new")
+            event = pickle.loads(pickle.dumps(next(watch)))
+        self.assertEqual((event, event.prev), (("put", "prev", "new", rev), ""))
+
+    def test_closing_a_session_leaves_the_streams_of_its_client(self):
+        with kvd.Client(NODE, timeout=60) as client:
+            own, derived = client.follow("none/"), client.session().with_timeout(50).follow("none/")
+            client.session().close()
+            self.assertEqual((next(own), next(derived)), ({}, {}))
+        self.assertEqual([*own, *derived], [])
+        self.assertEqual(next(client.follow("none/")), {})
+
+    def test_a_signal_handler_ends_a_lock_wait(self):
+        def send():
+            asyncio.run(until(lambda: state("signal") == (1, 1)))
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        stop = threading.Event()
+        with kv.lock("signal", ttl=HOUR):
+            for handler, error in ((signal.default_int_handler, KeyboardInterrupt), (lambda *_: kv.close(), kvd.Cancelled),
+                                   (lambda *_: stop.set(), kvd.Cancelled)):
+                signal.signal(signal.SIGUSR1, handler)
+                threading.Thread(target=send).start()
+                self.assertRaises(error, kv.lock, "signal", ttl=HOUR, cancel=stop)
+                asyncio.run(until(lambda: state("signal") == (1, 0)))
+
+    def test_a_loss_that_only_the_release_finds_is_logged_and_raised_on_request(self):
+        for take, raises in itertools.product((kv.lock, kv.lease), (False, True)):
+            with take("late", ttl=HOUR, raise_if_lost=raises) as lock:
+                self.assertIsNone(lock.lost_reason)
+            self.assertEqual(lock.lost_reason, "released")
+            with self.assertLogs("kvd"), self.assertRaises(kvd.Fenced) if raises else contextlib.nullcontext():
+                with take("late", ttl=HOUR, raise_if_lost=raises) as lock:
+                    revoke(lock)
+            self.assertEqual(lock.lost_reason, "fenced")
+
+    def test_a_loss_does_not_hide_another_exception(self):
+        with self.assertRaises(KeyError), kv.lock("hide", ttl=HOUR, raise_if_lost=True) as lock:
+            revoke(lock)
+            raise KeyError
+
+    def test_a_suspend_is_logged_and_wakes_a_waiter(self):
+        with kvd.Client(NODE, timeout=60).lock("suspend", ttl=HOUR) as lock, ThreadPoolExecutor() as pool:
+            self.assertIsInstance(lock.lost, threading.Event)
+            waiter = pool.submit(lock.lost.wait)
+            with self.assertLogs("kvd") as logs, suspended(HOUR):
+                asyncio.run(until(lambda: logs.output and waiter.done()))
+        self.assertEqual(lock.lost_reason, "expired")
+
+    def test_a_lock_without_references_stays_held_with_a_warning(self):
+        with self.assertLogs("kvd"):
+            kv.lock("unreferenced", ttl=24 * HOUR)
+        self.assertEqual(state("unreferenced"), (1, 0))
+
+    def test_a_child_writes_through_its_parents_lock_after_a_ttl(self):
+        with kv.lock("parent", ttl=HOUR) as lock:
+            if (child := os.fork()) == 0:
+                try:
+                    with suspended(HOUR):
+                        lock.put("child", "wrote")
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)
+        self.assertEqual(kv.get("child"), "wrote")
+
+    def test_a_fence_works_within_nested_kvctl_locks(self):
+        code = "import kvd; kvd.Client(timeout=60).fence().update('nested', lambda _: 'yes')"
+        subprocess.run([*"kvctl lock a:1 -- kvctl sem b 2 --".split(), sys.executable, "-Bc", code], check=True)
+        self.assertEqual(kv.get("nested"), "yes")
+        self.assertRaises(ValueError, kv.fence)
+        self.assertRaises(ValueError, kv.fence, "a", None)
+
+    def test_update_keeps_a_lease_and_deletes_with_none(self):
+        with kv.lock("{u}", ttl=HOUR) as lock:
+            lock.put("{u}a", "1", leased=True)
+            self.assertEqual(lock.update("{u}a", lambda old: old + "2"), "12")
+            self.assertTrue(kv.get_item("{u}a").leased)
+            self.assertEqual(kv.update_many(["{u}a", "{u}b"], lambda old: old[::-1]), [None, "12"])
+            self.assertEqual([item.key for item in kv.range("{u}")], ["{u}b"])
+
+    def test_call_encodes_bytes_and_keeps_a_null_condition(self):
+        kv.call("kv.put", {"key": "raw", "value": b"\xff"})
+        self.assertRaises(kvd.NotApplied, kv.call, "kv.put", {"key": "raw", "value": "", "if_rev": None})
+        self.assertEqual(kv.get_item("raw").data, b"\xff")
+
+    def test_responses_of_proxies_are_read_and_others_fail_over(self):
+        body, ok = b'{"at":{},"found":true,"rev":1,"value":"proxy"}', b"HTTP/1.1 200 OK\r\n"
+        chunks = b"".join(b"%x;x\r\n%s\r\n" % (len(part), part) for part in (body[:20], body[20:], b""))
+        for response, value in ((ok + b"Transfer-Encoding: chunked\r\n\r\n" + chunks, "proxy"),
+                                (ok + b"\r\n" + body, "proxy"),
+                                (ok + b"Content-Length: 99\r\n\r\n" + body, None),
+                                (ok + b'\r\n{"status":"up"}', None),
+                                (b'HTTP/1.1 503 No\r\n\r\n{"error":1,"message":2,"outcome":3}', None),
+                                (b"SSH-2.0\r\n\r\n", None)):
+            with self.subTest(response), fake_node(response) as fake:
+                self.assertEqual(kvd.Client([fake, NODE], ordered=True, timeout=60).get("missing"), value)
+
+    def test_an_asyncio_client_outlives_its_loop_whose_end_releases_locks(self):
+        async def hold():
+            async with client.lock("exit", ttl=HOUR):
+                await asyncio.Event().wait()
+
+        async def main():
+            tasks.extend(asyncio.create_task(hold()) for _ in range(3))
+            await until(lambda: state("exit") == (1, 2))
+
+        client, tasks = kvd.aio.Client(NODE, timeout=60), []
+        for _ in range(2):
+            with mock.patch("kvd._lock.LEAVE_SECONDS", 60):
+                asyncio.run(main())
+            self.assertEqual(state("exit"), (0, 0))
+
+
+class Asyncio(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.kv = await self.enterAsyncContext(kvd.aio.Client(NODE, timeout=120))
+
+    async def cancel_lock_at(self, point, is_contended, is_late, is_repeated):
+        """Returns False if a wait, a write and a release have no such suspension."""
+        name, cancels = f"cancel/{point}/{is_contended}/{is_late}/{is_repeated}", []
+        rival = kv.lock(name, ttl=HOUR) if is_contended else None
+
+        async def work():
+            async with kvd.aio.Client(NODE, timeout=60) as client, client.lock(name, ttl=HOUR) as lock:
+                await lock.put(name, "1")
+                await client.close()  # The release must connect again.
+
+        def on_suspend(n):
+            if n == point and is_late:
+                time.sleep(0.02)  # The response is probably unread in the socket.
+            if n == point or (n > point and is_repeated):
+                cancels.append(task.cancel())
+            elif rival and 3 <= n < point:  # After three polls in the queue.
+                rival.release()
+
+        async def main():
+            await stepped(work(), on_suspend)
+
+        task = asyncio.create_task(main())
+        await asyncio.wait([task])
+        self.assertTrue(task.cancelled() if cancels else task.result() is None, name)
+        await until(lambda: len(asyncio.all_tasks()) == 1)
+        self.assertEqual(state(name), (int(bool(rival and not rival.lost.is_set())), 0), name)
+        if rival:
+            rival.release()
+        return bool(cancels)
+
+    @mock.patch("kvd._lock.POLL_SECONDS", 0.03)
+    async def test_a_cancellation_at_any_await_leaves_no_lock_place_or_task(self):
+        for options in itertools.product((False, True), repeat=3):
+            point = 0
+            while await self.cancel_lock_at(point, *options):
+                point += 1
+            self.assertGreaterEqual(point, 5)
+
+    async def test_a_lock_without_references_is_released(self):
+        with self.assertLogs("kvd"):
+            await asyncio.create_task(self.kv.lock("dropped", ttl=HOUR))
+            gc.collect()
+            await until(lambda: state("dropped") == (0, 0))
+
+    async def test_a_lost_lock_raises_at_the_end_of_its_block(self):
+        with self.assertRaises(kvd.Fenced):
+            async with self.kv.lock("blocked", ttl=HOUR, raise_if_lost=True) as lock:
+                self.assertFalse(await lock.lost.wait(0.001))
+                with suspended(HOUR):
+                    self.assertTrue(await lock.lost.wait())
+        self.assertEqual(lock.lost_reason, "expired")
+
+    async def test_1000_watches_need_no_threads_and_end_with_the_client(self):
+        async def consume(watch):
+            async for event in watch:
+                seen.append(event.key)
+
+        seen, keys = [], [f"many/{i:03}" for i in range(1000)]
+        threads, files = threading.active_count(), len(os.listdir("/proc/self/fd"))
+        watches = await asyncio.gather(*map(self.kv.watch, keys))
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 128)  # A burst shares connections.
+        tasks = asyncio.gather(*map(consume, watches))
+        await asyncio.gather(*(self.kv.put(key, "1") for key in keys))
+        await until(lambda: sorted(seen) == keys)
+        self.assertLessEqual(threading.active_count(), threads)
+        await self.kv.close()
+        await tasks
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files)
+
+    async def test_a_cancelled_wait_loses_no_event_and_mixes_no_responses(self):
+        watch = await self.kv.watch("steps")
+        for i in range(20):
+            tasks = [asyncio.create_task(c) for c in (watch.next(), self.kv.get("missing"))]
+            await asyncio.sleep(0)
+            kv.put("steps", str(i))
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            self.assertEqual([await self.kv.get("steps"), (await anext(watch)).value], [str(i)] * 2)
+
+    async def test_short_asyncio_timeouts_leave_a_silent_node(self):
+        with fake_node() as silent:
+            client = kvd.aio.Client([silent, NODE], ordered=True, timeout=240)
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(client.get("missing"), 0.5)
+            await asyncio.wait_for(client.get("missing"), 20)
+
+    async def test_the_requests_of_a_session_take_turns(self):
+        session = self.kv.session()
+        self.assertEqual(await asyncio.gather(*(session.incr("turns") for _ in range(20))), list(range(1, 21)))
+        self.assertEqual(await session.count("turns"), 1)
+
+
+if __name__ == "__main__":
+    faulthandler.dump_traceback_later(240, exit=True)
+    logging.getLogger("kvd").addHandler(logging.NullHandler())
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    unittest.main()
