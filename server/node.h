@@ -269,6 +269,9 @@ struct node {
     struct rollback_detect *rollback_detect; /* cluster/rollback_detect.c */
     struct generations *generations;         /* cluster/generation.c */
     bool is_held; /* It takes no part in Raft until it has a generation. */
+    /* Releases without generations adopt the map with the higher epoch, so a restored
+     * cluster that may have such nodes raises its epoch to this. Otherwise 0. */
+    uint64_t epoch_min;
     struct hash_check *hash_check; /* cluster/hash_check.c */
     struct move_stats move_stats;
     struct diag_collect *diag_collect; /* admin/diagnostics_collect.c; may be NULL */

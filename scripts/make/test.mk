@@ -85,7 +85,7 @@ UNIT_NODES := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.
 UNIT_SLOW := tests/storage/test_crash.c tests/jepsen/test_linear_search.c \
   $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
   $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
-    group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
+    generation generation_model group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
   tests/server/test_move_model%
 UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c tests/client/test_kvctl.c \
   $(patsubst %,tests/server/test_%.c,auth coordinator eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)

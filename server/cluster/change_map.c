@@ -191,7 +191,7 @@ static bool has_same_replicas(const struct map_group *a, const struct map_group 
 
 void change_finish(struct map *m, const struct map *before)
 {
-    m->epoch = before->epoch + 1;
+    m->epoch = KV_MAX(m->epoch, before->epoch + 1);
     if (m->level >= LEVEL_NODES) {
         m->last_node = KV_MAX(m->last_node, before->nodes[before->nodes_count - 1].id);
         m->last_node = KV_MAX(m->last_node, m->nodes[m->nodes_count - 1].id);

@@ -45,6 +45,12 @@ static bool has_other_voters(const struct generation_report *own)
     return own->members_count != 1 || own->members[0].node != own->node;
 }
 
+/* A rescue, which has no starts, raises the epoch by itself. */
+static uint64_t epoch_min_of(const struct generation *g)
+{
+    return g->starts_count > 0 ? g->epoch + RESCUE_STEP : 0;
+}
+
 int generation_new(struct node *n, struct generations **out)
 {
     struct generations *s = kv_mem_zalloc(sizeof *s);
@@ -83,6 +89,7 @@ int generation_new(struct node *n, struct generations **out)
         own->state = n->is_held ? GENERATION_COPIED : GENERATION_RUNNING;
     }
     s->log_ms = n->now_ms + GENERATION_WAIT_MS;
+    n->epoch_min = epoch_min_of(&own->generation);
     *out = s;
     return 0;
 }
@@ -149,6 +156,7 @@ static void next_use(struct node *n)
     bool is_founder = has_compared(n, &s->next->generation);
 
     *g = s->next->generation;
+    n->epoch_min = epoch_min_of(g);
     s->own.state = s->next->state;
     s->own.ticket = s->next->ticket;
     kv_mem_free(s->next);

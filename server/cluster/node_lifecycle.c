@@ -3,6 +3,7 @@
 #include "server/cluster/node_lifecycle.h"
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "server/cluster/change.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
@@ -35,8 +36,14 @@ static bool has_address_change(const struct node *n)
     return false;
 }
 
+static bool must_raise_epoch(const struct node *n)
+{
+    return n->map.epoch < n->epoch_min && n->map.level >= LEVEL_MEMBERS &&
+           n->map.level < LEVEL_PROGRESS;
+}
+
 /* Returns true if this node leads `meta` and may have to change a node's state, store
- * an address or raise the replication factor. */
+ * an address, or raise the replication factor or the epoch. */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
@@ -50,7 +57,7 @@ static bool is_waiting(const struct node *n)
         holders += map_node_holds(&n->map.nodes[i]);
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
-    return waiting || has_address_change(n);
+    return waiting || must_raise_epoch(n) || has_address_change(n);
 }
 
 /* Returns true if all groups match the map, and so do not need the leaving nodes. */
@@ -101,6 +108,10 @@ static bool next_make(const struct node *n, struct map *m)
     bool is_healing = false;
     uint32_t missed;
 
+    if (must_raise_epoch(n)) {
+        m->epoch = n->epoch_min;
+        return true;
+    }
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         const struct map_node *node = &n->map.nodes[i];
         const struct peer_hello *hello =

@@ -12,6 +12,7 @@
  * map alone, and their own maps are ignored until their link is up. */
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/generation.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
@@ -70,6 +71,12 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
     if (is_supported && !is_blank) {
         report_send(n, l, h->from, PEERS_FLAG_ASK);
         return true;
+    }
+    /* A blank node that the map does not admit gets the usual refusal and advice. */
+    if (n->is_held && is_blank &&
+        bootstrap_met(n, h->from, h->incarnation) != BOOTSTRAP_KNOWN) {
+        report_derive(n, h, GENERATION_BLANK);
+        return false;
     }
     if (n->is_held) {
         if (hello->level_max >= n->map.level) {

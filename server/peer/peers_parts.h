@@ -84,7 +84,7 @@ enum {
     X(REFUSAL_CUT,                                                                     \
       "the rejected node's certificate was revoked; run: kvctl cert node")             \
     X(REFUSAL_GENERATION,                                                              \
-      "a restore or rescue has left out one of the two nodes; replace its disk")
+      "a restore or rescue has left out one of the two nodes; see docs/recovery.md")
 
 enum peers_refusal {
 #define PEERS_REFUSAL_ENUM(name, text) name,

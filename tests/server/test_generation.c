@@ -304,6 +304,20 @@ static void trusted_nodes_continue_without_a_member(void **state)
     cluster_free();
 }
 
+static void an_empty_member_learns_why_it_waits(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    stop("3");
+    net_wipe(net, 3);
+    restore("12", true);
+    start("123");
+    assert_waits(1, "waits for node 3");
+    assert_waits(3, "kvctl node replace 3");
+    cluster_free();
+}
+
 /* Also from the generation before the current one. */
 static void one_restored_node_catches_up(void **state)
 {
@@ -386,10 +400,13 @@ static void releases_without_generations_are_judged_by_the_map(void **state)
     restart_at_level("123", LEVEL_PROGRESS);
     marks(false, "old");
     assert_int_equal(net->nodes[1].node->map.nodes_count, 3);
+    net_run_ms(net, 5000);
+    assert_false(net->nodes[4].up);
 
-    stop("4");
+    restart_at_level("34", LEVEL_PROGRESS - 1); /* A downgrade. */
+    assert_false(net->nodes[4].up);
+    assert_int_equal(net->nodes[3].node->map.nodes_count, 3);
     net_wipe(net, 4);
-    restart_at_level("3", LEVEL_PROGRESS - 1); /* A downgrade. */
     add("4");
     restart_at_level("34", LEVEL_PROGRESS);
     stop("2");
@@ -616,6 +633,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(copies_that_would_mix_two_maps_do_not_start),
         cmocka_unit_test(a_member_that_was_not_restored_is_named),
         cmocka_unit_test(trusted_nodes_continue_without_a_member),
+        cmocka_unit_test(an_empty_member_learns_why_it_waits),
         cmocka_unit_test(one_restored_node_catches_up),
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
         cmocka_unit_test(a_full_disk_only_delays_the_generation),
