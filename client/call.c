@@ -15,13 +15,14 @@
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
-    TRY_PART = 3,       /* A call waits a third of its deadline for one node, */
-    TRY_MIN_MS = 100,   /* but not less than this. */
-    READ_MOVES_MAX = 1, /* What is slow everywhere gets the rest of the time. */
-    WRITE_MOVES_MAX = 2,
-    CONN_IDLE_MS = 1000,    /* After that a connection may be dead without knowing. */
-    OUTDATED_MS = 10,       /* The old leader may have answered already. */
-    SERVER_SLACK_PART = 20, /* The server's deadline comes so much before ours. */
+    TRY_PART = 3,            /* A call waits a third of its deadline for one node, */
+    TRY_MIN_MS = 100,        /* but not less than this. */
+    READ_MOVES_MAX = 1,      /* What is slow everywhere gets the rest of the time. */
+    WRITE_MOVES_MAX = 2,     /* Also for gets and keepalives, which are never slow. */
+    CONNECTING_POLL_MS = 10, /* While a call waits for any connection to open. */
+    CONN_IDLE_MS = 1000,     /* After that a connection may be dead without knowing. */
+    OUTDATED_MS = 10,        /* The old leader may have answered already. */
+    SERVER_SLACK_PART = 20,  /* The server's deadline comes so much before ours. */
 };
 
 /* ---- the heap ---- */
@@ -381,6 +382,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
             kv_route_turn(c, call->last); /* It may be cut off from the others. */
+            (void)kv_health_reconnect(call, try_ms(call));
         }
         (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
                        (const char *)reply->error_detail.data);
@@ -438,6 +440,11 @@ static bool may_move(const struct kv_call *call)
     if (call->phase == CALL_QUEUED) {
         return true;
     }
+    if (call->moves == READ_MOVES_MAX && call->client->conns_count > 2 &&
+        !call->is_write && call->request.options.wait_ms == 0) {
+        return call->request.method == RPC_KV_GET ||
+               call->request.method == RPC_LOCK_KEEPALIVE;
+    }
     return call->is_write ? call->is_repeatable && call->moves < WRITE_MOVES_MAX
                           : call->moves < READ_MOVES_MAX;
 }
@@ -454,7 +461,8 @@ void kv_call_sent(struct kv_call *call)
     call->move_at = call->deadline_at;
     call->hedge_at = kv_hedge_at(call);
     if (may_move(call) && (kv_route_has_choice(c) ||
-                           call->sent_at - call->conn->heard_at >= CONN_IDLE_MS)) {
+                           call->sent_at - call->conn->heard_at >= CONN_IDLE_MS ||
+                           kv_route_is_balanced(call->conn))) {
         call->move_at = call->sent_at + try_ms(call);
     }
     if (call->hedge_at >= call->move_at) {
@@ -537,15 +545,30 @@ static void call_follow_leader(struct kv_call *call)
                    "the group has a new leader");
 }
 
-/* A call is still unsent. It leaves a node that neither reads nor sends; a connection
- * that is not open yet has its own timer. */
+/* The call cannot wait until connect_ms has passed. It connects to the other nodes too,
+ * and takes the first connection that opens. */
+static void call_race_connections(struct kv_call *call, uint64_t now)
+{
+    call->hint = kv_route_other(call->client, call);
+    if (call->hint == NULL) {
+        wake_set(call, now + CONNECTING_POLL_MS);
+        return;
+    }
+    kv_call_detach(call);
+    call_dispatch(call);
+}
+
+/* A call is still unsent. It leaves a node that neither reads nor sends. */
 static void call_check_queue(struct kv_call *call, uint64_t now)
 {
     struct kv_conn *conn = call->conn;
     const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
+    bool may_leave = may_move(call) && kv_route_has_choice(call->client);
 
-    if (conn->state != CONN_OPEN || !socket->is_writing || !may_move(call) ||
-        !kv_route_has_choice(call->client)) {
+    if (may_leave && conn->state != CONN_OPEN && socket->state != CONN_PACED &&
+        call->hook == NULL && try_ms(call) < call->client->options.connect_ms) {
+        call_race_connections(call, now);
+    } else if (!may_leave || conn->state != CONN_OPEN || !socket->is_writing) {
         wake_set(call, now + try_ms(call));
     } else if (now < socket->heard_at + try_ms(call)) {
         wake_set(call, socket->heard_at + try_ms(call));
@@ -564,7 +587,17 @@ static void call_try_elsewhere(struct kv_call *call)
 {
     struct kv_conn *conn = call->conn;
     bool is_silent = conn->heard_at <= call->sent_at;
+    /* A silent connection closes after its last call, which may be a long wait. */
+    bool stays_open =
+        !is_silent || (conn->calls_count > 1 && call->client->endpoints_count == 1);
 
+    if (stays_open && call->request.options.wait_ms == 0 &&
+        kv_health_reconnect(call, try_ms(call))) {
+        call->moves++;
+        kv_health_silence(call);
+        wake_set(call, call->deadline_at); /* It is retried when the socket breaks. */
+        return;
+    }
     if (!is_silent && (!call->is_write || !kv_route_has_choice(call->client))) {
         wake_set(call, call->deadline_at);
         return;

@@ -191,6 +191,9 @@ struct kv_health {
     bool lacks_others;            /* Calls that need other nodes fail there. */
     enum kv_endpoint_state state; /* As of changed_at. */
     uint64_t changed_at;
+    /* When the latest successful call was sent, and the first failed call after it (or
+     * 0). Only calls that need other nodes count. */
+    uint64_t served_at, failing_at;
     uint64_t calls, failures;
     struct kv_latency latency;
     char why[CLIENT_CAUSE_MAX]; /* Of the last failure. */
@@ -249,7 +252,8 @@ struct kv_conn {
     uv_connect_t connect;
     struct sockaddr_storage addrs[CONN_ADDRS_MAX];
     uint32_t addrs_count;
-    uint32_t addr_next; /* The next one to try. */
+    uint32_t addr_next;  /* The next one to try. */
+    uint32_t addr_after; /* The address after the one that is connected. */
 
     uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
     uint64_t asked_at;   /* For a sign of life, for its watches. */
@@ -507,6 +511,11 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply);
 void kv_health_silence(const struct kv_call *call);
 
+/* Notes that call->last responds, but has not served the call. If it has served no call
+ * for `patience_ms`, and its address may lead to another node, breaks the connection in
+ * the next loop iteration and returns true. */
+bool kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms);
+
 /* Would a success of this call close the node's breaker? */
 bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn);
 
@@ -562,6 +571,9 @@ bool kv_conn_has_room(const struct kv_conn *conn, size_t bytes);
 
 /* Closes the connection when no call is on it: after a silence, or retired. */
 void kv_conn_settle(struct kv_conn *conn);
+
+/* Breaks an open connection's socket, even a shared one, in the next loop iteration. */
+void kv_conn_abandon(struct kv_conn *conn);
 
 /* Its node fell silent: what was not sent yet goes to another one. */
 void kv_conn_empty(struct kv_conn *conn);
@@ -662,6 +674,10 @@ bool kv_route_reach(struct kv_conn *conn);
 
 /* There is more than one connection to choose from. */
 bool kv_route_has_choice(const struct kv_client *c);
+
+/* A new connection to this endpoint may reach another node: its name has several
+ * addresses, or it may be a load balancer. */
+bool kv_route_is_balanced(const struct kv_conn *conn);
 
 /* Learns from a reply: who leads, which epoch there is. */
 void kv_route_learn(struct kv_client *c, const struct kv_call *call,

@@ -119,6 +119,7 @@ static void tcp_close(struct kv_conn *conn)
 {
     conn->is_left = false;
     conn->lacks_under = false;
+    conn->health.failing_at = 0;
     if (conn->via != NULL) {
         kv_share_leave(conn);
         return;
@@ -159,6 +160,7 @@ void kv_conn_settle(struct kv_conn *conn)
         kv_client_log(conn->client, KV_LOG_DEBUG, "closing %s: %s", conn->name,
                       conn->is_suspect ? "the node stopped responding"
                                        : "the node is not in the cluster map");
+        conn->addr_next = conn->addr_after;
         tcp_close(conn);
     }
 }
@@ -208,6 +210,14 @@ static void conn_fail_soon(struct kv_conn *conn, int error, int uv_error,
     (void)snprintf(conn->cause, sizeof conn->cause, "%s: %s", what,
                    uv_strerror(uv_error));
     timer_start(conn, 0);
+}
+
+void kv_conn_abandon(struct kv_conn *conn)
+{
+    struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
+
+    socket->addr_next = socket->addr_after;
+    conn_fail_soon(socket, KV_ECLOSED, UV_ETIMEDOUT, "the node serves no requests");
 }
 
 /* Hands every call of a ring to kv_call_failed(). Callbacks may do what they want

@@ -12,6 +12,10 @@
 
 #include "rpc/method.h"
 
+enum {
+    RECONNECT_AFTER_MIN_MS = 1000, /* A short deadline must not break other calls. */
+};
+
 static bool is_sample(const struct kv_call *call)
 {
     enum rpc_kind kind = rpc_method_kind(call->request.method);
@@ -24,6 +28,34 @@ static bool needs_others(const struct kv_call *call)
 {
     return call->request.options.level == RPC_LINEARIZABLE ||
            call->request.options.level == RPC_QUORUM;
+}
+
+/* A success of this call shows that the node reaches a leader. */
+static bool proves_service(const struct kv_call *call)
+{
+    return needs_others(call) &&
+           (is_sample(call) || rpc_method_kind(call->request.method) == RPC_KIND_LOCK);
+}
+
+bool kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms)
+{
+    struct kv_conn *conn = call->last;
+    struct kv_health *h = &conn->health;
+
+    if (!proves_service(call) || call->sent_at < h->served_at ||
+        conn->state != CONN_OPEN || call->client->options.retries == 0 ||
+        !kv_route_is_balanced(conn)) {
+        return false;
+    }
+    if (h->failing_at == 0) {
+        h->failing_at = call->sent_at;
+    }
+    if (kv_client_now(call->client) - h->failing_at <
+        KV_MAX(patience_ms, RECONNECT_AFTER_MIN_MS)) {
+        return false;
+    }
+    kv_conn_abandon(conn);
+    return true;
 }
 
 bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn)
@@ -91,6 +123,10 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_health *h = &call->last->health;
 
+    if (reply->error == 0 && proves_service(call)) {
+        h->served_at = KV_MAX(h->served_at, call->sent_at);
+        h->failing_at = 0;
+    }
     if (!is_sample(call)) {
         return;
     }

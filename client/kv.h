@@ -1142,8 +1142,8 @@ struct kv_result {
     /* For kv_status() and kv_map(); otherwise NULL. */
     const struct kv_cluster *cluster;
     /* An earlier attempt applied the write, and this is its stored result. A
-     * transaction then has no `results`, a getset has no previous value, and a failed
-     * cas has a value only if that value is still current. */
+     * transaction then has `results` only from feature level 16 and up to 4 KiB, a
+     * getset has no previous value, and a failed cas has a value only if that value is still current. */
     bool repeated;
     uint32_t sendings;           /* How many times the request was sent; may be 0. */
     const char *endpoint;        /* The "host:port" contacted last, or "". */

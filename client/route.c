@@ -373,6 +373,22 @@ bool kv_route_has_choice(const struct kv_client *c)
     return candidates_count(c) > 1;
 }
 
+bool kv_route_is_balanced(const struct kv_conn *conn)
+{
+    const struct kv_client *c = conn->client;
+    const struct map *map = c->route.map;
+    const struct map_node *node = map != NULL ? map_node_find(map, conn->node) : NULL;
+
+    /* With KV_ROUTE_ENDPOINTS there is no map, and an address stands for one node. */
+    if (node == NULL) {
+        return conn->is_endpoint &&
+               (c->options.routing == KV_ROUTE_LEADER || conn->addrs_count > 1);
+    }
+    return conn->is_endpoint && map->nodes_count > 1 &&
+           (strcmp(node->host, conn->host) != 0 ||
+            strtoul(conn->port, NULL, 10) != node->client_port);
+}
+
 /* A call may wait there for the connection. */
 static bool may_queue(const struct kv_conn *conn)
 {

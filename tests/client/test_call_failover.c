@@ -140,13 +140,73 @@ static void read_fails_over_once_after_a_third_of_its_deadline(void **state)
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        client_make(ALL, rows[i].deadline_ms);
+        client_make(TWO, rows[i].deadline_ms);
         get();
         EXPECT(GET(1));
         AFTER(rows[i].after_ms, GET(2));
         assert_null(fx.nodes[1].tcp);
         AFTER(rows[i].deadline_ms - rows[i].after_ms, rows[i].end);
     }
+}
+
+static void a_get_reaches_the_third_node(void **state)
+{
+    (void)state;
+    client_make(ALL, 900);
+    all_open();
+    get();
+    EXPECT(GET(1));
+    AFTER(300, GET(2));
+    AFTER(300, GET(3));
+    AFTER(300, SILENT(900, NODE3));
+}
+
+static void a_short_call_takes_the_first_connection(void **state)
+{
+    (void)state;
+    client_make(ALL, 600);
+    fx.nodes[1].connect_result = FX_HANGS;
+    fx.nodes[2].connect_result = FX_HANGS;
+    put();
+    AFTER(210, PUT(3));
+}
+
+/* Leaves a get in flight at the only endpoint, which the map does not list. */
+static void balanced_get(void)
+{
+    struct kv_options options = fx_options(NODE3);
+
+    options.deadline_ms = 6000;
+    options.routing = KV_ROUTE_LEADER;
+    fx_new_client(&options);
+    fx.nodes[1].connect_result = FX_HANGS;
+    fx.nodes[2].connect_result = FX_HANGS;
+    kv_route_refresh(fx.client);
+    fx_clear_trace();
+    fx_reply_map(3, 2, "12");
+    get();
+    fx_clear_trace();
+    fx_advance(1);
+}
+
+static void reconnects_to_a_balancer_whose_node_serves_nothing(void **state)
+{
+    (void)state;
+    balanced_get();
+    send_heartbeat(3);
+    AFTER(1999, "3< cluster.map\n" GET(3));
+}
+
+static void keeps_a_balancer_whose_node_serves_other_calls(void **state)
+{
+    (void)state;
+    balanced_get();
+    (void)fx_pop_request(3);
+    put();
+    EXPECT(PUT(3));
+    fx_reply_put(3);
+    fx_clear_trace();
+    AFTER(5999, SILENT(6000, NODE3));
 }
 
 static void live_node_keeps_reads_but_not_writes(void **state)
@@ -578,6 +638,10 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(only_silence_until_the_deadline_closes_a_connection),
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
         WITH_FAKE_UV(read_fails_over_once_after_a_third_of_its_deadline),
+        WITH_FAKE_UV(a_get_reaches_the_third_node),
+        WITH_FAKE_UV(a_short_call_takes_the_first_connection),
+        WITH_FAKE_UV(reconnects_to_a_balancer_whose_node_serves_nothing),
+        WITH_FAKE_UV(keeps_a_balancer_whose_node_serves_other_calls),
         WITH_FAKE_UV(live_node_keeps_reads_but_not_writes),
         WITH_FAKE_UV(reconnects_to_the_only_node_after_an_idle_second),
         WITH_FAKE_UV(unsent_requests_fail_over_too),
