@@ -1,5 +1,6 @@
 #!/bin/bash
-# tests/e2e/296_old_packages.sh - the latest release's Python and Go clients pass its scenarios on current nodes.
+# tests/e2e/296_old_packages.sh - the latest release's Python and Go clients pass its scenarios on current nodes,
+# and the programs of its manuals run unchanged with the current packages.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"
@@ -9,13 +10,45 @@ clients_need_tools
 KV_TEST_RELEASES='' released_or_skip
 old=$(dirname "${release_bin[${releases[0]}]}")
 scenarios=$old/tests/clients
-plan $((2 + 2 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
+plan $((12 + 2 * $(grep -c '^= ' "$scenarios/scenarios.txt")))
 
 ok "the release's Go program builds with its package" go_driver "$scenarios" "$old" "$work/old" || done_testing
 ok "and with the current one" go_driver "$scenarios" "$checkout" "$work/new" || done_testing
 NGROUPS=3 must up 3
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
-scenarios_run "$scenarios" "go=exec $work/old/driver" \
+
+manuals=$old
+must python_install
+ok "the release's example programs build with the current packages" programs_build tour election register cache
+is "its README's example runs" 8 in_subshell program py example
+has_value() { [ "$(kvctl get "$1")" = "$2" ]; }
+elects() {
+  (program "$1" election a) &
+  within 10 has_value job/owner a && kill $! || return
+  (program "$1" election b) &
+  within 20 has_value job/owner b && kill $!
+}
+registers() {
+  (program "$1" register "$1:80") &
+  within 10 kvctl get "{web}$1:80" && kill $! && within 20 fits 1 '*' kvctl get "{web}$1:80"
+}
+caches() {
+  (program "$1" cache) > "$work/cache.$1" &
+  kvctl put price/a 3 && within 10 grep -x '1 prices, total 3' "$work/cache.$1" &&
+    kvctl put price/b 4 && within 10 grep -x '2 prices, total 7' "$work/cache.$1" && kill $!
+}
+for l in python go; do
+  must kvctl del --range '' ''
+  is "$l: its tour prints what its manual shows" "$(shown $l)" in_subshell program $l tour
+  ok "$l: its election passes to a successor" elects $l
+  ok "$l: its registration lasts as long as the process" registers $l
+  ok "$l: its cache follows the keys" caches $l
+done
+
+# From feature level 16, a retried transaction has its results.
+cp -R "$scenarios" "$work/scenarios"
+sed -i 's/-> true lost$/-> true 20 30/' "$work/scenarios/scenarios.txt"
+scenarios_run "$work/scenarios" "go=exec $work/old/driver" \
   "py=PYTHONPATH=$old/client/python exec $python -B $scenarios/driver.py"
 done_testing

@@ -6,7 +6,7 @@
 
 clients_need_tools
 scenarios=$PWD/tests/clients
-plan $((10 + 2 * $(cat "$scenarios"/*.txt | grep -c '^= ')))
+plan $((11 + 3 * $(cat "$scenarios"/{scenarios,secure}.txt | grep -c '^= ')))
 
 from_git() {
   mkdir -p "$work/repository/client" && cp -RL client/python "$work/repository/client/" &&
@@ -15,22 +15,23 @@ from_git() {
     pip_install "$work/from-git" "git+file://$work/repository#subdirectory=client/python" &&
     diff -r -x __pycache__ "$work/site/kvd" "$work/from-git/kvd"
 }
-in_subshell() ("$@")
 ok "the Python package installs from its wheel" python_install || done_testing
 ok "and from a git URL" from_git
 ok "a Go program outside the checkout builds" go_driver "$scenarios" "$checkout" "$work/driver" || done_testing
 ok "the manuals' programs build" programs_build tour
-drivers=("py=exec $python $scenarios/driver.py" "go=GORACE=halt_on_error=1 exec $work/driver/driver")
+drivers=("py=exec $python $scenarios/driver.py" "aio=exec $python $scenarios/driver.py aio"
+  "go=GORACE=halt_on_error=1 exec $work/driver/driver")
 
 NGROUPS=3 must up 3
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
-shown() { sed -n '/^```text$/,/^```$/{/^```/!p}' "docs/$1.md"; }
 is "the Python tour prints what the manual shows" "$(shown python)" in_subshell program py tour
 must kvctl del --range '' ''
 is "the Go tour prints what the manual shows" "$(shown go)" in_subshell program go tour
 is "README's Python example runs" 8 in_subshell program py example
 ok "the Python client works after fork()" "$python" "$scenarios/fork.py"
+go_tests() (cd "$checkout/client/go" && go vet . && KV_TEST_ENDPOINTS=$KVCTL_ENDPOINTS go test -count=1 ${KV_TEST_LONG:+-race} .)
+ok "the Go package passes its own tests" go_tests
 ok "the package has type annotations" test -f "$work/site/kvd/py.typed"
 
 scenarios_run "$scenarios" "${drivers[@]}"
@@ -40,7 +41,11 @@ unset KVCTL_ENDPOINTS
 SECURE=1 NGROUPS=1 must up 1
 ok "the cluster's certificates pass the strict checks of Python 3.13" \
   openssl verify -x509_strict -CAfile "$CLUSTER_DIR/tls/ca.crt" "$CLUSTER_DIR/tls/node1/tls.crt"
-run_clients env ALL="127.0.0.1:$(client_port 1)" CA="$CLUSTER_DIR/tls/ca.crt" \
-  SECRET="$(ctl user add ann all:shop/ | grep -o -m 1 'kvd_[A-Za-z0-9]*')" \
+ctl user add ann all:shop/ > "$work/added" 2>&1
+secret=$(grep -o -m 1 'kvd_[A-Za-z0-9]*' "$work/added")
+url=$(grep -o -m 1 "kvds://[^' ]*" "$work/added")
+must kvctl login "$url" --secret-file <(echo "$secret")
+run_clients env ALL="127.0.0.1:$(client_port 1)" CA="$CLUSTER_DIR/tls/ca.crt" SECRET="$secret" \
+  PRINTED="${url/@/:$secret@}" CONTEXT="$(basename "$XDG_CONFIG_HOME"/kvctl/*/)" \
   "$python" "$scenarios/run.py" "$scenarios/secure.txt" "${drivers[@]}"
 done_testing

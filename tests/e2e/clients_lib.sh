@@ -47,19 +47,24 @@ signal.pause()' "$(client_port 8)" > "$work/silent" &
 }
 
 # Saves each block of the manuals under the name in its first line. Go programs get the
-# module that docs/go.md sets up, and are built into $programs/bin.
+# module that docs/go.md sets up, and are built into $programs/bin. $manuals may name another tree.
 programs_build() {
   local file
   mkdir -p "$programs/bin"
   awk -v dir="$programs" '
     /^```/ { file = ""; first = FNR + 1; next }
     FNR == first && /^(#|\/\/) [a-z]+\.(py|go|sh)$/ { file = dir "/" $2; next }
-    file { print > file }' docs/python.md docs/go.md README.md
+    file { print > file }' "${manuals:-.}"/{docs/python.md,docs/go.md,README.md}
   (cd "$programs" && KVD=$checkout sh -e module.sh) || return
   for file; do
     (cd "$programs" && go build -o "bin/$file" connect.go "$file.go") || return
   done
 }
+
+# shown python|go: what the manual shows as the output of its tour.
+shown() { sed -n '/^```text$/,/^```$/{/^```/!p}' "${manuals:-.}/docs/$1.md"; }
+
+in_subshell() ("$@")
 
 # program LANGUAGE NAME ARG...: becomes the program; run it in a subshell.
 program() {

@@ -192,11 +192,6 @@ class Proxy:
         """Gives the faults to the next healthy links that get a connection or a request."""
         self.planned[event] += faults
 
-    def used(self, fault):
-        """Gives the fault to the links that have had a request."""
-        assert any(link.requests for link in self.links)
-        self.fault(fault, *(n for n, link in enumerate(self.links, 1) if link.requests))
-
     def cut(self):
         for link in self.links:
             shut(*link.connections)
