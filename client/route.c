@@ -405,6 +405,12 @@ static void others_wake(struct kv_client *c)
     }
 }
 
+/* Consecutive failures, including the silence for which the connection was closed. */
+static uint32_t failures_count(const struct kv_conn *conn)
+{
+    return conn->failures + conn->is_suspect;
+}
+
 /* The choice as if there were no breakers. */
 static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t now,
                             uint64_t *out_wait_ms)
@@ -414,7 +420,7 @@ static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t 
     struct kv_conn *conn = leader_conn(c, call);
 
     if (conn != NULL && conn != call->avoid && is_usable(conn, now)) {
-        if (may_queue(conn)) {
+        if (may_queue(conn) && !conn->is_suspect) {
             return conn;
         }
         kv_conn_wake(conn); /* Meanwhile another node forwards. */
@@ -430,7 +436,7 @@ static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t 
         } else if (conn != call->avoid && conn->state == CONN_OPEN) {
             return conn;
         } else if (conn != call->avoid &&
-                   (idle == NULL || conn->failures < idle->failures)) {
+                   (idle == NULL || failures_count(conn) < failures_count(idle))) {
             idle = conn; /* Two that hang must not hide the others. */
         }
     }

@@ -153,7 +153,6 @@ static void a_get_reaches_the_third_node(void **state)
 {
     (void)state;
     client_make(ALL, 900);
-    all_open();
     get();
     EXPECT(GET(1));
     AFTER(300, GET(2));
