@@ -354,7 +354,7 @@ int main(void)
     char line[LINE_BYTES];
     uv_poll_t input;
 
-    (void)signal(SIGPIPE, SIG_IGN);
+    (void)sigaction(SIGPIPE, &(struct sigaction){.sa_handler = SIG_IGN}, NULL);
     (void)uv_timer_init(uv_default_loop(), &g.timer);
     if (uv_poll_init(uv_default_loop(), &input, 0) != 0) {
         return 2;
