@@ -21,9 +21,11 @@
 #define OBJECT(required, fields) \
     "{'type':'object','required':[" required "],'properties':{" fields "}}"
 #define WORDS(words) "{'type':'string','enum':[" words "]}"
-#define TUPLE(least, items) \
-    "{'type':'array','minItems':" #least ",'items':false,'prefixItems':[" items "]}"
-#define OPERATION(verb, least, items) TUPLE(least, "{'const':'" verb "'}," items)
+/* Each length is an alternative of its own, because some generators ignore minItems. */
+#define TUPLE(count, items)                                    \
+    "{'type':'array','minItems':" #count ",'maxItems':" #count \
+    ",'items':false,'prefixItems':[" items "]}"
+#define OPERATION(verb, count, items) TUPLE(count, "{'const':'" verb "'}," items)
 
 /* clang-format off */
 static const char head[] =
@@ -45,15 +47,25 @@ static const char *const type_schemas[] = {
     [FIELD_INT] = INT,  [FIELD_BOOL] = BOOL,   [FIELD_LIST] = LIST("{}"),
 };
 
-#define TTL "{'type':['integer','null'],'minimum':0}"
+#define TTL "{'type':['integer','null'],'minimum':1}"
+#define POSITIVE "{'type':'integer','minimum':1}"
+#define LEASE TUPLE(2, BYTES "," UINT)
 #define OPERATIONS LIST("{'anyOf':[" \
     OPERATION("get", 2, BYTES) "," \
-    OPERATION("put", 3, BYTES "," BYTES "," TTL "," BOOL) "," \
+    OPERATION("put", 3, BYTES "," BYTES) "," \
+    OPERATION("put", 4, BYTES "," BYTES "," POSITIVE) "," \
+    OPERATION("put", 4, BYTES "," BYTES "," LEASE) "," \
+    OPERATION("put", 5, BYTES "," BYTES "," TTL "," BOOL) "," \
     OPERATION("del", 2, BYTES) "," \
-    OPERATION("incr", 3, BYTES "," INT "," TTL "," BOOL) "," \
-    OPERATION("range", 3, NULLABLE "," NULLABLE "," UINT) "," \
-    OPERATION("add", 3, BYTES "," BYTES "," UINT) "]," \
+    OPERATION("incr", 3, BYTES "," INT) "," \
+    OPERATION("incr", 4, BYTES "," INT "," POSITIVE) "," \
+    OPERATION("incr", 5, BYTES "," INT "," TTL "," BOOL) "," \
+    OPERATION("range", 3, BYTES "," BYTES) "," \
+    OPERATION("range", 4, BYTES "," BYTES "," POSITIVE) "," \
+    OPERATION("add", 3, BYTES "," BYTES) "," \
+    OPERATION("add", 4, BYTES "," BYTES "," POSITIVE) "]," \
     "'description':'[get, key], [put, key, value, ttl_ms?, keep_ttl?], " \
+    "[put, key, value, [lock, token]], " \
     "[del, key], [incr, key, delta, ttl_ms?, keep_ttl?], " \
     "[range, begin, end, limit?] or [add, prefix, value, ttl_ms?]'}")
 
@@ -63,8 +75,9 @@ static const char *const field_schemas[][2] = {
     {"only", "{'type':'string','enum':['put','del']}"},
     {"trace", "{'type':['boolean','string']}"},
     {"delta", "{'type':'integer','format':'int64','default':1}"},
-    {"fence", TUPLE(2, BYTES "," UINT "," UINT)},
-    {"under", LIST(TUPLE(2, BYTES "," UINT))},
+    {"fence", "{'anyOf':[" LEASE "," TUPLE(3, BYTES "," UINT "," UINT) "]}"},
+    {"lease", LEASE},
+    {"under", LIST(LEASE)},
     {"compare", LIST(TUPLE(4,
         WORDS("'value','number','rev','exists','lock','lease'") "," BYTES ","
         WORDS("'=','!=','<','>','<=','>='")

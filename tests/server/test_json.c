@@ -546,6 +546,71 @@ static void openapi_lists_exactly_the_accepted_methods_and_fields(void **state)
     json_decref(document);
 }
 
+/* Sample arguments of operations, and the text by which a schema admits each. */
+static const char *const samples[][2] = {{"'k'", "{\"$ref\""},
+                                         {"1", "integer"},
+                                         {"null", "null"},
+                                         {"true", "boolean"},
+                                         {"['k',1]", "array"}};
+
+static bool tuple_admits(json_t *tuple, const char *verb, const size_t *picks,
+                         size_t count)
+{
+    json_t *items = json_object_get(tuple, "prefixItems");
+    bool admits =
+        json_array_size(items) == 1 + count &&
+        strcmp(json_string_value(json_object_get(json_array_get(items, 0), "const")),
+               verb) == 0;
+
+    for (size_t i = 0; admits && i < count; i++) {
+        json_t *item = json_array_get(items, 1 + i),
+               *type = json_object_get(item, "type");
+        char text[256] = "";
+
+        (void)json_dumpb(type != NULL ? type : item, text, sizeof text - 1,
+                         JSON_ENCODE_ANY);
+        admits = strstr(text, samples[picks[i]][1]) != NULL;
+    }
+    return admits;
+}
+
+static void openapi_admits_exactly_the_accepted_operations(void **state)
+{
+    static const char *const verbs[] = {"get", "put", "del", "incr", "range", "add"};
+    const size_t base = KV_ARRAY_COUNT(samples), lists = 1 + 5 + 25 + 125 + 625;
+    json_t *document, *tuples = NULL;
+
+    (void)state;
+    buf_reset(&out);
+    openapi_write(&out);
+    document = json_loadb((const char *)out.data, out.len, 0, NULL);
+    assert_int_equal(json_unpack(document, "{s{s{s{s{s{s{s{s{s{s{so}}}}}}}}}}}",
+                                 "paths", "/v1/kv.txn", "post", "requestBody",
+                                 "content", "application/json", "schema", "properties",
+                                 "then", "items", "anyOf", &tuples),
+                     0);
+    for (size_t i = 0; i < lists * KV_ARRAY_COUNT(verbs); i++) {
+        size_t picks[4], count = 0;
+        bool admits = false;
+        char body[128];
+        int len = snprintf(body, 32, "{'then':[['%s'", verbs[i / lists]);
+
+        for (size_t rest = i % lists; rest > 0; rest = (rest - 1) / base) {
+            picks[count] = (rest - 1) % base;
+            len += snprintf(body + len, 16, ",%s", samples[picks[count++]][0]);
+        }
+        (void)snprintf(body + len, 16, "]]}");
+        for (size_t t = 0; t < json_array_size(tuples); t++) {
+            admits |=
+                tuple_admits(json_array_get(tuples, t), verbs[i / lists], picks, count);
+        }
+        if (admits != (post("kv.txn", body) == 0)) {
+            fail_msg("the node and the schema disagree about %s", body);
+        }
+    }
+    json_decref(document);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -563,6 +628,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(only_an_unknown_outcome_has_status_500),
         cmocka_unit_test(a_write_whose_result_does_not_fit_is_unknown),
         cmocka_unit_test(events_of_several_notifications_form_one_list),
+        cmocka_unit_test(openapi_admits_exactly_the_accepted_operations),
         cmocka_unit_test(openapi_lists_exactly_the_accepted_methods_and_fields),
     };
 
