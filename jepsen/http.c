@@ -181,7 +181,8 @@ static bool write_take(json_t *body, struct http_answer *a)
 
     r->deleted = json_is_true(json_object_get(body, "deleted"));
     r->succeeded = json_is_true(json_object_get(body, "succeeded"));
-    if (json_is_array(results) && json_is_true(json_object_get(body, "repeated"))) {
+    if (json_is_array(results) && json_array_size(results) == 0 &&
+        json_is_true(json_object_get(body, "repeated"))) {
         r->error =
             KV_ERR_UNKNOWN; /* A checker needs to know which keys were deleted. */
         r->outcome = KV_UNKNOWN;

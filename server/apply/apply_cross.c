@@ -324,7 +324,6 @@ int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
                  struct apply_result *out)
 {
     struct part p = part_of(c->part);
-    enum rpc_txn_list list;
     struct txn_eval e;
     int rc = 0;
 
@@ -342,10 +341,10 @@ int apply_decide(struct apply *a, const struct command *c, struct arena *keep,
     if ((p.flags & PART_FAILS) == 0) {
         rc = txn_eval_compares(&e, &out->succeeded);
     }
-    list = out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
-    e.sum = p.sums[list - RPC_TXN_THEN];
-    rc = rc != 0 ? rc : apply_txn_list(&e, c, list, out);
-    return rc != 0 || out->code != 0 ? rc : decision_put(a, &p, list);
+    p.list = out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+    e.sum = p.sums[p.list - RPC_TXN_THEN];
+    rc = rc != 0 ? rc : apply_txn_list(&e, c, &p, out);
+    return rc != 0 || out->code != 0 ? rc : decision_put(a, &p, p.list);
 }
 
 int apply_end(struct apply *a, const struct command *c, struct arena *keep,
@@ -364,7 +363,9 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
         txn_eval_init(&e, a, held->part.txn, keep);
         e.number = held->part.rev; /* Sequential keys must match the vote. */
         e.is_decided = true;
-        rc = apply_txn_list(&e, c, p.list, out);
+        p.label = held->part.label;
+        p.txn = held->part.txn;
+        rc = apply_txn_list(&e, c, &p, out);
     }
     if (rc == 0 && (held->part.flags & PART_FIRST) != 0) {
         rc = receipt_resolve(a, &held->part, p.list);

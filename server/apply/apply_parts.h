@@ -34,9 +34,14 @@ KV_MUST_CHECK int apply_move_rescued(struct apply *a, uint64_t rev);
 KV_MUST_CHECK int apply_txn(struct apply *a, const struct command *c,
                             struct arena *keep, struct apply_result *out);
 
-/* Evaluates one list and writes what it does, or sets out->code. */
+/* Adds the stored results, if there are any, to the outcome from a receipt. */
+KV_MUST_CHECK int apply_txn_repeat(struct apply *a, const struct command *c,
+                                   struct arena *keep, struct apply_result *io);
+
+/* Evaluates p->list and writes what it does, or sets out->code. Stores the results if
+ * `p` has a label. */
 KV_MUST_CHECK int apply_txn_list(struct txn_eval *e, const struct command *c,
-                                 enum rpc_txn_list list, struct apply_result *out);
+                                 const struct part *p, struct apply_result *out);
 
 /* ---- server/apply/apply_cross.c; all return as apply_entry() ---- */
 

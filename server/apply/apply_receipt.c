@@ -55,8 +55,9 @@ static bool value_fits(struct kv_bytes value)
 
 bool apply_receipt_until(struct kv_bytes value, uint64_t *out_until_ms)
 {
-    if (!value_fits(value) &&
-        (value.len < RECEIPT_HEAD_BYTES || value.data[0] != RECEIPT_VERSION_RUN)) {
+    if (!value_fits(value) && (value.len < RECEIPT_HEAD_BYTES ||
+                               (value.data[0] != RECEIPT_VERSION_RUN &&
+                                value.data[0] != RECEIPT_VERSION_RECORDS))) {
         return false;
     }
     *out_until_ms = kv_get_u64le(value.data + 1);
@@ -169,6 +170,9 @@ static int repeat(struct apply *a, const struct command *c, const uint8_t *resul
     io->number = (int64_t)kv_get_u64le(result + 26);
     if (c->kind == COMMAND_KV_DELRANGE) {
         return io->code == 0 ? repeat_range(a, c, keep, io) : 0;
+    }
+    if (c->keeps_results && io->code == 0 && keep != NULL) {
+        return apply_txn_repeat(a, c, keep, io);
     }
     if (c->kind == COMMAND_KV_GETSET) {
         io->has_value = (flags & RECEIPT_HAS_VALUE) != 0; /* The value is not kept. */

@@ -24,6 +24,7 @@
  * Every outcome is kept, also those that changed nothing: a cas that did not swap must
  * not swap when a copy of it comes late. Values are not kept, they may have 1 MiB: a
  * repeated cas reads the key again, and tells the value if it is still the same.
+ * The results of a transaction's operations have rows of their own (txn_record.h).
  *
  * A transaction that another group decides has a pending result from its PREPARE to its
  * END, with the PREPARE's revision. Any write that finds a pending result changes
@@ -56,7 +57,9 @@ enum {
     RECEIPT_VALUE_BYTES_MAX = 8 * 1024,
     /* Rows of server/redis/eval/eval_receipt.c: only `until` is where it is here. */
     RECEIPT_VERSION_RUN = 2,
-    RECEIPT_ONCE = 'o', /* The kind of its rows for KVD ONCE. */
+    RECEIPT_VERSION_RECORDS = 3, /* Likewise for the rows of txn_record.c. */
+    RECEIPT_RECORDS = 't',
+    RECEIPT_ONCE = 'o', /* The kind of the rows for KVD ONCE. */
     RECEIPT_LANE = 'l', /* And for a Redis session's latest batch. */
     /* A session's range deletes: their seqs have a floor of their own. */
     RECEIPT_DELRANGES = 'r',

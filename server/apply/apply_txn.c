@@ -5,6 +5,7 @@
 #include "server/apply/apply_binding.h"
 #include "server/apply/apply_parts.h"
 #include "server/apply/txn_eval.h"
+#include "server/apply/txn_record.h"
 
 _Static_assert((int)APPLY_TXN_REPLACED_BYTES_MAX + 2 * (int)KV_REQUEST_BYTES_MAX <=
                    (int)STATE_ENTRY_BYTES_MAX,
@@ -72,10 +73,37 @@ static int write_and_take_back(const struct txn_eval *e, const struct command *c
     return rc;
 }
 
-int apply_txn_list(struct txn_eval *e, const struct command *c, enum rpc_txn_list list,
+/* Evaluates p->list and stores its results. Every replica needs them for that, even if
+ * no client waits or the request's memory runs out. */
+static int evaluate_and_record(struct txn_eval *e, const struct part *p)
+{
+    struct txn_sum sum = e->sum;
+    bool is_asked = e->keep != NULL;
+    int rc = is_asked ? txn_eval_list(e, p->list) : 0;
+    bool uses_scratch = !is_asked || e->is_lost;
+
+    if (rc == 0 && uses_scratch) {
+        e->keep = e->scratch;
+        e->sum = sum;
+        e->replaced_bytes = 0;
+        e->writes_count = 0;
+        rc = txn_eval_list(e, p->list);
+    }
+    if (rc == 0 && e->sum.code == 0) {
+        rc = e->is_lost ? KV_ENOMEM : txn_record_put(e->a, p, e->results);
+    }
+    if (uses_scratch) {
+        e->results = NULL;
+        e->results_count = 0;
+        e->is_lost = is_asked;
+    }
+    return rc;
+}
+
+int apply_txn_list(struct txn_eval *e, const struct command *c, const struct part *p,
                    struct apply_result *out)
 {
-    int rc = txn_eval_list(e, list);
+    int rc = p->label.len > 0 ? evaluate_and_record(e, p) : txn_eval_list(e, p->list);
 
     out->code = e->sum.code;
     out->is_lease_over = out->code == KV_EFENCED;
@@ -94,12 +122,32 @@ int apply_txn_list(struct txn_eval *e, const struct command *c, enum rpc_txn_lis
 int apply_txn(struct apply *a, const struct command *c, struct arena *keep,
               struct apply_result *out)
 {
+    uint8_t room[PART_LABEL_BYTES_MAX];
+    struct part p = {.txn = c->txn};
     struct txn_eval e;
     int rc;
 
     txn_eval_init(&e, a, c->txn, keep);
     rc = txn_eval_compares(&e, &out->succeeded);
-    return rc != 0 ? rc
-                   : apply_txn_list(&e, c, out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE,
-                                    out);
+    p.list = out->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE;
+    if (c->keeps_results) {
+        p.label = txn_record_label(c, room);
+    }
+    return rc != 0 ? rc : apply_txn_list(&e, c, &p, out);
+}
+
+int apply_txn_repeat(struct apply *a, const struct command *c, struct arena *keep,
+                     struct apply_result *io)
+{
+    uint8_t room[PART_LABEL_BYTES_MAX];
+    struct part p = {.rev = io->rev,
+                     .list = io->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE,
+                     .label = txn_record_label(c, room),
+                     .txn = c->txn};
+    struct txn_records records = {0};
+    int rc = txn_record_collect(a, &p, keep, &records);
+
+    io->results = rc == 0 ? txn_record_merge(&records, &p, keep) : NULL;
+    io->results_count = io->results != NULL ? c->txn.data[p.list] : 0;
+    return rc == KV_ENOMEM ? 0 : rc;
 }

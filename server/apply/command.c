@@ -39,7 +39,11 @@ enum {
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
+    COMMAND_TXN_KEEPS_RESULTS = 255,
 };
+
+_Static_assert((int)KV_TXN_OPS_MAX < (int)COMMAND_TXN_KEEPS_RESULTS,
+               "a body begins with its number of compares");
 
 const struct command_traits *command_traits(enum command_kind kind)
 {
@@ -161,7 +165,7 @@ static size_t body_bytes(const struct command *c)
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:
-        return c->txn.len;
+        return c->keeps_results + c->txn.len;
     case COMMAND_TXN_PREPARE:
     case COMMAND_TXN_DECIDE:
     case COMMAND_TXN_END:
@@ -325,6 +329,7 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:
         KV_ASSERT(txn_is_valid(c->txn));
+        p = c->keeps_results ? fields_put_u8(p, COMMAND_TXN_KEEPS_RESULTS) : p;
         return fields_put_bytes(p, c->txn);
     case COMMAND_TXN_PREPARE:
     case COMMAND_TXN_DECIDE:
@@ -607,7 +612,9 @@ static void read_txn(struct fields *r, struct command *c)
     struct part p;
 
     if (c->kind == COMMAND_KV_TXN || c->kind == COMMAND_TXN_WIDE) {
-        c->txn = rest;
+        c->keeps_results = rest.len > 0 && rest.data[0] == COMMAND_TXN_KEEPS_RESULTS;
+        rest = c->keeps_results ? kv_bytes(rest.data + 1, rest.len - 1) : rest;
+        c->txn = c->body = rest;
         r->bad = r->bad || !txn_is_valid(rest);
         if (c->kind == COMMAND_TXN_WIDE &&
             (c->session.session != 0 || c->idem.key.len > 0)) {

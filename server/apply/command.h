@@ -46,7 +46,8 @@
  *                 u64 token, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
- *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h
+ *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h. From LEVEL_PROGRESS on, the byte
+ *              255, with which no body begins, may precede it: `keeps_results`
  *   TXN_PREPARE, TXN_DECIDE, TXN_END  a part of server/apply/txn_message.h
  *   TXN_FORGET ids of server/apply/txn_message.h, one behind the other
  *   KV_DELRANGE  u16 keys at most, u16 begin bytes, u16 end bytes, begin, end. Its slot
@@ -242,6 +243,7 @@ struct command {
     bool may_wait;               /* LOCK_ACQUIRE */
     bool keep_ttl;               /* CAS_TTL, INCR_TTL */
     bool give_back;              /* LOCK_CANCEL */
+    bool keeps_results;          /* KV_TXN, TXN_WIDE: see txn_record.h. */
     uint32_t permits;            /* LOCK_ACQUIRE: 1..KV_LOCK_PERMITS_MAX. */
     uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
                                   * GETSET: the prefix; 0: the key does not end. */

@@ -157,7 +157,8 @@ bool txn_locks_have_room(const struct txn_locks *l, const struct part *p)
 struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
 {
     size_t claims_bytes = items_of(p->txn) * sizeof(struct claim);
-    struct prepared *made = kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len);
+    struct prepared *made =
+        kv_mem_zalloc(sizeof *made + claims_bytes + p->txn.len + p->label.len);
     uint8_t *body;
 
     KV_ASSERT(!l->is_shared);
@@ -165,11 +166,12 @@ struct prepared *txn_locks_add(struct txn_locks *l, const struct part *p)
         return NULL;
     }
     body = (uint8_t *)(made + 1) + claims_bytes;
-    memcpy(body, p->txn.data, p->txn.len);
+    (void)fields_put_bytes(fields_put_bytes(body, p->txn), p->label);
     made->part = (struct part){.id = p->id,
                                .age = p->age,
                                .rev = p->rev,
                                .flags = p->flags,
+                               .label = kv_bytes(body + p->txn.len, p->label.len),
                                .txn = kv_bytes(body, p->txn.len)};
     made->claims = txn_claims(made->part.txn, (struct claim *)(void *)(made + 1));
     made->next = l->first;

@@ -6,12 +6,12 @@
 #include "server/apply/command.h"
 
 enum {
-    PART_FLAGS =
-        PART_ALONE | PART_FAILS | PART_FENCED | PART_FIRST | PART_WHOLE | PART_GUARD,
+    PART_FLAGS = PART_ALONE | PART_FAILS | PART_FENCED | PART_FIRST | PART_WHOLE |
+                 PART_GUARD | PART_LABEL,
 };
 
-_Static_assert(PART_HEAD_BYTES + 3 * KV_TXN_OPS_MAX * PART_MEMBER_BYTES +
-                       PART_TXN_BYTES_MAX <=
+_Static_assert(PART_HEAD_BYTES + 3 * KV_TXN_OPS_MAX * PART_MEMBER_BYTES + 2 +
+                       PART_LABEL_BYTES_MAX + PART_TXN_BYTES_MAX <=
                    KV_RUN_BYTES_MAX,
                "the largest DECIDE must fit in one parameter");
 
@@ -77,7 +77,8 @@ uint8_t *try_id_put(uint8_t *p, const struct try_id *id)
 
 size_t part_bytes(const struct part *p)
 {
-    return PART_HEAD_BYTES + p->members.len + p->txn.len;
+    return PART_HEAD_BYTES + p->members.len +
+           (p->label.len > 0 ? 2 + p->label.len : 0) + p->txn.len;
 }
 
 struct kv_bytes part_encode(const struct part *p, uint8_t *out)
@@ -87,11 +88,15 @@ struct kv_bytes part_encode(const struct part *p, uint8_t *out)
     at = fields_put_u64(at, p->hash);
     at = fields_put_u64(at, p->age);
     at = fields_put_u64(at, p->rev);
-    at = fields_put_u8(at, p->flags);
+    at = fields_put_u8(at, p->flags | (p->label.len > 0 ? PART_LABEL : 0u));
     at = fields_put_u8(at, p->list);
     at = sums_put(at, p->sums);
     at = fields_put_u16(at, p->members.len / PART_MEMBER_BYTES);
-    at = fields_put_bytes(fields_put_bytes(at, p->members), p->txn);
+    at = fields_put_bytes(at, p->members);
+    if (p->label.len > 0) {
+        at = fields_put_bytes(fields_put_u16(at, p->label.len), p->label);
+    }
+    at = fields_put_bytes(at, p->txn);
     return kv_bytes(out, (size_t)(at - out));
 }
 
@@ -112,6 +117,10 @@ static bool part_read(struct kv_bytes bytes, struct part *out)
     sums_read(&f, out->sums);
     out->members = fields_bytes(&f, (size_t)fields_u16(&f) * PART_MEMBER_BYTES, 0,
                                 (size_t)PART_MEMBERS_MAX * PART_MEMBER_BYTES);
+    out->label = (out->flags & PART_LABEL) == 0
+                     ? kv_bytes(NULL, 0)
+                     : fields_bytes(&f, fields_u16(&f), PART_LABEL_HEAD_BYTES + 1,
+                                    PART_LABEL_BYTES_MAX);
     out->txn = fields_bytes(&f, f.left, 0, PART_TXN_BYTES_MAX);
     return !f.bad && out->id.group < KV_GROUPS_MAX && (out->flags & ~PART_FLAGS) == 0 &&
            list < RPC_TXN_LISTS_COUNT;

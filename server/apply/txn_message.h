@@ -19,6 +19,7 @@
  *   sums     twice u8 code, u32 bytes, u32 items               DECIDE
  *            in a read, the most bytes to return, or 0         read
  *   members  u16 count; each u16 group, u64 rev, u8 lists      DECIDE, ask, decision
+ *   label    only with PART_LABEL: u16 length, bytes           PREPARE, DECIDE, read
  *   txn      the remaining bytes: a body of txn.h              PREPARE, DECIDE, read
  *
  * From LEVEL_PROGRESS on, a txn.read may have an id. Its first round then takes a read
@@ -41,6 +42,8 @@ enum {
     PART_HEAD_BYTES = PART_ID_BYTES + 3 * 8 + 1 + 1 + 2 * PART_SUM_BYTES + 2,
     PART_MEMBER_BYTES = 2 + 8 + 1,
     PART_VOTE_BYTES = 1 + 2 * PART_SUM_BYTES,
+    PART_LABEL_HEAD_BYTES = 8 + 4 + 8 + 2 + 1,
+    PART_LABEL_BYTES_MAX = PART_LABEL_HEAD_BYTES + KV_IDEM_BYTES_MAX,
     PART_MEMBERS_MAX = KV_GROUPS_MAX,
     /* The largest cross-group body. The rest of a request is reserved for the header,
      * the members and the options. */
@@ -61,6 +64,10 @@ enum {
     /* From LEVEL_ATTEMPTS on. PREPARE, DECIDE: another group stores the receipt, and
      * this one only looks for other uses of the idempotency key (apply_receipt.h). */
     PART_GUARD = 32,
+    /* From LEVEL_PROGRESS on; part_encode() sets it if there is a label. PREPARE,
+     * DECIDE: the results are stored (txn_record.h). A txn.read returns each record as
+     * the value of a result, and `succeeded` unless a prepared part may add another. */
+    PART_LABEL = 64,
 };
 
 /* Identifies an attempt. A term has at most one leader, so ids are never reused. */
@@ -91,6 +98,7 @@ struct part {
     enum rpc_txn_list list; /* RPC_TXN_COMPARES: no list; END aborts the part. */
     struct txn_sum sums[2]; /* For `then` and `else`, over all other groups. */
     struct kv_bytes members;
+    struct kv_bytes label;
     struct kv_bytes txn;
 };
 

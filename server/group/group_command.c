@@ -109,8 +109,10 @@ void group_command_incr(const struct group *g, const struct request *req,
 void group_command_txn(const struct group *g, const struct request *req,
                        struct command *io)
 {
-    (void)g;
     io->kind = req->is_wide ? COMMAND_TXN_WIDE : COMMAND_KV_TXN;
+    io->keeps_results = g->node->map.level >= LEVEL_PROGRESS &&
+                        req->rpc.method == RPC_KV_TXN &&
+                        (io->session.session != 0 || io->idem.key.len > 0);
     io->txn = req->txn;
 }
 

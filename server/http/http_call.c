@@ -103,8 +103,12 @@ static void dedup_number(struct http_session *s, const struct rpc_request *q)
         return;
     }
     s->request.slot = slot;
-    s->request.needs_results = /* Receipts contain no values. */
-        q->method == RPC_KV_GETSET || txn_has_other_verb(q, RPC_TXN_PUT, RPC_TXN_DEL);
+    for (int succeeded = 0; succeeded < 2; succeeded++) {
+        s->request.needs_results[succeeded] =
+            q->method == RPC_KV_GETSET ||
+            (txn_has_other_verb(q, RPC_TXN_PUT, RPC_TXN_DEL) &&
+             q->txn[succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE].count > 0);
+    }
     dedup_begin(s);
 }
 
@@ -177,7 +181,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
     } else if (q->method == RPC_KV_TXN &&
                (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem) &&
                !txn_has_other_verb(q, RPC_TXN_GET, RPC_TXN_RANGE)) {
-        /* A duplicate would have no results, and reading again is harmless. */
+        /* A duplicate may lack results, and reading again is harmless. */
         dedup_number(s, q);
         option_strip(frontend, "idem");
         if ((o->has & BIT(idem_ttl_ms)) != 0) {
@@ -314,7 +318,8 @@ static bool result_handle(struct http_session *s, struct kv_bytes tail,
                     "no memory for the response");
     } else if (is_raw_get) {
         respond_raw(s, &reply);
-    } else if (reply.repeated && r->needs_results) {
+    } else if (reply.repeated && r->needs_results[reply.succeeded] &&
+               reply.results.count == 0) {
         http_refuse(s, 0, KV_EUNKNOWN,
                     "the write was applied, but its results were lost with the leader; "
                     "read the keys");

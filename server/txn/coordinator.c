@@ -112,6 +112,11 @@ static void answer_take(struct share *s, const struct rpc_reply *reply)
         end_take(s, reply);
         return;
     }
+    if (x->phase == CROSS_COLLECT) {
+        s->holds = reply->succeeded;
+        cross_records_take(x, reply);
+        return;
+    }
     if (x->phase == CROSS_COUNT) {
         x->replicas = KV_MIN(x->replicas, reply->replicas);
         return;
@@ -339,6 +344,7 @@ static void prepares_send(struct cross *x, const struct share *alone)
                          .age = x->age,
                          .rev = heat,
                          .flags = s == alone ? PART_ALONE : 0,
+                         .label = x->label,
                          .txn = s->txn};
         uint64_t options = RPC_OPT_BIT(RPC_OPT_fence) | RPC_OPT_BIT(RPC_OPT_under);
 
@@ -535,6 +541,7 @@ static void decision_send(struct cross *x)
     struct part p = {.id = x->id,
                      .hash = kv_hash64(whole.data, whole.len),
                      .age = x->age,
+                     .label = x->label,
                      .txn = x->shares[0].txn};
     uint64_t options;
 
@@ -604,6 +611,58 @@ static void on_replicas(struct cross *x)
     cross_free(x);
 }
 
+static void on_results(struct cross *x)
+{
+    if (x->req->rpc.options.w > 0) {
+        replica_counts_send(x);
+        return;
+    }
+    cross_answer(x);
+    cross_free(x);
+}
+
+static void collection_send(struct cross *x)
+{
+    arena_reset(&x->kept);
+    x->records = arena_zalloc(&x->kept, sizeof *x->records);
+    if (x->records == NULL) {
+        on_results(x);
+        return;
+    }
+    step_begin(x, CROSS_COLLECT);
+    for (struct share *s = x->shares; s < x->shares + x->shares_count; s++) {
+        s->holds = false;
+        share_send(s, RPC_TXN_READ, &(struct part){.label = x->label, .txn = s->txn}, 0,
+                   x->collect_deadline_ms);
+    }
+    step_end(x);
+}
+
+/* A part that only reads does not delay the votes of a retry, so the original's END may
+ * still be outstanding. The round is repeated until every group's reply is final. */
+static void on_records(struct cross *x)
+{
+    bool is_final = true;
+
+    if (x->records == NULL) { /* The pause has ended. */
+        collection_send(x);
+        return;
+    }
+    for (uint32_t i = 0; i < x->shares_count; i++) {
+        is_final = is_final && x->shares[i].holds;
+    }
+    if (cross_records_merge(x) || is_final ||
+        x->node->now_ms >= x->collect_deadline_ms ||
+        (cross_is_outdated(x) && !x->is_repeated)) {
+        on_results(x);
+    } else if (cross_is_outdated(x)) {
+        resubmit(x); /* A duplicate has changed nothing, so it may still be refused. */
+    } else {
+        x->records = NULL;
+        cross_make_pause(x);
+    }
+}
+
 static void on_ends(struct cross *x)
 {
     struct group *g = group_of(x);
@@ -615,14 +674,16 @@ static void on_ends(struct cross *x)
     if (has_row && g != NULL) {
         group_txn_told(g, &x->id);
     }
-    if (x->req != NULL && x->req->rpc.options.w > 0) {
-        replica_counts_send(x);
-        return;
+    if (x->req == NULL) {
+        cross_free(x);
+    } else if ((x->is_repeated || x->is_lost) && x->label.len > 0 && x->place == 0 &&
+               x->node->now_ms < x->req->deadline_ms) {
+        /* The other half of the time is for reporting the outcome without results. */
+        x->collect_deadline_ms = (x->node->now_ms + x->req->deadline_ms + 1) / 2;
+        collection_send(x);
+    } else {
+        on_results(x);
     }
-    if (x->req != NULL) {
-        cross_answer(x);
-    }
-    cross_free(x);
 }
 
 /* A group gives up slots only while it has no prepared part, so a retired participant
@@ -789,6 +850,9 @@ void cross_step(struct cross *x)
         return;
     case CROSS_END:
         ends_send(x);
+        return;
+    case CROSS_COLLECT:
+        on_records(x);
         return;
     case CROSS_COUNT:
         on_replicas(x);

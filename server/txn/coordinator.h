@@ -14,7 +14,8 @@
  *
  * A retry of an applied transaction takes the same path, and txn.decide finds the
  * receipt. The retry's votes have waited for the locks of the original, so all writes
- * of the original are applied by then.
+ * of the original are applied by then. A round of txn.read then collects the stored
+ * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
  *
  * A read-only transaction is atomic if no group changed or locked its keys between the
  * two rounds. After three failed attempts it holds writers back with read claims

@@ -4,6 +4,7 @@
 #ifndef KV_SERVER_TXN_COORDINATOR_INTERNAL_H
 #define KV_SERVER_TXN_COORDINATOR_INTERNAL_H
 
+#include "server/apply/txn_record.h"
 #include "server/txn/coordinator.h"
 
 /* One participant: a group and its share of a transaction. */
@@ -37,6 +38,7 @@ enum cross_phase {
     CROSS_PREPARE,
     CROSS_DECIDE,
     CROSS_END,
+    CROSS_COLLECT,  /* Reads the stored results. */
     CROSS_COUNT,    /* Option w: counts replicas. */
     CROSS_DELEGATE, /* Another group coordinates. */
 };
@@ -64,6 +66,12 @@ struct cross {
     uint32_t place; /* In a delegate: the index of its group in `ats`. Otherwise 0. */
     struct rpc_at *ats; /* The delegate's, in the request's arena; or NULL. */
     uint32_t ats_count;
+
+    /* Stored results. */
+    struct kv_bytes label;       /* In the request's arena; empty if none are stored. */
+    struct txn_records *records; /* Of the current round, in `kept`; or NULL. */
+    uint64_t collect_deadline_ms;
+    bool is_collected; /* `results` are the stored ones. */
 
     /* The outcome. */
     enum rpc_txn_list list; /* The branch to apply; RPC_TXN_COMPARES for none. */
@@ -123,6 +131,10 @@ bool share_is_outdated(const struct share *s, const struct rpc_reply *reply);
 void cross_results_clear(struct cross *x);
 /* Copies a share's results for the branch that x->succeeded selects. */
 void cross_results_take(struct share *s, const struct rpc_reply *reply);
+/* Adds the records in a reply to x->records. */
+void cross_records_take(struct cross *x, const struct rpc_reply *reply);
+/* Merges x->records into x->results. Returns false if a result is missing. */
+bool cross_records_merge(struct cross *x);
 /* Copies the whole outcome from a delegate's reply. */
 void cross_outcome_take(struct share *s, const struct rpc_reply *reply);
 /* Completes x->req with the combined results. */

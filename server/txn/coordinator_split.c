@@ -262,6 +262,27 @@ static uint32_t group_move_first(uint16_t *groups, uint32_t count, group_id grou
     return 0;
 }
 
+/* Sets x->label if the groups must store their results. Returns 0 or KV_ENOMEM. */
+static int label_set(const struct node *n, struct cross *x)
+{
+    const struct rpc_options *o = &x->req->rpc.options;
+    struct command c = {.slot = x->req->slot, .idem.key = o->idem};
+    uint8_t room[PART_LABEL_BYTES_MAX];
+
+    if (!has_level(n, LEVEL_PROGRESS) || !x->req->is_write || x->has_wide_range) {
+        return 0;
+    }
+    if (o->session != 0) {
+        c.session.session = o->session;
+        c.session.seq = o->seq;
+        c.session.ack = (o->has & RPC_OPT_BIT(RPC_OPT_ack)) != 0 ? o->ack : o->seq;
+    } else {
+        c.idem.ttl_ms =
+            o->idem_ttl_ms != 0 ? o->idem_ttl_ms : (uint32_t)KV_RETENTION_MS;
+    }
+    return arena_copy(&x->req->arena, txn_record_label(&c, room), &x->label);
+}
+
 struct cross *cross_split(struct node *n, struct request *req)
 {
     uint16_t groups[PART_MEMBERS_MAX];
@@ -306,6 +327,10 @@ struct cross *cross_split(struct node *n, struct request *req)
         x->shares[1].member.lists |= 1u << RPC_TXN_THEN | 1u << RPC_TXN_ELSE;
     }
     x->may_delegate = may_delegate(n, x);
+    if (label_set(n, x) != 0) {
+        kv_mem_free(x);
+        return NULL;
+    }
     return x;
 }
 
@@ -470,6 +495,35 @@ void cross_results_take(struct share *s, const struct rpc_reply *reply)
     }
 }
 
+void cross_records_take(struct cross *x, const struct rpc_reply *reply)
+{
+    struct txn_records *all = x->records;
+    struct rpc_reply_op op;
+
+    for (uint32_t i = 0;
+         i < reply->results.count && all->count < KV_ARRAY_COUNT(all->items); i++) {
+        rpc_reply_result_get(reply, i, &op);
+        if (arena_copy(&x->kept, op.value, &all->items[all->count]) == 0) {
+            all->count++;
+        }
+    }
+}
+
+bool cross_records_merge(struct cross *x)
+{
+    struct part whole = {.rev = x->rev,
+                         .list = x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE,
+                         .txn = x->req->txn};
+    struct rpc_txn_result *results = txn_record_merge(x->records, &whole, &x->kept);
+
+    if (results != NULL) {
+        x->results = results;
+        x->is_collected = true;
+        x->is_lost = false;
+    }
+    return results != NULL;
+}
+
 void cross_outcome_take(struct share *s, const struct rpc_reply *reply)
 {
     struct cross *x = s->cross;
@@ -515,8 +569,9 @@ void cross_answer(struct cross *x)
         .rev = x->rev,
         .results = x->results,
         .results_count =
-            x->is_repeated ? 0
-                           : req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
+            x->is_repeated && !x->is_collected
+                ? 0
+                : req->txn.data[x->succeeded ? RPC_TXN_THEN : RPC_TXN_ELSE],
         .txn_more = &more};
 
     x->req = NULL;

@@ -148,8 +148,9 @@ static const struct cross *cross_find(const struct node *n, const struct try_id 
 {
     const struct cross *x = n->crosses == NULL ? NULL : n->crosses->all;
 
-    /* A transaction in CROSS_COUNT no longer drives its decision. */
-    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COUNT)) {
+    /* A transaction in these phases no longer drives its decision. */
+    while (x != NULL && (!try_id_equal(&x->id, id) || x->phase == CROSS_COLLECT ||
+                         x->phase == CROSS_COUNT)) {
         x = x->next;
     }
     return x;

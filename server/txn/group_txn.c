@@ -14,6 +14,7 @@
 
 #include "common/base/step_size.h"
 #include "server/apply/txn_eval.h"
+#include "server/apply/txn_record.h"
 #include "server/apply/txn_rule.h"
 #include "server/feature/group_time.h"
 #include "server/request/subrequest.h"
@@ -177,6 +178,32 @@ static int read_evaluate(struct group *g, struct request *req, const struct part
     return rc == 0 && e.is_lost ? KV_ENOMEM : rc;
 }
 
+/* Serves a txn.read with PART_LABEL. */
+static void serve_records(struct group *g, struct request *req, const struct part *p,
+                          struct reply_result *reply)
+{
+    struct rpc_txn_result results[KV_TXN_OPS_MAX];
+    struct txn_records records = {0};
+    struct reply_result found = *reply;
+    int rc;
+
+    state_gather_begin(g->st);
+    rc = state_gather_end(g->st,
+                          txn_record_collect(&g->apply, p, &req->arena, &records));
+    if (rc != 0) {
+        unreadable(g, req, rc);
+        return;
+    }
+    found.succeeded = !txn_record_is_pending(&g->apply, p->label);
+    found.results = results;
+    found.results_count = KV_MIN(records.count, (uint32_t)KV_TXN_OPS_MAX);
+    for (uint32_t i = 0; i < found.results_count; i++) {
+        results[i] = (struct rpc_txn_result){
+            .verb = RPC_TXN_GET, .found = true, .value = records.items[i]};
+    }
+    reply_result(req, &found);
+}
+
 /* Returns true if a first round has been queued or completed. An aborted transaction
  * also sends one, to wait until it can write its keys. */
 static bool first_round_waits(struct group *g, struct request *req,
@@ -199,6 +226,10 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
 
     if (rc == 0 && !apply_owns_claims(&g->apply, &claims, req->is_part)) {
         turn_away(g, req);
+        return;
+    }
+    if (rc == 0 && p.label.len > 0) {
+        serve_records(g, req, &p, reply);
         return;
     }
     if (req->is_part && p.list == RPC_TXN_COMPARES && first_round_waits(g, req, &p)) {

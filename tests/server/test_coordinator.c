@@ -212,7 +212,7 @@ static void a_copy_is_answered_when_all_parts_have_ended(void **state)
     net_release(*state);
     assert_ends(c, "then 101 51 1");
     rev = last.reply.rev;
-    assert_ends(copy, "then repeated");
+    assert_ends(copy, "then repeated 101 51 1");
     assert_int_equal(last.reply.rev, rev);
     assert_has(run(2, once("x", txn("incr A1 1 incr B1 2 incr C1 1"))),
                "used for a different request");
@@ -247,7 +247,7 @@ static void a_copy_is_not_fenced(void **state)
     assert_string_equal(run(2, q), "then 101 51 1");
     token = lock_take("Cl");
     assert_string_equal(run(2, fenced("Cl", token, on(RPC_KV_PUT, "B2", "x"))), "ok");
-    assert_string_equal(run(2, q), "then repeated");
+    assert_string_equal(run(2, q), "then repeated 101 51 1");
 }
 
 static void a_trace_goes_along(void **state)

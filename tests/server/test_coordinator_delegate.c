@@ -161,8 +161,8 @@ static void a_retry_finds_the_receipt_whichever_group_decides(void **state)
     static const struct {
         const char *text, *first, *again;
     } rows[] = {
-        {"incr A2 1 incr B1 1", "then 1 51", "then repeated"},
-        {GUARDED, "then 52", "then repeated"},
+        {"incr A2 1 incr B1 1", "then 1 51", "then repeated 1 51"},
+        {GUARDED, "then 52", "then repeated 52"},
         {"if A1 = 0 then incr B1 1", "else", "else repeated"},
     };
     uint64_t revs[KV_ARRAY_COUNT(rows)];
@@ -177,7 +177,7 @@ static void a_retry_finds_the_receipt_whichever_group_decides(void **state)
             assert_int_equal(last.reply.rev, revs[i]);
         }
         assert_string_equal(run(1, in_session(9, "incr A3 1 incr B1 0")),
-                            "then repeated");
+                            "then repeated 1 50");
         assert_has(run(1, in_session(1, GUARDED)), "BAD_REQUEST");
         net_run_ms(*state, round == 1 ? 1500 : 0); /* The key cools down. */
     }
@@ -208,7 +208,7 @@ static void no_write_passes_a_reserved_receipt(void **state)
     assert_waits(other, 1);
     net_release(*state);
     assert_ends(original, "then 51");
-    assert_ends(copy, "then repeated");
+    assert_ends(copy, "then repeated 51");
     assert_has(end(other), "BAD_REQUEST");
     assert_txn(2, "get A9 get B1", "then - 51");
 }
@@ -228,7 +228,7 @@ static void the_receipt_follows_the_outcome_if_the_delegate_fails(void **state)
         net_release(*state);
         assert_has(end(c), "UNKNOWN");
         assert_string_equal(run(1, once(idem, txn(GUARDED))),
-                            is_decided ? "then repeated" : "then 51");
+                            is_decided ? "then repeated 52" : "then 51");
         assert_int_equal(net_start(*state, 2), 0);
     }
     assert_get(1, "B1", "52");
@@ -305,7 +305,7 @@ static void a_reservation_survives_a_restart_of_the_first_group(void **state)
     assert_int_equal(net_start(*state, 3), 0);
     assert_true(net_run_until(*state, first_node_has_map, NULL, 5000));
     net_release(*state);
-    assert_string_equal(run(1, once("k", txn(GUARDED))), "then repeated");
+    assert_string_equal(run(1, once("k", txn(GUARDED))), "then repeated 51");
     assert_get(1, "B1", "51");
 }
 

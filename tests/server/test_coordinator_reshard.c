@@ -83,13 +83,13 @@ static void a_retry_in_the_other_form_is_not_applied_again(void **state)
         const char *text, *first, *again;
     } rows[] = {
         /* One group, then two. */
-        {"incr A1 1 incr a1 2", "then 1 2", "then repeated"},
-        {"if A2 = 1 then put a2 x else incr a2 3", "else 3", "else repeated"},
+        {"incr A1 1 incr a1 2", "then 1 2", "then repeated 1 2"},
+        {"if A2 = 1 then put a2 x else incr a2 3", "else 3", "else repeated 3"},
         /* Two groups, then one: with and without a move of the receipt. */
-        {"incr a3 4 incr B3 5", "then 4 5", "then repeated"},
-        {"incr B4 6 incr a4 7", "then 6 7", "then repeated"},
+        {"incr a3 4 incr B3 5", "then 4 5", "then repeated 4 5"},
+        {"incr B4 6 incr a4 7", "then 6 7", "then repeated 6 7"},
         /* Two groups, then two others. */
-        {"incr A5 8 incr B5 9", "then 8 9", "then repeated"},
+        {"incr A5 8 incr B5 9", "then 8 9", "then repeated 8 9"},
     };
     uint64_t revs[KV_ARRAY_COUNT(rows)];
 
@@ -132,7 +132,8 @@ static void the_receipt_of_a_delegated_transaction_moves_with_its_first_key(
     }
     keys_move();
     for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
-        assert_string_equal(run(3, once(texts[i], txn(texts[i]))), "then repeated");
+        assert_string_equal(run(3, once(texts[i], txn(texts[i]))),
+                            i == 0 ? "then repeated 1 1" : "then repeated 1 2");
         assert_int_equal(last.reply.rev, revs[i]);
     }
     assert_txn(2, "get a1 get A1 get B1", "then 1 1 2");

@@ -207,7 +207,8 @@ static void a_token_covers_all_parts(void **state)
                                      : txn("get A1 get B1 get C1");
 
         OPTION(q, token, kv_bytes_str(""));
-        assert_string_equal(run(2, q), i == 1 ? "then repeated" : "then 101 51 1");
+        assert_string_equal(run(2, q),
+                            i == 1 ? "then repeated 101 51 1" : "then 101 51 1");
         if (i == 0) {
             memcpy(revs, last.revs, sizeof revs);
         }

@@ -81,7 +81,7 @@ static void the_first_leader_dies_after_its_decision(void **state)
     (void)stop_at(hold_ends, q);
     assert_int_equal(stats(2, "A").txn_decisions, 1);
     kill_and_wait(1);
-    assert_string_equal(run(3, q), "then repeated");
+    assert_string_equal(run(3, q), "then repeated 70 70 10");
     assert_txn(3, LOOK, MOVED);
     assert_true(net_run_until(*state, all_are_free, state, 1100));
 }
@@ -107,6 +107,7 @@ static void each_node_dies_at_each_step(void **state)
             assert_true(last.reply.error == KV_ECLOSED ||
                         last.reply.error == KV_EUNKNOWN);
             assert_has(run(1 + victim % NODES, q), "then");
+            assert_int_equal(last.reply.results.count, 3);
             repeated += last.reply.repeated;
         }
         assert_true(strncmp(end(read), "then", 4) == 0 ||

@@ -201,13 +201,36 @@ static void a_write_survives_its_leader_and_is_applied_once(void **state)
     assert_in_range(repeated, 1, 11);
 }
 
+static void a_resent_transaction_has_its_results(void **state)
+{
+    static const char *const rows[][2] = {
+        {"{'then':[['get','k'],['put','k','old']]}", "'value':'old'"},
+        {"{'compare':[['exists','k','=',false]],'then':[['incr','k',1]]}",
+         "'succeeded':false"}};
+    struct net *net = *state;
+
+    assert_int_equal(net_put(net, 1, "k", "old"), 0);
+    for (size_t row = 0; row < KV_ARRAY_COUNT(rows); row++) {
+        const char *said = "";
+
+        for (uint64_t i = 1; strstr(said, "'repeated':true") == NULL; i++) {
+            assert_in_range(i, 1, 12);
+            said = call_across_failover(net, "kv.txn", rows[row][0], i * net->delay_us);
+            assert_response(said, 200, rows[row][1]);
+        }
+    }
+}
+
 static void lost_values_are_reported_instead_of_omitted(void **state)
 {
     static const char *const rows[][2] = {
         {"kv.getset", "{'key':'k','value':'old'}"},
-        {"kv.txn", "{'then':[['get','k'],['put','k','old']]}"}};
+        {"kv.txn", "{'then':[['get','k'],['put','k','old'],['get','{k}large']]}"}};
     struct net *net = *state;
+    static char large[4097];
 
+    memset(large, 'x', sizeof large - 1);
+    assert_int_equal(net_put(net, 1, "{k}large", large), 0);
     assert_int_equal(net_put(net, 1, "k", "old"), 0);
     for (size_t row = 0; row < KV_ARRAY_COUNT(rows); row++) {
         const char *said = "";
@@ -299,6 +322,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(methods_work_on_every_node_as_openapi_describes),
     REDIS_TEST(the_header_idempotency_key_is_the_option_idem),
     REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
+    REDIS_TEST(a_resent_transaction_has_its_results),
     REDIS_TEST(lost_values_are_reported_instead_of_omitted),
     REDIS_TEST(without_a_leader_the_outcome_says_whether_the_write_was_sent),
     REDIS_TEST(concurrent_writes_of_one_key_all_succeed),

@@ -48,6 +48,7 @@ struct once_write {
     /* The answer. */
     uint64_t rev;
     int64_t number;
+    uint64_t results; /* As results_digest(). */
     bool swapped, deleted, succeeded;
 };
 
@@ -438,6 +439,19 @@ static void write_gave_up(struct sim *s, struct once *o, struct once_write *w)
     write_over(s, o, w, w->may_be ? LINEAR_UNKNOWN : LINEAR_FAIL);
 }
 
+/* Returns 0 for a reply without results. */
+static uint64_t results_digest(const struct rpc_reply *r)
+{
+    uint64_t digest = r->results.count;
+    struct rpc_reply_op op;
+
+    for (uint32_t i = 0; i < r->results.count; i++) {
+        rpc_reply_result_get(r, i, &op);
+        digest = (digest * 1000003 + op.rev) * 1000003 + (uint64_t)op.number;
+    }
+    return digest;
+}
+
 static void write_done(struct sim *s, struct sim_client *c, struct once *o,
                        const struct rpc_reply *r)
 {
@@ -455,6 +469,7 @@ static void write_done(struct sim *s, struct sim_client *c, struct once *o,
     s->counts.once_done_again += r->repeated;
     w->rev = r->rev;
     w->number = r->number;
+    w->results = results_digest(r);
     w->swapped = r->swapped;
     w->deleted = r->deleted;
     w->succeeded = r->succeeded;
@@ -518,6 +533,13 @@ static void copy_answered(struct sim *s, struct sim_client *c, struct once *o,
         judge_fail(&s->judge, JUDGE_ONCE,
                    "client %u: the idempotency key %s is forgotten before its %u ms",
                    c->number, w->idem, w->q.options.idem_ttl_ms);
+    }
+    if (r->error == 0 && r->results.count > 0 && w->results != 0 &&
+        results_digest(r) != w->results) {
+        judge_fail(&s->judge, JUDGE_ONCE,
+                   "client %u: the copy of the transaction at rev %" PRIu64
+                   " has other results",
+                   c->number, w->rev);
     }
     s->counts.once_copies++;
     s->counts.once_copies_same += same;

@@ -508,7 +508,7 @@ int ctl_txn(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    if (r->repeated) {
+    if (r->repeated && r->results_count == 0) {
         (void)ctl_fail(
             CTL_OK,
             "an earlier attempt has already applied the transaction; its results are "
@@ -523,6 +523,10 @@ int ctl_txn(struct ctl *ctl)
             ctl_fail(CTL_DATA,
                      "the node returned a wrong number of results for the transaction");
     } else {
+        if (r->repeated) {
+            (void)ctl_fail(CTL_OK,
+                           "an earlier attempt has already applied the transaction");
+        }
         print_result(ctl, &txn, r);
         status = r->succeeded ? CTL_OK : CTL_NO;
     }
