@@ -1,12 +1,16 @@
 #!/bin/bash
 # tests/e2e/100_snapshot.sh - a node that falls behind the log window catches up from a snapshot.
 . "$(dirname "$0")/lib.sh"
-plan 7
+plan 8
 
 export KVD_ARGS="--log-window 100 --checkpoint-ms 200"
 ok "three nodes with a short log start" up 3
 ok "a key is written before" ctl put before yes
 must cluster stop 3
+operations=()
+for i in {1..64}; do operations+=("then" incr "counter$i" "$i"); done # In every group.
+count_once() { ctl txn --idem once --idem-ttl 1h "${operations[@]}"; }
+must count_once
 load_begin --bytes 200
 # compacted I: node I has compacted the log of each data group ten times.
 compacted() {
@@ -23,4 +27,7 @@ must load_end
 must cluster stop 1
 ok "with node 3 in the majority every acknowledged write is there" load verify
 is "and the oldest key too" yes ctl get before
+third_leads() { "$python" "$e2e/rpc.py" leaders "127.0.0.1:$(client_port 3)" | awk '$1 > 0 && $2 == 3 { n++ } END { exit !n }'; }
+must within 30 third_leads
+is "a retried transaction gets its results from the snapshots" "$(seq 64)" count_once
 done_testing
