@@ -17,15 +17,18 @@ var fencePattern = regexp.MustCompile(`(?s)^(.+):([1-9]\d{0,17})(?:,\d+)?$`)
 // renews nor releases the lock.
 type Fence struct {
 	client *Client
-	isHeld []Compare
+	name   data
+	token  int64
+	outer  [][]any // The names and tokens of enclosing locks.
 }
 
 // Fence returns the fence of the holder that has this token.
 func (c *Client) Fence(name string, token int64) *Fence {
-	return &Fence{c, []Compare{{"lock", data(name), "=", token}}}
+	return &Fence{client: c, name: data(name), token: token}
 }
 
-// FenceFromEnv returns the fence of all `kvctl lock` commands around this process.
+// FenceFromEnv returns the fence of the `kvctl lock` around this process. Its writes also
+// carry the fencing tokens of the locks around that one.
 func (c *Client) FenceFromEnv() (*Fence, error) {
 	parts := fencePattern.FindStringSubmatch(os.Getenv("KVCTL_FENCE"))
 	if parts == nil {
@@ -40,14 +43,19 @@ func (c *Client) FenceFromEnv() (*Fence, error) {
 		if tokenErr != nil || nameErr != nil || len(name) == 0 {
 			return nil, errors.New("kvd: KVCTL_OUTER_FENCES is malformed; pass it on as kvctl lock sets it")
 		}
-		f.isHeld = append(f.isHeld, c.Fence(string(name), token).isHeld...)
+		f.outer = append(f.outer, []any{data(name), token})
 	}
 	return f, nil
 }
 
 // Txn runs a transaction while the lock is held, or fails with ErrFenced.
 func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResult, error) {
-	result, err := f.client.Txn(ctx, Txn{If: append(append([]Compare{}, f.isHeld...), compares...), Then: then})
+	isHeld := Compare{"lock", f.name, "=", f.token}
+	result, err := f.client.Txn(ctx, Txn{If: append([]Compare{isHeld}, compares...), Then: then}, func(p params) {
+		if f.outer != nil { // A transaction can compare the locks of only one slot.
+			p["fence"], p["under"] = []any{f.name, f.token}, f.outer
+		}
+	})
 	if err != nil || result.Succeeded {
 		return result, err
 	}
@@ -55,11 +63,7 @@ func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnRes
 		_, err = f.Txn(ctx, nil) // If the lock is still held, the caller's comparison was false.
 		return result, err
 	}
-	message := fmt.Sprintf("%q is no longer held with token %d", f.isHeld[0][1], f.isHeld[0][3])
-	if len(f.isHeld) > 1 {
-		message += ", or a lock around it was lost"
-	}
-	return result, &Error{Code: "FENCED", Message: message}
+	return result, &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", f.name, f.token)}
 }
 
 // Put sets a key while the lock is held, or fails with ErrFenced.

@@ -1,17 +1,17 @@
 #!/bin/bash
-# tests/e2e/473_client_programs.sh - the three programs of docs/python.md and docs/go.md keep their promises under faults.
+# tests/e2e/473_client_programs.sh - the programs of docs/python.md and docs/go.md keep their promises under faults.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"
 
 clients_need_tools
-plan 20
+plan 21
 out=$work/out
 languages=(py go)
 declare -A pid
 mkdir "$out"
 must python_install
-must programs_build election register cache
+must programs_build election register cache worker
 
 # start ID LANGUAGE NAME ARG...
 start() {
@@ -27,6 +27,9 @@ printed() { within 30 grep "$2" "$out/$1" || ! tail "$out/$1"*; }
 must up 3
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS
+
+worker() { kvctl lock outer -- kvctl lock report -- "$programs/bin/worker" && kvctl get report/state; }
+is "go: a worker writes within nested kvctl locks" "done" worker
 
 # ---- an election with fenced writes, through a SIGSTOP of the holder ----
 

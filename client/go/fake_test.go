@@ -1,0 +1,356 @@
+package kvd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// These tests use fake nodes, for what the conformance test cannot arrange.
+
+const granted = `{"acquired":true,"token":7}`
+
+var (
+	ctx       = context.Background()
+	suspended atomic.Int64 // The wall clock is this far ahead of the monotonic one.
+)
+
+func init() { wallClock = func() time.Time { return time.Now().Add(time.Duration(suspended.Load())) } }
+
+func suspend(t *testing.T, d time.Duration) {
+	suspended.Store(int64(d))
+	t.Cleanup(func() { suspended.Store(0) })
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func want(t *testing.T, got, wanted any) {
+	t.Helper()
+	err, _ := got.(error)
+	if target, _ := wanted.(error); got != wanted && (target == nil || !errors.Is(err, target)) {
+		t.Errorf("got %v, want %v", got, wanted)
+	}
+}
+
+func within(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func parallel(count int, each func(int)) {
+	var all sync.WaitGroup
+	for i := 0; i < count; i++ {
+		all.Add(1)
+		go func(i int) { defer all.Done(); each(i) }(i)
+	}
+	all.Wait()
+}
+
+type lines chan string
+
+func (l lines) Printf(format string, args ...any) {
+	select {
+	case l <- fmt.Sprintf(format, args...):
+	default:
+	}
+}
+
+func awaitLog(t *testing.T, c *Client, text string) {
+	t.Helper()
+	for end := within(t, 30*time.Second); ; {
+		select {
+		case line := <-c.config.Logger.(lines):
+			if strings.Contains(line, text) {
+				return
+			}
+		case <-end.Done():
+			t.Fatalf("%q was not logged", text)
+		}
+	}
+}
+
+// A node returns a status and a body. With status 0, it stays silent.
+type node func(method string, p params) (int, string)
+
+func silent(string, params) (int, string) { return 0, "" }
+
+func serving(method string, _ params) (int, string) {
+	if method == "lock.acquire" {
+		return 200, granted
+	}
+	return 200, "{}"
+}
+
+func refuse(status int, code, message string) (int, string) {
+	return status, fmt.Sprintf(`{"error":%q,"message":%q,"outcome":"not_done"}`, code, message)
+}
+
+func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p := params{"peer": r.RemoteAddr}
+	_, p["secret"], _ = r.BasicAuth()
+	_ = json.NewDecoder(r.Body).Decode(&p)
+	if status, body := n(strings.TrimPrefix(r.URL.Path, "/v1/"), p); status != 0 {
+		w.WriteHeader(status)
+		fmt.Fprint(w, body)
+	} else {
+		<-r.Context().Done()
+	}
+}
+
+func fake(t *testing.T, nodes ...node) *Client {
+	var endpoints []string
+	for _, n := range nodes {
+		server := httptest.NewServer(n)
+		t.Cleanup(server.Close)
+		endpoints = append(endpoints, server.Listener.Addr().String())
+	}
+	return must(New(Config{Endpoints: strings.Join(endpoints, ","), Timeout: time.Minute, Ordered: true, Logger: make(lines, 100)}))
+}
+
+func put(ctx context.Context, c *Client) error {
+	_, err := c.Put(ctx, "k", "v")
+	return err
+}
+
+func TestReleasedTypesStayUsable(t *testing.T) {
+	_ = map[any]bool{Config{}: true, Client{}: true, Event{}: true, Item{}: true, Error{}: true, Lock{}: true}
+	var _ func(*Client, context.Context, string, string) (*Watch, error) = (*Client).WatchPrefix
+	var _ func(string, string, *Lease) Op = OpPutLeased
+}
+
+func TestSlowAttemptSucceedsAfterTheNextHasStarted(t *testing.T) {
+	t.Parallel()
+	asked, tell := context.WithCancel(ctx)
+	c := fake(t, func(string, params) (int, string) { <-asked.Done(); return 200, "{}" },
+		func(string, params) (int, string) { tell(); return 0, "" })
+	want(t, put(within(t, 3*time.Second), c), nil)
+	tell()
+}
+
+func TestRefusalBesideAnOpenAttemptIsUnknown(t *testing.T) {
+	t.Parallel()
+	c := fake(t, silent, func(string, params) (int, string) { return refuse(409, "FENCED", "") })
+	want(t, put(within(t, 3*time.Second), c), ErrUnknown)
+}
+
+func TestLockWaitDividesItsContext(t *testing.T) {
+	t.Parallel()
+	want(t, must(fake(t, silent, serving).Lock(within(t, 3*time.Second), "l", time.Hour)).Release(), nil)
+}
+
+func TestShortWaitsOfAWatchLeaveASilentNode(t *testing.T) {
+	t.Parallel()
+	c := fake(t, silent, func(string, params) (int, string) { return 200, `{"events":[{"type":"put"}]}` })
+	w, err := &Watch{client: c, keys: params{}, answered: time.Now()}, context.DeadlineExceeded
+	for i := 0; i < 100 && err != nil; i++ {
+		_, err = w.Next(within(t, 200*time.Millisecond))
+	}
+	want(t, err, nil)
+}
+
+func TestCancelAndBusyBlameNoAddress(t *testing.T) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c := fake(t, func(string, params) (int, string) { return refuse(429, "BUSY", "5 ms: overload") },
+		func(string, params) (int, string) { cancel(); return 0, "" })
+	want(t, put(ctx, c), context.Canceled)
+	want(t, len(c.config.Logger.(lines)), 0)
+	want(t, put(ctx, c), ErrNotApplied)
+}
+
+func TestRestedAddressIsUsedAgain(t *testing.T) {
+	c := fake(t, serving, serving)
+	c.pool.addresses[0].failed = time.Now().Add(-2 * restTime)
+	_, _, isTrial := c.pool.pick(nil, true)
+	_, _, isSecondTrial := c.pool.pick(nil, true)
+	want(t, isTrial && !isSecondTrial, true)
+	for i := 0; i < 100 && !c.pool.addresses[0].failed.IsZero(); i++ {
+		c.pool.addresses[0].failed = time.Now().Add(-2 * restTime)
+		want(t, put(ctx, c), nil)
+	}
+	awaitLog(t, c, "serving again")
+}
+
+func TestNameFollowsItsAddresses(t *testing.T) {
+	p := newPool(&Config{Ordered: true}, []string{"db:1"})
+	want(t, p.resolved(p.addresses[0], []string{"a", "b"}), "a")
+	want(t, p.resolved(p.addresses[1], []string{"a", "b"}), "b")
+	want(t, p.resolved(p.addresses[0], []string{"b", "c"}), "c")
+	want(t, p.resolved(p.addresses[0], []string{"b"}), "b")
+	want(t, len(p.addresses), 1)
+}
+
+func TestLookupEndsWithTheContext(t *testing.T) {
+	c := fake(t, serving)
+	c.lookup = func(ctx context.Context, _ string) ([]net.IPAddr, error) { <-ctx.Done(); return nil, ctx.Err() }
+	err := put(within(t, 50*time.Millisecond), c)
+	want(t, err, context.DeadlineExceeded)
+	want(t, err, ErrNotApplied)
+}
+
+func TestBurstsReuseConnectionsUntilTheyExpire(t *testing.T) {
+	const burst = 100
+	var peers sync.Map
+	var opened atomic.Int64
+	var arrived sync.WaitGroup
+	c := fake(t, func(_ string, p params) (int, string) {
+		if _, isKnown := peers.LoadOrStore(p["peer"], true); !isKnown {
+			opened.Add(1)
+		}
+		arrived.Done()
+		arrived.Wait()
+		return 200, "{}"
+	})
+	for i := 0; i < 3; i++ {
+		arrived.Add(burst)
+		parallel(burst, func(int) { want(t, put(ctx, c), nil) })
+	}
+	want(t, opened.Load(), int64(burst))
+	idle := c.pool.addresses[0].idle[0]
+	want(t, idle.expiry.Reset(0), true)
+	_, err := idle.reader.ReadByte()
+	want(t, err, net.ErrClosed)
+}
+
+func TestSuspendEndsALockUnasked(t *testing.T) {
+	c := fake(t, serving)
+	lock := must(c.Lock(ctx, "l", time.Hour))
+	suspend(t, 2*time.Hour)
+	awaitLog(t, c, `lost the lock "l"`)
+	<-lock.Lost()
+	suspended.Store(0)
+	want(t, lock.Release(), nil)
+	want(t, lock.Reason(), ErrExpired)
+	want(t, lock.Err(), ErrFenced)
+	want(t, lock.Context().Err(), context.Canceled)
+}
+
+func TestWriteIsNotRetriedAfterASuspend(t *testing.T) {
+	c := fake(t, func(string, params) (int, string) { suspend(t, 330*time.Second); return 200, "{" }, serving)
+	want(t, put(ctx, c), ErrUnknown)
+}
+
+func TestReleaseCanBeBounded(t *testing.T) {
+	c := fake(t, func(method string, _ params) (int, string) {
+		return map[string]int{"lock.acquire": 200}[method], granted
+	})
+	lock := must(c.Lock(ctx, "l", time.Hour))
+	want(t, lock.ReleaseContext(within(t, 50*time.Millisecond)), ErrUnknown)
+	want(t, lock.Reason(), ErrReleased)
+	want(t, lock.Err(), ErrFenced)
+	awaitLog(t, c, "cannot release")
+}
+
+func TestAttemptsAdoptTheNodesNumbers(t *testing.T) {
+	// The lowest and highest acceptable attempt, in minutes from now. The last pair allows none.
+	for _, minutes := range [][2]int64{{-13, -8}, {7, 12}, {9, 2}} {
+		low, high := time.Now().UnixMicro()+minutes[0]*60e6, time.Now().UnixMicro()+minutes[1]*60e6
+		c := fake(t, func(_ string, p params) (int, string) {
+			attempt, isSet := p["attempt"].(float64)
+			if int64(attempt) > high {
+				return refuse(429, "BUSY", fmt.Sprint(high-120e6, " is the node's time in microseconds, and"))
+			} else if isSet && int64(attempt) <= low {
+				return refuse(422, "SESSION_EXPIRED", fmt.Sprint(low, " is the latest forgotten attempt"))
+			}
+			want(t, isSet, low < high)
+			return 200, granted
+		})
+		want(t, must(c.TryLock(ctx, "l", time.Hour)).Release(), nil)
+	}
+}
+
+func TestFollowLogsAnOutageAndItsEnd(t *testing.T) {
+	var isDown atomic.Bool
+	c := fake(t, func(string, params) (int, string) {
+		if isDown.Load() {
+			return refuse(503, "NO_LEADER", "")
+		}
+		return 200, "{}"
+	})
+	want(t, put(ctx, c), nil)
+	c.config.Timeout = 200 * time.Millisecond
+	go c.Follow(within(t, time.Minute), "", func(map[string]string) error { isDown.Store(true); return nil })
+	awaitLog(t, c, "unavailable")
+	isDown.Store(false)
+	awaitLog(t, c, "available again")
+}
+
+func TestPartialDeletePrefixIsUnknown(t *testing.T) {
+	var steps atomic.Int64
+	deleted, err := fake(t, func(string, params) (int, string) {
+		if steps.Add(1) == 1 {
+			return 200, `{"deleted":5,"more":true,"next":"p5"}`
+		}
+		return refuse(403, "DENIED", "")
+	}).DeletePrefix(ctx, "p")
+	want(t, deleted, int64(5))
+	want(t, err, ErrUnknown)
+}
+
+func write(t *testing.T, directory, name, text string) {
+	want(t, os.MkdirAll(directory, 0o700), nil)
+	want(t, os.WriteFile(filepath.Join(directory, name), []byte(text+"\n"), 0o600), nil)
+}
+
+func TestContextServesOnlyItsEndpoints(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("XDG_CONFIG_HOME", home)
+	write(t, home+"/kvctl/prod", "url", "kvds://ann@a:1,b:1")
+	write(t, home+"/kvctl", ".current", "prod")
+	for _, row := range [][5]string{ // Endpoints, Context, their variables, and the result.
+		{"", "", "", "", "@" + defaultEndpoints},
+		{"", "", "", "prod", "ann@a:1,b:1"},
+		{"", "", "b:1", "prod", "ann@b:1"},
+		{"", "", "c:1", "prod", "@c:1"},
+		{"", "prod", "c:1", "", "ann@a:1,b:1"},
+		{"a:1", "", "", "prod", "@a:1"},
+		{"c:1", "prod", "", "", "error"},
+		{"", "", "", "missing", "error"},
+	} {
+		t.Setenv("KVCTL_ENDPOINTS", row[2])
+		t.Setenv("KVCTL_CONTEXT", row[3])
+		got := "error"
+		if l, err := (&Config{Endpoints: row[0], Context: row[1]}).locate(); err == nil {
+			got = l.user + "@" + strings.Join(l.endpoints, ",")
+		}
+		want(t, got, row[4])
+	}
+}
+
+func TestNewSecretOfAContextNeedsNoRestart(t *testing.T) {
+	var valid atomic.Value
+	server := httptest.NewTLSServer(node(func(_ string, p params) (int, string) {
+		if p["secret"] != valid.Load() {
+			return refuse(401, "DENIED", "")
+		}
+		return 200, "{}"
+	}))
+	defer server.Close()
+	directory := t.TempDir()
+	write(t, directory, "url", "kvds://ann@"+server.Listener.Addr().String())
+	c := must(New(Config{Context: directory, TLS: server.Client().Transport.(*http.Transport).TLSClientConfig}))
+	for _, secret := range []string{"old", "new"} {
+		write(t, directory, "secret", secret)
+		valid.Store(secret)
+		want(t, put(ctx, c), nil)
+	}
+	valid.Store("revoked")
+	want(t, put(ctx, c), ErrDenied)
+}
