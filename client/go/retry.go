@@ -119,11 +119,11 @@ func (r *retry) left() time.Duration {
 // run returns the attempt that succeeded, a final error, or neither if the time is over.
 func (r *retry) run(out any) (success *attempt, final *Error) {
 	for final == nil && r.ctx.Err() == nil && (r.inFlight > 0 || until(r.deadline) > 0) {
-		if until(r.next) <= 0 {
+		if time.Until(r.next) <= 0 {
 			final = r.advance()
 			continue
 		}
-		timer := time.NewTimer(until(r.next))
+		timer := time.NewTimer(time.Until(r.next))
 		select {
 		case <-r.ctx.Done():
 		case <-timer.C:
