@@ -1143,8 +1143,8 @@ struct kv_result {
     const struct kv_cluster *cluster;
     /* An earlier attempt applied the write, and this is its stored result. A
      * transaction then has `results` only from feature level 16 and up to 4 KiB, a
-     * getset has no previous value, and a failed cas has
-     * a value only if that value is still current. */
+     * getset has no previous value, and a failed cas has a value only if that value is
+     * still current. */
     bool repeated;
     uint32_t sendings;           /* How many times the request was sent; may be 0. */
     const char *endpoint;        /* The "host:port" contacted last, or "". */

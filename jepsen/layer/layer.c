@@ -721,6 +721,9 @@ _Static_assert(sizeof(struct statvfs) == sizeof(struct statvfs64), "one struct")
 
 /* ---- the wall clock ---- */
 
+_Static_assert(offsetof(struct layer_control, clock_offset_ms) == 40,
+               "the end-to-end scripts 242 and 474 write at this offset");
+
 static void clock_shift(struct timespec *t)
 {
     int64_t offset = atomic_load(&g.control->clock_offset_ms);

@@ -5,7 +5,7 @@ set -o pipefail
 plan 21
 
 # The layer shifts a process's wall clock by the value in its control file: an int64 in
-# ms at offset 24 (jepsen/layer/layer.h, struct layer_control).
+# ms at offset 40 (jepsen/layer/layer.h, struct layer_control).
 export LD_PRELOAD=$BIN/libkvlayer.so KVLAYER_DIR=$work/none
 day=86400000
 
@@ -13,7 +13,7 @@ clock() { # NAME MS
   mkdir -p "$work/$1"
   [ -e "$work/$1/control" ] || truncate -s 4096 "$work/$1/control"
   "$python" -c 'import struct, sys; sys.stdout.buffer.write(struct.pack("<q", int(sys.argv[1])))' "$2" |
-    dd of="$work/$1/control" bs=1 seek=24 conv=notrunc status=none
+    dd of="$work/$1/control" bs=1 seek=40 conv=notrunc status=none
 }
 
 count() { ctl --timeout 1m count --prefix "$1/"; }

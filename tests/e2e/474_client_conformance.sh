@@ -74,7 +74,7 @@ node() { # ID OPTION...
 }
 node_with_clock() { # ID OFFSET_MS; see 242_clock.sh.
   mkdir "$work/layer$1"
-  "$python" -c 'import struct, sys; sys.stdout.buffer.write(struct.pack("<24xq4064x", int(sys.argv[1])))' "$2" > "$work/layer$1/control"
+  "$python" -c 'import struct, sys; sys.stdout.buffer.write(struct.pack("<40xq4048x", int(sys.argv[1])))' "$2" > "$work/layer$1/control"
   LD_PRELOAD=$BIN/libkvlayer.so KVLAYER_DIR=$work/none KVLAYER_STATE=$work/layer$1 node "$1"
 }
 is_ready() { curl -fsS "http://127.0.0.1:$(http_port "$1")/readyz" || ! tail "$work/n$1.log"; }
