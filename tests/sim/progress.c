@@ -17,6 +17,7 @@ enum {
     ELECTION_SLACK_MS = 3000, /* For reconnecting. */
     ELECTION_TRIES = 20,      /* Each takes a timeout, a round trip and two fsyncs. */
     ELECTION_LOSS_PPM_MAX = 10000,
+    ROUND_FETCHES = 256, /* Also end a round of expiry while the fetcher stays busy. */
     /* At one instant. Allocations reveal a loop whose iterations are long. */
     SPIN_TURNS_MAX = 20000,
     SPIN_ALLOCATIONS_MAX = 500000,
@@ -57,6 +58,7 @@ static void expiry_check(struct sim *s, uint32_t group)
         o->leased_gone != g->apply.bindings_cleared) {
         *o = (struct sim_overdue){.term = g->term,
                                   .since_us = s->now_us,
+                                  .read_jobs = s->counts.read_jobs,
                                   .due_ms = g->apply.due_ms,
                                   .leased_gone = g->apply.bindings_cleared,
                                   .round_end = g->last.index};
@@ -66,6 +68,12 @@ static void expiry_check(struct sim *s, uint32_t group)
     if (group_applied(g) < o->round_end) {
         return;
     }
+    /* Expiry may need several fetches, each behind those of the clients. */
+    if (s->nodes[leader].running[DISK_LANE_READ] != NULL &&
+        s->counts.read_jobs < o->read_jobs + ROUND_FETCHES) {
+        return;
+    }
+    o->read_jobs = s->counts.read_jobs;
     o->round_end = g->last.index;
     if (++o->rounds == PROGRESS_EXPIRY_ROUNDS) {
         judge_fail(&s->judge, JUDGE_OVERDUE,

@@ -494,7 +494,8 @@ struct sim_progress {
     bool awaits_leader;
     uint32_t leaderless_ms[SIM_GROUPS_MAX];
     struct sim_overdue {
-        raft_term term; /* Of the leader; 0: no key is overdue. */
+        uint64_t read_jobs; /* Their count when the round began. */
+        raft_term term;     /* Of the leader; 0: no key is overdue. */
         uint64_t since_us, due_ms;
         uint64_t leased_gone; /* All leased keys are due at the same time. */
         raft_index round_end;
