@@ -114,3 +114,20 @@ func TestManyWatchesAndWritersLeaveNoGoroutine(t *testing.T) {
 		must(0, end.Err())
 	}
 }
+
+func TestObserveReportsEachChangeOnce(t *testing.T) {
+	c, p := cluster(t)
+	var leader *Lock
+	var seen []any
+	stop := errors.New("stop")
+	want(t, c.Observe(within(t, time.Minute), p, func(value string, token int64) (err error) {
+		if seen = append(seen, value, token); leader == nil {
+			leader, err = c.Campaign(ctx, p, "ann", time.Hour)
+			return err
+		} else if token != 0 {
+			return leader.Release()
+		}
+		return stop
+	}), stop)
+	want(t, fmt.Sprintln(seen...), fmt.Sprintln("", 0, "ann", leader.Token(), "", 0))
+}

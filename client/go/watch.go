@@ -121,7 +121,7 @@ func (w *Watch) Pos() string {
 // changes, until ctx ends or each returns an error. The token is 0 while there is no
 // leader. It may skip leaders, but never returns to a former one.
 func (c *Client) Observe(ctx context.Context, name string, each func(value string, token int64) error) error {
-	q := request{method: "election.leader", params: params{"name": data(name)}, waitName: "wait_ms", since: time.Now()}
+	q := request{method: "election.leader", params: params{"name": data(name)}, since: time.Now()}
 	for {
 		var r struct {
 			Token   int64 `json:"last_token"`
@@ -139,7 +139,7 @@ func (c *Client) Observe(ctx context.Context, name string, each func(value strin
 		if err != nil {
 			return err
 		}
-		q.params["after"], q.wait = r.Token, watchPoll
+		q.params["after"], q.wait, q.waitName = r.Token, watchPoll, "wait_ms"
 	}
 }
 
