@@ -229,14 +229,15 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 time.sleep(0.02)  # The response is probably unread in the socket.
             if n == point or (n > point and is_repeated):
                 cancels.append(task.cancel())
-            elif rival and 3 <= n < point:  # After three polls in the queue.
+            elif rival and 2 <= n < point:  # During the second poll.
                 rival.release()
 
         async def main():
             await stepped(work(), on_suspend)
 
         task = asyncio.create_task(main())
-        await asyncio.wait([task])
+        with mock.patch("kvd._lock.POLL_SECONDS", 0.1 if is_contended else 60):
+            await asyncio.wait([task])
         self.assertTrue(task.cancelled() if cancels else task.result() is None, name)
         await until(lambda: len(asyncio.all_tasks()) == 1)
         self.assertEqual(state(name), (int(bool(rival and not rival.lost.is_set())), 0), name)
@@ -244,9 +245,9 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             rival.release()
         return bool(cancels)
 
-    @mock.patch("kvd._lock.POLL_SECONDS", 0.03)
     async def test_a_cancellation_at_any_await_leaves_no_lock_place_or_task(self):
-        for options in itertools.product((False, True), repeat=3):
+        every = itertools.product((False, True), repeat=3)
+        for options in every if os.environ.get("KV_TEST_LONG") else [(False, True, True), (True, False, False)]:
             point = 0
             while await self.cancel_lock_at(point, *options):
                 point += 1
@@ -274,7 +275,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         seen, keys = [], [f"many/{i:03}" for i in range(1000)]
         threads, files = threading.active_count(), len(os.listdir("/proc/self/fd"))
         watches = await asyncio.gather(*map(self.kv.watch, keys))
-        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 128)  # A burst shares connections.
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 64)  # A burst shares connections.
         tasks = asyncio.gather(*map(consume, watches))
         await asyncio.gather(*(self.kv.put(key, "1") for key in keys))
         await until(lambda: sorted(seen) == keys)
@@ -282,6 +283,18 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         await self.kv.close()
         await tasks
         self.assertLessEqual(len(os.listdir("/proc/self/fd")), files)
+
+    async def test_a_burst_of_polls_opens_4_connections_at_a_time_and_delays_no_request(self):
+        async def stall(*_):
+            await asyncio.Event().wait()
+
+        with mock.patch("kvd._config.connect", side_effect=stall) as connect:
+            polls = [asyncio.create_task(self.kv.call("kv.watch", {"key": "k"})) for _ in range(100)]
+            await asyncio.sleep(0)
+        self.assertEqual(connect.call_count, 4)
+        await asyncio.wait_for(self.kv.get("missing"), 15)
+        for poll in polls:
+            poll.cancel()
 
     async def test_a_cancelled_wait_loses_no_event_and_mixes_no_responses(self):
         watch = await self.kv.watch("steps")

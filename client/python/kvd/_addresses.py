@@ -11,18 +11,42 @@ import threading
 from collections import deque
 
 from ._http import Connection, Target
-from ._io import IO, Flag, chance, log, now
+from ._io import IO, Flag, Gate, chance, log, now
 
-CONNECTIONS = 128  # Idle ones for each address, and short requests in flight for an asyncio client.
+CONNECTIONS = 64  # Idle ones for each address, and short requests in flight for an asyncio client.
+HANDSHAKES = 4  # At a time. A thousand at once would all time out, and then start again.
 IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections without notice.
 AVOID_SECONDS_MIN, AVOID_SECONDS_MAX = 10.0, 60.0
+
+
+class Pool:
+    def __init__(self) -> None:
+        self.idle: deque[Connection] = deque()
+        self.openings = Gate(HANDSHAKES)
+
+    def expire(self) -> None:
+        with contextlib.suppress(IndexError):
+            while now() - self.idle[0].used_at > IDLE_SECONDS:
+                self.idle.popleft().close()
+
+    def take(self) -> Connection | None:
+        with contextlib.suppress(IndexError):
+            while not (connection := self.idle.pop()).is_alive():
+                connection.close()
+            return connection
+        return None
+
+    def close(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self.idle.pop().close()
 
 
 class Address:
     def __init__(self, endpoint: "Endpoint", target: Target | None) -> None:
         self.endpoint = endpoint
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
-        self._idle: deque[Connection] = deque()
+        self.requests, self.polls = Pool(), Pool()  # Many watches must not delay other requests.
         self._failed_at = self._avoid_until = -math.inf
         self._avoid_seconds = 0.0  # 0 while the address is healthy.
 
@@ -50,25 +74,25 @@ class Address:
         if is_news:
             log.info("avoiding %s: %s", self.endpoint.name, why)
 
-    def take(self) -> Connection | None:
-        with contextlib.suppress(IndexError):
-            while now() - self._idle[0].used_at > IDLE_SECONDS:
-                self._idle.popleft().close()
-            while not (connection := self._idle.pop()).is_alive():
-                connection.close()
-            return connection
-        return None
+    def take(self, is_poll: bool, is_busy: bool) -> Connection | None:
+        """A long poll takes the connection of other requests only while the client has none in flight."""
+        self.requests.expire()
+        self.polls.expire()
+        if is_poll:
+            return self.polls.take() or (None if is_busy else self.requests.take())
+        return self.requests.take() or self.polls.take()
 
-    def give(self, connection: Connection) -> None:
-        if connection.is_reusable and connection.opened_at > self._failed_at and len(self._idle) < CONNECTIONS:
-            self._idle.append(connection)
+    def give(self, connection: Connection, is_poll: bool) -> None:
+        """Keeps a connection for reuse. That of a long poll is needed again soon."""
+        is_wanted = is_poll or (connection.opened_at > self._failed_at and len(self.requests.idle) < CONNECTIONS)
+        if connection.is_reusable and is_wanted:
+            (self.polls if is_poll else self.requests).idle.append(connection)
         else:
             connection.close()
 
     def close(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self._idle.pop().close()
+        self.requests.close()
+        self.polls.close()
 
 
 class Endpoint:

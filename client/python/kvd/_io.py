@@ -143,6 +143,9 @@ class Gate:
         self._count = count
         self._queues: dict[int, list[Flag]] = {}  # By process.
 
+    def callers(self) -> int:
+        return len(self._queues.get(os.getpid(), ()))
+
     @contextlib.contextmanager
     def place(self) -> Iterator[Flag]:
         """Holds a place in the queue. The flag is set when it is the caller's turn."""

@@ -106,7 +106,7 @@ class Hold:
             raise
 
     async def _queue(self, io: IO, method: str, params: Json, end: float) -> Reply:
-        transport, poll, has_warned = self.client._transport, min(self._ttl / 3, POLL_SECONDS), False
+        transport, poll = self.client._transport, min(self._ttl / 3, POLL_SECONDS)
         while True:
             # A request that ends before its wait_ms keeps the place in the queue, for one TTL.
             left, timeout = min(max(end - now(), 0), DAY), self.client._timeout
@@ -119,9 +119,7 @@ class Hold:
             except Unavailable as error:
                 if not transport.has_reached or now() >= end:
                     raise
-                if not has_warned:
-                    log.warning("kvd is unavailable; still waiting for %r: %s", self.name, error)
-                has_warned = True
+                transport.warn_of_outage(error)
                 continue
             if reply["acquired"]:
                 return reply

@@ -7,17 +7,18 @@ import time
 import weakref
 from typing import Any
 
-from ._addresses import CONNECTIONS, Address, Endpoint
+from ._addresses import CONNECTIONS, HANDSHAKES, Address, Endpoint
 from ._config import Config
 from ._data import Json, encode
 from ._errors import BY_CODE, Error, NotApplied, OutcomeUnknown, Unavailable
 from ._http import Connection
-from ._io import IO, Gate, chance, now
+from ._io import IO, Gate, chance, log, now
 from ._tls import is_refusal
 
 RESPONSE_GRACE = 0.1  # Lets a node's own timeout arrive, which has a known outcome.
 SILENCE_SECONDS = 0.05  # A request that is cancelled when this much overdue counts against its address.
 CORRECTIONS_MAX = 4
+WARNING_SECONDS = 30.0
 # These errors are the outcome of every attempt of a write, not only of the last one.
 FINAL_CODES = {"BAD_REQUEST", "OVERFLOW", "TOO_LARGE", "CROSS_SLOT"}
 # These count against the address. BUSY (429) does not: a group's leader returns it through any node.
@@ -63,12 +64,18 @@ class Transport:
         self.config = config
         self.gate = Gate(CONNECTIONS)
         self.has_reached = False  # A request has succeeded, so the endpoints are right.
-        self._ordered = ordered
+        self._ordered, self._quiet_until = ordered, 0.0
         self._endpoints: dict[int, list[Endpoint]] = {}  # By process, so that forked workers spread too.
         weakref.finalize(self, _close, self._endpoints)
 
     def close(self) -> None:
         _close(self._endpoints)
+
+    def warn_of_outage(self, error: Error) -> None:
+        """Logs one line for all waiting streams and locks, and repeats it rarely."""
+        if now() >= self._quiet_until:
+            self._quiet_until = now() + WARNING_SECONDS
+            log.warning("kvd is unavailable; retrying: %s", error)
 
     def addresses(self) -> list[Address]:
         if (pid := os.getpid()) not in self._endpoints:
@@ -90,7 +97,7 @@ class Call:
         self._deadline = now() + timeout
         # A shorter attempt would only turn a known outcome into an unknown one.
         self._attempt_seconds_min = min(2 * RESPONSE_GRACE, timeout / 20)
-        self._waited = 0.0
+        self._is_poll, self._waited = wait > 0, 0.0
         self._rounds = self._corrections = 0
         self._tried: set[Address] = set()  # In this round.
         self._refusals: dict[Address, Error] = {}  # Errors that another node may not have.
@@ -130,7 +137,7 @@ class Call:
                     self._attempts = None  # The nodes' clocks disagree. Mutual exclusion needs none of them.
                 continue
             self._tried.add(address)
-            if reply.status in FAILURE_STATUSES:
+            if reply.status in FAILURE_STATUSES and code != "BUSY":
                 address.fail(detail)
             if code in ("COMPACTED", "TLS") or reply.status == 401:
                 self._refusals[address] = BY_CODE.get(code, NotApplied)(code, message)
@@ -167,7 +174,9 @@ class Call:
         """The time for the next attempt. In the first round, it leaves as much for each other address."""
         count = 1 if self._rounds else max(len(self._untried()), 1)
         # The deadline of an enclosing asyncio.timeout() is unknown, so the first address is left early.
-        is_hurried = self._io.is_asyncio and count > 1 and not self._tried
+        # That does not apply in a burst, in which the client itself may be slow.
+        is_hurried = (self._io.is_asyncio and count > 1 and not self._tried and not self._is_poll
+                      and self._transport.gate.callers() <= HANDSHAKES)
         return min((self._deadline - now()) / count, self._timeout / (10 if is_hurried else 3))
 
     async def _attempt(self) -> tuple[Address, Reply]:
@@ -176,16 +185,15 @@ class Call:
         address.begin()
         endpoint, due, outcome = address.endpoint, now(), "not_done"
         until = due + self._share()
-        connection = address.take()
+        connection = address.take(self._is_poll, self._transport.gate.callers() > 0)
         try:
             if connection is None:
                 await endpoint.resolve(self._io, until - now())
                 if address not in endpoint.addresses:
                     address = min(endpoint.addresses, key=Address.rank)
                     until = now() + self._share()
-                if address.target is None:
-                    raise OSError(f"cannot resolve {endpoint.host}: {endpoint.lookup_error}")
-                connection = await self._transport.config.connect(self._io, until, address.target, endpoint.host)
+                if (connection := await self._open(address, until)) is None:
+                    return address, Reply(error="BUSY", message="other connections are still opening", outcome=outcome)
             if now() >= until:  # After a suspend, the cluster may have forgotten the write's `idem`.
                 raise TimeoutError("no connection in time")
             request = self._request(endpoint, until - now())
@@ -200,7 +208,18 @@ class Call:
             raise
         finally:
             if connection is not None:
-                address.give(connection)
+                address.give(connection, self._is_poll)
+
+    async def _open(self, address: Address, until: float) -> Connection | None:
+        """Returns None if half of the time passes in the queue."""
+        host = address.endpoint.host
+        if address.target is None:
+            raise OSError(f"cannot resolve {host}: {address.endpoint.lookup_error}")
+        pool = address.polls if self._is_poll else address.requests
+        with pool.openings.place() as turn:
+            if not await self._io.sleep((now() + until) / 2, turn):
+                return None
+            return pool.take() or await self._transport.config.connect(self._io, until, address.target, host)
 
     def _request(self, endpoint: Endpoint, seconds: float) -> bytes:
         params = dict(self._params)

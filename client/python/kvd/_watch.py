@@ -10,7 +10,7 @@ from typing import Generic
 
 from ._data import Data, Event, Json, encode, event_of, milliseconds
 from ._errors import Cancelled, Compacted, TooLarge, Unavailable
-from ._io import Flag, Stopped, T, after, log, now
+from ._io import Flag, Stopped, T, after, now
 from ._requests import Pages, Requests, leader_of
 
 POLL_SECONDS = 3.0  # A paused node delays a watch by this, plus a third of the timeout.
@@ -25,7 +25,7 @@ class Source(abc.ABC, Generic[T]):
         self._client = client
         self._io = client._io.limited(self.closed, *client._stops())
         self._ready: deque[T] = deque()
-        self._has_started = self._has_warned = self._is_responding = self._is_in_use = False
+        self._has_started = self._is_responding = self._is_in_use = False
 
     @abc.abstractmethod
     async def _poll(self, client: Requests, wait: float) -> None:
@@ -60,18 +60,17 @@ class Source(abc.ABC, Generic[T]):
         client._io = self._io.limited(deadline=end + LAST_POLL_SECONDS)
         client._timeout = min(client._timeout, max(left, 1))
         # After an interrupted poll, one that returns at once shows whether the node is silent.
-        wait = min(POLL_SECONDS, left, max(left / 3, 0.5)) if self._is_responding else 0
+        wait = min(POLL_SECONDS, left, max(left / 3, 0.5)) if self._is_responding else 0.001 if self._has_started else 0
         self._is_responding = False
         try:
             await self._poll(client, wait)
         except Unavailable as error:
-            if not self._has_started:
+            # Streams that start together wait for each other's connections.
+            if not self._has_started and not (self._io.is_asyncio and client._transport.has_reached):
                 raise
-            if not self._has_warned:
-                log.warning("kvd is unavailable; retrying: %s", error)
-            self._has_warned = True
+            client._transport.warn_of_outage(error)
         else:
-            self._has_started, self._is_responding, self._has_warned = True, True, False
+            self._has_started = self._is_responding = True
 
 
 class Events(Source[Event]):
