@@ -34,7 +34,7 @@ def python_names(name, value):
         yield from (f"{name}/{i}/{field}" for i, field in enumerate(getattr(value, "_fields", ()), 1))
         yield from (f"{name}/is/{base.__name__}" for base in value.__bases__ if is_public(base) and base is not object)
         for base in value.__mro__:
-            if base is value or not is_public(base):
+            if base.__module__.startswith("kvd."):
                 members |= {*vars(base), *inspect.get_annotations(base), *re.findall(r"self\.(\w+)", inspect.getsource(base))}
     for member in members:
         if not member.startswith("_"):
