@@ -16,7 +16,7 @@
 #   etcd       etcd, unpacked into $BUILD/tools
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
 #              without micromamba, their test is skipped
-#   tools      etcd, promtool and npm packages, unpacked into $BUILD/tools; a test
+#   tools      etcd, promtool, HAProxy and npm packages, unpacked into $BUILD/tools; a test
 #              is skipped if its tool cannot be downloaded
 #
 # As root it installs missing packages with apt-get. For another user it prints the one
@@ -187,6 +187,22 @@ if ! command -v promtool > /dev/null && [ ! -x "$tools/promtool" ]; then
     echo "deps: promtool is not available, its test will be skipped" >&2
   fi
   rm -rf "$tmp"
+fi
+
+# HAProxy would also start a service. It is unpacked with the libraries that are missing.
+if ! command -v haproxy > /dev/null && [ ! -x "$tools/haproxy/usr/sbin/haproxy" ]; then
+  tmp=$(mktemp -d "$tools/deb.XXXXXX")
+  chmod 755 "$tmp"
+  for p in $(apt-get -s install --no-install-recommends haproxy 2> /dev/null | awk '/^Inst lib/ { print $2 }') haproxy; do
+    unpack "$p" "$tmp" || break
+  done
+  if [ -x "$tmp/usr/sbin/haproxy" ]; then
+    rm -rf "$tmp"/*.deb "$tools/haproxy"
+    mv "$tmp" "$tools/haproxy"
+  else
+    rm -rf "$tmp"
+    echo "deps: HAProxy is not available, its test will be skipped" >&2
+  fi
 fi
 
 missing=

@@ -198,7 +198,7 @@ endif
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
 # CI runs E2E=quick. It leaves out the scripts of `make test`, the tests of the test and
 # benchmark tools, and the slowest scripts whose feature other tests also cover.
-E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 162 170 270  245 250 286 287 288 292 296 298 310 330 342 345 350 360 365 415 420 460 470 473
+E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 162 170 270  245 250 286 287 288 292 296 298 310 330 342 345 350 360 365 415 420 460 470 473 477
 ifeq ($(E2E),quick)
   E2E_SRC := $(filter-out $(foreach n,$(E2E_NOT_QUICK),tests/e2e/$(n)_%),$(E2E_SRC))
 endif
