@@ -191,6 +191,28 @@ static uint32_t loss_ppm(const struct sim *s, struct kv_bytes frames)
                                                                   : s->swarm.f.loss_ppm;
 }
 
+/* TCP delivers a long send piece by piece, so its link is not silent meanwhile.
+ * Delivers all but the last piece, which it returns. Faults work on whole sends, so
+ * this applies only after them. */
+static struct kv_bytes pieces_push(struct sim *s, const struct sim_link *l,
+                                   struct kv_bytes frames, uint64_t after_us,
+                                   uint64_t at)
+{
+    size_t per_s = s->paths[l->owner][l->peer_node].bytes_per_s;
+
+    while (s->healed && per_s != 0 && frames.len > per_s) {
+        after_us = KV_MAX(after_us + 1, at - (frames.len - per_s) * 1000000 / per_s);
+        if (after_us >= at) {
+            break;
+        }
+        push_data(s, link_at(s, l->other), l->other, kv_bytes(frames.data, per_s),
+                  after_us, false);
+        frames = kv_bytes(frames.data + per_s, frames.len - per_s);
+        s->long_send_us = at;
+    }
+    return frames;
+}
+
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)
 {
     struct sim_link *l = link_at(s, link), *other;
@@ -229,6 +251,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         at += prng_below(&s->chances[CHANCE_REORDER], 4 * s->swarm.delay_us_mean + 1);
     } else {
         at = at <= l->last_at_us ? l->last_at_us + 1 : at;
+        frames = pieces_push(s, l, frames, l->last_at_us, at);
         l->last_at_us = at;
     }
     push_data(s, other, l->other, frames, at, false);

@@ -255,10 +255,12 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
     }
 }
 
-/* A resharding job may need more time, as long as its steps are applied. */
+/* A resharding job may need more time, as long as its steps are applied. So may a
+ * replica that catches up over a slow link. */
 static uint64_t peace_limit_ms(const struct sim *s)
 {
-    uint64_t moved_us = s->shards == NULL ? 0 : s->shards->progress_us;
+    uint64_t moved_us =
+        KV_MAX(s->long_send_us, s->shards == NULL ? 0 : s->shards->progress_us);
 
     return PEACE_LIMIT_MS + KV_MIN((moved_us - KV_MIN(moved_us, s->end_us)) / 1000,
                                    (uint64_t)PEACE_JOB_MS);

@@ -555,6 +555,7 @@ struct sim {
     uint64_t clogged_until_us[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
     uint32_t under_way[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];    /* Deliveries. */
     struct sim_path paths[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1]; /* [from][to] */
+    uint64_t long_send_us; /* The arrival of the latest send of over a second. */
     struct steady *steady; /* NULL except during steady_run(). */
     struct sim_link *links;
     size_t links_cap; /* Link ids are 1 + index. */
