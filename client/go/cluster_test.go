@@ -70,6 +70,7 @@ func TestCallKeepsBytesAndReportsMistakes(t *testing.T) {
 	want(t, c.Call(ctx, "kv.getset", params{"key": []byte(p + "\xff"), "value": ""}, &r), nil)
 	want(t, string(r.Value), "\x00\xc8")
 	want(t, c.Call(ctx, "lock.acquire", params{"name": p, "owner": "me", "wait_ms": 1e7}, nil), nil)
+	want(t, c.Call(ctx, "kv.put", params{"key": p, "value": ""}, r), ErrNotApplied)
 	want(t, c.Call(ctx, "no such/method", nil, nil), ErrNotApplied)
 	want(t, c.Call(ctx, "kv.put", params{"key": func() {}}, nil), ErrNotApplied)
 	want(t, c.Call(ctx, "kv.put", params{"key": p, "value": strings.Repeat("x", 20<<20)}, nil), ErrTooLarge)

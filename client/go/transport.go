@@ -79,6 +79,9 @@ func (t *transport) outlasts(err error) bool {
 // A write to keys is applied at most once. Unless result is nil, the response is decoded
 // into it as by json.Unmarshal; declare its keys and values as Bytes.
 func (c *Client) Call(ctx context.Context, method string, parameters map[string]any, result any) error {
+	if v := reflect.ValueOf(result); result != nil && (v.Kind() != reflect.Pointer || v.IsNil()) {
+		return &Error{Code: "BAD_REQUEST", Message: "the result of Call must be a pointer or nil"}
+	}
 	q := request{method: url.PathEscape(method), params: params{}, write: !readMethods[method]}
 	for name, value := range parameters {
 		q.params[name] = withData(value)

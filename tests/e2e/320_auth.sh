@@ -34,7 +34,7 @@ says "kvctl uses the new context" 0 "context prod, as root until 20*" sh -c 'kvc
 kvctl user add shop all:shop/ read:rates/ > added
 says "user add shows the permissions, the secret and the login command" 0 \
   "shop: read write delete lock watch shop/; read rates/
-secret, shown only now: kvd_*    On shop's machine: kvctl login 'kvds://shop@127.0.0.?:*/?ca=*'" cat added
+secret, shown only now: kvd_*    On shop's machine: kvctl login 'kvds://shop@127.0.0.?:*,127.0.0.?:*,127.0.0.?:*/?ca=*'" cat added
 secret_of added > secret
 secret=$(cat secret)
 url=$(grep -o "kvds://[^']*" added)

@@ -214,8 +214,8 @@ static void before_bootstrap_a_node_reports_its_own_state(void **state)
     assert_int_equal(net_start(f->net, 2), 0);
     ask(f, 2);
 
-    assert_string_equal(answers(&f->r), "G");
-    assert_int_equal(f->r.nodes[0].id, 2);
+    assert_string_equal(answers(&f->r), "-G-");
+    assert_int_equal(f->r.nodes[1].id, 2);
     assert_int_equal(f->r.epoch, 0);
 }
 

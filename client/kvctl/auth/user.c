@@ -251,7 +251,7 @@ static int edit_del(struct change *c)
 /* ---- running a change ---- */
 
 /* Builds the user's login URL. It includes the CA's hash unless this run relied on the
- * system's trust store. */
+ * system's trust store, and all endpoints, because HTTP clients discover no nodes. */
 static int login_find(struct change *c)
 {
     struct ctl *ctl = c->ctl;
@@ -272,7 +272,7 @@ static int login_find(struct change *c)
                  ? ctl_text(ctl, "/?ca=%s", ctl_hex(ctl, a->hash, sizeof a->hash))
                  : ca;
     }
-    c->login = ctl_text(ctl, "kvds://%s@%s%s", c->name, r->endpoint, ca);
+    c->login = ctl_text(ctl, "kvds://%s@%s%s", c->name, ctl->endpoints, ca);
     kv_result_free(r);
     return CTL_OK;
 }

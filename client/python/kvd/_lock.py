@@ -229,8 +229,8 @@ class Fence:
     """Writes only while a lock is held with a token. It neither renews nor releases the lock."""
 
     def __init__(self, client: Requests, name: Data | None, token: int | None, lost: Lost | None = None) -> None:
-        if (name is None) != (token is None) or (token is not None and token <= 0):
-            raise ValueError("a fence needs a name and a token above 0, or neither to use KVCTL_FENCE")
+        if (name is None) != (token is None) or (token is not None and not (isinstance(token, int) and token > 0)):
+            raise ValueError("a fence needs a name and an int token above 0, or neither to use KVCTL_FENCE")
         locks = _inherited_locks() if name is None or token is None else [(name, token)]
         self.name, self.token = locks[0]
         self._client, self._lost = client, lost
