@@ -272,13 +272,16 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             async for event in watch:
                 seen.append(event.key)
 
+        asyncio.get_running_loop().set_debug(False)  # It records a stack for every callback.
         seen, keys = [], [f"many/{i:03}" for i in range(1000)]
         threads, files = threading.active_count(), len(os.listdir("/proc/self/fd"))
         watches = await asyncio.gather(*map(self.kv.watch, keys))
         self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 64)  # A burst shares connections.
         tasks = asyncio.gather(*map(consume, watches))
         await asyncio.gather(*(self.kv.put(key, "1") for key in keys))
-        await until(lambda: sorted(seen) == keys)
+        while (count := len(seen)) < len(keys):
+            await until(lambda: len(seen) > count)
+        self.assertEqual(sorted(seen), keys)
         self.assertLessEqual(threading.active_count(), threads)
         await self.kv.close()
         await tasks

@@ -197,7 +197,7 @@ ok "its advice ends that state" within 30 on 1 put k restored
 start 3
 must within 20 has_exited 3
 state 3 "From an abandoned history"
-advice=$(grep -o 'move this directory away.*kvctl [a-z0-9 ]*' "$work/3.log" | tail -n 1)
+advice=$(grep -o 'move this directory away[^(]*kvctl [a-z0-9 ]*' "$work/3.log" | tail -n 1)
 mv "$work/n3" "$work/abandoned"
 start 3
 must within 20 follow 3 --wait 5m
