@@ -272,7 +272,6 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             async for event in watch:
                 seen.append(event.key)
 
-        asyncio.get_running_loop().set_debug(False)  # It records a stack for every callback.
         seen, keys = [], [f"many/{i:03}" for i in range(1000)]
         threads, files = threading.active_count(), len(os.listdir("/proc/self/fd"))
         watches = await asyncio.gather(*map(self.kv.watch, keys))
