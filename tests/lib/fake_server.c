@@ -526,6 +526,8 @@ static void on_connection(uv_stream_t *listener, int status)
     (void)uv_tcp_init(&s->loop, &conn->tcp);
     (void)uv_accept(listener, (uv_stream_t *)&conn->tcp);
     (void)uv_tcp_nodelay(&conn->tcp, 1);
+    /* The kernel could otherwise grow it to 32 MiB, and FAKE_DEAF block no writer. */
+    (void)uv_recv_buffer_size((uv_handle_t *)&conn->tcp, &(int){512 * 1024});
     conn->is_open = true;
     uv_mutex_lock(&s->lock);
     fake_auth_open(&conn->auth, &s->auth, s->node);
