@@ -67,7 +67,8 @@ def directories(file: str) -> list[str]:
 def own_names(file: str) -> list[str]:
     """Patterns of a file's own tests: by its name, by tests/tested_by.tsv; one runs all of kvctl's commands."""
     stem = os.path.basename(file)[:-2]
-    names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in directories(file) for end in ("", "_*")]
+    places = [os.path.dirname(file)] if file.startswith("server/") else directories(file)
+    names = [f"{f}/test_{'kvctl_' * ('/kvctl/' in file)}{stem}{end}" for f in places for end in ("", "_*")]
     for row in read("tests/tested_by.tsv").splitlines():
         source, _, tests = row.partition("\t")
         if source == file:
@@ -111,7 +112,7 @@ class Test:
 def tests_for(files: list[str], quick: bool) -> list[Test]:
     """The tests that are asked about these files."""
     wanted = sorted({directory for file in (files if quick else sources()) for directory in directories(file)})
-    names = [test[len("tests/") : -2] for directory in wanted for test in sorted(glob.glob(f"tests/{directory}/test_*.c"))]
+    names = [test[len("tests/") : -2] for directory in wanted for test in sorted(glob.glob(f"tests/{directory}/**/test_*.c", recursive=True))]
     if not quick:
         names += [f"sim/{store}" for store in SEEDS]
         names += sorted({name for file in files if file.startswith("client/") for name in own_names(file) if name.startswith("e2e/")})

@@ -2,7 +2,7 @@
 
 # ---- tests: tests/<directory>/test_*.c, linked with what that directory may know ------
 
-TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c)
+TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c tests/*/*/*/test_*.c)
 TEST_BIN := $(patsubst %.c,$(O)/%,$(TEST_SRC))
 $(call obj,$(TEST_SRC) $(TESTLIB_SRC) $(FIXTURE_SRC)): | need-cmocka need-lmdb need-jansson
 # Most tests take longer to optimize than to run. These spend their time in their own code.
@@ -59,7 +59,8 @@ $(O)/tests/client/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=
 $(O)/tests/storage/test_fault: private LDFLAGS += $(patsubst %,-Wl$(comma)--wrap=%,kv_mem_zalloc kv_mem_realloc \
   arena_alloc model_record)
 
-# T=raft: tests/raft/**; T=raft/log or T=log: test_log. Nothing found is an error.
+# T=raft: tests/raft/**. T=raft/log or T=log: test_log.c, at any depth. T=server/lock is both
+# a directory and a test; T=server/test_lock is only the test. Nothing found is an error.
 T_SRC := $(if $(T),$(filter tests/$(T)/% $(foreach d,$(sort $(dir $(TEST_SRC))),\
   $(d)test_$(notdir $(T)).c $(d)$(notdir $(T)).c),$(TEST_SRC)),$(TEST_SRC))
 T_SRC := $(if $(findstring /,$(T)),$(filter tests/$(T)/% tests/$(dir $(T))%,$(T_SRC)),$(T_SRC))
@@ -72,7 +73,7 @@ UNIT_ONE_THREAD := %/test_linear_search.c %/test_append.c \
   installed job_rule keys local_directory partition_proxy rescue_decide top))
 ifeq ($(MODE)$(T),tsan)
   UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) tests/common/test_lookup.c \
-    $(filter tests/client/% tests/jepsen/% tests/server/test_uv_%, \
+    $(filter tests/client/% tests/jepsen/% tests/server/uv/%, \
     $(filter-out $(UNIT_ONE_THREAD) \
       $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
 endif
@@ -81,14 +82,15 @@ endif
 #   slow       those slow ones, which CI adds
 #   sanitized  for CI. ASan takes the quick ones, except those that it slows down most.
 #              TSan takes only the code in which kvd starts threads.
+server_tests = $(filter $(foreach n,$(1),%/test_$(n).c),$(filter tests/server/%,$(TEST_SRC)))
 UNIT_NODES := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
 UNIT_SLOW := tests/storage/test_crash.c tests/jepsen/test_linear_search.c \
   $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
-  $(patsubst %,tests/server/test_%.c,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
+  $(call server_tests,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
     generation generation_model group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
-  tests/server/test_move_model%
+  tests/server/reshard/test_move_model%
 UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c tests/client/test_kvctl.c \
-  $(patsubst %,tests/server/test_%.c,auth coordinator eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
+  $(call server_tests,auth coordinator eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
 ifeq ($(UNITS),quick)
   UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW),$(UNIT_SRC))
 else ifeq ($(UNITS),slow)
@@ -96,7 +98,7 @@ else ifeq ($(UNITS),slow)
 else ifeq ($(UNITS)-$(MODE),sanitized-asan)
   UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
-  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/common/% tests/storage/% tests/server/test_uv_%,$(UNIT_SRC)))
+  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/common/% tests/storage/% tests/server/uv/%,$(UNIT_SRC)))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))

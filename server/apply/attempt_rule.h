@@ -8,7 +8,7 @@
  * Records expire. Deleting one raises its slot's floor to its stamp, and an attempt
  * without a record must be above that floor. Clients take their stamps from the wall
  * clock so that they stay above the floor, but safety does not depend on any clock.
- * tests/server/test_attempt_rule.c explores these rules exhaustively.
+ * tests/server/lock/test_attempt_rule.c explores these rules exhaustively.
  *
  * Threads:  any.
  * Source:   Liskov, Shrira and Wroclawski, "Efficient at-most-once messages based on

@@ -10,8 +10,8 @@
  * (COMMAND_KEYS_NONE): quorum reads do not wait for them, and they pass the backup
  * barrier and the key locks of transactions. EXPIRE respects all three.
  *
- * The rules are pure functions so that tests/server/test_binding_model.c can check them
- * in every reachable state, and show what fails without each of them.
+ * The rules are pure functions so that tests/server/lock/test_binding_model.c can check
+ * them in every reachable state, and show what fails without each of them.
  *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_BINDING_RULE_H

@@ -112,7 +112,7 @@ enum {
 };
 
 /* X(name, number, feature level since which it exists, keys, what else). Numbers are
- * never used again. tests/server/test_command.c applies one of each kind. */
+ * never used again. tests/server/apply/test_command.c applies one of each kind. */
 #define COMMAND_KINDS(X)                                                               \
     X(COMMAND_KV_PUT, 1, 1, COMMAND_KEYS_ONE,                                          \
       COMMAND_SLOT | COMMAND_IF_REV | COMMAND_TTL | COMMAND_BLIND)                     \

@@ -13,8 +13,8 @@
  * itself. No clock decides who owns a slot. server/reshard/move_driver.c has the steps,
  * and docs/sharding.md the overview.
  *
- * The rules are pure functions so that the models in tests/server/test_move_model*.c
- * can check them in every reachable state.
+ * The rules are pure functions so that the models in
+ * tests/server/reshard/test_move_model*.c can check them in every reachable state.
  *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_MOVE_RULE_H

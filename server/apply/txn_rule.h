@@ -1,7 +1,7 @@
 /* server/apply/txn_rule.h - the safety and liveness rules of cross-group transactions.
  *
- * The rules are pure functions so that tests/server/test_coordinator_model.c can check
- * them in every reachable state, and show what fails without each of them.
+ * The rules are pure functions so that tests/server/txn/test_coordinator_model.c can
+ * check them in every reachable state, and show what fails without each of them.
  *
  * Threads: any. */
 #ifndef KV_SERVER_APPLY_TXN_RULE_H

@@ -20,7 +20,7 @@
  * moments. Any other directory of the parent generation may enter later if it has
  * nothing beyond those logs. A directory that has more is abandoned.
  *
- * tests/server/test_generation_model.c has the model.
+ * tests/server/cluster/test_generation_model.c has the model.
  *
  * Threads:  any; the functions are pure. */
 #ifndef KV_SERVER_CLUSTER_GENERATION_RULE_H

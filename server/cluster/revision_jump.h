@@ -13,7 +13,7 @@
  *
  * A node withdraws a certain claim only when each of its groups has jumped, so a crash
  * cannot lose a jump; it can only cause a second one. One restored node causes none.
- * tests/server/test_revision_jump.c has the model.
+ * tests/server/cluster/test_revision_jump.c has the model.
  *
  * Threads:  loop thread; any thread for the decision. */
 #ifndef KV_SERVER_CLUSTER_REVISION_JUMP_H

@@ -9,8 +9,9 @@
  * applied, the preceding entries are the ones that this leader had (Log Matching,
  * §5.3). The effects therefore need no validation at apply time and no retry.
  *
- * Five rules give the evaluation that future state. tests/server/test_eval_model.c
- * shows that they are sufficient and that each is necessary:
+ * Five rules give the evaluation that future state.
+ * tests/server/redis/eval/test_eval_model.c shows that they are sufficient and that
+ * each is necessary:
  *
  *   1. Reads first consult the unapplied effects of this term's batches
  *      (write_overlay.h).

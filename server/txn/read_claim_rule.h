@@ -2,7 +2,7 @@
  *
  * These rules only decide progress (group_read_claim.h). A reader waits for key locks,
  * whose holders never wait for a claim, and for writes that wait for older readers. So
- * the waits form no cycle. tests/server/test_read_claim_model.c checks every state.
+ * the waits form no cycle. tests/server/txn/test_read_claim_model.c checks every state.
  *
  * An age is a transaction's timestamp: lower is older, and 0 is none.
  *

@@ -445,7 +445,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         peer_hello_encode(&b->again, &hello);
         return rc;
     case PEER_RAFT:     /* test_peer_raft.c */
-    case PEER_CHANNELS: /* RESP, which the server reads: server/test_peers.c */
+    case PEER_CHANNELS: /* RESP, which the server reads: server/peer/test_peers.c */
         return more == 0 ? 0 : KV_ETOOLARGE;
     case PEER_FORWARD:
         peer_forward_encode(out, &forward);

@@ -155,6 +155,14 @@ rm -r "$work/tree/server/zz"
 plant paths raft/zz/README.md 'see `raft/nothing.c`\n' 'does not exist' 'a README that names a file that is gone'
 spare paths raft/zz/README.md 'see `raft/raft.h`, `raft/zz/README.md` and `tests/zz_<file>.c`\n' 'paths that exist, and patterns'
 plant mirror rpc/zz.c 'int x;\n' 'has no tests/rpc/test_zz.c' 'a source without a test'
+plant mirror server/lock/router.c 'int x;\n' 'has no tests/server/lock/test_router.c' 'a test of that name in another directory'
+mkdir "$work/tree/tests/server/zz" && touch "$work/tree/tests/server/zz/test_"{1..41}.c
+tidy mirror > "$work/out"
+grep -q '^tests/server/zz:1: there is no directory server/zz' "$work/out"
+say $? "mirror: a directory of tests that the server does not have"
+grep -q '^tests/server/zz:1: has more than 40 files' "$work/out"
+say $? "mirror: a directory of 41 files"
+rm -r "$work/tree/tests/server/zz"
 plant scripts scripts/zz.sh '#!/bin/bash\n# something\nif\n' '(executable|parse|say)' 'a script without its name'
 plant waits tests/e2e/999_zz.sh 'within 5 test -e x\n' 'must' 'a wait whose timeout is discarded'
 spare waits tests/e2e/999_zz.sh 'must within 5 test -e x\nwithin 5 test -e x || exit\n' 'waits whose timeout counts'

@@ -221,12 +221,18 @@ check_paths() { # files that a README.md or docs/ names exist
 }
 
 check_mirror() { # each source has a test of the same name or a row in tests/tested_by.tsv
-  local f name source tests table=tests/tested_by.tsv
+  local f name directory source tests table=tests/tested_by.tsv
   grep -E '\.c$' "$work/product" | grep -E '^(common|raft|rpc|storage|server|client|jepsen/(checker|format))/' |
     grep -vxFf <(cut -f 1 "$table") | while read -r f; do
     name=test_${f##*/}
     [[ $f != client/kvctl/* || -f tests/client/$name ]] || name=test_kvctl_${f##*/}
-    [ -f "tests/${f%%/*}/$name" ] || echo "$f:1: has no tests/${f%%/*}/$name and no row in $table"
+    directory=tests/${f%%/*}
+    [[ $f != server/* ]] || directory=tests/${f%/*}
+    [ -f "$directory/$name" ] || echo "$f:1: has no $directory/$name and no row in $table"
+  done
+  find tests/server -type d | while read -r directory; do
+    [ -d "${directory#tests/}" ] || echo "$directory:1: there is no directory ${directory#tests/}"
+    [ "$(find "$directory" -maxdepth 1 -type f | wc -l)" -le 40 ] || echo "$directory:1: has more than 40 files"
   done
   grep -v '^#' "$table" | while read -r source tests; do
     [ -f "$source" ] || echo "$table:1: $source does not exist"

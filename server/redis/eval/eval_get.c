@@ -1,8 +1,8 @@
 /* server/redis/eval/eval_get.c - the fast path for a batch that is a single GET.
  *
  * This most common batch needs neither an argument list nor a view of changed rows. Any
- * unusual case takes the general path. tests/server/test_eval_get.c compares the
- * two. */
+ * unusual case takes the general path. tests/server/redis/eval/test_eval_get.c compares
+ * the two. */
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/apply/fields.h"

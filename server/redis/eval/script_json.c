@@ -9,7 +9,7 @@
  * takes quadratic time (script.h). Raising an error from Lua's allocator would stop the
  * library but leak its buffer. The decoder here therefore replaces the library's. It
  * accepts the same texts, including the numbers of strtod() and any bytes in strings;
- * tests/server/test_script.c compares the two. */
+ * tests/server/redis/eval/test_script.c compares the two. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <strings.h>

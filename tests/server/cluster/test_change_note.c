@@ -1,0 +1,229 @@
+/* tests/server/cluster/test_change_note.c - backup notes, and closing a cluster for a
+ * restore. */
+#include "rpc/feature_level.h"
+#include "tests/lib/node_admin_fixture.h"
+
+static struct rpc_request with(enum rpc_method method, const char *name,
+                               uint64_t number)
+{
+    struct rpc_request q = admin_request(method, 0, 0);
+
+    q.value = kv_bytes_str(name);
+    q.token = number;
+    return q;
+}
+
+static int call_as(struct net *net, uint32_t node, enum rpc_method method,
+                   uint64_t restore, struct net_answer *out)
+{
+    struct rpc_request q;
+
+    net_request_of(&q, method);
+    q.options.restore = restore;
+    q.options.has |= restore != 0 ? RPC_OPT_BIT(RPC_OPT_restore) : 0;
+    return net_call_once(net, node, &q, out);
+}
+
+/* Checks every key method on every node. */
+static void assert_closed(struct net *net)
+{
+    for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
+        enum rpc_kind kind = rpc_method_kind(m);
+        struct net_answer a;
+
+        for (uint32_t id = 1; kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP &&
+                              kind != RPC_KIND_PART && id <= 3;
+             id++) {
+            assert_int_equal(call_as(net, id, m, 0, &a), KV_ENOLEADER);
+            assert_non_null(strstr(a.text, "is being restored"));
+        }
+    }
+}
+
+static void a_time_from_a_clock_that_was_ahead_is_replaced(void **state)
+{
+    struct net *net = cluster_new(3, 3, 3);
+    struct env *env = &net->nodes[1].env;
+
+    (void)state;
+    for (int64_t days = 1; days >= 0; days--) {
+        for (uint32_t id = 1; id <= 3; id++) {
+            net->nodes[id].wall_off_ms = days * 86400000;
+        }
+        assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", env->ops->wall_ms(env)), 0,
+                     "the backup is recorded");
+    }
+    net_free(net);
+}
+
+static void only_the_restore_gets_at_keys_until_it_opens(void **state)
+{
+    struct net *net = cluster_new(3, 3, 3);
+    struct net_answer a;
+
+    (void)state;
+    for (uint64_t id = 7; id <= 8; id++) {
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "closed");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", id), 0, "already closed");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
+                     "another backup");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 9), KV_EBADREQUEST,
+                     id == 7 ? "(id 0000000000000007)" : "(id 0000000000000008)");
+        net_run_ms(net, 500);
+        assert_closed(net);
+        for (uint32_t node = 1; node <= 3; node++) {
+            assert_int_equal(call_as(net, node, RPC_KV_PUT, id, &a), 0);
+            assert_int_equal(call_as(net, node, RPC_KV_RANGE, id, &a), 0);
+            assert_int_equal(call_as(net, node, RPC_KV_COUNT, id, &a), 0);
+            assert_int_equal(call_as(net, node, RPC_KV_PUT, 9, &a), KV_ENOLEADER);
+            assert_int_equal(call_as(net, node, RPC_CLUSTER_STATUS, 0, &a), 0);
+        }
+
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "open");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", id), 0, "already open");
+        net_run_ms(net, 500);
+        assert_int_equal(call_as(net, 2, RPC_KV_PUT, id, &a),
+                         KV_ENOLEADER); /* A late one. */
+        assert_keys(net);
+    }
+    net_free(net);
+}
+
+/* A restarted node knows its map before its log has been applied. */
+static void it_is_closed_from_the_first_request_after_all_were_killed(void **state)
+{
+    struct net *net = cluster_new(3, 3, 3);
+    struct net_answer a;
+
+    (void)state;
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
+    net_run_ms(net, 500);
+    assert_int_equal(call_as(net, 1, RPC_KV_PUT, 7, &a), 0);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net_kill(net, id);
+    }
+    for (uint32_t id = 1; id <= 3; id++) {
+        assert_int_equal(net_start(net, id), 0);
+    }
+    assert_int_equal(call_as(net, 1, RPC_KV_PUT, 0, &a), KV_ENOLEADER);
+    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    assert_closed(net);
+    net_free(net);
+}
+
+static void what_waited_for_a_leader_is_refused_as_well(void **state)
+{
+    struct net *net = cluster_new(5, 5, 3);
+    const struct map *m = &net->nodes[1].node->map;
+    const struct map_group *g =
+        map_group_find(m, map_group_for_key(m, kv_bytes_str("a")));
+    uint32_t at = g->replicas[0].node,
+             down[] = {g->replicas[1].node, g->replicas[2].node};
+    struct net_client *c = net_connect(net, at);
+    struct kv_bytes answer;
+    struct buf b;
+    struct rpc_request q;
+
+    (void)state;
+    net_kill(net, down[0]);
+    net_kill(net, down[1]);
+    net_run_ms(net, 5000);
+    net_request_of(&q, RPC_KV_PUT);
+    q.options.deadline_ms = 60000;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    buf_init(&b, 1024);
+    rpc_request_encode(&b, &q);
+    net_send(net, c, b.data, b.len);
+    buf_close(&b);
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
+    assert_int_equal(net_start(net, down[0]), 0);
+    net_run_ms(net, 5000);
+    assert_true(net_take(c, &answer));
+    assert_non_null(memmem(answer.data, answer.len, "is being restored", 17));
+    net_disconnect(net, c);
+    net_free(net);
+}
+
+static void each_node_knows_the_latest_note(void **state)
+{
+    struct net *net = cluster_new(4, 4, 3);
+
+    (void)state;
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 2000), 0,
+                 "the backup is recorded");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1999), 0, "or a later one");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "drill", 3000), 0,
+                 "the drill is recorded");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "restore", 4000), 0,
+                 "the restore is recorded");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "back", 1), KV_EBADREQUEST,
+                 "unknown note");
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", UINT64_MAX), KV_EBADREQUEST,
+                 "ahead of the clock");
+    net_run_ms(net, 500);
+    for (uint32_t id = 1; id <= 4; id++) {
+        const uint64_t *notes_ms = net->nodes[id].node->map.notes_ms;
+
+        assert_int_equal(notes_ms[MAP_NOTE_BACKUP], 2000);
+        assert_int_equal(notes_ms[MAP_NOTE_DRILL], 3000);
+        assert_int_equal(notes_ms[MAP_NOTE_RESTORE], 4000);
+    }
+    net_free(net);
+}
+
+static void both_wait_for_their_level(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.level_max = LEVEL_NOTES - 1;
+        assert_int_equal(net_start(net, id), 0);
+    }
+    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    assert_reply(net, with(RPC_CLUSTER_NOTE, "backup", 1), KV_EBADREQUEST,
+                 "cluster upgrade");
+    assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), KV_EBADREQUEST,
+                 "cluster upgrade");
+    net_free(net);
+}
+
+static void revisions_begin_where_the_setting_says(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 2, .replicas = 3});
+    const uint64_t first = UINT64_C(1) << 52;
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.counts_from_one = false;
+        net->nodes[id].config.first_rev = first;
+        assert_int_equal(net_start(net, id), 0);
+    }
+    assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+    net_run_ms(net, 500);
+    for (group_id id = 1; id <= 2; id++) {
+        assert_in_range(group_rev(node_group(net->nodes[1].node, id)), first + 1,
+                        first + 10);
+    }
+    net_free(net);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_time_from_a_clock_that_was_ahead_is_replaced),
+        cmocka_unit_test(only_the_restore_gets_at_keys_until_it_opens),
+        cmocka_unit_test(it_is_closed_from_the_first_request_after_all_were_killed),
+        cmocka_unit_test(what_waited_for_a_leader_is_refused_as_well),
+        cmocka_unit_test(each_node_knows_the_latest_note),
+        cmocka_unit_test(both_wait_for_their_level),
+        cmocka_unit_test(revisions_begin_where_the_setting_says),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/change_note", tests, NULL, NULL);
+}

@@ -1,0 +1,657 @@
+/* tests/server/cluster/test_generation.c - whole clusters whose volumes are
+ * restored. */
+#include "rpc/feature_level.h"
+#include "server/apply/apply.h"
+#include "server/cluster/generation.h"
+#include "server/cluster/generation_rule.h"
+#include "server/cluster/rollback_detect.h"
+#include "tests/lib/node_admin_fixture.h"
+
+enum {
+    NODES_MAX = 7
+};
+
+static struct net *net;
+static struct mem_image *images[NODES_MAX + 1];
+
+/* A set of nodes is a string of digits. */
+#define EACH(id, nodes)                                                            \
+    for (uint32_t at_ = 0, id; (id = (uint32_t)((nodes)[at_] - '0')) <= NODES_MAX; \
+         at_++)
+
+static void cluster_free(void)
+{
+    for (uint32_t id = 1; id <= NODES_MAX; id++) {
+        mem_image_free(images[id]);
+        images[id] = NULL;
+    }
+    net_free(net);
+}
+
+static void snapshot(const char *nodes)
+{
+    net_run_ms(net, 3000);
+    EACH(id, nodes)
+    {
+        mem_image_free(images[id]);
+        images[id] = mem_store_image(net->nodes[id].store);
+    }
+}
+
+static void stop(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        if (net->nodes[id].up) {
+            net_kill(net, id);
+        }
+    }
+}
+
+static void start(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_int_equal(net_start(net, id), 0);
+    }
+}
+
+static struct store *offline(uint32_t id)
+{
+    assert_int_equal(mem_store_reopen(net->nodes[id].store), 0);
+    return mem_store_base(net->nodes[id].store);
+}
+
+static void declare(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_int_equal(rollback_detect_declare(offline(id), net->now_us), 0);
+    }
+}
+
+/* A declared snapshot is put back in place, and any other one is detected as a copy. */
+static void restore(const char *nodes, bool is_declared)
+{
+    stop(nodes);
+    EACH(id, nodes)
+    {
+        mem_store_put_back(net->nodes[id].store, images[id], is_declared);
+    }
+    declare(is_declared ? nodes : "");
+}
+
+static void add(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_done(net, RPC_CLUSTER_ADD, id, 0);
+        start_joining(net, id, SECRET + id, id == 2 ? 1 : 2);
+        settle(net);
+    }
+}
+
+/* Writes, or expects, the same value in all groups. */
+static void marks(bool writes, const char *value)
+{
+    for (uint32_t i = 0; i < KEYS; i++) {
+        char key[16], got[64] = "";
+        bool found;
+
+        (void)snprintf(key, sizeof key, "mark%u", i);
+        if (writes) {
+            assert_int_equal(net_put(net, 1, key, value), 0);
+        } else {
+            assert_int_equal(net_get(net, 1, key, &found, got), 0);
+            assert_string_equal(got, value);
+        }
+    }
+}
+
+static void cluster_begin(uint32_t nodes, uint32_t first)
+{
+    net = cluster_new(nodes, first, 3);
+    marks(true, "old");
+}
+
+/* Exactly these nodes run, have `value`, and accept writes. No replica is damaged. */
+static void assert_serves(const char *nodes, const char *value)
+{
+    net_run_ms(net, 10000);
+    marks(false, value);
+    marks(true, "again");
+    net_run_ms(net, 2000);
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        const struct node *n = net->nodes[id].node;
+
+        assert_int_equal(net->nodes[id].up, strchr(nodes, (int)('0' + id)) != NULL);
+        if (net->nodes[id].up) {
+            assert_string_equal(n->waiting_for, "");
+            assert_false(rollback_detect_is_suspected(n));
+        }
+    }
+    assert_keys(net);
+    assert_int_equal(net_lines(net, "CORRUPT") + net_lines(net, "halted"), 0);
+}
+
+static void assert_waits(uint32_t id, const char *words)
+{
+    net_run_ms(net, 10000);
+    if (strstr(net->nodes[id].node->waiting_for, words) == NULL) {
+        fail_msg("node %u: \"%s\"", id, net->nodes[id].node->waiting_for);
+    }
+    assert_int_equal(net_put(net, id, "key", "value"), KV_ENOLEADER);
+}
+
+static void assert_abandoned(const char *nodes, const char *remedy)
+{
+    EACH(id, nodes)
+    {
+        assert_int_equal(net->nodes[id].halt_code, KV_ELOST);
+        assert_non_null(strstr(net->nodes[id].halt_text, remedy));
+    }
+}
+
+static void a_node_added_after_the_copies_is_refused(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 8; row++) {
+        bool starts_first = (row & 1) != 0;
+
+        cluster_begin(4, 3);
+        snapshot("123");
+        add("4");
+        marks(true, "new");
+        stop("4");
+        restore("123", (row & 2) != 0);
+        declare((row & 4) != 0 ? "4" : "");
+        start(starts_first ? "41" : "123");
+        net_run_ms(net, 8000);
+        start(starts_first ? "23" : "4");
+        assert_serves("123", "old");
+        assert_abandoned("4", "kvctl node add");
+
+        net_wipe(net, 4);
+        add("4");
+        stop("1234");
+        start("1234");
+        assert_serves("1234", "again");
+        cluster_free();
+    }
+}
+
+static void a_running_majority_of_later_nodes_stops(void **state)
+{
+    (void)state;
+    cluster_begin(7, 3);
+    snapshot("123");
+    add("4567");
+    marks(true, "new");
+    restore("123", true);
+    start("123");
+    assert_serves("123", "old");
+    assert_abandoned("4567", "kvctl node add");
+    cluster_free();
+}
+
+/* The copies are taken after --restored, so only the meeting tells the two apart. */
+static void two_restores_of_the_same_copies_differ(void **state)
+{
+    (void)state;
+    cluster_begin(4, 3);
+    stop("123");
+    declare("123");
+    snapshot("123");
+    start("123");
+    assert_serves("123", "old");
+    add("4");
+    restore("123", false);
+    start("123");
+    assert_serves("123", "old");
+    assert_abandoned("4", "kvctl node add");
+    cluster_free();
+}
+
+static void copies_across_a_membership_change_continue_from_the_newest(void **state)
+{
+    static const char *const rows[][2] = {{"1", "234"}, {"12", "34"}, {"23", "14"}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        cluster_begin(4, 3);
+        snapshot(rows[i][0]);
+        add("4");
+        marks(true, "new");
+        snapshot(rows[i][1]);
+        marks(true, "lost");
+        restore("1234", true);
+        start("1234");
+        assert_serves("1234", "new");
+        cluster_free();
+    }
+}
+
+/* Node 6 is a learner of `meta`, which elects a leader between the copies. */
+static void a_learner_with_the_newest_copy_passes_it_on(void **state)
+{
+    (void)state;
+    cluster_begin(6, 6);
+    snapshot("12345");
+    stop("12345");
+    start("12345");
+    snapshot("6");
+    restore("123456", true);
+    start("123456");
+    assert_serves("123456", "old");
+    assert_true(generation_floor(net->nodes[6].node, NODE_META_GROUP).must_lead);
+    assert_in_range(net_leader(net, NODE_META_GROUP), 1, 5);
+    cluster_free();
+}
+
+static void copies_that_would_mix_two_maps_do_not_start(void **state)
+{
+    (void)state;
+    cluster_begin(7, 6);
+    snapshot("12345");
+    add("7");
+    marks(true, "new");
+    stop("67");
+    restore("12345", true);
+    declare("67");
+    start("1234567");
+    assert_waits(6, "restore copies of one moment");
+    assert_waits(1, "node 6 has yet to start");
+    cluster_free();
+}
+
+static void a_member_that_was_not_restored_is_named(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("123");
+    marks(true, "new");
+    restore("12", true);
+    start("12");
+    assert_waits(1, "stop node 3, restore its volume, run kvd --restored");
+    restore("3", true);
+    start("3");
+    assert_serves("123", "old");
+    cluster_free();
+}
+
+static void trusted_nodes_continue_without_a_member(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    marks(true, "new");
+    stop("3");
+    restore("12", true);
+    start("12");
+    assert_waits(1, "run kvd --trusted");
+    stop("12");
+    EACH(id, "12")
+    {
+        assert_int_equal(rollback_detect_trust(offline(id)), 0);
+    }
+    start("123");
+    assert_serves("12", "old");
+    assert_abandoned("3", "kvctl node replace 3");
+    net_wipe(net, 3);
+    start("3");
+    net_run_ms(net, 5000);
+    assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    assert_serves("123", "again");
+    cluster_free();
+}
+
+static void an_empty_member_learns_why_it_waits(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    stop("3");
+    net_wipe(net, 3);
+    restore("12", true);
+    start("123");
+    assert_waits(1, "waits for node 3");
+    assert_waits(3, "kvctl node replace 3");
+    cluster_free();
+}
+
+/* Also from the generation before the current one. */
+static void one_restored_node_catches_up(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("123");
+    marks(true, "new");
+    restore("3", true);
+    start("3");
+    assert_serves("123", "new");
+    assert_false(generation_is_in_use(net->nodes[3].node));
+    restore("123", true);
+    start("123");
+    assert_serves("123", "old");
+    restore("3", true);
+    start("3");
+    assert_serves("123", "again");
+    cluster_free();
+}
+
+static void a_crash_at_any_time_leaves_one_generation(void **state)
+{
+    (void)state;
+    for (uint64_t us = 100, row = 0; us < 400000; us += us / 2, row++) {
+        cluster_begin(3, 3);
+        snapshot("12");
+        marks(true, "new");
+        snapshot("3");
+        restore("123", row % 2 == 0);
+        start("123");
+        net_run_us(net, us);
+        stop(row % 3 == 0 ? "123" : row % 3 == 1 ? "1" : "3");
+        start(row % 3 == 0 ? "123" : row % 3 == 1 ? "1" : "3");
+        assert_serves("123", "new");
+        cluster_free();
+    }
+}
+
+static void a_full_disk_only_delays_the_generation(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("123");
+    restore("123", true);
+    net->notes_fail = true;
+    start("123");
+    assert_waits(1, "free or add space");
+    net->notes_fail = false;
+    assert_serves("123", "old");
+    cluster_free();
+}
+
+static void restart_at_level(const char *nodes, uint32_t level)
+{
+    stop(nodes);
+    EACH(id, nodes)
+    {
+        net->nodes[id].config.level_max = level;
+    }
+    start(nodes);
+    net_run_ms(net, 3000);
+}
+
+static void releases_without_generations_are_judged_by_the_map(void **state)
+{
+    (void)state;
+    net = cluster_new(4, 3, 3);
+    stop("123");
+    EACH(id, "123")
+    {
+        net_wipe(net, id);
+    }
+    net->nodes[4].config.level_max = LEVEL_PROGRESS - 1;
+    restart_at_level("123", LEVEL_PROGRESS - 1);
+    marks(true, "old");
+    snapshot("123");
+    add("4");
+    marks(true, "new");
+    restore("123", true);
+    restart_at_level("123", LEVEL_PROGRESS);
+    marks(false, "old");
+    assert_int_equal(net->nodes[1].node->map.nodes_count, 3);
+    net_run_ms(net, 5000);
+    assert_false(net->nodes[4].up);
+
+    restart_at_level("34", LEVEL_PROGRESS - 1); /* A downgrade. */
+    assert_false(net->nodes[4].up);
+    assert_int_equal(net->nodes[3].node->map.nodes_count, 3);
+    net_wipe(net, 4);
+    add("4");
+    restart_at_level("34", LEVEL_PROGRESS);
+    stop("2");
+    net_run_ms(net, 3000);
+    marks(true, "again");
+    assert_true(generation_is_in_use(net->nodes[4].node));
+    cluster_free();
+}
+
+static void remove_nodes(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_done(net, RPC_CLUSTER_REMOVE, id, 0);
+        assert_true(net_run_until(net, is_forgotten, &id, 60000));
+        net_run_ms(net, 3000);
+    }
+    stop(nodes);
+}
+
+static void a_copy_catches_up_after_all_its_members_have_left(void **state)
+{
+    (void)state;
+    cluster_begin(5, 3);
+    snapshot("1");
+    add("45");
+    remove_nodes("23");
+    marks(true, "new");
+    restore("1", false);
+    start("1");
+    assert_serves("145", "new");
+    cluster_free();
+}
+
+static void one_restored_node_does_not_wait_for_a_removed_one(void **state)
+{
+    (void)state;
+    cluster_begin(4, 3);
+    snapshot("1");
+    add("4");
+    remove_nodes("3");
+    marks(true, "new");
+    restore("1", true);
+    start("1");
+    assert_serves("124", "new");
+    cluster_free();
+}
+
+/* Without its map, node 1 knows only the cluster of one that it has bootstrapped. */
+static void a_node_with_a_damaged_map_founds_nothing(void **state)
+{
+    static const char *const rows[] = {"1", "123"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        net = cluster_new(3, 1, 1);
+        add("23");
+        assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 3);
+        settle(net);
+        marks(true, "old");
+        net_run_ms(net, 10000);
+        snapshot(rows[i]);
+        restore(rows[i], true);
+        assert_true(mem_store_flip_row(net->nodes[1].store, NODE_META_GROUP, ROW_META,
+                                       kv_bytes_str(APPLY_MAP_KEY), 100));
+        start(rows[i]);
+        assert_serves("123", "old");
+        cluster_free();
+    }
+}
+
+/* At new addresses, a reader knows only the node that --join names. */
+static void a_restored_reader_needs_only_one_voter(void **state)
+{
+    struct rpc_request q = admin_request(RPC_CLUSTER_ADD, 4, 0);
+
+    (void)state;
+    cluster_begin(4, 3);
+    q.options.has = RPC_OPT_BIT(RPC_OPT_reader);
+    q.options.reader = true;
+    assert_reply(net, q, 0, "");
+    start_joining(net, 4, SECRET + 4, 1);
+    net_run_ms(net, 10000);
+    snapshot("1234");
+    restore("1234", true);
+    start("123");
+    assert_serves("123", "old");
+    net_cut(net, 4, 2, true);
+    net_cut(net, 4, 3, true);
+    start("4");
+    net_run_ms(net, 3000);
+    assert_false(net->nodes[4].node->is_held);
+    net_isolate(net, 4, false);
+    assert_serves("1234", "again");
+    cluster_free();
+}
+
+static bool first_has_founded(struct net *at, void *ctx)
+{
+    (void)ctx;
+    return !at->nodes[1].node->is_held;
+}
+
+static void a_learner_with_the_newest_copy_may_restart(void **state)
+{
+    (void)state;
+    cluster_begin(6, 6);
+    snapshot("12345");
+    stop("12345");
+    start("12345");
+    snapshot("6");
+    restore("123456", true);
+    start("123456");
+    assert_true(net_run_until(net, first_has_founded, NULL, 10000));
+    stop("6");
+    start("6");
+    assert_serves("123456", "old");
+    assert_in_range(net_leader(net, NODE_META_GROUP), 1, 5);
+    cluster_free();
+}
+
+static void a_second_restore_leaves_out_a_lost_newest_copy(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    marks(true, "new");
+    snapshot("3");
+    restore("123", true);
+    start("123");
+    assert_true(net_run_until(net, first_has_founded, NULL, 10000));
+    stop("3");
+    assert_waits(1, "");
+    stop("12");
+    declare("12");
+    EACH(id, "12")
+    {
+        assert_int_equal(rollback_detect_trust(offline(id)), 0);
+    }
+    start("12");
+    assert_serves("12", "old");
+    cluster_free();
+}
+
+static struct generation_report reports[3];
+
+/* Returns node 1's view of `count` members in this state. */
+static struct generation_view view_of(uint32_t count, enum generation_state state)
+{
+    memset(reports, 0, sizeof reports);
+    for (uint32_t i = 0; i < count; i++) {
+        struct generation_report *r = &reports[i];
+
+        r->node = r->incarnation = i + 1;
+        r->known_incarnation = 1;
+        r->state = state;
+        r->ticket = r->epoch = 100;
+        for (uint32_t id = 1; id <= count; id++) {
+            r->members[r->members_count++] = (struct generation_member){id, id};
+        }
+    }
+    return (struct generation_view){.own = &reports[0],
+                                    .count = count - 1,
+                                    .others = {&reports[1], &reports[2]},
+                                    .has_waited = true};
+}
+
+/* The quorum was lost when only node 2 had stored the generation of both. */
+static void a_rescue_completes_an_interrupted_generation(void **state)
+{
+    struct generation_view view = view_of(2, GENERATION_RESCUED);
+    struct generation *g = &reports[1].generation;
+
+    (void)state;
+    g->id = g->number = g->epoch = 1;
+    g->founders[g->founders_count++].node = 2;
+    assert_int_equal(generation_decide(&view).step, GENERATION_MISMATCH);
+    g->founders[g->founders_count++].node = 1;
+    assert_int_equal(generation_decide(&view).step, GENERATION_ADVANCE);
+}
+
+/* Node 3 has founded a generation with node 1, and node 2 was never restored. */
+static void a_trusted_founder_does_not_follow_the_abandoned_node(void **state)
+{
+    struct generation_view view = view_of(3, GENERATION_RUNNING);
+    struct generation *g = &reports[2].generation;
+
+    (void)state;
+    reports[0].state = GENERATION_RESTORED;
+    reports[0].is_trusted = g->id = g->number = 1;
+    g->founders[g->founders_count++] =
+        (struct generation_founder){.node = 1, .ticket = reports[0].ticket};
+    assert_int_equal(generation_decide(&view).step, GENERATION_ENTER);
+    assert_int_equal(generation_decide(&view).node, 3);
+}
+
+/* As after a power failure and chown on all nodes. */
+static void current_copies_do_not_wait_for_a_healed_node(void **state)
+{
+    (void)state;
+    cluster_begin(4, 4);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 5000);
+    stop("4");
+    net_run_ms(net, 10000);
+    settle(net);
+    marks(true, "new");
+    snapshot("123");
+    restore("123", false);
+    start("123");
+    assert_serves("123", "new");
+    start("4");
+    assert_serves("1234", "again");
+    cluster_free();
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_node_added_after_the_copies_is_refused),
+        cmocka_unit_test(a_running_majority_of_later_nodes_stops),
+        cmocka_unit_test(two_restores_of_the_same_copies_differ),
+        cmocka_unit_test(copies_across_a_membership_change_continue_from_the_newest),
+        cmocka_unit_test(a_learner_with_the_newest_copy_passes_it_on),
+        cmocka_unit_test(copies_that_would_mix_two_maps_do_not_start),
+        cmocka_unit_test(a_member_that_was_not_restored_is_named),
+        cmocka_unit_test(trusted_nodes_continue_without_a_member),
+        cmocka_unit_test(an_empty_member_learns_why_it_waits),
+        cmocka_unit_test(one_restored_node_catches_up),
+        cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
+        cmocka_unit_test(a_full_disk_only_delays_the_generation),
+        cmocka_unit_test(releases_without_generations_are_judged_by_the_map),
+        cmocka_unit_test(a_copy_catches_up_after_all_its_members_have_left),
+        cmocka_unit_test(one_restored_node_does_not_wait_for_a_removed_one),
+        cmocka_unit_test(a_node_with_a_damaged_map_founds_nothing),
+        cmocka_unit_test(a_restored_reader_needs_only_one_voter),
+        cmocka_unit_test(a_learner_with_the_newest_copy_may_restart),
+        cmocka_unit_test(a_second_restore_leaves_out_a_lost_newest_copy),
+        cmocka_unit_test(a_rescue_completes_an_interrupted_generation),
+        cmocka_unit_test(a_trusted_founder_does_not_follow_the_abandoned_node),
+        cmocka_unit_test(current_copies_do_not_wait_for_a_healed_node),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/generation", tests, NULL, NULL);
+}

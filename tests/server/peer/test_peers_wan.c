@@ -1,0 +1,275 @@
+/* tests/server/peer/test_peers_wan.c - whole nodes on links that are slow or long. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "rpc/slot.h"
+#include "server/peer/peers_parts.h"
+#include "tests/lib/node_net.h"
+
+static uint64_t bytes_sent(struct net *net)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        struct peers_stats stats;
+
+        peers_stats_get(net->nodes[id].node, &stats);
+        bytes += stats.bytes_out;
+    }
+    return bytes;
+}
+
+static void large_values_on_a_slow_link_are_sent_once_without_an_election(void **state)
+{
+    enum {
+        WRITERS = 8,
+        BYTES = 512 * 1024
+    };
+    struct net *net = net_ready(3, 1);
+    struct net_client *clients[WRITERS];
+    uint8_t *value = kv_mem_zalloc(BYTES);
+    struct peers_stats stats;
+    uint32_t elections;
+    uint64_t before;
+
+    (void)state;
+    net_run_ms(net, 8000); /* Until the leaders are balanced. */
+    net->bytes_per_s = 2 * 1000 * 1000;
+    elections = net_lines(net, "became=");
+    before = bytes_sent(net);
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        struct rpc_request q;
+
+        rpc_request_init(&q, RPC_KV_PUT, 0);
+        q.key = kv_bytes_str("large");
+        q.value = kv_bytes(value, BYTES);
+        clients[i] = net_connect(net, net_leader(net, 1));
+        (void)net_ask(net, clients[i], &q);
+    }
+    net_run_ms(net, 20);
+    peers_stats_get(net->nodes[net_leader(net, 1)].node, &stats);
+    assert_in_range(stats.queued_bytes, 2 * BYTES, 2 * (PEERS_WINDOW_BYTES + BYTES));
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        struct rpc_decoder d;
+        struct rpc_reply reply;
+        struct kv_bytes message;
+
+        assert_true(net_run_until(net, net_has_reply, clients[i], 5000));
+        assert_true(net_take(clients[i], &message));
+        assert_int_equal(rpc_decoder_init(&d), 0);
+        assert_int_equal(rpc_reply_decode(&d, message, RPC_KV_PUT, &reply), 0);
+        assert_int_equal(reply.error, 0);
+        rpc_decoder_close(&d);
+    }
+    assert_int_equal(net_lines(net, "became="), elections);
+    assert_in_range(bytes_sent(net) - before, 2 * WRITERS * BYTES,
+                    21 * WRITERS * BYTES / 10);
+    kv_mem_free(value);
+    net_free(net);
+}
+
+static void a_read_waits_only_for_the_nearest_follower(void **state)
+{
+    (void)state;
+    for (uint32_t next = 0; next < 2; next++) {
+        struct net *net = net_ready(3, 1);
+        uint32_t leader;
+
+        net_run_ms(net, 8000);
+        leader = net_leader(net, 1);
+        net->nodes[(leader + next) % 3 + 1].far_us = 35000;
+        net_run_ms(net, 3000);
+        for (uint32_t i = 0; i < 50; i++) {
+            uint64_t begin_us = net->now_us;
+            char value[64];
+            bool found;
+
+            assert_int_equal(net_get(net, leader, "key", &found, value), 0);
+            assert_in_range(net->now_us - begin_us, 0, 2000);
+        }
+        net_free(net);
+    }
+}
+
+/* Sends gets for three groups of one leader, 0.1 ms apart. Returns the time between the
+ * last two replies. */
+static uint64_t last_replies_apart_us(uint32_t far_us)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 3, .replicas = 3});
+    struct net_client *clients[3];
+    uint64_t second_us, apart_us;
+
+    net->nodes[1].config.wants_to_lead = true;
+    net_start_ready(net);
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].far_us = far_us;
+        clients[id - 1] = net_connect(net, 1);
+    }
+    net_run_ms(net, 12010);
+    for (uint32_t group = 1; group <= 3; group++) {
+        char key[] = "a";
+        struct rpc_request q;
+
+        while (net->nodes[1].node->map.slots[slot_of(kv_bytes_str(key))] != group) {
+            key[0]++;
+        }
+        assert_int_equal(net_leader(net, group), 1);
+        rpc_request_init(&q, RPC_KV_GET, 0);
+        q.key = kv_bytes_str(key);
+        (void)net_ask(net, clients[group - 1], &q);
+        net_run_us(net, 100);
+    }
+    assert_true(net_run_until(net, net_has_reply, clients[1], 100));
+    second_us = net->now_us;
+    assert_true(net_run_until(net, net_has_reply, clients[2], 100));
+    apart_us = net->now_us - second_us;
+    net_free(net);
+    return apart_us;
+}
+
+static void groups_share_a_read_round_only_on_a_lan(void **state)
+{
+    (void)state;
+    assert_int_equal(last_replies_apart_us(200), 0);
+    assert_int_equal(last_replies_apart_us(1000), 100);
+}
+
+static void all_go_far(struct net *net, uint32_t trip_ms)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        net->nodes[id].far_us = trip_ms * 500;
+    }
+    net_run_ms(net, 5000);
+}
+
+static void a_new_leader_lasts_at_a_round_trip_above_the_default_timeout(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t old, elections;
+
+    (void)state;
+    all_go_far(net, 220);
+    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    old = net_leader(net, 1);
+    net_kill(net, old);
+    assert_true(net_run_until(net, net_is_ready, NULL, 5000));
+    net_run_ms(net, 10000);
+    elections = net_lines(net, "became=");
+    net_run_ms(net, 10000);
+    assert_int_equal(net_put(net, old % 3 + 1, "key", "value"), 0);
+    assert_int_equal(net_lines(net, "became="), elections);
+    net_free(net);
+}
+
+static void the_election_timeout_follows_the_round_trip_unless_it_is_set(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    (void)state;
+    net->nodes[2].config.election_timeout_given = true;
+    net_start_ready(net);
+    net_run_ms(net, 2000);
+    assert_int_equal(net->nodes[1].node->timing.election_timeout_ms,
+                     net->nodes[1].config.election_timeout_ms);
+    all_go_far(net, 100);
+    assert_int_equal(net->nodes[1].node->timing.election_timeout_ms, 400);
+    assert_int_equal(net->nodes[2].node->timing.election_timeout_ms,
+                     net->nodes[2].config.election_timeout_ms);
+    net_free(net);
+}
+
+static void one_slow_round_trip_does_not_change_the_timeout(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    const struct node *n = net->nodes[1].node;
+    uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+
+    (void)state;
+    net_run_ms(net, 2000);
+    net_kill(net, 3);
+    net_run_ms(net, 100);
+    net->nodes[3].far_us = 400 * 1000;
+    net_start(net, 3);
+    while (!peers_is_up(n, 3)) {
+        net_run_ms(net, 1);
+    }
+    for (uint32_t ms = 0; ms < 3000; ms++) {
+        net->nodes[3].far_us *= ms < 900;
+        net_run_ms(net, 1);
+        assert_int_equal(n->timing.election_timeout_ms, usual_ms);
+    }
+    net_free(net);
+}
+
+static void a_stalled_loop_lengthens_the_timeout_for_a_while(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+    uint32_t usual_ms = net->nodes[1].config.election_timeout_ms;
+    struct node *n, *explicit;
+
+    (void)state;
+    net->nodes[2].config.election_timeout_given = true;
+    net_start_ready(net);
+    n = net->nodes[1].node;
+    explicit = net->nodes[2].node;
+    node_stalled(n, usual_ms / 3);
+    assert_int_equal(n->timing.election_timeout_ms, usual_ms / 3 * 6);
+    node_stalled(n, 5000);
+    node_stalled(explicit, 5000);
+    net_run_ms(net, 1500);
+    assert_int_equal(n->timing.election_timeout_ms, 3 * usual_ms);
+    assert_int_equal(explicit->timing.election_timeout_ms, usual_ms);
+    net_run_ms(net, 1000);
+    assert_int_equal(n->timing.election_timeout_ms, usual_ms);
+    net_free(net);
+}
+
+/* A firewall may drop the state of one connection and keep that of the other. */
+static void a_silent_control_link_is_replaced_while_the_main_link_stays(void **state)
+{
+    struct net *net = net_ready(2, 1);
+    const struct peer *p = peers_find(net->nodes[1].node->peers, 2);
+    uint64_t main_id, control_id;
+    struct net_link *end;
+
+    (void)state;
+    net_run_ms(net, 2000);
+    assert_non_null(p->control);
+    main_id = p->link->id;
+    control_id = p->control->id;
+    end = &net->links[control_id - 1];
+    net->bytes_per_s = 1000 * 1000 * 1000;
+    end->sent_us = net->links[end->other - 1].sent_us = UINT64_MAX / 2;
+    net_run_ms(net, PEERS_SILENT_MS_MAX + PEERS_SILENT_MS_MAX / 2);
+
+    assert_non_null(p->control);
+    assert_int_not_equal(p->control->id, control_id);
+    assert_int_equal(p->control->state, LINK_CONTROL);
+    assert_int_equal(p->link->id, main_id);
+    assert_int_equal(net_put(net, 1, "key", "value"), 0);
+    net_free(net);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(large_values_on_a_slow_link_are_sent_once_without_an_election),
+        cmocka_unit_test(a_read_waits_only_for_the_nearest_follower),
+        cmocka_unit_test(groups_share_a_read_round_only_on_a_lan),
+        cmocka_unit_test(a_new_leader_lasts_at_a_round_trip_above_the_default_timeout),
+        cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
+        cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),
+        cmocka_unit_test(a_stalled_loop_lengthens_the_timeout_for_a_while),
+        cmocka_unit_test(a_silent_control_link_is_replaced_while_the_main_link_stays),
+    };
+
+    return cmocka_run_group_tests_name("server/peers_wan", tests, NULL, NULL);
+}

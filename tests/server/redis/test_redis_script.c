@@ -1,0 +1,47 @@
+/* tests/server/redis/test_redis_script.c - EVALSHA in a MULTI, on a cluster. */
+#include "tests/lib/node_fixture.h"
+
+/* Calls a loaded script of 3 KB `count` times in a MULTI. Returns all replies. */
+static const char *multi_of_scripts(struct net *net, struct net_client *c,
+                                    uint32_t count)
+{
+    char name[41];
+
+    say(net, c, "del k\nscript load \"return redis.call('incr', 'k')%3000s\"\n", "");
+    (void)hear(net, c, 1);
+    (void)snprintf(name, sizeof name, "%s", hear(net, c, 1));
+    say(net, c, "multi\n");
+    for (uint32_t i = 0; i < count; i++) {
+        say(net, c, "evalsha %s 1 k\n", name);
+    }
+    (void)hear(net, c, count + 1);
+    return ask(net, c, "exec");
+}
+
+static void a_multi_carries_each_script_once(void **state)
+{
+    struct net *net = *state;
+    uint32_t leader = leader_of(net, "k");
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+
+    assert_has(multi_of_scripts(net, c, 600), "*600 :1 :2");
+    net_kill(net, leader);
+    net_run_ms(net, 3000);
+    assert_has(multi_of_scripts(net, c, 600), "*600 :1 :2");
+}
+
+static void a_multi_repeats_scripts_for_older_nodes(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
+
+    (void)state;
+    net->nodes[3].config.level_max = LEVEL_API - 1;
+    net_start_ready(net);
+    assert_has(multi_of_scripts(net, net_connect(net, 1), 80), "*80 :1 :2");
+    assert_has(multi_of_scripts(net, net_connect(net, 1), 600), "-EXECABORT");
+    net_free(net);
+}
+
+REDIS_TESTS_MAIN(REDIS_TEST(a_multi_carries_each_script_once),
+                 cmocka_unit_test(a_multi_repeats_scripts_for_older_nodes))

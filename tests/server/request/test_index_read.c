@@ -1,0 +1,197 @@
+/* tests/server/request/test_index_read.c - linearizable reads that followers answer. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "common/base/err.h"
+#include "server/node_parts.h"
+#include "server/request/router.h"
+#include "tests/lib/node_net.h"
+
+static void get_at(struct net *net, uint32_t node, const char *key,
+                   struct net_answer *out)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_GET, 0);
+    q.key = kv_bytes_str(key);
+    (void)net_call_once(net, node, &q, out);
+}
+
+static uint64_t forwards(struct net *net, uint32_t node)
+{
+    struct router_stats stats;
+
+    router_stats_get(net->nodes[node].node->router, &stats);
+    return stats.forwards;
+}
+
+/* Whichever node is written to, the others know it at once, and answer themselves. */
+static void a_follower_sees_what_was_just_written(void **state)
+{
+    struct net *net = net_ready(3, 2);
+    uint32_t own = 0;
+    char value[16];
+    struct net_answer a;
+
+    (void)state;
+    for (uint32_t i = 0; i < 60; i++) {
+        snprintf(value, sizeof value, "%u", i);
+        assert_int_equal(net_put(net, 1 + i % 3, "k", value), 0);
+        get_at(net, 1 + (i + 1) % 3, "k", &a);
+        assert_int_equal(a.error, 0);
+        assert_string_equal(a.value, value);
+        assert_int_equal(a.at.level, RPC_LINEARIZABLE);
+        assert_int_equal(a.at.age_ms, 0);
+        own += a.at.node == 1 + (i + 1) % 3;
+    }
+    assert_int_equal(own, 60);
+    net_free(net);
+}
+
+static void one_question_serves_all_reads_of_a_turn(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t node = net_leader(net, 1) % 3 + 1;
+    struct net_client *c = net_connect(net, node);
+    struct kv_bytes message;
+    struct rpc_request q;
+    uint64_t before;
+    uint32_t answers = 0;
+    struct buf all;
+
+    (void)state;
+    assert_int_equal(net_put(net, node, "k", "v"), 0);
+    before = forwards(net, node);
+    buf_init(&all, 1 << 20);
+    for (uint32_t i = 0; i < 100; i++) {
+        rpc_request_init(&q, RPC_KV_GET, i);
+        q.key = kv_bytes_str("k");
+        rpc_request_encode(&all, &q);
+    }
+    net_send(net, c, all.data, all.len);
+    net_run_ms(net, 100);
+    while (net_take(c, &message)) {
+        answers++;
+    }
+    assert_int_equal(answers, 100);
+    assert_int_equal(forwards(net, node) - before, 1);
+    buf_close(&all);
+    net_free(net);
+}
+
+/* A turn that gave something to readers took 2 ms. */
+static bool let_time_pass(struct net *net, void *ctx)
+{
+    struct node *n = net->nodes[*(const uint32_t *)ctx].node;
+
+    net->now_us += n->served_bytes > 0 ? 2000 : 0;
+    n->served_bytes = 0;
+    return false;
+}
+
+/* Large values are given out over many turns; the leader is not asked for them. */
+static void reads_that_wait_their_turn_stay_here(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t node = net_leader(net, 1) % 3 + 1;
+    struct net_client *c = net_connect(net, node);
+    uint8_t *value = kv_mem_zalloc(900 * 1000);
+    uint64_t before = forwards(net, node);
+    struct kv_bytes message;
+    struct rpc_request q;
+    uint32_t answers = 0;
+    struct buf all;
+
+    (void)state;
+    buf_init(&all, 1 << 20);
+    rpc_request_init(&q, RPC_KV_PUT, 0);
+    q.key = kv_bytes_str("k");
+    q.value = kv_bytes(value, 900 * 1000);
+    rpc_request_encode(&all, &q);
+    net_send(net, c, all.data, all.len);
+    net_run_ms(net, 100);
+    assert_true(net_take(c, &message));
+    buf_reset(&all);
+    for (uint32_t i = 0; i < 70; i++) {
+        rpc_request_init(&q, RPC_KV_GET, i);
+        q.key = kv_bytes_str("k");
+        rpc_request_encode(&all, &q);
+    }
+    net_send(net, c, all.data, all.len);
+    (void)net_run_until(net, let_time_pass, &node, 1000);
+    while (net_take(c, &message)) {
+        answers++;
+        assert_true(message.len > 900 * 1000);
+    }
+    assert_int_equal(answers, 70);
+    assert_int_equal(forwards(net, node) - before, 2); /* The put and one question. */
+    kv_mem_free(value);
+    buf_close(&all);
+    net_free(net);
+}
+
+/* Raft's messages to one node are lost; everything else arrives. */
+static bool lose_raft(struct net *net, uint32_t from, uint32_t to,
+                      struct kv_bytes frames)
+{
+    (void)from;
+    return to == *(const uint32_t *)net->lose_ctx && frames.len > 5 &&
+           frames.data[5] == PEER_RAFT;
+}
+
+/* A follower that has not heard of the last writes lets the leader answer. */
+static void a_follower_that_lags_leaves_it_to_the_leader(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t leader = net_leader(net, 1);
+    uint32_t node = leader % 3 + 1;
+    struct net_answer a;
+
+    (void)state;
+    assert_int_equal(net_put(net, leader, "k", "old"), 0);
+    net_run_ms(net, 100);
+    net->lose_ctx = &node;
+    net->lose = lose_raft;
+    assert_int_equal(net_put(net, leader, "k", "new"), 0);
+    get_at(net, node, "k", &a);
+    assert_int_equal(a.error, 0);
+    assert_string_equal(a.value, "new");
+    assert_int_not_equal(a.at.node, node);
+    net_free(net);
+}
+
+static void a_read_outlives_the_leader(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t leader = net_leader(net, 1);
+    struct net_answer a;
+
+    (void)state;
+    assert_int_equal(net_put(net, leader, "k", "v"), 0);
+    net_kill(net, leader);
+    get_at(net, leader % 3 + 1, "k", &a);
+    assert_int_equal(a.error, 0);
+    assert_string_equal(a.value, "v");
+    net_free(net);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_follower_sees_what_was_just_written),
+        cmocka_unit_test(one_question_serves_all_reads_of_a_turn),
+        cmocka_unit_test(reads_that_wait_their_turn_stay_here),
+        cmocka_unit_test(a_follower_that_lags_leaves_it_to_the_leader),
+        cmocka_unit_test(a_read_outlives_the_leader),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/index_read", tests, NULL, NULL);
+}

@@ -1,0 +1,68 @@
+/* tests/server/reshard/test_move_copy.c - which changes during a copy reach the
+ * destination. */
+#include "rpc/slot.h"
+#include "server/apply/apply_receipt.h"
+#include "server/group/group_internal.h"
+#include "server/reshard/move_copy.h"
+#include "tests/lib/group_fixture.h"
+
+/* Takes batches until the copy is complete. Returns how many rows they set and delete,
+ * as "SET DELETED". */
+static const char *rows_sent(struct move_copy *c)
+{
+    static char text[32];
+    uint32_t counts[2] = {0};
+    struct kv_bytes rest;
+    struct move_row row;
+    struct buf b;
+
+    buf_init(&b, MOVE_STEP_BYTES_MAX);
+    while (!move_copy_is_complete(c)) {
+        assert_int_equal(move_copy_next(c, &b), 0);
+    }
+    for (rest = buf_bytes(&b); move_row_next(&rest, &row);) {
+        counts[row.is_deleted]++;
+    }
+    buf_close(&b);
+    (void)snprintf(text, sizeof text, "%u %u", counts[0], counts[1]);
+    return text;
+}
+
+/* Writes and deletes a row while {go} moves, and checks what follows the deletion. */
+static void assert_deletion_sends(struct group *g, uint8_t kind, struct kv_bytes key,
+                                  const char *expected)
+{
+    uint8_t slots[COMMAND_SLOTS_BYTES] = {0};
+    const uint8_t value[21] = {RECEIPT_VERSION_RUN};
+    struct row row = {
+        .kind = kind, .rev = 1, .key = key, .value = kv_bytes(value, sizeof value)};
+    struct move_copy c = {0};
+    bool existed;
+
+    command_slot_set(slots, slot_of(kv_bytes_str("{go}")));
+    move_copy_open(&c, g, slots);
+    assert_string_equal(rows_sent(&c), "0 0");
+    assert_int_equal(state_put(g->st, &row), 0);
+    assert_string_equal(rows_sent(&c), "1 0");
+    assert_int_equal(state_del(g->st, kind, key, &existed), 0);
+    assert_string_equal(rows_sent(&c), expected);
+    move_copy_close(&c);
+}
+
+static void the_deletion_of_a_key_is_sent(void **state)
+{
+    assert_deletion_sends(fake_leader(*state)->group, ROW_KV, kv_bytes_str("{go}k"),
+                          "0 1");
+}
+
+/* The destination may have a newer receipt of the same session. */
+static void the_deletion_of_a_redis_receipt_is_not_sent(void **state)
+{
+    static const uint8_t key[] = {0xff, 0xff, RECEIPT_LANE, 0, 0, 0, 0, 0, 0, 0, 1};
+
+    assert_deletion_sends(fake_leader(*state)->group, ROW_RECEIPT,
+                          kv_bytes(key, sizeof key), "0 0");
+}
+
+GROUP_TESTS_MAIN("server/move_copy", GROUP_TEST(the_deletion_of_a_key_is_sent),
+                 GROUP_TEST(the_deletion_of_a_redis_receipt_is_not_sent))

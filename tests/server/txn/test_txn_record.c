@@ -1,0 +1,282 @@
+/* tests/server/txn/test_txn_record.c - the results of a retried transaction.
+ *
+ * The tests of the coordinator cover leader changes, delegation and moves of slots. */
+#include "server/apply/txn_record.h"
+#include "tests/lib/machine.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_fixture_txn.h"
+
+/* ---- through a cluster ---- */
+
+static void assert_repeats(struct rpc_request q, const struct txn_reply *first)
+{
+    const char *again = run(2, q);
+
+    assert_true(last.reply.repeated);
+    assert_string_equal(again + strlen("then repeated"), first->words + strlen("then"));
+    assert_memory_equal(last.revs, first->revs,
+                        first->reply.results.count * sizeof *last.revs);
+}
+
+static void every_verb_is_repeated_after_changes_and_restarts(void **state)
+{
+    static const char *const texts[] = {
+        "incr A1 -200 get A1 get A7 put A2 x range A0 A9 del A2 del A2 add Aq x",
+        "get A1 incr a1 1 incr A1 1 incr a1 1",
+        "incr A1 1 put B2 x get C1 range B0 B9 del B2 add Cq x incr A1 1 get B7",
+        "if A1 = 0 then put A2 x else get B1 incr C1 1",
+    };
+    static struct txn_reply first[KV_ARRAY_COUNT(texts)];
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        (void)run(3, once(texts[i], txn(texts[i])));
+        assert_true(last.reply.results.count > 0);
+        first[i] = last;
+    }
+    assert_txn(1, "put A1 0 put B1 0 put C1 0", "then ok ok ok");
+    for (uint32_t round = 0; round < 2; round++) {
+        for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+            assert_repeats(once(texts[i], txn(texts[i])), &first[i]);
+        }
+        for (uint32_t node = 1; node <= NODES; node++) {
+            net_kill(*state, node);
+            assert_int_equal(net_start(*state, node), 0);
+        }
+        assert_true(net_run_until(*state, net_is_ready, NULL, PATIENCE_MS));
+    }
+}
+
+static void results_above_the_limit_are_omitted_as_a_whole(void **state)
+{
+    static const char *const texts[] = {"get B2 incr B1 1",
+                                        "incr A1 1 get B2 incr B1 1"};
+    size_t fits =
+        TXN_RECORD_BYTES_MAX - 2 * (TXN_RECORD_ITEM_BYTES + strlen(key("B1")));
+    char text[32];
+
+    (void)state;
+    for (uint32_t i = 0; i < 4; i++) {
+        uint64_t since_ms = now_ms();
+
+        (void)snprintf(text, sizeof text, "put B2 *%zu", fits + i / 2);
+        assert_txn(1, text, "then ok");
+        (void)snprintf(text, sizeof text, "%u", i);
+        assert_has(run(1, once(text, txn(texts[i % 2]))), "then");
+        assert_int_equal(last.reply.results.count, 2 + i % 2);
+        assert_has(run(1, once(text, txn(texts[i % 2]))), "then repeated");
+        assert_int_equal(last.reply.results.count, i < 2 ? 2 + i : 0);
+        assert_in_range(now_ms() - since_ms, 0, 100);
+    }
+}
+
+static void nothing_is_stored_below_the_feature_level(void **state)
+{
+    static const char *const texts[] = {"incr A1 1", "incr A1 1 incr B1 1"};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(texts); i++) {
+        the_net->nodes[1].node->map.level = LEVEL_PROGRESS - 1;
+        assert_has(run(1, once(texts[i], txn(texts[i]))), "then 10");
+        the_net->nodes[1].node->map.level = LEVEL_PROGRESS;
+        assert_string_equal(run(1, once(texts[i], txn(texts[i]))), "then repeated");
+    }
+}
+
+static void a_retry_waits_for_a_part_that_only_reads(void **state)
+{
+    struct rpc_request q = once("", txn("incr A1 1 get B1"));
+    struct net_client *original, *copy;
+
+    /* With an idempotency key, the part's pending receipt would stop the copy. */
+    q.options.has &= ~RPC_OPT_BIT(RPC_OPT_idem);
+    OPTION(q, session, 7);
+    OPTION(q, seq, 1);
+    original = stop_at(hold_ends, q);
+    copy = begin(3, q);
+    assert_string_equal(run(3, within(200, q)), "then repeated");
+    assert_waits(copy, 1);
+    net_release(*state);
+    assert_ends(original, "then 101 50");
+    assert_ends(copy, "then repeated 101 50");
+}
+
+static void results_survive_the_loss_of_a_participants_reply(void **state)
+{
+    struct net_client *c =
+        stop_at(hold_ends, within(PATIENCE_MS, once("k", txn("incr A1 1 incr B1 1"))));
+
+    net_release(*state);
+    net_cut(*state, 1, 2, true); /* After the END. */
+    net_run_ms(*state, 5);
+    net_kill(*state, 2);
+    assert_ends(c, "then 101 51");
+}
+
+/* ---- rows and merging ---- */
+
+static struct machine *machine;
+
+static int machine_setup(void **state)
+{
+    (void)state;
+    machine = machine_new();
+    (void)machine_own_all(machine, 0);
+    return 0;
+}
+
+static int machine_teardown(void **state)
+{
+    (void)state;
+    machine_free(machine);
+    return 0;
+}
+
+#define MACHINE_TEST(name) \
+    cmocka_unit_test_setup_teardown(name, machine_setup, machine_teardown)
+
+/* Bodies as in server/apply/txn.h. */
+#define BODY(count, ops)  kv_bytes("\0" count "\0" ops, sizeof(ops) + 2)
+#define GET(key)          "\1\1\0" key
+#define DEL(key)          "\3\1\0" key
+#define RANGE_OF_ONE(end) "\5\3\0{a}\4\0{a}" end "\1\0\0\0"
+
+static struct command numbered(struct kv_bytes body, uint64_t seq, uint64_t ack)
+{
+    return (struct command){.kind = COMMAND_TXN_WIDE,
+                            .slot = txn_first_slot(body),
+                            .keeps_results = true,
+                            .txn = body,
+                            .session = {7, seq, ack, machine->time_ms}};
+}
+
+static void value_put(const char *name, size_t bytes)
+{
+    static const uint8_t zeros[TXN_RECORD_BYTES_MAX];
+    struct command c = machine_command(COMMAND_KV_PUT, name);
+
+    c.value = kv_bytes(zeros, bytes);
+    assert_int_equal(machine_run(machine, &c).code, 0);
+}
+
+/* Merges the records of `c` for the transaction `body`, as if their hashes were
+ * equal. */
+static const struct rpc_txn_result *merged(struct command c, struct kv_bytes body,
+                                           uint64_t rev)
+{
+    uint8_t room[PART_LABEL_BYTES_MAX];
+    struct part p = {.rev = rev,
+                     .list = RPC_TXN_THEN,
+                     .label = txn_record_label(&c, room),
+                     .txn = c.txn};
+    struct txn_records records = {0};
+
+    assert_int_equal(txn_record_collect(&machine->apply, &p, &machine->keep, &records),
+                     0);
+    p.txn = body;
+    return txn_record_merge(&records, &p, &machine->keep);
+}
+
+static void a_result_is_returned_only_for_its_own_operation(void **state)
+{
+    struct command c = numbered(BODY("\2", GET("a") RANGE_OF_ONE("z")), 1, 1);
+    const struct rpc_txn_result *r;
+    uint64_t rev;
+
+    (void)state;
+    value_put("{a}x", 1);
+    value_put("{a}y", 1);
+    rev = machine_run(machine, &c).rev;
+    machine_checkpoint(machine);
+    r = merged(c, c.txn, rev);
+    assert_true(r != NULL && r[1].more && r[1].items_count == 1 &&
+                kv_bytes_equal(r[1].next, kv_bytes("{a}x", 5)));
+    assert_null(merged(c, BODY("\2", GET("b") RANGE_OF_ONE("z")), rev));
+    assert_null(merged(c, BODY("\2", DEL("a") RANGE_OF_ONE("z")), rev));
+    assert_null(merged(c, BODY("\2", GET("a") RANGE_OF_ONE("m")), rev));
+}
+
+static void records_of_an_earlier_use_are_ignored(void **state)
+{
+    struct command c = numbered(BODY("\2", GET("a") GET("b")), 1, 1);
+    uint64_t rev = machine->apply.entry_rev;
+    uint8_t room[PART_LABEL_BYTES_MAX];
+    struct part p = {.id.number = 2,
+                     .list = RPC_TXN_THEN,
+                     .label = txn_record_label(&c, room),
+                     .txn = BODY("\1", GET("a"))};
+    const struct rpc_txn_result missing = {0};
+
+    (void)state;
+    assert_int_equal(txn_record_put(&machine->apply, &p, &missing), 0);
+    p.txn = BODY("\1", GET("b"));
+    for (p.id.number = 1; p.id.number <= 2; p.id.number++) {
+        assert_null(merged(c, c.txn, rev));
+        assert_int_equal(txn_record_put(&machine->apply, &p, &missing), 0);
+    }
+    assert_non_null(merged(c, c.txn, rev));
+    assert_null(merged(c, c.txn, rev + 1));
+}
+
+static void records_go_when_crowded_out_acknowledged_or_expired(void **state)
+{
+    struct command sweep = {
+        .kind = COMMAND_RECEIPT_SWEEP, .rows_max = 9, .key = kv_bytes("", 1)};
+    struct kv_bytes body = BODY("\1", GET("a"));
+    struct command c;
+    uint64_t revs[18];
+
+    (void)state;
+    value_put("a", 4000);
+    for (uint64_t seq = 1; seq <= 17; seq++) {
+        c = numbered(body, seq, 1);
+        revs[seq] = machine_run(machine, &c).rev;
+    }
+    assert_null(merged(numbered(body, 1, 1), body, revs[1]));
+    assert_non_null(merged(numbered(body, 2, 1), body, revs[2]));
+    c = numbered(body, 18, 17);
+    (void)machine_run(machine, &c);
+    assert_null(merged(numbered(body, 16, 1), body, revs[16]));
+    machine->time_ms += KV_RETENTION_MS;
+    (void)machine_run(machine, &sweep);
+    assert_non_null(merged(numbered(body, 17, 1), body, revs[17]));
+    machine->time_ms++;
+    (void)machine_run(machine, &sweep);
+    assert_null(merged(numbered(body, 17, 1), body, revs[17]));
+}
+
+static void a_request_without_memory_still_stores_its_results(void **state)
+{
+    struct command c = numbered(BODY("\2", GET("a") DEL("a")), 1, 1);
+    struct apply_result r;
+
+    (void)state;
+    value_put("a", 4000);
+    arena_close(&machine->keep);
+    arena_init(&machine->keep, 512, 1024);
+    assert_true(machine_run(machine, &c).results_lost);
+    arena_close(&machine->keep);
+    arena_init(&machine->keep, 512, 0);
+    r = machine_run(machine, &c);
+    assert_true(r.is_repeated && r.results_count == 2 &&
+                r.results[0].value.len == 4000 && r.results[1].deleted);
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        CROSS_TEST(every_verb_is_repeated_after_changes_and_restarts),
+        CROSS_TEST(results_above_the_limit_are_omitted_as_a_whole),
+        CROSS_TEST(nothing_is_stored_below_the_feature_level),
+        CROSS_TEST(a_retry_waits_for_a_part_that_only_reads),
+        CROSS_TEST(results_survive_the_loss_of_a_participants_reply),
+        MACHINE_TEST(a_result_is_returned_only_for_its_own_operation),
+        MACHINE_TEST(records_of_an_earlier_use_are_ignored),
+        MACHINE_TEST(records_go_when_crowded_out_acknowledged_or_expired),
+        MACHINE_TEST(a_request_without_memory_still_stores_its_results),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/txn_record", tests, NULL, NULL);
+}
