@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/366_docs.sh - the reference pages are current and complete, and all links resolve.
 . "$(dirname "$0")/lib.sh"
-plan 8
+plan 9
 
 # undocumented KIND PAGE: prints the released names of KIND that begin no table row of PAGE.
 undocumented() {
@@ -15,6 +15,7 @@ sources() {
   find -H ./* .ci \( -path ./build -o -path "./${BUILD##*/}" -o -path ./cluster \) -prune -o -type f \( "$@" \) -print
 }
 
+# broken_links: checks the Markdown files below the current directory.
 broken_links() {
   local files
   mapfile -t files < <(sources -name '*.md')
@@ -45,6 +46,13 @@ for path in sys.argv[1:]:
 END
 }
 
+# The package kvd has a copy of docs/ without the source; see debian/rules.
+broken_packaged_links() (
+  mkdir -p "$work/package/.ci" && cp -RL docs "$work/package/kvd" &&
+    sed -E -z -i -f debian/source-links.sed "$work"/package/kvd/*.md &&
+    cd "$work/package" && broken_links
+)
+
 missing_pages() {
   local file page
   sources ! -name '*.md' | xargs grep -IoE '\bdocs/[a-z_-]+\.md' | sort -u | while IFS=: read -r file page; do
@@ -66,6 +74,7 @@ is "they list every released setting" "" undocumented setting configuration
 is "they list every released command" "" undocumented command kvctl
 is "they list every released metric" "" undocumented metric metrics
 is "every relative link and anchor in Markdown files resolves" "" broken_links
+is "every link and picture of the packaged manual resolves" "" broken_packaged_links
 is "every page that other files cite exists" "" missing_pages
 is "the index links to every page" "" unlisted_pages
 is "the page of limits has the numbers of the source" "" wrong_limits
