@@ -126,7 +126,8 @@ ok "the command of kvd-backup.service makes a backup" serving "$node" \
    kvctl backup verify /var/lib/kvd-backup/*.jsonl"
 ok "pages, completion and the rest are in their places" inside "cd /usr/share; ls man/man1/kvctl.1.gz man/man5/kvd.conf.5.gz \
   man/man8/kvd.8.gz bash-completion/completions/kvctl zsh/vendor-completions/_kvctl fish/vendor_completions.d/kvctl.fish \
-  kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md; test -x /usr/lib/kvd/restart
+  kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md doc/kvd/pictures/ring.svg; test -x /usr/lib/kvd/restart
+  test -z \"\$(grep -lF '](../' doc/kvd/*.md)\"
   test -x kvd/kubernetes/rollout.sh; test -s kvd/kubernetes/tls/kustomization.yaml"
 ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f in /usr/share/doc/libkv-dev/examples/*.c; do
   gcc $f $(pkg-config --cflags --libs libkv libuv) -o $(basename $f .c)
