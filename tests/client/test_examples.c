@@ -79,7 +79,7 @@ static void say_committed(struct buf *b, const struct rpc_request *q)
     rpc_reply_txn(b, q->msgid, &(struct rpc_at){0}, true, 2, NULL, 0);
 }
 
-/* tests/e2e/465_cross.sh runs it on a cluster. */
+/* tests/e2e/465_cross_group_txn.sh runs it on a cluster. */
 static void the_transfer_works(void **state)
 {
     struct fake_server *server = fake_server_start(1, 0);

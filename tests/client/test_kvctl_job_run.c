@@ -1,5 +1,5 @@
 /* tests/client/test_kvctl_job_run.c - job leases, on a frozen clock. Complete runs are
- * in tests/scenarios/kvctl/405_work.txt and its neighbors. */
+ * in tests/scenarios/kvctl/405_queue_work.txt and its neighbors. */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/coord/job.h"

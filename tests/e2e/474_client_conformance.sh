@@ -72,7 +72,7 @@ node() { # ID OPTION...
     --peer "127.0.0.1:$(peer_port "$1")" --http "127.0.0.1:$(http_port "$1")" $KVD_ARGS "${@:2}" > "$work/n$1.log" 2>&1 &
   at_exit node_end $!
 }
-node_with_clock() { # ID OFFSET_MS; see 242_clock.sh.
+node_with_clock() { # ID OFFSET_MS; see 242_clock_skew.sh.
   mkdir "$work/layer$1"
   "$python" -c 'import struct, sys; sys.stdout.buffer.write(struct.pack("<40xq4048x", int(sys.argv[1])))' "$2" > "$work/layer$1/control"
   LD_PRELOAD=$BIN/libkvlayer.so KVLAYER_DIR=$work/none KVLAYER_STATE=$work/layer$1 node "$1"

@@ -1,4 +1,4 @@
-"""tests/e2e/check.py - parts of 355_check.sh; prints "ok" or "not ok" for each test.
+"""tests/e2e/check.py - parts of 355_health_check.sh; prints "ok" or "not ok" for each test.
 
     check.py link BIN DIRECTORY  three nodes: behind a load balancer, and with a broken link
     check.py screen KVCTL ...    kvctl top on a terminal

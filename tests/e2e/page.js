@@ -1,4 +1,4 @@
-// tests/e2e/page.js - checks the web page of a three-node cluster; run by 350_page.sh.
+// tests/e2e/page.js - checks the web page of a three-node cluster; run by 350_web_page.sh.
 //
 //   page.js BROWSER DIRECTORY URL ZONE SECRET KEY PLACE [KEY PLACE ...]
 //

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/287_replicas.sh - the replication factor follows the number of nodes unless it is set.
+# tests/e2e/287_replication_factor.sh - the replication factor follows the number of nodes unless it is set.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 plan 37

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/364_manual.sh - manual pages, shell completion, systemd units and kvd --check.
+# tests/e2e/364_man_pages_and_units.sh - manual pages, shell completion, systemd units and kvd --check.
 . "$(dirname "$0")/lib.sh"
 plan 25
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/355_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
+# tests/e2e/355_health_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan $((${KV_TEST_LONG:-0} == 1 ? 47 : 43))

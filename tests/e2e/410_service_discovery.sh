@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/410_service.sh - kvctl service and touch work as docs/recipes.md describes.
+# tests/e2e/410_service_discovery.sh - kvctl service and touch work as docs/recipes.md describes.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/246_clone.sh - a cluster is cloned, and its volumes are restored, with the commands of docs/recovery.md.
+# tests/e2e/246_clone_and_restore_volumes.sh - a cluster is cloned, and its volumes are restored, with the commands of docs/recovery.md.
 . "$(dirname "$0")/lib.sh"
 plan 16
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/342_moment.sh - cross-group transactions stay atomic in backups, and after a restore or a rescue.
+# tests/e2e/342_backup_atomicity.sh - cross-group transactions stay atomic in backups, and after a restore or a rescue.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/330_rotate.sh - enabling authentication and rotating the CA under load fail no request.
+# tests/e2e/330_rotate_ca.sh - enabling authentication and rotating the CA under load fail no request.
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

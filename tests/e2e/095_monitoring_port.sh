@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/095_probes.sh - the monitoring port answers while the client port is exhausted.
+# tests/e2e/095_monitoring_port.sh - the monitoring port answers while the client port is exhausted.
 . "$(dirname "$0")/lib.sh"
 plan 4
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/295_versions.sh - rolling upgrade from a release under load, rollback, and old clients.
+# tests/e2e/295_rolling_upgrade.sh - rolling upgrade from a release under load, rollback, and old clients.
 #
 # Env: KV_TEST_RELEASES; see released.sh.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/289_groups.sh - the commands of docs/sharding.md add and remove groups without losing a key.
+# tests/e2e/289_resharding.sh - the commands of docs/sharding.md add and remove groups without losing a key.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 

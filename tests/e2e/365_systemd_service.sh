@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/365_service.sh - kvd runs with the restrictions of its unit; rolling restarts.
+# tests/e2e/365_systemd_service.sh - kvd runs with the restrictions of its unit; rolling restarts.
 #
 # Three secured nodes, each with a directory that stands for a machine. service.py stands in for
 # systemd and systemctl.

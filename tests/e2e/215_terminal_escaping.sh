@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/215_terminal.sh - kvctl shows control characters in data as text on a terminal.
+# tests/e2e/215_terminal_escaping.sh - kvctl shows control characters in data as text on a terminal.
 . "$(dirname "$0")/lib.sh"
 plan 52
 

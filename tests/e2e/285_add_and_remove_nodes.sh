@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/285_nodes.sh - nodes are added and removed while the cluster serves.
+# tests/e2e/285_add_and_remove_nodes.sh - nodes are added and removed while the cluster serves.
 . "$(dirname "$0")/lib.sh"
 plan 24
 
