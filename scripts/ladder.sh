@@ -20,7 +20,8 @@ unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C
 # ---- the tiers: stage NAME BUDGET MAKE-ARGUMENTS... ----
 #
 # BUDGET is in seconds on two idle cores, from a fresh clone; - is none. The budgets of `test`
-# add up to at most 6 minutes, and those of `ci` to at most 30.
+# add up to at most 6 minutes, and those of `ci` to at most 30. UNITS and E2E select tests by
+# the line "Tier:" in their headers (tests/README.md).
 
 tier_check() {
   stage format - fmt-check
@@ -35,7 +36,7 @@ tier_test() {
   stage unit 110 unit UNITS=quick KV_TEST_SAMPLE=10
   stage scenario 5 scenario
   stage sim 15 sim SIM_SEEDS="${SIM_SEEDS:-50}" SIM_LMDB_SEEDS=5
-  stage e2e 25 MODE=debug e2e T='020 030 045 050 190 196'
+  stage e2e 25 MODE=debug e2e E2E=test
   stage jepsen 15 MODE=debug jepsen T='^partition-quick$$' CELL_SECONDS=9
 }
 
@@ -49,7 +50,7 @@ tier_ci() {
   stage unit-slow 60 unit UNITS=slow KV_TEST_SAMPLE=10
   stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=150 SIM_LMDB_SEEDS=20
   stage build-latest 50 released
-  stage e2e-release 270 e2e E2E=quick
+  stage e2e-release 270 e2e E2E=ci
   stage jepsen-release 70 jepsen T='^(partition|groups-kill|power|member|reshard|secure-certs|sick-full-3)$$'
   # With KV_PORTION all work is done in small steps (common/base/step_size.h).
   stage build-asan 275 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
@@ -57,7 +58,7 @@ tier_ci() {
   stage scenario-asan 5 MODE=asan scenario KV_PORTION=1
   stage sim-asan 15 MODE=asan sim SIM_SEEDS=25 KV_PORTION=1
   stage corpora-asan 5 MODE=asan fuzz-replay
-  stage e2e-asan 30 MODE=asan e2e T='020 030 080 196' KV_PORTION=2
+  stage e2e-asan 30 MODE=asan e2e E2E=asan-ci KV_PORTION=2
   stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
 }
 
@@ -107,8 +108,8 @@ tier_long() {
   if part asan; then
     stage unit-asan - MODE=asan unit KV_PORTION=1
     stage sim-asan - MODE=asan sim SIM_FIRST="$SEED" SIM_SEEDS=100 KV_PORTION=1
-    stage e2e-asan - MODE=asan e2e T='0[3478] 3[01] 4[16]' KV_PORTION=2
-    stage cache-asan - MODE=asan e2e T=42 # KV_PORTION would limit its waiting readers.
+    stage e2e-asan - MODE=asan e2e E2E=asan-long KV_PORTION=2
+    stage cache-asan - MODE=asan e2e E2E=asan-full-steps # KV_PORTION would limit the cache's waiting readers.
   fi
   if part sim; then
     stage sim - sim SIM_FIRST="$SEED" SIM_SEEDS=1000

@@ -66,39 +66,31 @@ T_SRC := $(if $(T),$(filter tests/$(T)/% $(foreach d,$(sort $(dir $(TEST_SRC))),
 T_SRC := $(if $(findstring /,$(T)),$(filter tests/$(T)/% tests/$(dir $(T))%,$(T_SRC)),$(T_SRC))
 IS_SCENARIO := tests/scenarios/% %/test_scenario.c %/test_scenarios.c
 UNIT_SRC := $(filter-out $(IS_SCENARIO),$(T_SRC))
-# ThreadSanitizer looks for races; other tests have one thread.
-UNIT_ONE_THREAD := %/test_linear_search.c %/test_append.c \
-  $(patsubst %,tests/client/test_%.c,breaker budget jitter latency url $(addprefix kvctl_, \
-  backup_file backup_merge backup_out child demo_frame demo_keys demo_ledger hist import \
-  installed job_rule keys local_directory partition_proxy rescue_decide top))
+# Tests state their tiers in a line "Tier: WORD, WORD" (tests/README.md, checked by tidy).
+# tier_has gives those of the files $(2) whose line has a word that matches $(1).
+tier_has = $(shell grep -lE '^.{1,2} Tier:.* ($(1))(,| |$$)' /dev/null $(2))
+tier_lacks = $(filter-out $(call tier_has,$(1),$(2)),$(2))
+# ThreadSanitizer looks for races, so it takes only tests with more than one thread.
 ifeq ($(MODE)$(T),tsan)
-  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) tests/common/test_lookup.c \
-    $(filter tests/client/% tests/jepsen/% tests/server/uv/%, \
-    $(filter-out $(UNIT_ONE_THREAD) \
-      $(shell grep -l lib/client_fixture.h tests/client/test_*.c),$(UNIT_SRC)))
+  UNIT_SRC := $(shell grep -l pthread_create tests/storage/test_*.c) $(call tier_has,tsan-ci,$(UNIT_SRC)) \
+    $(filter-out $(shell grep -l lib/client_fixture.h tests/client/test_*.c), \
+      $(call tier_lacks,no-tsan|tsan-ci,$(filter tests/client/% tests/jepsen/% tests/server/uv/%,$(UNIT_SRC))))
+  UNIT_SRC := $(sort $(UNIT_SRC))
 endif
 # UNITS selects a sample; make test-long runs everything.
-#   quick      for `make test`: all but the tests that start real nodes, and the slow ones
-#   slow       those slow ones, which CI adds
+#   quick      for `make test`: the default tier
+#   slow       the tier ci, which CI adds
 #   sanitized  for CI. ASan takes the quick ones, except those that it slows down most.
 #              TSan takes only the code in which kvd starts threads.
-server_tests = $(filter $(foreach n,$(1),%/test_$(n).c),$(filter tests/server/%,$(TEST_SRC)))
-UNIT_NODES := $(addprefix tests/jepsen/test_,cluster.c keeper.c nemesis%.c plan.c power.c)
-UNIT_SLOW := tests/storage/test_crash.c tests/jepsen/test_linear_search.c \
-  $(patsubst %,tests/client/test_kvctl_%.c,backup_file care rescue rescue_move restore rotate) \
-  $(call server_tests,apply_txn_hashes audit auto_replicas balance coordinator_model fault \
-    generation generation_model group_lock_model group_lock_reshard heal many moves nodes quorum_rule redis_reshard stages times upkeep) \
-  tests/server/reshard/test_move_model%
-UNIT_SLOW_ASAN := tests/common/test_context.c tests/jepsen/test_append.c tests/client/test_kvctl.c \
-  $(call server_tests,auth coordinator eval eval_bloom eval_effects group_eval group_txn range redis redis_acl)
 ifeq ($(UNITS),quick)
-  UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW),$(UNIT_SRC))
+  UNIT_SRC := $(call tier_lacks,ci|long,$(UNIT_SRC))
 else ifeq ($(UNITS),slow)
-  UNIT_SRC := $(filter $(UNIT_SLOW),$(UNIT_SRC))
+  UNIT_SRC := $(call tier_has,ci,$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-asan)
-  UNIT_SRC := $(filter-out $(UNIT_NODES) $(UNIT_SLOW) $(UNIT_SLOW_ASAN),$(UNIT_SRC))
+  UNIT_SRC := $(call tier_lacks,ci|long|asan-long,$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
-  UNIT_SRC := $(filter-out %/test_uv_machine.c,$(filter tests/common/% tests/storage/% tests/server/uv/%,$(UNIT_SRC)))
+  UNIT_SRC := $(sort $(call tier_has,tsan-ci,$(UNIT_SRC)) \
+    $(call tier_lacks,long|tsan-long,$(filter tests/common/% tests/storage/% tests/server/uv/%,$(UNIT_SRC))))
 endif
 # The longest ones come first, so that none of them runs alone at the end.
 UNIT_LONG := $(filter %/test_nemesis.c %/test_nemesis_net.c %/test_damage.c %/test_crash.c,$(UNIT_SRC))
@@ -198,14 +190,12 @@ fuzz fuzzers:
 endif
 
 E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
-# CI runs E2E=quick. It leaves out the scripts of `make test`, the tests of the test and
-# benchmark tools, and the slowest scripts whose feature other tests also cover.
-E2E_NOT_QUICK := 020 030 045 050 190 196  060 160 162 170 270  245 250 286 287 288 292 296 298 310 330 342 345 350 360 365 415 420 460 470 473 477
-ifeq ($(E2E),quick)
-  E2E_SRC := $(filter-out $(foreach n,$(E2E_NOT_QUICK),tests/e2e/$(n)_%),$(E2E_SRC))
+# E2E=WORD selects the scripts with that word in their line "Tier:". quick is an alias of ci.
+ifneq ($(filter quick test ci long asan-%,$(E2E)),)
+  E2E_SRC := $(call tier_has,$(E2E:quick=ci),$(E2E_SRC))
 endif
 .PHONY: e2e released canary-start canary-check
-e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number)
+e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number, E2E=ci by tier)
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
 	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) $(E2E_SRC)
 

@@ -1,4 +1,5 @@
-/* tests/client/test_breaker.c - the states of a circuit breaker. */
+/* tests/client/test_breaker.c - the states of a circuit breaker.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_budget.c - tokens for retries and hedges. */
+/* tests/client/test_budget.c - tokens for retries and hedges.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

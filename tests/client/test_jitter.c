@@ -1,4 +1,5 @@
-/* tests/client/test_jitter.c - randomized retry delays. */
+/* tests/client/test_jitter.c - randomized retry delays.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl.c - kvctl as its users see it: output, messages, statuses. */
+/* tests/client/test_kvctl.c - kvctl as its users see it: output, messages, statuses.
+ * Tier: test, asan-long */
 #include "tests/lib/kvctl_fixture.h"
 #include <ctype.h>
 

@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_backup_file.c - the backup file format: round trips,
- * truncation and corruption. */
+ * truncation and corruption.
+ * Tier: ci, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

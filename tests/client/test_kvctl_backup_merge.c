@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_backup_merge.c - which changes a backup gets, and when. */
+/* tests/client/test_kvctl_backup_merge.c - which changes a backup gets, and when.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_backup_out.c - backup output to a blocked pipe. */
+/* tests/client/test_kvctl_backup_out.c - backup output to a blocked pipe.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

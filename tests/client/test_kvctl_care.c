@@ -1,7 +1,8 @@
 /* tests/client/test_kvctl_care.c - runs the golden files in tests/scenarios/kvctl_care.
  *
  * They cover the commands that need a stateful cluster, files and a clock: backup,
- * restore, drill, user and audit. The README there describes the directives. */
+ * restore, drill, user and audit. The README there describes the directives.
+ * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_model.h"
 

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_child.c - the guarantees of client/kvctl/core/child.h. */
+/* tests/client/test_kvctl_child.c - the guarantees of client/kvctl/core/child.h.
+ * Tier: test, no-tsan */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <signal.h>

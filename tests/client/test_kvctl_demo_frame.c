@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_demo_frame.c - the demo's screen at every size. */
+/* tests/client/test_kvctl_demo_frame.c - the demo's screen at every size.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_demo_keys.c - scripts and typed keys of the demo. */
+/* tests/client/test_kvctl_demo_keys.c - scripts and typed keys of the demo.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

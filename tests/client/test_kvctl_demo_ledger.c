@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_demo_ledger.c - what counts as a lost write. */
+/* tests/client/test_kvctl_demo_ledger.c - what counts as a lost write.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

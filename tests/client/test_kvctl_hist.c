@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_hist.c - the histogram against sorted values. */
+/* tests/client/test_kvctl_hist.c - the histogram against sorted values.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

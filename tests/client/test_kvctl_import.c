@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_import.c - parsing of import files:
- * client/kvctl/backup/import_{encoding,json,record}.c. */
+ * client/kvctl/backup/import_{encoding,json,record}.c.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_installed.c - kvctl reads kvd.conf as kvd does. */
+/* tests/client/test_kvctl_installed.c - kvctl reads kvd.conf as kvd does.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

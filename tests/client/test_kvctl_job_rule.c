@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_job_rule.c - keys, IDs and times of jobs. */
+/* tests/client/test_kvctl_job_rule.c - keys, IDs and times of jobs.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_keys.c - distributions of keys against their formulas. */
+/* tests/client/test_kvctl_keys.c - distributions of keys against their formulas.
+ * Tier: test, no-tsan */
 #include <math.h>
 #include <setjmp.h>
 #include <stdarg.h>

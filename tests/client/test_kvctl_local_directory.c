@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_local_directory.c - cleanup of abandoned temporary
- * directories. */
+ * directories.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

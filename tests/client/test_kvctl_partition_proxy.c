@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_partition_proxy.c - what gets through the demo's proxy. */
+/* tests/client/test_kvctl_partition_proxy.c - what gets through the demo's proxy.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

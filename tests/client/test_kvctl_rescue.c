@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_rescue.c - recovery from permanent quorum loss: reports,
- * kvctl's plan, and complete nodes on the surviving data directories. */
+ * kvctl's plan, and complete nodes on the surviving data directories.
+ * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_rescue_decide.c - which groups are rescued, and from what. */
+/* tests/client/test_kvctl_rescue_decide.c - which groups are rescued, and from what.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

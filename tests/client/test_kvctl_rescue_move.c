@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_rescue_move.c - rescues during and after resharding, with
- * complete nodes, their reports and kvctl's plan. */
+ * complete nodes, their reports and kvctl's plan.
+ * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 
 #include <jansson.h>

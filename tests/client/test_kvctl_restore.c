@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_restore.c - applying a backup, and detecting a cluster with
- * other contents: client/kvctl/backup/{restore_*,import_backup}.c. */
+ * other contents: client/kvctl/backup/{restore_*,import_backup}.c.
+ * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 
 #include "client/kvctl/backup/restore.h"

@@ -1,5 +1,6 @@
 /* tests/client/test_kvctl_rotate.c - `kvctl cert rotate`: its steps, their files, and
- * what the nodes must have before each. */
+ * what the nodes must have before each.
+ * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_transcript.h"
 

@@ -1,4 +1,5 @@
-/* tests/client/test_kvctl_top.c - a row of `kvctl top` out of two reports. */
+/* tests/client/test_kvctl_top.c - a row of `kvctl top` out of two reports.
+ * Tier: test, no-tsan */
 #include "tests/rpc/diagnostics_sample.h"
 
 #include "client/kvctl/cluster/top.h"

@@ -1,4 +1,5 @@
-/* tests/client/test_latency.c - the decaying latency histogram. */
+/* tests/client/test_latency.c - the decaying latency histogram.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

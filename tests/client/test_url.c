@@ -1,4 +1,5 @@
-/* tests/client/test_url.c - URLs: what is read, what is refused, what is printed. */
+/* tests/client/test_url.c - URLs: what is read, what is refused, what is printed.
+ * Tier: test, no-tsan */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

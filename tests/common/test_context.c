@@ -1,4 +1,5 @@
-/* tests/common/test_context.c - loading a certificate directory, and its errors. */
+/* tests/common/test_context.c - loading a certificate directory, and its errors.
+ * Tier: test, asan-long */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/common/test_lookup.c - lookups are independent, shared and bounded. */
+/* tests/common/test_lookup.c - lookups are independent, shared and bounded.
+ * Tier: test, tsan-ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/010_readme.sh - the commands of README.md work verbatim.
+# Tier: ci
 #
 # Runs in a copy of the tree, so that cluster/ and build/ are those of the copy. `make test`
 # and `make deb` are left to debian.sh, which runs them in an empty root.

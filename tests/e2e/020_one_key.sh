@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/020_one_key.sh - three nodes; a key written through one is read through all.
+# Tier: test, asan-ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 31

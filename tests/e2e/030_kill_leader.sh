@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/030_kill_leader.sh - kill -9 of the busiest node while 16 clients write.
+# Tier: test, asan-ci, asan-long
 . "$(dirname "$0")/lib.sh"
 plan 7
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/045_log_in_lmdb.sh - the Raft log is in LMDB when a node is idle or stopped, or has no journal.
+# Tier: test, asan-long
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 22

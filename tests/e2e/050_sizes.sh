@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/050_sizes.sh - five nodes tolerate any two failures; make down keeps data, make wipe deletes it.
+# Tier: test
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 

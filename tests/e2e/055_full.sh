@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/055_full.sh - a full quota rejects writes but not reads or deletes, and the cluster recovers.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 9
 

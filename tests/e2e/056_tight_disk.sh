@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/056_tight_disk.sh - every kind of delete frees space on a full disk, so that puts succeed again.
+# Tier: ci
 # Needs a mount namespace for its file systems.
 . "$(dirname "$0")/lib.sh"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/060_packages.sh - without root, the package check prints a sudo command and exits 2 if a package is missing.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 9
 

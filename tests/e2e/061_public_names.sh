@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/061_public_names.sh - every name in tests/data/public_names.txt still exists.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 19

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/070_clients.sh - third-party MessagePack-RPC clients work with kvd.
+# Tier: ci, asan-long
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/080_hostile.sh - nodes survive malformed input on the client, peer and HTTP ports.
+# Tier: ci, asan-ci, asan-long
 . "$(dirname "$0")/lib.sh"
 plan 22
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/090_http.sh - health, readiness, status and metrics over HTTP.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/095_monitoring_port.sh - the monitoring port answers while the client port is exhausted.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 4
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/100_snapshot.sh - a node that falls behind the log window catches up from a snapshot.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 8
 

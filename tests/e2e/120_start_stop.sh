@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/120_start_stop.sh - the startup banner, startup errors and clean shutdown.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 32
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/130_lost_directory.sh - kvctl node replace admits an empty disk in place of a lost one while the cluster serves.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 15
 

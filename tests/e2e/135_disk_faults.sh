@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/135_disk_faults.sh - data removed or replaced under a running node, a frozen file system, and a full btrfs.
+# Tier: ci
 # The last two need root and loop devices.
 . "$(dirname "$0")/lib.sh"
 plan 11

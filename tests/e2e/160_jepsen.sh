@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/160_jepsen.sh - kvjepsen's verdicts, exit statuses, cleanup and HTML report.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 21
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/162_jepsen_existing.sh - kvjepsen --endpoints: every workload, logins, interruptions, marks and refusals.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 mapfile -t workloads < <("$BIN/kvjepsen" list | sed -n '2,/^nemeses/s/^  \([a-z-]*\) .*/\1/p' | grep -vx lock-set-unfenced)
 plan $((${#workloads[@]} + 41))

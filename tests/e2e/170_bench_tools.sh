@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 18
 

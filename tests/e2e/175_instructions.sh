@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/175_instructions.sh - a put, a get and a scan stay within their budgets of instructions.
+# Tier: ci
 #
 # tests/bench/README.md describes the count and the budgets.
 # Env: PROFILES, an absolute path at which to keep the callgrind profiles.

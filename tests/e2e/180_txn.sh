@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/180_txn.sh - kvctl txn: compares, branches and refusals.
+# Tier: ci
 # shellcheck disable=SC2046  # printf makes the words of a transaction
 . "$(dirname "$0")/lib.sh"
 set -o pipefail

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/190_lock.sh - kvctl lock, sem and election, and fencing tokens.
+# Tier: test
 . "$(dirname "$0")/lib.sh"
 plan 36
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/191_nested_fences.sh - each command that writes keys is fenced by all locks around it.
+# Tier: ci
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then
 . "$(dirname "$0")/lib.sh"
 

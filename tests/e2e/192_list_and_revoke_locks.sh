@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/192_list_and_revoke_locks.sh - kvctl locks lists held locks, and releases a stuck one.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 set -o pipefail

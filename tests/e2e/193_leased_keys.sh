@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/193_leased_keys.sh - leased keys and snapshot ranges with kvctl and HTTP, in backups, and while slots move.
+# Tier: ci
 # shellcheck disable=SC2016  # for the shells under locks
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/195_once.sh - a write with an idempotency key is applied once, also across a crash of all nodes.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 5
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/196_tokens.sh - read consistency levels, and session tokens passed between clients while a replica lags.
+# Tier: test, asan-ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 14

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/200_w.sh - write quorums: kvctl cluster set-w and the option w.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 16
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/200_watch.sh - kvctl watch reports changes, resumes from a position, and leaves a dead node.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 13
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/205_watch_ring.sh - watches over all groups when no node has every group (five nodes, three replicas).
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 8
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/206_watch_restart.sh - a watch resumes from the history on disk after many writes and rolling restarts.
+# Tier: ci
 #
 # Env: WRITES (12000), of BYTES (1000) each.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/210_keys.sh - conditional writes: --if-rev and getset.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 17
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/215_terminal_escaping.sh - kvctl shows control characters in data as text on a terminal.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 52
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/220_import.sh - kvctl export and import round-trip JSON lines and resume after an error.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 48

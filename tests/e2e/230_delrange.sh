@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/230_delrange.sh - kvctl del --range and --prefix delete in batches and report where to resume.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 20

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/240_ttl.sh - key expiration with kvctl put --ttl, transactions, watches and a leader change.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 27

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/242_clock_skew.sh - keys expire on time even when the nodes' wall clocks are wrong.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 21

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/245_copied_data_directories.sh - nodes start from data directories that were copied to another disk or rolled back.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 16
 

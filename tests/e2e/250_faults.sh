@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/250_faults.sh - each request's outcome under each fault matches "Under faults" in docs/guarantees.md.
+# Tier: long
 #
 # REPEAT=5 (1) asks each question that often and prints the times of the answers.
 # KV_TEST_LONG=1 adds the situations that begin with the leader's failure.

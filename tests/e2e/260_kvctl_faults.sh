@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/260_kvctl_faults.sh - kvctl's errors while nodes are paused or down.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 11
 

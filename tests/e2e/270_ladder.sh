@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/270_ladder.sh - the test runner handles hung and slow tests and Ctrl-C, and ignores the user's settings.
+# Tier: long
 # shellcheck disable=SC2016  # scripts for other shells
 . "$(dirname "$0")/lib.sh"
 plan 11

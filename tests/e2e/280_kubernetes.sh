@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/280_kubernetes.sh - the pod commands of ops/kubernetes/ bootstrap, scale, back up and recover a cluster.
+# Tier: ci
 #
 # Each pod is a network namespace on one bridge, all inside the namespace of this script.
 # A hosts file has the names that the headless service would provide, and pod.py mounts

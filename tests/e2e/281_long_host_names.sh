@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/281_long_host_names.sh - nodes work with host names of 253 characters.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 
 if [ -z "${KVD_HOSTS:-}" ]; then

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/285_add_and_remove_nodes.sh - nodes are added and removed while the cluster serves.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 24
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/286_membership_commands.sh - the membership commands of docs/membership.md: exit statuses, JSON and refusals.
+# Tier: long
 #
 # A change of leader may fail any request here, and each is safe to repeat, so `within` repeats it.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/287_replication_factor.sh - the replication factor follows the number of nodes unless it is set.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/replicas.sh"
 plan 37

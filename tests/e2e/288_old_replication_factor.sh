@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/288_old_replication_factor.sh - clusters bootstrapped by a release without --replicas keep their replication factor and id.
+# Tier: long
 #
 # Env: KV_TEST_RELEASES; see released.sh. The script does not apply to 0.1.0.
 . "$(dirname "$0")/lib.sh"

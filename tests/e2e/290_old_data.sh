@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/290_old_data.sh - a data directory of kvd 0.1.0 is migrated, and converted back with --back-to-0.1.
+# Tier: ci
 #
 # 295_rolling_upgrade.sh runs kvd 0.1.0 itself on converted directories.
 . "$(dirname "$0")/lib.sh"

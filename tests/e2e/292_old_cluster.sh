@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/292_old_cluster.sh - three nodes start on the data directories of a kvd 0.1.0 cluster.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 24

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/293_cluster_0.2.sh - the data directories and the backup of kvd 0.2.0 are read without loss.
+# Tier: ci
 #
 #   293_cluster_0.2.sh [RELEASE]    the same for a later release
 #

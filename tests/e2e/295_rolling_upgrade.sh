@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/295_rolling_upgrade.sh - rolling upgrade from a release under load, rollback, and old clients.
+# Tier: ci
 #
 # Env: KV_TEST_RELEASES; see released.sh.
 . "$(dirname "$0")/lib.sh"

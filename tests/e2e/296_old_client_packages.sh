@@ -1,6 +1,7 @@
 #!/bin/bash
 # tests/e2e/296_old_client_packages.sh - the latest release's Python and Go clients pass its scenarios on current nodes,
 # and the programs of its manuals run unchanged with the current packages.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/297_rescue.sh - rescue after permanent quorum loss: two of three disks are lost.
+# Tier: ci
 #
 # Runs the commands of docs/recovery.md verbatim, with DIR substituted.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/298_reshard_old_cluster.sh - a cluster of a release is resharded, and released clients behave as docs/upgrading.md says.
+# Tier: long
 #
 # Env: KV_TEST_RELEASES; see released.sh. The oldest one after 0.1.0 creates the cluster.
 . "$(dirname "$0")/lib.sh"

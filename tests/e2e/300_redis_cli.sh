@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/300_redis_cli.sh - redis-cli and redis-benchmark work; HTTP requests and malformed input do no harm.
+# Tier: ci, asan-long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 if ! command -v redis-cli > /dev/null; then

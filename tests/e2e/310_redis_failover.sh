@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/310_redis_failover.sh - kill -9 of the leader while Redis libraries write.
+# Tier: long, asan-long
 #
 # Each client uses a node that is not killed. In round I it sends SET LIBRARY:I I and INCR
 # {count}LIBRARY, and prints "set I", "incr SUM" or "error TEXT" for each answer. The

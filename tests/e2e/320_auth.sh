@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/320_auth.sh - certificates, logins, permissions and their error messages in a secured cluster.
+# Tier: ci
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

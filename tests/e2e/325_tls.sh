@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/325_tls.sh - TLS with openssl, curl and Python; certificate reloads; enabling TLS node by node.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 45
 

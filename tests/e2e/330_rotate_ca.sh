@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/330_rotate_ca.sh - enabling authentication and rotating the CA under load fail no request.
+# Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

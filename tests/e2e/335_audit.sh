@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/335_audit.sh - nodes write the audit log, and kvctl audit check detects tampering.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/340_backup.sh - kvctl backup and verify: point-in-time consistency, all key types, and output failures.
+# Tier: ci
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/342_backup_atomicity.sh - cross-group transactions stay atomic in backups, and after a restore or a rescue.
+# Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

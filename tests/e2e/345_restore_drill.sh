@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/345_restore_drill.sh - a backup taken under load and faults is recovered by drill, import and restore.
+# Tier: long
 # shellcheck disable=SC2016,SC2317  # scripts for other shells; functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/346_abandon_restore.sh - kvctl restore --abandon reopens a cluster that was closed with a conflicting key.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/347_import_from_other_stores.sh - kvctl import loads data from a real etcd, a real Redis, a Consul export and custom JSON.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

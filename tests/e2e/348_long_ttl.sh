@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/348_long_ttl.sh - every way of copying keys keeps TTLs of any length, for every type.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

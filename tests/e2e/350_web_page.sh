@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/350_web_page.sh - the web page in a real browser, while the nodes of a secured cluster fail.
+# Tier: long
 #
 # With PICTURES=DIR, saves a screenshot of each state, width and color scheme there.
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/356_life_cycle.sh - each life-cycle state of docs/monitoring.md shows in its signals, and its advice ends it.
+# Tier: ci
 #
 # kvctl runs as on a node's own machine, where it knows only that node's kvd.conf.
 # shellcheck disable=SC2317  # functions that ok() calls

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/357_trace.sh - --trace, the slow request log and cluster.facts work as docs/troubleshooting.md describes.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

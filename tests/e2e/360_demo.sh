@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/360_demo.sh - kvctl demo loses no write under faults, detects real losses, and cleans up.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 plan 36

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/364_man_pages_and_units.sh - manual pages, shell completion, systemd units and kvd --check.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 25
 

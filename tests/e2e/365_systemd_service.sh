@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/365_systemd_service.sh - kvd runs with the restrictions of its unit; rolling restarts.
+# Tier: long
 #
 # Three secured nodes, each with a directory that stands for a machine. service.py stands in for
 # systemd and systemctl.

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/366_docs.sh - the reference pages are current and complete, and all links resolve.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 plan 9
 

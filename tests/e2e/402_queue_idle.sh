@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/402_queue_idle.sh - a job wakes one idle worker, and another if that one is dead.
+# Tier: ci
 #
 # Leases are long; the test deletes the lease of a dead worker.
 # shellcheck disable=SC2016,SC2317,SC1010  # scripts for other shells; functions that ok() calls; txn's then

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/410_service_discovery.sh - kvctl service and touch work as docs/recipes.md describes.
+# Tier: ci, asan-long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 

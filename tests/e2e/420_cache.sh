@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/420_cache.sh - kvctl cache and kv_fill() compute a value once for many concurrent callers.
+# Tier: long, asan-full-steps
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 plan 29

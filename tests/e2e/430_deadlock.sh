@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/430_deadlock.sh - deadlock detection for locks, kvctl waits, and kvctl election --follow.
+# Tier: ci
 # shellcheck disable=SC2016 # Commands under a lock read their own variables.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

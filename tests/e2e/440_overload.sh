@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/440_overload.sh - under overload, requests get BUSY with a retry delay, but leases, hello and status are served.
+# Tier: ci
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

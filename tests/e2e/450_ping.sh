@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/450_ping.sh - kvctl ping avoids a partitioned node that still responds, and detects its recovery.
+# Tier: ci
 #
 # The test uses the cluster of kvctl demo, which can partition a node without root, and
 # sends it keystrokes through a terminal.

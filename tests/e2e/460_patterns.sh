@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/460_patterns.sh - each command in docs/patterns.md prints what its row shows, and the cited files exist.
+# Tier: long, asan-long
 # shellcheck disable=SC2016  # backticks of Markdown
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"

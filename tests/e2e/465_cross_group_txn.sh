@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/465_cross_group_txn.sh - cross-group transactions with kvctl, libkv and Redis clients, and under node failures.
+# Tier: ci, asan-long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 plan 37

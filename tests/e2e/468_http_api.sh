@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/468_http_api.sh - the commands of docs/http.md with curl, without and with TLS.
+# Tier: ci, asan-long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 plan 14

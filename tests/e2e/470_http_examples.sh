@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/470_http_examples.sh - the programs of docs/http-examples.md work while a node is killed and responses are lost.
+# Tier: long
 #
 # The programs are taken from the page; only their ports are replaced. Node 1, which they
 # try first, is killed while the elections, watches and CAS loops run, and is down for the

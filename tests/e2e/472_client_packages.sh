@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/472_client_packages.sh - the installed Python and Go clients pass their scenarios and their manuals' short examples.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"

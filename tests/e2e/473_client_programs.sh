@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/473_client_programs.sh - the programs of docs/python.md and docs/go.md keep their promises under faults.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/474_client_conformance.sh - the clients behave as the table in docs/protocol.md requires.
+# Tier: ci
 #
 # Each row runs with one client, or with all if KV_TEST_LONG is set. ROWS is a pattern that selects
 # rows, and CLIENTS selects from "libkv py aio go". Arguments, NAME=DRIVER, add other clients.

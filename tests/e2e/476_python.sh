@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/476_python.sh - what only the Python client has: asyncio, cancellation, signals, fork() and its HTTP parser.
+# Tier: ci
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/477_web_service.sh - docs/examples/web_service.py, from a wheel, behind the manual's HAProxy, through partitions.
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/clients_lib.sh"
 clients_need_tools

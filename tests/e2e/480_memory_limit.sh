@@ -1,5 +1,6 @@
 #!/bin/bash
 # tests/e2e/480_memory_limit.sh - with default settings, three nodes stay below 0.6 of their memory cgroups' limit.
+# Tier: ci
 #
 # Needs KV_TEST_LONG=1 and the privilege to create memory cgroups.
 # The bounds are meant for 256 MiB; other limits serve to measure.

@@ -1,4 +1,5 @@
-/* tests/jepsen/test_append.c - each anomaly of list-append by name, and all orders. */
+/* tests/jepsen/test_append.c - each anomaly of list-append by name, and all orders.
+ * Tier: test, asan-long, no-tsan */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>

@@ -1,4 +1,5 @@
-/* tests/jepsen/test_cluster.c - real clusters: life, processes, what is left behind. */
+/* tests/jepsen/test_cluster.c - real clusters: life, processes, what is left behind.
+ * Tier: long */
 #include "tests/jepsen/env_test.h"
 
 #include <signal.h>

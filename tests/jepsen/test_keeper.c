@@ -1,4 +1,5 @@
-/* tests/jepsen/test_keeper.c - what is left when harness, keeper or node is killed. */
+/* tests/jepsen/test_keeper.c - what is left when harness, keeper or node is killed.
+ * Tier: long */
 #include "tests/jepsen/env_test.h"
 
 #include <dirent.h>

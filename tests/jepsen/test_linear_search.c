@@ -1,4 +1,5 @@
-/* tests/jepsen/test_linear_search.c - the search against one that tries every order. */
+/* tests/jepsen/test_linear_search.c - the search against one that tries every order.
+ * Tier: ci, no-tsan */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>

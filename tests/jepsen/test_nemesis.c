@@ -1,4 +1,5 @@
-/* tests/jepsen/test_nemesis.c - each nemesis takes effect on real nodes, and heals. */
+/* tests/jepsen/test_nemesis.c - each nemesis takes effect on real nodes, and heals.
+ * Tier: long */
 #include "tests/jepsen/nemesis_test.h"
 
 KIND_TEST(processes_are_killed_and_started, CLUSTER_AUTO, 3, "kill:one",

@@ -1,5 +1,6 @@
 /* tests/jepsen/test_nemesis_auth.c - the nemeses certs and users on a secure
- * cluster. */
+ * cluster.
+ * Tier: long */
 #include "tests/jepsen/nemesis_test.h"
 
 static void secure_run(enum cluster_env env, const char *const *texts)

@@ -1,5 +1,6 @@
 /* tests/jepsen/test_nemesis_net.c - network faults take effect on real nodes, and
- * heal. */
+ * heal.
+ * Tier: long */
 #include "tests/jepsen/nemesis_test.h"
 
 KIND_TEST(partitions_cut_and_heal_in_namespaces, CLUSTER_NETNS, 5, "partition:one",

@@ -1,4 +1,5 @@
-/* tests/jepsen/test_plan.c - the pure parts: plans, shapes of cuts, links. */
+/* tests/jepsen/test_plan.c - the pure parts: plans, shapes of cuts, links.
+ * Tier: long */
 #include "tests/jepsen/env_test.h"
 
 #include "jepsen/env/link.h"

@@ -2,6 +2,7 @@
  *
  * The program runs itself again with the layer before it, as the one that writes; it
  * is killed, and its files are put back.
+ * Tier: long
  */
 #include "tests/jepsen/env_test.h"
 

@@ -1,5 +1,6 @@
 /* tests/server/test_fault.c - allocation and disk failures at every point where a node
- * can encounter them. */
+ * can encounter them.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

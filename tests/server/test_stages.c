@@ -1,5 +1,6 @@
 /* tests/server/test_stages.c - request stage timings, on nodes whose links and disks
- * have known latencies. */
+ * have known latencies.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

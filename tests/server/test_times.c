@@ -1,4 +1,5 @@
-/* tests/server/test_times.c - group time across groups and restarts. */
+/* tests/server/test_times.c - group time across groups and restarts.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* tests/server/test_upkeep.c - the pace of sweeping and scrubbing, and findings. */
+/* tests/server/test_upkeep.c - the pace of sweeping and scrubbing, and findings.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

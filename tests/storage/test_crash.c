@@ -5,6 +5,7 @@
  * a crash at any point may have left them, and opened. What can be read of log and
  * state must be what it was after the last acknowledged verb, or after the one that was
  * under way.
+ * Tier: ci
  */
 #include "tests/lib/fault_interpose.h"
 

@@ -164,6 +164,14 @@ grep -q '^tests/server/zz:1: has more than 40 files' "$work/out"
 say $? "mirror: a directory of 41 files"
 rm -r "$work/tree/tests/server/zz"
 plant scripts scripts/zz.sh '#!/bin/bash\n# something\nif\n' '(executable|parse|say)' 'a script without its name'
+plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# zz\nplan 1\n' 'states no tier' 'a script without a tier'
+plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# Tier: nightly\n' 'unknown tier' 'a script with an unknown tier'
+plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# Tier: ci, no-tsan\n' 'unknown tier' 'a script with a word for unit tests'
+plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# Tier: ci\n# Tier: long\n' 'once' 'a script with two tiers'
+spare tiers tests/e2e/999_zz.sh '#!/bin/bash\n# zz\n# Tier: long, asan-long\nplan 1\n' 'a script with a known tier'
+plant tiers tests/raft/test_zz.c '/* zz\n * Tier: slow */\n' 'unknown tier' 'a unit test with an unknown tier'
+plant tiers tests/raft/test_zz.c '/* zz */\n/* zz\n * Tier: ci */\n' 'first comment' 'a tier after the first comment'
+spare tiers tests/raft/test_zz.c '/* zz */\n' 'a unit test in the default tier'
 plant waits tests/e2e/999_zz.sh 'within 5 test -e x\n' 'must' 'a wait whose timeout is discarded'
 spare waits tests/e2e/999_zz.sh 'must within 5 test -e x\nwithin 5 test -e x || exit\n' 'waits whose timeout counts'
 plant mutants tests/mutants.tsv 'zz\traft/raft.h\ts/no such text//\traft\tnothing\n' 'changes nothing' 'an edit that does not apply'

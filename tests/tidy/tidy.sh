@@ -251,6 +251,24 @@ check_scripts() { # scripts are executable, say what they are, and pass bash -n
   done
 }
 
+check_tiers() { # each end-to-end script states its tier, and all stated tiers exist
+  { find tests/e2e -name '[0-9]*.sh' && grep '/test_[^/]*\.c$' "$work/tests"; } | xargs -r awk '
+    function end_of_file() {
+      if (is_script && !stated) print file ":1: states no tier, add \"# Tier: test\", \"ci\" or \"long\" to its header"
+    }
+    FNR == 1 { end_of_file(); file = FILENAME; is_script = file ~ /\.sh$/; in_header = 1; stated = 0 }
+    is_script && !/^#/ { in_header = 0 }
+    /Tier:/ {
+      words = is_script ? "asan-ci|asan-long|asan-full-steps" : "asan-long|tsan-ci|tsan-long|no-tsan"
+      form = "Tier: (test|ci|long)(, (" words "))*"
+      if (!in_header || stated++) print file ":" FNR ": state the tier once, in the first comment"
+      else if ($0 !~ (is_script ? "^# " form "$" : "^ [*] " form "( [*]/)?$"))
+        print file ":" FNR ": unknown tier, the line must match " form
+    }
+    !is_script && /\*\// { in_header = 0 }
+    END { end_of_file() }'
+}
+
 check_waits() { # no end-to-end script discards the timeout of a wait
   grep -nE '^(within|load_goes_on)\b' /dev/null tests/e2e/[0-9]*.sh | grep -vF '||' |
     sed -E 's/^([^:]*:[0-9]*):.*/\1: a timeout here goes unnoticed, put `must` in front/'
@@ -265,7 +283,7 @@ check_mutants() { # each edit of tests/mutants.tsv still changes its file
   done
 }
 
-all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts waits mutants"
+all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts tiers waits mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0

@@ -1,5 +1,6 @@
 /* tests/server/audit/test_audit.c - audit records and seals on three nodes with
- * authentication. */
+ * authentication.
+ * Tier: ci */
 #include "rpc/admin/audit_check.h"
 #include "server/audit/audit_internal.h"
 #include "server/group/group_internal.h"

@@ -1,5 +1,6 @@
 /* tests/server/cluster/test_auto_replicas.c - the replication factor without
- * --replicas. */
+ * --replicas.
+ * Tier: ci */
 #include "rpc/feature_level.h"
 #include "tests/lib/node_admin_fixture.h"
 #include "tests/lib/fault_sample.h"

@@ -1,4 +1,5 @@
-/* tests/server/cluster/test_balance.c - leaders go where the map wants them, gently. */
+/* tests/server/cluster/test_balance.c - leaders go where the map wants them, gently.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

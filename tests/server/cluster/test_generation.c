@@ -1,5 +1,6 @@
 /* tests/server/cluster/test_generation.c - whole clusters whose volumes are
- * restored. */
+ * restored.
+ * Tier: ci */
 #include "rpc/feature_level.h"
 #include "server/apply/apply.h"
 #include "server/cluster/generation.h"

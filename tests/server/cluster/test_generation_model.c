@@ -7,7 +7,8 @@
  * subset of the reports, and of restarts and writes. There is one group.
  *
  * A history is the log up to one of the three moments, or the log after the one write
- * of a generation. */
+ * of a generation.
+ * Tier: ci */
 #include "server/cluster/generation_rule.h"
 #include "tests/server/model_search.h"
 

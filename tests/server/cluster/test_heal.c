@@ -1,5 +1,6 @@
 /* tests/server/cluster/test_heal.c - automatic re-replication of an unresponsive node's
- * replicas, and the conditions that prevent it. */
+ * replicas, and the conditions that prevent it.
+ * Tier: ci */
 #include "server/cluster/heal.h"
 #include "tests/lib/node_admin_fixture.h"
 

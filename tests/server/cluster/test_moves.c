@@ -1,5 +1,6 @@
 /* tests/server/cluster/test_moves.c - replica moves: status reports, scheduling and
- * cancellation. */
+ * cancellation.
+ * Tier: ci */
 #include "common/base/step_size.h"
 #include "server/admin/admin.h"
 #include "server/cluster/moves.h"

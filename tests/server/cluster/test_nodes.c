@@ -1,5 +1,6 @@
 /* tests/server/cluster/test_nodes.c - adding and removing nodes while the cluster
- * serves requests. */
+ * serves requests.
+ * Tier: ci */
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "server/admin/admin.h"

@@ -1,5 +1,6 @@
 /* tests/server/feature/test_group_eval.c - Redis command batches during leader changes
- * and concurrent writes. */
+ * and concurrent writes.
+ * Tier: test, asan-long */
 #include "server/feature/group_eval.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"

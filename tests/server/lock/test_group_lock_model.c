@@ -5,6 +5,7 @@
  * compared whole, and after each step all that lock.info says. It must not matter what
  * comes first: nothing is done within NEAR_MS of an end. When two ends are as near to
  * each other, all clients go and others begin.
+ * Tier: ci
  */
 #include <setjmp.h>
 #include <stdarg.h>

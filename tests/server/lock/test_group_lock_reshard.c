@@ -1,5 +1,6 @@
 /* tests/server/lock/test_group_lock_reshard.c - leases, fences and deadlock detection
- * while slots move between groups, on whole nodes. */
+ * while slots move between groups, on whole nodes.
+ * Tier: ci */
 #include "rpc/waits.h"
 #include "tests/lib/node_lock_fixture.h"
 #include "tests/lib/node_reshard_fixture.h"

@@ -1,5 +1,6 @@
 /* tests/server/redis/test_redis.c - Redis sessions: ordering, limits and
- * transactions. */
+ * transactions.
+ * Tier: test, asan-long */
 #include <stdlib.h>
 
 #include "server/request/request_stats.h"

@@ -1,4 +1,5 @@
-/* tests/server/redis/test_redis_acl.c - Redis clients with authentication required. */
+/* tests/server/redis/test_redis_acl.c - Redis clients with authentication required.
+ * Tier: test, asan-long */
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 

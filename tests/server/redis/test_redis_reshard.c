@@ -1,5 +1,6 @@
 /* tests/server/redis/test_redis_reshard.c - Redis clients while slots move between
- * groups. */
+ * groups.
+ * Tier: ci */
 #include <stdlib.h>
 
 #include "server/feature/group_time.h"

@@ -3,7 +3,8 @@
  *
  * The model has a few replicas, one key, a log of writes and configuration changes, a
  * leader, and optionally a second leader that diverges. The test visits every state
- * that Raft can reach, and evaluates every set of replies in each. */
+ * that Raft can reach, and evaluates every set of replies in each.
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

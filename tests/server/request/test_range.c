@@ -1,5 +1,6 @@
 /* tests/server/request/test_range.c - ranges over many groups against a sorted list of
- * keys. */
+ * keys.
+ * Tier: test, asan-long */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -8,7 +8,8 @@
  *
  * Both check safety in every state, and that the move can end from every state without
  * clients, operators or faults. Each planted bug must cause its expected violation.
- * KV_MODEL_SHOW=1 prints the steps that lead to it. */
+ * KV_MODEL_SHOW=1 prints the steps that lead to it.
+ * Tier: ci */
 #include "tests/server/reshard/move_model.h"
 
 /* ---- the handoff model ----

@@ -16,7 +16,8 @@
  * 3. The view's oldest holder becomes the mark.
  * 4. A token that the view covers but does not list as a holder is refused.
  * 5. Such a refusal leaves no trace in the mark, so the leader forgets its barriers.
- *    Otherwise an older view could admit the token again. */
+ *    Otherwise an older view could admit the token again.
+ * Tier: ci */
 #include "server/apply/move_rule.h"
 #include "tests/server/model_search.h"
 

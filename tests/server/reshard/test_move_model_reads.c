@@ -11,7 +11,8 @@
  *
  * A session token or watch position has one revision for each group that it names. It
  * passes the token test if each revision is less than the revision gap ahead of what
- * the node knows of that group under its map. */
+ * the node knows of that group under its map.
+ * Tier: ci */
 #include "server/apply/move_rule.h"
 #include "tests/server/model_search.h"
 

@@ -12,7 +12,8 @@
  * a refusal is accepted.
  *
  * The receipt rules mirror apply_receipt.c and eval_receipt.c. test_move_model.c checks
- * the handoff itself, which is assumed here. */
+ * the handoff itself, which is assumed here.
+ * Tier: ci */
 #include "server/apply/move_rule.h"
 #include "tests/server/model_search.h"
 

@@ -4,7 +4,8 @@
  * Old logs are replayed, and replicas of different releases compare hashes. The
  * expected hashes come from an implementation that wrote each operation immediately and
  * undid it after a failure. Never regenerate them: a difference means that the change
- * is wrong. */
+ * is wrong.
+ * Tier: ci */
 #include "tests/server/txn_test.h"
 
 #include <stdio.h>

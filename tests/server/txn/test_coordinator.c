@@ -1,5 +1,6 @@
 /* tests/server/txn/test_coordinator.c - cross-group transactions on three nodes:
- * conflicts, retries, options and failures. */
+ * conflicts, retries, options and failures.
+ * Tier: test, asan-long */
 #include "rpc/feature_level.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_fixture.h"

@@ -6,7 +6,8 @@
  * cycle, and nothing stays locked once no step that must happen is left.
  *
  * Each scenario is explored with all rules. Then each rule is omitted, which must cause
- * its expected violation. KV_MODEL_SHOW=1 prints the steps that lead to it. */
+ * its expected violation. KV_MODEL_SHOW=1 prints the steps that lead to it.
+ * Tier: ci */
 #include "tests/server/txn_test.h"
 
 #include <ctype.h>

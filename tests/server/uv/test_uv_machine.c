@@ -1,5 +1,6 @@
 /* tests/server/uv/test_uv_machine.c - system information, compared with independent
- * sources. */
+ * sources.
+ * Tier: test, tsan-long */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

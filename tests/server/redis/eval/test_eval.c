@@ -1,5 +1,6 @@
 /* tests/server/redis/eval/test_eval.c - command batches: atomicity, limits, expiry and
- * deduplication. */
+ * deduplication.
+ * Tier: test, asan-long */
 #include "rpc/slot.h"
 #include "tests/lib/eval_fixture.h"
 

@@ -1,5 +1,6 @@
 /* tests/server/redis/eval/test_eval_bloom.c - Bloom filters: measured error rates, rows
- * and sweeps. */
+ * and sweeps.
+ * Tier: test, asan-long */
 #include "server/redis/eval/object.h"
 #include "tests/lib/eval_fixture.h"
 

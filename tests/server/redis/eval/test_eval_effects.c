@@ -1,7 +1,8 @@
 /* tests/server/redis/eval/test_eval_effects.c - what a batch logs at LEVEL_API and
  * below it: splices, events, Unix expiry times and bulk deletes.
  *
- * The fixture asserts after each batch that the effects produce the expected rows. */
+ * The fixture asserts after each batch that the effects produce the expected rows.
+ * Tier: test, asan-long */
 #include "tests/lib/eval_fixture.h"
 
 enum {
