@@ -12,9 +12,9 @@
 #include "jepsen/status.h"
 
 enum {
-    RUN_READY_MS = 60000, /* For the first start of all nodes. */
-    RUN_EQUAL_MS = 20000, /* For all states to become equal. */
-    RUN_STOP_MS = 10000,  /* For a node to end by SIGTERM. */
+    RUN_READY_MS = 60000, /* Timeout for the first start of all nodes. */
+    RUN_EQUAL_MS = 20000, /* Timeout for the replicas to converge. */
+    RUN_STOP_MS = 10000,  /* Timeout for a node to exit after SIGTERM. */
 };
 
 struct local {
@@ -22,15 +22,17 @@ struct local {
     struct nemesis *nemesis;
     struct beside *beside;
     const char *endpoints[CLUSTER_NODES_MAX];
-    bool has_begun; /* The first step has been drawn. */
+    bool has_begun; /* The first nemesis step has been chosen. */
     uv_work_t job;
     bool job_runs;
-    bool job_works;  /* It is a turn of the task, not a step; or the last job was. */
-    int64_t work_ns; /* The next turn is not before. */
+    /* The current or last job advances a task instead of running a step. */
+    bool job_works;
+    int64_t work_ns; /* Earliest time to advance the task again. */
     bool has_step;
     struct nemesis_step step;
     struct nemesis_outcome outcome;
-    struct run_fault *fault; /* Of the job; NULL: healing, or too many. */
+    /* The fault of the current step; NULL if it is not recorded. */
+    struct run_fault *fault;
 };
 
 /* ---- the nemesis ---- */
@@ -45,7 +47,8 @@ static struct run_fault *fault_find(struct run *r, uint32_t number)
     return NULL;
 }
 
-/* Notes that a step begins; returns its fault, NULL where there is no room. */
+/* Records the start of a step, which begins or ends a fault. Returns that fault, or
+ * NULL if the table of faults had no room for it. */
 static struct run_fault *fault_note(struct run_loop *l)
 {
     struct local *t = l->state;
@@ -64,7 +67,8 @@ static struct run_fault *fault_note(struct run_loop *l)
     return run_fault_add(l, step->kind, step->fault);
 }
 
-/* A fault with a task lasts until that is done, and only then it is proven. */
+/* A fault with a task (see nemesis.h) ends, and counts as effective, only when the task
+ * completes. */
 static void task_note(struct run_loop *l, uint32_t number)
 {
     struct run_fault *f = fault_find(l->r, number);
@@ -97,7 +101,7 @@ static void job_done(uv_work_t *job, int status)
     struct local *t = l->state;
     struct run_fault *f = t->fault;
 
-    (void)status; /* It is never cancelled. */
+    (void)status; /* Jobs are never canceled. */
     t->job_runs = false;
     task_note(l, t->outcome.finished);
     task_note(l, t->outcome.finished_job);
@@ -137,7 +141,7 @@ static void job_begin(struct run_loop *l)
     t->job_runs = true;
     t->job.data = l;
     if (uv_queue_work(&l->loop, &t->job, job_work, job_done) != 0) {
-        KV_UNREACHABLE(); /* Only for a NULL callback. */
+        KV_UNREACHABLE(); /* Fails only for a NULL callback. */
     }
 }
 
@@ -155,7 +159,7 @@ static void faults_turn(struct run_loop *l)
         job_begin(l);
         return;
     }
-    /* Where both are due they take turns. */
+    /* If both a task and a step are due, they alternate. */
     if (nemesis_has_task(t->nemesis) && run_now_ns(l) >= t->work_ns &&
         !(due && t->job_works)) {
         t->job_works = true;
@@ -203,7 +207,7 @@ static int cluster_begin(struct run_loop *l)
     };
 
     if (!cluster_env_of(r->o->env, &co.env)) {
-        return KV_EINVAL; /* options_finish() has looked. */
+        return KV_EINVAL; /* Already checked by options_finish(). */
     }
     if (cluster_open(&co, &t->cluster, error) != 0) {
         snprintf(r->error, sizeof r->error, "environment: %s", error);
@@ -254,7 +258,7 @@ static void cluster_end(struct run_loop *l)
             if (cluster_stop(t->cluster, CLUSTER_BIT(i), RUN_STOP_MS) != 0) {
                 r->stops_late |= CLUSTER_BIT(i);
             }
-            cluster_node(t->cluster, i, n); /* It may crash while it ends. */
+            cluster_node(t->cluster, i, n); /* It may crash during shutdown. */
         }
     }
     nemesis_close(t->nemesis);

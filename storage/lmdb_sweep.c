@@ -1,11 +1,13 @@
-/* storage/lmdb_sweep.c - deletes the rows of generations that nobody reads any more. */
+/* storage/lmdb_sweep.c - deletes the rows of state generations that are obsolete. */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_defrag.h"
 #include "storage/lmdb_store.h"
 
-/* May rows of this generation go? */
+/* Sets *out if the generation is obsolete: it is neither the group's current one, on
+ * disk or in memory, nor that of a snapshot being installed. Returns KV_ENOTFOUND if
+ * the group's metadata is unreadable. */
 static int is_garbage(struct lmdb_store *ls, MDB_txn *txn, group_id group,
                       uint32_t generation, bool *out)
 {
@@ -22,8 +24,8 @@ static int is_garbage(struct lmdb_store *ls, MDB_txn *txn, group_id group,
     return 0;
 }
 
-/* Walks from generation to generation until rows may be deleted. 0 with *out_found and
- * the cursor on the first of them; an LMDB code. */
+/* Searches for the first obsolete generation. If there is one, sets *out_found and
+ * leaves the cursor on its first row. Returns 0 or an error code. */
 static int garbage_seek(struct lmdb_store *ls, MDB_txn *txn, MDB_cursor *cursor,
                         bool *out_found)
 {
@@ -40,17 +42,17 @@ static int garbage_seek(struct lmdb_store *ls, MDB_txn *txn, MDB_cursor *cursor,
         struct kv_bytes bytes;
 
         if (!lmdb_state_key_split(&key, &group, &generation, &kind, &bytes)) {
-            return 0; /* The mark: the end. */
+            return 0; /* The sentinel row that ends the table. */
         }
         rc = is_garbage(ls, txn, group, generation, out_found);
         if (rc == KV_ENOTFOUND) {
-            *out_found = false; /* Its meta cannot be read: touch nothing. */
+            *out_found = false; /* Keeps the rows if the metadata is unreadable. */
             rc = 0;
         }
         if (rc != 0 || *out_found) {
             return rc;
         }
-        /* The first key behind this generation: the next number over both fields. */
+        /* Seeks the next generation, by incrementing (group, generation). */
         kv_put_u64be(room, ((uint64_t)group << 32 | generation) + 1);
         key = (MDB_val){8, room};
         rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
@@ -58,7 +60,7 @@ static int garbage_seek(struct lmdb_store *ls, MDB_txn *txn, MDB_cursor *cursor,
     return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
-/* Deletes rows of the generation under the cursor. */
+/* Deletes up to SWEEP_STEP rows of the generation at the cursor. */
 static int garbage_delete(struct lmdb_store *ls, MDB_cursor *cursor)
 {
     uint8_t prefix[8];

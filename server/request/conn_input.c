@@ -1,12 +1,11 @@
-/* server/request/conn_input.c - finds and executes the messages of a client.
+/* server/request/conn_input.c - splits client input into messages and executes them.
  *
- * Bytes are scanned where they lie; only the rest of a message that did not
- * arrive whole is copied. A message that finds no memory is scanned to its end
- * without being kept and answered BUSY. A conn that is paused keeps what had been
- * read already, unscanned, and goes on with it when there is room again. If the turn's
- * work budget is spent, conns with more than a little input are paused too, and take
- * turns in the order of their arrival.
- */
+ * Input is scanned in place; only an incomplete message is copied. If the memory for
+ * input is exhausted, a message is scanned to its end, discarded and answered with
+ * BUSY. A paused connection buffers the input that was already read, and scans it when
+ * it resumes. Once the event loop iteration has spent its work budget, connections with
+ * more than WORK_SMALL_BYTES of input are paused too, and resume in order of
+ * arrival. */
 #include "server/request/conn_internal.h"
 
 #include "common/base/err.h"
@@ -14,8 +13,9 @@
 #include "rpc/resp.h"
 #include "server/request/admission.h"
 
-/* Must the message that begins here wait? With all its requests open a conn is still
- * read, until one comes that is not urgent. What is too short to tell is taken. */
+/* Returns true if the message at `data` must wait. A connection at its limit of
+ * requests in flight is still read, up to the first request that is not urgent. A
+ * fragment that is too short to show its method is accepted. */
 static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t len)
 {
     struct kv_bytes head;
@@ -33,7 +33,7 @@ static bool conn_holds_back(const struct conn *c, const uint8_t *data, size_t le
 
 static void conn_blame(struct node *n, const struct conn *c, const char *why)
 {
-    if (n->now_ms >= c->conns->broken_ms) { /* Rarely: there may be many. */
+    if (n->now_ms >= c->conns->broken_ms) { /* Limits the rate of warnings. */
         c->conns->broken_ms = n->now_ms + CONN_BROKEN_MS;
         node_log(n, LOG_WARN, "client=closed node=%u why=\"%s\" speaks=\"%s\"",
                  n->config.id, why, conn_rpc_guess_protocol(&c->rpc));
@@ -43,7 +43,7 @@ static void conn_blame(struct node *n, const struct conn *c, const char *why)
              (unsigned long long)c->id, n->config.id, why);
 }
 
-/* The client broke the protocol: what was answered is written, then it is closed. */
+/* Handles a protocol error: flushes pending replies, then closes the connection. */
 static void conn_break(struct node *n, struct conn *c, const char *why)
 {
     conn_blame(n, c, why);
@@ -63,7 +63,8 @@ static bool conn_append(struct conns *cs, struct buf *b, const uint8_t *data,
     return b->error == 0;
 }
 
-/* A conn's own message does not count, so that any budget admits the largest one. */
+/* A connection's own message may exceed the limit if no other input is buffered, so
+ * that every limit admits the largest message. */
 static bool input_fits(const struct conn *c, size_t len)
 {
     size_t others = c->conns->stats.input_bytes - c->in.cap;
@@ -71,17 +72,18 @@ static bool input_fits(const struct conn *c, size_t len)
     return others == 0 || others + len <= c->conns->input_bytes_max;
 }
 
-/* Keeps bytes of the message at hand; false when there is no memory for them. As many
- * as an urgent request has are kept for each conn, whatever the others hold. */
+/* Buffers part of the current message; returns false if memory is exhausted. Each
+ * connection may buffer LANE_URGENT_BYTES_MAX regardless of the shared limit, so that
+ * urgent requests are never dropped. */
 static bool conn_keep(struct conns *cs, struct conn *c, const uint8_t *data, size_t len)
 {
     return (input_fits(c, len) || c->in.len + len <= LANE_URGENT_BYTES_MAX) &&
            conn_append(cs, &c->in, data, len);
 }
 
-/* Keeps what was read before a pause reached the socket: a read or two, even if others
- * have used up the memory for input. Only conns with much under way are paused, and
- * what is under way has a bound of its own. */
+/* Buffers the one or two reads that arrived before the pause took effect, even above
+ * the shared limit for input. This is safe because a connection is paused only if it
+ * has much work in flight, which has its own limit, or if its input fits. */
 static void conn_keep_rest(struct node *n, struct conn *c, const uint8_t *data,
                            size_t len)
 {
@@ -108,7 +110,7 @@ static void excess_refuse(struct node *n, struct conn *c)
     conn_finish(n, c->id, false);
 }
 
-/* A message is whole: `data` holds its last `len` bytes, c->in what came before. */
+/* Handles a complete message. `data` holds its last `len` bytes, and c->in the rest. */
 static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size_t len)
 {
     struct conns *cs = c->conns;
@@ -135,8 +137,9 @@ static void conn_whole(struct node *n, struct conn *c, const uint8_t *data, size
     c->is_dropping = false;
 }
 
-/* Pauses a conn whose input must wait, and keeps that input. Returns false if it need
- * not wait. `is_its_turn`: it has waited for the conns that were deferred before it. */
+/* Pauses a connection whose input must wait, and buffers that input. Returns false if
+ * it need not wait. `is_its_turn` means that the connection has just reached the head
+ * of the deferred queue. */
 static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
                        bool is_its_turn)
 {
@@ -160,7 +163,7 @@ static bool conn_waits(struct node *n, struct conn *c, struct kv_bytes input,
     return true;
 }
 
-/* Scans bytes that nobody has seen yet. */
+/* Scans new input and executes each complete message. */
 static void conn_feed(struct node *n, struct conn *c, const uint8_t *data, size_t len,
                       bool is_its_turn)
 {
@@ -273,7 +276,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
         return;
     }
     if (c->rest.len > 0) {
-        conn_keep_rest(n, c, data, len); /* Behind what waits already. */
+        conn_keep_rest(n, c, data, len); /* After the input that is buffered. */
         return;
     }
     conn_feed(n, c, data, len, false);
@@ -289,7 +292,7 @@ static void conn_resume(struct node *n, struct conn *c)
     c->is_paused = false;
     cs->stats.paused--;
     n->env->ops->conn_read(n->env, c->id, true);
-    if (c->is_partial) { /* Its time begins anew: it could not be read. */
+    if (c->is_partial) { /* Restarts the timeout, since reading was paused. */
         partial_end(cs, c);
         partial_begin(n, c);
     }

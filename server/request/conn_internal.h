@@ -14,44 +14,48 @@
 
 enum {
     CONN_MAGIC = 0x434f4e4e,
-    CONN_STALE_BYTES_MAX = 2 * 1024 * 1024, /* Unscanned bytes of a paused conn. */
-    CONN_SPARE_BUFS = 64,                   /* Output buffers kept for the next turn. */
+    /* Unscanned input of a paused connection. */
+    CONN_STALE_BYTES_MAX = 2 * 1024 * 1024,
+    CONN_SPARE_BUFS = 64, /* Output buffers kept for reuse. */
     CONN_SPARE_BYTES_MAX = 64 * 1024,
-    CONN_OUTPUT_LEAST = 256 * 1024, /* Room for answers, however much is unread. */
-    CONN_HEAD_BYTES = 64,   /* So many of a request hold the name of its method. */
-    CONN_LOOK_MS = 20,      /* How often slow readers are looked at. */
-    CONN_BROKEN_MS = 60000, /* Between two lines about what is no request. */
-    CONN_EXCESS_MS = 2000,  /* For the first request of a client above the limit. */
+    /* Room for replies that remains however much output is unread. */
+    CONN_OUTPUT_LEAST = 256 * 1024,
+    CONN_HEAD_BYTES = 64, /* A request names its method within this prefix. */
+    CONN_LOOK_MS = 20,    /* Interval between checks of slow readers. */
+    /* Minimum interval between log lines about malformed input. */
+    CONN_BROKEN_MS = 60000,
+    /* Time that a client above the connection limit has to send its first request. */
+    CONN_EXCESS_MS = 2000,
 };
 
 struct conn {
     uint32_t magic;
     uint64_t id;
     struct node *node;
-    struct conns *conns;                      /* Of its port. */
-    struct conn *prev_partial, *next_partial; /* Oldest begun message first. */
-    struct conn *next_dirty;                  /* List of this turn. */
-    struct conn *prev_slow, *next_slow;       /* Unread output. */
+    struct conns *conns;                      /* The connections of its port. */
+    struct conn *prev_partial, *next_partial; /* Incomplete messages, oldest first. */
+    struct conn *next_dirty;                  /* To be flushed in this iteration. */
+    struct conn *prev_slow, *next_slow;       /* Connections with unread output. */
     struct conn *prev_deferred, *next_deferred;
     struct conn_rpc rpc;
     const struct conn_protocol *protocol;
     void *session;
     struct principal *principal; /* NULL if authentication is off. */
     bool has_spoken;
-    struct buf in;   /* The message at hand, scanned. */
-    struct buf rest; /* Paused: what follows, unscanned. */
-    struct buf out;  /* Replies of this turn. */
+    struct buf in;   /* The scanned part of the current message. */
+    struct buf rest; /* Unscanned input, while paused. */
+    struct buf out;  /* Replies of this event loop iteration. */
     bool is_dirty, is_partial, is_slow;
-    bool is_dropping; /* The message at hand is scanned, but not kept. */
-    bool is_paused;   /* Reading is off. */
-    bool is_deferred; /* Paused until a later turn has time for it. */
-    bool is_excess;   /* Above the limit of connections: it executes nothing. */
-    bool is_closing;  /* Nothing is read any more; closed at the turn's end. */
+    bool is_dropping; /* The current message is scanned and discarded. */
+    bool is_paused;   /* The socket is not being read. */
+    bool is_deferred; /* Paused because the work budget was spent. */
+    bool is_excess;   /* Above the connection limit; executes nothing. */
+    bool is_closing;  /* Reads nothing more; closed after this iteration. */
     uint32_t inflight;
     struct read_defaults reads;
-    size_t queued;       /* Unread output when last looked at. */
-    uint64_t partial_ms; /* When the message at hand was begun. */
-    uint64_t read_ms;    /* is_slow: when it last read some of its output. */
+    size_t queued;       /* Unread output bytes at the last check. */
+    uint64_t partial_ms; /* When the current message began to arrive. */
+    uint64_t read_ms;    /* If is_slow: when the client last read output. */
     uint64_t used_at;    /* conns.uses when it was accepted or last got a response. */
 };
 
@@ -61,7 +65,7 @@ struct conns {
     bool is_monitoring;
     const struct conn_protocol *resp, *http, *monitoring;
     uint64_t uses;
-    struct buf response; /* On its way to conn_protocol.reply(). */
+    struct buf response; /* The reply passed to conn_protocol.reply(). */
     struct idmap table;
     struct conn *dirty;
     struct conn *partial_head, *partial_tail;
@@ -73,9 +77,9 @@ struct conns {
     struct conn *slow;
     uint32_t slow_count;
     size_t input_bytes_max, output_bytes_max;
-    uint64_t look_ms;   /* When slow ones are looked at next. */
-    uint64_t broken_ms; /* When a line may say again what is no request. */
-    uint32_t resumable; /* Paused ones that may go on. */
+    uint64_t look_ms;   /* Time of the next check of slow readers. */
+    uint64_t broken_ms; /* Earliest time of the next warning about malformed input. */
+    uint32_t resumable; /* Nonzero if a paused connection may be able to resume. */
     struct buf spare[CONN_SPARE_BUFS];
     uint32_t spare_count;
     struct conns_stats stats;

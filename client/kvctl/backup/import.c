@@ -1,9 +1,9 @@
 /* client/kvctl/backup/import.c - `import`: puts keys and values from a file.
  *
- * Keeps puts under way and counts the lines before the first one that is not done:
- * after a failure it goes on from there (--skip). Puts of one key never overlap: the
- * last one wins. A backup is known by its first bytes, and goes to import_backup.c.
- */
+ * Puts are pipelined. After a failure, kvctl prints the number of lines before the
+ * first incomplete put, from which --skip resumes. Two puts of one key are never in
+ * flight together, so the last value in the file wins. A backup is recognized by its
+ * first bytes and passed to import_backup.c. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -22,66 +22,66 @@
 
 enum {
     IO_OBJECT_MAX = 8 * 1024 * 1024, /* A value of 1 MiB, each byte as \u00XX. */
-    IO_SHOW_LINES = 16,              /* How often progress is thought of. */
+    IO_SHOW_LINES = 16,              /* Objects between progress updates. */
     IO_BUFFER_BYTES = 64 * 1024,
-    IO_FLIGHT = 64, /* Puts under way. */
+    IO_FLIGHT = 64, /* Default number of puts in flight. */
     IO_FLIGHT_MAX = 1024,
 };
 
-/* ---- puts under way ---- */
+/* ---- puts in flight ---- */
 
 struct import;
 
 struct import_slot {
     struct import *im;
-    uint64_t line;   /* Where its object begins; 0: free. */
-    uint64_t resume; /* From which line on it can be read again. */
-    uint64_t hash;   /* Of its key. */
+    uint64_t line;   /* First line of the put's object; 0 if the slot is free. */
+    uint64_t resume; /* Line from which to read that object again. */
+    uint64_t hash;   /* Hash of the key. */
 };
 
 struct import {
     struct ctl *ctl;
     struct kv_client *client;
     uv_loop_t *loop;
-    struct kv_request put; /* What all of them have, as a fence. */
-    const char *name;      /* Of the file. */
+    struct kv_request put; /* Options common to all puts, such as a fence. */
+    const char *name;      /* The file's name, for messages. */
     int file;
     uint64_t file_bytes; /* 0: unknown. */
-    uint8_t *raw;        /* What was read and is not decoded, */
+    uint8_t *raw;        /* Input that is not decoded yet. */
     size_t raw_len;
     int high;   /* parse_utf16_high() of the file. */
-    char *text; /* and what is decoded and not looked at. */
+    char *text; /* Decoded input, parsed up to text_at. */
     size_t text_at;
     size_t text_end;
     uint64_t bytes_read;
     struct objects objects;
     struct record record;
-    uint64_t hand; /* From where on the object can be read that is not under way yet;
-                    * 0: there is none. */
+    /* Line from which to read the current object again; 0 once its put has started. */
+    uint64_t hand;
     struct kv_bytes prefix;
     uint64_t imported;
     struct {
-        uint64_t elsewhere; /* Without the prefix. */
+        uint64_t elsewhere; /* Keys outside the prefix. */
         uint64_t there, leased, too_long;
     } left;
-    bool is_foreign; /* A dump of another store, */
-    bool is_partial; /* which says that it is not all. */
+    bool is_foreign; /* The input is a dump of another store. */
+    bool is_partial; /* The dump is marked as incomplete. */
     bool is_backup;
     uint32_t flight;
     uint32_t flight_max;
-    bool is_ended;   /* No more objects. */
-    bool is_dropped; /* Nor is what is under way waited for. */
-    bool is_refused; /* The file as a whole. */
-    int status;      /* The first failure. */
+    bool is_ended;   /* No more objects are read. */
+    bool is_dropped; /* Puts in flight are abandoned. */
+    bool is_refused; /* The whole file was rejected. */
+    int status;      /* Exit status of the first failure. */
     struct ctl_progress progress;
     struct import_lost {
         uint64_t count;
-        uint64_t line; /* The first one. */
+        uint64_t line; /* First line with this loss. */
     } lost[RECORD_LOSSES];
     struct import_slot slots[IO_FLIGHT_MAX];
 };
 
-/* Lines of which it is certain that they are done, counted from the first one. */
+/* Returns the number of leading lines that are certainly imported. */
 static uint64_t lines_done(const struct import *im)
 {
     uint64_t least = im->hand != 0 ? im->hand : objects_lines(&im->objects) + 1;
@@ -94,7 +94,7 @@ static uint64_t lines_done(const struct import *im)
     return least - 1;
 }
 
-/* Nothing is read behind the first failure. */
+/* Stops reading, and reports the failure if it is the first. */
 static void line_wrong(struct import *im, int status, uint64_t line, const char *why)
 {
     im->is_ended = true;
@@ -112,14 +112,14 @@ static void on_put(struct kv_client *client, const struct kv_result *r, void *ct
 
     (void)client;
     im->flight--;
-    uv_stop(im->loop); /* The waiting loop looks again. */
+    uv_stop(im->loop); /* Lets the caller of uv_run() check its condition. */
     if (r->error == 0) {
         slot->line = 0;
         im->imported += !im->put.has_if_rev || r->swapped;
         im->left.there += im->put.has_if_rev && !r->swapped;
         return;
     }
-    /* Its slot stays: that line is not done. */
+    /* The slot stays occupied, so that lines_done() excludes this line. */
     line_wrong(im,
                r->outcome == KV_UNKNOWN         ? CTL_UNKNOWN
                : r->error == KV_ERR_CONNECT     ? CTL_CONNECT
@@ -140,21 +140,22 @@ static uint64_t hash_of(struct kv_view key)
     return hash;
 }
 
-/* A signal ends it: no more objects, and those under way are waited for. */
+/* Checks for signals. The first stops reading and waits for the puts in flight; the
+ * second abandons them. */
 static void import_look(struct import *im)
 {
     int signal = ctl_loop_signal(im->ctl);
 
     if (signal != 0) {
-        im->is_dropped = im->ctl->ended_by != 0; /* The second one. */
+        im->is_dropped = im->ctl->ended_by != 0; /* A second signal. */
         im->ctl->ended_by = signal;
         im->is_ended = true;
         im->status = im->status != CTL_OK ? im->status : CTL_UNKNOWN;
     }
 }
 
-/* Waits until there is a place, and no put of this key under way. NULL: one has failed
- * meanwhile. */
+/* Waits until a slot is free and no put of this key is in flight. Returns NULL if a
+ * failure or a signal ends the import meanwhile. */
 static struct import_slot *slot_take(struct import *im, uint64_t hash)
 {
     while (!im->is_ended) {
@@ -199,11 +200,11 @@ static void record_put(struct import *im)
     request.value = im->record.value;
     rc = kv_start(im->client, request, on_put, slot);
     while (rc == KV_ERR_BUSY && im->flight > 0 && !im->is_ended) {
-        (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are on their way to a node. */
+        (void)uv_run(im->loop, UV_RUN_ONCE); /* 64 MiB are queued for a node. */
         import_look(im);
         rc = im->is_ended ? rc : kv_start(im->client, request, on_put, slot);
     }
-    if (rc != 0) { /* If it has ended meanwhile, that was told. */
+    if (rc != 0) { /* Only the first failure is reported. */
         line_wrong(im, CTL_DATA, im->objects.begin, kv_last_error(im->client));
         return;
     }
@@ -214,7 +215,7 @@ static void record_put(struct import *im)
     lost_count(im);
 }
 
-/* Counts a record that is not to be put. */
+/* Returns true if the record is skipped, and counts the reason. */
 static bool record_is_left(struct import *im)
 {
     const struct record *r = &im->record;
@@ -236,8 +237,8 @@ static bool record_is_left(struct import *im)
 
 /* ---- input ---- */
 
-/* Waits for input, which may take its time; calls go on meanwhile. False: a line has
- * failed, or a signal came. */
+/* Waits for input while the puts in flight proceed. Returns false after a failure or a
+ * signal. */
 static bool input_wait(struct import *im)
 {
     struct pollfd fds[] = {{.fd = im->file, .events = POLLIN},
@@ -251,7 +252,8 @@ static bool input_wait(struct import *im)
     return !im->is_ended;
 }
 
-/* Reads more behind what is there. False: there is no more. */
+/* Appends input to im->raw. Returns false at the end of the input, or if the import has
+ * ended. */
 static bool raw_read(struct import *im)
 {
     ssize_t len = -1;
@@ -273,7 +275,8 @@ static bool raw_read(struct import *im)
     return len > 0;
 }
 
-/* What is the file? False after a message: nothing to import. */
+/* Detects the file's format and encoding. Returns false if it is a backup, or after an
+ * error. */
 static bool input_begin(struct import *im)
 {
     const char *what;
@@ -295,7 +298,7 @@ static bool input_begin(struct import *im)
     return !im->is_ended;
 }
 
-/* Fills the text, of which all was looked at. False: there is no more. */
+/* Refills im->text once it is consumed. Returns false if there is no more input. */
 static bool input_read(struct import *im)
 {
     bool is_first = im->bytes_read == 0;
@@ -359,7 +362,7 @@ static void object_next(struct import *im)
     json_decref(object);
 }
 
-/* ---- all of it ---- */
+/* ---- the command ---- */
 
 static void import_progress(struct import *im)
 {
@@ -389,7 +392,8 @@ static void import_run(struct import *im)
     }
 }
 
-/* The client, on a loop of ours. CTL_OK or an exit status after a message. */
+/* Creates the client on kvctl's event loop. Returns CTL_OK, or prints an error and
+ * returns an exit status. */
 static int import_open(struct import *im)
 {
     struct ctl *ctl = im->ctl;
@@ -410,7 +414,8 @@ static int import_open(struct import *im)
                                   : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
 }
 
-/* Opens the file, or stdin. CTL_OK, or a status after a message. */
+/* Opens the file or stdin. Returns CTL_OK, or prints an error and returns an exit
+ * status. */
 static int input_open(struct import *im)
 {
     const char *path = im->ctl->words[0];
@@ -453,7 +458,7 @@ static void import_report(const struct import *im, uint64_t skip)
         ctl_say("%s is marked as a partial dump; was it created with --limit?",
                 im->name);
     }
-    if (im->is_foreign) { /* All its keys may stand in one line. */
+    if (im->is_foreign) { /* One line may hold all its keys. */
         fprintf(stderr, "kvctl: %s imported",
                 restore_count(im->ctl, im->imported, "key"));
     } else {
@@ -498,7 +503,7 @@ static int import_all(struct import *im)
     }
     ctl_loop_drain(im->loop);
     if (im->is_backup) {
-        ctl_loop_close(ctl); /* While that is checked, a signal simply ends kvctl. */
+        ctl_loop_close(ctl); /* Signals end kvctl at once during verification. */
         return import_backup(ctl, im->file, kv_mem(im->raw, im->raw_len));
     }
     import_report(im, skip);
@@ -548,7 +553,7 @@ int ctl_import(struct ctl *ctl)
     }
     im->ctl = ctl;
     im->flight_max = (uint32_t)flight;
-    im->progress.what = "lines done"; /* With what --skip left out. */
+    im->progress.what = "lines done"; /* Includes the lines skipped by --skip. */
     status = import_all(im);
     if (im->file >= 0) {
         (void)close(im->file);
