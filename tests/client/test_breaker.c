@@ -24,7 +24,7 @@ static struct kv_breaker after(const char *results, uint64_t now)
     return b;
 }
 
-static void five_in_a_row_or_half_of_twenty_open_it(void **state)
+static void opens_after_five_failures_in_a_row_or_half_of_twenty(void **state)
 {
     (void)state;
     assert_int_equal(after("xxxx.xxxx", 0).state, BREAKER_CLOSED);
@@ -34,7 +34,7 @@ static void five_in_a_row_or_half_of_twenty_open_it(void **state)
     assert_int_equal(after("xxxxxxxxxxxx.x", 0).state, BREAKER_CLOSED);
 }
 
-static void one_probe_at_a_time_decides(void **state)
+static void a_single_probe_closes_or_reopens_the_breaker(void **state)
 {
     struct kv_breaker b = after("xxxxx", 1000);
 
@@ -52,7 +52,7 @@ static void one_probe_at_a_time_decides(void **state)
     assert_false(kv_breaker_probe(&b, 99999));
 }
 
-static void closed_is_best_then_the_oldest_failure(void **state)
+static void prefers_a_closed_breaker_then_the_oldest_failure(void **state)
 {
     const struct kv_breaker order[] = {after("x", 9), after("xxxxx", 1),
                                        after("xxxxx", 2)};
@@ -68,9 +68,9 @@ static void closed_is_best_then_the_oldest_failure(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(five_in_a_row_or_half_of_twenty_open_it),
-        cmocka_unit_test(one_probe_at_a_time_decides),
-        cmocka_unit_test(closed_is_best_then_the_oldest_failure),
+        cmocka_unit_test(opens_after_five_failures_in_a_row_or_half_of_twenty),
+        cmocka_unit_test(a_single_probe_closes_or_reopens_the_breaker),
+        cmocka_unit_test(prefers_a_closed_breaker_then_the_oldest_failure),
     };
 
     if (argc > 1) {

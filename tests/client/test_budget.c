@@ -26,7 +26,7 @@ static void ten_successes_pay_for_a_retry(void **state)
     assert_false(kv_budget_is_low(&b));
 }
 
-static void debts_are_bounded(void **state)
+static void recovers_after_any_number_of_retries(void **state)
 {
     struct kv_budget b = {0};
 
@@ -62,7 +62,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ten_successes_pay_for_a_retry),
-        cmocka_unit_test(debts_are_bounded),
+        cmocka_unit_test(recovers_after_any_number_of_retries),
         cmocka_unit_test(one_read_in_twenty_is_hedged),
     };
 

@@ -76,7 +76,7 @@ static bool call(struct rig *rig, struct kv_request request, struct probe *out)
 }
 
 /* A client that connects to a name, learns the map and writes. */
-static void a_client_begins_whatever_fails_once(void **state)
+static void startup_survives_each_single_failure(void **state)
 {
     struct rig *rig = *state;
     struct kv_options options = rig_options(rig);
@@ -356,7 +356,7 @@ static void watch_continues_or_reports_its_failure(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        WITH_RIG(a_client_begins_whatever_fails_once),
+        WITH_RIG(startup_survives_each_single_failure),
         WITH_RIG(each_call_reports_its_true_outcome),
         WITH_RIG(watch_continues_or_reports_its_failure),
         cmocka_unit_test_setup_teardown(kv_wait_always_has_a_result, rig_setup,

@@ -442,7 +442,7 @@ static void last_computation_time_sets_the_early_refresh(void **state)
     expect_early(o, 121);
 }
 
-static void early_is_exact_to_one_in_50000(void **state)
+static void early_refresh_time_is_accurate_for_long_computations(void **state)
 {
     struct kv_fill_options o = options_of("ann");
 
@@ -458,7 +458,7 @@ static void early_is_exact_to_one_in_50000(void **state)
     assert_int_equal(kv_fill_early_ms(&o, 10000000, UINT32_MAX), 5000);
 }
 
-static void early_is_the_formula_of_xfetch(void **state)
+static void early_refresh_follows_the_xfetch_formula(void **state)
 {
     struct kv_fill_options o = options_of("ann");
 
@@ -738,7 +738,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(each_caller_waits_to_the_millisecond),
         WITH_FAKE_UV(callers_do_not_wait_for_a_refresh),
         WITH_FAKE_UV(last_computation_time_sets_the_early_refresh),
-        WITH_FAKE_UV(early_is_exact_to_one_in_50000),
+        WITH_FAKE_UV(early_refresh_time_is_accurate_for_long_computations),
         WITH_FAKE_UV(closing_ends_those_who_wait_for_a_computation),
         WITH_FAKE_UV(a_closing_client_asks_no_more),
         WITH_FAKE_UV(returns_a_value_computed_while_closing),
@@ -746,7 +746,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(failed_allocation_in_a_call_leaks_nothing),
         WITH_FAKE_UV(a_value_without_memory_gives_the_token_back),
         WITH_FAKE_UV(a_blocking_call_takes_the_same_steps),
-        WITH_FAKE_UV(early_is_the_formula_of_xfetch),
+        WITH_FAKE_UV(early_refresh_follows_the_xfetch_formula),
         WITH_FAKE_UV(async_fill_rejects_a_blocking_client),
         WITH_FAKE_UV(concurrent_calls_share_one_synchronous_computation),
         WITH_FAKE_UV(client_may_be_freed_during_a_computation_or_callback),

@@ -9,7 +9,7 @@
 
 #include "client/jitter.h"
 
-static void each_kind_fills_its_range(void **state)
+static void each_jitter_kind_covers_exactly_its_range(void **state)
 {
     static const struct {
         enum kv_jitter kind;
@@ -44,7 +44,7 @@ static void each_kind_fills_its_range(void **state)
     }
 }
 
-static void the_servers_time_is_read_and_spread(void **state)
+static void parses_and_jitters_the_servers_retry_delay(void **state)
 {
     uint64_t seen = 0;
     struct prng prng;
@@ -67,8 +67,8 @@ static void the_servers_time_is_read_and_spread(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_kind_fills_its_range),
-        cmocka_unit_test(the_servers_time_is_read_and_spread),
+        cmocka_unit_test(each_jitter_kind_covers_exactly_its_range),
+        cmocka_unit_test(parses_and_jitters_the_servers_retry_delay),
     };
 
     if (argc > 1) {

@@ -155,7 +155,7 @@ static void detects_truncation_at_any_byte(void **state)
     assert_true(is_whole(text.data, text.len - 1, lines)); /* Only a newline. */
 }
 
-static void any_other_bit_is_noticed(void **state)
+static void detects_every_flipped_bit(void **state)
 {
     (void)state;
     for (size_t bit = 0; bit < 8 * text.len; bit++) {
@@ -189,7 +189,7 @@ static void a_line_that_is_lost_or_doubled_is_noticed(void **state)
     buf_close(&other);
 }
 
-static void an_editor_does_no_harm(void **state)
+static void accepts_a_byte_order_mark_and_crlf_line_endings(void **state)
 {
     struct buf other;
 
@@ -253,9 +253,9 @@ int main(int argc, char **argv)
         TEST(all_is_read_as_it_was_written),
         TEST(the_longest_lines_are_read),
         TEST(detects_truncation_at_any_byte),
-        TEST(any_other_bit_is_noticed),
+        TEST(detects_every_flipped_bit),
         TEST(a_line_that_is_lost_or_doubled_is_noticed),
-        TEST(an_editor_does_no_harm),
+        TEST(accepts_a_byte_order_mark_and_crlf_line_endings),
         TEST(reads_a_newer_level_if_min_client_allows_it),
         TEST(identifies_other_file_formats),
         TEST(a_line_without_end_is_not_kept),

@@ -73,7 +73,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void what_is_ahead_is_left_to_its_page(void **state)
+static void drops_changes_to_keys_that_are_not_scanned_yet(void **state)
 {
     (void)state;
     page_begin("", 10, 20);
@@ -152,7 +152,7 @@ static void never_completes_after_dropping_a_change(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TEST(what_is_ahead_is_left_to_its_page),
+        TEST(drops_changes_to_keys_that_are_not_scanned_yet),
         TEST(changes_during_a_page_wait_for_its_end),
         TEST(completes_at_the_barrier_of_each_group),
         TEST(fails_if_a_group_is_not_watched),

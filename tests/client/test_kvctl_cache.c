@@ -76,7 +76,7 @@ static int run_slowly(struct box *box, const char *words)
     return status;
 }
 
-static void one_mib_is_kept(void **state)
+static void caches_output_of_one_mib(void **state)
 {
     struct box *box = *state;
 
@@ -87,7 +87,7 @@ static void one_mib_is_kept(void **state)
     assert_int_equal(value_bytes(box), MIB);
 }
 
-static void more_is_passed_on_and_the_token_goes_back(void **state)
+static void larger_output_is_printed_and_releases_the_fill_token(void **state)
 {
     static const size_t sizes[] = {MIB + 1, MIB + 2, 2 * MIB + 9};
     struct box *box = *state;
@@ -184,8 +184,8 @@ static void a_stale_value_is_refreshed_by_a_process_of_its_own(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    WITH_BOX(one_mib_is_kept),
-    WITH_BOX(more_is_passed_on_and_the_token_goes_back),
+    WITH_BOX(caches_output_of_one_mib),
+    WITH_BOX(larger_output_is_printed_and_releases_the_fill_token),
     WITH_BOX(the_token_is_renewed_each_second),
     WITH_BOX(expired_token_stores_nothing),
     WITH_BOX(token_may_survive_a_failed_renewal),

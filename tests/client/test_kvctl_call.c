@@ -189,7 +189,7 @@ static int run_txn(struct box *box, const char *words, int times)
     return run(box, line);
 }
 
-static void a_transaction_has_up_to_128_of_each(void **state)
+static void limits_a_transaction_to_128_comparisons_and_operations(void **state)
 {
     struct box *box = *state;
 
@@ -295,7 +295,7 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(each_error_has_a_status_and_a_next_step),
     WITH_BOX(keys_and_bounds_have_up_to_480_bytes),
     WITH_BOX(stdin_holds_up_to_a_mebibyte),
-    WITH_BOX(a_transaction_has_up_to_128_of_each),
+    WITH_BOX(limits_a_transaction_to_128_comparisons_and_operations),
 };
 
 BOX_MAIN("client/kvctl_call", tests)

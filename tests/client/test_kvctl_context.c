@@ -118,7 +118,7 @@ static void reports_an_expired_certificate(void **state)
         "prod");
 }
 
-static void the_first_that_is_named_counts(void **state)
+static void context_sources_apply_in_order_of_precedence(void **state)
 {
     struct box *box = *state;
     int closed = closed_make("config/kvctl/prod");
@@ -203,7 +203,7 @@ static const struct CMUnitTest tests[] = {
     CASE(create_takes_no_other_clusters_context),
     CASE(renew_keeps_names_and_the_old_keys),
     CASE(reports_an_expired_certificate),
-    CASE(the_first_that_is_named_counts),
+    CASE(context_sources_apply_in_order_of_precedence),
     CASE(a_deleted_context_is_gone),
     CASE(a_typed_secret_is_not_shown),
 };

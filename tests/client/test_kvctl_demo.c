@@ -316,7 +316,7 @@ static void reading_back_is_given_up_after_90_seconds(void **state)
     assert_int_equal(step->ms, 0);
 }
 
-static void a_signal_is_a_q_or_ends_it_at_once(void **state)
+static void first_signal_quits_cleanly_and_second_exits_at_once(void **state)
 {
     struct box *box = *state;
 
@@ -363,7 +363,7 @@ static void suspended(void)
     fake_os.raised = 0;
 }
 
-static void ctrl_z_suspends_it_each_time(void **state)
+static void each_ctrl_z_suspends_the_demo(void **state)
 {
     struct box *box = *state;
 
@@ -386,7 +386,7 @@ static void dir_spoil(void)
     file_create("kept/n2", "");
 }
 
-static void what_cannot_be_started_ends_it(void **state)
+static void exits_if_a_node_or_port_cannot_be_started(void **state)
 {
     struct box *box = *state;
 
@@ -512,7 +512,7 @@ static void keys_choose_nodes_and_break_them(void **state)
         "\033[?1049lq: read back 0 acknowledged writes, 0 lost. Kept kept\n");
 }
 
-static void it_ends_when_its_terminal_is_gone(void **state)
+static void exits_when_the_terminal_hangs_up(void **state)
 {
     struct box *box = *state;
 
@@ -528,12 +528,12 @@ static const struct CMUnitTest tests[] = {
     WITH_NODES(five_nodes_are_usual_and_their_dir_is_deleted),
     WITH_NODES(reports_a_lost_write),
     WITH_NODES(reading_back_is_given_up_after_90_seconds),
-    WITH_NODES(a_signal_is_a_q_or_ends_it_at_once),
-    WITH_NODES(ctrl_z_suspends_it_each_time),
-    WITH_NODES(what_cannot_be_started_ends_it),
+    WITH_NODES(first_signal_quits_cleanly_and_second_exits_at_once),
+    WITH_NODES(each_ctrl_z_suspends_the_demo),
+    WITH_NODES(exits_if_a_node_or_port_cannot_be_started),
     WITH_NODES(rejects_invalid_options),
     WITH_NODES(keys_choose_nodes_and_break_them),
-    WITH_NODES(it_ends_when_its_terminal_is_gone),
+    WITH_NODES(exits_when_the_terminal_hangs_up),
 };
 
 BOX_MAIN("client/kvctl_demo", tests)

@@ -44,7 +44,7 @@ static const char *usual(const struct demo_view *v)
     return drawn(v, (struct demo_screen){.columns = 100, .rows = 24});
 }
 
-static void a_frame_is_this_text(void **state)
+static void renders_the_sample_frame(void **state)
 {
     (void)state;
     assert_string_equal(
@@ -64,7 +64,7 @@ static void a_frame_is_this_text(void **state)
         "quit");
 }
 
-static void it_fits_every_screen(void **state)
+static void a_frame_fits_every_screen_size(void **state)
 {
     struct demo_view v = sample;
 
@@ -315,8 +315,8 @@ static void a_line_is_cut_between_characters_and_at_160_columns(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_frame_is_this_text),
-        cmocka_unit_test(it_fits_every_screen),
+        cmocka_unit_test(renders_the_sample_frame),
+        cmocka_unit_test(a_frame_fits_every_screen_size),
         cmocka_unit_test(reports_quorum_loss),
         cmocka_unit_test(escapes_control_characters),
         cmocka_unit_test(a_loss_is_red),

@@ -11,7 +11,7 @@
 
 #include "client/kvctl/demo/demo_keys.h"
 
-static void words_are_steps(void **state)
+static void parses_a_script_into_steps(void **state)
 {
     static const struct demo_step steps[] = {{2, 'k', 0}, {0, 0, 3000}, {5, 0, 0},
                                              {0, 'p', 0}, {0, 0, 500},  {1, 'c', 0},
@@ -87,7 +87,7 @@ static void sequences_press_no_keys(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(words_are_steps),
+        cmocka_unit_test(parses_a_script_into_steps),
         cmocka_unit_test(reports_an_invalid_step),
         cmocka_unit_test(sequences_press_no_keys),
     };

@@ -76,7 +76,7 @@ static void a_write_that_is_there_is_not_lost(void **state)
     assert_int_equal(l.lost, 0);
 }
 
-static void anything_else_is_lost_once(void **state)
+static void an_unexpected_value_counts_as_one_lost_write(void **state)
 {
     static const char *const values[] = {NULL,      "",         "write 0",
                                          "write 2", "write 11", "x"};
@@ -164,7 +164,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(a_write_that_is_there_is_not_lost, fresh),
-        cmocka_unit_test_setup(anything_else_is_lost_once, fresh),
+        cmocka_unit_test_setup(an_unexpected_value_counts_as_one_lost_write, fresh),
         cmocka_unit_test_setup(the_next_write_does_not_cover_up_a_loss, fresh),
         cmocka_unit_test_setup(an_older_value_is_a_loss, fresh),
         cmocka_unit_test_setup(a_write_without_an_answer_may_be_done_or_not, fresh),

@@ -208,7 +208,7 @@ static void a_key_that_has_changed_is_read_and_its_writer_waits_on(void **state)
     assert_int_equal(view().gap_ms, 34);
 }
 
-static void at_the_end_all_read_each_key_once(void **state)
+static void closing_reads_back_each_key_once(void **state)
 {
     (void)state;
     turn_after(100);
@@ -247,7 +247,7 @@ static const struct CMUnitTest tests[] = {
     CASE(an_error_is_shown_once_a_write_has_waited_5_seconds),
     CASE(failed_write_is_retried_at_the_next_tick),
     CASE(a_key_that_has_changed_is_read_and_its_writer_waits_on),
-    CASE(at_the_end_all_read_each_key_once),
+    CASE(closing_reads_back_each_key_once),
     CASE(ignores_calls_cancelled_by_closing),
 };
 

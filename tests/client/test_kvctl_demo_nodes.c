@@ -163,7 +163,7 @@ static void a_node_that_ends_by_itself_is_shown_so_and_started_again(void **stat
     assert_string_equal(shown(), "serves 0 3, starts 0 0, serves 0 2");
 }
 
-static void holding_them_all_leaves_a_paused_one_paused(void **state)
+static void resuming_all_nodes_keeps_a_pause_fault(void **state)
 {
     (void)state;
     demo_nodes_break(&all, 2, DEMO_PAUSED);
@@ -196,7 +196,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_node_starts_serves_and_is_silent_after_two_seconds),
     CASE(each_fault_takes_the_place_of_the_one_before),
     CASE(a_node_that_ends_by_itself_is_shown_so_and_started_again),
-    CASE(holding_them_all_leaves_a_paused_one_paused),
+    CASE(resuming_all_nodes_keeps_a_pause_fault),
     CASE(a_log_of_more_than_4_mib_is_emptied),
 };
 

@@ -161,7 +161,7 @@ static void both_streams_are_a_terminal_that_is_not_dumb(void **state)
     (void)close(null);
 }
 
-static void it_is_taken_for_a_frame_and_left_as_it_was(void **state)
+static void drawing_sets_the_terminal_modes_and_leaving_restores_them(void **state)
 {
     struct termios before = modes(), taken = before;
 
@@ -255,7 +255,7 @@ static void keys_are_read_while_it_is_taken_and_do_not_go_to_the_shell(void **st
     assert_int_equal(term_read(&term, keys, sizeof keys), -1);
 }
 
-static void in_the_background_it_is_not_touched(void **state)
+static void a_background_job_leaves_the_terminal_unchanged(void **state)
 {
     struct termios before = modes();
     uint8_t key;
@@ -279,11 +279,11 @@ static void in_the_background_it_is_not_touched(void **state)
 
 static const struct CMUnitTest tests[] = {
     CASE(both_streams_are_a_terminal_that_is_not_dumb),
-    CASE(it_is_taken_for_a_frame_and_left_as_it_was),
+    CASE(drawing_sets_the_terminal_modes_and_leaving_restores_them),
     CASE(size_and_environment_control_rendering),
     CASE(a_slow_terminal_misses_frames_but_gets_none_in_part),
     CASE(keys_are_read_while_it_is_taken_and_do_not_go_to_the_shell),
-    CASE(in_the_background_it_is_not_touched),
+    CASE(a_background_job_leaves_the_terminal_unchanged),
 };
 
 BOX_MAIN("client/kvctl_demo_term", tests)

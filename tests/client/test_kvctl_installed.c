@@ -32,7 +32,7 @@ static const struct config *kvd_reads(const char *text)
     return &config;
 }
 
-static void both_find_the_same_node(void **state)
+static void kvctl_and_kvd_read_the_same_address_from_a_file(void **state)
 {
     static const char *const texts[] = {
         "id = 1",
@@ -125,7 +125,7 @@ static void reads_an_invalid_file_leniently(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_find_the_same_node),
+        cmocka_unit_test(kvctl_and_kvd_read_the_same_address_from_a_file),
         cmocka_unit_test(any_address_is_reached_by_loopback),
         cmocka_unit_test(no_node_is_guessed),
         cmocka_unit_test(reads_an_invalid_file_leniently),

@@ -364,7 +364,7 @@ static int points(struct ctl *ctl)
     return closed(CTL_OK);
 }
 
-static void pointing_at_the_nodes_forgets_all_else(void **state)
+static void local_nodes_replace_the_users_endpoints_and_options(void **state)
 {
     struct box *box = *state;
 
@@ -435,7 +435,7 @@ static const struct CMUnitTest tests[] = {
     WITH_NODES(waiting_ends_after_two_minutes_or_at_a_signal),
     WITH_NODES(a_node_without_a_dir_is_not_started),
     WITH_NODES(a_node_is_paused_killed_and_started_again),
-    WITH_NODES(pointing_at_the_nodes_forgets_all_else),
+    WITH_NODES(local_nodes_replace_the_users_endpoints_and_options),
     WITH_NODES(a_dir_that_is_not_kept_is_in_tmpdir_and_goes),
 };
 

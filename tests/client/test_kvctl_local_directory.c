@@ -80,7 +80,7 @@ static void a_dir_is_swept_once_it_is_not_locked(void **state)
     assert_false(exists(directory));
 }
 
-static void what_only_looks_like_one_stays(void **state)
+static void sweep_spares_kept_moved_and_foreign_directories(void **state)
 {
     const char *plain = in(parent, "kvd-t.plain"), *moved = in(parent, "kvd-t.moved");
     const char *kept = take(in(parent, "kvd-t.kept"), NULL);
@@ -129,7 +129,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_dir_is_swept_once_it_is_not_locked, begin,
                                         end),
-        cmocka_unit_test_setup_teardown(what_only_looks_like_one_stays, begin, end),
+        cmocka_unit_test_setup_teardown(sweep_spares_kept_moved_and_foreign_directories,
+                                        begin, end),
         cmocka_unit_test_setup_teardown(links_are_not_followed, begin, end),
         cmocka_unit_test_setup_teardown(a_kept_dir_is_new_or_empty, begin, end),
     };

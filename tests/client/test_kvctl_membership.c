@@ -70,7 +70,7 @@ static void rejection_shows_the_servers_message(void **state)
 }
 
 /* Others say as ever what they asked, and of whom. */
-static void only_these_commands_are_refused_so(void **state)
+static void other_commands_name_the_method_and_node_in_errors(void **state)
 {
     struct box *box = *state;
 
@@ -95,7 +95,7 @@ static void without_a_server_nothing_is_refused(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_BOX(rejection_shows_the_servers_message),
-    WITH_BOX(only_these_commands_are_refused_so),
+    WITH_BOX(other_commands_name_the_method_and_node_in_errors),
     WITH_BOX(without_a_server_nothing_is_refused),
 };
 

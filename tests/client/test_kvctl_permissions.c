@@ -102,7 +102,7 @@ static void invalid_words_grant_nothing(void **state)
     assert_string_equal(permissions_text(&ctl, &user), "no permissions");
 }
 
-static void a_row_has_bounds(void **state)
+static void limits_the_roles_and_permissions_of_a_user(void **state)
 {
     (void)state;
     for (int i = 0; i <= USER_ROLES_MAX; i++) {
@@ -122,7 +122,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_prefix_may_have_any_bytes),
     CASE(words_are_quoted_as_a_shell_reads_them),
     CASE(invalid_words_grant_nothing),
-    CASE(a_row_has_bounds),
+    CASE(limits_the_roles_and_permissions_of_a_user),
 };
 
 BOX_MAIN("client/kvctl_permissions", tests)

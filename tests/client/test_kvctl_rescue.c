@@ -519,7 +519,7 @@ static void writes_that_needed_a_lost_disk_go_on(void **state)
 
 /* The disks that are left were copied to other machines: the lost ones cannot say any
  * more whether the copies are the newest. */
-static void copied_disks_go_on(void **state)
+static void rescue_works_on_copied_disks_once_they_are_trusted(void **state)
 {
     struct net_options o = {.nodes = 5, .groups = GROUPS, .replicas = 5};
     struct net *net = net_new(&o);
@@ -709,7 +709,7 @@ static const struct CMUnitTest tests[] = {
     WITH_BOX(a_damaged_entry_ends_a_log_or_the_rescue),
     WITH_BOX(groups_with_a_majority_go_on_as_they_are),
     WITH_BOX(writes_that_needed_a_lost_disk_go_on),
-    WITH_BOX(copied_disks_go_on),
+    WITH_BOX(rescue_works_on_copied_disks_once_they_are_trusted),
     WITH_BOX(replicas_that_were_given_away_are_no_copies),
     WITH_BOX(a_group_of_which_nothing_is_left_begins_empty),
     WITH_BOX(nodes_without_a_place_in_meta_are_rescued_too),

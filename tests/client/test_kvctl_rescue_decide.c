@@ -251,7 +251,7 @@ static void a_log_counts_where_no_replica_shall_be(void **state)
     assert_int_equal(row(w)->node, 4);
 }
 
-static void a_learner_votes_if_it_has_most(void **state)
+static void a_learner_with_the_longest_log_becomes_a_voter(void **state)
 {
     struct world *w = world(4, 4);
 
@@ -456,7 +456,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(several_logs_go_on_where_one_could_be_passed_over),
         cmocka_unit_test(only_replicas_of_the_newest_map_count),
         cmocka_unit_test(a_log_counts_where_no_replica_shall_be),
-        cmocka_unit_test(a_learner_votes_if_it_has_most),
+        cmocka_unit_test(a_learner_with_the_longest_log_becomes_a_voter),
         cmocka_unit_test(group_starts_after_the_longest_removed_log),
         cmocka_unit_test(group_without_a_log_starts_empty),
         cmocka_unit_test(a_damaged_log_only_follows),

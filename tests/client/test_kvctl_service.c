@@ -211,7 +211,7 @@ static void failures_are_reported_once_and_retried_soon(void **state)
         "= signal 2\n");
 }
 
-static void a_refusal_ends_it_and_its_command(void **state)
+static void join_exits_when_the_cluster_refuses_a_request(void **state)
 {
     struct box *box = *state;
 
@@ -233,7 +233,7 @@ static void a_refusal_ends_it_and_its_command(void **state)
         "= 6\n");
 }
 
-static void it_ends_as_its_command_does(void **state)
+static void join_exits_with_the_status_of_its_command(void **state)
 {
     struct box *box = *state;
 
@@ -285,7 +285,7 @@ static void a_signal_between_fork_and_exec_ends_the_command(void **state)
                         "= 129\n");
 }
 
-static void it_is_listed_until_three_checks_in_a_row_have_failed(void **state)
+static void deregisters_after_three_failed_checks_in_a_row(void **state)
 {
     struct box *box = *state;
 
@@ -634,10 +634,10 @@ static const struct CMUnitTest tests[] = {
     WITH_FROZEN_CLOCK(key_is_touched_three_times_per_ttl_and_deleted_on_exit),
     WITH_FROZEN_CLOCK(a_key_that_has_gone_is_put_again_unless_another_has_it),
     WITH_FROZEN_CLOCK(failures_are_reported_once_and_retried_soon),
-    WITH_FROZEN_CLOCK(a_refusal_ends_it_and_its_command),
-    WITH_FROZEN_CLOCK(it_ends_as_its_command_does),
+    WITH_FROZEN_CLOCK(join_exits_when_the_cluster_refuses_a_request),
+    WITH_FROZEN_CLOCK(join_exits_with_the_status_of_its_command),
     WITH_FROZEN_CLOCK(a_signal_between_fork_and_exec_ends_the_command),
-    WITH_FROZEN_CLOCK(it_is_listed_until_three_checks_in_a_row_have_failed),
+    WITH_FROZEN_CLOCK(deregisters_after_three_failed_checks_in_a_row),
     WITH_FROZEN_CLOCK(a_check_that_takes_too_long_has_failed_and_is_ended),
     WITH_FROZEN_CLOCK(rejects_invalid_arguments),
     WITH_FROZEN_CLOCK(a_list_has_the_addresses_and_since_when),

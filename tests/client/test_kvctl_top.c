@@ -22,7 +22,7 @@ static struct top_row row_now(void)
     return top_row_of(&world.r, &before, &world.nodes[1]);
 }
 
-static void counts_what_came_since_by_the_nodes_own_time(void **state)
+static void computes_rates_from_the_nodes_uptime(void **state)
 {
     struct diag *f = world_diag(2);
     struct top_row row;
@@ -99,7 +99,7 @@ static void only_a_size_of_0_is_no_limit(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test_setup(counts_what_came_since_by_the_nodes_own_time, set_up),
+    cmocka_unit_test_setup(computes_rates_from_the_nodes_uptime, set_up),
     cmocka_unit_test_setup(counts_from_zero_after_a_restart, set_up),
     cmocka_unit_test_setup(has_no_rates_without_a_report_before, set_up),
     cmocka_unit_test_setup(a_fresh_replica_is_not_behind, set_up),

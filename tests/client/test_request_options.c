@@ -178,7 +178,7 @@ static void a_user_has_a_name_and_a_row_of_limited_length(void **state)
     fx_start("empty row", kv_user_set(kv_str("u"), kv_mem(big, 0)));
 }
 
-static void a_lock_names_up_to_16_that_stay_held(void **state)
+static void a_lock_request_declares_up_to_16_held_locks(void **state)
 {
     const struct kv_request lock = kv_lock(kv_str("l"), kv_str("me"));
     const struct kv_held wrong[] = {
@@ -599,7 +599,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(each_operation_has_its_method_and_needs),
         WITH_FAKE_UV(cluster_changes_send_all_their_options),
         WITH_FAKE_UV(a_user_has_a_name_and_a_row_of_limited_length),
-        WITH_FAKE_UV(a_lock_names_up_to_16_that_stay_held),
+        WITH_FAKE_UV(a_lock_request_declares_up_to_16_held_locks),
         WITH_FAKE_UV(waiting_and_filling_have_their_options),
         WITH_FAKE_UV(read_inherits_the_clients_defaults),
         WITH_FAKE_UV(a_traceparent_holds_until_it_is_taken_back_or_wrong),

@@ -152,7 +152,7 @@ static struct kv_options slow_options(struct rig *rig)
 /* What fails again and again, and how long the first `times` tries take at least. The
  * waiting doubles up to a top, with a jitter over all of it: without it these numbers
  * would be a tenth. */
-static void tries_back_off(void **state)
+static void retries_back_off_exponentially(void **state)
 {
     static const struct {
         struct fake_step step;
@@ -301,7 +301,7 @@ int main(int argc, char **argv)
         WITH_RIG(honors_the_servers_retry_delay),
         WITH_RIG(a_low_budget_slows_retries_after_busy_only),
         WITH_RIG(a_leader_that_dies_costs_no_tokens),
-        WITH_RIG(tries_back_off),
+        WITH_RIG(retries_back_off_exponentially),
         WITH_RIG(the_map_is_not_asked_for_all_the_time),
         WITH_RIG(a_watch_leaves_a_node_that_falls_silent),
         WITH_RIG(a_watch_stays_at_a_node_that_lives),

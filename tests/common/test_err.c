@@ -76,7 +76,7 @@ static void foreign_codes_are_recognised(void **state)
     }
 }
 
-static void a_failed_disk_is_fatal_and_weather_is_not(void **state)
+static void storage_errors_are_fatal_and_transient_ones_are_not(void **state)
 {
     (void)state;
     assert_true(kv_err_is_fatal(KV_EIO));
@@ -96,7 +96,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(words_lead_back_to_their_codes),
         cmocka_unit_test(only_certain_errors_say_not_done),
         cmocka_unit_test(foreign_codes_are_recognised),
-        cmocka_unit_test(a_failed_disk_is_fatal_and_weather_is_not),
+        cmocka_unit_test(storage_errors_are_fatal_and_transient_ones_are_not),
     };
 
     if (argc > 1) {

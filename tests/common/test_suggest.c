@@ -15,7 +15,7 @@ static void a_word_is_found_whole_only(void **state)
     assert_true(suggest_one_of("a", " aa a "));
 }
 
-static void words_are_as_far_apart_as_edits(void **state)
+static void distance_counts_edits_and_transpositions(void **state)
 {
     (void)state;
     assert_int_equal(suggest_distance("put", "put"), 0);
@@ -54,7 +54,7 @@ static void a_distance_is_at_most_the_longer_word(void **state)
 
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(a_word_is_found_whole_only),
-    cmocka_unit_test(words_are_as_far_apart_as_edits),
+    cmocka_unit_test(distance_counts_edits_and_transpositions),
     cmocka_unit_test(a_distance_is_at_most_the_longer_word),
 };
 

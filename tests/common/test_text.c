@@ -58,7 +58,7 @@ static void reads_nothing_but_sixteen_lower_case_digits(void **state)
     assert_int_equal(value, 77);
 }
 
-static void knows_a_name(void **state)
+static void validates_the_characters_and_length_of_a_name(void **state)
 {
     (void)state;
     assert_true(text_is_name(kv_bytes_str("node-1.example"), 63));
@@ -74,7 +74,7 @@ static const struct CMUnitTest tests[] = {
     cmocka_unit_test(cuts_long_texts_within_its_buffer),
     cmocka_unit_test(writes_and_reads_hex),
     cmocka_unit_test(reads_nothing_but_sixteen_lower_case_digits),
-    cmocka_unit_test(knows_a_name),
+    cmocka_unit_test(validates_the_characters_and_length_of_a_name),
 };
 
 TEST_MAIN("common/text", tests)

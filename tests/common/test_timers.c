@@ -9,7 +9,7 @@
 #include "common/base/prng.h"
 #include "common/util/timers.h"
 
-static void agrees_with_an_array(void **state)
+static void random_operations_match_a_plain_array(void **state)
 {
     static const uint32_t counts[] = {1, 2, 3, 7, 64, 1000, TIMERS_SLOTS_MAX};
     static struct timers t;
@@ -49,7 +49,7 @@ static void agrees_with_an_array(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(agrees_with_an_array),
+        cmocka_unit_test(random_operations_match_a_plain_array),
     };
 
     if (argc > 1) {

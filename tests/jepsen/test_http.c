@@ -102,7 +102,7 @@ static void requests_carry_the_deadline_level_and_login(void **state)
                    "2");
 }
 
-static void results_are_done(void **state)
+static void valid_replies_have_the_outcome_done(void **state)
 {
     (void)state;
     call_set(KV_OP_GET, false);
@@ -170,7 +170,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_carry_the_deadline_level_and_login),
-        cmocka_unit_test(results_are_done),
+        cmocka_unit_test(valid_replies_have_the_outcome_done),
         cmocka_unit_test(the_status_decides_the_outcome),
         cmocka_unit_test(malformed_replies_are_invalid),
     };

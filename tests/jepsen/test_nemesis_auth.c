@@ -34,7 +34,7 @@ static void a_principal_loses_secret_permissions_and_row(void **state)
                                                     "users:row", NULL});
 }
 
-static void both_need_a_secure_cluster(void **state)
+static void certs_and_users_need_a_secure_cluster(void **state)
 {
     static const char *const rows[][2] = {
         {"certs", "certs needs --secure"},
@@ -60,7 +60,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(certificates_and_their_ca_are_replaced),
         cmocka_unit_test(a_principal_loses_secret_permissions_and_row),
-        cmocka_unit_test(both_need_a_secure_cluster),
+        cmocka_unit_test(certs_and_users_need_a_secure_cluster),
     };
 
     if (argc > 1) {

@@ -9,7 +9,7 @@
 #define TWO        ":group 1 :at-rev 5 :marks [[:at 2 7]]"
 #define NINE(rows) rows rows rows rows rows rows rows rows rows
 
-static void one_of_ten_is_enough(void **state)
+static void a_tenth_of_the_transfers_must_span_groups(void **state)
 {
     (void)state;
     EXPECT("valid", NINE(MOVED(ONE)) MOVED(TWO) BALANCES_READ(TWO));
@@ -36,7 +36,7 @@ static void only_successes_in_another_group_count(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_of_ten_is_enough),
+        cmocka_unit_test(a_tenth_of_the_transfers_must_span_groups),
         cmocka_unit_test(reads_and_writes_are_counted_separately),
         cmocka_unit_test(only_successes_in_another_group_count),
     };

@@ -20,7 +20,7 @@ static void idle(struct raft_cluster *c, uint32_t ms)
     }
 }
 
-static void ends_in_a_follower_without_writes(void **state)
+static void an_idle_follower_leaves_rollback(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
 
@@ -34,7 +34,7 @@ static void ends_in_a_follower_without_writes(void **state)
     raft_cluster_free(c);
 }
 
-static void ends_in_a_leader_without_writes(void **state)
+static void an_idle_former_leader_leaves_rollback(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
 
@@ -48,7 +48,7 @@ static void ends_in_a_leader_without_writes(void **state)
     raft_cluster_free(c);
 }
 
-static void ends_in_all_at_once(void **state)
+static void all_replicas_leave_a_simultaneous_rollback(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
 
@@ -91,7 +91,7 @@ static void ends_in_a_learner_and_with_w_of_all(void **state)
 }
 
 /* A crash could otherwise lose the recovered entries again. */
-static void ends_when_it_is_durable(void **state)
+static void rollback_ends_only_when_the_entries_are_durable(void **state)
 {
     struct raft_cluster *c = cluster_of(3);
     struct raft_status s;
@@ -545,11 +545,11 @@ static void a_log_below_the_floor_gets_no_vote(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ends_in_a_follower_without_writes),
-        cmocka_unit_test(ends_in_a_leader_without_writes),
-        cmocka_unit_test(ends_in_all_at_once),
+        cmocka_unit_test(an_idle_follower_leaves_rollback),
+        cmocka_unit_test(an_idle_former_leader_leaves_rollback),
+        cmocka_unit_test(all_replicas_leave_a_simultaneous_rollback),
         cmocka_unit_test(ends_in_a_learner_and_with_w_of_all),
-        cmocka_unit_test(ends_when_it_is_durable),
+        cmocka_unit_test(rollback_ends_only_when_the_entries_are_durable),
         cmocka_unit_test(ends_on_a_disk_that_stays_behind),
         cmocka_unit_test(ends_though_a_voter_of_the_copy_is_gone),
         cmocka_unit_test(a_copy_without_voters_does_not_vote),

@@ -64,7 +64,7 @@ static void no_field_of_a_node_is_lost(void **state)
     assert_true(back.is_full && back.is_reserve_gone && back.wants_to_lead);
 }
 
-static void lists_come_back(void **state)
+static void lists_of_a_report_round_trip(void **state)
 {
     static const struct diag_slow slow = {7, "kv.put", 2, {1, 2, 3, 4, 5}, NULL};
     static const uint32_t to[] = {3};
@@ -203,7 +203,7 @@ static void reports_allocation_failures(void **state)
     assert_int_equal(rc, 0);
 }
 
-static void finds_quantiles_of_what_came_since(void **state)
+static void computes_quantiles_between_two_reports(void **state)
 {
     const struct diag_times before = {{1000}}, now = {{1000, 98, 0, 2}};
     const struct diag_times endless = {.buckets[DIAG_BUCKETS - 1] = 1};
@@ -512,13 +512,13 @@ static void a_quantile_lies_between_the_bounds_of_its_bucket(void **state)
 
 static const struct CMUnitTest tests[] = {
     CASE(no_field_of_a_node_is_lost),
-    CASE(lists_come_back),
+    CASE(lists_of_a_report_round_trip),
     CASE(the_largest_report_fits_into_an_answer),
     CASE(skips_unknown_fields_and_tolerates_missing_ones),
     CASE(refuses_what_is_no_report),
     CASE(a_decoded_report_can_be_checked),
     CASE(reports_allocation_failures),
-    CASE(finds_quantiles_of_what_came_since),
+    CASE(computes_quantiles_between_two_reports),
     CASE(the_seed_of_the_fuzzer_is_a_report),
     CASE(what_is_empty_is_left_out_of_maps_but_not_of_rows),
     CASE(each_value_must_have_its_type),

@@ -111,7 +111,7 @@ static void a_trial_on_one_machine_has_only_notes(void **state)
     assert_int_equal(health.worst, HEALTH_WARN);
 }
 
-static void a_node_is_down(void **state)
+static void reports_a_node_that_is_down(void **state)
 {
     (void)state;
     world_make(5, 5, 5);
@@ -136,7 +136,7 @@ static void a_node_is_down(void **state)
     FINDS("note node-awaited");
 }
 
-static void a_link_is_down(void **state)
+static void reports_a_link_that_is_down(void **state)
 {
     (void)state;
     (void)world_deafen(3, 1, 4999);
@@ -149,7 +149,7 @@ static void a_link_is_down(void **state)
     SAYS("node 1 cannot reach node 3, which is running: its certificate has ended");
 }
 
-static void no_other_node_may_fail(void **state)
+static void reports_that_no_fault_tolerance_is_left(void **state)
 {
     (void)state;
     world_kill(3, 100);
@@ -165,7 +165,7 @@ static void no_other_node_may_fail(void **state)
     FINDS("note no-spare");
 }
 
-static void groups_have_no_leader(void **state)
+static void reports_groups_without_a_leader(void **state)
 {
     (void)state;
     world_replica(2, 4)->leader = 0;
@@ -180,7 +180,7 @@ static void groups_have_no_leader(void **state)
     assert_int_equal(health.leaderless, 9);
 }
 
-static void a_replica_is_behind(void **state)
+static void reports_a_lagging_replica(void **state)
 {
     struct diag_replica *x;
 
@@ -198,7 +198,7 @@ static void a_replica_is_behind(void **state)
     SAYS("node 3 is behind in group 1, by up to 10000 entries");
 }
 
-static void leaders_are_uneven(void **state)
+static void reports_unevenly_spread_leaders(void **state)
 {
     (void)state;
     for (uint32_t g = 0; g < 8; g++) { /* Group 8 stays with node 3. */
@@ -219,7 +219,7 @@ static void leaders_are_uneven(void **state)
     FINDS("");
 }
 
-static void versions_differ(void **state)
+static void reports_mixed_versions(void **state)
 {
     (void)state;
     world_diag(2)->version = "0.3.0";
@@ -233,7 +233,7 @@ static void versions_differ(void **state)
     assert_string_equal(health.verdict, "");
 }
 
-static void a_higher_level_is_possible(void **state)
+static void reports_an_available_feature_level(void **state)
 {
     (void)state;
     world_diag(1)->level_max = world_diag(2)->level_max = 8;
@@ -244,7 +244,7 @@ static void a_higher_level_is_possible(void **state)
     FINDS("note level");
 }
 
-static void all_replicas_are_in_one_place(void **state)
+static void reports_replicas_on_one_machine_or_in_one_zone(void **state)
 {
     (void)state;
     world_make(4, 4, 3);
@@ -266,7 +266,7 @@ static void all_replicas_are_in_one_place(void **state)
     FINDS("warn one-zone, note no-spare-zone");
 }
 
-static void backup_and_drill_are_old(void **state)
+static void reports_an_overdue_backup_and_drill(void **state)
 {
     (void)state;
     world.notes[0].at_ms = WORLD_NOW_MS - 8 * WORLD_DAY_MS;
@@ -284,7 +284,7 @@ static void backup_and_drill_are_old(void **state)
     FINDS("");
 }
 
-static void clocks_differ(void **state)
+static void reports_skewed_and_unsynchronized_clocks(void **state)
 {
     (void)state;
     world.nodes[1].clock_ms = 300;
@@ -299,7 +299,7 @@ static void clocks_differ(void **state)
     SAYS("nodes 1 3: the clock is not synchronized");
 }
 
-static void a_disk_fills_up(void **state)
+static void reports_a_nearly_full_disk_or_quota(void **state)
 {
     struct diag *f = world_diag(2);
 
@@ -320,7 +320,7 @@ static void a_disk_fills_up(void **state)
     FINDS("bad disk-full, warn no-spare");
 }
 
-static void a_disk_is_slow(void **state)
+static void reports_a_slow_disk(void **state)
 {
     (void)state;
     world_diag(2)->sync_p99_us = DIAG_SYNC_SLOW_US;
@@ -333,7 +333,7 @@ static void a_disk_is_slow(void **state)
     SAYS("node 2: fsync takes 84 ms (p99); this delays writes to groups 1 4 7");
 }
 
-static void a_file_system_is_unfit(void **state)
+static void reports_an_unsuitable_file_system(void **state)
 {
     static const char *const unfit[] = {"nfs", "cifs", "tmpfs", "overlay"};
 
@@ -348,7 +348,7 @@ static void a_file_system_is_unfit(void **state)
     FINDS("warn file-system");
 }
 
-static void system_limits_are_low(void **state)
+static void reports_low_file_limits_swap_and_missing_io_uring(void **state)
 {
     struct diag *f = world_diag(3);
 
@@ -396,7 +396,7 @@ static void a_waiting_node_does_not_count(void **state)
     assert_string_equal(found_without(2), "warn waiting, warn needed");
 }
 
-static void a_certificate_expires(void **state)
+static void reports_expiring_certificates(void **state)
 {
     struct diag *f = world_diag(2);
 
@@ -432,7 +432,7 @@ static void each_certificate_has_its_warning_period(void **state)
     FINDS("warn certificate, warn certificate, warn certificate");
 }
 
-static void auth_is_off_somewhere(void **state)
+static void reports_nodes_without_required_authentication(void **state)
 {
     (void)state;
     world_diag(1)->auth = RPC_AUTH_OPTIONAL;
@@ -443,7 +443,7 @@ static void auth_is_off_somewhere(void **state)
     FINDS("note door-open");
 }
 
-static void keys_are_overdue(void **state)
+static void reports_overdue_key_expiry(void **state)
 {
     uint32_t leader = (uint32_t)world_replica(1, 2)->leader;
 
@@ -455,7 +455,7 @@ static void keys_are_overdue(void **state)
     FINDS("warn expiry-overdue");
 }
 
-static void data_are_damaged(void **state)
+static void reports_damaged_and_diverged_replicas(void **state)
 {
     (void)state;
     world_diag(1)->damages = 1;
@@ -467,7 +467,7 @@ static void data_are_damaged(void **state)
         "bad damaged, bad differing, warn doubtful, warn no-spare, warn damage-found");
 }
 
-static void the_scrubber_does_not_finish(void **state)
+static void reports_a_scrubber_that_completes_no_pass(void **state)
 {
     struct diag *f = world_diag(1);
 
@@ -484,7 +484,7 @@ static void the_scrubber_does_not_finish(void **state)
     FINDS("note scrubber");
 }
 
-static void work_is_in_flight(void **state)
+static void reports_moves_and_a_restore_in_progress(void **state)
 {
     static struct diag_move move = {.group = 4, .why = "node 4 is full"};
 
@@ -569,30 +569,30 @@ static const struct CMUnitTest tests[] = {
     CASE(a_healthy_cluster_passes_all_checks),
     CASE(ignored_settings_and_other_clusters_are_found),
     CASE(a_trial_on_one_machine_has_only_notes),
-    CASE(a_node_is_down),
-    CASE(a_link_is_down),
-    CASE(no_other_node_may_fail),
-    CASE(groups_have_no_leader),
-    CASE(a_replica_is_behind),
-    CASE(leaders_are_uneven),
-    CASE(versions_differ),
-    CASE(a_higher_level_is_possible),
-    CASE(all_replicas_are_in_one_place),
-    CASE(backup_and_drill_are_old),
-    CASE(clocks_differ),
-    CASE(a_disk_fills_up),
-    CASE(a_disk_is_slow),
-    CASE(a_file_system_is_unfit),
-    CASE(system_limits_are_low),
+    CASE(reports_a_node_that_is_down),
+    CASE(reports_a_link_that_is_down),
+    CASE(reports_that_no_fault_tolerance_is_left),
+    CASE(reports_groups_without_a_leader),
+    CASE(reports_a_lagging_replica),
+    CASE(reports_unevenly_spread_leaders),
+    CASE(reports_mixed_versions),
+    CASE(reports_an_available_feature_level),
+    CASE(reports_replicas_on_one_machine_or_in_one_zone),
+    CASE(reports_an_overdue_backup_and_drill),
+    CASE(reports_skewed_and_unsynchronized_clocks),
+    CASE(reports_a_nearly_full_disk_or_quota),
+    CASE(reports_a_slow_disk),
+    CASE(reports_an_unsuitable_file_system),
+    CASE(reports_low_file_limits_swap_and_missing_io_uring),
     CASE(connections_must_fit_after_a_failure),
     CASE(a_waiting_node_does_not_count),
-    CASE(a_certificate_expires),
+    CASE(reports_expiring_certificates),
     CASE(each_certificate_has_its_warning_period),
-    CASE(auth_is_off_somewhere),
-    CASE(keys_are_overdue),
-    CASE(data_are_damaged),
-    CASE(the_scrubber_does_not_finish),
-    CASE(work_is_in_flight),
+    CASE(reports_nodes_without_required_authentication),
+    CASE(reports_overdue_key_expiry),
+    CASE(reports_damaged_and_diverged_replicas),
+    CASE(reports_a_scrubber_that_completes_no_pass),
+    CASE(reports_moves_and_a_restore_in_progress),
     CASE(a_new_group_needs_no_leader_unless_the_job_is_stuck),
     CASE(many_of_one_kind_are_counted),
     CASE(a_node_may_stop_only_in_a_healthy_cluster),

@@ -372,7 +372,7 @@ static void what_may_still_fail_is_counted(void **state)
 #define SPACE " -> free or add disk space, or delete keys\n"
 #define QUOTA " -> delete keys, or raise --quota-bytes and --map-bytes and restart\n"
 
-static void disk_or_quota_whichever_is_fuller(void **state)
+static void names_the_fuller_of_disk_and_quota(void **state)
 {
     struct diag *f = world_diag(2);
 
@@ -448,7 +448,7 @@ static void explains_each_unsuitable_file_system(void **state)
     " since startup -> check the node's log; test its disk " \
     "and memory, then restart it\n"
 
-static void damage_and_the_scrubber(void **state)
+static void describes_damage_and_scrubber_findings(void **state)
 {
     struct diag *f = world_diag(2);
 
@@ -769,7 +769,7 @@ static void replicas_in_one_place_are_named_by_group(void **state)
           "note 0 all nodes are on one machine, a single point of failure\n");
 }
 
-static void one_more_than_eight_is_shown_itself(void **state)
+static void summarizes_findings_of_a_kind_only_beyond_nine(void **state)
 {
     (void)state;
     world_make(12, 12, 3);
@@ -837,10 +837,10 @@ static const struct CMUnitTest tests[] = {
     CASE(a_stop_waits_for_each_replica),
     CASE(work_in_flight_has_its_commands),
     CASE(what_may_still_fail_is_counted),
-    CASE(disk_or_quota_whichever_is_fuller),
+    CASE(names_the_fuller_of_disk_and_quota),
     CASE(a_slow_disk_names_the_groups_that_wait),
     CASE(explains_each_unsuitable_file_system),
-    CASE(damage_and_the_scrubber),
+    CASE(describes_damage_and_scrubber_findings),
     CASE(reports_limits_with_their_values),
     CASE(warns_of_a_memory_limit_that_is_too_small),
     CASE(clock_skew_excludes_round_trip_time),
@@ -852,7 +852,7 @@ static const struct CMUnitTest tests[] = {
     CASE(only_nodes_that_could_lead_make_the_mean),
     CASE(a_low_replication_factor_is_a_note),
     CASE(replicas_in_one_place_are_named_by_group),
-    CASE(one_more_than_eight_is_shown_itself),
+    CASE(summarizes_findings_of_a_kind_only_beyond_nine),
     CASE(a_dropped_finding_still_sets_the_severity),
     CASE(succeeds_completely_or_reports_no_memory),
 };

@@ -4,7 +4,7 @@
 #include "rpc/leaders.h"
 #include "rpc/pack.h"
 
-static void what_is_written_is_read(void **state)
+static void notification_round_trips_and_rejects_corruption(void **state)
 {
     const struct rpc_leader first = {.group = 1, .node = 3, .term = UINT64_MAX};
     const struct rpc_leader second = {.group = 70000, .node = 0, .term = 2};
@@ -42,7 +42,7 @@ static void what_is_written_is_read(void **state)
     rpc_decoder_close(&d);
 }
 
-static void what_is_none_of_it_is_told_apart(void **state)
+static void distinguishes_other_notifications_from_malformed_ones(void **state)
 {
     struct rpc_decoder d;
     struct rpc_list list;
@@ -77,8 +77,8 @@ static void what_is_none_of_it_is_told_apart(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_is_written_is_read),
-        cmocka_unit_test(what_is_none_of_it_is_told_apart),
+        cmocka_unit_test(notification_round_trips_and_rejects_corruption),
+        cmocka_unit_test(distinguishes_other_notifications_from_malformed_ones),
     };
 
     if (argc > 1) {

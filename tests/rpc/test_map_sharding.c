@@ -292,7 +292,7 @@ static void only_clients_accept_further_keys(void **state)
 }
 
 /* The ring is part of the format, so these figures never change. */
-static void work_is_what_the_ring_requires(void **state)
+static void a_job_moves_only_the_slots_that_the_ring_reassigns(void **state)
 {
     static const struct {
         uint16_t from, to;
@@ -376,7 +376,7 @@ static const struct CMUnitTest tests[] = {
     TEST(refuses_wrong_types_and_unknown_states),
     TEST(refuses_missing_keys_and_wrong_lengths),
     TEST(only_clients_accept_further_keys),
-    TEST(work_is_what_the_ring_requires),
+    TEST(a_job_moves_only_the_slots_that_the_ring_reassigns),
     TEST(the_largest_map_fits_a_note_and_a_row),
 };
 

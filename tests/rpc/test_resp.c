@@ -45,7 +45,7 @@ static void a_command_is_found_wherever_the_stream_is_cut(void **state)
 }
 
 /* A complete command takes the scanner's fast path. */
-static void at_once_is_as_byte_by_byte_whatever_a_byte_is(void **state)
+static void fast_path_agrees_with_the_bytewise_scan(void **state)
 {
     static const char whole[] = "*2\r\n$3\r\nGET\r\n$11\r\n0\r\n34567890\r\n*1\r\n";
     char text[sizeof whole];
@@ -285,7 +285,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_command_is_found_wherever_the_stream_is_cut),
-        cmocka_unit_test(at_once_is_as_byte_by_byte_whatever_a_byte_is),
+        cmocka_unit_test(fast_path_agrees_with_the_bytewise_scan),
         cmocka_unit_test(hostile_lengths_are_refused),
         cmocka_unit_test(skips_oversized_commands_but_rejects_endless_lines),
         cmocka_unit_test(lines_are_split_with_their_quotes),

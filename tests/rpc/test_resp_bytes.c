@@ -27,7 +27,7 @@ static bool is_in(const char *bytes, int c)
     return c != 0 && strchr(bytes, c) != NULL;
 }
 
-static void each_byte_begins_what_it_may(void **state)
+static void classifies_every_byte_of_an_inline_command(void **state)
 {
     (void)state;
     for (int c = 0; c < 256; c++) {
@@ -334,7 +334,7 @@ static void each_item_is_read_whole_or_not_at_all(void **state)
     assert_true(resp_skip(&rest) && rest.len == 0);
 }
 
-static void a_head_goes_before_its_own_items(void **state)
+static void inserts_a_list_header_before_its_items(void **state)
 {
     const struct resp_out three = {&b, true}, two = {&b, false};
     size_t mark;
@@ -351,7 +351,7 @@ static void a_head_goes_before_its_own_items(void **state)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
-    CASE(each_byte_begins_what_it_may),
+    CASE(classifies_every_byte_of_an_inline_command),
     CASE(each_error_has_its_text_and_offset),
     CASE(a_command_is_too_large_by_one_byte),
     CASE(any_byte_may_follow_a_backslash),
@@ -360,7 +360,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_command_has_bulk_strings_only),
     CASE(numbers_come_back_as_they_were),
     CASE(each_item_is_read_whole_or_not_at_all),
-    CASE(a_head_goes_before_its_own_items),
+    CASE(inserts_a_list_header_before_its_items),
 };
 
 TEST_MAIN("rpc/resp_bytes", tests)

@@ -50,7 +50,7 @@ static void assert_range(struct kv_bytes permissions, struct kv_bytes begin,
     assert_int_equal(user_actions_within(permissions, begin, end), some);
 }
 
-static void a_range_has_what_each_of_its_keys_has(void **state)
+static void a_range_has_the_permissions_common_to_all_its_keys(void **state)
 {
     uint8_t rooms[2][WORD_BYTES];
     struct prng prng;
@@ -117,7 +117,7 @@ static void a_row_comes_back_and_is_read_only_whole(void **state)
     buf_close(&again);
 }
 
-static void names_are_plain(void **state)
+static void rejects_invalid_and_reserved_user_names(void **state)
 {
     static const char many[USER_NAME_BYTES_MAX + 2] =
         "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
@@ -335,9 +335,9 @@ static void a_span_ends_after_its_widest_prefix_or_at_the_next(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_range_has_what_each_of_its_keys_has),
+        cmocka_unit_test(a_range_has_the_permissions_common_to_all_its_keys),
         cmocka_unit_test(a_row_comes_back_and_is_read_only_whole),
-        cmocka_unit_test(names_are_plain),
+        cmocka_unit_test(rejects_invalid_and_reserved_user_names),
         cmocka_unit_test(a_row_has_the_form_that_the_header_shows),
         cmocka_unit_test(rejects_invalid_rows),
         cmocka_unit_test(rows_and_prefixes_have_a_greatest_length),

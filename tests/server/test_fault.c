@@ -203,7 +203,7 @@ static void a_watch_whose_reply_lacked_memory_is_not_open(void **state)
 }
 
 /* Requests of any kind, without the buffers that earlier requests leave behind. */
-static void the_first_requests_may_meet_it_too(void **state)
+static void first_requests_survive_each_allocation_failure(void **state)
 {
     bool failed = true;
 
@@ -352,7 +352,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_cluster_is_formed_without_memory_at_any_place),
         cmocka_unit_test(each_method_may_meet_a_lack_of_memory_anywhere),
         cmocka_unit_test(a_watch_whose_reply_lacked_memory_is_not_open),
-        cmocka_unit_test(the_first_requests_may_meet_it_too),
+        cmocka_unit_test(first_requests_survive_each_allocation_failure),
         cmocka_unit_test(a_cluster_is_formed_whatever_write_fails),
         cmocka_unit_test(disks_may_fail_at_any_call),
     };

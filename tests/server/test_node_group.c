@@ -572,7 +572,7 @@ static void a_replica_leaves_when_idle_and_its_deadlines_with_it(void **state)
 
 /* ---- changes and scheduling ---- */
 
-static void all_who_care_hear_of_a_new_role(void **state)
+static void a_role_change_is_logged_and_notifies_each_module(void **state)
 {
     static const struct {
         enum raft_role role;
@@ -679,7 +679,7 @@ int main(int argc, char **argv)
         T(replicas_are_opened_that_the_map_wants_or_a_group_may_need),
         T(opening_ends_at_the_first_group_that_fails),
         T(a_replica_leaves_when_idle_and_its_deadlines_with_it),
-        T(all_who_care_hear_of_a_new_role),
+        T(a_role_change_is_logged_and_notifies_each_module),
         T(a_turn_goes_once_around_from_its_first_group),
         T(groups_tick_when_due_and_requests_expire_every_20_ms),
     };

@@ -197,7 +197,7 @@ static void a_sick_voter_takes_over_last_or_never(void **state)
     assert_int_equal(successor(), 4);
 }
 
-static void it_tries_at_once_and_then_at_its_pace(void **state)
+static void handover_starts_at_once_and_is_retried_periodically(void **state)
 {
     static const struct {
         uint64_t ms;
@@ -224,7 +224,7 @@ static void it_tries_at_once_and_then_at_its_pace(void **state)
     groups[2] = &group;
 }
 
-static void it_is_done_when_nothing_is_left_that_another_could_take(void **state)
+static void a_stop_completes_when_no_handover_or_work_is_left(void **state)
 {
     bool *const reasons[] = {&group.leads, &group.status.transferring, &world.has_times,
                              &world.has_audit};
@@ -266,8 +266,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(the_voter_that_is_well_and_has_most_takes_over),
         T(a_sick_voter_takes_over_last_or_never),
-        T(it_tries_at_once_and_then_at_its_pace),
-        T(it_is_done_when_nothing_is_left_that_another_could_take),
+        T(handover_starts_at_once_and_is_retried_periodically),
+        T(a_stop_completes_when_no_handover_or_work_is_left),
         T(a_node_halts_once_and_is_done_then),
     };
 

@@ -409,7 +409,7 @@ static void each_kind_of_command_is_still_to_be_applied(void **state)
     check(wants, KV_ARRAY_COUNT(wants));
 }
 
-static void so_is_each_type_of_entry(void **state)
+static void each_type_of_entry_is_still_to_be_applied(void **state)
 {
     const struct found *f = *state;
     const struct want wants[] = {
@@ -488,12 +488,12 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
-        cmocka_unit_test(so_is_each_type_of_entry),
+        cmocka_unit_test(each_type_of_entry_is_still_to_be_applied),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
     };
     const struct CMUnitTest tests_since_0_2_0[] = {
         cmocka_unit_test(each_kind_of_command_is_still_to_be_applied),
-        cmocka_unit_test(so_is_each_type_of_entry),
+        cmocka_unit_test(each_type_of_entry_is_still_to_be_applied),
         cmocka_unit_test(each_kind_of_row_is_in_a_state),
         cmocka_unit_test(rows_added_by_0_2_0_are_in_a_state),
         cmocka_unit_test(one_prepared_transaction_is_undecided_and_one_decided),

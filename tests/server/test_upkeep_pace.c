@@ -223,7 +223,7 @@ static void a_scrub_is_rate_limited_and_reports_damage(void **state)
     assert_int_equal(upkeep_deadline_ms(&node), UINT64_MAX);
 }
 
-static void the_slowest_scrubber_gets_on(void **state)
+static void the_scrubber_progresses_at_the_lowest_rate(void **state)
 {
     (void)state;
     node.config.scrub_bytes_per_s = 1;
@@ -240,7 +240,7 @@ int main(int argc, char **argv)
         T(the_journal_is_flushed_when_idle_and_not_under_load),
         T(the_journal_is_flushed_periodically_under_light_load),
         T(a_scrub_is_rate_limited_and_reports_damage),
-        T(the_slowest_scrubber_gets_on),
+        T(the_scrubber_progresses_at_the_lowest_rate),
     };
 
     if (argc > 1) {

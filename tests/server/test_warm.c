@@ -193,7 +193,7 @@ static void a_full_queue_refuses_and_then_tells_all_groups(void **state)
     warm_flush(&node); /* warm_free() also frees the spans of a job. */
 }
 
-static void only_a_large_store_is_asked(void **state)
+static void page_residency_is_checked_only_for_a_large_store(void **state)
 {
     static const struct {
         uint64_t state_bytes, log_bytes;
@@ -251,7 +251,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         T(each_queue_goes_in_order_and_in_jobs_of_some_rows),
         T(a_full_queue_refuses_and_then_tells_all_groups),
-        T(only_a_large_store_is_asked),
+        T(page_residency_is_checked_only_for_a_large_store),
         T(a_large_state_is_probed_for_a_hundredth_of_the_time),
     };
 

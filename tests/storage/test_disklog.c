@@ -102,7 +102,7 @@ static void compacted_entries_use_no_space(void **state)
 }
 
 /* A group that writes only once keeps its entries and its vote. */
-static void an_idle_group_keeps_all(void **state)
+static void an_idle_group_keeps_its_entries_and_its_vote(void **state)
 {
     struct fixture *b = *state;
     struct log_write vote = {.group = IDLE, .store_hard = true, .term = 7, .vote = 3};
@@ -617,7 +617,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         ON_LMDB(compacted_entries_use_no_space),
-        ON_LMDB(an_idle_group_keeps_all),
+        ON_LMDB(an_idle_group_keeps_its_entries_and_its_vote),
         ON_LMDB(replaced_entries_do_not_reappear),
         ON_LMDB(a_long_commit_fits),
         ON_LMDB(a_commit_may_truncate_its_own_entries),

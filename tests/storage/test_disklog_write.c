@@ -458,7 +458,7 @@ static void journal_space_is_freed_on_demand(void **state)
 }
 
 /* An entry more than half a journal back is old, and gives a sweep work. */
-static void half_a_journal_is_old(void **state)
+static void entries_over_half_a_journal_back_are_old_and_swept(void **state)
 {
     const raft_index half = STORE_DIR_JOURNAL_BYTES / JOURNAL_BLOCK_BYTES / 2;
     struct journal_file *journal;
@@ -496,7 +496,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_entry_out_of_its_chain_is_damage),
         cmocka_unit_test(a_commit_over_a_quarter_of_the_journal_is_direct),
         cmocka_unit_test(journal_space_is_freed_on_demand),
-        cmocka_unit_test(half_a_journal_is_old),
+        cmocka_unit_test(entries_over_half_a_journal_back_are_old_and_swept),
     };
 
     if (argc > 1) {

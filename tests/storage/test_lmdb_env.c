@@ -230,7 +230,7 @@ static void only_urgent_writes_use_the_ballast(void **state)
 
 /* Pages that a commit frees are reusable two commits later, unless a reader has
  * them. */
-static void free_pages_are_space(void **state)
+static void freed_pages_count_as_space_once_they_are_reusable(void **state)
 {
     const struct lmdb_demand some = {.pages = 100};
     struct lmdb_reader reader = {0};
@@ -300,7 +300,7 @@ static void only_a_failure_of_the_disk_ends_all_writing(void **state)
     assert_false(l->env.shared.is_full);
 }
 
-static void each_code_has_its_meaning(void **state)
+static void translates_lmdb_and_system_error_codes(void **state)
 {
     static const int rows[][2] = {
         {0, 0},
@@ -428,9 +428,9 @@ int main(int argc, char **argv)
         CASE(the_quota_is_what_is_used_and_what_may_be_dirtied),
         CASE(the_file_grows_in_steps_up_to_the_map),
         CASE(only_urgent_writes_use_the_ballast),
-        CASE(free_pages_are_space),
+        CASE(freed_pages_count_as_space_once_they_are_reusable),
         CASE(only_a_failure_of_the_disk_ends_all_writing),
-        CASE(each_code_has_its_meaning),
+        CASE(translates_lmdb_and_system_error_codes),
         CASE(opening_reports_what_is_damaged),
         CASE(a_map_that_does_not_fit_is_made_smaller),
         CASE(ballast_is_held_as_the_disk_allows),

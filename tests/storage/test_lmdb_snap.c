@@ -73,7 +73,7 @@ static void has(struct fixture *b, const struct sent *s, uint64_t bytes)
 
 /* ---- creating and sending ---- */
 
-static void each_byte_can_be_read_and_no_other(void **state)
+static void reads_exactly_the_bytes_of_a_snapshot(void **state)
 {
     struct fixture *b = *state;
     struct store *s = b->s;
@@ -387,7 +387,7 @@ static void a_snapshot_is_installed_in_steps(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        ON_LMDB(each_byte_can_be_read_and_no_other),
+        ON_LMDB(reads_exactly_the_bytes_of_a_snapshot),
         ON_LMDB(rows_that_do_not_add_up_make_no_snapshot),
         ON_LMDB(a_snapshot_is_made_in_steps),
         ON_LMDB(rows_around_the_buffer_size_are_transferred),

@@ -161,7 +161,7 @@ static void spans_are_as_wide_as_what_was_written(void **state)
 
 /* ---- records ---- */
 
-static void the_edge_is_the_documented_bytes(void **state)
+static void the_edge_record_has_the_documented_encoding(void **state)
 {
     struct kv_bytes key = kv_bytes_str("edge");
     struct context *l = *state;
@@ -299,7 +299,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(compacted_entries_are_deleted_in_batches),
         CASE(spans_are_as_wide_as_what_was_written),
-        CASE(the_edge_is_the_documented_bytes),
+        CASE(the_edge_record_has_the_documented_encoding),
         CASE(heads_are_known_once_they_are_stored),
         CASE(an_identity_of_any_size_is_kept),
         CASE(a_commit_asks_for_what_it_may_dirty),

@@ -6,7 +6,7 @@
 #include "storage/frame.h"
 #include "storage/snapshot.h"
 
-static void a_head_keeps_its_order(void **state)
+static void rejects_a_head_whose_indexes_exceed_the_last(void **state)
 {
     static const raft_index rows[][3] = {{5, 5, 0}, {6, 5, 1}, {5, 6, 1}, {0, 0, 0}};
     uint8_t record[META_LOG_BYTES];
@@ -128,7 +128,7 @@ static void each_number_of_a_snapshot_counts(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_head_keeps_its_order),
+        cmocka_unit_test(rejects_a_head_whose_indexes_exceed_the_last),
         cmocka_unit_test(a_frame_holds_what_it_counts),
         cmocka_unit_test(each_number_of_a_snapshot_counts),
     };

@@ -73,7 +73,7 @@ static int mock_clear(struct store *s, group_id group)
     return 0;
 }
 
-static void each_combination_has_its_result(void **state)
+static void recovery_repairs_or_refuses_each_log_and_state_pair(void **state)
 {
     static const char ahead[] =
         "the state is ahead of the log: the log was lost or replaced";
@@ -125,7 +125,7 @@ static void each_combination_has_its_result(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_combination_has_its_result),
+        cmocka_unit_test(recovery_repairs_or_refuses_each_log_and_state_pair),
     };
 
     if (argc > 1) {

@@ -268,7 +268,7 @@ static void slots_and_the_cluster_are_shown_by_a_node_that_is_in_it(void **state
     }
 }
 
-static void other_answers_are_these(void **state)
+static void serves_the_page_failpoints_and_error_responses(void **state)
 {
     struct buf b;
 
@@ -715,7 +715,7 @@ int main(int argc, char **argv)
         T(missing_auth_and_stuck_moves_are_reported_on_request),
         T(the_status_has_each_field),
         T(slots_and_the_cluster_are_shown_by_a_node_that_is_in_it),
-        T(other_answers_are_these),
+        T(serves_the_page_failpoints_and_error_responses),
         T(each_metric_comes_from_its_module),
         T(resharding_metrics_omit_retired_groups),
         T(auth_adds_metrics),

@@ -88,7 +88,7 @@ static void reports_peer_contact_and_leader_age(void **state)
     assert_int_equal(diag_replica_find(diag_of(f, leader), 1)->leader, 0);
 }
 
-static void a_slow_request_is_in_it(void **state)
+static void the_report_lists_a_slow_request(void **state)
 {
     struct fixture *f = *state;
     const struct diag *own;
@@ -128,7 +128,7 @@ static void without_memory_there_is_no_report(void **state)
 static const struct CMUnitTest tests[] = {
     TEST(the_report_has_the_map_and_each_replica),
     TEST(reports_peer_contact_and_leader_age),
-    TEST(a_slow_request_is_in_it),
+    TEST(the_report_lists_a_slow_request),
     TEST(without_memory_there_is_no_report),
 };
 

@@ -253,7 +253,7 @@ static void a_polling_page_gets_a_new_report_each_second(void **state)
     assert_int_equal(questions, 0);
 }
 
-static void metrics_get_one_each_15_seconds(void **state)
+static void metrics_refresh_the_report_every_15_seconds(void **state)
 {
     struct fixture *f = *state;
     uint64_t age_ms;
@@ -279,7 +279,7 @@ static const struct CMUnitTest tests[] = {
     TEST(an_old_node_is_marked_and_not_queried),
     TEST(before_bootstrap_a_node_reports_its_own_state),
     TEST(a_polling_page_gets_a_new_report_each_second),
-    TEST(metrics_get_one_each_15_seconds),
+    TEST(metrics_refresh_the_report_every_15_seconds),
 };
 
 int main(void)

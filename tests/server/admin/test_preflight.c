@@ -85,7 +85,7 @@ static const char *printed(const struct config *c, const struct preflight *p,
     return text;
 }
 
-static void each_thing_has_its_line(void **state)
+static void prints_one_line_for_each_check(void **state)
 {
     static struct config c = {.data_dir = "/d",
                               .node = {.id = 3, .max_connections = 44},
@@ -322,7 +322,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(warnings_do_not_prevent_a_start),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
-        cmocka_unit_test(each_thing_has_its_line),
+        cmocka_unit_test(prints_one_line_for_each_check),
         cmocka_unit_test(a_dir_is_tried_where_it_is_or_will_be),
         cmocka_unit_test(the_lock_of_a_node_is_seen),
         cmocka_unit_test(the_slowest_fsync_counts_but_not_the_first),

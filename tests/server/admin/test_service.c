@@ -61,7 +61,7 @@ static void without_a_socket_nothing_is_sent(void **state)
     service_close(&s);
 }
 
-static void a_status_is_printable_and_has_its_longest(void **state)
+static void sanitizes_and_truncates_the_status(void **state)
 {
     int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
     char dir[] = "/tmp/kvd-service.XXXXXX", status[SERVICE_STATUS_BYTES + 9] = "";
@@ -127,7 +127,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ready_is_resent_until_delivered_then_only_changes),
         cmocka_unit_test(without_a_socket_nothing_is_sent),
-        cmocka_unit_test(a_status_is_printable_and_has_its_longest),
+        cmocka_unit_test(sanitizes_and_truncates_the_status),
         cmocka_unit_test(a_name_must_fit_an_address),
         cmocka_unit_test(the_journal_is_known_by_device_and_inode),
     };

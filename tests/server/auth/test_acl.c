@@ -95,7 +95,7 @@ static void each_method_needs_its_permissions_and_no_more(void **state)
     }
 }
 
-static void options_need_more(void **state)
+static void options_require_additional_permissions(void **state)
 {
     struct net *net = *state;
     struct rpc_request q;
@@ -283,7 +283,7 @@ static void a_request_without_a_principal_may_do_nothing(void **state)
 }
 
 REDIS_TESTS_MAIN(AUTH_TEST(each_method_needs_its_permissions_and_no_more),
-                 AUTH_TEST(options_need_more),
+                 AUTH_TEST(options_require_additional_permissions),
                  AUTH_TEST(each_item_of_a_transaction_needs_what_its_method_does),
                  AUTH_TEST(a_range_needs_permission_for_all_of_its_keys),
                  AUTH_TEST(refusals_say_what_to_do),

@@ -46,7 +46,7 @@ static void a_change_that_makes_no_sense_is_refused(void **state)
     assert_true(user_set_call(net, boss, "bob", cut, "like:role").reply.swapped);
 }
 
-static void hashes_stay_inside_and_are_kept_by_their_salt(void **state)
+static void hashes_are_never_listed_and_are_kept_by_their_salt(void **state)
 {
     static const uint8_t zeroes[USER_HASH_BYTES];
     struct net *net = *state;
@@ -170,7 +170,7 @@ static void a_node_with_stale_users_does_not_authorize(void **state)
     }
 }
 
-static void without_a_leader_all_go_on_until_they_hear_of_more(void **state)
+static void a_cut_off_node_serves_until_it_hears_of_newer_users(void **state)
 {
     struct net *net = *state;
     uint32_t node = beside_meta(net);
@@ -259,11 +259,11 @@ static void without_authentication_there_are_no_users(void **state)
 }
 
 REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),
-                 AUTH_TEST(hashes_stay_inside_and_are_kept_by_their_salt),
+                 AUTH_TEST(hashes_are_never_listed_and_are_kept_by_their_salt),
                  AUTH_TEST(of_two_changes_of_one_revision_one_is_made),
                  AUTH_TEST(the_largest_table_reaches_all_nodes),
                  AUTH_TEST(a_node_with_stale_users_does_not_authorize),
-                 AUTH_TEST(without_a_leader_all_go_on_until_they_hear_of_more),
+                 AUTH_TEST(a_cut_off_node_serves_until_it_hears_of_newer_users),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
                  AUTH_TEST(a_data_dir_with_users_requires_authentication),
                  cmocka_unit_test(users_wait_for_their_level),

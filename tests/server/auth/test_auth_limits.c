@@ -137,7 +137,7 @@ static void a_table_is_ascending_whole_and_bounded(void **state)
     buf_close(&table);
 }
 
-static void shares_last_a_second_and_over_a_new_table(void **state)
+static void rate_limits_reset_each_second_and_survive_a_new_table(void **state)
 {
     static uint8_t room[USER_BY_BYTES_MAX];
     struct users first, second;
@@ -172,7 +172,7 @@ static void shares_last_a_second_and_over_a_new_table(void **state)
     buf_close(&table);
 }
 
-static void a_table_that_was_heard_of_is_missed_for_5_s(void **state)
+static void a_node_refuses_clients_5_s_after_missing_a_table(void **state)
 {
     struct net *net = *state;
     uint32_t id = net_leader(net, NODE_META_GROUP) % NODES + 1;
@@ -800,8 +800,8 @@ static void without_memory_a_line_is_written_or_counted_as_lost(void **state)
 
 REDIS_TESTS_MAIN(
     cmocka_unit_test(a_table_is_ascending_whole_and_bounded),
-    cmocka_unit_test(shares_last_a_second_and_over_a_new_table),
-    AUTH_TEST(a_table_that_was_heard_of_is_missed_for_5_s),
+    cmocka_unit_test(rate_limits_reset_each_second_and_survive_a_new_table),
+    AUTH_TEST(a_node_refuses_clients_5_s_after_missing_a_table),
     AUTH_TEST(a_change_reaches_all_nodes_at_once),
     AUTH_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
     AUTH_ALONE_TEST(auth_setup_without_memory_leaks_nothing),

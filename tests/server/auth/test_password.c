@@ -84,7 +84,7 @@ static void a_password_that_was_seen_ends_with_its_row(void **state)
     assert_int_equal(hashes(net), 5); /* Also for an unknown user. */
 }
 
-static void wrong_ones_shut_out_their_address_for_a_minute(void **state)
+static void wrong_passwords_block_their_address_for_a_minute(void **state)
 {
     struct net *net = *state;
     struct user u = with_secret(PASSWORD);
@@ -138,7 +138,7 @@ static void one_address_fills_no_queue_and_nobody_waits_for_ever(void **state)
     }
 }
 
-static void http_takes_what_the_other_ports_take(void **state)
+static void http_accepts_the_same_credentials_as_other_ports(void **state)
 {
     struct net *net = *state;
     struct node *n = net->nodes[1].node;
@@ -161,6 +161,6 @@ static void http_takes_what_the_other_ports_take(void **state)
 
 REDIS_TESTS_MAIN(AUTH_TEST(all_with_one_password_wait_for_one_hash),
                  AUTH_TEST(a_password_that_was_seen_ends_with_its_row),
-                 AUTH_TEST(wrong_ones_shut_out_their_address_for_a_minute),
+                 AUTH_TEST(wrong_passwords_block_their_address_for_a_minute),
                  AUTH_TEST(one_address_fills_no_queue_and_nobody_waits_for_ever),
-                 AUTH_TEST(http_takes_what_the_other_ports_take))
+                 AUTH_TEST(http_accepts_the_same_credentials_as_other_ports))

@@ -263,7 +263,7 @@ static void clusters_of_one_configuration_have_different_ids(void **state)
 }
 
 /* A node that dies while the others form comes to the same id. */
-static void who_was_late_takes_the_id_of_the_others(void **state)
+static void a_node_restarted_during_bootstrap_gets_the_same_id(void **state)
 {
     (void)state;
     for (uint32_t at = 1; at <= 60; at++) {
@@ -292,7 +292,7 @@ static void cluster_store(struct net *net, uint32_t id, uint64_t cluster)
 }
 
 /* Node 3 had met both and ended before it stored the id; then all were replaced. */
-static void who_was_late_takes_the_founding_id_too(void **state)
+static void a_late_node_adopts_the_founding_id_of_the_others(void **state)
 {
     struct net *net = make(3);
     uint64_t founding;
@@ -359,7 +359,7 @@ static void a_map_does_not_let_a_bootstrap_node_in(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(who_was_late_takes_the_founding_id_too),
+        cmocka_unit_test(a_late_node_adopts_the_founding_id_of_the_others),
         cmocka_unit_test(a_copy_from_before_the_bootstrap_is_refused),
         cmocka_unit_test(a_map_does_not_let_a_bootstrap_node_in),
         cmocka_unit_test(waits_for_every_initial_node),
@@ -373,7 +373,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_founding_id_is_the_same_in_all_versions),
         cmocka_unit_test(the_founding_id_follows_from_the_configuration),
         cmocka_unit_test(clusters_of_one_configuration_have_different_ids),
-        cmocka_unit_test(who_was_late_takes_the_id_of_the_others),
+        cmocka_unit_test(a_node_restarted_during_bootstrap_gets_the_same_id),
     };
 
     if (argc > 1) {

@@ -46,7 +46,7 @@ static struct map *map_of_three(struct store_identity *id)
     return m;
 }
 
-static void the_second_level_knows_every_disk(void **state)
+static void level_members_records_each_disk_in_the_map(void **state)
 {
     struct store_identity id;
     struct map *m = map_of_three(&id);
@@ -540,7 +540,7 @@ static void a_lost_disk_does_not_forbid_the_upgrade(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_second_level_knows_every_disk),
+        cmocka_unit_test(level_members_records_each_disk_in_the_map),
         cmocka_unit_test(a_new_disk_has_a_number_that_was_never_given),
         cmocka_unit_test(an_empty_disk_takes_the_place_of_a_lost_one),
         cmocka_unit_test(a_new_disk_passes_over_older_maps),

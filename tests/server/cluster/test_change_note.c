@@ -90,7 +90,7 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
 }
 
 /* A restarted node knows its map before its log has been applied. */
-static void it_is_closed_from_the_first_request_after_all_were_killed(void **state)
+static void a_closed_cluster_refuses_writes_right_after_a_restart(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
     struct net_answer a;
@@ -111,7 +111,7 @@ static void it_is_closed_from_the_first_request_after_all_were_killed(void **sta
     net_free(net);
 }
 
-static void what_waited_for_a_leader_is_refused_as_well(void **state)
+static void closing_refuses_requests_that_wait_for_a_leader(void **state)
 {
     struct net *net = cluster_new(5, 5, 3);
     const struct map *m = &net->nodes[1].node->map;
@@ -171,7 +171,7 @@ static void each_node_knows_the_latest_note(void **state)
     net_free(net);
 }
 
-static void both_wait_for_their_level(void **state)
+static void note_and_close_need_their_feature_level(void **state)
 {
     struct net *net =
         net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
@@ -215,10 +215,10 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_time_from_a_clock_that_was_ahead_is_replaced),
         cmocka_unit_test(only_the_restore_gets_at_keys_until_it_opens),
-        cmocka_unit_test(it_is_closed_from_the_first_request_after_all_were_killed),
-        cmocka_unit_test(what_waited_for_a_leader_is_refused_as_well),
+        cmocka_unit_test(a_closed_cluster_refuses_writes_right_after_a_restart),
+        cmocka_unit_test(closing_refuses_requests_that_wait_for_a_leader),
         cmocka_unit_test(each_node_knows_the_latest_note),
-        cmocka_unit_test(both_wait_for_their_level),
+        cmocka_unit_test(note_and_close_need_their_feature_level),
         cmocka_unit_test(revisions_begin_where_the_setting_says),
     };
 

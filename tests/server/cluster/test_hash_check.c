@@ -12,7 +12,7 @@
 #include "server/cluster/hash_check.h"
 #include "tests/lib/node_net.h"
 
-static void more_of_the_others_are_right(void **state)
+static void a_replica_is_outvoted_only_by_more_equal_hashes(void **state)
 {
     static const struct {
         uint64_t hashes[5];
@@ -63,7 +63,7 @@ static bool are_same(struct net *net, void *ctx)
     return hash_of(net, 1) == hash_of(net, 2) && hash_of(net, 2) == hash_of(net, 3);
 }
 
-static void one_of_three_takes_over_what_the_others_hold(void **state)
+static void a_diverged_replica_is_repaired_from_the_majority(void **state)
 {
     (void)state;
     step_size_set(2);                            /* A hash after every second entry. */
@@ -103,7 +103,7 @@ static void an_idle_group_is_compared_after_a_pass_of_the_scrubber(void **state)
     net_free(net);
 }
 
-static void two_that_differ_are_named(void **state)
+static void two_diverged_replicas_are_reported_until_a_third_decides(void **state)
 {
     struct net *net;
 
@@ -131,10 +131,10 @@ static void two_that_differ_are_named(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(more_of_the_others_are_right),
-        cmocka_unit_test(one_of_three_takes_over_what_the_others_hold),
+        cmocka_unit_test(a_replica_is_outvoted_only_by_more_equal_hashes),
+        cmocka_unit_test(a_diverged_replica_is_repaired_from_the_majority),
         cmocka_unit_test(an_idle_group_is_compared_after_a_pass_of_the_scrubber),
-        cmocka_unit_test(two_that_differ_are_named),
+        cmocka_unit_test(two_diverged_replicas_are_reported_until_a_third_decides),
     };
 
     if (argc > 1) {

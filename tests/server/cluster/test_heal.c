@@ -50,7 +50,7 @@ static void a_silent_node_is_replaced_elsewhere_and_comes_back(void **state)
     net_free(net);
 }
 
-static void one_after_the_other_and_another_votes_in_meta(void **state)
+static void heals_two_nodes_in_turn_and_keeps_five_voters_in_meta(void **state)
 {
     struct net *net = cluster_new(6, 6, 3);
 
@@ -78,7 +78,7 @@ static void assert_stays(struct net *net, uint32_t at)
     assert_int_equal(net->nodes[at].node->map.epoch, epoch);
 }
 
-static void not_while_it_is_off_or_two_are_down(void **state)
+static void does_not_heal_while_disabled_or_two_nodes_are_down(void **state)
 {
     struct net *net = cluster_new(5, 5, 3);
 
@@ -103,7 +103,7 @@ static void not_while_it_is_off_or_two_are_down(void **state)
 }
 
 /* Two of four voters are no majority. */
-static void not_when_only_some_miss_it(void **state)
+static void does_not_heal_a_node_that_half_of_the_voters_reach(void **state)
 {
     struct net *net = cluster_new(4, 4, 3);
     uint32_t leader, node, other;
@@ -124,7 +124,7 @@ static void not_when_only_some_miss_it(void **state)
     net_free(net);
 }
 
-static void not_while_writes_need_it(void **state)
+static void does_not_heal_a_node_that_the_write_quorum_needs(void **state)
 {
     struct net *net = cluster_new(4, 4, 3);
     struct rpc_request q = admin_request(RPC_CLUSTER_SET_W, 1, 0);
@@ -140,7 +140,7 @@ static void not_while_writes_need_it(void **state)
     net_free(net);
 }
 
-static void only_where_others_can_take_it(void **state)
+static void heals_only_if_other_nodes_can_take_the_replicas(void **state)
 {
     static const struct {
         const char
@@ -180,11 +180,11 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_silent_node_is_replaced_elsewhere_and_comes_back),
-        cmocka_unit_test(one_after_the_other_and_another_votes_in_meta),
-        cmocka_unit_test(not_while_it_is_off_or_two_are_down),
-        cmocka_unit_test(not_when_only_some_miss_it),
-        cmocka_unit_test(not_while_writes_need_it),
-        cmocka_unit_test(only_where_others_can_take_it),
+        cmocka_unit_test(heals_two_nodes_in_turn_and_keeps_five_voters_in_meta),
+        cmocka_unit_test(does_not_heal_while_disabled_or_two_nodes_are_down),
+        cmocka_unit_test(does_not_heal_a_node_that_half_of_the_voters_reach),
+        cmocka_unit_test(does_not_heal_a_node_that_the_write_quorum_needs),
+        cmocka_unit_test(heals_only_if_other_nodes_can_take_the_replicas),
     };
 
     if (argc > 1) {

@@ -108,7 +108,7 @@ static void a_client_hears_what_is_known_and_what_changes(void **state)
     assert_true(h.leaders[1].term > term);
 }
 
-static void nobody_hears_who_did_not_ask(void **state)
+static void only_subscribed_clients_get_leader_updates(void **state)
 {
     struct net *net = *state;
     uint32_t victim = net_leader(net, 1);
@@ -122,7 +122,7 @@ static void nobody_hears_who_did_not_ask(void **state)
 }
 
 /* More than a turn serves, some of which go away meanwhile. */
-static void many_hear_over_several_turns(void **state)
+static void leader_updates_reach_many_clients_over_several_iterations(void **state)
 {
     static struct net_client *clients[LEADERS_TURN_CONNS + 100];
     struct net *net = *state;
@@ -245,8 +245,10 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_client_hears_what_is_known_and_what_changes,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(nobody_hears_who_did_not_ask, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_hear_over_several_turns, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_subscribed_clients_get_leader_updates,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            leader_updates_reach_many_clients_over_several_iterations, setup, teardown),
         cmocka_unit_test(a_leader_is_believed_after_a_term_that_was_lost),
         cmocka_unit_test(a_node_without_a_replica_hears_at_once_who_leads),
         cmocka_unit_test(a_leader_that_was_found_by_asking_is_told),

@@ -828,7 +828,7 @@ static bool is_told_no(struct net *net, void *ctx)
            NULL;
 }
 
-static void one_that_was_not_added_hears_so(void **state)
+static void a_node_that_was_not_added_is_refused(void **state)
 {
     struct net *net = make(4, 3);
     uint32_t id = 4;
@@ -854,7 +854,7 @@ static bool runs(struct net *net, void *ctx)
 }
 
 /* At both starts the node knows its peers only by address, and no peer dials it. */
-static void one_that_joins_restarts_before_it_has_a_map(void **state)
+static void a_joining_node_survives_restarts_before_its_first_map(void **state)
 {
     struct net *net = make(4, 3);
     uint32_t id = 4;
@@ -892,8 +892,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_machine_that_never_comes_is_removed),
         cmocka_unit_test(a_cluster_moves_as_a_whole),
         cmocka_unit_test(a_node_that_was_met_stays_where_it_is),
-        cmocka_unit_test(one_that_was_not_added_hears_so),
-        cmocka_unit_test(one_that_joins_restarts_before_it_has_a_map),
+        cmocka_unit_test(a_node_that_was_not_added_is_refused),
+        cmocka_unit_test(a_joining_node_survives_restarts_before_its_first_map),
     };
 
     if (argc > 1) {

@@ -134,7 +134,7 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
     net_free(net);
 }
 
-static void what_cannot_be_called_off(void **state)
+static void moves_of_meta_and_disk_replacements_cannot_be_canceled(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
     struct seen seen;
@@ -245,7 +245,7 @@ static void a_w_set_by_hand_is_not_guessed(void **state)
 }
 
 /* An earlier attempt to change W is blocked too. */
-static void writes_of_all_go_on_when_a_disk_is_gone(void **state)
+static void disk_is_gone_unblocks_a_write_quorum_of_all_replicas(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
 
@@ -475,10 +475,10 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_groups_at_a_time_are_copied_to_a_node),
         cmocka_unit_test(a_stuck_move_says_why_and_is_called_off),
-        cmocka_unit_test(what_cannot_be_called_off),
+        cmocka_unit_test(moves_of_meta_and_disk_replacements_cannot_be_canceled),
         cmocka_unit_test(nodes_leave_together_and_it_is_told_before),
         cmocka_unit_test(a_w_set_by_hand_is_not_guessed),
-        cmocka_unit_test(writes_of_all_go_on_when_a_disk_is_gone),
+        cmocka_unit_test(disk_is_gone_unblocks_a_write_quorum_of_all_replicas),
         cmocka_unit_test(a_node_that_each_write_needs_is_removed),
         cmocka_unit_test(lost_disks_are_remembered),
         cmocka_unit_test(a_group_that_was_left_short_is_counted_and_made_whole),

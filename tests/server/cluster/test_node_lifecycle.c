@@ -94,7 +94,7 @@ static void misses(uint32_t from, uint32_t node)
     receive_status(from, (struct peer_status){.epoch = EPOCH, .missed = node});
 }
 
-static void one_silent_node_is_missed(void **state)
+static void heal_selects_a_node_only_if_it_alone_is_silent(void **state)
 {
     (void)state;
     is_down(1, 8000);
@@ -449,7 +449,7 @@ static struct group *leads_for(group_id id, const char *wanted)
     return leads(id, "123", "");
 }
 
-static void leaders_go_home_one_after_the_other(void **state)
+static void leaders_return_to_their_preferred_nodes_one_at_a_time(void **state)
 {
     (void)state;
     assert_int_equal(balance_deadline_ms(self), UINT64_MAX);
@@ -522,7 +522,7 @@ static void a_node_with_many_leaders_hands_over_faster(void **state)
     assert_int_equal(balance_deadline_ms(self), self->now_ms + BALANCE_EVERY_MS / 2);
 }
 
-static void all_groups_flee_a_disk_that_is_stuck(void **state)
+static void a_stuck_disk_hands_over_all_leaders(void **state)
 {
     (void)state;
     fixture.stuck_ms = self->now_ms;
@@ -548,17 +548,17 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         MEMBERSHIP_TEST(a_node_that_says_its_secret_is_let_in),
         MEMBERSHIP_TEST(a_node_is_forgotten_when_all_groups_do_without_it),
-        MEMBERSHIP_TEST(one_silent_node_is_missed),
+        MEMBERSHIP_TEST(heal_selects_a_node_only_if_it_alone_is_silent),
         MEMBERSHIP_TEST(a_node_is_away_when_most_miss_it_and_none_needs_it),
         MEMBERSHIP_TEST(the_flags_say_where_bootstrap_nodes_are),
         MEMBERSHIP_TEST(a_new_node_takes_the_place_of_one_that_is_gone),
         MEMBERSHIP_TEST(a_replica_is_closed_and_then_dropped),
         MEMBERSHIP_TEST(a_hash_is_broadcast_for_ten_seconds),
         MEMBERSHIP_TEST(replicas_that_differ_are_named_once),
-        MEMBERSHIP_TEST(leaders_go_home_one_after_the_other),
+        MEMBERSHIP_TEST(leaders_return_to_their_preferred_nodes_one_at_a_time),
         MEMBERSHIP_TEST(no_leader_goes_to_a_node_that_is_not_ready),
         MEMBERSHIP_TEST(a_node_with_many_leaders_hands_over_faster),
-        MEMBERSHIP_TEST(all_groups_flee_a_disk_that_is_stuck),
+        MEMBERSHIP_TEST(a_stuck_disk_hands_over_all_leaders),
     };
 
     if (argc > 1) {

@@ -121,7 +121,7 @@ static void an_empty_bootstrap_node_forms_no_second_cluster(void **state)
 }
 
 /* Repeating a completed change must not affect another node. */
-static void what_was_done_is_not_done_to_another_node(void **state)
+static void a_repeated_change_affects_no_other_node(void **state)
 {
     struct net *net = cluster_new(4, 3, 3);
     struct rpc_request add = admin_request(RPC_CLUSTER_ADD, 4, 0);
@@ -237,7 +237,7 @@ static void fewer_replicas_while_a_node_is_down(void **state)
     net_free(net);
 }
 
-static void what_cannot_be_is_refused(void **state)
+static void refuses_impossible_membership_changes(void **state)
 {
     struct net *net = cluster_new(4, 3, 3);
     struct rpc_request again = admin_request(RPC_CLUSTER_ADD, 2, 0);
@@ -765,12 +765,12 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_node_is_added_and_takes_its_share),
         cmocka_unit_test(bootstrap_nodes_and_newcomers_replace_each_other),
         cmocka_unit_test(an_empty_bootstrap_node_forms_no_second_cluster),
-        cmocka_unit_test(what_was_done_is_not_done_to_another_node),
+        cmocka_unit_test(a_repeated_change_affects_no_other_node),
         cmocka_unit_test(a_removed_node_exits),
         cmocka_unit_test(a_node_removed_while_down_exits),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
         cmocka_unit_test(fewer_replicas_while_a_node_is_down),
-        cmocka_unit_test(what_cannot_be_is_refused),
+        cmocka_unit_test(refuses_impossible_membership_changes),
         cmocka_unit_test(new_addresses_reach_the_map),
         cmocka_unit_test(moved_nodes_reach_all_peers_after_a_missed_map),
         cmocka_unit_test(peers_are_sent_only_committed_addresses),

@@ -215,7 +215,7 @@ static void logs_go_on_once_even_on_a_full_disk(void **state)
     each_kind_is_continued();
 }
 
-static void a_write_that_fails_is_made_up_for(void **state)
+static void applying_the_plan_again_completes_it_after_an_io_error(void **state)
 {
     (void)state;
     plan_has_each_kind();
@@ -363,7 +363,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         RESCUE_TEST(logs_go_on_once_even_on_a_full_disk),
-        RESCUE_TEST(a_write_that_fails_is_made_up_for),
+        RESCUE_TEST(applying_the_plan_again_completes_it_after_an_io_error),
         RESCUE_TEST(without_memory_no_log_is_touched),
         RESCUE_TEST(a_replica_that_was_given_away_restarts_after_its_log),
         RESCUE_TEST(a_log_that_is_not_as_reported_is_refused),

@@ -166,7 +166,7 @@ static uint32_t slots_count(uint32_t group)
     return count;
 }
 
-static void it_names_the_dir_and_its_map(void **state)
+static void reports_the_identity_and_map_of_the_directory(void **state)
 {
     struct store_identity id;
     struct buf encoded;
@@ -389,7 +389,7 @@ static void what_cannot_be_read_at_all_is_an_error(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(it_names_the_dir_and_its_map),
+        T(reports_the_identity_and_map_of_the_directory),
         T(reports_the_map_of_each_feature_level),
         T(reports_the_readable_part_of_a_log),
         T(counts_the_jumps_of_unapplied_entries),

@@ -439,7 +439,7 @@ static void a_node_may_exit_during_a_barrier(void **state)
     }
 }
 
-static void what_cannot_be_is_refused(void **state)
+static void refuses_invalid_barrier_requests(void **state)
 {
     struct fixture *f = *state;
     struct word w;
@@ -526,7 +526,7 @@ int main(void)
         TEST(a_failed_barrier_releases_all_groups_at_once),
         TEST(a_group_that_does_not_answer_is_named_and_holds_nobody),
         TEST(a_node_may_exit_during_a_barrier),
-        TEST(what_cannot_be_is_refused),
+        TEST(refuses_invalid_barrier_requests),
         TEST(a_hold_waits_for_the_pause_of_a_move),
         TEST(a_barrier_needs_the_layout_of_the_map_and_the_groups),
     };

@@ -250,7 +250,7 @@ static void each_write_of_its_key_ends_a_token(void **state)
     assert_true(survives(net, NULL, "GET " KEY));
 }
 
-static void so_do_transactions_and_numbered_keys(void **state)
+static void transactions_and_adds_end_the_tokens_of_written_keys(void **state)
 {
     struct net *net = *state;
     struct rpc_txn_op ops[] = {{.verb = RPC_TXN_PUT, .key = kv_bytes_str("{t}other")},
@@ -379,7 +379,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(one_computes_and_the_others_wait_for_it),
                  REDIS_TEST(one_client_refreshes_a_key_that_expires_soon),
                  REDIS_TEST(a_miss_of_any_level_asks_the_leader),
                  REDIS_TEST(each_write_of_its_key_ends_a_token),
-                 REDIS_TEST(so_do_transactions_and_numbered_keys),
+                 REDIS_TEST(transactions_and_adds_end_the_tokens_of_written_keys),
                  REDIS_TEST(no_token_is_given_before_a_write_in_the_log_is_applied),
                  REDIS_TEST(a_token_ends_with_its_term),
                  REDIS_TEST(a_copy_of_a_stored_put_is_known_again),

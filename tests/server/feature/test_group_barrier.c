@@ -95,7 +95,7 @@ static void a_hold_ends_in_time_and_the_next_waits_as_long(void **state)
            "= reads+4");
 }
 
-static void writes_wait_in_bounds(void **state)
+static void held_writes_are_limited_in_number_and_time(void **state)
 {
     (void)state;
     (void)hold(130);
@@ -158,6 +158,6 @@ static void a_hold_is_released_when_leadership_changes(void **state)
 
 GROUP_TESTS_MAIN("server/group_barrier", TRACE_TEST(each_round_has_its_answer),
                  TRACE_TEST(a_hold_ends_in_time_and_the_next_waits_as_long),
-                 TRACE_TEST(writes_wait_in_bounds),
+                 TRACE_TEST(held_writes_are_limited_in_number_and_time),
                  TRACE_TEST(a_hold_is_answered_when_no_decision_is_left),
                  TRACE_TEST(a_hold_is_released_when_leadership_changes))

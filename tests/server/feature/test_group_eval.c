@@ -190,7 +190,7 @@ static void an_unknown_outcome_is_never_reported_as_not_applied(void **state)
     assert_has(ask(net, c, "incr n"), "-CLUSTERDOWN");
 }
 
-static void times_are_kept_moved_and_end(void **state)
+static void a_ttl_survives_incr_can_be_changed_and_expires(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, follower_of(net, "n"));
@@ -297,7 +297,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_batch_waits_only_for_a_put_of_its_key),
     REDIS_TEST(a_leaders_death_leaves_no_unknown_outcome),
     REDIS_TEST(an_unknown_outcome_is_never_reported_as_not_applied),
-    REDIS_TEST(times_are_kept_moved_and_end),
+    REDIS_TEST(a_ttl_survives_incr_can_be_changed_and_expires),
     REDIS_TEST(receipts_of_dedup_sessions_are_few_and_forgotten),
     REDIS_TEST(rows_of_filters_go_when_their_key_has),
     REDIS_TEST(a_script_that_never_ends_lets_the_write_behind_it_pass))

@@ -115,7 +115,7 @@ static void names_authors_and_rows_are_validated(void **state)
         "= proposals+2");
 }
 
-static void a_cut_may_lie_five_seconds_ahead(void **state)
+static void a_revocation_time_may_be_at_most_5_s_ahead(void **state)
 {
     uint64_t wall_ms = fake_wall_ms(&me->env);
 
@@ -142,7 +142,7 @@ static void a_cut_may_lie_five_seconds_ahead(void **state)
         "= proposals+3");
 }
 
-static void a_role_is_like_nobody_and_stays_while_it_is_needed(void **state)
+static void roles_must_exist_and_stay_while_they_are_used(void **state)
 {
     (void)state;
     stubs.hides_entries = true;
@@ -268,7 +268,7 @@ static void read_errors_are_reported(void **state)
            "= reads+3 state_lost");
 }
 
-static void one_like_is_enough_to_be_no_role(void **state)
+static void rejects_nested_roles_and_deleting_a_used_role(void **state)
 {
     (void)state;
     submit(set_plain("one"));
@@ -288,9 +288,9 @@ static void one_like_is_enough_to_be_no_role(void **state)
     cmocka_unit_test_setup_teardown(name, meta_setup, traced_group_teardown)
 
 GROUP_TESTS_MAIN("server/group_user", META(names_authors_and_rows_are_validated),
-                 META(a_cut_may_lie_five_seconds_ahead),
-                 META(a_role_is_like_nobody_and_stays_while_it_is_needed),
+                 META(a_revocation_time_may_be_at_most_5_s_ahead),
+                 META(roles_must_exist_and_stay_while_they_are_used),
                  META(a_change_may_name_the_revision_that_it_replaces),
                  META(a_secret_without_a_hash_is_the_stored_one),
                  META(a_node_seals_only_its_own_log), META(read_errors_are_reported),
-                 META(one_like_is_enough_to_be_no_role))
+                 META(rejects_nested_roles_and_deleting_a_used_role))

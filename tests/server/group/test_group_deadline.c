@@ -79,7 +79,7 @@ static void wherever_it_waits_a_request_ends_at_its_deadline(void **state)
     fake_world_free(w);
 }
 
-static void wherever_it_waits_it_ends_with_the_group(void **state)
+static void closing_a_group_completes_every_waiting_request(void **state)
 {
     struct fake_world *w = fake_world_new(3);
     uint64_t tickets[ROWS], ends_ms[ROWS];
@@ -154,5 +154,5 @@ static void each_way_to_fail_to_apply_stops_as_much_as_it_must(void **state)
 
 GROUP_TESTS_MAIN("server/group_deadline",
                  cmocka_unit_test(wherever_it_waits_a_request_ends_at_its_deadline),
-                 cmocka_unit_test(wherever_it_waits_it_ends_with_the_group),
+                 cmocka_unit_test(closing_a_group_completes_every_waiting_request),
                  cmocka_unit_test(each_way_to_fail_to_apply_stops_as_much_as_it_must))

@@ -117,7 +117,7 @@ static void cutting_leaves_a_jobs_bytes_alone(void **state)
     log_tail_close(&t);
 }
 
-static void a_reset_goes_on_elsewhere(void **state)
+static void appends_continue_at_the_index_of_a_reset(void **state)
 {
     struct log_tail t;
 
@@ -156,7 +156,7 @@ static void memory_not_handed_out_yet_is_kept(void **state)
 
 /* Random work against a naive picture of it; every record of a job in flight is read
  * when the job is done. */
-static void behaves_like_a_list(void **state)
+static void random_operations_match_a_plain_list(void **state)
 {
     enum {
         JOBS = 4,
@@ -231,9 +231,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(records_larger_than_a_chunk_fit),
         cmocka_unit_test(dropping_frees_memory_once_it_is_written),
         cmocka_unit_test(cutting_leaves_a_jobs_bytes_alone),
-        cmocka_unit_test(a_reset_goes_on_elsewhere),
+        cmocka_unit_test(appends_continue_at_the_index_of_a_reset),
         cmocka_unit_test(memory_not_handed_out_yet_is_kept),
-        cmocka_unit_test(behaves_like_a_list),
+        cmocka_unit_test(random_operations_match_a_plain_list),
     };
 
     if (argc > 1) {

@@ -69,7 +69,7 @@ static bool is_looked_for(struct fixture *f)
     return f->net->nodes[net_leader(f->net, 0)].node->deadlock != NULL;
 }
 
-static void the_later_wait_of_two_ends_and_hears_why(void **state)
+static void the_later_waiter_is_the_victim_and_gets_the_cycle(void **state)
 {
     struct fixture *f = *state;
     uint64_t a = hold(f, "a", "a"), b = hold(f, "b", "b");
@@ -91,7 +91,7 @@ static void the_later_wait_of_two_ends_and_hears_why(void **state)
     assert_false(is_looked_for(f));
 }
 
-static void waits_that_say_nothing_are_not_looked_at(void **state)
+static void waits_that_declare_no_held_locks_are_not_checked(void **state)
 {
     struct fixture *f = *state;
     struct net_client *second;
@@ -172,9 +172,9 @@ static void a_follower_goes_to_the_next_leader_of_the_group(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CASE(the_later_wait_of_two_ends_and_hears_why),
-        SPREAD(the_later_wait_of_two_ends_and_hears_why),
-        CASE(waits_that_say_nothing_are_not_looked_at),
+        CASE(the_later_waiter_is_the_victim_and_gets_the_cycle),
+        SPREAD(the_later_waiter_is_the_victim_and_gets_the_cycle),
+        CASE(waits_that_declare_no_held_locks_are_not_checked),
         CASE(a_deadlock_ends_though_any_node_dies),
         CASE(followers_hear_of_the_next_holder_and_of_none),
         CASE(a_follower_goes_to_the_next_leader_of_the_group),

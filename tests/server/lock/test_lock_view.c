@@ -244,7 +244,7 @@ static void no_fence_shuts_out_a_semaphores_oldest_holder(void **state)
 }
 
 /* A forged token is refused even if it would not raise the key's fence. */
-static void a_true_oldest_lets_no_made_up_token_in(void **state)
+static void a_valid_oldest_token_does_not_admit_a_forged_token(void **state)
 {
     struct fixture *f = *state;
     uint64_t token = permit(f, "ann");
@@ -396,7 +396,7 @@ int main(int argc, char **argv)
         SPREAD(a_former_token_passes_where_no_newer_one_was_seen),
         CASE(no_fence_shuts_out_a_semaphores_oldest_holder),
         SPREAD(no_fence_shuts_out_a_semaphores_oldest_holder),
-        CASE(a_true_oldest_lets_no_made_up_token_in),
+        CASE(a_valid_oldest_token_does_not_admit_a_forged_token),
         CASE(a_replica_of_the_locks_group_saves_the_question),
         SPREAD(an_answer_saves_the_next_question),
         SPREAD(a_repeated_write_needs_no_question),

@@ -500,7 +500,7 @@ static void what_is_no_answer_to_the_question_counts_as_none(void **state)
     assert_trace("0: 1(old) 2 3 4\n");
 }
 
-static void who_has_little_time_is_answered_after_three_quarters_of_it(void **state)
+static void replies_after_three_quarters_of_a_short_deadline(void **state)
 {
     (void)state;
     client_asks(0, 5000);
@@ -535,7 +535,7 @@ static void a_peer_hears_of_this_node_alone_and_at_once(void **state)
     }
 }
 
-static void so_many_wait_and_hear_when_the_node_stops(void **state)
+static void limits_waiting_requests_and_fails_them_at_shutdown(void **state)
 {
     static char want[sizeof trace_buf];
     uint64_t age_ms = 7;
@@ -611,9 +611,9 @@ int main(int argc, char **argv)
         T(a_list_that_does_not_fit_is_left_out_alone),
         T(a_report_has_each_answer_with_its_trip_and_clock),
         T(what_is_no_answer_to_the_question_counts_as_none),
-        T(who_has_little_time_is_answered_after_three_quarters_of_it),
+        T(replies_after_three_quarters_of_a_short_deadline),
         T(a_peer_hears_of_this_node_alone_and_at_once),
-        T(so_many_wait_and_hear_when_the_node_stops),
+        T(limits_waiting_requests_and_fails_them_at_shutdown),
         T(the_newest_report_is_renewed_while_somebody_looks),
     };
 

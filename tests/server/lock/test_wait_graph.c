@@ -402,7 +402,7 @@ static void a_long_cycle_is_reported_as_far_as_it_fits(void **state)
     }
 }
 
-static void a_knot_loses_eight_waits_in_a_round_the_youngest_first(void **state)
+static void a_round_ends_at_most_the_eight_youngest_waits(void **state)
 {
     (void)state;
     link_add("a", "me", 30, "a");
@@ -456,7 +456,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(long_and_many_cycles_stay_in_bounds),
         cmocka_unit_test(names_are_quoted_cleaned_and_cut),
         cmocka_unit_test(a_long_cycle_is_reported_as_far_as_it_fits),
-        cmocka_unit_test(a_knot_loses_eight_waits_in_a_round_the_youngest_first),
+        cmocka_unit_test(a_round_ends_at_most_the_eight_youngest_waits),
         cmocka_unit_test(a_permit_that_comes_back_moves_the_queue),
         cmocka_unit_test(with_any_memory_the_answer_is_whole_or_none),
     };

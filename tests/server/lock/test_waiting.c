@@ -90,7 +90,7 @@ static void under_needs_permission_for_its_locks(void **state)
     assert_true(call(net, connect_as(net, 2, "ann"), &q).reply.acquired);
 }
 
-static void below_the_level_they_are_refused_with_the_command(void **state)
+static void wait_options_below_their_level_suggest_the_upgrade(void **state)
 {
     struct net *net = *state;
     struct rpc_request q[3] = {acquire_of("a", "ann", "b")};
@@ -289,4 +289,4 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_long_wait_lasts_and_leaves_the_queue),
                  AUTH_TEST(a_waiter_that_loses_its_leader_is_told_unknown),
                  AUTH_TEST(a_user_sees_only_permitted_locks),
                  AUTH_TEST(under_needs_permission_for_its_locks),
-                 AUTH_TEST(below_the_level_they_are_refused_with_the_command))
+                 AUTH_TEST(wait_options_below_their_level_suggest_the_upgrade))

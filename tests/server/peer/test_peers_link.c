@@ -122,7 +122,7 @@ static void a_link_that_is_silent_ends(void **state)
     assert_int_equal(peers_silent_ms(self, 3), PEERS_SILENT_MS_MAX + 500);
 }
 
-static void who_is_alone_dials_higher_ids_too(void **state)
+static void a_node_without_links_also_dials_higher_ids(void **state)
 {
     (void)state;
     fx.config.election_timeout_ms = 5000;
@@ -525,7 +525,7 @@ static void a_map_ends_links_to_who_is_gone(void **state)
         "for it, and this one is not needed\n");
 }
 
-static void each_second_all_hear_the_state_and_one_is_asked(void **state)
+static void broadcasts_the_state_and_queries_one_peer_each_second(void **state)
 {
     (void)state;
     start_linked();
@@ -716,7 +716,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_slow_cluster_dials_for_longer),
         PEER_TEST(a_slow_tls_handshake_does_not_end_a_dial),
         PEER_TEST(a_link_that_is_silent_ends),
-        PEER_TEST(who_is_alone_dials_higher_ids_too),
+        PEER_TEST(a_node_without_links_also_dials_higher_ids),
         PEER_TEST(a_refused_dial_soon_after_a_loss_is_a_death),
         PEER_TEST(a_probe_that_connects_is_repeated),
         PEER_TEST(probes_end_after_an_election_timeout),
@@ -730,7 +730,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_certificate_names_the_only_sender),
         PEER_TEST(a_newer_map_is_awaited_and_the_handshake_restarts),
         PEER_TEST(a_map_ends_links_to_who_is_gone),
-        PEER_TEST(each_second_all_hear_the_state_and_one_is_asked),
+        PEER_TEST(broadcasts_the_state_and_queries_one_peer_each_second),
         PEER_TEST(a_state_frame_has_leaders_and_the_auth_mode),
         PEER_TEST(frames_are_counted_in_whatever_pieces),
         PEER_TEST(unidentified_links_above_the_limit_are_closed),

@@ -224,7 +224,7 @@ static void fetch_comes(uint32_t group, raft_index index, uint64_t hash)
     receive_frame(1, PEER_FETCH_ENTRY, 0);
 }
 
-static void an_entry_is_given_if_it_is_that_very_one(void **state)
+static void a_fetch_returns_an_entry_only_if_index_and_hash_match(void **state)
 {
     struct group *g = leading();
     struct kv_bytes record;
@@ -404,7 +404,7 @@ int main(int argc, char **argv)
         PEER_TEST(entries_wait_when_a_link_is_full),
         PEER_TEST(a_link_has_room_for_its_window_less_what_is_queued),
         PEER_TEST(a_node_speaks_for_its_own_replicas_only),
-        PEER_TEST(an_entry_is_given_if_it_is_that_very_one),
+        PEER_TEST(a_fetch_returns_an_entry_only_if_index_and_hash_match),
         PEER_TEST(each_lane_has_its_room_on_a_link),
         PEER_TEST(large_answers_to_reads_give_way),
         PEER_TEST(forwards_are_known_again_within_a_process),

@@ -441,7 +441,7 @@ static void a_script_without_keys_goes_where_its_first_one_is(void **state)
     assert_has(ask(net, c, "eval " GETS " 1 other"), "-CROSSSLOT");
 }
 
-static void once_and_fence_and_stale_reads(void **state)
+static void once_deduplicates_fence_rejects_and_stale_reads_are_local(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -626,7 +626,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(a_loaded_script_is_known_at_all_nodes),
                  REDIS_TEST(time_increases_across_commands_scripts_and_multi),
                  REDIS_TEST(a_script_without_keys_goes_where_its_first_one_is),
-                 REDIS_TEST(once_and_fence_and_stale_reads),
+                 REDIS_TEST(once_deduplicates_fence_rejects_and_stale_reads_are_local),
                  REDIS_TEST(cluster_commands_omit_silent_nodes_and_report_isolation),
                  cmocka_unit_test(an_old_cluster_says_what_to_run),
                  cmocka_unit_test(a_full_disk_refuses_what_adds_and_takes_what_deletes),

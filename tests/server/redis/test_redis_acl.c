@@ -73,7 +73,7 @@ static void no_command_reaches_another_users_keys(void **state)
     }
 }
 
-static void commands_need_what_they_do(void **state)
+static void each_command_needs_exactly_its_permissions(void **state)
 {
     static const struct {
         const char *line, *needs;
@@ -230,7 +230,7 @@ static void subscribers_hear_what_they_may_watch(void **state)
     assert_false(c->open || has_answer(net, c));
 }
 
-static void the_rest_is_for_administrators(void **state)
+static void administrative_commands_need_the_admin_permission(void **state)
 {
     struct net *net = *state;
     struct net_client *boss, *c;
@@ -256,9 +256,9 @@ static void the_rest_is_for_administrators(void **state)
 
 REDIS_TESTS_MAIN(AUTH_TEST(logins_count_from_their_place_in_a_pipeline),
                  AUTH_TEST(no_command_reaches_another_users_keys),
-                 AUTH_TEST(commands_need_what_they_do),
+                 AUTH_TEST(each_command_needs_exactly_its_permissions),
                  AUTH_TEST(a_refused_unit_leaves_nothing),
                  AUTH_TEST(scans_and_flushes_cover_only_permitted_keys),
                  AUTH_TEST(acl_check_cmd_tells_whether_a_command_would_be_denied),
                  AUTH_TEST(subscribers_hear_what_they_may_watch),
-                 AUTH_TEST(the_rest_is_for_administrators))
+                 AUTH_TEST(administrative_commands_need_the_admin_permission))

@@ -163,7 +163,7 @@ static void client_list_has_a_line_for_each_that_is_there(void **state)
         rest);
 }
 
-static void command_lists_the_table_and_time_is_the_walls(void **state)
+static void command_lists_the_table_and_time_reads_the_wall_clock(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -365,7 +365,7 @@ static void the_rest_of_a_batch_keeps_its_order_and_protocol(void **state)
     }
 }
 
-static void a_fence_goes_around_kvd_once_and_no_neighbour(void **state)
+static void a_fence_covers_kvd_once_but_no_adjacent_command(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -733,13 +733,13 @@ REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
                  ALONE_TEST(info_without_a_section_has_them_all),
                  ALONE_TEST(keys_are_counted_for_info_once_a_second),
                  ALONE_TEST(client_list_has_a_line_for_each_that_is_there),
-                 ALONE_TEST(command_lists_the_table_and_time_is_the_walls),
+                 ALONE_TEST(command_lists_the_table_and_time_reads_the_wall_clock),
                  cmocka_unit_test(errors_get_the_words_that_clients_act_on),
                  cmocka_unit_test(a_node_without_a_map_says_so),
                  ALONE_TEST(commands_of_a_slot_and_a_kind_form_one_batch),
                  ALONE_TEST(a_session_has_a_limit_of_batches_in_flight),
                  ALONE_TEST(the_rest_of_a_batch_keeps_its_order_and_protocol),
-                 ALONE_TEST(a_fence_goes_around_kvd_once_and_no_neighbour),
+                 ALONE_TEST(a_fence_covers_kvd_once_but_no_adjacent_command),
                  ALONE_TEST(what_a_client_has_left_behind_may_wait_for_the_cluster),
                  ALONE_TEST(the_cache_keeps_the_newest_scripts),
                  REDIS_TEST(a_script_that_was_fetched_is_cached),

@@ -113,7 +113,7 @@ static void knows_requests_notifications_and_others(void **state)
     buf_close(&b);
 }
 
-static void names_what_else_speaks(void **state)
+static void identifies_other_protocols_by_their_first_bytes(void **state)
 {
     static const struct {
         const char *bytes, *word;
@@ -144,7 +144,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(finds_each_message_in_pieces_of_any_size),
         cmocka_unit_test(only_a_known_request_is_refused),
         cmocka_unit_test(knows_requests_notifications_and_others),
-        cmocka_unit_test(names_what_else_speaks),
+        cmocka_unit_test(identifies_other_protocols_by_their_first_bytes),
     };
 
     if (argc > 1) {

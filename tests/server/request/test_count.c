@@ -211,7 +211,7 @@ static void parts_add_up_while_groups_are_added_and_removed(void **state)
 }
 
 /* A sum without one of its groups would be a wrong number. */
-static void a_group_that_cannot_answer_fails_it(void **state)
+static void a_count_fails_if_a_group_is_unavailable(void **state)
 {
     struct box *b = box_new(3, 1);
     struct rpc_request q = request("", "");
@@ -247,7 +247,7 @@ int main(void)
         cmocka_unit_test(without_bounds_all_keys_count),
         cmocka_unit_test(a_count_that_outlasts_its_deadline_finishes_in_parts),
         cmocka_unit_test(parts_add_up_while_groups_are_added_and_removed),
-        cmocka_unit_test(a_group_that_cannot_answer_fails_it),
+        cmocka_unit_test(a_count_fails_if_a_group_is_unavailable),
         cmocka_unit_test(quorum_is_refused),
     };
 

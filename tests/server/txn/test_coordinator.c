@@ -36,7 +36,7 @@ static unsigned long adds_done(uint32_t node)
 
 /* ---- conflicts ---- */
 
-static void the_younger_steps_back_and_holds_nothing(void **state)
+static void a_younger_transaction_releases_its_locks_and_retries(void **state)
 {
     struct net_client *old = stop_at(hold_ends, txn("del A2 incr B1 1"));
     struct net_client *young = begin(3, txn("incr C1 1 incr A1 1 incr B1 1"));
@@ -51,7 +51,7 @@ static void the_younger_steps_back_and_holds_nothing(void **state)
     assert_int_equal(last.reply.tries, 2);
 }
 
-static void the_older_waits_and_not_for_long(void **state)
+static void an_older_transaction_waits_briefly_with_its_locks(void **state)
 {
     struct net_client *young = stop_at(hold_ends, txn("del A2 incr B1 1")), *old;
 
@@ -69,7 +69,7 @@ static void the_older_waits_and_not_for_long(void **state)
     assert_in_range(last.reply.waited_ms, 50, 150);
 }
 
-static void its_own_keys_are_waited_for_without_locks(void **state)
+static void waits_for_the_coordinators_keys_without_holding_locks(void **state)
 {
     struct net_client *old = stop_at(hold_ends, txn("del A2 incr B1 1"));
     struct net_client *young = begin(3, txn("incr B1 1 incr C1 1"));
@@ -83,7 +83,7 @@ static void its_own_keys_are_waited_for_without_locks(void **state)
 }
 
 /* Uses different key orders and all nodes, with concurrent readers. */
-static void all_get_through_on_the_same_keys(void **state)
+static void contending_transactions_all_commit_atomically(void **state)
 {
     static const char *const texts[] = {ADD, "incr B1 1 incr C1 1 incr A1 1",
                                         "incr C1 1 incr B1 1 incr A1 1", LOOK};
@@ -251,7 +251,7 @@ static void a_copy_is_not_fenced(void **state)
     assert_string_equal(run(2, q), "then repeated 101 51 1");
 }
 
-static void a_trace_goes_along(void **state)
+static void traced_transactions_succeed_at_every_node(void **state)
 {
     (void)state;
     for (uint32_t i = 0; i < 2 * NODES; i++) {
@@ -360,10 +360,10 @@ static void any_allocation_may_fail(void **state)
     assert_true(nth > 20);
 }
 
-REDIS_TESTS_MAIN(CROSS_TEST(the_younger_steps_back_and_holds_nothing),
-                 CROSS_TEST(the_older_waits_and_not_for_long),
-                 CROSS_TEST(its_own_keys_are_waited_for_without_locks),
-                 CROSS_TEST(all_get_through_on_the_same_keys),
+REDIS_TESTS_MAIN(CROSS_TEST(a_younger_transaction_releases_its_locks_and_retries),
+                 CROSS_TEST(an_older_transaction_waits_briefly_with_its_locks),
+                 CROSS_TEST(waits_for_the_coordinators_keys_without_holding_locks),
+                 CROSS_TEST(contending_transactions_all_commit_atomically),
                  CROSS_TEST(single_writes_starve_no_transaction),
                  CROSS_TEST(a_silent_group_ties_up_no_other),
                  CROSS_TEST(a_deadline_after_the_decision_does_not_abort),
@@ -371,7 +371,8 @@ REDIS_TESTS_MAIN(CROSS_TEST(the_younger_steps_back_and_holds_nothing),
                  CROSS_TEST(no_decision_waits_for_w),
                  CROSS_TEST(a_copy_is_answered_when_all_parts_have_ended),
                  CROSS_TEST(a_copy_of_what_failed_fails_too),
-                 CROSS_TEST(a_copy_is_not_fenced), CROSS_TEST(a_trace_goes_along),
+                 CROSS_TEST(a_copy_is_not_fenced),
+                 CROSS_TEST(traced_transactions_succeed_at_every_node),
                  CROSS_TEST(below_level_16_a_disturbed_read_takes_locks),
                  CROSS_TEST(a_read_compares_and_reads_atomically),
                  CROSS_TEST(a_node_that_stops_ends_what_it_has_begun),

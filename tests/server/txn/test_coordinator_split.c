@@ -83,7 +83,7 @@ static void only_reads_take_no_entry(void **state)
     assert_true(entries() > before);
 }
 
-static void one_slot_refuses_several(void **state)
+static void the_option_one_slot_refuses_keys_of_several_slots(void **state)
 {
     static const char *const texts[] = {"put A1 x put B1 x", "put A1 x put a1 x",
                                         "get A1 else get B1"};
@@ -170,7 +170,7 @@ static void sizes_add_up_over_the_groups(void **state)
     assert_txn(2, "incr A1 1 get B2 get C2", "then 101 *700000 *800000");
 }
 
-static void the_largest_one_goes_through(void **state)
+static void accepts_a_transaction_up_to_the_size_limit(void **state)
 {
     const int second = PART_TXN_BYTES_MAX - KV_VALUE_BYTES_MAX;
     char text[100];
@@ -260,16 +260,18 @@ static void permissions_count_for_each_key_and_parts_are_for_nodes(void **state)
     }
 }
 
-REDIS_TESTS_MAIN(
-    CROSS_TEST(results_come_in_the_order_of_the_request),
-    CROSS_TEST(a_false_compare_of_any_group_chooses_else),
-    CROSS_TEST(slots_of_one_group_take_one_entry), CROSS_TEST(only_reads_take_no_entry),
-    CROSS_TEST(one_slot_refuses_several),
-    cmocka_unit_test_teardown(several_slots_wait_for_their_level, teardown),
-    CROSS_TEST(a_compared_lock_is_of_the_first_slot),
-    CROSS_TEST(a_failure_in_any_group_changes_none),
-    CROSS_TEST(sizes_add_up_over_the_groups), CROSS_TEST(the_largest_one_goes_through),
-    CROSS_TEST(numbered_keys_have_the_order_of_their_transactions),
-    CROSS_TEST(a_token_covers_all_parts),
-    CROSS_TEST(a_closed_cluster_takes_those_of_its_restore),
-    AUTH_TEST(permissions_count_for_each_key_and_parts_are_for_nodes))
+REDIS_TESTS_MAIN(CROSS_TEST(results_come_in_the_order_of_the_request),
+                 CROSS_TEST(a_false_compare_of_any_group_chooses_else),
+                 CROSS_TEST(slots_of_one_group_take_one_entry),
+                 CROSS_TEST(only_reads_take_no_entry),
+                 CROSS_TEST(the_option_one_slot_refuses_keys_of_several_slots),
+                 cmocka_unit_test_teardown(several_slots_wait_for_their_level,
+                                           teardown),
+                 CROSS_TEST(a_compared_lock_is_of_the_first_slot),
+                 CROSS_TEST(a_failure_in_any_group_changes_none),
+                 CROSS_TEST(sizes_add_up_over_the_groups),
+                 CROSS_TEST(accepts_a_transaction_up_to_the_size_limit),
+                 CROSS_TEST(numbered_keys_have_the_order_of_their_transactions),
+                 CROSS_TEST(a_token_covers_all_parts),
+                 CROSS_TEST(a_closed_cluster_takes_those_of_its_restore),
+                 AUTH_TEST(permissions_count_for_each_key_and_parts_are_for_nodes))

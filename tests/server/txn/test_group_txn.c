@@ -66,7 +66,7 @@ static void recovery_waits_longer_after_each_timeout(void **state)
     assert_true(net_run_until(net, all_are_free, state, 1100));
 }
 
-static void the_first_leader_dies_before_it_decides(void **state)
+static void aborts_if_the_coordinator_dies_before_deciding(void **state)
 {
     (void)state;
     (void)stop_at(hold_votes, txn(MOVE));
@@ -75,7 +75,7 @@ static void the_first_leader_dies_before_it_decides(void **state)
     assert_txn(3, LOOK, NONE);
 }
 
-static void the_first_leader_dies_after_its_decision(void **state)
+static void commits_if_the_coordinator_dies_after_deciding(void **state)
 {
     struct rpc_request q = once("m", txn(MOVE));
 
@@ -88,7 +88,7 @@ static void the_first_leader_dies_after_its_decision(void **state)
 }
 
 /* Kills a node at every 200 us of a transaction. */
-static void each_node_dies_at_each_step(void **state)
+static void stays_atomic_if_any_node_dies_at_any_step(void **state)
 {
     struct net *net = *state;
     uint32_t count = 0, repeated = 0;
@@ -141,7 +141,7 @@ static bool others_are_led(struct net *net, void *ctx)
 }
 
 /* The other nodes do not see the connections close. */
-static void a_leader_falls_silent_in_each_phase(void **state)
+static void commits_once_if_a_leader_is_isolated_in_any_phase(void **state)
 {
     struct net *net = *state;
 
@@ -180,7 +180,7 @@ static void a_decision_in_doubt_is_waited_for(void **state)
     assert_txn(3, LOOK, "then 70 80 0");
 }
 
-static void a_group_holds_only_so_much(void **state)
+static void a_group_limits_the_bytes_of_prepared_transactions(void **state)
 {
     struct net_client *calls[TXN_LOCKS_BYTES_MAX / KV_VALUE_BYTES_MAX - 1];
     char text[64];
@@ -200,7 +200,7 @@ static void a_group_holds_only_so_much(void **state)
     assert_txn(3, LOOK, NONE);
 }
 
-static void a_leader_of_a_part_dies_after_its_vote(void **state)
+static void commits_if_a_participant_dies_after_its_vote(void **state)
 {
     struct net_client *c = stop_at(hold_votes, txn(PAIR));
 
@@ -209,7 +209,7 @@ static void a_leader_of_a_part_dies_after_its_vote(void **state)
     assert_ends(c, "then 70 80");
 }
 
-static void a_leader_of_a_part_dies_before_its_end(void **state)
+static void commits_if_a_participant_dies_before_the_decision_arrives(void **state)
 {
     struct net_client *c = stop_at(hold_ends, txn(MOVE));
 
@@ -234,7 +234,7 @@ static void results_that_are_lost_are_not_made_up(void **state)
 }
 
 /* One that is decided, one that is not; from the log, and from checkpoints. */
-static void all_nodes_die(void **state)
+static void after_a_full_restart_only_decided_transactions_commit(void **state)
 {
     struct net *net = *state;
 
@@ -317,7 +317,7 @@ static void majority_return(uint32_t common)
     assert_true(net_run_until(the_net, all_are_free, the_net, PATIENCE_MS));
 }
 
-static void the_first_group_loses_its_majority(void **state)
+static void keys_stay_locked_while_the_coordinator_has_no_majority(void **state)
 {
     uint32_t common = wide_setup(state);
 
@@ -329,7 +329,7 @@ static void the_first_group_loses_its_majority(void **state)
     majority_return(common);
 }
 
-static void the_group_of_a_part_loses_its_majority(void **state)
+static void other_groups_commit_while_a_participant_has_no_majority(void **state)
 {
     uint32_t common = wide_setup(state);
     char want[32];
@@ -389,17 +389,20 @@ REDIS_TESTS_MAIN(
     CROSS_TEST(a_client_that_goes_leaves_its_transaction_whole),
     CROSS_TEST(a_part_asks_and_waits_while_its_try_is_open),
     CROSS_TEST(recovery_waits_longer_after_each_timeout),
-    CROSS_TEST(the_first_leader_dies_before_it_decides),
-    CROSS_TEST(the_first_leader_dies_after_its_decision),
-    CROSS_TEST(each_node_dies_at_each_step),
-    CROSS_TEST(a_leader_falls_silent_in_each_phase),
+    CROSS_TEST(aborts_if_the_coordinator_dies_before_deciding),
+    CROSS_TEST(commits_if_the_coordinator_dies_after_deciding),
+    CROSS_TEST(stays_atomic_if_any_node_dies_at_any_step),
+    CROSS_TEST(commits_once_if_a_leader_is_isolated_in_any_phase),
     CROSS_TEST(a_decision_in_doubt_is_waited_for),
-    CROSS_TEST(a_group_holds_only_so_much),
-    CROSS_TEST(a_leader_of_a_part_dies_after_its_vote),
-    CROSS_TEST(a_leader_of_a_part_dies_before_its_end),
-    CROSS_TEST(results_that_are_lost_are_not_made_up), CROSS_TEST(all_nodes_die),
+    CROSS_TEST(a_group_limits_the_bytes_of_prepared_transactions),
+    CROSS_TEST(commits_if_a_participant_dies_after_its_vote),
+    CROSS_TEST(commits_if_a_participant_dies_before_the_decision_arrives),
+    CROSS_TEST(results_that_are_lost_are_not_made_up),
+    CROSS_TEST(after_a_full_restart_only_decided_transactions_commit),
     CROSS_TEST(a_deposed_leader_decides_nothing),
     CROSS_TEST(many_votes_wait_behind_a_leader_that_dies),
-    cmocka_unit_test_teardown(the_first_group_loses_its_majority, teardown),
-    cmocka_unit_test_teardown(the_group_of_a_part_loses_its_majority, teardown),
+    cmocka_unit_test_teardown(keys_stay_locked_while_the_coordinator_has_no_majority,
+                              teardown),
+    cmocka_unit_test_teardown(other_groups_commit_while_a_participant_has_no_majority,
+                              teardown),
     CROSS_TEST(decisions_are_forgotten_in_one_entry))

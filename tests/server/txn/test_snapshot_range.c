@@ -20,7 +20,7 @@ static struct rpc_request snapshot_of_all(void)
     return q;
 }
 
-static void it_reads_every_group_without_an_entry(void **state)
+static void reads_every_group_without_a_log_entry(void **state)
 {
     uint64_t rev = group_rev(replica(2, "B"));
 
@@ -36,7 +36,7 @@ static void it_reads_every_group_without_an_entry(void **state)
     assert_txn(3, "if C1 = 0 then range A C get C1 range B C9", "then [2] 0 [2]");
 }
 
-static void it_waits_for_a_transaction_that_is_partly_applied(void **state)
+static void waits_for_a_partly_applied_transaction(void **state)
 {
     struct net_client *writer = stop_at(hold_ends, txn("put A2 x put B2 x"));
     struct net_client *reader = begin(3, snapshot_of_all());
@@ -60,7 +60,7 @@ static void only_a_write_within_its_bounds_makes_it_read_again(void **state)
     }
 }
 
-static void a_larger_one_is_refused_with_the_alternatives(void **state)
+static void an_oversized_range_is_refused_with_alternatives(void **state)
 {
     (void)state;
     assert_txn(1, "put A2 *700000 put B2 *700000", "then ok ok");
@@ -105,7 +105,7 @@ static void options_that_it_cannot_honor_are_refused(void **state)
     assert_get(3, "A1", "100");
 }
 
-static void it_needs_the_permission_to_read_its_whole_range(void **state)
+static void needs_the_read_permission_for_the_whole_range(void **state)
 {
     struct net *net = *state;
     char permissions[100];
@@ -119,10 +119,10 @@ static void it_needs_the_permission_to_read_its_whole_range(void **state)
     assert_has(end(begin_on(connect_as(net, 3, "ann"), txn("range B C"))), "DENIED");
 }
 
-REDIS_TESTS_MAIN(CROSS_TEST(it_reads_every_group_without_an_entry),
-                 CROSS_TEST(it_waits_for_a_transaction_that_is_partly_applied),
+REDIS_TESTS_MAIN(CROSS_TEST(reads_every_group_without_a_log_entry),
+                 CROSS_TEST(waits_for_a_partly_applied_transaction),
                  CROSS_TEST(only_a_write_within_its_bounds_makes_it_read_again),
-                 CROSS_TEST(a_larger_one_is_refused_with_the_alternatives),
+                 CROSS_TEST(an_oversized_range_is_refused_with_alternatives),
                  CROSS_TEST(a_large_share_is_sent_only_if_the_total_fits),
                  CROSS_TEST(options_that_it_cannot_honor_are_refused),
-                 AUTH_TEST(it_needs_the_permission_to_read_its_whole_range))
+                 AUTH_TEST(needs_the_read_permission_for_the_whole_range))

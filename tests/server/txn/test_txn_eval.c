@@ -97,7 +97,7 @@ static void writes_are_listed_and_seen_by_what_follows(void **state)
     assert_int_equal(e.sum.items, 1);
 }
 
-static void it_ends_with_the_first_failure(void **state)
+static void evaluation_stops_at_the_first_failure(void **state)
 {
     struct rpc_txn_op ops[] = {op_on(RPC_TXN_PUT, "n", "word"),
                                op_on(RPC_TXN_INCR, "n", ""),
@@ -309,7 +309,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(writes_are_listed_and_seen_by_what_follows,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(it_ends_with_the_first_failure, setup,
+        cmocka_unit_test_setup_teardown(evaluation_stops_at_the_first_failure, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(what_other_groups_have_read_counts, setup,
                                         teardown),

@@ -27,7 +27,7 @@ static const uint8_t written[] = {
 };
 /* clang-format on */
 
-static void its_bytes_stay_as_they_are(void **state)
+static void a_part_has_a_stable_encoding(void **state)
 {
     const struct rpc_txn_op get = op_on(RPC_TXN_GET, "k", "");
     uint8_t member[PART_MEMBER_BYTES];
@@ -94,7 +94,7 @@ static void what_no_encoder_writes_is_refused(void **state)
     assert_false(part_decode(kv_bytes(room, without_txn + TXN_HEAD_BYTES), &p));
 }
 
-static void the_largest_is_read_and_none_beyond(void **state)
+static void decodes_parts_only_up_to_the_size_and_member_limits(void **state)
 {
     static const uint8_t zeros[KV_VALUE_BYTES_MAX];
     struct rpc_txn_op ops[] = {op_on(RPC_TXN_PUT, "a", ""),
@@ -184,9 +184,9 @@ static void sums_have_the_limits_of_one_transaction(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(its_bytes_stay_as_they_are),
+        cmocka_unit_test(a_part_has_a_stable_encoding),
         cmocka_unit_test(what_no_encoder_writes_is_refused),
-        cmocka_unit_test(the_largest_is_read_and_none_beyond),
+        cmocka_unit_test(decodes_parts_only_up_to_the_size_and_member_limits),
         cmocka_unit_test(whatever_is_read_is_written_the_same),
         cmocka_unit_test(a_vote_reads_as_it_was_written),
         cmocka_unit_test(sums_have_the_limits_of_one_transaction),

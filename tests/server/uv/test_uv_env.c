@@ -194,7 +194,7 @@ static void memory_goes_back_after_a_few_large_log_jobs(void **state)
 
 /* ---- logging ---- */
 
-static void lines_have_their_level(void **state)
+static void log_lines_are_filtered_and_prefixed_by_level(void **state)
 {
     (void)state;
     edge.log.level = LOG_WARN;
@@ -459,7 +459,7 @@ int main(int argc, char **argv)
         T(the_timer_is_set_to_what_the_node_wants),
         T(memory_goes_back_when_a_busy_log_has_come_to_rest),
         T(memory_goes_back_after_a_few_large_log_jobs),
-        T(lines_have_their_level),
+        T(log_lines_are_filtered_and_prefixed_by_level),
         T(dropped_lines_are_told_by_the_sweep_or_at_the_end),
         T(a_halt_says_why_and_what_to_do_and_has_its_status),
         T(after_a_halt_nothing_is_told_or_carried_out),

@@ -37,7 +37,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void the_node_hears_who_it_is_and_then_plain_bytes(void **state)
+static void the_node_gets_the_clients_identity_and_then_plaintext(void **state)
 {
     static uint8_t big[3000000];
     struct remote g;
@@ -193,7 +193,7 @@ static void a_link_in_its_step_closes_when_the_ca_changes(void **state)
     tls_context_free(node);
 }
 
-static void only_the_time_that_we_wait_counts(void **state)
+static void the_timeout_counts_only_time_spent_waiting_for_the_client(void **state)
 {
     struct uv_handshake *place = edge.e.handshakes.places;
     struct remote g;
@@ -242,7 +242,7 @@ static void a_flood_evicts_the_oldest_handshake(void **state)
     tls_context_free(node);
 }
 
-static void a_crowd_that_gets_through_is_no_flood(void **state)
+static void completed_handshakes_defer_the_eviction_of_stalled_ones(void **state)
 {
     struct uv_handshakes *all = &edge.e.handshakes;
     struct uv_handshake *places =
@@ -374,7 +374,7 @@ static void links_reconnect_only_when_the_ca_changes(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(the_node_hears_who_it_is_and_then_plain_bytes),
+        T(the_node_gets_the_clients_identity_and_then_plaintext),
         T(the_certificate_request_names_the_ca),
         T(the_end_of_a_handshake_is_acknowledged_at_once),
         T(plain_clients_pass_and_plain_links_only_if_tls_is_optional),
@@ -382,9 +382,9 @@ int main(int argc, char **argv)
         T(the_newest_is_first_and_ports_take_turns),
         T(a_socket_closed_during_its_step_gets_no_event),
         T(a_link_in_its_step_closes_when_the_ca_changes),
-        T(only_the_time_that_we_wait_counts),
+        T(the_timeout_counts_only_time_spent_waiting_for_the_client),
         T(a_flood_evicts_the_oldest_handshake),
-        T(a_crowd_that_gets_through_is_no_flood),
+        T(completed_handshakes_defer_the_eviction_of_stalled_ones),
         T(optional_tls_redials_without_tls),
         T(removing_a_ca_closes_only_its_connections),
         T(links_reconnect_only_when_the_ca_changes),

@@ -434,7 +434,7 @@ static void a_slow_lookup_is_used_and_reported(void **state)
                      0);
 }
 
-static void a_name_without_an_address_is_worth_a_line(void **state)
+static void a_name_that_does_not_resolve_is_logged(void **state)
 {
     static const char *const names[] = {"none", "uu"};
 
@@ -748,7 +748,7 @@ int main(int argc, char **argv)
         T(sockets_use_nodelay_and_keepalive),
         T(the_node_hears_the_address_as_people_write_it),
         T(a_name_stands_for_its_first_address_of_ipv4_or_else_of_ipv6),
-        T(a_name_without_an_address_is_worth_a_line),
+        T(a_name_that_does_not_resolve_is_logged),
         T(each_address_of_a_name_gets_its_turn),
         T(a_slow_lookup_is_used_and_reported),
         T(silent_names_delay_neither_other_names_nor_a_stop),

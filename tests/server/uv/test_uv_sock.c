@@ -167,7 +167,7 @@ static void cancelling_a_dial_does_not_wait_for_dns(void **state)
 }
 
 /* A container may have a clock of its own, by which no note of another one is right. */
-static void a_clock_that_is_shifted_has_another_name(void **state)
+static void each_time_namespace_gives_the_steady_clock_another_name(void **state)
 {
     static const char *const namespaces[] = {"time:[1]", "time:[1]", "time:[2]", NULL};
     uint64_t names[KV_ARRAY_COUNT(namespaces)];
@@ -274,7 +274,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_link_is_given_up_when_nobody_acknowledges),
         cmocka_unit_test(slow_clients_end_in_any_order),
         cmocka_unit_test(cancelling_a_dial_does_not_wait_for_dns),
-        cmocka_unit_test(a_clock_that_is_shifted_has_another_name),
+        cmocka_unit_test(each_time_namespace_gives_the_steady_clock_another_name),
         cmocka_unit_test(a_crowd_that_never_stops_does_not_hold_the_turn),
     };
 

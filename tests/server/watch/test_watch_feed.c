@@ -225,7 +225,7 @@ static void values_before_are_left_out_where_they_do_not_fit(void **state)
     assert_trace("1/1: 2 events, 2 before | 1:101\n1/1: 2 events, 0 before | 1:102\n");
 }
 
-static void a_turn_looks_at_eight_mebibytes(void **state)
+static void an_iteration_scans_at_most_8_mib_of_changes(void **state)
 {
     (void)state;
     world.is_mute = true;
@@ -467,7 +467,7 @@ int main(int argc, char **argv)
         T(options_choose_the_events_and_what_they_carry),
         T(a_notification_ends_between_entries_when_it_is_large),
         T(values_before_are_left_out_where_they_do_not_fit),
-        T(a_turn_looks_at_eight_mebibytes),
+        T(an_iteration_scans_at_most_8_mib_of_changes),
         T(what_found_no_room_is_told_whole_at_the_next_look),
         T(the_end_of_a_slow_watch_waits_for_room_too),
         T(a_snapshot_ends_those_who_would_miss_something),

@@ -230,7 +230,7 @@ static void a_unit_changes_fewer_keys_than_an_entry_has_effects(void **state)
     }
 }
 
-static void a_unit_has_96_mib(void **state)
+static void refuses_a_unit_that_needs_more_than_96_mib(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -395,7 +395,7 @@ int main(int argc, char **argv)
         EVAL_TEST(a_field_of_a_large_hash_takes_few_bytes_of_the_log),
         EVAL_TEST(an_expired_key_is_absent_before_its_row_is_deleted),
         EVAL_TEST(a_unit_changes_fewer_keys_than_an_entry_has_effects),
-        EVAL_TEST(a_unit_has_96_mib),
+        EVAL_TEST(refuses_a_unit_that_needs_more_than_96_mib),
         EVAL_TEST(a_body_has_a_database_a_slot_and_a_command),
         EVAL_TEST(the_keys_of_a_body_are_named_as_rows_have_them),
         EVAL_TEST(a_repeat_gets_the_first_answer_and_a_late_copy_none),

@@ -65,7 +65,7 @@ static bool agree(struct fake_eval *f, struct kv_bytes key)
     return is_short;
 }
 
-static void each_kind_of_row_in_each_protocol_and_database(void **state)
+static void paths_agree_on_each_row_kind_protocol_and_database(void **state)
 {
     static const uint8_t dbs[] = {0, 1, 15};
     struct fake_eval *f = *state;
@@ -97,7 +97,7 @@ static void each_kind_of_row_in_each_protocol_and_database(void **state)
     }
 }
 
-static void keys_of_each_length(void **state)
+static void paths_agree_on_keys_of_each_length(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -129,7 +129,7 @@ static void permissions_fences_and_errors_count(void **state)
     (void)agree(f, key);
 }
 
-static void any_byte_of_the_command_may_be_another(void **state)
+static void paths_agree_on_truncated_and_altered_commands(void **state)
 {
     static const char whole[] = "*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n*";
     uint8_t changed[sizeof whole];
@@ -150,10 +150,10 @@ static void any_byte_of_the_command_may_be_another(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        EVAL_TEST(each_kind_of_row_in_each_protocol_and_database),
-        EVAL_TEST(keys_of_each_length),
+        EVAL_TEST(paths_agree_on_each_row_kind_protocol_and_database),
+        EVAL_TEST(paths_agree_on_keys_of_each_length),
         EVAL_TEST(permissions_fences_and_errors_count),
-        EVAL_TEST(any_byte_of_the_command_may_be_another),
+        EVAL_TEST(paths_agree_on_truncated_and_altered_commands),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
