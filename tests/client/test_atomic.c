@@ -148,7 +148,7 @@ static void sends_the_expected_requests_for_each_outcome(void **state)
 
 /* ---- time ---- */
 
-static void each_call_has_what_is_left_of_the_deadline(void **state)
+static void each_request_gets_the_remaining_deadline(void **state)
 {
     (void)state;
     client_make(5000);
@@ -528,7 +528,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(sends_the_expected_requests_for_each_outcome),
-        WITH_FAKE_UV(each_call_has_what_is_left_of_the_deadline),
+        WITH_FAKE_UV(each_request_gets_the_remaining_deadline),
         WITH_FAKE_UV(does_not_rerun_without_enough_time),
         WITH_FAKE_UV(enforces_key_and_value_sizes),
         WITH_FAKE_UV(limits_a_run_to_64_mib),

@@ -42,7 +42,7 @@ static void options_override_the_url_and_are_copied(void **state)
     assert_put_works(l);
 }
 
-static void a_dir_logs_in_and_needs_no_scheme(void **state)
+static void a_tls_directory_logs_in_without_a_url_scheme(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, "", 1, NULL);
@@ -361,7 +361,7 @@ static void says_auth(struct buf *b, const struct rpc_request *q)
     rpc_reply_auth(b, q->msgid, &at, &auth);
 }
 
-static void the_auth_of_a_node_outlives_the_client(void **state)
+static void the_auth_status_result_outlives_the_client(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, SHOP, 1, NULL);
@@ -388,7 +388,7 @@ static void the_auth_of_a_node_outlives_the_client(void **state)
     kv_result_free(r);
 }
 
-static void a_row_is_sent_once_with_its_revision(void **state)
+static void a_conditional_user_change_is_not_resent(void **state)
 {
     struct locked *l = *state;
     struct kv_options options = locked_options(l, SHOP, 1, NULL);
@@ -413,7 +413,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         LOCKED(the_url_logs_in),
         LOCKED(options_override_the_url_and_are_copied),
-        LOCKED(a_dir_logs_in_and_needs_no_scheme),
+        LOCKED(a_tls_directory_logs_in_without_a_url_scheme),
         LOCKED(option_errors_do_not_leak_the_secret),
         LOCKED(the_only_node_is_asked_once_for_many_calls),
         LOCKED(login_fails_after_two_nodes_deny_it),
@@ -430,8 +430,8 @@ int main(int argc, char **argv)
         LOCKED(pinned_hash_selects_the_ca_certificate),
         LOCKED(changed_certificates_count_from_the_next_connection_on),
         LOCKED(neighbouring_clients_keep_separate_cas),
-        LOCKED(the_auth_of_a_node_outlives_the_client),
-        LOCKED(a_row_is_sent_once_with_its_revision),
+        LOCKED(the_auth_status_result_outlives_the_client),
+        LOCKED(a_conditional_user_change_is_not_resent),
     };
 
     if (argc > 1) {

@@ -105,7 +105,7 @@ static void each_request_has_its_method_and_parameters(void **state)
 }
 
 /* Each compare and operation that there is, in the lists that they stand in. */
-static void a_transaction_has_its_lists(void **state)
+static void encodes_every_comparison_and_operation_in_its_list(void **state)
 {
     const struct kv_view k = kv_str("{t}k"), v = kv_str("v");
     const struct kv_compare compares[] = {
@@ -416,7 +416,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_RIG(each_request_has_its_method_and_parameters),
-        WITH_RIG(a_transaction_has_its_lists),
+        WITH_RIG(encodes_every_comparison_and_operation_in_its_list),
         WITH_RIG(each_option_is_sent_where_it_is_set),
         WITH_RIG(sends_put_ttl_and_range_limits),
         WITH_RIG(a_lock_has_an_owner_and_a_lease),

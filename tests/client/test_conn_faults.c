@@ -335,7 +335,7 @@ static void partial_writes_keep_their_order(void **state)
     }
 }
 
-static void hello_may_go_out_in_two_parts_too(void **state)
+static void a_partial_write_of_hello_is_completed(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
@@ -563,7 +563,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_round_lasts_until_each_address_has_failed),
         WITH_FAKE_UV(slow_lookup_is_reused_or_discarded),
         WITH_FAKE_UV(partial_writes_keep_their_order),
-        WITH_FAKE_UV(hello_may_go_out_in_two_parts_too),
+        WITH_FAKE_UV(a_partial_write_of_hello_is_completed),
         WITH_FAKE_UV(only_written_requests_have_an_unknown_outcome),
         WITH_FAKE_UV(a_request_without_memory_is_not_sent),
         WITH_FAKE_UV(answers_may_be_cut_anywhere),

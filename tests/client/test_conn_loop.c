@@ -160,7 +160,7 @@ static void the_loop_runs_for_calls_and_connections_only(void **state)
 }
 
 /* Several clients have output in this loop iteration, and one of them is freed. */
-static void a_client_that_waits_to_write_may_go(void **state)
+static void a_client_may_be_freed_with_output_pending(void **state)
 {
     enum {
         CLIENTS = 5
@@ -307,7 +307,7 @@ int main(int argc, char **argv)
         ALONE(a_connection_carries_64_mib),
         ALONE(a_program_that_was_busy_loses_no_time),
         WITH_RIG(the_loop_runs_for_calls_and_connections_only),
-        ALONE(a_client_that_waits_to_write_may_go),
+        ALONE(a_client_may_be_freed_with_output_pending),
         WITH_RIG(a_lookup_does_not_wait_for_the_thread_pool),
         ALONE(many_clients_are_read_in_batches_once_per_iteration),
     };

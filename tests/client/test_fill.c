@@ -617,7 +617,7 @@ static void compute_at_once(struct kv_client *c, struct kv_filling *f,
     kv_fill_done(f, ctx != NULL ? kv_str(ctx) : kv_nil());
 }
 
-static void a_blocking_call_takes_the_same_steps(void **state)
+static void blocking_fill_behaves_like_async_fill(void **state)
 {
     static const struct {
         const char *script, *value;
@@ -745,7 +745,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_refresh_may_free_the_client),
         WITH_FAKE_UV(failed_allocation_in_a_call_leaks_nothing),
         WITH_FAKE_UV(a_value_without_memory_gives_the_token_back),
-        WITH_FAKE_UV(a_blocking_call_takes_the_same_steps),
+        WITH_FAKE_UV(blocking_fill_behaves_like_async_fill),
         WITH_FAKE_UV(early_refresh_follows_the_xfetch_formula),
         WITH_FAKE_UV(async_fill_rejects_a_blocking_client),
         WITH_FAKE_UV(concurrent_calls_share_one_synchronous_computation),

@@ -107,7 +107,7 @@ static void assert_refused(struct kv_view file, const char *why)
     }
 }
 
-static void all_is_read_as_it_was_written(void **state)
+static void a_backup_file_round_trips(void **state)
 {
     (void)state;
     assert_true(backup_has_magic(kv_mem(text.data, 32)));
@@ -235,7 +235,7 @@ static void identifies_other_file_formats(void **state)
     assert_refused(kv_mem(text.data, text.len), "newer kvctl");
 }
 
-static void a_line_without_end_is_not_kept(void **state)
+static void rejects_an_oversized_unterminated_line(void **state)
 {
     size_t len = 3 * (size_t)BACKUP_LINE_BYTES_MAX;
 
@@ -250,7 +250,7 @@ static void a_line_without_end_is_not_kept(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TEST(all_is_read_as_it_was_written),
+        TEST(a_backup_file_round_trips),
         TEST(the_longest_lines_are_read),
         TEST(detects_truncation_at_any_byte),
         TEST(detects_every_flipped_bit),
@@ -258,7 +258,7 @@ int main(int argc, char **argv)
         TEST(accepts_a_byte_order_mark_and_crlf_line_endings),
         TEST(reads_a_newer_level_if_min_client_allows_it),
         TEST(identifies_other_file_formats),
-        TEST(a_line_without_end_is_not_kept),
+        TEST(rejects_an_oversized_unterminated_line),
     };
 
     if (argc > 1) {

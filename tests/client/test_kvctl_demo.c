@@ -205,7 +205,7 @@ static void reports_each_step_of_a_script(void **state)
         "8M --log-window 8192 --quota-bytes 1G []\n");
 }
 
-static void five_nodes_are_usual_and_their_dir_is_deleted(void **state)
+static void defaults_to_five_nodes_and_deletes_their_directory(void **state)
 {
     struct box *box = *state;
     char before[OWN_MAX];
@@ -491,7 +491,7 @@ static void hang_up(void)
     master = -1;
 }
 
-static void keys_choose_nodes_and_break_them(void **state)
+static void keystrokes_select_nodes_and_inject_faults(void **state)
 {
     struct box *box = *state;
 
@@ -525,14 +525,14 @@ static void exits_when_the_terminal_hangs_up(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_NODES(reports_each_step_of_a_script),
-    WITH_NODES(five_nodes_are_usual_and_their_dir_is_deleted),
+    WITH_NODES(defaults_to_five_nodes_and_deletes_their_directory),
     WITH_NODES(reports_a_lost_write),
     WITH_NODES(reading_back_is_given_up_after_90_seconds),
     WITH_NODES(first_signal_quits_cleanly_and_second_exits_at_once),
     WITH_NODES(each_ctrl_z_suspends_the_demo),
     WITH_NODES(exits_if_a_node_or_port_cannot_be_started),
     WITH_NODES(rejects_invalid_options),
-    WITH_NODES(keys_choose_nodes_and_break_them),
+    WITH_NODES(keystrokes_select_nodes_and_inject_faults),
     WITH_NODES(exits_when_the_terminal_hangs_up),
 };
 

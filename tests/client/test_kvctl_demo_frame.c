@@ -248,7 +248,7 @@ static void a_narrow_screen_has_the_numbers_below_the_nodes(void **state)
         "Bringing all nodes back. Keys left to read: 1,234. Ctrl-C exits immediately.");
 }
 
-static void a_low_screen_keeps_what_matters_most(void **state)
+static void a_short_screen_keeps_the_nodes_and_the_loss_count(void **state)
 {
     struct demo_view v = sample;
 
@@ -322,7 +322,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_loss_is_red),
         cmocka_unit_test(each_state_has_its_words_and_its_colour),
         cmocka_unit_test(a_narrow_screen_has_the_numbers_below_the_nodes),
-        cmocka_unit_test(a_low_screen_keeps_what_matters_most),
+        cmocka_unit_test(a_short_screen_keeps_the_nodes_and_the_loss_count),
         cmocka_unit_test(a_line_is_cut_between_characters_and_at_160_columns),
     };
 

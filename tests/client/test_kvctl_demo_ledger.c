@@ -128,7 +128,7 @@ static void a_write_without_an_answer_may_be_done_or_not(void **state)
     assert_int_equal(l.acknowledged, LEDGER_KEYS);
 }
 
-static void a_key_is_taken_by_one_at_a_time(void **state)
+static void a_key_has_one_operation_in_flight(void **state)
 {
     uint32_t key = 0;
 
@@ -168,7 +168,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup(the_next_write_does_not_cover_up_a_loss, fresh),
         cmocka_unit_test_setup(an_older_value_is_a_loss, fresh),
         cmocka_unit_test_setup(a_write_without_an_answer_may_be_done_or_not, fresh),
-        cmocka_unit_test_setup(a_key_is_taken_by_one_at_a_time, fresh),
+        cmocka_unit_test_setup(a_key_has_one_operation_in_flight, fresh),
         cmocka_unit_test_setup(final_check_reads_each_acknowledged_write_once, fresh),
     };
 

@@ -193,7 +193,7 @@ static void failed_write_is_retried_at_the_next_tick(void **state)
     assert_int_equal(load.ledger.used, 2);
 }
 
-static void a_key_that_has_changed_is_read_and_its_writer_waits_on(void **state)
+static void a_write_conflict_causes_a_read_and_counts_as_a_gap(void **state)
 {
     (void)state;
     puts_get = CHANGED;
@@ -246,7 +246,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_bar_counts_the_writes_of_half_a_second),
     CASE(an_error_is_shown_once_a_write_has_waited_5_seconds),
     CASE(failed_write_is_retried_at_the_next_tick),
-    CASE(a_key_that_has_changed_is_read_and_its_writer_waits_on),
+    CASE(a_write_conflict_causes_a_read_and_counts_as_a_gap),
     CASE(closing_reads_back_each_key_once),
     CASE(ignores_calls_cancelled_by_closing),
 };

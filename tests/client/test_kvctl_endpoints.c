@@ -1,7 +1,7 @@
 /* tests/client/test_kvctl_endpoints.c - endpoint discovery and its error messages. */
 #include "tests/lib/kvctl_fixture.h"
 
-static void nobody_to_connect_to_exits_3(void **state)
+static void exits_3_if_no_endpoint_is_reachable(void **state)
 {
     struct box *box = *state;
 
@@ -175,7 +175,7 @@ static void endpoints_that_cannot_be_read_are_named(void **state)
 static const struct CMUnitTest tests[] = {
     WITH_BOX(finds_the_endpoints_beside_its_build_dir),
     WITH_BOX(endpoints_that_cannot_be_read_are_named),
-    WITH_BOX(nobody_to_connect_to_exits_3),
+    WITH_BOX(exits_3_if_no_endpoint_is_reachable),
     WITH_BOX(quotes_and_line_ends_around_variables_mean_nothing),
     WITH_BOX(reports_a_mistyped_variable),
     WITH_BOX(make_up_is_advised_beside_its_makefile_only),

@@ -127,7 +127,7 @@ static const char *detect(struct kv_bytes head)
 #define A "{\"key\":\"a\",\"value\":\"1\"}"
 #define B "{\"key\":\"b\",\"value\":\"2\",\"rev\":7,\"ttl_ms\":5}"
 
-static void a_layout_does_not_matter(void **state)
+static void accepts_json_lines_arrays_and_any_line_ending(void **state)
 {
     (void)state;
     assert_reads(A "\n" B "\n", "a=1 b=2 (5) ");
@@ -505,7 +505,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(suggests_how_to_convert_other_shapes),
         cmocka_unit_test(dump_continues_after_an_oversized_record),
         cmocka_unit_test(identifies_other_formats_by_their_first_bytes),
-        cmocka_unit_test(a_layout_does_not_matter),
+        cmocka_unit_test(accepts_json_lines_arrays_and_any_line_ending),
         cmocka_unit_test(utf_16_is_decoded),
         cmocka_unit_test(errors_include_the_line_number),
         cmocka_unit_test(dumps_of_consul_and_etcd_are_decoded),

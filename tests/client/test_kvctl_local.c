@@ -99,7 +99,7 @@ static void kvd_is_the_first_program_of_that_name_in_path(void **state)
     assert_string_equal(ports.bound.bytes, "");
 }
 
-static void ports_are_taken_all_or_none_and_else_100_further(void **state)
+static void a_busy_port_moves_all_ports_up_by_100(void **state)
 {
     struct box *box = *state;
 
@@ -429,7 +429,7 @@ static void a_dir_that_is_not_kept_is_in_tmpdir_and_goes(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_NODES(kvd_is_the_first_program_of_that_name_in_path),
-    WITH_NODES(ports_are_taken_all_or_none_and_else_100_further),
+    WITH_NODES(a_busy_port_moves_all_ports_up_by_100),
     WITH_NODES(each_node_gets_its_arguments_and_is_polled_until_ready),
     WITH_NODES(reports_an_exited_node_with_its_last_output),
     WITH_NODES(waiting_ends_after_two_minutes_or_at_a_signal),

@@ -51,7 +51,7 @@ static void zero_timeout_returns_despite_pending_work(void **state)
     assert_int_equal(ctl_loop_signal(&ctl), 0);
 }
 
-static void only_who_holds_the_loop_keeps_it_running(void **state)
+static void the_loop_is_alive_only_while_it_is_held(void **state)
 {
     (void)state;
     assert_int_equal(ctl_loop_open(&ctl), CTL_OK);
@@ -120,7 +120,7 @@ static void a_call_that_was_ended_does_not_answer_the_next(void **state)
 
 static const struct CMUnitTest tests[] = {
     WITH_CTL(zero_timeout_returns_despite_pending_work),
-    WITH_CTL(only_who_holds_the_loop_keeps_it_running),
+    WITH_CTL(the_loop_is_alive_only_while_it_is_held),
     WITH_CTL(pending_signal_interrupts_each_wait),
     WITH_CTL(ignored_signals_stay_ignored_except_sigchld),
     WITH_CTL(a_call_that_was_ended_does_not_answer_the_next),

@@ -41,7 +41,7 @@ static bool take(const char *word)
     return had;
 }
 
-static void a_prefix_stands_once_and_goes_with_its_last_action(void **state)
+static void merges_actions_by_prefix_and_drops_an_empty_prefix(void **state)
 {
     (void)state;
     assert_int_equal(give("read:a/") | give("like:web") | give("Write+watch:a/") |
@@ -118,7 +118,7 @@ static void limits_the_roles_and_permissions_of_a_user(void **state)
 #define CASE(test) cmocka_unit_test_setup_teardown(test, begin, end)
 
 static const struct CMUnitTest tests[] = {
-    CASE(a_prefix_stands_once_and_goes_with_its_last_action),
+    CASE(merges_actions_by_prefix_and_drops_an_empty_prefix),
     CASE(a_prefix_may_have_any_bytes),
     CASE(words_are_quoted_as_a_shell_reads_them),
     CASE(invalid_words_grant_nothing),

@@ -189,7 +189,7 @@ static void a_group_that_cannot_write_is_rescued(void **state)
 
 /* Three of the four could elect a leader without the best log: so all go on, and their
  * order stays what it is. */
-static void several_logs_go_on_where_one_could_be_passed_over(void **state)
+static void continues_all_logs_if_a_majority_could_skip_the_best(void **state)
 {
     struct world *w = world(5, 5);
     const struct rescue_group *g = NULL;
@@ -229,7 +229,7 @@ static void only_replicas_of_the_newest_map_count(void **state)
 }
 
 /* The map wants the group elsewhere, and the copying had just begun. */
-static void a_log_counts_where_no_replica_shall_be(void **state)
+static void a_log_on_a_node_that_the_map_has_unassigned_counts(void **state)
 {
     struct world *w = world(4, 3);
 
@@ -453,9 +453,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(both_halves_of_a_change_need_a_majority),
         cmocka_unit_test(a_change_that_was_begun_may_hide_writes),
         cmocka_unit_test(a_group_that_cannot_write_is_rescued),
-        cmocka_unit_test(several_logs_go_on_where_one_could_be_passed_over),
+        cmocka_unit_test(continues_all_logs_if_a_majority_could_skip_the_best),
         cmocka_unit_test(only_replicas_of_the_newest_map_count),
-        cmocka_unit_test(a_log_counts_where_no_replica_shall_be),
+        cmocka_unit_test(a_log_on_a_node_that_the_map_has_unassigned_counts),
         cmocka_unit_test(a_learner_with_the_longest_log_becomes_a_voter),
         cmocka_unit_test(group_starts_after_the_longest_removed_log),
         cmocka_unit_test(group_without_a_log_starts_empty),

@@ -367,7 +367,7 @@ static void a_lost_directory_is_rebuilt_from_ca_crt(void **state)
     run_ok(box, "context prod/root");
 }
 
-static void the_next_key_is_enough_to_go_on(void **state)
+static void rotation_continues_with_only_the_new_ca_key(void **state)
 {
     struct box *box = *state;
 
@@ -454,7 +454,7 @@ static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(the_nodes_are_asked_as_root_unless_a_context_is_named),
     WITH_TRANSCRIPT(a_terminal_is_asked_about_the_clients),
     WITH_TRANSCRIPT(a_lost_key_is_replaced_at_the_first_step),
-    WITH_TRANSCRIPT(the_next_key_is_enough_to_go_on),
+    WITH_TRANSCRIPT(rotation_continues_with_only_the_new_ca_key),
     WITH_TRANSCRIPT(a_lost_directory_is_rebuilt_from_ca_crt),
     WITH_TRANSCRIPT(now_replaces_all_at_once_also_amid_a_rotation),
 };

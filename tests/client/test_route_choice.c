@@ -58,7 +58,7 @@ static void only_routing_clients_get_leader_updates(void **state)
 /* ---- the leader, and who else ---- */
 
 /* Requests of one key, and transactions, which have their first one. */
-static void what_has_a_key_goes_to_its_leader(void **state)
+static void requests_with_a_key_go_to_its_leader(void **state)
 {
     const struct kv_compare compare = {.what = KV_WHAT_REV, .key = kv_str("k")};
     const struct kv_txn txn = {.compares = &compare, .compares_count = 1};
@@ -253,7 +253,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_CLUSTER(the_first_node_is_the_first_endpoint_or_any),
         WITH_CLUSTER(only_routing_clients_get_leader_updates),
-        WITH_CLUSTER(what_has_a_key_goes_to_its_leader),
+        WITH_CLUSTER(requests_with_a_key_go_to_its_leader),
         WITH_CLUSTER(a_second_connection_is_kept),
         WITH_CLUSTER(a_hint_is_followed_once),
         WITH_CLUSTER(a_node_without_a_leader_is_asked_last),

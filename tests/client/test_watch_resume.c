@@ -646,7 +646,7 @@ static void failure_of_one_part_stops_all(void **state)
     EXPECT("w: " CLOSED " @1:5,2:7\n");
 }
 
-static void without_a_map_it_asks_as_a_whole_again(void **state)
+static void repeats_the_whole_watch_if_the_map_request_fails(void **state)
 {
     uint64_t ms;
 
@@ -797,7 +797,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(parts_report_the_combined_position),
         WITH_FAKE_UV(only_one_part_reports_a_stall),
         WITH_FAKE_UV(failure_of_one_part_stops_all),
-        WITH_FAKE_UV(without_a_map_it_asks_as_a_whole_again),
+        WITH_FAKE_UV(repeats_the_whole_watch_if_the_map_request_fails),
         WITH_FAKE_UV(failed_allocation_at_start_leaks_nothing),
         WITH_FAKE_UV(joint_watch_without_memory_continues_or_reports_failure),
         WITH_FAKE_UV(a_joint_position_without_memory_ends_all_parts),

@@ -137,7 +137,7 @@ static void single_objects_come_zeroed_and_keep_their_bytes_when_they_grow(void 
 }
 
 #ifdef KV_DEBUG_CHECKS
-static void counts_what_is_held(void **state)
+static void counts_allocated_objects_and_bytes(void **state)
 {
     struct kv_mem_held before = kv_mem_held();
     struct kv_mem_held held;
@@ -180,7 +180,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(
             single_objects_come_zeroed_and_keep_their_bytes_when_they_grow),
 #ifdef KV_DEBUG_CHECKS
-        cmocka_unit_test(counts_what_is_held),
+        cmocka_unit_test(counts_allocated_objects_and_bytes),
 #endif
     };
 

@@ -94,7 +94,7 @@ static void says(const struct end *e, const char *words)
     }
 }
 
-static void bytes_may_come_one_by_one(void **state)
+static void handshake_and_data_may_arrive_byte_by_byte(void **state)
 {
     uint8_t got[8];
     size_t have = 0;
@@ -469,7 +469,7 @@ static void sends_the_root_only_to_clients_that_lack_it(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(bytes_may_come_one_by_one),
+        T(handshake_and_data_may_arrive_byte_by_byte),
         T(keeps_data_that_follows_the_handshake),
         T(a_corrupt_byte_fails_the_channel_permanently),
         T(garbage_and_endless_handshakes_are_refused),

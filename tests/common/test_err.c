@@ -51,7 +51,7 @@ static void words_lead_back_to_their_codes(void **state)
     assert_int_equal(kv_err_from_word("", 0), KV_EUNKNOWN);
 }
 
-static void only_certain_errors_say_not_done(void **state)
+static void only_definite_failures_have_the_outcome_not_done(void **state)
 {
     (void)state;
     assert_int_equal(kv_err_outcome(0), KV_OUTCOME_DONE);
@@ -94,7 +94,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_code_has_a_text_a_name_and_lies_in_the_range),
         cmocka_unit_test(words_lead_back_to_their_codes),
-        cmocka_unit_test(only_certain_errors_say_not_done),
+        cmocka_unit_test(only_definite_failures_have_the_outcome_not_done),
         cmocka_unit_test(foreign_codes_are_recognised),
         cmocka_unit_test(storage_errors_are_fatal_and_transient_ones_are_not),
     };

@@ -12,7 +12,7 @@
 #include "common/base/check.h"
 #include "common/base/step_size.h"
 
-static void no_step_takes_more_than_it_may(void **state)
+static void the_cap_limits_each_step_size(void **state)
 {
     (void)state;
     step_size_set(3);
@@ -50,7 +50,7 @@ static void the_environment_sets_the_cap(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(no_step_takes_more_than_it_may),
+        cmocka_unit_test(the_cap_limits_each_step_size),
         cmocka_unit_test(the_environment_sets_the_cap),
     };
 

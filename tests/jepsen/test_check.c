@@ -179,7 +179,7 @@ static void judges_transactions(void **state)
     all_check(examples, KV_ARRAY_COUNT(examples));
 }
 
-static void takes_the_order_from_the_rows(void **state)
+static void orders_operations_by_row_and_ignores_timestamps(void **state)
 {
     static const struct example examples[] = {
         {"register",
@@ -249,7 +249,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(judges_banks),
         cmocka_unit_test(judges_sets_counters_and_ids),
         cmocka_unit_test(judges_transactions),
-        cmocka_unit_test(takes_the_order_from_the_rows),
+        cmocka_unit_test(orders_operations_by_row_and_ignores_timestamps),
         cmocka_unit_test(reads_files_as_tools_save_them),
         cmocka_unit_test(names_a_missing_file),
     };

@@ -174,7 +174,7 @@ static void any_bytes_become_printable_text_inside_one_string(void **state)
     assert_string_equal((const char *)b->data, ",\"t\":\"2026-12-26T09:41:07.003Z\"");
 }
 
-static void only_its_own_names_are_files_of_a_chain(void **state)
+static void recognizes_only_the_file_names_of_its_chain(void **state)
 {
     static const char *const others[] = {
         "",          ".jsonl",   "0.jsonl",       "07.jsonl",
@@ -288,7 +288,7 @@ static void missing_files_are_named(void **state)
     assert_finds(l, "admin-1.jsonl: is missing");
 }
 
-static void seals_find_what_the_hashes_cannot(void **state)
+static void seals_detect_truncated_and_rewritten_chains(void **state)
 {
     struct log *l = *state;
 
@@ -519,13 +519,13 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         TEST(any_bytes_become_printable_text_inside_one_string),
-        TEST(only_its_own_names_are_files_of_a_chain),
+        TEST(recognizes_only_the_file_names_of_its_chain),
         TEST(rejects_truncated_lines),
         TEST(accepts_an_untouched_chain),
         TEST(each_changed_byte_is_found_in_its_line),
         TEST(removed_and_added_lines_are_named),
         TEST(missing_files_are_named),
-        TEST(seals_find_what_the_hashes_cannot),
+        TEST(seals_detect_truncated_and_rewritten_chains),
         TEST(a_line_has_the_form_that_the_header_shows),
         TEST(a_line_that_does_not_fit_keeps_the_head),
         TEST(numbers_are_read_strictly),

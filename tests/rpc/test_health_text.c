@@ -314,7 +314,7 @@ static void a_stop_waits_for_each_replica(void **state)
     assert_int_equal(health.worst, HEALTH_OK);
 }
 
-static void work_in_flight_has_its_commands(void **state)
+static void suggests_commands_for_moves_and_restores(void **state)
 {
     static const struct diag_move moves[] = {
         {.group = 2},
@@ -335,7 +335,7 @@ static void work_in_flight_has_its_commands(void **state)
     "note 0 no fault tolerance: it requires at least 3 replicas and W below the " \
     "replica count"
 
-static void what_may_still_fail_is_counted(void **state)
+static void describes_the_remaining_fault_tolerance(void **state)
 {
     (void)state;
     world_kill(3, 100);
@@ -835,8 +835,8 @@ static const struct CMUnitTest tests[] = {
     CASE(the_advice_depends_on_what_can_still_work),
     CASE(lists_unhealthy_replicas_by_node),
     CASE(a_stop_waits_for_each_replica),
-    CASE(work_in_flight_has_its_commands),
-    CASE(what_may_still_fail_is_counted),
+    CASE(suggests_commands_for_moves_and_restores),
+    CASE(describes_the_remaining_fault_tolerance),
     CASE(names_the_fuller_of_disk_and_quota),
     CASE(a_slow_disk_names_the_groups_that_wait),
     CASE(explains_each_unsuitable_file_system),

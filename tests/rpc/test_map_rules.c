@@ -136,7 +136,7 @@ static const struct {
     {F(LAST.bootstrap_nodes[1]), 29, 30, "a group names a bootstrap replica twice"},
 };
 
-static void each_number_has_its_bounds(void **state)
+static void rejects_each_number_outside_its_bounds(void **state)
 {
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rules); i++) {
@@ -148,7 +148,7 @@ static void each_number_has_its_bounds(void **state)
     }
 }
 
-static void hosts_and_zones_have_their_lengths(void **state)
+static void rejects_hosts_and_zones_of_invalid_length(void **state)
 {
     static const char host[] = "a node's host must be 1 to 254 printable characters";
     struct map_node *n = &m.nodes[2];
@@ -167,7 +167,7 @@ static void hosts_and_zones_have_their_lengths(void **state)
     assert_string_equal(why_not(), host);
 }
 
-static void numbers_of_members_count_from_their_level_on(void **state)
+static void member_numbers_are_validated_from_level_members_on(void **state)
 {
     const struct {
         void *field;
@@ -193,9 +193,9 @@ static void numbers_of_members_count_from_their_level_on(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(each_number_has_its_bounds),
-    cmocka_unit_test(hosts_and_zones_have_their_lengths),
-    cmocka_unit_test(numbers_of_members_count_from_their_level_on),
+    cmocka_unit_test(rejects_each_number_outside_its_bounds),
+    cmocka_unit_test(rejects_hosts_and_zones_of_invalid_length),
+    cmocka_unit_test(member_numbers_are_validated_from_level_members_on),
 };
 
 TEST_MAIN("rpc/map_rules", tests)

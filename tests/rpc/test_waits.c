@@ -64,7 +64,7 @@ static void records_have_the_form_that_the_header_shows(void **state)
     buf_close(&b);
 }
 
-static void names_and_under_have_a_least_and_a_greatest_length(void **state)
+static void limits_the_lengths_of_names_and_held_lock_lists(void **state)
 {
     static const struct {
         uint16_t text, under;
@@ -106,7 +106,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_record_comes_back_and_no_part_of_it_does),
         cmocka_unit_test(records_have_the_form_that_the_header_shows),
-        cmocka_unit_test(names_and_under_have_a_least_and_a_greatest_length),
+        cmocka_unit_test(limits_the_lengths_of_names_and_held_lock_lists),
     };
 
     if (argc > 1) {

@@ -135,7 +135,7 @@ static bool is_fair(const struct rpc_request *q, const struct net_answer *a)
 }
 
 /* The failure hits the node that receives the request or any other node involved. */
-static void each_method_may_meet_a_lack_of_memory_anywhere(void **state)
+static void each_method_survives_each_allocation_failure(void **state)
 {
     uint32_t failures = 0;
     bool failed;
@@ -350,7 +350,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_start_without_memory_says_so_and_can_be_repeated),
         cmocka_unit_test(a_cluster_is_formed_without_memory_at_any_place),
-        cmocka_unit_test(each_method_may_meet_a_lack_of_memory_anywhere),
+        cmocka_unit_test(each_method_survives_each_allocation_failure),
         cmocka_unit_test(a_watch_whose_reply_lacked_memory_is_not_open),
         cmocka_unit_test(first_requests_survive_each_allocation_failure),
         cmocka_unit_test(a_cluster_is_formed_whatever_write_fails),

@@ -610,7 +610,7 @@ static void a_role_change_is_logged_and_notifies_each_module(void **state)
     }
 }
 
-static void a_turn_goes_once_around_from_its_first_group(void **state)
+static void an_iteration_flushes_each_group_once_in_rotating_order(void **state)
 {
     (void)state;
     node_group_touch(self, 9);
@@ -680,7 +680,7 @@ int main(int argc, char **argv)
         T(opening_ends_at_the_first_group_that_fails),
         T(a_replica_leaves_when_idle_and_its_deadlines_with_it),
         T(a_role_change_is_logged_and_notifies_each_module),
-        T(a_turn_goes_once_around_from_its_first_group),
+        T(an_iteration_flushes_each_group_once_in_rotating_order),
         T(groups_tick_when_due_and_requests_expire_every_20_ms),
     };
 

@@ -332,7 +332,7 @@ static void a_txn_that_reads_too_much_changes_nothing(void **state)
 }
 
 /* Uses every node, so that two of them forward. The list fills a whole request. */
-static void filters_take_the_smallest_and_the_greatest(void **state)
+static void filters_accept_the_smallest_and_largest_items(void **state)
 {
     static uint8_t fill[KV_VALUE_BYTES_MAX + KV_BLOOM_ITEMS_MAX];
     static struct kv_bytes items[KV_BLOOM_ITEMS_MAX];
@@ -396,7 +396,7 @@ static void filters_wait_for_their_feature_level(void **state)
 }
 
 static const struct CMUnitTest tests[] = {
-    cmocka_unit_test(filters_take_the_smallest_and_the_greatest),
+    cmocka_unit_test(filters_accept_the_smallest_and_largest_items),
     cmocka_unit_test(filters_wait_for_their_feature_level),
     cmocka_unit_test(a_txn_that_reads_too_much_changes_nothing),
     cmocka_unit_test(without_a_map_each_method_says_what_is_missing),

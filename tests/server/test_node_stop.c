@@ -165,7 +165,7 @@ static uint32_t successor(void)
     return world.handed_to;
 }
 
-static void the_voter_that_is_well_and_has_most_takes_over(void **state)
+static void hands_over_to_the_most_up_to_date_healthy_voter(void **state)
 {
     (void)state;
     assert_int_equal(successor(), 4);
@@ -264,7 +264,7 @@ static void a_node_halts_once_and_is_done_then(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(the_voter_that_is_well_and_has_most_takes_over),
+        T(hands_over_to_the_most_up_to_date_healthy_voter),
         T(a_sick_voter_takes_over_last_or_never),
         T(handover_starts_at_once_and_is_retried_periodically),
         T(a_stop_completes_when_no_handover_or_work_is_left),

@@ -51,7 +51,7 @@ static void away_ms(struct net *net, uint64_t ms, bool rebooted)
     assert_true(net_run_until(net, net_is_ready, NULL, 20000));
 }
 
-static void time_goes_on_while_all_are_away(void **state)
+static void ttls_keep_running_while_all_nodes_are_down(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
 
@@ -92,7 +92,7 @@ static void after_a_reboot_no_key_expires_early(void **state)
 }
 
 /* A note is not written for each entry. */
-static void a_note_is_written_when_it_is_wrong(void **state)
+static void the_time_note_is_not_rewritten_while_it_is_accurate(void **state)
 {
     struct net *net = net_ready(1, 1);
     const struct node *n = net->nodes[1].node;
@@ -282,9 +282,9 @@ static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(time_goes_on_while_all_are_away),
+        cmocka_unit_test(ttls_keep_running_while_all_nodes_are_down),
         cmocka_unit_test(after_a_reboot_no_key_expires_early),
-        cmocka_unit_test(a_note_is_written_when_it_is_wrong),
+        cmocka_unit_test(the_time_note_is_not_rewritten_while_it_is_accurate),
         cmocka_unit_test(a_note_is_retried_after_a_full_disk),
         cmocka_unit_test(another_note_error_halts_the_node),
         cmocka_unit_test(a_stamp_of_any_node_serves_for_each_group),

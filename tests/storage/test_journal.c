@@ -233,7 +233,7 @@ static void no_commit_is_lost_silently(void **state)
 }
 
 /* An outdated edge points at data of a later pass. */
-static void a_later_pass_is_detected(void **state)
+static void detects_data_of_a_later_pass_at_an_outdated_edge(void **state)
 {
     static struct life l;
     enum journal_result end;
@@ -251,7 +251,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_commit_is_lost_silently),
-        cmocka_unit_test(a_later_pass_is_detected),
+        cmocka_unit_test(detects_data_of_a_later_pass_at_an_outdated_edge),
     };
 
     if (argc > 1) {

@@ -47,7 +47,7 @@ static void page_make(void)
 }
 
 /* Each flip would hide a row or invent one. */
-static void every_bit_of_the_list_of_rows_counts(void **state)
+static void detects_each_flipped_bit_in_the_list_of_rows(void **state)
 {
     (void)state;
     page_make();
@@ -63,7 +63,7 @@ static void every_bit_of_the_list_of_rows_counts(void **state)
 }
 
 /* A flipped size is detected, whichever address in the page is checked. */
-static void every_bit_of_a_size_counts(void **state)
+static void detects_each_flipped_bit_in_a_size(void **state)
 {
     (void)state;
     page_make();
@@ -85,8 +85,8 @@ static void every_bit_of_a_size_counts(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_bit_of_the_list_of_rows_counts),
-        cmocka_unit_test(every_bit_of_a_size_counts),
+        cmocka_unit_test(detects_each_flipped_bit_in_the_list_of_rows),
+        cmocka_unit_test(detects_each_flipped_bit_in_a_size),
     };
 
     if (argc > 1) {

@@ -338,7 +338,7 @@ static void a_file_that_is_not_the_snapshot_is_deleted(void **state)
     }
 }
 
-static void the_state_never_goes_back(void **state)
+static void refuses_a_checkpoint_or_snapshot_older_than_the_state(void **state)
 {
     struct fixture *b = *state;
     struct state_meta meta = fixture_fill(b, GROUP, 1, 1);
@@ -396,7 +396,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_start_keeps_the_whole_frames),
         ON_LMDB(a_start_deletes_only_what_has_one_of_our_names),
         ON_LMDB(a_file_that_is_not_the_snapshot_is_deleted),
-        ON_LMDB(the_state_never_goes_back),
+        ON_LMDB(refuses_a_checkpoint_or_snapshot_older_than_the_state),
         ON_LMDB(a_snapshot_is_installed_in_steps),
     };
 

@@ -251,7 +251,7 @@ static void an_identity_of_any_size_is_kept(void **state)
 /* The quota that a commit needs in an empty environment: 32 pages, plus 3 and its own
  * pages for each of a few rows; otherwise 38 for the trees plus three times the
  * rows. */
-static void a_commit_asks_for_what_it_may_dirty(void **state)
+static void a_commit_needs_quota_for_the_pages_that_it_may_dirty(void **state)
 {
     static const struct {
         uint32_t count, bytes;
@@ -302,7 +302,7 @@ int main(int argc, char **argv)
         CASE(the_edge_record_has_the_documented_encoding),
         CASE(heads_are_known_once_they_are_stored),
         CASE(an_identity_of_any_size_is_kept),
-        CASE(a_commit_asks_for_what_it_may_dirty),
+        CASE(a_commit_needs_quota_for_the_pages_that_it_may_dirty),
     };
 
     if (argc > 1) {

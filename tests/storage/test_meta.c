@@ -23,7 +23,7 @@ static void rejects_a_head_whose_indexes_exceed_the_last(void **state)
     }
 }
 
-static void a_frame_holds_what_it_counts(void **state)
+static void rejects_a_frame_with_inconsistent_sizes(void **state)
 {
     static const struct {
         uint32_t offset, bytes; /* After the directory. */
@@ -92,7 +92,7 @@ static int stream_read(size_t frame, size_t at, int change)
     return rc;
 }
 
-static void each_number_of_a_snapshot_counts(void **state)
+static void rejects_a_snapshot_with_any_altered_header_field(void **state)
 {
     static const struct {
         size_t frame, at; /* The body begins at 9. */
@@ -129,8 +129,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rejects_a_head_whose_indexes_exceed_the_last),
-        cmocka_unit_test(a_frame_holds_what_it_counts),
-        cmocka_unit_test(each_number_of_a_snapshot_counts),
+        cmocka_unit_test(rejects_a_frame_with_inconsistent_sizes),
+        cmocka_unit_test(rejects_a_snapshot_with_any_altered_header_field),
     };
 
     if (argc > 1) {

@@ -149,7 +149,7 @@ static void watch(struct fixture *b)
 }
 
 /* A range reads a few rows first, then as many as the remaining bytes likely hold. */
-static void the_store_is_asked_for_what_will_be_needed(void **state)
+static void a_range_sizes_its_reads_by_the_remaining_limits(void **state)
 {
     static const struct {
         uint32_t rows_max;
@@ -382,7 +382,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_search_reads_no_other_row),
         ON_LMDB(a_growing_value_doubles_its_capacity),
         ON_LMDB(rows_in_their_order_fill_the_leaves),
-        ON_LMDB(the_store_is_asked_for_what_will_be_needed),
+        ON_LMDB(a_range_sizes_its_reads_by_the_remaining_limits),
         ON_LMDB(a_read_keeps_no_more_than_a_block),
         ON_LMDB(large_values_are_read_only_as_far_as_needed),
         ON_LMDB(a_state_that_cannot_be_loaded_is_open_only_for_a_snapshot),

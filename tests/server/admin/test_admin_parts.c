@@ -88,7 +88,7 @@ static void fails_with(int status, const char *failed)
     assert_string_equal(lines("[-]"), status == 200 ? "" : failed);
 }
 
-static void each_check_fails_by_itself(void **state)
+static void each_readiness_check_fails_independently(void **state)
 {
     (void)state;
     fails_with(200, "");
@@ -709,7 +709,7 @@ static void a_report_is_whole_or_there_is_none(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(each_check_fails_by_itself),
+        T(each_readiness_check_fails_independently),
         T(certificate_expiry_is_checked_to_the_day),
         T(resharding_leaves_the_node_ready),
         T(missing_auth_and_stuck_moves_are_reported_on_request),

@@ -46,7 +46,7 @@ static json_t *item(const json_t *json, const char *list, size_t i)
     return json_array_get(json_object_get(json, list), i);
 }
 
-static void nothing_known_is_still_json(void **state)
+static void an_empty_report_gives_valid_json(void **state)
 {
     json_t *json = written(&(struct diag_report){0}, &(struct health){0});
 
@@ -337,7 +337,7 @@ static void each_field_has_its_name_and_position(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_known_is_still_json),
+        cmocka_unit_test(an_empty_report_gives_valid_json),
         cmocka_unit_test(texts_come_back_as_they_were),
         cmocka_unit_test(text_that_is_not_utf8_keeps_its_bytes_as_code_points),
         cmocka_unit_test(large_numbers_do_not_become_negative),

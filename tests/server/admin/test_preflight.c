@@ -248,7 +248,7 @@ static void directory_make(void)
     assert_non_null(mkdtemp(directory));
 }
 
-static void a_dir_is_tried_where_it_is_or_will_be(void **state)
+static void probes_the_data_directory_or_its_parent(void **state)
 {
     static const char *const parts[] = {"/log", "/state", "/LOCK"};
     struct preflight p;
@@ -323,7 +323,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(warnings_do_not_prevent_a_start),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
         cmocka_unit_test(prints_one_line_for_each_check),
-        cmocka_unit_test(a_dir_is_tried_where_it_is_or_will_be),
+        cmocka_unit_test(probes_the_data_directory_or_its_parent),
         cmocka_unit_test(the_lock_of_a_node_is_seen),
         cmocka_unit_test(the_slowest_fsync_counts_but_not_the_first),
     };

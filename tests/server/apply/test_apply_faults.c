@@ -284,7 +284,7 @@ static void assert_same_state(const struct outcome *got, const struct outcome *w
     assert_int_equal(got->decisions, want->decisions);
 }
 
-static void a_replica_that_nobody_asks_comes_to_the_same_state(void **state)
+static void the_state_is_the_same_with_and_without_results(void **state)
 {
     (void)state;
     for (uint32_t number = 0; number < COMMANDS; number++) {
@@ -369,7 +369,7 @@ static void a_state_is_opened_whole_or_not_at_all(void **state)
     machine_drop(m);
 }
 
-static void nothing_of_a_state_outlives_the_next_one(void **state)
+static void reloading_discards_everything_cached_from_the_old_state(void **state)
 {
     struct machine *m = machine_full(), *empty = machine_new();
     struct apply *a = &m->apply;
@@ -510,11 +510,11 @@ static void a_repeated_getset_says_that_there_was_a_value(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_replica_that_nobody_asks_comes_to_the_same_state),
+        cmocka_unit_test(the_state_is_the_same_with_and_without_results),
         cmocka_unit_test(no_entry_is_applied_past_a_damaged_row),
         cmocka_unit_test(without_memory_apply_halts_or_reports_the_loss),
         cmocka_unit_test(a_state_is_opened_whole_or_not_at_all),
-        cmocka_unit_test(nothing_of_a_state_outlives_the_next_one),
+        cmocka_unit_test(reloading_discards_everything_cached_from_the_old_state),
         cmocka_unit_test(a_row_of_a_wrong_length_is_rejected),
         cmocka_unit_test(a_ttl_row_with_a_wrong_key_is_rejected),
         cmocka_unit_test(a_repeated_getset_says_that_there_was_a_value),

@@ -202,7 +202,7 @@ static void another_request_under_the_same_number_is_refused(void **state)
     assert_true(value_of_counter(m) == 5);
 }
 
-static void sessions_do_not_know_each_other(void **state)
+static void sequence_numbers_of_different_sessions_are_independent(void **state)
 {
     struct machine *m = *state;
     struct command c = incr(1, 1, 5);
@@ -322,7 +322,7 @@ static void too_many_results_are_refused_before_anything_is_applied(void **state
 
 /* ---- time ---- */
 
-static void what_may_be_forgotten_is_refused(void **state)
+static void refuses_a_new_request_older_than_the_retention(void **state)
 {
     struct machine *m = *state;
     struct command c = incr(1, 1, 1);
@@ -346,7 +346,7 @@ static void sweep(struct machine *m, const char *from)
 }
 
 /* Forgotten is only what is refused from then on: for each stamp, at each time. */
-static void whatever_was_forgotten_is_refused(void **state)
+static void a_retry_is_refused_once_its_receipt_is_swept(void **state)
 {
     struct machine *m = *state;
 
@@ -373,7 +373,7 @@ static void whatever_was_forgotten_is_refused(void **state)
     }
 }
 
-static void a_row_that_was_made_anew_does_not_answer_for_the_one_before(void **state)
+static void a_recreated_session_refuses_requests_of_the_swept_one(void **state)
 {
     struct machine *m = *state;
     struct command old = incr(9, 1, 1);
@@ -401,7 +401,7 @@ static void a_stamp_far_ahead_has_to_wait(void **state)
     assert_int_equal(machine_run(m, &c).code, 0);
 }
 
-static void a_sweep_leaves_what_is_needed_and_what_lies_before(void **state)
+static void a_sweep_keeps_live_receipts_and_those_before_its_start(void **state)
 {
     struct machine *m = *state;
     struct command c = incr(1, 1, 1);
@@ -566,18 +566,18 @@ int main(int argc, char **argv)
         CASE(an_idempotency_key_is_over_before_it_is_swept),
         CASE(results_of_other_requests_stay_until_they_are_acknowledged),
         CASE(another_request_under_the_same_number_is_refused),
-        CASE(sessions_do_not_know_each_other),
+        CASE(sequence_numbers_of_different_sessions_are_independent),
         CASE(a_cas_that_did_not_swap_never_swaps),
         CASE(a_del_that_found_nothing_never_deletes),
         CASE(errors_are_repeated_like_results),
         CASE(below_the_floor_everything_is_refused),
         CASE(a_later_request_with_a_lower_ack_does_not_lower_the_floor),
         CASE(too_many_results_are_refused_before_anything_is_applied),
-        CASE(what_may_be_forgotten_is_refused),
-        CASE(whatever_was_forgotten_is_refused),
-        CASE(a_row_that_was_made_anew_does_not_answer_for_the_one_before),
+        CASE(refuses_a_new_request_older_than_the_retention),
+        CASE(a_retry_is_refused_once_its_receipt_is_swept),
+        CASE(a_recreated_session_refuses_requests_of_the_swept_one),
         CASE(a_stamp_far_ahead_has_to_wait),
-        CASE(a_sweep_leaves_what_is_needed_and_what_lies_before),
+        CASE(a_sweep_keeps_live_receipts_and_those_before_its_start),
         CASE(an_idempotency_key_keeps_its_result_for_its_own_time),
         CASE(receipts_are_in_the_state_and_its_hash),
         cmocka_unit_test(the_key_of_a_row_is_as_the_header_says),

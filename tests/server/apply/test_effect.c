@@ -165,7 +165,7 @@ static void a_splice_stays_within_both_values(void **state)
     arena_close(&arena);
 }
 
-static void a_body_has_so_many_effects_and_no_more(void **state)
+static void limits_the_number_of_effects_in_a_body(void **state)
 {
     struct effect e = {.verb = EFFECT_DEL, .kind = ROW_KV, .key = kv_bytes_str("k")};
     struct buf b;
@@ -187,7 +187,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_patch_makes_the_new_value_of_the_old),
         cmocka_unit_test(a_body_that_is_cut_or_spoilt_is_invalid),
         cmocka_unit_test(a_splice_stays_within_both_values),
-        cmocka_unit_test(a_body_has_so_many_effects_and_no_more),
+        cmocka_unit_test(limits_the_number_of_effects_in_a_body),
     };
 
     if (argc > 1) {

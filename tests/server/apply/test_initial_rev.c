@@ -132,7 +132,7 @@ static struct rpc_request request_of(enum rpc_method method)
     return q;
 }
 
-static void a_new_cluster_gives_no_number_again(void **state)
+static void a_new_cluster_does_not_reuse_revisions(void **state)
 {
     struct rpc_request q = request_of(RPC_KV_PUT);
     struct net *old = cluster(0, LEVEL_NEWEST);
@@ -153,7 +153,7 @@ static void a_new_cluster_gives_no_number_again(void **state)
     net_free(older);
 }
 
-static void positions_from_before_are_refused(void **state)
+static void refuses_positions_from_before_the_bootstrap(void **state)
 {
     struct net *net = cluster(0, LEVEL_NEWEST);
     struct rpc_request get = request_of(RPC_KV_GET);
@@ -213,8 +213,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_wrong_clock_counts_as_the_first_day),
         cmocka_unit_test(a_rescued_group_continues_at_a_higher_revision),
         cmocka_unit_test(a_group_without_revisions_bootstraps_normally),
-        cmocka_unit_test(a_new_cluster_gives_no_number_again),
-        cmocka_unit_test(positions_from_before_are_refused),
+        cmocka_unit_test(a_new_cluster_does_not_reuse_revisions),
+        cmocka_unit_test(refuses_positions_from_before_the_bootstrap),
         cmocka_unit_test(a_numbered_write_from_before_is_not_done_again),
     };
 

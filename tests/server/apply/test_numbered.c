@@ -122,7 +122,7 @@ static int apply_ops(struct machine *m, const struct rpc_txn_op *ops, uint32_t c
     return rc == 0 ? out->code : rc;
 }
 
-static void a_full_list_of_the_longest_prefixes_or_nothing(void **state)
+static void adds_up_to_the_limits_apply_entirely_or_not_at_all(void **state)
 {
     static const char prefix[RPC_TXN_PREFIX_BYTES_MAX + 1] = "{a}";
     const struct rpc_txn_op all = {.verb = RPC_TXN_RANGE,
@@ -161,7 +161,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_repeated_add_answers_the_same_key),
         cmocka_unit_test(an_added_key_may_have_a_ttl),
         cmocka_unit_test(add_needs_its_feature_level),
-        cmocka_unit_test(a_full_list_of_the_longest_prefixes_or_nothing),
+        cmocka_unit_test(adds_up_to_the_limits_apply_entirely_or_not_at_all),
     };
 
     if (argc > 1) {

@@ -268,7 +268,7 @@ static void requests_of_administrators_have_files_of_their_own(void **state)
 
 /* ---- logins and refusals ---- */
 
-static void the_same_line_comes_once_a_minute(void **state)
+static void repeated_events_are_summarized_once_a_minute(void **state)
 {
     struct net *net = *state;
     struct net_client *c;
@@ -831,7 +831,7 @@ REDIS_TESTS_MAIN(AUTH_TEST(each_node_says_what_has_changed_of_a_user),
                  AUTH_TEST(a_change_is_noted_once_over_restarts),
                  AUTH_TEST(resharding_requests_are_logged_with_their_groups),
                  AUTH_TEST(requests_of_administrators_have_files_of_their_own),
-                 AUTH_TEST(the_same_line_comes_once_a_minute),
+                 AUTH_TEST(repeated_events_are_summarized_once_a_minute),
                  AUTH_TEST(a_denial_names_the_key_whose_check_failed),
                  AUTH_TEST(certificates_are_logged_on_both_ports),
                  AUTH_TEST(subscriptions_that_reach_audited_keys_are_logged),

@@ -179,7 +179,7 @@ static void a_change_that_is_replayed_is_written_only_if_it_is_new(void **state)
                         "5,9,audit.lost,lines:1,users:1|");
 }
 
-static void a_file_that_has_its_bytes_gets_no_more(void **state)
+static void starts_a_new_file_at_the_size_limit(void **state)
 {
     struct fixture *d = *state;
     size_t bytes;
@@ -303,7 +303,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WRITER_TEST(each_chain_numbers_its_lines_over_jobs_and_starts),
         WRITER_TEST(a_change_that_is_replayed_is_written_only_if_it_is_new),
-        WRITER_TEST(a_file_that_has_its_bytes_gets_no_more),
+        WRITER_TEST(starts_a_new_file_at_the_size_limit),
         WRITER_TEST(the_oldest_file_goes_when_a_new_one_is_there),
         WRITER_TEST(what_is_torn_is_cut_and_what_is_foreign_stays),
         WRITER_TEST(a_batch_of_any_size_is_written_and_found_again),

@@ -514,7 +514,7 @@ static int http_try(struct net *net, uint32_t address, const char *password)
     return rc;
 }
 
-static void a_minute_begins_with_the_first_wrong_password(void **state)
+static void the_lockout_minute_starts_at_the_first_wrong_password(void **state)
 {
     struct net *net = *state;
     struct net_client *c = connect_tls(net, 1, "root");
@@ -726,7 +726,7 @@ static void a_seal_that_fails_is_tried_again_and_keeps_no_node_up(void **state)
     assert_true(net_run_until(net, has_stopped, NULL, 1700));
 }
 
-static void the_log_says_when_it_is_due_and_holds_a_stop_for_2_s(void **state)
+static void the_audit_log_has_a_deadline_and_delays_a_stop_by_2_s(void **state)
 {
     struct net *net = *state;
     struct node *n = node_of(net);
@@ -805,7 +805,7 @@ REDIS_TESTS_MAIN(
     AUTH_TEST(a_change_reaches_all_nodes_at_once),
     AUTH_TEST(the_table_is_asked_for_each_second_and_sooner_without_an_answer),
     AUTH_ALONE_TEST(auth_setup_without_memory_leaks_nothing),
-    AUTH_ALONE_TEST(the_log_says_when_it_is_due_and_holds_a_stop_for_2_s),
+    AUTH_ALONE_TEST(the_audit_log_has_a_deadline_and_delays_a_stop_by_2_s),
     AUTH_ALONE_TEST(hashes_are_listed_only_when_asked_for),
     AUTH_ALONE_TEST(secrets_and_certificates_expire_on_time),
     AUTH_ALONE_TEST(a_login_expires_with_its_credential),
@@ -813,7 +813,7 @@ REDIS_TESTS_MAIN(
     AUTH_ALONE_TEST(a_full_node_reports_its_reserved_connections),
     OPTIONAL_AUTH_TEST(recent_anonymous_clients_are_listed_up_to_a_limit),
     AUTH_ALONE_TEST(the_batch_limit_includes_the_permissions),
-    AUTH_ALONE_TEST(a_minute_begins_with_the_first_wrong_password),
+    AUTH_ALONE_TEST(the_lockout_minute_starts_at_the_first_wrong_password),
     AUTH_ALONE_TEST(passwords_in_a_queue_get_each_its_own_verdict),
     AUTH_ALONE_TEST(a_login_that_waits_too_long_is_refused),
     AUTH_ALONE_TEST(lines_are_written_every_100_ms_and_tried_again_after_5_s),

@@ -37,7 +37,7 @@ static int answer_of(struct net_client *c)
     return rpc_tail_error(tail, &text);
 }
 
-static void all_with_one_password_wait_for_one_hash(void **state)
+static void concurrent_logins_with_one_password_share_a_hash(void **state)
 {
     struct net *net = *state;
     struct rpc_request hello = hello_of("ann", PASSWORD), put;
@@ -69,7 +69,7 @@ static void all_with_one_password_wait_for_one_hash(void **state)
     assert_int_equal(hashes(net), 1);
 }
 
-static void a_password_that_was_seen_ends_with_its_row(void **state)
+static void a_cached_password_is_dropped_when_its_user_changes(void **state)
 {
     struct net *net = *state;
 
@@ -159,8 +159,8 @@ static void http_accepts_the_same_credentials_as_other_ports(void **state)
     assert_int_equal(auth_http(n, &tls, none, none), 0);
 }
 
-REDIS_TESTS_MAIN(AUTH_TEST(all_with_one_password_wait_for_one_hash),
-                 AUTH_TEST(a_password_that_was_seen_ends_with_its_row),
+REDIS_TESTS_MAIN(AUTH_TEST(concurrent_logins_with_one_password_share_a_hash),
+                 AUTH_TEST(a_cached_password_is_dropped_when_its_user_changes),
                  AUTH_TEST(wrong_passwords_block_their_address_for_a_minute),
                  AUTH_TEST(one_address_fills_no_queue_and_nobody_waits_for_ever),
                  AUTH_TEST(http_accepts_the_same_credentials_as_other_ports))

@@ -145,7 +145,7 @@ static void nodes_of_another_configuration_never_join(void **state)
     net_free(net);
 }
 
-static void the_stored_cluster_counts_not_the_flags(void **state)
+static void the_stored_map_overrides_the_flags(void **state)
 {
     struct net *net = make(3);
 
@@ -368,7 +368,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_directory_lost_while_forming_is_refused_too),
         cmocka_unit_test(a_directory_of_another_node_is_refused_at_start),
         cmocka_unit_test(nodes_of_another_configuration_never_join),
-        cmocka_unit_test(the_stored_cluster_counts_not_the_flags),
+        cmocka_unit_test(the_stored_map_overrides_the_flags),
         cmocka_unit_test(a_crash_at_any_point_of_forming_is_survived),
         cmocka_unit_test(the_founding_id_is_the_same_in_all_versions),
         cmocka_unit_test(the_founding_id_follows_from_the_configuration),

@@ -380,7 +380,7 @@ static void w_waits_until_the_new_disk_votes(void **state)
 }
 
 /* A group that is nowhere near the leader of `meta`: what that knows of it is old. */
-static void a_group_without_a_majority_is_noticed_from_afar(void **state)
+static void replace_detects_quorum_loss_in_a_remote_group(void **state)
 {
     struct net *net = net_ready(5, 8);
     uint32_t leader = net_leader(net, NODE_META_GROUP);
@@ -551,7 +551,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_disk_that_is_back_is_not_replaced),
         cmocka_unit_test(a_disk_that_each_write_needs_is_kept),
         cmocka_unit_test(w_waits_until_the_new_disk_votes),
-        cmocka_unit_test(a_group_without_a_majority_is_noticed_from_afar),
+        cmocka_unit_test(replace_detects_quorum_loss_in_a_remote_group),
         cmocka_unit_test(a_node_with_an_older_map_lets_the_new_disk_in),
         cmocka_unit_test(what_cannot_be_replaced_is_refused),
         cmocka_unit_test(the_level_follows_the_oldest_node),

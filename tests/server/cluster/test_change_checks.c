@@ -304,7 +304,7 @@ static void healing_says_what_it_waits_for(void **state)
         "cluster set-replicas 3\n");
 }
 
-static void a_move_is_called_off_where_it_stands(void **state)
+static void cancel_keeps_the_current_voters_or_says_why_it_cannot(void **state)
 {
     (void)state;
     four_groups();
@@ -343,7 +343,7 @@ static void a_move_is_called_off_where_it_stands(void **state)
            "nodes that are down and try again\n");
 }
 
-static void notes_only_go_forward(void **state)
+static void the_time_of_a_note_only_increases(void **state)
 {
     (void)state;
     four_groups();
@@ -637,7 +637,7 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
            "replaced; see: kvctl help rescue\n");
 }
 
-static void those_that_are_removed_are_read_strictly(void **state)
+static void rejects_invalid_lists_of_nodes_to_remove(void **state)
 {
     static const char *const lists[] = {"x",  ",3", "3,,4",       "3 4",
                                         "3:", "3/", "99999999999"};
@@ -738,7 +738,7 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
         "nodes 1 4; first run kvctl node add, or: kvctl cluster set-replicas 1\n");
 }
 
-static void one_replica_goes_to_one_node(void **state)
+static void a_dry_run_describes_the_move_of_a_single_replica(void **state)
 {
     (void)state;
     (void)leads(NODE_META_GROUP, "1234", "");
@@ -759,8 +759,8 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(groups_with_a_w_by_hand_are_named),
         MEMBERSHIP_TEST(a_list_that_is_full_ends_with_dots),
         MEMBERSHIP_TEST(healing_says_what_it_waits_for),
-        MEMBERSHIP_TEST(a_move_is_called_off_where_it_stands),
-        MEMBERSHIP_TEST(notes_only_go_forward),
+        MEMBERSHIP_TEST(cancel_keeps_the_current_voters_or_says_why_it_cannot),
+        MEMBERSHIP_TEST(the_time_of_a_note_only_increases),
         MEMBERSHIP_TEST(a_new_node_needs_an_address_of_its_own),
         MEMBERSHIP_TEST(adding_a_node_again_tells_its_secret_again),
         MEMBERSHIP_TEST(nodes_and_readers_are_bounded),
@@ -768,9 +768,9 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(an_id_goes_to_another_machine),
         MEMBERSHIP_TEST(groups_without_a_majority_say_who_is_missed),
         MEMBERSHIP_TEST(a_change_is_hopeless_when_meta_has_no_majority),
-        MEMBERSHIP_TEST(those_that_are_removed_are_read_strictly),
+        MEMBERSHIP_TEST(rejects_invalid_lists_of_nodes_to_remove),
         MEMBERSHIP_TEST(nodes_are_removed_if_others_can_take_all),
-        MEMBERSHIP_TEST(one_replica_goes_to_one_node),
+        MEMBERSHIP_TEST(a_dry_run_describes_the_move_of_a_single_replica),
     };
 
     if (argc > 1) {

@@ -193,7 +193,7 @@ static void a_leader_is_believed_after_a_term_that_was_lost(void **state)
 }
 
 /* The node was pointed to the next leader before that one was heard of. */
-static void a_leader_that_was_found_by_asking_is_told(void **state)
+static void clients_learn_of_a_leader_found_through_a_hint(void **state)
 {
     struct net *net = net_ready(5, 1);
     struct node *n = outsider(net);
@@ -251,7 +251,7 @@ int main(int argc, char **argv)
             leader_updates_reach_many_clients_over_several_iterations, setup, teardown),
         cmocka_unit_test(a_leader_is_believed_after_a_term_that_was_lost),
         cmocka_unit_test(a_node_without_a_replica_hears_at_once_who_leads),
-        cmocka_unit_test(a_leader_that_was_found_by_asking_is_told),
+        cmocka_unit_test(clients_learn_of_a_leader_found_through_a_hint),
     };
 
     if (argc > 1) {

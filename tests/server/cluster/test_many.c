@@ -444,7 +444,7 @@ static void after_an_upgrade_a_lost_zone_can_be_removed(void **state)
     net_free(net);
 }
 
-static void a_place_in_meta_is_taken_and_lost(void **state)
+static void a_node_gains_and_loses_a_replica_of_meta(void **state)
 {
     struct net *net = make(20, 20);
 
@@ -797,7 +797,7 @@ static bool has_met_first(struct net *net, void *ctx)
 
 /* The leader of `meta` has not seen node 1 at its new address, so the next map has the
  * old address. */
-static void a_node_that_was_met_stays_where_it_is(void **state)
+static void a_stale_map_does_not_override_a_peers_new_address(void **state)
 {
     struct net *net = move_all(true);
     uint32_t leader;
@@ -882,7 +882,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_cluster_grows_to_twenty),
         cmocka_unit_test(meta_survives_each_zone),
         cmocka_unit_test(after_an_upgrade_a_lost_zone_can_be_removed),
-        cmocka_unit_test(a_place_in_meta_is_taken_and_lost),
+        cmocka_unit_test(a_node_gains_and_loses_a_replica_of_meta),
         cmocka_unit_test(a_map_comes_without_the_leader_of_meta),
         cmocka_unit_test(a_node_without_a_place_starts_alone),
         cmocka_unit_test(unwanted_replicas_vote_after_a_restart),
@@ -891,7 +891,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_machine_that_runs_gives_its_id_away),
         cmocka_unit_test(a_machine_that_never_comes_is_removed),
         cmocka_unit_test(a_cluster_moves_as_a_whole),
-        cmocka_unit_test(a_node_that_was_met_stays_where_it_is),
+        cmocka_unit_test(a_stale_map_does_not_override_a_peers_new_address),
         cmocka_unit_test(a_node_that_was_not_added_is_refused),
         cmocka_unit_test(a_joining_node_survives_restarts_before_its_first_map),
     };

@@ -161,7 +161,7 @@ static void moves_of_meta_and_disk_replacements_cannot_be_canceled(void **state)
     net_free(net);
 }
 
-static void nodes_leave_together_and_it_is_told_before(void **state)
+static void removes_several_nodes_as_the_dry_run_describes(void **state)
 {
     struct net *net = cluster_new(5, 5, 3);
     struct rpc_request q = admin_request(RPC_CLUSTER_REMOVE, 5, 0);
@@ -429,7 +429,7 @@ static void a_group_that_was_left_short_is_counted_and_made_whole(void **state)
     net_free(net);
 }
 
-static void a_reader_learns_all_and_never_votes(void **state)
+static void a_reader_replicates_every_group_and_never_votes(void **state)
 {
     struct net *net = cluster_new(4, 3, 3);
     struct rpc_request q = admin_request(RPC_CLUSTER_ADD, 4, 0);
@@ -476,13 +476,13 @@ int main(int argc, char **argv)
         cmocka_unit_test(two_groups_at_a_time_are_copied_to_a_node),
         cmocka_unit_test(a_stuck_move_says_why_and_is_called_off),
         cmocka_unit_test(moves_of_meta_and_disk_replacements_cannot_be_canceled),
-        cmocka_unit_test(nodes_leave_together_and_it_is_told_before),
+        cmocka_unit_test(removes_several_nodes_as_the_dry_run_describes),
         cmocka_unit_test(a_w_set_by_hand_is_not_guessed),
         cmocka_unit_test(disk_is_gone_unblocks_a_write_quorum_of_all_replicas),
         cmocka_unit_test(a_node_that_each_write_needs_is_removed),
         cmocka_unit_test(lost_disks_are_remembered),
         cmocka_unit_test(a_group_that_was_left_short_is_counted_and_made_whole),
-        cmocka_unit_test(a_reader_learns_all_and_never_votes),
+        cmocka_unit_test(a_reader_replicates_every_group_and_never_votes),
     };
 
     if (argc > 1) {

@@ -116,7 +116,7 @@ static void heal_selects_a_node_only_if_it_alone_is_silent(void **state)
     assert_int_equal(heal_missed(self), 4);
 }
 
-static void a_node_is_away_when_most_miss_it_and_none_needs_it(void **state)
+static void heal_needs_a_majority_report_and_an_unaffected_quorum(void **state)
 {
     (void)state;
     nodes_are(5);
@@ -549,7 +549,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(a_node_that_says_its_secret_is_let_in),
         MEMBERSHIP_TEST(a_node_is_forgotten_when_all_groups_do_without_it),
         MEMBERSHIP_TEST(heal_selects_a_node_only_if_it_alone_is_silent),
-        MEMBERSHIP_TEST(a_node_is_away_when_most_miss_it_and_none_needs_it),
+        MEMBERSHIP_TEST(heal_needs_a_majority_report_and_an_unaffected_quorum),
         MEMBERSHIP_TEST(the_flags_say_where_bootstrap_nodes_are),
         MEMBERSHIP_TEST(a_new_node_takes_the_place_of_one_that_is_gone),
         MEMBERSHIP_TEST(a_replica_is_closed_and_then_dropped),

@@ -386,7 +386,7 @@ static void the_map_is_proposed_again_when_it_may_be_lost(void **state)
            "touched 70\n");
 }
 
-static void meta_waits_for_the_very_map(void **state)
+static void meta_changes_members_only_at_the_current_map_epoch(void **state)
 {
     struct group *g = leads(NODE_META_GROUP, "123", "");
 
@@ -970,7 +970,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(waits_while_a_change_is_in_flight),
         MEMBERSHIP_TEST(a_group_follows_the_map_in_steps),
         MEMBERSHIP_TEST(the_map_is_proposed_again_when_it_may_be_lost),
-        MEMBERSHIP_TEST(meta_waits_for_the_very_map),
+        MEMBERSHIP_TEST(meta_changes_members_only_at_the_current_map_epoch),
         MEMBERSHIP_TEST(only_a_replica_that_has_caught_up_gets_a_vote),
         MEMBERSHIP_TEST(nothing_is_done_before_there_is_a_map_of_members),
         MEMBERSHIP_TEST(a_leader_measures_how_far_the_copy_is),

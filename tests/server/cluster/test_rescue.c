@@ -209,7 +209,7 @@ static void the_next_map_has_no_lost_disk(void **state)
 
 /* The surviving replica replaces a lost one or is added, and its node does not
  * leave. */
-static void a_group_gets_a_place_where_it_goes_on(void **state)
+static void the_map_assigns_a_group_to_its_surviving_replica(void **state)
 {
     const struct store_identity id = {.cluster = 7,
                                       .node = 1,
@@ -359,7 +359,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_plan_is_read_however_it_was_saved),
         cmocka_unit_test(a_line_that_no_plan_has_is_refused),
         cmocka_unit_test(the_next_map_has_no_lost_disk),
-        cmocka_unit_test(a_group_gets_a_place_where_it_goes_on),
+        cmocka_unit_test(the_map_assigns_a_group_to_its_surviving_replica),
         cmocka_unit_test(numbers_and_lists_are_read_up_to_their_limits),
         cmocka_unit_test(
             a_node_that_never_came_is_forgotten_and_a_full_group_makes_room),

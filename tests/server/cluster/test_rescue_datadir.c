@@ -204,7 +204,7 @@ static void each_kind_is_continued(void)
     assert_int_equal(fx.told.next, 30 + RESCUE_STEP + 1);
 }
 
-static void logs_go_on_once_even_on_a_full_disk(void **state)
+static void a_plan_applies_once_even_on_a_full_disk(void **state)
 {
     (void)state;
     plan_has_each_kind();
@@ -362,7 +362,7 @@ static void a_copied_dir_is_told_how_to_start(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        RESCUE_TEST(logs_go_on_once_even_on_a_full_disk),
+        RESCUE_TEST(a_plan_applies_once_even_on_a_full_disk),
         RESCUE_TEST(applying_the_plan_again_completes_it_after_an_io_error),
         RESCUE_TEST(without_memory_no_log_is_touched),
         RESCUE_TEST(a_replica_that_was_given_away_restarts_after_its_log),

@@ -68,7 +68,7 @@ static const char *parse(const char *line)
     return error;
 }
 
-static void each_mistake_has_its_line(void **state)
+static void each_invalid_flag_has_its_error_message(void **state)
 {
     static const char *const rows[][2] = {
         {"", "--id is missing; start with kvd --id 1 --data-dir DIR (kvd --help)"},
@@ -174,7 +174,7 @@ static void flags_choose_the_action_and_the_auth_mode(void **state)
     assert_string_equal(config.node.nodes[0].zone, "z");
 }
 
-static void a_path_may_be_so_long_and_no_longer(void **state)
+static void limits_the_length_of_paths(void **state)
 {
     char line[2 * CONFIG_PATH_BYTES];
 
@@ -241,7 +241,7 @@ static const char *ini(const char *text, size_t len)
 #define FORM \
     " is not \"key = value\"; write for example id = 1, or begin a comment with #"
 
-static void each_mistake_in_a_file_has_its_line(void **state)
+static void each_invalid_line_of_a_file_has_its_error_message(void **state)
 {
     static const char *const rows[][2] = {
         {"\nid = 1\n\n\nid = 2",
@@ -279,12 +279,12 @@ static void each_mistake_in_a_file_has_its_line(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_mistake_has_its_line),
+        cmocka_unit_test(each_invalid_flag_has_its_error_message),
         cmocka_unit_test(flags_choose_the_action_and_the_auth_mode),
-        cmocka_unit_test(a_path_may_be_so_long_and_no_longer),
+        cmocka_unit_test(limits_the_length_of_paths),
         cmocka_unit_test(a_name_that_does_not_resolve_is_the_better_explanation),
         cmocka_unit_test(a_file_has_64_kib_at_most),
-        cmocka_unit_test(each_mistake_in_a_file_has_its_line),
+        cmocka_unit_test(each_invalid_line_of_a_file_has_its_error_message),
     };
 
     if (argc > 1) {

@@ -260,7 +260,7 @@ static void no_key_expires_during_a_hold(void **state)
     assert_true(group_of(f, 1)->last.index > last);
 }
 
-static void a_hold_ends_by_itself_and_the_group_rests_as_long(void **state)
+static void a_hold_times_out_and_blocks_new_holds_for_as_long(void **state)
 {
     struct fixture *f = *state;
     uint64_t ticket = hold(f, 1);
@@ -515,7 +515,7 @@ int main(void)
         TEST(writes_wait_for_the_end_and_keep_their_order),
         TEST(locks_and_reads_do_not_wait),
         TEST(no_key_expires_during_a_hold),
-        TEST(a_hold_ends_by_itself_and_the_group_rests_as_long),
+        TEST(a_hold_times_out_and_blocks_new_holds_for_as_long),
         TEST(a_write_that_waits_has_its_deadline_and_a_bound),
         TEST(a_hold_ends_with_the_leadership),
         TEST(a_hold_waits_for_what_is_in_the_log),

@@ -21,7 +21,7 @@ static uint64_t hold(uint64_t ms)
     return last_reply.rev;
 }
 
-static void each_round_has_its_answer(void **state)
+static void replies_to_each_round_of_the_barrier(void **state)
 {
     struct request *req = round_of(MOMENT_LOOK, 0);
     uint64_t ticket;
@@ -156,7 +156,8 @@ static void a_hold_is_released_when_leadership_changes(void **state)
            "= reads+1 txn_decisions:1");
 }
 
-GROUP_TESTS_MAIN("server/group_barrier", TRACE_TEST(each_round_has_its_answer),
+GROUP_TESTS_MAIN("server/group_barrier",
+                 TRACE_TEST(replies_to_each_round_of_the_barrier),
                  TRACE_TEST(a_hold_ends_in_time_and_the_next_waits_as_long),
                  TRACE_TEST(held_writes_are_limited_in_number_and_time),
                  TRACE_TEST(a_hold_is_answered_when_no_decision_is_left),

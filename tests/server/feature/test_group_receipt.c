@@ -152,7 +152,7 @@ static void a_retry_finds_the_result_in_a_snapshot(void **state)
 }
 
 /* Each write says which ones before it have ended; without a word, all. */
-static void a_retry_finds_the_result_until_its_end_was_said(void **state)
+static void a_retry_finds_the_result_until_it_is_acknowledged(void **state)
 {
     static const struct {
         uint64_t seq, ack;
@@ -200,7 +200,7 @@ static void the_leader_forgets_in_time_and_not_before(void **state)
 }
 
 /* It is in the checkpoint alone, and nobody writes any more. */
-static void what_lay_there_at_the_start_is_forgotten_in_time(void **state)
+static void receipts_loaded_from_a_checkpoint_expire_on_time(void **state)
 {
     struct fake_world *w = fake_world_new(1);
     struct fake_node *f = &w->nodes[1];
@@ -264,8 +264,8 @@ GROUP_TESTS_MAIN("server/group_receipt",
                  CASE(a_retry_at_the_next_leader_finds_the_result),
                  CASE(all_restart_and_a_retry_finds_the_result),
                  cmocka_unit_test(a_retry_finds_the_result_in_a_snapshot),
-                 CASE(a_retry_finds_the_result_until_its_end_was_said),
+                 CASE(a_retry_finds_the_result_until_it_is_acknowledged),
                  CASE(the_leader_forgets_in_time_and_not_before),
-                 cmocka_unit_test(what_lay_there_at_the_start_is_forgotten_in_time),
+                 cmocka_unit_test(receipts_loaded_from_a_checkpoint_expire_on_time),
                  CASE(many_receipts_are_forgotten_in_steps),
                  CASE(without_receipts_there_is_nothing_to_do))

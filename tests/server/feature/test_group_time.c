@@ -89,7 +89,7 @@ static raft_index last_of(struct fake_world *w)
 }
 
 /* Else a replica that started after the last write would not know how old it is. */
-static void an_idle_group_with_such_keys_says_what_time_it_is(void **state)
+static void an_idle_group_with_ttls_logs_its_time(void **state)
 {
     struct fake_world *w = *state;
     raft_index last = last_of(w);
@@ -116,7 +116,7 @@ static void an_idle_group_with_such_keys_says_what_time_it_is(void **state)
 }
 
 /* The last entry may be from last month: clients' stamps come from the other groups. */
-static void a_group_without_such_keys_takes_over_the_nodes_time(void **state)
+static void a_group_without_ttls_adopts_the_nodes_time(void **state)
 {
     struct fake_world *w = *state;
 
@@ -179,6 +179,6 @@ static void catching_up_waits_until_idempotency_keys_have_expired(void **state)
 
 GROUP_TESTS_MAIN("server/group_time", GROUP_TEST(a_clock_that_jumps_moves_no_key),
                  GROUP_TEST(the_next_leader_goes_on_whatever_its_clock_says),
-                 GROUP_TEST(an_idle_group_with_such_keys_says_what_time_it_is),
-                 GROUP_TEST(a_group_without_such_keys_takes_over_the_nodes_time),
+                 GROUP_TEST(an_idle_group_with_ttls_logs_its_time),
+                 GROUP_TEST(a_group_without_ttls_adopts_the_nodes_time),
                  GROUP_TEST(catching_up_waits_until_idempotency_keys_have_expired))

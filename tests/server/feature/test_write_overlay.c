@@ -125,7 +125,7 @@ static void each_row_is_as_its_newest_entry_has_it_until_that_is_applied(void **
     expect_like(&a, &(struct model){0});
 }
 
-static void two_rows_may_get_each_others_values(void **state)
+static void two_rows_can_swap_values_in_one_entry(void **state)
 {
     struct eval_key keys[] = {row_of(0, "one"), row_of(2, "other")};
     struct write_overlay a = {0};
@@ -348,7 +348,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_row_is_as_its_newest_entry_has_it_until_that_is_applied),
-        cmocka_unit_test(two_rows_may_get_each_others_values),
+        cmocka_unit_test(two_rows_can_swap_values_in_one_entry),
         cmocka_unit_test(a_lease_is_added_whole_or_not_at_all),
         cmocka_unit_test(followers_share_an_id_and_texts_go_with_their_lease),
         cmocka_unit_test(a_tail_fills_its_chunks_and_keeps_one_for_what_comes),

@@ -111,7 +111,7 @@ static int failing_get(struct store *s, group_id group, uint8_t kind,
     return rc != 0 ? rc : real->state_get(s, group, kind, key, arena, out);
 }
 
-static void each_way_to_fail_to_apply_stops_as_much_as_it_must(void **state)
+static void each_apply_error_stops_the_node_the_replica_or_the_state(void **state)
 {
     static const struct {
         int code;
@@ -152,7 +152,8 @@ static void each_way_to_fail_to_apply_stops_as_much_as_it_must(void **state)
     }
 }
 
-GROUP_TESTS_MAIN("server/group_deadline",
-                 cmocka_unit_test(wherever_it_waits_a_request_ends_at_its_deadline),
-                 cmocka_unit_test(closing_a_group_completes_every_waiting_request),
-                 cmocka_unit_test(each_way_to_fail_to_apply_stops_as_much_as_it_must))
+GROUP_TESTS_MAIN(
+    "server/group_deadline",
+    cmocka_unit_test(wherever_it_waits_a_request_ends_at_its_deadline),
+    cmocka_unit_test(closing_a_group_completes_every_waiting_request),
+    cmocka_unit_test(each_apply_error_stops_the_node_the_replica_or_the_state))

@@ -161,7 +161,7 @@ static void a_write_from_before_bootstrap_is_refused(void **state)
            "= proposals+1 not_done+2");
 }
 
-static void a_touch_has_its_level_and_its_bound(void **state)
+static void touch_refuses_a_ttl_above_the_limit(void **state)
 {
     (void)state;
     submit(put("a", "1"));
@@ -627,7 +627,7 @@ static void a_leader_that_loses_a_peer_to_hand_over_to_goes_on(void **state)
 GROUP_TESTS_MAIN("server/group_write_errors", TRACE_TEST(apply_errors_are_reported),
                  TRACE_TEST(deduplication_errors_are_reported),
                  TRACE_TEST(a_write_from_before_bootstrap_is_refused),
-                 TRACE_TEST(a_touch_has_its_level_and_its_bound),
+                 TRACE_TEST(touch_refuses_a_ttl_above_the_limit),
                  TRACE_TEST(writes_are_refused_for_load),
                  TRACE_TEST(a_full_disk_refuses_what_has_queued_but_deletes),
                  TRACE_TEST(each_stage_has_its_own_timeout_error),

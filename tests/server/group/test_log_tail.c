@@ -92,7 +92,7 @@ static void dropping_frees_memory_once_it_is_written(void **state)
 }
 
 /* Cutting at the back while a job reads: the job's bytes stay as they are. */
-static void cutting_leaves_a_jobs_bytes_alone(void **state)
+static void truncation_preserves_records_that_a_job_is_writing(void **state)
 {
     struct log_tail t;
     struct kv_bytes job[200];
@@ -230,7 +230,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(holds_what_was_appended),
         cmocka_unit_test(records_larger_than_a_chunk_fit),
         cmocka_unit_test(dropping_frees_memory_once_it_is_written),
-        cmocka_unit_test(cutting_leaves_a_jobs_bytes_alone),
+        cmocka_unit_test(truncation_preserves_records_that_a_job_is_writing),
         cmocka_unit_test(appends_continue_at_the_index_of_a_reset),
         cmocka_unit_test(memory_not_handed_out_yet_is_kept),
         cmocka_unit_test(random_operations_match_a_plain_list),

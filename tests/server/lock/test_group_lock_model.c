@@ -442,7 +442,7 @@ static void party_ask(struct model *m, struct party *p, uint32_t owner)
 
 /* Committing an expiry takes as long as a lease, and leaders change meanwhile. A client
  * is told that it holds the lock only if no newer token has been granted. */
-static void nobody_is_told_that_it_holds_when_another_does(void **state)
+static void no_grant_is_reported_after_a_newer_token_was_issued(void **state)
 {
     struct net *net = net_ready(3, 1);
     struct model m = {.net = net};
@@ -500,7 +500,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_answer_is_that_of_the_model),
-        cmocka_unit_test(nobody_is_told_that_it_holds_when_another_does),
+        cmocka_unit_test(no_grant_is_reported_after_a_newer_token_was_issued),
     };
 
     if (argc > 1) {

@@ -377,7 +377,7 @@ static void an_acquire_that_races_with_expiry_is_retried(void **state)
            "= proposals+1");
 }
 
-static void what_a_deposed_leader_applies_is_asked_again(void **state)
+static void a_deposed_leader_reroutes_waiting_acquires(void **state)
 {
     (void)state;
     use_full_steps();
@@ -731,7 +731,7 @@ GROUP_TESTS_MAIN("server/group_lock_timing",
                  TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
                  TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
                  TRACE_TEST(an_acquire_that_races_with_expiry_is_retried),
-                 TRACE_TEST(what_a_deposed_leader_applies_is_asked_again),
+                 TRACE_TEST(a_deposed_leader_reroutes_waiting_acquires),
                  TRACE_TEST(a_semaphore_reports_its_oldest_token_and_keeps_its_permits),
                  TRACE_TEST(info_waits_for_another_holder),
                  TRACE_TEST(an_unreadable_lock_is_reported),

@@ -264,7 +264,7 @@ static void cut_questions(struct fixture *f, const char *key, uint32_t *home)
     f->net->lose = lose_forwards;
 }
 
-static void a_replica_of_the_locks_group_saves_the_question(void **state)
+static void a_local_replica_of_the_locks_group_validates_a_token(void **state)
 {
     struct fixture *f = *state;
     uint64_t token = acquire(f, "l", "ann");
@@ -278,7 +278,7 @@ static void a_replica_of_the_locks_group_saves_the_question(void **state)
 }
 
 /* A later holder's token stays above the key's fence. */
-static void an_answer_saves_the_next_question(void **state)
+static void a_validated_token_is_cached(void **state)
 {
     struct fixture *f = *state;
     uint64_t first = permit(f, "ann");
@@ -294,7 +294,7 @@ static void an_answer_saves_the_next_question(void **state)
 
 /* The result is stored with the key, so a node can repeat it without knowing the
  * lock. */
-static void a_repeated_write_needs_no_question(void **state)
+static void a_repeated_write_needs_no_token_validation(void **state)
 {
     struct fixture *f = *state;
     uint64_t token = acquire(f, "l", "ann");
@@ -397,9 +397,9 @@ int main(int argc, char **argv)
         CASE(no_fence_shuts_out_a_semaphores_oldest_holder),
         SPREAD(no_fence_shuts_out_a_semaphores_oldest_holder),
         CASE(a_valid_oldest_token_does_not_admit_a_forged_token),
-        CASE(a_replica_of_the_locks_group_saves_the_question),
-        SPREAD(an_answer_saves_the_next_question),
-        SPREAD(a_repeated_write_needs_no_question),
+        CASE(a_local_replica_of_the_locks_group_validates_a_token),
+        SPREAD(a_validated_token_is_cached),
+        SPREAD(a_repeated_write_needs_no_token_validation),
         SPREAD(many_locks_are_asked_about_at_once),
         SPREAD(a_node_ends_while_it_asks_about_a_lock),
     };

@@ -336,7 +336,7 @@ static void group_lists(group_id group, int error, const char *locks)
     buf_close(&b);
 }
 
-static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
+static void waits_are_reported_to_meta_only_at_their_feature_level(void **state)
 {
     (void)state;
     deadlock_notify(self, 0x0203);
@@ -350,7 +350,7 @@ static void meta_is_told_where_the_cluster_knows_of_waits(void **state)
     deadlock_on_notify(self, 3);
 }
 
-static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
+static void a_cycle_seen_in_two_rounds_loses_its_youngest_wait(void **state)
 {
     (void)state;
     for (int has_auth = 0; has_auth <= 1; has_auth++) {
@@ -384,7 +384,7 @@ static void a_ring_that_two_rounds_show_loses_its_youngest_wait(void **state)
     }
 }
 
-static void a_round_forgets_what_those_before_the_last_have_shown(void **state)
+static void a_cycle_must_appear_in_consecutive_rounds(void **state)
 {
     static const char *const lists[] = {"abc", "a", "abc", "a"};
 
@@ -605,9 +605,9 @@ static void the_newest_report_is_renewed_while_somebody_looks(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(meta_is_told_where_the_cluster_knows_of_waits),
-        T(a_ring_that_two_rounds_show_loses_its_youngest_wait),
-        T(a_round_forgets_what_those_before_the_last_have_shown),
+        T(waits_are_reported_to_meta_only_at_their_feature_level),
+        T(a_cycle_seen_in_two_rounds_loses_its_youngest_wait),
+        T(a_cycle_must_appear_in_consecutive_rounds),
         T(a_list_that_does_not_fit_is_left_out_alone),
         T(a_report_has_each_answer_with_its_trip_and_clock),
         T(what_is_no_answer_to_the_question_counts_as_none),

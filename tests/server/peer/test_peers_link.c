@@ -46,7 +46,7 @@ static void dials_back_off(void **state)
                  "14 ms, link 109 dials h1:101\n");
 }
 
-static void each_state_of_a_link_has_its_time(void **state)
+static void each_state_of_a_link_has_a_timeout(void **state)
 {
     (void)state;
     start_formed();
@@ -135,7 +135,7 @@ static void a_node_without_links_also_dials_higher_ids(void **state)
                  "link 102 to 3: HELLO epoch=20 stored formed\n");
 }
 
-static void a_refused_dial_soon_after_a_loss_is_a_death(void **state)
+static void a_refused_redial_means_that_the_peer_has_exited(void **state)
 {
     (void)state;
     fx.config.election_timeout_ms = 5000;
@@ -209,7 +209,7 @@ static void probes_end_when_the_peer_reconnects(void **state)
 
 /* ---- HELLO ---- */
 
-static void a_hello_is_answered_if_there_is_something_to_say(void **state)
+static void a_hello_is_answered_only_when_a_reply_is_needed(void **state)
 {
     enum rpc_auth_state auth;
     uint64_t link;
@@ -484,7 +484,7 @@ static void a_newer_map_is_awaited_and_the_handshake_restarts(void **state)
         "closed_protocol +1\n");
 }
 
-static void a_map_ends_links_to_who_is_gone(void **state)
+static void a_new_map_closes_links_to_removed_and_replaced_nodes(void **state)
 {
     (void)state;
     (void)map_add_node(4);
@@ -712,16 +712,16 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         PEER_TEST(dials_back_off),
-        PEER_TEST(each_state_of_a_link_has_its_time),
+        PEER_TEST(each_state_of_a_link_has_a_timeout),
         PEER_TEST(a_slow_cluster_dials_for_longer),
         PEER_TEST(a_slow_tls_handshake_does_not_end_a_dial),
         PEER_TEST(a_link_that_is_silent_ends),
         PEER_TEST(a_node_without_links_also_dials_higher_ids),
-        PEER_TEST(a_refused_dial_soon_after_a_loss_is_a_death),
+        PEER_TEST(a_refused_redial_means_that_the_peer_has_exited),
         PEER_TEST(a_probe_that_connects_is_repeated),
         PEER_TEST(probes_end_after_an_election_timeout),
         PEER_TEST(probes_end_when_the_peer_reconnects),
-        PEER_TEST(a_hello_is_answered_if_there_is_something_to_say),
+        PEER_TEST(a_hello_is_answered_only_when_a_reply_is_needed),
         PEER_TEST(each_refusal_says_why),
         PEER_TEST(a_second_process_is_refused_while_the_first_is_heard),
         PEER_TEST(an_empty_disk_is_noted_for_a_while),
@@ -729,7 +729,7 @@ int main(int argc, char **argv)
         PEER_TEST(refusals_by_others_are_logged),
         PEER_TEST(a_certificate_names_the_only_sender),
         PEER_TEST(a_newer_map_is_awaited_and_the_handshake_restarts),
-        PEER_TEST(a_map_ends_links_to_who_is_gone),
+        PEER_TEST(a_new_map_closes_links_to_removed_and_replaced_nodes),
         PEER_TEST(broadcasts_the_state_and_queries_one_peer_each_second),
         PEER_TEST(a_state_frame_has_leaders_and_the_auth_mode),
         PEER_TEST(frames_are_counted_in_whatever_pieces),

@@ -343,7 +343,7 @@ static void forward_comes(uint64_t link, uint64_t id, const char *request)
     receive_frame(link, PEER_FORWARD, 0);
 }
 
-static void forwards_are_known_again_within_a_process(void **state)
+static void detects_duplicate_forwards_of_one_process(void **state)
 {
     static const uint64_t ids[] = {100, 100, 37, 37, 36, 163, 100, 101, 227, 164, 163};
 
@@ -407,7 +407,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_fetch_returns_an_entry_only_if_index_and_hash_match),
         PEER_TEST(each_lane_has_its_room_on_a_link),
         PEER_TEST(large_answers_to_reads_give_way),
-        PEER_TEST(forwards_are_known_again_within_a_process),
+        PEER_TEST(detects_duplicate_forwards_of_one_process),
         PEER_TEST(quorum_frames_need_room_and_the_process_that_asked),
     };
 

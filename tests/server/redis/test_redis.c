@@ -39,7 +39,7 @@ static void any_node_answers_any_key_in_the_order_asked(void **state)
     }
 }
 
-static void hello_and_select_count_from_their_place(void **state)
+static void hello_and_select_affect_only_later_pipelined_commands(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -200,7 +200,7 @@ static void writes_beside_large_reads_keep_their_answers(void **state)
     assert_asks(net_connect(net, 2), "get {99}n", "1");
 }
 
-static void answers_that_are_put_together_have_a_bound_together(void **state)
+static void merged_replies_share_a_memory_limit(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -218,7 +218,7 @@ static void answers_that_are_put_together_have_a_bound_together(void **state)
     assert_int_equal(redis->gathered_bytes, 0);
 }
 
-static void input_is_read_on_up_to_its_bound(void **state)
+static void reading_pauses_at_the_input_limit_and_resumes(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -504,7 +504,7 @@ static void cluster_commands_omit_silent_nodes_and_report_isolation(void **state
     assert_has(ask(net, c, "keys *"), "-CLUSTERDOWN");
 }
 
-static void an_old_cluster_says_what_to_run(void **state)
+static void below_level_redis_errors_suggest_the_upgrade(void **state)
 {
     struct net *net =
         net_new(&(struct net_options){.nodes = NODES, .groups = 1, .replicas = 3});
@@ -607,14 +607,14 @@ static void the_manual_lists_the_table(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(any_node_answers_any_key_in_the_order_asked),
-                 REDIS_TEST(hello_and_select_count_from_their_place),
+                 REDIS_TEST(hello_and_select_affect_only_later_pipelined_commands),
                  REDIS_TEST(neighbours_of_one_slot_travel_together),
                  REDIS_TEST(commands_of_one_slot_travel_together_with_others_between),
                  REDIS_TEST(keys_of_many_slots_go_one_by_one),
                  REDIS_TEST(a_pipeline_of_large_answers_waits_for_its_reader),
                  REDIS_TEST(writes_beside_large_reads_keep_their_answers),
-                 REDIS_TEST(answers_that_are_put_together_have_a_bound_together),
-                 REDIS_TEST(input_is_read_on_up_to_its_bound),
+                 REDIS_TEST(merged_replies_share_a_memory_limit),
+                 REDIS_TEST(reading_pauses_at_the_input_limit_and_resumes),
                  REDIS_TEST(what_is_too_large_is_refused_and_the_connection_lives),
                  REDIS_TEST(broken_input_closes_after_the_earlier_replies),
                  REDIS_TEST(a_browser_cannot_send_commands),
@@ -628,7 +628,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(the_front_end_is_created_on_first_use),
                  REDIS_TEST(a_script_without_keys_goes_where_its_first_one_is),
                  REDIS_TEST(once_deduplicates_fence_rejects_and_stale_reads_are_local),
                  REDIS_TEST(cluster_commands_omit_silent_nodes_and_report_isolation),
-                 cmocka_unit_test(an_old_cluster_says_what_to_run),
+                 cmocka_unit_test(below_level_redis_errors_suggest_the_upgrade),
                  cmocka_unit_test(a_full_disk_refuses_what_adds_and_takes_what_deletes),
                  REDIS_TEST(every_command_answers_once),
                  cmocka_unit_test(the_manual_lists_the_table))

@@ -53,7 +53,7 @@ static void command_draw(struct prng *prng, int counters[KEYS], struct buf *comm
     }
 }
 
-static void a_pipeline_in_any_pieces_does_what_one_map_does(void **state)
+static void a_fragmented_pipeline_matches_a_sequential_model(void **state)
 {
     enum {
         COUNT = 250
@@ -160,7 +160,7 @@ static uint64_t commands_of_a_pass(struct net *net)
     return redis_of(net)->commands - before;
 }
 
-static void a_pass_takes_so_many_commands_and_a_turn_so_much_work(void **state)
+static void limits_commands_per_pass_and_work_per_iteration(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -368,10 +368,10 @@ static void cluster_info_counts_nodes_by_their_state(void **state)
 }
 
 REDIS_TESTS_MAIN(
-    REDIS_TEST(a_pipeline_in_any_pieces_does_what_one_map_does),
+    REDIS_TEST(a_fragmented_pipeline_matches_a_sequential_model),
     ALONE_TEST(the_remainder_of_a_batch_is_resubmitted),
     ALONE_TEST(reading_stops_and_goes_on_at_the_bounds_of_input),
-    ALONE_TEST(a_pass_takes_so_many_commands_and_a_turn_so_much_work),
+    ALONE_TEST(limits_commands_per_pass_and_work_per_iteration),
     ALONE_TEST(a_transaction_waits_for_memory_only_when_all_have_too_much),
     ALONE_TEST(without_room_reads_go_again_and_writes_say_that_they_were_done),
     ALONE_TEST(keys_that_find_no_room_say_why),

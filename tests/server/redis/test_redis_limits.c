@@ -375,7 +375,7 @@ static void a_fence_covers_kvd_once_but_no_adjacent_command(void **state)
     assert_string_equal(said + strlen(said) - strlen(" :2"), " :2");
 }
 
-static void what_a_client_has_left_behind_may_wait_for_the_cluster(void **state)
+static void pipelined_commands_complete_after_a_disconnect(void **state)
 {
     struct net *net = *state;
     struct net_client *c = net_connect(net, 1);
@@ -461,7 +461,7 @@ static void a_transaction_has_its_bound_with_what_it_watches(void **state)
     assert_int_equal(redis->in_bytes, 0);
 }
 
-static void a_node_has_so_many_patterns_and_subscriptions(void **state)
+static void limits_patterns_and_subscriptions(void **state)
 {
     static const char full[] =
         "-ERR subscription limit reached: 131072 subscriptions and 64 keyspace "
@@ -520,7 +520,7 @@ static void frames_have_the_bounds_of_commands(void **state)
                 "*1 a *2 a :5");
 }
 
-static void counts_come_whole_behind_a_full_link_and_a_restart(void **state)
+static void subscription_counts_survive_a_full_link_and_a_restart(void **state)
 {
     struct net *net = *state;
     struct net_client *a = net_connect(net, 1), *b = net_connect(net, 2);
@@ -740,13 +740,13 @@ REDIS_TESTS_MAIN(ALONE_TEST(info_has_the_counts_of_the_node),
                  ALONE_TEST(a_session_has_a_limit_of_batches_in_flight),
                  ALONE_TEST(the_rest_of_a_batch_keeps_its_order_and_protocol),
                  ALONE_TEST(a_fence_covers_kvd_once_but_no_adjacent_command),
-                 ALONE_TEST(what_a_client_has_left_behind_may_wait_for_the_cluster),
+                 ALONE_TEST(pipelined_commands_complete_after_a_disconnect),
                  ALONE_TEST(the_cache_keeps_the_newest_scripts),
                  REDIS_TEST(a_script_that_was_fetched_is_cached),
                  ALONE_TEST(a_transaction_has_its_bound_with_what_it_watches),
-                 ALONE_TEST(a_node_has_so_many_patterns_and_subscriptions),
+                 ALONE_TEST(limits_patterns_and_subscriptions),
                  REDIS_TEST(frames_have_the_bounds_of_commands),
-                 REDIS_TEST(counts_come_whole_behind_a_full_link_and_a_restart),
+                 REDIS_TEST(subscription_counts_survive_a_full_link_and_a_restart),
                  ALONE_TEST(memory_is_released_after_large_commands),
                  ALONE_TEST(scans_keep_their_places_and_may_change_their_patterns),
                  ALONE_TEST(randomkey_takes_any_key),

@@ -404,7 +404,7 @@ static void all_that_is_in_flight_ends_with_the_node(void **state)
                  "kv.get [@2 {level quorum}]: KV_ENOLEADER the node has stopped\n");
 }
 
-static void a_node_that_stops_takes_nothing_of_keys(void **state)
+static void a_stopping_node_refuses_requests_for_keys(void **state)
 {
     static const char *const requests[] = {
         "kv.get [@2]",        "kv.txn [nil [[get @2]] nil]",
@@ -541,7 +541,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(each_lack_of_memory_is_named),
         CLIENT_TEST(input_that_cannot_be_kept_is_not_lost_in_silence),
         CLIENT_TEST(all_that_is_in_flight_ends_with_the_node),
-        CLIENT_TEST(a_node_that_stops_takes_nothing_of_keys),
+        CLIENT_TEST(a_stopping_node_refuses_requests_for_keys),
         CLIENT_TEST(tokens_cannot_be_validated_before_bootstrap),
         CLIENT_TEST(a_write_whose_answer_has_no_room_is_unknown),
         CLIENT_TEST(another_node_hears_the_outcome_without_any_memory),

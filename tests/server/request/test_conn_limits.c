@@ -108,7 +108,7 @@ static void garbage_is_warned_of_once_a_minute(void **state)
         "open=0 paused=0 accepted=4 refused=0 protocol=4 slow=0 busy=0 unread=0\n");
 }
 
-static void half_a_message_has_thirty_seconds(void **state)
+static void an_incomplete_message_times_out_after_30_s(void **state)
 {
     struct conns_stats s;
 
@@ -361,7 +361,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(connections_above_the_limit_are_refused),
         CLIENT_TEST(garbage_is_warned_of_once_a_minute),
-        CLIENT_TEST(half_a_message_has_thirty_seconds),
+        CLIENT_TEST(an_incomplete_message_times_out_after_30_s),
         CLIENT_TEST(unread_output_pauses_input),
         CLIENT_TEST(excess_input_while_paused_closes_the_connection),
         CLIENT_TEST(the_slowest_reader_is_closed_when_all_hold_too_much),

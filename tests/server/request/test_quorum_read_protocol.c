@@ -28,7 +28,7 @@ static void tells(uint32_t node, uint64_t id, raft_index applied, raft_index pen
     receive_frame(node == 1 ? 101 : 1, PEER_QUORUM_ANSWER, 0);
 }
 
-static void a_quorum_read_asks_few_and_then_all(void **state)
+static void a_quorum_read_asks_a_quorum_first_and_then_all_replicas(void **state)
 {
     (void)state;
     start_serving();
@@ -164,7 +164,7 @@ static void a_replica_without_a_state_is_not_asked_again_at_once(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        CLIENT_TEST(a_quorum_read_asks_few_and_then_all),
+        CLIENT_TEST(a_quorum_read_asks_a_quorum_first_and_then_all_replicas),
         CLIENT_TEST(a_quorum_read_waits_for_a_pending_write),
         CLIENT_TEST(a_replica_answers_when_it_has_the_goal_or_after_a_while),
         CLIENT_TEST(quorum_reads_in_flight_are_limited),

@@ -248,7 +248,7 @@ static void reads_go_to_the_leader_when_their_replica_is_of_no_use(void **state)
     assert_trace("#4 routed, tries=1\n#3 routed, tries=1\n");
 }
 
-static void only_plain_reads_with_time_to_spare_stay(void **state)
+static void only_plain_reads_with_enough_time_are_served_locally(void **state)
 {
     struct request *r[16];
 
@@ -592,7 +592,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         STUB_TEST(each_group_gets_one_read_index_per_iteration),
         STUB_TEST(reads_go_to_the_leader_when_their_replica_is_of_no_use),
-        STUB_TEST(only_plain_reads_with_time_to_spare_stay),
+        STUB_TEST(only_plain_reads_with_enough_time_are_served_locally),
         STUB_TEST(a_lookup_times_out_before_its_earliest_request),
         STUB_TEST(a_lock_is_never_taken_for_the_one_that_displaced_it),
         STUB_TEST(only_a_view_at_or_above_the_barrier_is_recent),

@@ -268,7 +268,7 @@ static void older_nodes_are_not_asked_for_a_trace(void **state)
 
 /* ---- refusals ---- */
 
-static void who_wants_no_forwarding_is_told_where_to_go(void **state)
+static void forward_false_returns_the_leader_instead_of_forwarding(void **state)
 {
     (void)state;
     start_serving();
@@ -304,7 +304,7 @@ static void who_wants_no_forwarding_is_told_where_to_go(void **state)
         "link 1 to 3: REPLY 12 KV_EBADREQUEST the command batch is malformed\n");
 }
 
-static void without_a_map_each_says_what_it_waits_for(void **state)
+static void without_a_map_errors_say_what_the_node_waits_for(void **state)
 {
     (void)state;
     start_without_map();
@@ -517,8 +517,8 @@ int main(int argc, char **argv)
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
         CLIENT_TEST(a_read_of_any_replica_tries_them_in_turn),
         CLIENT_TEST(older_nodes_are_not_asked_for_a_trace),
-        CLIENT_TEST(who_wants_no_forwarding_is_told_where_to_go),
-        CLIENT_TEST(without_a_map_each_says_what_it_waits_for),
+        CLIENT_TEST(forward_false_returns_the_leader_instead_of_forwarding),
+        CLIENT_TEST(without_a_map_errors_say_what_the_node_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),
         CLIENT_TEST(requests_waiting_for_a_leader_are_limited),
         CLIENT_TEST(errors_name_the_missing_feature_level),

@@ -98,7 +98,7 @@ static void a_write_is_done_in_that_group_only(void **state)
     net_free(net);
 }
 
-static void what_cannot_be_asked_is_told_at_once(void **state)
+static void fails_at_once_for_an_unknown_group_or_a_full_pool(void **state)
 {
     struct net *net = net_ready(3, GROUPS);
     struct heard lost, first, second;
@@ -193,7 +193,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_group_answers_for_itself_at_any_node),
         cmocka_unit_test(a_write_is_done_in_that_group_only),
-        cmocka_unit_test(what_cannot_be_asked_is_told_at_once),
+        cmocka_unit_test(fails_at_once_for_an_unknown_group_or_a_full_pool),
         cmocka_unit_test(silence_ends_at_the_deadline),
         cmocka_unit_test(a_request_sent_from_a_timeout_has_its_own_deadline),
         cmocka_unit_test(a_node_that_ends_tells_whoever_still_waits),

@@ -252,7 +252,7 @@ static void late_and_doubled_entries_do_nothing_twice(void **state)
     expect_bytes(row_of("n").value, "1");
 }
 
-static void a_replica_that_nobody_asks_locks_the_same(void **state)
+static void a_prepare_locks_its_keys_even_without_results(void **state)
 {
     struct command c = command_of(COMMAND_TXN_PREPARE,
                                   &(struct part){.id = {OTHER, 9, 1}, .txn = branch()});
@@ -496,7 +496,7 @@ static void a_fenced_part_locks_nothing(void **state)
 
 /* ---- decisions ---- */
 
-static void all_compares_choose_the_list_and_a_row_names_who_has_work(void **state)
+static void all_comparisons_choose_the_branch_and_its_participants(void **state)
 {
     (void)state;
     for (uint64_t i = 0; i < 16; i++) {
@@ -716,7 +716,7 @@ int main(int argc, char **argv)
                                         teardown),
         cmocka_unit_test_setup_teardown(late_and_doubled_entries_do_nothing_twice,
                                         setup, teardown),
-        cmocka_unit_test_setup_teardown(a_replica_that_nobody_asks_locks_the_same,
+        cmocka_unit_test_setup_teardown(a_prepare_locks_its_keys_even_without_results,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(large_parts_outlive_a_reload, setup, teardown),
         cmocka_unit_test_setup_teardown(a_full_table_refuses_parts_and_is_read_again,
@@ -737,7 +737,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(all_slots_must_be_owned, setup, teardown),
         cmocka_unit_test_setup_teardown(a_fenced_part_locks_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(
-            all_compares_choose_the_list_and_a_row_names_who_has_work, setup, teardown),
+            all_comparisons_choose_the_branch_and_its_participants, setup, teardown),
         cmocka_unit_test_setup_teardown(
             the_largest_decision_names_each_member_that_has_work, setup, teardown),
         cmocka_unit_test_setup_teardown(a_decide_of_another_term_is_void, setup,

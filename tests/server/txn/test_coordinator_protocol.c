@@ -96,7 +96,7 @@ static void all_groups_vote_and_then_get_the_decision(void **state)
         "value one} {found true, rev 33, value two}]}\n");
 }
 
-static void names_of_one_byte_count_like_any(void **state)
+static void validates_one_byte_keys_and_lock_names_like_others(void **state)
 {
     (void)state;
     begin();
@@ -408,7 +408,7 @@ static void a_recovered_decision_goes_to_groups_with_work(void **state)
     assert_trace("");
 }
 
-static void tries_of_older_terms_are_known(void **state)
+static void recognizes_attempts_of_older_terms(void **state)
 {
     (void)state;
     begin();
@@ -594,7 +594,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         CLIENT_TEST(all_groups_vote_and_then_get_the_decision),
-        CLIENT_TEST(names_of_one_byte_count_like_any),
+        CLIENT_TEST(validates_one_byte_keys_and_lock_names_like_others),
         CLIENT_TEST(a_conflict_retries_with_the_locked_group_first),
         CLIENT_TEST(the_prepare_timeout_doubles_up_to_a_limit),
         CLIENT_TEST(a_refusal_aborts_all_participants),
@@ -603,7 +603,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(missing_results_are_reported_as_lost),
         CLIENT_TEST(a_read_validates_and_locks_below_level_16),
         CLIENT_TEST(a_recovered_decision_goes_to_groups_with_work),
-        CLIENT_TEST(tries_of_older_terms_are_known),
+        CLIENT_TEST(recognizes_attempts_of_older_terms),
         CLIENT_TEST(only_a_plain_read_goes_without_an_entry),
         CLIENT_TEST(a_repeated_transaction_drops_its_parts),
         CLIENT_TEST(a_group_that_does_not_count_its_replicas_has_one),

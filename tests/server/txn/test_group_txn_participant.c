@@ -160,7 +160,7 @@ static void no_try_is_void_while_a_decision_is_in_doubt(void **state)
            "= reads+2 txn_decisions:1");
 }
 
-static void a_part_that_stays_asks_until_it_is_void(void **state)
+static void a_prepared_part_polls_the_coordinator_until_it_is_aborted(void **state)
 {
     (void)state;
     submit(prepare(4, 0, "?a1 pb2 els ga."));
@@ -397,7 +397,7 @@ GROUP_TESTS_MAIN("server/group_txn_participant",
                  TRACE_TEST(a_read_of_too_much_is_refused),
                  TRACE_TEST(a_try_is_void_unless_it_is_open_or_decided),
                  TRACE_TEST(no_try_is_void_while_a_decision_is_in_doubt),
-                 TRACE_TEST(a_part_that_stays_asks_until_it_is_void),
+                 TRACE_TEST(a_prepared_part_polls_the_coordinator_until_it_is_aborted),
                  TRACE_TEST(each_part_asks_in_its_own_time),
                  TRACE_TEST(an_uncommitted_end_is_proposed_again),
                  TRACE_TEST(a_part_that_has_waited_asks_sooner),

@@ -331,7 +331,7 @@ static void a_full_disk_takes_ends_and_no_votes(void **state)
     }
 }
 
-static void an_end_passes_full_queues(void **state)
+static void a_decision_bypasses_a_full_wait_queue(void **state)
 {
     struct net_client *c = decided(), *waiters[4];
 
@@ -406,7 +406,7 @@ REDIS_TESTS_MAIN(CROSS_TEST(reads_wait_at_leaders_and_followers),
                  CROSS_TEST(a_newer_holder_finds_what_the_older_one_wrote),
                  CROSS_TEST(a_timeout_names_key_and_decider),
                  CROSS_TEST(a_full_disk_takes_ends_and_no_votes),
-                 CROSS_TEST(an_end_passes_full_queues),
+                 CROSS_TEST(a_decision_bypasses_a_full_wait_queue),
                  CROSS_TEST(readers_do_not_starve_a_writer),
                  CROSS_TEST(a_waiter_for_a_stalled_group_blocks_nobody),
                  CROSS_TEST(waiters_follow_the_next_leader))

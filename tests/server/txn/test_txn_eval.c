@@ -114,7 +114,7 @@ static void evaluation_stops_at_the_first_failure(void **state)
     assert_int_equal(e.writes_count, 0);
 }
 
-static void what_other_groups_have_read_counts(void **state)
+static void result_limits_include_the_reads_of_other_groups(void **state)
 {
     const struct rpc_txn_op range = op_on(RPC_TXN_RANGE, "{a}", "{a}~");
 
@@ -311,8 +311,8 @@ int main(int argc, char **argv)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(evaluation_stops_at_the_first_failure, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(what_other_groups_have_read_counts, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(result_limits_include_the_reads_of_other_groups,
+                                        setup, teardown),
         cmocka_unit_test_setup_teardown(a_range_ends_at_the_limit_of_bytes, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_range_merges_the_state_and_its_own_writes,

@@ -113,7 +113,7 @@ static void decodes_parts_only_up_to_the_size_and_member_limits(void **state)
     }
 }
 
-static void whatever_is_read_is_written_the_same(void **state)
+static void every_decoded_part_encodes_to_the_same_bytes(void **state)
 {
     uint8_t bytes[sizeof written];
     int taken = 0;
@@ -187,7 +187,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_part_has_a_stable_encoding),
         cmocka_unit_test(what_no_encoder_writes_is_refused),
         cmocka_unit_test(decodes_parts_only_up_to_the_size_and_member_limits),
-        cmocka_unit_test(whatever_is_read_is_written_the_same),
+        cmocka_unit_test(every_decoded_part_encodes_to_the_same_bytes),
         cmocka_unit_test(a_vote_reads_as_it_was_written),
         cmocka_unit_test(sums_have_the_limits_of_one_transaction),
     };

@@ -128,7 +128,7 @@ static void silent_sockets_close_unless_tls_is_optional(void **state)
     close(fd);
 }
 
-static void the_newest_is_first_and_ports_take_turns(void **state)
+static void handshakes_run_newest_first_and_alternate_between_ports(void **state)
 {
     struct tls_context *node = made_context((struct tls_source){.dir = "n", .node = 1});
     struct uv_handshakes *all = &edge.e.handshakes;
@@ -379,7 +379,7 @@ int main(int argc, char **argv)
         T(the_end_of_a_handshake_is_acknowledged_at_once),
         T(plain_clients_pass_and_plain_links_only_if_tls_is_optional),
         T(silent_sockets_close_unless_tls_is_optional),
-        T(the_newest_is_first_and_ports_take_turns),
+        T(handshakes_run_newest_first_and_alternate_between_ports),
         T(a_socket_closed_during_its_step_gets_no_event),
         T(a_link_in_its_step_closes_when_the_ca_changes),
         T(the_timeout_counts_only_time_spent_waiting_for_the_client),

@@ -123,7 +123,7 @@ static const char *dialled(void)
     return text;
 }
 
-static void a_port_that_cannot_be_had_is_explained(void **state)
+static void explains_each_failure_to_listen(void **state)
 {
     static const char resolve[] =
         "use a host name that resolves, or an address of this machine";
@@ -464,7 +464,7 @@ static void silent_names_delay_neither_other_names_nor_a_stop(void **state)
     EDGE_UNTIL(&edge, stub.links_open == 2);
 }
 
-static void a_dial_has_its_time_and_no_more(void **state)
+static void a_dial_times_out_exactly_at_its_limit(void **state)
 {
     (void)state;
     for (uint64_t i = 0; i < 2; i++) {
@@ -739,7 +739,7 @@ static void a_stop_closes_sockets_of_each_kind_and_tells_nobody(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(a_port_that_cannot_be_had_is_explained),
+        T(explains_each_failure_to_listen),
         T(rejected_clients_are_counted_and_logged_once_a_minute),
         T(without_descriptors_connections_are_closed_or_wait),
         T(descriptor_exhaustion_is_logged_once_a_minute),
@@ -752,7 +752,7 @@ int main(int argc, char **argv)
         T(each_address_of_a_name_gets_its_turn),
         T(a_slow_lookup_is_used_and_reported),
         T(silent_names_delay_neither_other_names_nor_a_stop),
-        T(a_dial_has_its_time_and_no_more),
+        T(a_dial_times_out_exactly_at_its_limit),
         T(a_dial_without_memory_halts_the_node),
         T(an_id_counts_only_for_its_own_kind),
         T(output_is_bounded_for_each_client_and_for_all),

@@ -77,7 +77,7 @@ static void enter(struct remote *g, struct tls_context *c, uint16_t port)
 
 /* ---- the certificate directory ---- */
 
-static void changed_files_are_read_when_they_have_rested(void **state)
+static void changed_files_are_reloaded_once_they_stop_changing(void **state)
 {
     (void)state;
     sweep_after(UV_TLS_SETTLE_MS);
@@ -494,7 +494,7 @@ static void a_node_without_tls_is_logged_only_if_auth_is_required(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        T(changed_files_are_read_when_they_have_rested),
+        T(changed_files_are_reloaded_once_they_stop_changing),
         T(each_file_of_the_dir_is_watched),
         T(files_that_are_refused_leave_the_old_ones_in_force),
         T(certificate_expiry_is_logged_once_a_day),

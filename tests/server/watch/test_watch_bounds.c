@@ -264,7 +264,7 @@ static void a_node_says_why_it_cannot_serve_a_watch(void **state)
     assert_int_equal(stats().open, 0);
 }
 
-static void who_comes_too_late_is_told_the_oldest_position_that_is_kept(void **state)
+static void a_compacted_position_gets_the_oldest_available_one(void **state)
 {
     struct rpc_request q = watch_of("k", NULL);
     uint8_t token[TOKEN_ONE_BYTES_MAX];
@@ -390,7 +390,7 @@ int main(int argc, char **argv)
         T(keys_of_one_tag_need_one_group),
         T(watches_have_their_share_of_the_memory),
         T(a_node_says_why_it_cannot_serve_a_watch),
-        T(who_comes_too_late_is_told_the_oldest_position_that_is_kept),
+        T(a_compacted_position_gets_the_oldest_available_one),
         T(a_position_that_has_moved_is_told_once_with_the_next_round),
         T(a_watch_that_had_to_wait_is_tried_again_soon),
         T(a_node_that_is_cut_off_ends_its_watches_after_ten_seconds),

@@ -240,7 +240,7 @@ static void an_iteration_scans_at_most_8_mib_of_changes(void **state)
     stats_are(11, 0, 11, 0);
 }
 
-static void what_found_no_room_is_told_whole_at_the_next_look(void **state)
+static void events_without_buffer_space_are_sent_whole_later(void **state)
 {
     (void)state;
     WATCH(1, "a", .ttl = false);
@@ -289,7 +289,7 @@ static void the_end_of_a_slow_watch_waits_for_room_too(void **state)
     stats_are(0, 0, 0, 1);
 }
 
-static void a_snapshot_ends_those_who_would_miss_something(void **state)
+static void a_snapshot_ends_the_watches_that_would_miss_events(void **state)
 {
     (void)state;
     WATCH(1, "", .prefix = true);
@@ -468,9 +468,9 @@ int main(int argc, char **argv)
         T(a_notification_ends_between_entries_when_it_is_large),
         T(values_before_are_left_out_where_they_do_not_fit),
         T(an_iteration_scans_at_most_8_mib_of_changes),
-        T(what_found_no_room_is_told_whole_at_the_next_look),
+        T(events_without_buffer_space_are_sent_whole_later),
         T(the_end_of_a_slow_watch_waits_for_room_too),
-        T(a_snapshot_ends_those_who_would_miss_something),
+        T(a_snapshot_ends_the_watches_that_would_miss_events),
         T(losing_permissions_ends_all_watches_of_a_user),
         T(a_stale_replica_ends_its_watches),
         T(a_position_that_found_no_room_is_told_with_the_next_round),

@@ -351,7 +351,7 @@ static void a_stamp_far_from_now_is_refused(void **state)
     assert_eval(f, "incr a -> ESESSION");
 }
 
-static void a_long_answer_is_not_kept_but_that_it_was_done(void **state)
+static void a_retry_of_a_command_with_a_long_reply_is_not_executed(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -400,7 +400,7 @@ int main(int argc, char **argv)
         EVAL_TEST(the_keys_of_a_body_are_named_as_rows_have_them),
         EVAL_TEST(a_repeat_gets_the_first_answer_and_a_late_copy_none),
         EVAL_TEST(a_stamp_far_from_now_is_refused),
-        EVAL_TEST(a_long_answer_is_not_kept_but_that_it_was_done),
+        EVAL_TEST(a_retry_of_a_command_with_a_long_reply_is_not_executed),
         EVAL_TEST(kvd_once_does_a_command_once_for_a_day),
     };
 

@@ -16,7 +16,7 @@ static void gives(struct fake_eval *f, const char *script, const char *want)
     assert_replies(f, script, want);
 }
 
-static void values_become_answers(void **state)
+static void converts_lua_values_to_replies(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -33,7 +33,7 @@ static void values_become_answers(void **state)
     gives(f, "redis.setresp(3) return {true, false}", "*2 #t #f");
 }
 
-static void answers_become_values(void **state)
+static void converts_replies_to_lua_values(void **state)
 {
     struct fake_eval *f = *state;
 
@@ -532,7 +532,7 @@ static void draw_text(struct prng *prng, const char *const *parts, size_t count,
 }
 
 /* Each match costs `each` more steps, so two trials tell how many there are. */
-static void the_trial_finds_as_many_matches_as_lua(void **state)
+static void the_pattern_meter_counts_as_many_matches_as_lua(void **state)
 {
     static const char *const items[] = {
         "a",    "b",      ".",  "%a",   "%D",     "[ab]",   "[^a]",  "[a-c]",
@@ -667,8 +667,8 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        EVAL_TEST(values_become_answers),
-        EVAL_TEST(answers_become_values),
+        EVAL_TEST(converts_lua_values_to_replies),
+        EVAL_TEST(converts_replies_to_lua_values),
         EVAL_TEST(libraries_work_behind_their_meters),
         EVAL_TEST(a_script_reaches_nothing_outside),
         EVAL_TEST(a_script_gets_no_function_without_its_meter),
@@ -691,7 +691,7 @@ int main(int argc, char **argv)
         EVAL_TEST(time_increases_strictly_and_follows_the_clock),
         EVAL_TEST(a_scan_returns_pages_and_every_key_once),
         EVAL_TEST(a_scan_sees_the_changes_of_its_script),
-        EVAL_TEST(the_trial_finds_as_many_matches_as_lua),
+        EVAL_TEST(the_pattern_meter_counts_as_many_matches_as_lua),
     };
 
     if (argc > 1) {
