@@ -65,13 +65,14 @@ bool apply_attempt_is_record(struct kv_bytes key)
 int apply_attempt_forget(struct apply *a, const struct row *record)
 {
     uint8_t own[ATTEMPT_KEY_BYTES_MAX], room[ATTEMPT_KEY_BYTES_MAX];
-    struct kv_bytes key = kv_bytes(own, record->key.len);
+    struct kv_bytes key = record->key;
     uint16_t slot = (uint16_t)(record->key.data[0] << 8 | record->key.data[1]);
     uint64_t stamp = 0, floor = 0;
     bool existed;
     int rc;
 
-    memcpy(own, record->key.data, key.len); /* The row may be a view into the state. */
+    memcpy(own, key.data, key.len); /* The row may be a view into the state. */
+    key.data = own;
     rc = apply_receipt_floor_get(a, key, &a->scratch, &stamp);
     /* Only a slot's owner writes its floor, which a move could overwrite or miss. */
     if (rc == 0 && !apply_owns(a, slot)) {

@@ -449,7 +449,7 @@ static bool ask_deposed(struct group *g, struct prepared *p, const struct part *
 
 static void part_ask(struct group *g, struct prepared *p)
 {
-    uint8_t member[PART_MEMBER_BYTES], bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
+    uint8_t member[PART_MEMBER_BYTES] = {0}, bytes[PART_HEAD_BYTES + PART_MEMBER_BYTES];
     struct part ask = {.id = p->part.id, .members = kv_bytes(member, sizeof member)};
     struct query *query = kv_mem_zalloc(sizeof *query);
     struct rpc_request q;
