@@ -95,7 +95,7 @@ bool raft_config_keeps(const struct raft *r, raft_index from)
 void raft_config_rollback(struct raft *r, raft_index from)
 {
     KV_ASSERT(raft_config_keeps(r, from) || from > r->configs.now_index);
-    if (from <= r->configs.now_index && !KV_BUG(r->o, B10)) {
+    if (from <= r->configs.now_index) {
         KV_ASSERT(!raft_leads(r)); /* Leaders only append. */
         r->configs.now = r->configs.before;
         r->configs.now_index = r->configs.before_index;
@@ -135,13 +135,11 @@ int raft_config_propose(struct raft *r, const struct raft_config *target)
         return KV_EINVAL;
     }
     /* One change at a time, and none before the no-op is committed. */
-    if (!raft_leads_surely(r) ||
-        (r->configs.now_index > r->commit && !KV_BUG(r->o, B09)) ||
+    if (!raft_leads_surely(r) || r->configs.now_index > r->commit ||
         raft_config_joint(now) || raft_update_entry_room(r) < RAFT_WINDOW_SLACK) {
         return KV_EBUSY;
     }
-    if (!same_quorums(now, target) &&
-        !(KV_BUG(r->o, K35) && raft_quorum_w(target) < raft_quorum_w(now))) {
+    if (!same_quorums(now, target)) {
         next.voters_old_count = now->voters_count;
         next.w_old = now->w;
         memcpy(next.voters_old, now->voters, sizeof next.voters_old);

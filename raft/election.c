@@ -14,9 +14,6 @@ void raft_election_timer_reset(struct raft *r)
     uint64_t shortest = r->o.election_timeout_ms;
 
     r->election_at_ms = r->now_ms + shortest + prng_below(&r->prng, shortest);
-    if (KV_BUG(r->o, B48)) {
-        r->election_at_ms = (uint64_t)(int32_t)r->election_at_ms;
-    }
 }
 
 /* While the leader is known dead, waiting a whole timeout would be a waste. */
@@ -54,9 +51,6 @@ static uint64_t tally_of(const void *ctx, raft_id id)
 /* A majority of each half said yes. */
 static bool tally_wins(const struct raft *r, const struct raft_tally *tally)
 {
-    if (KV_BUG(r->o, B20) || KV_BUG(r->o, B23)) {
-        return tally->count >= r->configs.now.voters_count / 2 + !KV_BUG(r->o, B23);
-    }
     return raft_quorum_majority(&r->configs.now, tally_of, tally) == 1;
 }
 
@@ -70,8 +64,7 @@ static void tally_start(const struct raft *r, struct raft_tally *tally)
 static void tally_add(const struct raft *r, struct raft_tally *tally, raft_id voter)
 {
     if (!raft_quorum_votes(&r->configs.now, voter) ||
-        (raft_quorum_lists(tally->granted, tally->count, voter) &&
-         !KV_BUG(r->o, B20))) {
+        raft_quorum_lists(tally->granted, tally->count, voter)) {
         return;
     }
     KV_ASSERT(tally->count < KV_ARRAY_COUNT(tally->granted));
@@ -142,7 +135,7 @@ void raft_election_vote(struct raft *r, raft_id candidate)
 bool raft_election_up_to_date(const struct raft *r, struct raft_pos last)
 {
     /* §5.4.1: the later term wins; only equal terms are compared by length. */
-    if (last.term != r->log.last.term && !KV_BUG(r->o, B22)) {
+    if (last.term != r->log.last.term) {
         return last.term > r->log.last.term;
     }
     return last.index >= r->log.last.index;
@@ -180,8 +173,7 @@ bool raft_election_may_campaign(const struct raft *r)
         return false;
     }
     votes = votes || raft_election_must_lead(r);
-    return (votes || KV_BUG(r->o, B25)) && !raft_impaired(r) && !r->rollback.on &&
-           (!raft_installing(r) || KV_BUG(r->o, B31));
+    return votes && !raft_impaired(r) && !r->rollback.on && !raft_installing(r);
 }
 
 /* ---- roles ---- */
@@ -197,9 +189,6 @@ static void enter_term(struct raft *r, raft_term term, raft_id vote)
     r->round_seen = 0;
     r->rival_wait_ms = 0;
     r->owed = (struct raft_owed){0};
-    if (KV_BUG(r->o, B45)) {
-        r->incoming.state = RAFT_INCOMING_NONE;
-    }
 }
 
 void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
@@ -212,9 +201,6 @@ void raft_election_follow(struct raft *r, raft_term term, raft_id leader)
     }
     if (term > r->term) {
         enter_term(r, term, 0);
-    } else if (KV_BUG(r->o, B16) && r->role != RAFT_FOLLOWER) {
-        r->vote = 0;
-        r->hard_dirty = true;
     }
     if (r->role != RAFT_FOLLOWER) {
         r->role = RAFT_FOLLOWER;
@@ -248,7 +234,7 @@ static void pre_campaign(struct raft *r)
     if (r->hint) {
         timer_set_soon(r, r->now_ms + r->o.heartbeat_ms + r->trip_ms);
     }
-    if (tally_wins(r, &r->pre_votes) || KV_BUG(r->o, B26)) {
+    if (tally_wins(r, &r->pre_votes)) {
         raft_election_campaign(r, false);
         return;
     }
@@ -281,8 +267,7 @@ void raft_election_tick(struct raft *r)
         raft_election_timer_reset(r); /* Another term would begin at the disk again. */
         return;
     }
-    if (raft_election_may_campaign(r) &&
-        (raft_hard_is_durable(r) || KV_BUG(r->o, VOTER_CAMPAIGNS))) {
+    if (raft_election_may_campaign(r) && raft_hard_is_durable(r)) {
         pre_campaign(r);
         return;
     }

@@ -245,9 +245,6 @@ struct raft_options {
     uint32_t snapshot_chunk_bytes; /* Bytes per snapshot chunk. */
     uint32_t snapshot_flight_max;  /* Chunks not yet answered. */
     struct raft_links links;
-#ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
-#endif
 };
 
 /* What storage found at start. */

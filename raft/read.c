@@ -23,7 +23,7 @@ int raft_read_add(struct raft *r, uint64_t tag, raft_id ask)
         .tag = tag,
         /* Before the no-op is committed the leader does not know what else is: the
          * no-op itself lies behind everything that an earlier leader acknowledged. */
-        .index = KV_BUG(r->o, B03) ? r->commit : KV_MAX(r->commit, r->term_begin),
+        .index = KV_MAX(r->commit, r->term_begin),
     };
     r->read_ask = ask;
     return 0;
@@ -99,8 +99,7 @@ static void answer_confirmed(struct raft *r)
     for (uint32_t i = 0; i < r->reads_waiting_count; i++) {
         const struct raft_read_wait *w = &r->reads_waiting[i];
 
-        if (w->round != 0 &&
-            (w->round <= confirmed || KV_BUG(r->o, B04) || KV_BUG(r->o, K17))) {
+        if (w->round != 0 && w->round <= confirmed) {
             KV_ASSERT(w->index <= r->commit);
             raft_update_read(r, w->tag, w->index, 0);
         } else {
@@ -127,7 +126,7 @@ void raft_read_advance(struct raft *r)
     if (r->reads_waiting_count == 0) {
         return;
     }
-    if (raft_leads_surely(r) || KV_BUG(r->o, B03)) {
+    if (raft_leads_surely(r)) {
         answer_confirmed(r);
     }
     if (is_under_way(r)) {

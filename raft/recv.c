@@ -62,5 +62,5 @@ bool raft_recv_answers_us(struct raft *r, const struct raft_msg *m)
         return false;
     }
     /* Older answers are void. */
-    return (m->term == r->term || KV_BUG(r->o, K01)) && raft_leads(r);
+    return m->term == r->term && raft_leads(r);
 }

@@ -84,9 +84,6 @@ int raft_recv_append_reply(struct raft *r, const struct raft_msg *m)
     }
     if (m->rejected) {
         rejected(r, p, m); /* Moves nothing forward. */
-        if (KV_BUG(r->o, B34)) {
-            (void)raft_progress_ack(p, m->conflict.index, r->round, r->now_ms);
-        }
         return 0;
     }
     (void)raft_progress_ack(p, m->match, r->round, r->now_ms);
@@ -141,8 +138,6 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
         /* Less than it acked: it started anew and has to be asked what it holds. */
         if (promises_nothing(m) ? m->match < p->match || stalled(r, p)
                                 : m->match < p->match && m->round > p->match_round) {
-            raft_progress_probe(p, p->match + 1);
-        } else if (KV_BUG(r->o, K193) && stalled(r, p)) {
             raft_progress_probe(p, p->match + 1);
         } else if (stalled(r, p)) {
             p->check_due = true;

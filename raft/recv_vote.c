@@ -16,12 +16,11 @@ static bool would_grant(const struct raft *r, const struct raft_msg *m)
     /* §5.2: one vote per term; a new term brings a new one. */
     free_vote =
         m->term > r->term || r->vote == m->from || (r->vote == 0 && r->leader == 0);
-    free_vote = free_vote || KV_BUG(r->o, B19);
     if (raft_pos_is_newer(r->floor.last, m->last)) {
         return false;
     }
     return free_vote && !r->impaired && raft_rollback_may_vote(r, m->last) &&
-           (raft_election_up_to_date(r, m->last) || KV_BUG(r->o, K14));
+           raft_election_up_to_date(r, m->last);
 }
 
 int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
@@ -32,19 +31,13 @@ int raft_recv_pre_vote(struct raft *r, const struct raft_msg *m)
     raft_rollback_on_vote_request(r, m);
     raft_transfer_extend(r, m);
     /* Our term and vote do not change, whatever we answer. */
-    granted = m->term >= r->term &&
-              (raft_hard_is_durable(r) || KV_BUG(r->o, VOTER_CAMPAIGNS)) &&
+    granted = m->term >= r->term && raft_hard_is_durable(r) &&
               !raft_election_leased(r) && would_grant(r, m);
-    if (r->impaired || (!granted && r->term_durable != r->term) ||
-        (KV_BUG(r->o, B27) && m->term < r->term)) {
+    if (r->impaired || (!granted && r->term_durable != r->term)) {
         return 0;
     }
     if (granted) {
         raft_election_yield(r, m->from);
-    }
-    if (granted && KV_BUG(r->o, B17)) {
-        r->vote = 0;
-        r->hard_dirty = true;
     }
     reply = raft_update_message(r, RAFT_MSG_PRE_VOTE_REPLY, m->from);
     if (reply != NULL) {
@@ -109,7 +102,7 @@ int raft_recv_vote_reply(struct raft *r, const struct raft_msg *m)
         return 0;
     }
     /* Answers of an older term are void. */
-    if ((m->term == r->term || KV_BUG(r->o, B21)) && m->granted) {
+    if (m->term == r->term && m->granted) {
         raft_election_vote_granted(r, m->from);
     }
     return 0;

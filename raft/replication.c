@@ -96,7 +96,7 @@ void raft_replication_start(struct raft *r)
         /* The group's first entry is its initial configuration, in place of the no-op:
          * a replica that joins later finds all voters in the log. */
         raft_config_append(r, &r->configs.now);
-    } else if (!KV_BUG(r->o, B02)) {
+    } else {
         raft_replication_append(r, RAFT_ENTRY_NOOP, kv_bytes(NULL, 0));
     }
 }
@@ -120,8 +120,7 @@ void raft_replication_append(struct raft *r, enum raft_entry_type type,
         .pos = {.index = r->log.last.index + 1, .term = r->term},
         .type = (uint8_t)type,
         /* Never back along the log. */
-        .time_ms =
-            KV_BUG(r->o, K04) ? r->time_ms : KV_MAX(r->log.last_time_ms, r->time_ms),
+        .time_ms = KV_MAX(r->log.last_time_ms, r->time_ms),
         .payload = payload,
     };
 
@@ -166,18 +165,10 @@ static uint64_t held_by(const void *ctx, raft_id id)
 
     if (id == r->o.id) {
         /* Not before our own disk has it. */
-        return KV_BUG(r->o, K03) || (KV_BUG(r->o, B37) && r->peers_count == 0)
-                   ? r->log.last.index
-                   : r->log.last_durable;
-    }
-    if (KV_BUG(r->o, B13) &&
-        !raft_quorum_lists(r->configs.now.voters, r->configs.now.voters_count, id)) {
         return r->log.last_durable;
     }
     for (uint32_t i = 0; i < r->peers_count; i++) {
-        if (r->peers[i].id == id ||
-            (KV_BUG(r->o, B24) &&
-             !raft_quorum_votes(&r->configs.now, r->peers[i].id))) {
+        if (r->peers[i].id == id) {
             return r->peers[i].amnesiac ? 0 : r->peers[i].match;
         }
     }
@@ -230,7 +221,7 @@ void raft_replication_commit(struct raft *r)
     KV_ASSERT(raft_leads(r));
     KV_ASSERT(agreed <= r->log.last.index);
     /* §5.4.2, Figure 8: only entries of our own term are committed by counting. */
-    if ((agreed >= r->term_begin || KV_BUG(r->o, B01)) && agreed > r->commit) {
+    if (agreed >= r->term_begin && agreed > r->commit) {
         r->commit = agreed;
     }
 }
@@ -280,11 +271,6 @@ static bool send_append(struct raft *r, struct raft_progress *p)
     rc = raft_log_meta(&r->log, p->next - 1, &prev);
     if (rc == 0 && !p->check_due) {
         rc = batch_of(r, p, &count, &bytes);
-    }
-    if (rc == KV_ECOMPACTED && KV_BUG(r->o, B36)) {
-        prev = (struct raft_meta){.pos.index = p->next - 1};
-        count = 0;
-        rc = 0;
     }
     if (rc == KV_ECOMPACTED) {
         raft_progress_snapshot(p, r->now_ms);
@@ -367,7 +353,7 @@ void raft_replication_flush(struct raft *r)
 void raft_replication_round(struct raft *r, bool voters_only, raft_id only)
 {
     KV_ASSERT(raft_leads(r));
-    r->round += !(KV_BUG(r->o, B05) && voters_only); /* Never used twice. */
+    r->round++; /* Never used twice. */
     raft_fresh_round(r);
     for (uint32_t i = 0; i < r->peers_count; i++) {
         struct raft_progress *p = &r->peers[i];
@@ -382,7 +368,7 @@ void raft_replication_round(struct raft *r, bool voters_only, raft_id only)
             return;
         }
         /* No further than what this peer is known to hold: it proves nothing. */
-        m->commit = KV_BUG(r->o, B39) ? r->commit : KV_MIN(p->match, r->commit);
+        m->commit = KV_MIN(p->match, r->commit);
         m->round = r->round;
         m->stamp = p->echo.stamp;
         m->fresh = p->echo.index;
@@ -413,9 +399,6 @@ static bool check_quorum(struct raft *r)
 {
     uint64_t heard_ms = raft_quorum_majority(&r->configs.now, alive_at, r);
 
-    if (KV_BUG(r->o, B29) || KV_BUG(r->o, K17)) {
-        heard_ms = r->now_ms;
-    }
     if (heard_ms + r->o.election_timeout_ms <= r->now_ms) {
         return false;
     }

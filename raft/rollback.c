@@ -13,7 +13,7 @@ enum {
 
 void raft_rollback_begin(struct raft *r)
 {
-    r->rollback = (struct raft_rollback){.on = !KV_BUG(r->o, K56)};
+    r->rollback = (struct raft_rollback){.on = true};
 }
 
 static void id_add(raft_id *ids, uint32_t *count, raft_id id)
@@ -155,7 +155,7 @@ void raft_rollback_settle(struct raft *r)
     }
     /* Leave the rollback state only once term, vote and log are durable. */
     if (d->terms_known && raft_hard_is_durable(r) &&
-        (KV_BUG(r->o, K57) || has_caught_up(r) || has_newest(r))) {
+        (has_caught_up(r) || has_newest(r))) {
         d->on = false;
         return;
     }

@@ -184,7 +184,7 @@ void raft_snapshot_take(struct raft *r, const struct raft_msg *m)
     if (raft_installing(r)) {
         return; /* Asked again by then. */
     }
-    if (raft_snapshot_late(r, s) && !KV_BUG(r->o, B44)) {
+    if (raft_snapshot_late(r, s)) {
         in->state = RAFT_INCOMING_NONE;
         if (r->log.last_durable >= s->last.pos.index) {
             answer(r, s->id, s->bytes, true, false);
@@ -225,7 +225,7 @@ void raft_snapshot_stored(struct raft *r, const struct raft_stored *stored)
     if (in->offset_stored < in->snapshot.bytes) {
         return;
     }
-    if (raft_snapshot_late(r, &in->snapshot) && !KV_BUG(r->o, B44)) {
+    if (raft_snapshot_late(r, &in->snapshot)) {
         in->state = RAFT_INCOMING_NONE; /* The log was faster. */
         return;
     }
@@ -269,14 +269,13 @@ static int move_log(struct raft *r, const struct raft_snapshot *s)
     }
     /* What is committed is the same everywhere, also when ours cannot be read (any
      * more: storage has moved its base already). */
-    if (!KV_BUG(r->o, K10) &&
-        ((rc == 0 && ours.pos.term == s->last.pos.term) || (rc != 0 && committed) ||
-         (rc == KV_ECOMPACTED && is_kept_behind(r, s)))) {
+    if ((rc == 0 && ours.pos.term == s->last.pos.term) || (rc != 0 && committed) ||
+        (rc == KV_ECOMPACTED && is_kept_behind(r, s))) {
         if (rc == 0 && ours.hash != s->last.hash) {
             return KV_ECORRUPT;
         }
         raft_log_compact(&r->log, &s->last);
-        if (r->configs.now_index > s->last.pos.index && !KV_BUG(r->o, B14)) {
+        if (r->configs.now_index > s->last.pos.index) {
             /* In place of a lost state it may be older than both that we know. */
             if (r->configs.before_index <= s->last.pos.index) {
                 r->configs.before = s->config;
@@ -308,10 +307,6 @@ int raft_snapshot_installed(struct raft *r, const struct raft_snapshot *s)
         return rc;
     }
     /* Term and vote stay what they are. */
-    if (KV_BUG(r->o, B15)) {
-        r->vote = 0;
-        r->hard_dirty = true;
-    }
     r->applied = in->snapshot.last.pos.index;
     r->commit = KV_MAX(r->commit, r->applied);
     r->state_lost = false;

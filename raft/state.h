@@ -8,7 +8,6 @@
 #ifndef KV_RAFT_STATE_H
 #define KV_RAFT_STATE_H
 
-#include "common/base/bug.h"
 #include "common/base/prng.h"
 #include "raft/config.h"
 #include "raft/rollback.h"

@@ -1,9 +1,9 @@
 #!/bin/bash
 # scripts/jepsen-bugs.sh - does kvjepsen bite? Runs kvds with planted bugs, prints a table.
 #
-#   jepsen-bugs.sh [BUG...]     those of the list below, or all
+#   jepsen-bugs.sh [BUG...]     those of the list below, by name or alias, or all
 #
-# Each bug of common/base/bug.h has a cell in which kvjepsen has to find invalid what a kvd
+# Each bug of tests/lib/bug_list.h has a cell in which kvjepsen has to find invalid what a kvd
 # with that bug does, within 5 minutes, the time until it starts to judge included. What
 # needs luck is tried with up to TRIES seeds in that time. Exit status 1: one was missed.
 #
@@ -20,36 +20,43 @@ LIMIT_SECONDS=300
 small='--delta-bytes 64K --checkpoint-ms 300 --log-window 64'
 
 # bug cell workload nemesis nodes concurrency small?
-# Not found in 30 s, so without a row: B03 B04 B18 B40 B42 B44 B49 K05 K10 K11 K124.
+# Not found in 30 s, so without a row: READ_BEFORE_FIRST_COMMIT, READ_UNCONFIRMED, VOTE_NOT_STORED,
+# COMMIT_BELOW_APPLIED, HARD_STATE_NOT_SYNCED, LATE_SNAPSHOT_INSTALLED, FORWARD_EXECUTED_TWICE,
+# READ_BEFORE_APPLY, SNAPSHOT_DROPS_LATER_ENTRIES, CHECKPOINT_AHEAD_OF_LOG, UNKNOWN_REPORTED_NOT_APPLIED.
 bugs() {
   cat << 'END'
-B35 leaders-cut-set set partition:leaders 5 200 -
-B36 kill-one-small-set set kill:one 3 24 small
-B37 power-alone-set set power:all 1 8 -
-B38 cut-and-kill-register register partition:leaders,kill:leaders 5 40 -
-B41 kill-all-small-counter counter kill:all 3 24 small
-B46 wipe-set set wipe 5 40 -
-K03 power-all-set set power:all 3 24 -
-K04 clock-and-kill-register register clock:bump,kill:leaders 5 40 -
-K12 power-all-set set power:all 3 24 -
-K14 pause-and-kill-set set pause:minority,kill:leaders 5 40 -
-K15 leaders-cut-append append partition:leaders 5 40 -
-K16 power-all-set set power:all 3 24 -
-K17 leaders-cut-set set partition:leaders 5 200 -
-K50 watch-kill watch kill:leaders 5 40 -
-K51 watch-partition watch partition 5 40 -
-K52 watch-partition watch partition 5 40 -
-K53 watch-pause-small watch pause:minority 5 40 small
-K54 watch-kill-all-small watch kill:all 3 40 small
-K102 partition-txn-groups txn-groups partition 3 24 -
-K105 partition-txn-groups txn-groups partition 3 24 -
-K119 leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
-K121 pause-redis-register redis-register pause:leaders 3 24 -
-K122 kill-redis-counter redis-counter kill:leaders 3 24 -
-K123 leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
+REPLY_IGNORES_ENTRY_TERM leaders-cut-set set partition:leaders 5 200 -
+COMPACTED_TERM_ZERO kill-one-small-set set kill:one 3 24 small
+SINGLE_NODE_SKIPS_FSYNC power-alone-set set power:all 1 8 -
+COMMIT_HINT_TOO_HIGH cut-and-kill-register register partition:leaders,kill:leaders 5 40 -
+CHECKPOINT_NOT_ATOMIC kill-all-small-counter counter kill:all 3 24 small
+EMPTY_DISK_REJOINS wipe-set set wipe 5 40 -
+LEADER_COUNTS_BEFORE_FSYNC power-all-set set power:all 3 24 -
+LOG_TIME_GOES_BACK clock-and-kill-register register clock:bump,kill:leaders 5 40 -
+QUEUED_WRITE_REPORTED_DURABLE power-all-set set power:all 3 24 -
+VOTE_IGNORES_LOG pause-and-kill-set set pause:minority,kill:leaders 5 40 -
+CONFLICTING_ENTRIES_KEPT leaders-cut-append append partition:leaders 5 40 -
+LOG_NOT_SYNCED power-all-set set power:all 3 24 -
+ISOLATED_LEADER_READS leaders-cut-set set partition:leaders 5 200 -
+WATCH_RESUME_SKIPS_REVISION watch-kill watch kill:leaders 5 40 -
+WATCH_POSITION_AHEAD watch-partition watch partition 5 40 -
+WATCH_MATCHES_FIRST_CHANGE watch-partition watch partition 5 40 -
+WATCH_SURVIVES_SNAPSHOT watch-pause-small watch pause:minority 5 40 small
+WATCH_GAP_AFTER_RESTART watch-kill-all-small watch kill:all 3 40 small
+READ_IGNORES_KEY_LOCKS partition-txn-groups txn-groups partition 3 24 -
+TXN_READS_NOT_LOCKED partition-txn-groups txn-groups partition 3 24 -
+REDIS_BATCH_EXECUTED_TWICE leaders-cut-redis-counter redis-counter partition:leaders 5 200 -
+EXEC_IGNORES_WATCH pause-redis-register redis-register pause:leaders 3 24 -
+REDIS_IGNORES_PENDING_BATCH kill-redis-counter redis-counter kill:leaders 3 24 -
+REDIS_EVALUATES_BEFORE_APPLY leaders-killed-redis-counter redis-counter kill:leaders 5 200 -
 LEASE_REPLY_EARLY partition-leased leased partition 3 24 -
 SNAPSHOT_UNCHECKED partition-bank-groups bank-groups partition 3 24 -
 END
+}
+
+# field BUG N: 2 is the bug's alias, and 4 says what is wrong.
+field() {
+  tr -d '\\\n' < tests/lib/bug_list.h | grep -oE "X\($1, *\"[^\"]*\", *\"[^\"]*" | cut -d '"' -f "$2"
 }
 
 # What the checkers said of the run in $out, on one line.
@@ -89,7 +96,7 @@ one() {
   [ $rc -eq 1 ] && verdict=invalid
   what=$([ $rc -eq 1 ] && said)
   printf '| %s | %s | %s | %s, %s, %d nodes | %d s, %d | %s | %s |\n' "$bug" \
-    "$(sed -n "s/^ *X($bug, \"\\([^\"]*\\)\".*/\\1/p" common/base/bug.h)" "$cell" "$3" "$4" "$5" \
+    "$(field "$bug" 4)" "$cell" "$3" "$4" "$5" \
     $((SECONDS - begin)) $try "$verdict" "$what"
   [ $rc -eq 1 ]
 }
@@ -102,7 +109,7 @@ missed=0 found=0
 echo "| bug | what is wrong | cell | what runs | time, runs | verdict | what the checkers said |"
 echo "|---|---|---|---|---|---|---|"
 while read -r bug rest; do
-  [ $# -eq 0 ] || [[ " $* " = *" $bug "* ]] || continue
+  [ $# -eq 0 ] || [[ " $* " = *" $bug "* || " $* " = *" $(field "$bug" 2) "* ]] || continue
   # shellcheck disable=SC2086
   if one "$bug" $rest; then
     found=$((found + 1))

@@ -32,9 +32,8 @@ class Place(NamedTuple):
 
 
 LEXEMES = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])*\'|^[ \t]*#(?:\\\n|[^\n])*', re.S | re.M)
-APART = re.compile(r"\b(KV_ASSERT\w*|_Static_assert|KV_UNREACHABLE|KV_FAILPOINT\w*|KV_BUG|pthread_mutex_(?:init|destroy)"
+APART = re.compile(r"\b(KV_ASSERT\w*|_Static_assert|KV_UNREACHABLE|KV_FAILPOINT\w*|pthread_mutex_(?:init|destroy)"
                    r"|node_log|group_log|uv_env_log|kv_client_log)\s*\(")
-HIDDEN = re.compile(r"^#if(?:def)? [^\n]*KV_(?:MUTANTS|BUG)\b.*?^#(?:else|endif)", re.S | re.M)
 HEAD = re.compile(r"(if|while|for|switch|(?!return\b)\w+(?=\s*\([^;{}]*\)\s*\{))\s*(?=\()")
 LABEL = re.compile(r"(?:else|do)\b|(?:case\b[^:;]*|\w+)\s*:")
 EXPRESSION = re.compile(r"(?:\(void\)\s*)?(?!(?:return|goto|break|continue|sizeof)\b)"
@@ -186,7 +185,7 @@ def places(file: str, text: str) -> Iterator[Place]:
     """Yields every mistake that can be made in a file."""
     code = LEXEMES.sub(blank, text)
     ends = pairs(code)
-    apart = [(m.start(), ends[m.end() - 1]) for m in APART.finditer(code)] + [m.span() for m in HIDDEN.finditer(text)]
+    apart = [(m.start(), ends[m.end() - 1]) for m in APART.finditer(code)]
     for function, void, first, last in functions(code, ends):
         edits = [*edits_of_statements(code, ends, void, first, last), *edits_of_words(code, ends, first, last)]
         starts = [start for start, _, _ in probes(code, ends, first, last)]
@@ -217,9 +216,6 @@ static void f(struct a *a, int n)
         break;
     }
 }
-#ifdef KV_MUTANTS
-static int g(int n) { n = 1; }
-#endif
 static int h(int n)
 {
     if (n == 0) {
@@ -243,12 +239,12 @@ EXPECTED = """9 condition while (!(i <= n) && !a->done) { /* x = 1; */
 11 loop continue;
 9 bound while (i < n && !a->done) { /* x = 1; */
 6 bound int i = n + 0;
-19 condition if (!(n == 0)) {
-20 left out ;
-22 bound return n == 6;
-22 condition return n != 7;
-26 condition return strcmp(s, "i") == 0;
-20 arguments a.b[n] = g(",", n /* , */);
+16 condition if (!(n == 0)) {
+17 left out ;
+19 bound return n == 6;
+19 condition return n != 7;
+23 condition return strcmp(s, "i") == 0;
+17 arguments a.b[n] = g(",", n /* , */);
 probe_reached[106] = 1; int i = n + 1;
 while (probe_reached[109] = 1, i <= n && !a->done) { /* x = 1; */
 probe_reached[111] = 1; break;

@@ -3,9 +3,10 @@
 #
 #   mutants.sh [NAME...]
 #
-# tests/mutants.tsv has one bug per line: name, file, sed expression, test ("T" of make
-# unit T=, or "scenario T"), what is broken; separated by tabs. Each is planted in a copy of the tree; the
-# expression must change the file, the copy must build, and its test must fail. A bug
+# tests/mutants.tsv has one bug per line: name, file, edit, test ("T" of make unit T=, or
+# "scenario T"), what is broken; separated by tabs. The edit is a sed expression or the name
+# of a bug in tests/bugs/. Each is planted in a copy of the tree; the
+# edit must change the file, the copy must build, and its test must fail. A bug
 # that no test notices means that a test is missing.
 #
 # As many copies as there are processors work side by side. All bugs of a test belong to
@@ -53,7 +54,11 @@ run_test() {
 plant() {
   local file=$1 expression=$2 test=$3 built rc
   cp -a "$tree/$file" "$tree.saved"
-  sed -i -E "$expression" "$tree/$file"
+  if [[ $expression =~ ^[A-Z0-9_]+$ ]]; then
+    scripts/plant.py "$file" "$expression" > "$tree/$file"
+  else
+    sed -i -E "$expression" "$tree/$file"
+  fi
   if cmp -s "$tree.saved" "$tree/$file"; then
     echo "the expression changes nothing in $file"
   else

@@ -582,12 +582,7 @@ static void log_job_done(struct disk *d, const struct disk_job *job)
         struct group *g = node_group(d->node, q->w.group);
 
         if (g != NULL && d->node->phase != NODE_HALTED) {
-            const struct disk_write *w = q;
-
-            if (KV_BUG(d->node->config, K12) && d->newest[q->w.group] != NULL) {
-                w = d->newest[q->w.group];
-            }
-            group_on_log_done(g, &w->persisted, q->adds);
+            group_on_log_done(g, &q->persisted, q->adds);
         }
         write_give(d, q);
         q = next;

@@ -1,7 +1,6 @@
 /* server/disk_job.c - executes disk jobs, on the thread of their lane. */
 #include <errno.h>
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "server/disk.h"
 #include "server/audit/audit_write.h"
@@ -83,9 +82,6 @@ static int job_run(struct disk_job *job)
     case DISK_IDENTITY:
         return ops->identity_save(s, &job->u.identity);
     case DISK_CHECKPOINT:
-        if (KV_BUG(*s, B41)) {
-            (void)ops->checkpoint(s, job->group, &job->u.checkpoint.meta, NULL, 0);
-        }
         return ops->checkpoint(s, job->group, &job->u.checkpoint.meta,
                                job->u.checkpoint.rows, job->u.checkpoint.rows_count);
     case DISK_SNAPSHOT_MAKE:

@@ -260,9 +260,6 @@ static int kvd_store_open(struct kvd *k)
         .groups_max = KV_GROUPS_MAX,
         .network_disk = k->config.network_disk,
         .incarnation_seed = k->env.env.ops->random(&k->env.env),
-#ifdef KV_MUTANTS
-        .bug = k->config.node.bug,
-#endif
     };
     char text[4 * CONFIG_ERROR_BYTES] = "cannot be opened"; /* Has the path in it. */
     char *rest = text;
@@ -799,32 +796,6 @@ static bool streams_hold(void)
     return fd >= 0 && close(fd) == 0;
 }
 
-/* ---- planted bugs, in MODE=mutants ---- */
-
-#ifdef KV_MUTANTS
-/* Switches on the bug that the environment variable KVD_BUG names ("B04"; see
- * common/base/bug.h), so that a harness can show that it finds it. -1, or an exit
- * status. */
-static int bug_begin(struct config *c)
-{
-#define BUG_NAME(name, what, seen) #name,
-    static const char *const names[] = {"", KV_BUG_MAP(BUG_NAME)};
-#undef BUG_NAME
-    const char *wanted = getenv("KVD_BUG");
-
-    for (uint32_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
-        if (strcmp(wanted == NULL ? "" : wanted, names[i]) == 0) {
-            c->node.bug = i;
-            return -1;
-        }
-    }
-    complain("KVD_BUG: unknown bug; see common/base/bug.h");
-    return EXIT_USAGE;
-}
-#else
-#define bug_begin(c) (-1)
-#endif
-
 int main(int argc, char **argv)
 {
     char error[CONFIG_ERROR_BYTES];
@@ -857,8 +828,7 @@ int main(int argc, char **argv)
         status = 0;
     } else {
         memory_fit(&k->config);
-        status = bug_begin(&k->config);
-        status = status >= 0 ? status : kvd_main(k, action);
+        status = kvd_main(k, action);
     }
     kv_mem_free(k);
     return status;

@@ -11,7 +11,6 @@
 #define KV_SERVER_NODE_H
 
 #include "common/base/arena.h"
-#include "common/base/bug.h"
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/user.h"
@@ -102,9 +101,6 @@ struct node_config {
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
                            * not as server/apply/initial_rev.h says. */
     uint64_t first_rev;   /* Groups that it founds begin there at least; 0. */
-#ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
-#endif
     uint32_t requests_max;      /* Under way on this node; more get BUSY; 65536. */
     uint32_t waiting_max;       /* For a leader, per group; more get BUSY; 8192. */
     struct group_limits limits; /* Of each group. */

@@ -83,8 +83,7 @@ raft_id node_replica_on(const struct node *n, group_id group, uint32_t node)
 
         return m == NULL ? 0 : m->meta;
     }
-    if (group == NODE_META_GROUP && node == n->config.id && bootstrap_replica(n) != 0 &&
-        !KV_BUG(n->config, K93)) {
+    if (group == NODE_META_GROUP && node == n->config.id && bootstrap_replica(n) != 0) {
         return bootstrap_replica(n);
     }
     if (group == NODE_META_GROUP) {
@@ -152,7 +151,7 @@ static void config_of_meta(const struct node *n, struct raft_config *out)
 static void config_of_map_group(const struct node *n, const struct map_group *g,
                                 struct raft_config *out)
 {
-    bool mapped = n->map.level >= LEVEL_MEMBERS && !KV_BUG(n->config, K81);
+    bool mapped = n->map.level >= LEVEL_MEMBERS;
     uint32_t count = mapped ? g->bootstrap_nodes_count : g->replicas_count;
 
     *out = (struct raft_config){.w = g->w};

@@ -74,7 +74,6 @@ struct disklog {
     pthread_mutex_t writer; /* Held during each write operation. Guards the next two. */
     struct log_plan plan;
     struct log_reader own;
-    bool is_synced; /* False only in a mutant. */
     bool is_open;
     /* For disklog_is_old(), entries in LMDB count as written at this journal place. */
     _Atomic uint64_t rows_place;

@@ -384,7 +384,7 @@ static int parts_open(struct disklog *l, const struct disklog_options *o, int lo
 {
     int rc;
 
-    *l = (struct disklog){.is_synced = true, .ballast = o->ballast};
+    *l = (struct disklog){.ballast = o->ballast};
     rc = log_index_open(&l->index, o->groups_max);
     if (rc != 0) {
         return rc;

@@ -193,8 +193,7 @@ static int journal_commit(struct disklog *l, const struct frame *f, bool is_urge
     int rc = disklog_reserve(l, journal_commit_bytes(f->bytes), is_urgent);
 
     if (rc == 0) {
-        rc = journal_file_append(&l->journal, l->plan.out, f->bytes, f->number,
-                                 l->is_synced, &place);
+        rc = journal_file_append(&l->journal, l->plan.out, f->bytes, f->number, &place);
         if (rc != 0) {
             atomic_store(&l->is_broken, true);
         }

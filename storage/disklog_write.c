@@ -1,6 +1,5 @@
 /* storage/disklog_write.c - writing the log: entries, term, vote and base of all
  * groups. */
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "storage/disklog_plan.h"
 #include "storage/failpoint.h"
@@ -251,7 +250,6 @@ int disklog_write(struct store *s, const struct log_write *writes, size_t count)
     int rc;
 
     pthread_mutex_lock(&l->writer);
-    l->is_synced = !KV_BUG(*s, K16);
     rc = writes_apply(l, writes, count);
     if (rc == 0) {
         rc = log_plan_commit(l, kv_bytes(NULL, 0), is_urgent(writes, count));

@@ -89,10 +89,10 @@ void journal_disk_free(uint8_t *memory, uint64_t bytes)
 /* ---- I/O ---- */
 
 int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
-                     uint64_t bytes, bool is_synced)
+                     uint64_t bytes)
 {
     while (bytes > 0) {
-        bool is_direct = d->direct_fd >= 0 && is_synced;
+        bool is_direct = d->direct_fd >= 0;
         uint64_t at = place % d->bytes;
         uint64_t len = KV_MIN(bytes, d->bytes - at);
         int rc = file_write(is_direct ? d->direct_fd : d->fd, in, len, at);
@@ -108,7 +108,7 @@ int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
             return KV_EIO;
         }
     }
-    return d->direct_fd < 0 && is_synced && fdatasync(d->fd) != 0 ? KV_EIO : 0;
+    return d->direct_fd < 0 && fdatasync(d->fd) != 0 ? KV_EIO : 0;
 }
 
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,

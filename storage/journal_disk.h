@@ -32,9 +32,9 @@ uint8_t *journal_disk_alloc(uint64_t bytes);
 void journal_disk_free(uint8_t *memory, uint64_t bytes);
 
 /* Durably writes whole blocks from such memory, wrapping at the end of the file.
- * `is_synced` is false only in mutants. Returns 0 or KV_EIO. */
+ * Returns 0 or KV_EIO. */
 KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
-                                   const uint8_t *in, uint64_t bytes, bool is_synced);
+                                   const uint8_t *in, uint64_t bytes);
 
 /* Unreadable bytes are returned as zeros, which never form a valid sector. */
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,

@@ -74,7 +74,7 @@ static int format_ahead(struct journal_file *r, uint64_t end)
         rc = r->blanks == NULL ? KV_ENOMEM : KV_FAILPOINT(log_grow) != 0 ? KV_EIO : 0;
         if (rc == 0) {
             journal_format(r->blanks, &r->form, r->formatted_end, bytes);
-            rc = journal_disk_put(&r->disk, r->formatted_end, r->blanks, bytes, true);
+            rc = journal_disk_put(&r->disk, r->formatted_end, r->blanks, bytes);
         }
         r->formatted_end += rc == 0 ? bytes : 0;
         (void)KV_FAILPOINT(log_grown);
@@ -309,7 +309,7 @@ int journal_file_replay_end(struct journal_file *r, uint64_t newest)
         uint8_t *sectors = newest_at(r, at, &bytes);
 
         journal_disk_get(&r->disk, at, sectors, bytes);
-        rc = journal_disk_put(&r->disk, at, sectors, bytes, true);
+        rc = journal_disk_put(&r->disk, at, sectors, bytes);
         at += bytes;
     }
     if (rc == 0 && fdatasync(r->disk.fd) != 0) {
@@ -345,7 +345,7 @@ static void newest_evict(struct journal_file *r, uint64_t end)
 }
 
 int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
-                        uint64_t number, bool is_synced, uint64_t *out_place)
+                        uint64_t number, uint64_t *out_place)
 {
     const struct journal_commit c = {/* Only the writer changes r->end. */
                                      .place = r->end.place,
@@ -365,7 +365,7 @@ int journal_file_append(struct journal_file *r, const uint8_t *in, size_t bytes,
         len = span_bytes - at;
         sectors = newest_at(r, c.place + at, &len);
         journal_pack(sectors, &r->form, &c, at, len);
-        rc = journal_disk_put(&r->disk, c.place + at, sectors, len, is_synced);
+        rc = journal_disk_put(&r->disk, c.place + at, sectors, len);
     }
     if (rc == 0) {
         journal_file_advance(r, c.place + span_bytes, number + 1);

@@ -95,9 +95,9 @@ KV_MUST_CHECK int journal_file_replay_end(struct journal_file *r, uint64_t newes
 uint64_t journal_file_available(struct journal_file *r);
 
 /* Durably writes commit `number`, which must fit, and returns its place in *out_place.
- * `is_synced` is false only in mutants. KV_ENOMEM and KV_EIO are fatal. */
+ * KV_ENOMEM and KV_EIO are fatal. */
 KV_MUST_CHECK int journal_file_append(struct journal_file *r, const uint8_t *in,
-                                      size_t bytes, uint64_t number, bool is_synced,
+                                      size_t bytes, uint64_t number,
                                       uint64_t *out_place);
 
 /* ---- reading and freeing ---- */

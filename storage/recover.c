@@ -1,7 +1,6 @@
 /* storage/recover.c - log and state must tell one story. */
 #include "storage/recover.h"
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "storage/failpoint.h"
 
@@ -50,7 +49,7 @@ int recover_group(struct store *s, group_id group, const char **out_reason)
     if (rc != 0 && (rc != KV_EDAMAGED || state.applied.pos.index == 0)) {
         return rc; /* Else a snapshot replaces its rows: its position is whole. */
     }
-    if (state.mark && !KV_BUG(*s, B43)) {
+    if (state.mark) {
         return reset_finish(s, group, &state.applied);
     }
     if (state.applied.pos.index > log.last.pos.index) {

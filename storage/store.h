@@ -382,9 +382,6 @@ struct store_ops {
 /* First member of every implementation. */
 struct store {
     const struct store_ops *ops;
-#ifdef KV_MUTANTS
-    uint32_t bug; /* Planted: enum kv_bug in common/base/bug.h; 0: none. */
-#endif
 };
 
 /* ---- opening the LMDB store ---- */
@@ -401,9 +398,6 @@ struct store_options {
     uint32_t groups_max;    /* Groups have ids below it. */
     bool network_disk;      /* A new directory may be on a network file system. */
     uint64_t incarnation_seed; /* Random bits for a new directory's incarnation. */
-#ifdef KV_MUTANTS
-    uint32_t bug; /* Of the store; struct store. */
-#endif
 };
 
 /* Opens or makes a data directory, takes its lock, counts the boot, and finishes what a

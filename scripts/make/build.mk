@@ -5,7 +5,7 @@
 obj  = $(patsubst %.c,$(O)/%.o,$(1))
 pic  = $(patsubst %.c,$(O)/pic/%.o,$(1))
 
-BASE_SRC    := $(wildcard common/base/*.c)
+BASE_SRC    := $(wildcard common/base/*.c) $(if $(filter mutants,$(MODE)),tests/lib/bug.c)
 UTIL_SRC    := $(wildcard common/util/*.c)
 IO_SRC      := $(wildcard common/io/*.c)
 TLS_SRC     := $(wildcard common/tls/*.c)
@@ -90,6 +90,20 @@ $(O)/%.o: %.c $(O)/flags
 	$(call say,CC,$@)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) $(TEST_CFLAGS) $(DEPFLAGS) -c $< -o $@
+
+# A source that has edits in tests/bugs/ is compiled from a copy with these planted bugs.
+ifeq ($(MODE),mutants)
+PLANTED_SRC := $(patsubst tests/bugs/%.edits,%,$(shell find tests/bugs -name '*.edits'))
+$(PLANTED_SRC:%=$(O)/planted/%): $(O)/planted/%: % tests/bugs/%.edits scripts/plant.py
+	$(call say,PLANT,$@)
+	@mkdir -p $(@D)
+	$(Q)scripts/plant.py $< > $@
+
+$(call obj,$(PLANTED_SRC)): $(O)/%.o: $(O)/planted/%.c $(O)/flags
+	$(call say,CC,$@)
+	@mkdir -p $(@D)
+	$(Q)$(CC) $(ALL_CFLAGS) $(STRICT) -fmacro-prefix-map=$(O)/planted/= $(DEPFLAGS) -c $< -o $@
+endif
 
 $(O)/lto/%.o: %.c $(O)/flags $(O)/lto/flags
 	$(call say,CC,$@)

@@ -153,7 +153,7 @@ MUTANTS_SAMPLE = $(if $(EVERY),--bug $(shell awk '$$2 ~ /^(kvsim|core|paper)$$/ 
   { print $$1 }' tests/sim/mutants.tsv | paste -sd ,))
 mutants-quick: $(MUTANTS_NEED) ## detect each planted bug once, and check that failures reproduce and shrink
 	@$(RUNG) -n mutants -t 3600 -j 1 '$(MUTANTS) --tap --runs 1 --seeds 1000 $(MUTANTS_SAMPLE) $(MUTANTS_FOR)' \
-	  'tests/sim/failure.sh $(O)/kvsim B10 B43 K24'
+	  'tests/sim/failure.sh $(O)/kvsim CONFIG_SURVIVES_TRUNCATION LOG_RESET_UNFINISHED RECEIPT_NOT_KEPT'
 else
 mutants mutants-quick:
 	+@$(SUB) MODE=mutants MUTANT_RUNS='$(MUTANT_RUNS)' MUTANT_SEEDS='$(MUTANT_SEEDS)' $@
@@ -233,6 +233,6 @@ jepsen-panic: all ## crash the nodes of a debug build at failpoints while client
 	+@$(SUB) MODE=debug server
 	@BIN='$(O)' KVD='$(BUILD)/debug/kvd' scripts/jepsen.sh panics '$(T)'
 
-jepsen-bugs: all ## check that kvjepsen detects planted bugs (T=K03 selects one)
+jepsen-bugs: all ## check that kvjepsen detects planted bugs (T=NAME selects one)
 	+@$(SUB) MODE=mutants server
 	@BIN='$(O)' KVD='$(BUILD)/mutants/kvd' scripts/jepsen-bugs.sh $(T)

@@ -290,7 +290,7 @@ static int do_rescue(struct apply *a, const struct command *c, struct apply_resu
     uint64_t rev = KV_MAX(c->rev_least, out->rev + ((uint64_t)1 << INITIAL_REV_SHIFT));
     int rc;
 
-    if (!a->has_slots || KV_BUG(*a, K87)) {
+    if (!a->has_slots) {
         return 0; /* It never gave one: OWN_SLOTS is still to come. */
     }
     rc = apply_slots_put(a, rev - index, a->slots, rev);
@@ -312,7 +312,7 @@ static int if_rev_holds(struct apply *a, const struct command *c,
     int rc = find_row(a, c, &row, &found);
     uint64_t rev = rc == 0 && found ? row.rev : 0;
 
-    *out_holds = rc == 0 && (rev == c->if_rev || KV_BUG(*a, K37));
+    *out_holds = rc == 0 && rev == c->if_rev;
     out->swapped = *out_holds;
     if (rc == 0 && !*out_holds) {
         out->rev = rev;
@@ -446,7 +446,7 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
     struct apply_receipt receipt;
     int rc;
 
-    if (!apply_owns(a, c->slot) && needs_slot(a, c) && !KV_BUG(*a, K68)) {
+    if (!apply_owns(a, c->slot) && needs_slot(a, c)) {
         out->code = KV_ENOTFOUND;
         return 0;
     }
@@ -466,7 +466,6 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
         return rc;
     }
     rc = do_write(a, c, keep, out);
-    receipt.is_used &= !(KV_BUG(*a, K107) && c->kind == COMMAND_TXN_DECIDE);
     return rc != 0 ? rc : apply_receipt_end(a, c, &receipt, out);
 }
 
@@ -506,8 +505,7 @@ static void entry_begin(struct apply *a, const struct raft_entry *entry,
 /* The entries of a move change only hidden rows. */
 static bool has_history(const struct apply *a, const struct command *c)
 {
-    return a->history != NULL &&
-           (c->step.len == 0 || (KV_BUG(*a, K182) && c->kind == COMMAND_MOVE_PURGE));
+    return a->history != NULL && c->step.len == 0;
 }
 
 static void observer_prepare(struct apply *a, const struct command *c)

@@ -13,7 +13,6 @@
 #define KV_SERVER_APPLY_APPLY_H
 
 #include "common/base/arena.h"
-#include "common/base/bug.h"
 #include "common/base/check.h"
 #include "rpc/msg.h"
 #include "server/apply/apply_attempt.h"
@@ -69,9 +68,6 @@ struct apply {
      * all receipts have passed through apply_receipt_note() since the last reload. */
     uint64_t idem_until_ms;
     bool is_idem_known;
-#ifdef KV_MUTANTS
-    uint32_t bug; /* As node_config.bug. */
-#endif
     struct arena scratch; /* For the length of one call. */
     size_t looked_bytes;  /* What the last entry read beside that. */
     struct history

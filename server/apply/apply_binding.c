@@ -165,7 +165,7 @@ int apply_binding_write(struct apply *a, const struct row *row, struct kv_bytes 
     int rc = lease_find(a, lock, token, &a->scratch, &t.lease_ms);
 
     if (binding_rule_put(t.lease_ms != 0, true) == BINDING_DUE) {
-        t.until_ms = KV_BUG(*a, LEASE_COMMIT_BINDS) ? 0 : BINDING_DUE_MS;
+        t.until_ms = BINDING_DUE_MS;
         t.lease_ms = 1;
     }
     return rc != 0 ? rc : apply_key_put(a, row, &t);

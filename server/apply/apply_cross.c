@@ -122,7 +122,7 @@ int apply_cross_load(struct apply *a)
     a->loaded_rev = apply_rev(a, state_meta_get(a->st)->applied.pos.index);
     rc = state_count(a->st, ROW_TXN, kv_bytes(bounds, 1), kv_bytes(bounds + 1, 1),
                      UINT32_MAX, &a->scratch, &a->decisions_count, &next);
-    if (rc == 0 && !KV_BUG(*a, K111)) {
+    if (rc == 0) {
         rc = state_range(a->st, ROW_TXN, kv_bytes(bounds + 2, 1), kv_bytes(NULL, 0),
                          CROSS_PIECES * TXN_LOCKS_PARTS_MAX, 2 * TXN_LOCKS_BYTES_MAX,
                          &a->scratch, &rows, &count, &more);
@@ -182,8 +182,7 @@ int apply_cross_admit(struct apply *a, const struct command *c, raft_term term,
     struct claims claims;
     int rc = claims_of_command(c, &a->scratch, &claims);
 
-    if (c->kind == COMMAND_TXN_DECIDE && !txn_rule_decides(&p, term) &&
-        !KV_BUG(*a, K162)) {
+    if (c->kind == COMMAND_TXN_DECIDE && !txn_rule_decides(&p, term)) {
         out->vote.word = VOTE_VOID;
     }
     if (c->txn.len > 0 && c->kind != COMMAND_KV_TXN &&
@@ -250,20 +249,6 @@ int apply_vote(struct apply *a, const struct part *p, struct apply_result *out)
     return rc;
 }
 
-/* Planted bug K105: releases the read locks. */
-static void reads_unlock(struct txn_locks *l, struct claims *c)
-{
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < c->count; i++) {
-        if (c->items[i].writes) {
-            c->items[count++] = c->items[i];
-        }
-    }
-    l->claims_count -= c->count - count;
-    c->count = count;
-}
-
 int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
                   struct apply_result *out)
 {
@@ -287,9 +272,6 @@ int apply_prepare(struct apply *a, const struct command *c, bool is_asked,
         return rc;
     }
     held = txn_locks_add(&a->locks, &p);
-    if (held != NULL && KV_BUG(*a, K105)) {
-        reads_unlock(&a->locks, &held->claims);
-    }
     return held == NULL ? KV_ENOMEM : pieces_put(a, &p.id, c->part);
 }
 
@@ -355,7 +337,7 @@ int apply_end(struct apply *a, const struct command *c, struct arena *keep,
     struct txn_eval e;
     int rc = 0;
 
-    if (held == NULL || !(txn_rule_ends(&p, held->part.rev) || KV_BUG(*a, K109))) {
+    if (held == NULL || !txn_rule_ends(&p, held->part.rev)) {
         out->vote.word = VOTE_GONE;
         return 0;
     }
@@ -407,7 +389,7 @@ bool apply_has_changed(const struct apply *a, const struct claims *claims, uint6
 
         if (c->slot < KV_SLOTS) {
             changed = a->changed[c->slot % APPLY_CHANGED_CELLS] > rev;
-        } else if (!KV_BUG(*a, SNAPSHOT_UNCHECKED)) {
+        } else {
             changed = a->history == NULL ||
                       history_has_changed(a->history, c->begin, c->end, rev);
         }
@@ -423,6 +405,5 @@ bool apply_read_has_changed(const struct apply *a, const struct claims *claims,
     if (claim == NULL) {
         return apply_has_changed(a, claims, read->rev);
     }
-    return read->rev < KV_MAX(a->loaded_rev, claim->changed_rev) &&
-           !KV_BUG(*a, READ_CLAIM_TRUSTED);
+    return read->rev < KV_MAX(a->loaded_rev, claim->changed_rev);
 }

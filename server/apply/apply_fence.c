@@ -256,7 +256,7 @@ static int look_at_marks(struct apply *a, const struct command_fence *fence,
     struct fence_key key;
     uint64_t mark, mark_rev, floor_rev;
     int rc = token_read(a, key_of_mark(&key, fence->lock), &mark, &mark_rev);
-    bool is_trusted = mark != 0 && (mark_rev >= a->move.version_rev || KV_BUG(*a, K89));
+    bool is_trusted = mark != 0 && mark_rev >= a->move.version_rev;
     uint64_t floor = mark;
 
     if (rc == 0 && mark == 0) {
@@ -320,9 +320,6 @@ static int fence_apply_one(struct apply *a, const struct command_fence *fence,
     }
     if (verdict == FENCE_STALE) {
         out->code = KV_EFENCED;
-        return 0;
-    }
-    if (KV_BUG(*a, K41)) {
         return 0;
     }
     if (!mark.exists && a->marks_count >= a->marks_max) {

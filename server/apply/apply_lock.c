@@ -116,7 +116,7 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     }
     if (out->attempt.verdict == ATTEMPT_NEW ||
         (out->attempt.verdict == ATTEMPT_REPEATED && c->acts_again)) {
-        lock_do(&l, c, KV_BUG(*a, K44) ? l.last_token + 1 : out->rev, &out->lock);
+        lock_do(&l, c, out->rev, &out->lock);
     } else if (out->attempt.verdict == ATTEMPT_REPEATED) {
         lock_look(&l, c->owner, &out->lock);
     } else {
@@ -131,8 +131,7 @@ int apply_lock(struct apply *a, const struct command *c, struct apply_result *ou
     if (rc == 0 && (a->has_bindings || a->locks.count > 0)) {
         rc = apply_binding_lingers(a, c->key, &a->scratch, &out->has_former_keys);
     }
-    if (rc == 0 && c->attempt != 0 && out->lock.code == 0 &&
-        !KV_BUG(*a, LATE_ATTEMPT)) {
+    if (rc == 0 && c->attempt != 0 && out->lock.code == 0) {
         rc = apply_attempt_record(a, c);
     }
     if (rc != 0) {

@@ -186,8 +186,7 @@ static int import_row(struct apply *a, const struct move_step *step,
         return state_put(a->st, &row);
     }
     if (r->until_ms != 0) {
-        ttl.until_ms = move_rule_key_until(
-            r->until_ms, KV_BUG(*a, K175) ? a->time_ms : step->time_ms, a->time_ms);
+        ttl.until_ms = move_rule_key_until(r->until_ms, step->time_ms, a->time_ms);
         ttl.until_ms = KV_MIN(ttl.until_ms, KV_LONG_TTL_MS_MAX);
     }
     return apply_key_put(a, &row, &ttl);
@@ -229,9 +228,8 @@ static int purge_row(struct apply *a, uint8_t kind, struct kv_bytes key)
     if (kind == ROW_BLOOM && key.data[0] == 'o') {
         return purge_filter(a, key);
     }
-    if ((slot >= KV_SLOTS || apply_owns(a, slot) ||
-         (kind == ROW_RECEIPT && apply_receipt_is_fallback(a, key))) &&
-        !(KV_BUG(*a, K183) && kind == ROW_TXN)) {
+    if (slot >= KV_SLOTS || apply_owns(a, slot) ||
+        (kind == ROW_RECEIPT && apply_receipt_is_fallback(a, key))) {
         return 0;
     }
     return kind == ROW_KV ? apply_key_del(a, key, &existed)
@@ -258,9 +256,7 @@ static int purge(struct apply *a, uint32_t rows_left)
         }
         rows_left = i < count ? 0 : rows_left - count;
         if (rc == 0 && i == count && !more) {
-            *c = (struct move_cursor){.kind = KV_BUG(*a, K183) && c->kind == ROW_LOCK
-                                                  ? ROW_TXN
-                                                  : move_row_kind_after(c->kind)};
+            *c = (struct move_cursor){.kind = move_row_kind_after(c->kind)};
         }
     }
     if (rc == 0 && c->kind == 0) {
@@ -289,11 +285,9 @@ static int hand_off(struct apply *a, const struct move_step *step, struct raft_p
     memcpy(h->slots, step->data.data, sizeof h->slots);
     if (h->is_inbound) {
         h->released_rev = step->number;
-        h->acquired_rev = move_rule_acquire_rev(step->number, out->rev) -
-                          (KV_BUG(*a, K75) ? MOVE_REV_GAP - 1 : 0);
+        h->acquired_rev = move_rule_acquire_rev(step->number, out->rev);
         out->rev = out->entry_rev = h->acquired_rev;
-        m->stamp_floor_ms =
-            KV_MAX(m->stamp_floor_ms, KV_BUG(*a, K176) ? 0 : step->time_ms);
+        m->stamp_floor_ms = KV_MAX(m->stamp_floor_ms, step->time_ms);
         created_ms = KV_MIN(created_ms, step->created_ms);
     }
     h->stamp_ms = move_rule_stamp_time(a->time_ms, m->stamp_floor_ms);
@@ -305,7 +299,7 @@ static int hand_off(struct apply *a, const struct move_step *step, struct raft_p
     out->is_handoff = true;
     rc = apply_slots_put(a, out->rev - pos.index, a->slots, out->rev);
     /* The offset has changed, but session tokens from before remain valid. */
-    a->founded = KV_BUG(*a, K186) ? a->founded : founded;
+    a->founded = founded;
     a->created_ms = created_ms;
     return rc != 0 ? rc : handoff_save(a, h, out->rev);
 }
@@ -348,14 +342,10 @@ static enum move_verdict check(const struct apply *a, struct move_step step,
     *out = (struct move_facts){.index = state_meta_get(a->st)->applied.pos.index + 1,
                                .has_slots = a->has_slots,
                                .owns_all = true,
-                               .has_prepared = a->locks.count > 0 && !KV_BUG(*a, K69)};
+                               .has_prepared = a->locks.count > 0};
     for (size_t i = 0; step.verb != MOVE_IMPORT && i < step.data.len; i++) {
         out->owns_all = out->owns_all && (step.data.data[i] & ~a->slots[i]) == 0;
         out->owns_any = out->owns_any || (step.data.data[i] & a->slots[i]) != 0;
-    }
-    out->index = KV_BUG(*a, K59) ? step.number + 1 : out->index;
-    if (KV_BUG(*a, K64) && step.verb == MOVE_IMPORT) {
-        step.attempt = a->move.rule.attempt;
     }
     return move_rule_check(&a->move.rule, &step, out);
 }
@@ -409,8 +399,6 @@ int apply_move(struct apply *a, const struct command *c, struct apply_result *ou
     } else if (step.verb == MOVE_RELEASE || step.verb == MOVE_ACQUIRE) {
         rc = step.verb == MOVE_RELEASE && step.is_forced ? parts_drop(a) : 0;
         rc = rc != 0 ? rc : hand_off(a, &step, pos, out);
-    } else if (KV_BUG(*a, K65) && m->rule.is_inbound && m->rule.hidden != 0) {
-        m->rule.hidden = MOVE_HIDDEN_IMPORTED;
     }
     return rc != 0 ? rc : state_save(a, out->rev);
 }

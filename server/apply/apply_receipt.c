@@ -282,10 +282,10 @@ static int refusal(const struct apply *a, const struct command *c, uint64_t time
     if (stamp > stamp_time_ms && stamp - stamp_time_ms > KV_STAMP_AHEAD_MS_MAX) {
         return KV_EAGAIN;
     }
-    if (stamp + keep_ms < stamp_time_ms && !KV_BUG(*a, K25)) {
+    if (stamp + keep_ms < stamp_time_ms) {
         return KV_ESESSION; /* Its result may be forgotten. */
     }
-    if (is_session && c->session.seq < old_floor && !KV_BUG(*a, K26)) {
+    if (is_session && c->session.seq < old_floor) {
         return KV_ESESSION; /* It has ended at the client: a copy that comes late. */
     }
     rec->until_ms = KV_MAX(time_ms, stamp) + keep_ms;
@@ -314,16 +314,13 @@ int apply_receipt_begin(struct apply *a, const struct command *c, uint64_t time_
     if (rc == 0) {
         rc = row_find(a, out->key, &row);
     }
-    if (rc == 0 &&
-        !(KV_BUG(*a, B52) &&
-          row.rev <= apply_rev(a, state_checkpoint_base(a->st)->pos.index))) {
+    if (rc == 0) {
         if (!value_fits(row.value)) {
             return KV_EFORMAT;
         }
         /* An idempotency key whose time is over counts as forgotten, even if the
          * sweeper has not come yet. A copy of its request is refused for its stamp. */
-        if (c->session.session != 0 || kv_get_u64le(row.value.data + 1) >=
-                                           (KV_BUG(*a, K190) ? io->time_ms : time_ms)) {
+        if (c->session.session != 0 || kv_get_u64le(row.value.data + 1) >= time_ms) {
             /* A view into the delta would not outlive the write. */
             rc = arena_copy(&a->scratch, row.value, &out->old);
         }
@@ -378,8 +375,7 @@ int apply_receipt_end(struct apply *a, const struct command *c,
     if (c->session.session == 0 && result->code == KV_EFENCED) {
         return 0; /* The lock's next holder may use the key; a copy is refused again. */
     }
-    if (!rec->is_used || KV_BUG(*a, K24) ||
-        (KV_BUG(*a, K27) && c->kind == COMMAND_KV_CAS && !result->swapped)) {
+    if (!rec->is_used) {
         return 0;
     }
     KV_ASSERT(!rec->is_answered);
@@ -667,7 +663,7 @@ int apply_receipt_sweep(struct apply *a, const struct command *c, uint64_t time_
         if (!apply_receipt_until(rows[i].value, &until_ms)) {
             return KV_EFORMAT;
         }
-        if (until_ms < time_ms || KV_BUG(*a, K28)) {
+        if (until_ms < time_ms) {
             rc = apply_attempt_is_record(rows[i].key)
                      ? apply_attempt_forget(a, &rows[i])
                      : state_del(a->st, ROW_RECEIPT, rows[i].key, &existed);

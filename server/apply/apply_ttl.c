@@ -131,7 +131,7 @@ static int ttl_clear(struct apply *a, struct kv_bytes key)
     struct ttl old;
     int rc = apply_ttl_find(a, key, &a->scratch, &old);
 
-    if (rc == 0 && has_rows(&old) && !KV_BUG(*a, K39)) {
+    if (rc == 0 && has_rows(&old)) {
         rc = rows_drop(a, key, &old);
     }
     return rc;
@@ -265,7 +265,7 @@ static int expire_hidden(struct apply *a, struct row *row, uint16_t ordinal)
     bool existed;
     int rc;
 
-    if (a->move.rule.hidden == MOVE_HIDDEN_IMPORTED && !KV_BUG(*a, K177)) {
+    if (a->move.rule.hidden == MOVE_HIDDEN_IMPORTED) {
         rc = apply_ttl_find(a, row->key, &a->scratch, &old);
         later.binding = old.binding;
         later.lease_ms = old.lease_ms;
@@ -289,7 +289,7 @@ static int expire_one(struct apply *a, const struct row *due, uint16_t ordinal,
     bool existed;
     int rc = state_get(a->st, ROW_KV, due->value, &a->scratch, &row);
 
-    if (rc == 0 && (row.rev == due->rev || KV_BUG(*a, K39))) {
+    if (rc == 0 && row.rev == due->rev) {
         *io_bytes += row.key.len + row.value.len;
         row.key = due->value;
         return a->move.rule.hidden == MOVE_HIDDEN_NONE ||
@@ -308,7 +308,7 @@ static bool is_locked(const struct apply *a, const struct row *due)
     struct claim room;
     struct claims claims = claims_of_key(due->value, due->slot, true, &room);
 
-    return txn_locks_holder(&a->locks, &claims, NULL) != NULL && !KV_BUG(*a, K108);
+    return txn_locks_holder(&a->locks, &claims, NULL) != NULL;
 }
 
 int apply_ttl_expire(struct apply *a, const struct command *c)

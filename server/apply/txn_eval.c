@@ -311,8 +311,7 @@ static int do_add(struct txn_eval *e, const struct rpc_txn_op *op, uint32_t plac
     if (room == NULL) {
         return KV_ENOMEM;
     }
-    key = rpc_txn_numbered(op->key, KV_BUG(*e->a, K150) ? e->time_ms : e->number,
-                           KV_BUG(*e->a, K151) ? 0 : place, room);
+    key = rpc_txn_numbered(op->key, e->number, place, room);
     out->value = keep_bytes(e, key);
     return row_set(e, key, op->value, op);
 }

@@ -121,7 +121,7 @@ static int need_range(const struct acl_check *a, uint32_t actions,
     uint32_t lacking = actions & ~user_actions_over(a->permissions, begin, end);
     uint32_t action = lacking & -lacking;
 
-    if (lacking == 0 || (KV_BUG(a->node->config, K127) && end.len == 0)) {
+    if (lacking == 0) {
         return 0;
     }
     return (user_actions_within(a->permissions, begin, end) & action) != 0
@@ -236,7 +236,7 @@ static int need_method(const struct acl_check *a, const struct rpc_request *q)
         }
         return need_key(a, actions, q->key);
     case RPC_KIND_KEYS:
-        return KV_BUG(a->node->config, K128) ? 0 : need_txn(a, q);
+        return need_txn(a, q);
     case RPC_KIND_RANGE:
         return need_range(a, actions, q->begin, q->end);
     case RPC_KIND_WATCH: /* A permission on a prefix covers all keys under it. */
@@ -344,11 +344,8 @@ static int principal_check(struct node *n, struct request *req, struct rpc_error
                    ? by_attach(req, &a, kv_bytes(NULL, 0))
                    : rc;
     }
-    rc = KV_BUG(n->config, K132) && q->key.len > 0 && n->map_known &&
-                 node_group(n, map_group_for_key(&n->map, q->key)) == NULL
-             ? 0
-             : need_method(&a, q);
-    if (rc == 0 && q->options.fence_lock.len > 0 && !KV_BUG(n->config, K129)) {
+    rc = need_method(&a, q);
+    if (rc == 0 && q->options.fence_lock.len > 0) {
         rc = need_lock(&a, q, q->options.fence_lock);
     }
     if (rc == 0 && (q->method == RPC_CLUSTER_WAITS || q->method == RPC_LOCK_LIST)) {
@@ -376,12 +373,10 @@ bool permissions_check(struct node *n, struct request *req)
         rc = rpc_error_set(&error, KV_EDENIED, "%s is reserved for nodes",
                            req->rpc.options.by.len > 0 ? "option by"
                                                        : rpc_method_name(method));
-    } else if (n->auth != NULL &&
-               !(KV_BUG(n->config, K131) && req->principal == NULL)) {
+    } else if (n->auth != NULL) {
         rc = principal_check(n, req, &error, &denied);
     }
-    if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0 &&
-        !KV_BUG(n->config, K136)) {
+    if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0) {
         rc = refuse_anonymous(n, &error);
     }
     if (req->principal != NULL) {

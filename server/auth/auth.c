@@ -152,7 +152,7 @@ void auth_users_rev_seen(struct node *n, uint64_t users_rev)
 
 bool auth_table_is_stale(const struct auth *d)
 {
-    return (!d->has_heard && !KV_BUG(d->node->config, K133)) ||
+    return !d->has_heard ||
            (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_STALE_MS);
 }
 

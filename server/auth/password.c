@@ -108,8 +108,7 @@ static void key_of(const struct passwords *ps, const struct password_try *t,
     struct kv_bytes so_far = kv_bytes(key, SECRET_HASH_BYTES);
 
     secret_hash(kv_bytes(ps->pepper, sizeof ps->pepper), t->user, key);
-    for (uint32_t i = 0; i < t->row->secrets_count && !KV_BUG(ps->node->config, K134);
-         i++) {
+    for (uint32_t i = 0; i < t->row->secrets_count; i++) {
         secret_hash(so_far, kv_bytes(t->row->secrets[i].hash, USER_HASH_BYTES), key);
     }
     secret_hash(so_far, t->password, key);

@@ -422,10 +422,9 @@ bool principal_has_certificate(const struct principal *g)
 
 bool principal_is_outside(const struct principal *g)
 {
-    return g != NULL &&
-           ((g->state == PRINCIPAL_REFUSED && !KV_BUG(g->auth->node->config, K138)) ||
-            (g->state == PRINCIPAL_ANONYMOUS &&
-             g->auth->node->config.auth == RPC_AUTH_REQUIRED));
+    return g != NULL && (g->state == PRINCIPAL_REFUSED ||
+                         (g->state == PRINCIPAL_ANONYMOUS &&
+                          g->auth->node->config.auth == RPC_AUTH_REQUIRED));
 }
 
 void principal_prefetch(const struct principal *g)

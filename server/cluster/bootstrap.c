@@ -193,7 +193,7 @@ bool bootstrap_cluster_reported(struct node *n, uint32_t node, uint64_t incarnat
 {
     const struct store_peer *p = peer_in(&n->identity, node);
 
-    if ((p == NULL || p->incarnation != incarnation) && !KV_BUG(n->config, B46)) {
+    if (p == NULL || p->incarnation != incarnation) {
         return false;
     }
     n->bootstrap->reported_id = cluster;
@@ -210,8 +210,7 @@ static enum bootstrap_verdict map_met(const struct node *n, uint32_t node,
     if (m == NULL) {
         return BOOTSTRAP_FOREIGN;
     }
-    return m->incarnation == incarnation || KV_BUG(n->config, B46) ? BOOTSTRAP_KNOWN
-                                                                   : BOOTSTRAP_REPLACED;
+    return m->incarnation == incarnation ? BOOTSTRAP_KNOWN : BOOTSTRAP_REPLACED;
 }
 
 enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
@@ -224,9 +223,7 @@ enum bootstrap_verdict bootstrap_met(struct node *n, uint32_t node,
         return map_met(n, node, incarnation);
     }
     if (p != NULL) {
-        return p->incarnation == incarnation || KV_BUG(n->config, B46)
-                   ? BOOTSTRAP_KNOWN
-                   : BOOTSTRAP_REPLACED;
+        return p->incarnation == incarnation ? BOOTSTRAP_KNOWN : BOOTSTRAP_REPLACED;
     }
     p = peer_in(&f->wanted, node);
     if (p != NULL && p->incarnation != incarnation && f->joining) {
@@ -257,8 +254,7 @@ bool bootstrap_was_met(const struct node *n, uint32_t node, uint64_t incarnation
 
     /* A node admitted later copied its list from a map, which may include blank
      * nodes. */
-    return p != NULL && n->bootstrap->replica == 0 &&
-           (p->incarnation == incarnation || KV_BUG(n->config, B46));
+    return p != NULL && n->bootstrap->replica == 0 && p->incarnation == incarnation;
 }
 
 /* ---- admission of a blank node ---- */
@@ -352,8 +348,7 @@ bool bootstrap_join(struct node *n, const struct map *map)
         removed_record(n, map);
     }
     if (n->phase != NODE_FORMING || self == NULL ||
-        self->incarnation != n->identity.incarnation ||
-        (self->meta == self->id && !KV_BUG(n->config, K82))) {
+        self->incarnation != n->identity.incarnation || self->meta == self->id) {
         return false; /* As an initial node it would have forgotten its votes. */
     }
     if (f->joining || f->wanted.cluster != 0) {
@@ -523,9 +518,8 @@ void bootstrap_flush(struct node *n)
         f->wanted.node = n->config.id;
         f->wanted_dirty = true;
     }
-    if (f->wanted.cluster == 0 && !f->joining &&
-        ((all_nodes_confirmed(n) && !f->is_taken) ||
-         (KV_BUG(n->config, K94) && f->replaces))) {
+    if (f->wanted.cluster == 0 && !f->joining && all_nodes_confirmed(n) &&
+        !f->is_taken) {
         /* If any node is too old to derive a unique id, all keep the initial id. */
         f->wanted.cluster = f->reported_id != 0     ? f->reported_id
                             : peers_have_own_ids(n) ? cluster_id_derive(n, &f->wanted)

@@ -25,8 +25,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
 
     for (uint32_t i = 0; i < n->map.nodes_count; i++) {
         uint32_t id = n->map.nodes[i].id;
-        uint32_t supported =
-            id == n->config.id || KV_BUG(n->config, K95) ? level : peers_level(n, id);
+        uint32_t supported = id == n->config.id ? level : peers_level(n, id);
 
         if (id == req->rpc.node) {
             continue;

@@ -200,7 +200,7 @@ static int map_adopt(struct node *n, struct kv_bytes encoded)
     arena_init(&scratch, 64 * 1024, 0);
     rc = map_decode(encoded, &scratch, fresh);
     arena_close(&scratch);
-    if (rc == 0 && (fresh->epoch >= bootstrap_epoch(n) || KV_BUG(n->config, K96)) &&
+    if (rc == 0 && fresh->epoch >= bootstrap_epoch(n) &&
         (!n->map_known || fresh->epoch > n->map.epoch)) {
         /* A group may have work that waits for a feature level. */
         for (group_id id = 0; fresh->level != n->map.level && id < n->groups_end;
@@ -270,9 +270,7 @@ void cluster_map_met(struct node *n, uint32_t node)
 
 uint64_t cluster_map_epoch(const struct node *n)
 {
-    return n->map_known && (n->map.level >= LEVEL_MEMBERS || KV_BUG(n->config, K85))
-               ? n->map.epoch
-               : 0;
+    return n->map_known && n->map.level >= LEVEL_MEMBERS ? n->map.epoch : 0;
 }
 
 /* Halts the node and returns true if it was removed or its data directory was

@@ -123,9 +123,6 @@ static bool next_make(const struct node *n, struct map *m)
             m->nodes[i].peer_port = hello->peer_port;
             m->nodes[i].http_port = hello->http_port;
             memcpy(m->nodes[i].zone, hello->zone, sizeof hello->zone);
-            if (KV_BUG(n->config, K82)) {
-                m->nodes[i].meta = node->id;
-            }
             (void)change_admit(m, node->id, peers_blank(n, node->id));
             (void)factor_raise(n, m, node->id);
             return true;

@@ -203,10 +203,9 @@ static bool fit_collect(struct node *n, group_id group, struct desired_config *d
     for (uint32_t p = 0; knows && p < status.peers_count; p++) {
         const struct raft_peer_status *peer = &status.peers[p];
 
-        if (KV_BUG(n->config, K83) ||
-            (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
-             peer->match >= commit && peer->active_ms != 0 &&
-             n->now_ms - peer->active_ms < RECONCILE_LIVE_MS)) {
+        if (peer->has_state && !peer->in_snapshot && !peer->amnesiac &&
+            peer->match >= commit && peer->active_ms != 0 &&
+            n->now_ms - peer->active_ms < RECONCILE_LIVE_MS) {
             members_list_add(desired->fit, &desired->fit_count, peer->id);
         }
     }
@@ -236,7 +235,7 @@ static bool map_log_ensure(struct node *n, group_id group)
     if (group == NODE_META_GROUP) {
         return epoch == n->map.epoch;
     }
-    if (epoch >= g->since || KV_BUG(n->config, K84)) {
+    if (epoch >= g->since) {
         return true;
     }
     if (m->proposed[group] == n->map.epoch && m->proposed_from[group] == epoch) {

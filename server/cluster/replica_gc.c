@@ -96,8 +96,7 @@ void replica_gc_tick(struct node *n)
     u->poll_ms = n->now_ms + REPLICA_GC_POLL_MS;
     for (group_id id = 0; u->any && id < n->groups_end; id++) {
         if (node_group_is_unwanted(n, id) &&
-            (reconcile_is_confirmed(n, id) || is_retired(n, id) ||
-             KV_BUG(n->config, K92))) {
+            (reconcile_is_confirmed(n, id) || is_retired(n, id))) {
             replica_close(n, id);
         }
     }

@@ -5,7 +5,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "server/cluster/rescue_report.h"
@@ -143,8 +142,7 @@ static int revisions_raise(const struct rescue_run *run,
                            const struct rescue_order_group *g, struct raft_base *io_end,
                            struct rescue_write *w)
 {
-    uint64_t least = KV_MAX(initial_rev_at(run->wall_ms),
-                            KV_BUG(*run->plan, K188) ? 0 : run->plan->rev_least);
+    uint64_t least = KV_MAX(initial_rev_at(run->wall_ms), run->plan->rev_least);
     struct rescue_report_tail tail = {.has_slots = !g->is_new};
     bool is_resharded = run->next->last_group != 0;
     int rc = is_resharded && !g->is_new

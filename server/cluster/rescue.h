@@ -68,9 +68,6 @@ struct rescue_order {
     struct map map;
     uint64_t rev_least; /* 0: the cluster has never resharded. */
     uint32_t last_group;
-#ifdef KV_MUTANTS
-    uint32_t bug;
-#endif
     uint32_t lost_count;
     uint32_t left_count;
     uint32_t groups_count;

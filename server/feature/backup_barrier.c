@@ -1,7 +1,6 @@
 /* server/feature/backup_barrier.c - the rounds of cluster.moment. */
 #include "server/feature/backup_barrier.h"
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
@@ -41,8 +40,7 @@ static bool group_gather(void *state, void *part, const struct rpc_reply *reply)
     struct barrier *m = state;
     struct barrier_group *g = part;
     bool is_confirmed = reply->error == 0 && reply->found;
-    bool has_moved =
-        reply->at.version != g->base.version && !KV_BUG(m->fanout.node->config, K185);
+    bool has_moved = reply->at.version != g->base.version;
 
     if ((!is_confirmed || has_moved) && m->failed == 0) {
         m->failed = g->base.group;
@@ -52,7 +50,7 @@ static bool group_gather(void *state, void *part, const struct rpc_reply *reply)
     }
     if (m->round == MOMENT_HOLD) {
         g->ticket = reply->rev;
-    } else if (m->round == MOMENT_READ || KV_BUG(m->fanout.node->config, K173)) {
+    } else if (m->round == MOMENT_READ) {
         m->revs[g->base.group] = reply->at.rev;
     }
     return false;
@@ -88,7 +86,7 @@ static void round_finish(void *state)
     if (m->round == MOMENT_LOOK) {
         f->deadline_ms = KV_MIN(f->deadline_ms, n->now_ms + f->req->rpc.count);
         m->round = MOMENT_HOLD;
-    } else if (m->round == MOMENT_HOLD && m->failed == 0 && !KV_BUG(n->config, K173)) {
+    } else if (m->round == MOMENT_HOLD && m->failed == 0) {
         m->round = MOMENT_READ;
     } else {
         m->round = MOMENT_END;
@@ -111,7 +109,7 @@ static bool validate_or_reply(const struct node *n, struct request *req)
         reply_error(req, KV_EBADREQUEST,
                     "cluster.moment: the write pause must be 1 to %d ms",
                     KV_MOMENT_HOLD_MS_MAX);
-    } else if (req->rpc.options.layout < n->map.layout && !KV_BUG(n->config, K185)) {
+    } else if (req->rpc.options.layout < n->map.layout) {
         reply_error(
             req, KV_ECOMPACTED,
             "cluster.moment: slots have moved between groups since layout %llu; "

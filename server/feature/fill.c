@@ -41,8 +41,7 @@ static struct fill *find(const struct group *g, struct kv_bytes key)
 
 static bool is_outdated(const struct group *g)
 {
-    return (g->fill_state->term != g->term || !group_leads(g)) &&
-           !KV_BUG(g->node->config, K115);
+    return g->fill_state->term != g->term || !group_leads(g);
 }
 
 /* Returns the key's entry if the request's token is valid, and NULL otherwise. */
@@ -81,8 +80,7 @@ static void token_invalidate(struct group *g, struct fill *f, raft_index index)
  * of the log if a write was encoded but not appended. */
 static bool is_settled(const struct group *g, const struct fill *f)
 {
-    return group_applied(g) >= KV_MIN(f->written, g->last.index) ||
-           KV_BUG(g->node->config, K154);
+    return group_applied(g) >= KV_MIN(f->written, g->last.index);
 }
 
 /* Returns NULL if the table is full or memory is exhausted. */
@@ -352,9 +350,7 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
     case COMMAND_KEYS_NONE:
         return;
     case COMMAND_KEYS_ONE:
-        if (c->kind != COMMAND_KV_DEL || !KV_BUG(g->node->config, K153)) {
-            fill_end_key(g, c->key, index);
-        }
+        fill_end_key(g, c->key, index);
         return;
     case COMMAND_KEYS_TXN:
     case COMMAND_KEYS_WIDE:
@@ -372,9 +368,7 @@ void fill_end_command(struct group *g, const struct command *c, raft_index index
         }
         return;
     case COMMAND_KEYS_ALL:
-        if (!KV_BUG(g->node->config, K155)) {
-            fill_end_range(g, c->begin, c->end, index);
-        }
+        fill_end_range(g, c->begin, c->end, index);
         return;
     }
 }

@@ -76,7 +76,7 @@ static void hold_end(struct group *g, struct request *req, uint64_t ticket)
     if (was_valid) {
         group_barrier_stop(g);
     }
-    reply_round(g, req, was_valid || KV_BUG(g->node->config, K172), 0);
+    reply_round(g, req, was_valid, 0);
 }
 
 void group_barrier_serve(struct group *g, struct request *req,
@@ -105,8 +105,7 @@ bool group_barrier_defer(struct group *g, struct request *req)
     enum rpc_method method = req->rpc.method;
 
     if (!req->is_write || method == RPC_TXN_END ||
-        rpc_method_kind(method) == RPC_KIND_LOCK ||
-        (KV_BUG(g->node->config, K171) && rpc_method_kind(method) == RPC_KIND_PART)) {
+        rpc_method_kind(method) == RPC_KIND_LOCK) {
         return false;
     }
     request_list_remove(&g->queued, req);
@@ -135,8 +134,7 @@ void group_barrier_flush(struct group *g)
         return;
     }
     group_txn_forget_now(g);
-    if ((group_applied(g) >= m->upto || KV_BUG(g->node->config, K174)) &&
-        (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K170))) {
+    if (group_applied(g) >= m->upto && g->apply.decisions_count == 0) {
         reply_round(g, request_list_pop(&m->asker), true, m->ticket);
     }
 }

@@ -122,14 +122,14 @@ static int view_get(void *ctx, uint8_t kind, struct kv_bytes key, struct arena *
         /* Invalidate on read, because a DEL of a missing key produces no effect. */
         fill_end_key(g, key, s->before + 1);
     }
-    if (s->writes && kind == ROW_KV && !KV_BUG(g->node->config, K120) &&
+    if (s->writes && kind == ROW_KV &&
         pending_has_other(&g->pending, key, group_applied(g), g->last.index)) {
         return KV_EAGAIN;
     }
     if (s->writes && is_import_pending(s, kind, key)) {
         return KV_EAGAIN;
     }
-    if (s->writes && !KV_BUG(g->node->config, K122)) {
+    if (s->writes) {
         ahead = name_table_find(&g->eval_state->ahead.rows, kind, key);
     }
     if (ahead != NULL) {
@@ -257,9 +257,6 @@ static struct eval_world world_of(struct view *s)
                                n->boot_nonce + g->id),
         .stamp_floor_ms = g->apply.move.stamp_floor_ms,
         .retention_ms = g->apply.retention_ms,
-#ifdef KV_MUTANTS
-        .bug = n->config.bug,
-#endif
     };
 }
 
@@ -271,8 +268,7 @@ static int evaluate(struct group *g, struct request *req, struct eval_world *w,
     struct node *n = g->node;
     int rc;
 
-    w->has_user = req->rpc.options.by.len > 0 &&
-                  !(KV_BUG(n->config, K135) && req->origin == REQ_FROM_PEER);
+    w->has_user = req->rpc.options.by.len > 0;
     if (w->has_user) {
         w->user = user_by_name(req->rpc.options.by, &w->permissions);
     }
@@ -387,7 +383,6 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
 
     if (runs->term != g->term) {
         group_eval_forget(g);
-        runs->wait_for = KV_BUG(g->node->config, K123) ? 0 : runs->wait_for;
     }
     write_overlay_drop(&runs->ahead, group_applied(g));
     return group_applied(g) < runs->wait_for ||

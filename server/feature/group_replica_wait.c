@@ -41,7 +41,7 @@ static uint32_t holders_of(const struct group *g, const struct raft_status *s,
             count += p->id == c->voters[i] && !p->amnesiac && p->match >= index;
         }
     }
-    return KV_BUG(g->node->config, K36) ? c->voters_count : count;
+    return count;
 }
 
 /* A committed entry is on at least W replicas. During a change of W only the smaller

@@ -16,9 +16,6 @@ uint64_t group_time_ms(const struct group *g)
     uint64_t time_ms =
         clock_at(&g->time_state->clock, KV_MAX(g->now_ms, g->node->now_ms));
 
-    if (KV_BUG(g->node->config, K04) || KV_BUG(g->node->config, K58)) {
-        return g->node->env->ops->wall_ms(g->node->env);
-    }
     return time_ms != 0 ? time_ms : times_latest_ms(g->node);
 }
 

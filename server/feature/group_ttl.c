@@ -55,8 +55,6 @@ static bool needs_time(const struct group *g)
 static bool may_expire(const struct group *g)
 {
     return group_is_leader(g) && needs_time(g) && group_has_applied_term(g) &&
-           !(KV_BUG(g->node->config, EXPIRY_AWAITS_IDLE) &&
-             group_applied(g) < g->commit) &&
            !group_barrier_holds(g) && !group_move_holds(g);
 }
 

@@ -173,8 +173,7 @@ static int request_check(struct user_change *s)
             text_quote(q->key, quoted));
     }
     memcpy(s->name, q->key.data, q->key.len);
-    if ((by.len == 0 && !KV_BUG(s->g->node->config, K136)) ||
-        (is_reserved && !kv_bytes_equal(by, kv_bytes_str(USER_ROOT)))) {
+    if (by.len == 0 || (is_reserved && !kv_bytes_equal(by, kv_bytes_str(USER_ROOT)))) {
         return rpc_error_set(
             &s->error, KV_EDENIED,
             "only root may change %s; create root's certificate with: kvctl cert root",

@@ -188,9 +188,6 @@ static int open_raft(struct group *g, const struct raft_restore *found)
     o.election_timeout_ms = g->options.election_timeout_ms;
     o.heartbeat_ms = g->options.heartbeat_ms;
     o.links = (struct raft_links){g, link_room};
-#ifdef KV_MUTANTS
-    o.bug = g->node->config.bug;
-#endif
     if (g->raft_memory == NULL) {
         g->raft_memory = kv_mem_zalloc(raft_bytes(&o));
     }
@@ -206,7 +203,7 @@ static void history_begin_at(struct group *g)
 {
     struct state_observer observer = {history_changing, &g->history, ROW_KV};
 
-    history_reset(&g->history, KV_BUG(g->node->config, K54) ? 0 : group_rev(g));
+    history_reset(&g->history, group_rev(g));
     g->apply.history = &g->history;
     state_observe(g->st, &observer);
 }
@@ -234,10 +231,6 @@ static int open_parts(struct group *g)
         g->apply.results_max = g->options.limits.results_max;
         history_begin_at(g);
         group_cold_open(g);
-#ifdef KV_MUTANTS
-        g->apply.bug = g->node->config.bug;
-        g->pending.bug = g->node->config.bug;
-#endif
     }
     if (rc == KV_EDAMAGED && g->apply.st != NULL) {
         group_state_damaged(g); /* As any row: a snapshot brings it back. */

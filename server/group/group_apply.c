@@ -292,7 +292,7 @@ static struct request *match(struct group *g, const struct raft_entry *e)
 
         chain = req->next;
         req->next = NULL;
-        if (req->pos.term == e->pos.term || KV_BUG(g->node->config, B35)) {
+        if (req->pos.term == e->pos.term) {
             KV_ASSERT(found == NULL);
             found = req;
         } else {
@@ -301,7 +301,7 @@ static struct request *match(struct group *g, const struct raft_entry *e)
             group_reroute(g, req, false);
         }
     }
-    if (e->pos.term > g->matched_term && !KV_BUG(g->node->config, B35)) {
+    if (e->pos.term > g->matched_term) {
         g->matched_term = e->pos.term;
         group_write_outdated(g, e->pos.index, e->pos.term);
     }
@@ -419,10 +419,6 @@ static bool apply_one(struct group *g, raft_index index, struct raft_entry entry
     int rc;
 
     out->req = match(g, &entry);
-    if (KV_BUG(g->node->config, K116) && index % 64 == 0 && !group_is_leader(g) &&
-        entry.type == RAFT_ENTRY_COMMAND) {
-        entry.type = RAFT_ENTRY_NOOP;
-    }
     (void)KV_FAILPOINT(apply);
     keep = out->req != NULL ? &out->req->arena : NULL;
     kept = keep != NULL ? keep->used_bytes : 0;
@@ -523,8 +519,7 @@ static uint32_t apply_batch(struct group *g, uint32_t max, size_t *io_bytes)
            has_room(g)) {
         raft_index index = group_applied(g) + 1;
 
-        if (index > (KV_BUG(g->node->config, K09) ? g->last.index : g->commit) ||
-            !apply_next(g, index, &done[done_count], io_bytes)) {
+        if (index > g->commit || !apply_next(g, index, &done[done_count], io_bytes)) {
             break;
         }
         count++;

@@ -38,9 +38,6 @@ uint64_t group_age_ms(const struct group *g)
     if (!raft_age_get(g->raft, g->node->now_ms, &ms)) {
         return RPC_AGE_UNKNOWN;
     }
-    if (KV_BUG(g->node->config, K22)) {
-        return 0;
-    }
     return KV_MIN(ms, (uint64_t)RPC_AGE_UNKNOWN - 1);
 }
 
@@ -70,7 +67,7 @@ static bool layout_allows(const struct group *g, const struct request *req)
     if (version == mg->version) {
         return true;
     }
-    if (req->rpc.options.level == RPC_SESSION && !KV_BUG(g->node->config, K76)) {
+    if (req->rpc.options.level == RPC_SESSION) {
         return false;
     }
     /* A read that was given back may need other slots besides its first. */
@@ -80,7 +77,7 @@ static bool layout_allows(const struct group *g, const struct request *req)
 /* Once it is true, it stays true for the read. */
 static bool token_allows(const struct group *g, const struct request *req)
 {
-    return req->rpc.options.level != RPC_SESSION || KV_BUG(g->node->config, K74) ||
+    return req->rpc.options.level != RPC_SESSION ||
            token_check_passes(g->node, req->rpc.options.token, g->id);
 }
 
@@ -92,8 +89,8 @@ static raft_index index_wanted(const struct group *g, const struct request *req)
     uint64_t rev = 0;
 
     if (level == RPC_LINEARIZABLE) {
-        rev = KV_BUG(g->node->config, K55) ? 0 : req->wanted_rev;
-    } else if (level == RPC_SESSION && !KV_BUG(g->node->config, K21)) {
+        rev = req->wanted_rev;
+    } else if (level == RPC_SESSION) {
         rev = token_rev(req->rpc.options.token, g->id);
     }
     return rev > g->apply.rev_offset ? rev - g->apply.rev_offset : 0;

@@ -96,11 +96,6 @@ void group_read_flush(struct group *g)
         round->waiting[g->id / 64] |= (uint64_t)1 << (g->id % 64);
         return;
     }
-    if (KV_BUG(g->node->config, K06) && g->tag_end > g->tag_begin &&
-        !batch_of(g, g->tag_end - 1)->confirmed) {
-        batch_fill(g, batch_of(g, g->tag_end - 1));
-        return;
-    }
     /* The answer may come within the step: the batch must stand before it. */
     b = batch_of(g, g->tag_end);
     *b = (struct group_read_batch){.tag = g->tag_end};
@@ -444,7 +439,7 @@ static void serve_batch(struct group *g, struct group_read_batch *b)
         (void)KV_FAILPOINT(read_serve);
         if (b->failed || g->halted != 0) {
             group_reroute(g, req, false);
-        } else if (KV_BUG(g->node->config, K40) || group_fence_pass(g, req)) {
+        } else if (group_fence_pass(g, req)) {
             group_read_answer(g, req);
         }
     }
@@ -464,8 +459,7 @@ void group_read_serve(struct group *g)
     for (uint64_t tag = g->tag_begin; tag < g->tag_end; tag++) {
         struct group_read_batch *b = batch_of(g, tag);
 
-        if (b->failed || (b->confirmed && (b->index <= group_applied(g) ||
-                                           KV_BUG(g->node->config, K05)))) {
+        if (b->failed || (b->confirmed && b->index <= group_applied(g))) {
             serve_batch(g, b);
             /* A later index is as good: what is left waits in one batch, and the others
              * are free for the next keepalive. */

@@ -249,7 +249,7 @@ static void install_flush(struct group *g)
         return;
     }
     if (g->snapshot_state->install.last.pos.index <= group_applied(g) &&
-        !g->lost.is_lost && !KV_BUG(g->node->config, B44)) {
+        !g->lost.is_lost) {
         install_failed(g, KV_EEXIST); /* A late one: the state is further. */
         return;
     }
@@ -279,7 +279,7 @@ static void log_reset(struct group *g)
     const struct raft_base *last = &g->snapshot_state->install.last;
     struct log_write w = {.reset_to = last, .urgent = true};
 
-    if (log_continues(g, last) && !KV_BUG(g->node->config, K10)) {
+    if (log_continues(g, last)) {
         log_tail_drop(&g->tail, KV_MIN(last->pos.index + 1, g->tail.end));
     } else {
         log_tail_reset(&g->tail, last->pos.index + 1);
@@ -340,9 +340,7 @@ static void install_done(struct group *g, const struct disk_job *job)
     }
     history_disk_jump(g, from, rev_offset);
     history_reset(&g->history, group_rev(g));
-    if (!KV_BUG(g->node->config, K53)) {
-        g->node->hooks->history_reset(g->node, g, true);
-    }
+    g->node->hooks->history_reset(g->node, g, true);
     if (g->apply.founded > founded) {
         group_jumped(g, snapshot->install.last.pos.term);
     }

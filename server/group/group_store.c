@@ -161,8 +161,7 @@ static bool checkpoint_is_due(const struct group *g)
 static bool frozen_is_durable(const struct group *g)
 {
     return g->store_state->checkpoint_job.u.checkpoint.meta.applied.pos.index <=
-               g->durable ||
-           KV_BUG(g->node->config, K11);
+           g->durable;
 }
 
 static void checkpoint_start(struct group *g)

@@ -76,7 +76,7 @@ static bool undurable_full(const struct group *g)
 /* Why a write cannot be taken now, or NULL. */
 static const char *write_refusal(const struct group *g, const struct request *req)
 {
-    enum lane lane = KV_BUG(g->node->config, K159) ? LANE_ORDINARY : req->lane;
+    enum lane lane = req->lane;
 
     if (rpc_method_tells_values(req->rpc.method) && !reply_has_room(req)) {
         return "too many replies are unread; read them and try again";

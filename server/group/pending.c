@@ -2,7 +2,6 @@
 #include "server/group/pending.h"
 
 #include "common/base/arena.h"
-#include "common/base/bug.h"
 #include "common/base/hash.h"
 #include "rpc/slot.h"
 
@@ -37,10 +36,8 @@ static uint64_t hash_of_slot(uint16_t slot)
     return ((uint64_t)slot + 1) << 2;
 }
 
-static uint64_t hash_of(const struct pending *p, const struct raft_entry *e,
-                        const struct command *c)
+static uint64_t hash_of(const struct raft_entry *e, const struct command *c)
 {
-    (void)p; /* Only a planted bug looks at it. */
     if (e->type == RAFT_ENTRY_NOOP || e->type == RAFT_ENTRY_CONFIG) {
         return PENDING_NO_KEY;
     }
@@ -59,9 +56,6 @@ static uint64_t hash_of(const struct pending *p, const struct raft_entry *e,
     case COMMAND_KEYS_WIDE:
     case COMMAND_KEYS_ALL:
         break;
-    }
-    if (KV_BUG(*p, K38)) {
-        return PENDING_NO_KEY;
     }
     return c->kind == COMMAND_EXPIRE ? PENDING_DUE_KEYS : PENDING_ALL_KEYS;
 }
@@ -106,7 +100,7 @@ void pending_put(struct pending *p, const struct raft_entry *entry,
         p->begin = p->end = index + 1;
         return;
     }
-    p->hashes[index % p->cap] = hash_of(p, entry, c);
+    p->hashes[index % p->cap] = hash_of(entry, c);
     p->end = index + 1;
 }
 

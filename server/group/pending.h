@@ -23,9 +23,6 @@ struct pending {
     raft_index other; /* The last one noted that is neither a run nor an EXPIRE. */
     uint64_t *hashes; /* Of index i at i % cap; NULL at first. */
     uint32_t cap;     /* 0 or a power of two. */
-#ifdef KV_MUTANTS
-    uint32_t bug; /* As node_config.bug. */
-#endif
 };
 
 void pending_init(struct pending *p);

@@ -139,9 +139,6 @@ static void round_analyze(struct node *n, struct deadlock *d)
     struct arena arena;
     uint32_t count = 0;
 
-#ifdef KV_MUTANTS
-    rounds.bug = n->config.bug;
-#endif
     d->is_round = false;
     d->next_ms = n->now_ms + DEADLOCK_PAUSE_MS;
     arena_init(&arena, 16384, 0);

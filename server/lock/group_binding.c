@@ -44,7 +44,7 @@ static void give_up(struct group *g, struct request *req)
 void group_binding_reply(struct group *g, struct request *req,
                          const struct reply_result *reply, bool lingers)
 {
-    if (!lingers || KV_BUG(g->node->config, LEASE_REPLY_EARLY)) {
+    if (!lingers) {
         reply_result(req, reply);
         return;
     }

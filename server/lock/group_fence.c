@@ -131,9 +131,6 @@ static bool view_lets_in(const struct node *n, struct command_fence *io)
 {
     struct lock_view view = lock_view_find(n, io->lock);
 
-    if (KV_BUG(n->config, K126)) {
-        return io->token <= view.rev;
-    }
     if (io->token > view.newest) {
         return false;
     }
@@ -194,7 +191,7 @@ static bool recent_view_decides(struct node *n, struct command_fence *io)
     if (state == LOCK_TOKEN_UNKNOWN) {
         return false;
     }
-    if (state == LOCK_TOKEN_HELD || (KV_BUG(n->config, K191) && io->token > oldest)) {
+    if (state == LOCK_TOKEN_HELD) {
         io->oldest = oldest == io->token ? 0 : oldest;
     } else {
         io->oldest = COMMAND_FENCE_NOT_HELD;
@@ -216,13 +213,6 @@ static bool validate_after_handoff(struct group *g, struct command_fence *io)
     if (apply_owns(&g->apply, slot_of(io->lock)) || mark_decides(g, io) ||
         recent_view_decides(n, io)) {
         return true;
-    }
-    if (KV_BUG(n->config, K90)) {
-        uint64_t barrier = lock_views_barrier(n, home_of(n, io->lock));
-
-        if (barrier != 0 && io->token > barrier) {
-            return true;
-        }
     }
     view_from_replica(n, io);
     return recent_view_decides(n, io);
@@ -322,9 +312,6 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
     }
     req->fence =
         (struct request_fence){.group = g->id, .version = g->apply.move.rule.version};
-    if (KV_BUG(n->config, K45)) {
-        return false;
-    }
     if (marks_are_cold(g, req)) {
         return true;
     }

@@ -376,8 +376,7 @@ void group_lock_slots_changed(struct group *g)
         }
     }
     keepalives_resume(g);
-    if (is_active(g) && g->apply.move.last.is_inbound &&
-        !KV_BUG(g->node->config, K181)) {
+    if (is_active(g) && g->apply.move.last.is_inbound) {
         g->lock_state->is_scanning = true;
         g->lock_state->scan_len = 0;
     }
@@ -443,9 +442,6 @@ static void scan_row(struct group *g, const struct row *row, struct arena *arena
         return; /* The next access finds out. */
     }
     for (uint32_t i = 0; i < l.holders_count + l.waiters_count; i++) {
-        if (KV_BUG(g->node->config, K43)) {
-            l.claims[i].ttl_ms = 0;
-        }
         lease_begin(g, row->key, row->slot, &l.claims[i], i < l.holders_count);
     }
 }
@@ -669,7 +665,7 @@ static void serve_keepalive(struct group *g, struct request *req,
         group_reroute(g, req, true); /* It led when asked: an end may be under way. */
         return;
     }
-    if (l != NULL && l->deciding && !KV_BUG(g->node->config, K42)) {
+    if (l != NULL && l->deciding) {
         request_move(req, REQ_WAITING);
         request_list_push(&g->lock_state->held, req);
         return;
@@ -710,7 +706,7 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
 
 void group_lock_unreadable(struct group *g, struct request *req, int rc)
 {
-    if (rc == KV_ECOLD && !KV_BUG(g->node->config, COLD_UNHANDLED)) {
+    if (rc == KV_ECOLD) {
         group_cold_park(g, req);
         return;
     }

@@ -43,9 +43,7 @@ void group_waits_flush(struct group *g)
         t->tell_ms = KV_MAX(since_ms + DEADLOCK_OLD_MS, g->now_ms + WAITS_SCAN_MS);
     } else {
         t->tell_ms = g->now_ms + DEADLOCK_OLD_MS;
-        if (!KV_BUG(g->node->config, K158) || g->id % 2 == 0) {
-            deadlock_notify(g->node, g->id);
-        }
+        deadlock_notify(g->node, g->id);
     }
 }
 

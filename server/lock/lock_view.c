@@ -108,7 +108,7 @@ enum lock_token_state lock_view_check_token(struct node *n, struct kv_bytes name
 {
     struct lock_bucket *p = bucket_of(n, name);
     uint64_t barrier = lock_views_barrier(n, p->group);
-    bool is_recent = (barrier != 0 && p->view.rev >= barrier) || KV_BUG(n->config, K88);
+    bool is_recent = barrier != 0 && p->view.rev >= barrier;
 
     if (token > lock_view_find(n, name).newest || p->holders == NULL || !is_recent) {
         return LOCK_TOKEN_UNKNOWN;

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 
 enum {
@@ -108,8 +107,7 @@ static int round_read(struct kv_bytes list, struct arena *arena, struct round *o
 static bool is_in_both_rounds(const struct analysis *j, const struct claim *c,
                               enum rpc_wait_kind kind)
 {
-    const struct claim *old =
-        KV_BUG(*j->rounds, K113) ? c : claim_find(&j->before, c->name, c->wait.id);
+    const struct claim *old = claim_find(&j->before, c->name, c->wait.id);
 
     return old != NULL && c->wait.kind == kind && old->wait.kind == kind &&
            kv_bytes_equal(old->wait.under, c->wait.under);
@@ -314,9 +312,6 @@ static void victim_add(struct analysis *j, struct edge *e)
 
     mark_back(j, e->holder->lock, root, true);
     cycle_describe(j, e, victim->why);
-    if (KV_BUG(*j->rounds, K157)) {
-        c = c->lock->waiters;
-    }
     victim->lock = c->name;
     victim->id = c->wait.id;
     waiter_resolve(e->waiter, &todo);
@@ -373,7 +368,7 @@ int wait_graph_find_victims(const struct wait_graph_rounds *rounds, struct arena
     for (uint32_t i = 0; i < j.now.locks_count; i++) {
         struct vertex *v = &j.now.locks[i];
 
-        if (v->blocked == 0 || (v->blocked < v->permits && !KV_BUG(*rounds, K156))) {
+        if (v->blocked == 0 || v->blocked < v->permits) {
             lock_unblock(v, &todo);
         }
     }

@@ -34,9 +34,6 @@ struct wait_graph_rounds {
     struct kv_bytes before, now;
     /* The reason may name locks that the victim neither holds nor awaits. */
     bool names_all;
-#ifdef KV_MUTANTS
-    uint32_t bug;
-#endif
 };
 
 struct wait_graph_victim {

@@ -353,9 +353,6 @@ void peers_flush(struct node *n)
     uint32_t i;
 
     for (i = 0; i < ps->count; i++) {
-        if (KV_BUG(n->config, B50) && ps->peers[i].link == NULL) {
-            break;
-        }
         peer_flush(n, &ps->peers[i]);
     }
     if (ps->any_changed) {
@@ -414,8 +411,7 @@ raft_id peers_first_replica(const struct node *n, group_id group)
         raft_id replica = node_replica_on(n, group, node);
 
         if (replica != 0 && peers_is_responsive(n, node)) {
-            uint64_t trip_us =
-                KV_BUG(n->config, K196) ? 0 : ping_trip_us(peer_get(n, node));
+            uint64_t trip_us = ping_trip_us(peer_get(n, node));
 
             bool is_due = peer_get(n, node)->control_out.msgs_count > 0;
 

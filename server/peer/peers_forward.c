@@ -99,7 +99,7 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
     if (rc != 0) {
         return rc;
     }
-    if (forward_is_old(p, body.id) && !KV_BUG(n->config, B49)) {
+    if (forward_is_old(p, body.id)) {
         return 0;
     }
     if (n->phase != NODE_RUNNING) {
@@ -154,7 +154,7 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
     size_t mark;
 
     if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
-        (p->nonce != to->nonce && !KV_BUG(n->config, B51))) {
+        p->nonce != to->nonce) {
         return;
     }
     if (!is_write && tail.len > FORWARD_SMALL_BYTES &&

@@ -394,7 +394,7 @@ bool hello_prove(struct node *n, struct link *l, const struct env_from *from)
     l->proven = from->name;
     if (l->peer != NULL && l->peer->node != l->proven.node) {
         hello_refuse(n, l, l->proven.node, REFUSAL_WRONG_NODE);
-    } else if (auth_is_revoked(n, &l->proven) && !KV_BUG(n->config, K137)) {
+    } else if (auth_is_revoked(n, &l->proven)) {
         hello_refuse(n, l, l->proven.node, REFUSAL_CUT);
     }
     return l->state != LINK_REFUSED;
@@ -467,9 +467,8 @@ bool hello_matches(const struct node *n, const struct link *l,
     const struct peer *p = l->peer;
 
     return h->from == p->node && h->boot_nonce == p->nonce &&
-           h->incarnation == p->incarnation &&
-           ((h->to == n->config.id && bootstrap_is_ours(n, h->cluster)) ||
-            KV_BUG(n->config, B47));
+           h->incarnation == p->incarnation && h->to == n->config.id &&
+           bootstrap_is_ours(n, h->cluster);
 }
 
 /* An empty folder with a founder's flags speaks with the founding id, which a node that

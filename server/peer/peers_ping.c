@@ -161,12 +161,12 @@ static struct raft_timing timing_of(const struct node *n)
     return (struct raft_timing){
         .election_timeout_ms =
             KV_MAX(n->config.election_timeout_ms,
-                   n->config.election_timeout_given || KV_BUG(n->config, K195)
+                   n->config.election_timeout_given
                        ? 0
                        : KV_MAX(ELECTION_TRIPS * voter_ms, stalls_ms)),
         .trip_ms = voter_ms,
-        .window_scale =
-            KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX)};
+        .window_scale = KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX),
+    };
 }
 
 static void timing_update(struct node *n)

@@ -79,8 +79,7 @@ static bool is_control(const struct peer *p, const struct raft_msg *msg)
 static void msg_append(struct node *n, struct peer *p, const struct peer_raft *m,
                        size_t bytes)
 {
-    struct peer_output *out =
-        is_control(p, &m->msg) && !KV_BUG(n->config, K194) ? &p->control_out : &p->out;
+    struct peer_output *out = is_control(p, &m->msg) ? &p->control_out : &p->out;
     size_t need = RAFT_HEAD_BYTES + RAFT_MSG_BYTES + bytes;
 
     if (out->msgs_count >= KV_PEER_MSGS_MAX ||
@@ -163,8 +162,7 @@ void peers_send_raft(struct node *n, struct group *g, const struct raft_msg *msg
 {
     group_id id = group_id_get(g);
     struct peer *p = peers_find(n->peers, node_of_replica(n, id, msg->to));
-    bool astray = KV_BUG(n->config, K07) && msg->type == RAFT_MSG_HEARTBEAT_REPLY;
-    struct peer_raft m = {.group = astray && id >= 2 ? id ^ 1 : id, .msg = *msg};
+    struct peer_raft m = {.group = id, .msg = *msg};
 
     if (p == NULL || p->link == NULL || p->link->state != LINK_UP ||
         is_too_much(n, p, msg)) {

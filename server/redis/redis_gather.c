@@ -19,9 +19,8 @@ static struct redis_part *blocking_part_find(const struct redis_session *s,
         if (p->state == PART_DONE || p->state == PART_MERGED) {
             continue;
         }
-        if ((p->head.slot == head.slot ||
-             ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) &&
-            !KV_BUG(s->frontend->node->config, K117)) {
+        if (p->head.slot == head.slot ||
+            ((p->head.flags | head.flags) & EVAL_LOOSE) != 0) {
             return p;
         }
         batches += p->is_write && p->returns_values;

@@ -290,8 +290,7 @@ static void replies_distribute(struct redis_part *p, struct kv_bytes answers,
         }
         mine.len = is_one ? 0 : own < count ? mine.len - answers.len : mine.len;
         if (p->join == JOIN_NONE && p->answer.len == 0 &&
-            (mine.len <= PART_SMALL_BYTES || has_room(s, true)) &&
-            (p == s->head || KV_BUG(s->frontend->node->config, K125))) {
+            (mine.len <= PART_SMALL_BYTES || has_room(s, true)) && p == s->head) {
             write_out(s, mine);
         } else {
             hold(p, mine);
@@ -492,7 +491,7 @@ static void part_send(struct redis_part *p)
         o->has |= RPC_OPT_BIT(RPC_OPT_fence);
     }
     req->origin = REQ_FROM_REDIS;
-    req->principal = KV_BUG(n->config, K131) ? NULL : s->principal;
+    req->principal = s->principal;
     req->run.is_own = p->is_own;
     req->owner = p;
     req->on_done = part_done;

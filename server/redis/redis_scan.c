@@ -114,7 +114,7 @@ static void scan_answer(struct redis_call *c, struct redis_cursor **at)
 
 static void scan_continue(struct redis_walk *w, const struct redis_cursor *at)
 {
-    if (at->layout == w->layout || KV_BUG(w->frontend->node->config, K184)) {
+    if (at->layout == w->layout) {
         w->group = at->group;
         /* The pattern may have changed since the last call. */
         if (w->high.len > 0 &&

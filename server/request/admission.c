@@ -4,7 +4,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "server/node.h"
 #include "server/request/reply.h"
@@ -57,8 +56,7 @@ struct request *admission_admit(struct node *n, struct kv_bytes message,
     struct request *req = NULL;
 
     if (is_surplus_end(n, lane, message) ||
-        request_new_in(n->requests, KV_BUG(n->config, K114) ? LANE_ORDINARY : lane,
-                       message, &req) != 0) {
+        request_new_in(n->requests, lane, message, &req) != 0) {
         admission_pool_error(n, lane, out_error);
         return NULL;
     }

@@ -147,7 +147,7 @@ static void part_done(struct node *n, void *owner, const struct rpc_reply *reply
     p->is_in_flight = false;
     if (reply->error == 0) {
         p->at = reply->at;
-        f->is_outdated |= p->at.version != p->version && !KV_BUG(n->config, K77);
+        f->is_outdated |= p->at.version != p->version;
     } else if (kv_err_outcome(reply->error) != KV_OUTCOME_UNKNOWN &&
                map_group_is_retired(&n->map, p->group)) {
         f->is_outdated = true;

@@ -18,8 +18,7 @@ enum {
  * leader, and one or two of the leader's. */
 static uint64_t ask_timeout_ms(const struct node *n)
 {
-    return INDEX_READ_ASK_MS +
-           (KV_BUG(n->config, K197) ? 0 : 3 * (uint64_t)n->timing.trip_ms);
+    return INDEX_READ_ASK_MS + 3 * (uint64_t)n->timing.trip_ms;
 }
 
 /* A question to a group's leader. */

@@ -306,7 +306,7 @@ static bool is_quiet(const struct quorum *q)
 
 /* ---- deciding ---- */
 
-static struct quorum_decision decide(struct node *n, struct quorum *q,
+static struct quorum_decision decide(struct quorum *q,
                                      struct quorum_target **out_target)
 {
     struct quorum_answer answers[KV_REPLICAS_MAX];
@@ -315,11 +315,6 @@ static struct quorum_decision decide(struct node *n, struct quorum *q,
         .answers = answers, .r = q->req->rpc.options.r, .goal = q->goal};
     struct quorum_decision d;
 
-#ifdef KV_MUTANTS
-    ask.bug = n->config.bug;
-#else
-    (void)n;
-#endif
     for (uint32_t i = 0; i < q->targets_count; i++) {
         if (q->targets[i].has_answered) {
             from[ask.count] = &q->targets[i];
@@ -335,14 +330,14 @@ static struct quorum_decision decide(struct node *n, struct quorum *q,
 static void look(struct node *n, struct quorum *q)
 {
     struct quorum_target *t;
-    struct quorum_decision d = decide(n, q, &t);
+    struct quorum_decision d = decide(q, &t);
 
     if (d.verdict == QUORUM_WAIT && q->goal == 0) {
         q->goal = d.goal; /* For good: else a key that is always written starves us. */
         n->quorums->waiting++;
         q->next_ms = n->now_ms + QUORUM_AGAIN_MS;
         ask_all(n, q);
-        d = decide(n, q, &t);
+        d = decide(q, &t);
     }
     switch (d.verdict) {
     case QUORUM_ANSWER:

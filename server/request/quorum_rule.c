@@ -80,8 +80,8 @@ static bool suffices(const struct quorum_question *q, quorum_set set,
 {
     return voters_in(q, set, c->voters, c->voters_count) >=
                r_of(c->voters_count, w_of(c)) &&
-           (KV_BUG(*q, K34) || voters_in(q, set, c->voters_old, c->voters_old_count) >=
-                                   r_of(c->voters_old_count, w_old_of(c)));
+           voters_in(q, set, c->voters_old, c->voters_old_count) >=
+               r_of(c->voters_old_count, w_old_of(c));
 }
 
 /* The answers that name the same configuration as answers[at]. */
@@ -92,7 +92,7 @@ static quorum_set set_of(const struct quorum_question *q, uint32_t at,
 
     *out_committed = false;
     for (uint32_t i = 0; i < q->count; i++) {
-        if (agrees(&q->answers[at], &q->answers[i]) || KV_BUG(*q, K33)) {
+        if (agrees(&q->answers[at], &q->answers[i])) {
             set |= (quorum_set)1 << i;
             *out_committed = *out_committed || q->answers[i].is_committed;
         }
@@ -106,7 +106,7 @@ static bool is_enough(const struct quorum_question *q, uint32_t at, quorum_set s
     const struct quorum_answer *a = &q->answers[at];
 
     return suffices(q, set, &a->config) &&
-           (committed || KV_BUG(*q, K34) || suffices(q, set, &a->before)) &&
+           (committed || suffices(q, set, &a->before)) &&
            voters_in(q, set, a->config.voters, a->config.voters_count) >=
                KV_MIN(q->r, a->config.voters_count);
 }
@@ -145,9 +145,7 @@ static uint32_t newest_of(const struct quorum_question *q, quorum_set set,
             continue;
         }
         *out_pending = KV_MAX(*out_pending, a->pending);
-        if (best == UINT32_MAX ||
-            (KV_BUG(*q, K32) ? a->key_rev > q->answers[best].key_rev
-                             : a->applied > q->answers[best].applied)) {
+        if (best == UINT32_MAX || a->applied > q->answers[best].applied) {
             best = i;
         }
     }
@@ -183,7 +181,7 @@ struct quorum_decision quorum_decide(const struct quorum_question *q)
             continue;
         }
         d.answer = newest_of(q, set, &pending);
-        if (pending <= q->answers[d.answer].applied || KV_BUG(*q, K31)) {
+        if (pending <= q->answers[d.answer].applied) {
             d.verdict = QUORUM_ANSWER;
             return d;
         }

@@ -24,7 +24,6 @@
 #ifndef KV_SERVER_REQUEST_QUORUM_RULE_H
 #define KV_SERVER_REQUEST_QUORUM_RULE_H
 
-#include "common/base/bug.h"
 #include "raft/types.h"
 
 /* What one replica said. */
@@ -45,9 +44,6 @@ struct quorum_question {
     uint32_t count;
     uint32_t r;      /* As asked for; 0: as few as are enough. */
     raft_index goal; /* The P that enough answers named before; 0: none did yet. */
-#ifdef KV_MUTANTS
-    uint32_t bug; /* Planted (common/base/bug.h); 0. */
-#endif
 };
 
 enum quorum_verdict {

@@ -56,12 +56,10 @@ static void encode_page(struct buf *b, struct request *req,
 static void encode_add(struct buf *b, const struct request *req,
                        const struct reply_result *r)
 {
-    uint64_t rev =
-        KV_BUG(req->node->config, K152) ? r->at.rev + r->at.repeated : r->rev;
     struct rpc_result added = r->wire;
     uint8_t room[KV_KEY_BYTES_MAX];
 
-    added.value = rpc_txn_numbered(req->rpc.key, rev, 0, room);
+    added.value = rpc_txn_numbered(req->rpc.key, r->rev, 0, room);
     rpc_reply_result(b, req->rpc.msgid, RPC_KV_ADD, &added);
 }
 
@@ -177,8 +175,7 @@ static void encode_answer(struct buf *b, struct request *req, const struct answe
  * this request may have been applied. */
 static bool hides_earlier_attempt(const struct request *req, int code)
 {
-    return req->may_be_held && code != 0 && code != KV_EUNKNOWN &&
-           !KV_BUG(req->node->config, K124);
+    return req->may_be_held && code != 0 && code != KV_EUNKNOWN;
 }
 
 static void tell(const struct request *req, const struct rpc_reply *reply)

@@ -5,7 +5,6 @@
 
 #include <stdio.h>
 
-#include "common/base/bug.h"
 #include "common/base/err.h"
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
@@ -113,9 +112,8 @@ void router_wake_all(struct node *n)
 static void wait_push(struct node *n, struct request *req, uint32_t list)
 {
     struct router *r = n->router;
-    enum lane lane = KV_BUG(n->config, K160) ? LANE_ORDINARY : req->lane;
 
-    if (r->waiting[list].count >= lane_bound(lane, n->config.waiting_max)) {
+    if (r->waiting[list].count >= lane_bound(req->lane, n->config.waiting_max)) {
         admission_reply(req, r->waiting[list].count,
                         "too many requests are waiting for a leader; try again later");
         return;
@@ -645,7 +643,7 @@ void router_link_lost(struct node *n, uint32_t node)
         struct request *next = req->next;
 
         forward_remove(n, req);
-        if (!may_repeat(req) && !KV_BUG(n->config, K08)) {
+        if (!may_repeat(req)) {
             r->stats.forwards_unknown++;
             reply_error(
                 req, KV_EUNKNOWN,

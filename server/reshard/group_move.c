@@ -51,7 +51,7 @@ bool group_is_drained(const struct group *g)
     static const uint8_t none[COMMAND_SLOTS_BYTES];
 
     return g->apply.has_slots && memcmp(g->apply.slots, none, sizeof none) == 0 &&
-           (g->apply.decisions_count == 0 || KV_BUG(g->node->config, K71));
+           g->apply.decisions_count == 0;
 }
 
 static bool voter_holds(const struct raft_status *s, raft_id voter, raft_index index)
@@ -219,8 +219,7 @@ static void step_serve(struct group *g, struct request *req, bool is_late)
 static bool is_elsewhere(const struct group *g, const struct request *req)
 {
     return !req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_GROUP &&
-           g->apply.has_slots && !apply_owns(&g->apply, req->slot) &&
-           !KV_BUG(g->node->config, K68);
+           g->apply.has_slots && !apply_owns(&g->apply, req->slot);
 }
 
 bool group_move_take(struct group *g, struct request *req)
@@ -232,8 +231,7 @@ bool group_move_take(struct group *g, struct request *req)
         return true;
     }
     if (map->last_group != 0 &&
-        (is_elsewhere(g, req) ||
-         (map_group_is_unsettled(map, g->id) && !KV_BUG(g->node->config, K187)))) {
+        (is_elsewhere(g, req) || map_group_is_unsettled(map, g->id))) {
         group_reroute(g, req, true);
         return true;
     }
@@ -273,9 +271,7 @@ static void clean_up(struct group *g)
                                 group_applied(g) < g->move_state->own.index)) {
         return;
     }
-    if (s->move != 0 &&
-        (move_is_over(g, s->move) || (KV_BUG(g->node->config, K63) && s->is_inbound &&
-                                      g->node->map.move.phase == MAP_MOVE_CANCELED))) {
+    if (s->move != 0 && move_is_over(g, s->move)) {
         step = (struct move_step){.verb = MOVE_ABORT, .move = s->move};
     } else if ((s->hidden == MOVE_HIDDEN_PURGING ||
                 (s->hidden == MOVE_HIDDEN_KEPT && move_is_over(g, s->version))) &&

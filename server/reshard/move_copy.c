@@ -133,7 +133,7 @@ static int filter_rename(struct move_copy *c, struct kv_bytes *io_key, uint8_t *
     slot = rc == 0 && owner.value.len > 0 ? slot_of(owner.value) : MOVE_SLOT_NONE;
     if (!slot_moves(c, slot) || key.len + 2 > MOVE_KEY_BYTES_MAX) {
         io_key->len = 0;
-    } else if (!KV_BUG(c->g->node->config, K178)) {
+    } else {
         room[0] = key.data[0] == 'o' ? 'O' : 'R';
         room[1] = (uint8_t)(slot >> 8);
         room[2] = (uint8_t)slot;
@@ -149,15 +149,13 @@ static void receipt_add(struct batch *b, struct move_row row)
 {
     const struct apply *a = &b->c->g->apply;
     uint16_t slot = move_row_slot(ROW_RECEIPT, row.key);
-    bool is_lane = row.key.data[2] == RECEIPT_LANE;
     uint8_t key[MOVE_KEY_BYTES_MAX];
 
-    if (slot_moves(b->c, slot) && !KV_BUG(*a, K67)) {
+    if (slot_moves(b->c, slot)) {
         move_row_encode(b->b, &row);
     }
     if ((slot == MOVE_SLOT_GROUP || apply_receipt_is_fallback(a, row.key)) &&
-        (!row.is_deleted || (is_lane && KV_BUG(*a, K189))) &&
-        !(is_lane && KV_BUG(*a, K179)) && !(!is_lane && KV_BUG(*a, K180))) {
+        !row.is_deleted) {
         memcpy(key, row.key.data, row.key.len);
         key[0] = key[1] = 0xff;
         row.key.data = key;
@@ -181,8 +179,8 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
     }
     rc = kind == ROW_KV ? apply_ttl_find(&g->apply, key, &g->records_arena, &ttl) : 0;
     rc = rc != 0 ? rc : state_get(g->st, kind, key, &g->records_arena, &row);
-    if (rc != 0 && (rc != KV_ENOTFOUND || KV_BUG(g->node->config, K66))) {
-        return rc == KV_ENOTFOUND ? 0 : rc;
+    if (rc != 0 && rc != KV_ENOTFOUND) {
+        return rc;
     }
     out.is_deleted = rc != 0;
     if (!out.is_deleted) {
@@ -191,8 +189,7 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
         out.until_ms = ttl.until_ms;
         out.unix_ms = ttl.unix_ms;
         out.lease_ms = ttl.lease_ms;
-        out.binding =
-            KV_BUG(g->node->config, LEASE_NOT_MOVED) ? out.binding : ttl.binding;
+        out.binding = ttl.binding;
     }
     if (kind == ROW_RECEIPT) {
         receipt_add(b, out);

@@ -355,14 +355,14 @@ static bool pause_settle(struct move_driver *d)
     struct command expire = {.kind = COMMAND_EXPIRE,
                              .rows_max = (uint16_t)step_size(EXPIRE_KEYS_MAX)};
 
-    if (group_txn_wait_has_locks(g) && !KV_BUG(g->node->config, K69)) {
+    if (group_txn_wait_has_locks(g)) {
         return false;
     }
     if (!g->move_state->is_paused) {
         g->move_state->is_paused = true;
         d->pause_begin_us = node_clock_us(g->node);
     }
-    if (group_applied(g) < g->last.index && !KV_BUG(g->node->config, K59)) {
+    if (group_applied(g) < g->last.index) {
         return false;
     }
     if (g->apply.due_ms > state_meta_get(g->st)->applied.time_ms) {
@@ -464,11 +464,6 @@ static bool batch_send(struct move_driver *d)
     }
     d->batch_bytes = d->message.len - 1 - MOVE_STEP_HEAD_BYTES;
     d->was_complete = move_copy_is_complete(&d->copy);
-    if (KV_BUG(g->node->config, K60) && g->move_state->is_paused && d->was_complete) {
-        call_send(d);
-        call_drop(d);
-        return true;
-    }
     return call_begin(d, RPC_MOVE_STEP, STAGE_COPIED);
 }
 
@@ -502,7 +497,6 @@ static bool acquire(struct move_driver *d, uint8_t ask, bool is_forced, enum sta
     struct move_step step = step_of(d, MOVE_ACQUIRE);
 
     step.is_forced = is_forced;
-    step.attempt = KV_BUG(*a, K62) ? a->move.last.attempt : step.attempt;
     step.number = a->move.last.released_rev;
     step.time_ms = a->move.last.stamp_ms;
     step.created_ms = a->created_ms;
@@ -515,12 +509,8 @@ static bool release(struct move_driver *d)
     struct move_step step = step_of(d, MOVE_RELEASE);
 
     step.number = d->g->last.index;
-    if (!voters_hold(d, step.number) && !KV_BUG(d->g->node->config, K59)) {
+    if (!voters_hold(d, step.number)) {
         return false;
-    }
-    if (KV_BUG(d->g->node->config, K61)) {
-        (void)acquire(d, MOVE_ASK_QUORUM, false, STAGE_COPY);
-        call_send(d);
     }
     return propose(d, step, STAGE_COPY);
 }
@@ -708,10 +698,7 @@ static void goal_update(struct move_driver *d)
     call_drop(d);
     move_copy_close(&d->copy);
     progress(d);
-    d->stage = KV_BUG(d->g->node->config, K62) && d->goal == MOVE_GOAL_NONE &&
-                       goal == MOVE_GOAL_FINISH
-                   ? STAGE_BEGIN
-                   : first[goal];
+    d->stage = first[goal];
     d->goal = goal;
     d->next_ms = 0;
     d->own_index = KV_MAX(d->own_index, group_applied(d->g));

@@ -29,6 +29,11 @@ static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_under);
 
 /* Returns the local replica of the first group, marked for flushing, or NULL. */
+uint32_t coordinator_lock_wait_ms(const struct node *n)
+{
+    return COORDINATOR_LOCK_WAIT_MS + 4 * n->timing.trip_ms;
+}
+
 static struct group *group_of(const struct cross *x)
 {
     struct group *g = node_group(x->node, x->id.group);
@@ -399,8 +404,7 @@ static bool read_begin(struct cross *x, bool follows_error)
     bool is_contended = x->tries > x->node->config.limits.unclaimed_tries ||
                         (x->tries > 1 && is_late && !follows_error);
 
-    if (is_contended &&
-        (x->node->map.level < LEVEL_PROGRESS || KV_BUG(x->node->config, READ_LOCKS))) {
+    if (is_contended && x->node->map.level < LEVEL_PROGRESS) {
         return false;
     }
     x->takes_claims = is_contended && !follows_error;
@@ -545,7 +549,7 @@ static void decision_send(struct cross *x)
                      .txn = x->shares[0].txn};
     uint64_t options;
 
-    if (x->node->map.last_group != 0 && !KV_BUG(x->node->config, K70)) {
+    if (x->node->map.last_group != 0) {
         p.rev = part_hash_as_wide(whole);
     }
     for (uint32_t i = 1; i < x->shares_count; i++) {
@@ -695,8 +699,7 @@ static void shares_end_retired(struct cross *x)
     for (uint32_t i = 1; n->map.last_group != 0 && i < x->shares_count; i++) {
         struct share *s = &x->shares[i];
 
-        if (!s->has_ended && map_group_is_retired(&n->map, s->member.group) &&
-            !KV_BUG(n->config, K73)) {
+        if (!s->has_ended && map_group_is_retired(&n->map, s->member.group)) {
             s->has_ended = x->is_lost = true;
         }
     }
@@ -799,9 +802,6 @@ static void on_decision(struct cross *x)
         }
     }
     x->phase = CROSS_END;
-    if (KV_BUG(x->node->config, K106) && group_of(x) != NULL) {
-        group_txn_told(group_of(x), &x->id);
-    }
     ends_send(x);
 }
 

@@ -61,11 +61,7 @@ enum {
 /* How long a transaction that holds locks waits for other locks, and how long a
  * prepared part waits before it requests the outcome. A part is locked for about four
  * round trips. */
-static inline uint32_t coordinator_lock_wait_ms(const struct node *n)
-{
-    return COORDINATOR_LOCK_WAIT_MS +
-           (KV_BUG(n->config, K198) ? 0 : 4 * n->timing.trip_ms);
-}
+uint32_t coordinator_lock_wait_ms(const struct node *n);
 
 /* An attempt's time for collecting votes, or for holding read claims, doubles after
  * each failure, up to this limit. */

@@ -350,8 +350,7 @@ bool share_is_outdated(const struct share *s, const struct rpc_reply *reply)
 {
     return s->cross->has_wide_range &&
            (s->vote.word == VOTE_DONE || s->vote.word == VOTE_LARGE) &&
-           reply->at.version != s->version &&
-           !KV_BUG(s->cross->node->config, SNAPSHOT_VERSION);
+           reply->at.version != s->version;
 }
 
 bool cross_is_outdated(const struct cross *x)

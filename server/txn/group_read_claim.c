@@ -142,7 +142,7 @@ void group_read_claim_expire(struct group *g, uint64_t now_ms, uint64_t *io_next
         next = p->next;
         if (p->until_ms > now_ms) {
             *io_next_ms = KV_MIN(*io_next_ms, p->until_ms);
-        } else if (!KV_BUG(g->node->config, READ_CLAIM_STAYS)) {
+        } else {
             claim_remove(g, p);
         }
     }

@@ -124,9 +124,9 @@ static void serve_ask(struct group *g, struct request *req)
     struct part p = part_of(req->rpc.value);
     struct txn_asked asked = {
         .is_confirmed = true,
-        .is_settled = is_settled(g) || KV_BUG(g->node->config, K103) ||
-                      KV_BUG(g->node->config, K163),
-        .is_open = p.id.term == g->term && coordinator_is_open(g->node, &p.id)};
+        .is_settled = is_settled(g),
+        .is_open = p.id.term == g->term && coordinator_is_open(g->node, &p.id),
+    };
     int rc;
 
     if (!group_leads(g)) {
@@ -236,8 +236,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
         return;
     }
     if (rc == 0 && p.list != RPC_TXN_COMPARES &&
-        apply_read_has_changed(&g->apply, &claims, &p) &&
-        !KV_BUG(g->node->config, K110)) {
+        apply_read_has_changed(&g->apply, &claims, &p)) {
         group_read_claim_release(g, &p.id);
         group_txn_reply(g, req, VOTE_CHANGED);
         return;
@@ -307,25 +306,6 @@ void group_txn_command(const struct group *g, const struct request *req,
     io->txn = req->txn;
 }
 
-/* Planted bug K101: votes before the PREPARE is committed. */
-static void vote_early(struct group *g, struct request *req, struct part *p)
-{
-    struct command c;
-    struct apply_result r = {0};
-
-    group_command_of(g, req, &c);
-    p->rev = apply_rev(&g->apply, g->last.index + 1);
-    if (group_propose(g, &c) != 0 || apply_vote(&g->apply, p, &r) != 0) {
-        group_cold_skip(g);
-        group_reroute(g, req, true);
-        return;
-    }
-    reply_result(req, &(struct reply_result){.at = group_at(g, r.rev),
-                                             .rev = r.rev,
-                                             .succeeded = r.succeeded,
-                                             .vote = r.vote});
-}
-
 bool group_txn_request(struct group *g, struct request *req)
 {
     struct part p;
@@ -348,16 +328,6 @@ bool group_txn_request(struct group *g, struct request *req)
     req->is_cross = (p.flags & PART_WHOLE) != 0;
     if (!req->is_cross && lacks_slot(g, req)) {
         group_txn_reply(g, req, VOTE_MOVED);
-        return false;
-    }
-    if (KV_BUG(g->node->config, K101) && req->rpc.method == RPC_TXN_PREPARE &&
-        !group_txn_wait_has_locks(g) && group_applied(g) == g->last.index) {
-        vote_early(g, req, &p);
-        return false;
-    }
-    if (req->rpc.method == RPC_TXN_ASK && KV_BUG(g->node->config, K103) &&
-        p.id.term < g->term) {
-        serve_ask(g, req);
         return false;
     }
     return true;
@@ -420,31 +390,12 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
     if (p != NULL && p->part.rev == q->rev) {
         p->is_asking = false;
         p->failed_asks = has_reply ? 0 : p->failed_asks + 1;
-        p->is_void = has_reply ? vote.word == VOTE_VOID : KV_BUG(n->config, K104);
+        p->is_void = has_reply && vote.word == VOTE_VOID;
         p->ask_ms = n->now_ms + (p->is_void ? 0 : coordinator_lock_wait_ms(n));
         node_group_touch(n, q->group);
         group_wake(g);
     }
     kv_mem_free(q);
-}
-
-/* Planted bug K161: a deposed leader of the first group answers from its own state. */
-static bool ask_deposed(struct group *g, struct prepared *p, const struct part *ask)
-{
-    struct group *first = node_group(g->node, ask->id.group);
-    bool is_named = false;
-
-    if (first == NULL || first->txn_state->term == 0 ||
-        first->txn_state->term >= ask->id.term || group_leads(first) ||
-        !group_can_show(first) ||
-        apply_decision_names(&first->apply, ask, &g->records_arena, &is_named) != 0) {
-        if (first != NULL) {
-            group_cold_skip(first);
-        }
-        return false;
-    }
-    p->is_void = !is_named;
-    return true;
 }
 
 static void part_ask(struct group *g, struct prepared *p)
@@ -460,10 +411,6 @@ static void part_ask(struct group *g, struct prepared *p)
     *query = (struct query){g->id, p->part.id, p->part.rev};
     (void)part_member_put(member,
                           &(struct part_member){(uint16_t)g->id, p->part.rev, 0});
-    if (KV_BUG(g->node->config, K161) && ask_deposed(g, p, &ask)) {
-        kv_mem_free(query);
-        return;
-    }
     rpc_request_init(&q, RPC_TXN_ASK, 0);
     q.value = part_encode(&ask, bytes);
     p->is_asking = true;
@@ -484,8 +431,7 @@ static void parts_recover(struct group *g)
             continue;
         }
         p->ask_ms = g->now_ms + coordinator_lock_wait_ms(g->node);
-        if (map_group_is_retired(&g->node->map, p->part.id.group) &&
-            !KV_BUG(g->node->config, K72)) {
+        if (map_group_is_retired(&g->node->map, p->part.id.group)) {
             p->is_void = true;
         }
         if (p->is_void) { /* The abort is proposed again if it is rejected or lost. */

@@ -170,13 +170,9 @@ static bool is_reserved(const struct group *g, const struct parked *p)
     return false;
 }
 
-static bool must_abort(const struct group *g, const struct request *req,
-                       const struct prepared *holder)
+static bool must_abort(const struct request *req, const struct prepared *holder)
 {
-    (void)g; /* Used only by a planted bug. */
-    return is_of_attempt(req) &&
-           !txn_rule_waits(&req->parked->part, holder->part.age) &&
-           !KV_BUG(g->node->config, K112);
+    return is_of_attempt(req) && !txn_rule_waits(&req->parked->part, holder->part.age);
 }
 
 /* ---- parking a request, which must not be in a list ---- */
@@ -300,7 +296,7 @@ bool group_txn_wait_write(struct group *g, struct request *req, const struct com
         return false;
     }
     request_list_remove(&g->queued, req);
-    if (holder != NULL ? must_abort(g, req, holder) : holds_locks(req)) {
+    if (holder != NULL ? must_abort(req, holder) : holds_locks(req)) {
         reply_locked(g, req);
     } else {
         park(g, req);
@@ -333,11 +329,9 @@ uint64_t group_txn_wait_since_ms(const struct group *g, const struct request *re
 
 /* ---- reads and command batches ---- */
 
-static bool respects_locks(const struct group *g, const struct request *req)
+static bool respects_locks(const struct request *req)
 {
-    (void)g; /* Used only by a planted bug. */
-    return req->is_write || (req->rpc.options.level == RPC_LINEARIZABLE &&
-                             !KV_BUG(g->node->config, K102));
+    return req->is_write || req->rpc.options.level == RPC_LINEARIZABLE;
 }
 
 static int claims_of_read(struct request *req, struct parked *p)
@@ -360,7 +354,7 @@ bool group_txn_wait_read(struct group *g, struct request *req)
     const struct prepared *holder;
     struct parked *p;
 
-    if (!respects_locks(g, req) || request_is_redis_batch(req)) {
+    if (!respects_locks(req) || request_is_redis_batch(req)) {
         return false;
     }
     p = parked_of(req);
@@ -388,7 +382,7 @@ int group_txn_wait_check_claim(struct group *g, struct request *req,
 {
     struct parked *p;
 
-    if (!respects_locks(g, req) || KV_BUG(g->node->config, K164) ||
+    if (!respects_locks(req) ||
         (holder_find(g, one, NULL, req->is_write) == NULL &&
          (!claims_have_write(one) || group_read_claim_ages(g, one).oldest == 0))) {
         return 0;
@@ -439,7 +433,7 @@ static void parked_take_ready(struct group *g, struct request_list *writes,
         enum read_claim_verdict verdict = readers_check(g, req, holder);
 
         next = req->next;
-        if (holder != NULL ? must_abort(g, req, holder) : verdict == READ_CLAIM_ABORT) {
+        if (holder != NULL ? must_abort(req, holder) : verdict == READ_CLAIM_ABORT) {
             request_list_remove(&g->txn_wait_state->parked, req);
             reply_locked(g, req);
         } else if (holder == NULL && verdict == READ_CLAIM_PASS &&

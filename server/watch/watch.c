@@ -228,7 +228,7 @@ uint64_t watch_position(const struct node *n, const struct watch_part *part)
     if (part->is_pending || g == NULL) {
         return part->after;
     }
-    return KV_MAX(part->after, group_rev(g) + (KV_BUG(n->config, K51) ? 1 : 0));
+    return KV_MAX(part->after, group_rev(g));
 }
 
 uint64_t watch_floor(struct node *n, group_id group, bool wants_prev)
@@ -395,7 +395,6 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
     char hex[2 * TOKEN_ONE_BYTES_MAX + 1];
     size_t len;
 
-    from += from != 0 && KV_BUG(n->config, K50) ? 1 : 0;
     part->after = from != 0 ? from : KV_MAX(group_rev(g), (uint64_t)1);
     part->told = part->after;
     part->is_pending = part->after < group_rev(g);
@@ -470,7 +469,7 @@ static bool part_has_start(const struct node *n, struct request *req,
                            const struct watch_part *part)
 {
     if (part->after != 0 || req->rpc.options.pos.len == 0 ||
-        !group_had_keys(n, part->group) || KV_BUG(n->config, K78)) {
+        !group_had_keys(n, part->group)) {
         return true;
     }
     reply_error(

@@ -138,7 +138,6 @@ void watches_on_batch(struct node *n, struct group *g)
         }
         f.cause = change.cause;
         watch_index_match(&ws->index, change.key, on_found, &f);
-        batch.changes.len = KV_BUG(n->config, K52) ? 0 : batch.changes.len;
     }
     /* Before what a client's last position needs is dropped, it gets another. */
     if (quarter_take(ws, wg, h)) {
@@ -216,7 +215,7 @@ void watches_reauthorize(struct node *n, uint64_t conn,
                            ? user_actions_on(permissions, w->node.begin)
                            : user_actions_over(permissions, w->node.begin, w->node.end);
 
-        if ((has & needs) != needs && w->end_code == 0 && !KV_BUG(n->config, K130)) {
+        if ((has & needs) != needs && w->end_code == 0) {
             watch_over(n->watches, w, KV_EDENIED, 0);
         }
     }

@@ -67,13 +67,9 @@ static void limit_at(struct watch *w, struct watch_part *part, uint64_t rev)
     part->source = 0;
 }
 
-static void limit_before_acquire(const struct node *n, struct watch *w,
-                                 struct watch_part *part, const struct move_handoff *h)
+static void limit_before_acquire(struct watch *w, struct watch_part *part,
+                                 const struct move_handoff *h)
 {
-    (void)n;
-    if (KV_BUG(n->config, K80)) {
-        return;
-    }
     limit_at(w, part, h->acquired_rev - 1);
     if (w->scope == WATCH_ALL && watch_part_of(w, h->peer) != NULL) {
         part->source = h->peer;
@@ -93,7 +89,7 @@ static int limit_at_next_acquire(struct node *n, struct watch *w,
     part->limit = 0;
     while ((rc = acquire_before(node_group(n, part->group), after, &h)) == 0) {
         if (h.move > w->layout || watch_part_of(w, h.peer) != NULL) {
-            limit_before_acquire(n, w, part, &h);
+            limit_before_acquire(w, part, &h);
         }
     }
     return rc == KV_ENOTFOUND ? 0 : rc;
@@ -174,7 +170,7 @@ bool watch_handoff_redirect(struct node *n, struct request *req)
 /* A client that sends no layout may have taken its groups from a map that lacks one. */
 static bool may_omit_group(const struct node *n, enum watch_scope scope)
 {
-    return scope == WATCH_GROUP && n->map.has_added && !KV_BUG(n->config, K192);
+    return scope == WATCH_GROUP && n->map.has_added;
 }
 
 bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope scope)
@@ -194,8 +190,7 @@ bool watch_handoff_admit(struct node *n, struct request *req, enum watch_scope s
                     "the map of node %u does not have group %u at layout %llu; fetch "
                     "the cluster map and try again",
                     n->config.id, o->group, (unsigned long long)o->layout);
-    } else if (o->pos.len > 0 && !KV_BUG(n->config, K79) &&
-               !token_check_passes(n, o->pos, 0)) {
+    } else if (o->pos.len > 0 && !token_check_passes(n, o->pos, 0)) {
         reply_error(req, KV_ENOLEADER,
                     "the watch position is far ahead of node %u; try again",
                     n->config.id);
@@ -250,7 +245,7 @@ static bool begin_in_slot(struct node *n, struct request *req, struct watch *w,
         if (rc != 0) {
             return refuse_unread(req, part->group, rc);
         }
-        if (token_rev(pos, h.peer) >= h.released_rev || KV_BUG(n->config, K80)) {
+        if (token_rev(pos, h.peer) >= h.released_rev) {
             part->after = h.acquired_rev;
             return true;
         }
@@ -279,9 +274,6 @@ static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
     uint64_t from = part->after;
     int rc;
 
-    if (from == 0 && KV_BUG(n->config, K78)) {
-        return true;
-    }
     while ((rc = acquire_before(g, from, &h)) == 0) {
         part->after = from != 0 ? from : h.acquired_rev - 1;
         if (token_rev(pos, h.peer) >= h.released_rev) {
@@ -290,7 +282,7 @@ static bool begin_in_group(struct node *n, struct request *req, struct watch *w,
         if (map_group_is_retired(&n->map, h.peer)) {
             return refuse_moved(req, h.peer);
         }
-        limit_before_acquire(n, w, part, &h);
+        limit_before_acquire(w, part, &h);
     }
     if (rc != KV_ENOTFOUND) {
         return refuse_unread(req, part->group, rc);
@@ -360,7 +352,7 @@ static void part_on_handoff(struct watches *ws, struct watch *w,
     if (w->scope == WATCH_GROUP) {
         limit_at(w, part, own_rev(h) - 1);
     } else if (h->is_inbound) {
-        limit_before_acquire(ws->node, w, part, h);
+        limit_before_acquire(w, part, h);
     } else if (w->scope != WATCH_ALL) {
         limit_at(w, part, h->released_rev);
     }

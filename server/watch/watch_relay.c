@@ -379,8 +379,7 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
     struct scan scan;
 
     scan_init(&scan, &scan_limits_response);
-    while (is_written && rest.len > 0 &&
-           !(KV_BUG(ws->node->config, RELAY_GAP) && r->has_moved)) {
+    while (is_written && rest.len > 0) {
         struct kv_bytes one = rest;
         struct rpc_events events;
         struct rpc_event first;

@@ -1,21 +1,43 @@
-/* tests/lib/bug.h - finds a planted bug by its name (builds with MODE=mutants).
+/* tests/lib/bug.h - enables a planted bug (tests/sim/MUTANTS.md).
  *
- * Threads:  any.
+ * The product's source contains no planted bug. scripts/plant.py applies the edits of
+ * tests/bugs/ to a copy, where each bug depends on KV_BUG(NAME).
+ *
+ * Threads:  set bug_enabled only while no other thread runs.
  */
 #ifndef KV_TESTS_LIB_BUG_H
 #define KV_TESTS_LIB_BUG_H
 
-#include "common/base/bug.h"
+#include <stdbool.h>
+#include <stdint.h>
 
-/* The number of the bug with this name; 0 for "none", for an unknown name, and in
- * builds that contain none. */
+#include "tests/lib/bug_list.h"
+
+enum kv_bug {
+    KV_BUG_NONE,
+#define BUG_ENUM(name, alias, what, seen) KV_BUG_##name,
+    KV_BUG_MAP(BUG_ENUM)
+#undef BUG_ENUM
+    KV_BUGS_COUNT
+};
+
+/* The bug of this process. With MODE=mutants, the environment variable KVD_BUG names
+ * its initial value. */
+extern uint32_t bug_enabled;
+
+#if defined(BUG_ALWAYS) /* scripts/mutants.sh */
+#define KV_BUG(name) (KV_BUG_##name == BUG_ALWAYS)
+#elif defined(KV_MUTANTS)
+#define KV_BUG(name) (bug_enabled == KV_BUG_##name)
+#else
+#define KV_BUG(name) false
+#endif
+
+/* Returns the bug with this name or alias, and KV_BUG_NONE if there is none. */
 uint32_t bug_find(const char *name);
 
-/* What it breaks, and where that was seen ("" for our own). bug_find() gave it. */
-const char *bug_what(uint32_t bug);
-const char *bug_seen(uint32_t bug);
-
-/* Its name; NULL behind the last one. */
+/* `bug` is a result of bug_find(). */
 const char *bug_name(uint32_t bug);
+const char *bug_what(uint32_t bug);
 
 #endif

@@ -1,7 +1,7 @@
 /* tests/lib/mem_rows.c - the memory store's state: sorted arrays of shared rows. */
 #include "tests/lib/mem_store_parts.h"
 
-#include "common/base/bug.h"
+#include "tests/lib/bug.h"
 #include "common/base/err.h"
 #include "storage/row.h"
 #include "storage/snapshot.h"
@@ -172,7 +172,7 @@ int mem_rows_checkpoint(struct mem_store *m, group_id group, struct state_meta *
         return KV_EDAMAGED;
     }
     merged = rows_merge(&g->rows, rows, count);
-    KV_ASSERT(merged.count == next.rows_count || KV_BUG(m->base, B41));
+    KV_ASSERT(merged.count == next.rows_count || KV_BUG(CHECKPOINT_NOT_ATOMIC));
     *io_meta = next;
     next.mark = g->meta.mark;
     rows_switch(m, g, &next, merged);

@@ -1,7 +1,7 @@
 /* tests/lib/mem_store.c - the memory store's table of verbs, its faults and crashes. */
 #include "tests/lib/mem_store.h"
 
-#include "common/base/bug.h"
+#include "tests/lib/bug.h"
 #include "common/base/err.h"
 #include "raft/record.h"
 #include "storage/recover.h"
@@ -241,7 +241,7 @@ static int mem_log_write(struct store *s, const struct log_write *writes, size_t
     for (size_t i = 0; rc == 0 && i < count; i++) {
         rc = mem_log_apply(m, &writes[i]);
     }
-    if (KV_BUG(m->base, B42)) {
+    if (KV_BUG(HARD_STATE_NOT_SYNCED)) {
         m->hold = entries == 0; /* Not synced: a commit with entries takes it along. */
     }
     m->stats.commits += rc == 0;

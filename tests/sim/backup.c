@@ -15,7 +15,7 @@
 
 #include "client/kvctl/backup/backup_merge.h"
 #include "common/base/arena.h"
-#include "common/base/bug.h"
+#include "tests/lib/bug.h"
 #include "rpc/event.h"
 #include "rpc/slot.h"
 #include "server/apply/history.h"
@@ -99,9 +99,6 @@ static void saver_begin(struct sim *s, struct sim_client *c)
 
     backup_merge_close(&v->merge);
     backup_merge_init(&v->merge, SAVER_HELD_BYTES, on_keep, v);
-#ifdef KV_MUTANTS
-    v->merge.bug = s->swarm.bug;
-#endif
     arena_reset(&v->arena);
     memset(v->keys, 0, TRUTH_KEYS * sizeof *v->keys);
     memset(v->watches, 0, sizeof v->watches);
@@ -274,7 +271,7 @@ static bool ask_range(struct sim *s, struct sim_client *c, struct buf *b)
     q.options.limit = v->limit;
     if (v->merge.phase == BACKUP_MOMENT) {
         q.end = kv_bytes("", 1);
-        q.options.level = KV_BUG(v->merge, K144) ? RPC_STALE : RPC_LINEARIZABLE;
+        q.options.level = KV_BUG(BARRIER_UNCONFIRMED) ? RPC_STALE : RPC_LINEARIZABLE;
     } else {
         q.begin = backup_merge_page_begin(&v->merge, &q.options.token);
         q.options.level = RPC_SESSION;

@@ -121,7 +121,7 @@ static void run_core(const struct options *o, const char *name, uint64_t first,
     setenv("SEED", text, 1);
     snprintf(text, sizeof text, "%" PRIu64, end - first);
     setenv("SEEDS", text, 1);
-    setenv("KV_BUG", name, 1);
+    setenv("KVD_BUG", name, 1);
     jobs_cpu_limit(10 * HANG_S);
     execl(o->core, o->core, (char *)NULL);
     fprintf(stderr, "%s: %s\n", o->core, strerror(errno));
@@ -136,7 +136,7 @@ static void run_paper(const struct options *o, const char *name)
     char path[LINE_BYTES];
 
     snprintf(path, sizeof path, "%.*stest_paper", folder, o->core);
-    setenv("KV_BUG", name, 1);
+    setenv("KVD_BUG", name, 1);
     jobs_cpu_limit(10 * HANG_S);
     execl(path, path, (char *)NULL);
     fprintf(stderr, "%s: %s\n", path, strerror(errno));
@@ -393,8 +393,10 @@ static bool is_listed(const char *list, const char *name)
 {
     while (*list != '\0') {
         size_t len = strcspn(list, ",");
+        char listed[LINE_BYTES];
 
-        if (len == strlen(name) && memcmp(list, name, len) == 0) {
+        snprintf(listed, sizeof listed, "%.*s", (int)len, list);
+        if (bug_find(listed) == bug_find(name)) {
             return true;
         }
         list += len + (list[len] == ',');
@@ -511,7 +513,7 @@ int main(int argc, char **argv)
     if (argc - optind != 2) {
         fputs(
             "usage: kvmutants [--runs 5] [--seeds 1000] [--time 20s] [--first 1] "
-            "[--bug B05,K01] [--tap] "
+            "[--bug NAME,...] [--tap] "
             "tests/sim/mutants.tsv PATH/tests/raft/test_random\n"
             "Exit status: 0 all killed, 1 one survived or no bug was needed, 2 usage\n",
             stderr);

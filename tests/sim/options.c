@@ -432,7 +432,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
         {"quiet", no_argument, NULL, OPT_QUIET},
 #ifdef KV_MUTANTS
-        {"bug", required_argument, NULL, OPT_BUG}, /* B05: common/base/bug.h */
+        {"bug", required_argument, NULL, OPT_BUG},
 #endif
         {"help", no_argument, NULL, 'h'},
         {NULL, 0, NULL, 0},

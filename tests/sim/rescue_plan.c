@@ -279,9 +279,6 @@ static bool plan_make(struct sim *s, struct planner *d, const bool *left,
     p->last_group = decided.last_group;
     /* The plan may adopt a map that no node had applied. */
     s->last_group = KV_MAX(s->last_group, p->map.last_group);
-#ifdef KV_MUTANTS
-    p->bug = s->swarm.bug;
-#endif
     drops_add(d, &decided);
     if (p->map.move.id != 0) {
         sim_note(s, 0, "the rescue interrupts a move");

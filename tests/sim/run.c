@@ -8,6 +8,7 @@
 #include "rpc/feature_level.h"
 #include "server/request/conn.h"
 #include "server/request/request.h"
+#include "tests/lib/bug.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/auth_sim.h"
@@ -425,6 +426,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     s->options = o;
     chances_init(s);
     swarm_draw(s, &o->fixed);
+    bug_enabled = s->swarm.bug;
     options_apply(o, &s->swarm);
     arena_init(&s->peek, 4096, 0);
     watch_init(s);

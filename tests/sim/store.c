@@ -166,9 +166,6 @@ static void groups_allocate(struct sim_node *n)
 
 int store_start(struct sim_node *n, char *text, size_t text_bytes)
 {
-#ifdef KV_MUTANTS
-    store_of(n)->bug = n->sim->swarm.bug;
-#endif
     if (n->disk != NULL) {
         mem_store_cool(n->disk, n->sim->swarm.f.limit_cold);
         mem_store_steps(n->disk, STORE_SNAPSHOT_STEPS);

@@ -372,9 +372,6 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->scrub_pause_s = 0;
     /* What a crash leaves of a real store lies in other files, but nothing is older. */
     c->trust_data = s->nodes[id].lmdb != NULL;
-#ifdef KV_MUTANTS
-    c->bug = s->swarm.bug;
-#endif
     /* In half of the seeds, the first two to four nodes share a zone, so that `meta`
      * replaces founding voters. */
     if (s->seed / 2 % 2 == 1) {

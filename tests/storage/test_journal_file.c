@@ -101,7 +101,7 @@ static uint64_t append(struct context *l, size_t blocks)
     uint64_t place = 0, end = l->file.end.place;
 
     assert_int_equal(journal_file_append(&l->file, contents, blocks * ONE,
-                                         l->file.end.number, true, &place),
+                                         l->file.end.number, &place),
                      0);
     assert_int_equal(place, end);
     assert_int_equal(l->file.end.place, end + blocks * BLOCK);

@@ -118,7 +118,7 @@ plant_object release libbase.a 'failpoint_hit is for test builds' 'void failpoin
 else
   for i in 1 2 3 4 5 6 7 8; do say 1 "libraft.a is not built ($i)"; done
 fi
-plant bugs raft/zz.c 'int f(struct o *o)\n{\n    return o->bug == 5;\n}\n' 'there is still' 'a planted bug in every build'
+plant bugs raft/zz.c 'bool f(void)\n{\n    return KV_BUG(VOTE_TWICE);\n}\n' 'with an edit' "a planted bug in the product's source"
 
 plant features server/txn/zz.c 'void zz(struct group *g) { g->lock_state->term = 0; }\n' 'feature lock' "a transaction writes the state of locks"
 plant features server/feature/zz.c 'struct group_barrier *zz;\n' 'feature barrier' "a small feature uses the state of another"
@@ -175,6 +175,10 @@ spare tiers tests/raft/test_zz.c '/* zz */\n' 'a unit test in the default tier'
 plant waits tests/e2e/999_zz.sh 'within 5 test -e x\n' 'must' 'a wait whose timeout is discarded'
 spare waits tests/e2e/999_zz.sh 'must within 5 test -e x\nwithin 5 test -e x || exit\n' 'waits whose timeout counts'
 plant mutants tests/mutants.tsv 'zz\traft/raft.h\ts/no such text//\traft\tnothing\n' 'changes nothing' 'an edit that does not apply'
+plant mutants tests/mutants.tsv 'zz\traft/read.c\tVOTE_TWICE\traft\tnothing\n' 'changes nothing' 'a bug of another file'
+plant mutants tests/bugs/raft/log.c.edits '-no such text\n+return 1;\n' 'matches 0 places' 'a planted bug that does not apply'
+plant mutants tests/bugs/raft/log.c.edits '-return\n+return 1 +\n' 'matches [1-9][0-9]* places' 'an ambiguous planted bug'
+plant mutants tests/bugs/raft/zz.c.edits '-a\n+b\n' 'must both exist' 'a planted bug without its source'
 mkdir -p "$work/tree/tests/zz"
 tidy readmes | grep -q '^tests/zz:'
 say $? "readmes: a test folder that tests/README.md does not list"

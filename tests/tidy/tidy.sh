@@ -184,17 +184,14 @@ check_release() { # the release libraries hold no failpoint
   done
 }
 
-check_bugs() { # planted bugs (common/base/bug.h) are in MODE=mutants, all of them, and in no other build
-  local f name planted
-  planted=$(grep -rohE 'KV_BUG\([^,]*, [A-Z0-9]+\)' --include='*.[ch]' common raft server storage client tests/lib tests/sim 2> /dev/null)
-  [ ! -f common/base/bug.h ] || sed -n 's/^    X(\([A-Z0-9]*\),.*/\1/p' common/base/bug.h | while read -r name; do
-    [[ $planted == *", $name)"* ]] || echo "common/base/bug.h:1: $name is planted nowhere"
+check_bugs() { # each bug of tests/lib/bug_list.h is planted by a test, and none in the product's source
+  local name planted
+  planted=$(grep -rohE 'KV_BUG\(\w+\)' tests/bugs tests/lib tests/sim)
+  sed -n 's/^    X(\(\w*\),.*/\1/p' tests/lib/bug_list.h | while read -r name; do
+    [[ $planted == *"($name)"* ]] || echo "tests/lib/bug_list.h:1: $name is planted nowhere"
   done
   ! grep -qs KV_MUTANTS "$bin/flags" || echo "$bin/flags:1: is a build with planted bugs"
-  with product grep -lE 'KV_BUG|KV_MUTANTS|[.>]bug\b' | grep '\.c$' | while read -r f; do
-    gcc -E -P -std=gnu11 -D_GNU_SOURCE -I. "$f" 2> /dev/null | grep -E 'KV_BUG|KV_MUTANTS|[.>]bug\b|uint32_t bug;' |
-      sed -n "1s|^ *|$f:1: without KV_MUTANTS there is still: |p"
-  done
+  with product grep -nHE 'KV_BUG|KV_MUTANTS' | sed -E 's|^([^:]*:[0-9]*):.*|\1: plant bugs with an edit in tests/bugs/|'
 }
 
 check_readmes() { # each source directory has a README.md
@@ -274,12 +271,16 @@ check_waits() { # no end-to-end script discards the timeout of a wait
     sed -E 's/^([^:]*:[0-9]*):.*/\1: a timeout here goes unnoticed, put `must` in front/'
 }
 
-check_mutants() { # each edit of tests/mutants.tsv still changes its file
+check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   local line name file expression
+  scripts/plant.py --check 2>&1
   grep -nv '^#' tests/mutants.tsv | sed 's/:/\t/' | while IFS=$'\t' read -r line name file expression _; do
     [ -n "$name" ] || continue
-    sed -E "$expression" "$file" > "$work/mutant" && ! cmp -s "$work/mutant" "$file" ||
-      echo "tests/mutants.tsv:$line: $name changes nothing in $file"
+    if [[ $expression =~ ^[A-Z0-9_]+$ ]]; then
+      grep -qsF "KV_BUG($expression)" "tests/bugs/$file.edits"
+    else
+      sed -E "$expression" "$file" > "$work/mutant" && ! cmp -s "$work/mutant" "$file"
+    fi || echo "tests/mutants.tsv:$line: $name changes nothing in $file"
   done
 }
 

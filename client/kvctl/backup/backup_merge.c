@@ -1,8 +1,6 @@
 /* client/kvctl/backup/backup_merge.c - writes, holds back or drops each change. */
 #include "client/kvctl/backup/backup_merge.h"
 
-#include "common/base/bug.h"
-
 void backup_merge_init(struct backup_merge *m, size_t held_bytes_max,
                        backup_keep_fn keep, void *ctx)
 {
@@ -39,7 +37,7 @@ void backup_merge_change(struct backup_merge *m, const struct backup_change *cha
     case BACKUP_PAGE:
         if (is_passed(m, change->key)) {
             m->keep(m->ctx, change);
-        } else if (m->phase == BACKUP_PAGE && !KV_BUG(*m, K141)) {
+        } else if (m->phase == BACKUP_PAGE) {
             hold(m, change);
         }
         break;
@@ -47,7 +45,7 @@ void backup_merge_change(struct backup_merge *m, const struct backup_change *cha
         hold(m, change);
         break;
     case BACKUP_LAST:
-        if (change->rev <= m->goal[change->group] || KV_BUG(*m, K143)) {
+        if (change->rev <= m->goal[change->group]) {
             m->keep(m->ctx, change);
         }
         break;
@@ -77,7 +75,7 @@ static void release(struct backup_merge *m)
 
 static void done_check(struct backup_merge *m)
 {
-    for (uint32_t g = 0; g < m->groups_end && !KV_BUG(*m, K142); g++) {
+    for (uint32_t g = 0; g < m->groups_end; g++) {
         if (m->told[g] < m->goal[g]) {
             return;
         }
@@ -109,7 +107,7 @@ void backup_merge_position(struct backup_merge *m, struct kv_bytes pos)
 struct kv_bytes backup_merge_page_begin(struct backup_merge *m,
                                         struct kv_bytes *out_token)
 {
-    uint32_t end = KV_BUG(*m, K140) ? 0 : m->groups_end;
+    uint32_t end = m->groups_end;
 
     KV_ASSERT(m->phase == BACKUP_BETWEEN || m->phase == BACKUP_PAGE);
     m->phase = BACKUP_PAGE;

@@ -43,9 +43,6 @@ typedef void (*backup_keep_fn)(void *ctx, const struct backup_change *change);
 
 struct backup_merge {
     enum backup_phase phase;
-#ifdef KV_MUTANTS
-    uint32_t bug;
-#endif
     backup_keep_fn keep;
     void *ctx;
     struct buf held; /* After an error a change is lost, and DONE is never reached. */

@@ -248,7 +248,7 @@ static bool watched_key_changed(struct eval *r, struct resp_args a)
         int64_t rev;
 
         if (k == NULL || !resp_parse_int(a.v[i + 1], &rev) ||
-            (k->row.rev != (uint64_t)rev && !KV_BUG(*r->world, K121))) {
+            k->row.rev != (uint64_t)rev) {
             return true;
         }
     }

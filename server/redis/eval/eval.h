@@ -15,7 +15,6 @@
 #ifndef KV_SERVER_REDIS_EVAL_EVAL_H
 #define KV_SERVER_REDIS_EVAL_EVAL_H
 
-#include "common/base/bug.h"
 #include "rpc/resp.h"
 #include "common/util/name_table.h"
 #include "storage/store.h"
@@ -115,9 +114,6 @@ struct eval_world {
     uint64_t seq, stamp_ms;
     uint64_t stamp_floor_ms; /* See move_rule_stamp_time(). */
     uint32_t retention_ms;
-#ifdef KV_MUTANTS
-    uint32_t bug; /* As node_config.bug. */
-#endif
 };
 
 /* A row that the batch has accessed, including the batch's changes. */

@@ -91,7 +91,7 @@ bool eval_receipt_repeat(struct eval *r, uint32_t *out_count)
     if (k == NULL) {
         return r->error != 0;
     }
-    is_there = receipt_read(r, k, &rec) && !KV_BUG(*w, K119);
+    is_there = receipt_read(r, k, &rec);
     if (is_there && rec.number == w->seq) {
         receipt_answer(r, &rec);
         *out_count = rec.count;

@@ -440,7 +440,6 @@ void eval_cmd_incr(struct eval *r, struct resp_args a)
     k = eval_key_of(r, a.v[1], OBJECT_STRING);
     if (k != NULL && (!k->exists || eval_int(r, string_of(k), &number)) &&
         eval_add_int(r, number, is_down ? -delta : delta, &sum)) {
-        k->row.until_ms = KV_BUG(*r->world, K118) ? 0 : k->row.until_ms;
         string_put(r, k, sum);
         eval_event(r, k, "incrby");
         resp_line(r->out, ':', sum);

@@ -15,6 +15,7 @@
 
 #include "raft/quorum.h"
 #include "server/request/quorum_rule.h"
+#include "tests/lib/bug.h"
 
 static struct raft_config config_of(uint32_t n, uint32_t w)
 {
@@ -155,9 +156,6 @@ struct model {
     struct model_entry log[MODEL_ENTRIES_MAX + 1]; /* Of the first leader; from 1. */
     uint32_t log_count;
     uint32_t second; /* Puts that a second leader may append; 0: there is none. */
-#ifdef KV_MUTANTS
-    uint32_t bug;
-#endif
     /* What came out. */
     uint64_t *seen;
     uint64_t *stack;
@@ -296,9 +294,6 @@ static void judge(struct model *m, const struct world *w)
         struct quorum_question q = {.answers = a};
         struct quorum_decision d;
 
-#ifdef KV_MUTANTS
-        q.bug = m->bug;
-#endif
         for (uint32_t i = 0; i < m->replicas; i++) {
             if ((set >> i & 1) != 0) {
                 a[q.count++] = answer_in(m, w, i);
@@ -492,18 +487,19 @@ static void lowering_w_without_both_quorums_misses_writes(void **state)
 #ifdef KV_MUTANTS
 static uint64_t wrong_with(struct model m, uint32_t bug)
 {
-    m.bug = bug;
+    bug_enabled = bug;
     explore(&m);
+    bug_enabled = KV_BUG_NONE;
     return m.wrong;
 }
 
 static void each_planted_bug_misses_writes(void **state)
 {
     (void)state;
-    assert_true(wrong_with(writes(), KV_BUG_K31) > 0);
-    assert_true(wrong_with(writes(), KV_BUG_K32) > 0);
-    assert_true(wrong_with(adds_voters(), KV_BUG_K33) > 0);
-    assert_true(wrong_with(raises_w(), KV_BUG_K34) > 0);
+    assert_true(wrong_with(writes(), KV_BUG_QUORUM_READ_IGNORES_PENDING) > 0);
+    assert_true(wrong_with(writes(), KV_BUG_QUORUM_READ_BY_KEY_REVISION) > 0);
+    assert_true(wrong_with(adds_voters(), KV_BUG_QUORUM_READ_MIXES_CONFIGS) > 0);
+    assert_true(wrong_with(raises_w(), KV_BUG_QUORUM_READ_IGNORES_OLD_W) > 0);
 }
 #endif
 
