@@ -12,7 +12,51 @@ enum {
     FREES = 4,                /* rpc_method_frees_space() */
     TELLS = 8,                /* rpc_method_tells_values() */
     MAP = 16 | WRITE | FREES, /* rpc_method_changes_map() */
+    TTL = 32,                 /* rpc_method_tells_ttl() */
 };
+
+/* ---- checks that the columns of a row agree ---- */
+
+/* The claims that each kind allows, as bits. */
+#define CLAIM(name) (1 << RPC_CLAIMS_##name)
+enum {
+    CLAIMS_OF_NODE = CLAIM(NONE),
+    CLAIMS_OF_KEY = CLAIM(KEY) | CLAIM(TXN), /* kv.add is logged as a transaction. */
+    CLAIMS_OF_KEYS = CLAIM(TXN),
+    CLAIMS_OF_RANGE = CLAIM(RANGE),
+    CLAIMS_OF_LOCK = CLAIM(LOCK),
+    CLAIMS_OF_GROUP = CLAIM(NONE),
+    CLAIMS_OF_WATCH = CLAIM(NONE),
+    CLAIMS_OF_RUN = CLAIM(BATCH),
+    CLAIMS_OF_PART = CLAIM(TXN),
+};
+
+/* clang-format off */
+#define REQUIRE(condition, consequence, text) \
+    _Static_assert(!(condition) || (consequence), text)
+#define ROW_CHECK(id, wire, kind, flags, claims, levels, options, ...)                 \
+    REQUIRE(true, (CLAIMS_OF_##kind & CLAIM(claims)) != 0,                             \
+            wire ": its kind does not allow these claims");                            \
+    REQUIRE(RPC_KIND_##kind == RPC_KIND_KEY && ((flags) & WRITE) == 0,                 \
+            RPC_CLAIMS_##claims == RPC_CLAIMS_KEY,                                     \
+            wire ": a read of one key must claim that key");                           \
+    REQUIRE(RPC_CLAIMS_##claims != RPC_CLAIMS_NONE && ((flags) & WRITE) == 0,          \
+            RPC_SERVES_##levels != RPC_SERVES_NONE,                                    \
+            wire ": a read must name its consistency levels");                         \
+    REQUIRE(RPC_CLAIMS_##claims != RPC_CLAIMS_NONE && ((flags) & WRITE) != 0,          \
+            (RPC_TAKES_##options & RPC_OPT(level)) == 0,                               \
+            wire ": a write cannot take the option level");                            \
+    REQUIRE((RPC_SERVES_##levels & ~RPC_SERVES_LINEAR) != 0,                           \
+            (RPC_TAKES_##options & RPC_OPT(level)) != 0,                               \
+            wire ": these levels need the option level");                              \
+    REQUIRE(RPC_SERVES_##levels == RPC_SERVES_ALL,                                     \
+            RPC_CLAIMS_##claims == RPC_CLAIMS_KEY,                                     \
+            wire ": only a read of one key can have the level quorum");
+/* clang-format on */
+RPC_METHOD_MAP(ROW_CHECK)
+#undef ROW_CHECK
+
+/* ---- the tables ---- */
 
 /* The offset of a parameter's member. It compiles only if the types agree. */
 #define MEMBER(type, member)                         \
@@ -49,16 +93,18 @@ const struct method_row method_rows[RPC_METHODS_COUNT] = {
     {                \
         P_NONE, NULL \
     }
-#define METHOD_ROW(id, wire, of, is, takes, asks, since, returns, ...) \
-    [id] = {                                                           \
-        .name = (wire),                                                \
-        .result = &result_##returns,                                   \
-        .options = RPC_TAKES_##takes,                                  \
-        .name_len = sizeof(wire) - 1,                                  \
-        .kind = RPC_KIND_##of,                                         \
-        .needs = RPC_NEEDS_##asks,                                     \
-        .flags = (is),                                                 \
-        .params = {__VA_ARGS__},                                       \
+#define METHOD_ROW(id, wire, of, is, keys, serves, takes, asks, since, returns, ...) \
+    [id] = {                                                                         \
+        .name = (wire),                                                              \
+        .result = &result_##returns,                                                 \
+        .options = RPC_TAKES_##takes,                                                \
+        .name_len = sizeof(wire) - 1,                                                \
+        .kind = RPC_KIND_##of,                                                       \
+        .needs = RPC_NEEDS_##asks,                                                   \
+        .claims = RPC_CLAIMS_##keys,                                                 \
+        .levels = RPC_SERVES_##serves,                                               \
+        .flags = (is),                                                               \
+        .params = {__VA_ARGS__},                                                     \
     },
     RPC_METHOD_MAP(METHOD_ROW)
 #undef METHOD_ROW
@@ -88,6 +134,24 @@ enum rpc_needs rpc_method_needs(enum rpc_method method)
 {
     KV_ASSERT(method < RPC_METHODS_COUNT);
     return (enum rpc_needs)method_rows[method].needs;
+}
+
+enum rpc_claims rpc_method_claims(enum rpc_method method)
+{
+    KV_ASSERT(method < RPC_METHODS_COUNT);
+    return (enum rpc_claims)method_rows[method].claims;
+}
+
+uint32_t rpc_method_levels(enum rpc_method method)
+{
+    KV_ASSERT(method < RPC_METHODS_COUNT);
+    return method_rows[method].levels;
+}
+
+bool rpc_method_takes(enum rpc_method method, uint64_t options)
+{
+    KV_ASSERT(method < RPC_METHODS_COUNT);
+    return (method_rows[method].options & options) != 0;
 }
 
 static bool method_is(enum rpc_method method, uint8_t flags)
@@ -122,6 +186,11 @@ bool rpc_method_frees_space(enum rpc_method method)
 bool rpc_method_tells_values(enum rpc_method method)
 {
     return method_is(method, TELLS);
+}
+
+bool rpc_method_tells_ttl(enum rpc_method method)
+{
+    return method_is(method, TTL);
 }
 
 bool rpc_method_changes_map(enum rpc_method method)

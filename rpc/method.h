@@ -50,6 +50,8 @@ struct method_row {
     uint8_t name_len;
     uint8_t kind; /* enum rpc_kind */
     uint8_t flags;
+    uint8_t claims; /* enum rpc_claims */
+    uint8_t levels; /* RPC_SERVES_* */
     struct {
         enum method_param kind;
         const char *name;

@@ -73,6 +73,18 @@ enum rpc_kind {
     RPC_KIND_PART,  /* The group that a node asks for its part of a transaction. */
 };
 
+/* The keys that a method reads or writes. For a read, this decides which prepared
+ * transactions it waits for, and which slots its group must own (group_read_answer()).
+ * A write gets the same from its log command, because apply must check it too. */
+enum rpc_claims {
+    RPC_CLAIMS_NONE,
+    RPC_CLAIMS_KEY,   /* The parameter `key`. */
+    RPC_CLAIMS_RANGE, /* From `begin` to `end`, in all slots. */
+    RPC_CLAIMS_TXN,   /* Those of the transaction in the request. */
+    RPC_CLAIMS_BATCH, /* Each key that the evaluation of its Redis commands reaches. */
+    RPC_CLAIMS_LOCK,  /* A lock. It belongs to a slot, but no transaction locks it. */
+};
+
 /* X(name, wire name). How fresh a read must be (docs/guarantees.md). */
 #define RPC_LEVEL_MAP(X)                \
     X(RPC_LINEARIZABLE, "linearizable") \
@@ -111,6 +123,13 @@ void rpc_decoder_close(struct rpc_decoder *d);
 const char *rpc_method_name(enum rpc_method method); /* "?" for RPC_UNKNOWN. */
 enum rpc_kind rpc_method_kind(enum rpc_method method);
 enum rpc_needs rpc_method_needs(enum rpc_method method);
+enum rpc_claims rpc_method_claims(enum rpc_method method);
+/* Returns the set RPC_SERVES_* of the method's row: a bit for each enum rpc_level. */
+uint32_t rpc_method_levels(enum rpc_method method);
+/* Returns true if the method accepts one of `options`, which are RPC_OPT() bits. */
+bool rpc_method_takes(enum rpc_method method, uint64_t options);
+/* Returns true if the method's result has the TTL of the key that it read. */
+bool rpc_method_tells_ttl(enum rpc_method method);
 /* A read of keys: it has a level, and a follower may answer it. */
 bool rpc_method_reads_keys(enum rpc_method method);
 /* May change state: never sent twice. */

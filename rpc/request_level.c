@@ -7,7 +7,8 @@ struct feature {
 };
 
 static const struct feature method_features[RPC_METHODS_COUNT] = {
-#define METHOD_FEATURE(id, wire, kind, flags, options, needs, since, ...) \
+#define METHOD_FEATURE(id, wire, kind, flags, claims, levels, options, needs, since, \
+                       ...)                                                          \
     [id] = {since, wire " needs"},
     RPC_METHOD_MAP(METHOD_FEATURE)
 #undef METHOD_FEATURE

@@ -68,6 +68,7 @@
 #define HAS_VALUE    .to_flag = MEMBER(TARGET, has_value)
 #define WITH(option) .options = RPC_OPT(option)
 #define INTERNAL     .is_internal = true
+#define OF_TTL       .is_of_ttl = true
 
 /* ---- records ---- */
 
@@ -185,8 +186,8 @@ RESULT(operation,
 #define AT_EXTRAS                                                                      \
     SESSION_TOKEN,                                                                     \
     FIELD(audit, BIN, at.audit, at.audit, IF(at.audit), INTERNAL),                     \
-    EXTRA(ttl_ms, UINT, ttl_ms, ttl_ms, fill_ms), /* That is, kv.get. */               \
-    EXTRA(leased, BOOL, leased, leased, fill_ms),                                      \
+    FIELD(ttl_ms, UINT, at.ttl_ms, ttl_ms, IF(at.ttl_ms), OF_TTL),                     \
+    FIELD(leased, BOOL, at.leased, leased, IF(at.leased), OF_TTL),                     \
     EXTRA(replicas, UINT, replicas, replicas, w),                                      \
     EXTRA(fill, UINT, fill, fill, fill_ms),                                            \
     GROUP_VERSION,                                                                     \
@@ -365,8 +366,14 @@ RESULT(door, HEAD,
 
 /* clang-format on */
 
+const struct result_shape *result_shape_of(enum rpc_method method)
+{
+    KV_ASSERT(method < RPC_METHODS_COUNT);
+    return method_rows[method].result;
+}
+
 bool result_field_is_public(const struct result_field *field, enum rpc_method method)
 {
-    return !field->is_internal &&
-           (field->options == 0 || (field->options & method_rows[method].options) != 0);
+    return !field->is_internal && (!field->is_of_ttl || rpc_method_tells_ttl(method)) &&
+           (field->options == 0 || rpc_method_takes(method, field->options));
 }

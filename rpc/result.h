@@ -82,6 +82,7 @@ struct result_field {
     uint8_t verbs;
     bool is_list;
     bool is_internal; /* Only nodes receive it. */
+    bool is_of_ttl;   /* Sent only for methods with the flag TTL. */
 };
 
 /* The fields of a map, in the order in which they are sent. There are at most 64. */
@@ -91,7 +92,8 @@ struct result_shape {
     uint32_t source_bytes; /* The size of the struct that the encoder reads. */
 };
 
-#define RESULT_DECLARE(id, wire, kind, flags, options, needs, since, result, ...) \
+#define RESULT_DECLARE(id, wire, kind, flags, claims, levels, options, needs, since, \
+                       result, ...)                                                  \
     extern const struct result_shape result_##result;
 RPC_METHOD_MAP(RESULT_DECLARE)
 #undef RESULT_DECLARE
@@ -166,6 +168,9 @@ static inline const struct result_field *result_field_find(
     }
     return NULL;
 }
+
+/* Returns the shape that the method's row names. */
+const struct result_shape *result_shape_of(enum rpc_method method);
 
 /* Returns true if a client that calls `method` can receive the field. */
 bool result_field_is_public(const struct result_field *field, enum rpc_method method);

@@ -268,146 +268,178 @@
 
 /* ---- methods ---- */
 
-/* X(id, wire name, kind, flags, options, needs, since, result, parameters...)
+/* The sets of consistency levels that methods serve. A node refuses any other level. */
+#define RPC_SERVES_NONE         0u /* A write, or no group executes it. */
+#define RPC_SERVES_LINEAR       (1u << RPC_LINEARIZABLE)
+#define RPC_SERVES_LINEAR_STALE (RPC_SERVES_LINEAR | 1u << RPC_STALE)
+#define RPC_SERVES_NO_QUORUM    (RPC_SERVES_LINEAR_STALE | 1u << RPC_SESSION)
+/* A quorum read returns a key's row without calling the method's read handler. */
+#define RPC_SERVES_ALL          (RPC_SERVES_NO_QUORUM | 1u << RPC_QUORUM)
+
+/* X(id, wire name, kind, flags, claims, levels,
+ *   options, needs, since, result, parameters...)
  *   kind        enum rpc_kind: who executes the method
- *   flags       0 for a read, or WRITE, ONCE, FREES, TELLS and MAP (rpc/method.c)
+ *   flags       0, or TTL, WRITE, ONCE, FREES, TELLS and MAP (rpc/method.c)
+ *   claims      enum rpc_claims: the keys that it reads or writes
+ *   levels      the set RPC_SERVES_* above
  *   options     the set RPC_TAKES_* above
  *   needs       enum rpc_needs: the permissions on the request's keys
  *   result      the name of its fields in rpc/result.c
  *   parameters  P(kind, name in JSON and in the manual) for each, or NONE
- * The options' map is one more parameter, and may always be omitted. */
+ * The options' map is one more parameter, and may always be omitted. A row whose claims
+ * or levels contradict its other columns fails to compile (rpc/method.c). */
 #define RPC_METHOD_MAP(X)                                                              \
-    X(RPC_HELLO, "hello", NODE, 0, HELLO, NOTHING, 0, hello, NONE)                     \
-    X(RPC_KV_GET, "kv.get", KEY, 0, GET, READ, 0, get, P(KEY, key))                    \
-    X(RPC_KV_PUT, "kv.put", KEY, ONCE, FILL, WRITE, 0, put,                            \
-      P(KEY, key), P(VALUE, value))                                                    \
-    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, DEL, DELETE, 0, del, P(KEY, key))       \
-    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, UPDATE, CHANGE, 0, cas,                 \
-      P(KEY, key), P(EXPECTED, expected), P(NEW, new))                                 \
-    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, UPDATE, CHANGE, 0, incr,                      \
-      P(KEY, key), P(DELTA, delta))                                                    \
-    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, READ, 0, range,                       \
-      P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NODE, LOGIN, 0, status, NONE)     \
-    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NODE, LOGIN, 0, map, NONE)              \
-    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, ANY, ADMIN, 0, set_w,          \
-      P(GROUP, group), P(W, w))                                                        \
-    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LOGIN, 0, txn,                    \
-      P(COMPARE, compare), P(THEN, then), P(ELSE, else))                               \
-    X(RPC_KV_ADD, "kv.add", KEY, ONCE, APPEND, WRITE, LEVEL_PATTERNS, add,             \
-      P(KEY, prefix), P(VALUE, value))                                                 \
-    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, WATCH, WATCH, 0, watch, P(WATCHED, key))     \
-    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NODE, LOGIN, 0, unwatch, P(WATCH, watch)) \
-    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NODE, LOGIN, 0, open, NONE)           \
-    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NODE, LOGIN, 0, session,    \
-      P(SESSION, session))                                                             \
-    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NODE, LOGIN, 0, close,              \
-      P(SESSION, session))                                                             \
-    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, acquire,        \
-      P(NAME, name))                                                                   \
-    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,          \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0,         \
-      release, P(NAME, name), P(TOKEN, token))                                         \
-    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, INFO, LOCK, 0, info, P(NAME, name))         \
-    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, ACQUIRE, LOCK, 0, acquire,          \
-      P(NAME, name), P(PERMITS, permits))                                              \
-    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,            \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, RELEASE, LOCK, 0, release,  \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_SEM_INFO, "sem.info", LOCK, 0, INFO, LOCK, 0, info, P(NAME, name))           \
-    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, CAMPAIGN, LOCK, 0,      \
-      acquire, P(NAME, name), P(TEXT, value))                                          \
-    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, ANY, LOCK, 0, keepalive,  \
-      P(NAME, name), P(TOKEN, token))                                                  \
-    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, RELEASE, LOCK, 0,   \
-      release, P(NAME, name), P(TOKEN, token))                                         \
-    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, INFO, LOCK, 0, info,            \
-      P(NAME, name))                                                                   \
-    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, PUT, CHANGE, 0, getset,           \
-      P(KEY, key), P(VALUE, value))                                                    \
-    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, DEL, TOUCH, LEVEL_PATTERNS, cas,            \
-      P(KEY, key), P(COUNT, ttl_ms))                                                   \
-    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, DELRANGE, DELETE, 0,        \
-      delrange, P(BEGIN, begin), P(END, end))                                          \
-    X(RPC_KV_COUNT, "kv.count", RANGE, 0, COUNT, READ, 0, count,                       \
-      P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NODE, LOGIN, 0, moves, NONE)        \
-    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, CHANGE, ADMIN, 0, change,    \
-      P(NODE, node))                                                                   \
-    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, REPLACE, ADMIN, 0, change,   \
-      P(NODE, node))                                                                   \
-    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, REPLACE, ADMIN, 0, \
-      change, P(NODE, node), P(TOKEN, secret), P(TEXT, address))                       \
-    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, ADD, ADMIN, 0, change,               \
-      P(NODE, node), P(TOKEN, secret), P(TEXT, address))                               \
-    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, REMOVE, ADMIN, 0, change,      \
-      P(NODE, node))                                                                   \
-    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, CHANGE, ADMIN, 0,  \
-      change, P(COUNT, number), P(W, w))                                               \
-    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, CHANGE, ADMIN, 0, change,  \
-      P(COUNT, ms))                                                                    \
-    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, CHANGE, ADMIN, 0, change,      \
-      P(GROUP, group))                                                                 \
-    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, CHANGE, ADMIN, 0, change,          \
-      P(TEXT, name), P(TOKEN, ms))                                                     \
-    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, CHANGE, ADMIN, 0, change,        \
-      P(TOKEN, id))                                                                    \
-    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, CHANGE, ADMIN, 0, change,          \
-      P(TOKEN, id))                                                                    \
-    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_none,     \
+    X(RPC_HELLO, "hello", NODE, 0, NONE, NONE, HELLO, NOTHING, 0, hello, NONE)         \
+    X(RPC_KV_GET, "kv.get", KEY, TTL, KEY, ALL, GET, READ, 0, get, P(KEY, key))        \
+    X(RPC_KV_PUT, "kv.put", KEY, ONCE, KEY, NONE,                                      \
+      FILL, WRITE, 0, put, P(KEY, key), P(VALUE, value))                               \
+    X(RPC_KV_DEL, "kv.del", KEY, ONCE | FREES, KEY, NONE,                              \
+      DEL, DELETE, 0, del, P(KEY, key))                                                \
+    X(RPC_KV_CAS, "kv.cas", KEY, ONCE | TELLS, KEY, NONE,                              \
+      UPDATE, CHANGE, 0, cas, P(KEY, key), P(EXPECTED, expected), P(NEW, new))         \
+    X(RPC_KV_INCR, "kv.incr", KEY, ONCE, KEY, NONE,                                    \
+      UPDATE, CHANGE, 0, incr, P(KEY, key), P(DELTA, delta))                           \
+    X(RPC_KV_RANGE, "kv.range", RANGE, 0, RANGE, NO_QUORUM,                            \
+      RANGE, READ, 0, range, P(BEGIN, begin), P(END, end))                             \
+    X(RPC_CLUSTER_STATUS, "cluster.status", NODE, 0, NONE, NONE,                       \
+      NODE, LOGIN, 0, status, NONE)                                                    \
+    X(RPC_CLUSTER_MAP, "cluster.map", NODE, 0, NONE, NONE, NODE, LOGIN, 0, map, NONE)  \
+    X(RPC_CLUSTER_SET_W, "cluster.set_w", GROUP, WRITE, NONE, NONE,                    \
+      ANY, ADMIN, 0, set_w, P(GROUP, group), P(W, w))                                  \
+    X(RPC_KV_TXN, "kv.txn", KEYS, ONCE | TELLS, TXN, LINEAR,                           \
+      TXN, LOGIN, 0, txn, P(COMPARE, compare), P(THEN, then), P(ELSE, else))           \
+    X(RPC_KV_ADD, "kv.add", KEY, ONCE, TXN, NONE,                                      \
+      APPEND, WRITE, LEVEL_PATTERNS, add, P(KEY, prefix), P(VALUE, value))             \
+    X(RPC_KV_WATCH, "kv.watch", WATCH, 0, NONE, NONE,                                  \
+      WATCH, WATCH, 0, watch, P(WATCHED, key))                                         \
+    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NONE, NONE,                               \
+      NODE, LOGIN, 0, unwatch, P(WATCH, watch))                                        \
+    X(RPC_SESSION_OPEN, "session.open", NODE, 0, NONE, NONE,                           \
+      NODE, LOGIN, 0, open, NONE)                                                      \
+    X(RPC_SESSION_KEEPALIVE, "session.keepalive", NODE, 0, NONE, NONE,                 \
+      NODE, LOGIN, 0, session, P(SESSION, session))                                    \
+    X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NONE, NONE,                         \
+      NODE, LOGIN, 0, close, P(SESSION, session))                                      \
+    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, LOCK, NONE,                       \
+      ACQUIRE, LOCK, 0, acquire, P(NAME, name))                                        \
+    X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, LOCK, LINEAR,                     \
+      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+    X(RPC_LOCK_RELEASE, "lock.release", LOCK, WRITE | FREES, LOCK, NONE,               \
+      RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
+    X(RPC_LOCK_INFO, "lock.info", LOCK, 0, LOCK, LINEAR,                               \
+      INFO, LOCK, 0, info, P(NAME, name))                                              \
+    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, LOCK, NONE,                         \
+      ACQUIRE, LOCK, 0, acquire, P(NAME, name), P(PERMITS, permits))                   \
+    X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, LOCK, LINEAR,                       \
+      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+    X(RPC_SEM_RELEASE, "sem.release", LOCK, WRITE | FREES, LOCK, NONE,                 \
+      RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
+    X(RPC_SEM_INFO, "sem.info", LOCK, 0, LOCK, LINEAR,                                 \
+      INFO, LOCK, 0, info, P(NAME, name))                                              \
+    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, LOCK, NONE,             \
+      CAMPAIGN, LOCK, 0, acquire, P(NAME, name), P(TEXT, value))                       \
+    X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, LOCK, LINEAR,             \
+      ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
+    X(RPC_ELECTION_RESIGN, "election.resign", LOCK, WRITE | FREES, LOCK, NONE,         \
+      RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
+    X(RPC_ELECTION_LEADER, "election.leader", LOCK, 0, LOCK, LINEAR,                   \
+      INFO, LOCK, 0, info, P(NAME, name))                                              \
+    X(RPC_KV_GETSET, "kv.getset", KEY, ONCE | TELLS, KEY, NONE,                        \
+      PUT, CHANGE, 0, getset, P(KEY, key), P(VALUE, value))                            \
+    X(RPC_KV_TOUCH, "kv.touch", KEY, ONCE, KEY, NONE,                                  \
+      DEL, TOUCH, LEVEL_PATTERNS, cas, P(KEY, key), P(COUNT, ttl_ms))                  \
+    X(RPC_KV_DELRANGE, "kv.delrange", RANGE, ONCE | FREES, RANGE, NONE,                \
+      DELRANGE, DELETE, 0, delrange, P(BEGIN, begin), P(END, end))                     \
+    X(RPC_KV_COUNT, "kv.count", RANGE, 0, RANGE, NO_QUORUM,                            \
+      COUNT, READ, 0, count, P(BEGIN, begin), P(END, end))                             \
+    X(RPC_CLUSTER_MOVES, "cluster.moves", NODE, 0, NONE, NONE,                         \
+      NODE, LOGIN, 0, moves, NONE)                                                     \
+    X(RPC_CLUSTER_UPGRADE, "cluster.upgrade", GROUP, MAP, NONE, NONE,                  \
+      CHANGE, ADMIN, 0, change, P(NODE, node))                                         \
+    X(RPC_CLUSTER_REPLACE, "cluster.replace", GROUP, MAP, NONE, NONE,                  \
+      REPLACE, ADMIN, 0, change, P(NODE, node))                                        \
+    X(RPC_CLUSTER_REPLACE_WITH, "cluster.replace_with", GROUP, MAP, NONE, NONE,        \
+      REPLACE, ADMIN, 0, change, P(NODE, node), P(TOKEN, secret), P(TEXT, address))    \
+    X(RPC_CLUSTER_ADD, "cluster.add", GROUP, MAP, NONE, NONE,                          \
+      ADD, ADMIN, 0, change, P(NODE, node), P(TOKEN, secret), P(TEXT, address))        \
+    X(RPC_CLUSTER_REMOVE, "cluster.remove", GROUP, MAP, NONE, NONE,                    \
+      REMOVE, ADMIN, 0, change, P(NODE, node))                                         \
+    X(RPC_CLUSTER_SET_REPLICAS, "cluster.set_replicas", GROUP, MAP, NONE, NONE,        \
+      CHANGE, ADMIN, 0, change, P(COUNT, number), P(W, w))                             \
+    X(RPC_CLUSTER_SET_HEAL, "cluster.set_heal", GROUP, MAP, NONE, NONE,                \
+      CHANGE, ADMIN, 0, change, P(COUNT, ms))                                          \
+    X(RPC_CLUSTER_CANCEL, "cluster.cancel", GROUP, MAP, NONE, NONE,                    \
+      CHANGE, ADMIN, 0, change, P(GROUP, group))                                       \
+    X(RPC_CLUSTER_NOTE, "cluster.note", GROUP, MAP, NONE, NONE,                        \
+      CHANGE, ADMIN, 0, change, P(TEXT, name), P(TOKEN, ms))                           \
+    X(RPC_CLUSTER_CLOSE, "cluster.close", GROUP, MAP, NONE, NONE,                      \
+      CHANGE, ADMIN, 0, change, P(TOKEN, id))                                          \
+    X(RPC_CLUSTER_OPEN, "cluster.open", GROUP, MAP, NONE, NONE,                        \
+      CHANGE, ADMIN, 0, change, P(TOKEN, id))                                          \
+    X(RPC_BF_RESERVE, "bf.reserve", RUN, WRITE, BATCH, NONE,                           \
+      ANY, CHANGE, LEVEL_REDIS, bf_none,                                               \
       P(KEY, key), P(ONE_IN, one_in), P(CAPACITY, capacity))                           \
-    X(RPC_BF_ADD, "bf.add", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_add,              \
-      P(KEY, key), P(VALUE, item))                                                     \
-    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, ANY, CHANGE, LEVEL_REDIS, bf_each,           \
-      P(KEY, key), P(ITEMS, items))                                                    \
-    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_exists,          \
-      P(KEY, key), P(VALUE, item))                                                     \
-    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_each,          \
-      P(KEY, key), P(ITEMS, items))                                                    \
-    X(RPC_BF_INFO, "bf.info", RUN, 0, LOOK, READ, LEVEL_REDIS, bf_info, P(KEY, key))   \
-    X(RPC_BF_DUMP, "bf.dump", RUN, 0, LOOK, ADMIN, LEVEL_REDIS, bf_dump,               \
-      P(KEY, key), P(VALUE, cursor))                                                   \
-    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, LOAD, CHANGE, LEVEL_REDIS, bf_none,          \
-      P(KEY, key), P(VALUE, parts))                                                    \
-    X(RPC_REDIS_READ, "redis.read", RUN, 0, RUN_READ, LOGIN, LEVEL_REDIS, run,         \
-      P(RUN, body))                                                                    \
-    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, RUN, LOGIN, LEVEL_REDIS, run,        \
-      P(RUN, body))                                                                    \
-    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, USER, ADMIN, LEVEL_USERS, cas,   \
-      P(USER, name), P(ROW, row))                                                      \
-    X(RPC_USER_LIST, "user.list", NODE, 0, USERS, ADMIN, 0, get, P(USER, name))        \
-    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, USER, NODE, 0, get, NONE)                \
-    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NODE, LOGIN, 0, door, NONE)           \
-    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, ANY, NODE, LEVEL_USERS, put,         \
-      P(TEXT, seal))                                                                   \
-    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, ANY, ADMIN, 0, get, P(NODE, node))     \
-    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, ANY, NODE, 0, get, P(VALUE, body))       \
-    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NODE, LOGIN, LEVEL_PATTERNS, get,   \
-      NONE)                                                                            \
-    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NODE, LOGIN, 0, get, NONE)          \
-    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, MOMENT, ADMIN, LEVEL_CROSS, get,  \
-      P(COUNT, hold_ms))                                                               \
-    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, ANY, NODE, 0, get, P(VALUE, body))     \
-    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, PREPARE, NODE, LEVEL_CROSS, vote,   \
-      P(RUN, body))                                                                    \
-    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, WRITE, NODE, LEVEL_CROSS, vote,        \
-      P(RUN, body))                                                                    \
-    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, END, NODE, LEVEL_CROSS, vote,       \
-      P(RUN, body))                                                                    \
-    X(RPC_TXN_ASK, "txn.ask", PART, 0, ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))     \
-    X(RPC_TXN_READ, "txn.read", PART, 0, ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))   \
-    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, LOCKS, LOGIN, LEVEL_NUMBERS, range,        \
-      P(BEGIN, begin), P(END, end))                                                    \
-    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, ANY, LOCK, LEVEL_NUMBERS,   \
-      release, P(NAME, name), P(TOKEN, token))                                         \
-    X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, CHANGE, ADMIN, 0,      \
-      change, P(VALUE, ids), P(COUNT, last))                                           \
-    X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, CHANGE, ADMIN,   \
-      0, change, NONE)                                                                 \
-    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, ANY, NODE, 0, get, P(RUN, body))       \
-    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, ANY, NODE, 0, change, P(RUN, body))
+    X(RPC_BF_ADD, "bf.add", RUN, WRITE, BATCH, NONE,                                   \
+      ANY, CHANGE, LEVEL_REDIS, bf_add, P(KEY, key), P(VALUE, item))                   \
+    X(RPC_BF_MADD, "bf.madd", RUN, WRITE, BATCH, NONE,                                 \
+      ANY, CHANGE, LEVEL_REDIS, bf_each, P(KEY, key), P(ITEMS, items))                 \
+    X(RPC_BF_EXISTS, "bf.exists", RUN, 0, BATCH, LINEAR_STALE,                         \
+      LOOK, READ, LEVEL_REDIS, bf_exists, P(KEY, key), P(VALUE, item))                 \
+    X(RPC_BF_MEXISTS, "bf.mexists", RUN, 0, BATCH, LINEAR_STALE,                       \
+      LOOK, READ, LEVEL_REDIS, bf_each, P(KEY, key), P(ITEMS, items))                  \
+    X(RPC_BF_INFO, "bf.info", RUN, 0, BATCH, LINEAR_STALE,                             \
+      LOOK, READ, LEVEL_REDIS, bf_info, P(KEY, key))                                   \
+    X(RPC_BF_DUMP, "bf.dump", RUN, 0, BATCH, LINEAR_STALE,                             \
+      LOOK, ADMIN, LEVEL_REDIS, bf_dump, P(KEY, key), P(VALUE, cursor))                \
+    X(RPC_BF_LOAD, "bf.load", RUN, WRITE, BATCH, NONE,                                 \
+      LOAD, CHANGE, LEVEL_REDIS, bf_none, P(KEY, key), P(VALUE, parts))                \
+    X(RPC_REDIS_READ, "redis.read", RUN, 0, BATCH, LINEAR_STALE,                       \
+      RUN_READ, LOGIN, LEVEL_REDIS, run, P(RUN, body))                                 \
+    X(RPC_REDIS_WRITE, "redis.write", RUN, WRITE, BATCH, NONE,                         \
+      RUN, LOGIN, LEVEL_REDIS, run, P(RUN, body))                                      \
+    X(RPC_USER_SET, "user.set", GROUP, WRITE | FREES, NONE, NONE,                      \
+      USER, ADMIN, LEVEL_USERS, cas, P(USER, name), P(ROW, row))                       \
+    X(RPC_USER_LIST, "user.list", NODE, 0, NONE, NONE,                                 \
+      USERS, ADMIN, 0, get, P(USER, name))                                             \
+    X(RPC_USER_FETCH, "user.fetch", GROUP, 0, NONE, LINEAR, USER, NODE, 0, get, NONE)  \
+    X(RPC_CLUSTER_DOOR, "cluster.door", NODE, 0, NONE, NONE,                           \
+      NODE, LOGIN, 0, door, NONE)                                                      \
+    X(RPC_AUDIT_SEAL, "audit.seal", GROUP, WRITE, NONE, NONE,                          \
+      ANY, NODE, LEVEL_USERS, put, P(TEXT, seal))                                      \
+    X(RPC_AUDIT_SEALS, "audit.seals", GROUP, 0, NONE, LINEAR,                          \
+      ANY, ADMIN, 0, get, P(NODE, node))                                               \
+    X(RPC_LOCK_WAITS, "lock.waits", GROUP, 0, NONE, LINEAR,                            \
+      ANY, NODE, 0, get, P(VALUE, body))                                               \
+    X(RPC_CLUSTER_WAITS, "cluster.waits", NODE, 0, NONE, NONE,                         \
+      NODE, LOGIN, LEVEL_PATTERNS, get, NONE)                                          \
+    X(RPC_CLUSTER_FACTS, "cluster.facts", NODE, 0, NONE, NONE,                         \
+      NODE, LOGIN, 0, get, NONE)                                                       \
+    X(RPC_CLUSTER_MOMENT, "cluster.moment", NODE, 0, NONE, NONE,                       \
+      MOMENT, ADMIN, LEVEL_CROSS, get, P(COUNT, hold_ms))                              \
+    X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, NONE, LINEAR,                          \
+      ANY, NODE, 0, get, P(VALUE, body))                                               \
+    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, TXN, NONE,                          \
+      PREPARE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                  \
+    X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, TXN, NONE,                             \
+      WRITE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                    \
+    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, TXN, NONE,                          \
+      END, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+    X(RPC_TXN_ASK, "txn.ask", PART, 0, TXN, LINEAR,                                    \
+      ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+    X(RPC_TXN_READ, "txn.read", PART, 0, TXN, LINEAR,                                  \
+      ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
+    X(RPC_LOCK_LIST, "lock.list", RANGE, 0, RANGE, NO_QUORUM,                          \
+      LOCKS, LOGIN, LEVEL_NUMBERS, range, P(BEGIN, begin), P(END, end))                \
+    X(RPC_LOCK_REVOKE, "lock.revoke", LOCK, WRITE | FREES, LOCK, NONE,                 \
+      ANY, LOCK, LEVEL_NUMBERS, release, P(NAME, name), P(TOKEN, token))               \
+    X(RPC_CLUSTER_SET_GROUPS, "cluster.set_groups", GROUP, MAP, NONE, NONE,            \
+      CHANGE, ADMIN, 0, change, P(VALUE, ids), P(COUNT, last))                         \
+    X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, NONE, NONE,      \
+      CHANGE, ADMIN, 0, change, NONE)                                                  \
+    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, NONE, NONE,                            \
+      ANY, NODE, 0, get, P(RUN, body))                                                 \
+    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, NONE, NONE,                          \
+      ANY, NODE, 0, change, P(RUN, body))
 
 /* clang-format on */
 

@@ -7,6 +7,11 @@ enum {
     IDEMPOTENT = HANDLER_IDEMPOTENT,
     ANY_GROUP = HANDLER_ANY_GROUP,
     AWAITS_MAP = HANDLER_AWAITS_MAP,
+    NAMES_GROUP = HANDLER_NAMES_GROUP,
+    EARLY = HANDLER_EARLY,
+    SETS_DEFAULTS = HANDLER_SETS_DEFAULTS,
+    ADDS_BY = HANDLER_ADDS_BY,
+    RESP = HANDLER_RESP,
 };
 
 /* Two rows of one method would declare an enumerator twice. */
@@ -19,4 +24,4 @@ _Static_assert((int)ROWS_COUNT == (int)RPC_METHODS_COUNT,
                "each method needs a row in server/handlers.h");
 
 #define FLAGS(method, flags, ...) [method] = (flags),
-const uint8_t handler_flags[RPC_METHODS_COUNT] = {METHOD_HANDLERS(FLAGS)};
+const uint16_t handler_flags[RPC_METHODS_COUNT] = {METHOD_HANDLERS(FLAGS)};

@@ -9,9 +9,11 @@
  *   validate  bool f(group, req), or NULL
  *             Runs at the leader before the request is queued. Returns false if it has
  *             completed, rerouted or kept the request.
- *   read      void f(group, req, reply), or NULL if no group serves it as a read
- *             Runs once the state may be read, and completes the request. `reply` is
- *             empty apart from its `at`.
+ *   read      int f(group, req, reply), or NULL if no group serves it as a read
+ *             Fills in `reply`, which is empty apart from its `at`, and returns 0 or
+ *             the error of reading the state. group_read_answer() surrounds it with
+ *             what the method's claims require, and completes the request. A handler
+ *             that has completed or kept the request returns GROUP_READ_TAKEN.
  *   command   void f(group, req, command), or NULL if it has no log command of its own
  *             Fills in the command of a write. The slot, the key and the prefixes are
  *             already set.
@@ -40,12 +42,23 @@ enum handler_flag {
     /* It waits in the router for the first cluster map, even if it needs a feature
      * level (server/request/level_gate.h). */
     HANDLER_AWAITS_MAP = 16,
+    /* Of RPC_KIND_GROUP, and its parameter `group` says which group executes it. */
+    HANDLER_NAMES_GROUP = 32,
+    /* A node that is waiting to bootstrap or join a cluster answers it too. */
+    HANDLER_EARLY = 64,
+    /* It sets the read defaults of its connection (struct read_defaults). */
+    HANDLER_SETS_DEFAULTS = 128,
+    /* The permission check adds option `by`, so it is encoded again for forwarding. */
+    HANDLER_ADDS_BY = 256,
+    /* Its parameter and its result are in the Redis protocol. Only the Redis front end
+     * and other nodes may send it. */
+    HANDLER_RESP = 512,
 };
 
 /* clang-format off */
 #define METHOD_HANDLERS(X)                                                             \
     /* Keys */                                                                         \
-    X(RPC_KV_GET, 0, request_key, NULL, group_read_get, NULL)                          \
+    X(RPC_KV_GET, 0, request_get, NULL, group_read_get, NULL)                          \
     X(RPC_KV_PUT, 0, request_key, NULL, NULL, group_command_put)                       \
     X(RPC_KV_DEL, 0, request_key, NULL, NULL, group_command_del)                       \
     X(RPC_KV_CAS, 0, request_key, NULL, NULL, group_command_cas)                       \
@@ -92,25 +105,26 @@ enum handler_flag {
     X(RPC_BF_ADD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                         \
     X(RPC_BF_MADD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                        \
     X(RPC_BF_LOAD, AWAITS_MAP, request_batch, NULL, NULL, NULL)                        \
-    X(RPC_REDIS_WRITE, AWAITS_MAP, request_batch, NULL, NULL, NULL)                    \
+    X(RPC_REDIS_WRITE, AWAITS_MAP | RESP, request_batch, NULL, NULL, NULL)             \
     X(RPC_BF_EXISTS, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)          \
     X(RPC_BF_MEXISTS, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)         \
     X(RPC_BF_INFO, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)            \
     X(RPC_BF_DUMP, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)            \
-    X(RPC_REDIS_READ, AWAITS_MAP, request_batch, NULL, group_eval_serve, NULL)         \
+    X(RPC_REDIS_READ, AWAITS_MAP | RESP, request_batch, NULL, group_eval_serve, NULL)  \
     /* Answered by the node itself */                                                  \
-    X(RPC_HELLO, URGENT, node_hello, NULL, NULL, NULL)                                 \
+    X(RPC_HELLO, URGENT | EARLY | SETS_DEFAULTS, node_hello, NULL, NULL, NULL)         \
     X(RPC_SESSION_OPEN, URGENT, node_session, NULL, NULL, NULL)                        \
     X(RPC_SESSION_KEEPALIVE, URGENT, node_session, NULL, NULL, NULL)                   \
     X(RPC_SESSION_CLOSE, URGENT, node_session, NULL, NULL, NULL)                       \
-    X(RPC_CLUSTER_STATUS, URGENT, node_cluster_status, NULL, NULL, NULL)               \
+    X(RPC_CLUSTER_STATUS, URGENT | EARLY, node_cluster_status, NULL, NULL, NULL)       \
     X(RPC_CLUSTER_MAP, URGENT, node_cluster_map, NULL, NULL, NULL)                     \
     X(RPC_CLUSTER_MOVES, URGENT, node_cluster_moves, NULL, NULL, NULL)                 \
-    X(RPC_CLUSTER_FACTS, URGENT, diag_collect_request, NULL, NULL, NULL)               \
+    X(RPC_CLUSTER_FACTS, URGENT | EARLY, diag_collect_request, NULL, NULL, NULL)       \
     X(RPC_CLUSTER_DOOR, URGENT, auth_answer, NULL, NULL, NULL)                         \
     X(RPC_USER_LIST, URGENT, auth_answer, NULL, NULL, NULL)                            \
     /* Cluster changes */                                                              \
-    X(RPC_CLUSTER_SET_W, URGENT, router_submit, group_set_w_request, NULL, NULL)       \
+    X(RPC_CLUSTER_SET_W, URGENT | NAMES_GROUP, router_submit,                          \
+      group_set_w_request, NULL, NULL)                                                 \
     X(RPC_CLUSTER_UPGRADE, URGENT, router_submit,                                      \
       group_write_map_request, NULL, group_command_map)                                \
     X(RPC_CLUSTER_REPLACE, URGENT, router_submit,                                      \
@@ -142,7 +156,7 @@ enum handler_flag {
     X(RPC_MOVE_STEP, UNBLOCKS | IDEMPOTENT | ANY_GROUP, router_submit,                 \
       NULL, NULL, NULL)                                                                \
     /* Users, the audit log and backups */                                             \
-    X(RPC_USER_SET, URGENT | AWAITS_MAP, router_submit,                                \
+    X(RPC_USER_SET, URGENT | AWAITS_MAP | ADDS_BY, router_submit,                      \
       group_user_request, NULL, group_user_command)                                    \
     X(RPC_USER_FETCH, URGENT, router_submit, NULL, group_users_serve, NULL)            \
     X(RPC_AUDIT_SEAL, URGENT, router_submit,                                           \
@@ -162,7 +176,7 @@ enum handler_flag {
 /* clang-format on */
 
 /* The enum handler_flag values of each method; 0 for RPC_UNKNOWN. */
-extern const uint8_t handler_flags[RPC_METHODS_COUNT];
+extern const uint16_t handler_flags[RPC_METHODS_COUNT];
 
 static inline bool handler_is(enum rpc_method method, enum handler_flag flag)
 {

@@ -59,11 +59,11 @@ static int request_defaults(struct request *req)
     struct rpc_options *o = &req->rpc.options;
     enum rpc_method method = req->rpc.method;
 
-    req->defaults = method == RPC_HELLO ? req->defaults : NULL;
+    req->defaults = handler_is(method, HANDLER_SETS_DEFAULTS) ? req->defaults : NULL;
     if (d == NULL || d->has == 0 || !rpc_method_reads_keys(method) ||
         (o->has & (RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_fence))) != 0 ||
-        (rpc_method_kind(method) == RPC_KIND_RANGE && d->level == RPC_QUORUM) ||
-        o->snapshot || request_is_redis_batch(req)) {
+        (rpc_method_levels(method) & 1u << d->level) == 0 || o->snapshot ||
+        request_is_redis_batch(req)) {
         return 0;
     }
     o->level = d->level;
@@ -131,8 +131,10 @@ static bool request_decode(struct node *n, struct request *req)
     }
     asked = req->rpc.options;
     if (rc == 0) {
-        if (rpc_method_lock(req->rpc.method) != RPC_UNKNOWN || fill_is_asked(req) ||
-            (req->rpc.method == RPC_KV_WATCH && req->origin == REQ_FROM_PEER)) {
+        enum rpc_kind kind = rpc_method_kind(req->rpc.method);
+
+        if (kind == RPC_KIND_LOCK || fill_is_asked(req) ||
+            (kind == RPC_KIND_WATCH && req->origin == REQ_FROM_PEER)) {
             asked.has &= ~RPC_OPT_BIT(RPC_OPT_wait_ms);
         }
         rc = rpc_options_refuse(&asked, NODE_LEVELS, &error);
@@ -185,27 +187,28 @@ static void request_txn(struct node *n, struct request *req)
 static void request_key(struct node *n, struct request *req)
 {
     req->slot = slot_of(req->rpc.key);
-    if (fill_is_asked(req) && fill_refuses(req)) {
-        return;
-    }
-    if (req->rpc.options.level == RPC_QUORUM && !fill_is_asked(req)) {
-        stages_enter(req, TRACE_PEERS, req->begin_us);
-        quorum_submit(n, req);
-    } else {
+    if (!fill_is_asked(req) || !fill_refuses(req)) {
         router_submit(n, req);
     }
+}
+
+/* A quorum read replies with the key's row, so it suits only a method that returns that
+ * row. Only the leader issues fill tokens. */
+static void request_get(struct node *n, struct request *req)
+{
+    if (req->rpc.options.level != RPC_QUORUM || fill_is_asked(req)) {
+        request_key(n, req);
+        return;
+    }
+    req->slot = slot_of(req->rpc.key);
+    stages_enter(req, TRACE_PEERS, req->begin_us);
+    quorum_submit(n, req);
 }
 
 /* Routes one group's part of a range. A whole range is divided by `fan_out`. */
 static void request_span(struct node *n, struct request *req, submit_fn *fan_out)
 {
-    if (req->rpc.options.level == RPC_QUORUM) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%s does not support consistency level quorum; use linearizable, which "
-            "gives the same guarantee",
-            rpc_method_name(req->rpc.method));
-    } else if (req->is_part) {
+    if (req->is_part) {
         router_submit(n, req);
     } else {
         stages_enter(req, TRACE_PEERS, req->begin_us);
@@ -241,6 +244,49 @@ static void request_batch(struct node *n, struct request *req)
 #define SUBMIT(method, flags, submit, ...) [method] = (submit),
 static submit_fn *const submit_handlers[RPC_METHODS_COUNT] = {METHOD_HANDLERS(SUBMIT)};
 
+/* Completes a request whose consistency level is not among `levels`. */
+static void consistency_refuse(struct request *req, uint32_t levels)
+{
+    const char *name = rpc_method_name(req->rpc.method);
+
+    if (levels == RPC_SERVES_NO_QUORUM) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "%s does not support consistency level quorum; use linearizable, which "
+            "gives the same guarantee",
+            name);
+    } else {
+        reply_error(req, KV_EBADREQUEST, "%s supports only the consistency %s", name,
+                    levels == RPC_SERVES_LINEAR ? "level linearizable"
+                                                : "levels linearizable and stale");
+    }
+}
+
+/* Passes the request to its handler, if its method's row allows the origin and the
+ * consistency level. The Redis front end has its own quorum reads (request_batch()). */
+static void request_dispatch(struct node *n, struct request *req)
+{
+    enum rpc_method method = req->rpc.method;
+    enum rpc_level level = req->rpc.options.level;
+
+    if (handler_is(method, HANDLER_RESP) && req->origin == REQ_FROM_CONN) {
+        reply_error(
+            req, KV_EBADREQUEST,
+            "%s is reserved for nodes; connect a Redis client to this port instead",
+            rpc_method_name(method));
+        return;
+    }
+    if (level != RPC_LINEARIZABLE && req->origin != REQ_FROM_REDIS) {
+        uint32_t levels = rpc_method_levels(method);
+
+        if (levels != RPC_SERVES_NONE && (levels & 1u << level) == 0) {
+            consistency_refuse(req, levels);
+            return;
+        }
+    }
+    submit_handlers[method](n, req);
+}
+
 /* Does a group answer it by a key? Other nodes do that as well. */
 static bool is_of_keys(enum rpc_method method)
 {
@@ -263,7 +309,7 @@ void node_request(struct node *n, struct request *req)
     if (!permissions_check(n, req)) {
         return;
     }
-    if (req->rpc.method == RPC_USER_SET && request_rewrite(req) != 0) { /* With `by`. */
+    if (handler_is(req->rpc.method, HANDLER_ADDS_BY) && request_rewrite(req) != 0) {
         reply_error(req, KV_EBUSY, "out of memory for the request; try again");
         return;
     }
@@ -285,8 +331,7 @@ void node_request(struct node *n, struct request *req)
                     n->config.id);
         return;
     }
-    if (bootstrap_is_blank(n) && req->rpc.method != RPC_HELLO &&
-        req->rpc.method != RPC_CLUSTER_STATUS && req->rpc.method != RPC_CLUSTER_FACTS) {
+    if (bootstrap_is_blank(n) && !handler_is(req->rpc.method, HANDLER_EARLY)) {
         reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
         return;
     }
@@ -295,6 +340,6 @@ void node_request(struct node *n, struct request *req)
     level_gate_note(n, req);
     if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
         group_fence_take_outer(n, req)) {
-        submit_handlers[req->rpc.method](n, req);
+        request_dispatch(n, req);
     }
 }

@@ -79,8 +79,8 @@ static void hold_end(struct group *g, struct request *req, uint64_t ticket)
     reply_round(g, req, was_valid, 0);
 }
 
-void group_barrier_serve(struct group *g, struct request *req,
-                         struct reply_result *reply)
+int group_barrier_serve(struct group *g, struct request *req,
+                        struct reply_result *reply)
 {
     struct kv_bytes body = req->rpc.value;
 
@@ -95,6 +95,7 @@ void group_barrier_serve(struct group *g, struct request *req,
     } else {
         reply_round(g, req, true, 0);
     }
+    return GROUP_READ_TAKEN;
 }
 
 /* ---- writes ---- */

@@ -23,8 +23,7 @@ static inline bool group_barrier_holds(const struct group *g)
 }
 
 /* Serves moment.hold. */
-void group_barrier_serve(struct group *g, struct request *req,
-                         struct reply_result *reply);
+group_read_fn group_barrier_serve;
 /* Call for each queued write during a hold. Returns true if the write was deferred or
  * rejected, and has left the queue. */
 bool group_barrier_defer(struct group *g, struct request *req);

@@ -296,11 +296,7 @@ static void refuse(struct group *g, struct request *req, int rc)
         group_txn_wait_eval(g, req);
         return;
     }
-    if (rc == KV_ECOLD) {
-        group_cold_park(g, req);
-        return;
-    }
-    g->stats.not_done++;
+    g->stats.not_done += rc != KV_ECOLD;
     if (rc == KV_ESESSION) {
         uint64_t time_ms =
             move_rule_stamp_time(group_time_ms(g), g->apply.move.stamp_floor_ms);
@@ -309,14 +305,8 @@ static void refuse(struct group *g, struct request *req, int rc)
     } else if (rc == KV_EPROTO) {
         reply_error(req, KV_EBADREQUEST,
                     "the request does not contain valid Redis commands");
-    } else if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "out of memory for the command; try again");
     } else {
-        reply_error(req, KV_EDAMAGED,
-                    "group %u: node %u cannot read its copy of a key; another replica "
-                    "will take over, try again",
-                    g->id, g->node->config.id);
-        group_state_damaged(g);
+        group_read_fail(g, req, RPC_CLAIMS_BATCH, rc);
     }
 }
 
@@ -343,7 +333,7 @@ void group_eval_prefetch(struct group *g, struct request *req)
 
 /* ---- reads ---- */
 
-void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_eval_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct node *n = g->node;
     struct view s = {.g = g, .req = req};
@@ -352,19 +342,16 @@ void group_eval_serve(struct group *g, struct request *req, struct reply_result 
     int rc = n->run == NULL ? eval_new_within(n->config.memory_bytes_max, &n->run) : 0;
 
     request_fetch_rest(req);
-    if (!req->is_part && !apply_owns(&g->apply, req->slot)) {
-        group_reroute(g, req, true);
-        return;
-    }
     rc = rc != 0 ? rc : evaluate(g, req, &w, &result);
     if (rc != 0) {
         refuse(g, req, rc);
     } else {
-        reply_result(req, reply);
+        reply_result(req, reply); /* Before the answers are released. */
     }
     if (n->run != NULL) {
         eval_result_release(n->run);
     }
+    return GROUP_READ_TAKEN;
 }
 
 /* ---- writes ---- */

@@ -17,7 +17,7 @@ struct group_eval {
 /* Prefetches the rows of the batch's keys; req->warm identifies the fetch. */
 void group_eval_prefetch(struct group *g, struct request *req);
 /* Serves a read-only batch from the current state. */
-void group_eval_serve(struct group *g, struct request *req, struct reply_result *reply);
+group_read_fn group_eval_serve;
 /* Evaluates a queued batch as the entry after `before`. All entries between g->last and
  * `before` must be batches too. Returns 0: propose *out now, or call
  * group_eval_forget(). KV_EAGAIN: the batch stays queued. Otherwise the request has

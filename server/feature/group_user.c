@@ -79,18 +79,18 @@ static void reply_unreadable(struct group *g, struct request *req, int rc)
     group_state_damaged(g);
 }
 
-void group_users_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_users_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     uint64_t known_rev = req->rpc.options.if_rev;
     int rc = group_users_read(g, known_rev, &req->arena, &reply->value, &reply->rev);
 
     if (rc != 0) {
         reply_unreadable(g, req, rc);
-        return;
+        return GROUP_READ_TAKEN;
     }
     g->node->served_bytes += reply->value.len;
     reply->found = reply->rev != known_rev;
-    reply_result(req, reply);
+    return 0;
 }
 
 /* ---- seals of audit logs ---- */
@@ -120,18 +120,18 @@ void group_seal_command(const struct group *g, const struct request *req,
     KV_ASSERT(audit_seal_next(&rest, &io->seal));
 }
 
-void group_seals_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_seals_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     int rc = apply_seals_read(&g->apply, req->rpc.node, &req->arena, &reply->value);
 
     if (rc != 0) {
         reply_unreadable(g, req, rc);
-        return;
+        return GROUP_READ_TAKEN;
     }
     g->node->served_bytes += reply->value.len;
     reply->found = reply->value.len > 0;
     reply->rev = reply->at.rev;
-    reply_result(req, reply);
+    return 0;
 }
 
 /* ---- user.set ---- */

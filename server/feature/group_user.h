@@ -11,14 +11,12 @@
 bool group_user_request(struct group *g, struct request *req);
 group_command_fn group_user_command;
 /* Serves user.fetch. */
-void group_users_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
+group_read_fn group_users_serve;
 
 /* Validates an audit.seal. Returns false if it has completed the request. */
 bool group_seal_request(struct group *g, struct request *req);
 group_command_fn group_seal_command;
 /* Serves audit.seals. */
-void group_seals_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
+group_read_fn group_seals_serve;
 
 #endif

@@ -2,6 +2,7 @@
  * requests. */
 #include "raft/record.h"
 #include "common/base/step_size.h"
+#include "rpc/result.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/audit/audit.h"
@@ -143,7 +144,8 @@ static void reply_record(struct group *g, struct request *req,
 
 static void reply_too_large(struct request *req)
 {
-    if (req->rpc.method == RPC_USER_SET) {
+    /* Of the meta group's commands, only that of a user has a size limit. */
+    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP) {
         reply_error(
             req, KV_ETOOLARGE,
             "a cluster is limited to %d users and %d bytes of user data; nothing was "
@@ -152,7 +154,7 @@ static void reply_too_large(struct request *req)
             USERS_MAX, USERS_BYTES_MAX);
         return;
     }
-    if (req->rpc.method == RPC_KV_PUT) {
+    if (rpc_method_takes(req->rpc.method, RPC_OPT(lease))) {
         reply_error(
             req, KV_ETOOLARGE,
             "the lease has reached its limit of %d keys; nothing was changed; use "
@@ -169,10 +171,9 @@ static void at_fill(struct rpc_at *at, const struct request *req,
 {
     at->repeated = r->is_repeated;
     at->version = req->is_part ? r->version : 0;
-    at->has_swapped =
-        (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
-        req->rpc.method != RPC_USER_SET && /* Their answer is that of a cas. */
-        req->rpc.method != RPC_KV_TOUCH;
+    /* The result of a cas has a field `swapped` of its own. */
+    at->has_swapped = (req->rpc.options.has & RPC_OPT_BIT(RPC_OPT_if_rev)) != 0 &&
+                      result_shape_of(req->rpc.method) != &result_cas;
     at->swapped = r->swapped;
     if (fill_is_asked(req)) { /* A receipt does not tell a put from a refused one. */
         at->has_swapped = !r->is_repeated;

@@ -263,10 +263,18 @@ static inline bool group_wants_slots(const struct group *g)
 typedef void group_command_fn(const struct group *g, const struct request *req,
                               struct command *io);
 
+/* The result of a read handler that has completed, rerouted or kept its request. */
+enum {
+    GROUP_READ_TAKEN = 1
+};
+
+typedef int group_read_fn(struct group *g, struct request *req,
+                          struct reply_result *io);
+
 /* server/handlers.h describes the members. */
 struct group_handler {
     bool (*validate)(struct group *g, struct request *req);
-    void (*read)(struct group *g, struct request *req, struct reply_result *reply);
+    group_read_fn *read;
     group_command_fn *command;
 };
 
@@ -345,20 +353,19 @@ void group_read_reroute_all(struct group *g);
  * this turn given them enough? The next one begins with the first group without any. */
 bool group_share_is_used(struct group *g);
 struct rpc_at group_at(const struct group *g, uint64_t rev);
-/* Answers a get or a range from the state as it is, at once or when its rows are in
- * memory; or gives it back. */
+/* Serves a read from the current state with its method's handler. Depending on the
+ * method's claims, the read first waits for prepared transactions, and is rerouted if
+ * the group lacks its slot. The handler's errors go to group_read_fail(). For
+ * RPC_CLAIMS_KEY, KV_ENOTFOUND is no error: the reply is sent as the handler left
+ * it. */
 void group_read_answer(struct group *g, struct request *req);
+/* Takes a request that failed to read the state. With KV_ECOLD it waits for the disk,
+ * and with KV_ENOMEM it gets BUSY. Any other `rc` means that the replica is damaged.
+ * `what` selects the wording of the error. */
+void group_read_fail(struct group *g, struct request *req, enum rpc_claims what,
+                     int rc);
 /* Read handlers (server/handlers.h) of kv.get, kv.range and kv.count. */
-void group_read_get(struct group *g, struct request *req, struct reply_result *reply);
-void group_read_range(struct group *g, struct request *req, struct reply_result *reply);
-void group_read_count(struct group *g, struct request *req, struct reply_result *reply);
-/* Fills in a group's part of a range, in the request's arena. Returns 0, KV_ENOMEM, or
- * the error of reading the state. */
-typedef int group_span_fn(struct group *g, struct request *req,
-                          struct reply_result *io);
-/* Completes a read of RPC_KIND_RANGE with the result or the error of `read`. */
-void group_read_span(struct group *g, struct request *req, struct reply_result *reply,
-                     group_span_fn *read);
+group_read_fn group_read_get, group_read_range, group_read_count;
 
 /* False: no key can lie between them. */
 bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,

@@ -192,17 +192,12 @@ static void served(struct group *g, size_t bytes)
     g->node->served_last = g->id;
 }
 
-void group_read_get(struct group *g, struct request *req, struct reply_result *reply)
+int group_read_get(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct reply_ttl ttl = {0};
     struct row row;
-    int rc;
+    int rc = state_read(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
 
-    if (!apply_owns(&g->apply, req->slot)) {
-        group_reroute(g, req, true);
-        return;
-    }
-    rc = state_read(g->st, ROW_KV, req->rpc.key, &req->arena, &row);
     if (rc == KV_ECOLD && apply_has_ttl_rows(&g->apply)) {
         state_prefetch(g->st, ROW_TTL, req->rpc.key);
     }
@@ -218,22 +213,11 @@ void group_read_get(struct group *g, struct request *req, struct reply_result *r
         reply->rev = row.rev;
         served(g, row.value.len);
     }
-    if (rc == 0 || rc == KV_ENOTFOUND) {
-        if (!fill_is_asked(req) || fill_get(g, req, reply)) {
-            reply_result(req, reply);
-        }
-    } else if (rc == KV_ECOLD) {
-        group_cold_park(g, req);
-    } else if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY, "out of memory for the value; try again");
-    } else {
-        reply_error(
-            req, KV_EDAMAGED,
-            "group %u: node %u cannot read its copy of the key; another replica will "
-            "take over, try again",
-            g->id, g->node->config.id);
-        group_state_damaged(g);
+    if ((rc == 0 || rc == KV_ENOTFOUND) && fill_is_asked(req) &&
+        !fill_get(g, req, reply)) {
+        return GROUP_READ_TAKEN;
     }
+    return rc;
 }
 
 /* Makes a bound of a range fit into a key: bounds have one byte more (key + NUL). The
@@ -285,7 +269,7 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
            (out->end.len == 0 || kv_bytes_compare(out->begin, out->end) < 0);
 }
 
-static int range_rows(struct group *g, struct request *req, struct reply_result *reply)
+int group_read_range(struct group *g, struct request *req, struct reply_result *reply)
 {
     const struct rpc_options *o = &req->rpc.options;
     uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit;
@@ -313,7 +297,7 @@ static int range_rows(struct group *g, struct request *req, struct reply_result 
 }
 
 /* One step of a count. */
-static int range_count(struct group *g, struct request *req, struct reply_result *reply)
+int group_read_count(struct group *g, struct request *req, struct reply_result *reply)
 {
     uint32_t wanted = req->rpc.options.step_keys, most = g->options.limits.count_max;
     struct range_bounds bounds;
@@ -335,44 +319,91 @@ static int range_count(struct group *g, struct request *req, struct reply_result
     return rc;
 }
 
-void group_read_span(struct group *g, struct request *req, struct reply_result *reply,
-                     group_span_fn *read)
+void group_read_fail(struct group *g, struct request *req, enum rpc_claims what, int rc)
 {
-    int rc;
+    static const struct {
+        const char *no_memory, *unreadable;
+    } texts[] = {
+        [RPC_CLAIMS_NONE] = {"the reply; try again", "its copy of the state"},
+        [RPC_CLAIMS_KEY] = {"the value; try again", "its copy of the key"},
+        [RPC_CLAIMS_RANGE] = {"the range; try again with a lower limit",
+                              "a key in the range"},
+        [RPC_CLAIMS_TXN] = {"the transaction's results; try again",
+                            "its copy of a key"},
+        [RPC_CLAIMS_BATCH] = {"the command; try again", "its copy of a key"},
+        [RPC_CLAIMS_LOCK] = {"the lock; try again", "its copy of the lock"},
+    };
 
-    if (range_resubmit(g->node, req)) {
-        return;
-    }
-    state_gather_begin(g->st);
-    rc = state_gather_end(g->st, read(g, req, reply));
-    if (rc == 0) {
-        for (uint32_t i = 0; i < reply->rows_count; i++) {
-            served(g, reply->rows[i].key.len + reply->rows[i].value.len);
-        }
-        reply_result(req, reply);
-    } else if (rc == KV_ECOLD) {
+    KV_ASSERT(what < KV_ARRAY_COUNT(texts));
+    if (rc == KV_ECOLD) {
         group_cold_park(g, req);
     } else if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY,
-                    "out of memory for the range; try again with a lower limit");
+        reply_error(req, KV_EBUSY, "out of memory for %s", texts[what].no_memory);
     } else {
-        reply_error(
-            req, KV_EDAMAGED,
-            "group %u: node %u cannot read a key in the range; another replica will "
-            "take over, try again",
-            g->id, g->node->config.id);
+        reply_error(req, KV_EDAMAGED,
+                    "group %u: node %u cannot read %s; another replica will take over, "
+                    "try again",
+                    g->id, g->node->config.id, texts[what].unreadable);
         group_state_damaged(g);
     }
 }
 
-void group_read_range(struct group *g, struct request *req, struct reply_result *reply)
+/* Runs the handler of a group's part of a range. apply_range() skips the rows of slots
+ * that the group does not own. */
+static int range_read(struct group *g, struct request *req, group_read_fn *read,
+                      struct reply_result *io)
 {
-    group_read_span(g, req, reply, range_rows);
+    int rc;
+
+    if (range_resubmit(g->node, req)) {
+        return GROUP_READ_TAKEN;
+    }
+    state_gather_begin(g->st);
+    rc = state_gather_end(g->st, read(g, req, io));
+    for (uint32_t i = 0; rc == 0 && i < io->rows_count; i++) {
+        served(g, io->rows[i].key.len + io->rows[i].value.len);
+    }
+    return rc;
 }
 
-void group_read_count(struct group *g, struct request *req, struct reply_result *reply)
+/* Returns true if the request is for one slot, and the group does not own that slot. */
+static bool lacks_slot(const struct group *g, const struct request *req,
+                       enum rpc_claims claims)
 {
-    group_read_span(g, req, reply, range_count);
+    switch (claims) {
+    case RPC_CLAIMS_KEY:
+    case RPC_CLAIMS_LOCK:
+        return !apply_owns(&g->apply, req->slot);
+    case RPC_CLAIMS_BATCH:
+        return !req->is_part && !apply_owns(&g->apply, req->slot);
+    case RPC_CLAIMS_TXN: /* group_txn_serve() checks all its slots, and may vote. */
+    case RPC_CLAIMS_RANGE:
+    case RPC_CLAIMS_NONE:
+        return false;
+    }
+    KV_UNREACHABLE();
+}
+
+/* Calls the method's read handler and completes, reroutes or parks the request. */
+static void handler_run(struct group *g, struct request *req)
+{
+    group_read_fn *read = group_handlers[req->rpc.method].read;
+    enum rpc_claims claims = rpc_method_claims(req->rpc.method);
+    struct reply_result reply = {.at = at_now(g, req)};
+    int rc;
+
+    KV_ASSERT(read != NULL);
+    if (lacks_slot(g, req, claims)) {
+        group_reroute(g, req, true);
+        return;
+    }
+    rc = claims == RPC_CLAIMS_RANGE ? range_read(g, req, read, &reply)
+                                    : read(g, req, &reply);
+    if (rc == 0 || (rc == KV_ENOTFOUND && claims == RPC_CLAIMS_KEY)) {
+        reply_result(req, &reply);
+    } else if (rc != GROUP_READ_TAKEN) {
+        group_read_fail(g, req, claims, rc);
+    }
 }
 
 void group_read_answer(struct group *g, struct request *req)
@@ -399,10 +430,8 @@ void group_read_answer(struct group *g, struct request *req)
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
-    KV_ASSERT(group_handlers[req->rpc.method].read != NULL);
     waited = state_wait(g->st, group_cold_gives_up(req));
-    group_handlers[req->rpc.method].read(g, req,
-                                         &(struct reply_result){.at = at_now(g, req)});
+    handler_run(g, req);
     (void)state_wait(g->st, waited);
     if (group_cold_count(g) <= parked) {
         g->stats.reads++;

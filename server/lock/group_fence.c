@@ -422,7 +422,7 @@ bool group_fence_pass(struct group *g, struct request *req)
     }
     rc = apply_fence_look(&g->apply, &fence, &verdict);
     if (rc != 0) {
-        group_lock_unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
     } else if (verdict == FENCE_PASSES) {
         return true;
     } else if (verdict == FENCE_STALE) {
@@ -448,7 +448,7 @@ void group_fence_marked(struct group *g, struct request *req, int code)
         rc = apply_fence_look(&g->apply, &fence, &verdict);
     }
     if (rc != 0) {
-        group_lock_unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
     } else if (verdict == FENCE_STALE) {
         group_fence_refused(g, req);
     } else {

@@ -704,45 +704,23 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
     reply_result(req, reply);
 }
 
-void group_lock_unreadable(struct group *g, struct request *req, int rc)
-{
-    if (rc == KV_ECOLD) {
-        group_cold_park(g, req);
-        return;
-    }
-    if (rc == KV_ENOMEM || rc == KV_ECOLD) {
-        reply_error(req, KV_EBUSY, "out of memory for the lock; try again");
-        return;
-    }
-    reply_error(req, KV_EDAMAGED,
-                "group %u: node %u cannot read its copy of the lock; another replica "
-                "will take over, try again",
-                g->id, g->node->config.id);
-    group_state_damaged(g);
-}
-
-void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_lock_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct lock lock;
-    int rc;
+    int rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);
 
-    if (!apply_owns(&g->apply, req->slot)) {
-        group_reroute(g, req, true);
-        return;
+    if (rc != 0) {
+        return rc;
     }
-    rc = apply_lock_read(g->st, req->rpc.key, &req->arena, &lock);
-    if (rc == 0) {
-        if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE) {
-            serve_keepalive(g, req, &lock, reply);
-        } else if (req->rpc.options.wait_ms > 0 &&
-                   req->rpc.options.after == lock.last_token) {
-            follower_begin(g, req);
-        } else {
-            serve_info(g, req, &lock, reply);
-        }
+    if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE) {
+        serve_keepalive(g, req, &lock, reply);
+    } else if (req->rpc.options.wait_ms > 0 &&
+               req->rpc.options.after == lock.last_token) {
+        follower_begin(g, req);
     } else {
-        group_lock_unreadable(g, req, rc);
+        serve_info(g, req, &lock, reply);
     }
+    return GROUP_READ_TAKEN;
 }
 
 void group_lock_command(const struct group *g, const struct request *req,
@@ -808,7 +786,7 @@ bool group_lock_request(struct group *g, struct request *req)
     rc = apply_lock_attempt_bound(&g->apply, &c, &req->arena, &bound);
     (void)state_wait(g->st, waited);
     if (rc != 0) {
-        group_lock_unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
         return false;
     }
     return !group_lock_refuses_attempt(g->node, req, bound);

@@ -33,10 +33,8 @@ void group_lock_refused(struct request *req, const struct apply_result *r);
 bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token);
 /* Call when the leader takes a read. A keepalive extends its lease from this moment. */
 void group_lock_arrived(struct group *g, const struct request *req);
-/* Completes or parks a read whose lock or token met the error `rc`. */
-void group_lock_unreadable(struct group *g, struct request *req, int rc);
 /* Serves a keepalive or an info method. */
-void group_lock_serve(struct group *g, struct request *req, struct reply_result *reply);
+group_read_fn group_lock_serve;
 /* Validates the option attempt of an acquire or a release (server/handlers.h). */
 bool group_lock_request(struct group *g, struct request *req);
 /* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
@@ -48,15 +46,13 @@ void group_lock_command(const struct group *g, const struct request *req,
 /* ---- group_lock_list.c ---- */
 
 /* Serves the group's part of a lock.list. */
-void group_lock_list_serve(struct group *g, struct request *req,
-                           struct reply_result *reply);
+group_read_fn group_lock_list_serve;
 
 /* ---- group_waits.c ---- */
 
 /* Notifies meta of old waits with `under`, when that is due. Only for a leader. */
 void group_waits_flush(struct group *g);
 /* Serves lock.waits. */
-void group_waits_serve(struct group *g, struct request *req,
-                       struct reply_result *reply);
+group_read_fn group_waits_serve;
 
 #endif

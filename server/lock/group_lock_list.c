@@ -65,7 +65,8 @@ static int page_append_permitted(struct group *g, struct request *req,
     return rc;
 }
 
-static int list_read(struct group *g, struct request *req, struct reply_result *out)
+int group_lock_list_serve(struct group *g, struct request *req,
+                          struct reply_result *out)
 {
     const struct rpc_options *o = &req->rpc.options;
     struct lock_page page = {.limit =
@@ -97,10 +98,4 @@ static int list_read(struct group *g, struct request *req, struct reply_result *
         rc = range_next(&req->arena, page.rows[page.count - 1].key, &out->next);
     }
     return rc;
-}
-
-void group_lock_list_serve(struct group *g, struct request *req,
-                           struct reply_result *reply)
-{
-    group_read_span(g, req, reply, list_read);
 }

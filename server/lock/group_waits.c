@@ -153,7 +153,7 @@ static void victim_cancel(struct group *g, struct fields *f)
     }
 }
 
-void group_waits_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_waits_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     struct fields f = fields_of(req->rpc.value);
     uint8_t verb = fields_u8(&f);
@@ -174,7 +174,8 @@ void group_waits_serve(struct group *g, struct request *req, struct reply_result
     if (rc == 0) {
         reply_result(req, reply);
     } else {
-        group_lock_unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
     }
     buf_close(&list);
+    return GROUP_READ_TAKEN;
 }

@@ -2,14 +2,10 @@
 #include "server/request/eval_request.h"
 
 #include "rpc/slot.h"
+#include "server/handlers.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/redis/eval/eval.h"
-
-static bool is_node_method(enum rpc_method method)
-{
-    return method == RPC_REDIS_READ || method == RPC_REDIS_WRITE;
-}
 
 static int bloom_body(struct request *req)
 {
@@ -45,21 +41,10 @@ static int bloom_body(struct request *req)
 
 void eval_request_submit(struct node *n, struct request *req)
 {
-    const char *name = rpc_method_name(req->rpc.method);
     struct eval_head head;
 
     req->run.body = req->rpc.value;
-    if (is_node_method(req->rpc.method) && req->origin == REQ_FROM_CONN) {
-        reply_error(
-            req, KV_EBADREQUEST,
-            "%s is reserved for nodes; connect a Redis client to this port instead",
-            name);
-    } else if (req->rpc.options.level == RPC_QUORUM ||
-               req->rpc.options.level == RPC_SESSION) {
-        reply_error(req, KV_EBADREQUEST,
-                    "%s supports only the consistency levels linearizable and stale",
-                    name);
-    } else if (!is_node_method(req->rpc.method) && bloom_body(req) != 0) {
+    if (!handler_is(req->rpc.method, HANDLER_RESP) && bloom_body(req) != 0) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
     } else if (!eval_head_decode(req->run.body, &head)) {
         reply_error(req, KV_EBADREQUEST, "the command batch is malformed");
@@ -75,7 +60,7 @@ bool eval_request_failed(const struct request *req, struct rpc_error *out)
     struct kv_bytes rest = req->run.answers;
     struct resp_item item;
 
-    while (!is_node_method(req->rpc.method) && resp_next(&rest, &item)) {
+    while (!handler_is(req->rpc.method, HANDLER_RESP) && resp_next(&rest, &item)) {
         if (item.type == '-') {
             size_t skip =
                 item.text.len > 4 && memcmp(item.text.data, "ERR ", 4) == 0 ? 4 : 0;

@@ -9,9 +9,8 @@ enum {
 
 bool lane_is_of_lease(enum rpc_method method)
 {
-    enum rpc_method lock = rpc_method_lock(method);
-
-    return lock == RPC_LOCK_KEEPALIVE || lock == RPC_LOCK_RELEASE;
+    return rpc_method_kind(method) == RPC_KIND_LOCK &&
+           handler_is(method, HANDLER_URGENT);
 }
 
 enum lane lane_of_message(struct kv_bytes message)
@@ -29,16 +28,20 @@ bool lane_is_bulk(const struct rpc_request *q, bool is_part)
 {
     uint32_t limit = q->options.limit == 0 ? KV_RANGE_ITEMS_DEFAULT : q->options.limit;
 
-    if (q->method == RPC_KV_DELRANGE) {
+    if (rpc_method_claims(q->method) != RPC_CLAIMS_RANGE) {
+        /* Redis commands that read one whole group are a step of KEYS or SCAN. */
+        return is_part && handler_is(q->method, HANDLER_RESP) &&
+               !rpc_method_is_write(q->method);
+    }
+    if (rpc_method_is_write(q->method)) {
         return !is_part; /* A delete that has started is not rejected. */
     }
-    /* An empty range only requests the leader's read index. */
-    if (q->method == RPC_KV_RANGE || q->method == RPC_LOCK_LIST) {
-        return limit > LANE_RANGE_ITEMS_MAX &&
-               (q->end.len == 0 || !kv_bytes_equal(q->begin, q->end));
+    if (!rpc_method_takes(q->method, RPC_OPT(limit))) {
+        return true;
     }
-    /* A redis.read to one group is a step of KEYS or SCAN. */
-    return q->method == RPC_KV_COUNT || (q->method == RPC_REDIS_READ && is_part);
+    /* An empty range only requests the leader's read index. */
+    return limit > LANE_RANGE_ITEMS_MAX &&
+           (q->end.len == 0 || !kv_bytes_equal(q->begin, q->end));
 }
 
 uint64_t lane_bound(enum lane lane, uint64_t bound)

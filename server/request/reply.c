@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "common/util/buf.h"
+#include "rpc/result.h"
 #include "rpc/token.h"
 #include "server/cluster/change.h"
 #include "server/request/conn.h"
@@ -60,7 +61,7 @@ static void encode_add(struct buf *b, const struct request *req,
     uint8_t room[KV_KEY_BYTES_MAX];
 
     added.value = rpc_txn_numbered(req->rpc.key, r->rev, 0, room);
-    rpc_reply_result(b, req->rpc.msgid, RPC_KV_ADD, &added);
+    rpc_reply_result(b, req->rpc.msgid, req->rpc.method, &added);
 }
 
 static void encode_txn(struct buf *b, const struct rpc_request *q,
@@ -69,7 +70,7 @@ static void encode_txn(struct buf *b, const struct rpc_request *q,
     struct rpc_txn_more more = {0};
     uint8_t room[PART_VOTE_BYTES];
 
-    if (q->method != RPC_KV_TXN) {
+    if (result_shape_of(q->method) == &result_vote) {
         more.vote = vote_encode(&r->vote, room);
     }
     rpc_reply_txn_more(b, q->msgid, &r->at, r->succeeded, r->rev, r->results,
@@ -81,7 +82,7 @@ static void encode_run(struct buf *b, const struct request *req,
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (q->method == RPC_REDIS_READ || q->method == RPC_REDIS_WRITE) {
+    if (result_shape_of(q->method) == &result_run) {
         rpc_reply_result(b, q->msgid, q->method,
                          &(struct rpc_result){.at = r->at,
                                               .value = req->run.answers,
@@ -97,18 +98,19 @@ static void encode_result(struct buf *b, struct request *req,
 {
     const struct rpc_request *q = &req->rpc;
     enum rpc_kind kind = rpc_method_kind(q->method);
+    const struct result_shape *shape = result_shape_of(q->method);
 
     if (kind == RPC_KIND_RANGE) {
         encode_page(b, req, r);
     } else if (kind == RPC_KIND_RUN) {
         encode_run(b, req, r);
-    } else if (kind == RPC_KIND_PART || q->method == RPC_KV_TXN) {
+    } else if (kind == RPC_KIND_PART || kind == RPC_KIND_KEYS) {
         encode_txn(b, q, r);
     } else if (kind == RPC_KIND_GROUP && rpc_method_changes_map(q->method)) {
         rpc_reply_change(b, q->msgid, &r->at, &req->change->told);
-    } else if (q->method == RPC_KV_ADD) {
+    } else if (shape == &result_add) {
         encode_add(b, req, r);
-    } else if (q->method == RPC_KV_GETSET) {
+    } else if (shape == &result_getset) {
         rpc_reply_getset(b, q->msgid, &r->at,
                          r->has_value ? &(struct rpc_item){.value = r->value} : NULL,
                          r->rev);
@@ -334,7 +336,7 @@ static void send_error(struct request *req, const struct rpc_error *error)
         rpc_error_set(
             &unknown, KV_EUNKNOWN,
             "an earlier attempt may have %s. The last attempt: %s %s",
-            rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE
+            result_shape_of(req->rpc.method) == &result_acquire
                 ? "acquired the lock; retry as the same owner, or release the lock"
                 : "been applied; read the key to find out",
             kv_err_word(error->code), error->text);

@@ -23,11 +23,12 @@ static int bounds_narrow(struct request *req, struct rpc_error *out_error)
     size_t len = prefix.len;
     uint8_t *end;
 
-    if (len == 0 && q->method == RPC_KV_DELRANGE) {
+    if (len == 0 && rpc_method_is_write(q->method)) {
         return rpc_error_set(
             out_error, KV_EBADREQUEST,
-            "kv.delrange: the prefix is empty; to delete all keys, give empty bounds "
-            "and no prefix");
+            "%s: the prefix is empty; to delete all keys, give empty bounds "
+            "and no prefix",
+            rpc_method_name(q->method));
     }
     q->begin = kv_bytes_compare(q->begin, prefix) < 0 ? prefix : q->begin;
     while (len > 0 && prefix.data[len - 1] == 0xff) {
@@ -68,7 +69,8 @@ int resolve_options(const struct node *n, struct request *req,
                     struct rpc_error *out_error)
 {
     struct rpc_options *o = &req->rpc.options;
-    bool has_prefix = (o->has & BIT(prefix)) != 0 && req->rpc.method != RPC_KV_WATCH;
+    bool has_prefix = (o->has & BIT(prefix)) != 0 &&
+                      rpc_method_claims(req->rpc.method) == RPC_CLAIMS_RANGE;
     bool needs_stamp = (o->has & (BIT(idem) | BIT(stamp))) == BIT(idem);
     struct buf b;
     int rc;

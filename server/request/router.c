@@ -399,11 +399,11 @@ static void route(struct node *n, struct request *req)
  * False: the request named one that is not there, and was taken care of. */
 static bool group_find(struct node *n, struct request *req)
 {
-    bool is_named = req->is_part || req->rpc.method == RPC_CLUSTER_SET_W;
+    bool has_group_param = handler_is(req->rpc.method, HANDLER_NAMES_GROUP);
+    bool is_named = req->is_part || has_group_param;
     uint16_t owner;
 
-    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP &&
-        req->rpc.method != RPC_CLUSTER_SET_W &&
+    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP && !has_group_param &&
         (!handler_is(req->rpc.method, HANDLER_ANY_GROUP) ||
          req->group == NODE_META_GROUP)) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;

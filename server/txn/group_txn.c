@@ -39,24 +39,6 @@ void group_txn_reply(struct group *g, struct request *req, enum vote_word word)
                                              .vote.word = word});
 }
 
-static void unreadable(struct group *g, struct request *req, int rc)
-{
-    if (rc == KV_ECOLD) {
-        group_cold_park(g, req);
-        return;
-    }
-    if (rc == KV_ENOMEM) {
-        reply_error(req, KV_EBUSY,
-                    "out of memory for the transaction's results; try again");
-        return;
-    }
-    reply_error(req, KV_EDAMAGED,
-                "group %u: node %u cannot read its copy of a key; another replica will "
-                "take over, try again",
-                g->id, g->node->config.id);
-    group_state_damaged(g);
-}
-
 /* ---- moved slots ---- */
 
 /* True if the cluster reshards and the group lacks a slot that req->txn names. */
@@ -135,7 +117,7 @@ static void serve_ask(struct group *g, struct request *req)
     }
     rc = apply_decision_names(&g->apply, &p, &req->arena, &asked.is_named);
     if (rc != 0) {
-        unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
     } else {
         group_txn_reply(g, req, txn_rule_is_void(&asked) ? VOTE_VOID : VOTE_DONE);
     }
@@ -191,7 +173,7 @@ static void serve_records(struct group *g, struct request *req, const struct par
     rc = state_gather_end(g->st,
                           txn_record_collect(&g->apply, p, &req->arena, &records));
     if (rc != 0) {
-        unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
         return;
     }
     found.succeeded = !txn_record_is_pending(&g->apply, p->label);
@@ -250,7 +232,7 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
         group_read_claim_release(g, &p.id);
     }
     if (rc != 0) {
-        unreadable(g, req, rc);
+        group_read_fail(g, req, RPC_CLAIMS_TXN, rc);
     } else if (!req->is_part && reply->vote.sums[0].code != 0) {
         coordinator_refuse_too_large(req);
     } else {
@@ -258,13 +240,14 @@ static void serve_read(struct group *g, struct request *req, struct reply_result
     }
 }
 
-void group_txn_serve(struct group *g, struct request *req, struct reply_result *reply)
+int group_txn_serve(struct group *g, struct request *req, struct reply_result *reply)
 {
     if (req->rpc.method == RPC_TXN_ASK) {
         serve_ask(g, req);
     } else {
         serve_read(g, req, reply);
     }
+    return GROUP_READ_TAKEN;
 }
 
 /* ---- validation and results ---- */

@@ -29,7 +29,7 @@ bool group_txn_applied(struct group *g, struct request *req, int code);
 /* Completes a request with a vote that has no results. */
 void group_txn_reply(struct group *g, struct request *req, enum vote_word word);
 /* Serves txn.ask, txn.read, and a kv.txn that only reads. */
-void group_txn_serve(struct group *g, struct request *req, struct reply_result *reply);
+group_read_fn group_txn_serve;
 /* Notes that the log may hold a DECIDE for which no coordinator waits. */
 void group_txn_in_doubt(struct group *g);
 /* Notes that all participants have applied this decision, so it can be deleted. */

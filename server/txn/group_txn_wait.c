@@ -338,14 +338,21 @@ static int claims_of_read(struct request *req, struct parked *p)
 {
     const struct rpc_request *q = &req->rpc;
 
-    if (q->method == RPC_KV_GET) {
+    switch (rpc_method_claims(q->method)) {
+    case RPC_CLAIMS_KEY:
         p->claims = claims_of_key(q->key, req->slot, false, &p->room);
-    } else if (rpc_method_kind(q->method) == RPC_KIND_RANGE) {
+        return 0;
+    case RPC_CLAIMS_RANGE:
         p->claims = claims_of_range(q->begin, q->end, false, &p->room);
-    } else if (req->txn.len > 0) {
-        return claims_of_txn(req->txn, &req->arena, &p->claims);
+        return 0;
+    case RPC_CLAIMS_TXN:
+        return req->txn.len > 0 ? claims_of_txn(req->txn, &req->arena, &p->claims) : 0;
+    case RPC_CLAIMS_BATCH: /* group_txn_wait_check_claim() gets each of its keys. */
+    case RPC_CLAIMS_LOCK:
+    case RPC_CLAIMS_NONE:
+        return 0;
     }
-    return 0;
+    KV_UNREACHABLE();
 }
 
 bool group_txn_wait_read(struct group *g, struct request *req)
