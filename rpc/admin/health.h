@@ -19,6 +19,7 @@ enum health_severity {
 enum {
     HEALTH_EACH_MAX = 8, /* Findings per id; the rest are summarized. */
     HEALTH_VERDICT_BYTES = 96,
+    HEALTH_ADVICE_BYTES = 320,
 };
 
 /* The texts are printable ASCII, but may contain strings from nodes or operators. */
@@ -56,6 +57,10 @@ KV_MUST_CHECK int health_without(const struct diag_report *r, uint32_t node,
  * tolerance is unknown. Returns `out`. */
 const char *health_verdict(const struct fault_tolerance *s,
                            char out[HEALTH_VERDICT_BYTES]);
+
+/* Writes the remedy for groups that wait for their newest restored copy, which was on
+ * `node`. Returns `out`. */
+const char *health_newest_copy_advice(uint32_t node, char out[HEALTH_ADVICE_BYTES]);
 
 /* An ignored --initial-cluster is HEALTH_WARN, because the cluster lacks nodes that its
  * operator expects. Other ignored settings are HEALTH_NOTE. */

@@ -1,4 +1,6 @@
 /* rpc/admin/health_cluster.c - health checks of nodes, links, leaders and replicas. */
+#include <stdio.h>
+
 #include "rpc/admin/health_internal.h"
 #include "rpc/feature_level.h"
 #include "rpc/map.h"
@@ -14,6 +16,7 @@ static const char trust_advice[] =
     "certainly not an older copy: stop the node, run its kvd command line once with "
     "--trusted, start it";
 static const char see_waiting[] = "follow the advice for the waiting nodes";
+static const char see_newest_copy[] = "follow the advice for the newest restored copy";
 
 /* Returns the severity of a condition that normally clears by itself. */
 static enum health_severity transient_severity(const struct checker *j)
@@ -270,9 +273,68 @@ static bool is_hidden(const struct checker *j, const struct diag_group *g)
     return false;
 }
 
+/* Returns the node that had the group's newest restored copy, if no running node has
+ * that copy undamaged. Otherwise returns 0. */
+static uint64_t awaited_node(const struct diag_report *r, uint64_t group)
+{
+    uint64_t node = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        const struct diag_replica *x = diag_replica_find(&r->nodes[i].diag, group);
+
+        if (x != NULL && x->awaited_node != 0) {
+            node = x->awaited_node;
+        } else if (x != NULL && x->last > 0 && !x->is_damaged) {
+            return 0;
+        }
+    }
+    return node;
+}
+
+const char *health_newest_copy_advice(uint32_t node, char out[HEALTH_ADVICE_BYTES])
+{
+    (void)snprintf(
+        out, HEALTH_ADVICE_BYTES,
+        "start node %u and any other stopped node. If the copy is lost or "
+        "damaged, give up the writes that only it has: stop all nodes, move "
+        "the data directory of node %u away, run kvd --restored and then kvd "
+        "--trusted on each other node, start all nodes, and run: kvctl node "
+        "replace %u",
+        node, node, node);
+    return out;
+}
+
+/* Adds a finding for the first node whose copies are awaited, and returns true if there
+ * is one. Its remedy begins a new generation, which chooses all copies again. */
+static bool of_newest_copies(struct checker *j)
+{
+    struct health_list waiting = {0};
+    char advice[HEALTH_ADVICE_BYTES];
+    uint64_t first = 0;
+
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        uint64_t group = j->r->groups[i].id;
+        uint64_t node = j->leaders[i] == 0 ? awaited_node(j->r, group) : 0;
+
+        if (node != 0 && (first == 0 || node == first)) {
+            first = node;
+            health_list_add(&waiting, group);
+        }
+    }
+    if (first != 0) {
+        health_add(
+            j, (struct topic){HEALTH_BAD, "newest-copy", first},
+            health_text(j, "%s", health_newest_copy_advice((uint32_t)first, advice)),
+            "%s %s for the newest restored copy, which was on node %" PRIu64,
+            health_groups(j, &waiting), waiting.count == 1 ? "waits" : "wait", first);
+    }
+    return first != 0;
+}
+
 static void of_leaders(struct checker *j)
 {
     struct health_list without = {0};
+    bool lacks_copy = of_newest_copies(j);
     /* If all groups have a majority, an election is merely in progress. */
     bool lacks_majority = j->out->down > 0 && !all_have_majorities(j);
     uint32_t led = 0;
@@ -290,7 +352,8 @@ static void of_leaders(struct checker *j)
     if (without.count > 0) {
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
         health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
-                   j->has_waiting ? see_waiting
+                   lacks_copy       ? see_newest_copy
+                   : j->has_waiting ? see_waiting
                    : lacks_majority
                        ? "start the nodes that are down; on permanent quorum loss: "
                          "kvctl help rescue"
@@ -338,7 +401,7 @@ static bool has_source(const struct diag_report *r, uint64_t group)
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
     struct health_list damaged = {0};
-    bool is_repairable = true;
+    bool is_repairable = true, is_awaited = false;
 
     for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
         const struct diag_replica *x = &n->diag.replicas[i];
@@ -350,12 +413,14 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         if (x->is_damaged && is_listed) {
             health_list_add(&damaged, x->group);
             is_repairable = is_repairable && has_source(j->r, x->group);
+            is_awaited = is_awaited || awaited_node(j->r, x->group) == n->id;
         }
     }
     if (damaged.count > 0) {
         health_add(
             j, (struct topic){HEALTH_BAD, "damaged", n->id},
-            is_repairable
+            is_awaited ? see_newest_copy
+            : is_repairable
                 ? "running replicas repair it; check the node's log and test its disk"
                 : "no undamaged replica is running: start one, or see: kvctl help "
                   "restore",

@@ -37,11 +37,12 @@ struct generation {
     uint64_t starts_count; /* 0 after a rescue, whose plan has chosen the logs. */
     struct generation_start {
         struct raft_pos last; /* The end of the newest log. */
-        uint64_t leader;      /* The node that has it, if no voter does; otherwise 0. */
+        uint64_t node;        /* A founder that has it, if possible a voter. */
+        uint64_t is_learner;  /* No voter has it. */
     } starts[KV_GROUPS_MAX];  /* By group id. */
 };
 
-/* About 60 KiB, so allocate it on the heap. */
+/* About 70 KiB, so allocate it on the heap. */
 struct generation_report {
     uint64_t node, incarnation;
     uint64_t nonce;      /* Of the process. */

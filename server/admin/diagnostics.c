@@ -5,6 +5,7 @@
 #include "common/util/address.h"
 #include "rpc/feature_level.h"
 #include "server/admin/ignored.h"
+#include "server/cluster/generation.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
@@ -113,6 +114,7 @@ static void replica_fill(struct builder *m, const struct group *g,
         .is_rollback_suspected = status.doubtful,
         .bytes = group_state_meta(g)->rows_bytes,
         .overdue_ms = stats.overdue_ms,
+        .awaited_node = generation_awaited_node(n, id),
         .voters = nodes_of(m, id, c->voters, c->voters_count),
         .voters_old = nodes_of(m, id, c->voters_old, c->voters_old_count),
         .w = c->w,

@@ -5,11 +5,13 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "rpc/admin/health.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/generation_rule.h"
 #include "server/cluster/generation_store.h"
 #include "server/cluster/rescue.h"
+#include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -130,7 +132,26 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
         return (struct raft_floor){0};
     }
     return (struct raft_floor){g->starts[group].last,
-                               g->starts[group].leader == n->config.id};
+                               g->starts[group].is_learner != 0 &&
+                                   g->starts[group].node == n->config.id};
+}
+
+uint32_t generation_awaited_node(const struct node *n, group_id group)
+{
+    const struct generation *g = &n->generations->own.generation;
+    struct raft_status status;
+
+    if (n->is_held || group >= g->starts_count || node_group(n, group) == NULL) {
+        return 0;
+    }
+    group_raft_status(node_group(n, group), &status);
+    /* An empty replica that was created after the restore only waits for a leader. */
+    if (status.last.index == 0 && revision_jump_own(n) == ROLLBACK_NONE) {
+        return 0;
+    }
+    return raft_pos_is_newer(g->starts[group].last, status.last)
+               ? (uint32_t)g->starts[group].node
+               : 0;
 }
 
 /* ---- entering a generation ---- */
@@ -163,6 +184,7 @@ static void next_use(struct node *n)
     s->next = NULL;
     buf_close(&s->note);
     n->is_held = generation_report_is_held(&s->own);
+    s->log_ms = n->now_ms + GENERATION_WAIT_MS;
     peers_cut_all(n);
     if (is_new) {
         rollback_detect_generation_entered(n, is_founder);
@@ -432,10 +454,36 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
     return may_link && s->next == NULL;
 }
 
+/* Logs the first group that has no leader and lacks its newest copy. Only the health
+ * check can tell whether another replica has received that copy. */
+static void awaited_log(struct node *n)
+{
+    char advice[HEALTH_ADVICE_BYTES];
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        uint32_t node = generation_awaited_node(n, id);
+
+        if (node != 0 && group_leader_node(n->groups[id]) == 0) {
+            node_log(
+                n, LOG_WARN,
+                "node=%u group=%u newest_copy=%u text=\"the group has no leader, "
+                "and this replica lacks its newest restored copy\" next=\"if kvctl "
+                "check reports newest-copy: %s\"",
+                n->config.id, id, node, health_newest_copy_advice(node, advice));
+            return;
+        }
+    }
+}
+
 void generation_tick(struct node *n)
 {
     struct generations *s = n->generations;
 
+    /* This needs no deadline, because a group without a leader has its own timer. */
+    if (!n->is_held && s->own.generation.starts_count > 0 && n->now_ms >= s->log_ms) {
+        s->log_ms = n->now_ms + GENERATION_LOG_MS;
+        awaited_log(n);
+    }
     if (n->now_ms < generation_deadline_ms(n)) {
         return;
     }

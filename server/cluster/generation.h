@@ -20,6 +20,9 @@ void generation_free(struct generations *s);
 bool generation_is_in_use(const struct node *n);
 /* Returns the oldest log that may lead the group. While the node is held, none may. */
 struct raft_floor generation_floor(const struct node *n, group_id group);
+/* Returns the node that had the group's newest copy when the generation began, if the
+ * local replica still lacks a part of that copy. Otherwise returns 0. */
+uint32_t generation_awaited_node(const struct node *n, group_id group);
 
 /* Encodes this node's report for the node `to`. */
 void generation_encode(struct node *n, uint32_t to, struct buf *out);

@@ -176,14 +176,14 @@ static struct generation_start start_choose(const struct founders *f, uint32_t g
 
     for (uint32_t i = 0; i < f->count; i++) {
         const struct generation_log *log = log_find(f->reports[i], group);
+        bool votes;
 
         if (log == NULL || raft_pos_is_newer(start.last, log->last)) {
             continue;
         }
-        if ((log->flags & GENERATION_LOG_VOTES) != 0) {
-            start = (struct generation_start){log->last, 0};
-        } else if (raft_pos_is_newer(log->last, start.last)) {
-            start = (struct generation_start){log->last, f->reports[i]->node};
+        votes = (log->flags & GENERATION_LOG_VOTES) != 0;
+        if (votes || raft_pos_is_newer(log->last, start.last)) {
+            start = (struct generation_start){log->last, f->reports[i]->node, !votes};
         }
     }
     return start;

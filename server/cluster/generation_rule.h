@@ -20,6 +20,10 @@
  * moments. Any other directory of the parent generation may enter later if it has
  * nothing beyond those logs. A directory that has more is abandoned.
  *
+ * If the only copy of such a log is lost before the first election, its group waits.
+ * The other replicas cannot tell whether the entries that they lack were acknowledged,
+ * and replacing a disk must lose no write. Only another restore gives those entries up.
+ *
  * tests/server/cluster/test_generation_model.c has the model.
  *
  * Threads:  any; the functions are pure. */

@@ -46,7 +46,7 @@ signals() {
 import json, sys
 print(next(f["command"] for f in json.load(sys.stdin)["findings"]
            if f["id"] == sys.argv[1] and sys.argv[2] in f["what"] + "; " + f["command"]))' "$finding" "$3" < "$work/check") &&
-    http "$1" /metrics | grep -x "$metric $value" &&
+    http "$1" /metrics | grep -xE "$metric(\{.*\})? $value" &&
     sed -n "/- alert: $alert\$/,/labels:/p" ops/alerts.yml | grep -w "$metric"
 }
 state() { ok "$2" within 20 signals "$@" || done_testing; }
@@ -202,6 +202,27 @@ advice=$(grep -o 'move this directory away[^(]*kvctl [a-z0-9 ]*' "$work/3.log" |
 mv "$work/n3" "$work/abandoned"
 start 3
 must within 20 follow 3 --wait 5m
+ends 3
+
+# Only node 3's copy has the last writes, and it is lost before its election timeout.
+must snapshot
+for i in 1 2 3; do start $i; done
+must within 30 serves 3
+stop_all
+must offline 3 --restored
+initial 3 2 'election-timeout-ms = 60000'
+start 3
+for i in 1 2; do must restore $i; done
+for i in 1 2; do must within 30 grep -q "generation=" "$work/$i.log"; done
+stop 3
+initial 3
+state 1 "Restored, and the newest copy of a group is lost" "which was on node 3"
+must within 30 grep -F "$advice" "$work/1.log"
+stop_all
+mv "$work/n3" "$work/lost"
+for i in 1 2; do must offline $i --restored && must offline $i --trusted; done
+for i in 1 2 3; do start $i; done
+must within 30 follow 1 --wait 5m
 ends 3
 
 must snapshot

@@ -67,6 +67,27 @@ static void all_on_loopback(void)
     }
 }
 
+static void names_the_groups_that_wait_for_a_restored_copy(void **state)
+{
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        for (uint32_t group = 1; group <= 2; group++) {
+            world_replica(id, group)->leader = 0;
+            world_replica(id, group)->awaited_node = id == 3 ? 0 : 3;
+        }
+    }
+    FINDS("newest-copy", ""); /* Node 3 can be elected. */
+    world_replica(3, 1)->is_damaged = true;
+    assert_non_null(strstr(found("newest-copy"), "bad 3 group 1 waits for the newest "
+                                                 "restored copy, which was on node 3"));
+    FINDS("damaged", "bad 3 node 3 has damaged data in group 1 -> follow the advice "
+                     "for the newest restored copy\n");
+    world_kill(3, 65000);
+    assert_non_null(strstr(found("newest-copy"), "bad 3 groups 1 2 wait for"));
+    world_replica(2, 1)->awaited_node = 0; /* Node 2 has received the copy. */
+    assert_non_null(strstr(found("newest-copy"), "bad 3 group 2 waits for"));
+}
+
 static void lists_all_passed_checks(void **state)
 {
     (void)state;
@@ -827,6 +848,7 @@ static void succeeds_completely_or_reports_no_memory(void **state)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
+    CASE(names_the_groups_that_wait_for_a_restored_copy),
     CASE(lists_all_passed_checks),
     CASE(omits_checks_that_lack_data),
     CASE(describes_a_silent_node_from_peer_reports),

@@ -2,6 +2,7 @@
  * restored.
  * Tier: ci */
 #include "rpc/feature_level.h"
+#include "server/admin/admin.h"
 #include "server/apply/apply.h"
 #include "server/cluster/generation.h"
 #include "server/cluster/generation_rule.h"
@@ -530,26 +531,110 @@ static void a_learner_with_the_newest_copy_may_restart(void **state)
     cluster_free();
 }
 
-static void a_second_restore_leaves_out_a_lost_newest_copy(void **state)
+/* Returns true if the findings of node 1 contain `words`. */
+static bool check_says(const char *words)
 {
-    (void)state;
+    const char *type;
+    struct buf b;
+    bool says = false;
+
+    for (uint64_t ms = 0; ms <= 1200; ms += 1200) { /* The first starts a collection. */
+        net_run_ms(net, ms);
+        buf_init(&b, 1 << 20);
+        (void)admin_get(net->nodes[1].node, "/v1/cluster", "", &b, &type);
+        says = b.len > 0 && memmem(b.data, b.len, words, strlen(words)) != NULL;
+        buf_close(&b);
+    }
+    return says;
+}
+
+enum loss {
+    LOSS_DOWN,
+    LOSS_NEW_DISK,
+    LOSS_REPLACED, /* A new disk that the operator has already admitted. */
+    LOSS_ROLLED_BACK,
+    LOSS_DAMAGED_ENTRY,
+    LOSSES_COUNT,
+};
+
+/* Restores the cluster, and loses node 3's copies before any election. Only they have
+ * the value "new". */
+static void newest_copy_lose(enum loss loss)
+{
+    struct mem_image *older;
+
     cluster_begin(3, 3);
-    snapshot("12");
+    snapshot("123");
+    older = mem_store_image(net->nodes[3].store);
     marks(true, "new");
     snapshot("3");
     restore("123", true);
     start("123");
     assert_true(net_run_until(net, first_has_founded, NULL, 10000));
     stop("3");
-    assert_waits(1, "");
-    stop("12");
-    declare("12");
-    EACH(id, "12")
-    {
-        assert_int_equal(rollback_detect_trust(offline(id)), 0);
+    if (loss == LOSS_NEW_DISK || loss == LOSS_REPLACED) {
+        net_wipe(net, 3);
+    } else if (loss == LOSS_ROLLED_BACK) {
+        mem_store_put_back(net->nodes[3].store, older, false);
+    } else if (loss == LOSS_DAMAGED_ENTRY) {
+        raft_index last = generation_floor(net->nodes[1].node, 1).last.index;
+
+        assert_true(mem_store_flip_entry(net->nodes[3].store, 1, last, 100));
     }
-    start("12");
-    assert_serves("12", "old");
+    mem_image_free(older);
+    start(loss == LOSS_DOWN ? "" : "3");
+    net_run_ms(net, 5000);
+    if (loss == LOSS_REPLACED) {
+        assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    }
+    net_run_ms(net, 15000);
+}
+
+static void a_lost_newest_copy_is_reported_with_a_remedy_that_works(void **state)
+{
+    static const char advice[] =
+        "stop all nodes, move the data directory of node 3 away, run kvd --restored "
+        "and then kvd --trusted on each other node, start all nodes, and run: kvctl "
+        "node replace 3";
+
+    (void)state;
+    for (enum loss loss = 0; loss < LOSSES_COUNT; loss++) {
+        newest_copy_lose(loss);
+        assert_int_equal(net_leader(net, 1), 0);
+        assert_true(net_lines(net, "group=1 newest_copy=3 ") > 0);
+        assert_true(check_says("the newest restored copy, which was on node 3"));
+        assert_true(check_says(advice));
+        assert_false(check_says("running replicas repair it"));
+
+        stop("123");
+        net->lines_count = 0; /* Node 3 may have logged its damage. */
+        net_wipe(net, 3);
+        declare("12");
+        EACH(id, "12")
+        {
+            assert_int_equal(rollback_detect_trust(offline(id)), 0);
+        }
+        start("123");
+        net_run_ms(net, 10000);
+        assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
+        settle(net);
+        assert_false(check_says("newest-copy"));
+        if (loss == LOSS_DAMAGED_ENTRY) { /* The other groups got node 3's copies. */
+            marks(true, "old");
+        }
+        assert_serves("123", "old");
+        cluster_free();
+    }
+}
+
+static void a_newest_copy_that_returns_loses_nothing(void **state)
+{
+    (void)state;
+    newest_copy_lose(LOSS_DOWN);
+    assert_true(check_says("start node 3"));
+    start("3");
+    assert_serves("123", "new");
+    assert_false(check_says("newest-copy"));
     cluster_free();
 }
 
@@ -645,7 +730,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_node_with_a_damaged_map_founds_nothing),
         cmocka_unit_test(a_restored_reader_needs_only_one_voter),
         cmocka_unit_test(a_learner_with_the_newest_copy_may_restart),
-        cmocka_unit_test(a_second_restore_leaves_out_a_lost_newest_copy),
+        cmocka_unit_test(a_lost_newest_copy_is_reported_with_a_remedy_that_works),
+        cmocka_unit_test(a_newest_copy_that_returns_loses_nothing),
         cmocka_unit_test(a_rescue_completes_an_interrupted_generation),
         cmocka_unit_test(a_trusted_founder_does_not_follow_the_abandoned_node),
         cmocka_unit_test(current_copies_do_not_wait_for_a_healed_node),
