@@ -52,6 +52,10 @@ static const struct exception {
     {"event", "peer_gone", "nobody vouches for a disk; server/cluster/test_moves.c"},
     {"count", "abandoned_refused",
      "too rare for 1,000 seeds; server/cluster/test_generation.c"},
+    {"count", "newest_copies_lost",
+     "too rare for 1,000 seeds; server/cluster/test_generation.c"},
+    {"count", "newest_copies_given_up",
+     "too rare for 1,000 seeds; server/cluster/test_generation.c"},
     {"count", "refused_directory",
      "an empty data directory waits until it is admitted"},
 };

@@ -223,6 +223,8 @@ struct sim_strengths {
     X(majorities_copied)       \
     X(abandoned_refused)       \
     X(majorities_restored)     \
+    X(newest_copies_lost)      \
+    X(newest_copies_given_up)  \
     X(revision_jumps)          \
     X(older_copies)
 
@@ -296,6 +298,9 @@ bool faults_is_old(struct sim *s, uint32_t node);
 bool faults_any_old(struct sim *s);
 /* Draws a majority of the nodes, or more. Returns a bit per node id. */
 uint32_t faults_majority_draw(struct sim *s);
+/* Runs after each event. May lose a group's newest copy before the first election of a
+ * generation, and follows the advice of the finding `newest-copy`. */
+void faults_newest_copy_event(struct sim *s);
 
 /* ---- faults_disk.c ---- */
 /* May a node lose what it promised? Only if all others still have it. */

@@ -1,8 +1,16 @@
 /* tests/sim/faults_copy.c - rolls a data directory back to an older copy. */
+#include "server/cluster/generation.h"
 #include "server/cluster/generation_store.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
 #include "tests/lib/mem_store.h"
+#include "tests/sim/disks.h"
 #include "tests/sim/sim.h"
+
+enum {
+    NEWEST_SAMPLE_MS = 20,
+    NEWEST_PATIENCE_MS = 1000, /* Until the operator follows the advice. */
+};
 
 bool faults_is_old(struct sim *s, uint32_t node)
 {
@@ -112,5 +120,116 @@ void faults_copy(struct sim *s, uint32_t node)
     judge_forget(&s->judge, n->replica);
     if (other != node && faults_coin(s)) {
         faults_crash_idle(s, other);
+    }
+}
+
+/* ---- the loss of a group's newest copy ---- */
+
+/* Returns the node whose copy the group's replicas lack, or 0. Counts the undamaged
+ * replicas that have that copy. */
+static uint32_t awaited_node(const struct sim *s, group_id group, uint32_t *out_copies)
+{
+    uint32_t awaited = 0;
+
+    *out_copies = 0;
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct node *n = s->nodes[id].node;
+        const struct group *g = n == NULL ? NULL : node_group(n, group);
+        struct raft_status status;
+
+        if (g != NULL && generation_awaited_node(n, group) != 0) {
+            awaited = generation_awaited_node(n, group);
+        } else if (g != NULL) {
+            group_raft_status(g, &status);
+            *out_copies += status.last.index > 0 && !status.impaired;
+        }
+    }
+    return awaited;
+}
+
+static bool all_have_entered(const struct sim *s)
+{
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct sim_node *n = &s->nodes[id];
+
+        if (!n->is_lost && (n->node == NULL || n->node->is_held)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void newest_copy_lose(struct sim *s, uint32_t node, group_id group)
+{
+    struct sim_node *n = &s->nodes[node];
+    raft_index last = generation_floor(n->node, group).last.index;
+
+    s->counts.newest_copies_lost++;
+    if (n->image != NULL && faults_coin(s)) {
+        faults_copy(s, node);
+    } else if (faults_coin(s)) {
+        faults_lose_node(s, node);
+    } else {
+        sim_note(s, node, "bit rot: the last entry of a newest copy");
+        faults_node_died(s, node);
+        (void)mem_store_flip_entry(n->disk, group, last, faults_draw(s));
+    }
+}
+
+/* The copies were current, so no acknowledged write is lost. */
+static void newest_copy_give_up(struct sim *s, uint32_t node)
+{
+    s->counts.newest_copies_given_up++;
+    sim_note(s, node, "the operator gives up its copies");
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        struct sim_node *n = &s->nodes[id];
+
+        faults_node_died(s, id);
+        faults_disk_heal(s, id);
+        mem_image_free(n->image);
+        n->image = NULL;
+        if (id == node) {
+            n->is_lost = true;
+            n->is_old = false;
+            mem_store_wipe(n->disk, faults_draw(s) | 1);
+            disks_wiped(s, id);
+        } else if (rollback_detect_declare(store_of(n), s->now_us) != 0 ||
+                   rollback_detect_trust(store_of(n)) != 0) {
+            sim_fail(s, "node %u: --restored or --trusted fails", id);
+        }
+    }
+}
+
+void faults_newest_copy_event(struct sim *s)
+{
+    struct sim_newest_copy *c = &s->newest_copy;
+    uint32_t lost = 0;
+
+    if (s->counts.majorities_copied + s->counts.older_copies == 0 || s->is_rescued ||
+        s->now_us < c->due_us || sim_failed(s)) {
+        return;
+    }
+    c->due_us = s->now_us + (uint64_t)NEWEST_SAMPLE_MS * 1000;
+    if (s->counts.newest_copies_lost + s->counts.newest_copies_given_up > 0 &&
+        s->now_us >= c->replace_us) {
+        c->replace_us = s->now_us + (uint64_t)NEWEST_PATIENCE_MS * 1000;
+        disks_replace(s, 0);
+    }
+    for (group_id group = 0; group <= s->last_group && all_have_entered(s); group++) {
+        uint32_t copies, node = awaited_node(s, group, &copies);
+
+        if (node == 0 || operator_leader(s, group) != 0) {
+            continue;
+        }
+        if (copies == 0) {
+            lost = node;
+        } else if (copies == 1 && !s->healed && s->counts.newest_copies_lost == 0 &&
+                   faults_may_lose(s, node)) {
+            newest_copy_lose(s, node, group);
+        }
+    }
+    c->waited_ms = lost == 0 ? 0 : c->waited_ms + NEWEST_SAMPLE_MS;
+    if (c->waited_ms >= NEWEST_PATIENCE_MS) {
+        newest_copy_give_up(s, lost);
     }
 }

@@ -540,7 +540,9 @@ static void outsider_await(struct sim *s, const struct restore *plan)
 
 static bool can_restore(const struct sim *s)
 {
-    bool can = s->counts.ruined == 0;
+    bool can = s->counts.ruined + s->counts.newest_copies_lost +
+                   s->counts.newest_copies_given_up ==
+               0;
 
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         const struct node *n = s->nodes[i].node;

@@ -165,6 +165,7 @@ static bool step(struct sim *s, uint64_t until_us)
     }
     levels_note(s);
     progress_event(s);
+    faults_newest_copy_event(s);
     tries_event(s);
     shards_import_replay(s);
     kv_mem_free(ev.data);

@@ -535,6 +535,11 @@ struct sim {
     struct sim_groups groups;
     struct sim_probes probes;
     struct sim_progress progress;
+    struct sim_newest_copy {
+        uint64_t due_us;     /* Of the next sample. */
+        uint64_t waited_ms;  /* For a copy that no node has. */
+        uint64_t replace_us; /* Of the next `node replace`. */
+    } newest_copy;
     struct sim_strain strain;
     struct sim_jump *jumps; /* In the order in which they were applied. */
     uint32_t jumps_count;
