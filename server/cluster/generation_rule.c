@@ -320,11 +320,13 @@ struct generation_decision generation_decide(const struct generation_view *view)
                (view->has_waited && own->is_trusted != 0 && !is_enough);
     /* Other generations come first, because they may have abandoned this one. */
     for (uint32_t i = 0; i < 2 * view->count; i++) {
-        const struct generation_report *r = view->others[i % view->count];
+        bool wants_same = i >= view->count;
+        const struct generation_report *r =
+            view->others[wants_same ? i - view->count : i];
         bool is_same = r->generation.id == own->generation.id;
         enum generation_step step;
 
-        if (is_same != (i >= view->count) ||
+        if (is_same != wants_same ||
             !(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
             r->state == GENERATION_BLANK) {
             continue;
