@@ -25,7 +25,8 @@ eventually() {
 property() { systemctl show --value -p "$1" kvd.service; }
 has() { [[ $(property "$1") == "$2"* ]]; }
 has_greeting() { [ "$(kvctl get greeting --timeout 1m)" = hello ]; }
-is_not() { has ActiveState active && [ "$(property MainPID)" != "$1" ]; }
+# The pid is read first: a unit is still active just after a kill, and then has the pid 0.
+is_not() { [[ $(property MainPID) != @(0|"$1") ]] && has ActiveState active; }
 
 starts() {
   dpkg -i /debs/kvd_*.deb && has ActiveState active && eventually has StatusText "node=1 ready"
