@@ -14,19 +14,25 @@ NODE_PATH=$(realpath -m "${BUILD:-build}/tools/npm/node_modules")
 PATH=$PATH:$NODE_PATH/.bin
 cd "${TIDY_ROOT:-.}" || exit 1
 
+# clang_tidy ARGUMENT...: its standard error only counts the warnings in system headers.
+clang_tidy() {
+  eval "clang-tidy --quiet \"\$@\" -- ${LINT_FLAGS:-}" 2> /dev/null
+}
+
 # Runs clang-tidy on a file, unless it has passed before with the same input: the linter's
 # version and settings, the file, and every header that it includes.
 clang_tidy_cached() {
-  local file=$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/kvd-lint key checks=${LINT_SINCE:+-clang-analyzer-*}
+  local file=$1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/kvd-lint key
   eval "set -- ${LINT_FLAGS:-}"
-  key=$({ clang-tidy --version && echo "$@" ${checks:+"$checks"} && cat .clang-tidy "$file" && clang -E -C -dD "$@" "$file"; } 2>&1 | sha256sum)
+  key=$({ echo "$CLANG_TIDY_VERSION" "$@" && cat .clang-tidy "$file" && clang -E -C -dD "$@" "$file"; } 2>&1 | sha256sum)
   key=${key%% *}
   [ ! -e "$cache/$key" ] || return 0
-  # Its standard error only counts the warnings in system headers.
-  clang-tidy --quiet --checks="$checks" "$file" -- "$@" 2> /dev/null || return 1
+  clang_tidy "$file" || return 1
   { mkdir -p "$cache" && : > "$cache/$key"; } 2> /dev/null || true
 }
-export -f clang_tidy_cached
+CLANG_TIDY_VERSION=$(clang-tidy --version 2>&1)
+export CLANG_TIDY_VERSION
+export -f clang_tidy clang_tidy_cached
 
 files=$(find .ci common raft rpc storage server client jepsen tests scripts ops debian docs -type f 2> /dev/null | sort)
 if [ -n "${LINT_SINCE:-}" ] && changed=$(git diff --name-only "$LINT_SINCE" -- && git ls-files --others --exclude-standard); then
@@ -54,7 +60,11 @@ lint() {
 
 echo "1..7"
 lint shellcheck '\.sh$|^\.ci/run$|^debian/.*\.p(re|ost)(inst|rm)$' 10 shellcheck -f gcc
-lint clang-tidy '\.[ch]$' 1 bash -c 'clang_tidy_cached "$0"'
+if [ -n "${LINT_SINCE:-}" ]; then # Without the analyzer, the cache's key would cost as much as the check.
+  lint clang-tidy '\.[ch]$' 10 bash -c 'clang_tidy "$@"' - --checks='-clang-analyzer-*'
+else
+  lint clang-tidy '\.[ch]$' 1 bash -c 'clang_tidy_cached "$0"'
+fi
 lint pyflakes3 '\.py$' 100 pyflakes3
 lint mypy '^(?!tests/).*\.py$' 100 env MYPYPATH=scripts mypy --strict --cache-dir=/dev/null --no-error-summary
 lint eslint '\.[cm]?js$' 100 eslint --config "$here/eslint.config.js"

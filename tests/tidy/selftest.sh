@@ -225,8 +225,11 @@ say $? "lint: Go that is not formatted, and assigns a variable to itself"
 
 commit() { git add . && git -c user.name=test -c user.email=test@example.org commit -q -m "$1"; }
 git init -q && commit released && cp scripts/zz.sh scripts/committed.sh && commit later && cp scripts/zz.sh scripts/untracked.sh
+cp raft/zy.h raft/untracked.h
 LINT_SINCE=HEAD~1 lint
 [ "$(sed -n 's/:2:.*SC2086.*//p' "$work/out" | xargs)" = "scripts/committed.sh scripts/untracked.sh" ]
 say $? "lint: LINT_SINCE selects the committed and the untracked changes"
+finds 'raft/untracked.h:3:.*braces' clang-tidy && ! grep -q raft/zy.h "$work/out"
+say $? "lint: LINT_SINCE runs clang-tidy on the changed C files only"
 echo "1..$n"
 exit $failed
