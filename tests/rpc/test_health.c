@@ -389,6 +389,7 @@ static void a_waiting_node_does_not_count(void **state)
 {
     (void)state;
     world_diag(3)->waiting = "for node 2; start it; or not";
+    FINDS("warn waiting, warn no-spare"); /* Even while all links are up. */
     world_deafen(1, 3, 60000); /* It refuses the link; no firewall is to blame. */
     FINDS("warn waiting, warn no-spare");
     SAYS("node 3 is waiting: for node 2");

@@ -176,6 +176,33 @@ static void trust_applies_to_one_state_of_the_directory(void **state)
     }
 }
 
+/* The offline command opens the directory, which alone would outnumber one start. */
+static void peers_accept_a_trusted_copy_from_several_starts_ago(void **state)
+{
+    struct net *net = net_ready(3, 4);
+    struct mem_store *disk = net->nodes[3].store;
+    struct mem_image *image;
+
+    (void)state;
+    net_run_ms(net, 3000);
+    net_kill(net, 3);
+    image = mem_store_image(disk);
+    for (int start = 0; start < 5; start++) {
+        assert_int_equal(net_start(net, 3), 0);
+        net_run_ms(net, 1000);
+        net_kill(net, 3);
+    }
+    mem_store_put_back(disk, image, true);
+    mem_image_free(image);
+    assert_int_equal(mem_store_reopen(disk), 0);
+    assert_int_equal(rollback_detect_trust(mem_store_base(disk)), 0);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 3000);
+    assert_int_equal(net_lines(net, "data=older"), 0);
+    assert_true(no_rollback_suspected(net, NULL));
+    net_free(net);
+}
+
 static void a_cluster_that_was_copied_as_a_whole_goes_on(void **state)
 {
     struct net *net = net_ready(3, 4);
@@ -411,6 +438,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_full_disk_is_not_asked_again_at_once),
         cmocka_unit_test(the_suspicion_survives_a_restart),
         cmocka_unit_test(trust_applies_to_one_state_of_the_directory),
+        cmocka_unit_test(peers_accept_a_trusted_copy_from_several_starts_ago),
         cmocka_unit_test(an_operator_can_clear_the_suspicion),
         cmocka_unit_test(a_cluster_that_was_copied_as_a_whole_goes_on),
     };

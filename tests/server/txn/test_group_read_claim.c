@@ -1,5 +1,6 @@
 /* tests/server/txn/test_group_read_claim.c - read-only transactions beside steady
  * writers, on three nodes. */
+#include "server/txn/group_read_claim.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 
@@ -101,6 +102,50 @@ static void only_an_older_transaction_passes_a_claim(void **state)
     assert_int_equal(last.reply.tries, 5);
     assert_ends(younger, "then 51 2");
     assert_in_range(last.reply.tries, 2, 3);
+}
+
+/* Starts a reader that claims B1 in its first attempt. */
+static struct net_client *younger_reader_begin(void)
+{
+    for (uint32_t id = 1; id <= NODES; id++) {
+        the_net->nodes[id].node->config.limits.unclaimed_tries = 0;
+    }
+    return begin(3, txn("get B1 get C2"));
+}
+
+static void a_younger_reader_lets_a_waiting_write_go_first(void **state)
+{
+    struct net_client *older = stop_with_claims(GETS), *younger;
+    struct net_client *put = begin(2, on(RPC_KV_PUT, "B1", "x"));
+
+    assert_waits(put, 10);
+    younger = younger_reader_begin();
+    assert_waits(younger, 30);
+    net_release(*state);
+    assert_ends(older, "then 106 50 0");
+    assert_ends(put, "ok");
+    assert_has(end(younger), "then x ");
+}
+
+static bool expiry_waits(struct net *net, void *ctx)
+{
+    (void)net;
+    return group_read_claim_holds_expiry(ctx);
+}
+
+static void a_younger_reader_lets_a_waiting_expiry_go_first(void **state)
+{
+    struct net_client *older = stop_with_claims(GETS), *younger;
+    struct rpc_request q = on(RPC_KV_PUT, "B2", "x");
+
+    OPTION(q, ttl_ms, 10);
+    assert_string_equal(run(2, q), "ok");
+    assert_true(net_run_until(*state, expiry_waits, replica(2, "B"), 100));
+    younger = younger_reader_begin();
+    assert_waits(younger, 30);
+    net_release(*state);
+    assert_ends(older, "then 106 50 0");
+    assert_has(end(younger), "then 50 ");
 }
 
 /* Each round takes 300 ms, so the deadline leaves no time for a fourth attempt. */
@@ -217,6 +262,8 @@ REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
                  CROSS_TEST(a_claim_ends_without_its_coordinator),
                  CROSS_TEST(a_lost_claim_costs_one_attempt),
                  CROSS_TEST(only_an_older_transaction_passes_a_claim),
+                 CROSS_TEST(a_younger_reader_lets_a_waiting_write_go_first),
+                 CROSS_TEST(a_younger_reader_lets_a_waiting_expiry_go_first),
                  CROSS_TEST(a_slow_reader_claims_sooner_and_for_longer),
                  CROSS_TEST(single_writes_and_overlapping_readers_take_turns),
                  CROSS_TEST(transactions_and_overlapping_readers_take_turns),
