@@ -4,8 +4,6 @@
 
 #include <stddef.h>
 
-#include "rpc/method.h"
-
 /* clang-format off */
 
 #define MEMBER(type, member)                                                           \
@@ -365,12 +363,6 @@ RESULT(door, HEAD,
          REQUIRED));
 
 /* clang-format on */
-
-const struct result_shape *result_shape_of(enum rpc_method method)
-{
-    KV_ASSERT(method < RPC_METHODS_COUNT);
-    return method_rows[method].result;
-}
 
 bool result_field_is_public(const struct result_field *field, enum rpc_method method)
 {

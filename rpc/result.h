@@ -10,7 +10,7 @@
 #ifndef KV_RPC_RESULT_H
 #define KV_RPC_RESULT_H
 
-#include "rpc/msg.h"
+#include "rpc/method.h"
 
 /* X(name, description in docs/protocol.md). The type of a field on the wire. */
 #define RESULT_TYPE_MAP(X)                                                     \
@@ -170,7 +170,10 @@ static inline const struct result_field *result_field_find(
 }
 
 /* Returns the shape that the method's row names. */
-const struct result_shape *result_shape_of(enum rpc_method method);
+static inline const struct result_shape *result_shape_of(enum rpc_method method)
+{
+    return method_rows[method].result;
+}
 
 /* Returns true if a client that calls `method` can receive the field. */
 bool result_field_is_public(const struct result_field *field, enum rpc_method method);

@@ -27,12 +27,6 @@
 #include "server/stages.h"
 #include "server/watch/watch.h"
 
-enum {
-    /* Levels of reads that this version serves. */
-    NODE_LEVELS =
-        1u << RPC_LINEARIZABLE | 1u << RPC_QUORUM | 1u << RPC_SESSION | 1u << RPC_STALE,
-};
-
 typedef void submit_fn(struct node *n, struct request *req);
 
 /* ---- decoding ---- */
@@ -110,10 +104,19 @@ static int request_tokens(const struct node *n, const struct request *req,
                          token ? "pos" : "token");
 }
 
+/* Returns true if the request may have the option wait_ms. */
+static bool may_wait(const struct request *req)
+{
+    enum rpc_kind kind = rpc_method_kind(req->rpc.method);
+
+    return kind == RPC_KIND_LOCK || fill_is_asked(req) ||
+           (kind == RPC_KIND_WATCH && req->origin == REQ_FROM_PEER);
+}
+
 /* Reads the message. False: it was answered. */
 static bool request_decode(struct node *n, struct request *req)
 {
-    struct rpc_options asked;
+    const struct rpc_options *o = &req->rpc.options;
     struct rpc_error error;
     int rc;
 
@@ -129,22 +132,14 @@ static bool request_decode(struct node *n, struct request *req)
     if (rc == 0) {
         rc = request_defaults(req);
     }
-    asked = req->rpc.options;
-    if (rc == 0) {
-        enum rpc_kind kind = rpc_method_kind(req->rpc.method);
-
-        if (kind == RPC_KIND_LOCK || fill_is_asked(req) ||
-            (kind == RPC_KIND_WATCH && req->origin == REQ_FROM_PEER)) {
-            asked.has &= ~RPC_OPT_BIT(RPC_OPT_wait_ms);
-        }
-        rc = rpc_options_refuse(&asked, NODE_LEVELS, &error);
+    if (rc == 0 && (o->has & RPC_OPTIONS_RESERVED) != 0 && !may_wait(req)) {
+        rc = rpc_options_refuse(o, RPC_SERVES_ALL, &error);
     }
-    if (rc == 0 && asked.fence_lock.len > 0 && asked.level != RPC_LINEARIZABLE) {
+    if (rc == 0 && o->fence_lock.len > 0 && o->level != RPC_LINEARIZABLE) {
         rc = rpc_error_set(&error, KV_EBADREQUEST,
                            "option fence requires consistency level linearizable");
     }
-    if (rc == 0 && (asked.has & RPC_OPT_BIT(RPC_OPT_r)) != 0 &&
-        asked.level != RPC_QUORUM) {
+    if (rc == 0 && (o->has & RPC_OPT_BIT(RPC_OPT_r)) != 0 && o->level != RPC_QUORUM) {
         rc = rpc_error_set(&error, KV_EBADREQUEST,
                            "option r requires consistency level quorum");
     }
@@ -264,9 +259,9 @@ static void consistency_refuse(struct request *req, uint32_t levels)
 
 /* Passes the request to its handler, if its method's row allows the origin and the
  * consistency level. The Redis front end has its own quorum reads (request_batch()). */
-static void request_dispatch(struct node *n, struct request *req)
+static void request_dispatch(struct node *n, struct request *req,
+                             enum rpc_method method)
 {
-    enum rpc_method method = req->rpc.method;
     enum rpc_level level = req->rpc.options.level;
 
     if (handler_is(method, HANDLER_RESP) && req->origin == REQ_FROM_CONN) {
@@ -298,48 +293,50 @@ static bool is_of_keys(enum rpc_method method)
 
 void node_request(struct node *n, struct request *req)
 {
+    enum rpc_method method;
+
     KV_ASSERT(req->phase == REQ_READING);
     req->begin_us = node_clock_us(n);
     req->stages.since_us = req->begin_us;
     if (req->origin != REQ_FROM_REDIS && !request_decode(n, req)) {
         return;
     }
-    req->is_write = rpc_method_is_write(req->rpc.method);
+    method = req->rpc.method;
+    req->is_write = rpc_method_is_write(method);
     request_deadline(n, req);
     if (!permissions_check(n, req)) {
         return;
     }
-    if (handler_is(req->rpc.method, HANDLER_ADDS_BY) && request_rewrite(req) != 0) {
+    if (handler_is(method, HANDLER_ADDS_BY) && request_rewrite(req) != 0) {
         reply_error(req, KV_EBUSY, "out of memory for the request; try again");
         return;
     }
-    if (req->is_part && rpc_method_kind(req->rpc.method) != RPC_KIND_RANGE &&
-        !request_is_redis_batch(req) &&
-        rpc_method_needs(req->rpc.method) != RPC_NEEDS_NODE) {
+    if (req->is_part && rpc_method_kind(method) != RPC_KIND_RANGE &&
+        !request_is_redis_batch(req) && rpc_method_needs(method) != RPC_NEEDS_NODE) {
         reply_error(req, KV_EBADREQUEST, "%s cannot be addressed to a single group",
-                    rpc_method_name(req->rpc.method));
+                    rpc_method_name(method));
         return;
     }
-    if (!req->is_part && rpc_method_kind(req->rpc.method) == RPC_KIND_PART) {
+    if (!req->is_part && rpc_method_kind(method) == RPC_KIND_PART) {
         reply_error(req, KV_EBADREQUEST, "%s must be addressed to a group",
-                    rpc_method_name(req->rpc.method));
+                    rpc_method_name(method));
         return;
     }
     if (n->phase == NODE_STOPPING && req->origin != REQ_FROM_PEER &&
-        is_of_keys(req->rpc.method)) {
+        is_of_keys(method)) {
         reply_error(req, KV_ENOLEADER, "node %u is stopping; try another node",
                     n->config.id);
         return;
     }
-    if (bootstrap_is_blank(n) && !handler_is(req->rpc.method, HANDLER_EARLY)) {
+    if (bootstrap_is_blank(n) && !handler_is(method, HANDLER_EARLY)) {
         reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
         return;
     }
-    req->stages.counts = is_of_keys(req->rpc.method) && req->rpc.options.wait_ms == 0 &&
+    req->stages.counts = is_of_keys(method) && req->rpc.options.wait_ms == 0 &&
                          (!req->is_part || request_is_redis_batch(req));
     level_gate_note(n, req);
     if (!router_refuses_closed(n, req) && !level_gate_refuses(n, req) &&
         group_fence_take_outer(n, req)) {
-        request_dispatch(n, req);
+        request_dispatch(n, req, method);
     }
 }

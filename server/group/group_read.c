@@ -149,19 +149,17 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
 
 /* ---- answering ---- */
 
-/* Where and when the state of now is true. */
-static struct rpc_at at_now(const struct group *g, const struct request *req)
+/* Adds to the result of group_at() what a part or a local read reports. */
+static void at_complete(const struct group *g, const struct request *req,
+                        struct rpc_at *io)
 {
-    struct rpc_at at = group_at(g, apply_rev(&g->apply, group_applied(g)));
-
     if (req->is_part) {
-        at.version = g->apply.move.rule.version;
+        io->version = g->apply.move.rule.version;
     }
     if (req->is_local) {
-        at.level = req->rpc.options.level;
-        at.age_ms = at.level == RPC_LINEARIZABLE ? 0 : group_age_ms(g);
+        io->level = req->rpc.options.level;
+        io->age_ms = io->level == RPC_LINEARIZABLE ? 0 : group_age_ms(g);
     }
-    return at;
 }
 
 uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long)
@@ -385,11 +383,11 @@ static bool lacks_slot(const struct group *g, const struct request *req,
 }
 
 /* Calls the method's read handler and completes, reroutes or parks the request. */
-static void handler_run(struct group *g, struct request *req)
+static void handler_run(struct group *g, struct request *req,
+                        struct reply_result *reply)
 {
     group_read_fn *read = group_handlers[req->rpc.method].read;
     enum rpc_claims claims = rpc_method_claims(req->rpc.method);
-    struct reply_result reply = {.at = at_now(g, req)};
     int rc;
 
     KV_ASSERT(read != NULL);
@@ -397,10 +395,10 @@ static void handler_run(struct group *g, struct request *req)
         group_reroute(g, req, true);
         return;
     }
-    rc = claims == RPC_CLAIMS_RANGE ? range_read(g, req, read, &reply)
-                                    : read(g, req, &reply);
+    rc = claims == RPC_CLAIMS_RANGE ? range_read(g, req, read, reply)
+                                    : read(g, req, reply);
     if (rc == 0 || (rc == KV_ENOTFOUND && claims == RPC_CLAIMS_KEY)) {
-        reply_result(req, &reply);
+        reply_result(req, reply);
     } else if (rc != GROUP_READ_TAKEN) {
         group_read_fail(g, req, claims, rc);
     }
@@ -410,6 +408,7 @@ void group_read_answer(struct group *g, struct request *req)
 {
     bool is_following = req->is_local && req->wanted_rev != 0, waited;
     uint32_t parked = group_cold_count(g);
+    struct reply_result reply;
 
     if (!reply_has_room(req)) {
         g->stats.busy++;
@@ -431,7 +430,10 @@ void group_read_answer(struct group *g, struct request *req)
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));
     waited = state_wait(g->st, group_cold_gives_up(req));
-    handler_run(g, req);
+    reply = (struct reply_result){
+        .at = group_at(g, apply_rev(&g->apply, group_applied(g)))};
+    at_complete(g, req, &reply.at);
+    handler_run(g, req, &reply);
     (void)state_wait(g->st, waited);
     if (group_cold_count(g) <= parked) {
         g->stats.reads++;

@@ -399,17 +399,18 @@ static void route(struct node *n, struct request *req)
  * False: the request named one that is not there, and was taken care of. */
 static bool group_find(struct node *n, struct request *req)
 {
-    bool has_group_param = handler_is(req->rpc.method, HANDLER_NAMES_GROUP);
-    bool is_named = req->is_part || has_group_param;
+    bool is_for_group = rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP;
+    bool has_group_param =
+        is_for_group && handler_is(req->rpc.method, HANDLER_NAMES_GROUP);
     uint16_t owner;
 
-    if (rpc_method_kind(req->rpc.method) == RPC_KIND_GROUP && !has_group_param &&
+    if (is_for_group && !has_group_param &&
         (!handler_is(req->rpc.method, HANDLER_ANY_GROUP) ||
          req->group == NODE_META_GROUP)) {
         req->group = n->map_known ? NODE_META_GROUP : ROUTER_NO_GROUP;
         return true;
     }
-    if (!is_named) {
+    if (!has_group_param && !req->is_part) {
         owner = n->map_known ? n->map.slots[req->slot] : (uint16_t)RING_NO_GROUP;
         req->group = owner == RING_NO_GROUP ? ROUTER_NO_GROUP : owner;
         return true;
