@@ -103,6 +103,12 @@ void coordinator_refuse_too_large(struct request *req)
     reply_error(req, KV_ETOOLARGE, "the transaction is too large");
 }
 
+uint32_t coordinator_lock_wait_ms(const struct node *n)
+{
+    (void)n;
+    return COORDINATOR_LOCK_WAIT_MS;
+}
+
 bool coordinator_is_open(const struct node *n, const struct try_id *id)
 {
     (void)n;
