@@ -14,6 +14,7 @@
 #include "server/cluster/balance.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/generation.h"
 #include "server/cluster/handover.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/status_broadcast.h"
@@ -123,6 +124,7 @@ RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
 RETURNS(uint64_t, bootstrap_cluster_for_clients(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
         parts.is_rollback_suspected)
+RETURNS(uint32_t, generation_awaited_node(const struct node *n, group_id group), 0)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
 RETURNS(uint32_t, balance_leading(const struct node *n), 202)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)
