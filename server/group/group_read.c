@@ -149,7 +149,7 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
 
 /* ---- answering ---- */
 
-/* Adds to the result of group_at() what a part or a local read reports. */
+/* Adds to the result of group_at() the version of a part, and the level and age.  */
 static void at_complete(const struct group *g, const struct request *req,
                         struct rpc_at *io)
 {
@@ -159,6 +159,10 @@ static void at_complete(const struct group *g, const struct request *req,
     if (req->is_local) {
         io->level = req->rpc.options.level;
         io->age_ms = io->level == RPC_LINEARIZABLE ? 0 : group_age_ms(g);
+    } else if (g->apply.locks.count > 0) {
+        /* The leader serves a stale or session read as a linearizable one, except that
+         * it does not wait for prepared transactions. */
+        io->level = req->rpc.options.level;
     }
 }
 

@@ -211,7 +211,8 @@ static void subjects_store(void)
 /* The options of a request. All zero: none. */
 struct variant {
     enum rpc_level level;
-    uint64_t fence; /* A token of the lock B. */
+    uint64_t fence;     /* A token of the lock B. */
+    bool allows_no_age; /* max_age_ms is 0, so that a follower cannot serve it. */
 };
 
 struct outcome {
@@ -248,6 +249,9 @@ static struct net_client *start(uint32_t node, const struct subject *s,
                                 : request_of(s->sample->method, s);
     if (v.level != RPC_LINEARIZABLE) {
         OPTION(q, level, v.level);
+    }
+    if (v.allows_no_age) {
+        OPTION(q, max_age_ms, 0);
     }
     return begin(node, v.fence != 0 ? fenced("B", v.fence, q) : q);
 }
@@ -379,6 +383,34 @@ static void each_method_waits_for_a_prepared_transaction(void **state)
             assert_part(s, &got, s->sample->expected, "after the transaction");
             assert_true(net_run_until(*state, all_are_free, NULL, PATIENCE_MS));
         }
+    }
+}
+
+/* The leader serves the stale read that a follower is too old for. */
+static void a_read_that_passes_a_transaction_is_not_called_linearizable(void **state)
+{
+    const struct variant stale = {.level = RPC_STALE, .allows_no_age = true};
+
+    subjects_store();
+    for (struct subject *s = subjects; s < subjects_end; s++) {
+        struct net_client *holder;
+        char text[TEXT_BYTES];
+        struct outcome got;
+
+        if (is_redis(s) || !rpc_method_takes(method_sent(s), RPC_OPT(max_age_ms)) ||
+            rpc_method_claims(s->sample->method) == RPC_CLAIMS_RANGE) {
+            continue; /* `at` of a range is that of another group. */
+        }
+        (void)snprintf(text, sizeof text,
+                       "if A1 = 100 then put A2 x put B2 x else del %s", s->name);
+        holder = stop_at(hold_ends, txn(text));
+        got = call(3, s, stale);
+        assert_int_equal(got.at.node, 2);
+        assert_int_equal(got.at.level, RPC_STALE);
+        net_release(*state);
+        assert_ends(holder, "then ok ok");
+        assert_true(net_run_until(*state, all_are_free, NULL, PATIENCE_MS));
+        assert_int_equal(call(3, s, stale).at.level, RPC_LINEARIZABLE);
     }
 }
 
@@ -551,6 +583,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_method_with_keys_has_a_sample),
         CROSS_TEST(each_method_waits_for_a_prepared_transaction),
+        CROSS_TEST(a_read_that_passes_a_transaction_is_not_called_linearizable),
         CROSS_TEST(each_method_honors_or_refuses_a_fence),
         CROSS_TEST(each_method_serves_or_refuses_each_level),
         cmocka_unit_test_setup_teardown(
