@@ -1,8 +1,9 @@
 """tests/bench/instructions.py KVD PORT DIRECTORY - run by tests/e2e/175_instructions.sh.
 
-Runs one node under callgrind, and prints "operation instructions" for each load: the user-space
+Runs one node under callgrind, and prints "operation instructions busy" for each load: the user-space
 instructions of all threads per request, including the background work that follows the requests.
 What an idle node executes in the same time is subtracted, so a slow machine gets the same count.
+`busy` is 1 if the node often had to wait for a processor, and otherwise 0.
 The node's data and the profiles, DIRECTORY/OPERATION.callgrind, stay in DIRECTORY.
 """
 import contextlib
@@ -25,6 +26,8 @@ QUIET_S = CHECKPOINT_S / 30 + 2
 # With QUIET_S, longer than the 10 s after its start for which a node retains previous values for watches.
 IDLE_S = 4
 HANG_S = 300
+# A machine is busy if the event loop waits for a processor for this fraction of the time that it runs.
+BUSY_WAIT = 0.25
 
 
 def key(number):
@@ -86,6 +89,14 @@ def control(node, directory, command):
                    capture_output=True, check=True, timeout=HANG_S)
 
 
+def is_busy(node):
+    """Without the kernel's statistics, the machine counts as idle."""
+    with contextlib.suppress(FileNotFoundError):
+        running, waiting, _ = map(int, Path(f"/proc/{node.pid}/schedstat").read_text().split())
+        return waiting > BUSY_WAIT * running
+    return False
+
+
 def measure(node, directory, name, work):
     """Returns the instructions and the seconds of work(), and keeps its profile."""
     control(node, directory, "zero")
@@ -110,7 +121,7 @@ def main(kvd, port, directory):
         for load, count in [(put, 25600), (get, 25600), (scan, 256)]:
             used, seconds = measure(node, directory, load.__name__,
                                     lambda: (run(conn, load, count), wait_until_quiet(data)))
-            print(load.__name__, round((used - idle * seconds / idle_s) / count), flush=True)
+            print(load.__name__, round((used - idle * seconds / idle_s) / count), int(is_busy(node)), flush=True)
     finally:
         node.kill()
         node.wait()
