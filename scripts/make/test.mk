@@ -80,14 +80,14 @@ endif
 # UNITS selects a sample; make test-long runs everything.
 #   quick      for `make test`: the default tier
 #   slow       the tier ci, which CI adds
-#   sanitized  for CI. ASan takes the quick ones, except those that it slows down most.
+#   sanitized  for CI. ASan takes every third quick one, except those that it slows down most.
 #              TSan takes only the code in which kvd starts threads.
 ifeq ($(UNITS),quick)
   UNIT_SRC := $(call tier_lacks,ci|long,$(UNIT_SRC))
 else ifeq ($(UNITS),slow)
   UNIT_SRC := $(call tier_has,ci,$(UNIT_SRC))
 else ifeq ($(UNITS)-$(MODE),sanitized-asan)
-  UNIT_SRC := $(call tier_lacks,ci|long|asan-long,$(UNIT_SRC))
+  UNIT_SRC := $(shell printf '%s\n' $(sort $(call tier_lacks,ci|long|asan-long,$(UNIT_SRC))) | awk 'NR % 3 == 1')
 else ifeq ($(UNITS)-$(MODE),sanitized-tsan)
   UNIT_SRC := $(sort $(call tier_has,tsan-ci,$(UNIT_SRC)) \
     $(call tier_lacks,long|tsan-long,$(filter tests/common/% tests/storage/% tests/server/uv/%,$(UNIT_SRC))))

@@ -1,6 +1,7 @@
 /* tests/server/test_condition.c - sick nodes, and the table "States and signals" of
  * docs/monitoring.md, which supplies the expected values. Its life-cycle states are
- * tested in tests/e2e/356_life_cycle.sh. */
+ * tested in tests/e2e/356_life_cycle.sh.
+ * Tier: ci */
 #include <jansson.h>
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 /* tests/server/auth/test_auth.c - user changes and their replication. A node whose user
  * table may be stale does not authorize requests.
- * Tier: test, asan-long */
+ * Tier: ci */
 #include "rpc/feature_level.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"

@@ -1,4 +1,5 @@
-/* tests/server/http/test_http_poll.c - kv.watch as a long poll. */
+/* tests/server/http/test_http_poll.c - kv.watch as a long poll.
+ * Tier: ci */
 #include <stdlib.h>
 
 #include "common/base/step_size.h"

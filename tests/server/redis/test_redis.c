@@ -1,6 +1,6 @@
 /* tests/server/redis/test_redis.c - Redis sessions: ordering, limits and
  * transactions.
- * Tier: test, asan-long */
+ * Tier: ci */
 #include <stdlib.h>
 
 #include "server/request/request_stats.h"

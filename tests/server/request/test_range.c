@@ -1,6 +1,6 @@
 /* tests/server/request/test_range.c - ranges over many groups against a sorted list of
  * keys.
- * Tier: test, asan-long */
+ * Tier: ci */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,6 @@
 /* tests/server/txn/test_group_read_claim.c - read-only transactions beside steady
- * writers, on three nodes. */
+ * writers, on three nodes.
+ * Tier: ci */
 #include "server/txn/group_read_claim.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"

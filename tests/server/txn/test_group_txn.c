@@ -1,6 +1,6 @@
 /* tests/server/txn/test_group_txn.c - cross-group transactions stay atomic and release
  * their locks when nodes fail.
- * Tier: test, asan-long */
+ * Tier: ci */
 #include "server/txn/group_txn_wait.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"

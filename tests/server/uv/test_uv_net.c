@@ -1,4 +1,5 @@
-/* tests/server/uv/test_uv_net.c - turns, clients and links over real sockets. */
+/* tests/server/uv/test_uv_net.c - turns, clients and links over real sockets.
+ * Tier: ci */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/resource.h>
