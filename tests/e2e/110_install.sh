@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/110_install.sh - make install, and a program that uses the installed libkv.
-# Tier: ci
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 25

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/161_jepsen_nftables.sh - the example of docs/fault-testing.md, on five hosts in network namespaces.
-# Tier: ci
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 checks=9
 plan $checks

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/305_redis_clients.sh - common usage patterns work with four Redis client libraries.
-# Tier: ci, asan-long
+# Tier: long, asan-long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 plan 52

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/351_alerts.sh - the alerts pass their tests and use only metrics that kvd exports.
-# Tier: ci
+# Tier: long
 . "$(dirname "$0")/lib.sh"
 plan 15
 

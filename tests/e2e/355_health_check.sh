@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/355_health_check.sh - kvctl check and top report health and fault tolerance while nodes and links fail.
-# Tier: ci
+# Tier: long
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 plan $((${KV_TEST_LONG:-0} == 1 ? 47 : 43))

@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/e2e/400_queue.sh - sequential keys, queues and feeds, while workers and nodes are killed.
-# Tier: ci
+# Tier: long
 #
 # Leases are long, and after killing a worker the test deletes its lease key, so nothing
 # depends on the machine's speed. One case lets a lease expire.
