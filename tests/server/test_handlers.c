@@ -559,13 +559,14 @@ static void each_method_follows_a_moved_slot(void **state)
     net_run_ms(*state, PROMPT_MS);
     assert_true(
         apply_owns(&replica(leader, "B")->apply, slot_of(kv_bytes_str(key("B")))));
-    for (struct subject *s = subjects; s < subjects_end; s++) {
-        clients[s - subjects] = start(leader, s, (struct variant){0});
+    for (size_t i = 0; i < KV_ARRAY_COUNT(subjects); i++) {
+        clients[i] = start(leader, &subjects[i], (struct variant){0});
     }
     net_run_ms(*state, PROMPT_MS);
     net_release(*state);
-    for (struct subject *s = subjects; s < subjects_end; s++) {
-        struct outcome got = finish(s, clients[s - subjects]);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(subjects); i++) {
+        const struct subject *s = &subjects[i];
+        struct outcome got = finish(s, clients[i]);
 
         if (strstr(got.text, "'more':true") != NULL) { /* A range ends at a move. */
             got = call(leader, s, (struct variant){0});
