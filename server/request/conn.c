@@ -605,6 +605,8 @@ static bool conn_send(struct node *n, struct conn *c)
     if (!c->protocol->pauses_on_input && conn_is_full(c)) {
         conn_pause(n, c);
         cs->look_ms = KV_MIN(cs->look_ms, n->now_ms + 1); /* It may all be gone then. */
+    } else if (is_resumable(c)) { /* conns_look() skips a conn without unread output. */
+        cs->resumable++;
     }
     return true;
 }

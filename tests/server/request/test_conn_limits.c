@@ -166,6 +166,27 @@ static void unread_output_pauses_input(void **state)
         "open=1 paused=0 accepted=1 refused=0 protocol=0 slow=0 busy=0 unread=0\n");
 }
 
+/* The node learns that the output has drained when it sends the reply, and then has no
+ * reason to look at the connection again. */
+static void input_resumes_if_the_last_reply_finds_the_output_drained(void **state)
+{
+    struct conns_stats s;
+
+    (void)state;
+    start_led_remotely();
+    ask("kv.put [a b]");
+    run_loop();
+    leaves_unread(1, CONN_OUTPUT_PAUSE_BYTES + 1);
+    conns_stats_get(self->conns, &s);
+    assert_int_equal(s.paused, 1);
+    clients.unread[1] = 0;
+    leader_fails(0, KV_EFENCED, "the token is old");
+    advance_linked(30);
+    conns_stats_get(self->conns, &s);
+    assert_int_equal(s.paused, 0);
+    trace_restart();
+}
+
 static void excess_input_while_paused_closes_the_connection(void **state)
 {
     (void)state;
@@ -363,6 +384,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(garbage_is_warned_of_once_a_minute),
         CLIENT_TEST(an_incomplete_message_times_out_after_30_s),
         CLIENT_TEST(unread_output_pauses_input),
+        CLIENT_TEST(input_resumes_if_the_last_reply_finds_the_output_drained),
         CLIENT_TEST(excess_input_while_paused_closes_the_connection),
         CLIENT_TEST(the_slowest_reader_is_closed_when_all_hold_too_much),
         CLIENT_TEST(reply_capacity_depends_on_unread_output),
