@@ -55,7 +55,7 @@ plant() {
   local file=$1 expression=$2 test=$3 built rc
   cp -a "$tree/$file" "$tree.saved"
   if [[ $expression =~ ^[A-Z0-9_]+$ ]]; then
-    scripts/plant.py "$file" "$expression" > "$tree/$file"
+    tests/bugs/plant.py "$file" "$expression" > "$tree/$file"
   else
     sed -i -E "$expression" "$tree/$file"
   fi

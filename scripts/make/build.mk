@@ -94,10 +94,10 @@ $(O)/%.o: %.c $(O)/flags
 # A source that has edits in tests/bugs/ is compiled from a copy with these planted bugs.
 ifeq ($(MODE),mutants)
 PLANTED_SRC := $(patsubst tests/bugs/%.edits,%,$(shell find tests/bugs -name '*.edits'))
-$(PLANTED_SRC:%=$(O)/planted/%): $(O)/planted/%: % tests/bugs/%.edits scripts/plant.py
+$(PLANTED_SRC:%=$(O)/planted/%): $(O)/planted/%: % tests/bugs/%.edits tests/bugs/plant.py
 	$(call say,PLANT,$@)
 	@mkdir -p $(@D)
-	$(Q)scripts/plant.py $< > $@
+	$(Q)tests/bugs/plant.py $< > $@
 
 $(call obj,$(PLANTED_SRC)): $(O)/%.o: $(O)/planted/%.c $(O)/flags
 	$(call say,CC,$@)

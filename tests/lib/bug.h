@@ -1,7 +1,7 @@
 /* tests/lib/bug.h - enables a planted bug (tests/sim/MUTANTS.md).
  *
- * The product's source contains no planted bug. scripts/plant.py applies the edits of
- * tests/bugs/ to a copy, where each bug depends on KV_BUG(NAME).
+ * The product's source contains no planted bug. tests/bugs/plant.py applies the edits
+ * beside it to a copy, where each bug depends on KV_BUG(NAME).
  *
  * Threads:  set bug_enabled only while no other thread runs.
  */

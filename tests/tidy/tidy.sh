@@ -273,7 +273,7 @@ check_waits() { # no end-to-end script discards the timeout of a wait
 
 check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   local line name file expression
-  scripts/plant.py --check 2>&1
+  tests/bugs/plant.py --check 2>&1
   grep -nv '^#' tests/mutants.tsv | sed 's/:/\t/' | while IFS=$'\t' read -r line name file expression _; do
     [ -n "$name" ] || continue
     if [[ $expression =~ ^[A-Z0-9_]+$ ]]; then

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""scripts/plant.py - applies the edits of tests/bugs/ (tests/sim/MUTANTS.md).
+"""tests/bugs/plant.py - applies the edits of tests/bugs/ (tests/sim/MUTANTS.md).
 
     plant.py SOURCE [BUG]    prints SOURCE with its planted bugs; BUG is always enabled
     plant.py --check         lists the edits that do not apply
