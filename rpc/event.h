@@ -6,7 +6,9 @@
  * option leased, that of a leased key has another one: true.
  *
  * Types: put, del, expire, delrange; progress (nothing changed, pos moved); end (the
- * watch is over: its value is "CODE text", and pos is where another one may go on).
+ * watch is over: its value is "CODE text", and pos is where another one may go on);
+ * with option consistent, mark (the events so far give a state that existed). Each of
+ * the last three is alone in its notification.
  * Events of one revision are never split over two notifications.
  *
  * Threads:  as rpc/reply.h.
@@ -23,7 +25,8 @@
     X(RPC_EVENT_EXPIRE, "expire")     \
     X(RPC_EVENT_DELRANGE, "delrange") \
     X(RPC_EVENT_PROGRESS, "progress") \
-    X(RPC_EVENT_END, "end")
+    X(RPC_EVENT_END, "end")           \
+    X(RPC_EVENT_MARK, "mark")
 
 enum rpc_event_type {
 #define RPC_EVENT_ENUM(name, wire) name,
@@ -34,7 +37,7 @@ enum rpc_event_type {
 
 struct rpc_event {
     enum rpc_event_type type;
-    struct kv_bytes key; /* Empty: progress, end. */
+    struct kv_bytes key; /* Empty: progress, end, mark. */
     bool has_value;      /* put; end: its text */
     struct kv_bytes value;
     uint64_t rev;
@@ -45,6 +48,11 @@ struct rpc_event {
 };
 
 const char *rpc_event_name(enum rpc_event_type type);
+
+static inline bool rpc_event_is_change(enum rpc_event_type type)
+{
+    return type < RPC_EVENT_PROGRESS;
+}
 
 /* ---- the server's side ---- */
 

@@ -29,7 +29,7 @@
     X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")    \
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
     X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
-    X(LEVEL_PROGRESS, 16, "read claims in memory; voters of meta spread over zones")
+    X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -162,6 +162,14 @@
     X(snapshot, BOOL, 0, 0, LEVEL_ATTEMPTS,                                            \
       "Reads the whole range [at one point in time]"                                   \
       "(transactions.md#snapshot-ranges).")                                            \
+    X(consistent, BOOL, 0, 0, LEVEL_PROGRESS,                                          \
+      "Makes a watch send [marks](watches.md#consistent-watches): positions at "       \
+      "which its keys have a state that existed.")                                     \
+    X(mark_now, BOOL, 0, 0, LEVEL_PROGRESS,                                            \
+      "With `consistent`: sends a first mark that is later than the request, even "    \
+      "if nothing changes.")                                                           \
+    X(mark_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PROGRESS,                               \
+      "With `consistent`: the minimum time between marks.")                            \
     X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS,                         \
       "A group's page ends at a larger value, with its key and the revision 0.")
 
@@ -227,7 +235,8 @@
 #define RPC_TAKES_WATCH                                                                \
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
-     RPC_OPT(wait_ms) | RPC_OPT(leased))
+     RPC_OPT(wait_ms) | RPC_OPT(leased) | RPC_OPT(consistent) | RPC_OPT(mark_now) |    \
+     RPC_OPT(mark_ms))
 
 /* ---- parameters ---- */
 

@@ -5,6 +5,8 @@ enum {
     TOKEN_VERSION = 1,
     TOKEN_AT_CRC = 1,
     TOKEN_AT_CLUSTER = 5,
+    TOKEN_UNMARKED_VERSION = 2,
+    TOKEN_UNMARKED_HEAD_BYTES = 3,
 };
 
 /* CRC32C, four bits at a time. Tokens are short, and kv_crc32c() would make every
@@ -249,6 +251,51 @@ size_t token_merge(struct kv_bytes a, struct kv_bytes b, uint8_t *out)
     return seal(out, len);
 }
 
+/* Advances to a group, and returns its revision or 0. */
+static uint64_t walk_to(struct token_walk *w, uint64_t group_end)
+{
+    while (w->rev != 0 && w->group_end < group_end) {
+        walk_on(w);
+    }
+    return w->group_end == group_end ? w->rev : 0;
+}
+
+size_t token_clamp(struct kv_bytes a, struct kv_bytes limit, uint8_t *out)
+{
+    struct token_walk x = walk_begin(a);
+    struct token_walk y = walk_begin(limit);
+    size_t len = TOKEN_HEAD_BYTES;
+    uint64_t group_end = 0;
+
+    if (a.len == 0) {
+        return 0;
+    }
+    memmove(out + TOKEN_AT_CLUSTER, a.data + TOKEN_AT_CLUSTER, 4);
+    walk_on(&y);
+    for (walk_on(&x); x.rev != 0; walk_on(&x)) {
+        uint64_t most = walk_to(&y, x.group_end);
+
+        len += varint_put(x.group_end - group_end, out + len);
+        len += varint_put(most != 0 ? KV_MIN(x.rev, most) : x.rev, out + len);
+        group_end = x.group_end;
+    }
+    return seal(out, len);
+}
+
+bool token_covers(struct kv_bytes a, struct kv_bytes b)
+{
+    struct token_walk x = walk_begin(a);
+    struct token_walk y = walk_begin(b);
+
+    walk_on(&x);
+    for (walk_on(&y); y.rev != 0; walk_on(&y)) {
+        if (walk_to(&x, y.group_end) < y.rev) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool token_add(struct arena *a, uint64_t cluster, uint32_t group, uint64_t rev,
                struct kv_bytes *io_token)
 {
@@ -260,6 +307,42 @@ bool token_add(struct arena *a, uint64_t cluster, uint32_t group, uint64_t rev,
         return false;
     }
     *io_token = kv_bytes(both, token_merge(*io_token, kv_bytes(one, one_len), both));
+    return true;
+}
+
+/* ---- unmarked positions ---- */
+
+size_t token_unmarked_make(struct kv_bytes pos, struct kv_bytes target, uint8_t *out)
+{
+    size_t len = TOKEN_UNMARKED_HEAD_BYTES + pos.len;
+
+    KV_ASSERT(pos.len > 0 && len <= KV_TOKEN_BYTES_MAX);
+    out[0] = TOKEN_UNMARKED_VERSION;
+    kv_put_u16le(out + 1, (uint16_t)pos.len);
+    memcpy(out + TOKEN_UNMARKED_HEAD_BYTES, pos.data, pos.len);
+    if (target.len == 0 || len + target.len > KV_TOKEN_BYTES_MAX) {
+        return len;
+    }
+    memcpy(out + len, target.data, target.len);
+    return len + target.len;
+}
+
+bool token_unmarked_split(struct kv_bytes *io_pos, struct kv_bytes *out_target)
+{
+    struct kv_bytes all = *io_pos;
+    size_t len;
+
+    if (all.len <= TOKEN_UNMARKED_HEAD_BYTES || all.data[0] != TOKEN_UNMARKED_VERSION) {
+        return false;
+    }
+    len = kv_get_u16le(all.data + 1);
+    all = kv_bytes(all.data + TOKEN_UNMARKED_HEAD_BYTES,
+                   all.len - TOKEN_UNMARKED_HEAD_BYTES);
+    if (len == 0 || len > all.len) {
+        return false;
+    }
+    *io_pos = kv_bytes(all.data, len);
+    *out_target = kv_bytes(all.data + len, all.len - len);
     return true;
 }
 

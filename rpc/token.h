@@ -64,6 +64,15 @@ bool token_every(struct kv_bytes token,
  * out  a.len + b.len bytes. Returns the bytes used. */
 size_t token_merge(struct kv_bytes a, struct kv_bytes b, uint8_t *out);
 
+/* The token `a`, with no position above that of `limit`. A group that `limit` omits
+ * keeps its position. Needs valid tokens. `out` takes a.len bytes, and may be a.data.
+ * Returns the bytes used. */
+size_t token_clamp(struct kv_bytes a, struct kv_bytes limit, uint8_t *out);
+
+/* True if `a` has at least the position of `b` in each group that `b` names. Needs
+ * valid tokens. */
+bool token_covers(struct kv_bytes a, struct kv_bytes b);
+
 /* Raises a token's position of one group; the longer token is in `a`. False: no memory.
  * Needs a valid token of this cluster. */
 KV_MUST_CHECK bool token_add(struct arena *a, uint64_t cluster, uint32_t group,
@@ -71,6 +80,20 @@ KV_MUST_CHECK bool token_add(struct arena *a, uint64_t cluster, uint32_t group,
 
 /* Are both of one cluster, as far as they say? Needs valid tokens. */
 bool token_is_kin(struct kv_bytes a, struct kv_bytes b);
+
+/* ---- the position of a consistent poll that has not reached its mark ----
+ *
+ *   0  u8   2
+ *   1  u16  length of the position
+ *   3  ...  the position; then the token at which the mark will be, or nothing */
+
+/* `out` takes KV_TOKEN_BYTES_MAX bytes; a target that does not fit is left out. Returns
+ * the bytes used. */
+size_t token_unmarked_make(struct kv_bytes pos, struct kv_bytes target, uint8_t *out);
+
+/* Returns false, and changes nothing, if *io_pos has another form. Otherwise the caller
+ * must validate both results. */
+bool token_unmarked_split(struct kv_bytes *io_pos, struct kv_bytes *out_target);
 
 /* ---- positions as an array, for a client that learns them one by one ---- */
 

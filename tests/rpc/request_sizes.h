@@ -245,6 +245,12 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return FLAG("leased");
     case RPC_OPT_snapshot:
         return FLAG("snapshot");
+    case RPC_OPT_consistent:
+        return FLAG("consistent");
+    case RPC_OPT_mark_now:
+        return FLAG("mark_now");
+    case RPC_OPT_mark_ms:
+        return NUMBER("mark_ms", 0, KV_OPTION_MS_MAX);
     case RPC_OPT_value_bytes:
         return NUMBER("value_bytes", 1, KV_VALUE_BYTES_MAX);
     case RPC_OPT_step_keys:
