@@ -6,6 +6,11 @@
  * until the first receipt that it has seen is due. A group without receipts is looked
  * at once per term and then left alone until it gets one.
  *
+ * Receipts expire in no order of their keys, so a round takes an entry for nearly every
+ * stretch. After a round's first sweep, the next round therefore waits for a quarter of
+ * the retention time, unless a disk is full. With the default TTL, a fifth of each
+ * stretch has expired by then.
+ *
  * The walk normally pauses after each stretch, and waits for each sweep. While most of
  * the receipts that it meets have expired, it also advances by one stretch for every
  * RECEIPT_MATCH_ENTRIES applied entries, and so deletes faster than clients write.
@@ -20,6 +25,7 @@
 enum {
     RECEIPT_LOOK_MS = 10,       /* Between two stretches of a round, */
     RECEIPT_ROUND_MS_MIN = 200, /* and between two rounds. */
+    RECEIPT_PAUSE_PART = 4,     /* Of the retention time. */
     RECEIPT_MATCH_ENTRIES = RECEIPT_SWEEP_ROWS_MAX / 4,
     RECEIPT_LOOKS_MAX = 32, /* Per flush: enough for the entries that one applies. */
     RECEIPT_LOOK_BYTES = 256 * 1024,
@@ -28,6 +34,7 @@ enum {
 struct group_receipt {
     raft_term term;      /* It began in; another one: from the start again. */
     uint64_t look_ms;    /* When the next stretch is looked at; UINT64_MAX: never. */
+    uint64_t pause_ms;   /* No round begins before. */
     raft_index wait_for; /* A sweep was proposed: not before this is applied; 0. */
     uint64_t first_ms; /* Earliest time that a receipt seen in this round is kept to. */
     raft_index
@@ -54,7 +61,10 @@ uint64_t group_receipt_deadline_ms(const struct group *g)
     if (r->wait_for != 0 || group_pace_waits(g)) {
         return UINT64_MAX;
     }
-    return r->term == g->term ? r->look_ms : 0;
+    if (r->term != g->term) {
+        return 0;
+    }
+    return r->cursor_len == 0 ? KV_MAX(r->look_ms, r->pause_ms) : r->look_ms;
 }
 
 static bool propose_sweep(struct group *g, const struct row *first)
@@ -69,6 +79,9 @@ static bool propose_sweep(struct group *g, const struct row *first)
         return false;
     }
     r->wait_for = g->last.index;
+    if (r->pause_ms == 0) {
+        r->pause_ms = g->now_ms + g->apply.retention_ms / RECEIPT_PAUSE_PART;
+    }
     return true;
 }
 
@@ -138,6 +151,7 @@ static void look(struct group *g)
     if (r->cursor_len == 0) {
         r->seen = false;
         r->first_ms = UINT64_MAX;
+        r->pause_ms = 0;
     }
     if (!group_cold_begin(g, &r->warm, GROUP_COLD_BACKGROUND)) {
         return;
@@ -170,6 +184,10 @@ void group_receipt_flush(struct group *g)
     if (r->wait_for != 0 && (group_applied(g) >= r->wait_for || !group_is_leader(g))) {
         r->wait_for = 0;
         r->look_ms = KV_MAX(r->look_ms, g->now_ms + RECEIPT_LOOK_MS);
+    }
+    if (r->pause_ms != 0 &&
+        (disk_no_space(g->node->disk) || g->now_ms < g->node->peer_full_ms)) {
+        r->pause_ms = 0;
     }
     for (uint32_t i = 0;
          i < RECEIPT_LOOKS_MAX && group_receipt_deadline_ms(g) <= g->now_ms; i++) {

@@ -137,8 +137,8 @@ static void receipts_go_when_their_time_has_passed(void **state)
     trace_clear();
     advance(3 * KV_RETENTION_MS);
     expect("+1200 1009 RECEIPT_SWEEP\n"
-           "+3200 1010 RECEIPT_SWEEP\n"
-           "+103201 job checkpoint\n"
+           "+76200 1010 RECEIPT_SWEEP\n"
+           "+176201 job checkpoint\n"
            "= checkpoints+1");
     assert_int_equal(group_receipt_deadline_ms(me->group), UINT64_MAX);
 }

@@ -207,6 +207,7 @@ static void assert_keeps_pace(struct cluster *c, uint64_t options)
     keys_put(c, options);
     before = c->leader->last.index;
     step_size_set(1);
+    c->leader->apply.retention_ms = TTL_MS; /* For a short pause between rounds. */
     group_receipt_slots_changed(c->leader); /* It starts a round at once. */
     for (uint32_t i = 0; i < KEYS + TTL_MS / SLOW_STEP_MS; i++) {
         follower_allow(c, 1);

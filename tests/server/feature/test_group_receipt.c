@@ -1,5 +1,6 @@
 /* tests/server/feature/test_group_receipt.c - sessions over leaders, restarts and
  * time. */
+#include "common/base/step_size.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
 
@@ -241,6 +242,42 @@ static void many_receipts_are_forgotten_in_steps(void **state)
     assert_converged(w);
 }
 
+/* Returns the entries that the leader adds to a put every 50 ms for 12 s. */
+static uint64_t sweeps_beside_puts(struct fake_node *f, uint64_t *io_session)
+{
+    raft_index before = f->group->last.index;
+
+    for (int i = 0; i < 240; i++) {
+        assert_int_equal(put_done(f, "a", ++*io_session, wall_ms(f->world))->error, 0);
+        fake_pass_ms(f->world, 50);
+    }
+    return f->group->last.index - before - 240;
+}
+
+static void sweeps_are_rare_unless_a_disk_is_full(void **state)
+{
+    struct fake_world *w = fake_world_new(1);
+    uint64_t session = 0;
+    struct fake_node *f;
+
+    (void)state;
+    step_size_set(RECEIPT_SWEEP_ROWS_MAX);
+    w->options.limits.retention_ms = 8000; /* 160 receipts have not expired. */
+    fake_world_start(w);
+    f = fake_elect(w);
+    (void)sweeps_beside_puts(f, &session);
+    assert_in_range(sweeps_beside_puts(f, &session), 5, 7);
+    assert_in_range(receipts(f), 160, 205);
+    f->node->peer_full_ms = UINT64_MAX;
+    (void)sweeps_beside_puts(f, &session);
+    assert_in_range(receipts(f), 160, 166);
+    f->node->peer_full_ms = 0;
+    fake_pass_ms(w, 8000 + 2000 + 300);
+    assert_int_equal(receipts(f), 0);
+    step_size_set(0);
+    fake_world_free(w);
+}
+
 /* Nothing is looked at, and nothing proposed, for a group without receipts. */
 static void without_receipts_there_is_nothing_to_do(void **state)
 {
@@ -268,4 +305,5 @@ GROUP_TESTS_MAIN("server/group_receipt",
                  CASE(the_leader_forgets_in_time_and_not_before),
                  cmocka_unit_test(receipts_loaded_from_a_checkpoint_expire_on_time),
                  CASE(many_receipts_are_forgotten_in_steps),
+                 cmocka_unit_test(sweeps_are_rare_unless_a_disk_is_full),
                  CASE(without_receipts_there_is_nothing_to_do))
