@@ -22,6 +22,7 @@ struct upkeep {
     /* The interval over which log load is measured, and the counters at its start. */
     uint64_t interval_ms, interval_commits, interval_bytes;
     uint32_t light_intervals; /* In a row, since the last flush began. */
+    uint64_t idle_intervals;  /* In a row. */
     bool flushing;
     struct upkeep_stats stats;
 };
@@ -99,7 +100,9 @@ static void flush_decide(struct upkeep *u, const struct node *n)
         return;
     }
     u->light_intervals = is_light ? u->light_intervals + 1 : 0;
-    if (commits == 0 || u->light_intervals == UPKEEP_LIGHT_INTERVALS) {
+    u->idle_intervals = commits == 0 ? u->idle_intervals + 1 : 0;
+    if (u->idle_intervals >= UPKEEP_IDLE_INTERVALS ||
+        u->light_intervals == UPKEEP_LIGHT_INTERVALS) {
         u->flushing = true;
         u->light_intervals = 0;
     }

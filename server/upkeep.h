@@ -5,9 +5,10 @@
  * with a pause after each round, and tells the group whose entry or rows are
  * damaged. One job of each at most.
  *
- * A sweep also flushes the journal into LMDB when the log is quiet: after one interval
- * of UPKEEP_SWEEP_MS without a commit, or after UPKEEP_LIGHT_INTERVALS in a row with
- * light load. The flush ends early when the load is no longer light.
+ * A sweep also flushes the journal into LMDB when the log is quiet: after
+ * UPKEEP_IDLE_INTERVALS of UPKEEP_SWEEP_MS without a commit, or after
+ * UPKEEP_LIGHT_INTERVALS in a row with light load. A flush writes several times as much
+ * as a commit, so it should cover many. It ends early when the load is no longer light.
  *
  * Each sweep also lets the store return unused space to the file system. The limits of
  * node.deltas and node.backlog follow the space that is left.
@@ -24,7 +25,8 @@ enum {
     UPKEEP_SCRUB_MS = 250,          /* Between steps of scrub_bytes_per_s / 4 bytes. */
     UPKEEP_LIGHT_COMMITS = 50,      /* Light load: at most this many log commits ... */
     UPKEEP_LIGHT_BYTES = 64 * 1024, /* ... and bytes of entries per interval. */
-    UPKEEP_LIGHT_INTERVALS = 3,
+    UPKEEP_LIGHT_INTERVALS = 30,
+    UPKEEP_IDLE_INTERVALS = 3,
 };
 
 KV_MUST_CHECK int upkeep_new(struct node *n, struct upkeep **out);

@@ -117,6 +117,7 @@ void group_limits_init(struct group_limits *l)
         .read_ahead_count = 256,
         .read_ahead_bytes = (size_t)1024 * 1024,
         .chunks_max = 64,
+        .quiet_bytes_min = 64 * 1024,
         .retention_ms = KV_RETENTION_MS,
         .results_max = RECEIPT_RESULTS_MAX,
     };

@@ -32,7 +32,7 @@ struct group_options {
     size_t delta_bytes_max; /* Of each of the two deltas; default 16 MiB. */
     size_t tail_bytes_max;  /* Records in memory beyond what the disk still reads. */
     /* A changed state is checkpointed after this, or when nothing has changed for a
-     * thirtieth of it. */
+     * thirtieth of it and the delta has limits.quiet_bytes_min. */
     uint32_t checkpoint_ms_max;
     struct group_limits limits;
 };

@@ -26,6 +26,7 @@ struct group_limits {
      * keeps in flight (raft.snapshot_flight_max); only two leaders at once can send
      * more. */
     uint32_t chunks_max;
+    uint32_t quiet_bytes_min; /* A smaller delta waits for checkpoint_ms_max. */
     struct raft_options raft; /* The core's limits; the group sets id, seed, times. */
 };
 

@@ -110,12 +110,13 @@ void group_tail_trim(struct group *g)
 /* Writing a row soon costs a page for each row; writing many of them later, when more
  * of them share a page or were changed again, costs a fraction. So a group under load
  * waits until its delta or the log to replay is long enough, and one that has become
- * quiet gives its memory back. */
+ * quiet gives its memory back, if that is much. */
 void group_store_touched(struct group *g)
 {
     struct group_store *store = g->store_state;
     uint64_t spread = g->options.checkpoint_ms_max / 4 + 1;
 
+    store->was_full = store->was_full || disk_no_space(g->node->disk);
     store->quiet_ms = g->now_ms + g->options.checkpoint_ms_max / GROUP_QUIET_PART + 1;
     if (store->checkpoint_ms == UINT64_MAX) {
         /* Groups that are written at the same time need not flush at the same time. */
@@ -140,6 +141,20 @@ static bool log_has_grown(const struct group *g)
             s->ops->log_is_old(s, g->id, next));
 }
 
+/* A checkpoint writes a dozen pages even for one row, so a quiet group keeps a small
+ * delta until checkpoint_ms. The exceptions: deletes free space only at a checkpoint,
+ * and a node starts with the cluster map in the checkpoint of `meta`. */
+static bool quiet_is_due(const struct group *g)
+{
+    const struct node *n = g->node;
+
+    return g->now_ms >= g->store_state->quiet_ms &&
+           (state_delta_bytes(g->st) >= g->options.limits.quiet_bytes_min ||
+            g->store_state->was_full ||
+            (n->backlog.is_limited && n->backlog.bytes_max < GROUP_TIGHT_BYTES) ||
+            g->id == NODE_META_GROUP);
+}
+
 static bool checkpoint_is_due(const struct group *g)
 {
     raft_index applied = group_applied(g);
@@ -148,8 +163,7 @@ static bool checkpoint_is_due(const struct group *g)
     if (applied <= checkpoint) {
         return false;
     }
-    return g->now_ms >=
-               KV_MIN(g->store_state->checkpoint_ms, g->store_state->quiet_ms) ||
+    return g->now_ms >= g->store_state->checkpoint_ms || quiet_is_due(g) ||
            state_is_due(g->st) ||
            applied - checkpoint >= KV_MAX(g->options.log_window / 2, 1u) ||
            log_has_grown(g) || group_snapshot_is_missing(g);
@@ -177,6 +191,7 @@ static void checkpoint_start(struct group *g)
     }
     (void)KV_FAILPOINT(checkpoint_freeze);
     history_disk_cut(g->node->history_disk, g->id, group_history_point(g));
+    store->was_full = false;
     store->quiet_ms = UINT64_MAX;
     if (frozen_is_durable(g)) {
         store->checkpoint_running = true;
@@ -264,6 +279,8 @@ static void checkpoint_flush(struct group *g)
     }
     if (checkpoint_is_due(g)) {
         checkpoint_start(g);
+    } else if (g->now_ms >= g->store_state->quiet_ms) {
+        group_store_touched(g); /* Checks again later, since the disk may fill up. */
     }
 }
 

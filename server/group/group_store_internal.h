@@ -13,7 +13,10 @@ enum {
     GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
     GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
     GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
-    GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is due, too. */
+    GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is quiet. */
+    /* The node's backlog limit, an eighth of the free space, below which that space
+     * counts as scarce. */
+    GROUP_TIGHT_BYTES = 8 * 1024 * 1024,
 };
 
 /* How long the log had become when a checkpoint was there. */
@@ -26,9 +29,10 @@ struct group_store {
     bool checkpoint_running;
     bool checkpoint_retry;           /* The frozen delta awaits space or the log. */
     bool is_pressed;                 /* Space ran out: keep no more log than needed. */
+    bool was_full;                   /* Space ran out since this delta began. */
     struct group_store_split *split; /* It is written in parts; else NULL. */
     uint64_t checkpoint_ms; /* When the next one is due; UINT64_MAX: not by time. */
-    uint64_t quiet_ms;      /* The same, if nothing more changes until then. */
+    uint64_t quiet_ms;      /* When the group is quiet, if nothing more changes. */
     uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
     uint32_t marks_count;
     struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */

@@ -21,7 +21,7 @@ IN_FLIGHT = 128
 # By default a pause of 1 s, or 30 s of load, starts a checkpoint, and each adds 3 % to the count of a put. With this
 # interval a busy machine also has only the one that follows the load.
 CHECKPOINT_S = 150
-# An idle node starts its checkpoints after 1/30 of that interval, and flushes its journal within two seconds.
+# An idle node starts its checkpoints after 1/30 of that interval, and flushes its journal within four seconds.
 QUIET_S = CHECKPOINT_S / 30 + 2
 # With QUIET_S, longer than the 10 s after its start for which a node retains previous values for watches.
 IDLE_S = 4

@@ -111,7 +111,7 @@ class Node:
         self.armed_error = "=error" in armed
         cluster = ",".join(f"{i}=127.0.0.1:{BASE + 10 * i}:{BASE + 10 * i + 1}"
                            for i in (1, 2, 3))
-        # A state that is quiet is checkpointed after a 30th of that.
+        # A large delta that is quiet is checkpointed after a 30th of that.
         args = [KVD, "--id", str(self.number), "--data-dir", self.dir,
                 "--initial-cluster", cluster, "--groups", "4", "--log-window",
                 "64", "--checkpoint-ms", str(checkpoint_ms), "--reserve-bytes", "1M",

@@ -148,6 +148,7 @@ struct fake_world *fake_world_new(uint32_t nodes_count)
         .checkpoint_ms_max = 60000,
     };
     group_limits_init(&w->options.limits);
+    w->options.limits.quiet_bytes_min = 0; /* Tests get a checkpoint by waiting. */
     for (uint32_t id = 1; id <= nodes_count; id++) {
         w->options.initial.voters[w->options.initial.voters_count++] = id + 10;
         assert_int_equal(mem_store_new(id * 1000, &w->nodes[id].mem), 0);

@@ -172,6 +172,9 @@ static void the_journal_is_flushed_when_idle_and_not_under_load(void **state)
     }
     assert_false(sweep_flushes(UPKEEP_SWEEP_MS, 1000, 0, true));
     assert_false(sweep_flushes(0, 0, 0, false)); /* Too short to count as idle. */
+    for (int i = 0; i < 6; i++) { /* So are the pauses between rare writes. */
+        assert_false(sweep_flushes(UPKEEP_SWEEP_MS, i == 1 || i == 3, 0, false));
+    }
     assert_true(sweep_flushes(UPKEEP_SWEEP_MS, 0, 0, true));
     assert_true(sweep_flushes(0, 1, 100, true));
     assert_false(sweep_flushes(0, UPKEEP_LIGHT_COMMITS, 0, true));
@@ -186,8 +189,8 @@ static void the_journal_is_flushed_periodically_under_light_load(void **state)
                                        UPKEEP_LIGHT_BYTES, false),
                          i % UPKEEP_LIGHT_INTERVALS == 0);
     }
-    /* The interval in which a heavy load ends does not count. */
-    assert_true((UPKEEP_LIGHT_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
+    /* The interval in which a load ends does not count. */
+    assert_true((UPKEEP_IDLE_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
 }
 
 static void a_scrub_is_rate_limited_and_reports_damage(void **state)

@@ -361,6 +361,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     }
     c->log_window = s->swarm.log_window;
     c->checkpoint_ms_max = s->swarm.checkpoint_ms;
+    c->limits.quiet_bytes_min = 0; /* More checkpoints for faults to interrupt. */
     c->delta_bytes_max = 1024 * 1024;
     /* Small enough for a start to be cheap, and for limits to be met. */
     c->memory_bytes_max = KV_MAX(16u * 1024 * 1024, 512 * s->swarm.value_bytes);

@@ -133,6 +133,58 @@ static void a_busy_group_is_checkpointed_later_than_a_quiet_one(void **state)
     fake_world_free(w);
 }
 
+/* Returns the number of checkpoints during the next `ms`. */
+static uint64_t checkpoints_within(struct fake_node *f, uint32_t ms)
+{
+    uint64_t before = f->group->stats.checkpoints;
+
+    fake_pass_ms(f->world, ms);
+    return f->group->stats.checkpoints - before;
+}
+
+static void a_small_delta_waits_unless_space_is_scarce(void **state)
+{
+    struct fake_world *w = fake_world_new(1);
+    struct fake_node *f;
+
+    (void)state;
+    group_limits_init(&w->options.limits);
+    w->options.checkpoint_ms_max = 30000;
+    fake_world_start(w);
+    f = fake_elect(w);
+    for (int i = 0; i < 10; i++) {
+        fake_put_ok(f, "k", "v");
+        assert_int_equal(checkpoints_within(f, 2000), 0);
+    }
+    assert_int_equal(checkpoints_within(f, 10000), 1);
+
+    for (uint32_t i = 0; state_delta_bytes(f->group->st) < 64 * 1024; i++) {
+        char key[64];
+
+        (void)snprintf(key, sizeof key, "%060u", i);
+        fake_put_ok(f, key, "v");
+    }
+    assert_int_equal(checkpoints_within(f, 1100), 1);
+
+    fake_put_ok(f, "k", "v");
+    assert_int_equal(checkpoints_within(f, 3000), 0);
+    f->node->backlog.is_limited = true;
+    f->node->backlog.bytes_max = GROUP_TIGHT_BYTES - 1;
+    assert_int_equal(checkpoints_within(f, 1100), 1);
+    f->node->backlog.is_limited = false;
+
+    fake_put_ok(f, "k", "v");
+    mem_store_full(f->mem, true);
+    (void)fake_put(f, "k", "more");
+    assert_int_equal(checkpoints_within(f, 2100), 1);
+    assert_true(disk_no_space(f->node->disk));
+    mem_store_full(f->mem, false);
+    (void)checkpoints_within(f, 3000);
+    fake_put_ok(f, "k", "v");
+    assert_int_equal(checkpoints_within(f, 3000), 0);
+    fake_world_free(w);
+}
+
 /* Random faults: every acknowledged write is there, nothing ends twice. */
 static void survives_a_storm(void **state)
 {
@@ -771,6 +823,7 @@ GROUP_TESTS_MAIN("server/group_store",
                  GROUP_TEST(a_slow_disk_holds_its_checkpoint_back),
                  GROUP_TEST(a_node_that_has_halted_stores_no_state),
                  cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
+                 cmocka_unit_test(a_small_delta_waits_unless_space_is_scarce),
                  cmocka_unit_test(a_checkpoint_that_does_not_fit_is_written_in_parts),
                  GROUP_TEST(a_leader_proposes_no_more_puts_than_its_disk_can_store),
                  cmocka_unit_test(survives_a_storm),
