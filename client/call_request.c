@@ -87,6 +87,19 @@ static void watch_fill(struct kv_call *call, const struct kv_request *from,
               (o->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
 }
 
+static void marks_fill(struct rpc_options *o, const struct kv_watch_marks *marks)
+{
+    if (!marks->is_consistent) {
+        return;
+    }
+    o->consistent = true;
+    o->mark_now = marks->is_owed;
+    o->mark_ms = marks->interval_ms;
+    o->has |= RPC_OPT_BIT(RPC_OPT_consistent) |
+              (o->mark_now ? RPC_OPT_BIT(RPC_OPT_mark_now) : 0) |
+              (o->mark_ms != 0 ? RPC_OPT_BIT(RPC_OPT_mark_ms) : 0);
+}
+
 /* Fills in the options of a cluster change. */
 static void change_fill(struct rpc_request *q, const struct kv_request *from)
 {
@@ -212,6 +225,7 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
         q->options.has |= q->options.one_slot ? RPC_OPT_BIT(RPC_OPT_one_slot) : 0;
     } else if (q->method == RPC_KV_WATCH) {
         watch_fill(call, from, spec->watch, spec->watch_group);
+        marks_fill(&q->options, &spec->watch_marks);
         if (spec->watch_layout != NULL) {
             q->options.layout = *spec->watch_layout;
             q->options.has |= RPC_OPT_BIT(RPC_OPT_layout);

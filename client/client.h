@@ -148,6 +148,13 @@ struct kv_call {
     uint8_t bytes[];
 };
 
+/* The options `consistent`, `mark_now` and `mark_ms` of kv.watch. */
+struct kv_watch_marks {
+    bool is_consistent;
+    bool is_owed; /* A mark was requested, or events have arrived since the last one. */
+    uint32_t interval_ms;
+};
+
 /* What a call is made from. */
 struct kv_call_spec {
     struct kv_request request;
@@ -160,6 +167,7 @@ struct kv_call_spec {
                                            * key, end and position. */
     uint32_t watch_group;                 /* kv.watch; 0: all groups. */
     const uint64_t *watch_layout;         /* kv.watch: option `layout`; NULL: none. */
+    struct kv_watch_marks watch_marks;    /* kv.watch */
     uint64_t watch_id;                    /* kv.unwatch */
     struct kv_extension extension;        /* Zero if the request has none. */
     bool only_reads;                      /* kv.txn: see kv_txn_only_reads(). */

@@ -1500,8 +1500,8 @@ struct kv_event {
 };
 
 /* What a watch delivers to its callback. Everything in it is valid until the callback
- * returns. A batch without events means that the watch has started or resumed, or that
- * only its position has advanced. */
+ * returns. A batch without events is a mark, or means that the watch has started or
+ * resumed, or that only its position has advanced. */
 struct kv_watch_batch {
     /* If not 0, the watch has failed, and it is freed when the callback returns. */
     int error;
@@ -1516,6 +1516,9 @@ struct kv_watch_batch {
     /* With options.ttl, the remaining TTL of each event's key, or 0 for none. Otherwise
      * NULL. */
     const uint64_t *ttl_ms;
+    /* Only for kv_watch_start_consistent(): the events up to and including this batch,
+     * applied to the state at the starting position, give a state that existed. */
+    bool marked;
 };
 
 enum kv_watch_what {
@@ -1569,6 +1572,25 @@ KV_API void kv_watch_options_init(struct kv_watch_options *options);
 KV_API int kv_watch_start(struct kv_client *client,
                           const struct kv_watch_options *options,
                           struct kv_watch **out_watch);
+
+/* Like kv_watch_start(), but the watch also delivers marks: batches with `marked`,
+ * which may have no events. At a mark, no transaction has been delivered in part. A
+ * mark follows every change, also across reconnections and resharding, unless a watched
+ * group has no quorum. Events keep arriving between marks. After a reconnection, the
+ * events of a range deletion that was delivered in part can repeat.
+ *
+ * With `mark_now`, the first mark comes even if nothing changes, and includes every
+ * write that was acknowledged before this call. Set it if options.pos is neither a mark
+ * nor a snapshot's token. To read a range exactly at any size, take kv_token() after
+ * its first page, with no other call in flight, and read the other pages. Then apply
+ * the events from that position up to the first mark.
+ *
+ * `mark_ms` is the minimum time between marks, or 0. A mark can come earlier after a
+ * reconnection. Below feature level 16, the callback receives KV_ERR_BAD_REQUEST. */
+KV_API int kv_watch_start_consistent(struct kv_client *client,
+                                     const struct kv_watch_options *options,
+                                     bool mark_now, uint32_t mark_ms,
+                                     struct kv_watch **out_watch);
 
 /* Stops and frees a watch without another callback. Do not call it for a watch that has
  * delivered an error. */

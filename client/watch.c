@@ -8,12 +8,16 @@
  * A node that does not keep it any more is passed over; when all have said so, the
  * watch ends with KV_ERR_COMPACTED (watch_keep.c). Everything that may end a connection
  * or a watch happens in the timer's turn, never inside of a call.
+ *
+ * A consistent watch also remembers whether a mark is owed. The next node cannot tell
+ * that from the position, and would send no mark until the next change.
  */
 #include "client/watch_parts.h"
 
 #include <stdio.h>
 
 #include "rpc/event.h"
+#include "rpc/feature_level.h"
 
 enum {
     WATCH_RETRY_FIRST_MS = 20, /* Doubles with each failure in a row, */
@@ -166,6 +170,12 @@ static void on_sign(struct kv_client *c, const struct kv_call *call,
     }
 }
 
+/* May the watch become a joint one? Every node relays a consistent watch instead. */
+static bool may_split(const struct kv_watch *w)
+{
+    return w->group == 0 && w->options.what != KV_WATCH_KEY && !w->marks.is_consistent;
+}
+
 /* The value of option `layout`, or NULL. Only a cluster that has resharded is certain
  * to know the option. A watch over all groups sends it to say that it can be split. */
 static const uint64_t *layout_of(const struct kv_watch *w)
@@ -175,9 +185,7 @@ static const uint64_t *layout_of(const struct kv_watch *w)
     if (w->joint != NULL) {
         return w->joint->last_group != 0 ? &w->joint->layout : NULL;
     }
-    return w->options.what != KV_WATCH_KEY && map != NULL && map->last_group != 0
-               ? &map->layout
-               : NULL;
+    return may_split(w) && map != NULL && map->last_group != 0 ? &map->layout : NULL;
 }
 
 static bool is_part_with_layout(const struct kv_watch *w)
@@ -199,6 +207,7 @@ static void watch_ask(struct kv_watch *w)
     }
     spec.watch_group = w->group;
     spec.watch_layout = layout_of(w);
+    spec.watch_marks = w->marks;
     spec.request.key = w->options.key;
     spec.request.value = w->options.end;
     spec.request.expected = pos_of(is_part_with_layout(w) ? w->joint : w);
@@ -270,6 +279,15 @@ static void watch_undecided(struct kv_watch *w)
     watch_stuck(w, text);
 }
 
+/* Did the node refuse a consistent watch because of its release or the cluster's
+ * feature level? Released nodes have no error code for either. */
+static bool lacks_marks(const struct kv_watch *w, const struct kv_call *call)
+{
+    return w->marks.is_consistent && call->last_error == KV_EBADREQUEST &&
+           (strstr(call->last_cause, "unknown option") != NULL ||
+            strstr(call->last_cause, "feature level") != NULL);
+}
+
 /* kv.watch failed: whether another try can help. */
 static void watch_refused(struct kv_watch *w, const struct kv_call *call)
 {
@@ -279,6 +297,15 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     uint32_t at = conn_place(c, call->last);
     bool is_final = error == KV_EDENIED || error == KV_ERR_OTHER_CLUSTER;
 
+    if (lacks_marks(w, call)) {
+        (void)snprintf(
+            text, sizeof text,
+            "BAD_REQUEST: a consistent watch needs feature level %d; upgrade "
+            "every node, then run: kvctl cluster upgrade",
+            LEVEL_PROGRESS);
+        kv_watch_fail(w, error, text);
+        return;
+    }
     if (w->joint != NULL &&
         (error == KV_ENOLEADER || error == KV_ECOMPACTED || error == KV_EBADREQUEST)) {
         w->map_from = call->last; /* Resharding may be the reason. */
@@ -294,8 +321,7 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
             return;
         }
         w->failures = 0;
-    } else if (error == KV_EBADREQUEST && w->group == 0 &&
-               w->options.what != KV_WATCH_KEY) {
+    } else if (error == KV_EBADREQUEST && may_split(w)) {
         kv_watch_joint_ask(w); /* Perhaps no node has replicas of all its groups. */
         return;
     } else if (error == KV_EBADREQUEST && w->joint != NULL && !w->was_rejected) {
@@ -430,7 +456,7 @@ static int events_build(struct kv_client *c, const struct rpc_events *from,
         struct rpc_event e;
 
         rpc_event_get(from, i, &e);
-        if (e.type == RPC_EVENT_PROGRESS || e.type == RPC_EVENT_END) {
+        if (!rpc_event_is_change(e.type)) {
             continue;
         }
         events[out->events_count].type = types[e.type];
@@ -484,8 +510,10 @@ int kv_watch_deliver(struct kv_conn *conn, struct kv_bytes message)
     if (rc != 0) {
         return rc;
     }
-    if (batch.events_count > 0) { /* A read with level session is not older. */
-        (void)kv_token_add(c, pos_of(w));
+    batch.marked = first.type == RPC_EVENT_MARK;
+    if (batch.events_count > 0 || batch.marked) {
+        w->marks.is_owed = !batch.marked;
+        (void)kv_token_add(c, pos_of(w)); /* A read with level session is not older. */
     }
     batch.pos = kv_watch_pos_lent(w);
     tell(w, &batch);
@@ -672,6 +700,21 @@ int kv_watch_start(struct kv_client *c, const struct kv_watch_options *options,
     kv_watch_wait(w);
     *out_watch = w;
     return 0;
+}
+
+int kv_watch_start_consistent(struct kv_client *c,
+                              const struct kv_watch_options *options, bool mark_now,
+                              uint32_t mark_ms, struct kv_watch **out_watch)
+{
+    int rc = mark_ms > KV_OPTION_MS_MAX
+                 ? refuse(c, KV_EINVAL, "mark_ms is longer than 7 days")
+                 : kv_watch_start(c, options, out_watch);
+
+    if (rc == 0) { /* The first request is sent in a later turn of the loop. */
+        (*out_watch)->marks = (struct kv_watch_marks){
+            .is_consistent = true, .is_owed = mark_now, .interval_ms = mark_ms};
+    }
+    return rc;
 }
 
 void kv_watch_stop(struct kv_watch *w)

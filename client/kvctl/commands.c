@@ -159,14 +159,20 @@ const struct ctl_command ctl_commands[] = {
      "With COMMAND, runs it once per change, with the value on stdin and with\n"
      "KVCTL_EVENT, KVCTL_KEY, KVCTL_REV and KVCTL_POS set. KVCTL_VALUE and\n"
      "KVCTL_PREV are set if they are smaller than 64 KiB and contain no NUL byte. If\n"
-     "COMMAND fails, kvctl exits with its status.\n",
+     "COMMAND fails, kvctl exits with its status.\n"
+     "\n"
+     "With --consistent, a line \"mark pos=POSITION\" follows whenever the changes so\n"
+     "far contain only whole transactions. The first mark comes even if nothing\n"
+     "changes. COMMAND also runs for each mark, with KVCTL_EVENT=mark and KVCTL_POS.\n"
+     "--count N exits at the first mark after N changes, and N may be 0.\n",
      "  kvctl watch greeting\n"
      "  kvctl watch --prefix user/\n"
      "  kvctl watch --count 3 --pos greeting  # exit after 3 changes\n"
      "  kvctl watch --from 01ab... greeting   # resume at a position from --pos\n"
+     "  kvctl watch --prefix user/ --consistent --every 1s\n"
      "  kvctl watch greeting -- ./reload\n",
      CTL_BIT(PREFIX) | CTL_BIT(RANGE) | CTL_BIT(FROM) | CTL_BIT(PREV) | CTL_BIT(ONLY) |
-         CTL_BIT(POS) | CTL_BIT(COUNT),
+         CTL_BIT(POS) | CTL_BIT(COUNT) | CTL_BIT(CONSISTENT) | CTL_BIT(EVERY),
      0, CTL_WORDS_MAX, ctl_watch},
     {coord, "lock", "NAME -- COMMAND...",
      "run a command while holding a distributed lock",

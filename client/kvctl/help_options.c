@@ -119,6 +119,10 @@ static const struct help_option rows[] = {
     {CTL_OPT_POS, " range ", "",
      "print the snapshot's position to stderr, for use with watch --from"},
     {CTL_OPT_POS, NULL, "", "print the watch position to stderr, for use with --from"},
+    {CTL_OPT_CONSISTENT, NULL, "",
+     "also report marks: positions at which the keys have a state that existed"},
+    {CTL_OPT_EVERY, " watch ", "TIME",
+     "with --consistent, the minimum time between marks (default: no minimum)"},
     {CTL_OPT_STALE, NULL, "TIME",
      "serve expired output for TIME longer while it is refreshed in the background "
      "(default: 0)"},

@@ -65,6 +65,8 @@
     X(PREV, "prev", 0, false)                 \
     X(ONLY, "only", 0, true)                  \
     X(POS, "pos", 0, false)                   \
+    X(CONSISTENT, "consistent", 0, false)     \
+    X(EVERY, "every", 0, true)                \
     X(DRY_RUN, "dry-run", 0, false)           \
     X(WITHOUT, "without", 0, true)            \
     X(LISTEN, "listen", 0, true)              \

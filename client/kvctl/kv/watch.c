@@ -13,6 +13,7 @@
 #include "client/kvctl/kv/commands.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
+#include "rpc/limits.h"
 
 enum {
     WATCH_VARIABLE_BYTES = 64 * 1024, /* The system takes 128 KiB. */
@@ -32,8 +33,10 @@ struct run {
     struct kv_client *client;
     struct kv_watch *watch;
     const char *const *command; /* NULL: lines. */
-    uint64_t count_max;         /* 0: until it is ended. */
+    uint64_t count_max;         /* UINT64_MAX: until it is ended. */
     uint64_t count;
+    bool is_consistent; /* --count then ends the watch only at a mark. */
+    uint32_t mark_ms;
     int status;
     bool is_done;
     struct arena scratch; /* Texts of one batch. */
@@ -99,6 +102,15 @@ static void print_event(const struct run *r, const struct kv_event *e)
     (void)printf(" rev=%llu\n", (unsigned long long)e->rev);
 }
 
+static void print_mark(const struct run *r, const char *pos)
+{
+    if (r->ctl->format == CTL_JSON) {
+        ctl_json_print(json_pack("{ss ss}", "type", "mark", "pos", pos));
+    } else {
+        (void)printf("mark pos=%s\n", pos);
+    }
+}
+
 /* "NAME=bytes" for an environment; "NAME", which takes it away, if there are none, or
  * too many, or a NUL among them. */
 static const char *variable(struct arena *a, const char *name, struct kv_view value)
@@ -123,15 +135,18 @@ static const char *variable(struct arena *a, const char *name, struct kv_view va
     return text;
 }
 
-/* Runs the command and waits for it. Returns its status; CTL_DATA after a message. */
-static int run_command(struct run *r, const struct kv_event *e, const char *pos)
+/* Runs the command and waits for it. Returns its status; CTL_DATA after a message. A
+ * mark is an event without a key. */
+static int run_command(struct run *r, const char *type, const struct kv_event *e,
+                       const char *pos)
 {
     struct arena *a = &r->scratch;
     char rev[24];
     int rev_len = snprintf(rev, sizeof rev, "%llu", (unsigned long long)e->rev);
     const char *const variables[] = {
-        variable(a, "KVCTL_EVENT", kv_str(type_names[e->type])),
-        variable(a, "KVCTL_REV", kv_mem(rev, (size_t)rev_len)),
+        variable(a, "KVCTL_EVENT", kv_str(type)),
+        variable(a, "KVCTL_REV",
+                 e->key.data != NULL ? kv_mem(rev, (size_t)rev_len) : kv_nil()),
         variable(a, "KVCTL_POS", kv_str(pos)),
         variable(a, "KVCTL_KEY", e->key),
         variable(a, "KVCTL_VALUE", e->value),
@@ -179,16 +194,22 @@ static int tell(struct run *r, const struct kv_watch_batch *batch, const char *n
     int status = CTL_OK;
 
     while (told < batch->events_count && status == CTL_OK &&
-           (r->count_max == 0 || r->count < r->count_max)) {
+           (r->is_consistent || r->count < r->count_max)) {
         const struct kv_event *e = &batch->events[told];
 
         told++;
         r->count++;
         if (r->command != NULL) {
-            status = run_command(r, e, told == batch->events_count ? next : r->pos);
+            status = run_command(r, type_names[e->type], e,
+                                 told == batch->events_count ? next : r->pos);
         } else {
             print_event(r, e);
         }
+    }
+    if (batch->marked && status == CTL_OK && r->command != NULL) {
+        status = run_command(r, "mark", &(struct kv_event){0}, next);
+    } else if (batch->marked && status == CTL_OK) {
+        print_mark(r, next);
     }
     if (told == batch->events_count && status == CTL_OK) {
         arena_reset(&r->kept);
@@ -224,9 +245,25 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     if (ctl_has(r->ctl, CTL_OPT_POS) && ferror(stdout) == 0) {
         (void)fprintf(stderr, "pos %s\n", r->pos);
     }
-    if (status != CTL_OK || (r->count_max != 0 && r->count == r->count_max)) {
+    if (status != CTL_OK ||
+        (r->count >= r->count_max && (batch->marked || !r->is_consistent))) {
         finish(r, status);
     }
+}
+
+static int marks_read(struct run *r)
+{
+    const char *every = r->ctl->values[CTL_OPT_EVERY];
+
+    r->is_consistent = ctl_has(r->ctl, CTL_OPT_CONSISTENT);
+    if (every != NULL && !r->is_consistent) {
+        return ctl_fail(CTL_USAGE, "--every needs --consistent");
+    }
+    r->mark_ms = every != NULL ? ctl_time_parse(every) : 0;
+    if (every != NULL && (r->mark_ms == 0 || r->mark_ms > KV_OPTION_MS_MAX)) {
+        return ctl_fail(CTL_USAGE, "--every takes a time of at most 7d, such as 500ms");
+    }
+    return CTL_OK;
 }
 
 static int options_read(struct run *r, struct kv_watch_options *o)
@@ -265,13 +302,13 @@ static int options_read(struct run *r, struct kv_watch_options *o)
     }
     if (ctl_has(ctl, CTL_OPT_COUNT)) {
         if (!ctl_number_parse(ctl->values[CTL_OPT_COUNT], INT64_MAX, &r->count_max) ||
-            r->count_max == 0) {
+            (r->count_max == 0 && !ctl_has(ctl, CTL_OPT_CONSISTENT))) {
             return ctl_fail(CTL_USAGE, "--count takes a number of changes, at least 1");
         }
     }
     o->callback = on_batch;
     o->ctx = r;
-    return CTL_OK;
+    return marks_read(r);
 }
 
 static int watch_run(struct run *r, const struct kv_watch_options *o)
@@ -289,7 +326,10 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     rc = kv_new(&options, &r->client);
     if (rc == 0) {
         kv_report_other_cluster(r->client);
-        rc = kv_watch_start(r->client, o, &r->watch);
+        /* The position of --from may not be a mark, so a first mark is requested. */
+        rc = r->is_consistent
+                 ? kv_watch_start_consistent(r->client, o, true, r->mark_ms, &r->watch)
+                 : kv_watch_start(r->client, o, &r->watch);
     }
     if (rc == 0) {
         (void)uv_run(&loop, UV_RUN_DEFAULT);
@@ -307,7 +347,7 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
 int ctl_watch(struct ctl *ctl)
 {
     const struct kv_result *result = NULL;
-    struct run r = {.ctl = ctl, .pos = ""};
+    struct run r = {.ctl = ctl, .pos = "", .count_max = UINT64_MAX};
     struct kv_watch_options o;
     int status = options_read(&r, &o);
 
