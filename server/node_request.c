@@ -91,8 +91,14 @@ static int request_tokens(const struct node *n, const struct request *req,
 {
     const struct rpc_options *o = &req->rpc.options;
     bool token = token_is_valid(o->token, bootstrap_cluster(n));
+    struct kv_bytes pos = o->pos, target = {0};
 
-    if (token && token_is_valid(o->pos, bootstrap_cluster(n))) {
+    if (token && pos.len == 0) {
+        return 0;
+    }
+    (void)token_unmarked_split(&pos, &target);
+    if (token && token_is_valid(pos, bootstrap_cluster(n)) &&
+        token_is_valid(target, bootstrap_cluster(n))) {
         return 0;
     }
     if (n->identity.cluster == 0) { /* It cannot tell yet. */

@@ -384,6 +384,9 @@ static void write_watches(struct node *n, struct buf *b)
     gauge(b, "watch_history_bytes", w.history_bytes,
           "Bytes of recent changes on disk, from which watches resume.");
     counter(b, "watch_events_total", w.events, "Events sent to watches.");
+    counter(b, "watch_marks_total", w.marks, "Marks sent to consistent watches.");
+    counter(b, "watch_snapshots_total", w.snapshots,
+            "Snapshots that the node has run for those marks.");
     counter(b, "watch_overflows_total", w.overflows,
             "Watches canceled because the client read too slowly.");
 }

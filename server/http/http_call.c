@@ -6,7 +6,6 @@
 
 #include <stdio.h>
 
-#include "common/base/hash.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
 #include "server/lock/lock_wait.h"
@@ -166,7 +165,7 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
         return;
     }
     if (q->method == RPC_KV_WATCH) {
-        s->request.pos_hash = kv_hash64(o->pos.data, o->pos.len);
+        http_poll_begin(s, o);
     } else if (q->method == RPC_KV_RANGE && (o->has & BIT(token)) == 0) {
         o->has |= BIT(token); /* The result's token is where a watch can start. */
         rpc_request_encode(&frontend->spare, q);

@@ -91,7 +91,9 @@ struct http_request {
     struct once_ticket once;
     uint64_t deadline_ms; /* Of BODY, POLL and the monitoring port; otherwise 0. */
     uint64_t wait_end_ms; /* Of a watch, and of RETRY. */
-    uint64_t pos_hash;    /* Of a watch's option pos. */
+    uint64_t pos_hash;    /* Of a watch's position. */
+    bool is_consistent;   /* The watch has that option, */
+    bool is_mark_owed;    /* and needs a mark even without events. */
 };
 
 struct http_session {
@@ -188,6 +190,8 @@ void http_monitoring_step(struct http_session *s);
 
 /* ---- http_poll.c ---- */
 
+/* Notes the options of a kv.watch that is about to be submitted. */
+void http_poll_begin(struct http_session *s, const struct rpc_options *o);
 /* Implements conn_protocol.notify. */
 struct buf *http_poll_notify(void *session);
 /* Continues a session in state POLL: responds if there are events or the wait is

@@ -4,13 +4,18 @@
  * removes the watch when it responds. The response has every event that the watch has
  * sent, and the watch's position at that moment. A poll that continues from this
  * position therefore neither misses nor repeats an event. The groups keep their large
- * history for ten minutes after the last watch (server/watch/watch_feed.c). */
+ * history for ten minutes after the last watch (server/watch/watch_feed.c).
+ *
+ * A consistent poll ends at its first mark. If it ends earlier, its position says that a
+ * mark is owed, and where it will be (rpc/token.h). Otherwise a poller that always
+ * reaches the size limit would never get one. */
 #include "server/http/http_internal.h"
 
 #include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "rpc/scan.h"
+#include "rpc/token.h"
 #include "server/watch/watch.h"
 
 enum {
@@ -22,8 +27,18 @@ enum {
 struct poll_result {
     uint32_t events_count;
     int end_code; /* Not 0 if the node has ended the watch. */
+    bool has_mark;
     struct kv_bytes end_text, pos;
 };
+
+void http_poll_begin(struct http_session *s, const struct rpc_options *o)
+{
+    struct kv_bytes pos = o->pos, target;
+
+    s->request.is_consistent = o->consistent;
+    s->request.is_mark_owed = token_unmarked_split(&pos, &target) || o->mark_now;
+    s->request.pos_hash = kv_hash64(pos.data, pos.len);
+}
 
 struct buf *http_poll_notify(void *session)
 {
@@ -42,7 +57,7 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
     int rc = 0;
 
     scan_init(&scan, &scan_limits_response);
-    while (rc == 0 && rest.len > 0) {
+    while (rc == 0 && rest.len > 0 && !out->has_mark) {
         struct kv_bytes one = rest;
         struct rpc_events events;
         struct rpc_event first;
@@ -55,6 +70,9 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
         if (first.type == RPC_EVENT_END) {
             out->end_code = rpc_error_read(first.value, &out->end_text);
             out->pos = events.pos;
+        } else if (first.type == RPC_EVENT_MARK) {
+            out->has_mark = true;
+            out->pos = events.pos;
         } else if (first.type != RPC_EVENT_PROGRESS) {
             rc = http_json_events_add(one, &out->events_count, &frontend->body);
         }
@@ -63,14 +81,27 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
     return rc;
 }
 
+static void body_end(struct http_session *s, const struct poll_result *result,
+                     struct kv_bytes mark_pos)
+{
+    uint8_t room[KV_TOKEN_BYTES_MAX];
+    struct kv_bytes pos = result->pos;
+
+    if (s->request.is_consistent && !result->has_mark && pos.len > 0 &&
+        (s->request.is_mark_owed || result->events_count > 0)) {
+        pos = kv_bytes(room, token_unmarked_make(pos, mark_pos, room));
+    }
+    http_json_events_end(pos, result->has_mark, &s->frontend->body);
+}
+
 void http_poll_step(struct http_session *s)
 {
     struct node *n = s->frontend->node;
     struct buf *body = &s->frontend->body;
     uint64_t end_ms = s->request.wait_end_ms;
-    struct poll_result result = {0};
-    bool is_behind = false;
-    bool is_open = watches_conn_position(n, s->conn, &result.pos, &is_behind);
+    struct watch_state state = {0};
+    bool is_open = watches_conn_state(n, s->conn, &state);
+    struct poll_result result = {.pos = state.pos};
     int rc;
 
     if (s->held.len > conn_output_room(n)) {
@@ -79,14 +110,14 @@ void http_poll_step(struct http_session *s)
     }
     http_json_events_begin(body);
     rc = notifications_convert(s, &result);
-    if (rc == 0 && is_open && result.events_count == 0 &&
-        n->now_ms < end_ms + (is_behind ? POLL_CATCH_UP_MS : 0)) {
+    if (rc == 0 && is_open && result.events_count == 0 && !result.has_mark &&
+        n->now_ms < end_ms + (state.is_behind ? POLL_CATCH_UP_MS : 0)) {
         buf_reset(body);
         buf_close(&s->held);
         http_wake_at(s, KV_MAX(end_ms, n->now_ms + 1));
         return;
     }
-    http_json_events_end(result.pos, body);
+    body_end(s, &result, state.mark_pos);
     conn_output_add(n, body->len);
     watches_conn_closed(n, s->conn);
     /* A watch that has ended may have advanced, for example up to a handoff of slots.
@@ -94,7 +125,7 @@ void http_poll_step(struct http_session *s)
      * remains. */
     if (rc != 0 || body->error != 0) {
         http_refuse(s, 0, KV_EBUSY, "no memory for the events; try again");
-    } else if (!is_open && result.events_count == 0 &&
+    } else if (!is_open && result.events_count == 0 && !result.has_mark &&
                kv_hash64(result.pos.data, result.pos.len) == s->request.pos_hash) {
         http_refuse(
             s, 0, result.end_code == KV_EOVERFLOW ? KV_ECOMPACTED : result.end_code,

@@ -62,11 +62,11 @@ int http_json_error(int code, struct kv_bytes message, struct buf *out);
 /* The body of a watch's long poll, {"events": [...], "pos": "..."}, is written in
  * three steps. `count` holds the number of events so far and starts at 0. */
 void http_json_events_begin(struct buf *out);
-/* Appends the changes in one whole watch notification; `progress` and `end` events are
+/* Appends the changes in one whole watch notification; other events are
  * left out. Returns 0, KV_ENOTFOUND (not a watch notification), KV_EPROTO or
  * KV_ENOMEM. */
 KV_MUST_CHECK int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
                                        struct buf *out);
-void http_json_events_end(struct kv_bytes pos, struct buf *out);
+void http_json_events_end(struct kv_bytes pos, bool is_mark, struct buf *out);
 
 #endif

@@ -85,6 +85,7 @@ uint32_t http_json_fields(enum rpc_method method,
         options &= ~RPC_OPTIONS_RESERVED;
     } else if (row->kind == RPC_KIND_WATCH) {
         options &= ~(RPC_OPT(prefix) | RPC_OPT(wait_ms)); /* Redefined below. */
+        options &= ~RPC_OPT(mark_ms); /* A poller chooses its own pauses. */
         out[count++] = (struct http_json_field){.name = "prefix", .type = FIELD_BYTES};
         out[count++] = param_field(P_BEGIN, "begin");
         out[count++] = param_field(P_END, "end");

@@ -297,7 +297,7 @@ int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
         struct rpc_event event;
 
         rpc_event_get(&events, i, &event);
-        if (event.type != RPC_EVENT_PROGRESS && event.type != RPC_EVENT_END) {
+        if (rpc_event_is_change(event.type)) {
             buf_append(out, ",", (*io_count)++ > 0);
             put_value(out, (const msgpack_object *)events.events.objects + i,
                       &event_shape);
@@ -307,9 +307,9 @@ int http_json_events_add(struct kv_bytes notification, uint32_t *io_count,
     return rc;
 }
 
-void http_json_events_end(struct kv_bytes pos, struct buf *out)
+void http_json_events_end(struct kv_bytes pos, bool is_mark, struct buf *out)
 {
     put(out, "],\"pos\":");
     put_hex(out, pos);
-    put(out, "}\n");
+    put(out, is_mark ? ",\"mark\":true}\n" : "}\n");
 }

@@ -97,7 +97,8 @@ static const char *const result_schemas[] = {
 
 /* Over HTTP, kv.watch is a long poll that returns events (http_poll.c). */
 static const char poll_schema[] = OBJECT("'pos','events'",
-    "'pos':" HEX ",'events':" LIST(OBJECT("'type','key','value','rev','prev'",
+    "'pos':" HEX ",'mark':{'type':'boolean'}"
+    ",'events':" LIST(OBJECT("'type','key','value','rev','prev'",
         "'type':" WORDS("'put','del','delrange','expire'") ",'key':" BYTES
         ",'rev':" UINT ",'ttl_ms':" UINT ",'value':" NULLABLE ",'prev':" NULLABLE)));
 /* clang-format on */

@@ -10,10 +10,7 @@
 #include "server/request/subrequest.h"
 #include "server/txn/coordinator.h"
 
-static void refuse_memory(struct request *req)
-{
-    reply_error(req, KV_EBUSY, "no memory for the snapshot; try again");
-}
+static const char no_memory_text[] = "no memory for the snapshot; try again";
 
 static void answer(struct request *req, const struct rpc_reply *reply,
                    const struct rpc_list *found)
@@ -29,7 +26,7 @@ static void answer(struct request *req, const struct rpc_reply *reply,
     struct buf b;
 
     if (ats == NULL || items == NULL) {
-        refuse_memory(req);
+        reply_error(req, KV_EBUSY, "%s", no_memory_text);
         return;
     }
     for (uint32_t i = 0; i < reply->ats.count; i++) {
@@ -67,45 +64,80 @@ static void txn_done(struct node *n, void *owner, const struct rpc_reply *reply)
     }
 }
 
-/* Encodes the lists of the transaction. A range within one {tag} needs one group. */
-static void txn_pack(const struct rpc_request *q, struct buf *out)
+/* A range within one {tag} needs one group. The operation points into `bounds`. */
+static struct rpc_txn_op op_of(const struct snapshot_keys *keys,
+                               struct range_bounds *bounds)
 {
     struct rpc_txn_op op = {.verb = RPC_TXN_RANGE};
-    struct range_bounds bounds;
 
-    if (group_range_bounds(q->begin, q->end, &bounds)) {
-        op.key = bounds.begin;
-        op.value = bounds.end;
+    if (keys->is_key) {
+        return (struct rpc_txn_op){.verb = RPC_TXN_GET, .key = keys->begin};
+    }
+    if (group_range_bounds(keys->begin, keys->end, bounds)) {
+        op.key = bounds->begin;
+        op.value = bounds->end;
     } else {
         op.key = op.value = kv_bytes("", 1); /* An empty range. */
     }
     op.limit = slot_holds_range(op.key, op.value) ? KV_RANGE_ITEMS_MAX : 0;
-    rpc_txn_encode(out, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}});
+    return op;
+}
+
+/* Runs a read-only transaction that returns a token. */
+static void txn_submit(struct node *n, const struct rpc_txn *lists,
+                       const struct rpc_options *options, uint64_t deadline_ms,
+                       request_done *done, void *owner)
+{
+    struct request *txn = NULL;
+    struct rpc_request q;
+    struct buf packed;
+
+    buf_init(&packed, KV_REQUEST_BYTES_MAX);
+    rpc_txn_encode(&packed, lists);
+    rpc_request_init(&q, RPC_KV_TXN, 0);
+    q.txn_packed = buf_bytes(&packed);
+    q.options = options != NULL ? *options : q.options;
+    q.options.has = RPC_OPT(token) | (q.options.has & RPC_OPT(restore));
+    if (packed.error != 0) {
+        done(n, owner,
+             &(struct rpc_reply){.error = KV_EBUSY,
+                                 .error_detail = kv_bytes_str(no_memory_text)});
+    } else {
+        txn = subrequest_create(n, &q, deadline_ms, done, owner);
+    }
+    buf_close(&packed);
+    if (txn != NULL && coordinator_request(n, txn)) {
+        router_submit(n, txn);
+    }
 }
 
 void snapshot_range_submit(struct node *n, struct request *req)
 {
-    struct request *txn = NULL;
-    struct rpc_request q;
-    struct buf lists;
+    struct range_bounds bounds;
+    struct rpc_txn_op op;
 
     if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
         return;
     }
-    buf_init(&lists, KV_REQUEST_BYTES_MAX);
-    txn_pack(&req->rpc, &lists);
-    rpc_request_init(&q, RPC_KV_TXN, 0);
-    q.txn_packed = buf_bytes(&lists);
-    q.options = req->rpc.options;
-    q.options.has = RPC_OPT(token) | (q.options.has & RPC_OPT(restore));
+    op = op_of(&(struct snapshot_keys){req->rpc.begin, req->rpc.end, false}, &bounds);
     request_move(req, REQ_WAITING);
-    if (lists.error != 0) {
-        refuse_memory(req);
-    } else {
-        txn = subrequest_create(n, &q, req->deadline_ms, txn_done, req);
+    txn_submit(n, &(struct rpc_txn){.ops = {&op}, .ops_count = {1}}, &req->rpc.options,
+               req->deadline_ms, txn_done, req);
+}
+
+/* Both branches of a transaction count as its keys. Without compares the second branch
+ * never runs, so no row is read. */
+void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
+                           uint32_t count, uint64_t deadline_ms, request_done *done,
+                           void *owner)
+{
+    struct range_bounds bounds[KV_TXN_WIDE_RANGES_MAX];
+    struct rpc_txn_op ops[KV_TXN_WIDE_RANGES_MAX];
+
+    KV_ASSERT(count > 0 && count <= KV_TXN_WIDE_RANGES_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        ops[i] = op_of(&keys[i], &bounds[i]);
     }
-    buf_close(&lists);
-    if (txn != NULL && coordinator_request(n, txn)) {
-        router_submit(n, txn);
-    }
+    txn_submit(n, &(struct rpc_txn){.ops = {NULL, ops}, .ops_count = {0, count}}, NULL,
+               deadline_ms, done, owner);
 }

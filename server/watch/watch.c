@@ -13,6 +13,14 @@
 
 /* ---- life ---- */
 
+static void watch_free(struct watches *ws, struct watch *w)
+{
+    if (w->marks != NULL) {
+        watch_mark_free(ws, w);
+    }
+    kv_mem_free(w);
+}
+
 int watches_new(struct node *n, size_t bytes_max, struct watches **out)
 {
     struct watches *ws = kv_mem_zalloc(sizeof *ws);
@@ -56,8 +64,9 @@ void watches_free(struct watches *ws)
         return;
     }
     while (ws->table.cells != NULL && (w = idmap_next(&ws->table, &cursor)) != NULL) {
-        kv_mem_free(w);
+        watch_free(ws, w);
     }
+    watch_marks_close(ws);
     watch_index_close(&ws->index);
     idmap_close(&ws->polls);
     idmap_close(&ws->asks);
@@ -128,9 +137,7 @@ void watch_remove(struct watches *ws, struct watch *w)
     struct rpc_error error;
 
     if (w->relay != NULL) {
-        w->end_code = w->end_code != 0 ? w->end_code : KV_ENOLEADER;
-        watch_relay_why(w, ws->node, &error);
-        req = watch_relay_free(ws, w);
+        req = watch_relay_free(ws, w, &error);
     }
     watch_move(ws, w, WATCH_IDLE);
     if (w->parts_count > 0) {
@@ -152,7 +159,7 @@ void watch_remove(struct watches *ws, struct watch *w)
     ws->prev_count -= w->wants_prev;
     ws->stats.open--;
     ws->stats.bytes -= w->bytes;
-    kv_mem_free(w);
+    watch_free(ws, w);
     if (req != NULL) {
         reply_error(req, error.code, "%s", error.text);
     }
@@ -242,7 +249,7 @@ uint64_t watch_floor(struct node *n, group_id group, bool wants_prev)
 struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
 {
     if (w->relay != NULL) {
-        return watch_relay_state(w).pos;
+        return watch_relay_pos(ws, w);
     }
     for (uint32_t i = 0; i < w->parts_count; i++) {
         const struct watch_part *part = &w->parts[i];
@@ -253,15 +260,17 @@ struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
                                            w->parts_count, ws->token));
 }
 
-bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_pos,
-                           bool *out_is_behind)
+bool watches_conn_state(struct node *n, uint64_t conn, struct watch_state *out)
 {
     const struct watch *w = idmap_find(&n->watches->by_conn, conn);
 
     if (w != NULL) {
-        *out_pos = watch_token(n->watches, w);
-        *out_is_behind = w->list != WATCH_IDLE ||
-                         (w->relay != NULL && watch_relay_state(w).is_behind);
+        *out = (struct watch_state){
+            .pos = watch_token(n->watches, w),
+            .mark_pos = watch_mark_goal(w),
+            .is_behind = w->list != WATCH_IDLE || watch_mark_is_pending(w) ||
+                         (w->relay != NULL && watch_relay_is_behind(w)),
+        };
     }
     return w != NULL;
 }
@@ -269,7 +278,7 @@ bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_p
 void watch_told(struct watches *ws, struct watch *w)
 {
     if (w->relay != NULL) {
-        watch_relay_told(w);
+        watch_relay_told(ws, w);
     }
     for (uint32_t i = 0; i < w->parts_count; i++) {
         w->parts[i].told = watch_position(ws->node, &w->parts[i]);
@@ -287,23 +296,8 @@ struct watched {
     enum watch_scope scope;
     uint32_t group;                  /* 0: of all groups; else what this one owns. */
     uint8_t bound[KV_KEY_BYTES_MAX]; /* Of a prefix: its end. */
+    struct kv_bytes target; /* The mark that an earlier poll has not reached. */
 };
-
-/* Where the keys with this prefix end: empty, when they go up to the last. */
-static struct kv_bytes prefix_end(struct kv_bytes prefix, uint8_t *out)
-{
-    size_t len = prefix.len;
-
-    while (len > 0 && prefix.data[len - 1] == 0xff) {
-        len--;
-    }
-    if (len == 0) {
-        return kv_bytes(NULL, 0);
-    }
-    memcpy(out, prefix.data, len);
-    out[len - 1]++;
-    return kv_bytes(out, len);
-}
 
 static void watched_of(const struct rpc_request *q, struct watched *out)
 {
@@ -313,7 +307,7 @@ static void watched_of(const struct rpc_request *q, struct watched *out)
         out->begin = q->begin;
         out->end = q->end;
     } else if (q->options.prefix) {
-        out->end = prefix_end(q->key, out->bound);
+        out->end = watch_prefix_end(q->key, out->bound);
     }
     out->has_slot = out->is_key || slot_holds_range(out->begin, out->end);
     out->slot = out->has_slot ? slot_of(out->begin) : 0;
@@ -322,6 +316,17 @@ static void watched_of(const struct rpc_request *q, struct watched *out)
         out->scope = watch_has_layout(q) ? WATCH_PART : WATCH_GROUP;
     } else {
         out->scope = out->has_slot ? WATCH_SLOT : WATCH_ALL;
+    }
+}
+
+/* Replaces the position of a consistent poll that has not reached its mark. */
+static void pos_resolve(struct rpc_options *o, struct watched *io)
+{
+    struct kv_bytes target;
+
+    if (token_unmarked_split(&o->pos, &target) && !o->mark_now) {
+        o->mark_now = true;
+        io->target = target;
     }
 }
 
@@ -334,12 +339,16 @@ static bool is_of(const struct node *n, const struct watched *what, group_id id)
 }
 
 /* A client that subscribes to the leaders, like libkv, or that forbids forwarding
- * chooses its nodes itself, which is cheaper than a relay. */
+ * chooses its nodes itself, which is cheaper than a relay. Only a relay can limit its
+ * events to a snapshot of several groups. */
 static bool needs_relay(const struct node *n, const struct request *req,
                         const struct watched *what)
 {
     bool lacks_group = false;
 
+    if (req->rpc.options.consistent && what->scope == WATCH_ALL) {
+        return req->origin == REQ_FROM_CONN;
+    }
     if (n->map.level < LEVEL_ATTEMPTS || req->origin != REQ_FROM_CONN ||
         what->group != 0 || !req->rpc.options.forward) {
         return false;
@@ -413,12 +422,12 @@ static bool part_begin(struct node *n, struct request *req, struct watch_part *p
     return false;
 }
 
-/* Takes the memory of a watch. NULL: there is too much, and it was answered. */
-static struct watch *watch_new(struct watches *ws, struct request *req,
-                               const struct watched *what, uint32_t parts)
+/* Allocates a watch with a copy of `keys`. Returns NULL if there is no capacity. */
+static struct watch *watch_alloc(const struct watches *ws,
+                                 const struct watch_node *keys, uint32_t parts)
 {
     size_t at = sizeof(struct watch) + parts * sizeof(struct watch_part);
-    size_t bytes = at + what->begin.len + what->end.len;
+    size_t bytes = at + keys->begin.len + keys->end.len;
     struct watch *w = NULL;
     uint8_t *p;
 
@@ -426,21 +435,37 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
         w = kv_mem_zalloc(bytes);
     }
     if (w == NULL) {
+        return NULL;
+    }
+    p = (uint8_t *)w + at;
+    if (keys->begin.len > 0) {
+        memcpy(p, keys->begin.data, keys->begin.len);
+    }
+    w->node.begin = kv_bytes(p, keys->begin.len);
+    if (keys->end.len > 0) {
+        memcpy(p + keys->begin.len, keys->end.data, keys->end.len);
+    }
+    w->node.end = kv_bytes(p + keys->begin.len, keys->end.len);
+    w->node.is_key = keys->is_key;
+    w->bytes = bytes;
+    w->parts_count = parts;
+    return w;
+}
+
+/* Takes the memory of a watch. NULL: there is too much, and it was answered. */
+static struct watch *watch_new(struct watches *ws, struct request *req,
+                               const struct watched *what, uint32_t parts)
+{
+    const struct watch_node keys = {
+        .begin = what->begin, .end = what->end, .is_key = what->is_key};
+    struct watch *w = watch_alloc(ws, &keys, parts);
+
+    if (w == NULL) {
         reply_error(req, KV_EBUSY,
                     "node %u has no capacity for more watches (%u are open)",
                     ws->node->config.id, ws->stats.open);
         return NULL;
     }
-    p = (uint8_t *)w + at;
-    memcpy(p, what->begin.data, what->begin.len);
-    w->node.begin = kv_bytes(p, what->begin.len);
-    if (what->end.len > 0) {
-        memcpy(p + what->begin.len, what->end.data, what->end.len);
-    }
-    w->node.end = kv_bytes(p + what->begin.len, what->end.len);
-    w->node.is_key = what->is_key;
-    w->bytes = bytes;
-    w->parts_count = parts;
     w->conn = req->origin == REQ_FROM_CONN ? req->conn : 0;
     w->wants_prev = req->rpc.options.prev;
     w->wants_leased = req->rpc.options.leased;
@@ -563,18 +588,45 @@ static int watch_add(struct watches *ws, struct watch *w)
     return 0;
 }
 
-struct watch *watch_add_bare(struct watches *ws)
+struct watch *watch_add_bare(struct watches *ws, const struct watch *like,
+                             const struct watch_node *keys)
 {
-    struct watch *w = kv_mem_zalloc(sizeof *w);
+    struct watch *w = watch_alloc(ws, keys, 0);
 
-    if (w != NULL) {
-        w->bytes = sizeof *w;
+    if (w == NULL) {
+        return NULL;
     }
-    if (w != NULL && watch_add(ws, w) != 0) {
+    w->scope = like->scope;
+    w->slot = like->slot;
+    w->wants_prev = like->wants_prev;
+    w->wants_ttl = w->wants_long_ttl = w->wants_leased = like->wants_ttl;
+    if (watch_add(ws, w) != 0) {
         kv_mem_free(w);
-        w = NULL;
+        return NULL;
     }
     return w;
+}
+
+/* Adds the watch of a request. Returns false after freeing it and completing `req`. */
+static bool watch_open(struct watches *ws, struct request *req,
+                       const struct watched *what, struct watch *w)
+{
+    const struct rpc_options *o = &req->rpc.options;
+
+    if (watch_add(ws, w) != 0) {
+        kv_mem_free(w);
+    } else if ((o->consistent && w->conn != 0 &&
+                watch_mark_new(ws, w, o, what->target) != 0) ||
+               (w->parts_count == 0 && watch_relay_new(ws, w, req) != 0)) {
+        watch_remove(ws, w);
+    } else {
+        if (watch_mark_is_pending(w)) {
+            watch_move(ws, w, WATCH_READY);
+        }
+        return true;
+    }
+    reply_error(req, KV_EBUSY, "too many watches");
+    return false;
 }
 
 void watch_reply(struct watches *ws, struct request *req, struct watch *w)
@@ -602,24 +654,6 @@ void watch_reply(struct watches *ws, struct request *req, struct watch *w)
     buf_close(&b);
 }
 
-static void relay_submit(struct watches *ws, struct request *req,
-                         const struct watched *what)
-{
-    struct watch *w = watch_new(ws, req, what, 0);
-
-    if (w == NULL) {
-        return;
-    }
-    if (watch_add(ws, w) != 0) {
-        kv_mem_free(w);
-    } else if (watch_relay_new(ws, w, req) != 0) {
-        watch_remove(ws, w);
-    } else {
-        return;
-    }
-    reply_error(req, KV_EBUSY, "too many watches");
-}
-
 void watch_submit(struct node *n, struct request *req)
 {
     struct watches *ws = n->watches;
@@ -632,11 +666,13 @@ void watch_submit(struct node *n, struct request *req)
         return;
     }
     watched_of(&req->rpc, &what);
+    pos_resolve(&req->rpc.options, &what);
     if (!watch_handoff_admit(n, req, what.scope)) {
         return;
     }
     if (needs_relay(n, req, &what)) {
-        relay_submit(ws, req, &what);
+        w = watch_new(ws, req, &what, 0);
+        (void)(w != NULL && watch_open(ws, req, &what, w));
         return;
     }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
@@ -670,10 +706,10 @@ void watch_submit(struct node *n, struct request *req)
         kv_mem_free(w);
         return;
     }
-    if (watch_add(ws, w) != 0) {
-        kv_mem_free(w);
-        reply_error(req, KV_EBUSY, "too many watches");
-    } else if (w->conn == 0) {
+    if (!watch_open(ws, req, &what, w)) {
+        return;
+    }
+    if (w->conn == 0) {
         watch_poll_begin(ws, req, w);
     } else {
         watch_reply(ws, req, w);
@@ -704,6 +740,7 @@ void watch_end_submit(struct node *n, struct request *req)
 void watches_stats_get(const struct watches *ws, struct watches_stats *out)
 {
     *out = ws->stats;
+    out->bytes += ws->feeds_bytes;
     out->history_bytes = history_disk_stats(ws->node->history_disk).bytes;
 }
 

@@ -29,7 +29,8 @@ struct watches;
 enum {
     WATCHES_MAX = 65536,           /* Of a node; more get BUSY. */
     WATCH_NOTE_BYTES = 256 * 1024, /* A notification ends with the batch behind it. */
-    WATCH_PROGRESS_MS = 5000,      /* A position that moved is told so often. */
+    WATCH_FEED_LINGER_MS = 10 * 1000, /* A feed outlives its last watch by this. */
+    WATCH_PROGRESS_MS = 5000,         /* A position that moved is told so often. */
 };
 
 /* ---- life ---- */
@@ -93,11 +94,15 @@ void watch_mirror_close(struct node *n);
 /* Watches that cover the group. */
 uint32_t watches_of_group(const struct node *n, group_id group);
 
-/* Gets the current position of a connection's only watch, which is valid until the next
- * call into this module. *out_is_behind: the watch has more to send. Returns false if
- * the connection has no watch. */
-bool watches_conn_position(struct node *n, uint64_t conn, struct kv_bytes *out_pos,
-                           bool *out_is_behind);
+struct watch_state {
+    struct kv_bytes pos;
+    struct kv_bytes
+        mark_pos;   /* Where its next mark will be; empty if that is unknown. */
+    bool is_behind; /* It has more to send. */
+};
+/* Gets the state of a connection's only watch, which is valid until the next call into
+ * this module. Returns false if the connection has no watch. */
+bool watches_conn_state(struct node *n, uint64_t conn, struct watch_state *out);
 
 struct watches_stats {
     uint32_t open;
@@ -105,6 +110,8 @@ struct watches_stats {
     uint64_t events;    /* Sent, without progress. */
     uint64_t overflows; /* Ended because they were too slow. */
     uint64_t matches;   /* Pairs of a change and a watch that the index has found. */
+    uint64_t marks;     /* Sent by consistent watches, */
+    uint64_t snapshots; /* and the snapshots that the node has run for them. */
     size_t bytes;       /* That the watches take. */
     uint64_t history_bytes; /* On disk. */
 };

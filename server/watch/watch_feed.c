@@ -16,12 +16,9 @@ enum {
     WATCH_LOOK_MS = 20,                      /* Until a blocked one is tried again. */
     WATCH_FLUSH_BYTES = 8 * 1024 * 1024,     /* Of changes that a turn looks at. */
     WATCH_BATCH_BYTES_MAX = 3 * 1024 * 1024, /* More: without the values before. */
-    WATCH_EVENT_BYTES = 48,       /* Of one event, beside key and values, at most. */
-    WATCH_NOTE_EVENTS = 4096,     /* In a notification, but for a larger batch alone. */
-    WATCH_CUT_OFF_MS = 10 * 1000, /* Without a leader: others know more. */
-    WATCH_WRITE_COST = 1024,      /* Serving a watch costs as much as so many bytes. */
-    WATCH_MATCHES_MAX = 256 * 1024, /* Of changes and watches, in a turn. */
-    WATCH_SWEEP_COUNT = 512,        /* Positions told in a turn. */
+    WATCH_EVENT_BYTES = 48,  /* Of one event, beside key and values, at most. */
+    WATCH_WRITE_COST = 1024, /* Serving a watch costs as much as so many bytes. */
+    WATCH_SWEEP_COUNT = 512, /* Positions told in a turn. */
 };
 
 _Static_assert((int)KV_REQUEST_BYTES_MAX < (int)WATCH_BATCH_BYTES_MAX,
@@ -72,11 +69,6 @@ static void on_found(struct watch_node *node, void *ctx)
     if (is_wanted(w, f->cause)) {
         part_mark(f, w, watch_part_of(w, f->group));
     }
-}
-
-static bool has_matched_enough(const struct watches *ws)
-{
-    return ws->stats.matches - ws->matches_before > WATCH_MATCHES_MAX;
 }
 
 /* Replaces the index when too many changes match too many watches: every watch of the
@@ -132,7 +124,7 @@ void watches_on_batch(struct node *n, struct group *g)
     }
     f.rev = batch.rev;
     while (!wg->is_all_pending && history_take(&batch.changes, &change)) {
-        if (has_matched_enough(ws)) {
+        if (watches_have_matched_enough(ws)) {
             parts_mark_all(&f);
             break;
         }
@@ -231,15 +223,6 @@ struct buf *watch_out(struct watches *ws, struct watch *w)
     return w->sink->notes.len < step_size(WATCH_NOTE_BYTES) ? &w->sink->notes : NULL;
 }
 
-static bool holds(const struct watch_node *node, struct kv_bytes key)
-{
-    if (node->is_key) {
-        return kv_bytes_equal(node->begin, key);
-    }
-    return kv_bytes_compare(node->begin, key) <= 0 &&
-           (node->end.len == 0 || kv_bytes_compare(key, node->end) < 0);
-}
-
 /* Would what the batch has for this watch fit with the values before? */
 static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
 {
@@ -251,7 +234,7 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
         return true;
     }
     while (history_take(&rest, &c)) {
-        if (is_wanted(w, c.cause) && holds(&w->node, c.key)) {
+        if (is_wanted(w, c.cause) && watch_node_holds(&w->node, c.key)) {
             bytes += WATCH_EVENT_BYTES + c.key.len + c.value.len + c.prev.len;
         }
     }
@@ -282,7 +265,7 @@ static void add_batch(struct watches *ws, struct rpc_event_writer *out,
                                   .has_prev = prev && c.has_prev,
                                   .prev = c.prev};
 
-        if (is_wanted(w, c.cause) && holds(&w->node, c.key)) {
+        if (is_wanted(w, c.cause) && watch_node_holds(&w->node, c.key)) {
             if (out->count == EFFECTS_MAX) {
                 rpc_event_end(out, watch_token(ws, w));
                 rpc_event_begin(out, out->b, w->id);
@@ -357,7 +340,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         watch_told(ws, w);
     }
     conn_output_add(ws->node, b->len - mark);
-    ws->stats.events += out.count;
+    watch_count_events(ws, w, out.count);
     return has_room;
 }
 
@@ -461,6 +444,26 @@ static enum watch_list_id parts_write(struct watches *ws, struct watch *w,
     return wait;
 }
 
+/* Sends events from local replicas, and a mark if one is due. The result is that of
+ * parts_write(). */
+static enum watch_list_id local_write(struct watches *ws, struct watch *w,
+                                      struct buf *b)
+{
+    enum watch_list_id wait = WATCH_IDLE;
+    bool may_write = !watch_mark_holds(ws, w);
+
+    while (may_write) {
+        wait = parts_write(ws, w, b);
+        may_write =
+            wait == WATCH_IDLE && w->is_resharding && watch_handoff_advance(ws, w);
+    }
+    if (w->marks != NULL && w->relay == NULL && w->end_code == 0 &&
+        watch_mark_step(ws, w, b) == MARK_STEP_BEHIND && wait == WATCH_IDLE) {
+        return WATCH_BLOCKED;
+    }
+    return wait;
+}
+
 static void watch_progress(struct watches *ws, struct watch *w);
 
 /* Returns false if the relay has ended and its client must still be told. */
@@ -471,7 +474,8 @@ static bool relay_write(struct watches *ws, struct watch *w)
 
     watch_move(ws, w, WATCH_IDLE);
     wait = watch_relay_step(ws, w, &opened);
-    if (w->end_code != 0 && watch_relay_state(w).is_open) {
+    if (w->end_code != 0 && watch_relay_is_open(w) &&
+        (w->conn != 0 || w->sink != NULL)) {
         return false;
     }
     if (w->end_code != 0) {
@@ -491,6 +495,7 @@ static bool relay_write(struct watches *ws, struct watch *w)
 static void watch_write(struct watches *ws, struct watch *w)
 {
     struct node *n = ws->node;
+    enum watch_list_id wait;
     struct buf *b;
 
     if (w->relay != NULL && relay_write(ws, w)) {
@@ -502,14 +507,11 @@ static void watch_write(struct watches *ws, struct watch *w)
         watch_move(ws, w, WATCH_BLOCKED);
         return;
     }
-    do {
-        enum watch_list_id wait = parts_write(ws, w, b);
-
-        if (wait != WATCH_IDLE) {
-            watch_move(ws, w, wait);
-            return;
-        }
-    } while (w->is_resharding && watch_handoff_advance(ws, w));
+    wait = local_write(ws, w, b);
+    if (wait != WATCH_IDLE) {
+        watch_move(ws, w, wait);
+        return;
+    }
     if (w->end_code != 0) {
         if (!write_end(ws, w, b)) {
             watch_move(ws, w, WATCH_BLOCKED);
@@ -530,8 +532,7 @@ static void watch_progress(struct watches *ws, struct watch *w)
 {
     struct rpc_event event = {.type = RPC_EVENT_PROGRESS};
     struct rpc_event_writer out;
-    bool has_moved = w->relay != NULL && watch_relay_state(w).is_open &&
-                     watch_relay_state(w).has_moved;
+    bool has_moved = w->relay != NULL && watch_relay_has_moved(w);
     struct buf *b;
 
     for (uint32_t i = 0; i < w->parts_count; i++) {
@@ -589,7 +590,7 @@ static void sweep(struct watches *ws)
         if (w->end_code == 0 && watch_is_cut_off(ws->node, w, &rev)) {
             watch_over(ws, w, KV_ENOLEADER, rev);
         }
-        if (w->sink == NULL) {
+        if (w->conn != 0) {
             watch_progress(ws, w);
         }
         count++;
@@ -624,6 +625,7 @@ void watches_tick(struct node *n)
     if (n->now_ms >= ws->relays_ms) {
         watch_relays_tick(ws);
     }
+    watch_marks_tick(ws);
     if (n->now_ms >= ws->progress_ms) {
         ws->progress_ms = n->now_ms + WATCH_PROGRESS_MS;
         /* A round under way goes on to its end, or the last watches starve. */
@@ -640,17 +642,10 @@ void watches_tick(struct node *n)
     }
 }
 
-bool watches_flush(struct node *n)
+static void ready_write(struct watches *ws)
 {
-    struct watches *ws = n->watches;
-    bool has_peers = ws->relays != NULL || ws->polls_head != NULL;
     struct watch *w;
 
-    for (group_id id = 0; has_matched_enough(ws) && id < n->groups_end; id++) {
-        ws->groups[id].is_all_pending = false;
-    }
-    ws->matches_before = ws->stats.matches;
-    ws->looked_bytes = 0;
     while ((w = ws->lists[WATCH_READY].head) != NULL &&
            ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
         struct watch_sink *poll = w->relay == NULL ? w->sink : NULL;
@@ -660,6 +655,26 @@ bool watches_flush(struct node *n)
         if (poll != NULL) {
             watch_poll_written(ws, poll);
         }
+    }
+}
+
+bool watches_flush(struct node *n)
+{
+    struct watches *ws = n->watches;
+    bool has_peers = ws->relays != NULL || ws->polls_head != NULL;
+    struct watch *w;
+
+    for (group_id id = 0; watches_have_matched_enough(ws) && id < n->groups_end; id++) {
+        ws->groups[id].is_all_pending = false;
+    }
+    ws->matches_before = ws->stats.matches;
+    ws->looked_bytes = 0;
+    if (ws->snapshots.phase == SNAPSHOT_REACHING) {
+        relay_feeds_hurry(ws); /* A local replica may have caught up. */
+    }
+    ready_write(ws);
+    if (watch_marks_flush(ws)) {
+        ready_write(ws);
     }
     while ((w = ws->lists[WATCH_NEXT_TURN].head) != NULL) {
         watch_move(ws, w, WATCH_READY);
@@ -673,7 +688,7 @@ bool watches_flush(struct node *n)
 uint64_t watches_deadline_ms(const struct node *n)
 {
     const struct watches *ws = n->watches;
-    uint64_t first = watch_polls_deadline_ms(ws);
+    uint64_t first = watch_polls_deadline_ms(ws), marks_ms;
 
     if (ws->lists[WATCH_READY].head != NULL || ws->is_sweeping) {
         return n->now_ms;
@@ -684,5 +699,7 @@ uint64_t watches_deadline_ms(const struct node *n)
     if (ws->relays != NULL) {
         first = KV_MIN(first, ws->relays_ms);
     }
+    marks_ms = ws->stats.open > 0 ? watch_marks_deadline_ms(ws) : UINT64_MAX;
+    first = KV_MIN(first, marks_ms);
     return ws->stats.open > 0 ? KV_MIN(first, ws->progress_ms) : UINT64_MAX;
 }

@@ -409,6 +409,7 @@ void watches_on_layout(struct node *n)
     if (m->last_group == 0) {
         return;
     }
+    ws->relays_ms = n->now_ms;
     watches_prev_look(ws);
     while ((w = idmap_next(&ws->table, &cursor)) != NULL) {
         if (w->relay != NULL) {

@@ -22,6 +22,73 @@ void watch_index_close(struct watch_index *x)
     *x = (struct watch_index){0};
 }
 
+/* ---- bounds ---- */
+
+bool watch_node_holds(const struct watch_node *node, struct kv_bytes key)
+{
+    if (node->is_key) {
+        return kv_bytes_equal(node->begin, key);
+    }
+    return kv_bytes_compare(node->begin, key) <= 0 &&
+           (node->end.len == 0 || kv_bytes_compare(key, node->end) < 0);
+}
+
+/* True if the end `a` is at or after the end `b`. */
+static bool end_covers(struct kv_bytes a, struct kv_bytes b)
+{
+    return a.len == 0 || (b.len > 0 && kv_bytes_compare(a, b) >= 0);
+}
+
+bool watch_node_covers(const struct watch_node *outer, const struct watch_node *inner)
+{
+    return watch_node_holds(outer, inner->begin) &&
+           (inner->is_key || (!outer->is_key && end_covers(outer->end, inner->end)));
+}
+
+struct kv_bytes watch_prefix_end(struct kv_bytes prefix, uint8_t *room)
+{
+    size_t len = prefix.len;
+
+    while (len > 0 && prefix.data[len - 1] == 0xff) {
+        len--;
+    }
+    if (len == 0) {
+        return kv_bytes(NULL, 0);
+    }
+    memcpy(room, prefix.data, len);
+    room[len - 1]++;
+    return kv_bytes(room, len);
+}
+
+void watch_nodes_merge_closest(const struct watch_node *const *nodes, uint32_t count,
+                               uint8_t *room, struct watch_node *out)
+{
+    size_t best = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = 0; k < i; k++) {
+            const struct watch_node *a = nodes[i], *b = nodes[k];
+            struct kv_bytes begin =
+                kv_bytes_compare(a->begin, b->begin) < 0 ? a->begin : b->begin;
+            struct kv_bytes end = end_covers(a->end, b->end) ? a->end : b->end;
+            size_t len = 0;
+
+            while (len < KV_MIN(begin.len, end.len) &&
+                   begin.data[len] == end.data[len]) {
+                len++;
+            }
+            if (i == 1 || len > best) {
+                best = len;
+                *out = (struct watch_node){.begin = begin, .end = end};
+            }
+        }
+    }
+    if (best > 0) { /* Further ranges are likely to have the same prefix. */
+        out->begin.len = best;
+        out->end = watch_prefix_end(out->begin, room);
+    }
+}
+
 /* ---- keys ---- */
 
 static uint64_t hash_of(struct kv_bytes key)

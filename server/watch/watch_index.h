@@ -38,6 +38,18 @@ struct watch_index {
     uint32_t keys_count;
 };
 
+bool watch_node_holds(const struct watch_node *node, struct kv_bytes key);
+/* True if `outer` holds every key of `inner`. */
+bool watch_node_covers(const struct watch_node *outer, const struct watch_node *inner);
+/* Returns the end of the keys with this prefix in `room`, which takes prefix.len bytes.
+ * It is empty if they go up to the last key. */
+struct kv_bytes watch_prefix_end(struct kv_bytes prefix, uint8_t *room);
+/* Finds the two of `count` >= 2 ranges with the longest common prefix, and sets the
+ * bounds of *out to cover both. They point into those ranges and into `room`, which
+ * takes KV_BOUND_BYTES_MAX bytes. */
+void watch_nodes_merge_closest(const struct watch_node *const *nodes, uint32_t count,
+                               uint8_t *room, struct watch_node *out);
+
 /* 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_index_init(struct watch_index *x);
 void watch_index_close(struct watch_index *x);

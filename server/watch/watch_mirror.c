@@ -31,7 +31,8 @@ int watch_mirror_open(struct node *n)
         return 0;
     }
     if (!ws->has_mirror) {
-        struct watch *w = watch_add_bare(ws);
+        const struct watch all = {.scope = WATCH_ALL};
+        struct watch *w = watch_add_bare(ws, &all, &all.node);
 
         ws->has_mirror = true;
         ws->mirror.watch = w;
@@ -46,7 +47,7 @@ int watch_mirror_open(struct node *n)
         watch_mirror_close(n);
         return KV_ENOLEADER;
     }
-    ws->was_mirror_open = watch_relay_state(ws->mirror.watch).is_open;
+    ws->was_mirror_open = watch_relay_is_open(ws->mirror.watch);
     return ws->was_mirror_open ? 0 : KV_EAGAIN;
 }
 
@@ -61,7 +62,7 @@ bool watch_mirror_has_news(const struct node *n)
 
     return ws->has_mirror &&
            (ws->mirror.watch == NULL || ws->mirror.notes.len > 0 ||
-            (!ws->was_mirror_open && watch_relay_state(ws->mirror.watch).is_open));
+            (!ws->was_mirror_open && watch_relay_is_open(ws->mirror.watch)));
 }
 
 void watch_mirror_close(struct node *n)

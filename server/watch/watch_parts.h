@@ -1,9 +1,10 @@
 /* server/watch/watch_parts.h - what the files of the watches share. Private to them.
  *
  *   watch.c          life, requests, lists
- *   watch_feed.c     events and marks of progress into clients' buffers
+ *   watch_feed.c     events and progress into clients' buffers
  *   watch_handoff.c  moves of slots between groups
- *   watch_relay.c    watches that poll the replicas on other nodes
+ *   watch_relay*.c   watches that poll replicas, alone or through a shared feed
+ *   watch_mark.c     the marks of consistent watches
  *   watch_poll.c     the replicas' side of those polls
  *   watch_mirror.c   the relay for Redis keyspace notifications
  *
@@ -24,6 +25,9 @@ enum {
     WATCH_KEEP_MS = 10 * 60 * 1000, /* What watches need, behind the last one. */
     WATCH_START_MS = 10 * 1000,     /* After a start watches come back, and others tell
                                      * of theirs. */
+    WATCH_NOTE_EVENTS = 4096,     /* In a notification, but for a larger batch alone. */
+    WATCH_CUT_OFF_MS = 10 * 1000, /* Without a leader: others know more. */
+    WATCH_MATCHES_MAX = 256 * 1024, /* Of changes and watches, in a turn. */
     POLL_WAIT_MS = 4000,
 };
 
@@ -68,8 +72,9 @@ struct watch_sink {
 struct watch {
     struct watch_node node; /* First member; its bytes lie behind the parts. */
     uint64_t id;
-    uint64_t conn;           /* 0 for a poll and for the mirror, */
-    struct watch_sink *sink; /* which have this instead. */
+    uint64_t conn;             /* 0 for a poll, the mirror and the source of a feed. */
+    struct watch_sink *sink;   /* Of a poll and of the mirror. */
+    struct watch_marks *marks; /* NULL unless it is consistent. */
     struct watch_relay
         *relay; /* Not NULL: it has no `parts`, and is not in the index. */
     struct watch *prev_of_conn, *next_of_conn;
@@ -102,6 +107,35 @@ struct watch_group {
     uint64_t marked_bytes; /* Of its history, when positions were told last. */
 };
 
+enum mark_list_id {
+    MARK_UNLISTED,
+    MARK_LATER,   /* Its next mark is not due yet. */
+    MARK_TO_READ, /* It has one slot, and needs a linearizable read. */
+    MARK_WAITING, /* For the next snapshot. */
+    MARK_RUNNING, /* For the current snapshot. */
+    MARK_LISTS_COUNT,
+};
+
+enum snapshot_phase {
+    SNAPSHOT_IDLE,
+    SNAPSHOT_RUNNING,
+    SNAPSHOT_REACHING,
+};
+
+/* The node's snapshots for marks (watch_mark.c). */
+struct watch_snapshots {
+    enum snapshot_phase phase;
+    bool is_failing; /* The last one has failed. */
+    struct watch_cut *running, *latest;
+    uint64_t begun_count;
+    uint64_t begun_ms, ended_ms;
+    uint32_t took_ms;  /* Of the last one that succeeded. */
+    uint64_t later_ms; /* When MARK_LATER is checked next. */
+    struct mark_list {
+        struct watch_marks *head, *tail;
+    } lists[MARK_LISTS_COUNT];
+};
+
 struct watches {
     struct node *node;
     struct idmap table;   /* By id. */
@@ -126,7 +160,12 @@ struct watches {
     struct watch_poll *polls_head, *polls_tail;
     struct idmap asks; /* The polls of this node's relays; made for the first. */
     struct watch *relays;
-    uint64_t relays_ms; /* When they are checked next. */
+    uint64_t relays_ms;      /* When they are checked next. */
+    uint32_t catch_up_count; /* Parts of the clients' relays over all groups. */
+    struct relay_feed *feeds;
+    size_t feeds_bytes;      /* Of their notifications. */
+    uint64_t feeds_retry_ms; /* No feed starts earlier. */
+    struct watch_snapshots snapshots;
     struct watch_sink mirror;
     bool has_mirror, was_mirror_open;
     uint64_t complete_epoch; /* Of the latest map for which no mirror was needed. */
@@ -134,7 +173,14 @@ struct watches {
     struct watch_group groups[KV_GROUPS_MAX];
     struct token_at ats[KV_GROUPS_MAX];
     uint8_t token[KV_TOKEN_BYTES_MAX];
+    /* Two positions by group id. They are all 0 between uses. */
+    uint64_t revs[KV_GROUPS_MAX], cut_revs[KV_GROUPS_MAX];
 };
+
+static inline bool watches_have_matched_enough(const struct watches *ws)
+{
+    return ws->stats.matches - ws->matches_before > WATCH_MATCHES_MAX;
+}
 
 static inline bool watch_part_is_at_limit(const struct watch_part *part)
 {
@@ -150,9 +196,10 @@ static inline bool watch_has_layout(const struct rpc_request *q)
 
 /* Moves a watch to a list. */
 void watch_move(struct watches *ws, struct watch *w, enum watch_list_id list);
-/* Adds a watch of all keys without parts or a connection. Returns NULL without
- * memory. */
-struct watch *watch_add_bare(struct watches *ws);
+/* Adds a watch without parts or a connection, which copies `keys` and reports at least
+ * what `like` reports of them. Returns NULL without memory. */
+struct watch *watch_add_bare(struct watches *ws, const struct watch *like,
+                             const struct watch_node *keys);
 /* Takes it out of everything. */
 void watch_remove(struct watches *ws, struct watch *w);
 /* Its place in a group; NULL: it does not cover it. */
@@ -204,12 +251,13 @@ void watch_handoff_on_reset(struct watches *ws, struct watch *w,
 
 /* ---- watch_relay.c ---- */
 
-/* Makes `w`, which has no parts, a relay. It takes `req`, which is NULL for the mirror.
- * Returns 0 or KV_ENOMEM. */
+/* Makes `w`, which has no parts, a relay. It takes `req`, which is NULL without a
+ * client. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_relay_new(struct watches *ws, struct watch *w,
                                   struct request *req);
-/* Returns the request of a relay that has not opened, or NULL. */
-struct request *watch_relay_free(struct watches *ws, struct watch *w);
+/* Returns NULL, or the request of a relay that has not opened and the error for it. */
+struct request *watch_relay_free(struct watches *ws, struct watch *w,
+                                 struct rpc_error *out_error);
 /* Continues a relay, and returns the list in which it must wait. If it has just opened,
  * the caller completes *out_opened. It may have ended: see end_code. */
 enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
@@ -220,16 +268,56 @@ void watch_relay_why(const struct watch *w, const struct node *n,
 /* Wakes the relays whose map has changed or whose replica does not respond. */
 void watch_relays_tick(struct watches *ws);
 
-struct watch_relay_state {
-    struct kv_bytes pos;
-    bool is_open, is_behind;
-    bool has_moved; /* Since watch_relay_told() or the last event. */
+bool watch_relay_is_open(const struct watch *w);
+/* True if a replica or the feed may have changes that the client lacks. */
+bool watch_relay_is_behind(const struct watch *w);
+/* True if the position has moved since watch_relay_told() or the last event. */
+bool watch_relay_has_moved(const struct watch *w);
+/* The result may be in ws->token. */
+struct kv_bytes watch_relay_pos(struct watches *ws, const struct watch *w);
+void watch_relay_told(struct watches *ws, struct watch *w);
+
+/* ---- watch_relay_feed.c ---- */
+
+/* Wakes the feeds that must reach a position for a mark. */
+void relay_feeds_hurry(struct watches *ws);
+
+/* ---- watch_mark.c ---- */
+
+enum watch_mark_step {
+    MARK_STEP_DONE,   /* The watch is woken when there is more to do. */
+    MARK_STEP_AGAIN,  /* It may deliver other events now. */
+    MARK_STEP_BEHIND, /* It has not reached its goal, or has no memory for the mark. */
 };
-struct watch_relay_state watch_relay_state(const struct watch *w);
-void watch_relay_told(struct watch *w);
+
+/* Makes a watch consistent. `target` is empty, or the goal of an earlier poll. Returns 0
+ * or KV_ENOMEM. */
+KV_MUST_CHECK int watch_mark_new(struct watches *ws, struct watch *w,
+                                 const struct rpc_options *o, struct kv_bytes target);
+void watch_mark_free(struct watches *ws, struct watch *w);
+/* Call after a consistent watch has delivered what it may to `b`. Appends the mark if it
+ * is due, also to a full buffer, or arranges for it. */
+enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
+                                     struct buf *b);
+/* True if the watch must deliver no event, because its next mark needs a snapshot. */
+bool watch_mark_holds(const struct watches *ws, const struct watch *w);
+/* True if the client is to get a mark without any further change. */
+bool watch_mark_is_pending(const struct watch *w);
+/* Returns the position that the watch must reach for it; empty if that is unknown. */
+struct kv_bytes watch_mark_goal(const struct watch *w);
+/* Counts the changes that any watch has delivered. */
+void watch_count_events(struct watches *ws, struct watch *w, uint32_t count);
+void watch_marks_tick(struct watches *ws);
+/* Wakes the watches whose snapshot is ready. Returns true if there was one. */
+bool watch_marks_flush(struct watches *ws);
+uint64_t watch_marks_deadline_ms(const struct watches *ws);
+/* Call after the node's requests have completed. */
+void watch_marks_close(struct watches *ws);
 
 /* ---- watch_poll.c ---- */
 
+/* Returns how many polls the node serves at once. */
+uint32_t watch_polls_max(const struct node *n);
 /* Takes a node's request and the watch that it has opened. */
 void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w);
 /* Answers the poll if its watch has sent something, or has caught up and need not

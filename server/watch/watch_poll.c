@@ -64,17 +64,21 @@ static void poll_answer(struct watches *ws, struct watch_poll *p)
     buf_close(&b);
 }
 
+uint32_t watch_polls_max(const struct node *n)
+{
+    return (uint32_t)KV_MIN((size_t)n->config.requests_max,
+                            n->config.memory_bytes_max / 2 / POLL_BYTES) /
+           POLLS_SHARE;
+}
+
 void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
 {
     struct node *n = ws->node;
     uint64_t key = key_of(&req->asker);
-    size_t most = KV_MIN((size_t)n->config.requests_max,
-                         n->config.memory_bytes_max / 2 / POLL_BYTES) /
-                  POLLS_SHARE;
+    uint32_t most = watch_polls_max(n);
     struct watch_poll *p = NULL;
 
-    if (ws->polls.cells != NULL ||
-        (most > 0 && idmap_init(&ws->polls, (uint32_t)most) == 0)) {
+    if (ws->polls.cells != NULL || (most > 0 && idmap_init(&ws->polls, most) == 0)) {
         p = kv_mem_zalloc(sizeof *p);
     }
     if (p == NULL || idmap_find(&ws->polls, key) != NULL ||

@@ -1,6 +1,10 @@
-/* server/watch/watch_relay.c - watches of groups that have no replica here.
+/* server/watch/watch_relay.c - watches that poll the replicas of their groups.
  *
- * A relay has one part per group. Each part polls one of the group's replicas
+ * A watch is a relay if the node lacks one of its groups, or if it needs consistent
+ * positions in several groups. A client's relay usually reads a feed that it shares
+ * with others (watch_relay_feed.c), and polls only to reach that feed.
+ *
+ * A relay that polls has one part per group. Each part polls one of the group's replicas
  * (watch_poll.c), and the relay passes the notifications on with the merged position of
  * all parts. Every poll carries that position and the layout of the map, from which the
  * replica orders the events of a slot that has moved (WATCH_PART in watch_handoff.c).
@@ -14,19 +18,26 @@
  * and with NO_LEADER if a part's polls fail for RELAY_STUCK_MS. A replica that holds
  * its events back for lack of memory has not failed: the part backs off and goes on.
  *
- * kv.watch is answered when every part has had one answer, so that a refused position
- * is an error, and a short poll over HTTP returns the events of all groups. */
+ * A replica does not report that a group has advanced without a change of the watched
+ * keys. A part that must reach a position, for a mark or for a feed, therefore ends its
+ * waiting poll and sends polls that do not wait.
+ *
+ * kv.watch is answered when the relay reads a feed, or when every part has had one
+ * answer. A refused position is thus an error, and a short poll over HTTP returns the
+ * events of all groups. */
 #include <stdio.h>
 
 #include "rpc/event.h"
 #include "rpc/scan.h"
+#include "server/cluster/bootstrap.h"
 #include "server/cluster/leader_cache.h"
+#include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
-#include "server/watch/watch_parts.h"
+#include "server/watch/watch_relay.h"
 
 enum {
     RELAY_ANSWER_MS = 3000, /* For opening, and for a poll beyond its wait. */
@@ -34,6 +45,7 @@ enum {
     RELAY_RETRY_MS = 50, /* After all replicas have failed, or at a handoff. */
     RELAY_BACKOFF_MS_MAX = 400,
     RELAY_CHECK_MS = 100,
+    RELAY_LOCAL_LAG_MS = 50, /* A feed waits this long for its local replica. */
 };
 
 #define RELAY_LOCAL_ASK ((uint64_t)1 << 63) /* In the id of a poll of this node. */
@@ -49,6 +61,11 @@ struct relay_part {
     group_id group;
     enum relay_part_state state;
     bool is_behind;      /* Its replica may have changes that the client lacks. */
+    bool has_caught_up;  /* A replica has had no more changes, in this layout. */
+    bool lacks_goal;     /* It has not reached the position that the relay needs, */
+    bool may_hurry;      /* and its replica may have. */
+    bool is_hurried;     /* Its last poll was not to wait for that reason. */
+    uint32_t failures;   /* Polls in a row. */
     uint32_t replica;    /* Modulo their number: whom it asks. */
     uint32_t compacted;  /* Replicas in a row that lack the position. */
     uint32_t backoff_ms; /* After the last answer; 0 if that brought progress. */
@@ -60,37 +77,15 @@ struct relay_part {
     size_t notes_bytes;
 };
 
-struct watch_relay {
-    struct watch *prev, *next;
-    struct request *req;  /* Of the client, until it is answered. */
-    struct rpc_request q; /* What the parts ask for. */
-    struct buf pos;
-    bool is_open, has_moved;
-    uint64_t open_ms; /* When opening fails. */
-    uint64_t epoch;   /* Of the map from which the parts were made. */
-    struct relay_part *parts;
-    uint32_t parts_count;
-    struct rpc_error error; /* Of the last poll that failed. */
-};
-
 /* ---- parts ---- */
 
-/* Abandons the part's poll or answer. */
-static void part_reset(struct watches *ws, struct relay_part *p)
+/* Makes the replica answer the part's poll now. */
+static void poll_end(struct watches *ws, const struct relay_part *p)
 {
     struct node *n = ws->node;
-    bool was_asked = p->state == RELAY_ASKED;
     struct rpc_request q;
     struct buf b;
 
-    conn_output_hold(n, -(int64_t)p->answer.len);
-    buf_close(&p->answer);
-    p->state = RELAY_IDLE;
-    p->due_ms = 0;
-    if (!was_asked) {
-        return;
-    }
-    (void)idmap_remove(&ws->asks, p->ask);
     if (p->node == n->config.id) {
         watch_poll_cancel(ws, &(struct request_asker){.id = p->ask});
     } else if (n->phase != NODE_HALTED) {
@@ -105,11 +100,59 @@ static void part_reset(struct watches *ws, struct relay_part *p)
     }
 }
 
+/* Abandons the part's poll or answer. */
+static void part_reset(struct watches *ws, struct relay_part *p)
+{
+    bool was_asked = p->state == RELAY_ASKED;
+
+    conn_output_hold(ws->node, -(int64_t)p->answer.len);
+    buf_close(&p->answer);
+    p->state = RELAY_IDLE;
+    p->due_ms = 0;
+    if (was_asked) {
+        (void)idmap_remove(&ws->asks, p->ask);
+        poll_end(ws, p);
+    }
+}
+
 static uint32_t replicas_count(const struct node *n, const struct relay_part *p)
 {
     const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
 
     return mg != NULL && mg->replicas_count > 0 ? mg->replicas_count : 1;
+}
+
+static uint32_t part_node(const struct node *n, const struct relay_part *p)
+{
+    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
+
+    return mg->replicas[p->replica % replicas_count(n, p)].node;
+}
+
+/* Returns false if that node has no replica. */
+static bool part_turn_to(const struct node *n, struct relay_part *p, uint32_t node)
+{
+    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
+
+    for (uint32_t i = 0; i < mg->replicas_count; i++) {
+        if (mg->replicas[i].node == node) {
+            p->replica = i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A local replica answers polls for some time after it has lost its leader, and that
+ * time counts if no other replica helps. */
+static bool part_is_stuck(const struct node *n, const struct relay_part *p)
+{
+    const struct group *g = node_group(n, p->group);
+
+    return n->now_ms >= p->stuck_ms + RELAY_STUCK_MS ||
+           (p->failures >= replicas_count(n, p) && g != NULL &&
+            n->now_ms >= n->start_ms + WATCH_CUT_OFF_MS &&
+            group_age_ms(g) > WATCH_CUT_OFF_MS);
 }
 
 /* Turns to the next replica, or ends the watch if no other can help. */
@@ -123,6 +166,7 @@ static void part_fail(struct watches *ws, struct relay_part *p, int code,
 
     part_reset(ws, p);
     p->compacted = is_compacted ? p->compacted + 1 : 0;
+    p->failures++;
     p->replica++;
     p->due_ms = n->now_ms + (p->replica % count == 0 ? RELAY_RETRY_MS : 0);
     p->stuck_ms = p->stuck_ms != 0 ? p->stuck_ms : n->now_ms;
@@ -133,7 +177,7 @@ static void part_fail(struct watches *ws, struct relay_part *p, int code,
                         (int)text.len, text.len > 0 ? (const char *)text.data : "");
     if (p->compacted >= count || code == KV_EBADREQUEST) {
         watch_over(ws, w, w->relay->error.code, 0);
-    } else if (n->now_ms >= p->stuck_ms + RELAY_STUCK_MS) {
+    } else if (part_is_stuck(n, p)) {
         watch_over(ws, w, KV_ENOLEADER, 0);
     }
 }
@@ -204,20 +248,40 @@ static uint64_t poll_send(struct node *n, uint32_t node, const struct rpc_reques
     return id;
 }
 
+static void poll_make(const struct relay_part *p, struct rpc_request *out)
+{
+    const struct watch *w = p->watch;
+    struct rpc_options *o = &out->options;
+
+    rpc_request_init(out, RPC_KV_WATCH, 0);
+    out->is_range = !w->node.is_key;
+    out->key = out->begin = w->node.begin;
+    out->end = w->node.end;
+    o->prev = w->wants_prev;
+    o->ttl = w->wants_ttl;
+    o->long_ttl = w->wants_long_ttl;
+    o->leased = w->wants_leased;
+    o->only = w->only;
+    o->group = p->group;
+    o->layout = w->layout;
+    o->pos = buf_bytes(&w->relay->pos);
+    o->wait_ms = p->is_behind || p->is_hurried ? 0 : POLL_WAIT_MS;
+    o->deadline_ms = POLL_WAIT_MS + RELAY_ANSWER_MS;
+    o->has = RPC_OPT(prev) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(pos) |
+             RPC_OPT(wait_ms) | RPC_OPT(deadline_ms) |
+             (o->leased ? RPC_OPT(leased) : 0) | (w->only != 0 ? RPC_OPT(only) : 0) |
+             (w->scope == WATCH_SLOT ? 0 : RPC_OPT(group) | RPC_OPT(layout));
+}
+
 static void part_ask(struct watches *ws, struct relay_part *p)
 {
     struct node *n = ws->node;
-    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
-    const struct watch_relay *r = p->watch->relay;
-    struct rpc_request q = r->q;
+    struct rpc_request q;
     struct request *req;
 
-    q.options.group = p->group;
-    q.options.layout = p->watch->layout;
-    q.options.pos = buf_bytes(&r->pos);
-    q.options.wait_ms = p->is_behind ? 0 : POLL_WAIT_MS;
-    q.options.deadline_ms = POLL_WAIT_MS + RELAY_ANSWER_MS;
-    p->node = mg->replicas[p->replica % replicas_count(n, p)].node;
+    p->is_hurried = p->may_hurry;
+    poll_make(p, &q);
+    p->node = part_node(n, p);
     p->ask = ws->asks.count == ws->asks.max ? 0
              : p->node == n->config.id      ? RELAY_LOCAL_ASK | ++ws->last_id
                                             : poll_send(n, p->node, &q);
@@ -261,6 +325,17 @@ static bool parts_are_current(const struct node *n, const struct watch *w)
     return count == r->parts_count && w->layout == n->map.layout;
 }
 
+bool watch_relay_is_current(const struct node *n, const struct watch *w)
+{
+    return w->relay->epoch == n->map.epoch || parts_are_current(n, w);
+}
+
+/* True if the relay has a client, and needs a poll for each group. */
+static bool is_catch_up(const struct watch *w)
+{
+    return w->conn != 0 && w->scope == WATCH_ALL;
+}
+
 static void parts_free(struct watches *ws, struct watch *w)
 {
     struct watch_relay *r = w->relay;
@@ -270,6 +345,7 @@ static void parts_free(struct watches *ws, struct watch *w)
     }
     ws->stats.bytes -= r->parts_count * sizeof *r->parts;
     w->bytes -= r->parts_count * sizeof *r->parts;
+    ws->catch_up_count -= is_catch_up(w) ? r->parts_count : 0;
     kv_mem_free(r->parts);
     r->parts = NULL;
     r->parts_count = 0;
@@ -302,79 +378,97 @@ static void parts_make(struct watches *ws, struct watch *w)
         if (relay_covers(n, w, mg->id)) {
             *p = (struct relay_part){.watch = w, .group = mg->id, .is_behind = true};
             buf_init(&p->answer, KV_RESPONSE_BYTES_MAX);
-            while (p->replica < mg->replicas_count &&
-                   mg->replicas[p->replica].node != first) {
-                p->replica++;
-            }
+            (void)part_turn_to(n, p, first);
             r->parts_count++;
         }
     }
     ws->stats.bytes += r->parts_count * sizeof *r->parts;
     w->bytes += r->parts_count * sizeof *r->parts;
+    ws->catch_up_count += is_catch_up(w) ? r->parts_count : 0;
 }
 
 /* ---- events ---- */
 
-/* Returns the relay's position advanced to `pos`, in ws->token. */
-static struct kv_bytes pos_merged(struct watches *ws, const struct watch_relay *r,
-                                  struct kv_bytes pos)
+static bool at_take(const void *ctx, struct token_at at)
 {
-    struct kv_bytes own = buf_bytes(&r->pos);
-    bool is_usable = token_is_valid(pos, 0) && token_is_kin(own, pos);
+    struct relay_note *const *note = ctx;
 
-    return kv_bytes(ws->token,
-                    token_merge(own, is_usable ? pos : kv_bytes(NULL, 0), ws->token));
+    (*note)->group = at.group;
+    (*note)->rev = at.rev;
+    return false;
 }
 
-/* `pos` is a result of pos_merged(). Returns false if there is no memory for it. */
-static bool pos_set(struct watch_relay *r, struct kv_bytes pos)
+/* A poll has one group, which for one slot may be an earlier or later owner. */
+static struct relay_note note_of(const struct node *n, const struct relay_part *p,
+                                 const struct rpc_events *events, struct kv_bytes pos)
 {
-    if (pos.len > r->pos.len && buf_grow(&r->pos, pos.len - r->pos.len) != 0) {
-        buf_rewind(&r->pos, r->pos.len);
-        return false;
+    struct relay_note note = {.group = p->group, .events = events}, *at = &note;
+
+    if (token_is_valid(pos, bootstrap_cluster(n))) {
+        (void)token_every(pos, at_take, &at);
     }
-    r->has_moved |= r->pos.data != NULL && !kv_bytes_equal(pos, buf_bytes(&r->pos));
-    buf_reset(&r->pos);
-    buf_append_bytes(&r->pos, pos);
-    return true;
+    return note;
 }
 
-/* Passes on the changes of one notification. Returns false if they did not fit. */
-static bool note_write(struct watches *ws, struct watch *w,
-                       const struct rpc_events *events, struct buf *b)
+/* Passes a note on to the feed that the relay fills, or to `b`. Returns false if there
+ * is no memory, or if some of it must wait for a mark, which sets *out_is_withheld. */
+static bool note_write(struct watches *ws, struct watch *w, struct relay_note note,
+                       struct buf *b, bool *out_is_withheld)
 {
-    struct kv_bytes pos = pos_merged(ws, w->relay, events->pos);
-    struct rpc_event_writer out;
+    struct relay_writer writer;
+    struct rpc_event event;
+    bool is_whole = true;
 
-    rpc_event_begin(&out, b, w->id);
-    for (uint32_t i = 0; i < events->events.count; i++) {
-        struct rpc_event event;
-
-        rpc_event_get(events, i, &event);
-        if (event.type != RPC_EVENT_PROGRESS && event.type != RPC_EVENT_END) {
-            rpc_event_add(&out, &event);
-        }
+    if (w->relay->filled != NULL) {
+        return relay_feed_append(ws, w->relay->filled, &note);
     }
-    rpc_event_end(&out, pos);
-    if (b->error != 0 || !pos_set(w->relay, pos)) {
-        buf_rewind(b, out.mark);
+    relay_writer_begin(&writer, ws, w, b);
+    for (uint32_t i = 0;
+         is_whole && note.events != NULL && i < note.events->events.count; i++) {
+        rpc_event_get(note.events, i, &event);
+        is_whole = relay_writer_add(&writer, note.group, &event, 0);
+    }
+    if (is_whole || !writer.holds) {
+        is_whole = relay_writer_advance(&writer, note.group, note.rev) && is_whole;
+    }
+    if (!relay_writer_end(&writer)) {
         return false;
     }
-    conn_output_add(ws->node, b->len - out.mark);
-    ws->stats.events += out.count;
-    w->relay->has_moved &= out.count == 0;
-    return true;
+    *out_is_withheld = !is_whole;
+    return is_whole;
+}
+
+static struct kv_bytes answer_pos(const struct relay_part *p)
+{
+    return kv_bytes(p->answer.data + p->notes_bytes, p->answer.len - p->notes_bytes);
+}
+
+/* Chooses the time and the replica of the next poll, after one that brought nothing
+ * although the part needs more. */
+static void part_back_off(const struct node *n, struct relay_part *p)
+{
+    uint32_t leader = leader_cache_find(n, p->group);
+
+    if (!p->is_behind && leader != p->node && p->backoff_ms == 0 &&
+        part_turn_to(n, p, leader)) {
+        return;
+    }
+    p->replica++;
+    p->backoff_ms =
+        KV_MIN(p->backoff_ms + RELAY_RETRY_MS, (uint32_t)RELAY_BACKOFF_MS_MAX);
 }
 
 /* Passes on as much of a part's answer as fits into `b`, which may be NULL. */
 static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
 {
-    struct watch_relay *r = p->watch->relay;
+    struct node *n = ws->node;
+    struct watch *w = p->watch;
+    struct watch_relay *r = w->relay;
     struct kv_bytes rest = kv_bytes(p->answer.data, p->notes_bytes), text = {0};
     uint64_t before = token_rev(buf_bytes(&r->pos), p->group);
     uint64_t events_before = ws->stats.events;
-    bool has_advanced;
-    bool is_written = b != NULL && p->answer.len > 0;
+    bool has_advanced, is_withheld = false;
+    bool is_written = (b != NULL || r->filled != NULL) && p->answer.len > 0;
     int code = 0;
     struct scan scan;
 
@@ -384,23 +478,23 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
         struct rpc_events events;
         struct rpc_event first;
 
-        is_written = scan_feed(&scan, rest.data, rest.len, &one.len) == 0 &&
-                     rpc_events_decode(&ws->node->decoder, one, &events) == 0 &&
-                     events.events.count > 0 && note_write(ws, p->watch, &events, b);
+        is_written =
+            scan_feed(&scan, rest.data, rest.len, &one.len) == 0 &&
+            rpc_events_decode(&n->decoder, one, &events) == 0 &&
+            events.events.count > 0 &&
+            note_write(ws, w, note_of(n, p, &events, events.pos), b, &is_withheld);
         if (is_written) {
             rpc_event_get(&events, 0, &first);
             code = first.type == RPC_EVENT_END ? rpc_error_read(first.value, &text) : 0;
             rest = kv_bytes(rest.data + one.len, rest.len - one.len);
         }
     }
-    is_written =
-        is_written && pos_set(r, pos_merged(ws, r,
-                                            kv_bytes(p->answer.data + p->notes_bytes,
-                                                     p->answer.len - p->notes_bytes)));
+    is_written = is_written &&
+                 note_write(ws, w, note_of(n, p, NULL, answer_pos(p)), b, &is_withheld);
     ws->looked_bytes += p->answer.len;
     has_advanced = token_rev(buf_bytes(&r->pos), p->group) != before;
     if (code == 0 || has_advanced) {
-        p->stuck_ms = p->compacted = 0;
+        p->stuck_ms = p->compacted = p->failures = 0;
     }
     if (code != 0) {
         char copy[KV_ERROR_TEXT_MAX + 1]; /* part_fail() frees the answer. */
@@ -413,15 +507,139 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
     part_reset(ws, p);
     if (!is_written) {
         p->is_behind = true;
-        p->backoff_ms = RELAY_RETRY_MS;
-    } else if (p->is_behind && !has_advanced && ws->stats.events == events_before) {
-        p->replica++;
-        p->backoff_ms =
-            KV_MIN(p->backoff_ms + RELAY_RETRY_MS, (uint32_t)RELAY_BACKOFF_MS_MAX);
+        p->backoff_ms = is_withheld ? 0 : RELAY_RETRY_MS;
+    } else if ((p->is_behind || p->is_hurried) && !has_advanced &&
+               ws->stats.events == events_before) {
+        part_back_off(n, p);
     } else {
         p->backoff_ms = 0;
     }
-    p->due_ms = ws->node->now_ms + p->backoff_ms;
+    p->has_caught_up = p->has_caught_up || !p->is_behind;
+    p->due_ms = n->now_ms + p->backoff_ms;
+}
+
+/* ---- polling ---- */
+
+/* Notes which parts have not reached the position that the relay needs next. Returns
+ * false if it needs none. */
+static bool parts_compare(struct watches *ws, struct watch *w)
+{
+    const struct node *n = ws->node;
+    struct watch_relay *r = w->relay;
+    uint64_t since_ms = 0;
+    struct kv_bytes goal = r->filled != NULL
+                               ? relay_feed_wanted(n, r->filled, &since_ms)
+                               : watch_mark_goal(w);
+    uint32_t pos_end, goal_end;
+
+    if (goal.len == 0 && r->feed != NULL) {
+        goal = relay_feed_floor(n, r->feed);
+    }
+    goal_end = token_raise(goal, ws->cut_revs);
+    pos_end = goal_end > 0 ? token_raise(buf_bytes(&r->pos), ws->revs) : 0;
+    for (struct relay_part *p = r->parts; p < r->parts + r->parts_count; p++) {
+        uint64_t rev = ws->cut_revs[p->group];
+        const struct group *g = node_group(n, p->group);
+
+        p->lacks_goal = ws->revs[p->group] < rev;
+        p->may_hurry = p->lacks_goal && (g == NULL || group_rev(g) >= rev ||
+                                         n->now_ms >= since_ms + RELAY_LOCAL_LAG_MS ||
+                                         part_node(n, p) != n->config.id);
+    }
+    memset(ws->revs, 0, pos_end * sizeof *ws->revs);
+    memset(ws->cut_revs, 0, goal_end * sizeof *ws->cut_revs);
+    return goal.len > 0;
+}
+
+/* Sends the polls that are due. A relay that is on its way to a mark or to a feed polls
+ * only the groups that have not arrived. Returns the list in which the watch waits. */
+static enum watch_list_id parts_poll(struct watches *ws, struct watch *w)
+{
+    struct node *n = ws->node;
+    struct watch_relay *r = w->relay;
+    bool needs_only_goal = parts_compare(ws, w) && r->is_open && is_catch_up(w);
+    bool is_closed = n->map.closed != 0; /* Replicas refuse polls during a restore. */
+    enum watch_list_id wait = WATCH_IDLE;
+
+    for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
+        struct relay_part *p = &r->parts[i];
+
+        if (is_closed || (needs_only_goal && !p->lacks_goal)) {
+            p->stuck_ms = p->failures = 0;
+            wait = is_closed ? WATCH_BLOCKED : wait;
+            continue;
+        }
+        if (p->state == RELAY_ASKED && p->may_hurry && !p->is_hurried &&
+            !p->is_behind) {
+            p->is_hurried = true;
+            poll_end(ws, p);
+        }
+        while (p->state == RELAY_IDLE && p->due_ms <= n->now_ms && w->end_code == 0) {
+            part_ask(ws, p);
+        }
+        if (p->state == RELAY_IDLE || (p->lacks_goal && !p->may_hurry)) {
+            wait = WATCH_BLOCKED;
+        }
+    }
+    return wait;
+}
+
+/* Makes the parts that the map requires. Returns false if the relay must wait, because
+ * too many others are catching up. */
+static bool parts_update(struct watches *ws, struct watch *w)
+{
+    const struct node *n = ws->node;
+    struct watch_relay *r = w->relay;
+
+    if (r->parts != NULL && watch_relay_is_current(n, w)) {
+        return true;
+    }
+    if (r->parts == NULL && is_catch_up(w) && ws->catch_up_count > 0 &&
+        ws->catch_up_count + n->map.groups_count > watch_polls_max(n) / 2) {
+        return false;
+    }
+    if (r->is_open && w->sink != NULL) { /* Local and relayed events could mix. */
+        watch_over(ws, w, KV_ENOLEADER, 0);
+    } else if (r->is_open && r->filled != NULL && w->scope == WATCH_SLOT) {
+        watch_over(ws, w, KV_ECOMPACTED, 0); /* New positions omit the old owner. */
+    } else {
+        parts_make(ws, w);
+    }
+    if (r->filled != NULL) {
+        relay_feed_set_settled(ws, r->filled, false);
+    }
+    return true;
+}
+
+/* Returns true once every part has an answer. Without a position, the watch then starts
+ * after those answers. */
+static bool parts_open(struct watches *ws, struct watch *w)
+{
+    struct watch_relay *r = w->relay;
+    bool starts_now = r->pos.len == 0;
+
+    for (uint32_t i = 0; i < r->parts_count; i++) {
+        struct relay_part *p = &r->parts[i];
+
+        if (starts_now && p->state == RELAY_ANSWERED &&
+            note_of(ws->node, p, NULL, answer_pos(p)).rev == 0) {
+            part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica gave no position"));
+        }
+        if (p->state != RELAY_ANSWERED) {
+            return false;
+        }
+    }
+    for (uint32_t i = 0; starts_now && i < r->parts_count; i++) {
+        struct relay_part *p = &r->parts[i];
+
+        if (!relay_pos_merge(ws, &r->pos, answer_pos(p))) {
+            watch_over(ws, w, KV_ENOLEADER, 0);
+            return false;
+        }
+        p->has_caught_up = true;
+        part_reset(ws, p);
+    }
+    return true;
 }
 
 /* ---- the watch ---- */
@@ -430,7 +648,6 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
 {
     struct node *n = ws->node;
     struct watch_relay *r = NULL;
-    struct rpc_options *o;
 
     if (ws->asks.cells != NULL || idmap_init(&ws->asks, WATCHES_MAX) == 0) {
         r = kv_mem_zalloc(sizeof *r);
@@ -439,28 +656,10 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
         return KV_ENOMEM;
     }
     buf_init(&r->pos, KV_TOKEN_BYTES_MAX);
-    if (req != NULL && !pos_set(r, req->rpc.options.pos)) {
+    if (req != NULL && !relay_pos_set(&r->pos, req->rpc.options.pos)) {
         kv_mem_free(r);
         return KV_ENOMEM;
     }
-    rpc_request_init(&r->q, RPC_KV_WATCH, 0);
-    r->q.is_range = !w->node.is_key;
-    r->q.key = r->q.begin = w->node.begin;
-    r->q.end = w->node.end;
-    o = &r->q.options;
-    o->prev = w->wants_prev;
-    o->ttl = w->wants_ttl;
-    o->long_ttl = w->wants_long_ttl;
-    o->leased = w->wants_leased;
-    o->only = w->only;
-    o->has = RPC_OPT_BIT(RPC_OPT_prev) | RPC_OPT_BIT(RPC_OPT_ttl) |
-             RPC_OPT_BIT(RPC_OPT_long_ttl) | RPC_OPT_BIT(RPC_OPT_pos) |
-             RPC_OPT_BIT(RPC_OPT_wait_ms) | RPC_OPT_BIT(RPC_OPT_deadline_ms) |
-             (o->leased ? RPC_OPT_BIT(RPC_OPT_leased) : 0) |
-             (w->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0) |
-             (w->scope == WATCH_SLOT
-                  ? 0
-                  : RPC_OPT_BIT(RPC_OPT_group) | RPC_OPT_BIT(RPC_OPT_layout));
     r->req = req;
     r->open_ms = KV_MIN(n->now_ms + RELAY_ANSWER_MS,
                         req != NULL ? req->deadline_ms : UINT64_MAX);
@@ -480,11 +679,17 @@ int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
     return 0;
 }
 
-struct request *watch_relay_free(struct watches *ws, struct watch *w)
+struct request *watch_relay_free(struct watches *ws, struct watch *w,
+                                 struct rpc_error *out_error)
 {
     struct watch_relay *r = w->relay;
     struct request *req = r->req;
 
+    relay_feed_leave(ws, w);
+    if (req != NULL) {
+        w->end_code = w->end_code != 0 ? w->end_code : KV_ENOLEADER;
+        watch_relay_why(w, ws->node, out_error);
+    }
     parts_free(ws, w);
     *(r->prev == NULL ? &ws->relays : &r->prev->relay->next) = r->next;
     if (r->next != NULL) {
@@ -510,69 +715,76 @@ void watch_relay_why(const struct watch *w, const struct node *n, struct rpc_err
     }
 }
 
-/* Returns true once every part has an answer. Without a position, the watch then starts
- * after those answers. */
-static bool relay_open(struct watches *ws, struct watch *w)
+/* Stores what has arrived in the feed, and polls again. */
+static enum watch_list_id source_advance(struct watches *ws, struct watch *w)
 {
     struct watch_relay *r = w->relay;
-    bool starts_now = r->pos.len == 0;
+    size_t looked_bytes = ws->looked_bytes;
+    bool is_settled = true;
 
+    for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
+        struct relay_part *p = &r->parts[i];
+
+        /* The readers get a turn before their notes would be dropped. */
+        if (p->state == RELAY_ANSWERED &&
+            ws->looked_bytes - looked_bytes > ws->bytes_max / 8) {
+            watch_move(ws, w, WATCH_READY);
+        } else if (p->state == RELAY_ANSWERED) {
+            part_write(ws, p, NULL);
+        }
+    }
     for (uint32_t i = 0; i < r->parts_count; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        if (starts_now && p->state == RELAY_ANSWERED &&
-            p->answer.len == p->notes_bytes) {
-            part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica gave no position"));
-        }
-        if (p->state != RELAY_ANSWERED) {
-            return false;
-        }
+        is_settled = is_settled && r->parts[i].has_caught_up;
     }
-    for (uint32_t i = 0; starts_now && i < r->parts_count; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        if (!pos_set(r, pos_merged(ws, r,
-                                   kv_bytes(p->answer.data + p->notes_bytes,
-                                            p->answer.len - p->notes_bytes)))) {
-            watch_over(ws, w, KV_ENOLEADER, 0);
-            return false;
-        }
-        part_reset(ws, p);
-    }
-    r->is_open = true;
-    return true;
+    relay_feed_set_settled(ws, r->filled, is_settled);
+    return parts_poll(ws, w);
 }
 
-/* Passes on what has arrived, and sends the polls that are due. Returns the list in
- * which the watch waits. */
-static enum watch_list_id relay_advance(struct watches *ws, struct watch *w)
+/* Delivers what has arrived and the marks that are due, and polls again. */
+static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
 {
     struct watch_relay *r = w->relay;
+    enum watch_mark_step step = MARK_STEP_AGAIN;
     enum watch_list_id wait = WATCH_IDLE;
     uint64_t events = ws->stats.events;
-    bool is_closed =
-        ws->node->map.closed != 0; /* Replicas refuse polls during a restore. */
-    bool has_room = !r->is_open || watch_out(ws, w) != NULL;
+    struct buf *b = watch_out(ws, w);
 
-    for (uint32_t i = 0; r->is_open && i < r->parts_count && w->end_code == 0; i++) {
-        if (r->parts[i].state == RELAY_ANSWERED) {
-            part_write(ws, &r->parts[i], watch_out(ws, w));
+    watch_mark_check_cut(ws, w);
+    while (step == MARK_STEP_AGAIN && w->end_code == 0) {
+        wait = r->is_reader ? relay_feed_read(ws, w) : WATCH_IDLE;
+        for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
+            if (r->parts[i].state == RELAY_ANSWERED) {
+                part_write(ws, &r->parts[i], watch_out(ws, w));
+            }
         }
+        step = w->marks == NULL ? MARK_STEP_DONE
+               : b == NULL      ? MARK_STEP_BEHIND
+                                : watch_mark_step(ws, w, b);
+    }
+    if (r->is_reader) {
+        if (step == MARK_STEP_BEHIND) {
+            relay_feed_want(ws, r->feed, watch_mark_goal(w));
+            return WATCH_BLOCKED;
+        }
+        if (!watch_mark_waits(ws, w)) {
+            relay_feed_rest(w);
+        }
+        return wait;
     }
     if (ws->stats.events != events) {
         return WATCH_NEXT_TURN; /* An HTTP poll ends before it needs further events. */
     }
-    for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        p->stuck_ms = is_closed ? 0 : p->stuck_ms;
-        while (has_room && !is_closed && p->state == RELAY_IDLE &&
-               p->due_ms <= ws->node->now_ms && w->end_code == 0) {
-            part_ask(ws, p);
+    if (b == NULL || watch_mark_waits(ws, w)) {
+        if (is_catch_up(w)) {
+            parts_free(ws, w); /* Other relays may be waiting for their turn. */
         }
-        wait = p->state == RELAY_IDLE ? WATCH_BLOCKED : wait;
+        return b == NULL ? WATCH_BLOCKED : WATCH_IDLE;
     }
-    return wait;
+    if (relay_feed_is_reached(ws->node, w)) {
+        return WATCH_NEXT_TURN;
+    }
+    wait = parts_poll(ws, w);
+    return step == MARK_STEP_BEHIND ? WATCH_BLOCKED : wait;
 }
 
 enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
@@ -580,25 +792,42 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
 {
     struct node *n = ws->node;
     struct watch_relay *r = w->relay;
+    bool can_step = true;
 
-    if (r->epoch != n->map.epoch && (r->parts == NULL || !parts_are_current(n, w))) {
-        if (w->sink != NULL && r->is_open) { /* Local and relayed events could mix. */
-            watch_over(ws, w, KV_ENOLEADER, 0);
-        } else {
-            parts_make(ws, w);
-        }
+    if (w->end_code != 0) {
+        return WATCH_IDLE;
+    }
+    if (w->conn != 0 && n->phase == NODE_RUNNING) {
+        relay_feed_follow(ws, w);
+    }
+    if (r->is_reader) {
+        parts_free(ws, w);
+    } else if (r->parts == NULL && r->feed != NULL &&
+               !relay_feed_source(r->feed)->relay->is_open) {
+        can_step = false;
+    } else {
+        can_step = parts_update(ws, w);
     }
     r->epoch = n->map.epoch;
-    if (w->end_code == 0 && !r->is_open && relay_open(ws, w)) {
+    if (w->end_code == 0 && !r->is_open && can_step &&
+        (r->is_reader || parts_open(ws, w))) {
+        r->is_open = true;
         *out_opened = r->req;
         r->req = NULL;
-        return WATCH_READY;
+        if (r->filled == NULL) {
+            return WATCH_READY;
+        }
     }
     if (w->end_code == 0 &&
         (n->phase != NODE_RUNNING || (!r->is_open && n->now_ms >= r->open_ms))) {
         watch_over(ws, w, KV_ENOLEADER, 0);
     }
-    return w->end_code == 0 ? relay_advance(ws, w) : WATCH_IDLE;
+    if (w->end_code != 0 || !can_step) {
+        return w->end_code != 0 ? WATCH_IDLE : WATCH_BLOCKED;
+    }
+    return !r->is_open         ? parts_poll(ws, w)
+           : r->filled != NULL ? source_advance(ws, w)
+                               : client_advance(ws, w);
 }
 
 void watch_relays_tick(struct watches *ws)
@@ -606,6 +835,7 @@ void watch_relays_tick(struct watches *ws)
     struct node *n = ws->node;
 
     ws->relays_ms = n->now_ms + RELAY_CHECK_MS;
+    relay_feeds_tick(ws);
     for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
         struct watch_relay *r = w->relay;
         bool is_due =
@@ -621,7 +851,8 @@ void watch_relays_tick(struct watches *ws)
                 is_due = true;
             }
         }
-        if (is_due) {
+        /* Its feed may have started, or its floor may have risen or gone. */
+        if (is_due || (is_catch_up(w) && r->parts != NULL)) {
             watch_move(ws, w, WATCH_READY);
         }
         if (!r->is_open) {
@@ -630,19 +861,51 @@ void watch_relays_tick(struct watches *ws)
     }
 }
 
-struct watch_relay_state watch_relay_state(const struct watch *w)
+bool watch_relay_is_open(const struct watch *w)
 {
-    const struct watch_relay *r = w->relay;
-    struct watch_relay_state state = {
-        .pos = buf_bytes(&r->pos), .is_open = r->is_open, .has_moved = r->has_moved};
-
-    for (uint32_t i = 0; i < r->parts_count; i++) {
-        state.is_behind |= r->parts[i].is_behind || r->parts[i].state == RELAY_ANSWERED;
-    }
-    return state;
+    return w->relay->is_open;
 }
 
-void watch_relay_told(struct watch *w)
+bool watch_relay_is_behind(const struct watch *w)
 {
-    w->relay->has_moved = false;
+    const struct watch_relay *r =
+        w->relay->is_reader ? relay_feed_source(w->relay->feed)->relay : w->relay;
+    bool is_behind = r->parts == NULL;
+
+    for (uint32_t i = 0; i < r->parts_count; i++) {
+        is_behind |= r->parts[i].is_behind || r->parts[i].state == RELAY_ANSWERED;
+    }
+    return is_behind;
+}
+
+/* Returns the position of the feed with which a reader advances, or an empty one. */
+static struct kv_bytes resting_pos(const struct watch_relay *r)
+{
+    return r->is_reader && !r->is_pending
+               ? buf_bytes(&relay_feed_source(r->feed)->relay->pos)
+               : kv_bytes(NULL, 0);
+}
+
+bool watch_relay_has_moved(const struct watch *w)
+{
+    const struct watch_relay *r = w->relay;
+
+    return r->is_open &&
+           (r->has_moved || !token_covers(buf_bytes(&r->pos), resting_pos(r)));
+}
+
+struct kv_bytes watch_relay_pos(struct watches *ws, const struct watch *w)
+{
+    struct kv_bytes own = buf_bytes(&w->relay->pos), shared = resting_pos(w->relay);
+
+    return shared.len == 0 ? own
+                           : kv_bytes(ws->token, token_merge(own, shared, ws->token));
+}
+
+void watch_relay_told(struct watches *ws, struct watch *w)
+{
+    struct watch_relay *r = w->relay;
+
+    r->has_moved =
+        resting_pos(r).len > 0 && !relay_pos_merge(ws, &r->pos, resting_pos(r));
 }

@@ -88,7 +88,7 @@ static void fuzz_replies(struct kv_bytes message)
     http_json_events_begin(&out);
     rc = http_json_events_add(message, &count, &out);
     KV_ASSERT(rc == 0 || count == 0);
-    http_json_events_end(message, &out);
+    http_json_events_end(message, false, &out);
     json_decref(check_output());
 }
 

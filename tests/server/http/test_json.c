@@ -468,7 +468,7 @@ static void events_of_several_notifications_form_one_list(void **state)
     http_json_events_begin(&out);
     assert_int_equal(http_json_events_add(buf_bytes(&wire), &count, &out), 0);
     assert_int_equal(http_json_events_add(buf_bytes(&wire), &count, &out), 0);
-    http_json_events_end(B("\x01z"), &out);
+    http_json_events_end(B("\x01z"), false, &out);
     assert_int_equal(count, 2);
     assert_out("{'events':[{'type':'put','key':'k','value':'v','rev':1,'prev':null},"
                "{'type':'put','key':'k','value':'v','rev':1,'prev':null}],"

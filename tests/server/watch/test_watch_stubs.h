@@ -23,6 +23,7 @@
 #include "server/request/subrequest.h"
 #include "server/reshard/token_check.h"
 #include "server/cluster/leader_cache.h"
+#include "server/txn/snapshot_range.h"
 #include "server/watch/watch_parts.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_trace.h"
@@ -216,6 +217,11 @@ NOT_CALLED(struct request *subrequest_create(struct node *n,
                                              uint64_t deadline_ms, request_done *done,
                                              void *owner),
            (void)n, (void)q, (void)deadline_ms, (void)done, (void)owner)
+NOT_CALLED(void snapshot_token_submit(struct node *n, const struct snapshot_keys *keys,
+                                      uint32_t count, uint64_t deadline_ms,
+                                      request_done *done, void *owner),
+           (void)n, (void)keys, (void)count, (void)deadline_ms, (void)done, (void)owner)
+NOT_CALLED(uint32_t node_data_groups_count(const struct node *n), (void)n)
 
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {

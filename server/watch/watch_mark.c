@@ -1,0 +1,536 @@
+/* server/watch/watch_mark.c - the marks of consistent watches (mark_rule.h).
+ *
+ * A watch over several slots is always a relay. When it finds a change, it holds its
+ * events back and waits for a snapshot of its keys that returns no rows. It then
+ * delivers the events up to the snapshot's token, and sends a mark.
+ *
+ *   IDLE ──a watch waits──► RUNNING ──token──► REACHING ──feeds are there──► IDLE
+ *                              └──error──► IDLE, and no watch holds events back
+ *
+ * A node runs one snapshot at a time, for the keys of many watches. A snapshot may hold
+ * writers back, and its marks cost the node time, so a pause follows that grows with
+ * both. After a failure, events flow unmarked until a snapshot succeeds again.
+ *
+ * Within one slot, the end of each revision is consistent. Such a watch needs a token
+ * only as the lower limit of a mark that must be later than its request. It holds its
+ * events back until it has that token, because a poll ends with its first events. */
+#include "server/reshard/token_check.h"
+#include "server/txn/snapshot_range.h"
+#include "server/watch/mark_rule.h"
+#include "server/watch/watch_relay.h"
+
+enum {
+    MARK_HOLD_MS = 1000, /* The deadline of a snapshot, unless the last one was slow. */
+    MARK_PROBE_MS = 5000,  /* Its deadline after a failure, and the longest one. */
+    MARK_REACH_MS = 100,   /* The longest wait for feeds. */
+    MARK_PAUSE_FACTOR = 4, /* Of a snapshot's duration. */
+    MARK_WATCHES_PER_MS = 2,
+    MARK_PAUSE_MS_MIN = 2,
+    MARK_PAUSE_MS_MAX = 1000,
+    MARK_TIMER_MS = 20, /* The resolution of option mark_ms. */
+};
+
+/* The result of a snapshot. */
+struct watch_cut {
+    uint32_t refs;
+    uint32_t users_count; /* Watches that have taken it. */
+    uint64_t number;
+    uint32_t last_group; /* Of the map when it began. */
+    struct buf token;
+    struct buf bounds; /* Holds the bytes of `keys`. */
+    uint32_t keys_count;
+    struct watch_node keys[];
+};
+
+struct watch_marks {
+    struct watch *watch;
+    struct watch_marks *prev, *next;
+    enum mark_list_id list;
+    bool is_owed;         /* The client has unmarked events, or has asked for a mark. */
+    bool is_withheld;     /* An event waits for a cut. */
+    bool needs_later;     /* The mark must be later than the request, */
+    uint64_t begun_count; /* when this many snapshots had begun. */
+    bool is_reading;      /* One slot: the read for that is in flight. */
+    uint32_t interval_ms;
+    uint64_t due_ms; /* No mark is sent earlier. */
+    struct watch_cut *cut;
+    uint64_t epoch; /* Of the latest map with which the cut was compared. */
+};
+
+/* ---- cuts ---- */
+
+static struct watch_cut *cut_new(const struct node *n, uint32_t keys_max)
+{
+    struct watch_cut *cut = kv_mem_zalloc(sizeof *cut + keys_max * sizeof *cut->keys);
+
+    if (cut != NULL) {
+        cut->refs = 1;
+        cut->last_group = map_last_group(&n->map);
+        buf_init(&cut->token, KV_TOKEN_BYTES_MAX);
+        buf_init(&cut->bounds, (size_t)KV_TXN_WIDE_RANGES_MAX * 2 * KV_BOUND_BYTES_MAX);
+    }
+    return cut;
+}
+
+static void cut_release(struct watch_cut **io_cut)
+{
+    struct watch_cut *cut = *io_cut;
+
+    *io_cut = NULL;
+    if (cut != NULL && --cut->refs == 0) {
+        buf_close(&cut->token);
+        buf_close(&cut->bounds);
+        kv_mem_free(cut);
+    }
+}
+
+/* Returns a cut at `token`, or NULL without memory. */
+static struct watch_cut *cut_of_token(const struct node *n, struct kv_bytes token)
+{
+    struct watch_cut *cut = cut_new(n, 0);
+
+    if (cut != NULL && !relay_pos_set(&cut->token, token)) {
+        cut_release(&cut);
+    }
+    return cut;
+}
+
+static bool cut_has_keys(const struct watch_cut *cut, const struct watch_node *keys)
+{
+    for (uint32_t i = 0; i < cut->keys_count; i++) {
+        if (watch_node_covers(&cut->keys[i], keys)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A group that was added and retired since the cut began is in neither token. */
+static bool cut_fits(struct watches *ws, const struct watch_cut *cut,
+                     const struct watch *w)
+{
+    const struct map *map = &ws->node->map;
+    uint32_t pos_end = token_raise(buf_bytes(&w->relay->pos), ws->revs);
+    uint32_t cut_end = token_raise(buf_bytes(&cut->token), ws->cut_revs);
+    uint32_t end = KV_MAX(KV_MAX(pos_end, cut_end), map_last_group(map) + 1u);
+    uint32_t at = 0;
+    bool fits = cut->last_group == map_last_group(map);
+
+    for (uint32_t id = 0; id < end; id++) {
+        bool is_in_map = at < map->groups_count && map->groups[at].id == id;
+
+        fits = fits && mark_rule_fits(is_in_map && id != NODE_META_GROUP, ws->revs[id],
+                                      ws->cut_revs[id]);
+        at += is_in_map;
+        ws->revs[id] = ws->cut_revs[id] = 0;
+    }
+    return fits;
+}
+
+/* ---- lists ---- */
+
+static void marks_move(struct watches *ws, struct watch_marks *m,
+                       enum mark_list_id list)
+{
+    struct mark_list *from = &ws->snapshots.lists[m->list];
+    struct mark_list *to = &ws->snapshots.lists[list];
+
+    if (m->list != MARK_UNLISTED) {
+        *(m->prev == NULL ? &from->head : &m->prev->next) = m->next;
+        *(m->next == NULL ? &from->tail : &m->next->prev) = m->prev;
+    }
+    m->list = list;
+    if (list != MARK_UNLISTED) {
+        m->prev = to->tail;
+        m->next = NULL;
+        *(m->prev == NULL ? &to->head : &m->prev->next) = m;
+        to->tail = m;
+    }
+}
+
+static void marks_wake(struct watches *ws, struct watch_marks *m)
+{
+    marks_move(ws, m, MARK_UNLISTED);
+    if (m->watch->list == WATCH_IDLE) {
+        watch_move(ws, m->watch, WATCH_READY);
+    }
+}
+
+static void list_wake(struct watches *ws, enum mark_list_id list)
+{
+    while (ws->snapshots.lists[list].head != NULL) {
+        marks_wake(ws, ws->snapshots.lists[list].head);
+    }
+}
+
+/* ---- a watch ---- */
+
+int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options *o,
+                   struct kv_bytes target)
+{
+    struct watch_marks *m = kv_mem_zalloc(sizeof *m);
+    const struct node *n = ws->node;
+
+    if (m == NULL) {
+        return KV_ENOMEM;
+    }
+    *m = (struct watch_marks){
+        .watch = w,
+        .is_owed = o->mark_now,
+        .needs_later = o->mark_now,
+        .begun_count = ws->snapshots.begun_count,
+        .interval_ms = o->mark_ms,
+        .due_ms = n->now_ms + (o->mark_now ? 0 : o->mark_ms),
+    };
+    if (target.len > 0 && token_check_passes(n, target, 0) &&
+        (w->scope == WATCH_ALL || token_rev(target, n->map.slots[w->slot]) != 0)) {
+        m->cut = cut_of_token(n, target);
+    }
+    w->marks = m;
+    w->bytes += sizeof *m;
+    ws->stats.bytes += sizeof *m;
+    return 0;
+}
+
+void watch_mark_free(struct watches *ws, struct watch *w)
+{
+    marks_move(ws, w->marks, MARK_UNLISTED);
+    cut_release(&w->marks->cut);
+    kv_mem_free(w->marks);
+}
+
+struct kv_bytes watch_mark_goal(const struct watch *w)
+{
+    return w->marks != NULL && w->marks->cut != NULL ? buf_bytes(&w->marks->cut->token)
+                                                     : kv_bytes(NULL, 0);
+}
+
+struct kv_bytes watch_mark_limit(const struct watch *w)
+{
+    return w->scope == WATCH_ALL ? watch_mark_goal(w) : kv_bytes(NULL, 0);
+}
+
+bool watch_mark_holds(const struct watches *ws, const struct watch *w)
+{
+    const struct watch_marks *m = w->marks;
+
+    if (m == NULL || m->cut != NULL || ws->node->now_ms < m->due_ms ||
+        (w->relay != NULL && w->relay->is_split)) {
+        return false;
+    }
+    return w->scope == WATCH_ALL ? !ws->snapshots.is_failing : m->needs_later;
+}
+
+bool watch_mark_is_pending(const struct watch *w)
+{
+    return w->marks != NULL && (w->marks->is_owed || w->marks->is_withheld);
+}
+
+bool watch_mark_waits(const struct watches *ws, const struct watch *w)
+{
+    return watch_mark_is_pending(w) && watch_mark_holds(ws, w);
+}
+
+void watch_mark_withheld(struct watch *w)
+{
+    w->marks->is_withheld = true;
+}
+
+void watch_count_events(struct watches *ws, struct watch *w, uint32_t count)
+{
+    ws->stats.events += count;
+    if (w->marks != NULL && count > 0) {
+        w->marks->is_owed = true;
+    }
+}
+
+void watch_mark_check_cut(struct watches *ws, struct watch *w)
+{
+    struct watch_marks *m = w->marks;
+
+    if (m == NULL || m->cut == NULL || w->scope != WATCH_ALL ||
+        m->epoch == ws->node->map.epoch) {
+        return;
+    }
+    m->epoch = ws->node->map.epoch;
+    if (!cut_fits(ws, m->cut, w)) {
+        cut_release(&m->cut);
+    }
+}
+
+/* Takes the latest snapshot, if it brings the watch a mark or an event. */
+static bool cut_take(struct watches *ws, struct watch *w)
+{
+    struct watch_marks *m = w->marks;
+    struct watch_cut *cut = ws->snapshots.latest;
+
+    if (cut == NULL || w->relay->is_split || !cut_has_keys(cut, &w->node) ||
+        (m->needs_later && !mark_rule_is_later(cut->number, m->begun_count)) ||
+        (!m->is_owed &&
+         token_covers(buf_bytes(&w->relay->pos), buf_bytes(&cut->token))) ||
+        !cut_fits(ws, cut, w)) {
+        return false;
+    }
+    cut->refs++;
+    cut->users_count++;
+    m->cut = cut;
+    m->epoch = ws->node->map.epoch;
+    m->is_withheld = false;
+    marks_move(ws, m, MARK_UNLISTED);
+    return true;
+}
+
+static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct watch *w = idmap_find(&n->watches->table, *(uint64_t *)owner);
+
+    kv_mem_free(owner);
+    if (w == NULL) {
+        return;
+    }
+    w->marks->is_reading = false;
+    w->marks->cut = reply->error == 0 ? cut_of_token(n, reply->token) : NULL;
+    if (w->marks->cut == NULL) {
+        w->marks->due_ms = n->now_ms + MARK_PAUSE_MS_MAX;
+    }
+    marks_wake(n->watches, w->marks);
+}
+
+static void slot_read(struct watches *ws, struct watch *w)
+{
+    struct snapshot_keys keys = {w->node.begin, w->node.end, w->node.is_key};
+    uint64_t *id = kv_mem_zalloc(sizeof *id);
+
+    if (id == NULL) {
+        w->marks->due_ms = ws->node->now_ms + MARK_PAUSE_MS_MAX;
+        marks_wake(ws, w->marks);
+        return;
+    }
+    *id = w->id;
+    w->marks->is_reading = true;
+    snapshot_token_submit(ws->node, &keys, 1, ws->node->now_ms + 2 * MARK_HOLD_MS,
+                          on_slot_read, id);
+}
+
+/* Returns false if there is no memory. */
+static bool mark_write(struct watches *ws, struct watch *w, struct buf *b)
+{
+    struct watch_marks *m = w->marks;
+    struct rpc_event_writer out;
+
+    rpc_event_begin(&out, b, w->id);
+    rpc_event_add(&out, &(struct rpc_event){.type = RPC_EVENT_MARK});
+    rpc_event_end(&out, watch_token(ws, w));
+    if (b->error != 0) {
+        buf_rewind(b, out.mark);
+        return false;
+    }
+    watch_told(ws, w);
+    m->is_owed = m->needs_later = false;
+    m->due_ms = ws->node->now_ms + m->interval_ms;
+    ws->stats.marks++;
+    return true;
+}
+
+enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct buf *b)
+{
+    struct watch_marks *m = w->marks;
+
+    m->is_withheld = m->is_withheld && watch_mark_holds(ws, w);
+    if (m->cut == NULL && !watch_mark_is_pending(w)) {
+        return MARK_STEP_DONE;
+    }
+    if (ws->node->now_ms < m->due_ms) {
+        marks_move(ws, m, MARK_LATER);
+        ws->snapshots.later_ms = KV_MIN(ws->snapshots.later_ms, m->due_ms);
+        return MARK_STEP_DONE;
+    }
+    if (m->cut == NULL && (w->scope == WATCH_ALL || m->needs_later)) {
+        if (w->scope == WATCH_ALL && cut_take(ws, w)) {
+            return MARK_STEP_AGAIN;
+        }
+        if (!m->is_reading && (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
+            marks_move(ws, m, w->scope == WATCH_ALL ? MARK_WAITING : MARK_TO_READ);
+        }
+        return MARK_STEP_DONE;
+    }
+    if (!token_covers(watch_token(ws, w), watch_mark_goal(w)) ||
+        (w->relay != NULL && w->relay->is_split)) {
+        return MARK_STEP_BEHIND;
+    }
+    if (m->is_owed && !mark_write(ws, w, b)) {
+        return MARK_STEP_BEHIND;
+    }
+    cut_release(&m->cut);
+    return w->scope == WATCH_ALL ? MARK_STEP_AGAIN : MARK_STEP_DONE;
+}
+
+/* ---- snapshots ---- */
+
+static void snapshot_publish(struct watches *ws)
+{
+    struct watch_snapshots *s = &ws->snapshots;
+
+    cut_release(&s->latest);
+    s->latest = s->running;
+    s->running = NULL;
+    s->phase = SNAPSHOT_IDLE;
+    list_wake(ws, MARK_RUNNING);
+}
+
+static void on_snapshot(struct node *n, void *owner, const struct rpc_reply *reply)
+{
+    struct watches *ws = owner;
+    struct watch_snapshots *s = &ws->snapshots;
+
+    s->ended_ms = n->now_ms;
+    s->is_failing = reply->error != 0 || reply->token.len == 0 ||
+                    !relay_pos_set(&s->running->token, reply->token);
+    if (s->is_failing) {
+        cut_release(&s->running);
+        s->phase = SNAPSHOT_IDLE;
+        list_wake(ws, MARK_RUNNING);
+        list_wake(ws, MARK_WAITING);
+        return;
+    }
+    s->took_ms = (uint32_t)(n->now_ms - s->begun_ms);
+    s->phase = SNAPSHOT_REACHING;
+    for (struct watch_marks *m = s->lists[MARK_RUNNING].head; m != NULL; m = m->next) {
+        if (m->watch->relay->is_reader) {
+            relay_feed_want(ws, m->watch->relay->feed, buf_bytes(&s->running->token));
+        }
+    }
+}
+
+static struct kv_bytes bound_keep(struct watch_cut *cut, struct kv_bytes bound)
+{
+    size_t at = cut->bounds.len;
+
+    buf_append_bytes(&cut->bounds, bound);
+    return kv_bytes(cut->bounds.data + at, bound.len);
+}
+
+/* Chooses the keys of the next snapshot, for the watches that have waited longest. If
+ * they have too many different bounds, the last ones widen to those of their feeds. */
+static void keys_choose(struct watches *ws, struct watch_cut *cut)
+{
+    struct watch_marks *m;
+
+    while ((m = ws->snapshots.lists[MARK_WAITING].head) != NULL) {
+        const struct watch *w = m->watch;
+
+        if (!cut_has_keys(cut, &w->node)) {
+            if (cut->keys_count == KV_TXN_WIDE_RANGES_MAX) {
+                return;
+            }
+            if (cut->keys_count >= KV_TXN_WIDE_RANGES_MAX * 3 / 4 &&
+                w->relay->feed != NULL) {
+                w = relay_feed_source(w->relay->feed);
+            }
+            cut->keys[cut->keys_count++] =
+                (struct watch_node){.begin = bound_keep(cut, w->node.begin),
+                                    .end = bound_keep(cut, w->node.end)};
+        }
+        marks_move(ws, m, MARK_RUNNING);
+    }
+}
+
+static void snapshot_begin(struct watches *ws)
+{
+    struct snapshot_keys keys[KV_TXN_WIDE_RANGES_MAX];
+    struct watch_snapshots *s = &ws->snapshots;
+    struct node *n = ws->node;
+    struct watch_cut *cut = cut_new(n, KV_TXN_WIDE_RANGES_MAX);
+    uint32_t wait_ms = MARK_HOLD_MS + MARK_PAUSE_FACTOR * s->took_ms;
+
+    s->running = cut;
+    s->begun_ms = n->now_ms;
+    if (cut == NULL || buf_grow(&cut->bounds, cut->bounds.max) != 0) {
+        on_snapshot(n, ws, &(struct rpc_reply){.error = KV_EBUSY});
+        return;
+    }
+    cut->number = ++s->begun_count;
+    s->phase = SNAPSHOT_RUNNING;
+    ws->stats.snapshots++;
+    keys_choose(ws, cut);
+    for (uint32_t i = 0; i < cut->keys_count; i++) {
+        keys[i] = (struct snapshot_keys){cut->keys[i].begin, cut->keys[i].end, false};
+    }
+    snapshot_token_submit(n, keys, cut->keys_count,
+                          n->now_ms + (s->is_failing
+                                           ? MARK_PROBE_MS
+                                           : KV_MIN(wait_ms, (uint32_t)MARK_PROBE_MS)),
+                          on_snapshot, ws);
+}
+
+/* Returns when the next snapshot begins, or UINT64_MAX. */
+static uint64_t snapshot_due_ms(const struct watch_snapshots *s)
+{
+    uint32_t users_count = s->latest != NULL ? s->latest->users_count : 0;
+    uint32_t pause_ms = MARK_PAUSE_MS_MIN + MARK_PAUSE_FACTOR * s->took_ms +
+                        users_count / MARK_WATCHES_PER_MS;
+
+    if (s->phase != SNAPSHOT_IDLE || s->lists[MARK_WAITING].head == NULL) {
+        return UINT64_MAX;
+    }
+    return s->ended_ms + (s->is_failing
+                              ? MARK_PAUSE_MS_MAX
+                              : KV_MIN(pause_ms, (uint32_t)MARK_PAUSE_MS_MAX));
+}
+
+void watch_marks_tick(struct watches *ws)
+{
+    struct watch_snapshots *s = &ws->snapshots;
+    uint64_t now_ms = ws->node->now_ms;
+    struct watch_marks *m, *next;
+
+    if (s->lists[MARK_LATER].head != NULL && now_ms >= s->later_ms) {
+        s->later_ms = UINT64_MAX;
+        for (m = s->lists[MARK_LATER].head; m != NULL; m = next) {
+            next = m->next;
+            if (m->due_ms <= now_ms) {
+                marks_wake(ws, m);
+            } else {
+                s->later_ms =
+                    KV_MIN(s->later_ms, KV_MAX(m->due_ms, now_ms + MARK_TIMER_MS));
+            }
+        }
+    }
+    while ((m = s->lists[MARK_TO_READ].head) != NULL) {
+        marks_move(ws, m, MARK_UNLISTED);
+        slot_read(ws, m->watch);
+    }
+    if (now_ms >= snapshot_due_ms(s)) {
+        snapshot_begin(ws);
+    }
+}
+
+bool watch_marks_flush(struct watches *ws)
+{
+    struct watch_snapshots *s = &ws->snapshots;
+
+    if (s->phase != SNAPSHOT_REACHING ||
+        (ws->node->now_ms < s->ended_ms + MARK_REACH_MS && relay_feeds_lag(ws))) {
+        return false;
+    }
+    snapshot_publish(ws);
+    return true;
+}
+
+uint64_t watch_marks_deadline_ms(const struct watches *ws)
+{
+    const struct watch_snapshots *s = &ws->snapshots;
+    uint64_t first = s->phase == SNAPSHOT_REACHING ? s->ended_ms + MARK_REACH_MS
+                                                   : snapshot_due_ms(s);
+
+    if (s->lists[MARK_TO_READ].head != NULL) {
+        return ws->node->now_ms;
+    }
+    return s->lists[MARK_LATER].head != NULL ? KV_MIN(first, s->later_ms) : first;
+}
+
+void watch_marks_close(struct watches *ws)
+{
+    cut_release(&ws->snapshots.running);
+    cut_release(&ws->snapshots.latest);
+}

@@ -1,0 +1,125 @@
+/* server/watch/watch_relay.h - what the files of relayed watches share. Private to them.
+ *
+ *   watch_relay.c        a relay's steps, and its polls of replicas
+ *   watch_relay_write.c  its notifications and its position
+ *   watch_relay_feed.c   feeds: relays whose events many watches read
+ *   watch_mark.c         the marks of consistent watches
+ *
+ * Threads: loop thread. */
+#ifndef KV_SERVER_WATCH_WATCH_RELAY_H
+#define KV_SERVER_WATCH_WATCH_RELAY_H
+
+#include "rpc/event.h"
+#include "server/watch/watch_parts.h"
+
+struct watch_relay {
+    struct watch *prev, *next; /* Of all relays. */
+    struct request *req;       /* Of the client, until it is answered. */
+    struct buf pos;
+    bool is_open, has_moved;
+    bool is_split;            /* It has delivered a part of a revision. */
+    uint64_t open_ms;         /* When opening fails. */
+    uint64_t epoch;           /* Of the map at its last step. */
+    struct relay_part *parts; /* NULL unless it polls. */
+    uint32_t parts_count;
+    struct rpc_error error; /* Of the last poll that failed. */
+
+    struct relay_feed *filled; /* The feed that this relay fills, or NULL. */
+    struct relay_feed *feed;   /* The feed that it reads or is to read, or NULL. */
+    bool is_reader;
+    /* A reader that is not pending is in the feed's index, and is as far as the feed. */
+    bool is_pending;
+    uint64_t next_note; /* Of a pending reader. */
+};
+
+/* A notification of one group that a replica has sent. */
+struct relay_note {
+    group_id group;
+    uint64_t rev;                    /* The group's position after it; 0 if unknown. */
+    const struct rpc_events *events; /* NULL if only the position advances. */
+};
+
+/* ---- watch_relay.c ---- */
+
+/* True if the relay's parts are those that this node's map requires. */
+bool watch_relay_is_current(const struct node *n, const struct watch *w);
+
+/* ---- watch_relay_write.c ---- */
+
+/* Writes one notification of a relay. It uses ws->revs and ws->cut_revs. */
+struct relay_writer {
+    struct watches *ws;
+    struct watch *watch;
+    struct rpc_event_writer out;
+    uint32_t groups_end; /* Of the entries of both arrays that are not 0. */
+    bool holds;          /* It delivers no event. */
+    bool is_split;
+    uint64_t event_rev; /* Of the last event of the current group. */
+};
+
+void relay_writer_begin(struct relay_writer *writer, struct watches *ws,
+                        struct watch *w, struct buf *b);
+/* Adds an event, if it is new and the watch wants it. `age_ms` is the time since a
+ * replica has sent it. Returns false if the event must wait for a later mark. */
+bool relay_writer_add(struct relay_writer *writer, group_id group,
+                      const struct rpc_event *event, uint64_t age_ms);
+/* Advances the position after the group's events up to `rev`. Returns false if it has
+ * stopped at the next mark instead. */
+bool relay_writer_advance(struct relay_writer *writer, group_id group, uint64_t rev);
+/* Returns false if there was no memory. The relay and its buffer are then unchanged. */
+bool relay_writer_end(struct relay_writer *writer);
+
+/* Advances `io_pos` to `pos`, through ws->token. Returns false, and changes nothing, if
+ * there is no memory. */
+bool relay_pos_merge(struct watches *ws, struct buf *io_pos, struct kv_bytes pos);
+/* Replaces `io_pos`, with the same result. */
+bool relay_pos_set(struct buf *io_pos, struct kv_bytes pos);
+
+/* ---- watch_relay_feed.c ---- */
+
+/* Finds or starts the feed of a client's relay. Makes the relay a reader if the feed has
+ * all changes after its position, and a relay that polls if it has fallen behind. */
+void relay_feed_follow(struct watches *ws, struct watch *w);
+/* True if the relay has a feed, which has all changes after the relay's position. */
+bool relay_feed_is_reached(const struct node *n, const struct watch *w);
+/* Delivers what a reader has not read. Returns WATCH_IDLE or WATCH_BLOCKED. */
+enum watch_list_id relay_feed_read(struct watches *ws, struct watch *w);
+/* Lets the index wake a reader that has read everything. */
+void relay_feed_rest(struct watch *w);
+/* Call when a relay is freed. If it fills a feed, the feed ends. */
+void relay_feed_leave(struct watches *ws, struct watch *w);
+
+/* Returns the relay that fills the feed. */
+struct watch *relay_feed_source(const struct relay_feed *f);
+/* Returns the oldest position from which a relay can become a reader. It is empty while
+ * the feed opens or passes a handoff. */
+struct kv_bytes relay_feed_floor(const struct node *n, const struct relay_feed *f);
+/* Asks the feed to reach a position, also if no watched key has changed up to there. */
+void relay_feed_want(struct watches *ws, struct relay_feed *f, struct kv_bytes pos);
+/* Returns that position, which is empty if there is none, and since when it is wanted. */
+struct kv_bytes relay_feed_wanted(const struct node *n, const struct relay_feed *f,
+                                  uint64_t *out_since_ms);
+/* True if a feed has not reached its wanted position. */
+bool relay_feeds_lag(const struct watches *ws);
+
+/* Stores a notification, advances the source and wakes the readers. Returns false, and
+ * changes nothing, if there is no memory. */
+bool relay_feed_append(struct watches *ws, struct relay_feed *f,
+                       const struct relay_note *note);
+/* Reports whether the source has passed all handoffs of the map that it follows. */
+void relay_feed_set_settled(struct watches *ws, struct relay_feed *f, bool is_settled);
+/* Drops old notifications, and ends the feeds that nobody has used for a while. */
+void relay_feeds_tick(struct watches *ws);
+
+/* ---- watch_mark.c ---- */
+
+/* Returns the position that a relay must not pass, which is empty if there is none. */
+struct kv_bytes watch_mark_limit(const struct watch *w);
+/* Gives up that position if it does not fit the node's map. */
+void watch_mark_check_cut(struct watches *ws, struct watch *w);
+/* True if it waits for a snapshot. Its position must then stay as it is. */
+bool watch_mark_waits(const struct watches *ws, const struct watch *w);
+/* Reports that an event was not delivered because of watch_mark_holds(). */
+void watch_mark_withheld(struct watch *w);
+
+#endif
