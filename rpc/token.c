@@ -260,28 +260,6 @@ static uint64_t walk_to(struct token_walk *w, uint64_t group_end)
     return w->group_end == group_end ? w->rev : 0;
 }
 
-size_t token_clamp(struct kv_bytes a, struct kv_bytes limit, uint8_t *out)
-{
-    struct token_walk x = walk_begin(a);
-    struct token_walk y = walk_begin(limit);
-    size_t len = TOKEN_HEAD_BYTES;
-    uint64_t group_end = 0;
-
-    if (a.len == 0) {
-        return 0;
-    }
-    memmove(out + TOKEN_AT_CLUSTER, a.data + TOKEN_AT_CLUSTER, 4);
-    walk_on(&y);
-    for (walk_on(&x); x.rev != 0; walk_on(&x)) {
-        uint64_t most = walk_to(&y, x.group_end);
-
-        len += varint_put(x.group_end - group_end, out + len);
-        len += varint_put(most != 0 ? KV_MIN(x.rev, most) : x.rev, out + len);
-        group_end = x.group_end;
-    }
-    return seal(out, len);
-}
-
 bool token_covers(struct kv_bytes a, struct kv_bytes b)
 {
     struct token_walk x = walk_begin(a);

@@ -64,11 +64,6 @@ bool token_every(struct kv_bytes token,
  * out  a.len + b.len bytes. Returns the bytes used. */
 size_t token_merge(struct kv_bytes a, struct kv_bytes b, uint8_t *out);
 
-/* The token `a`, with no position above that of `limit`. A group that `limit` omits
- * keeps its position. Needs valid tokens. `out` takes a.len bytes, and may be a.data.
- * Returns the bytes used. */
-size_t token_clamp(struct kv_bytes a, struct kv_bytes limit, uint8_t *out);
-
 /* True if `a` has at least the position of `b` in each group that `b` names. Needs
  * valid tokens. */
 bool token_covers(struct kv_bytes a, struct kv_bytes b);

@@ -611,6 +611,28 @@ static bool parts_update(struct watches *ws, struct watch *w)
     return true;
 }
 
+/* A replica refuses a position that is past an ACQUIRE unless it names the source, so the
+ * mirror's position also needs the groups that are here. Returns false without memory. */
+static bool pos_add_local(struct watches *ws, struct watch_relay *r)
+{
+    const struct node *n = ws->node;
+    uint32_t count = 0;
+    uint8_t token[KV_TOKEN_BYTES_MAX];
+
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        group_id id = n->map.groups[i].id;
+        const struct group *g = node_group(n, id);
+
+        if (id != NODE_META_GROUP && g != NULL && group_rev(g) > 0 &&
+            node_replica_on(n, id, n->config.id) != 0) {
+            ws->ats[count++] = (struct token_at){id, group_rev(g)};
+        }
+    }
+    return relay_pos_merge(
+        ws, &r->pos,
+        kv_bytes(token, token_build(bootstrap_cluster(n), ws->ats, count, token)));
+}
+
 /* Returns true once every part has an answer. Without a position, the watch then starts
  * after those answers. */
 static bool parts_open(struct watches *ws, struct watch *w)
@@ -638,6 +660,10 @@ static bool parts_open(struct watches *ws, struct watch *w)
         }
         p->has_caught_up = true;
         part_reset(ws, p);
+    }
+    if (w->sink != NULL && !pos_add_local(ws, r)) {
+        watch_over(ws, w, KV_ENOLEADER, 0);
+        return false;
     }
     return true;
 }

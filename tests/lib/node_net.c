@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
+#include "server/watch/watch.h"
 
 enum net_kind {
     NET_LINK_CONNECT, /* At the dialled node. */
@@ -486,13 +487,18 @@ struct net *net_new(const struct net_options *o)
     return net;
 }
 
-/* Has each request been answered that a running node had? */
+/* Has each request been answered that a running node had, and each feed ended? */
 static bool is_quiet(struct net *net, void *ctx)
 {
+    struct watches_stats watches;
+
     (void)ctx;
     for (uint32_t i = 1; i <= net->nodes_count; i++) {
-        if (net->nodes[i].up && net->nodes[i].halt_code == 0 &&
-            request_pool_count(net->nodes[i].node->requests) > 0) {
+        if (!net->nodes[i].up || net->nodes[i].halt_code != 0) {
+            continue;
+        }
+        watches_stats_get(net->nodes[i].node->watches, &watches);
+        if (request_pool_count(net->nodes[i].node->requests) > 0 || watches.open > 0) {
             return false;
         }
     }

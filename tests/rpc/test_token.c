@@ -160,7 +160,52 @@ static void each_position_has_one_form(void **state)
     }
 }
 
+static void tokens_are_compared_by_group(void **state)
+{
+    struct tok a = {0}, limit = {0};
+
+    (void)state;
+    add(&a, 1, 300);
+    add(&a, 2, 5);
+    add(&a, 9, 7);
+    add(&limit, 2, 6);
+    assert_true(token_covers(view(&a), kv_bytes(NULL, 0)));
+    assert_true(token_covers(view(&a), view(&a)));
+    assert_false(token_covers(view(&a), view(&limit)));
+    add(&a, 2, 6);
+    assert_true(token_covers(view(&a), view(&limit)));
+    add(&limit, 3, 1);
+    assert_false(token_covers(view(&a), view(&limit)));
+    assert_false(token_covers(kv_bytes(NULL, 0), view(&limit)));
+}
+
+static void an_unmarked_position_keeps_its_target(void **state)
+{
+    static uint8_t room[KV_TOKEN_BYTES_MAX], large[KV_TOKEN_BYTES_MAX];
+    struct tok a = {0}, b = {0};
+    struct kv_bytes pos, target;
+
+    (void)state;
+    add(&a, 1, 3);
+    add(&b, 1, 400);
+    pos = view(&a);
+    assert_false(token_unmarked_split(&pos, &target));
+    pos = kv_bytes(room, token_unmarked_make(view(&a), view(&b), room));
+    assert_false(token_is_valid(pos, 0));
+    assert_true(token_unmarked_split(&pos, &target));
+    assert_true(kv_bytes_equal(pos, view(&a)));
+    assert_true(kv_bytes_equal(target, view(&b)));
+
+    pos = kv_bytes(room,
+                   token_unmarked_make(view(&a), kv_bytes(large, sizeof large), room));
+    assert_false(token_unmarked_split(&(struct kv_bytes){room, pos.len - 1}, &target));
+    assert_true(token_unmarked_split(&pos, &target));
+    assert_int_equal(target.len, 0);
+}
+
 static const struct CMUnitTest tests[] = {
+    cmocka_unit_test(tokens_are_compared_by_group),
+    cmocka_unit_test(an_unmarked_position_keeps_its_target),
     cmocka_unit_test(positions_only_grow),
     cmocka_unit_test(an_array_of_revisions_makes_the_same_token),
     cmocka_unit_test(eight_groups_take_few_bytes),

@@ -218,7 +218,7 @@ static uint32_t stranger_to(struct net *net, const char *key)
 
 static void assert_no_watches(struct net *net)
 {
-    net_run_ms(net, 20);
+    net_run_ms(net, WATCH_FEED_LINGER_MS + 200);
     for (uint32_t node = 1; node <= MANY; node++) {
         assert_true(!net->nodes[node].up || open_watches(net, node) == 0);
     }
@@ -284,7 +284,7 @@ static void polls_take_at_most_a_quarter_of_the_memory_for_requests(void **state
         net->nodes[node].node->config.memory_bytes_max = (size_t)2 * 8 * 1024;
     }
     for (int i = 0; i < 20; i++) {
-        web_post(net, net_connect(net, relay), "kv.watch", "{'key':'k'}");
+        web_post(net, net_connect(net, relay), "kv.watch", "{'key':'{k}%d'}", i);
     }
     net_run_ms(net, 1000);
     for (uint32_t node = 1; node <= MANY; node++) {

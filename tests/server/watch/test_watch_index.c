@@ -206,9 +206,47 @@ static void a_watch_of_a_key_is_removed_without_a_search(void **state)
     watch_index_close(&x);
 }
 
+static struct watch_node range_of(const char *begin, const char *end)
+{
+    return (struct watch_node){.begin = kv_bytes_str(begin), .end = kv_bytes_str(end)};
+}
+
+static void the_closest_ranges_merge_into_their_prefix(void **state)
+{
+    static const struct {
+        const char *bounds[3][2], *begin, *end;
+    } rows[] = {
+        {{{"c/", "c0"}, {"u/12/", "u/120"}, {"u/34/", "u/340"}}, "u/", "u0"},
+        {{{"u/1", "u/2"}, {"u/25", "u/26"}, {"u/x", "u/y"}}, "u/", "u0"},
+        {{{"b/", "b0"}, {"a/", "a0"}, {"x", ""}}, "a/", "b0"},
+        {{{"x", ""}, {"a/", "a0"}, {"b/", "b0"}}, "a/", ""},
+    };
+    uint8_t room[16];
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct watch_node ranges[3], merged;
+        const struct watch_node *const nodes[] = {ranges, ranges + 1, ranges + 2};
+        uint32_t covered = 0;
+
+        for (size_t k = 0; k < 3; k++) {
+            ranges[k] = range_of(rows[i].bounds[k][0], rows[i].bounds[k][1]);
+        }
+        watch_nodes_merge_closest(nodes, 3, room, &merged);
+        assert_true(kv_bytes_equal(merged.begin, kv_bytes_str(rows[i].begin)));
+        assert_true(kv_bytes_equal(merged.end, kv_bytes_str(rows[i].end)));
+        for (size_t k = 0; k < 3; k++) {
+            covered += watch_node_covers(&merged, nodes[k]);
+            assert_false(watch_node_covers(nodes[k], &merged));
+        }
+        assert_in_range(covered, 2, 3);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_closest_ranges_merge_into_their_prefix),
         cmocka_unit_test(finds_what_a_look_at_all_finds),
         cmocka_unit_test(the_table_grows_with_its_keys_where_there_is_memory),
         cmocka_unit_test(a_watch_of_a_key_is_removed_without_a_search),

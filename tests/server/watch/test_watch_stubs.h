@@ -221,7 +221,6 @@ NOT_CALLED(void snapshot_token_submit(struct node *n, const struct snapshot_keys
                                       uint32_t count, uint64_t deadline_ms,
                                       request_done *done, void *owner),
            (void)n, (void)keys, (void)count, (void)deadline_ms, (void)done, (void)owner)
-NOT_CALLED(uint32_t node_data_groups_count(const struct node *n), (void)n)
 
 void router_send_to(struct node *n, struct request *req, uint32_t leader)
 {

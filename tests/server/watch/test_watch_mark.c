@@ -1,0 +1,555 @@
+/* tests/server/watch/test_watch_mark.c - consistent watches and feeds on whole nodes.
+ * Tier: ci */
+#include <stdlib.h>
+
+#include "common/base/step_size.h"
+#include "rpc/event.h"
+#include "server/group/group.h"
+#include "server/watch/watch.h"
+#include "tests/lib/node_fixture.h"
+#include "tests/lib/node_http_fixture.h"
+#include "tests/lib/node_reshard_fixture.h"
+
+enum {
+    MANY = 6,
+    KEYS = 8, /* Each transaction writes its number to w/0 to w/7. */
+    POS_BYTES = 1024,
+};
+
+/* A copy of w/ that an HTTP client keeps. */
+struct cache {
+    struct net_client *client;
+    char pos[POS_BYTES];
+    unsigned long values[KEYS];
+    unsigned long version; /* At the last mark. */
+    uint32_t marks_count, unmarked_count;
+};
+
+/* What a watch over MessagePack-RPC has received. */
+struct stream {
+    struct net_client *client;
+    uint32_t events_count, marks_count;
+    uint64_t ttl_ms; /* Of the last event. */
+};
+
+static int setup_many(void **state)
+{
+    struct net *net = net_new(&(struct net_options){MANY, 6, 3, {0}});
+
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    *state = net;
+    return 0;
+}
+
+static struct watches_stats stats_of(struct net *net)
+{
+    struct watches_stats sum = {0}, one;
+
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        if (net->nodes[id].up) {
+            watches_stats_get(net->nodes[id].node->watches, &one);
+            sum.open += one.open;
+            sum.events += one.events;
+            sum.snapshots += one.snapshots;
+        }
+    }
+    return sum;
+}
+
+static uint64_t log_entries(struct net *net)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t i = 1; i < reshard_map(net)->groups_count; i++) {
+        group_id id = reshard_map(net)->groups[i].id;
+
+        sum += group_rev(node_group(net->nodes[net_leader(net, id)].node, id));
+    }
+    return sum;
+}
+
+/* The values are padded with zeros to `width` digits. */
+static void version_post(struct net *net, struct net_client *c, unsigned long version,
+                         int width)
+{
+    struct buf ops;
+
+    buf_init(&ops, KV_REQUEST_BYTES_MAX);
+    for (int i = 0; i < KEYS; i++) {
+        buf_printf(&ops, "%s['put','w/%d','%0*lu']", i > 0 ? "," : "", i, width,
+                   version);
+    }
+    web_post(net, c, "kv.txn", "{'then':[%.*s]}", (int)ops.len, (const char *)ops.data);
+    buf_close(&ops);
+}
+
+static void version_write(struct net *net, unsigned long version, int width)
+{
+    struct net_client *c = net_connect(net, 1);
+
+    version_post(net, c, version, width);
+    assert_response(web_hear(net, c), 200, "");
+    net_disconnect(net, c);
+}
+
+static void cache_start(struct net *net, struct cache *cache)
+{
+    struct net_client *c = net_connect(net, 1);
+
+    *cache = (struct cache){0};
+    (void)snprintf(cache->pos, POS_BYTES, "%s",
+                   web_field(web_call(net, c, "kv.range", "{'prefix':'w/'}"), "token"));
+    net_disconnect(net, c);
+}
+
+static void cache_poll(struct net *net, struct cache *cache, uint32_t node,
+                       const char *options)
+{
+    cache->client = net_connect(net, node);
+    web_post(net, cache->client, "kv.watch",
+             "{'prefix':'w/','consistent':true,'pos':'%s'%s}", cache->pos, options);
+}
+
+/* Applies the response. Returns true if it has a mark, which must be a whole version. */
+static bool cache_hear(struct net *net, struct cache *cache)
+{
+    const char *said = web_hear(net, cache->client);
+
+    net_disconnect(net, cache->client);
+    if (strtol(said, NULL, 10) == 503) {
+        return false;
+    }
+    assert_response(said, 200, "'events':[");
+    for (const char *at = said; (at = strstr(at, "'key':'w/")) != NULL; at++) {
+        unsigned long *value = &cache->values[at[strlen("'key':'w/")] - '0'];
+
+        assert_int_equal(strtoul(strstr(at, "'value':'") + 9, NULL, 10), ++*value);
+    }
+    (void)snprintf(cache->pos, POS_BYTES, "%s", web_field(said, "pos"));
+    if (strstr(said, "'mark':true") == NULL) {
+        cache->unmarked_count++;
+        return false;
+    }
+    for (int i = 0; i < KEYS; i++) {
+        assert_int_equal(cache->values[i], cache->values[0]);
+    }
+    cache->version = cache->values[0];
+    cache->marks_count++;
+    return true;
+}
+
+static bool has_any_response(struct net *net, void *ctx)
+{
+    struct net_client **clients = ctx;
+
+    return web_has_response(net, clients[0]) || web_has_response(net, clients[1]);
+}
+
+/* Writes one version after the other while a cache polls each node in turn, until there
+ * are `count` of them and no resharding job runs. */
+static void cache_follow(struct net *net, struct cache *cache, unsigned long count)
+{
+    struct net_client *writer = net_connect(net, 1);
+    unsigned long written = 0;
+    uint32_t turn = 0;
+    bool is_writing = true;
+
+    version_post(net, writer, ++written, 1);
+    cache_poll(net, cache, 1, "");
+    while (is_writing || cache->version < written) {
+        assert_true(net_run_until(net, has_any_response,
+                                  (struct net_client *[]){writer, cache->client},
+                                  PATIENCE_MS));
+        assert_true(turn < 5000 && written < 5000);
+        if (web_has_response(net, cache->client)) {
+            (void)cache_hear(net, cache);
+            cache_poll(net, cache, 1 + ++turn % net->nodes_count, "");
+            continue;
+        }
+        assert_response(web_hear(net, writer), 200, "");
+        is_writing = written < count || reshard_map(net)->job != 0;
+        if (is_writing) {
+            net_run_ms(net, reshard_map(net)->job == 0       ? 0
+                            : reshard_map(net)->move.id != 0 ? 10
+                                                             : 200);
+            version_post(net, writer, ++written, 1);
+        }
+    }
+}
+
+static void stream_open(struct net *net, struct stream *s, uint32_t node,
+                        const char *prefix, struct rpc_options options)
+{
+    struct rpc_decoder decoder;
+    struct rpc_request q;
+    struct rpc_reply reply;
+
+    rpc_request_init(&q, RPC_KV_WATCH, 0);
+    q.key = kv_bytes_str(prefix);
+    q.options = options;
+    q.options.prefix = q.options.forward = true;
+    q.options.has |= RPC_OPT(prefix) | (options.consistent ? RPC_OPT(consistent) : 0);
+    *s = (struct stream){.client = net_connect(net, node)};
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    assert_int_equal(net_call(net, s->client, &q, &decoder, &reply), 0);
+    assert_int_equal(reply.error, 0);
+    rpc_decoder_close(&decoder);
+}
+
+static void stream_is(struct stream *s, uint32_t events_count, uint32_t marks_count)
+{
+    struct rpc_decoder decoder;
+    struct kv_bytes message;
+    struct rpc_events events;
+    struct rpc_event event;
+
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    while (net_take(s->client, &message)) {
+        assert_int_equal(rpc_events_decode(&decoder, message, &events), 0);
+        for (uint32_t i = 0; i < events.events.count; i++) {
+            rpc_event_get(&events, i, &event);
+            assert_int_not_equal(event.type, RPC_EVENT_END);
+            s->marks_count += event.type == RPC_EVENT_MARK;
+            s->events_count += rpc_event_is_change(event.type);
+            s->ttl_ms = rpc_event_is_change(event.type) ? event.ttl_ms : s->ttl_ms;
+        }
+    }
+    rpc_decoder_close(&decoder);
+    assert_int_equal(s->events_count, events_count);
+    assert_int_equal(s->marks_count, marks_count);
+}
+
+static const struct rpc_options plain = {0}, consistent = {.consistent = true};
+
+/* ---- marks ---- */
+
+static void each_mark_is_a_whole_version_on_any_node(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+
+    cache_start(net, &cache);
+    cache_follow(net, &cache, 60);
+    assert_true(cache.marks_count > 2);
+}
+
+static void each_mark_is_a_whole_version_during_resharding(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+
+    cache_start(net, &cache);
+    reshard_start(net, "2-7");
+    cache_follow(net, &cache, 10);
+    assert_true(cache.marks_count > 2);
+}
+
+static void only_a_change_or_a_request_causes_a_mark(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+    uint64_t entries;
+
+    step_size_set(UINT32_MAX);
+    cache_start(net, &cache);
+    cache_poll(net, &cache, 2, ",'wait_ms':500");
+    assert_int_equal(net_put(net, 1, "other", "v"), 0);
+    assert_false(cache_hear(net, &cache));
+    assert_int_equal(stats_of(net).snapshots, 0);
+
+    entries = log_entries(net);
+    cache_poll(net, &cache, 2, ",'mark_now':true");
+    assert_true(net_run_until(net, web_has_response, cache.client, 10));
+    assert_true(cache_hear(net, &cache));
+    assert_int_equal(log_entries(net), entries);
+
+    version_write(net, 1, 1);
+    cache_poll(net, &cache, 2, ",'mark_now':true,'wait_ms':0");
+    assert_true(cache_hear(net, &cache));
+    assert_int_equal(cache.version, 1);
+    assert_int_equal(stats_of(net).snapshots, 2);
+    step_size_set(0);
+}
+
+static void watches_of_different_keys_share_a_snapshot(void **state)
+{
+    static const char *const prefixes[] = {"w/", "w/", "w", "x/", "y/"};
+    struct stream streams[KV_ARRAY_COUNT(prefixes)];
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    uint64_t before;
+
+    step_size_set(UINT32_MAX);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(prefixes); i++) {
+        stream_open(net, &streams[i], 2, prefixes[i], consistent);
+    }
+    before = stats_of(net).snapshots;
+    web_post(net, c, "kv.txn",
+             "{'then':[['put','w/{t}','1'],['put','x/{t}','1'],['put','y/{t}','1']]}");
+    assert_response(web_hear(net, c), 200, "");
+    net_run_ms(net, 100);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(prefixes); i++) {
+        stream_is(&streams[i], 1, 1);
+    }
+    assert_int_equal(stats_of(net).snapshots - before, 1);
+    step_size_set(0);
+}
+
+/* Each poll ends at its size limit, and a further version is written before the next. */
+static void a_poller_that_never_catches_up_reaches_marks(void **state)
+{
+    struct net *net = *state;
+    unsigned long written = 0;
+    struct cache cache;
+
+    step_size_set(1);
+    cache_start(net, &cache);
+    while (cache.marks_count < 2) {
+        assert_true(written < 100);
+        version_write(net, ++written, 1);
+        cache_poll(net, &cache, 1 + (uint32_t)written % net->nodes_count, "");
+        (void)cache_hear(net, &cache);
+    }
+    assert_true(cache.unmarked_count > 0);
+    assert_true(cache.version < written);
+    step_size_set(0);
+}
+
+static void without_a_quorum_events_flow_unmarked(void **state)
+{
+    struct net *net = *state;
+    uint32_t lost[2] = {0}, count = 0, node = 0;
+    char key[] = "w/a";
+    struct stream stream;
+
+    for (uint32_t id = 1; id <= MANY; id++) {
+        if (node_replica_on(net->nodes[1].node, 1, id) != 0 && count < 2) {
+            lost[count++] = id;
+        } else {
+            node = id;
+        }
+    }
+    stream_open(net, &stream, node, "w/", consistent);
+    net_isolate(net, lost[0], true);
+    net_isolate(net, lost[1], true);
+    net_run_ms(net, 2000);
+    while (node_replica_on(net->nodes[1].node, group_of(net, key), lost[0]) != 0 &&
+           node_replica_on(net->nodes[1].node, group_of(net, key), lost[1]) != 0) {
+        key[2]++;
+    }
+    assert_int_equal(net_put(net, node, key, "1"), 0);
+    net_run_ms(net, 1200);
+    stream_is(&stream, 1, 0);
+    assert_int_equal(net_put(net, node, key, "2"), 0);
+    net_run_ms(net, 60);
+    stream_is(&stream, 2, 0);
+    net_isolate(net, lost[0], false);
+    net_isolate(net, lost[1], false);
+    net_run_ms(net, 5000);
+    stream_is(&stream, 2, 1);
+}
+
+static void one_slot_needs_no_snapshot_on_any_node(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    struct stream streams[MANY];
+
+    for (uint32_t i = 0; i < MANY; i++) {
+        stream_open(net, &streams[i], i + 1, "{t}", now);
+    }
+    net_run_ms(net, 100);
+    for (uint32_t n = 0; n < 3; n++) {
+        for (uint32_t i = 0; i < MANY; i++) {
+            stream_is(&streams[i], n, n + 1);
+        }
+        assert_int_equal(net_put(net, 1, "{t}k", "v"), 0);
+        net_run_ms(net, 100);
+    }
+    assert_int_equal(stats_of(net).snapshots, 0);
+}
+
+static void marks_keep_their_interval_while_events_flow(void **state)
+{
+    const struct rpc_options slow = {
+        .consistent = true, .mark_ms = 1000, .has = RPC_OPT(mark_ms)};
+    struct net *net = *state;
+    struct stream wide, slot;
+
+    stream_open(net, &wide, 2, "", slow);
+    stream_open(net, &slot, 2, "{t}", slow);
+    for (uint32_t n = 1; n <= 5; n++) {
+        assert_int_equal(net_put(net, 1, "{t}k", "v"), 0);
+        net_run_ms(net, 300);
+        stream_is(&wide, n, n >= 4);
+        stream_is(&slot, n, n >= 4);
+    }
+    net_run_ms(net, 5000);
+    stream_is(&wide, 5, 2);
+    stream_is(&slot, 5, 2);
+}
+
+static void bad_options_and_positions_are_refused(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    assert_response(web_call(net, c, "kv.watch", "{'key':'k','mark_now':true}"), 400,
+                    "consistent");
+    assert_response(
+        web_call(net, c, "kv.watch", "{'prefix':'','consistent':true,'group':1}"), 400,
+        "group");
+    assert_response(web_call(net, c, "kv.watch",
+                             "{'key':'k','consistent':true,'pos':'0201000707'}"),
+                    400, "corrupted");
+}
+
+/* ---- feeds ---- */
+
+static void further_watches_and_polls_use_the_feed(void **state)
+{
+    struct net *net = *state;
+    struct stream streams[10];
+    struct cache cache;
+    uint32_t open;
+
+    step_size_set(UINT32_MAX);
+    stream_open(net, &streams[0], 1, "w/", plain);
+    net_run_ms(net, 100);
+    open = stats_of(net).open;
+    for (size_t i = 1; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_open(net, &streams[i], 1, i % 2 == 0 ? "w/" : "w/1", plain);
+    }
+    cache_start(net, &cache);
+    cache_poll(net, &cache, 1, "");
+    net_run_ms(net, 100);
+    assert_int_equal(stats_of(net).open, open + KV_ARRAY_COUNT(streams));
+
+    for (uint32_t i = 0; i < 20; i++) {
+        assert_int_equal(net_put(net, 1, "unwatched", "v"), 0);
+    }
+    assert_int_equal(stats_of(net).events, 0);
+    version_write(net, 1, 1);
+    assert_true(cache_hear(net, &cache));
+    net_run_ms(net, 100);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_is(&streams[i], i % 2 == 0 ? KEYS : 1, 0);
+        net_disconnect(net, streams[i].client);
+    }
+    net_run_ms(net, WATCH_FEED_LINGER_MS - 200);
+    assert_int_not_equal(stats_of(net).open, 0);
+    net_run_ms(net, 400);
+    assert_int_equal(stats_of(net).open, 0);
+    step_size_set(0);
+}
+
+static void many_prefixes_share_few_feeds_and_miss_nothing(void **state)
+{
+    struct net *net = *state;
+    struct stream streams[12];
+    char key[16];
+
+    step_size_set(3);
+    for (uint32_t n = 0; n < KV_ARRAY_COUNT(streams); n++) {
+        (void)snprintf(key, sizeof key, "%s/%u/", n % 2 == 0 ? "app" : "svc", n);
+        stream_open(net, &streams[n], 1, key, plain);
+        for (uint32_t i = 0; i <= n; i++) {
+            (void)snprintf(key, sizeof key, "%s/%u/%u", i % 2 == 0 ? "app" : "svc", i,
+                           n);
+            assert_int_equal(net_put(net, 2, key, "v"), 0);
+        }
+    }
+    net_run_ms(net, 500);
+    for (uint32_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_is(&streams[i], (uint32_t)KV_ARRAY_COUNT(streams) - i, 0);
+    }
+    assert_in_range(stats_of(net).open, 1, KV_ARRAY_COUNT(streams) + 3 * (1 + 6));
+    step_size_set(0);
+}
+
+static void a_slow_reader_delays_nobody_and_misses_nothing(void **state)
+{
+    struct net *net = *state;
+    struct stream slow, fast;
+    struct rpc_request q;
+
+    step_size_set(UINT32_MAX);
+    stream_open(net, &slow, 1, "w/", plain);
+    stream_open(net, &fast, 1, "w/", plain);
+    net_stall(slow.client, true);
+    slow.client->queued = (uint64_t)2 * 1024 * 1024;
+    rpc_request_init(&q, RPC_HELLO, 0);
+    (void)net_ask(net, slow.client, &q); /* With the reply, the node sees the queue. */
+    for (uint32_t n = 1; n <= 3; n++) {
+        version_write(net, n, 1);
+        net_run_ms(net, 100);
+        stream_is(&fast, n * KEYS, 0);
+    }
+    net_run_ms(net, 61000); /* The feed drops its old notes. */
+    net_stall(slow.client, false);
+    net_run_ms(net, 200);
+    stream_is(&slow, 3 * KEYS, 0);
+    step_size_set(0);
+}
+
+static void a_ttl_runs_while_its_event_is_in_the_feed(void **state)
+{
+    const struct rpc_options ttl = {.ttl = true, .has = RPC_OPT(ttl)};
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct stream stream;
+    struct cache cache;
+
+    step_size_set(UINT32_MAX);
+    stream_open(net, &stream, 1, "w/", ttl);
+    cache_start(net, &cache);
+    assert_response(
+        web_call(net, c, "kv.put", "{'key':'w/0','value':'1','ttl_ms':9000}"), 200, "");
+    net_run_ms(net, 4000);
+    stream_is(&stream, 1, 0);
+    assert_in_range(stream.ttl_ms, 8800, 9000);
+    web_post(net, c, "kv.watch", "{'prefix':'w/','ttl':true,'pos':'%s'}", cache.pos);
+    assert_in_range(strtoul(web_field(web_hear(net, c), "ttl_ms"), NULL, 10), 4800,
+                    5100);
+    step_size_set(0);
+}
+
+static void keyspace_notifications_work_on_every_node_after_resharding(void **state)
+{
+    struct net *net = *state;
+    struct net_client *writer = net_connect(net, 1);
+
+    reshard_to(net, "1-7");
+    net_run_ms(net, 2000);
+    for (uint32_t node = 1; node <= MANY; node++) {
+        struct net_client *c = net_connect(net, node);
+
+        assert_asks(c, "subscribe __keyevent@0__:set",
+                    "*3 subscribe __keyevent@0__:set :1");
+        for (uint32_t i = 0; i < 30; i++) {
+            say(net, writer, "set k%u v\n", i);
+            assert_no_errors(net, writer, 1);
+            assert_formatted(hear(net, c, 1), "*3 message __keyevent@0__:set k%u", i);
+        }
+        net_disconnect(net, c);
+    }
+}
+
+#define MANY_TEST(name) cmocka_unit_test_setup_teardown(name, setup_many, teardown)
+
+REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
+                 MANY_TEST(each_mark_is_a_whole_version_during_resharding),
+                 MANY_TEST(only_a_change_or_a_request_causes_a_mark),
+                 REDIS_TEST(watches_of_different_keys_share_a_snapshot),
+                 MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
+                 MANY_TEST(without_a_quorum_events_flow_unmarked),
+                 MANY_TEST(one_slot_needs_no_snapshot_on_any_node),
+                 REDIS_TEST(marks_keep_their_interval_while_events_flow),
+                 ALONE_TEST(bad_options_and_positions_are_refused),
+                 MANY_TEST(further_watches_and_polls_use_the_feed),
+                 MANY_TEST(many_prefixes_share_few_feeds_and_miss_nothing),
+                 MANY_TEST(a_slow_reader_delays_nobody_and_misses_nothing),
+                 MANY_TEST(a_ttl_runs_while_its_event_is_in_the_feed),
+                 MANY_TEST(keyspace_notifications_work_on_every_node_after_resharding))
