@@ -353,6 +353,15 @@ void raft_status_get(const struct raft *r, struct raft_status *out);
  * since no leader was heard of since raft_init(), or a lost state was replaced. */
 bool raft_age_get(const struct raft *r, uint64_t now_ms, uint64_t *out_ms);
 
+/* Returns this follower's confirmation for reads that have already arrived, or zeros if
+ * it cannot give one. */
+struct raft_confirmation raft_confirmation_get(const struct raft *r);
+
+/* Returns true if the read that came with `c` needs no ReadIndex round. It may then be
+ * served once *out_index is applied. */
+bool raft_confirmation_suffices(const struct raft *r, struct raft_confirmation c,
+                                raft_index *out_index);
+
 /* The configuration in force (the newest in the log, committed or not, §6), and the
  * index of its entry. The pointer is valid until the next step. */
 const struct raft_config *raft_config_get(const struct raft *r, raft_index *out_index);

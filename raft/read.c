@@ -152,3 +152,46 @@ void raft_read_fail_all(struct raft *r)
     }
     r->reads_waiting_count = 0;
 }
+
+/* ---- confirmations that come with a read ---- */
+
+struct raft_confirmation raft_confirmation_get(const struct raft *r)
+{
+    /* A rollback can erase a term. The leader's node reports a rollback before it sends
+     * any Raft message, so a replica that has no leader yet may not know of its own. */
+    if (r->leader == 0 || r->rollback.on || r->impaired) {
+        return (struct raft_confirmation){0};
+    }
+    return (struct raft_confirmation){.term = r->term, .from = r->o.id};
+}
+
+static uint64_t is_in_pair(const void *pair, raft_id id)
+{
+    return raft_quorum_lists(pair, 2, id);
+}
+
+static bool is_counted(const struct raft *r, raft_id id)
+{
+    for (uint32_t i = 0; i < r->peers_count; i++) {
+        if (r->peers[i].id == id) {
+            return !r->peers[i].amnesiac;
+        }
+    }
+    return false;
+}
+
+bool raft_confirmation_suffices(const struct raft *r, struct raft_confirmation c,
+                                raft_index *out_index)
+{
+    const raft_id pair[] = {r->o.id, c.from};
+
+    if (!raft_leads_surely(r) || c.term != r->term || !is_counted(r, c.from)) {
+        return false;
+    }
+    /* Elections need a majority whatever W is. */
+    if (raft_quorum_majority(&r->configs.now, is_in_pair, pair) == 0) {
+        return false;
+    }
+    *out_index = r->commit;
+    return true;
+}

@@ -13,6 +13,12 @@
  * reads may go to one voter, which halves its messages and the replicas that they wake.
  * If it takes longer than twice what the last round took, a new round goes to all.
  *
+ * A read that comes through a follower may need no round. The follower sends the term
+ * that it has after the read arrived. If that is the leader's term, neither had voted in
+ * a later one when the read arrived, and if the two are a majority of each half, no
+ * later leader existed then. This holds however late the message is, but says nothing
+ * about any later moment, so it confirms no other read and no replica's age.
+ *
  * Threads:  the object's owner.
  * Source:   §8; diss. §6.4.
  */

@@ -46,6 +46,13 @@ struct raft_floor {
     bool must_lead;
 };
 
+/* A follower's term at a moment after a read arrived there. It replaces the follower's
+ * answer to a ReadIndex round, for that read only (raft/read.h). */
+struct raft_confirmation {
+    raft_term term; /* 0: none. */
+    raft_id from;
+};
+
 /* ---- entries ---- */
 
 enum raft_entry_type {
