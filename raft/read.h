@@ -14,8 +14,8 @@
  * If it takes longer than twice what the last round took, a new round goes to all.
  *
  * A read that comes through a follower may need no round. The follower sends the term
- * that it has after the read arrived. If that is the leader's term, neither had voted in
- * a later one when the read arrived, and if the two are a majority of each half, no
+ * that it has after the read arrived. If that is the leader's term, neither had voted
+ * in a later one when the read arrived, and if the two are a majority of each half, no
  * later leader existed then. This holds however late the message is, but says nothing
  * about any later moment, so it confirms no other read and no replica's age.
  *

@@ -27,6 +27,7 @@ struct env;
 struct diag;
 struct group;
 struct node;
+struct raft_confirmation;
 struct raft_entry;
 struct raft_event;
 struct raft_update;
@@ -142,6 +143,9 @@ struct env_ops {
     /* The same after each entry that a group has applied. */
     void (*applied)(struct env *e, struct group *g, const struct raft_entry *entry,
                     const struct apply_result *result);
+    /* The same for each read that a follower's term has confirmed without a round. */
+    void (*confirmed)(struct env *e, const struct group *g,
+                      const struct raft_confirmation *c, uint64_t index);
 
     /* Returns how long ago a client sent its last bytes if it has closed the connection
      * since, although the node has not been told yet; otherwise 0. May be NULL. */

@@ -209,24 +209,44 @@ int peer_hello_decode(struct rpc_decoder *d, struct kv_bytes body,
 
 void peer_forward_encode(struct buf *b, const struct peer_forward *forward)
 {
-    pack_array(b, 3);
+    const struct raft_confirmation *c = &forward->confirmation;
+
+    pack_array(b, c->term == 0 ? 3 : 6);
     pack_uint(b, forward->id);
     pack_uint(b, forward->deadline_ms);
     pack_bin(b, forward->request);
+    if (c->term != 0) {
+        pack_uint(b, forward->group);
+        pack_uint(b, c->from);
+        pack_uint(b, c->term);
+    }
 }
 
 int peer_forward_decode(struct rpc_decoder *d, struct kv_bytes body,
                         struct peer_forward *out)
 {
+    struct raft_confirmation *c = &out->confirmation;
     const msgpack_object *items;
-    int rc = peer_unpack_array(d, body, 3, &items);
+    msgpack_object o;
+    int rc = peer_unpack(d, body, &o);
 
     if (rc != 0) {
         return rc;
     }
+    if (!unpack_is_array(&o, 3) && !unpack_is_array(&o, 6)) {
+        return KV_EPROTO;
+    }
+    items = o.via.array.ptr;
+    *out = (struct peer_forward){0};
     if (!unpack_uint(&items[0], UINT64_MAX, &out->id) ||
         !unpack_u32(&items[1], UINT32_MAX, &out->deadline_ms) ||
         !unpack_bytes(&items[2], &out->request) || out->deadline_ms == 0) {
+        return KV_EPROTO;
+    }
+    if (o.via.array.size == 6 &&
+        (!unpack_u32(&items[3], KV_GROUPS_MAX - 1, &out->group) ||
+         !unpack_u32(&items[4], UINT32_MAX, &c->from) ||
+         !unpack_uint(&items[5], UINT64_MAX, &c->term) || c->term == 0)) {
         return KV_EPROTO;
     }
     return out->request.len > KV_REQUEST_BYTES_MAX ? KV_ETOOLARGE : 0;

@@ -18,7 +18,8 @@
  *                      features: u8 lowest level, u8 highest one, 48 bits epoch of the
  *                      map, from the lowest bit on; kvd 0.1.0 says 0
  *   RAFT               [message...], message: [group, type, from, to, term, fields...]
- *   FORWARD            [id, deadline_ms, request (bin)]
+ *   FORWARD            [id, deadline_ms, request (bin)]; a read to a node that supports
+ *                      LEVEL_PROGRESS may add group, replica, term (raft/read.h)
  *   FORWARD_REPLY      [id, tail (bin)]
  *   FETCH_ENTRY        [id, group, index, hash]
  *   FETCH_ENTRY_REPLY  [id, group, index, record (bin) or nil]
@@ -164,6 +165,9 @@ struct peer_forward {
     uint64_t id;             /* The sender's, echoed in the reply. */
     uint32_t deadline_ms;    /* Time left; >= 1. */
     struct kv_bytes request; /* A whole request message of a client, not yet scanned. */
+    /* From the sender's replica of `group`. Neither is sent if its term is 0. */
+    struct raft_confirmation confirmation;
+    uint32_t group;
 };
 void peer_forward_encode(struct buf *b, const struct peer_forward *forward);
 KV_MUST_CHECK int peer_forward_decode(struct rpc_decoder *d, struct kv_bytes body,

@@ -64,6 +64,10 @@ KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
  * leader named behind a round that began later than the read; or given back to the
  * router when that takes too long. False: not taken; nothing was done. */
 KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
+/* Returns what a read that is forwarded now can show the leader in place of a ReadIndex
+ * round, or zeros (raft/read.h). */
+struct raft_confirmation group_read_confirmation(const struct group *g,
+                                                 const struct request *req);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. Returns false, without an
  * answer, while `wait` waits for the disk. */

@@ -55,7 +55,7 @@ enum {
     GROUP_REROUTE_MS = 10, /* Pause before a request tries its way again. */
 };
 
-/* One RAFT_EV_READ and the requests that wait for it. */
+/* The requests that wait for one RAFT_EV_READ, or that their followers confirmed. */
 struct group_read_batch {
     uint64_t tag;
     bool confirmed;
@@ -343,6 +343,8 @@ void group_apply_forget(struct group *g);
 
 /* ---- group_read.c ---- */
 
+/* Takes a read at the leader. It waits for a round unless a follower confirmed it. */
+void group_read_submit(struct group *g, struct request *req);
 void group_read_flush(struct group *g);
 /* The core answered a read. */
 void group_read_confirmed(struct group *g, const struct raft_read *read);

@@ -11,6 +11,9 @@
  * most. If no peer is near, the delay would cost more than the frames, and no group
  * waits.
  *
+ * A read that its follower has confirmed (raft/read.h) skips the queue and the round,
+ * and joins a batch that only waits for its index.
+ *
  * Source: diss. §6.4. No leases; a tag is never used twice.
  */
 #include "server/feature/fill.h"
@@ -144,6 +147,77 @@ void group_read_confirmed(struct group *g, const struct raft_read *read)
             request_fetch(req);
             stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
         }
+    }
+}
+
+/* ---- reads that a follower confirms ---- */
+
+/* A confirmation shows that the leader led when the read arrived at the follower. That
+ * is enough for a keepalive, because the client counts its lease from the moment of
+ * sending, and a later leader grants the full TTL. Fenced reads, transactions and
+ * barriers first do work at the leader, so they keep a round that follows this work. */
+struct raft_confirmation group_read_confirmation(const struct group *g,
+                                                 const struct request *req)
+{
+    enum rpc_method method = req->rpc.method;
+
+    if (g->halted != 0 || req->rpc.options.fence_lock.len > 0 ||
+        !(rpc_method_reads_keys(method) || rpc_method_kind(method) == RPC_KIND_LOCK)) {
+        return (struct raft_confirmation){0};
+    }
+    return raft_confirmation_get(g->raft);
+}
+
+/* Returns a confirmed batch that waits for `index`, or NULL if all are in use. */
+static struct group_read_batch *batch_at(struct group *g, raft_index index)
+{
+    struct group_read_batch *b = batch_of(g, g->tag_end - 1);
+
+    if (g->tag_end > g->tag_begin && b->confirmed && !b->failed &&
+        (b->index == index || b->requests.count == 0)) {
+        b->index = index;
+        return b;
+    }
+    if (g->tag_end - g->tag_begin >= g->options.limits.read_batches_max) {
+        return NULL;
+    }
+    b = batch_of(g, g->tag_end);
+    *b = (struct group_read_batch){
+        .tag = g->tag_end++, .confirmed = true, .index = index};
+    return b;
+}
+
+/* Returns false if the read needs a round after all. */
+static bool confirmation_use(struct group *g, struct request *req)
+{
+    struct raft_confirmation c = req->confirmation;
+    struct env *env = g->node->env;
+    struct group_read_batch *b;
+    raft_index index;
+
+    req->confirmation.term = 0; /* A read that waits and is repeated gets a round. */
+    if (req->confirmation_group != g->id || !g->apply.has_slots ||
+        !raft_confirmation_suffices(g->raft, c, &index)) {
+        return false;
+    }
+    b = batch_at(g, index);
+    if (b == NULL) {
+        return false;
+    }
+    request_move(req, REQ_READ_INDEX);
+    stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
+    request_list_push_read(&b->requests, req);
+    g->reads_waiting++;
+    if (env->ops->confirmed != NULL) {
+        env->ops->confirmed(env, g, &c, index);
+    }
+    return true;
+}
+
+void group_read_submit(struct group *g, struct request *req)
+{
+    if (req->confirmation.term == 0 || !confirmation_use(g, req)) {
+        request_list_push_read(&g->reads_queued, req);
     }
 }
 

@@ -192,7 +192,7 @@ void group_submit(struct group *g, struct request *req)
     }
     if (!req->is_write && !group_fence_wants_mark(g, req)) {
         group_lock_arrived(g, req);
-        request_list_push_read(&g->reads_queued, req);
+        group_read_submit(g, req);
     } else if (group_replica_wait_refuses(g, req)) {
         reply_error(
             req, KV_EBADQUORUM,

@@ -94,6 +94,8 @@ struct peers_forward {
     group_id group;
     enum lane lane;
     struct kv_bytes request; /* Copied. */
+    /* Of a read in `group`. It is left out if the node is too old for it. */
+    struct raft_confirmation confirmation;
 };
 KV_MUST_CHECK int peers_forward(struct node *n, const struct peers_forward *f);
 

@@ -1,5 +1,6 @@
 /* server/peer/peers_forward.c - requests passed on, and their answers. */
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/scan.h"
 #include "server/peer/peers_parts.h"
 #include "server/request/router.h"
@@ -32,6 +33,10 @@ int peers_forward(struct node *n, const struct peers_forward *f)
     }
     if (f->is_part) {
         head.flags = (uint16_t)(PEERS_FLAG_PART | f->group);
+    }
+    if (p->hello.level_max >= LEVEL_PROGRESS) {
+        body.confirmation = f->confirmation;
+        body.group = f->group;
     }
     mark = peer_frame_begin(&p->out.frames, &head);
     (void)KV_FAILPOINT(forward);
@@ -121,6 +126,8 @@ int forward_take(struct node *n, struct peer *p, const struct peer_frame *f)
         (struct request_asker){p->node, p->nonce, body.id, req->lane == LANE_URGENT};
     req->deadline_ms =
         n->now_ms + KV_MIN(body.deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
+    req->confirmation = body.confirmation;
+    req->confirmation_group = body.group;
     if ((f->head.flags & PEERS_FLAG_PART) != 0) {
         req->is_part = true;
         req->group = f->head.flags & (PEERS_FLAG_PART - 1);

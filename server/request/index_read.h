@@ -6,9 +6,10 @@
  *                   └──no answer──────────┴──too late──► to the leader
  *
  * One question per group and turn serves all reads of that turn: the forwarded part of
- * a range in which no key lies. The leader answers it like any read, behind a round
- * that confirms it, and its `at` names a revision that covers all that was acknowledged
- * before. Keys and values do not travel.
+ * a range in which no key lies. The leader answers it like any read, and its `at`
+ * names a revision that covers all that was acknowledged before. Keys and values do not
+ * travel. The question carries this replica's term, which with three voters spares the
+ * leader its ReadIndex round (raft/read.h). No read may join a question that was sent.
  *
  * Threads:  loop thread.
  * Source:   diss. §6.4, "requests for read-only queries at followers".

@@ -118,6 +118,10 @@ struct request {
     void *owner;                /* FROM_INTERNAL, FROM_REDIS */
     request_done *on_done;      /* The same. */
 
+    /* FROM_PEER: what may spare a read its ReadIndex round in `confirmation_group`. */
+    struct raft_confirmation confirmation;
+    group_id confirmation_group;
+
     /* What is asked. */
     struct kv_bytes message; /* The whole message, in `arena`; FROM_REDIS: the batch. */
     struct rpc_request rpc;  /* Views into message. */

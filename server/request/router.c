@@ -275,7 +275,11 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
         .request = forward_message(n, req, leader),
     };
     uint32_t position = node_position(n, leader);
+    const struct group *g = req->is_write ? NULL : node_group(n, req->group);
 
+    if (g != NULL) {
+        f.confirmation = group_read_confirmation(g, req);
+    }
     if (position == UINT32_MAX || r->forwards.count >= r->forwards.max ||
         f.request.len == 0 || peers_forward(n, &f) != 0) {
         req->tries++;

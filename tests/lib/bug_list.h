@@ -352,6 +352,15 @@
       "the timeout of a follower read ignores the round trip", "")                     \
     X(TXN_IGNORES_ROUND_TRIP, "K198",                                                  \
       "the timeouts of a transaction ignore the round trip", "")                       \
+    X(CONFIRMED_BY_ANY_TERM, "", "a follower's term is not compared", "")              \
+    X(CONFIRMED_BY_LEARNER, "", "a learner's term confirms a read", "")                \
+    X(CONFIRMED_BY_MINORITY, "", "two of five voters confirm a read", "")              \
+    X(CONFIRMED_BY_NEW_HALF, "", "a follower's term need not satisfy the old voters",  \
+      "")                                                                              \
+    X(CONFIRMED_BEFORE_NOOP, "", "a follower's term confirms a read before the no-op", \
+      "")                                                                              \
+    X(CONFIRMED_IN_DOUBT, "", "a replica that suspects a rollback confirms a read",    \
+      "")                                                                              \
     X(LATE_ATTEMPT, "", "a lock attempt leaves no record", "")                         \
     X(RELAY_GAP, "", "a relay drops events but passes their position", "")             \
     X(COLD_UNHANDLED, "", "a lock read does not wait for missing pages", "")           \

@@ -230,8 +230,9 @@ void receive_forward(group_id part_of, uint32_t left_ms, const char *text)
 
     buf_init(&b, 4096);
     request_pack(&b, text);
-    peer_forward_encode(&fx.body,
-                        &(struct peer_forward){clients.msgid, left_ms, buf_bytes(&b)});
+    peer_forward_encode(&fx.body, &(struct peer_forward){.id = clients.msgid,
+                                                         .deadline_ms = left_ms,
+                                                         .request = buf_bytes(&b)});
     buf_close(&b);
     receive_frame(1, PEER_FORWARD, (uint16_t)(part_of != 0 ? FLAG(PART) | part_of : 0));
 }

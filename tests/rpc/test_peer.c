@@ -297,6 +297,25 @@ static void forwards_come_back_as_they_were(void **state)
     assert_true(got.id == UINT64_MAX);
     assert_int_equal(got.deadline_ms, 4000);
     test_assert_bytes(got.request, forward.request);
+    assert_int_equal(f->b.data[0], 0x93); /* Older nodes accept only three items. */
+    assert_int_equal(got.confirmation.term, 0);
+
+    buf_reset(&f->b);
+    forward.confirmation = (struct raft_confirmation){.term = 7, .from = 3};
+    forward.group = KV_GROUPS_MAX - 1;
+    peer_forward_encode(&f->b, &forward);
+    assert_int_equal(peer_forward_decode(&f->decoder, buf_bytes(&f->b), &got), 0);
+    test_assert_bytes(got.request, forward.request);
+    assert_int_equal(got.confirmation.term, 7);
+    assert_int_equal(got.confirmation.from, 3);
+    assert_int_equal(got.group, KV_GROUPS_MAX - 1);
+
+    buf_reset(&f->b);
+    forward.group++;
+    peer_forward_encode(&f->b, &forward);
+    assert_int_equal(peer_forward_decode(&f->decoder, buf_bytes(&f->b), &got),
+                     KV_EPROTO);
+    forward.group--;
 
     buf_reset(&f->b);
     forward.deadline_ms = 0;
@@ -405,8 +424,9 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
     struct buf *out = &b->f->b;
     const uint32_t group = KV_GROUPS_MAX - 1;
     struct peer_hello hello = {0};
-    struct peer_forward forward = {UINT64_MAX, UINT32_MAX,
-                                   kv_bytes(b->bytes, KV_REQUEST_BYTES_MAX + more)};
+    struct kv_bytes request = kv_bytes(b->bytes, KV_REQUEST_BYTES_MAX + more);
+    struct peer_forward forward = {
+        UINT64_MAX, UINT32_MAX, request, {~0ull, ~0u}, group};
     struct peer_forward_reply reply = {
         UINT64_MAX, kv_bytes(b->bytes, KV_RESPONSE_BYTES_MAX + more)};
     struct peer_fetch fetch = {

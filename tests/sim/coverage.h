@@ -51,6 +51,7 @@ enum {
     X(transfer_campaign) /* The old leader asked for it. */                    \
     X(peer_down_hint)                                                          \
     X(read_at_once)                                                            \
+    X(read_by_follower_term) /* It needed no round. */                         \
     X(read_failed)                                                             \
     X(impaired)        /* A replica found damage in its log */                 \
     X(impaired_healed) /* and was whole again. */                              \

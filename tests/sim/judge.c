@@ -454,6 +454,35 @@ static void check_reads(struct judge *j, const struct judge_view *v,
     }
 }
 
+static bool are_majority(const raft_id *voters, uint32_t count, raft_id a, raft_id b)
+{
+    uint32_t found = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        found += voters[i] == a || voters[i] == b;
+    }
+    return count == 0 || 2 * found > count;
+}
+
+/* The read may have arrived at the follower long ago, so only judge_reply() and
+ * judge_reply_term() can tell whether its result is stale. */
+void judge_confirmed(struct judge *j, const struct judge_view *v,
+                     const struct raft_confirmation *c, raft_index index)
+{
+    const struct raft_config *config = v->config;
+
+    last_of(j, v->node, v->group)->read_newest = ++j->checked;
+    if (c->term != v->st.term || !v->st.can_read || index < v->st.commit ||
+        !are_majority(config->voters, config->voters_count, v->node, c->from) ||
+        !are_majority(config->voters_old, config->voters_old_count, v->node, c->from)) {
+        judge_fail(j, JUDGE_READ,
+                   "group %u: node %u reads at %llu in term %llu without a round, but "
+                   "term %llu of node %u does not allow that",
+                   v->group, v->node, (ull)index, (ull)v->st.term, (ull)c->term,
+                   c->from);
+    }
+}
+
 void judge_reply(struct judge *j, uint32_t group, raft_index rev, raft_index least)
 {
     if (rev < least) {

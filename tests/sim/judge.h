@@ -205,6 +205,9 @@ void judge_crash(struct judge *j, uint32_t node);
 void judge_reply(struct judge *j, uint32_t group, raft_index rev, raft_index least);
 /* The leader of `term` answered; the newest one when it was asked led `least`. */
 void judge_reply_term(struct judge *j, uint32_t group, raft_term term, raft_term least);
+/* A leader takes a read at `index` without a round, because it came with `c`. */
+void judge_confirmed(struct judge *j, const struct judge_view *v,
+                     const struct raft_confirmation *c, raft_index index);
 /* `node` answered a read that was asked for after `asked` steps. */
 void judge_reply_round(struct judge *j, uint32_t group, uint32_t node, uint64_t asked);
 /* Values that must not be above their bounds. */

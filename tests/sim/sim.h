@@ -659,6 +659,8 @@ uint64_t watcher_queued(const struct sim *s, uint64_t conn);
 /* ---- watch.c: what the judge is told ---- */
 void watch_init(struct sim *s);
 void watch_stepped(struct env *e, const struct env_step *step);
+void watch_confirmed(struct env *e, const struct group *g,
+                     const struct raft_confirmation *c, uint64_t index);
 /* A process starts over its disk; one ended, or its disk was changed. */
 void watch_start(struct sim *s, uint32_t id);
 void watch_crash(struct sim *s, uint32_t id);

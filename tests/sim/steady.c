@@ -366,12 +366,15 @@ static void reads_check(struct sim *s, uint32_t group)
     s->steady->group = group;
     for (uint32_t i = 0; i <= count && !sim_failed(s); i++) {
         uint32_t node;
+        bool has_round;
 
         leader = KV_MAX(operator_leader(s, group), 1u);
         node = i < count ? leader : faults_draw_between(s, 1, s->swarm.nodes);
         s->steady->phase = node == leader ? "a leader's read" : "a follower read";
+        has_round = node == leader || s->swarm.replicas > 3;
         latency_check(s, STEADY_GET, node,
-                      trip_us(s, node, leader) + quorum_us(s, leader));
+                      trip_us(s, node, leader) +
+                          (has_round ? quorum_us(s, leader) : 0));
         sim_run_for(s, count == STEADY_READS ? (uint32_t)(far_us / 2000) : 0);
     }
 }

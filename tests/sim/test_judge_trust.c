@@ -130,6 +130,38 @@ static void sees_an_answer_by_an_index_asked_for_too_early(void **ctx)
     end(c, JUDGE_READ);
 }
 
+static void sees_a_read_without_a_round_that_needed_one(void **ctx)
+{
+    static const struct {
+        struct raft_confirmation confirmation;
+        struct raft_config config;
+    } rows[] = {
+        {{3, 2}, {.voters_count = 3, .voters = {1, 2, 3}}},
+        {{2, 4}, {.voters_count = 3, .voters = {1, 2, 3}}},
+        {{2, 2}, {.voters_count = 5, .voters = {1, 2, 3, 4, 5}}},
+        {{2, 4},
+         {.voters_count = 2,
+          .voters = {1, 4},
+          .voters_old_count = 2,
+          .voters_old = {1, 2}}},
+    };
+
+    (void)ctx;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct scene *c = begin();
+        struct judge_view v = c->view[1];
+        uint64_t before = c->judge.checked;
+
+        v.st.can_read = true;
+        judge_confirmed(&c->judge, &v, &(struct raft_confirmation){2, 2}, v.st.commit);
+        judge_reply_round(&c->judge, G, 2, before);
+        assert_int_equal(c->judge.violated, JUDGE_NOTHING);
+        v.config = &rows[i].config;
+        judge_confirmed(&c->judge, &v, &rows[i].confirmation, v.st.commit);
+        end(c, JUDGE_READ);
+    }
+}
+
 static void sees_a_read_of_a_leader_that_committed_nothing_in_its_term(void **ctx)
 {
     struct scene *c = begin();
@@ -169,6 +201,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(lets_a_read_be_answered_after_another_was_elected),
         cmocka_unit_test(sees_an_answer_of_a_deposed_leader),
         cmocka_unit_test(sees_an_answer_by_an_index_asked_for_too_early),
+        cmocka_unit_test(sees_a_read_without_a_round_that_needed_one),
         cmocka_unit_test(sees_a_read_of_a_leader_that_committed_nothing_in_its_term),
         cmocka_unit_test(sees_an_answer_to_a_read_that_nobody_asked),
         cmocka_unit_test(sees_an_old_revision_in_a_reply),

@@ -281,6 +281,23 @@ void watch_stepped(struct env *e, const struct env_step *step)
     }
 }
 
+void watch_confirmed(struct env *e, const struct group *g,
+                     const struct raft_confirmation *c, uint64_t index)
+{
+    struct sim_node *n = (struct sim_node *)(void *)e;
+    struct sim *s = n->sim;
+    struct judge_view v = {.group = group_id_get(g), .config = group_config(g)};
+    MEMORY_OURS();
+
+    if (n->dying || n->node == NULL || s->is_rescued || shards_is_retired(s, v.group)) {
+        return;
+    }
+    raft_status_get(group_raft(g), &v.st);
+    v.node = v.st.id;
+    s->cover.read_by_follower_term++;
+    judge_confirmed(&s->judge, &v, c, index);
+}
+
 /* ---- processes ---- */
 
 void watch_closed(struct sim *s, uint32_t id, uint32_t group)

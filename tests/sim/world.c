@@ -310,6 +310,7 @@ const struct env_ops world_env_ops = {
     .halt = env_halt,
     .stepped = watch_stepped,
     .applied = env_applied,
+    .confirmed = watch_confirmed,
 };
 
 /* ---- life ---- */

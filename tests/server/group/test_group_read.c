@@ -64,6 +64,63 @@ static void more_rounds_than_there_may_be_wait_for_their_turn(void **state)
     assert_int_equal(group_requests_count(f->group), 0);
 }
 
+/* Returns a get of "a" as `follower` would forward it now. */
+static struct request *forwarded_get(struct fake_node *leader,
+                                     const struct fake_node *follower)
+{
+    struct request *req = fake_request(leader, RPC_KV_GET, "a", NULL);
+
+    req->confirmation = group_read_confirmation(follower->group, req);
+    req->confirmation_group = FAKE_GROUP;
+    return req;
+}
+
+static void a_confirmation_serves_only_its_own_read(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w), *follower = &w->nodes[id_of(f) % 3 + 1];
+    uint64_t waiting[4], confirmed;
+    struct request *req;
+
+    fake_put_ok(f, "a", "1");
+    waiting[0] = fake_get(f, "a");  /* Nothing is delivered until fake_settle(). */
+    for (int i = 0; i < 300; i++) { /* More than there are batches. */
+        confirmed = fake_submit(f, forwarded_get(f, follower));
+        assert_string_equal(fake_reply_of(w, confirmed)->value, "1");
+    }
+    req = forwarded_get(f, follower);
+    req->confirmation_group++; /* The key's slot has moved. */
+    waiting[1] = fake_submit(f, req);
+    req = forwarded_get(f, follower);
+    req->confirmation.term++;
+    waiting[2] = fake_submit(f, req);
+    waiting[3] = fake_get(f, "a");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(waiting); i++) {
+        assert_false(fake_reply_of(w, waiting[i])->done);
+    }
+    fake_settle(w);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(waiting); i++) {
+        assert_string_equal(fake_reply_of(w, waiting[i])->value, "1");
+    }
+}
+
+static void fenced_reads_and_transactions_get_no_confirmation(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+    const struct group *g = w->nodes[id_of(f) % 3 + 1].group;
+    struct request req = {.rpc.method = RPC_KV_GET};
+
+    fake_put_ok(f, "a", "1");
+    assert_int_equal(group_read_confirmation(g, &req).term, group_term(f->group));
+    req.rpc.options.fence_lock = kv_bytes_str("l");
+    assert_int_equal(group_read_confirmation(g, &req).term, 0);
+    req = (struct request){.rpc.method = RPC_TXN_READ};
+    assert_int_equal(group_read_confirmation(g, &req).term, 0);
+    req.rpc.method = RPC_MOMENT_HOLD;
+    assert_int_equal(group_read_confirmation(g, &req).term, 0);
+}
+
 /* A read whose index is known but not applied waits. */
 static void a_read_waits_for_its_index(void **state)
 {
@@ -666,6 +723,8 @@ static void a_short_deadline_of_a_read_that_waits_here_is_kept(void **state)
 GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_reads),
                  GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
                  GROUP_TEST(a_leader_that_slept_gives_reads_back),
+                 GROUP_TEST(a_confirmation_serves_only_its_own_read),
+                 GROUP_TEST(fenced_reads_and_transactions_get_no_confirmation),
                  cmocka_unit_test(a_read_waits_for_its_index),
                  TRACE_TEST(reads_return_all_fields_and_count_bytes),
                  TRACE_TEST(remaining_ttl_is_at_least_a_millisecond),

@@ -261,7 +261,8 @@ static void a_fetch_returns_an_entry_only_if_index_and_hash_match(void **state)
 static int forward(uint32_t node, enum lane lane, group_id part_of)
 {
     static const uint8_t nil = 0xc0;
-    struct peers_forward f = {node, 44, 250, part_of != 0, part_of, lane, {&nil, 1}};
+    struct peers_forward f = {node,    44,   250,       part_of != 0,
+                              part_of, lane, {&nil, 1}, {0}};
 
     return peers_forward(self, &f);
 }
@@ -338,8 +339,9 @@ static void large_answers_to_reads_give_way(void **state)
 
 static void forward_comes(uint64_t link, uint64_t id, const char *request)
 {
-    peer_forward_encode(&fx.body,
-                        &(struct peer_forward){id, 100, kv_bytes_str(request)});
+    peer_forward_encode(
+        &fx.body, &(struct peer_forward){
+                      .id = id, .deadline_ms = 100, .request = kv_bytes_str(request)});
     receive_frame(link, PEER_FORWARD, 0);
 }
 

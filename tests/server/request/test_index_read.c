@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "server/node_parts.h"
 #include "server/request/router.h"
 #include "tests/lib/node_net.h"
@@ -180,6 +181,118 @@ static void a_read_outlives_the_leader(void **state)
     net_free(net);
 }
 
+/* ---- frames between nodes ---- */
+
+static bool frame_count(struct net *net, const struct peer_frame *frame)
+{
+    (void)frame;
+    ++*(uint32_t *)net->lose_ctx;
+    return false;
+}
+
+/* Returns the frames that a request causes. Its reply must contain `wanted`. Heartbeats
+ * can fall into an attempt, so the lowest count of several is taken. */
+static uint32_t frames_of(struct net *net, uint32_t node, struct kv_bytes request,
+                          const char *wanted)
+{
+    uint32_t least = UINT32_MAX, count;
+
+    net->lose_ctx = &count;
+    net->hold = frame_count;
+    for (uint32_t i = 0; i < 5; i++) {
+        struct net_client *c = net_connect(net, node);
+
+        count = 0;
+        net_send(net, c, request.data, request.len);
+        net_run_ms(net, 5);
+        least = KV_MIN(least, count);
+        assert_non_null(memmem(c->in.data, c->in.len, wanted, strlen(wanted)));
+        net_disconnect(net, c);
+    }
+    net->hold = NULL;
+    return least;
+}
+
+static uint32_t frames_of_rpc(struct net *net, uint32_t node,
+                              const struct rpc_request *q, const char *wanted)
+{
+    uint32_t count;
+    struct buf b;
+
+    buf_init(&b, 1024);
+    rpc_request_encode(&b, q);
+    count = frames_of(net, node, buf_bytes(&b), wanted);
+    buf_close(&b);
+    return count;
+}
+
+/* Takes the lock "l", and returns its keepalive. */
+static struct rpc_request lock_take(struct net *net, uint32_t node)
+{
+    struct rpc_decoder decoder;
+    struct rpc_reply reply;
+    struct rpc_request q;
+
+    net_request_of(&q, RPC_LOCK_ACQUIRE);
+    q.key = kv_bytes_str("l");
+    assert_int_equal(rpc_decoder_init(&decoder), 0);
+    assert_int_equal(net_call(net, net_connect(net, node), &q, &decoder, &reply), 0);
+    assert_int_equal(reply.error, 0);
+    rpc_request_init(&q, RPC_LOCK_KEEPALIVE, 0);
+    q.key = kv_bytes_str("l");
+    q.token = reply.lock_token;
+    rpc_decoder_close(&decoder);
+    return q;
+}
+
+static void assert_frames_through_follower(uint32_t voters, uint32_t level_max,
+                                           uint32_t frames)
+{
+    static const char redis[] = "*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
+    static const char http[] = "GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    struct net *net = net_new(
+        &(struct net_options){.nodes = voters, .groups = 1, .replicas = voters});
+    struct rpc_request get, keepalive;
+    uint32_t node;
+
+    for (uint32_t id = 1; id <= voters; id++) {
+        net->nodes[id].config.level_max = level_max;
+    }
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    node = net_leader(net, 1) % voters + 1;
+    assert_int_equal(net_put(net, node, "k", "stored"), 0);
+    keepalive = lock_take(net, node);
+    rpc_request_init(&get, RPC_KV_GET, 0);
+    get.key = kv_bytes_str("k");
+    assert_int_equal(frames_of_rpc(net, node, &get, "stored"), frames);
+    assert_int_equal(frames_of(net, node, kv_bytes_str(redis), "stored"), frames);
+    assert_int_equal(frames_of(net, node, kv_bytes_str(http), "stored"), frames);
+    assert_int_equal(frames_of_rpc(net, node, &keepalive, "ttl_ms"), frames);
+    get.options.deadline_ms = 50; /* Too short for a question: it is forwarded. */
+    get.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    assert_int_equal(frames_of_rpc(net, node, &get, "stored"), frames);
+    net_free(net);
+}
+
+static void a_follower_of_three_voters_needs_two_frames(void **state)
+{
+    (void)state;
+    assert_frames_through_follower(3, LEVEL_NEWEST, 2);
+}
+
+static void a_follower_of_five_voters_needs_a_round(void **state)
+{
+    (void)state;
+    assert_frames_through_follower(5, LEVEL_NEWEST, 2 + 2 * 4);
+}
+
+static void an_older_leader_is_sent_no_term(void **state)
+{
+    (void)state;
+    assert_frames_through_follower(3, LEVEL_ATTEMPTS, 4);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -188,6 +301,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(reads_that_wait_their_turn_stay_here),
         cmocka_unit_test(a_follower_that_lags_leaves_it_to_the_leader),
         cmocka_unit_test(a_read_outlives_the_leader),
+        cmocka_unit_test(a_follower_of_three_voters_needs_two_frames),
+        cmocka_unit_test(a_follower_of_five_voters_needs_a_round),
+        cmocka_unit_test(an_older_leader_is_sent_no_term),
     };
 
     if (argc > 1) {
