@@ -80,5 +80,11 @@ bench-growth: all ## measure throughput and write amplification with more keys, 
 bench-instructions: server ## count instructions per request, and compare them with the budget (PROFILES=directory)
 	@BUILD='$(BUILD)' BIN='$(O)' PROFILES='$(abspath $(PROFILES))' tests/e2e/175_instructions.sh
 
+.PHONY: bench-ranges
+bench-ranges: server ## count the instructions of three nodes per range (RANGE="64 20 256": groups, keys, bytes of a value)
+	@rm -rf $(O)/ranges
+	@PYTHONPATH=tests/e2e /usr/bin/python3 -B tests/bench/instructions.py $(O)/kvd $(or $(PORT_BASE),9800) \
+	  $(O)/ranges $(or $(RANGE),64 20 256)
+
 bench-profile: all ## profile the CPU time per request on all nodes (SHAPES="put:64:1 ...")
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/profile.sh $(SHAPES)
