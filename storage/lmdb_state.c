@@ -153,10 +153,11 @@ static int order_check(MDB_cursor *cursor, const MDB_val *key, bool is_behind)
  * the missing one may be this one with a damaged key. The checksum does not cover the
  * generation: there, and for a value that is too large to be read, its order tells. So
  * it does for a damaged row of another group or generation, unless that row is whole as
- * one of the wanted group. */
+ * one of the wanted group. `checked` is a key whose page needs no check, or NULL. */
 static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val *value,
-                           struct kv_bytes wanted, bool is_behind)
+                           struct kv_bytes wanted, bool is_behind, const void *checked)
 {
+    const struct lmdb_pages *pages = lmdb_cursor_pages(cursor);
     group_id group;
     uint32_t generation;
     uint8_t kind;
@@ -164,7 +165,9 @@ static int neighbour_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val
     struct row row;
     int rc;
 
-    if (!lmdb_page_leaf_ok(lmdb_cursor_pages(cursor), key->mv_data)) {
+    if ((checked == NULL ||
+         lmdb_page_of(pages, checked) != lmdb_page_of(pages, key->mv_data)) &&
+        !lmdb_page_leaf_ok(pages, key->mv_data)) {
         return KV_EDAMAGED;
     }
     if (!lmdb_state_key_split(key, &group, &generation, &kind, &bytes)) {
@@ -203,7 +206,7 @@ static int miss_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
         return KV_EDAMAGED;
     }
     if (rc == 0) {
-        rc = neighbour_check(cursor, key, value, wanted, true);
+        rc = neighbour_check(cursor, key, value, wanted, true, NULL);
     }
     if (rc == 0) {
         rc = mdb_cursor_get(cursor, &before_key, &before_value, MDB_PREV);
@@ -214,7 +217,8 @@ static int miss_check(MDB_cursor *cursor, struct kv_bytes wanted, MDB_val *key,
             return KV_EDAMAGED;
         }
         if (rc == 0) {
-            rc = neighbour_check(cursor, &before_key, &before_value, wanted, false);
+            rc = neighbour_check(cursor, &before_key, &before_value, wanted, false,
+                                 key->mv_data);
         }
         if (rc == 0) {
             rc = mdb_cursor_get(cursor, key, value, MDB_NEXT);
@@ -386,7 +390,7 @@ static int end_check(MDB_cursor *cursor, const MDB_val *key, const MDB_val *valu
 {
     int rc =
         lmdb_page_is_inline(lmdb_cursor_pages(cursor), key->mv_size, value->mv_size)
-            ? neighbour_check(cursor, key, value, begin, true)
+            ? neighbour_check(cursor, key, value, begin, true, NULL)
             : order_check(cursor, key, true);
 
     return rc == KV_EFORMAT ? KV_EDAMAGED : rc;

@@ -17,7 +17,8 @@ enum {
     STATE_ROWS_DUE = 100000,
     STATE_ROWS_MAX = 130000,
     STATE_SCRATCH_BLOCK_BYTES = 16 * 1024,
-    STATE_BATCH_FIRST = 8, /* Rows of the first look into the store for a range. */
+    STATE_BATCH_FIRST = 8,  /* Rows of the first look into the store for a range. */
+    STATE_BATCH_WHOLE = 32, /* A range of fewer rows is fetched with one look. */
     STATE_BATCH_MAX = 256,
     STATE_BATCH_BYTES_MAX = 1024 * 1024,
     STATE_ROW_BYTES = 1024,  /* Assumed of a row that is read only to be passed over. */
@@ -716,8 +717,9 @@ static int merge_begin(struct merge *m, struct kv_bytes begin, uint32_t rows_max
     if (m->st->is_frozen) {
         m->frozen = delta_seek(frozen_of(m->st), m->kind, begin);
     }
-    return merge_fetch(m, begin,
-                       step_size(KV_MIN(rows_max, STATE_BATCH_FIRST - 1u) + 1));
+    return merge_fetch(
+        m, begin,
+        step_size(rows_max < STATE_BATCH_WHOLE ? rows_max + 1 : STATE_BATCH_FIRST));
 }
 
 static int range_read(struct merge m, struct kv_bytes begin, uint32_t rows_max,

@@ -68,6 +68,12 @@ KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_
  * round, or zeros (raft/read.h). */
 struct raft_confirmation group_read_confirmation(const struct group *g,
                                                  const struct request *req);
+/* Reads the rows of a kv.range whose subrequest this replica has completed with
+ * reply_deferred(). io->at is the `at` of that reply, and advances to the state that is
+ * read; the other members must be zero. The rows lie in `arena`. Returns false if the
+ * range needs another subrequest, which can wait or report an error. */
+KV_MUST_CHECK bool group_range_read(struct group *g, const struct rpc_request *q,
+                                    struct arena *arena, struct reply_result *io);
 /* What this replica says to a quorum read of a key; out->ok false: nothing. The value
  * lies in `arena` or in the state, valid until it changes. Returns false, without an
  * answer, while `wait` waits for the disk. */

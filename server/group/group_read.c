@@ -30,6 +30,8 @@
 
 enum {
     COUNT_KEY_COST = 64, /* Counting a key takes as long as sending so many bytes. */
+    /* A deferred range may begin just below the share, and then read two pages. */
+    DEFERRED_SHARES = 3,
 };
 
 struct rpc_at group_at(const struct group *g, uint64_t rev)
@@ -250,13 +252,13 @@ uint64_t group_left_ms(const struct group *g, uint64_t until_ms, bool is_long)
     return KV_MIN(until_ms - now_ms, is_long ? KV_LONG_TTL_MS_MAX : UINT32_MAX);
 }
 
-static int ttl_left(struct group *g, struct request *req, struct kv_bytes key,
-                    struct reply_ttl *out)
+static int ttl_left(struct group *g, const struct rpc_options *o, struct arena *arena,
+                    struct kv_bytes key, struct reply_ttl *out)
 {
     struct ttl ttl;
-    int rc = apply_ttl_find(&g->apply, key, &req->arena, &ttl);
+    int rc = apply_ttl_find(&g->apply, key, arena, &ttl);
 
-    out->ttl_ms = group_left_ms(g, ttl_until_shown(&ttl), req->rpc.options.long_ttl);
+    out->ttl_ms = group_left_ms(g, ttl_until_shown(&ttl), o->long_ttl);
     out->leased = ttl.binding.token != 0;
     return rc;
 }
@@ -278,7 +280,7 @@ int group_read_get(struct group *g, struct request *req, struct reply_result *re
         state_prefetch(g->st, ROW_TTL, req->rpc.key);
     }
     if (rc == 0 && apply_has_ttl_rows(&g->apply)) {
-        rc = ttl_left(g, req, req->rpc.key, &ttl);
+        rc = ttl_left(g, &req->rpc.options, &req->arena, req->rpc.key, &ttl);
     }
     if (rc == 0) {
         reply->at.ttl_ms = ttl.ttl_ms;
@@ -316,21 +318,21 @@ static struct kv_bytes bound_fit(struct kv_bytes bound, uint8_t *room)
 }
 
 /* Option ttl: what is left of each row. */
-static int range_ttls(struct group *g, struct request *req, struct reply_result *reply)
+static int range_ttls(struct group *g, const struct rpc_options *o, struct arena *arena,
+                      struct reply_result *reply)
 {
     struct reply_ttl *ttls;
     int rc = 0;
 
-    if (!(req->rpc.options.ttl || req->rpc.options.leased) ||
-        !apply_has_ttl_rows(&g->apply)) {
+    if (!(o->ttl || o->leased) || !apply_has_ttl_rows(&g->apply)) {
         return 0;
     }
-    ttls = arena_alloc(&req->arena, (reply->rows_count + 1) * sizeof *ttls);
+    ttls = arena_alloc(arena, (reply->rows_count + 1) * sizeof *ttls);
     if (ttls == NULL) {
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < reply->rows_count && rc == 0; i++) {
-        rc = ttl_left(g, req, reply->rows[i].key, &ttls[i]);
+        rc = ttl_left(g, o, arena, reply->rows[i].key, &ttls[i]);
     }
     reply->ttls = ttls;
     return rc;
@@ -345,9 +347,10 @@ bool group_range_bounds(struct kv_bytes begin, struct kv_bytes end,
            (out->end.len == 0 || kv_bytes_compare(out->begin, out->end) < 0);
 }
 
-int group_read_range(struct group *g, struct request *req, struct reply_result *reply)
+static int range_rows(struct group *g, const struct rpc_request *q, struct arena *arena,
+                      struct reply_result *reply)
 {
-    const struct rpc_options *o = &req->rpc.options;
+    const struct rpc_options *o = &q->options;
     uint32_t limit = o->limit == 0 ? KV_RANGE_ITEMS_DEFAULT : o->limit;
     struct range_bounds bounds;
     struct apply_range range = {.kind = ROW_KV,
@@ -356,20 +359,62 @@ int group_read_range(struct group *g, struct request *req, struct reply_result *
                                 .value_bytes_max = o->value_bytes};
     int rc;
 
-    if (!group_range_bounds(req->rpc.begin, req->rpc.end, &bounds)) {
+    if (!group_range_bounds(q->begin, q->end, &bounds)) {
         return 0;
     }
     range.begin = bounds.begin;
     range.end = bounds.end;
-    rc = apply_range(&g->apply, &range, &req->arena);
+    rc = apply_range(&g->apply, &range, arena);
     reply->rows = range.rows;
     reply->rows_count = range.count;
     reply->more = range.more;
     reply->next = range.next;
     if (rc == 0 && range.more && range.count > 0) {
-        rc = range_next(&req->arena, range.rows[range.count - 1].key, &reply->next);
+        rc = range_next(arena, range.rows[range.count - 1].key, &reply->next);
     }
-    return rc == 0 ? range_ttls(g, req, reply) : rc;
+    return rc == 0 ? range_ttls(g, o, arena, reply) : rc;
+}
+
+int group_read_range(struct group *g, struct request *req, struct reply_result *reply)
+{
+    return range_rows(g, &req->rpc, &req->arena, reply);
+}
+
+static void rows_served(struct group *g, const struct reply_result *reply)
+{
+    for (uint32_t i = 0; i < reply->rows_count; i++) {
+        served(g, reply->rows[i].key.len + reply->rows[i].value.len);
+    }
+}
+
+/* The subrequest has shown that the state at io->at is recent enough, and so is every
+ * later state. A later state is not read if it has other slots, or if a prepared
+ * transaction may hide a write. */
+bool group_range_read(struct group *g, const struct rpc_request *q, struct arena *arena,
+                      struct reply_result *io)
+{
+    uint64_t rev;
+    int rc;
+
+    if (!group_can_show(g) || g->apply.locks.count > 0 ||
+        g->apply.move.rule.version != io->at.version ||
+        g->node->served_bytes / DEFERRED_SHARES >= g->options.limits.serve_bytes_max) {
+        return false;
+    }
+    rev = apply_rev(&g->apply, group_applied(g));
+    if (rev < io->at.rev) {
+        return false; /* The replica was removed and added again. */
+    }
+    state_gather_begin(g->st);
+    rc = state_gather_end(g->st, range_rows(g, q, arena, io));
+    if (rc != 0) {
+        group_cold_skip(g);
+        return false;
+    }
+    rows_served(g, io);
+    io->at.rev = rev;
+    io->at.term = g->term;
+    return true;
 }
 
 /* One step of a count. */
@@ -434,10 +479,14 @@ static int range_read(struct group *g, struct request *req, group_read_fn *read,
     if (range_resubmit(g->node, req)) {
         return GROUP_READ_TAKEN;
     }
+    if (req->may_defer && g->apply.locks.count == 0) {
+        reply_deferred(req, &io->at);
+        return GROUP_READ_TAKEN;
+    }
     state_gather_begin(g->st);
     rc = state_gather_end(g->st, read(g, req, io));
-    for (uint32_t i = 0; rc == 0 && i < io->rows_count; i++) {
-        served(g, io->rows[i].key.len + io->rows[i].value.len);
+    if (rc == 0) {
+        rows_served(g, io);
     }
     return rc;
 }

@@ -5,7 +5,6 @@
 #include "rpc/slot.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
-#include "server/request/subrequest.h"
 
 enum {
     FANOUT_PAUSE_MS = 5, /* Before the second plan; it doubles up to four times. */
@@ -106,6 +105,20 @@ static void pending_release(struct fanout *f)
     }
 }
 
+void fanout_request(const struct fanout *f, struct rpc_request *out)
+{
+    rpc_request_init(out, f->req->rpc.method, 0);
+    out->begin = f->req->rpc.begin;
+    out->end = f->req->rpc.end;
+    out->options = f->req->rpc.options;
+    out->options.has &= f->ops->options;
+    if (f->retry.count > 0) { /* A replica may lag for any length of time. */
+        out->options.level = RPC_LINEARIZABLE;
+        out->options.has &=
+            ~(RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms));
+    }
+}
+
 static request_done part_done;
 
 /* Loops instead of recursing: a local group can answer any number of steps at once. */
@@ -115,16 +128,7 @@ static void part_send(struct fanout *f, struct fanout_part *p)
 
     p->is_sending = true;
     while (p->is_due && f->req != NULL) {
-        rpc_request_init(&q, f->req->rpc.method, 0);
-        q.begin = f->req->rpc.begin;
-        q.end = f->req->rpc.end;
-        q.options = f->req->rpc.options;
-        q.options.has &= f->ops->options;
-        if (f->retry.count > 0) { /* A replica may lag for any length of time. */
-            q.options.level = RPC_LINEARIZABLE;
-            q.options.has &=
-                ~(RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_max_age_ms));
-        }
+        fanout_request(f, &q);
         if (f->ops->prepare != NULL && !f->ops->prepare(f, p, &q)) {
             break;
         }
@@ -169,6 +173,21 @@ void fanout_round(struct fanout *f)
     for (uint32_t i = 0; i < f->parts_count; i++) {
         part_at(f, i)->is_due = true;
         part_send(f, part_at(f, i));
+    }
+    pending_release(f);
+}
+
+void fanout_round_template(struct fanout *f, const struct subrequest_template *t)
+{
+    KV_ASSERT(f->pending == 0);
+    f->pending = 1;
+    for (uint32_t i = 0; i < f->parts_count && f->req != NULL; i++) {
+        struct fanout_part *p = part_at(f, i);
+
+        p->is_in_flight = true;
+        f->pending++;
+        subrequest_template_send(f->node, p->group, t, f->retry.start_ms,
+                                 f->deadline_ms, part_done, p);
     }
     pending_release(f);
 }

@@ -29,7 +29,7 @@
 #define KV_SERVER_REQUEST_FANOUT_H
 
 #include "server/node.h"
-#include "server/request/request.h"
+#include "server/request/subrequest.h"
 
 /* One group's share. First member of the caller's per-group state. */
 struct fanout_part {
@@ -84,6 +84,12 @@ void *fanout_new(const struct fanout_ops *ops, struct request *req,
 
 /* Starts a round. finish() may have run when this returns. */
 void fanout_round(struct fanout *f);
+
+/* Sets *out to the subrequest that prepare() starts from. */
+void fanout_request(const struct fanout *f, struct rpc_request *out);
+
+/* As fanout_round(), but sends `t` to every part, without calling prepare(). */
+void fanout_round_template(struct fanout *f, const struct subrequest_template *t);
 
 /* For finish(). If the plan is outdated and no subrequest has failed, replaces the
  * parts with zeroed ones for the current map and returns true. Their next round starts

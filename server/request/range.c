@@ -5,21 +5,29 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
+#include "server/group/group.h"
+#include "server/node_parts.h"
 #include "server/request/fanout.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/admission.h"
 
+/* The most that one read of a part returns. */
+struct part_limits {
+    uint32_t items, bytes, value_bytes;
+};
+
 /* One group's share. `items` from `at` on are not merged yet. */
 struct range_part {
     struct fanout_part base;
-    uint32_t asks; /* Each subrequest asks for at least twice as much as the last. */
-    uint32_t bytes_max, value_bytes_max; /* Of the last subrequest. */
-    bool is_long;                        /* It asked for as much as a page can need. */
+    struct part_limits limits; /* Of the last read or subrequest. */
+    bool is_deferred;       /* This node's replica can be read without a subrequest. */
+    bool is_read;           /* `items` are the result of a read. */
     bool is_done;           /* No keys follow `items`, at least below `stop`. */
-    bool lacks_value;       /* The value of the last item exceeds value_bytes_max. */
+    bool lacks_value;       /* The value of the last item is over the limit. */
     bool is_wanted;         /* The page may need more than `items`. */
-    struct rpc_item *items; /* Of one reply; one allocation with keys and values. */
+    bool owns_items;        /* `items` is one allocation with its keys and values. */
+    struct rpc_item *items; /* Of one read. In the range's arena, unless owned. */
     uint32_t items_count, at;
     size_t items_bytes; /* Of keys and values. */
 };
@@ -27,9 +35,10 @@ struct range_part {
 /* A range under way. Lives until its request is answered and no part is under way. */
 struct range {
     struct fanout fanout; /* Its `req` is NULL once the request is answered. */
-    struct arena arena;   /* Everything but the parts' items. */
+    struct arena arena;   /* Everything but the items that parts own. */
     size_t parts_bytes;   /* Of those. */
     size_t bytes;         /* Counted in ranges. */
+    struct subrequest_template first; /* The subrequest of the first round. */
     uint32_t limit;
     size_t limit_bytes;
     bool has_items;           /* Of some part. */
@@ -56,6 +65,9 @@ enum {
     RANGE_EXCESS_BYTES = 4 * KV_VALUE_BYTES_MAX,
     /* A range that holds more returns a shorter page instead of starting a round. */
     RANGE_BYTES_ENOUGH = 2 * RANGE_EXCESS_BYTES,
+    /* The arena keeps every read of a deferred part. Beyond this size, parts use
+     * subrequests, whose items are freed when they are replaced. */
+    RANGE_DEFERRED_BYTES = 2 * KV_RANGE_BYTES_MAX,
 };
 
 #define RANGE_BUSY_TEXT \
@@ -103,8 +115,11 @@ static void range_account(struct range *g)
 
 static void part_clear(struct range *g, struct range_part *p)
 {
-    g->parts_bytes -= p->items_count * sizeof *p->items + p->items_bytes;
-    kv_mem_free(p->items);
+    if (p->owns_items) {
+        g->parts_bytes -= p->items_count * sizeof *p->items + p->items_bytes;
+        kv_mem_free(p->items);
+    }
+    p->owns_items = false;
     p->items = NULL;
     p->items_count = 0;
     p->items_bytes = 0;
@@ -238,13 +253,15 @@ static bool range_merge(struct range *g)
         const struct rpc_item *item = &p->items[p->at - 1];
         bool is_short = !p->is_done && p->at == p->items_count;
         bool lacks_value = is_short && p->lacks_value;
+        bool is_long = p->limits.items == g->limit && p->limits.bytes == g->limit_bytes;
 
         if (g->wanted_count == 0 && !lacks_value) {
             g->items[g->items_count++] = *item;
         }
-        bytes += item->key.len + (lacks_value ? p->value_bytes_max : item->value.len);
+        bytes +=
+            item->key.len + (lacks_value ? p->limits.value_bytes : item->value.len);
         is_full = ++count >= g->limit || bytes >= g->limit_bytes ||
-                  (is_short && p->is_long && !lacks_value);
+                  (is_short && is_long && !lacks_value);
         p->is_wanted = lacks_value || (is_short && !is_full);
         g->wanted_count += p->is_wanted;
         lacks_values |= lacks_value;
@@ -265,13 +282,14 @@ static bool range_merge(struct range *g)
 static void range_answer(struct range *g)
 {
     struct request *parent = g->fanout.req;
-    struct rpc_range_result result = {.items = g->items, .items_count = g->items_count};
-    struct rpc_at *ats = fanout_ats(&g->fanout, &g->arena);
+    struct rpc_result result = {.ats = fanout_ats(&g->fanout, &g->arena),
+                                .ats_count = g->fanout.parts_count,
+                                .items = g->items,
+                                .items_count = g->items_count};
     uint8_t next[KV_KEY_BYTES_MAX + 1];
-    struct buf b;
     uint32_t i;
 
-    if (ats == NULL) {
+    if (result.ats == NULL) {
         range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         return;
     }
@@ -281,12 +299,6 @@ static void range_answer(struct range *g)
 
         result.more = result.more || !p->is_done || p->at < p->items_count;
     }
-    if (!reply_token(parent, ats, g->fanout.parts_count, &result.token)) {
-        range_fail(g, KV_EBUSY, kv_bytes_str("no memory for the token; try again"));
-        return;
-    }
-    result.ats = ats;
-    result.ats_count = g->fanout.parts_count;
     if (g->is_at_stop) {
         result.next = g->stop;
     } else if (result.more && g->items_count > 0) {
@@ -297,106 +309,90 @@ static void range_answer(struct range *g)
         result.next = kv_bytes(next, last.len + 1);
     }
     g->fanout.req = NULL;
-    buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_reply_range(&b, 0, &result);
-    reply_encoded(parent, &b);
-    buf_close(&b);
+    reply_page(parent, &result);
 }
 
 /* ---- parts ---- */
 
-/* Sets the size limits of a part's next subrequest. A page has room for few values
- * above the previous limit, so four times that limit keeps a round near
- * RANGE_EXCESS_BYTES. */
-static void part_limits_raise(const struct range *g, struct range_part *p)
-{
-    size_t bytes = 2 * KV_MAX((size_t)p->bytes_max, p->items_bytes);
-    uint32_t value_bytes = p->value_bytes_max;
-
-    if (p->asks == 0) {
-        bytes = step_size((uint32_t)(2 * g->limit_bytes / g->fanout.parts_count + 1));
-        value_bytes = g->fanout.req->rpc.method == RPC_KV_RANGE
-                          ? step_size(RANGE_EXCESS_BYTES / g->fanout.parts_count)
-                          : KV_VALUE_BYTES_MAX;
-    } else if (p->lacks_value) {
-        value_bytes = KV_MAX(4 * value_bytes, RANGE_EXCESS_BYTES / g->wanted_count);
-    }
-    p->bytes_max = (uint32_t)KV_MIN(bytes, g->limit_bytes);
-    p->value_bytes_max = KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX);
-}
-
 /* How many of the first `limit` keys a group is asked for. Its share of hashed keys is
  * about Poisson-distributed, so this is the mean of a large group plus three standard
- * deviations, and two more for small means. */
-static uint32_t part_items_first(const struct range *g)
+ * deviations, and two more for small means. A deferred part is cheap to read again, and
+ * gets a smaller margin. */
+static uint32_t part_items_first(const struct range *g, bool is_deferred)
 {
     uint32_t mean_16ths = 18 * g->limit / g->fanout.parts_count, deviation_4ths = 0;
 
     while (deviation_4ths * deviation_4ths < mean_16ths) {
         deviation_4ths++;
     }
-    return (mean_16ths + 12 * deviation_4ths) / 16 + 2;
+    return is_deferred ? (mean_16ths + 4 * deviation_4ths) / 16 + 1
+                       : (mean_16ths + 12 * deviation_4ths) / 16 + 2;
 }
 
-/* Asks for a part: for little more than its share first, then for more. Always from the
- * begin: an answer that joins two moments of a group would have its token lie about the
- * first one. */
+/* The limits of a part's first read: little more than its share. */
+static struct part_limits limits_first(const struct range *g, bool is_deferred)
+{
+    uint32_t count = g->fanout.parts_count;
+    size_t bytes = step_size((uint32_t)(2 * g->limit_bytes / count + 1));
+    uint32_t value_bytes = g->fanout.req->rpc.method == RPC_KV_RANGE
+                               ? step_size(RANGE_EXCESS_BYTES / count)
+                               : KV_VALUE_BYTES_MAX;
+
+    return (struct part_limits){
+        .items = KV_MIN(step_size(part_items_first(g, is_deferred)), g->limit),
+        .bytes = (uint32_t)KV_MIN(bytes, g->limit_bytes),
+        .value_bytes = KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX)};
+}
+
+/* The limits of a part's next read: at least twice as much. A page has room for few
+ * values above the previous limit, so four times that limit keeps a round near
+ * RANGE_EXCESS_BYTES. */
+static struct part_limits limits_next(const struct range *g, const struct range_part *p)
+{
+    size_t bytes = 2 * KV_MAX((size_t)p->limits.bytes, p->items_bytes);
+    uint32_t value_bytes = p->limits.value_bytes;
+
+    if (p->lacks_value) {
+        value_bytes = KV_MAX(4 * value_bytes, RANGE_EXCESS_BYTES / g->wanted_count);
+    }
+    return (struct part_limits){.items = KV_MIN(2 * p->limits.items, g->limit),
+                                .bytes = (uint32_t)KV_MIN(bytes, g->limit_bytes),
+                                .value_bytes =
+                                    KV_MIN(value_bytes, (uint32_t)KV_VALUE_BYTES_MAX)};
+}
+
+/* Sets the limits and the end of a part's read, as far as `level` has the options. A
+ * part is always read from the begin: items from two moments of a group would have the
+ * token lie about the first moment. */
+static void limits_apply(const struct range *g, struct part_limits limits,
+                         uint32_t level, struct rpc_request *q)
+{
+    q->options.limit = limits.items;
+    q->options.has |= RPC_OPT(limit);
+    if (q->method == RPC_KV_RANGE && level >= LEVEL_WAN) {
+        q->options.limit_bytes = limits.bytes;
+        q->options.has |= RPC_OPT(limit_bytes);
+    }
+    q->options.value_bytes = 0;
+    if (limits.value_bytes < KV_VALUE_BYTES_MAX && level >= LEVEL_PROGRESS) {
+        q->options.value_bytes = limits.value_bytes;
+        q->options.has |= RPC_OPT(value_bytes);
+    }
+    q->end = g->stop.len > 0 ? g->stop : q->end;
+}
+
+/* Prepares a subrequest after the first round. */
 static bool part_prepare(void *state, void *part, struct rpc_request *q)
 {
     const struct range *g = state;
     struct range_part *p = part;
-    uint32_t share;
 
-    if (p->asks > 0 && !p->is_wanted) {
+    if (!p->is_wanted) {
         return false;
     }
-    share = step_size(part_items_first(g)) << KV_MIN(p->asks, 16u);
-    part_limits_raise(g, p);
-    p->asks++;
-    p->is_long = share >= g->limit && p->bytes_max == g->limit_bytes;
-    q->options.limit = KV_MIN(share, g->limit);
-    q->options.has |= RPC_OPT_BIT(RPC_OPT_limit);
-    if (q->method == RPC_KV_RANGE && g->fanout.node->map.level >= LEVEL_WAN) {
-        q->options.limit_bytes = p->bytes_max;
-        q->options.has |= RPC_OPT_BIT(RPC_OPT_limit_bytes);
-    }
-    if (p->value_bytes_max < KV_VALUE_BYTES_MAX &&
-        g->fanout.node->map.level >= LEVEL_PROGRESS) {
-        q->options.value_bytes = p->value_bytes_max;
-        q->options.has |= RPC_OPT(value_bytes);
-    }
-    q->end = g->stop.len > 0 ? g->stop : q->end;
+    p->limits = p->is_read ? limits_next(g, p) : p->limits;
+    limits_apply(g, p->limits, g->fanout.node->map.level, q);
     return true;
-}
-
-static void range_start(struct node *n, struct request *req, struct fanout_retry retry);
-
-/* Answers when nothing is missing; else asks all parts that have run out. */
-static void round_finish(void *state)
-{
-    struct range *g = state;
-
-    if (g->fanout.is_outdated) {
-        parts_clear(g); /* A new plan overwrites the parts. */
-    }
-    if (g->fanout.req != NULL && fanout_replan(&g->fanout, &g->arena)) {
-        struct request *req = g->fanout.req;
-        struct fanout_retry retry = g->fanout.retry;
-
-        range_free(g);
-        range_start(req->node, req, retry);
-        return;
-    }
-    if (g->fanout.error.code != 0) {
-        range_fail(g, g->fanout.error.code, kv_bytes_str(g->fanout.error.text));
-    } else if (g->fanout.req != NULL && range_merge(g)) {
-        range_answer(g);
-    }
-    if (g->fanout.req != NULL) {
-        fanout_round(&g->fanout);
-    } else {
-        range_free(g);
-    }
 }
 
 /* Copies `bytes` to *io_at, advances it, and returns the copy. */
@@ -421,14 +417,15 @@ static int part_take(struct range *g, struct range_part *p,
     uint8_t *at;
 
     part_clear(g, p);
-    p->lacks_value = false;
-    while (count < KV_MIN(reply->items.count, g->limit) && bytes < p->bytes_max &&
+    p->is_read = true;
+    p->is_wanted = p->lacks_value = false;
+    while (count < KV_MIN(reply->items.count, g->limit) && bytes < p->limits.bytes &&
            !p->lacks_value) {
         struct rpc_item *item = &views[count];
 
         rpc_reply_item_get(reply, count++, item);
-        p->lacks_value = p->value_bytes_max < KV_VALUE_BYTES_MAX &&
-                         (item->rev == 0 || item->value.len > p->value_bytes_max);
+        p->lacks_value = p->limits.value_bytes < KV_VALUE_BYTES_MAX &&
+                         (item->rev == 0 || item->value.len > p->limits.value_bytes);
         item->value.len = p->lacks_value ? 0 : item->value.len;
         bytes += item->key.len + item->value.len;
     }
@@ -447,6 +444,7 @@ static int part_take(struct range *g, struct range_part *p,
         p->items[i].key = bytes_put(&at, views[i].key);
         p->items[i].value = bytes_put(&at, views[i].value);
     }
+    p->owns_items = true;
     p->items_count = count;
     p->items_bytes = bytes;
     g->parts_bytes += count * sizeof *views + bytes;
@@ -469,6 +467,7 @@ static bool range_admit(const struct range *g)
 static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
 {
     struct range *g = state;
+    struct range_part *p = part;
     struct node *n = g->fanout.node;
 
     if (g->fanout.is_outdated && g->fanout.error.code == 0) {
@@ -476,6 +475,8 @@ static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
     }
     if (reply->error != 0) {
         range_fail(g, reply->error, reply->error_detail);
+    } else if (reply_is_deferred(reply)) {
+        p->is_deferred = p->is_wanted = true;
     } else if (g->fanout.req != NULL && !range_admit(g)) {
         struct rpc_error error;
 
@@ -486,12 +487,123 @@ static bool part_gather(void *state, void *part, const struct rpc_reply *reply)
         range_account(g);
     } else if (g->fanout.req != NULL) {
         g->has_items = true;
-        if (part_take(g, part, reply) != 0) {
+        if (part_take(g, p, reply) != 0) {
             range_fail(g, KV_EBUSY, kv_bytes_str("no memory to merge the range"));
         }
         range_account(g);
     }
     return false;
+}
+
+/* ---- deferred parts ---- */
+
+/* Replaces a part's items with rows that lie in the range's arena. Returns 0 or
+ * KV_ENOMEM. */
+static int part_take_rows(struct range *g, struct range_part *p,
+                          const struct reply_result *r)
+{
+    struct rpc_item *items =
+        arena_alloc(&g->arena, (r->rows_count + 1) * sizeof *items);
+
+    if (items == NULL ||
+        (r->more && r->rows_count == 0 && range_stop_at(g, r->next) != 0)) {
+        return KV_ENOMEM;
+    }
+    part_clear(g, p);
+    reply_items(r, g->first.rpc.options.leased, items);
+    for (uint32_t i = 0; i < r->rows_count; i++) {
+        p->items_bytes += items[i].key.len + items[i].value.len;
+    }
+    p->items = items;
+    p->items_count = r->rows_count;
+    p->lacks_value = r->rows_count > 0 && r->rows[r->rows_count - 1].omitted;
+    p->is_done = r->rows_count == 0 || (!r->more && !p->lacks_value);
+    p->base.at = r->at;
+    return 0;
+}
+
+/* Reads a deferred part from this node's replica. Returns false if the part needs a
+ * subrequest. */
+static bool part_read(struct range *g, struct range_part *p, struct part_limits limits,
+                      struct rpc_request *q)
+{
+    struct group *group = node_group(g->fanout.node, p->base.group);
+    struct reply_result rows = {.at = p->base.at};
+
+    limits_apply(g, limits, LEVEL_PROGRESS, q);
+    if (group == NULL || g->arena.used_bytes >= RANGE_DEFERRED_BYTES ||
+        !range_admit(g) || !group_range_read(group, q, &g->arena, &rows) ||
+        part_take_rows(g, p, &rows) != 0) {
+        return false;
+    }
+    p->limits = limits;
+    p->is_read = g->has_items = true;
+    return true;
+}
+
+/* Reads the wanted parts that are deferred. Returns false if others are wanted too. */
+static bool parts_read(struct range *g)
+{
+    struct part_limits first = limits_first(g, true);
+    struct rpc_request q = g->first.rpc;
+    bool has_all = true;
+
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
+        struct range_part *p = &g->parts[i];
+
+        if (p->is_wanted && p->is_deferred) {
+            p->is_deferred =
+                part_read(g, p, p->is_read ? limits_next(g, p) : first, &q);
+            p->is_wanted = !p->is_deferred;
+            range_account(g);
+        }
+        has_all = has_all && !p->is_wanted;
+    }
+    return has_all;
+}
+
+/* Merges a page, and reads deferred parts as far as it needs them. Returns false if
+ * another round is needed. */
+static bool range_complete(struct range *g)
+{
+    while (parts_read(g)) {
+        if (range_merge(g)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- rounds ---- */
+
+static void range_start(struct node *n, struct request *req, struct fanout_retry retry);
+
+/* Answers when nothing is missing; else asks all parts that have run out. */
+static void round_finish(void *state)
+{
+    struct range *g = state;
+
+    if (g->fanout.is_outdated) {
+        parts_clear(g); /* A new plan overwrites the parts. */
+    }
+    if (g->fanout.req != NULL && fanout_replan(&g->fanout, &g->arena)) {
+        struct request *req = g->fanout.req;
+        struct fanout_retry retry = g->fanout.retry;
+
+        range_free(g);
+        range_start(req->node, req, retry);
+        return;
+    }
+    if (g->fanout.error.code != 0) {
+        range_fail(g, g->fanout.error.code, kv_bytes_str(g->fanout.error.text));
+    } else if (g->fanout.req != NULL && range_complete(g)) {
+        range_answer(g);
+    }
+    if (g->fanout.req != NULL) {
+        fanout_round(&g->fanout);
+    } else {
+        range_free(g);
+    }
 }
 
 static const struct fanout_ops range_ops = {
@@ -508,7 +620,26 @@ static const struct fanout_ops range_ops = {
 
 /* ---- the request ---- */
 
-static struct range *range_make(struct node *n, struct request *req)
+/* Prepares the subrequest of the first round. A fence must hold when the rows are read,
+ * so it rules out deferring. Returns 0 or KV_ENOMEM. */
+static int range_first(struct range *g, struct arena *arena)
+{
+    struct part_limits limits = limits_first(g, false);
+    struct rpc_request q;
+    int rc;
+
+    for (uint32_t i = 0; i < g->fanout.parts_count; i++) {
+        g->parts[i].limits = limits;
+    }
+    fanout_request(&g->fanout, &q);
+    limits_apply(g, limits, g->fanout.node->map.level, &q);
+    rc = subrequest_template_init(g->fanout.node, &q, arena, &g->first);
+    g->first.may_defer = q.method == RPC_KV_RANGE && q.options.fence_lock.len == 0;
+    return rc;
+}
+
+static struct range *range_make(struct node *n, struct request *req,
+                                struct fanout_retry retry)
 {
     struct arena arena;
     struct range *g;
@@ -523,10 +654,11 @@ static struct range *range_make(struct node *n, struct request *req)
     g->limit = limit == 0 ? KV_RANGE_ITEMS_DEFAULT
                           : KV_MIN(limit, (uint32_t)KV_RANGE_ITEMS_MAX);
     g->limit_bytes = range_bytes_max(&req->rpc.options);
+    g->fanout.retry = retry;
     g->parts = g->fanout.parts;
     g->heap = arena_zalloc(&arena, g->fanout.parts_count * sizeof(*g->heap));
-    g->items = arena_zalloc(&arena, g->limit * sizeof(*g->items));
-    if (g->heap == NULL || g->items == NULL) {
+    g->items = arena_alloc(&arena, g->limit * sizeof(*g->items));
+    if (g->heap == NULL || g->items == NULL || range_first(g, &arena) != 0) {
         arena_close(&arena);
         return NULL;
     }
@@ -538,14 +670,13 @@ static struct range *range_make(struct node *n, struct request *req)
 
 static void range_start(struct node *n, struct request *req, struct fanout_retry retry)
 {
-    struct range *g = range_memory_is_used(n) ? NULL : range_make(n, req);
+    struct range *g = range_memory_is_used(n) ? NULL : range_make(n, req, retry);
 
     if (g == NULL) {
         admission_reply(req, n->ranges->bytes / 1024, RANGE_BUSY_TEXT);
         return;
     }
-    g->fanout.retry = retry;
-    fanout_round(&g->fanout);
+    fanout_round_template(&g->fanout, &g->first);
 }
 
 void range_submit(struct node *n, struct request *req)

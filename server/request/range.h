@@ -6,6 +6,11 @@
  * sends to the group's leader. A part asks for little more than its share; if a group
  * has more in the merged order, it is asked again for twice as much, and so on.
  *
+ * If this node's replica serves a part, the part is deferred: its subrequest only waits
+ * until the replica is recent enough. When the round has ended, the merge reads the
+ * rows from the replicas itself, and reads further where it runs short. A part that
+ * cannot be read at that moment gets an ordinary subrequest (group_range_read()).
+ *
  * A group returns only the key of a large value at first. Further rounds fetch the
  * values that belong to the page, so memory does not grow with the number of groups.
  *

@@ -26,6 +26,18 @@ struct answer {
     const struct reply_result *result;
 };
 
+void reply_items(const struct reply_result *r, bool shows_leased, struct rpc_item *out)
+{
+    for (uint32_t i = 0; i < r->rows_count; i++) {
+        out[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev, 0,
+                                   false};
+        if (r->ttls != NULL) {
+            out[i].ttl_ms = r->ttls[i].ttl_ms;
+            out[i].leased = r->ttls[i].leased && shows_leased;
+        }
+    }
+}
+
 /* One group's part of a range. */
 static void encode_page(struct buf *b, struct request *req,
                         const struct reply_result *r)
@@ -38,14 +50,7 @@ static void encode_page(struct buf *b, struct request *req,
         b->error = KV_ENOMEM;
         return;
     }
-    for (uint32_t i = 0; i < count; i++) {
-        items[i] = (struct rpc_item){r->rows[i].key, r->rows[i].value, r->rows[i].rev,
-                                     0, false};
-        if (r->ttls != NULL) {
-            items[i].ttl_ms = r->ttls[i].ttl_ms;
-            items[i].leased = r->ttls[i].leased && req->rpc.options.leased;
-        }
-    }
+    reply_items(r, req->rpc.options.leased, items);
     page.ats = &r->at;
     page.ats_count = 1;
     page.items = items;
@@ -100,7 +105,9 @@ static void encode_result(struct buf *b, struct request *req,
     enum rpc_kind kind = rpc_method_kind(q->method);
     const struct result_shape *shape = result_shape_of(q->method);
 
-    if (kind == RPC_KIND_RANGE) {
+    if (kind == RPC_KIND_RANGE && r->ats_count > 0) {
+        rpc_reply_result(b, q->msgid, q->method, &r->wire);
+    } else if (kind == RPC_KIND_RANGE) {
         encode_page(b, req, r);
     } else if (kind == RPC_KIND_RUN) {
         encode_run(b, req, r);
@@ -361,6 +368,27 @@ void reply_error(struct request *req, int code, const char *format, ...)
     send_error(req, &error);
 }
 
+/* As token_add() for each of `ats`, in time that is linear in the groups. Not inlined,
+ * because its arrays would enlarge the stack frame of every reply. */
+__attribute__((noinline)) static bool token_add_all(struct request *req,
+                                                    const struct rpc_at *ats,
+                                                    uint32_t count,
+                                                    struct kv_bytes *io_token)
+{
+    uint64_t revs[KV_GROUPS_MAX] = {0};
+    uint8_t token[KV_TOKEN_BYTES_MAX];
+    uint32_t end = token_raise(*io_token, revs);
+    size_t len;
+
+    for (uint32_t i = 0; i < count; i++) {
+        KV_ASSERT(ats[i].group < KV_GROUPS_MAX);
+        revs[ats[i].group] = KV_MAX(revs[ats[i].group], ats[i].rev);
+        end = KV_MAX(end, ats[i].group + 1);
+    }
+    len = token_pack(token_fold(bootstrap_cluster(req->node)), revs, end, token);
+    return arena_copy(&req->arena, kv_bytes(token, len), io_token) == 0;
+}
+
 bool reply_token(struct request *req, const struct rpc_at *ats, uint32_t count,
                  struct kv_bytes *out)
 {
@@ -370,13 +398,9 @@ bool reply_token(struct request *req, const struct rpc_at *ats, uint32_t count,
     if ((o->has & RPC_OPT_BIT(RPC_OPT_token)) == 0 && o->level != RPC_SESSION) {
         return true;
     }
-    for (uint32_t i = 0; i < count; i++) {
-        if (!token_add(&req->arena, bootstrap_cluster(req->node), ats[i].group,
-                       ats[i].rev, out)) {
-            return false;
-        }
-    }
-    return true;
+    return count == 1 ? token_add(&req->arena, bootstrap_cluster(req->node), ats->group,
+                                  ats->rev, out)
+                      : token_add_all(req, ats, count, out);
 }
 
 void reply_result(struct request *req, const struct reply_result *result)
@@ -402,6 +426,27 @@ void reply_result(struct request *req, const struct reply_result *result)
         return;
     }
     send_answer(req, 0, &answer);
+}
+
+void reply_page(struct request *req, const struct rpc_result *page)
+{
+    struct reply_result full = {.wire = *page};
+
+    KV_ASSERT(page->ats_count > 0);
+    full.at = page->ats[0];
+    if (reply_token(req, page->ats, page->ats_count, &full.at.token)) {
+        send_answer(req, 0, &(struct answer){.result = &full});
+    } else {
+        reply_error(req, KV_EBUSY, "no memory for the token; try again");
+    }
+}
+
+void reply_deferred(struct request *req, const struct rpc_at *at)
+{
+    KV_ASSERT(req->may_defer && req->origin == REQ_FROM_INTERNAL);
+    request_move(req, REQ_REPLIED);
+    tell(req, &(struct rpc_reply){.at = *at});
+    request_free(req);
 }
 
 bool reply_tail(struct request *req, struct kv_bytes tail)

@@ -39,6 +39,22 @@ struct reply_result {
 };
 void reply_result(struct request *req, const struct reply_result *result);
 
+/* Converts the rows of `r` and their TTLs into r->rows_count items. */
+void reply_items(const struct reply_result *r, bool shows_leased, struct rpc_item *out);
+
+/* Completes a range over several groups. `page` has the members ats, items, more and
+ * next. */
+void reply_page(struct request *req, const struct rpc_result *page);
+
+/* Completes a subrequest that has `may_defer`, without rows. Its owner gets a reply
+ * with only `at`, for which reply_is_deferred() is true. */
+void reply_deferred(struct request *req, const struct rpc_at *at);
+
+static inline bool reply_is_deferred(const struct rpc_reply *reply)
+{
+    return reply->error == 0 && reply->result.len == 0;
+}
+
 /* The token of an answer: what the client had seen, and `ats`; in the request's arena,
  * empty for a client that wants none. False without memory: with its old token the
  * client would not see again what it is told here. */

@@ -139,6 +139,7 @@ struct request {
     uint8_t passed; /* By so many urgent writes, in its group's queue. */
     bool is_write;
     bool is_part;      /* Part of a range: `group` is asked, not the key. */
+    bool may_defer;    /* Its sender can read the rows later (group_range_read()). */
     bool is_wide;      /* A transaction of several slots, */
     bool is_cross;     /* and of several groups (coordinator.h). */
     bool is_local;     /* A read that this replica answers without leading. */

@@ -12,45 +12,55 @@
 #include "server/request/eval_request.h"
 #include "server/request/admission.h"
 
-/* Returns an undecoded request with a copy of `q`, or NULL and sets *out_error. */
-static struct request *subrequest_new(struct node *n, const struct rpc_request *q,
-                                      struct rpc_error *out_error)
+/* The caller closes `out`. */
+static void subrequest_encode(const struct rpc_request *q, struct buf *out)
 {
-    struct request *req = NULL;
     struct rpc_request plain = *q;
-    struct buf b;
 
     plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* Only the parent is traced. */
-    buf_init(&b, KV_REQUEST_BYTES_MAX);
-    rpc_request_encode(&b, &plain);
-    if (b.error == 0) {
-        req = admission_admit(n, buf_bytes(&b), out_error);
-    } else {
-        (void)rpc_error_set(out_error, KV_EBUSY,
-                            "no memory for the request; try again");
-    }
-    buf_close(&b);
-    return req;
+    buf_init(out, KV_REQUEST_BYTES_MAX);
+    rpc_request_encode(out, &plain);
 }
 
-/* As subrequest_new(), with a completion callback. On failure, calls `done` and returns
- * NULL. */
-static struct request *subrequest_begin(struct node *n, const struct rpc_request *q,
+static void subrequest_refuse(struct node *n, struct kv_bytes text, request_done *done,
+                              void *owner)
+{
+    done(n, owner, &(struct rpc_reply){.error = KV_EBUSY, .error_detail = text});
+}
+
+/* Returns an undecoded request with a copy of `message`. On failure, calls `done` and
+ * returns NULL. */
+static struct request *subrequest_admit(struct node *n, struct kv_bytes message,
                                         request_done *done, void *owner)
 {
     struct rpc_error error;
-    struct request *req = subrequest_new(n, q, &error);
+    struct request *req = admission_admit(n, message, &error);
 
     if (req == NULL) {
-        const struct rpc_reply busy = {.error = KV_EBUSY,
-                                       .error_detail = kv_bytes(error.text, error.len)};
-
-        done(n, owner, &busy);
+        subrequest_refuse(n, kv_bytes(error.text, error.len), done, owner);
         return NULL;
     }
     req->origin = REQ_FROM_INTERNAL;
     req->owner = owner;
     req->on_done = done;
+    return req;
+}
+
+/* As subrequest_admit(), with the message of `q`. */
+static struct request *subrequest_begin(struct node *n, const struct rpc_request *q,
+                                        request_done *done, void *owner)
+{
+    struct request *req = NULL;
+    struct buf b;
+
+    subrequest_encode(q, &b);
+    if (b.error == 0) {
+        req = subrequest_admit(n, buf_bytes(&b), done, owner);
+    } else {
+        subrequest_refuse(n, kv_bytes_str("no memory for the request; try again"), done,
+                          owner);
+    }
+    buf_close(&b);
     return req;
 }
 
@@ -111,6 +121,43 @@ void subrequest_group_later(struct node *n, group_id group, const struct rpc_req
                             void *owner)
 {
     subrequest_send(n, &group, q, start_ms, deadline_ms, done, owner);
+}
+
+int subrequest_template_init(struct node *n, const struct rpc_request *q,
+                             struct arena *arena, struct subrequest_template *out)
+{
+    struct rpc_error error;
+    struct buf b;
+    int rc;
+
+    KV_ASSERT(rpc_method_kind(q->method) == RPC_KIND_RANGE);
+    subrequest_encode(q, &b);
+    out->may_defer = false;
+    rc = b.error != 0 ? KV_ENOMEM : arena_copy(arena, buf_bytes(&b), &out->message);
+    buf_close(&b);
+    rc =
+        rc != 0 ? rc : rpc_request_decode(&n->decoder, out->message, &out->rpc, &error);
+    KV_ASSERT(rc == 0 || rc == KV_ENOMEM);
+    return rc;
+}
+
+void subrequest_template_send(struct node *n, group_id group,
+                              const struct subrequest_template *t, uint64_t start_ms,
+                              uint64_t deadline_ms, request_done *done, void *owner)
+{
+    struct request *req = subrequest_admit(n, t->message, done, owner);
+
+    if (req == NULL) {
+        return;
+    }
+    req->rpc = t->rpc;
+    req->may_defer = t->may_defer;
+    req->is_part = true;
+    req->group = group;
+    req->retry_ms = start_ms;
+    req->deadline_ms = deadline_ms;
+    level_gate_note(n, req);
+    router_submit(n, req);
 }
 
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,

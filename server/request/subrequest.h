@@ -24,6 +24,24 @@ void subrequest_group(struct node *n, group_id group, const struct rpc_request *
 void subrequest_group_later(struct node *n, group_id group, const struct rpc_request *q,
                             uint64_t start_ms, uint64_t deadline_ms, request_done *done,
                             void *owner);
+
+/* A range that is encoded and decoded once, and then sent to many groups. */
+struct subrequest_template {
+    struct kv_bytes message;
+    struct rpc_request rpc; /* Views into `message`. */
+    bool may_defer;         /* As in struct request. */
+};
+
+/* Encodes `q` into `arena`, which must outlast the subrequests. Returns 0 or
+ * KV_ENOMEM. */
+KV_MUST_CHECK int subrequest_template_init(struct node *n, const struct rpc_request *q,
+                                           struct arena *arena,
+                                           struct subrequest_template *out);
+/* As subrequest_group_later(), for a template. */
+void subrequest_template_send(struct node *n, group_id group,
+                              const struct subrequest_template *t, uint64_t start_ms,
+                              uint64_t deadline_ms, request_done *done, void *owner);
+
 /* As subrequest_group(), to the group that owns the request's key or lock. */
 void subrequest_key(struct node *n, const struct rpc_request *q, uint64_t deadline_ms,
                     request_done *done, void *owner);

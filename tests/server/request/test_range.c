@@ -16,6 +16,7 @@
 #include "common/base/prng.h"
 #include "rpc/feature_level.h"
 #include "rpc/token.h"
+#include "server/group/group_internal.h"
 #include "server/node_parts.h"
 #include "server/request/range.h"
 #include "tests/lib/node_net.h"
@@ -572,24 +573,30 @@ static void put_take(struct net_client *c, struct rpc_decoder *d, struct rpc_rep
     assert_int_equal(out->error, 0);
 }
 
-/* One group has most of the keys, so it is asked twice; a key changes meanwhile. */
-static void a_page_shows_all_that_its_token_has_seen(void **state)
+/* One group has most of the keys, and a key changes while the range is under way. With
+ * one replica the group is asked twice. With three, its part is deferred while the
+ * range waits for a distant node. */
+static void token_compare(uint32_t replicas)
 {
     enum {
         TAGGED = 100,
-        STEP_US = 50,
-        LAST_US = 4000
+        STEP_US = 100,
+        LAST_US = 6000
     };
-    struct net *net = net_ready(3, 4);
-    struct asker a = {.net = net, .c = net_connect(net, 1)};
-    struct net_client *writer = net_connect(net, 2);
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 4, .replicas = replicas});
+    struct asker a = {.net = net};
+    struct net_client *writer;
     struct rpc_decoder d;
     struct rpc_request q, put;
     char key[16], value[16];
-    uint32_t seen = 0, unseen = 0;
+    uint32_t seen = 0, unseen = 0, leader;
 
-    step_size_set(UINT32_MAX); /* Asked once or twice. */
-    (void)state;
+    net_start_ready(net);
+    leader = net_leader(net, net_group_of(net, "{t}"));
+    writer = net_connect(net, leader);
+    a.c = net_connect(net, replicas == 1 ? leader % 3 + 1 : leader);
+    net->nodes[leader % 3 + 1].far_us = 1000;
     assert_int_equal(rpc_decoder_init(&a.d), 0);
     assert_int_equal(rpc_decoder_init(&d), 0);
     rpc_request_init(&put, RPC_KV_PUT, 0);
@@ -627,6 +634,7 @@ static void a_page_shows_all_that_its_token_has_seen(void **state)
             assert_true(kv_bytes_equal(first.value, put.value));
             seen++;
         } else {
+            assert_false(kv_bytes_equal(first.value, put.value));
             unseen++;
         }
     }
@@ -634,7 +642,98 @@ static void a_page_shows_all_that_its_token_has_seen(void **state)
     rpc_decoder_close(&d);
     rpc_decoder_close(&a.d);
     net_free(net);
+}
+
+static void a_page_shows_all_that_its_token_has_seen(void **state)
+{
+    (void)state;
+    step_size_set(UINT32_MAX); /* Asked once or twice. */
+    token_compare(1);
+    token_compare(3);
     step_size_set(0);
+}
+
+/* One group has the whole page, far more than its share. */
+static void a_replica_is_read_further_without_another_round(void **state)
+{
+    struct net *net = net_ready(3, 8);
+    struct asker a = {.net = net, .c = net_connect(net, 1)};
+    const struct group *g = node_group(net->nodes[1].node, net_group_of(net, "{t}"));
+    uint64_t reads;
+    char key[16];
+
+    (void)state;
+    assert_int_equal(rpc_decoder_init(&a.d), 0);
+    for (uint32_t i = 0; i < 50; i++) {
+        snprintf(key, sizeof key, "{t}%02u", i);
+        assert_int_equal(net_put(net, 1, key, key), 0);
+    }
+    reads = g->stats.reads;
+    ask(&a, "", "", 40);
+    assert_int_equal(a.r.error, 0);
+    assert_int_equal(a.r.items.count, 40);
+    assert_true(a.r.more);
+    assert_int_equal(g->stats.reads - reads, 1);
+    rpc_decoder_close(&a.d);
+    net_free(net);
+}
+
+/* Returns the revision at which all rows of `g` were read, or 0 if `g` refuses. */
+static uint64_t deferred_read(struct group *g, struct rpc_at at)
+{
+    struct reply_result rows = {.at = at};
+    struct rpc_request q;
+    struct arena arena;
+    bool is_read;
+
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    arena_init(&arena, 1024, 0);
+    is_read = group_range_read(g, &q, &arena, &rows);
+    arena_close(&arena);
+    return is_read ? rows.at.rev : 0;
+}
+
+static void a_deferred_read_checks_the_state_that_it_finds(void **state)
+{
+    struct net *net = net_ready(3, 4);
+    struct node *n = net->nodes[1].node;
+    struct group *g = node_group(n, net_group_of(net, "a"));
+    struct rpc_txn_op ops[] = {{.verb = RPC_TXN_PUT, .key = kv_bytes_str("a")},
+                               {.verb = RPC_TXN_PUT, .key = kv_bytes_str("b")},
+                               {.verb = RPC_TXN_PUT, .key = kv_bytes_str("c")},
+                               {.verb = RPC_TXN_PUT, .key = kv_bytes_str("d")}};
+    struct rpc_at at = {.rev = deferred_read(g, (struct rpc_at){0})};
+    uint32_t prepared = 0;
+    struct rpc_request q;
+    struct buf packed;
+
+    (void)state;
+    assert_true(at.rev > 0);
+    assert_int_equal(deferred_read(g, (struct rpc_at){.rev = at.rev + 1}), 0);
+    assert_int_equal(deferred_read(g, (struct rpc_at){.version = 1}), 0);
+    n->served_bytes = 3 * g->options.limits.serve_bytes_max;
+    assert_int_equal(deferred_read(g, at), 0);
+    n->served_bytes = 0;
+
+    buf_init(&packed, 1024);
+    rpc_txn_encode(&packed, &(struct rpc_txn){.ops = {ops}, .ops_count = {4}});
+    rpc_request_init(&q, RPC_KV_TXN, 0);
+    q.txn_packed = buf_bytes(&packed);
+    (void)net_ask(net, net_connect(net, 1), &q);
+    for (uint32_t us = 0; us < 50 * 1000; us += 100) {
+        net_run_us(net, 100);
+        for (group_id id = 1; id <= 4; id++) {
+            bool is_prepared = node_group(n, id)->apply.locks.count > 0;
+
+            prepared += is_prepared;
+            assert_int_equal(deferred_read(node_group(n, id), (struct rpc_at){0}) == 0,
+                             is_prepared);
+        }
+    }
+    assert_true(prepared > 0);
+    assert_true(deferred_read(g, at) > at.rev);
+    buf_close(&packed);
+    net_free(net);
 }
 
 static void steps_of_any_size_find_the_same(void **state)
@@ -725,6 +824,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(one_group_may_have_more_than_its_share_of_bytes),
         cmocka_unit_test(items_say_what_is_left_of_them),
         cmocka_unit_test(a_page_shows_all_that_its_token_has_seen),
+        cmocka_unit_test(a_replica_is_read_further_without_another_round),
+        cmocka_unit_test(a_deferred_read_checks_the_state_that_it_finds),
         cmocka_unit_test(a_group_without_leader_fails_the_whole_range),
         cmocka_unit_test(survives_the_loss_of_a_leader_on_the_way),
         cmocka_unit_test(a_client_that_leaves_leaks_nothing),
