@@ -1113,8 +1113,10 @@ struct kv_result {
     bool more;            /* A range or delrange has more keys, from `next` on. */
     bool leased;          /* A get found a leased key; ttl_ms is that of its lease. */
     struct kv_view value; /* The value for get, getset and cas; nil if not found. */
-    int64_t number;       /* The new value (incr) or key count (count, delrange). */
-    uint64_t rev;         /* The revision; it grows with every write of the key. */
+    /* The new value (incr) or key count (count, delrange). For kv_lock() with a
+     * `place`, the attempt to repeat while waiting (docs/locks.md), or 0. */
+    int64_t number;
+    uint64_t rev; /* The revision; it grows with every write of the key. */
     /* For a write with `w`, how many replicas are known to store it. Check this field:
      * it may be less than `w`. */
     uint32_t replicas;

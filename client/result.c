@@ -454,6 +454,9 @@ int kv_result_build(struct kv_client *c, const struct kv_call *call,
     out->oldest = reply->oldest != 0 ? reply->oldest : reply->lock_token;
     ttl_split(reply->ttl_ms, &out->ttl_ms, &out->ttl_ms_high);
     out->place = reply->place;
+    if (reply->place > 0) {
+        out->number = (int64_t)call->request.options.attempt;
+    }
     out->waiting = reply->waiting;
     out->permits = reply->permits;
     out->repeated = reply->repeated;

@@ -77,11 +77,11 @@ enum handler_flag {
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \
     X(RPC_LOCK_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                  \
-      group_lock_request, NULL, group_lock_command)                                    \
+      group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
     X(RPC_SEM_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                   \
-      group_lock_request, NULL, group_lock_command)                                    \
+      group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
     X(RPC_ELECTION_CAMPAIGN, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,             \
-      group_lock_request, NULL, group_lock_command)                                    \
+      group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
     X(RPC_LOCK_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)   \
     X(RPC_SEM_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
     X(RPC_ELECTION_KEEPALIVE, URGENT, waiting_lock_submit,                             \

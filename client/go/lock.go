@@ -38,14 +38,25 @@ type attemptClock struct {
 	mutex sync.Mutex
 	last  int64
 	isOff bool
+	keeps bool // Stamps equal the last one, until that is refused.
+}
+
+// repeat lets a waiter's next requests keep their stamp. Such a request needs no log entry,
+// but it cannot join the queue.
+func (c *attemptClock) repeat(keeps bool) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.keeps = keeps
 }
 
 func (c *attemptClock) stamp(p params) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	c.last++
-	if now := time.Now().UnixMicro() + c.skew.Load(); now > c.last {
-		c.last = now
+	if !c.keeps {
+		c.last++
+		if now := time.Now().UnixMicro() + c.skew.Load(); now > c.last {
+			c.last = now
+		}
 	}
 	if !c.isOff {
 		p["attempt"] = c.last
@@ -64,6 +75,7 @@ func (c *attemptClock) correct(failure *Error, corrections int) bool {
 	} else if bound, _ := failure.number(" is "); bound > c.last {
 		c.last = bound
 	}
+	c.keeps = false
 	// Below feature level 16, no number may be acceptable. The owner is unique anyway.
 	c.isOff = corrections+1 == maxCorrections
 	return true
@@ -177,8 +189,10 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 		var r struct {
 			Acquired bool
 			Token    int64
+			Place    int64
 		}
 		sent, err := h.client.call(ctx, q, &r)
+		h.attempts.repeat(mayWait && err == nil && r.Place > 0)
 		switch {
 		case mayWait && h.client.outlasts(err):
 		case err != nil || r.Acquired:

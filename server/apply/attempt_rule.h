@@ -43,6 +43,14 @@ static inline enum attempt_verdict attempt_rule_verdict(uint64_t stamp,
                                : ATTEMPT_SUPERSEDED;
 }
 
+/* True if the leader may serve a waiter's acquire without a log entry. `applied` is the
+ * stamp of the owner's last applied request. A higher stamp must be recorded: the next
+ * leader would otherwise apply a late release whose stamp lies between the two. */
+static inline bool attempt_rule_is_repeat(uint64_t stamp, uint64_t applied)
+{
+    return stamp == applied;
+}
+
 /* True if the leader refuses to propose an attempt, which would raise the floor far
  * above other clients' clocks. `bound` is the record or floor that it must exceed.
  * A wrong clock may have put it into the future, and the stamps after it stay valid. */

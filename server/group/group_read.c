@@ -552,7 +552,8 @@ void group_read_answer(struct group *g, struct request *req)
             g->id);
         return;
     }
-    if (g->apply.locks.count > 0 && group_txn_wait_read(g, req)) {
+    /* The only write here is a repeated acquire, which no transaction affects. */
+    if (g->apply.locks.count > 0 && !req->is_write && group_txn_wait_read(g, req)) {
         return;
     }
     stages_enter(req, TRACE_ANSWER, node_recent_us(g->node));

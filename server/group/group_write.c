@@ -190,7 +190,8 @@ void group_submit(struct group *g, struct request *req)
     if (group_fence_is_unverified(g, req)) {
         return;
     }
-    if (!req->is_write && !group_fence_wants_mark(g, req)) {
+    if (req->is_write ? group_lock_is_repeat(g, req)
+                      : !group_fence_wants_mark(g, req)) {
         group_lock_arrived(g, req);
         group_read_submit(g, req);
     } else if (group_replica_wait_refuses(g, req)) {

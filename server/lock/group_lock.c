@@ -14,6 +14,10 @@
  * that is applied. A lease is extended if the loop did not run, because its keepalive
  * may be unread, but only LOCK_GRACES_MAX times: an overloaded loop is always late.
  *
+ * A waiter that repeats its acquire, with the same option attempt or with none, starts
+ * at "waits" after a ReadIndex, and writes no entry. All that such a request leaves in
+ * the leader's memory is restored by the next repetition after a failover.
+ *
  * A handoff of slots is like a change of leader for the locks in them. The source drops
  * their leases, and the destination gives each claim its full time. The source can only
  * acknowledge keepalives that were sent before the handoff, so no lease is cut short.
@@ -21,7 +25,9 @@
 
 #include "server/lock/group_lock.h"
 
+#include "common/base/hash.h"
 #include "common/base/step_size.h"
+#include "server/feature/group_time.h"
 #include "server/lock/deadlock.h"
 #include "server/lock/group_binding.h"
 #include "server/times.h"
@@ -31,11 +37,12 @@ enum {
     LOCK_LATE_MS = 100,   /* It came later by this: it was held up. */
     LOCK_GRACE_MS = 1000, /* Nothing ends then, for so long: keepalives may queue. */
     LOCK_GRACES_MAX = 3,
-    LOCK_RETRY_MS = 20,   /* Until a proposal that was not taken is made again. */
-    LOCK_ANSWER_MS = 50,  /* Left of a deadline for the answer to come back. */
-    LOCK_REREAD_MS = 250, /* The same for a follower, who is read for again. */
-    LOCK_DUE_MAX = 128,   /* Looked at in a turn. */
-    LOCK_SCAN_ROWS = 256, /* Rows of locks read in a turn, when a term begins. */
+    LOCK_RETRY_MS = 20,     /* Until a proposal that was not taken is made again. */
+    LOCK_ANSWER_MS = 50,    /* Left of a deadline for the answer to come back. */
+    LOCK_REREAD_MS = 250,   /* The same for a follower, who is read for again. */
+    LOCK_READING_MS = 1000, /* The longest wait behind an owner's ReadIndex. */
+    LOCK_DUE_MAX = 128,     /* Looked at in a turn. */
+    LOCK_SCAN_ROWS = 256,   /* Rows of locks read in a turn, when a term begins. */
     LOCK_SCAN_BYTES = 256 * 1024,
 };
 
@@ -51,6 +58,16 @@ static uint32_t ttl_of(const struct request *req)
     uint32_t ttl_ms = req->rpc.options.ttl_ms;
 
     return ttl_ms == 0 ? KV_LOCK_TTL_MS_DEFAULT : ttl_ms;
+}
+
+static uint64_t *queue_version(const struct group *g, uint16_t slot)
+{
+    return &g->lock_state->queue_versions[slot % GROUP_LOCK_QUEUE_VERSIONS];
+}
+
+static uint64_t acquire_hash(struct kv_bytes value, uint32_t permits)
+{
+    return kv_hash64_seed(value.data, value.len, permits);
 }
 
 /* ---- answers ---- */
@@ -308,6 +325,9 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
     } else if (c->place == 0) {
         answer_not_held(g, req, 0);
     } else if (l != NULL) {
+        l->acquire = (struct lease_acquire){
+            true, req->rpc.options.attempt,
+            acquire_hash(req->rpc.value, req->rpc.permits), g->apply.time_ms};
         wait_begin(g, l, req, c->place);
     } else {
         req->may_be_held = true;
@@ -383,6 +403,24 @@ void group_lock_slots_changed(struct group *g)
     group_wake(g);
 }
 
+/* Call for every entry of a lock, also if its request has timed out. */
+static void queue_applied(struct group *g, const struct apply_result *r, uint16_t slot)
+{
+    const struct lock_change *c = &r->lock;
+    struct lease *l =
+        c->place == 0 ? NULL
+                      : leases_find(&g->lock_state->leases, r->lock_name, c->own.id);
+
+    if (c->granted != 0 || (c->ended != 0 && !c->released)) {
+        ++*queue_version(g, slot);
+    }
+    if (l != NULL) {
+        l->acquire.is_known = false; /* The entry may have a higher attempt. */
+        l->place = c->place;
+        l->place_version = *queue_version(g, slot);
+    }
+}
+
 void group_lock_applied(struct group *g, const struct raft_entry *entry,
                         struct apply_result *r, struct request **io_req)
 {
@@ -413,6 +451,7 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
         if (c->changed && (c->held || c->place > 0)) {
             lease_begin(g, r->lock_name, slot, &c->own, c->held);
         }
+        queue_applied(g, r, slot);
         if (c->released || (c->changed && c->held)) {
             followers_wake(g, r->lock_name);
         }
@@ -511,18 +550,23 @@ static int propose_end(struct group *g, struct lease *l)
     return group_propose(g, &c);
 }
 
-/* Finds the place of a claim in its queue, or 0 if it is unknown. Returns false if the
- * row is not in the page cache. */
-static bool place_find(struct group *g, const struct lease *l, struct arena *arena,
-                       uint32_t *out_place)
+/* Sets l->place, to 0 if it is unknown. Reads the lock's row, whose size grows with the
+ * queue, only after a waiter has left. Returns false if the row is not in the page
+ * cache. */
+static bool place_update(struct group *g, struct lease *l, struct arena *arena)
 {
     struct lock lock;
-    int rc = apply_lock_read(g->st, l->name, arena, &lock);
+    int rc;
 
+    if (l->place != 0 && l->place_version == *queue_version(g, l->slot)) {
+        return true;
+    }
+    rc = apply_lock_read(g->st, l->name, arena, &lock);
     group_cold_skip(g);
-    *out_place = 0;
-    for (uint32_t i = 0; rc == 0 && *out_place == 0 && i < lock.waiters_count; i++) {
-        *out_place = lock_waiter(&lock, i)->id == l->id ? i + 1 : 0;
+    l->place = 0;
+    l->place_version = *queue_version(g, l->slot);
+    for (uint32_t i = 0; rc == 0 && l->place == 0 && i < lock.waiters_count; i++) {
+        l->place = lock_waiter(&lock, i)->id == l->id ? i + 1 : 0;
     }
     return rc != KV_ECOLD;
 }
@@ -531,16 +575,15 @@ static bool place_find(struct group *g, const struct lease *l, struct arena *are
 static void wait_pause(struct group *g, struct lease *l)
 {
     struct request *req = l->req;
-    uint32_t place;
 
-    if (!place_find(g, l, &req->arena, &place) &&
+    if (!place_update(g, l, &req->arena) &&
         g->now_ms + LOCK_ANSWER_MS / 2 < req->deadline_ms) {
         leases_set(&g->lock_state->leases, l, g->now_ms + 1);
         return;
     }
     (void)lease_take_request(l);
     (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
-    answer_not_held(g, req, place);
+    answer_not_held(g, req, l->place);
     leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
 }
 
@@ -630,6 +673,84 @@ uint64_t group_lock_deadline_ms(const struct group *g)
                      : KV_MIN(l->deadline_ms, g->lock_state->seen_ms + LOCK_LOOK_MS);
 }
 
+/* ---- repeated acquires ---- */
+
+static struct lease *waiter_of(const struct group *g, const struct request *req)
+{
+    return leases_find_waiter(&g->lock_state->leases, req->rpc.key,
+                              req->rpc.options.owner);
+}
+
+/* Reads l->acquire from the state, for a leader that has not seen that request. If a
+ * row cannot be read now, `req` becomes a log entry. */
+static void acquire_load(struct group *g, const struct request *req, struct lease *l)
+{
+    struct attempt_result attempt;
+    struct lock_change found;
+    struct arena arena;
+    struct command c;
+    struct lock lock;
+
+    arena_init(&arena, 4096, 0);
+    group_command_of(g, req, &c);
+    if (apply_lock_read(g->st, l->name, &arena, &lock) == 0 &&
+        apply_attempt_judge(&g->apply, &c, &arena, &attempt) == 0) {
+        lock_look(&lock, l->owner, &found);
+        l->acquire = (struct lease_acquire){
+            .is_known = true,
+            .attempt = attempt.verdict == ATTEMPT_REPEATED ? c.attempt : 0,
+            .hash = acquire_hash(found.own.value, lock.permits)};
+    }
+    group_cold_skip(g);
+    arena_close(&arena);
+}
+
+/* True if `req` repeats the waiter's last applied acquire, and needs no entry. */
+static bool is_repeat_of(const struct group *g, const struct request *req,
+                         const struct lease *l)
+{
+    const struct rpc_options *o = &req->rpc.options;
+
+    if (!is_active(g) || l->deciding || !l->acquire.is_known ||
+        l->acquire.hash != acquire_hash(req->rpc.value, req->rpc.permits) ||
+        !attempt_rule_is_repeat(o->attempt, l->acquire.attempt)) {
+        return false;
+    }
+    /* The next leader would refuse an attempt whose record has expired. A client then
+     * chooses a new attempt, but a series (lock_wait.h) cannot, so it renews the
+     * record. Its requests are recognized by their common option waiter. */
+    return o->attempt == 0 || o->waiter == 0 || o->waiter != l->waiter ||
+           group_time_ms(g) < l->acquire.time_ms + g->apply.retention_ms / 2;
+}
+
+bool group_lock_is_repeat(const struct group *g, const struct request *req)
+{
+    const struct lease *l =
+        rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE ? waiter_of(g, req) : NULL;
+
+    return l != NULL && is_repeat_of(g, req, l);
+}
+
+int group_lock_repeat_serve(struct group *g, struct request *req,
+                            struct reply_result *reply)
+{
+    struct lease *l = waiter_of(g, req);
+
+    (void)reply;
+    if (l != NULL) {
+        l->reading_ms = 0;
+    }
+    if (l == NULL || !is_repeat_of(g, req, l) ||
+        (l->req != NULL && !place_update(g, l, &l->req->arena))) {
+        group_reroute(g, req, false);
+        return GROUP_READ_TAKEN;
+    }
+    g->lock_state->repeats++;
+    wait_begin(g, l, req, l->place);
+    group_wake(g);
+    return GROUP_READ_TAKEN;
+}
+
 /* ---- keepalive and info ---- */
 
 bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token)
@@ -647,6 +768,13 @@ void group_lock_arrived(struct group *g, const struct request *req)
 {
     if (rpc_method_lock(req->rpc.method) == RPC_LOCK_KEEPALIVE && is_active(g)) {
         (void)group_lock_renew(g, req->rpc.key, req->rpc.token);
+    } else if (rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
+        struct lease *l = waiter_of(g, req);
+
+        l->reading_ms = KV_MIN(req->deadline_ms, g->now_ms + LOCK_READING_MS);
+        if (l->req == NULL) { /* Otherwise the deadline is that of the request. */
+            lease_renew(g, l);
+        }
     }
 }
 
@@ -767,12 +895,22 @@ bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bo
 
 bool group_lock_request(struct group *g, struct request *req)
 {
+    struct lease *l = waiter_of(g, req);
     struct env *env = g->node->env;
     uint64_t bound = 0;
     struct command c;
     bool waited;
     int rc;
 
+    if (l != NULL && g->now_ms < l->reading_ms) {
+        /* Its entry would overtake the repeated acquire that the owner sent before. */
+        group_reroute(g, req, true);
+        return false;
+    }
+    if (l != NULL && !l->acquire.is_known &&
+        rpc_method_lock(req->rpc.method) == RPC_LOCK_ACQUIRE) {
+        acquire_load(g, req, l);
+    }
     if (!attempt_rule_is_ahead(req->rpc.options.attempt, env->ops->wall_ms(env), 0)) {
         return true;
     }

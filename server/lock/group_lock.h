@@ -7,6 +7,10 @@
 #include "server/group/group_internal.h"
 #include "server/lock/lease.h"
 
+enum {
+    GROUP_LOCK_QUEUE_VERSIONS = 32,
+};
+
 struct group_lock {
     raft_term term;           /* Whose no-op began it; 0: not a leader. */
     struct leases leases;     /* With requests that wait for a lock. */
@@ -17,6 +21,9 @@ struct group_lock {
     struct warm_wait warm; /* For that scan. */
     uint64_t seen_ms;      /* When the loop came by last. */
     uint64_t quiet_ms;     /* No lease ends before: the loop was late. */
+    /* By slot: incremented when a waiter leaves a queue, which changes the places. */
+    uint64_t queue_versions[GROUP_LOCK_QUEUE_VERSIONS];
+    uint64_t repeats; /* Acquires that were served without a log entry. */
     /* When group_fence.c last called lock_views_outdate() for this group. */
     raft_term views_term;
     uint64_t views_version;
@@ -31,11 +38,18 @@ void group_lock_refused(struct request *req, const struct apply_result *r);
 /* Restarts a holder's lease. Returns false if it is known to have ended, or its end is
  * proposed. */
 bool group_lock_renew(struct group *g, struct kv_bytes name, uint64_t token);
-/* Call when the leader takes a read. A keepalive extends its lease from this moment. */
+/* Call when the leader takes a read. A keepalive or a repeated acquire extends its
+ * lease from this moment. */
 void group_lock_arrived(struct group *g, const struct request *req);
 /* Serves a keepalive or an info method. */
 group_read_fn group_lock_serve;
-/* Validates the option attempt of an acquire or a release (server/handlers.h). */
+/* True for an acquire that would change nothing in the replicated state, because it
+ * repeats the last applied acquire of a waiter. The leader queues it as a read. */
+bool group_lock_is_repeat(const struct group *g, const struct request *req);
+/* Makes such an acquire wait for the grant, or reroutes it if it now needs an entry. */
+group_read_fn group_lock_repeat_serve;
+/* Validates the option attempt of an acquire or a release (server/handlers.h), and
+ * keeps the request behind a repeated acquire of its owner. */
 bool group_lock_request(struct group *g, struct request *req);
 /* Returns true, and completes the request, if attempt_rule_is_ahead() on this node. */
 bool group_lock_refuses_attempt(struct node *n, struct request *req, uint64_t bound);

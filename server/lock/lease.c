@@ -54,6 +54,12 @@ static uint32_t cell_of(const struct leases *t, struct kv_bytes name, uint64_t i
     return (uint32_t)kv_hash64_seed(name.data, name.len, id) & (t->cells_count - 1);
 }
 
+static uint32_t owner_cell_of(const struct leases *t, struct kv_bytes name,
+                              struct kv_bytes owner)
+{
+    return t->cells_count + cell_of(t, name, kv_hash64(owner.data, owner.len));
+}
+
 static void cell_push(struct leases *t, struct lease *l)
 {
     l->link = &t->cells[cell_of(t, l->name, l->id)];
@@ -62,6 +68,15 @@ static void cell_push(struct leases *t, struct lease *l)
     if (l->next != NULL) {
         l->next->link = &l->next;
     }
+    if (l->is_holder || l->id == LEASE_FOLLOWER) {
+        return;
+    }
+    l->owner_link = &t->cells[owner_cell_of(t, l->name, l->owner)];
+    l->owner_next = *l->owner_link;
+    *l->owner_link = l;
+    if (l->owner_next != NULL) {
+        l->owner_next->owner_link = &l->owner_next;
+    }
 }
 
 static bool cells_grow(struct leases *t)
@@ -69,7 +84,7 @@ static bool cells_grow(struct leases *t)
     struct leases grown = *t;
 
     grown.cells_count = KV_MAX(2 * t->cells_count, (uint32_t)LEASES_CELLS_MIN);
-    grown.cells = kv_mem_zalloc(grown.cells_count * sizeof *grown.cells);
+    grown.cells = kv_mem_zalloc((size_t)2 * grown.cells_count * sizeof *grown.cells);
     if (grown.cells == NULL) {
         return false;
     }
@@ -170,6 +185,19 @@ struct lease *leases_find(const struct leases *t, struct kv_bytes name, uint64_t
     return l;
 }
 
+struct lease *leases_find_waiter(const struct leases *t, struct kv_bytes name,
+                                 struct kv_bytes owner)
+{
+    struct lease *l =
+        t->cells_count == 0 ? NULL : t->cells[owner_cell_of(t, name, owner)];
+
+    while (l != NULL &&
+           (!kv_bytes_equal(l->owner, owner) || !kv_bytes_equal(l->name, name))) {
+        l = l->owner_next;
+    }
+    return l;
+}
+
 void leases_remove(struct leases *t, struct lease *l)
 {
     uint32_t at = l->heap_at;
@@ -179,6 +207,12 @@ void leases_remove(struct leases *t, struct lease *l)
     *l->link = l->next;
     if (l->next != NULL) {
         l->next->link = l->link;
+    }
+    if (l->owner_link != NULL) {
+        *l->owner_link = l->owner_next;
+    }
+    if (l->owner_next != NULL) {
+        l->owner_next->owner_link = l->owner_link;
     }
     t->count--;
     if (last != l) {
@@ -209,6 +243,7 @@ void leases_check(const struct leases *t)
         for (const struct lease *l = t->cells[i]; l != NULL; l = l->next) {
             KV_ASSERT(l->heap_at < t->count && t->heap[l->heap_at] == l);
             KV_ASSERT(*l->link == l);
+            KV_ASSERT(l->owner_link == NULL || *l->owner_link == l);
             count++;
         }
     }

@@ -21,11 +21,24 @@ struct request;
 /* The id of all leases of a lock's followers. */
 #define LEASE_FOLLOWER UINT64_MAX
 
+/* A waiter's last applied acquire, which its client may repeat without a log entry. */
+struct lease_acquire {
+    bool is_known; /* If false, it must be read from the state. */
+    uint64_t attempt;
+    uint64_t hash;    /* Of its value and its number of permits. */
+    uint64_t time_ms; /* Group time of its entry; 0 if unknown. */
+};
+
 struct lease {
     uint64_t id;          /* The claim's: token, or revision of its arrival. */
     uint64_t deadline_ms; /* When something is to be done about it. */
     struct request *req;  /* Waiter: the request that waits here; NULL: none. */
     uint64_t waiter;      /* Option waiter of the request that waited here last. */
+    uint64_t reading_ms; /* Waiter: until then, a repetition may await its ReadIndex. */
+    struct lease_acquire acquire;
+    /* Waiter: its place, or 0. It is valid at this version of the lock's queue. */
+    uint64_t place_version;
+    uint32_t place;
     uint32_t ttl_ms;
     uint16_t slot;  /* Of the lock. */
     bool is_holder; /* Else it waits. */
@@ -38,8 +51,10 @@ struct lease {
     struct kv_bytes under;    /* Waiter: option under; its own, as the next. */
     struct kv_bytes deadlock; /* Waiter: why it is a victim; empty: it is none. */
     uint32_t heap_at;
-    struct lease *next;  /* Of the same cell, */
-    struct lease **link; /* and what points here. */
+    struct lease *next;       /* Of the same cell, */
+    struct lease **link;      /* and what points here. */
+    struct lease *owner_next; /* Waiter: the same in the table by owner. */
+    struct lease **owner_link;
     uint8_t data[];
 };
 
@@ -48,7 +63,7 @@ struct leases {
     struct lease **heap;
     uint32_t count;
     uint32_t heap_cap;
-    struct lease **cells;
+    struct lease **cells; /* cells_count by claim, then as many by owner. */
     uint32_t cells_count;
     uint64_t tell_ms; /* When waits with `under` are looked at; 0: there are none. */
 };
@@ -70,6 +85,8 @@ void leases_clear(struct leases *t);
 /* Adds one that is not there, or a follower. NULL: no memory. */
 KV_MUST_CHECK struct lease *leases_add(struct leases *t, const struct lease_ask *ask);
 struct lease *leases_find(const struct leases *t, struct kv_bytes name, uint64_t id);
+struct lease *leases_find_waiter(const struct leases *t, struct kv_bytes name,
+                                 struct kv_bytes owner);
 /* Frees it. */
 void leases_remove(struct leases *t, struct lease *l);
 /* What is due first; NULL: there is none. */

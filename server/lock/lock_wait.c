@@ -75,13 +75,18 @@ static void series_on_done(struct node *n, void *owner, const struct rpc_reply *
 void lock_wait_begin(struct node *n, struct request *req)
 {
     struct series *s = arena_alloc(&req->arena, sizeof *s);
+    struct rpc_options *o = &req->rpc.options;
 
     if (s == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
         return;
     }
-    *s = (struct series){.req = req,
-                         .wait_end_ms = n->now_ms + req->rpc.options.wait_ms};
+    *s = (struct series){.req = req, .wait_end_ms = n->now_ms + o->wait_ms};
+    if (o->attempt != 0 && o->waiter == 0) {
+        /* It identifies the series, for which the leader renews the attempt. */
+        o->waiter = lock_wait_waiter_new(n);
+        o->has |= o->waiter != 0 ? RPC_OPT_BIT(RPC_OPT_waiter) : 0;
+    }
     request_move(req, REQ_WAITING);
     series_send(n, s);
 }

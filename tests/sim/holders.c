@@ -7,6 +7,7 @@
 #include "common/base/arena.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
+#include "server/lock/group_lock.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/rings.h"
@@ -345,6 +346,8 @@ void holders_look(struct sim *s, uint32_t node, uint32_t group, uint64_t applied
 {
     struct group *g = node_group(s->nodes[node].node, group);
 
+    s->counts.locks_unlogged += g->lock_state->repeats;
+    g->lock_state->repeats = 0;
     if (s->holders->rings != NULL) {
         rings_check(s, s->holders->rings, node, group, applied);
         return;

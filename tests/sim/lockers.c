@@ -8,6 +8,7 @@
  * so are made-up ones: none of them may get a holder refused (fenced()).
  * In half of the rounds the requests carry the option attempt. Some of these are
  * abandoned and arrive late, while the client goes on as the same owner.
+ * A waiter mostly repeats its attempt, which needs no log entry.
  * Attempts come from the wall clock of the client's host, which also runs a node, and
  * are corrected after a refusal as in libkv.
  * In one seed of four all of them take pairs of locks instead (pairs.c).
@@ -56,10 +57,12 @@ struct locker {
     enum locker_wish wish;
     bool is_old;     /* The request shows a token that has ended, or will soon, */
     bool is_made_up; /* or one that was never given. */
+    bool is_patient; /* Its requests end long before wait_ms, so it keeps its place. */
     bool is_typo;    /* A holder reads with a token a little above its own. */
     uint32_t lock, ttl_ms, wait_ms, rounds, owners;
     char owner[ASK_NAME_BYTES];
     bool has_attempts;
+    bool is_queued;                 /* The last reply to an acquire had a place. */
     uint64_t attempt;               /* The latest one. */
     uint64_t skew_us;               /* Added to the host's clock, modulo 2^64. */
     uint64_t floors[HOLDERS_LOCKS]; /* By lock: attempts up to this one are too old. */
@@ -114,6 +117,8 @@ static void round_begin(struct sim *s, struct sim_client *c, struct locker *l)
                                        dice < 5 ? 500 : LOCKER_TTL_MS_MAX);
     l->wait_ms = dice % 2 == 0 ? 0 : (uint32_t)prng_between(&c->prng, 1, 3000);
     l->rounds = 0;
+    l->is_queued = false;
+    l->is_patient = l->wait_ms > 0 && ask_chance(c, 2);
     l->has_attempts = ask_chance(c, 2);
     /* A token should stay in use until its key has moved. */
     l->keeps_old = s->shards != NULL && l->old_token != 0 && !ask_chance(c, 4);
@@ -217,6 +222,7 @@ static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
                      struct buf *b)
 {
     uint32_t lock = l->is_old ? l->old_lock : l->lock;
+    bool is_poll = l->is_patient && l->wish == LOCKER_ACQUIRE;
     char name[HOLDERS_NAME_BYTES];
     struct rpc_request q;
 
@@ -238,17 +244,21 @@ static void ask_lock(struct sim *s, struct sim_client *c, struct locker *l,
         q.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms) | RPC_OPT_BIT(RPC_OPT_wait_ms);
     }
     if (is_attempt(l)) {
-        l->attempt = KV_MAX(l->attempt + 1, host_wall_us(s, c) + l->skew_us);
+        if (!l->is_queued || l->wish != LOCKER_ACQUIRE || ask_chance(c, 4)) {
+            l->attempt = KV_MAX(l->attempt + 1, host_wall_us(s, c) + l->skew_us);
+        }
         q.options.attempt = l->attempt;
         q.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
     }
+    l->is_queued = l->is_queued && l->wish == LOCKER_INFO;
     if (l->wish == LOCKER_RELEASE) {
         holders_given_up(s, lock, q.token); /* It does not count on it any more. */
     } else if (l->wish == LOCKER_CANCEL && l->token != 0) {
         holders_given_up(s, lock, l->token);
     }
-    if (ask_chance(c, 4)) {
-        q.options.deadline_ms = (uint32_t)prng_between(&c->prng, 5, 3000);
+    if (is_poll || ask_chance(c, 4)) {
+        q.options.deadline_ms =
+            (uint32_t)prng_between(&c->prng, 5, is_poll ? 300 : 3000);
         q.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     }
     ask_send(s, c, &q, b);
@@ -390,6 +400,7 @@ static void acquired(struct sim *s, struct locker *l, const struct rpc_reply *r)
         holders_told(s, l->lock, l->token, holders_until_us(l->sent_us, r->ttl_ms));
         return;
     }
+    l->is_queued = r->place > 0;
     s->counts.locks_places += r->place > 0;
     s->counts.locks_not_got += r->place == 0;
     if (l->stage != LOCKER_ASKS || r->place == 0) {

@@ -121,6 +121,7 @@ struct sim_swarm {
     X(locks_taken)           \
     X(locks_taken_later)     \
     X(locks_places)          \
+    X(locks_unlogged)        \
     X(locks_not_got)         \
     X(locks_kept)            \
     X(locks_released)        \

@@ -45,8 +45,9 @@ struct ctl_lock {
     char owner[LOCK_OWNER_BYTES];
     struct kv_held under[RPC_UNDER_MAX]; /* The innermost first. */
     size_t under_count;
-    bool must_ask;  /* Once more, whatever the time is. */
-    bool is_victim; /* Of a deadlock; that was said. */
+    bool must_ask;    /* Once more, whatever the time is. */
+    bool is_victim;   /* Of a deadlock; that was said. */
+    uint64_t attempt; /* Of the last result, if that had a place in the queue. */
     uint32_t ttl_ms;
     uint64_t wait_until; /* UINT64_MAX: no --wait was given. */
     uint64_t give_up_at; /* Without --wait; UINT64_MAX after the first answer. */
@@ -235,6 +236,7 @@ static int lock_ask(struct ctl_lock *l)
 {
     uint64_t begin = now_ms();
     uint64_t left = l->wait_until > begin ? l->wait_until - begin : 0;
+    struct kv_extension repeat = {0};
     const struct kv_result *r;
     int status;
 
@@ -244,15 +246,21 @@ static int lock_ask(struct ctl_lock *l)
         /* The lease counts from before the question, so a waiting client asks again
          * after half of it. The place in the queue is kept between questions. */
         l->ask.deadline_ms = KV_MIN(l->ask.deadline_ms, l->ttl_ms / 2);
+        repeat.attempt = l->attempt; /* The leader then writes no log entry. */
     }
     if (l->wait_until == UINT64_MAX && l->give_up_at != UINT64_MAX) {
         /* A queued request is answered late, and until then looks like an outage. */
         l->ask.wait_ms = 0;
     }
     l->must_ask = false;
-    status = ctl_loop_call(l->ctl, l->ask, &r);
+    status = ctl_loop_call(
+        l->ctl,
+        repeat.attempt == 0 ? l->ask : kv_extend(l->ask, &repeat, sizeof repeat), &r);
     if (status != CTL_OK) {
         return status;
+    }
+    if (r->error == 0 || r->error == KV_ERR_SESSION_EXPIRED) {
+        l->attempt = (uint64_t)r->number;
     }
     if (r->error == 0) {
         l->give_up_at = UINT64_MAX;
@@ -269,6 +277,8 @@ static int lock_ask(struct ctl_lock *l)
         status = ctl_fail(CTL_NO, "%s %s: deadlock: %s; stopped waiting",
                           l->ctl->command->name, ctl_escape(l->ctl, kv_str(l->name)),
                           ctl_escape(l->ctl, r->told));
+    } else if (r->error == KV_ERR_SESSION_EXPIRED && repeat.attempt != 0) {
+        status = CTL_NO; /* The group has forgotten the attempt; ask with a new one. */
     } else {
         status = r->error == 0 ? CTL_NO : lock_unanswered(l, r);
     }

@@ -107,15 +107,18 @@ class Hold:
 
     async def _queue(self, io: IO, method: str, params: Json, end: float) -> Reply:
         transport, poll = self.client._transport, min(self._ttl / 3, POLL_SECONDS)
+        is_queued = False
         while True:
             # A request that ends before its wait_ms keeps the place in the queue, for one TTL.
             left, timeout = min(max(end - now(), 0), DAY), self.client._timeout
             timing = present({"wait_ms": milliseconds(left), "deadline_ms": milliseconds(poll) if left > poll else None})
             if transport.has_reached and left > timeout:
                 timeout = min(timeout, max(self._ttl, 3))  # A silent node must not cost the place.
+            # With an unchanged attempt, the request needs no log entry, but it cannot join the queue.
+            repeat = is_queued and left > poll
             try:
                 reply = await Call(transport, io, method, {**params, **timing}, timeout, wait=min(left, poll),
-                                   attempts=self._attempts).run()
+                                   attempts=self._attempts, repeat=repeat).run()
             except Unavailable as error:
                 if not transport.has_reached or now() >= end:
                     raise
@@ -123,6 +126,7 @@ class Hold:
                 continue
             if reply["acquired"]:
                 return reply
+            is_queued = bool(reply.get("place"))
             if now() >= end:
                 raise LockTimeout("TIMEOUT", f"{self.name!r} is held by another client")
 

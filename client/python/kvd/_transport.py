@@ -36,15 +36,18 @@ class Attempts:
 
     def __init__(self) -> None:
         self.last = self._skew = 0
+        self._is_repeated = False
 
-    def next(self) -> int:
-        self.last = max(self.last + 1, time.time_ns() // 1000 + self._skew)
+    def next(self, repeat: bool = False) -> int:
+        self._is_repeated = repeat
+        if not repeat:
+            self.last = max(self.last + 1, time.time_ns() // 1000 + self._skew)
         return self.last
 
     def correct(self, message: str) -> bool:
         """Returns whether the error message refuses an attempt; see rpc/error_detail.c."""
         found = re.match(r"(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt)", message)
-        if found:
+        if found and not self._is_repeated:  # A repeated attempt gets old with a correct clock too.
             self.last = int(found[1])
             self._skew = self.last - time.time_ns() // 1000
         return bool(found)
@@ -91,7 +94,8 @@ class Call:
     """
 
     def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
-                 write: bool = False, wait: float = 0, attempts: Attempts | None = None) -> None:
+                 write: bool = False, wait: float = 0, attempts: Attempts | None = None, repeat: bool = False) -> None:
+        self._repeat = repeat  # Keeps the option `attempt` of the previous call, unless it is refused.
         self._transport, self._io, self._method, self._params = transport, io, method, params
         self._timeout, self._is_write, self._wait, self._attempts = timeout, write, wait, attempts
         self._deadline = now() + timeout
@@ -132,6 +136,7 @@ class Call:
             message = f"{detail} ({self._method} at {address.endpoint.name})"
             self._may_be_applied |= reply["outcome"] != "not_done"
             if self._attempts and self._attempts.correct(detail):
+                self._repeat = False
                 self._corrections += 1
                 if self._corrections == CORRECTIONS_MAX:
                     self._attempts = None  # The nodes' clocks disagree. Mutual exclusion needs none of them.
@@ -228,7 +233,7 @@ class Call:
         if params.get("wait_ms"):
             params["wait_ms"] = max(params["wait_ms"] - int(self._waited * 1000), 0)
         if self._attempts:
-            params["attempt"] = self._attempts.next()
+            params["attempt"] = self._attempts.next(self._repeat)
         body = json.dumps(params, default=encode).encode()
         host = re.sub(r"%\w+", "", endpoint.name).encode("ascii" if endpoint.name.isascii() else "idna")
         return b"POST /v1/%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s" % (

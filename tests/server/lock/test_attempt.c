@@ -1,6 +1,7 @@
 /* tests/server/lock/test_attempt.c - lock requests that arrive late or twice. */
 #include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 
@@ -248,6 +249,194 @@ static void a_late_disconnect_does_not_cancel_the_wait_of_a_retry(void **state)
     assert_int_equal(info_of(net).waiting, 0);
 }
 
+/* ---- waiters that repeat their acquire ---- */
+
+static struct group *leader_group(struct net *net)
+{
+    return node_group(net->nodes[leader_of(net, "a")].node, group_of(net, "a"));
+}
+
+static raft_index last_index(struct net *net)
+{
+    return leader_group(net)->last.index;
+}
+
+/* An acquire that ends after 200 ms, and keeps its place for one second. */
+static struct rpc_request poll_of(const char *owner, uint64_t attempt)
+{
+    struct rpc_request q = request_of(RPC_LOCK_ACQUIRE, owner, attempt);
+
+    q.options.ttl_ms = 1000;
+    q.options.wait_ms = 60000;
+    q.options.deadline_ms = 200;
+    q.options.has |= BIT(wait_ms) | BIT(deadline_ms);
+    return q;
+}
+
+static void hold(struct net *net)
+{
+    assert_true(deliver(net, request_of(RPC_LOCK_ACQUIRE, "holder", 0)).reply.acquired);
+}
+
+static void failover(struct net *net)
+{
+    uint32_t leader = leader_of(net, "a");
+
+    net_kill(net, leader);
+    assert_int_equal(net_start(net, leader), 0);
+    net_run_ms(net, 10);
+    assert_true(net_run_until(net, net_is_ready, NULL, PATIENCE_MS));
+}
+
+static void idle_waiters_write_nothing_and_keep_their_order(void **state)
+{
+    struct net *net = *state;
+    struct rpc_request first = poll_of("o", wall_of(net) * 1000);
+    struct rpc_request second = poll_of("p", 0);
+    raft_index index = 0;
+    uint64_t dead_us;
+
+    hold(net);
+    /* The second half begins after the record of the attempt has been deleted. */
+    for (uint32_t i = 0; i < 160; i++) {
+        assert_int_equal(deliver(net, first).reply.place, 1);
+        assert_int_equal(deliver(net, second).reply.place, 2);
+        index = i == 0 || i == 80 ? last_index(net) : index;
+        if (i == 8 || i == 159) {
+            assert_int_equal(last_index(net), index);
+        }
+    }
+    assert_int_equal(deliver(net, first).reply.place, 1);
+    dead_us = net->now_us;
+    while (net->now_us < dead_us + 1200000) { /* The first place expires after 1 s. */
+        uint32_t place = deliver(net, second).reply.place;
+
+        assert_int_equal(place, net->now_us < dead_us + 1000000 ? 2 : 1);
+    }
+    assert_int_equal(info_of(net).waiting, 1);
+}
+
+static void a_repeated_acquire_gets_the_grant_without_another_entry(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    raft_index index;
+
+    net_run_ms(net, 10000); /* Leadership is balanced. */
+    hold(net);
+    say(net, c, "KVD LOCK a o 1000 WAIT 60000\n");
+    net_run_ms(net, 100);
+    index = last_index(net);
+    net_run_ms(net, 20000);
+    assert_true(deliver(net, request_of(RPC_LOCK_RELEASE, "holder", 0)).reply.released);
+    assert_has(hear(net, c, 1), ":");
+    assert_int_equal(last_index(net), index + 1);
+}
+
+/* libkv resends a waiting acquire through another node. */
+static void a_copy_takes_over_the_wait_without_an_entry(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, leader_of(net, "a"));
+    struct rpc_request q = poll_of("o", wall_of(net) * 1000), first = q;
+    raft_index index;
+
+    hold(net);
+    first.options.deadline_ms = 10000;
+    (void)net_ask(net, c, &first);
+    net_run_ms(net, 100);
+    index = last_index(net);
+    assert_false(net_has_reply(net, c));
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    assert_true(net_has_reply(net, c));
+    assert_int_equal(last_index(net), index);
+}
+
+static void a_late_release_does_not_remove_a_waiter_after_a_failover(void **state)
+{
+    struct net *net = *state;
+    uint64_t t = wall_of(net) * 1000;
+    struct rpc_request q = poll_of("o", t);
+    raft_index index;
+
+    hold(net);
+    q.options.ttl_ms = 60000;
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    q.options.attempt = t + 2;
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    assert_refused(deliver(net, poll_of("o", t)), RPC_CAUSE_ATTEMPT_SUPERSEDED, t + 2);
+    failover(net);
+    net_run_ms(net, 100);
+    index = last_index(net);
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    assert_int_equal(last_index(net), index);
+    assert_int_equal(deliver(net, request_of(RPC_LOCK_RELEASE, "o", t + 1)).error,
+                     KV_ESESSION);
+    assert_int_equal(info_of(net).waiting, 1);
+}
+
+static void a_repetition_with_other_parameters_is_refused(void **state)
+{
+    struct net *net = *state;
+    uint64_t t = wall_of(net) * 1000;
+    struct rpc_request q = poll_of("o", 0), other = q;
+
+    hold(net);
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    other.method = RPC_SEM_ACQUIRE;
+    other.permits = 2;
+    assert_has(deliver(net, other).text, "different number of permits");
+    other.method = RPC_ELECTION_CAMPAIGN;
+    other.value = kv_bytes_str("new");
+    assert_has(deliver(net, other).text, "with another value");
+    q = poll_of("o", t);
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    other.options.attempt = t + 1; /* It is recorded although it is refused. */
+    other.options.has |= BIT(attempt);
+    assert_has(deliver(net, other).text, "with another value");
+    assert_refused(deliver(net, q), RPC_CAUSE_ATTEMPT_SUPERSEDED, t + 1);
+}
+
+static void a_release_does_not_overtake_a_repeated_acquire(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, leader_of(net, "a"));
+    struct rpc_request q = poll_of("o", 0);
+    struct rpc_request release = request_of(RPC_LOCK_RELEASE, "o", 0);
+
+    hold(net);
+    assert_int_equal(deliver(net, q).reply.place, 1);
+    leader_group(net)->reads_blocked = true;
+    (void)net_ask(net, c, &q);
+    (void)net_ask(net, c, &release);
+    net_run_ms(net, 50);
+    leader_group(net)->reads_blocked = false;
+    group_wake(leader_group(net));
+    net_run_ms(net, 300);
+    assert_int_equal(info_of(net).waiting, 0);
+}
+
+static void a_long_wait_with_an_attempt_survives_a_failover(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "a"));
+    struct rpc_request q = request_of(RPC_LOCK_ACQUIRE, "o", wall_of(net) * 1000);
+
+    for (uint32_t id = 1; id <= NODES; id++) { /* Above twice the length of a step. */
+        node_group(net->nodes[id].node, group_of(net, "a"))->apply.retention_ms = 20000;
+    }
+    hold(net);
+    q.options.wait_ms = 600000;
+    q.options.has |= BIT(wait_ms);
+    (void)net_ask(net, c, &q);
+    net_run_ms(net, 90000);
+    failover(net);
+    net_run_ms(net, 6000);
+    assert_false(net_has_reply(net, c));
+    assert_int_equal(info_of(net).waiting, 1);
+}
+
 static void redis_orders_commands_by_their_attempts(void **state)
 {
     struct net *net = *state;
@@ -273,4 +462,11 @@ REDIS_TESTS_MAIN(REDIS_TEST(a_superseded_attempt_changes_nothing),
                  REDIS_TEST(a_campaign_with_another_value_is_refused),
                  REDIS_TEST(a_request_whose_client_has_given_up_is_not_executed),
                  REDIS_TEST(a_late_disconnect_does_not_cancel_the_wait_of_a_retry),
+                 REDIS_TEST(idle_waiters_write_nothing_and_keep_their_order),
+                 REDIS_TEST(a_repeated_acquire_gets_the_grant_without_another_entry),
+                 REDIS_TEST(a_copy_takes_over_the_wait_without_an_entry),
+                 REDIS_TEST(a_late_release_does_not_remove_a_waiter_after_a_failover),
+                 REDIS_TEST(a_repetition_with_other_parameters_is_refused),
+                 REDIS_TEST(a_release_does_not_overtake_a_repeated_acquire),
+                 REDIS_TEST(a_long_wait_with_an_attempt_survives_a_failover),
                  REDIS_TEST(redis_orders_commands_by_their_attempts))

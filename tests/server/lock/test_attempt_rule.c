@@ -4,7 +4,10 @@
  * a request and send the next. Every request that was ever sent can be applied at any
  * later time and any number of times, which covers delays without bound, duplicates and
  * closed connections. A rival takes and frees the lock, leases expire, and records are
- * deleted, also with the stamps of other owners in the slot. */
+ * deleted, also with the stamps of other owners in the slot.
+ *
+ * The owner may also wait in the queue. The leader serves its repeated acquire from
+ * memory, which a failover erases. */
 #include "server/apply/attempt_rule.h"
 #include "tests/server/model_search.h"
 
@@ -17,6 +20,7 @@ enum bug {
     BUG_NO_STAMPS, /* Requests are identified by their owner alone. */
     BUG_NO_FLOOR,
     BUG_REPEAT_ACTS,
+    BUG_NEW_STAMP_IN_MEMORY, /* A waiter's higher stamp is known only to the leader. */
 };
 
 enum holder {
@@ -29,18 +33,40 @@ enum belief {
     UNKNOWN, /* The latest request has no result yet, or the lease is over. */
     HOLDS,
     LACKS,
+    WAITS,
 };
 
 static const char lost[] = "the owner has lost the lock within its lease";
 static const char abandoned[] = "the lock is held for an owner that was told otherwise";
+static const char dropped[] = "the owner has lost its place within its lease";
 
 struct state {
     uint8_t sent;     /* The stamps are 1 to `sent`. */
     uint8_t acquires; /* Bit s: request s is an acquire. */
     uint8_t holder, belief;
     uint8_t recorded, floor;
-    uint8_t unused[2];
+    uint8_t is_queued;
+    uint8_t applied; /* In the leader's memory, of a queued owner; 0 if unknown. */
 };
+
+static enum belief belief_of(struct state s)
+{
+    return s.holder == OWNER ? HOLDS : s.is_queued ? WAITS : LACKS;
+}
+
+/* Serves an acquire without a log entry, if the rule allows that. */
+static void request_repeat(struct search *search, struct state s, uint8_t stamp,
+                           enum bug bug)
+{
+    if ((s.acquires >> stamp & 1) == 0 || s.applied == 0 ||
+        !(attempt_rule_is_repeat(stamp, s.applied) ||
+          (bug == BUG_NEW_STAMP_IN_MEMORY && stamp > s.applied))) {
+        return;
+    }
+    s.applied = stamp;
+    s.belief = stamp == s.sent ? WAITS : s.belief;
+    search_add(search, &s);
+}
 
 static void request_apply(struct search *search, struct state s, uint8_t stamp,
                           enum bug bug)
@@ -50,17 +76,21 @@ static void request_apply(struct search *search, struct state s, uint8_t stamp,
         bug == BUG_NO_STAMPS ? ATTEMPT_NEW
                              : attempt_rule_verdict(stamp, s.recorded, s.floor);
 
-    if (verdict == ATTEMPT_SUPERSEDED || verdict == ATTEMPT_FORGOTTEN) {
+    if (verdict == ATTEMPT_SUPERSEDED || verdict == ATTEMPT_FORGOTTEN ||
+        (bug == BUG_NEW_STAMP_IN_MEMORY && stamp < s.applied)) {
         return;
     }
     s.recorded = stamp;
     if ((verdict == ATTEMPT_NEW || bug == BUG_REPEAT_ACTS) &&
         s.holder == (is_acquire ? NOBODY : OWNER)) {
         s.holder = is_acquire ? OWNER : NOBODY;
+    } else if (verdict == ATTEMPT_NEW && s.holder == RIVAL) {
+        s.is_queued = is_acquire;
     }
+    s.applied = s.is_queued ? stamp : 0;
     search_add(search, &s); /* The reply is lost. */
     if (stamp == s.sent && s.belief == UNKNOWN) {
-        s.belief = s.holder == OWNER ? HOLDS : LACKS;
+        s.belief = (uint8_t)belief_of(s);
         search_add(search, &s);
     }
 }
@@ -71,6 +101,7 @@ static void state_expand(struct search *search, struct state s, enum bug bug)
 
     for (uint8_t stamp = 1; stamp <= s.sent; stamp++) {
         request_apply(search, s, stamp, bug);
+        request_repeat(search, s, stamp, bug);
     }
     for (int is_acquire = 0; is_acquire <= 1 && s.sent < ATTEMPTS; is_acquire++) {
         next = s;
@@ -80,8 +111,22 @@ static void state_expand(struct search *search, struct state s, enum bug bug)
         search_add(search, &next);
     }
     next = s; /* The lease expires or is released by token, or the rival acts. */
-    next.holder = s.holder == NOBODY ? RIVAL : NOBODY;
-    next.belief = s.belief == HOLDS ? LACKS : s.belief;
+    next.holder = s.holder == NOBODY ? RIVAL : s.is_queued ? OWNER : NOBODY;
+    next.is_queued = next.applied = 0;
+    if (s.belief == HOLDS || s.belief == WAITS) {
+        next.belief = (uint8_t)belief_of(next);
+    }
+    search_add(search, &next);
+
+    next = s; /* The place expires, or the wait ends. */
+    next.is_queued = next.applied = 0;
+    next.belief = s.belief == WAITS ? LACKS : s.belief;
+    search_add(search, &next);
+
+    next = s; /* Another leader or group takes over. */
+    next.applied = 0;
+    search_add(search, &next);
+    next.applied = s.is_queued ? s.recorded : 0; /* It reads the record. */
     search_add(search, &next);
 
     next = s; /* The record is deleted. */
@@ -97,16 +142,14 @@ static void state_expand(struct search *search, struct state s, enum bug bug)
 /* Returns a violation of the kind `wanted`, or NULL. */
 static const char *explore(enum bug bug, const char *wanted)
 {
+    enum belief belief = wanted == lost ? HOLDS : wanted == dropped ? WAITS : LACKS;
     struct search search;
     struct state s = {0};
 
     search_init(&search, sizeof s);
     search_add(&search, &s);
     while (search_next(&search, &s)) {
-        search_require(&search,
-                       wanted == lost ? s.belief != HOLDS || s.holder == OWNER
-                                      : s.belief != LACKS || s.holder != OWNER,
-                       wanted);
+        search_require(&search, s.belief != belief || belief_of(s) == belief, wanted);
         state_expand(&search, s, bug);
     }
     search_close(&search);
@@ -118,6 +161,7 @@ static void no_late_request_changes_what_its_owner_was_told(void **state)
     (void)state;
     assert_null(explore(BUG_NONE, lost));
     assert_null(explore(BUG_NONE, abandoned));
+    assert_null(explore(BUG_NONE, dropped));
 }
 
 static void each_rule_is_needed(void **state)
@@ -127,6 +171,10 @@ static void each_rule_is_needed(void **state)
     assert_violation(BUG_NO_STAMPS, explore(BUG_NO_STAMPS, abandoned), abandoned);
     assert_violation(BUG_NO_FLOOR, explore(BUG_NO_FLOOR, lost), lost);
     assert_violation(BUG_REPEAT_ACTS, explore(BUG_REPEAT_ACTS, abandoned), abandoned);
+    assert_violation(BUG_NEW_STAMP_IN_MEMORY, explore(BUG_NEW_STAMP_IN_MEMORY, lost),
+                     lost);
+    assert_violation(BUG_NEW_STAMP_IN_MEMORY, explore(BUG_NEW_STAMP_IN_MEMORY, dropped),
+                     dropped);
 }
 
 int main(int argc, char **argv)

@@ -318,20 +318,19 @@ static void a_repeated_acquire_replaces_the_waiting_request(void **state)
     advance(600);
     expect("1005 LOCK_ACQUIRE L bob\n"
            "1006 LOCK_ACQUIRE L cy\n"
-           "1007 LOCK_ACQUIRE L cy\n"
-           "#3 at 1007 ttl=500 place=2\n"
+           "#3 at 1006 ttl=500 place=2\n"
+           "1007 LOCK_CANCEL L bob\n"
+           "#2 at 1007 ttl=400\n"
+           "#5 at 1007 released\n"
            "1008 LOCK_CANCEL L bob\n"
-           "#2 at 1008 ttl=400\n"
-           "#5 at 1008 released\n"
-           "1009 LOCK_CANCEL L bob\n"
-           "#6 at 1009\n"
-           "1010 LOCK_RELEASE L 1003\n"
-           "#7 at 1010\n"
-           "1011 LOCK_RELEASE L 1004\n"
-           "#4 at 1011 acquired token=1011 ttl=500\n"
-           "#8 at 1011 released\n"
-           "+500 1012 LOCK_EXPIRE L 1011\n"
-           "= proposals+7");
+           "#6 at 1008\n"
+           "1009 LOCK_RELEASE L 1003\n"
+           "#7 at 1009\n"
+           "1010 LOCK_RELEASE L 1004\n"
+           "#4 at 1010 acquired token=1010 ttl=500\n"
+           "#8 at 1010 released\n"
+           "+500 1011 LOCK_EXPIRE L 1010\n"
+           "= proposals+6 reads+1");
 }
 
 static void a_wait_whose_end_is_undecided_is_unknown(void **state)
@@ -351,6 +350,8 @@ static void a_wait_whose_end_is_undecided_is_unknown(void **state)
 
 static void an_acquire_that_races_with_expiry_is_retried(void **state)
 {
+    struct request *req;
+
     (void)state;
     hold(130);
     advance(129);
@@ -368,12 +369,37 @@ static void an_acquire_that_races_with_expiry_is_retried(void **state)
     advance(274);
     trace_clear();
     stubs.net_paused = true;
-    submit(acquire("L", "bob", 200, 5000));
+    req = acquire("L", "bob", 200, 5000);
+    req->rpc.options.attempt = 1; /* A repetition would need no entry. */
+    submit(req);
     advance(1);
     resume_network();
     expect("+1 1009 LOCK_ACQUIRE L bob\n"
            "+1 1010 LOCK_CANCEL L bob\n"
            "+1 #5 back\n"
+           "= proposals+1");
+}
+
+static void a_repeated_acquire_renews_the_place_unless_its_end_is_proposed(void **state)
+{
+    (void)state;
+    hold(9000);
+    submit(within(100, acquire("L", "bob", 200, 5000)));
+    advance(274);
+    trace_clear();
+    stubs.net_paused = true;
+    submit(within(100, acquire("L", "bob", 200, 5000)));
+    advance(1);
+    resume_network();
+    expect("= reads+1");
+    advance(274);
+    trace_clear();
+    stubs.net_paused = true;
+    advance(1);
+    submit(acquire("L", "bob", 200, 5000));
+    resume_network();
+    expect("+1 1006 LOCK_CANCEL L bob\n"
+           "+1 1007 LOCK_ACQUIRE L bob\n"
            "= proposals+1");
 }
 
@@ -716,28 +742,28 @@ static void a_long_list_of_waits_is_cut(void **state)
     assert_true(before_last < 512 * 1024 && bytes >= 512 * 1024);
 }
 
-GROUP_TESTS_MAIN("server/group_lock_timing",
-                 TRACE_TEST(a_lease_expires_to_the_millisecond),
-                 TRACE_TEST(keepalive_and_reacquire_renew_the_lease),
-                 TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
-                 TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
-                 TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
-                 TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
-                 TRACE_TEST(a_loop_that_is_always_late_still_ends_leases),
-                 TRACE_TEST(a_new_leader_gives_all_claims_their_full_time),
-                 TRACE_TEST(locks_that_cannot_be_read_are_read_again),
-                 TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
-                 TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
-                 TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
-                 TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
-                 TRACE_TEST(an_acquire_that_races_with_expiry_is_retried),
-                 TRACE_TEST(a_deposed_leader_reroutes_waiting_acquires),
-                 TRACE_TEST(a_semaphore_reports_its_oldest_token_and_keeps_its_permits),
-                 TRACE_TEST(info_waits_for_another_holder),
-                 TRACE_TEST(an_unreadable_lock_is_reported),
-                 TRACE_TEST(waits_are_listed_by_lock),
-                 TRACE_TEST(old_waits_are_reported_to_meta_once_a_second),
-                 TRACE_TEST(a_deadlock_victim_gets_the_reason),
-                 TRACE_TEST(a_newer_token_of_a_read_is_noted_first),
-                 TRACE_TEST(a_token_is_validated_against_the_locks_group),
-                 TRACE_TEST(a_long_list_of_waits_is_cut))
+GROUP_TESTS_MAIN(
+    "server/group_lock_timing", TRACE_TEST(a_lease_expires_to_the_millisecond),
+    TRACE_TEST(keepalive_and_reacquire_renew_the_lease),
+    TRACE_TEST(a_keepalive_counts_when_it_comes_and_when_it_is_answered),
+    TRACE_TEST(no_keepalive_is_answered_while_the_end_is_undecided),
+    TRACE_TEST(a_keepalive_that_is_held_back_has_its_deadline),
+    TRACE_TEST(a_late_loop_ends_no_lease_for_a_second),
+    TRACE_TEST(a_loop_that_is_always_late_still_ends_leases),
+    TRACE_TEST(a_new_leader_gives_all_claims_their_full_time),
+    TRACE_TEST(locks_that_cannot_be_read_are_read_again),
+    TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
+    TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
+    TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
+    TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
+    TRACE_TEST(an_acquire_that_races_with_expiry_is_retried),
+    TRACE_TEST(a_repeated_acquire_renews_the_place_unless_its_end_is_proposed),
+    TRACE_TEST(a_deposed_leader_reroutes_waiting_acquires),
+    TRACE_TEST(a_semaphore_reports_its_oldest_token_and_keeps_its_permits),
+    TRACE_TEST(info_waits_for_another_holder),
+    TRACE_TEST(an_unreadable_lock_is_reported), TRACE_TEST(waits_are_listed_by_lock),
+    TRACE_TEST(old_waits_are_reported_to_meta_once_a_second),
+    TRACE_TEST(a_deadlock_victim_gets_the_reason),
+    TRACE_TEST(a_newer_token_of_a_read_is_noted_first),
+    TRACE_TEST(a_token_is_validated_against_the_locks_group),
+    TRACE_TEST(a_long_list_of_waits_is_cut))
