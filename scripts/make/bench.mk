@@ -83,7 +83,7 @@ bench-instructions: server ## count instructions per request, and compare them w
 .PHONY: bench-ranges
 bench-ranges: server ## count the instructions of three nodes per range (RANGE="64 20 256": groups, keys, bytes of a value)
 	@rm -rf $(O)/ranges
-	@PYTHONPATH=tests/e2e /usr/bin/python3 -B tests/bench/instructions.py $(O)/kvd $(or $(PORT_BASE),9800) \
+	@PYTHONPATH=tests/e2e /usr/bin/python3 -B tests/bench/instructions.py $(O)/kvd 9800 \
 	  $(O)/ranges $(or $(RANGE),64 20 256)
 
 bench-profile: all ## profile the CPU time per request on all nodes (SHAPES="put:64:1 ...")
