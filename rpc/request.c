@@ -252,8 +252,8 @@ static int request_watch(const struct request_parse *p)
         why = "the range is empty: begin must sort before end";
     } else if (!q->is_range && !q->options.prefix && q->key.len == 0) {
         why = "parameter 1 (key) is empty";
-    } else if (!q->options.consistent &&
-               (q->options.mark_now || q->options.mark_ms != 0)) {
+    } else if ((q->options.has & RPC_OPT(consistent)) == 0 &&
+               (q->options.has & (RPC_OPT(mark_now) | RPC_OPT(mark_ms))) != 0) {
         why = "options mark_now and mark_ms need option consistent";
     } else if (q->options.consistent && q->options.group != 0) {
         why = "option consistent covers all groups; remove option group";

@@ -6,8 +6,8 @@
  * position therefore neither misses nor repeats an event. The groups keep their large
  * history for ten minutes after the last watch (server/watch/watch_feed.c).
  *
- * A consistent poll ends at its first mark. If it ends earlier, its position says that a
- * mark is owed, and where it will be (rpc/token.h). Otherwise a poller that always
+ * A consistent poll ends at its first mark. If it ends earlier, its position says that
+ * a mark is owed, and where it will be (rpc/token.h). Otherwise a poller that always
  * reaches the size limit would never get one. */
 #include "server/http/http_internal.h"
 

@@ -1,14 +1,15 @@
 /* server/watch/mark_rule.h - when a consistent watch may send a mark.
  *
- * A cut is the token of a snapshot: one revision per group, at which the snapshot's keys
- * had one state. A watch that has delivered exactly the events up to a cut has given
- * its client that state. It therefore takes a cut only if it has delivered nothing
- * beyond it, withholds later events, and sends the mark when every group has reached it.
+ * A cut is the token of a snapshot: one revision per group, at which the snapshot's
+ * keys had one state. A watch that has delivered exactly the events up to a cut has
+ * given its client that state. It therefore takes a cut only if it has delivered
+ * nothing beyond it, withholds later events, and sends the mark when every group has
+ * reached it.
  *
  * A snapshot reads all groups at the versions of one cluster map, so a cut has both
  * sides of each handoff of slots or neither. A position that is limited to a cut thus
- * never passes an ACQUIRE without its RELEASE. The cut must name exactly the groups that
- * the watch follows: otherwise one of the two may lack a group that has keys.
+ * never passes an ACQUIRE without its RELEASE. The cut must name exactly the groups
+ * that the watch follows: otherwise one of the two may lack a group that has keys.
  *
  * The arrays are indexed by group id, and 0 means that a token omits the group.
  * tests/server/watch/test_mark_model.c checks every order of events.

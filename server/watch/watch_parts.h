@@ -290,13 +290,13 @@ enum watch_mark_step {
     MARK_STEP_BEHIND, /* It has not reached its goal, or has no memory for the mark. */
 };
 
-/* Makes a watch consistent. `target` is empty, or the goal of an earlier poll. Returns 0
- * or KV_ENOMEM. */
+/* Makes a watch consistent. `target` is empty, or the goal of an earlier poll. Returns
+ * 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_mark_new(struct watches *ws, struct watch *w,
                                  const struct rpc_options *o, struct kv_bytes target);
 void watch_mark_free(struct watches *ws, struct watch *w);
-/* Call after a consistent watch has delivered what it may to `b`. Appends the mark if it
- * is due, also to a full buffer, or arranges for it. */
+/* Call after a consistent watch has delivered what it may to `b`. Appends the mark if
+ * it is due, also to a full buffer, or arranges for it. */
 enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
                                      struct buf *b);
 /* True if the watch must deliver no event, because its next mark needs a snapshot. */

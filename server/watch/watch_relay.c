@@ -4,10 +4,11 @@
  * positions in several groups. A client's relay usually reads a feed that it shares
  * with others (watch_relay_feed.c), and polls only to reach that feed.
  *
- * A relay that polls has one part per group. Each part polls one of the group's replicas
- * (watch_poll.c), and the relay passes the notifications on with the merged position of
- * all parts. Every poll carries that position and the layout of the map, from which the
- * replica orders the events of a slot that has moved (WATCH_PART in watch_handoff.c).
+ * A relay that polls has one part per group. Each part polls one of the group's
+ * replicas (watch_poll.c), and the relay passes the notifications on with the merged
+ * position of all parts. Every poll carries that position and the layout of the map,
+ * from which the replica orders the events of a slot that has moved (WATCH_PART in
+ * watch_handoff.c).
  *
  *   IDLE ──sent──► ASKED ──► ANSWERED ──passed on, or dropped──► IDLE
  *                    └──the replica does not respond─────────────┘
@@ -611,8 +612,9 @@ static bool parts_update(struct watches *ws, struct watch *w)
     return true;
 }
 
-/* A replica refuses a position that is past an ACQUIRE unless it names the source, so the
- * mirror's position also needs the groups that are here. Returns false without memory. */
+/* A replica refuses a position that is past an ACQUIRE unless it names the source, so
+ * the mirror's position also needs the groups that are here. Returns false without
+ * memory. */
 static bool pos_add_local(struct watches *ws, struct watch_relay *r)
 {
     const struct node *n = ws->node;

@@ -1,4 +1,4 @@
-/* server/watch/watch_relay.h - what the files of relayed watches share. Private to them.
+/* server/watch/watch_relay.h - the private interfaces of relayed watches.
  *
  *   watch_relay.c        a relay's steps, and its polls of replicas
  *   watch_relay_write.c  its notifications and its position
@@ -27,7 +27,8 @@ struct watch_relay {
     struct relay_feed *filled; /* The feed that this relay fills, or NULL. */
     struct relay_feed *feed;   /* The feed that it reads or is to read, or NULL. */
     bool is_reader;
-    /* A reader that is not pending is in the feed's index, and is as far as the feed. */
+    /* A reader that is not pending is in the feed's index, and is as far as the
+     * feed. */
     bool is_pending;
     uint64_t next_note; /* Of a pending reader. */
 };
@@ -77,8 +78,9 @@ bool relay_pos_set(struct buf *io_pos, struct kv_bytes pos);
 
 /* ---- watch_relay_feed.c ---- */
 
-/* Finds or starts the feed of a client's relay. Makes the relay a reader if the feed has
- * all changes after its position, and a relay that polls if it has fallen behind. */
+/* Finds or starts the feed of a client's relay. Makes the relay a reader if the feed
+ * has all changes after its position, and a relay that polls if it has fallen
+ * behind. */
 void relay_feed_follow(struct watches *ws, struct watch *w);
 /* True if the relay has a feed, which has all changes after the relay's position. */
 bool relay_feed_is_reached(const struct node *n, const struct watch *w);
@@ -96,7 +98,8 @@ struct watch *relay_feed_source(const struct relay_feed *f);
 struct kv_bytes relay_feed_floor(const struct node *n, const struct relay_feed *f);
 /* Asks the feed to reach a position, also if no watched key has changed up to there. */
 void relay_feed_want(struct watches *ws, struct relay_feed *f, struct kv_bytes pos);
-/* Returns that position, which is empty if there is none, and since when it is wanted. */
+/* Returns that position, which is empty if there is none, and since when it is
+ * wanted. */
 struct kv_bytes relay_feed_wanted(const struct node *n, const struct relay_feed *f,
                                   uint64_t *out_since_ms);
 /* True if a feed has not reached its wanted position. */

@@ -162,6 +162,10 @@ static inline void param_sizes(enum rpc_method method, enum method_param param,
     fail_msg("no such parameter");
 }
 
+#define FLAG_CASE(name)  \
+    case RPC_OPT_##name: \
+        return FLAG(#name)
+
 static inline struct field option_size(enum rpc_method method, enum rpc_option option)
 {
     switch (option) {
@@ -213,18 +217,6 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return BYTES("owner", 1, KV_LOCK_OWNER_BYTES_MAX);
     case RPC_OPT_value:
         return BYTES("value", 1, KV_LOCK_VALUE_BYTES_MAX);
-    case RPC_OPT_forward:
-        return FLAG("forward");
-    case RPC_OPT_prefix:
-        return FLAG("prefix");
-    case RPC_OPT_prev:
-        return FLAG("prev");
-    case RPC_OPT_leaders:
-        return FLAG("leaders");
-    case RPC_OPT_ttl:
-        return FLAG("ttl");
-    case RPC_OPT_disk_is_gone:
-        return FLAG("disk_is_gone");
     case RPC_OPT_fill:
         return ANY_INT("fill");
     case RPC_OPT_fill_ms:
@@ -237,18 +229,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return NUMBER("attempt", 1, UINT64_MAX);
     case RPC_OPT_waiter:
         return ANY_INT("waiter");
-    case RPC_OPT_partial:
-        return FLAG("partial");
     case RPC_OPT_lease:
         return (struct field){"lease", AS_LEASE, 1, KV_LOCK_NAME_BYTES_MAX, 0};
-    case RPC_OPT_leased:
-        return FLAG("leased");
-    case RPC_OPT_snapshot:
-        return FLAG("snapshot");
-    case RPC_OPT_consistent:
-        return FLAG("consistent");
-    case RPC_OPT_mark_now:
-        return FLAG("mark_now");
     case RPC_OPT_mark_ms:
         return NUMBER("mark_ms", 0, KV_OPTION_MS_MAX);
     case RPC_OPT_value_bytes:
@@ -261,10 +243,6 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return (struct field){"under", AS_UNDER, 0, RPC_UNDER_MAX, 0};
     case RPC_OPT_after:
         return ANY_INT("after");
-    case RPC_OPT_hashes:
-        return FLAG("hashes");
-    case RPC_OPT_reader:
-        return FLAG("reader");
     case RPC_OPT_others:
         return BYTES("others", 1, KV_OTHERS_BYTES_MAX);
     case RPC_OPT_user:
@@ -273,18 +251,26 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return BYTES("secret", 1, USER_SECRET_BYTES_MAX);
     case RPC_OPT_by:
         return BYTES("by", 1, USER_BY_BYTES_MAX);
-    case RPC_OPT_dry_run:
-        return FLAG("dry_run");
-    case RPC_OPT_keep_ttl:
-        return FLAG("keep_ttl");
-    case RPC_OPT_one_slot:
-        return FLAG("one_slot");
-    case RPC_OPT_long_ttl:
-        return FLAG("long_ttl");
     case RPC_OPT_long_ttl_ms:
         return NUMBER("long_ttl_ms", 1, KV_LONG_TTL_MS_MAX);
-    case RPC_OPT_trace:
-        return FLAG("trace");
+        FLAG_CASE(forward);
+        FLAG_CASE(prefix);
+        FLAG_CASE(prev);
+        FLAG_CASE(leaders);
+        FLAG_CASE(ttl);
+        FLAG_CASE(disk_is_gone);
+        FLAG_CASE(partial);
+        FLAG_CASE(leased);
+        FLAG_CASE(snapshot);
+        FLAG_CASE(consistent);
+        FLAG_CASE(mark_now);
+        FLAG_CASE(hashes);
+        FLAG_CASE(reader);
+        FLAG_CASE(dry_run);
+        FLAG_CASE(keep_ttl);
+        FLAG_CASE(one_slot);
+        FLAG_CASE(long_ttl);
+        FLAG_CASE(trace);
     case RPC_OPTIONS_COUNT:
         break;
     }
@@ -304,6 +290,9 @@ static inline uint64_t needs(enum rpc_method method, uint64_t options)
     }
     if (lock == RPC_LOCK_INFO && (options & BIT(wait_ms)) != 0) {
         options |= BIT(after);
+    }
+    if ((options & (BIT(mark_now) | BIT(mark_ms))) != 0) {
+        options |= BIT(consistent);
     }
     if (method == RPC_REDIS_WRITE && (options & BIT(stamp)) != 0) {
         options |= BIT(session); /* It takes no idem. */

@@ -380,7 +380,8 @@ static void make_random(struct prng *p, struct buf *b)
     uint64_t options = prng_next(p) & prng_next(p) & method_rows[method].options;
     uint32_t count = method_params_count(method);
 
-    options &= ~(RPC_OPT(lease) | RPC_OPT(snapshot)); /* They exclude many others. */
+    /* These exclude other options. */
+    options &= ~(RPC_OPT(lease) | RPC_OPT(snapshot) | RPC_OPT(group));
     if (prng_below(p, 2) == 0) { /* Exactly once by one of the two. */
         options &= ~needs(method, RPC_OPT_BIT(RPC_OPT_idem_ttl_ms));
     } else {

@@ -111,7 +111,8 @@ static void cache_poll(struct net *net, struct cache *cache, uint32_t node,
              "{'prefix':'w/','consistent':true,'pos':'%s'%s}", cache->pos, options);
 }
 
-/* Applies the response. Returns true if it has a mark, which must be a whole version. */
+/* Applies the response. Returns true if it has a mark, which must be a whole
+ * version. */
 static bool cache_hear(struct net *net, struct cache *cache)
 {
     const char *said = web_hear(net, cache->client);
@@ -296,7 +297,8 @@ static void watches_of_different_keys_share_a_snapshot(void **state)
     step_size_set(0);
 }
 
-/* Each poll ends at its size limit, and a further version is written before the next. */
+/* Each poll ends at its size limit, and a further version is written before the
+ * next. */
 static void a_poller_that_never_catches_up_reaches_marks(void **state)
 {
     struct net *net = *state;
