@@ -492,8 +492,9 @@ static void a_list_has_the_addresses_and_since_when(void **state)
          "= 6\n");
 }
 
-/* The event after each list request: "a" puts a key, "!" sends a signal, "?" cancels
- * the watch, "-a" puts a key and fails two lists, "" does nothing. */
+/* The event after each range request: "a" puts that key and one with an invalid
+ * address, "!" sends a signal, "?" cancels the watch, "-a" also fails two requests, ""
+ * does nothing. */
 static struct {
     struct fake_server *server;
     const char *const *events;
@@ -525,6 +526,7 @@ static bool follow_wait(uint64_t ms)
             fails(follow_script.server, RPC_KV_RANGE, KV_EBADREQUEST, 2);
         }
         if (event[0] != '\0' && event[0] != '!' && event[0] != '?') {
+            fake_server_put(follow_script.server, "{svc/web}/no name", "77");
             fake_server_put(follow_script.server,
                             textf("{svc/web}/%s", event + (event[0] == '-')), "77");
         }
@@ -563,15 +565,18 @@ static const char *followed(struct box *box, const char *const *events,
 static void follow_prints_each_changed_list(void **state)
 {
     struct box *box = *state;
+    struct rpc_options o;
 
-    assert_string_equal(followed(box, EVENTS("no name", "b", "b", "a"), "--count 3"),
+    assert_string_equal(followed(box, EVENTS("b", "b", "a"), "--count 3"),
                         "|\n"
                         "| b\n"
                         "|\n"
                         "| a\n"
                         "| b\n"
                         "|\n"
-                        "asked at 0 200 400 600\n");
+                        "asked at 0 200 400\n");
+    assert_true(fake_server_options(box->server, RPC_KV_RANGE, &o));
+    assert_int_equal(o.limit, 1); /* Only the changed key was read. */
     assert_string_equal(
         followed(box, EVENTS("c", "!"), "-o json"),
         "| {\"instances\":[{\"address\":\"a\",\"since\":77},{\"address\":\"b\","
@@ -583,23 +588,23 @@ static void follow_prints_each_changed_list(void **state)
     assert_int_equal(fake_server_requests(box->server, RPC_KV_WATCH), 2);
 }
 
-static void the_last_list_stands_while_none_can_be_read(void **state)
+static void failed_reads_are_reported_once_and_retried(void **state)
 {
     struct box *box = *state;
 
-    assert_string_equal(
-        followed(box, EVENTS("-a", "", "", "-b", "", ""), "--count 3"),
-        "|\n"
-        "| a\n"
-        "|\n"
-        "| a\n"
-        "| b\n"
-        "|\n"
-        "! kvctl: the last list may be out of date; retrying: kv.range \"{svc/web}/\": "
-        "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
-        "! kvctl: the last list may be out of date; retrying: kv.range \"{svc/web}/\": "
-        "BAD_REQUEST: no (127.0.0.1:PORT1)\n"
-        "asked at 0 200 400 600 800 1000\n");
+    assert_string_equal(followed(box, EVENTS("-a", "", "", "-b", "", "", "!"), ""),
+                        "|\n"
+                        "| a\n"
+                        "|\n"
+                        "| a\n"
+                        "| b\n"
+                        "|\n"
+                        "! kvctl: the last list may be out of date; retrying: kv.range "
+                        "\"{svc/web}/a\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+                        "! kvctl: the last list may be out of date; retrying: kv.range "
+                        "\"{svc/web}/b\": BAD_REQUEST: no (127.0.0.1:PORT1)\n"
+                        "= signal 15\n"
+                        "asked at 0 200 400 600 800 1000 1200\n");
 }
 
 static void a_watch_that_is_refused_ends_follow(void **state)
@@ -642,7 +647,7 @@ static const struct CMUnitTest tests[] = {
     WITH_FROZEN_CLOCK(rejects_invalid_arguments),
     WITH_FROZEN_CLOCK(a_list_has_the_addresses_and_since_when),
     WITH_FROZEN_CLOCK(follow_prints_each_changed_list),
-    WITH_FROZEN_CLOCK(the_last_list_stands_while_none_can_be_read),
+    WITH_FROZEN_CLOCK(failed_reads_are_reported_once_and_retried),
     WITH_FROZEN_CLOCK(a_watch_that_is_refused_ends_follow),
     WITH_FROZEN_CLOCK(a_command_gets_each_list_until_it_fails),
 };

@@ -15,13 +15,15 @@
 #include "client/kvctl/core/scan.h"
 #include "common/util/buf.h"
 #include "common/util/text.h"
+#include "rpc/feature_level.h"
 #include "rpc/limits.h"
 
 enum {
     SERVICE_NAME_BYTES_MAX = 128,
     SERVICE_LIST_BYTES_MAX = 256 * 1024 * 1024,
-    SERVICE_PAUSE_MS = 200, /* After a failure, and between two reads. */
+    SERVICE_PAUSE_MS = 200, /* After a failure, and between two reads or reports. */
     SERVICE_READS_PER_TTL = 4,
+    SERVICE_OUTAGE_MS_MIN = 3 * SERVICE_PAUSE_MS, /* A shorter gap is not an outage. */
     SERVICE_KEEP_MS_MIN = 2000, /* libkv may need a second to reconnect. */
 };
 
@@ -61,9 +63,10 @@ int service_open(struct ctl *ctl, uint32_t *out_level)
 /* ---- one list ---- */
 
 struct instance {
-    uint64_t since_ms;      /* When it joined, in ms since 1970; 0: unknown. */
-    uint64_t ttl_ms;        /* The longest remaining TTL seen; 0: no TTL. */
-    uint64_t keep_until_ms; /* `follow` lists it until then, even if it expires. */
+    uint64_t since_ms; /* When it joined, in ms since 1970; 0: unknown. */
+    uint64_t ttl_ms;   /* The remaining TTL; 0: no TTL, or a leased key. */
+    uint64_t rev;
+    enum kv_event_type change; /* KV_EVENT_PUT, except in a list of events. */
 };
 
 /* `items` has each instance as its address, a NUL, and an unaligned struct instance. */
@@ -72,9 +75,12 @@ struct list {
     const char *prefix;
     uint8_t end[KV_KEY_BYTES_MAX];
     size_t end_len;
+    uint32_t level; /* The cluster's feature level. */
+    bool is_followed;
+    uint32_t limit; /* Not 0: read one page of this size. */
     struct buf items;
-    bool with_ttl;
-    bool has_overdue; /* A key is still there although its TTL has passed. */
+    uint64_t rev; /* No page was older than this revision. */
+    uint32_t pages_count;
     bool is_asking;
     const struct kv_result *failure;
 };
@@ -89,66 +95,92 @@ static void instance_append(struct buf *items, struct kv_bytes address,
     buf_append(items, instance, sizeof *instance);
 }
 
+/* Skips invalid addresses, with which any writer of the prefix could inject lines into
+ * a command's input. */
+static void key_append(const struct list *l, struct buf *items, struct kv_view key,
+                       struct kv_view value, struct instance instance)
+{
+    size_t skip = KV_MIN(strlen(l->prefix), key.len);
+    struct kv_bytes address =
+        kv_bytes((const uint8_t *)key.data + skip, key.len - skip);
+    char since[24] = "";
+
+    if (address.len == 0 || !text_is_name(address, KV_KEY_BYTES_MAX)) {
+        return;
+    }
+    if (value.len > 0 && value.len < sizeof since) {
+        memcpy(since, value.data, value.len);
+    }
+    (void)ctl_number_parse(since, INT64_MAX, &instance.since_ms);
+    instance_append(items, address, &instance);
+}
+
 static void on_page(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
     struct list *l = ctx;
-    size_t skip = strlen(l->prefix);
 
     (void)client;
     for (size_t i = 0; r->error == 0 && i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
-        struct kv_bytes address =
-            kv_bytes((const uint8_t *)item->key.data + skip, item->key.len - skip);
-        struct instance instance = {.ttl_ms = item->ttl_ms};
-        char since[24] = "";
+        uint64_t ttl_ms = kv_item_ttl_ms(item);
 
-        /* Skip invalid addresses, with which any writer of the prefix could inject
-         * lines into a command's input. */
-        if (address.len == 0 || !text_is_name(address, KV_KEY_BYTES_MAX)) {
-            continue;
-        }
-        memcpy(since, item->value.data,
-               item->value.len < sizeof since ? item->value.len : 0);
-        (void)ctl_number_parse(since, INT64_MAX, &instance.since_ms);
-        instance_append(&l->items, address, &instance);
-        l->has_overdue = l->has_overdue || item->ttl_ms == 1;
+        key_append(
+            l, &l->items, item->key, item->value,
+            (struct instance){.ttl_ms = (ttl_ms & KV_TTL_LEASED) != 0 ? 0 : ttl_ms});
+        l->rev = l->pages_count == 0 ? KV_MAX(l->rev, item->rev) : l->rev;
     }
-    if (r->error == 0 && r->more) {
+    l->pages_count++;
+    if (r->error == 0 && r->more && l->limit == 0) {
         list_ask(l, r->next);
         return;
     }
     l->failure = r->error != 0 ? kv_result_copy(r) : NULL;
+    l->items.error =
+        r->error != 0 && l->failure == NULL ? KV_ERR_NO_MEMORY : l->items.error;
     l->is_asking = false;
 }
 
 static void list_ask(struct list *l, struct kv_view from)
 {
     struct kv_request request = kv_range(from, kv_mem(l->end, l->end_len));
+    struct kv_extension extension = {.leased = l->level >= LEVEL_ATTEMPTS};
 
-    request.limit = KV_RANGE_ITEMS_MAX;
-    request.with_ttl = l->with_ttl;
+    request.limit = l->limit != 0 ? l->limit : KV_RANGE_ITEMS_MAX;
     request.deadline_ms = l->ctl->timeout_ms;
+    if (l->is_followed) { /* The list must not be older than the start of the watch. */
+        request.level = KV_LEVEL_LINEARIZABLE;
+        request.with_ttl = true;
+        request = kv_extend(request, &extension, sizeof extension);
+    }
     l->is_asking = kv_start(l->ctl->client, request, on_page, l) == 0;
     l->items.error = l->is_asking ? l->items.error : KV_ERR_NO_MEMORY;
 }
 
-/* After CTL_OK, either l->items is complete or l->failure is set. */
-static int list_read(struct list *l)
+static int memory_fail(void)
 {
+    return ctl_fail(CTL_DATA, "out of memory for the list of instances");
+}
+
+/* Reads the instances from `address` on: all if `limit` is 0, or else one page. After
+ * CTL_OK, either l->items is complete or l->failure is set. */
+static int list_read(struct list *l, const char *address, uint32_t limit)
+{
+    char from[KV_KEY_BYTES_MAX + 1];
     struct ctl *ctl = l->ctl;
 
     kv_result_free(l->failure);
     l->failure = NULL;
-    l->has_overdue = false;
+    l->limit = limit;
+    l->rev = l->pages_count = 0;
     buf_reset(&l->items);
-    list_ask(l, kv_str(l->prefix));
+    (void)snprintf(from, sizeof from, "%s%s", l->prefix, address);
+    list_ask(l, kv_str(from));
     while (l->is_asking && (ctl->ended_by = ctl_loop_signal(ctl)) == 0) {
         ctl_loop_turn(ctl, SERVICE_PAUSE_MS);
     }
-    return ctl->ended_by != 0 ? CTL_UNKNOWN
-           : l->items.error != 0
-               ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
-               : CTL_OK;
+    return ctl->ended_by != 0    ? CTL_UNKNOWN
+           : l->items.error != 0 ? memory_fail()
+                                 : CTL_OK;
 }
 
 static bool list_next(struct kv_bytes *io, const char **out_address,
@@ -199,87 +231,250 @@ static void list_print(const struct buf *items)
 
 /* ---- follow ---- */
 
-/* While the cluster is unavailable, instances without a lease cannot touch their keys,
- * which expire when it recovers. A follower therefore reads the list four times per
- * TTL. If half of an instance's TTL has passed between two reads, there was an outage,
- * and the instance stays listed for another TTL unless it deletes its key. */
+/* A follower starts a watch, reads the list once, and then applies the events.
+ *
+ * While the cluster is unavailable, instances without a lease cannot touch their keys,
+ * which expire when it recovers. If there are such instances, the follower reads one
+ * key four times per TTL. If half of an instance's TTL has passed between two reads,
+ * there was an outage, and the instance stays listed for another TTL unless it deletes
+ * its key.
+ *
+ * The TTL of a key that was put is also read, because a watch that reports TTLs would
+ * receive every touch. */
+
+struct member {
+    char *address;
+    uint64_t since_ms;
+    uint64_t ttl_ms;        /* The longest remaining TTL seen, as in struct instance. */
+    uint64_t keep_until_ms; /* It is listed until then, even if it expires. */
+    bool is_gone;           /* Its key does not exist. */
+    bool needs_ttl;         /* Its key has not been read since it was put. */
+};
 
 struct follow {
     struct list list;
     const char *const *command;
     const char *variables[3];
     struct kv_watch *watch;
-    uint64_t read_at;    /* The earliest time of the next read. */
-    uint64_t reread_at;  /* When to read even without a watch event. */
+    struct buf events;      /* Not applied yet, as in struct list. */
+    struct member *members; /* Sorted by address. */
+    size_t members_count, members_cap;
+    uint64_t listed_rev; /* The list included the events up to this revision. */
+    uint64_t step_at;    /* The earliest time of the next report or read. */
+    uint64_t read_at;    /* When to read a key even without an event. */
     uint64_t healthy_at; /* The last read that showed a working cluster. */
-    struct buf known;    /* The instances after the last read, as in struct list. */
-    bool is_watching, is_changed, has_reported, has_warned;
+    bool is_watching, has_list, has_reported, has_warned;
     int status;          /* An exit status if the watch has failed permanently. */
     struct buf reported; /* The last reported addresses, one per line. */
     uint64_t count;      /* Remaining lists of --count. */
 };
 
-/* An instance that deleted its key has left on purpose, so it is not kept. */
-static void instance_forget(struct follow *f, struct kv_view key)
+static uint64_t follow_now_ms(const struct follow *f)
 {
-    size_t skip = KV_MIN(strlen(f->list.prefix), key.len);
-    struct kv_bytes left = kv_bytes((const uint8_t *)key.data + skip, key.len - skip);
-    struct kv_bytes rest = buf_bytes(&f->known);
-    struct instance one;
-    const char *address;
+    return uv_now(ctl_loop_uv(f->list.ctl));
+}
 
-    while (list_next(&rest, &address, &one)) {
-        if (kv_bytes_equal(kv_bytes_str(address), left)) {
-            one.ttl_ms = one.keep_until_ms = 0;
-            memcpy(f->known.data + f->known.len - rest.len - sizeof one, &one,
-                   sizeof one);
+/* Returns the member, or NULL. *out_at is its index, or where it would be inserted. */
+static struct member *member_find(struct follow *f, const char *address, size_t *out_at)
+{
+    size_t low = 0, high = f->members_count;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (strcmp(f->members[middle].address, address) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
+    }
+    *out_at = low;
+    return low < f->members_count && strcmp(f->members[low].address, address) == 0
+               ? &f->members[low]
+               : NULL;
+}
+
+/* Records that the key exists. Returns its member, or NULL without memory. */
+static struct member *member_put(struct follow *f, const char *address,
+                                 uint64_t since_ms)
+{
+    size_t at, bytes = strlen(address) + 1;
+    struct member *m = member_find(f, address, &at);
+    char *copy;
+
+    if (m == NULL && f->members_count == f->members_cap) {
+        size_t cap = 2 * f->members_cap + 16;
+        struct member *grown = kv_mem_realloc(f->members, cap * sizeof *grown);
+
+        if (grown == NULL) {
+            return NULL;
+        }
+        f->members = grown;
+        f->members_cap = cap;
+    }
+    if (m == NULL) {
+        copy = kv_mem_zalloc(bytes);
+        if (copy == NULL) {
+            return NULL;
+        }
+        m = &f->members[at];
+        memmove(m + 1, m, (f->members_count++ - at) * sizeof *m);
+        *m = (struct member){.address = memcpy(copy, address, bytes)};
+    }
+    m->since_ms = since_ms;
+    m->is_gone = false;
+    return m;
+}
+
+/* Keeps the member for another TTL if the time since the last read shows an outage. */
+static void member_protect(const struct follow *f, struct member *m)
+{
+    uint64_t now = follow_now_ms(f);
+
+    if (m->ttl_ms != 0 &&
+        now - f->healthy_at > KV_MAX(m->ttl_ms / 2, (uint64_t)SERVICE_OUTAGE_MS_MIN)) {
+        m->keep_until_ms = now + KV_MAX(m->ttl_ms, (uint64_t)SERVICE_KEEP_MS_MIN);
     }
 }
 
-/* Adds the known instances that are missing from the new list but must stay listed.
- * Both lists are sorted by address. */
-static int list_merge(struct follow *f, uint64_t now)
+/* Removes the members that are no longer listed, and schedules the next read. */
+static void members_sweep(struct follow *f)
 {
-    struct kv_bytes fresh = buf_bytes(&f->list.items), known = buf_bytes(&f->known);
-    const char *fresh_address = "", *known_address = "";
-    struct instance is = {0}, was = {0};
-    bool has_fresh = list_next(&fresh, &fresh_address, &is);
-    bool has_known = list_next(&known, &known_address, &was);
-    struct buf merged;
+    uint64_t now = follow_now_ms(f);
+    size_t kept = 0;
 
-    buf_init(&merged, SERVICE_LIST_BYTES_MAX);
-    f->reread_at = UINT64_MAX;
-    while (has_fresh || has_known) {
-        int order = !has_known   ? -1
-                    : !has_fresh ? 1
-                                 : strcmp(fresh_address, known_address);
-        struct instance one = order > 0 ? was : is;
+    f->read_at = UINT64_MAX;
+    for (size_t i = 0; i < f->members_count; i++) {
+        struct member m = f->members[i];
 
-        if (order == 0 && is.ttl_ms != 0) {
-            one.ttl_ms = KV_MAX(is.ttl_ms, was.ttl_ms);
-            one.keep_until_ms = was.keep_until_ms;
+        if (m.is_gone && now >= m.keep_until_ms) {
+            kv_mem_free(m.address);
+            continue;
         }
-        if (one.ttl_ms != 0 && order >= 0 && now - f->healthy_at > one.ttl_ms / 2) {
-            one.keep_until_ms = now + KV_MAX(one.ttl_ms, (uint64_t)SERVICE_KEEP_MS_MIN);
+        f->members[kept++] = m;
+        if (m.needs_ttl) {
+            f->read_at = 0;
+        } else if (m.ttl_ms != 0) {
+            f->read_at =
+                KV_MIN(f->read_at, f->healthy_at + m.ttl_ms / SERVICE_READS_PER_TTL);
         }
-        if (order <= 0 || now < one.keep_until_ms) {
-            instance_append(
-                &merged, kv_bytes_str(order > 0 ? known_address : fresh_address), &one);
-            if (one.ttl_ms != 0) {
-                f->reread_at =
-                    KV_MIN(f->reread_at, now + one.ttl_ms / SERVICE_READS_PER_TTL);
-            }
-        }
-        has_fresh = order <= 0 ? list_next(&fresh, &fresh_address, &is) : has_fresh;
-        has_known = order >= 0 ? list_next(&known, &known_address, &was) : has_known;
     }
-    f->healthy_at = f->list.has_overdue ? f->healthy_at : now;
-    buf_close(&f->known);
-    f->known = merged;
-    return merged.error != 0
-               ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
-               : CTL_OK;
+    f->members_count = kept;
+}
+
+static int events_apply(struct follow *f)
+{
+    struct kv_bytes rest = buf_bytes(&f->events);
+    const char *address;
+    struct instance one;
+    size_t at;
+
+    if (f->events.error != 0) {
+        return memory_fail();
+    }
+    while (list_next(&rest, &address, &one)) {
+        struct member *m;
+
+        if (one.rev <= f->listed_rev) {
+            continue;
+        }
+        m = one.change == KV_EVENT_PUT ? member_put(f, address, one.since_ms)
+                                       : member_find(f, address, &at);
+        if (m == NULL && one.change == KV_EVENT_PUT) {
+            return memory_fail();
+        }
+        if (m == NULL) {
+            continue;
+        }
+        m->needs_ttl = one.change == KV_EVENT_PUT;
+        m->is_gone = !m->needs_ttl;
+        if (one.change == KV_EVENT_EXPIRE) {
+            member_protect(f, m);
+        } else if (m->is_gone) { /* It has left on purpose. */
+            m->ttl_ms = m->keep_until_ms = 0;
+        }
+    }
+    buf_reset(&f->events);
+    return CTL_OK;
+}
+
+/* Takes the whole list, or only the TTLs of a page, from a successful read. */
+static int members_update(struct follow *f)
+{
+    struct kv_bytes rest = buf_bytes(&f->list.items);
+    bool has_overdue = false; /* A key is still there although its TTL has passed. */
+    const char *address;
+    struct instance one;
+    size_t at;
+
+    for (size_t i = 0; i < f->members_count; i++) {
+        member_protect(f, &f->members[i]);
+        f->members[i].is_gone |= !f->has_list;
+        f->members[i].needs_ttl &= f->has_list;
+    }
+    while (list_next(&rest, &address, &one)) {
+        struct member *m = f->has_list ? member_find(f, address, &at)
+                                       : member_put(f, address, one.since_ms);
+
+        if (m == NULL && !f->has_list) {
+            return memory_fail();
+        }
+        if (m != NULL) {
+            m->ttl_ms = one.ttl_ms != 0 ? KV_MAX(m->ttl_ms, one.ttl_ms) : 0;
+            m->keep_until_ms = one.ttl_ms != 0 ? m->keep_until_ms : 0;
+            m->needs_ttl = false;
+        }
+        has_overdue = has_overdue || one.ttl_ms == 1;
+    }
+    f->healthy_at = has_overdue ? f->healthy_at : follow_now_ms(f);
+    f->listed_rev = f->has_list ? f->listed_rev : f->list.rev;
+    f->has_list = true;
+    return CTL_OK;
+}
+
+/* Chooses where the next page begins: at the first member whose TTL is unknown, or else
+ * at the key that would be overdue first. Returns the size of that page. */
+static uint32_t page_choose(struct follow *f, struct member **out_first)
+{
+    struct member *unknown = NULL, *shortest = NULL;
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < f->members_count; i++) {
+        struct member *m = &f->members[i];
+
+        unknown = unknown == NULL && m->needs_ttl ? m : unknown;
+        count += m->needs_ttl;
+        if (m->ttl_ms != 0 && !m->is_gone &&
+            (shortest == NULL || m->ttl_ms < shortest->ttl_ms)) {
+            shortest = m;
+        }
+    }
+    *out_first = unknown != NULL ? unknown : shortest;
+    return KV_MIN(KV_MAX(count, 1u), (uint32_t)KV_RANGE_ITEMS_MAX);
+}
+
+/* Reads the whole list if there is none, and otherwise one page. After a failure, the
+ * read remains due. */
+static int members_read(struct follow *f)
+{
+    struct member *first = NULL;
+    uint32_t limit = f->has_list ? page_choose(f, &first) : 0;
+    int status = list_read(&f->list, first != NULL ? first->address : "", limit);
+
+    if (status == CTL_OK && f->list.failure != NULL && !f->has_warned) {
+        ctl_say("the last list may be out of date; retrying: %s",
+                f->list.failure->text);
+    }
+    f->has_warned = f->list.failure != NULL;
+    if (status != CTL_OK || f->list.failure != NULL) {
+        return status;
+    }
+    if (first != NULL) {
+        first->needs_ttl = false; /* Even if its key has been deleted meanwhile. */
+    }
+    status = members_update(f);
+    members_sweep(f);
+    return status;
 }
 
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
@@ -291,10 +486,10 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     (void)watch;
     f->watch = batch->error != 0 ? NULL : f->watch;
     for (size_t i = 0; i < batch->events_count; i++) {
-        if (batch->events[i].type == KV_EVENT_DEL ||
-            batch->events[i].type == KV_EVENT_DELRANGE) {
-            instance_forget(f, batch->events[i].key);
-        }
+        const struct kv_event *e = &batch->events[i];
+
+        key_append(&f->list, &f->events, e->key, e->value,
+                   (struct instance){.rev = e->rev, .change = e->type});
     }
     if (batch->error == KV_ERR_OTHER_CLUSTER) {
         f->status = ctl_other_cluster_fail();
@@ -303,13 +498,12 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
                              "%s", batch->text);
     } else if (batch->error == 0 && batch->text[0] != '\0') {
         ctl_say("%s", batch->text);
-        /* The watch has started, resumed or seen changes. */
     } else if (batch->error == 0) {
-        f->is_changed |= batch->events_count > 0 || !f->is_watching;
         f->is_watching = true;
     }
 }
 
+/* Also follows a watch that has lost its position, so the list is read again. */
 static int watch_begin(struct follow *f)
 {
     struct kv_client *client = f->list.ctl->client;
@@ -320,7 +514,8 @@ static int watch_begin(struct follow *f)
     o.key = kv_str(f->list.prefix);
     o.callback = on_batch;
     o.ctx = f;
-    f->is_watching = false;
+    f->is_watching = f->has_list = false;
+    buf_reset(&f->events);
     return kv_watch_start(client, &o, &f->watch) == 0
                ? CTL_OK
                : ctl_fail(CTL_DATA, "%s", kv_last_error(client));
@@ -356,18 +551,33 @@ static int command_run(struct follow *f)
     return status == CTL_OK ? c.status : status;
 }
 
+static int members_print_json(const struct follow *f)
+{
+    struct buf items;
+    int status;
+
+    buf_init(&items, SERVICE_LIST_BYTES_MAX);
+    for (size_t i = 0; i < f->members_count; i++) {
+        instance_append(&items, kv_bytes_str(f->members[i].address),
+                        &(struct instance){.since_ms = f->members[i].since_ms});
+    }
+    status = items.error != 0 ? memory_fail() : CTL_OK;
+    if (status == CTL_OK) {
+        list_print_json(&items);
+    }
+    buf_close(&items);
+    return status;
+}
+
 /* Prints the list or passes it to the command, if its addresses have changed. */
 static int list_report(struct follow *f)
 {
-    struct kv_bytes rest = buf_bytes(&f->known);
     struct buf before = f->reported;
-    const char *address;
-    struct instance one;
     bool is_same;
 
     buf_init(&f->reported, SERVICE_LIST_BYTES_MAX);
-    while (list_next(&rest, &address, &one)) {
-        buf_append_bytes(&f->reported, kv_bytes_str(address));
+    for (size_t i = 0; i < f->members_count; i++) {
+        buf_append_bytes(&f->reported, kv_bytes_str(f->members[i].address));
         buf_append(&f->reported, "\n", 1);
     }
     is_same = f->has_reported &&
@@ -376,9 +586,7 @@ static int list_report(struct follow *f)
                    : kv_bytes_equal(buf_bytes(&before), buf_bytes(&f->reported)));
     buf_close(&before);
     if (f->reported.error != 0 || is_same) {
-        return f->reported.error != 0
-                   ? ctl_fail(CTL_DATA, "out of memory for the list of instances")
-                   : CTL_OK;
+        return f->reported.error != 0 ? memory_fail() : CTL_OK;
     }
     f->has_reported = true;
     f->count--;
@@ -386,40 +594,42 @@ static int list_report(struct follow *f)
         return command_run(f);
     }
     if (f->list.ctl->format == CTL_JSON) {
-        list_print_json(&f->known);
-    } else {
-        printf("%.*s\n", (int)f->reported.len,
-               f->reported.len > 0 ? (const char *)f->reported.data : "");
+        return ctl_flush(members_print_json(f));
     }
+    printf("%.*s\n", (int)f->reported.len,
+           f->reported.len > 0 ? (const char *)f->reported.data : "");
     return ctl_flush(CTL_OK);
 }
 
-/* The list is always reread, so a watch that misses events is simply restarted. */
+static bool is_running(const struct follow *f, int status)
+{
+    return status == CTL_OK && f->count > 0 && f->list.ctl->ended_by == 0;
+}
+
+/* Events are reported before the read, which can take long during an outage. */
 static int follow_step(struct follow *f)
 {
-    struct ctl *ctl = f->list.ctl;
     int status = f->watch == NULL ? watch_begin(f) : CTL_OK;
+    uint64_t now;
 
-    ctl_loop_turn(ctl, SERVICE_PAUSE_MS);
-    f->is_changed = f->is_changed || uv_now(ctl_loop_uv(ctl)) >= f->reread_at;
-    if (status != CTL_OK || f->status != CTL_OK || !f->is_changed ||
-        uv_now(ctl_loop_uv(ctl)) < f->read_at) {
+    ctl_loop_turn(f->list.ctl, SERVICE_PAUSE_MS);
+    now = follow_now_ms(f);
+    if (status != CTL_OK || f->status != CTL_OK || !f->is_watching ||
+        now < f->step_at) {
         return status;
     }
-    f->is_changed = false;
-    f->read_at = uv_now(ctl_loop_uv(ctl)) + SERVICE_PAUSE_MS;
-    status = list_read(&f->list);
-    if (status != CTL_OK || f->list.failure == NULL) {
-        f->has_warned = false;
-        status = status != CTL_OK ? status : list_merge(f, uv_now(ctl_loop_uv(ctl)));
-        return status != CTL_OK ? status : list_report(f);
+    if (f->has_list && (f->events.len > 0 || f->events.error != 0)) {
+        f->step_at = now + SERVICE_PAUSE_MS;
+        status = events_apply(f);
+        members_sweep(f);
+        status = status != CTL_OK ? status : list_report(f);
     }
-    if (!f->has_warned) {
-        ctl_say("the last list may be out of date; retrying: %s",
-                f->list.failure->text);
+    if (is_running(f, status) && (!f->has_list || now >= f->read_at)) {
+        f->step_at = now + SERVICE_PAUSE_MS;
+        status = members_read(f);
+        status = status != CTL_OK || !f->has_list ? status : list_report(f);
     }
-    f->is_changed = f->has_warned = true;
-    return CTL_OK;
+    return status;
 }
 
 /* ---- the commands ---- */
@@ -427,7 +637,6 @@ static int follow_step(struct follow *f)
 static int list_open(struct ctl *ctl, struct list *l, const char *const **out_command)
 {
     int status = service_words(ctl, 2, &l->prefix, out_command);
-    uint32_t level;
 
     l->ctl = ctl;
     buf_init(&l->items, SERVICE_LIST_BYTES_MAX);
@@ -435,7 +644,7 @@ static int list_open(struct ctl *ctl, struct list *l, const char *const **out_co
         return status;
     }
     l->end_len = ctl_prefix_end(l->prefix, l->end);
-    return service_open(ctl, &level);
+    return service_open(ctl, &l->level);
 }
 
 /* Frees the client first, because the callbacks of requests in flight write to `l`. */
@@ -453,7 +662,7 @@ static int service_list(struct ctl *ctl)
     struct list l = {0};
     int status = list_open(ctl, &l, &command);
 
-    status = status != CTL_OK ? status : list_read(&l);
+    status = status != CTL_OK ? status : list_read(&l, "", 0);
     if (status == CTL_OK && l.failure != NULL) {
         status = ctl_result_fail(ctl, l.failure);
     } else if (status == CTL_OK) {
@@ -466,8 +675,7 @@ static int service_list(struct ctl *ctl)
 
 static int service_follow(struct ctl *ctl)
 {
-    struct follow f = {
-        .list.with_ttl = true, .reread_at = UINT64_MAX, .count = UINT64_MAX};
+    struct follow f = {.list.is_followed = true, .count = UINT64_MAX};
     int status;
 
     if (ctl_has(ctl, CTL_OPT_COUNT) &&
@@ -476,20 +684,24 @@ static int service_follow(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "--count takes a number of lists, at least 1");
     }
     buf_init(&f.reported, SERVICE_LIST_BYTES_MAX);
-    buf_init(&f.known, SERVICE_LIST_BYTES_MAX);
+    buf_init(&f.events, SERVICE_LIST_BYTES_MAX);
     ctl->is_long_running = true;
     status = list_open(ctl, &f.list, &f.command);
     if (status == CTL_OK) {
         ctl_variables(ctl, f.variables);
     }
-    while (status == CTL_OK && f.count > 0 && ctl->ended_by == 0) {
+    while (is_running(&f, status)) {
         status = follow_step(&f);
         status = status != CTL_OK ? status : f.status;
         ctl->ended_by = ctl->ended_by != 0 ? ctl->ended_by : ctl_loop_signal(ctl);
     }
     list_close(&f.list);
     buf_close(&f.reported);
-    buf_close(&f.known);
+    buf_close(&f.events);
+    for (size_t i = 0; i < f.members_count; i++) {
+        kv_mem_free(f.members[i].address);
+    }
+    kv_mem_free(f.members);
     return status;
 }
 
