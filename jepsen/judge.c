@@ -13,6 +13,7 @@
 #include "jepsen/checker/leased.h"
 #include "jepsen/checker/leases.h"
 #include "jepsen/checker/linear.h"
+#include "jepsen/checker/marks.h"
 #include "jepsen/checker/once.h"
 #include "jepsen/checker/replay.h"
 #include "jepsen/checker/scan.h"
@@ -307,6 +308,9 @@ static void check_run(struct run *r, enum workload_check check)
         break;
     case WORKLOAD_CHECK_SCAN:
         scan_check(&r->history, v);
+        break;
+    case WORKLOAD_CHECK_MARKS:
+        marks_check(&r->history, v);
         break;
     case WORKLOAD_CHECK_END:
         break;

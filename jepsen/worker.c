@@ -288,7 +288,10 @@ static void watch_begin(struct worker *w)
     options.ctx = w;
     w->wake_ns = uv_hrtime() + w->work.watch_ms * NS_PER_MS;
     all->sleeping++;
-    error = kv_watch_start(w->client, &options, &w->watch);
+    error = w->work.is_consistent
+                ? kv_watch_start_consistent(w->client, &options, w->work.mark_now,
+                                            w->work.mark_ms, &w->watch)
+                : kv_watch_start(w->client, &options, &w->watch);
     if (error != 0) {
         w->watch = NULL;
         watch_over(w, WORK_FAIL);
@@ -299,9 +302,18 @@ static void watch_begin(struct worker *w)
 
 static void worker_send(struct worker *w);
 
-/* Sends the next request of an operation, or sleeps before. */
+static bool is_watching(const struct worker *w)
+{
+    return w->work.f == HISTORY_WATCH && !w->work.reads_first;
+}
+
+/* Starts the watch or sends the next request of an operation, or sleeps before. */
 static void worker_go_on(struct worker *w)
 {
+    if (is_watching(w)) {
+        watch_begin(w);
+        return;
+    }
     if (w->work.sleep_ms == 0) {
         worker_send(w);
         return;
@@ -344,7 +356,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
         worker_end_bad(w, r);
         return;
     }
-    if (w->work.f == HISTORY_WATCH) {
+    if (is_watching(w)) {
         poll_on_result(w, r);
         return;
     }
@@ -357,6 +369,7 @@ static void worker_on_result(struct kv_client *client, const struct kv_result *r
         }
         return;
     }
+    w->work.session = w->work.reads_first ? kv_token(w->client) : kv_nil();
     switch (all->o.workload->result(&all->state, &w->work, r)) {
     case WORK_OK:
         worker_end(w, HISTORY_OK, r, NULL);
@@ -420,7 +433,7 @@ static void worker_reset(struct worker *w)
     k->token = 0;
     k->sleep_ms = 0;
     k->watch_ms = 0;
-    k->is_settled = false;
+    k->is_settled = k->reads_first = k->is_consistent = false;
 }
 
 /* Sometimes takes another worker's token; the read's value says whose. The client still
@@ -456,11 +469,7 @@ static void worker_begin(struct worker *w, uint64_t deadline_ms)
     w->all->busy++;
     w->end_ns = uv_hrtime() + deadline_ms * NS_PER_MS;
     row_add(w, HISTORY_INVOKE, NULL, NULL);
-    if (w->work.f == HISTORY_WATCH) {
-        watch_begin(w);
-    } else {
-        worker_send(w);
-    }
+    worker_go_on(w);
 }
 
 /* ---- whose turn it is ---- */

@@ -57,6 +57,9 @@ http-lock-pause http-lock pause:one 3 --deadline 200
 http-lock-six http-lock pause:one 6 --replicas 3 --deadline 200
 http-watch-pause http-watch pause:one 3
 http-watch-six http-watch pause:one 6 --replicas 3
+marks-kill marks kill:one 5 --replicas 3 --rate 200 --keys 2
+marks-partition marks partition:one 6 --replicas 3 --rate 200 --keys 2
+marks-reshard marks groups,kill:one,partition:one 5 --replicas 3 --interval 3 --rate 200 --keys 2
 groups-partition txn-groups partition 5
 groups-swarm txn-groups swarm 3
 groups-kill bank-groups kill:leaders 3
@@ -66,7 +69,7 @@ member-remove set member:remove-leaders,kill:one 4 --replicas 3
 heal append heal:leaders,partition:one 4 --replicas 3
 leased leased groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 200 --rate-min 50
 snapshot bank-groups groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 300
-reshard scan groups:cancel,kill:one,partition:one 3 --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
+reshard scan groups:cancel,kill:one,partition:one 3 --beside marks --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
 mixed bank-groups groups:add,kill:one,partition:one 3 --beside leased,txn-groups,watch,lock,lock-set,scan,set,queue,redis-counter,http-register --evict --interval 3 --rate 30 --keys 2 --deadline 5000
 upgrade register upgrade,pause:one 3
 secure-certs append certs,partition:one 3 --secure
@@ -182,15 +185,15 @@ END
   done
 }
 
-# lock-set-unfenced is left out, because its runs are expected to be invalid.
+# lock-set-unfenced and marks-ignored are left out, because their runs are expected to be invalid.
 reshard_matrix() {
   local workload nodes more
   for workload in register set counter append ids txn bank once session watch watch-ring \
-    lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan leased; do
+    lock-set redis-register redis-counter http-register queue txn-groups bank-groups scan leased marks; do
     for nodes in 3 5; do
       case $workload-$nodes in
         once-* | queue-*) more='--deadline 5000' ;;
-        watch-ring-5 | scan-5) more='--replicas 3' ;;
+        watch-ring-5 | scan-5 | marks-5) more='--replicas 3' ;;
         *) more= ;;
       esac
       echo "reshard-$workload-$nodes $workload groups $nodes $more"
@@ -303,7 +306,7 @@ long() {
   local end n=0 bad=0 rc seed
   end=$(awk -v now="$(date +%s)" -v hours="${1:-1}" 'BEGIN { printf "%d", now + hours * 3600 }')
   local -a workloads=(register set counter append ids txn bank once session lock-set watch
-    redis-register redis-counter http-register txn-groups bank-groups scan leased)
+    redis-register redis-counter http-register txn-groups bank-groups scan leased marks)
   RANDOM=$((SEED % 32768))
   while [ "$(date +%s)" -lt "$end" ]; do
     n=$((n + 1))

@@ -38,6 +38,8 @@ static const struct workload *const workloads[] = {
     &workload_http_watch,
     &workload_revisions,
     &workload_leased,
+    &workload_marks,
+    &workload_marks_ignored,
 };
 
 const struct workload *workload_at(uint32_t at)

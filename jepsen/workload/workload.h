@@ -14,7 +14,7 @@
  * its share of operations, then on a fresh one, so that checking a key stays cheap.
  *
  * A HISTORY_WATCH operation is no request: worker.c keeps its watch open for watch_ms,
- * or until heard() says that it is over.
+ * or until heard() says that it is over. With reads_first, requests precede the watch.
  *
  * Threads:  one.
  * Source:   jepsen.independent's concurrent-generator.
@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "client/kv.h"
+#include "jepsen/checker/marks.h"
 #include "jepsen/history.h"
 #include "common/base/check.h"
 #include "common/base/prng.h"
@@ -63,6 +64,7 @@ enum workload_check {
     WORKLOAD_CHECK_SCAN,     /* Each scan finds every key once. */
     WORKLOAD_CHECK_LEASES,   /* No two owners hold a lock within their leases. */
     WORKLOAD_CHECK_LEASED,   /* A leased key lives as long as its lease. */
+    WORKLOAD_CHECK_MARKS,    /* Each marked version is a state that existed. */
 };
 
 /* A key of a transaction, as its first request found it. */
@@ -110,8 +112,14 @@ struct work {
     uint64_t token;    /* Of a lock that was taken for the operation. */
     uint32_t sleep_ms; /* Set by result(): WORK_MORE waits so long before it goes on. */
     uint32_t watch_ms; /* HISTORY_WATCH: how long. */
-    bool is_settled;   /* Set by result(): it is done, whatever comes of the rest. */
-    bool failed;       /* No memory; the run ends as a harness error. */
+    /* HISTORY_WATCH: requests are sent until result() clears this and returns
+     * WORK_MORE. */
+    bool reads_first;
+    bool is_consistent, mark_now; /* HISTORY_WATCH: see kv_watch_start_consistent(). */
+    uint32_t mark_ms;
+    struct kv_view session; /* With reads_first, kv_token() during result(). */
+    bool is_settled; /* Set by result(): it is done, whatever comes of the rest. */
+    bool failed;     /* No memory; the run ends as a harness error. */
 };
 
 enum work_step {
@@ -205,6 +213,18 @@ struct workload_watcher {
     struct workload_place now; /* Of the one under way. */
 };
 
+/* A copy of the bank of the workload `marks`. */
+struct workload_follower {
+    bool is_busy; /* With an operation of `worker`. */
+    uint32_t worker;
+    bool has_copy;   /* All pages were read. */
+    bool was_marked; /* Since that read. */
+    bool is_marked;  /* No event has followed the last mark. */
+    int64_t copy[MARKS_VERSION_INTS];
+    size_t pos_len;
+    uint8_t pos[WORKLOAD_POS_BYTES];
+};
+
 struct workload_owner {
     bool is_busy;   /* With an operation of `worker`. */
     bool has_asked; /* Its last operation was an acquire. */
@@ -215,11 +235,14 @@ struct workload_state {
     struct workload_setup setup;
     struct workload_lane lanes[WORKLOAD_LANES_MAX];
     uint32_t keys_count; /* Keys ever used are 0..keys_count-1. */
-    uint64_t begun;      /* watch: operations. scan: writes. */
+    uint64_t begun;      /* watch: operations. scan, marks: writes. */
     uint64_t written;    /* scan: a mask of the keys that exist. */
     uint32_t
         groups[WORKLOAD_LANES_MAX]; /* watch: by tag, the group of its last write. */
     struct workload_watcher watchers[WORKLOAD_WATCHERS];
+    struct workload_follower followers[WORKLOAD_WATCHERS];
+    int64_t bank[MARKS_VERSION_INTS]; /* marks: each account as writers last saw it. */
+    uint64_t tried[MARKS_ACCOUNTS]; /* marks: the id of its last attempted transfer. */
     struct workload_owner owners[WORKLOAD_OWNERS_MAX];
     uint64_t acked[KV_GROUPS_MAX]; /* watch: the last revision of a group that a writer
                                     * knows of. */
@@ -310,6 +333,8 @@ extern const struct workload workload_session;
 extern const struct workload workload_watch; /* All three in watch.c. */
 extern const struct workload workload_http_watch;
 extern const struct workload workload_watch_ring;
+extern const struct workload workload_marks; /* Both in marks.c. */
+extern const struct workload workload_marks_ignored;
 extern const struct workload workload_lock; /* Both in lock.c. */
 extern const struct workload workload_http_lock;
 extern const struct workload workload_lockset; /* Both in lockset.c. */

@@ -2,7 +2,7 @@
 # tests/e2e/162_jepsen_existing.sh - kvjepsen --endpoints: every workload, logins, interruptions, marks and refusals.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-mapfile -t workloads < <("$BIN/kvjepsen" list | sed -n '2,/^nemeses/s/^  \([a-z-]*\) .*/\1/p' | grep -vx lock-set-unfenced)
+mapfile -t workloads < <("$BIN/kvjepsen" list | sed -n '2,/^nemeses/s/^  \([a-z-]*\) .*/\1/p' | grep -vx -e lock-set-unfenced -e marks-ignored)
 plan $((${#workloads[@]} + 41))
 export SECURE=1
 must up 3
