@@ -779,8 +779,11 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
 
     watch_mark_check_cut(ws, w);
     while (step == MARK_STEP_AGAIN && w->end_code == 0) {
-        wait = r->is_reader ? relay_feed_read(ws, w) : WATCH_IDLE;
-        for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
+        /* Changes of other keys would move the position past the awaited cut. */
+        bool may_move = !watch_mark_waits(ws, w);
+
+        wait = may_move && r->is_reader ? relay_feed_read(ws, w) : WATCH_IDLE;
+        for (uint32_t i = 0; may_move && i < r->parts_count && w->end_code == 0; i++) {
             if (r->parts[i].state == RELAY_ANSWERED) {
                 part_write(ws, &r->parts[i], watch_out(ws, w));
             }

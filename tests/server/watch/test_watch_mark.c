@@ -51,6 +51,7 @@ static struct watches_stats stats_of(struct net *net)
             watches_stats_get(net->nodes[id].node->watches, &one);
             sum.open += one.open;
             sum.events += one.events;
+            sum.marks += one.marks;
             sum.snapshots += one.snapshots;
         }
     }
@@ -294,6 +295,39 @@ static void watches_of_different_keys_share_a_snapshot(void **state)
         stream_is(&streams[i], 1, 1);
     }
     assert_int_equal(stats_of(net).snapshots - before, 1);
+    step_size_set(0);
+}
+
+/* The first watch's snapshot makes the second one wait for a pause. Its client then has
+ * no room until its feed is beyond the snapshot. */
+static void changes_of_other_keys_do_not_outdate_a_snapshot(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    struct stream all, first, second;
+    struct rpc_request q;
+
+    step_size_set(UINT32_MAX);
+    stream_open(net, &all, 1, "", consistent);
+    stream_open(net, &first, 1, "w/", now);
+    net_disconnect(net, all.client); /* Its feed stays. */
+    while (stats_of(net).snapshots == 0) {
+        net_run_ms(net, 1);
+    }
+    stream_open(net, &second, 1, "w/", now);
+    net_stall(second.client, true);
+    second.client->queued = (uint64_t)2 * 1024 * 1024;
+    rpc_request_init(&q, RPC_HELLO, 0);
+    (void)net_ask(net, second.client, &q);
+    net_run_ms(net, 100);
+    assert_int_equal(net_put(net, 1, "other", "v"), 0);
+    net_run_ms(net, 100);
+    assert_int_equal(stats_of(net).marks, 1);
+    net_stall(second.client, false);
+    net_run_ms(net, 100);
+    assert_int_equal(stats_of(net).marks, 2);
+    assert_int_equal(stats_of(net).snapshots, 2);
     step_size_set(0);
 }
 
@@ -545,6 +579,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(each_mark_is_a_whole_version_during_resharding),
                  MANY_TEST(only_a_change_or_a_request_causes_a_mark),
                  REDIS_TEST(watches_of_different_keys_share_a_snapshot),
+                 REDIS_TEST(changes_of_other_keys_do_not_outdate_a_snapshot),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
                  MANY_TEST(one_slot_needs_no_snapshot_on_any_node),
