@@ -363,6 +363,15 @@
       "")                                                                              \
     X(LATE_ATTEMPT, "", "a lock attempt leaves no record", "")                         \
     X(RELAY_GAP, "", "a relay drops events but passes their position", "")             \
+    X(MARK_PASSES_CUT, "", "a consistent watch delivers events beyond its cut", "")    \
+    X(MARK_CUT_BEHIND, "", "a watch takes a cut behind its position", "")              \
+    X(MARK_BEFORE_CUT, "", "a mark precedes the last events of its cut", "")           \
+    X(MARK_OF_OTHER_KEYS, "", "a watch takes a snapshot of other keys", "")            \
+    X(MARK_IN_FLIGHT, "", "a snapshot in flight counts as later", "")                  \
+    X(MARK_SLOT_UNREAD, "", "mark_now trusts the replica of one slot", "")             \
+    X(FEED_BEFORE_FLOOR, "", "a watch reads a feed that lacks its changes", "")        \
+    X(FEED_UNSETTLED, "", "a feed accepts positions from before a handoff", "")        \
+    X(FEED_SKIPS_NOTE, "", "a reader skips a note beyond its cut", "")                 \
     X(COLD_UNHANDLED, "", "a lock read does not wait for missing pages", "")           \
     X(LEASE_COMMIT_BINDS, "",                                                          \
       "a prepared put binds its key to a lease that has ended", "")                    \

@@ -55,6 +55,7 @@ enum {
     X(29, JUDGE_TABLES, "nodes have the committed user tables")             \
     X(30, JUDGE_CUT, "a revoked node is excluded")                          \
     X(31, JUDGE_BACKUP, "a backup is a point-in-time copy")                 \
+    X(32, JUDGE_MARK, "a mark is a state that existed")                     \
     X(33, JUDGE_FILL, "an invalidated value is not filled again")           \
     X(34, JUDGE_DEADLOCK, "deadlocks are resolved, without false victims")  \
     X(35, JUDGE_FLOOD, "overload does not end a renewed lease")             \

@@ -444,5 +444,6 @@ bool peace_reached(struct sim *s, struct peace *p)
             all = false;
         }
     }
-    return all && tries_are_over(s, p) && kinds_are_over(s, p);
+    return all && tries_are_over(s, p) && watchers_are_served(s, p) &&
+           kinds_are_over(s, p);
 }

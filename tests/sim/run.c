@@ -8,6 +8,7 @@
 #include "rpc/feature_level.h"
 #include "server/request/conn.h"
 #include "server/request/request.h"
+#include "server/watch/watch.h"
 #include "tests/lib/bug.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
@@ -199,6 +200,18 @@ static void run_to_a_worse_moment(struct sim *s)
     }
 }
 
+static bool has_watches(const struct sim *s)
+{
+    struct watches_stats stats = {0};
+
+    for (uint32_t i = 1; i <= s->swarm.nodes && stats.open == 0; i++) {
+        if (s->nodes[i].node != NULL) {
+            watches_stats_get(s->nodes[i].node->watches, &stats);
+        }
+    }
+    return stats.open > 0;
+}
+
 static bool is_quiet(const struct sim *s)
 {
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
@@ -212,7 +225,7 @@ static bool is_quiet(const struct sim *s)
             return false;
         }
     }
-    return true;
+    return !has_watches(s);
 }
 
 /* Without a leader of meta, a node keeps requesting the user table. */
@@ -228,12 +241,13 @@ static void run_to_pause_of_auth(struct sim *s, const struct sim_node *n)
 /* All clients go: then no node has anything left of them. */
 static void run_to_quiet(struct sim *s, const struct peace *p)
 {
+    uint64_t limit_ms = RUN_QUIET_MS + (has_watches(s) ? WATCH_FEED_LINGER_MS : 0);
     uint64_t begin_us = s->now_us;
 
     for (uint32_t i = 0; i < s->swarm.clients; i++) {
         client_hang_up(s, &s->clients[i]);
     }
-    for (uint64_t ms = PEACE_STEP_MS; !sim_failed(s) && ms <= RUN_QUIET_MS;
+    for (uint64_t ms = PEACE_STEP_MS; !sim_failed(s) && ms <= limit_ms;
          ms += PEACE_STEP_MS) {
         while (step(s, begin_us + ms * 1000)) {
         }

@@ -109,7 +109,7 @@ struct sim_swarm {
     X(watch_opened)          \
     X(watch_resumed)         \
     X(watch_events)          \
-    X(watch_marks)           \
+    X(watch_progress)        \
     X(watch_overflow)        \
     X(watch_replaced)        \
     X(watch_cut_off)         \
@@ -118,6 +118,15 @@ struct sim_swarm {
     X(watch_parts)           \
     X(watch_handoffs)        \
     X(watch_unclear)         \
+    X(watch_from_pages)      \
+    X(watch_feeds_shared)    \
+    X(watch_feeds_merged)    \
+    X(watch_catch_ups)       \
+    X(marks_wide)            \
+    X(marks_of_slot)         \
+    X(marks_later)           \
+    X(marks_at_target)       \
+    X(marks_awaited)         \
     X(locks_taken)           \
     X(locks_taken_later)     \
     X(locks_places)          \
@@ -656,6 +665,8 @@ void client_free_all(struct sim *s);
 /* ---- watcher.c ---- */
 /* What a connection has not taken yet. */
 uint64_t watcher_queued(const struct sim *s, uint64_t conn);
+/* Returns false, with the reason in p->why, while a watch owes an event or a mark. */
+bool watchers_are_served(struct sim *s, struct peace *p);
 
 /* ---- watch.c: what the judge is told ---- */
 void watch_init(struct sim *s);

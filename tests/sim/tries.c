@@ -33,6 +33,7 @@ struct try_seen {
     struct try_seen *next;
     struct try_id id;
     uint64_t decided_rev; /* 0: undecided. */
+    uint32_t decided_group;
     struct part_seen *parts;
 };
 
@@ -232,6 +233,7 @@ static void decide_seen(const struct applied *a)
         broken(a, JUDGE_OUTCOME, "is decided a second time");
     }
     a->try->decided_rev = r->entry_rev;
+    a->try->decided_group = a->g->id;
     while (part_member_next(&members, &m)) {
         struct part_seen *p = part_find(a->try, m.group, 0);
 
@@ -317,6 +319,26 @@ void tries_applied(struct env *e, struct group *g, const struct raft_entry *entr
     if (a.is_first) {
         a.s->tries->applied[g->id] = entry->pos.index;
         keys_check(&a, c.step.len > 0);
+    }
+}
+
+void tries_visit_decided(struct sim *s, tries_visitor *visit, const void *ctx)
+{
+    for (uint32_t i = 0; i < TRIES_BUCKETS; i++) {
+        for (const struct try_seen *t = s->tries->buckets[i]; t != NULL; t = t->next) {
+            struct token_at parts[SIM_GROUPS_MAX] = {
+                {t->decided_group, t->decided_rev}};
+            uint32_t count = 1;
+
+            for (const struct part_seen *p = t->parts; p != NULL; p = p->next) {
+                if (p->ended_rev != 0 && p->list != RPC_TXN_COMPARES) {
+                    parts[count++] = (struct token_at){p->group, p->ended_rev};
+                }
+            }
+            if (t->decided_rev != 0) {
+                visit(s, parts, count, ctx);
+            }
+        }
     }
 }
 

@@ -27,6 +27,12 @@ void tries_turn(struct sim *s, uint32_t node);
 /* Called after each simulator event. */
 void tries_event(struct sim *s);
 
+/* Calls `visit` for each decided attempt, with the revisions of its DECIDE and of the
+ * ENDs that have been applied. */
+typedef void tries_visitor(struct sim *s, const struct token_at *parts, uint32_t count,
+                           const void *ctx);
+void tries_visit_decided(struct sim *s, tries_visitor *visit, const void *ctx);
+
 /* Returns whether all groups are available, so that every part can be resolved. */
 bool tries_can_all_end(const struct sim *s, const struct peace *p);
 /* Returns whether all transaction rows are gone, except those awaiting a dead group. */

@@ -2,6 +2,7 @@
 #include "raft/quorum.h"
 #include "server/cluster/generation.h"
 #include "server/group/group.h"
+#include "server/watch/watch_relay.h"
 #include "tests/lib/mem_store.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/holders.h"
@@ -349,6 +350,23 @@ static uint64_t entry_bytes(const struct sim *s, uint32_t group)
                                                  : (uint64_t)MOVE_BATCH_BYTES);
 }
 
+/* Samples what the node's relays do. No client watches the key "m" unless it watches
+ * all keys, so any other feed that has it results from a merge. */
+static void cover_relays(struct sim *s, const struct node *n)
+{
+    const struct relay_feed *last = NULL;
+
+    for (const struct watch *w = n->watches->relays; w != NULL; w = w->relay->next) {
+        const struct watch_relay *r = w->relay;
+
+        s->counts.watch_feeds_shared += r->is_reader && r->feed == last;
+        s->counts.watch_feeds_merged += r->filled != NULL && w->node.begin.len > 0 &&
+                                        watch_node_holds(&w->node, kv_bytes_str("m"));
+        s->counts.watch_catch_ups += r->is_open && r->feed != NULL && !r->is_reader;
+        last = r->is_reader ? r->feed : last;
+    }
+}
+
 /* 16. Now and then, because it asks every group. */
 void watch_turn(struct sim *s, uint32_t id)
 {
@@ -358,6 +376,7 @@ void watch_turn(struct sim *s, uint32_t id)
         return;
     }
     disks_check(s, id);
+    cover_relays(s, n);
     for (uint32_t gi = 0; gi < n->groups_cap && gi < SIM_GROUPS_MAX; gi++) {
         struct group *g = node_group(n, gi);
         struct group_stats stats;

@@ -10,24 +10,30 @@
  * clients send option `layout`, and the others behave like a libkv that lacks it. Both
  * also watch in parts, one for each group of the map that they last fetched. A node
  * that lacks a group relays a watch like a client with parts and `layout`.
+ *
+ * Half of the watches that are not in parts are consistent (marks.h). Some of those act
+ * like HTTP polls: they end after one notification, and resume with an unmarked position.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "common/base/arena.h"
 #include "rpc/event.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group.h"
 #include "server/apply/history.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/bank.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/marks.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/truth.h"
 
 enum {
     WATCHER_DEAF_MS_MAX = 8000,
     WATCHER_AWAY_MS_MAX = 1500,
+    WATCHER_MARK_MS_MAX = 500,
     WATCHER_QUEUED_BYTES = 1536 * 1024, /* More than a connection that is told. */
 };
 
@@ -56,7 +62,17 @@ struct watcher {
     bool in_parts;       /* and each group has its own watch. */
     bool may_be_relayed; /* The node lacked a group while the watch was opened. */
     bool has_begun;      /* Each part has had a position. */
-    uint32_t part;       /* The group whose part is being opened. */
+    bool reads_first;    /* It starts at the token of a page. */
+    bool is_consistent, is_poller;
+    bool is_owed;        /* A mark must follow. */
+    bool sends_mark_now; /* In its latest request. */
+    bool awaits_target;  /* The poll has ended, and its next mark is the target. */
+    uint32_t mark_ms;
+    uint32_t torn_from, torn_to; /* Not 0: its request is between a handoff's sides. */
+    uint64_t asked_us; /* When it sent the mark_now that is unanswered, or 0. */
+    uint8_t target[SIM_TOKEN_BYTES];
+    size_t target_len;
+    uint32_t part; /* The group whose part is being opened. */
     struct watcher_part parts[SIM_GROUPS_MAX];
     uint64_t revs[SIM_GROUPS_MAX]; /* Told up to these; 0: not a group of it. */
     uint8_t pos[SIM_TOKEN_BYTES];
@@ -65,16 +81,30 @@ struct watcher {
     bool has_map; /* The client's copy of the cluster map: */
     uint64_t epoch, layout;
     bool groups[SIM_GROUPS_MAX];
+    struct marks marks;
 };
 
 /* ---- asking ---- */
+
+static void draw_marks(const struct sim *s, struct sim_client *c, struct watcher *w)
+{
+    const struct node *n = s->nodes[c->node].node;
+
+    w->reads_first = w->what != WATCHER_KEY && ask_chance(c, 4);
+    w->is_consistent =
+        n != NULL && n->map_known && n->map.level >= LEVEL_PROGRESS && ask_chance(c, 2);
+    w->is_poller = w->is_consistent && ask_chance(c, 3);
+    if (w->is_consistent && ask_chance(c, 4)) {
+        w->mark_ms = (uint32_t)prng_between(&c->prng, 1, WATCHER_MARK_MS_MAX);
+    }
+}
 
 /* Keys that the other kinds use: of one, of a bank, of a family, all. */
 static void draw_what(struct sim *s, struct sim_client *c, struct watcher *w)
 {
     uint32_t key = (uint32_t)prng_below(&c->prng, s->swarm.keys);
     uint32_t bank = (uint32_t)prng_below(&c->prng, BANK_COUNT);
-    uint64_t dice = prng_below(&c->prng, w->one_slot ? 5 : 10);
+    uint64_t dice = prng_below(&c->prng, w->one_slot ? 5 : 12);
 
     memset(w, 0, offsetof(struct watcher, revs));
     w->prev = ask_chance(c, 2);
@@ -95,9 +125,30 @@ static void draw_what(struct sim *s, struct sim_client *c, struct watcher *w)
         snprintf(w->end, sizeof w->end, "l");
     } else if (dice < 7) {
         snprintf(w->begin, sizeof w->begin, "key-");
+    } else if (dice < (s->crossers != NULL ? 10 : 8)) {
+        snprintf(w->begin, sizeof w->begin, "x-account-");
     }
     w->is_wide = dice >= 5;
     w->in_parts = w->is_wide && s->shards != NULL && ask_chance(c, 2);
+    if (!w->in_parts) {
+        draw_marks(s, c, w);
+    }
+}
+
+static struct marks_view view_of(const struct sim *s, const struct watcher *w)
+{
+    struct marks_view v = {.is_wide = w->is_wide, .only = w->only, .at_us = s->now_us};
+    size_t len = strlen(w->begin);
+
+    memcpy(v.begin, w->begin, sizeof v.begin);
+    memcpy(v.end, w->what == WATCHER_RANGE ? w->end : w->begin, sizeof v.end);
+    if (w->what == WATCHER_KEY) {
+        v.end[len] = 1; /* No key has a zero byte. */
+    } else if (w->what == WATCHER_PREFIX && len > 0) {
+        v.end[len - 1]++;
+    }
+    memcpy(v.revs, w->revs, sizeof v.revs);
+    return v;
 }
 
 /* Does each part have a position? */
@@ -187,6 +238,64 @@ static bool node_lacks_group(const struct sim *s, const struct sim_client *c)
     return lacks;
 }
 
+/* The first page of a read. Later pages lie between its token and a later mark. */
+static bool ask_page(struct sim *s, struct sim_client *c, const struct watcher *w,
+                     struct buf *b)
+{
+    struct marks_view keys = view_of(s, w);
+    struct rpc_request q;
+
+    ask_begin(s, c, &q, RPC_KV_RANGE, LINEAR_READ);
+    c->op.key = ASK_OTHER_KEYS;
+    c->is_range = false; /* Not of shared keys. */
+    q.begin = kv_bytes_str(keys.begin);
+    q.end = kv_bytes_str(keys.end);
+    q.options.limit = 1;
+    q.options.has |= RPC_OPT(limit) | RPC_OPT(token);
+    ask_send(s, c, &q, b);
+    return true;
+}
+
+/* Moves the position back in the source of the latest handoff that it has passed, as in
+ * a session token. A node must refuse that, unless one of the groups is retired. */
+static void pos_tear(const struct sim *s, struct watcher *w, struct rpc_options *o,
+                     uint8_t room[KV_TOKEN_BYTES_MAX])
+{
+    uint64_t revs[KV_GROUPS_MAX] = {0};
+
+    (void)token_raise(o->pos, revs);
+    for (uint32_t i = shards_handoffs_count(s); w->is_wide && i > 0; i--) {
+        const struct shards_handoff *h = &s->shards->handoffs[i - 1];
+
+        if (h->acquired_rev != 0 && revs[h->to] >= h->acquired_rev &&
+            !shards_is_retired(s, h->from) && !shards_is_retired(s, h->to)) {
+            revs[h->from] = h->released_rev - 1;
+            o->pos = kv_bytes(
+                room, token_pack(token_cluster(o->pos), revs, SIM_GROUPS_MAX, room));
+            w->torn_from = h->from;
+            w->torn_to = h->to;
+            return;
+        }
+    }
+}
+
+static void marks_ask(struct sim_client *c, struct watcher *w, struct rpc_options *o,
+                      uint8_t room[KV_TOKEN_BYTES_MAX])
+{
+    bool is_unmarked = w->is_poller && w->is_owed;
+
+    w->awaits_target = false;
+    w->sends_mark_now = ask_chance(c, is_unmarked ? 8 : 2);
+    if (is_unmarked) {
+        o->pos = kv_bytes(room, token_unmarked_make(
+                                    o->pos, kv_bytes(w->target, w->target_len), room));
+    }
+    o->consistent = true;
+    o->mark_now = w->sends_mark_now;
+    o->mark_ms = w->mark_ms;
+    o->has |= RPC_OPT(consistent) | RPC_OPT(mark_now) | RPC_OPT(mark_ms);
+}
+
 static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
                       struct buf *b)
 {
@@ -200,6 +309,9 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
         draw_what(s, c, w);
         memset(w->revs, 0, sizeof w->revs);
     }
+    if (!w->resumes && w->reads_first) {
+        return ask_page(s, c, w, b);
+    }
     w->part = w->in_parts && w->has_map ? part_next(s, c, w) : 0;
     if (w->in_parts && w->part == 0) { /* Other nodes may have the other groups. */
         w->conn = c->conn;
@@ -208,7 +320,8 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
         c->asking = &kind_plain;
         return kind_plain.choose(s, c, b);
     }
-    w->may_be_relayed = !w->in_parts && node_lacks_group(s, c);
+    w->may_be_relayed =
+        !w->in_parts && (node_lacks_group(s, c) || (w->is_consistent && w->is_wide));
     ask_begin(s, c, &q, RPC_KV_WATCH, LINEAR_READ);
     c->op.key = ASK_OTHER_KEYS;
     if (w->what == WATCHER_RANGE) {
@@ -234,6 +347,13 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
         q.options.pos = kv_bytes(w->pos, w->pos_len);
         q.options.has |= RPC_OPT_BIT(RPC_OPT_pos);
         s->counts.watch_resumed++;
+    }
+    w->torn_from = 0;
+    if (w->resumes && !w->in_parts && !w->is_poller && ask_chance(c, 3)) {
+        pos_tear(s, w, &q.options, room);
+    }
+    if (w->is_consistent) {
+        marks_ask(c, w, &q.options, room);
     }
     ask_send(s, c, &q, b);
     return true;
@@ -264,6 +384,7 @@ static bool watcher_choose(struct sim *s, struct sim_client *c, struct buf *b)
     if (w->moves_on || (w->open && dice < 4)) {
         w->moves_on = false;
         w->open = false;
+        c->wake_us = w->is_poller ? s->now_us : 0;
         client_hang_up(s, c);
         return false;
     }
@@ -274,8 +395,11 @@ static bool watcher_choose(struct sim *s, struct sim_client *c, struct buf *b)
         return ask_unwatch(s, c, w, b);
     }
     if (w->open && dice < 20) {
-        /* Where slots move, a watch must be active at many handoffs. */
-        uint32_t most_ms = WATCHER_DEAF_MS_MAX / (s->shards == NULL ? 1u : 8u);
+        /* A watch must be active at many handoffs, and at many marks. */
+        uint32_t most_ms =
+            WATCHER_DEAF_MS_MAX / (w->is_consistent && !ask_chance(c, 32) ? 64u
+                                   : s->shards != NULL                    ? 8u
+                                                                          : 1u);
 
         c->deaf_until_us = s->now_us + 1000 * prng_below(&c->prng, most_ms);
         return false;
@@ -324,13 +448,17 @@ static bool is_same(const struct watcher *w, const struct rpc_event *e, uint64_t
            (!e->has_prev || kv_bytes_equal(e->prev, h->prev));
 }
 
-/* How far the events of a notification have been found in the truth. */
+/* How far the events of a notification have been found in the truth. Those of several
+ * groups may alternate. */
 struct heard {
     const struct rpc_events *events; /* NULL: there are none. */
-    uint32_t count, at;
-    bool is_unclear; /* A revision is not known. */
-    uint32_t part;   /* The only group of the position that counts; 0: all do. */
-    bool is_end;     /* The watch ends with this position. */
+    uint32_t count, found_count;
+    uint32_t at;                     /* After the last event of the current group. */
+    uint64_t before[SIM_GROUPS_MAX]; /* The position before the notification. */
+    bool has_acquired;               /* The position has passed an ACQUIRE. */
+    bool is_unclear;                 /* A revision is not known. */
+    uint32_t part; /* The only group of the position that counts; 0: all do. */
+    bool is_end;   /* The watch ends with this position. */
 };
 
 static void missed(struct sim *s, const struct sim_client *c, uint32_t group,
@@ -355,21 +483,43 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
         return;
     }
     while (!h->is_unclear && history_take(&changes, &change)) {
+        bool is_found = false;
         struct rpc_event e;
 
         if (!is_asked_for(w, &change) ||
             (w->revs[group] == 0 &&
-             rev <= shards_reached(s, w->revs, slot_of(change.key)))) {
+             rev <= shards_reached(s, h->before, slot_of(change.key)))) {
             continue;
         }
-        if (h->at < h->count) {
-            rpc_event_get(h->events, h->at, &e);
+        while (!is_found && h->at < h->count) {
+            rpc_event_get(h->events, h->at++, &e);
+            is_found = is_same(w, &e, rev, &change);
         }
-        if (h->at == h->count || !is_same(w, &e, rev, &change)) {
+        if (!is_found) {
             missed(s, c, group, rev, change.key);
             return;
         }
-        h->at++;
+        h->found_count++;
+    }
+}
+
+/* The events of a slot are in order, also if they come from several groups. */
+static void judge_slots(struct sim *s, const struct sim_client *c,
+                        const struct heard *h)
+{
+    for (uint32_t i = 0; i < h->count; i++) {
+        struct rpc_event earlier, later;
+
+        rpc_event_get(h->events, i, &later);
+        for (uint32_t k = 0; k < i; k++) {
+            rpc_event_get(h->events, k, &earlier);
+            if (earlier.rev > later.rev && slot_of(earlier.key) == slot_of(later.key)) {
+                judge_fail(&s->judge, JUDGE_WATCHES,
+                           "node %u: client %u received revision %" PRIu64
+                           " of a slot before revision %" PRIu64,
+                           c->node, c->number, earlier.rev, later.rev);
+            }
+        }
     }
 }
 
@@ -404,10 +554,9 @@ static void judge_group(struct sim *s, struct sim_client *c, struct heard *h,
                         uint32_t group, uint64_t to)
 {
     struct watcher *w = c->own;
-    bool is_new = w->revs[group] == 0, has_acquired = false;
-    uint64_t before[SIM_GROUPS_MAX];
 
-    if (is_new && (s->shards == NULL || !w->has_begun)) {
+    h->at = 0;
+    if (w->revs[group] == 0 && (s->shards == NULL || !w->has_begun)) {
         w->revs[group] = to; /* The watch begins here. */
         return;
     }
@@ -418,14 +567,10 @@ static void judge_group(struct sim *s, struct sim_client *c, struct heard *h,
     for (uint32_t i = 0; i < shards_handoffs_count(s); i++) {
         const struct shards_handoff *o = &s->shards->handoffs[i];
 
-        has_acquired |=
+        h->has_acquired |=
             o->to == group && w->revs[group] < o->acquired_rev && o->acquired_rev <= to;
     }
-    memcpy(before, w->revs, sizeof before);
     w->revs[group] = to;
-    if (has_acquired && w->has_begun) {
-        judge_handoff(s, c, before);
-    }
 }
 
 /* A watch that goes on after a RELEASE must include the destination. A new client adds
@@ -461,6 +606,7 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
         sim_fail(s, "node %u: a watch position is not a valid token", c->node);
         return;
     }
+    memcpy(h->before, w->revs, sizeof h->before);
     for (uint32_t g = 1; g < SIM_GROUPS_MAX && !sim_failed(s); g++) {
         uint64_t to = token_rev(pos, g);
 
@@ -475,19 +621,20 @@ static void judge_pos(struct sim *s, struct sim_client *c, struct heard *h,
         }
         judge_group(s, c, h, g, to);
     }
+    if (h->has_acquired && w->has_begun) {
+        judge_handoff(s, c, h->before);
+        judge_slots(s, c, h);
+    }
     w->has_begun = w->has_begun || !w->in_parts || is_placed(w);
     if (!h->is_end || w->in_parts) { /* Resuming adds the groups that it lacks. */
         judge_groups(s, c);
     }
     s->counts.watch_unclear += h->is_unclear;
-    if (h->at < h->count && !h->is_unclear && !sim_failed(s)) {
-        struct rpc_event e;
-
-        rpc_event_get(h->events, h->at, &e);
+    if (h->found_count < h->count && !h->is_unclear) {
         judge_fail(&s->judge, JUDGE_WATCHES,
-                   "node %u: client %u received an event for %.*s at revision %" PRIu64
-                   ", which is unexpected or out of order",
-                   c->node, c->number, (int)e.key.len, (const char *)e.key.data, e.rev);
+                   "node %u: client %u received %u events, but its position has passed "
+                   "only %u changes",
+                   c->node, c->number, h->count, h->found_count);
     }
     memcpy(w->pos, pos.data, pos.len);
     w->pos_len = pos.len;
@@ -574,6 +721,21 @@ static void watcher_ended(struct sim *s, struct sim_client *c,
     }
 }
 
+static void watcher_marked(struct sim *s, struct sim_client *c, struct kv_bytes pos)
+{
+    struct watcher *w = c->own;
+    struct marks_view mark = view_of(s, w);
+
+    if (!w->is_consistent) {
+        sim_fail(s, "node %u sent a mark to a watch that is not consistent", c->node);
+    }
+    marks_add(s, c, &w->marks, &mark, w->asked_us);
+    s->counts.marks_at_target +=
+        kv_bytes_equal(pos, kv_bytes(w->target, w->target_len));
+    w->is_owed = false;
+    w->asked_us = w->target_len = 0;
+}
+
 static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes message)
 {
     struct watcher *w = c->own;
@@ -590,20 +752,35 @@ static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes 
         h.part =
             w->parts[g].conn == c->conn && w->parts[g].id == events.watch ? g : h.part;
     }
+    rpc_event_get(&events, 0, &first);
+    if (w->awaits_target && w->conn == c->conn && events.watch == w->id &&
+        first.type == RPC_EVENT_MARK) {
+        KV_ASSERT(events.pos.len <= sizeof w->target);
+        memcpy(w->target, events.pos.data, events.pos.len);
+        w->target_len = events.pos.len;
+        w->awaits_target = false;
+    }
     if (h.part == 0 && (!w->open || w->conn != c->conn || events.watch != w->id)) {
         return; /* Of a watch that it has ended meanwhile. */
     }
-    rpc_event_get(&events, 0, &first);
-    if (first.type != RPC_EVENT_PROGRESS && first.type != RPC_EVENT_END) {
+    if (rpc_event_is_change(first.type)) {
+        w->is_owed = w->is_consistent;
         h.count = events.events.count;
         s->counts.watch_events += h.count;
     }
-    s->counts.watch_marks += first.type == RPC_EVENT_PROGRESS;
+    s->counts.watch_progress += first.type == RPC_EVENT_PROGRESS;
     h.is_end = first.type == RPC_EVENT_END;
     judge_pos(s, c, &h, events.pos);
     if (first.type == RPC_EVENT_END) {
         w->parts[h.part].conn = 0;
         watcher_ended(s, c, &first);
+    } else if (first.type == RPC_EVENT_MARK) {
+        watcher_marked(s, c, events.pos);
+    }
+    if (w->is_poller && w->open && first.type != RPC_EVENT_PROGRESS) {
+        w->open = false;
+        w->moves_on = true;
+        w->awaits_target = w->is_owed;
     }
 }
 
@@ -624,12 +801,32 @@ static void watcher_refused(struct sim *s, struct sim_client *c, int error)
     }
 }
 
+static void torn_answer(struct sim *s, struct sim_client *c, int error)
+{
+    struct watcher *w = c->own;
+
+    if (error == 0 && !shards_is_retired(s, w->torn_from) &&
+        !shards_is_retired(s, w->torn_to)) {
+        judge_fail(&s->judge, JUDGE_WATCHES,
+                   "node %u accepts a position of client %u that is past ACQUIRE in "
+                   "group %u and before RELEASE in group %u",
+                   c->node, c->number, w->torn_to, w->torn_from);
+    }
+    w->moves_on = error == 0;
+    w->conn = c->conn;
+    ask_finish(s, c, error == 0 ? LINEAR_OK : ask_outcome(error), error);
+}
+
 static void watcher_answer(struct sim *s, struct sim_client *c,
                            const struct rpc_reply *r)
 {
     struct watcher *w = c->own;
     struct heard nothing = {.part = w->part};
 
+    if (c->method == RPC_KV_WATCH && w->torn_from != 0) {
+        torn_answer(s, c, r->error);
+        return;
+    }
     w->may_be_relayed |=
         c->method == RPC_KV_WATCH && !w->in_parts && node_lacks_group(s, c);
     if (r->error != 0) {
@@ -644,7 +841,17 @@ static void watcher_answer(struct sim *s, struct sim_client *c,
         ask_finish(s, c, LINEAR_OK, 0);
         return;
     }
+    if (c->method == RPC_KV_RANGE) {
+        judge_pos(s, c, &nothing, r->token);
+        w->resumes = true;
+        s->counts.watch_from_pages++;
+        ask_finish(s, c, LINEAR_OK, 0);
+        return;
+    }
     judge_pos(s, c, &nothing, r->pos);
+    w->is_owed = w->sends_mark_now || (w->is_owed && w->is_poller);
+    w->asked_us = w->sends_mark_now ? c->op.call_us : w->is_owed ? w->asked_us : 0;
+    w->target_len = w->sends_mark_now ? 0 : w->target_len;
     if (w->in_parts) {
         w->parts[w->part] = (struct watcher_part){c->conn, r->watch};
         c->wake_us = s->now_us; /* The next part follows at once. */
@@ -669,9 +876,54 @@ static void watcher_open(struct sim *s, struct sim_client *c)
     c->own = w;
 }
 
-/* One for all. */
+static void watcher_close(struct sim *s, struct sim_client *c)
+{
+    struct watcher *w = c->own;
+
+    (void)s;
+    marks_close(&w->marks);
+}
+
+/* A snapshot needs all groups, and one request for each. */
+static bool marks_are_possible(const struct sim *s, const struct peace *p)
+{
+    bool are_possible = s->swarm.f.limit_requests == 0 && !shards_have_job(s);
+
+    for (uint32_t g = 0; g <= s->last_group; g++) {
+        are_possible =
+            are_possible && (shards_is_retired(s, g) || peace_lives(s, p, g));
+    }
+    return are_possible;
+}
+
+bool watchers_are_served(struct sim *s, struct peace *p)
+{
+    for (uint32_t i = 0; i < s->swarm.clients; i++) {
+        const struct sim_client *c = &s->clients[i];
+        const struct watcher *w = c->own;
+        struct marks_view view;
+
+        if (c->kind != &kind_watch || !w->open || w->conn != c->conn ||
+            !p->core[c->node] || !marks_are_possible(s, p)) {
+            continue;
+        }
+        view = view_of(s, w);
+        if (w->is_owed || marks_omit_change(s, &view)) {
+            snprintf(p->why, sizeof p->why, "node %u owes client %u %s", c->node, i,
+                     w->is_owed ? "a mark" : "an event");
+            s->counts.marks_awaited += w->is_owed;
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The first watcher checks the truth for all. */
 static void watcher_check(struct sim *s, struct sim_client *c, const struct peace *p)
 {
+    const struct watcher *w = c->own;
+
+    marks_check_transactions(s, c, &w->marks);
     for (uint32_t i = 0; i < c->number; i++) {
         if (s->clients[i].kind == c->kind) {
             return;
@@ -693,6 +945,7 @@ uint64_t watcher_queued(const struct sim *s, uint64_t conn)
 }
 
 const struct client_kind kind_watch = {.open = watcher_open,
+                                       .close = watcher_close,
                                        .choose = watcher_choose,
                                        .answer = watcher_answer,
                                        .notice = watcher_notice,
