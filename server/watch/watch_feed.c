@@ -668,10 +668,13 @@ bool watches_flush(struct node *n)
         ws->groups[id].is_all_pending = false;
     }
     ws->matches_before = ws->stats.matches;
-    ws->looked_bytes = 0;
-    if (ws->snapshots.phase == SNAPSHOT_REACHING) {
-        relay_feeds_hurry(ws); /* A local replica may have caught up. */
+    /* A local replica may have caught up. After a full turn, the feeds may still be
+     * READY from that one, and waking them again would keep the loop from sleeping. */
+    if (ws->snapshots.phase == SNAPSHOT_REACHING &&
+        ws->looked_bytes < step_size(WATCH_FLUSH_BYTES)) {
+        relay_feeds_hurry(ws);
     }
+    ws->looked_bytes = 0;
     ready_write(ws);
     if (watch_marks_flush(ws)) {
         ready_write(ws);
