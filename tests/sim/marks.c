@@ -68,7 +68,7 @@ static uint64_t committed_us(const struct sim *s, uint32_t group, raft_index ind
     return at_us;
 }
 
-/* Returns the omitted change that was committed first. Its group is 0 if there is none. */
+/* Returns the omitted change that was committed first, or one with group 0. */
 static struct change first_omitted(const struct sim *s, const struct marks_view *v)
 {
     struct change first = {.committed_us = UINT64_MAX};

@@ -1,7 +1,7 @@
 /* tests/sim/marks.h - checks the marks of consistent watches (invariant 32).
  *
- * Invariant 19 shows that a client has exactly the changes up to its position, so a mark
- * is checked by its position alone. Of the changes of the watched keys, a mark
+ * Invariant 19 shows that a client has exactly the changes up to its position, so a
+ * mark is checked by its position alone. Of the changes of the watched keys, a mark
  *
  *   - includes none that was committed after one that it omits,
  *   - includes all of a cross-group transaction or none, and

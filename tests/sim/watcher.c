@@ -12,7 +12,7 @@
  * that lacks a group relays a watch like a client with parts and `layout`.
  *
  * Half of the watches that are not in parts are consistent (marks.h). Some of those act
- * like HTTP polls: they end after one notification, and resume with an unmarked position.
+ * like HTTP polls: they end after one notification, and resume with a target.
  */
 #include <inttypes.h>
 #include <stdio.h>

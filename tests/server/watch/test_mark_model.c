@@ -6,8 +6,8 @@
  * later time. A new leader adds an entry without changes, and fails the snapshot.
  *
  * A poll's answer may end at any revision, which covers replicas that lag. A dropped
- * answer changes nothing. Events may flow unmarked whenever the watch has no cut, as they
- * do with mark_ms or after a failure.
+ * answer changes nothing. Events may flow unmarked whenever the watch has no cut, as
+ * with mark_ms or after a failure.
  *
  * The model follows every order of these steps. All of them together have too many
  * states, so each scenario selects some. */
