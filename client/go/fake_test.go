@@ -132,6 +132,7 @@ func put(ctx context.Context, c *Client) error {
 func TestReleasedTypesStayUsable(t *testing.T) {
 	_ = map[any]bool{Config{}: true, Client{}: true, Event{}: true, Item{}: true, Error{}: true, Lock{}: true}
 	var _ func(*Client, context.Context, string, string) (*Watch, error) = (*Client).WatchPrefix
+	var _ func(*Client, context.Context, string, func(map[string]string) error) error = (*Client).Follow
 	var _ func(string, string, *Lease) Op = OpPutLeased
 }
 

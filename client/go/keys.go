@@ -85,6 +85,10 @@ func KeysOnly() Option { return func(p params) { p["keys_only"] = true } }
 // Prev adds the previous values to the events of WatchWith and WatchPrefixWith.
 func Prev() Option { return func(p params) { p["prev"] = true } }
 
+// Consistent adds events of type mark to WatchWith and WatchPrefixWith. The events up to a
+// mark give a state that existed. It needs feature level 16.
+func Consistent() Option { return func(p params) { p["consistent"] = true } }
+
 // Idem names a write. Repeating it within a day has no effect, even in another process.
 func Idem(id string) Option {
 	return func(p params) { p["idem"], p["idem_ttl_ms"] = data(id), milliseconds(24*time.Hour) }

@@ -158,3 +158,12 @@ func isTLSRefusal(err error) bool {
 	return errors.Is(err, errOtherCA) || errors.As(err, &x509.UnknownAuthorityError{}) ||
 		errors.As(err, &x509.HostnameError{}) || errors.As(err, &x509.CertificateInvalidError{})
 }
+
+func equal(a, b map[string]string) bool {
+	for key, value := range a {
+		if other, ok := b[key]; !ok || other != value {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}

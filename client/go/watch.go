@@ -2,7 +2,6 @@ package kvd
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
@@ -11,7 +10,7 @@ const watchPoll = 3 * time.Second
 
 // Event is a change of a key.
 type Event struct {
-	Type       string // put, del, delrange or expire.
+	Type       string // put, del, delrange or expire; with the option Consistent also mark, which has no key.
 	Key, Value string // Only a put has a value.
 	Rev        int64
 	Prev       string // The previous value, if HasPrev. It needs the option Prev.
@@ -59,6 +58,7 @@ func (c *Client) watch(ctx context.Context, keys params, pos string) (*Watch, er
 func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) error {
 	var r struct {
 		Pos    string
+		Mark   bool
 		Events []struct {
 			Type       string
 			Key, Value data
@@ -80,6 +80,10 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) e
 		}
 		w.events = append(w.events, event)
 	}
+	if r.Mark {
+		w.events = append(w.events, Event{Type: "mark"})
+	}
+	delete(w.keys, "mark_now") // The position remembers it.
 	w.pos, w.nextPos, w.answered = w.nextPos, r.Pos, time.Now()
 	return nil
 }
@@ -96,6 +100,13 @@ func (w *Watch) fill(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// batch is like Next, for all events of a poll.
+func (w *Watch) batch(ctx context.Context) (events []Event, err error) {
+	err = w.fill(ctx)
+	events, w.events = w.events, nil
+	return events, err
 }
 
 // Next waits for the next event until ctx ends. It fails with ErrCompacted if the changes
@@ -141,81 +152,4 @@ func (c *Client) Observe(ctx context.Context, name string, each func(value strin
 		}
 		q.params["after"], q.wait, q.waitName = r.Token, watchPoll, "wait_ms"
 	}
-}
-
-// Follow calls each with the keys and values of a prefix now, and after changes, until ctx
-// ends or each returns an error. It may skip versions. Each map belongs to the caller, and
-// is a snapshot unless the prefix is too large for one.
-func (c *Client) Follow(ctx context.Context, prefix string, each func(map[string]string) error) error {
-	var last map[string]string
-	var stop error
-	report := func(values map[string]string) bool {
-		if last == nil || !equal(last, values) {
-			last = clone(values)
-			stop = each(clone(values))
-		}
-		return stop == nil
-	}
-	for {
-		err := c.versions(ctx, prefix, report)
-		if stop != nil {
-			return stop
-		}
-		if err != nil && !errors.Is(err, ErrCompacted) && !c.outlasts(err) {
-			return err
-		}
-	}
-}
-
-// versions reads the prefix, and reports it until it must be read again.
-func (c *Client) versions(ctx context.Context, prefix string, report func(map[string]string) bool) error {
-	values, revs := map[string]string{}, map[string]int64{}
-	items, pos, err := c.Snapshot(ctx, prefix)
-	for _, item := range items {
-		values[item.Key] = item.Value
-	}
-	isPaged := errors.Is(err, ErrTooLarge)
-	if isPaged {
-		pos, err = c.pages(ctx, params{"prefix": data(prefix), "level": "linearizable"}, func(item Item) error {
-			values[item.Key], revs[item.Key] = item.Value, item.Rev
-			return nil
-		})
-	}
-	w := &Watch{client: c, keys: params{"prefix": data(prefix)}, nextPos: pos}
-	for err == nil && report(values) {
-		// A watch delivers a transaction group by group, so only a snapshot is a whole version.
-		if err = w.fill(ctx); !isPaged {
-			break
-		}
-		for _, e := range w.events {
-			if e.Rev < revs[e.Key] {
-				continue // A later page has shown a newer value.
-			}
-			delete(revs, e.Key)
-			if e.Type == "put" {
-				values[e.Key] = e.Value
-			} else {
-				delete(values, e.Key)
-			}
-		}
-		w.events = nil
-	}
-	return err
-}
-
-func clone(values map[string]string) map[string]string {
-	out := make(map[string]string, len(values))
-	for key, value := range values {
-		out[key] = value
-	}
-	return out
-}
-
-func equal(a, b map[string]string) bool {
-	for key, value := range a {
-		if other, ok := b[key]; !ok || other != value {
-			return false
-		}
-	}
-	return len(a) == len(b)
 }

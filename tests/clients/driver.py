@@ -6,6 +6,7 @@
 import asyncio
 import importlib
 import inspect
+import itertools
 import json
 import os
 import sys
@@ -209,6 +210,9 @@ class Driver:
     def watch_prev(self, prefix):
         self.events = self.kv.watch(prefix, prefix=True, prev=True)
 
+    def watch_consistent(self, prefix):
+        self.events = self.kv.watch(prefix, prefix=True, pos=self.kv.snapshot(prefix).pos, consistent=True)
+
     def rewatch(self):
         self.watch(self.prefix, self.events.pos)
 
@@ -220,10 +224,50 @@ class Driver:
     def follow(self, name, prefix):
         def run():
             for version in versions:
-                self.copies[name] = version
+                summaries.append(words(len(version), sum(map(int, version.values()))))
+                version.clear()
 
-        versions = self.kv.follow(prefix)
-        self.followers[name] = versions, background(run)
+        versions, summaries = self.kv.follow(prefix), []
+        self.copies[name], self.followers[name] = summaries, (versions, background(run))
+
+    def follow_changes(self, name, prefix):
+        def run():
+            values, total = {}, 0
+            for changes in versions:
+                for key, value in changes.items():
+                    total -= int(values.pop(key) if value is None else values.get(key, 0))
+                    if value is not None:
+                        values[key], total = value, total + int(value)
+                summaries.append(words(len(values), total))
+
+        versions, summaries = self.kv.follow_changes(prefix), []
+        self.copies[name], self.followers[name] = summaries, (versions, background(run))
+
+    def has_versions(self, name, count):
+        return words(len(self.copies[name]) >= int(count))
+
+    def summaries(self, name):
+        return ", ".join(summary for summary, _ in itertools.groupby(self.copies[name]))
+
+    def start_bank(self, prefix):
+        """Each transaction renames a key from one end of the prefix to the other, and moves money between the ends."""
+        def coin(n):
+            return f"{prefix}{'!~'[n % 2]}{n}"
+
+        def run():
+            for n in itertools.count():
+                self.kv.txn(then=[op.delete(coin(n)), op.put(coin(n + 1), "1"),
+                                  op.incr(prefix + "!", n), op.incr(prefix + "~", -n)])
+                if self.bank_stop.wait(0.02):
+                    return
+
+        self.kv.txn(then=[op.put(coin(0), "1"), op.put(prefix + "!", "0"), op.put(prefix + "~", "0")])
+        self.bank_stop = threading.Event()
+        self.bank = background(run)
+
+    def stop_bank(self):
+        self.bank_stop.set()
+        self.bank.result()
 
     def unfollow(self, name):
         versions, future = self.followers[name]
@@ -242,8 +286,7 @@ class Driver:
         return words(self.observed_leader)
 
     def followed(self, name):
-        copy = self.copies.get(name, {})
-        return words(len(copy), sum(map(int, copy.values())))
+        return (self.copies[name] or ["none"])[-1]
 
     def lock(self, holder, name, ttl):
         self.held[holder] = self.kv.lock(name, ttl=float(ttl), wait=self.bound)

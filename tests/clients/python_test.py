@@ -209,6 +209,94 @@ class Blocking(unittest.TestCase):
             self.assertEqual(state("exit"), (0, 0))
 
 
+class Follow(unittest.TestCase):
+    """A script replaces the cluster. Each step has a request, its error code or its reply, and any version."""
+
+    def play(self, *steps, **options):
+        async def send(_, method, params):
+            request, reply, *_ = step = next(script)
+            sent.append(step)
+            names = [name for name in ("snapshot", "consistent", "mark_now") if params.get(name)]
+            self.assertEqual(" ".join([method[3:], *names, params.get("pos", "")]).strip(), request)
+            if reply.isupper():
+                raise kvd._errors.BY_CODE.get(reply, kvd.NotApplied)(reply, "")
+            pos, *words = reply.split()
+            rows = [{"type": "put", "key": w[0], "value": w[2:] or None, "rev": int(w[2:] or 9)} for w in words if "=" in w]
+            return {"pos": pos, "token": pos, "items": rows, "events": rows, "mark": "mark" in words,
+                    "more": "more" in words, "next": None}
+
+        script, sent = iter(steps), []
+        with mock.patch("kvd._requests.Requests._send", send), mock.patch("kvd._follow.SPREAD_SECONDS", 0), \
+                mock.patch.multiple("kvd._follow", **{"LATE_SECONDS": HOUR, **options}):
+            stream = kv.follow_changes("")
+            for step in steps:
+                if step[2:]:
+                    changes = next(stream)
+                    self.assertEqual((changes, sent[-1]), (step[2], step))
+                    changes["x"] = "owned by the caller"
+            while len(sent) < len(steps):
+                self.assertRaises(TimeoutError, stream.next, 0)
+        return stream
+
+    def test_pages_and_events_are_published_at_marks(self):
+        self.play(("range snapshot", "TOO_LARGE"), ("range", "p a=1 more"), ("range", "later b=2"),
+                  ("watch consistent mark_now p", "q"), ("watch consistent q", "r a=2"),
+                  ("watch consistent r", "s mark", {"a": "2", "b": "2"}),
+                  ("watch consistent s", "t a=3 c=1"), ("watch consistent t", "u a=2 c= mark"),
+                  ("watch consistent u", "v b= mark", {"b": None}))
+
+    def test_a_new_read_yields_its_difference(self):
+        for refusal in "COMPACTED", "BAD_REQUEST":
+            self.play(("range snapshot", "p a=1 b=1 c=1", {"a": "1", "b": "1", "c": "1"}),
+                      ("watch consistent p", "q a=2 x=1"), ("watch consistent q", refusal),
+                      ("range snapshot", "TOO_LARGE"), ("range", "r a=1 b=2"),
+                      ("watch consistent mark_now r", "s d=1 mark", {"b": "2", "c": None, "d": "1"}))
+
+    def test_memory_is_bounded_without_marks(self):
+        stream = self.play(("range snapshot", "p", {}), ("watch consistent p", "p a=1 b=1 a= c=1 b="))
+        self.assertEqual(stream._source._changes, {"c": "1"})
+
+    def test_a_late_program_asks_for_the_current_state_once(self):
+        self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "q mark"),
+                  ("watch consistent q", "r a=1 mark", {"a": "1"}), LATE_SECONDS=0)
+
+    def test_snapshots_replace_marks_until_the_upgrade(self):
+        self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent p", "BAD_REQUEST"), ("watch p", "q a=2"),
+                  ("range snapshot", "r a=2 b=2", {"a": "2", "b": "2"}), ("watch consistent r", "s a= mark", {"a": None}))
+
+    def test_batches_replace_marks_of_a_large_prefix_until_the_upgrade(self):
+        start = ("range snapshot", "TOO_LARGE"), ("range", "p a=2"), ("watch consistent mark_now p", "BAD_REQUEST", {"a": "2"})
+        self.play(*start, ("watch p", "q a=1 b=1", {"b": "1"}))
+        self.play(*start, ("watch p", "q b=1"), ("watch consistent mark_now q", "r c=1 mark", {"b": "1", "c": "1"}),
+                  PROBE_SECONDS=0)
+
+    def test_snapshots_pause_in_proportion_to_their_size(self):
+        stream = self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent p", "BAD_REQUEST"),
+                           ("watch p", "q a=2"), READ_BYTES_PER_SECOND=42 / HOUR, READ_PAUSE_SECONDS_MAX=9 * HOUR)
+        self.assertTrue(0.9 * HOUR < stream._source._due - kvd._io.now() < 1.5 * HOUR)
+
+    def test_versions_keep_their_interval_and_the_order_of_keys(self):
+        self.assertRaises(ValueError, kv.follow, "order/", min_interval=-1)
+        kv.put("order/\U0001f600", "1")
+        with kv.follow("order/", min_interval=HOUR) as versions:
+            first = next(versions)
+            for key in b"order/\xff", "order/a":
+                kv.put(key, "1")
+            self.assertRaises(TimeoutError, versions.next, 0.1)
+            with suspended(HOUR):
+                self.assertEqual(list(next(versions)), ["order/a", *first, "order/\udcff"])
+
+    def test_waits_without_time_reach_a_mark(self):
+        def has_changed():
+            with contextlib.suppress(TimeoutError):
+                return versions.next(0) == {"hurry/a": "1"}
+
+        with kv.follow("hurry/") as versions:
+            self.assertEqual(next(versions), {})
+            kv.put("hurry/a", "1")
+            asyncio.run(until(has_changed))
+
+
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         asyncio.get_running_loop().set_debug(False)

@@ -97,7 +97,7 @@ for l in "${languages[@]}"; do
   total=$((total + increments[$l]))
   must printed 1 visits "cas.$l"
   signal STOP "cas.$l"
-  must printed 1 have "watch.$l"
+  must printed 1 mark "watch.$l"
   must printed 1 leads "election.$l.a"
   start "election.$l.b" direct "$l" election "$l" b
 done
@@ -118,7 +118,11 @@ is "the CAS loops counted each of $total visits once" "$(seq -f 'visits is %g' $
 
 # The order is defined for each key, so both sides are sorted by key, stably.
 events() { printed 300 'put cfg/[0-9]' "watch.$1" && grep 'cfg/[0-9]' "$out/watch.$1" | sort -s -k 2,2; }
-others() { printed 1 del "watch.$1" && grep -v 'cfg/[0-9]' "$out/watch.$1"; }
+ends_with_mark() { tail -n 1 "$out/$1" | grep -x mark; }
+# The numbered keys have marks too.
+others() {
+  printed 1 del "watch.$1" && within 20 ends_with_mark "watch.$1" > /dev/null && grep -v 'cfg/[0-9]' "$out/watch.$1" | uniq
+}
 written=$(seq 300 | awk '{ print "put cfg/" $1 % 10, $1 }' | sort -s -k 2,2)
 must ctl del cfg/color
 for l in "${languages[@]}"; do

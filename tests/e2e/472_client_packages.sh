@@ -19,7 +19,7 @@ from_git() {
 ok "the Python package installs from its wheel" python_install || done_testing
 ok "and from a git URL" from_git
 ok "a Go program outside the checkout builds" go_driver "$scenarios" "$checkout" "$work/driver" || done_testing
-ok "the manuals' programs build" programs_build tour
+ok "the manuals' programs build" programs_build tour changes
 drivers=("py=exec $python $scenarios/driver.py" "aio=exec $python $scenarios/driver.py aio"
   "go=GORACE=halt_on_error=1 exec $work/driver/driver")
 

@@ -11,11 +11,12 @@ from . import _lock
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, encode
 from ._errors import Cancelled
+from ._follow import Changes, Versions
 from ._io import Blocking, T, log, run
 from ._lock import Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
-from ._watch import Events, Leaders, Source, Versions
+from ._watch import Events, Leaders, Source
 
 P = ParamSpec("P")
 
@@ -188,18 +189,23 @@ class Client:
         while pages.has_more:
             yield from run(pages.read(self._shared))
 
-    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False) -> Watch:
+    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False,
+              consistent: bool = False) -> Watch:
         """Watches a key or a prefix, from `pos` or else from this call."""
-        events = Events(self._shared, key, prefix, pos, prev)
+        events = Events(self._shared, key, prefix, pos, prev, consistent)
         run(events.start())
         return Watch(events)
 
-    def follow(self, prefix: Data) -> Stream[dict[str, str]]:
+    def follow(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str]]:
         """Yields the keys and values of a prefix now, and after changes. It may skip versions.
 
-        Each dict is a snapshot, unless the prefix is too large for one.
+        Each dict is a snapshot. Below feature level 16, that excludes a prefix that is too large for snapshot().
         """
-        return Stream(Versions(self._shared, prefix))
+        return Stream(Versions(self._shared, prefix, min_interval))
+
+    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str | None]]:
+        """Like follow(), but each later dict has only the keys that have changed, with None for a deleted key."""
+        return Stream(Changes(self._shared, prefix, min_interval))
 
     def observe(self, name: Data) -> Stream[str | None]:
         """Yields the value of an election's leader, or None, now and after changes. It may skip leaders."""

@@ -77,7 +77,7 @@ class Snapshot(NamedTuple):
 class Event(NamedTuple):
     """A change of a key."""
 
-    type: str  # put, del, delrange or expire.
+    type: str  # put, del, delrange or expire; for a consistent watch also mark, which has no key.
     key: str
     value: str | None  # None unless the type is put.
     rev: int

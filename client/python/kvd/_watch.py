@@ -1,4 +1,4 @@
-"""Watches, copies of a prefix and election observers, for both clients.
+"""Watches and election observers, for both clients.
 
 Their state changes only after a response, so a wait that is interrupted loses nothing.
 """
@@ -9,9 +9,9 @@ from collections import deque
 from typing import Generic
 
 from ._data import Data, Event, Json, encode, event_of, milliseconds
-from ._errors import Cancelled, Compacted, TooLarge, Unavailable
+from ._errors import Cancelled, Unavailable
 from ._io import Flag, Stopped, T, after, now
-from ._requests import Pages, Requests, leader_of
+from ._requests import Requests, leader_of
 
 POLL_SECONDS = 3.0  # A paused node delays a watch by this, plus a third of the timeout.
 LAST_POLL_SECONDS = 0.25  # How long the response may take after the timeout of next().
@@ -74,19 +74,23 @@ class Source(abc.ABC, Generic[T]):
 
 
 class Events(Source[Event]):
-    def __init__(self, client: Requests, key: Data, prefix: bool, pos: str | None, prev: bool = False) -> None:
+    def __init__(self, client: Requests, key: Data, prefix: bool, pos: str | None, prev: bool = False,
+                 consistent: bool = False) -> None:
         super().__init__(client)
-        self._params: Json = {"prefix" if prefix else "key": encode(key), "prev": prev or None}
+        self._params: Json = {"prefix" if prefix else "key": encode(key), "prev": prev or None,
+                              "consistent": consistent or None}
         self._pos = self._next_pos = pos or ""
 
     @property
     def pos(self) -> str:
         return self._pos if self._ready else self._next_pos
 
-    async def read(self, client: Requests, wait: float) -> list[Event]:
-        params = {**self._params, "pos": self._next_pos or None, "wait_ms": milliseconds(wait)}
+    async def read(self, client: Requests, wait: float, **options: bool | None) -> list[Event]:
+        params = {**self._params, **options, "pos": self._next_pos or None, "wait_ms": milliseconds(wait)}
         reply = await client._call("kv.watch", params)
         events = [event_of(fields) for fields in reply["events"]]
+        if reply.get("mark"):
+            events.append(Event("mark", "", None, 0))
         self._pos, self._next_pos = self._next_pos, reply["pos"]
         return events
 
@@ -107,65 +111,3 @@ class Leaders(Source[str | None]):
         if token != self._token:
             self._token = token
             self._ready.append(leader_of(reply))
-
-
-class Versions(Source[dict[str, str]]):
-    """Alternates between a snapshot and a watch. A larger prefix is read in pages, and updated from the watch."""
-
-    def __init__(self, client: Requests, prefix: Data) -> None:
-        super().__init__(client)
-        self._prefix = prefix
-        self._last: dict[str, str] | None = None
-        self._restart()
-
-    def _restart(self) -> None:
-        self._pages: Pages | None = None
-        self._events: Events | None = None
-        self._values: dict[str, str] = {}
-        self._revs: dict[str, int] = {}
-
-    async def _poll(self, client: Requests, wait: float) -> None:
-        try:
-            if self._events:
-                self._apply(await self._events.read(client, wait))
-            elif pos := await self._read(client):
-                self._events = Events(self._client, self._prefix, True, pos)
-                self._publish()
-        except Compacted:
-            self._restart()
-
-    async def _read(self, client: Requests) -> str | None:
-        """Returns the position for the watch once the whole prefix is read."""
-        if self._pages is None:
-            try:
-                items, pos = await client.snapshot(self._prefix)
-            except TooLarge:
-                self._pages = Pages(self._prefix, level="linearizable")
-            else:
-                self._values = {item.key: item.value for item in items}
-                return pos
-        for item in await self._pages.read(client):
-            self._values[item.key], self._revs[item.key] = item.value, item.rev
-        return None if self._pages.has_more else self._pages.pos
-
-    def _apply(self, events: list[Event]) -> None:
-        if not events:
-            return
-        if self._pages is None:
-            # A watch delivers a transaction group by group, so only a snapshot is a whole version.
-            self._restart()
-            return
-        for event in events:
-            if event.rev < self._revs.get(event.key, 0):
-                continue  # A later page has shown a newer value.
-            self._revs.pop(event.key, None)
-            if event.value is None:
-                self._values.pop(event.key, None)
-            else:
-                self._values[event.key] = event.value
-        self._publish()
-
-    def _publish(self) -> None:
-        if self._values != self._last:
-            self._last = dict(self._values)
-            self._ready.append(dict(self._values))

@@ -11,11 +11,12 @@ from typing import Any, Generic, Self, TypeVar
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, Json, encode
 from ._errors import Cancelled
+from ._follow import Changes, Versions
 from ._io import IO, Flag, Job, T, after
 from ._lock import Fence, Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
-from ._watch import Events, Leaders, Source, Versions
+from ._watch import Events, Leaders, Source
 
 __all__ = ["Client", "Session", "Acquisition", "Lock", "Lease", "Lost", "Fence", "Stream", "Watch"]
 
@@ -260,13 +261,21 @@ class Client(Requests):
             for item in await pages.read(self):
                 yield item
 
-    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False) -> Watch:
+    def watch(self, key: Data, *, prefix: bool = False, pos: str | None = None, prev: bool = False,
+              consistent: bool = False) -> Watch:
         """Watches a key or a prefix, from `pos` or else from the start of the Stream."""
-        return Watch(Events(self, key, prefix, pos, prev))
+        return Watch(Events(self, key, prefix, pos, prev, consistent))
 
-    def follow(self, prefix: Data) -> Stream[dict[str, str]]:
-        """Yields the keys and values of a prefix now, and after changes. It may skip versions."""
-        return Stream(Versions(self, prefix))
+    def follow(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str]]:
+        """Yields the keys and values of a prefix now, and after changes. It may skip versions.
+
+        Each dict is a snapshot. Below feature level 16, that excludes a prefix that is too large for snapshot().
+        """
+        return Stream(Versions(self, prefix, min_interval))
+
+    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str | None]]:
+        """Like follow(), but each later dict has only the keys that have changed, with None for a deleted key."""
+        return Stream(Changes(self, prefix, min_interval))
 
     def observe(self, name: Data) -> Stream[str | None]:
         """Yields the value of an election's leader, or None, now and after changes. It may skip leaders."""

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kvd"
@@ -22,7 +23,9 @@ var (
 	kv          *kvd.Client
 	held, names sync.Map // A *kvd.Lock, *kvd.Lease or *kvd.Fence, and the name of its lock.
 	jobs        = map[string]job{}
-	copies      sync.Map
+	copies      = map[string]*history{}
+	bank        job
+	observed    atomic.Value
 	prefix      string
 	watch       *kvd.Watch
 	counted     struct {
@@ -220,6 +223,12 @@ func watches(ctx context.Context, command string, a []string) (answer any, err e
 	case "watch-prev":
 		watch, err = kv.WatchPrefixWith(ctx, a[0], "", kvd.Prev())
 		return "ok", err
+	case "watch-consistent":
+		_, pos, err := kv.Snapshot(ctx, a[0])
+		if err == nil {
+			watch, err = kv.WatchPrefixWith(ctx, a[0], pos, kvd.Consistent())
+		}
+		return "ok", err
 	case "watch":
 		prefix = a[0]
 		watch, err = kv.WatchPrefix(ctx, prefix, "")
@@ -235,32 +244,110 @@ func watches(ctx context.Context, command string, a []string) (answer any, err e
 			event.Value = strings.TrimSpace(event.Value + " was " + event.Prev)
 		}
 		return event.Type + " " + event.Key + " " + event.Value, err
-	case "follow":
-		jobs[a[0]] = start(func(ctx context.Context, kv *kvd.Client) string {
-			return describe(nil, kv.Follow(ctx, a[1], func(values map[string]string) error {
-				var sum int64
-				for _, value := range values {
-					sum += number(value)
-				}
-				copies.Store(a[0], fmt.Sprint(len(values), sum))
-				return nil
-			}))
-		})
-		return "ok", nil
-	case "unfollow":
-		return strings.Replace(jobs[a[0]].stop(), "cancelled", "ok", 1), nil
 	case "observe":
 		go kv.Observe(ctx, a[0], func(value string, token int64) error {
 			if token == 0 {
 				value = "none"
 			}
-			copies.Store("", value)
+			observed.Store(value)
 			return nil
 		})
 		return "ok", nil
-	case "followed", "observed":
-		answer, _ = copies.Load(a[0])
-		return answer, nil
+	case "observed":
+		return observed.Load(), nil
+	}
+	return followers(ctx, command, a)
+}
+
+// A history has the number of keys and the sum of each version.
+type history struct {
+	sync.Mutex
+	summaries []string
+}
+
+func (h *history) add(count int, sum int64) error {
+	h.Lock()
+	defer h.Unlock()
+	h.summaries = append(h.summaries, fmt.Sprint(count, sum))
+	return nil
+}
+
+func (h *history) read() []string {
+	h.Lock()
+	defer h.Unlock()
+	return h.summaries
+}
+
+func follow(ctx context.Context, kv *kvd.Client, prefix string, h *history) error {
+	return kv.Follow(ctx, prefix, func(values map[string]string) error {
+		count, sum := len(values), int64(0)
+		for key, value := range values {
+			sum += number(value)
+			delete(values, key)
+		}
+		return h.add(count, sum)
+	})
+}
+
+func followChanges(ctx context.Context, kv *kvd.Client, prefix string, h *history) error {
+	values, sum := map[string]int64{}, int64(0)
+	return kv.FollowChanges(ctx, prefix, func(changes map[string]*string) error {
+		for key, value := range changes {
+			sum -= values[key]
+			if delete(values, key); value != nil {
+				values[key] = number(*value)
+				sum += values[key]
+			}
+		}
+		return h.add(len(values), sum)
+	})
+}
+
+// startBank is like start_bank in driver.py.
+func startBank(ctx context.Context, prefix string) error {
+	coin := func(n int64) string { return fmt.Sprintf("%s%c%d", prefix, "!~"[n%2], n) }
+	_, err := kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpPut(coin(0), "1"), kvd.OpPut(prefix+"!", "0"), kvd.OpPut(prefix+"~", "0")}})
+	bank = start(func(stop context.Context, kv *kvd.Client) string {
+		var err error
+		for n := int64(0); err == nil && stop.Err() == nil; n++ {
+			_, err = kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpDelete(coin(n)), kvd.OpPut(coin(n+1), "1"),
+				kvd.OpIncr(prefix+"!", n), kvd.OpIncr(prefix+"~", -n)}})
+			time.Sleep(20 * time.Millisecond)
+		}
+		return describe("ok", err)
+	})
+	return err
+}
+
+func followers(ctx context.Context, command string, a []string) (any, error) {
+	switch command {
+	case "follow", "follow-changes":
+		h, run := &history{}, follow
+		if command == "follow-changes" {
+			run = followChanges
+		}
+		copies[a[0]] = h
+		jobs[a[0]] = start(func(ctx context.Context, kv *kvd.Client) string { return describe(nil, run(ctx, kv, a[1], h)) })
+		return "ok", nil
+	case "unfollow":
+		return strings.Replace(jobs[a[0]].stop(), "cancelled", "ok", 1), nil
+	case "followed":
+		all := append([]string{"none"}, copies[a[0]].read()...)
+		return all[len(all)-1], nil
+	case "has-versions":
+		return int64(len(copies[a[0]].read())) >= number(a[1]), nil
+	case "summaries":
+		var distinct []string
+		for _, summary := range copies[a[0]].read() {
+			if distinct == nil || summary != distinct[len(distinct)-1] {
+				distinct = append(distinct, summary)
+			}
+		}
+		return strings.Join(distinct, ", "), nil
+	case "start-bank":
+		return "ok", startBank(ctx, a[0])
+	case "stop-bank":
+		return bank.stop(), nil
 	}
 	return locks(ctx, command, a)
 }

@@ -1,0 +1,228 @@
+package kvd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+const (
+	spreadTime   = time.Second          // Followers that lose their positions together read again within it.
+	pausePerByte = 2 * time.Microsecond // Between two reads.
+	maxReadPause = 5 * time.Second
+	itemBytes    = 40 // Of a response, besides the key and value.
+)
+
+// Tests replace these.
+var (
+	lateTime  = 250 * time.Millisecond // A program that returns later skips to the current state.
+	probeTime = 10 * time.Second       // How often a large prefix asks an older cluster for marks again.
+)
+
+// MinInterval makes FollowWith and FollowChanges leave at least this time between versions.
+func MinInterval(d time.Duration) Option { return func(p params) { p["min_interval"] = d } }
+
+// Follow calls each with the keys and values of a prefix now, and after changes, until ctx
+// ends or each returns an error. It may skip versions. Each map belongs to the caller, and
+// is a snapshot. Below feature level 16, that excludes a prefix that is too large for Snapshot.
+func (c *Client) Follow(ctx context.Context, prefix string, each func(map[string]string) error) error {
+	return c.FollowWith(ctx, prefix, each)
+}
+
+// FollowWith is Follow with the option MinInterval.
+func (c *Client) FollowWith(ctx context.Context, prefix string, each func(map[string]string) error, options ...Option) error {
+	f := &follower{client: c, prefix: prefix}
+	f.report = func(map[string]*string) error {
+		values := make(map[string]string, len(f.values))
+		for key, value := range f.values {
+			values[key] = value
+		}
+		return each(values)
+	}
+	return f.run(ctx, options)
+}
+
+// FollowChanges is like FollowWith, but after the first version it passes only the keys that
+// differ from the previous one. A deleted key has the value nil.
+func (c *Client) FollowChanges(ctx context.Context, prefix string, each func(map[string]*string) error, options ...Option) error {
+	return (&follower{client: c, prefix: prefix, report: each}).run(ctx, options)
+}
+
+// A follower reads a prefix once, collects the events of a consistent watch, and publishes
+// them at each mark. A new read is collected in the same way, as its difference from the
+// last version.
+//
+// A cluster below feature level 16 has no marks. The follower then takes a new snapshot after
+// each change, or publishes every batch of events if the prefix is too large for a snapshot.
+type follower struct {
+	client      *Client
+	prefix      string
+	minInterval time.Duration
+	report      func(changes map[string]*string) error
+	stop        error // The result of report.
+
+	values  map[string]string  // The last version, or nil.
+	changes map[string]*string // Only the keys that differ from values, so it is bounded without marks.
+
+	watch     *Watch
+	isPaged   bool
+	revs      map[string]int64 // Of the pages, until the cluster has accepted a consistent poll.
+	needsMark bool             // The next mark must be later than the next poll.
+	readBytes int
+	readAt    time.Time
+}
+
+func (f *follower) run(ctx context.Context, options []Option) error {
+	for name, value := range (params{}).with(options) {
+		if f.minInterval, _ = value.(time.Duration); name != "min_interval" || f.minInterval < 0 {
+			return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("cannot follow with %s = %v; use a MinInterval of 0 or more", name, value)}
+		}
+	}
+	for {
+		spread, err := spreadTime, f.read(ctx)
+		if err == nil {
+			spread, err = f.follow(ctx)
+		}
+		if f.stop != nil {
+			return f.stop
+		}
+		if errors.Is(err, ErrCompacted) {
+			f.client.config.note("reading %q again: %v", f.prefix, err)
+		} else if err != nil && !f.client.outlasts(err) {
+			return err
+		}
+		pause := shorter(time.Duration(f.readBytes)*pausePerByte, maxReadPause)
+		random := (spread + pause/2) / 1000 * time.Duration(randomBelow(1000))
+		sleepUntil(ctx, time.Now().Add(longer(pause-time.Since(f.readAt), 0)+random))
+	}
+}
+
+func (f *follower) read(ctx context.Context) error {
+	f.changes, f.revs, f.readBytes = map[string]*string{}, map[string]int64{}, 0
+	for key := range f.values {
+		f.changes[key] = nil
+	}
+	take := func(item Item) {
+		f.collect(item.Key, item.Value, true)
+		f.readBytes += len(item.Key) + len(item.Value) + itemBytes
+	}
+	items, pos, err := f.client.Snapshot(ctx, f.prefix)
+	for _, item := range items {
+		take(item)
+	}
+	if f.isPaged = errors.Is(err, ErrTooLarge); f.isPaged {
+		pos, err = f.client.pages(ctx, params{"prefix": data(f.prefix), "level": "linearizable"}, func(item Item) error {
+			take(item)
+			f.revs[item.Key] = item.Rev
+			return nil
+		})
+	}
+	f.watch = &Watch{client: f.client, keys: params{"prefix": data(f.prefix)}, nextPos: pos}
+	f.needsMark, f.readAt = f.isPaged, time.Now()
+	return err
+}
+
+// follow publishes versions until the prefix must be read again. It returns the time over
+// which followers spread those reads.
+func (f *follower) follow(ctx context.Context) (spread time.Duration, err error) {
+	if !f.isPaged {
+		f.publish(ctx)
+	}
+	for f.stop == nil {
+		answered := f.watch.answered
+		var failure *Error
+		if err := f.followMarks(ctx); !errors.As(err, &failure) || failure.Code != "BAD_REQUEST" {
+			return spreadTime, err
+		} else if !f.watch.answered.Equal(answered) {
+			return spreadTime, nil // This node has not learned of the upgrade yet, or the cluster was replaced.
+		}
+		// If the option was not the reason, the next poll returns the error.
+		if err := f.followUnmarked(ctx); err != nil {
+			return spreadTime, err
+		} else if !f.isPaged {
+			break
+		}
+		f.needsMark = true
+	}
+	return 0, nil
+}
+
+func (f *follower) followMarks(ctx context.Context) error {
+	f.watch.keys["consistent"] = true
+	defer delete(f.watch.keys, "consistent")
+	defer delete(f.watch.keys, "mark_now")
+	for f.stop == nil {
+		if f.needsMark {
+			f.watch.keys["mark_now"], f.needsMark = true, false
+		}
+		events, err := f.watch.batch(ctx)
+		if err != nil {
+			return err
+		}
+		f.revs = nil
+		for _, e := range events {
+			if e.Type == "mark" {
+				f.publish(ctx)
+			} else {
+				f.collect(e.Key, e.Value, e.Type == "put")
+			}
+		}
+	}
+	return nil
+}
+
+// followUnmarked returns when a snapshot is outdated, or when it is time to ask for marks again.
+func (f *follower) followUnmarked(ctx context.Context) error {
+	for probe := time.Now().Add(probeTime); ; {
+		if f.publish(ctx); f.stop != nil {
+			return nil
+		}
+		events, err := f.watch.batch(ctx)
+		if err != nil || !f.isPaged {
+			return err
+		}
+		for _, e := range events {
+			if e.Rev >= f.revs[e.Key] { // A later page may have shown a newer value.
+				delete(f.revs, e.Key)
+				f.collect(e.Key, e.Value, e.Type == "put")
+			}
+		}
+		if time.Until(probe) <= 0 {
+			return nil
+		}
+	}
+}
+
+func (f *follower) collect(key, value string, exists bool) {
+	if old, existed := f.values[key]; existed == exists && (!exists || old == value) {
+		delete(f.changes, key)
+	} else if exists {
+		f.changes[key] = &value
+	} else {
+		f.changes[key] = nil
+	}
+}
+
+// publish reports the changes, if there are any, and then waits for the minimum interval.
+func (f *follower) publish(ctx context.Context) {
+	if f.values == nil {
+		f.values = make(map[string]string, len(f.changes))
+	} else if len(f.changes) == 0 {
+		return
+	}
+	changes := f.changes
+	f.changes = map[string]*string{}
+	for key, value := range changes {
+		if value == nil {
+			delete(f.values, key)
+		} else {
+			f.values[key] = *value
+		}
+	}
+	began := time.Now()
+	if f.stop = f.report(changes); f.stop == nil {
+		sleepUntil(ctx, began.Add(f.minInterval))
+	}
+	f.needsMark = time.Since(began) > lateTime
+}

@@ -1,0 +1,123 @@
+package kvd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sort"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A step has a request, its error code or its reply, and the changes that are then reported.
+type step [3]string
+
+func (s step) serve(t *testing.T, method string, p params) (int, string) {
+	request := method[3:]
+	for _, name := range []string{"snapshot", "consistent", "mark_now"} {
+		if p[name] == true {
+			request += " " + name
+		}
+	}
+	pos, _ := p["pos"].(string)
+	want(t, strings.TrimSpace(request+" "+pos), s[0])
+	if s[1] == strings.ToUpper(s[1]) {
+		return refuse(400, s[1], "")
+	}
+	words, rows := strings.Fields(s[1]), []params{}
+	reply := params{"pos": words[0], "token": words[0]}
+	for _, word := range words[1:] {
+		if key, value, isRow := strings.Cut(word, "="); !isRow {
+			reply[word] = true
+		} else if value == "" {
+			rows = append(rows, params{"type": "del", "key": key, "rev": 9})
+		} else {
+			rows = append(rows, params{"type": "put", "key": key, "value": value, "rev": must(strconv.Atoi(value))})
+		}
+	}
+	reply["items"], reply["events"] = rows, rows
+	return 200, string(must(json.Marshal(reply)))
+}
+
+// play runs FollowChanges against a script. A follower that is late on a busy machine
+// asks for marks that the script lacks, so lateTime is explicit.
+func play(t *testing.T, late, interval time.Duration, steps ...step) {
+	defer func(d time.Duration) { lateTime = d }(lateTime)
+	lateTime = late
+	var sent atomic.Int64
+	c := fake(t, func(method string, p params) (int, string) {
+		if n := int(sent.Add(1)); n <= len(steps) {
+			return steps[n-1].serve(t, method, p)
+		}
+		return refuse(403, "DENIED", "")
+	})
+	got := make([]string, len(steps))
+	want(t, c.FollowChanges(ctx, "", func(changes map[string]*string) error {
+		var words []string
+		for key, value := range changes {
+			if value == nil {
+				value = new(string)
+			}
+			words = append(words, key+"="+*value)
+			*value = "owned by the caller"
+		}
+		sort.Strings(words)
+		got[sent.Load()-1] += fmt.Sprint(words)
+		return nil
+	}, MinInterval(interval)), ErrDenied)
+	for i := range steps {
+		want(t, got[i], steps[i][2])
+	}
+}
+
+func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
+	play(t, time.Hour, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p a=1 more"}, step{"range", "later b=2"},
+		step{"watch consistent mark_now p", "q"}, step{"watch consistent q", "r a=2"},
+		step{"watch consistent r", "s mark", "[a=2 b=2]"},
+		step{"watch consistent s", "t a=3 c=1"}, step{"watch consistent t", "u a=2 c= mark"},
+		step{"watch consistent u", "v b= mark", "[b=]"})
+}
+
+func TestFollowReportsTheDifferenceOfANewRead(t *testing.T) {
+	for _, refusal := range []string{"COMPACTED", "BAD_REQUEST"} {
+		play(t, time.Hour, 0, step{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"},
+			step{"watch consistent p", "q a=2 x=1"}, step{"watch consistent q", refusal},
+			step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
+			step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})
+	}
+}
+
+func TestFollowAsksForTheCurrentStateAfterItsInterval(t *testing.T) {
+	began := time.Now()
+	play(t, 50*time.Millisecond, 100*time.Millisecond, step{"range snapshot", "p", "[]"},
+		step{"watch consistent mark_now p", "q mark"}, step{"watch consistent q", "r a=1 mark", "[a=1]"})
+	want(t, time.Since(began) >= 200*time.Millisecond, true)
+}
+
+func TestFollowTakesSnapshotsUntilTheUpgrade(t *testing.T) {
+	large, began := strings.Repeat("k", 100000), time.Now()
+	play(t, time.Hour, 0, step{"range snapshot", "p " + large + "=1", "[" + large + "=1]"},
+		step{"watch consistent p", "BAD_REQUEST"}, step{"watch p", "q a=2"},
+		step{"range snapshot", "r a=2 b=2 " + large + "=1", "[a=2 b=2]"}, step{"watch consistent r", "s a= mark", "[a=]"})
+	want(t, time.Since(began) >= 100000*pausePerByte, true)
+}
+
+func TestFollowPublishesBatchesOfALargePrefixUntilTheUpgrade(t *testing.T) {
+	start := []step{{"range snapshot", "TOO_LARGE"}, {"range", "p a=2"}, {"watch consistent mark_now p", "BAD_REQUEST", "[a=2]"}}
+	defer func(d time.Duration) { probeTime = d }(probeTime)
+	probeTime = time.Hour
+	play(t, time.Hour, 0, append(start, step{"watch p", "q a=1 b=1", "[b=1]"})...)
+	probeTime = 0
+	play(t, time.Hour, 0, append(start, step{"watch p", "q b=1"}, step{"watch consistent mark_now q", "r c=1 mark", "[b=1 c=1]"})...)
+}
+
+func TestFollowReturnsTheCallersErrorAndRefusesOtherOptions(t *testing.T) {
+	c, stop := fake(t, serving), fmt.Errorf("mine: %w", ErrCompacted)
+	want(t, c.Follow(ctx, "", func(map[string]string) error { return stop }), stop)
+	for _, option := range []Option{Prev(), MinInterval(-1)} {
+		want(t, errors.Is(c.FollowWith(ctx, "", nil, option), ErrNotApplied), true)
+	}
+}

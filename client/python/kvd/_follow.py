@@ -1,0 +1,168 @@
+"""Copies of a prefix that stay current, for both clients.
+
+A follower reads the prefix once, collects the events of a consistent watch, and publishes them at
+each mark. A new read is collected in the same way, as its difference from the last version.
+
+A cluster below feature level 16 has no marks. The follower then takes a new snapshot after each
+change, or publishes every batch of events if the prefix is too large for a snapshot.
+"""
+
+import abc
+import math
+from collections.abc import Iterable
+
+from ._data import Data, Event, Item
+from ._errors import Compacted, NotApplied, TooLarge
+from ._io import T, chance, log, now
+from ._requests import Pages, Requests
+from ._watch import Events, Source
+
+LATE_SECONDS = 0.25  # A program that returns later than this skips to the current state.
+PROBE_SECONDS = 10.0  # How often a large prefix asks an older cluster for marks again.
+SPREAD_SECONDS = 1.0  # Followers that lose their positions together read again within this time.
+READ_BYTES_PER_SECOND = 500_000  # Determines the pause between two reads.
+READ_PAUSE_SECONDS_MAX = 5.0
+ITEM_BYTES = 40  # Of a response, besides the key and value.
+
+
+class Follower(Source[T]):
+    def __init__(self, client: Requests, prefix: Data, min_interval: float) -> None:
+        if not 0 <= min_interval < math.inf:
+            raise ValueError(f"min_interval is {min_interval}; it must be 0 or more seconds")
+        super().__init__(client)
+        self._prefix, self._min_interval = prefix, min_interval
+        self._values: dict[str, str] = {}  # The last version.
+        self._has_version = False
+        self._due = 0.0  # No request is sent earlier.
+        self._read_at = self._probe_at = 0.0
+        self._mark_now_at = math.inf  # A poll after this time asks for a mark that is later than itself.
+        self._reset()
+
+    @abc.abstractmethod
+    def _version(self) -> T:
+        """Applies the changes, and returns what the program receives."""
+
+    def _reset(self) -> None:
+        # Has only the keys that differ from `_values`, so it stays bounded without marks.
+        self._changes: dict[str, str | None] = dict.fromkeys(self._values)
+        self._pages: Pages | None = None
+        self._events: Events | None = None
+        self._revs: dict[str, int] = {}  # Of the pages, until the cluster has accepted a consistent poll.
+        self._read_bytes = 0
+        self._wants_marks, self._has_marks = True, False
+
+    async def _poll(self, client: Requests, wait: float) -> None:
+        try:
+            if now() < self._due:
+                await client._io.sleep(min(self._due, now() + wait))
+            elif self._events is None:
+                await self._read(client)
+            elif self._wants_marks:
+                await self._watch_marks(self._events, client, wait)
+            else:
+                self._take_unmarked(await self._events.read(client, wait))
+        except Compacted as error:
+            log.info("reading %r again: %s", self._prefix, error)
+            self._read_later(SPREAD_SECONDS)
+
+    async def _read(self, client: Requests) -> None:
+        if self._pages is None:
+            try:
+                items, pos = await client.snapshot(self._prefix)
+            except TooLarge:
+                self._pages = Pages(self._prefix, level="linearizable")
+            else:
+                self._take_items(items)
+                self._events = Events(self._client, self._prefix, True, pos)
+                self._publish()
+                return
+        items = await self._pages.read(client)
+        self._take_items(items)
+        self._revs.update((item.key, item.rev) for item in items)
+        if not self._pages.has_more:
+            self._events, self._mark_now_at = Events(self._client, self._prefix, True, self._pages.pos), 0
+
+    def _read_later(self, spread: float) -> None:
+        pause = min(self._read_bytes / READ_BYTES_PER_SECOND, READ_PAUSE_SECONDS_MAX)
+        self._due = max(self._due, max(self._read_at + pause, now()) + chance.uniform(0, spread + pause / 2))
+        self._reset()
+
+    async def _watch_marks(self, watch: Events, client: Requests, wait: float) -> None:
+        try:
+            events = await watch.read(client, wait, consistent=True, mark_now=now() >= self._mark_now_at or None)
+        except NotApplied as error:
+            if error.code != "BAD_REQUEST":
+                raise
+            if self._has_marks:  # This node has not learned of the upgrade yet, or the cluster was replaced.
+                self._read_later(SPREAD_SECONDS)
+            else:  # If the option was not the reason, the next poll raises the error.
+                self._wants_marks, self._probe_at = False, now() + PROBE_SECONDS
+                self._publish()
+            return
+        self._has_marks, self._mark_now_at, self._revs = True, math.inf, {}
+        self._collect((event.key, event.value) for event in events if event.type != "mark")
+        if events and events[-1].type == "mark":
+            self._publish()
+
+    def _take_unmarked(self, events: list[Event]) -> None:
+        if not events:
+            return
+        if self._pages is None:
+            self._read_later(0)
+            return
+        self._collect((event.key, event.value) for event in events if self._is_after_pages(event))
+        if now() >= self._probe_at:
+            self._wants_marks, self._mark_now_at = True, 0
+        else:
+            self._publish()
+
+    def _is_after_pages(self, event: Event) -> bool:
+        if event.rev < self._revs.get(event.key, 0):
+            return False
+        self._revs.pop(event.key, None)
+        return True
+
+    def _take_items(self, items: list[Item]) -> None:
+        self._collect((item.key, item.value) for item in items)
+        self._read_bytes += sum(len(item.key) + len(item.value) + ITEM_BYTES for item in items)
+        self._read_at = now()
+
+    def _collect(self, pairs: Iterable[tuple[str, str | None]]) -> None:
+        try:
+            for key, value in pairs:
+                if self._values.get(key) == value:
+                    self._changes.pop(key, None)
+                else:
+                    self._changes[key] = value
+        except BaseException:  # Such as KeyboardInterrupt. The position is already past these changes.
+            self._reset()
+            raise
+
+    def _apply(self) -> None:
+        for key, value in self._changes.items():
+            if value is None:
+                self._values.pop(key, None)
+            else:
+                self._values[key] = value
+
+    def _publish(self) -> None:
+        if self._changes or not self._has_version:
+            self._ready.append(self._version())
+            self._changes, self._has_version = {}, True
+            self._due, self._mark_now_at = now() + self._min_interval, now() + LATE_SECONDS
+
+
+class Changes(Follower[dict[str, str | None]]):
+    def _version(self) -> dict[str, str | None]:
+        self._apply()
+        return self._changes
+
+
+class Versions(Follower[dict[str, str]]):
+    def _version(self) -> dict[str, str]:
+        has_new_keys = not self._changes.keys() <= self._values.keys()
+        self._apply()
+        if has_new_keys:
+            keys = sorted(self._values, key=lambda key: key.encode("utf-8", "surrogateescape"))
+            self._values = {key: self._values[key] for key in keys}
+        return self._values.copy()
