@@ -14,11 +14,7 @@ const (
 	itemBytes    = 40 // Of a response, besides the key and value.
 )
 
-// Tests replace these.
-var (
-	lateTime  = 250 * time.Millisecond // A program that returns later skips to the current state.
-	probeTime = 10 * time.Second       // How often a large prefix asks an older cluster for marks again.
-)
+var probeTime = 10 * time.Second // How often a large prefix asks an older cluster for marks again.
 
 // MinInterval makes FollowWith and FollowChanges leave at least this time between versions.
 func MinInterval(d time.Duration) Option { return func(p params) { p["min_interval"] = d } }
@@ -224,5 +220,5 @@ func (f *follower) publish(ctx context.Context) {
 	if f.stop = f.report(changes); f.stop == nil {
 		sleepUntil(ctx, began.Add(f.minInterval))
 	}
-	f.needsMark = time.Since(began) > lateTime
+	f.needsMark = true // Otherwise a slow program could fall further behind with each version.
 }

@@ -42,11 +42,8 @@ func (s step) serve(t *testing.T, method string, p params) (int, string) {
 	return 200, string(must(json.Marshal(reply)))
 }
 
-// play runs FollowChanges against a script. A follower that is late on a busy machine
-// asks for marks that the script lacks, so lateTime is explicit.
-func play(t *testing.T, late, interval time.Duration, steps ...step) {
-	defer func(d time.Duration) { lateTime = d }(lateTime)
-	lateTime = late
+// play runs FollowChanges against a script.
+func play(t *testing.T, interval time.Duration, steps ...step) {
 	var sent atomic.Int64
 	c := fake(t, func(method string, p params) (int, string) {
 		if n := int(sent.Add(1)); n <= len(steps) {
@@ -74,34 +71,34 @@ func play(t *testing.T, late, interval time.Duration, steps ...step) {
 }
 
 func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
-	play(t, time.Hour, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p a=1 more"}, step{"range", "later b=2"},
+	play(t, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p a=1 more"}, step{"range", "later b=2"},
 		step{"watch consistent mark_now p", "q"}, step{"watch consistent q", "r a=2"},
 		step{"watch consistent r", "s mark", "[a=2 b=2]"},
-		step{"watch consistent s", "t a=3 c=1"}, step{"watch consistent t", "u a=2 c= mark"},
+		step{"watch consistent mark_now s", "t a=3 c=1"}, step{"watch consistent t", "u a=2 c= mark"},
 		step{"watch consistent u", "v b= mark", "[b=]"})
 }
 
 func TestFollowReportsTheDifferenceOfANewRead(t *testing.T) {
 	for _, refusal := range []string{"COMPACTED", "BAD_REQUEST"} {
-		play(t, time.Hour, 0, step{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"},
-			step{"watch consistent p", "q a=2 x=1"}, step{"watch consistent q", refusal},
+		play(t, 0, step{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"},
+			step{"watch consistent mark_now p", "q a=2 x=1"}, step{"watch consistent q", refusal},
 			step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
 			step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})
 	}
 }
 
-func TestFollowAsksForTheCurrentStateAfterItsInterval(t *testing.T) {
+func TestFollowKeepsItsInterval(t *testing.T) {
 	began := time.Now()
-	play(t, 50*time.Millisecond, 100*time.Millisecond, step{"range snapshot", "p", "[]"},
+	play(t, 100*time.Millisecond, step{"range snapshot", "p", "[]"},
 		step{"watch consistent mark_now p", "q mark"}, step{"watch consistent q", "r a=1 mark", "[a=1]"})
 	want(t, time.Since(began) >= 200*time.Millisecond, true)
 }
 
 func TestFollowTakesSnapshotsUntilTheUpgrade(t *testing.T) {
 	large, began := strings.Repeat("k", 100000), time.Now()
-	play(t, time.Hour, 0, step{"range snapshot", "p " + large + "=1", "[" + large + "=1]"},
-		step{"watch consistent p", "BAD_REQUEST"}, step{"watch p", "q a=2"},
-		step{"range snapshot", "r a=2 b=2 " + large + "=1", "[a=2 b=2]"}, step{"watch consistent r", "s a= mark", "[a=]"})
+	play(t, 0, step{"range snapshot", "p " + large + "=1", "[" + large + "=1]"},
+		step{"watch consistent mark_now p", "BAD_REQUEST"}, step{"watch p", "q a=2"},
+		step{"range snapshot", "r a=2 b=2 " + large + "=1", "[a=2 b=2]"}, step{"watch consistent mark_now r", "s a= mark", "[a=]"})
 	want(t, time.Since(began) >= 100000*pausePerByte, true)
 }
 
@@ -109,9 +106,9 @@ func TestFollowPublishesBatchesOfALargePrefixUntilTheUpgrade(t *testing.T) {
 	start := []step{{"range snapshot", "TOO_LARGE"}, {"range", "p a=2"}, {"watch consistent mark_now p", "BAD_REQUEST", "[a=2]"}}
 	defer func(d time.Duration) { probeTime = d }(probeTime)
 	probeTime = time.Hour
-	play(t, time.Hour, 0, append(start, step{"watch p", "q a=1 b=1", "[b=1]"})...)
+	play(t, 0, append(start, step{"watch p", "q a=1 b=1", "[b=1]"})...)
 	probeTime = 0
-	play(t, time.Hour, 0, append(start, step{"watch p", "q b=1"}, step{"watch consistent mark_now q", "r c=1 mark", "[b=1 c=1]"})...)
+	play(t, 0, append(start, step{"watch p", "q b=1"}, step{"watch consistent mark_now q", "r c=1 mark", "[b=1 c=1]"})...)
 }
 
 func TestFollowReturnsTheCallersErrorAndRefusesOtherOptions(t *testing.T) {

@@ -226,8 +226,7 @@ class Follow(unittest.TestCase):
                     "more": "more" in words, "next": None}
 
         script, sent = iter(steps), []
-        with mock.patch("kvd._requests.Requests._send", send), mock.patch("kvd._follow.SPREAD_SECONDS", 0), \
-                mock.patch.multiple("kvd._follow", **{"LATE_SECONDS": HOUR, **options}):
+        with mock.patch("kvd._requests.Requests._send", send), mock.patch.multiple("kvd._follow", SPREAD_SECONDS=0, **options):
             stream = kv.follow_changes("")
             for step in steps:
                 if step[2:]:
@@ -242,27 +241,23 @@ class Follow(unittest.TestCase):
         self.play(("range snapshot", "TOO_LARGE"), ("range", "p a=1 more"), ("range", "later b=2"),
                   ("watch consistent mark_now p", "q"), ("watch consistent q", "r a=2"),
                   ("watch consistent r", "s mark", {"a": "2", "b": "2"}),
-                  ("watch consistent s", "t a=3 c=1"), ("watch consistent t", "u a=2 c= mark"),
+                  ("watch consistent mark_now s", "t a=3 c=1"), ("watch consistent t", "u a=2 c= mark"),
                   ("watch consistent u", "v b= mark", {"b": None}))
 
     def test_a_new_read_yields_its_difference(self):
         for refusal in "COMPACTED", "BAD_REQUEST":
             self.play(("range snapshot", "p a=1 b=1 c=1", {"a": "1", "b": "1", "c": "1"}),
-                      ("watch consistent p", "q a=2 x=1"), ("watch consistent q", refusal),
+                      ("watch consistent mark_now p", "q a=2 x=1"), ("watch consistent q", refusal),
                       ("range snapshot", "TOO_LARGE"), ("range", "r a=1 b=2"),
                       ("watch consistent mark_now r", "s d=1 mark", {"b": "2", "c": None, "d": "1"}))
 
     def test_memory_is_bounded_without_marks(self):
-        stream = self.play(("range snapshot", "p", {}), ("watch consistent p", "p a=1 b=1 a= c=1 b="))
+        stream = self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "p a=1 b=1 a= c=1 b="))
         self.assertEqual(stream._source._changes, {"c": "1"})
 
-    def test_a_late_program_asks_for_the_current_state_once(self):
-        self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "q mark"),
-                  ("watch consistent q", "r a=1 mark", {"a": "1"}), LATE_SECONDS=0)
-
     def test_snapshots_replace_marks_until_the_upgrade(self):
-        self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent p", "BAD_REQUEST"), ("watch p", "q a=2"),
-                  ("range snapshot", "r a=2 b=2", {"a": "2", "b": "2"}), ("watch consistent r", "s a= mark", {"a": None}))
+        self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "BAD_REQUEST"), ("watch p", "q a=2"),
+                  ("range snapshot", "r a=2 b=2", {"a": "2", "b": "2"}), ("watch consistent mark_now r", "s a= mark", {"a": None}))
 
     def test_batches_replace_marks_of_a_large_prefix_until_the_upgrade(self):
         start = ("range snapshot", "TOO_LARGE"), ("range", "p a=2"), ("watch consistent mark_now p", "BAD_REQUEST", {"a": "2"})
@@ -271,7 +266,7 @@ class Follow(unittest.TestCase):
                   PROBE_SECONDS=0)
 
     def test_snapshots_pause_in_proportion_to_their_size(self):
-        stream = self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent p", "BAD_REQUEST"),
+        stream = self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "BAD_REQUEST"),
                            ("watch p", "q a=2"), READ_BYTES_PER_SECOND=42 / HOUR, READ_PAUSE_SECONDS_MAX=9 * HOUR)
         self.assertTrue(0.9 * HOUR < stream._source._due - kvd._io.now() < 1.5 * HOUR)
 
@@ -285,6 +280,14 @@ class Follow(unittest.TestCase):
             self.assertRaises(TimeoutError, versions.next, 0.1)
             with suspended(HOUR):
                 self.assertEqual(list(next(versions)), ["order/a", *first, "order/\udcff"])
+
+    def test_a_version_has_the_writes_before_its_request(self):
+        with kv.follow("fresh/") as fast, kv.follow("fresh/") as slow:
+            self.assertEqual((next(fast), next(slow)), ({}, {}))
+            kv.put("fresh/a", "1")
+            next(fast)  # The node now has a mark that `slow` could share.
+            kv.put("fresh/a", "2")
+            self.assertEqual(next(slow), {"fresh/a": "2"})
 
     def test_waits_without_time_reach_a_mark(self):
         def has_changed():

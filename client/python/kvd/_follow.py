@@ -17,7 +17,6 @@ from ._io import T, chance, log, now
 from ._requests import Pages, Requests
 from ._watch import Events, Source
 
-LATE_SECONDS = 0.25  # A program that returns later than this skips to the current state.
 PROBE_SECONDS = 10.0  # How often a large prefix asks an older cluster for marks again.
 SPREAD_SECONDS = 1.0  # Followers that lose their positions together read again within this time.
 READ_BYTES_PER_SECOND = 500_000  # Determines the pause between two reads.
@@ -35,7 +34,7 @@ class Follower(Source[T]):
         self._has_version = False
         self._due = 0.0  # No request is sent earlier.
         self._read_at = self._probe_at = 0.0
-        self._mark_now_at = math.inf  # A poll after this time asks for a mark that is later than itself.
+        self._needs_mark = False  # The next mark must be later than the next poll.
         self._reset()
 
     @abc.abstractmethod
@@ -80,7 +79,7 @@ class Follower(Source[T]):
         self._take_items(items)
         self._revs.update((item.key, item.rev) for item in items)
         if not self._pages.has_more:
-            self._events, self._mark_now_at = Events(self._client, self._prefix, True, self._pages.pos), 0
+            self._events, self._needs_mark = Events(self._client, self._prefix, True, self._pages.pos), True
 
     def _read_later(self, spread: float) -> None:
         pause = min(self._read_bytes / READ_BYTES_PER_SECOND, READ_PAUSE_SECONDS_MAX)
@@ -89,7 +88,7 @@ class Follower(Source[T]):
 
     async def _watch_marks(self, watch: Events, client: Requests, wait: float) -> None:
         try:
-            events = await watch.read(client, wait, consistent=True, mark_now=now() >= self._mark_now_at or None)
+            events = await watch.read(client, wait, consistent=True, mark_now=self._needs_mark or None)
         except NotApplied as error:
             if error.code != "BAD_REQUEST":
                 raise
@@ -99,7 +98,7 @@ class Follower(Source[T]):
                 self._wants_marks, self._probe_at = False, now() + PROBE_SECONDS
                 self._publish()
             return
-        self._has_marks, self._mark_now_at, self._revs = True, math.inf, {}
+        self._has_marks, self._needs_mark, self._revs = True, False, {}
         self._collect((event.key, event.value) for event in events if event.type != "mark")
         if events and events[-1].type == "mark":
             self._publish()
@@ -112,7 +111,7 @@ class Follower(Source[T]):
             return
         self._collect((event.key, event.value) for event in events if self._is_after_pages(event))
         if now() >= self._probe_at:
-            self._wants_marks, self._mark_now_at = True, 0
+            self._wants_marks = self._needs_mark = True
         else:
             self._publish()
 
@@ -149,7 +148,8 @@ class Follower(Source[T]):
         if self._changes or not self._has_version:
             self._ready.append(self._version())
             self._changes, self._has_version = {}, True
-            self._due, self._mark_now_at = now() + self._min_interval, now() + LATE_SECONDS
+            self._due = now() + self._min_interval
+            self._needs_mark = True  # Otherwise a slow program could fall further behind with each version.
 
 
 class Changes(Follower[dict[str, str | None]]):
