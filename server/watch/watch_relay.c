@@ -18,6 +18,9 @@
  * the replicas in turn. The watch ends with COMPACTED if all of them lack the position,
  * and with NO_LEADER if a part's polls fail for RELAY_STUCK_MS. A replica that holds
  * its events back for lack of memory has not failed: the part backs off and goes on.
+ * A consistent watch also ends with COMPACTED if only the replicas that respond lack
+ * the position. No node serves it without a relay, so NO_LEADER would keep a cache
+ * outdated for as long as one replica is down.
  *
  * A replica does not report that a group has advanced without a change of the watched
  * keys. A part that must reach a position, for a mark or for a feed, therefore ends its
@@ -178,6 +181,8 @@ static void part_fail(struct watches *ws, struct relay_part *p, int code,
                         (int)text.len, text.len > 0 ? (const char *)text.data : "");
     if (p->compacted >= count || code == KV_EBADREQUEST) {
         watch_over(ws, w, w->relay->error.code, 0);
+    } else if (is_compacted && w->marks != NULL && p->failures >= count) {
+        watch_over(ws, w, KV_ECOMPACTED, 0);
     } else if (part_is_stuck(n, p)) {
         watch_over(ws, w, KV_ENOLEADER, 0);
     }
@@ -851,7 +856,9 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
     }
     if (w->end_code == 0 &&
         (n->phase != NODE_RUNNING || (!r->is_open && n->now_ms >= r->open_ms))) {
-        watch_over(ws, w, KV_ENOLEADER, 0);
+        bool is_compacted = w->marks != NULL && r->error.code == KV_ECOMPACTED;
+
+        watch_over(ws, w, is_compacted ? KV_ECOMPACTED : KV_ENOLEADER, 0);
     }
     if (w->end_code != 0 || !can_step) {
         return w->end_code != 0 ? WATCH_IDLE : WATCH_BLOCKED;
