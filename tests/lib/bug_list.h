@@ -367,7 +367,7 @@
     X(MARK_CUT_BEHIND, "", "a watch takes a cut behind its position", "")              \
     X(MARK_BEFORE_CUT, "", "a mark precedes the last events of its cut", "")           \
     X(MARK_OF_OTHER_KEYS, "", "a watch takes a snapshot of other keys", "")            \
-    X(MARK_IN_FLIGHT, "", "a snapshot in flight counts as later", "")                  \
+    X(MARK_NOT_LATER, "", "an earlier snapshot answers mark_now", "")                  \
     X(MARK_SLOT_UNREAD, "", "mark_now trusts the replica of one slot", "")             \
     X(FEED_BEFORE_FLOOR, "", "a watch reads a feed that lacks its changes", "")        \
     X(FEED_UNSETTLED, "", "a feed accepts positions from before a handoff", "")        \
