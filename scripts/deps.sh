@@ -12,8 +12,8 @@
 #   wheel      what `make wheel` needs
 #   deb-test   what tests in empty Debian roots need
 #   arm64      clang and qemu-user, and the libraries for arm64, unpacked into $BUILD/tools
-#   bench      what `make bench-versus` needs
-#   etcd       etcd, unpacked into $BUILD/tools
+#   bench      what the benchmarks need, except etcd
+#   etcd       etcd 3.5 of Debian 13, unpacked into $BUILD/tools, unless ETCD names a program
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
 #              without micromamba, their test is skipped
 #   tools      etcd, promtool, HAProxy and npm packages, unpacked into $BUILD/tools; a test
@@ -161,6 +161,33 @@ unpack() {
   (cd "$2" && apt-get -q download "$1" > log 2>&1 && dpkg-deb -x "$1"_*.deb .)
 }
 
+# The benchmarks compare with the same etcd on every release. apt reads Debian 13's index
+# from this machine's mirror, with a state of its own.
+if [[ -n $want_etcd && -z ${ETCD:-} && ! -x $tools/etcd-3.5/usr/bin/etcd ]]; then
+  tmp=$(realpath "$(mktemp -d "$tools/deb.XXXXXX")")
+  chmod 755 "$tmp"
+  mkdir -p "$tmp"/{lists/partial,none}
+  # shellcheck disable=SC2016  # apt's own variable
+  apt-get indextargets --format 'deb $(REPO_URI) trixie main' 'Created-By: Packages' \
+    'Label: Debian' 'Component: main' | head -n 1 > "$tmp/sources.list"
+  cat > "$tmp/apt.conf" << END
+#clear APT::Update;
+Acquire::Languages "none";
+Dir { State "$tmp"; State::status "/dev/null"; Cache "$tmp"; };
+Dir::Etc { SourceList "$tmp/sources.list"; SourceParts "$tmp/none"; };
+END
+  if ! (cd "$tmp" && apt-get -qq -c apt.conf update && apt-get -qq -c apt.conf download etcd-server &&
+    dpkg-deb -x etcd-server_*.deb root && root/usr/bin/etcd --version > /dev/null); then
+    rm -rf "$tmp"
+    echo "deps: cannot get etcd from Debian 13; run apt-get update, or set ETCD to an etcd 3.5" >&2
+    exit 2
+  fi
+  rm -rf "$tools/etcd-3.5"
+  mv "$tmp/root" "$tools/etcd-3.5"
+  rm -rf "$tmp"
+fi
+
+[ -n "$want_tools" ] || exit 0
 # Like prometheus below, etcd-server would start a service.
 if [ ! -x "$tools/etcd/usr/bin/etcdctl" ] && ! { command -v etcd && command -v etcdctl; } > /dev/null; then
   tmp=$(mktemp -d "$tools/deb.XXXXXX")
@@ -170,12 +197,10 @@ if [ ! -x "$tools/etcd/usr/bin/etcdctl" ] && ! { command -v etcd && command -v e
     mv "$tmp" "$tools/etcd"
   else
     rm -rf "$tmp"
-    echo "deps: etcd cannot be downloaded; bench-versus needs it, and its test will be skipped" >&2
-    [ -z "$want_etcd" ] || exit 2
+    echo "deps: etcd is not available, its test will be skipped" >&2
   fi
 fi
 
-[ -n "$want_tools" ] || exit 0
 # The prometheus package would start a service: only its checker is unpacked.
 if ! command -v promtool > /dev/null && [ ! -x "$tools/promtool" ]; then
   tmp=$(mktemp -d "$tools/deb.XXXXXX")

@@ -26,6 +26,14 @@ bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB
 bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
+all: $(O)/kvbank # For tests/e2e/171_bench_fleet.sh.
+$(O)/kvbank: $(call obj,tests/bench/bank.c client/kvctl/bench/hist.c) $(LIBCLIENT)
+	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))
+
+.PHONY: bench-fleet
+bench-fleet: deps-bench all ## measure the cost of many caches, watchers and waiters, and check its targets (ROWS=all)
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/fleet.sh
+
 bench-redis: deps-bench all $(O)/kvrival ## compare kvd's Redis protocol with its native protocol and with Redis (ROUNDS=41 SECONDS_EACH=0.25)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/redis.sh
 

@@ -14,7 +14,8 @@
 # kvd; heartbeats every 50 ms, elections after 300. Its 16 writers give a write up after
 # 50 to 125 ms and go on at the next node (rival_gap.c). Needs `make deps-bench`.
 #
-# Env: SYSTEMS (kvd), BENCH_NODES (3, of kvd).
+# Env: SYSTEMS (kvd), BENCH_NODES (3, of kvd), ETCD (the program; default: the etcd 3.5 of
+#      `make deps-bench`).
 . "$(dirname "$0")/lib.sh"
 
 runs=${1:-${RUNS:-10}}
@@ -88,6 +89,7 @@ run_etcd() {
 
 [[ $systems != *kvd* ]] || quietly up "$nodes"
 if [[ $systems == *etcd* ]]; then
+  [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make bench-failover"
   etcd_needed
   etcd_start
 fi

@@ -6,7 +6,10 @@
 # Everything is ended with the script.
 . "$(dirname "${BASH_SOURCE[0]}")/../e2e/lib.sh"
 
-etcd=$(command -v "${ETCD:-etcd}" || echo "${ETCD:-$tools/etcd/usr/bin/etcd}")
+ulimit -Sn hard # Some loads have thousands of connections.
+
+etcd=${ETCD:-$tools/etcd-3.5/usr/bin/etcd}
+etcd_version=-
 etcd_nodes=3
 peer_host=127.0.0.1 # Where nodes listen for their peers, which connect to 127.0.0.1.
 declare -A etcd_pid=()
@@ -114,9 +117,11 @@ redis_start() {
 
 # ---- etcd ----
 
+# Sets and prints etcd's version.
 etcd_needed() {
-  [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make $BIN/kvrival"
-  [ -x "$etcd" ] || die "$etcd is not installed; set ETCD, or run: make deps-bench"
+  command -v "$etcd" > /dev/null || die "$etcd is not installed; set ETCD, or run: make deps-bench"
+  etcd_version=$("$etcd" --version | sed -n 's/^etcd Version: //p')
+  echo "etcd $etcd_version ($etcd)" >&2
 }
 
 # Between the ports of kvd's nodes.
@@ -177,12 +182,13 @@ etcd_start() {
   within 30 etcd_leader || { tail "$work"/etcd*.log; die "etcd elected no leader"; }
 }
 
-# Ends all nodes, or these.
+# Kills all nodes, or these. After SIGTERM, a leader would wait for a successor.
 etcd_stop() {
   local i
   [ $# -gt 0 ] || set -- "${!etcd_pid[@]}"
   for i in "$@"; do
-    stop_pids "${etcd_pid[$i]}"
+    kill -KILL "${etcd_pid[$i]}"
+    wait "${etcd_pid[$i]}"
     unset "etcd_pid[$i]"
-  done
+  done 2> /dev/null
 }

@@ -2,7 +2,7 @@
  *
  *     kvrival etcd|redis|kvd -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10]
  *             [-w 1] [-v 256] [-k 100000] [-s] [-r 1]
- *             [-W WORKLOAD [-p bench/] [-S] [-T DIR]]
+ *             [-W WORKLOAD [-p bench/] [-S] [-T DIR] [-l TTL]]
  *
  *     -e  endpoints; clients are dealt out to them in turn
  *     -m  fill: puts every key once, with 1,024 requests under way, and ends
@@ -15,6 +15,7 @@
  *     -p  the prefix of that workload's keys
  *     -S  that workload uses libkv's sessions; etcd has no equivalent and ignores it
  *     -T  that workload uses mutual TLS, with ca.crt, tls.crt and tls.key of DIR
+ *     -l  that workload's keys are leases with this TTL in seconds
  *
  * The systems etcd-http and kvd-http take -m put and get as JSON (rival_http.c).
  *
@@ -336,7 +337,7 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
     const char *endpoints = NULL;
     int option;
 
-    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:ST:")) != -1) {
+    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:ST:l:")) != -1) {
         switch (option) {
         case 'e':
             endpoints = optarg;
@@ -378,6 +379,9 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             break;
         case 'T':
             r->tls_dir = optarg;
+            break;
+        case 'l':
+            r->lease_s = number(optarg, 86400);
             break;
         case 'r':
             prng_init(&r->prng, number(optarg, UINT32_MAX));

@@ -61,6 +61,7 @@ struct rival {
     const char *prefix;   /* Of the workload's keys. */
     const char *tls_dir;  /* The workload's certificates; NULL without TLS. */
     bool has_sessions;    /* The workload uses libkv's exactly-once sessions. */
+    uint32_t lease_s;     /* If not 0, the workload's keys are leases of this TTL. */
     uint32_t clients, flight, value_bytes;
     uint64_t keys, next_key;
     struct prng prng;
@@ -83,6 +84,7 @@ struct rival_call {
     void (*on_message)(struct rival_call *call, const uint8_t *data, size_t len);
     void (*on_close)(struct rival_client *c, struct rival_call *call, bool good);
     void *ctx;
+    int32_t stream;
     size_t body_at; /* Bytes sent. */
     size_t got;     /* Bytes received. */
     bool status_ok; /* grpc-status 0 has arrived. */
@@ -93,6 +95,9 @@ struct rival_call {
 /* Queues a call. `path` is static. */
 void rival_grpc_start(struct rival_client *c, const char *path,
                       struct rival_call *call);
+
+/* Queues another message of a call that stays open, after a response to the last. */
+void rival_grpc_continue(struct rival_client *c, struct rival_call *call);
 
 /* Moves the queued calls into the connection's output. Not allowed in a callback. */
 void rival_grpc_flush(struct rival_client *c);

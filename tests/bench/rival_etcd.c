@@ -181,6 +181,13 @@ static void body_make(struct rival *r, struct etcd_stream *s)
             NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE           \
     }
 
+static void body_frame(struct rival_call *call)
+{
+    call->body[0] = 0; /* Not compressed. */
+    kv_put_u32be(call->body + 1, (uint32_t)(call->body_len - RIVAL_GRPC_HEAD));
+    call->body_at = 0;
+}
+
 void rival_grpc_start(struct rival_client *c, const char *path, struct rival_call *call)
 {
     const char *scheme = c->tls != NULL ? "https" : "http";
@@ -195,14 +202,24 @@ void rival_grpc_start(struct rival_client *c, const char *path, struct rival_cal
     nghttp2_data_provider body = {.source.ptr = call, .read_callback = on_body};
     struct etcd *w = c->wire;
 
-    call->body[0] = 0; /* Not compressed. */
-    kv_put_u32be(call->body + 1, (uint32_t)(call->body_len - RIVAL_GRPC_HEAD));
-    call->body_at = 0;
+    body_frame(call);
     call->got = 0;
     call->in_len = 0;
     call->status_ok = false;
-    check(nghttp2_submit_request(w->session, NULL, headers, KV_ARRAY_COUNT(headers),
-                                 &body, call));
+    call->stream = nghttp2_submit_request(w->session, NULL, headers,
+                                          KV_ARRAY_COUNT(headers), &body, call);
+    check(call->stream);
+}
+
+void rival_grpc_continue(struct rival_client *c, struct rival_call *call)
+{
+    struct etcd *w = c->wire;
+    int rc;
+
+    body_frame(call);
+    rc = nghttp2_session_resume_data(w->session, call->stream);
+    /* After a full flow-control window, nghttp2 may not have suspended the stream. */
+    check(rc == NGHTTP2_ERR_INVALID_ARGUMENT ? 0 : rc);
 }
 
 void rival_grpc_flush(struct rival_client *c)

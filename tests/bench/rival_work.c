@@ -8,15 +8,19 @@
  *     lock      all clients acquire one lock, get a key, and release the lock
  *     watch     all clients watch one key; one of them puts it whenever all have
  *               received the previous put
+ *     cache     all clients watch the prefix; -f of them each put a key whenever all
+ *               have their previous put in a whole version
+ *     renew     renews the leases in turn; `fill` with -l grants them
  *
  * The YCSB mixes draw zipfian keys. The unit that is counted is a transaction: one of
- * the above, for `lock` one that changes the holder, and for `watch` one event. As in
- * kvctl bench, those count that begin after the warm-up, and the measurement ends with
- * the last response. The result line has an eighth field, the number of transactions
- * including the warm-up.
+ * the above, for `lock` one that changes the holder, and for `watch` and `cache` one
+ * event. As in kvctl bench, those count that begin after the warm-up, and the
+ * measurement ends with the last response. The result line has an eighth field, the
+ * number of transactions including the warm-up.
  *
  * Reads must return exactly the expected keys with values of the full size, a lock must
- * have one holder at a time, and each watch must deliver each put once and in order.
+ * have one holder at a time, each watch must deliver each put once and in order, and no
+ * lease may expire.
  *
  * Threads: one. */
 #include "tests/bench/rival_work.h"
@@ -45,6 +49,7 @@ enum kind {
     KIND_FILL,
     KIND_LOCK,
     KIND_WATCH,
+    KIND_RENEW,
 };
 
 struct workload {
@@ -54,6 +59,7 @@ struct workload {
     uint32_t rows_min, rows_max; /* Reads are scans, and writes inserts, if not 0. */
     bool is_zipfian;
     bool reads_before_write;
+    bool caches;
 };
 
 static const struct workload workloads[] = {
@@ -74,6 +80,13 @@ static const struct workload workloads[] = {
      .reads_before_write = true},
     {.name = "lock", .kind = KIND_LOCK},
     {.name = "watch", .kind = KIND_WATCH},
+    {.name = "cache", .kind = KIND_WATCH, .caches = true},
+    {.name = "renew", .kind = KIND_RENEW},
+};
+
+/* The beginning of a watched key's value. */
+struct stamp {
+    uint32_t writer, put;
 };
 
 struct rival_work {
@@ -87,8 +100,7 @@ struct rival_work {
     uint64_t last_ns; /* Of the latest response. */
     uint64_t total;   /* Successful transactions, including the warm-up. */
     struct rival_worker *holder, *last_holder;
-    uint64_t puts;    /* Of the watched key. Its value begins with this number. */
-    uint32_t awaited; /* The events and the response that the latest put still owes. */
+    uint32_t writers; /* The workers that send requests; the others only watch. */
 };
 
 static size_t key_format(const struct rival *r, uint64_t number, char *out)
@@ -143,14 +155,17 @@ static void transaction_begin(struct rival_worker *w)
             uv_stop(work->setup.loop);
         }
     } else if (kind == KIND_FILL) {
-        op_send(w, RIVAL_PUT, r->next_key++, 0);
+        op_send(w, r->lease_s > 0 ? RIVAL_GRANT : RIVAL_PUT, r->next_key++, 0);
+    } else if (kind == KIND_RENEW) {
+        op_send(w, RIVAL_RENEW, r->next_key++ % r->keys, 0);
     } else if (kind == KIND_LOCK) {
         op_send(w, RIVAL_LOCK, 0, 0);
     } else if (kind == KIND_WATCH) {
-        work->puts++;
-        work->awaited = r->clients + 1;
-        memcpy(r->value, &work->puts, sizeof work->puts);
-        op_send(w, RIVAL_PUT, 0, 0);
+        struct stamp stamp = {w->id, ++w->puts};
+
+        w->awaited = r->clients + 1;
+        memcpy(r->value, &stamp, sizeof stamp);
+        op_send(w, RIVAL_PUT, w->id, 0);
     } else {
         mix_begin(w);
     }
@@ -182,7 +197,6 @@ void rival_work_ready(struct rival_worker *w)
 {
     struct rival_work *work = w->work;
     struct rival *r = work->setup.rival;
-    uint32_t count = work->load->kind == KIND_WATCH ? 1 : r->clients;
 
     work->last_ns = rival_now_ns();
     if (++work->ready < r->clients) {
@@ -190,8 +204,8 @@ void rival_work_ready(struct rival_worker *w)
     }
     r->count_ns = work->last_ns + work->warmup_ms * NS_PER_MS;
     r->end_ns = r->count_ns + work->ms * NS_PER_MS;
-    work->active = count;
-    for (uint32_t i = 0; i < count; i++) {
+    work->active = work->writers;
+    for (uint32_t i = 0; i < work->writers; i++) {
         transaction_begin(&work->workers[i]);
     }
 }
@@ -210,10 +224,10 @@ void rival_work_row(struct rival_worker *w, const void *key, size_t key_len,
     w->number++;
 }
 
-static void watch_advance(struct rival_work *work)
+static void watch_advance(struct rival_worker *writer)
 {
-    if (--work->awaited == 0) {
-        transaction_begin(&work->workers[0]);
+    if (--writer->awaited == 0) {
+        transaction_begin(writer);
     }
 }
 
@@ -221,14 +235,32 @@ void rival_work_event(struct rival_worker *w, const void *value, size_t len)
 {
     struct rival_work *work = w->work;
     const struct rival *r = work->setup.rival;
+    struct stamp stamp;
 
-    work->last_ns = rival_now_ns();
-    if (++w->events_seen != work->puts || len != r->value_bytes ||
-        memcmp(value, r->value, len) != 0) {
-        rival_die("a watch lost, repeated or changed an event");
+    if (len != r->value_bytes ||
+        memcmp((const uint8_t *)value + sizeof stamp, r->value + sizeof stamp,
+               len - sizeof stamp) != 0) {
+        rival_die("a watch changed an event");
     }
-    success_count(work, work->workers[0].begun_ns);
-    watch_advance(work);
+    memcpy(&stamp, value, sizeof stamp);
+    if (stamp.writer >= work->writers || stamp.put != ++w->seen[stamp.writer] ||
+        stamp.put != work->workers[stamp.writer].puts) {
+        rival_die("a watch lost or repeated an event");
+    }
+    w->unmarked |= UINT64_C(1) << stamp.writer;
+}
+
+void rival_work_mark(struct rival_worker *w)
+{
+    struct rival_work *work = w->work;
+
+    for (uint32_t i = 0; w->unmarked != 0; i++, w->unmarked >>= 1) {
+        if (w->unmarked & 1) {
+            work->last_ns = rival_now_ns();
+            success_count(work, work->workers[i].begun_ns);
+            watch_advance(&work->workers[i]);
+        }
+    }
 }
 
 /* Sends the next operation of the transaction. Returns false if there is none. The get
@@ -269,7 +301,7 @@ void rival_work_done(struct rival_worker *w, const char *error)
         rival_die(error);
     }
     if (work->load->kind == KIND_WATCH) {
-        watch_advance(work);
+        watch_advance(w);
         return;
     }
     if (error != NULL) {
@@ -305,6 +337,9 @@ static const struct workload *workload_find(const struct rival *r)
         if (strcmp(workloads[i].name, r->workload) != 0) {
             continue;
         }
+        if (workloads[i].kind == KIND_WATCH && !workloads[i].caches && r->flight > 1) {
+            rival_die("-W watch has one writer; remove -f");
+        }
         if (r->keys < workloads[i].rows_max || r->value_bytes < sizeof(uint64_t)) {
             rival_die(
                 "-W needs values of at least 8 bytes, and enough keys for a scan");
@@ -325,10 +360,13 @@ int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
         .setup = {.rival = r,
                   .loop = uv_default_loop(),
                   .endpoints = endpoints,
-                  .watches = load->kind == KIND_WATCH},
+                  .watches = load->kind == KIND_WATCH,
+                  .caches = load->caches},
         .store = r->wire == &rival_etcd ? &rival_store_etcd : &rival_store_libkv,
         .load = load,
         .workers = kv_mem_zalloc(r->clients * sizeof *work.workers),
+        .writers =
+            load->kind == KIND_WATCH ? KV_MIN(r->flight, r->clients) : r->clients,
         .warmup_ms = load->kind == KIND_FILL ? 0 : warmup_ms,
         .ms = ms,
         .last_ns = rival_now_ns(),

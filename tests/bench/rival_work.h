@@ -17,6 +17,8 @@ enum rival_op {
     RIVAL_SCAN,   /* Reads up to rows_left keys from `key` to the end of the prefix. */
     RIVAL_LOCK,   /* Waits for the lock named `key`. */
     RIVAL_UNLOCK, /* Releases that lock. */
+    RIVAL_GRANT,  /* Creates the lease that `key` and `number` identify. */
+    RIVAL_RENEW,  /* Renews that lease, also in a later run. Fails if it has expired. */
 };
 
 struct rival_worker {
@@ -25,14 +27,17 @@ struct rival_worker {
     void *store; /* The store's state for this worker. */
     enum rival_op op;
     char key[RIVAL_KEY_BYTES];
+    uint64_t number; /* Of `key`; during a read, of the key of the next row. */
     uint32_t rows_left;
     /* The rest is private to rival_work.c. */
-    uint64_t number;      /* Of the key that the next row must have. */
-    uint32_t rows_asked;  /* rows_left when the request was sent. */
-    bool writes_back;     /* A put of the same key follows the get. */
-    bool counts;          /* The transaction is counted when it completes. */
-    uint64_t begun_ns;    /* Of the transaction. */
-    uint64_t events_seen; /* By the worker's watch. */
+    uint32_t rows_asked; /* rows_left when the request was sent. */
+    bool writes_back;    /* A put of the same key follows the get. */
+    bool counts;         /* The transaction is counted when it completes. */
+    uint64_t begun_ns;   /* Of the transaction. */
+    uint32_t puts;       /* Of the watched key that this worker writes. */
+    uint32_t awaited;    /* The events and the response that the latest put owes. */
+    uint32_t seen[RIVAL_FLIGHT_MAX]; /* Events of the worker's watch, by writer. */
+    uint64_t unmarked; /* A bit for each writer whose event awaits a mark. */
 };
 
 /* What a store needs to know about the run. */
@@ -43,7 +48,8 @@ struct rival_setup {
     char prefix_end[RIVAL_KEY_BYTES]; /* The first key after those of the prefix. */
     uint32_t deadline_ms;             /* Slower operations count as failed. */
     uint32_t lease_s;                 /* A lease that outlasts the run; 0: no locks. */
-    bool watches;                     /* Each worker watches its `key`. */
+    bool watches;                     /* Each worker watches its `key`, */
+    bool caches;                      /* or the prefix, with whole versions. */
 };
 
 struct rival_store {
@@ -64,6 +70,8 @@ void rival_work_row(struct rival_worker *w, const void *key, size_t key_len,
 void rival_work_done(struct rival_worker *w, const char *error);
 /* The worker's watch delivered a put of this value. */
 void rival_work_event(struct rival_worker *w, const void *value, size_t len);
+/* The events that the worker's watch has delivered end with a whole version. */
+void rival_work_mark(struct rival_worker *w);
 
 /* Runs r->workload and prints the result line. Returns the exit status: 1 if an
  * operation failed. Exits without that line if a result is wrong. */

@@ -20,6 +20,7 @@ enum {
     KV_KEY = 1,
     KV_VALUE = 5,
     LEASE_ID = 2,
+    LEASE_TTL = 3,
     LOCK_KEY = 2,
     WATCH_CREATED = 3,
     WATCH_CANCELED = 4,
@@ -194,7 +195,8 @@ static void op_on_message(struct rival_call *call, const uint8_t *data, size_t l
         memcpy(e->lock_key, key.data, key.len);
         e->lock_key_len = key.len;
     }
-    while (w->op != RIVAL_LOCK && field_next(&message, RANGE_KVS, &kv)) {
+    while ((w->op == RIVAL_GET || w->op == RIVAL_SCAN) &&
+           field_next(&message, RANGE_KVS, &kv)) {
         struct proto key = field_find(kv, KV_KEY);
 
         rival_work_row(w, key.data, key.len, field_find(kv, KV_VALUE).len);
@@ -205,6 +207,40 @@ static void op_on_close(struct rival_client *c, struct rival_call *call, bool go
 {
     (void)c;
     rival_work_done(call->ctx, good ? NULL : "etcd returned an error");
+}
+
+static void renew_on_message(struct rival_call *call, const uint8_t *data, size_t len)
+{
+    struct rival_worker *w = call->ctx;
+    struct proto message = {.data = data, .len = len};
+    bool is_renewed = field_find(message, LEASE_ID).number == w->number + 1 &&
+                      field_find(message, LEASE_TTL).number > 0;
+
+    rival_work_done(w, is_renewed ? NULL : "a lease has expired");
+}
+
+static void stream_on_close(struct rival_client *c, struct rival_call *call, bool good)
+{
+    (void)c, (void)call, (void)good;
+    rival_die("etcd closed a stream");
+}
+
+/* As in etcd's client, all renewals of a worker use one stream. */
+static void renew_send(struct rival_worker *w)
+{
+    struct etcd_worker *e = w->store;
+    uint8_t *end = rival_proto_number(e->body + RIVAL_GRPC_HEAD, 1, w->number + 1);
+
+    if (e->call.stays_open) {
+        e->call.body_len = (size_t)(end - e->body);
+        rival_grpc_continue(&e->connection->client, &e->call);
+        (void)uv_prepare_start(&e->connection->flush, on_flush);
+        return;
+    }
+    e->call.stays_open = true;
+    e->call.on_message = renew_on_message;
+    e->call.on_close = stream_on_close;
+    call_start(e, "/etcdserverpb.Lease/LeaseKeepAlive", &e->call, end);
 }
 
 static void etcd_send(const struct rival_setup *setup, struct rival_worker *w)
@@ -233,6 +269,14 @@ static void etcd_send(const struct rival_setup *setup, struct rival_worker *w)
         path = "/v3lockpb.Lock/Unlock";
         at = rival_proto_bytes(begin, 1, e->lock_key, e->lock_key_len);
         break;
+    case RIVAL_GRANT:
+        path = "/etcdserverpb.Lease/LeaseGrant";
+        at = rival_proto_number(begin, 1, setup->rival->lease_s);
+        at = rival_proto_number(at, 2, w->number + 1);
+        break;
+    case RIVAL_RENEW:
+        renew_send(w);
+        return;
     }
     e->call.on_message = op_on_message;
     e->call.on_close = op_on_close;
@@ -273,24 +317,23 @@ static void watch_on_message(struct rival_call *call, const uint8_t *data, size_
 
         rival_work_event(call->ctx, value.data, value.len);
     }
+    rival_work_mark(call->ctx); /* A response has only whole revisions. */
 }
 
-static void watch_on_close(struct rival_client *c, struct rival_call *call, bool good)
-{
-    (void)c, (void)call, (void)good;
-    rival_die("etcd closed a watch");
-}
-
-static void watch_start(struct rival_worker *w)
+static void watch_start(const struct rival_setup *setup, struct rival_worker *w)
 {
     struct etcd_worker *e = w->store;
-    uint8_t create[2 + RIVAL_KEY_BYTES];
-    uint8_t *end = rival_proto_bytes(create, 1, w->key, strlen(w->key));
+    const char *key = setup->caches ? setup->rival->prefix : w->key;
+    uint8_t create[2 * (2 + RIVAL_KEY_BYTES)];
+    uint8_t *end = rival_proto_bytes(create, 1, key, strlen(key));
 
+    if (setup->caches) {
+        end = rival_proto_bytes(end, 2, setup->prefix_end, strlen(setup->prefix_end));
+    }
     e->watch = (struct rival_call){.body = e->watch_body,
                                    .stays_open = true,
                                    .on_message = watch_on_message,
-                                   .on_close = watch_on_close,
+                                   .on_close = stream_on_close,
                                    .ctx = w};
     end = rival_proto_bytes(e->watch_body + RIVAL_GRPC_HEAD, 1, create,
                             (size_t)(end - create));
@@ -314,7 +357,7 @@ static void etcd_open(const struct rival_setup *setup, struct rival_worker *w)
         e->connection = connection_open(setup, w->id);
     }
     if (setup->watches) {
-        watch_start(w);
+        watch_start(setup, w);
     } else if (setup->lease_s > 0) {
         e->call.on_message = lease_on_message;
         e->call.on_close = lease_on_close;

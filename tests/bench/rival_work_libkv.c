@@ -1,7 +1,8 @@
 /* tests/bench/rival_work_libkv.c - the operations of rival_work.h, through libkv.
  *
  * Each worker is a libkv client. Without -S, sessions are off, as in kvctl bench,
- * because etcd does not deduplicate writes either. */
+ * because etcd does not deduplicate writes either. A lease is a lock; the first renewal
+ * of each in a run looks up its token. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -10,11 +11,15 @@
 #include "tests/bench/rival_work.h"
 
 struct libkv_worker {
+    const struct rival_setup *setup;
     struct kv_client *client;
+    uint64_t *lease_tokens; /* By number, 0 if unknown. All workers share the array. */
     char owner[32];
     uint64_t token; /* Of the lock, while it is held. */
     bool is_watching;
 };
+
+static void libkv_send(const struct rival_setup *setup, struct rival_worker *w);
 
 static void on_result(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
@@ -26,7 +31,15 @@ static void on_result(struct kv_client *client, const struct kv_result *r, void 
         rival_work_done(w, r->text);
         return;
     }
-    if ((w->op == RIVAL_LOCK && !r->held) || (w->op == RIVAL_UNLOCK && !r->released)) {
+    if (r->op == KV_OP_LOCK_INFO) {
+        if (r->items_count == 0) {
+            rival_die("a lease has expired");
+        }
+        k->lease_tokens[w->number] = r->items[0].rev;
+        libkv_send(k->setup, w);
+        return;
+    }
+    if ((r->op == KV_OP_LOCK && !r->held) || (w->op == RIVAL_UNLOCK && !r->released)) {
         rival_work_done(w, "the lock was not acquired or not released");
         return;
     }
@@ -67,6 +80,15 @@ static void libkv_send(const struct rival_setup *setup, struct rival_worker *w)
     case RIVAL_UNLOCK:
         request = kv_lock_release(key, k->token);
         break;
+    case RIVAL_GRANT:
+        request = kv_lock(key, kv_str(k->owner));
+        request.ttl_ms = setup->rival->lease_s * 1000;
+        break;
+    case RIVAL_RENEW:
+        request = k->lease_tokens[w->number] == 0
+                      ? kv_lock_info(key)
+                      : kv_lock_keepalive(key, k->lease_tokens[w->number]);
+        break;
     }
     if (kv_start(k->client, request, on_result, w) != 0) {
         rival_die(kv_last_error(k->client));
@@ -90,20 +112,49 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     for (size_t i = 0; i < batch->events_count; i++) {
         rival_work_event(w, batch->events[i].value.data, batch->events[i].value.len);
     }
+    if (batch->marked || !k->setup->caches) {
+        rival_work_mark(w);
+    }
+}
+
+static void watch_start(const struct rival_setup *setup, struct rival_worker *w)
+{
+    struct libkv_worker *k = w->store;
+    struct kv_watch_options options;
+    struct kv_watch *watch;
+    int rc;
+
+    kv_watch_options_init(&options);
+    options.what = setup->caches ? KV_WATCH_PREFIX : KV_WATCH_KEY;
+    options.key = kv_str(setup->caches ? setup->rival->prefix : w->key);
+    options.callback = on_batch;
+    options.ctx = w;
+    rc = setup->caches
+             ? kv_watch_start_consistent(k->client, &options, false, 0, &watch)
+             : kv_watch_start(k->client, &options, &watch);
+    if (rc != 0) {
+        rival_die(kv_last_error(k->client));
+    }
 }
 
 static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
 {
     struct libkv_worker *k = kv_mem_zalloc(sizeof *k);
-    struct kv_watch_options watching;
+    const struct libkv_worker *previous = w->id > 0 ? w[-1].store : NULL;
     struct kv_options options;
-    struct kv_watch *watch;
     int rc;
 
     if (k == NULL) {
         rival_die("out of memory");
     }
     w->store = k;
+    k->setup = setup;
+    k->lease_tokens = previous != NULL
+                          ? previous->lease_tokens
+                          : kv_mem_zalloc(setup->rival->keys * sizeof *k->lease_tokens);
+    if (k->lease_tokens == NULL) {
+        rival_die("out of memory");
+    }
     (void)snprintf(k->owner, sizeof k->owner, "%d-%u", (int)getpid(), (unsigned)w->id);
     kv_options_init(&options);
     options.endpoints = setup->endpoints;
@@ -111,23 +162,17 @@ static void libkv_open(const struct rival_setup *setup, struct rival_worker *w)
     options.sessions = setup->rival->has_sessions ? KV_SESSIONS_ON : KV_SESSIONS_OFF;
     options.tls_dir = setup->rival->tls_dir;
     options.deadline_ms = setup->deadline_ms;
-    if (setup->rival->shared && w->id > 0) {
-        options.beside = ((struct libkv_worker *)w[-1].store)->client;
+    if (setup->rival->shared && previous != NULL) {
+        options.beside = previous->client;
     }
     rc = kv_new(&options, &k->client);
     if (rc != 0) {
         rival_die(kv_strerror(rc));
     }
-    if (!setup->watches) {
+    if (setup->watches) {
+        watch_start(setup, w);
+    } else {
         rival_work_ready(w);
-        return;
-    }
-    kv_watch_options_init(&watching);
-    watching.key = kv_str(w->key);
-    watching.callback = on_batch;
-    watching.ctx = w;
-    if (kv_watch_start(k->client, &watching, &watch) != 0) {
-        rival_die(kv_last_error(k->client));
     }
 }
 

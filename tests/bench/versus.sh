@@ -11,11 +11,12 @@
 #
 # Env: ROUNDS (5), SECONDS_EACH (5), KEYS (100000) and VALUE_BYTES (256) of the plain rows,
 #      ROWS (all; patterns for the names of rows or stages, as in "ycsb-* get:*:shared".
-#        Their results replace those in OUT.tsv, and the others stay. "none" only reports.),
+#        Their results replace those in OUT.tsv, and the others stay. "none" only reports.
+#        Redis has no ratio, so its results are only replaced if SYSTEMS includes it.),
 #      SHAPES (plain rows to run instead of all rows: "op:clients:in flight[:shared] ..."),
 #      SYSTEMS ("kvd etcd lead redis"; kvd has default settings. In a list with "spread",
 #        that name means default settings, and kvd means --lead.),
-#      ETCD (the program; default: etcd on PATH, or that of `make deps-bench`),
+#      ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
 #      KVD_ARGS (more flags for kvd),
 #      OUT (build/versus: OUT.tsv has the results; OUT.json, OUT.md and OUT.svg the report),
 #      WRITE (1: the report replaces the table in docs/benchmarks.md, and docs/versus.svg).
@@ -30,7 +31,6 @@ out=${OUT:-${BUILD:-build}/versus}
 [[ $systems != *spread* ]] || { systems=${systems/kvd/lead} && systems=${systems/spread/kvd}; }
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || die "SECONDS_EACH=$seconds: expected a whole number of seconds"
 warmup_ms=$((seconds < 4 ? 300 * seconds : 1000))
-etcd_version=-
 any_failed=0
 
 # ---- rows ----
@@ -39,6 +39,7 @@ any_failed=0
 small="-k 10000 -v 256"
 records="-k 20000 -v 1000"
 large="-p large/ -k 200 -v 100000"
+leases="-p lease/ -k 10000 -l $((40 + 4 * seconds))" # The TTL outlasts the other runs of a round.
 
 # plain_rows SHAPE...
 plain_rows() {
@@ -52,8 +53,8 @@ plain_rows() {
 }
 
 # Prints the rows in the order of the table: name|stage|batch|load|data set|label.
-# Batches run in the order of their names. Reads come first, because etcd 3.4 reads slowly
-# after a burst of writes. A batch with a "w" writes. A load is a shape for kvctl bench and
+# Batches run in the order of their names. Reads come first, because etcd can read slowly
+# after a burst of writes. A batch with a "w" writes much. A load is a shape for kvctl bench and
 # kvrival -m, or a workload and options for kvrival -W.
 catalog() {
   local nodes
@@ -69,6 +70,8 @@ large-put|mixed|5w|put -c 16 -s|$large|puts of 100 KB, 16 clients
 lock|mixed|2w|lock -c 16|-p lock/ -k 1 -v 256|lock hand-offs, 16 clients
 watch|mixed|2w|watch -c 256|-p watch/ -k 1 -v 256|watch events, 256 watchers
 session-put|mixed|2w|put -c 64 -s -S|-p small/ $small|exactly-once sessions: puts
+caches|fleet|2c|cache -c 1000 -f 16 -p cache/||changes delivered to 1,000 caches
+leases|fleet|1r|renew -c 64 -s|$leases|renewals of 10,000 leases
 tls-get|tls|1r|get -c 64 -s -S|$small|TLS: gets
 tls-put|tls|2w|put -c 64 -s|$small|TLS: puts
 tls-session-put|tls|2w|put -c 64 -s -S|$small|TLS and exactly-once sessions: puts
@@ -218,6 +221,14 @@ fill() {
     done
 }
 
+# leaders_wait kvd|lead: returns when the leaders no longer move.
+leaders_wait() {
+  [[ $1 == kvd && -z $tls_dir && -z ${KVD_ARGS:-} ]] || { leaders_rest && return; }
+  PYTHONPATH=client/python:tests/e2e:tests/bench "$python" -B -c "
+import asyncio, fleet_cluster as c
+asyncio.run(c.until(lambda: c.are_leaders_placed($(client_port 1)), 'the leaders are spread', 0.2))"
+}
+
 stage_start() {
   local system nodes=3 flags='' link='' resting=() job
   tls_dir=
@@ -246,16 +257,16 @@ stage_start() {
       redis) redis_start ;;
     esac
     [[ $system == @(kvd|lead) ]] || continue
-    at "$system" leaders_rest 2> /dev/null &
+    at "$system" leaders_wait "$system" 2> /dev/null &
     resting+=($!)
   done
   for system in $(systems_of "$1"); do
     fill "$1" "$system" > "$work/fill.out" || die "could not fill $system for the stage $1"
   done
+  sleep 2 # For the checkpoints of the data.
   for job in "${resting[@]}"; do
     wait "$job"
   done
-  sleep 2 # For the checkpoints of the data.
   grep -qF "|$records|" "$work/rows" && [ "$1" = mixed ] || return 0
   # The first scans after a checkpoint are much slower than later ones.
   for system in $(systems_of "$1"); do
@@ -269,8 +280,7 @@ stage_stop() {
   etcd_stop
   pids=$(jobs -pr)
   # shellcheck disable=SC2086
-  kill $pids 2> /dev/null
-  wait
+  { kill -KILL $pids; wait; } 2> /dev/null
   rm -rf "$work"/{kvd,lead,redis,etcd*}
 }
 
@@ -362,8 +372,8 @@ measure() {
 round_run() {
   local stage=$1 batches batch system name load data
   batches=$(awk -F '|' -v stage="$stage" '$2 == stage { print $3 }' "$work/rows" | sort -u)
-  # A restart ends the slow reads that earlier writes cause in etcd 3.4.
-  if [[ $stage != slow && -n $(etcd_pids) ]]; then
+  # A restart ends the slow reads that earlier writes cause in etcd. It also renews leases.
+  if [[ $stage != @(slow|fleet) && -n $(etcd_pids) ]]; then
     etcd_stop
     etcd_start
   fi
@@ -387,21 +397,27 @@ memory_record() {
   done > "$out.memory"
 }
 
-measure_all() {
-  local stage
-  [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make bench-versus"
-  systems_of plain > /dev/null
-  [[ $systems != *redis* ]] || redis_needed
-  if [[ $systems == *etcd* ]]; then
-    etcd_needed
-    etcd_version=$("$etcd" --version | sed -n 's/^etcd Version: //p')
-    echo "etcd $etcd_version ($etcd)" >&2
-  fi
+# Removes the stored results that this run replaces. A ratio needs both systems in the same
+# rounds, so a row's results of kvd, etcd and lead are replaced together.
+results_discard() {
   mkdir -p "$(dirname "$out")"
   [ -n "${ROWS:-}" ] || rm -f "$out.tsv" "$out.memory"
   touch "$out.tsv"
-  awk -F '[|\t]' 'NR == FNR { again[$1]; next } !($3 in again)' "$work/rows" "$out.tsv" > "$work/kept"
+  awk -F '[|\t]' -v systems="$systems" '
+    NR == FNR { again[$1]; next }
+    !($3 in again) || systems !~ ($2 == "redis" ? "redis" : "kvd|etcd|lead") { print; next }
+    $2 == "etcd" && systems !~ /etcd/ { exit 1 }' "$work/rows" "$out.tsv" > "$work/kept" ||
+    die "this run would discard results of etcd in $out.tsv; add etcd to SYSTEMS, or set another OUT"
   cp "$work/kept" "$out.tsv"
+}
+
+measure_all() {
+  local stage
+  systems_of plain > /dev/null
+  [ -x "$BIN/kvrival" ] || die "$BIN/kvrival is not built; run: make bench-versus"
+  [[ $systems != *redis* ]] || redis_needed
+  [[ $systems != *etcd* ]] || etcd_needed
+  results_discard
   for stage in $(cut -d '|' -f 2 "$work/rows" | uniq); do
     [ -n "$(systems_of "$stage")" ] || continue
     stage_start "$stage"

@@ -58,13 +58,18 @@ function label_of(shape,    part) {
   return part[1] "s, " part[2] " x " part[3] ", " (part[4] == "" ? "separate" : part[4])
 }
 
+# Returns the cells of a system's columns, or "" if no row has measured the system.
+function columns(name, cells) {
+  return name in seen_system ? " " cells " |" : ""
+}
+
 function write_row(shape,    to_etcd, to_lead) {
   if (ratios("kvd", "etcd", shape, "per_s"))
     to_etcd = sprintf(middle < 1 ? "**%.2f** (%.2f to %.2f)" : "%.2f (%.2f to %.2f)", middle, low, high)
   if (ratios("kvd", "lead", shape, "per_s")) to_lead = sprintf("%.2f", middle)
-  printf "| %s | %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", label_of(shape),
+  printf "| %s | %s | %s | %s |%s%s %s | %s | %s |\n", label_of(shape),
     figure("kvd", shape, "per_s"), figure("etcd", shape, "per_s"), to_etcd,
-    figure("lead", shape, "per_s"), to_lead, figure("redis", shape, "per_s"),
+    columns("lead", figure("lead", shape, "per_s") " | " to_lead), columns("redis", figure("redis", shape, "per_s")),
     pair(figure("kvd", shape, "p99_ms"), figure("etcd", shape, "p99_ms")),
     pair(figure("kvd", shape, "cpu_us"), figure("etcd", shape, "cpu_us")), faults(shape) > markdown
 }
@@ -86,8 +91,10 @@ function write_markdown(    i) {
   printf "Measured on %s on %s cores%s, with `ROUNDS` %s and `SECONDS_EACH` %s.\n", distinct["date"], distinct["cores"],
     ("version" in distinct ? " against etcd " distinct["version"] : ""), distinct["rounds"], distinct["seconds"] > markdown
   if ("data" in distinct) printf "The plain gets and puts use %s.\n", distinct["data"] > markdown
-  printf "\n| Load | kvd per second | etcd per second | kvd ÷ etcd (range) | `--lead` per second | kvd ÷ `--lead` | Redis per second" > markdown
-  printf " | p99 ms, kvd / etcd | CPU µs, kvd / etcd | Faults, kvd / etcd |\n|---|---|---|---|---|---|---|---|---|---|\n" > markdown
+  printf "\n| Load | kvd per second | etcd per second | kvd ÷ etcd (range) |%s%s",
+    columns("lead", "`--lead` per second | kvd ÷ `--lead`"), columns("redis", "Redis per second") > markdown
+  printf " p99 ms, kvd / etcd | CPU µs, kvd / etcd | Faults, kvd / etcd |\n|---|---|---|---|---|---|---|%s%s\n",
+    ("lead" in seen_system ? "---|---|" : ""), ("redis" in seen_system ? "---|" : "") > markdown
   for (i = 1; i <= shapes; i++)
     if (shape_of[i] !~ /^nodes/) write_row(shape_of[i])
   write_scaling()

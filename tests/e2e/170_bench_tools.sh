@@ -2,7 +2,7 @@
 # tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 18
+plan 21
 
 row() { # round name per_s cpu
   printf '%s\t%s\tput:1:1\t%s\t1.5\t2.5\t3\t4\t0\t%s\t0.5\n' "$@" >> "$work/rows"
@@ -44,12 +44,21 @@ cells() { # ROW COLUMN...
 is "the defaults are compared with etcd and --lead within a round" " 2.00 (0.33 to 9.00) | 0.80 " \
   cells "puts, 16 x 1" 5,7
 is "a losing row shows its failures and elections" " **0.20** (0.20 to 0.20) |  | 7 / 0 failed, 9 / 0 elections " \
-  cells "1 MiB" 5,6,11
+  cells "1 MiB" 5,6,10
 ok "the page names etcd's version and the busiest node's CPU time" \
   grep -Pzq '(?s)etcd 3\.5\.16.*\| 6 \| +\| 4\.5 \|' "$work/v.md"
 is "the plot is XML with a bar for each comparison" 2 "$python" -c "
 import xml.dom.minidom
 print(sum(r.getAttribute('class') == 'bar' for r in xml.dom.minidom.parse('$work/v.svg').getElementsByTagName('rect')))"
+is "a system without results has no column" "| Load | kvd per second | etcd per second | kvd ÷ etcd (range) | \`--lead\` per second \
+| kvd ÷ \`--lead\` | p99 ms, kvd / etcd " cells "| Load" 1-8
+result 1 redis put:16:1 700 0 -
+must env ROWS=none OUT="$work/v" tests/bench/versus.sh
+is "Redis can be measured in fewer rows and rounds" $' 0.80 | 700 \n  |  ' \
+  bash -c "grep -E 'puts, 16 x 1|1 MiB' '$work/v.md' | cut -d '|' -f 7,8"
+mkdir "$work/programs" && ln -s /bin/false "$work/programs/kvrival"
+ok "a part without etcd does not discard etcd's results" grep -q 'would discard' \
+  <(BIN=$work/programs ROWS=put:16:1 SYSTEMS="kvd lead" OUT="$work/v" tests/bench/versus.sh 2>&1)
 exits "an unknown row is refused" 2 env ROWS=typo OUT="$work/v" tests/bench/versus.sh
 
 stall() { # round case p99.9 gap
