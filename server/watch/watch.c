@@ -340,13 +340,13 @@ static bool is_of(const struct node *n, const struct watched *what, group_id id)
 
 /* A client that subscribes to the leaders, like libkv, or that forbids forwarding
  * chooses its nodes itself, which is cheaper than a relay. Only a relay can limit its
- * events to a snapshot of several groups. */
+ * events to a snapshot. */
 static bool needs_relay(const struct node *n, const struct request *req,
                         const struct watched *what)
 {
     bool lacks_group = false;
 
-    if (req->rpc.options.consistent && what->scope == WATCH_ALL) {
+    if (req->rpc.options.consistent) {
         return req->origin == REQ_FROM_CONN;
     }
     if (n->map.level < LEVEL_ATTEMPTS || req->origin != REQ_FROM_CONN ||
@@ -620,9 +620,6 @@ static bool watch_open(struct watches *ws, struct request *req,
                (w->parts_count == 0 && watch_relay_new(ws, w, req) != 0)) {
         watch_remove(ws, w);
     } else {
-        if (watch_mark_is_pending(w)) {
-            watch_move(ws, w, WATCH_READY);
-        }
         return true;
     }
     reply_error(req, KV_EBUSY, "too many watches");

@@ -340,7 +340,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         watch_told(ws, w);
     }
     conn_output_add(ws->node, b->len - mark);
-    watch_count_events(ws, w, out.count);
+    ws->stats.events += out.count;
     return has_room;
 }
 
@@ -444,26 +444,6 @@ static enum watch_list_id parts_write(struct watches *ws, struct watch *w,
     return wait;
 }
 
-/* Sends events from local replicas, and a mark if one is due. The result is that of
- * parts_write(). */
-static enum watch_list_id local_write(struct watches *ws, struct watch *w,
-                                      struct buf *b)
-{
-    enum watch_list_id wait = WATCH_IDLE;
-    bool may_write = !watch_mark_holds(ws, w);
-
-    while (may_write) {
-        wait = parts_write(ws, w, b);
-        may_write =
-            wait == WATCH_IDLE && w->is_resharding && watch_handoff_advance(ws, w);
-    }
-    if (w->marks != NULL && w->relay == NULL && w->end_code == 0 &&
-        watch_mark_step(ws, w, b) == MARK_STEP_BEHIND && wait == WATCH_IDLE) {
-        return WATCH_BLOCKED;
-    }
-    return wait;
-}
-
 static void watch_progress(struct watches *ws, struct watch *w);
 
 /* Returns false if the relay has ended and its client must still be told. */
@@ -495,7 +475,6 @@ static bool relay_write(struct watches *ws, struct watch *w)
 static void watch_write(struct watches *ws, struct watch *w)
 {
     struct node *n = ws->node;
-    enum watch_list_id wait;
     struct buf *b;
 
     if (w->relay != NULL && relay_write(ws, w)) {
@@ -507,11 +486,14 @@ static void watch_write(struct watches *ws, struct watch *w)
         watch_move(ws, w, WATCH_BLOCKED);
         return;
     }
-    wait = local_write(ws, w, b);
-    if (wait != WATCH_IDLE) {
-        watch_move(ws, w, wait);
-        return;
-    }
+    do {
+        enum watch_list_id wait = parts_write(ws, w, b);
+
+        if (wait != WATCH_IDLE) {
+            watch_move(ws, w, wait);
+            return;
+        }
+    } while (w->is_resharding && watch_handoff_advance(ws, w));
     if (w->end_code != 0) {
         if (!write_end(ws, w, b)) {
             watch_move(ws, w, WATCH_BLOCKED);

@@ -1,8 +1,8 @@
 /* server/watch/watch_mark.c - the marks of consistent watches (mark_rule.h).
  *
- * A watch over several slots is always a relay. When it finds a change, it holds its
- * events back and waits for a snapshot of its keys that returns no rows. It then
- * delivers the events up to the snapshot's token, and sends a mark.
+ * A consistent watch is always a relay. When it finds a change, it holds its events
+ * back and waits for a snapshot of its keys that returns no rows. It then delivers the
+ * events up to the snapshot's token, and sends a mark. For watches over several slots:
  *
  *   IDLE ──a watch waits──► RUNNING ──token──► REACHING ──feeds are there──► IDLE
  *                              └──error──► IDLE, and no watch holds events back
@@ -11,9 +11,9 @@
  * writers back, and its marks cost the node time, so a pause follows that grows with
  * both. After a failure, events flow unmarked until a snapshot succeeds again.
  *
- * Within one slot, the end of each revision is consistent. Such a watch needs a token
- * only as the lower limit of a mark that must be later than its request. It holds its
- * events back until it has that token, because a poll ends with its first events. */
+ * Within one slot, a snapshot is one linearizable read, which is sent at once and does
+ * not depend on other groups. The end of a revision is not enough: a write can precede
+ * the part of an earlier transaction in the log. */
 #include "server/reshard/token_check.h"
 #include "server/txn/snapshot_range.h"
 #include "server/watch/mark_rule.h"
@@ -27,7 +27,8 @@ enum {
     MARK_WATCHES_PER_MS = 2,
     MARK_PAUSE_MS_MIN = 2,
     MARK_PAUSE_MS_MAX = 1000,
-    MARK_TIMER_MS = 20, /* The resolution of option mark_ms. */
+    MARK_READERS_MAX = 256, /* Watches that share a read of one slot. */
+    MARK_TIMER_MS = 20,     /* The resolution of option mark_ms. */
 };
 
 /* The result of a snapshot. */
@@ -50,7 +51,7 @@ struct watch_marks {
     bool is_withheld;     /* An event waits for a cut. */
     bool needs_later;     /* The mark must be later than the request, */
     uint64_t begun_count; /* when this many snapshots had begun. */
-    bool is_reading;      /* One slot: the read for that is in flight. */
+    bool is_reading;      /* One slot: its snapshot is in flight. */
     uint32_t interval_ms;
     uint64_t due_ms; /* No mark is sent earlier. */
     struct watch_cut *cut;
@@ -127,6 +128,18 @@ static bool cut_fits(struct watches *ws, const struct watch_cut *cut,
     return fits;
 }
 
+static bool is_not_passed(const void *pos, struct token_at cut)
+{
+    return mark_rule_fits(true, token_rev(*(const struct kv_bytes *)pos, cut.group),
+                          cut.rev);
+}
+
+/* The events of one slot have a single order, in which the cut names one owner. */
+static bool slot_cut_fits(struct kv_bytes cut, struct kv_bytes pos)
+{
+    return token_every(cut, is_not_passed, &pos);
+}
+
 /* ---- lists ---- */
 
 static void marks_move(struct watches *ws, struct watch_marks *m,
@@ -183,7 +196,8 @@ int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options
         .due_ms = n->now_ms + (o->mark_now ? 0 : o->mark_ms),
     };
     if (target.len > 0 && token_check_passes(n, target, 0) &&
-        (w->scope == WATCH_ALL || token_rev(target, n->map.slots[w->slot]) != 0)) {
+        (w->scope == WATCH_ALL || (token_rev(target, n->map.slots[w->slot]) != 0 &&
+                                   slot_cut_fits(target, o->pos)))) {
         m->cut = cut_of_token(n, target);
     }
     w->marks = m;
@@ -205,20 +219,15 @@ struct kv_bytes watch_mark_goal(const struct watch *w)
                                                      : kv_bytes(NULL, 0);
 }
 
-struct kv_bytes watch_mark_limit(const struct watch *w)
-{
-    return w->scope == WATCH_ALL ? watch_mark_goal(w) : kv_bytes(NULL, 0);
-}
-
 bool watch_mark_holds(const struct watches *ws, const struct watch *w)
 {
     const struct watch_marks *m = w->marks;
 
     if (m == NULL || m->cut != NULL || ws->node->now_ms < m->due_ms ||
-        (w->relay != NULL && w->relay->is_split)) {
+        w->relay->is_split) {
         return false;
     }
-    return w->scope == WATCH_ALL ? !ws->snapshots.is_failing : m->needs_later;
+    return w->scope == WATCH_SLOT || !ws->snapshots.is_failing;
 }
 
 bool watch_mark_is_pending(const struct watch *w)
@@ -280,36 +289,77 @@ static bool cut_take(struct watches *ws, struct watch *w)
     return true;
 }
 
-static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    struct watch *w = idmap_find(&n->watches->table, *(uint64_t *)owner);
+/* The watches that wait for one read of a slot. */
+struct slot_read {
+    uint32_t count;
+    uint64_t ids[];
+};
 
-    kv_mem_free(owner);
-    if (w == NULL) {
-        return;
+/* Gives the watch its cut, or lets its events flow unmarked for a while. */
+static void slot_read_end(struct watches *ws, struct watch *w, struct watch_cut *cut)
+{
+    struct watch_marks *m = w->marks;
+
+    m->is_reading = false;
+    if (cut != NULL &&
+        slot_cut_fits(buf_bytes(&cut->token), buf_bytes(&w->relay->pos))) {
+        cut->refs++;
+        m->cut = cut;
+    } else {
+        m->due_ms = ws->node->now_ms + MARK_PAUSE_MS_MAX;
     }
-    w->marks->is_reading = false;
-    w->marks->cut = reply->error == 0 ? cut_of_token(n, reply->token) : NULL;
-    if (w->marks->cut == NULL) {
-        w->marks->due_ms = n->now_ms + MARK_PAUSE_MS_MAX;
-    }
-    marks_wake(n->watches, w->marks);
+    m->is_withheld = false;
+    marks_wake(ws, m);
 }
 
-static void slot_read(struct watches *ws, struct watch *w)
+static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *reply)
 {
-    struct snapshot_keys keys = {w->node.begin, w->node.end, w->node.is_key};
-    uint64_t *id = kv_mem_zalloc(sizeof *id);
+    struct slot_read *read = owner;
+    struct watch_cut *cut = reply->error == 0 && reply->token.len > 0
+                                ? cut_of_token(n, reply->token)
+                                : NULL;
 
-    if (id == NULL) {
-        w->marks->due_ms = ws->node->now_ms + MARK_PAUSE_MS_MAX;
-        marks_wake(ws, w->marks);
+    for (uint32_t i = 0; i < read->count; i++) {
+        struct watch *w = idmap_find(&n->watches->table, read->ids[i]);
+
+        if (w != NULL) {
+            slot_read_end(n->watches, w, cut);
+        }
+    }
+    cut_release(&cut);
+    kv_mem_free(read);
+}
+
+/* Sends one read for the first watch that needs it, and for those with the same keys
+ * that follow it, as the readers of a feed do. */
+static void slot_read_begin(struct watches *ws)
+{
+    const struct mark_list *list = &ws->snapshots.lists[MARK_TO_READ];
+    struct watch *first = list->head->watch;
+    struct snapshot_keys keys = {first->node.begin, first->node.end,
+                                 first->node.is_key};
+    struct watch_marks *m = list->head->next;
+    struct slot_read *read;
+    uint32_t count = 1;
+
+    while (m != NULL && count < MARK_READERS_MAX &&
+           watch_node_covers(&first->node, &m->watch->node)) {
+        m = m->next;
+        count++;
+    }
+    read = kv_mem_zalloc(sizeof *read + count * sizeof *read->ids);
+    if (read == NULL) {
+        slot_read_end(ws, first, NULL);
         return;
     }
-    *id = w->id;
-    w->marks->is_reading = true;
+    while (read->count < count) {
+        m = list->head;
+        m->is_reading = true;
+        read->ids[read->count++] = m->watch->id;
+        marks_move(ws, m, MARK_UNLISTED);
+    }
     snapshot_token_submit(ws->node, &keys, 1, ws->node->now_ms + 2 * MARK_HOLD_MS,
-                          on_slot_read, id);
+                          on_slot_read, read);
 }
 
 /* Returns false if there is no memory. */
@@ -345,24 +395,24 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
         ws->snapshots.later_ms = KV_MIN(ws->snapshots.later_ms, m->due_ms);
         return MARK_STEP_DONE;
     }
-    if (m->cut == NULL && (w->scope == WATCH_ALL || m->needs_later)) {
+    if (m->cut == NULL) {
         if (w->scope == WATCH_ALL && cut_take(ws, w)) {
             return MARK_STEP_AGAIN;
         }
-        if (!m->is_reading && (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
+        if (!m->is_reading && !w->relay->is_split &&
+            (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
             marks_move(ws, m, w->scope == WATCH_ALL ? MARK_WAITING : MARK_TO_READ);
         }
         return MARK_STEP_DONE;
     }
-    if (!token_covers(watch_token(ws, w), watch_mark_goal(w)) ||
-        (w->relay != NULL && w->relay->is_split)) {
+    if (!token_covers(watch_token(ws, w), watch_mark_goal(w)) || w->relay->is_split) {
         return MARK_STEP_BEHIND;
     }
     if (m->is_owed && !mark_write(ws, w, b)) {
         return MARK_STEP_BEHIND;
     }
     cut_release(&m->cut);
-    return w->scope == WATCH_ALL ? MARK_STEP_AGAIN : MARK_STEP_DONE;
+    return MARK_STEP_AGAIN;
 }
 
 /* ---- snapshots ---- */
@@ -496,9 +546,8 @@ void watch_marks_tick(struct watches *ws)
             }
         }
     }
-    while ((m = s->lists[MARK_TO_READ].head) != NULL) {
-        marks_move(ws, m, MARK_UNLISTED);
-        slot_read(ws, m->watch);
+    while (s->lists[MARK_TO_READ].head != NULL) {
+        slot_read_begin(ws);
     }
     if (now_ms >= snapshot_due_ms(s)) {
         snapshot_begin(ws);

@@ -284,29 +284,15 @@ void relay_feeds_hurry(struct watches *ws);
 
 /* ---- watch_mark.c ---- */
 
-enum watch_mark_step {
-    MARK_STEP_DONE,   /* The watch is woken when there is more to do. */
-    MARK_STEP_AGAIN,  /* It may deliver other events now. */
-    MARK_STEP_BEHIND, /* It has not reached its goal, or has no memory for the mark. */
-};
-
 /* Makes a watch consistent. `target` is empty, or the goal of an earlier poll. Returns
  * 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_mark_new(struct watches *ws, struct watch *w,
                                  const struct rpc_options *o, struct kv_bytes target);
 void watch_mark_free(struct watches *ws, struct watch *w);
-/* Call after a consistent watch has delivered what it may to `b`. Appends the mark if
- * it is due, also to a full buffer, or arranges for it. */
-enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
-                                     struct buf *b);
-/* True if the watch must deliver no event, because its next mark needs a snapshot. */
-bool watch_mark_holds(const struct watches *ws, const struct watch *w);
 /* True if the client is to get a mark without any further change. */
 bool watch_mark_is_pending(const struct watch *w);
-/* Returns the position that the watch must reach for it; empty if that is unknown. */
+/* Returns the position of that mark, which it must not pass; empty if that is unknown. */
 struct kv_bytes watch_mark_goal(const struct watch *w);
-/* Counts the changes that any watch has delivered. */
-void watch_count_events(struct watches *ws, struct watch *w, uint32_t count);
 void watch_marks_tick(struct watches *ws);
 /* Wakes the watches whose snapshot is ready. Returns true if there was one. */
 bool watch_marks_flush(struct watches *ws);

@@ -54,6 +54,7 @@ struct relay_writer {
     struct rpc_event_writer out;
     uint32_t groups_end; /* Of the entries of both arrays that are not 0. */
     bool holds;          /* It delivers no event. */
+    bool is_at_cut;      /* One slot: all further events follow the next mark. */
     bool is_split;
     uint64_t event_rev; /* Of the last event of the current group. */
 };
@@ -116,12 +117,24 @@ void relay_feeds_tick(struct watches *ws);
 
 /* ---- watch_mark.c ---- */
 
-/* Returns the position that a relay must not pass, which is empty if there is none. */
-struct kv_bytes watch_mark_limit(const struct watch *w);
-/* Gives up that position if it does not fit the node's map. */
+enum watch_mark_step {
+    MARK_STEP_DONE,   /* The watch is woken when there is more to do. */
+    MARK_STEP_AGAIN,  /* It may deliver other events now. */
+    MARK_STEP_BEHIND, /* It has not reached its goal, or has no memory for the mark. */
+};
+
+/* Call after a consistent watch has delivered what it may to `b`. Appends the mark if
+ * it is due, also to a full buffer, or arranges for it. */
+enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
+                                     struct buf *b);
+/* True if the watch must deliver no event, because its next mark needs a snapshot. */
+bool watch_mark_holds(const struct watches *ws, const struct watch *w);
+/* Gives up the position of the next mark if it does not fit the node's map. */
 void watch_mark_check_cut(struct watches *ws, struct watch *w);
 /* True if it waits for a snapshot. Its position must then stay as it is. */
 bool watch_mark_waits(const struct watches *ws, const struct watch *w);
+/* Counts the changes that a relay has delivered. */
+void watch_count_events(struct watches *ws, struct watch *w, uint32_t count);
 /* Reports that an event was not delivered because of watch_mark_holds(). */
 void watch_mark_withheld(struct watch *w);
 

@@ -406,6 +406,10 @@ bool relay_feed_append(struct watches *ws, struct relay_feed *f,
     f->notes_bytes += note->bytes;
     ws->feeds_bytes += note->bytes;
     notes_limit(ws, f);
+    if (f->wanted.len > 0 && token_covers(buf_bytes(pos), buf_bytes(&f->wanted))) {
+        buf_reset(&f->wanted);
+        ws->look_ms = ws->node->now_ms; /* Blocked readers may have waited for it. */
+    }
     return true;
 }
 

@@ -26,13 +26,15 @@ void relay_writer_begin(struct relay_writer *writer, struct watches *ws,
                         struct watch *w, struct buf *b)
 {
     uint32_t pos_end = token_raise(buf_bytes(&w->relay->pos), ws->revs);
-    uint32_t cut_end = token_raise(watch_mark_limit(w), ws->cut_revs);
+    uint32_t cut_end = token_raise(watch_mark_goal(w), ws->cut_revs);
 
     *writer = (struct relay_writer){.ws = ws,
                                     .watch = w,
                                     .groups_end = KV_MAX(pos_end, cut_end),
                                     .holds = watch_mark_holds(ws, w),
                                     .is_split = w->relay->is_split};
+    writer->is_at_cut = w->scope == WATCH_SLOT && cut_end > 0 &&
+                        token_covers(buf_bytes(&w->relay->pos), watch_mark_goal(w));
     rpc_event_begin(&writer->out, b, w->id);
 }
 
@@ -57,7 +59,8 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
         watch_mark_withheld(w);
         return false;
     }
-    if (!mark_rule_delivers(event->rev, writer->ws->cut_revs[group])) {
+    if (writer->is_at_cut ||
+        !mark_rule_delivers(event->rev, writer->ws->cut_revs[group])) {
         return false;
     }
     if (own.ttl_ms != 0 && !own.leased) {
@@ -74,8 +77,13 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
 bool relay_writer_advance(struct relay_writer *writer, group_id group, uint64_t rev)
 {
     uint64_t *pos = &writer->ws->revs[group];
+    uint64_t cut = writer->ws->cut_revs[group];
 
-    *pos = mark_rule_advance(*pos, rev, writer->ws->cut_revs[group]);
+    if (writer->is_at_cut) {
+        return *pos >= rev;
+    }
+    *pos = mark_rule_advance(*pos, rev, cut);
+    writer->is_at_cut = writer->watch->scope == WATCH_SLOT && cut != 0 && *pos >= cut;
     writer->groups_end = KV_MAX(writer->groups_end, group + 1);
     writer->is_split = writer->event_rev > *pos;
     writer->event_rev = 0;

@@ -320,8 +320,7 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
         c->asking = &kind_plain;
         return kind_plain.choose(s, c, b);
     }
-    w->may_be_relayed =
-        !w->in_parts && (node_lacks_group(s, c) || (w->is_consistent && w->is_wide));
+    w->may_be_relayed = !w->in_parts && (node_lacks_group(s, c) || w->is_consistent);
     ask_begin(s, c, &q, RPC_KV_WATCH, LINEAR_READ);
     c->op.key = ASK_OTHER_KEYS;
     if (w->what == WATCHER_RANGE) {

@@ -386,7 +386,7 @@ static void without_a_quorum_events_flow_unmarked(void **state)
     stream_is(&stream, 2, 1);
 }
 
-static void one_slot_needs_no_snapshot_on_any_node(void **state)
+static void one_slot_needs_no_snapshot_of_all_groups(void **state)
 {
     const struct rpc_options now = {
         .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
@@ -405,6 +405,38 @@ static void one_slot_needs_no_snapshot_on_any_node(void **state)
         net_run_ms(net, 100);
     }
     assert_int_equal(stats_of(net).snapshots, 0);
+}
+
+static bool is_txn_end(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return memmem(frame->body.data, frame->body.len, "txn.end", 7) != NULL;
+}
+
+/* The put of {t}b is later than a transaction whose part in that slot is outstanding. */
+static void a_mark_of_one_slot_waits_for_a_decided_transaction(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1), *reader = net_connect(net, 1);
+    struct stream stream;
+    char key[] = "a";
+
+    while (leader_of(net, key) == leader_of(net, "{t}")) {
+        key[0]++;
+    }
+    stream_open(net, &stream, 1, "{t}", consistent);
+    net->hold = is_txn_end;
+    web_post(net, c, "kv.txn", "{'then':[['put','%s','1'],['put','{t}a','1']]}", key);
+    net_run_ms(net, 20);
+    web_post(net, reader, "kv.get", "{'key':'%s'}", key);
+    assert_response(web_hear(net, reader), 200, "'value':'1'");
+    assert_int_equal(net_put(net, 1, "{t}b", "1"), 0);
+    net_run_ms(net, 50);
+    stream_is(&stream, 0, 0);
+    net->hold = NULL;
+    net_release(net);
+    net_run_ms(net, 100);
+    stream_is(&stream, 2, 1);
 }
 
 static void marks_keep_their_interval_while_events_flow(void **state)
@@ -582,7 +614,8 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(changes_of_other_keys_do_not_outdate_a_snapshot),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
-                 MANY_TEST(one_slot_needs_no_snapshot_on_any_node),
+                 MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
+                 REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
                  ALONE_TEST(bad_options_and_positions_are_refused),
                  MANY_TEST(further_watches_and_polls_use_the_feed),
