@@ -291,7 +291,8 @@ KV_MUST_CHECK int watch_mark_new(struct watches *ws, struct watch *w,
 void watch_mark_free(struct watches *ws, struct watch *w);
 /* True if the client is to get a mark without any further change. */
 bool watch_mark_is_pending(const struct watch *w);
-/* Returns the position of that mark, which it must not pass; empty if that is unknown. */
+/* Returns the position of that mark, which it must not pass; empty if that is
+ * unknown. */
 struct kv_bytes watch_mark_goal(const struct watch *w);
 void watch_marks_tick(struct watches *ws);
 /* Wakes the watches whose snapshot is ready. Returns true if there was one. */

@@ -1,4 +1,4 @@
-/* server/watch/watch_poll.c - serves the polls of relayed watches (watch_relay.c).
+/* server/watch/watch_poll.c - serves the polls of relayed watches (watch_relay.h).
  *
  * A poll is a kv.watch that a node sends. It opens an ordinary watch, and is answered
  * as soon as that watch has sent something, or after POLL_WAIT_MS. Without the option

@@ -1,681 +1,17 @@
-/* server/watch/watch_relay.c - watches that poll the replicas of their groups.
+/* server/watch/watch_relay.c - watches whose events come from polls of replicas.
  *
- * A watch is a relay if the node lacks one of its groups, or if it needs consistent
- * positions in several groups. A client's relay usually reads a feed that it shares
- * with others (watch_relay_feed.c), and polls only to reach that feed.
- *
- * A relay that polls has one part per group. Each part polls one of the group's
- * replicas (watch_poll.c), and the relay passes the notifications on with the merged
- * position of all parts. Every poll carries that position and the layout of the map,
- * from which the replica orders the events of a slot that has moved (WATCH_PART in
- * watch_handoff.c).
- *
- *   IDLE ──sent──► ASKED ──► ANSWERED ──passed on, or dropped──► IDLE
- *                    └──the replica does not respond─────────────┘
- *
- * The position advances only with what the client was sent. Any answer may therefore be
- * dropped, and no poll is sent while the client has no room for events. A part tries
- * the replicas in turn. The watch ends with COMPACTED if all of them lack the position,
- * and with NO_LEADER if a part's polls fail for RELAY_STUCK_MS. A replica that holds
- * its events back for lack of memory has not failed: the part backs off and goes on.
- * A consistent watch also ends with COMPACTED if only the replicas that respond lack
- * the position. No node serves it without a relay, so NO_LEADER would keep a cache
- * outdated for as long as one replica is down.
- *
- * A replica does not report that a group has advanced without a change of the watched
- * keys. A part that must reach a position, for a mark or for a feed, therefore ends its
- * waiting poll and sends polls that do not wait.
+ * A watch is a relay if the node lacks one of its groups, or if it is consistent. A
+ * client's relay usually reads a feed that it shares with others (watch_relay_feed.c),
+ * and polls only to reach that feed (watch_relay_poll.c).
  *
  * kv.watch is answered when the relay reads a feed, or when every part has had one
  * answer. A refused position is thus an error, and a short poll over HTTP returns the
  * events of all groups. */
-#include <stdio.h>
-
-#include "rpc/event.h"
-#include "rpc/scan.h"
-#include "server/cluster/bootstrap.h"
-#include "server/cluster/leader_cache.h"
-#include "server/group/group.h"
-#include "server/peer/peers.h"
-#include "server/request/conn.h"
-#include "server/request/reply.h"
-#include "server/request/router.h"
-#include "server/request/subrequest.h"
 #include "server/watch/watch_relay.h"
 
 enum {
-    RELAY_ANSWER_MS = 3000, /* For opening, and for a poll beyond its wait. */
-    RELAY_STUCK_MS = 10 * 1000,
-    RELAY_RETRY_MS = 50, /* After all replicas have failed, or at a handoff. */
-    RELAY_BACKOFF_MS_MAX = 400,
     RELAY_CHECK_MS = 100,
-    RELAY_LOCAL_LAG_MS = 50, /* A feed waits this long for its local replica. */
 };
-
-#define RELAY_LOCAL_ASK ((uint64_t)1 << 63) /* In the id of a poll of this node. */
-
-enum relay_part_state {
-    RELAY_IDLE,
-    RELAY_ASKED,
-    RELAY_ANSWERED,
-};
-
-struct relay_part {
-    struct watch *watch;
-    group_id group;
-    enum relay_part_state state;
-    bool is_behind;      /* Its replica may have changes that the client lacks. */
-    bool has_caught_up;  /* A replica has had no more changes, in this layout. */
-    bool lacks_goal;     /* It has not reached the position that the relay needs, */
-    bool may_hurry;      /* and its replica may have. */
-    bool is_hurried;     /* Its last poll was not to wait for that reason. */
-    uint32_t failures;   /* Polls in a row. */
-    uint32_t replica;    /* Modulo their number: whom it asks. */
-    uint32_t compacted;  /* Replicas in a row that lack the position. */
-    uint32_t backoff_ms; /* After the last answer; 0 if that brought progress. */
-    uint32_t node;       /* ASKED: who was asked, */
-    uint64_t ask;        /* and the id of the poll. */
-    uint64_t due_ms;     /* IDLE: not before; ASKED: the deadline. */
-    uint64_t stuck_ms;   /* Since when it fails; 0 if it does not. */
-    struct buf answer;   /* ANSWERED: the notifications, then the position. */
-    size_t notes_bytes;
-};
-
-/* ---- parts ---- */
-
-/* Makes the replica answer the part's poll now. */
-static void poll_end(struct watches *ws, const struct relay_part *p)
-{
-    struct node *n = ws->node;
-    struct rpc_request q;
-    struct buf b;
-
-    if (p->node == n->config.id) {
-        watch_poll_cancel(ws, &(struct request_asker){.id = p->ask});
-    } else if (n->phase != NODE_HALTED) {
-        rpc_request_init(&q, RPC_KV_UNWATCH, 0);
-        q.watch = p->ask;
-        buf_init(&b, KV_REQUEST_BYTES_MAX);
-        rpc_request_encode(&b, &q);
-        if (b.error == 0) { /* Otherwise the poll ends after its wait. */
-            (void)router_ask(n, p->node, buf_bytes(&b), RELAY_ANSWER_MS);
-        }
-        buf_close(&b);
-    }
-}
-
-/* Abandons the part's poll or answer. */
-static void part_reset(struct watches *ws, struct relay_part *p)
-{
-    bool was_asked = p->state == RELAY_ASKED;
-
-    conn_output_hold(ws->node, -(int64_t)p->answer.len);
-    buf_close(&p->answer);
-    p->state = RELAY_IDLE;
-    p->due_ms = 0;
-    if (was_asked) {
-        (void)idmap_remove(&ws->asks, p->ask);
-        poll_end(ws, p);
-    }
-}
-
-static uint32_t replicas_count(const struct node *n, const struct relay_part *p)
-{
-    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
-
-    return mg != NULL && mg->replicas_count > 0 ? mg->replicas_count : 1;
-}
-
-static uint32_t part_node(const struct node *n, const struct relay_part *p)
-{
-    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
-
-    return mg->replicas[p->replica % replicas_count(n, p)].node;
-}
-
-/* Returns false if that node has no replica. */
-static bool part_turn_to(const struct node *n, struct relay_part *p, uint32_t node)
-{
-    const struct map_group *mg = map_group_find(&n->map, (uint16_t)p->group);
-
-    for (uint32_t i = 0; i < mg->replicas_count; i++) {
-        if (mg->replicas[i].node == node) {
-            p->replica = i;
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A local replica answers polls for some time after it has lost its leader, and that
- * time counts if no other replica helps. */
-static bool part_is_stuck(const struct node *n, const struct relay_part *p)
-{
-    const struct group *g = node_group(n, p->group);
-
-    return n->now_ms >= p->stuck_ms + RELAY_STUCK_MS ||
-           (p->failures >= replicas_count(n, p) && g != NULL &&
-            n->now_ms >= n->start_ms + WATCH_CUT_OFF_MS &&
-            group_age_ms(g) > WATCH_CUT_OFF_MS);
-}
-
-/* Turns to the next replica, or ends the watch if no other can help. */
-static void part_fail(struct watches *ws, struct relay_part *p, int code,
-                      struct kv_bytes text)
-{
-    struct node *n = ws->node;
-    struct watch *w = p->watch;
-    uint32_t count = replicas_count(n, p);
-    bool is_compacted = code == KV_ECOMPACTED || code == KV_EOVERFLOW;
-
-    part_reset(ws, p);
-    p->compacted = is_compacted ? p->compacted + 1 : 0;
-    p->failures++;
-    p->replica++;
-    p->due_ms = n->now_ms + (p->replica % count == 0 ? RELAY_RETRY_MS : 0);
-    p->stuck_ms = p->stuck_ms != 0 ? p->stuck_ms : n->now_ms;
-    if (w->end_code != 0) {
-        return;
-    }
-    (void)rpc_error_set(&w->relay->error, is_compacted ? KV_ECOMPACTED : code, "%.*s",
-                        (int)text.len, text.len > 0 ? (const char *)text.data : "");
-    if (p->compacted >= count || code == KV_EBADREQUEST) {
-        watch_over(ws, w, w->relay->error.code, 0);
-    } else if (is_compacted && w->marks != NULL && p->failures >= count) {
-        watch_over(ws, w, KV_ECOMPACTED, 0);
-    } else if (part_is_stuck(n, p)) {
-        watch_over(ws, w, KV_ENOLEADER, 0);
-    }
-}
-
-/* Only keeps the answer: it may arrive while other watches are being served. */
-static void part_on_reply(struct node *n, void *owner, const struct rpc_reply *reply)
-{
-    struct watches *ws = n->watches;
-    struct relay_part *p = owner;
-    struct kv_bytes notes = reply->value;
-
-    if (p->state != RELAY_ASKED) {
-        return;
-    }
-    (void)idmap_remove(&ws->asks, p->ask);
-    p->state = RELAY_ANSWERED;
-    if (p->watch->list != WATCH_READY) {
-        watch_move(ws, p->watch, WATCH_READY);
-    }
-    if (reply->error != 0) {
-        part_fail(ws, p, reply->error, reply->error_detail);
-        return;
-    }
-    p->is_behind = reply->more;
-    if (notes.len > conn_output_room(n)) {
-        p->is_behind = true; /* They are fetched again when there is memory. */
-        p->notes_bytes = 0;
-        return;
-    }
-    buf_append_bytes(&p->answer, notes);
-    buf_append_bytes(&p->answer, reply->pos);
-    p->notes_bytes = notes.len;
-    conn_output_hold(n, (int64_t)p->answer.len);
-    if (p->answer.error != 0) {
-        part_fail(ws, p, KV_EBUSY, kv_bytes_str("no memory for the events"));
-    }
-}
-
-bool watches_on_peer_reply(struct node *n, uint32_t from, uint64_t id,
-                           struct kv_bytes tail)
-{
-    struct watches *ws = n->watches;
-    struct relay_part *p = ws->relays != NULL ? idmap_find(&ws->asks, id) : NULL;
-    struct rpc_reply reply;
-
-    if (p == NULL || p->node != from) {
-        return false;
-    }
-    if (rpc_reply_decode_tail(&n->decoder, tail, RPC_KV_WATCH, &reply) != 0) {
-        reply = (struct rpc_reply){.error = KV_EBUSY};
-    }
-    part_on_reply(n, p, &reply);
-    return true;
-}
-
-/* Returns the id of the poll, or 0 if it cannot be sent. */
-static uint64_t poll_send(struct node *n, uint32_t node, const struct rpc_request *q)
-{
-    uint64_t id = 0;
-    struct buf b;
-
-    buf_init(&b, KV_REQUEST_BYTES_MAX);
-    rpc_request_encode(&b, q);
-    if (b.error == 0 && peers_is_responsive(n, node)) {
-        id = router_ask(n, node, buf_bytes(&b), q->options.deadline_ms);
-    }
-    buf_close(&b);
-    return id;
-}
-
-static void poll_make(const struct relay_part *p, struct rpc_request *out)
-{
-    const struct watch *w = p->watch;
-    struct rpc_options *o = &out->options;
-
-    rpc_request_init(out, RPC_KV_WATCH, 0);
-    out->is_range = !w->node.is_key;
-    out->key = out->begin = w->node.begin;
-    out->end = w->node.end;
-    o->prev = w->wants_prev;
-    o->ttl = w->wants_ttl;
-    o->long_ttl = w->wants_long_ttl;
-    o->leased = w->wants_leased;
-    o->only = w->only;
-    o->group = p->group;
-    o->layout = w->layout;
-    o->pos = buf_bytes(&w->relay->pos);
-    o->wait_ms = p->is_behind || p->is_hurried ? 0 : POLL_WAIT_MS;
-    o->deadline_ms = POLL_WAIT_MS + RELAY_ANSWER_MS;
-    o->has = RPC_OPT(prev) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(pos) |
-             RPC_OPT(wait_ms) | RPC_OPT(deadline_ms) |
-             (o->leased ? RPC_OPT(leased) : 0) | (w->only != 0 ? RPC_OPT(only) : 0) |
-             (w->scope == WATCH_SLOT ? 0 : RPC_OPT(group) | RPC_OPT(layout));
-}
-
-static void part_ask(struct watches *ws, struct relay_part *p)
-{
-    struct node *n = ws->node;
-    struct rpc_request q;
-    struct request *req;
-
-    p->is_hurried = p->may_hurry;
-    poll_make(p, &q);
-    p->node = part_node(n, p);
-    p->ask = ws->asks.count == ws->asks.max ? 0
-             : p->node == n->config.id      ? RELAY_LOCAL_ASK | ++ws->last_id
-                                            : poll_send(n, p->node, &q);
-    if (p->ask == 0 || idmap_add(&ws->asks, p->ask, p) != 0) {
-        part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica cannot be reached"));
-        return;
-    }
-    p->state = RELAY_ASKED;
-    p->due_ms = n->now_ms + q.options.deadline_ms;
-    if (p->node != n->config.id) {
-        return;
-    }
-    req = subrequest_create(n, &q, p->due_ms, part_on_reply, p);
-    if (req != NULL) {
-        req->asker.id = p->ask;
-        watch_submit(n, req);
-    }
-}
-
-/* The mirror has only the groups that this node lacks. */
-static bool relay_covers(const struct node *n, const struct watch *w, group_id id)
-{
-    return id != NODE_META_GROUP &&
-           (w->scope != WATCH_SLOT || n->map.slots[w->slot] == id) &&
-           (w->sink == NULL || node_replica_on(n, id, n->config.id) == 0);
-}
-
-static bool parts_are_current(const struct node *n, const struct watch *w)
-{
-    const struct watch_relay *r = w->relay;
-    uint32_t count = 0;
-
-    for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        group_id id = n->map.groups[i].id;
-
-        if (relay_covers(n, w, id) &&
-            (count == r->parts_count || r->parts[count++].group != id)) {
-            return false;
-        }
-    }
-    return count == r->parts_count && w->layout == n->map.layout;
-}
-
-bool watch_relay_is_current(const struct node *n, const struct watch *w)
-{
-    return w->relay->epoch == n->map.epoch || parts_are_current(n, w);
-}
-
-/* True if the relay has a client, and needs a poll for each group. */
-static bool is_catch_up(const struct watch *w)
-{
-    return w->conn != 0 && w->scope == WATCH_ALL;
-}
-
-static void parts_free(struct watches *ws, struct watch *w)
-{
-    struct watch_relay *r = w->relay;
-
-    for (uint32_t i = 0; r->parts != NULL && i < r->parts_count; i++) {
-        part_reset(ws, &r->parts[i]);
-    }
-    ws->stats.bytes -= r->parts_count * sizeof *r->parts;
-    w->bytes -= r->parts_count * sizeof *r->parts;
-    ws->catch_up_count -= is_catch_up(w) ? r->parts_count : 0;
-    kv_mem_free(r->parts);
-    r->parts = NULL;
-    r->parts_count = 0;
-}
-
-/* Each part begins with this node's replica, or else with the leader. */
-static void parts_make(struct watches *ws, struct watch *w)
-{
-    const struct node *n = ws->node;
-    struct watch_relay *r = w->relay;
-    uint32_t most = w->scope == WATCH_SLOT ? 1 : n->map.groups_count;
-
-    parts_free(ws, w);
-    w->layout = n->map.layout;
-    if (ws->stats.bytes + most * sizeof *r->parts <= ws->bytes_max) {
-        r->parts = kv_mem_zalloc(most * sizeof *r->parts);
-    }
-    if (r->parts == NULL) {
-        (void)rpc_error_set(&r->error, KV_EBUSY, "no capacity for more watches");
-        watch_over(ws, w, KV_ENOLEADER, 0);
-        return;
-    }
-    for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        const struct map_group *mg = &n->map.groups[i];
-        uint32_t first = node_replica_on(n, mg->id, n->config.id) != 0
-                             ? n->config.id
-                             : leader_cache_find(n, mg->id);
-        struct relay_part *p = &r->parts[r->parts_count];
-
-        if (relay_covers(n, w, mg->id)) {
-            *p = (struct relay_part){.watch = w, .group = mg->id, .is_behind = true};
-            buf_init(&p->answer, KV_RESPONSE_BYTES_MAX);
-            (void)part_turn_to(n, p, first);
-            r->parts_count++;
-        }
-    }
-    ws->stats.bytes += r->parts_count * sizeof *r->parts;
-    w->bytes += r->parts_count * sizeof *r->parts;
-    ws->catch_up_count += is_catch_up(w) ? r->parts_count : 0;
-}
-
-/* ---- events ---- */
-
-static bool at_take(const void *ctx, struct token_at at)
-{
-    struct relay_note *const *note = ctx;
-
-    (*note)->group = at.group;
-    (*note)->rev = at.rev;
-    return false;
-}
-
-/* A poll has one group, which for one slot may be an earlier or later owner. */
-static struct relay_note note_of(const struct node *n, const struct relay_part *p,
-                                 const struct rpc_events *events, struct kv_bytes pos)
-{
-    struct relay_note note = {.group = p->group, .events = events}, *at = &note;
-
-    if (token_is_valid(pos, bootstrap_cluster(n))) {
-        (void)token_every(pos, at_take, &at);
-    }
-    return note;
-}
-
-/* Passes a note on to the feed that the relay fills, or to `b`. Returns false if there
- * is no memory, or if some of it must wait for a mark, which sets *out_is_withheld. */
-static bool note_write(struct watches *ws, struct watch *w, struct relay_note note,
-                       struct buf *b, bool *out_is_withheld)
-{
-    struct relay_writer writer;
-    struct rpc_event event;
-    bool is_whole = true;
-
-    if (w->relay->filled != NULL) {
-        return relay_feed_append(ws, w->relay->filled, &note);
-    }
-    relay_writer_begin(&writer, ws, w, b);
-    for (uint32_t i = 0;
-         is_whole && note.events != NULL && i < note.events->events.count; i++) {
-        rpc_event_get(note.events, i, &event);
-        is_whole = relay_writer_add(&writer, note.group, &event, 0);
-    }
-    if (is_whole || !writer.holds) {
-        is_whole = relay_writer_advance(&writer, note.group, note.rev) && is_whole;
-    }
-    if (!relay_writer_end(&writer)) {
-        return false;
-    }
-    *out_is_withheld = !is_whole;
-    return is_whole;
-}
-
-static struct kv_bytes answer_pos(const struct relay_part *p)
-{
-    return kv_bytes(p->answer.data + p->notes_bytes, p->answer.len - p->notes_bytes);
-}
-
-/* Chooses the time and the replica of the next poll, after one that brought nothing
- * although the part needs more. */
-static void part_back_off(const struct node *n, struct relay_part *p)
-{
-    uint32_t leader = leader_cache_find(n, p->group);
-
-    if (!p->is_behind && leader != p->node && p->backoff_ms == 0 &&
-        part_turn_to(n, p, leader)) {
-        return;
-    }
-    p->replica++;
-    p->backoff_ms =
-        KV_MIN(p->backoff_ms + RELAY_RETRY_MS, (uint32_t)RELAY_BACKOFF_MS_MAX);
-}
-
-/* Passes on as much of a part's answer as fits into `b`, which may be NULL. */
-static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
-{
-    struct node *n = ws->node;
-    struct watch *w = p->watch;
-    struct watch_relay *r = w->relay;
-    struct kv_bytes rest = kv_bytes(p->answer.data, p->notes_bytes), text = {0};
-    uint64_t before = token_rev(buf_bytes(&r->pos), p->group);
-    uint64_t events_before = ws->stats.events;
-    bool has_advanced, is_withheld = false;
-    bool is_written = (b != NULL || r->filled != NULL) && p->answer.len > 0;
-    int code = 0;
-    struct scan scan;
-
-    scan_init(&scan, &scan_limits_response);
-    while (is_written && rest.len > 0) {
-        struct kv_bytes one = rest;
-        struct rpc_events events;
-        struct rpc_event first;
-
-        is_written =
-            scan_feed(&scan, rest.data, rest.len, &one.len) == 0 &&
-            rpc_events_decode(&n->decoder, one, &events) == 0 &&
-            events.events.count > 0 &&
-            note_write(ws, w, note_of(n, p, &events, events.pos), b, &is_withheld);
-        if (is_written) {
-            rpc_event_get(&events, 0, &first);
-            code = first.type == RPC_EVENT_END ? rpc_error_read(first.value, &text) : 0;
-            rest = kv_bytes(rest.data + one.len, rest.len - one.len);
-        }
-    }
-    is_written = is_written &&
-                 note_write(ws, w, note_of(n, p, NULL, answer_pos(p)), b, &is_withheld);
-    ws->looked_bytes += p->answer.len;
-    has_advanced = token_rev(buf_bytes(&r->pos), p->group) != before;
-    if (code == 0 || has_advanced) {
-        p->stuck_ms = p->compacted = p->failures = 0;
-    }
-    if (code != 0) {
-        char copy[KV_ERROR_TEXT_MAX + 1]; /* part_fail() frees the answer. */
-
-        (void)snprintf(copy, sizeof copy, "%.*s", (int)text.len,
-                       (const char *)text.data);
-        part_fail(ws, p, code, kv_bytes_str(copy));
-        return;
-    }
-    part_reset(ws, p);
-    if (!is_written) {
-        p->is_behind = true;
-        p->backoff_ms = is_withheld ? 0 : RELAY_RETRY_MS;
-    } else if ((p->is_behind || p->is_hurried) && !has_advanced &&
-               ws->stats.events == events_before) {
-        part_back_off(n, p);
-    } else {
-        p->backoff_ms = 0;
-    }
-    p->has_caught_up = p->has_caught_up || !p->is_behind;
-    p->due_ms = n->now_ms + p->backoff_ms;
-}
-
-/* ---- polling ---- */
-
-/* Notes which parts have not reached the position that the relay needs next. Returns
- * false if it needs none. */
-static bool parts_compare(struct watches *ws, struct watch *w)
-{
-    const struct node *n = ws->node;
-    struct watch_relay *r = w->relay;
-    uint64_t since_ms = 0;
-    struct kv_bytes goal = r->filled != NULL
-                               ? relay_feed_wanted(n, r->filled, &since_ms)
-                               : watch_mark_goal(w);
-    uint32_t pos_end, goal_end;
-
-    if (goal.len == 0 && r->feed != NULL) {
-        goal = relay_feed_floor(n, r->feed);
-    }
-    goal_end = token_raise(goal, ws->cut_revs);
-    pos_end = goal_end > 0 ? token_raise(buf_bytes(&r->pos), ws->revs) : 0;
-    for (struct relay_part *p = r->parts; p < r->parts + r->parts_count; p++) {
-        uint64_t rev = ws->cut_revs[p->group];
-        const struct group *g = node_group(n, p->group);
-
-        p->lacks_goal = ws->revs[p->group] < rev;
-        p->may_hurry = p->lacks_goal && (g == NULL || group_rev(g) >= rev ||
-                                         n->now_ms >= since_ms + RELAY_LOCAL_LAG_MS ||
-                                         part_node(n, p) != n->config.id);
-    }
-    memset(ws->revs, 0, pos_end * sizeof *ws->revs);
-    memset(ws->cut_revs, 0, goal_end * sizeof *ws->cut_revs);
-    return goal.len > 0;
-}
-
-/* Sends the polls that are due. A relay that is on its way to a mark or to a feed polls
- * only the groups that have not arrived. Returns the list in which the watch waits. */
-static enum watch_list_id parts_poll(struct watches *ws, struct watch *w)
-{
-    struct node *n = ws->node;
-    struct watch_relay *r = w->relay;
-    bool needs_only_goal = parts_compare(ws, w) && r->is_open && is_catch_up(w);
-    bool is_closed = n->map.closed != 0; /* Replicas refuse polls during a restore. */
-    enum watch_list_id wait = WATCH_IDLE;
-
-    for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        if (is_closed || (needs_only_goal && !p->lacks_goal)) {
-            p->stuck_ms = p->failures = 0;
-            wait = is_closed ? WATCH_BLOCKED : wait;
-            continue;
-        }
-        if (p->state == RELAY_ASKED && p->may_hurry && !p->is_hurried &&
-            !p->is_behind) {
-            p->is_hurried = true;
-            poll_end(ws, p);
-        }
-        while (p->state == RELAY_IDLE && p->due_ms <= n->now_ms && w->end_code == 0) {
-            part_ask(ws, p);
-        }
-        if (p->state == RELAY_IDLE || (p->lacks_goal && !p->may_hurry)) {
-            wait = WATCH_BLOCKED;
-        }
-    }
-    return wait;
-}
-
-/* Makes the parts that the map requires. Returns false if the relay must wait, because
- * too many others are catching up. */
-static bool parts_update(struct watches *ws, struct watch *w)
-{
-    const struct node *n = ws->node;
-    struct watch_relay *r = w->relay;
-
-    if (r->parts != NULL && watch_relay_is_current(n, w)) {
-        return true;
-    }
-    if (r->parts == NULL && is_catch_up(w) && ws->catch_up_count > 0 &&
-        ws->catch_up_count + n->map.groups_count > watch_polls_max(n) / 2) {
-        return false;
-    }
-    if (r->is_open && w->sink != NULL) { /* Local and relayed events could mix. */
-        watch_over(ws, w, KV_ENOLEADER, 0);
-    } else if (r->is_open && r->filled != NULL && w->scope == WATCH_SLOT) {
-        watch_over(ws, w, KV_ECOMPACTED, 0); /* New positions omit the old owner. */
-    } else {
-        parts_make(ws, w);
-    }
-    if (r->filled != NULL) {
-        relay_feed_set_settled(ws, r->filled, false);
-    }
-    return true;
-}
-
-/* A replica refuses a position that is past an ACQUIRE unless it names the source, so
- * the mirror's position also needs the groups that are here. Returns false without
- * memory. */
-static bool pos_add_local(struct watches *ws, struct watch_relay *r)
-{
-    const struct node *n = ws->node;
-    uint32_t count = 0;
-    uint8_t token[KV_TOKEN_BYTES_MAX];
-
-    for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        group_id id = n->map.groups[i].id;
-        const struct group *g = node_group(n, id);
-
-        if (id != NODE_META_GROUP && g != NULL && group_rev(g) > 0 &&
-            node_replica_on(n, id, n->config.id) != 0) {
-            ws->ats[count++] = (struct token_at){id, group_rev(g)};
-        }
-    }
-    return relay_pos_merge(
-        ws, &r->pos,
-        kv_bytes(token, token_build(bootstrap_cluster(n), ws->ats, count, token)));
-}
-
-/* Returns true once every part has an answer. Without a position, the watch then starts
- * after those answers. */
-static bool parts_open(struct watches *ws, struct watch *w)
-{
-    struct watch_relay *r = w->relay;
-    bool starts_now = r->pos.len == 0;
-
-    for (uint32_t i = 0; i < r->parts_count; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        if (starts_now && p->state == RELAY_ANSWERED &&
-            note_of(ws->node, p, NULL, answer_pos(p)).rev == 0) {
-            part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica gave no position"));
-        }
-        if (p->state != RELAY_ANSWERED) {
-            return false;
-        }
-    }
-    for (uint32_t i = 0; starts_now && i < r->parts_count; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        if (!relay_pos_merge(ws, &r->pos, answer_pos(p))) {
-            watch_over(ws, w, KV_ENOLEADER, 0);
-            return false;
-        }
-        p->has_caught_up = true;
-        part_reset(ws, p);
-    }
-    if (w->sink != NULL && !pos_add_local(ws, r)) {
-        watch_over(ws, w, KV_ENOLEADER, 0);
-        return false;
-    }
-    return true;
-}
-
-/* ---- the watch ---- */
 
 int watch_relay_new(struct watches *ws, struct watch *w, struct request *req)
 {
@@ -723,7 +59,7 @@ struct request *watch_relay_free(struct watches *ws, struct watch *w,
         w->end_code = w->end_code != 0 ? w->end_code : KV_ENOLEADER;
         watch_relay_why(w, ws->node, out_error);
     }
-    parts_free(ws, w);
+    relay_parts_free(ws, w);
     *(r->prev == NULL ? &ws->relays : &r->prev->relay->next) = r->next;
     if (r->next != NULL) {
         r->next->relay->prev = r->prev;
@@ -748,31 +84,6 @@ void watch_relay_why(const struct watch *w, const struct node *n, struct rpc_err
     }
 }
 
-/* Stores what has arrived in the feed, and polls again. */
-static enum watch_list_id source_advance(struct watches *ws, struct watch *w)
-{
-    struct watch_relay *r = w->relay;
-    size_t looked_bytes = ws->looked_bytes;
-    bool is_settled = true;
-
-    for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
-        struct relay_part *p = &r->parts[i];
-
-        /* The readers get a turn before their notes would be dropped. */
-        if (p->state == RELAY_ANSWERED &&
-            ws->looked_bytes - looked_bytes > ws->bytes_max / 8) {
-            watch_move(ws, w, WATCH_READY);
-        } else if (p->state == RELAY_ANSWERED) {
-            part_write(ws, p, NULL);
-        }
-    }
-    for (uint32_t i = 0; i < r->parts_count; i++) {
-        is_settled = is_settled && r->parts[i].has_caught_up;
-    }
-    relay_feed_set_settled(ws, r->filled, is_settled);
-    return parts_poll(ws, w);
-}
-
 /* Delivers what has arrived and the marks that are due, and polls again. */
 static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
 {
@@ -788,10 +99,8 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
         bool may_move = !watch_mark_waits(ws, w);
 
         wait = may_move && r->is_reader ? relay_feed_read(ws, w) : WATCH_IDLE;
-        for (uint32_t i = 0; may_move && i < r->parts_count && w->end_code == 0; i++) {
-            if (r->parts[i].state == RELAY_ANSWERED) {
-                part_write(ws, &r->parts[i], watch_out(ws, w));
-            }
+        if (may_move) {
+            relay_parts_deliver(ws, w);
         }
         step = w->marks == NULL ? MARK_STEP_DONE
                : b == NULL      ? MARK_STEP_BEHIND
@@ -811,15 +120,15 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
         return WATCH_NEXT_TURN; /* An HTTP poll ends before it needs further events. */
     }
     if (b == NULL || watch_mark_waits(ws, w)) {
-        if (is_catch_up(w)) {
-            parts_free(ws, w); /* Other relays may be waiting for their turn. */
+        if (relay_is_catch_up(w)) {
+            relay_parts_free(ws, w); /* Other relays may be waiting for their turn. */
         }
         return b == NULL ? WATCH_BLOCKED : WATCH_IDLE;
     }
     if (relay_feed_is_reached(ws->node, w)) {
         return WATCH_NEXT_TURN;
     }
-    wait = parts_poll(ws, w);
+    wait = relay_parts_poll(ws, w);
     return step == MARK_STEP_BEHIND ? WATCH_BLOCKED : wait;
 }
 
@@ -837,16 +146,16 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
         relay_feed_follow(ws, w);
     }
     if (r->is_reader) {
-        parts_free(ws, w);
+        relay_parts_free(ws, w);
     } else if (r->parts == NULL && r->feed != NULL &&
                !relay_feed_source(r->feed)->relay->is_open) {
         can_step = false;
     } else {
-        can_step = parts_update(ws, w);
+        can_step = relay_parts_update(ws, w);
     }
     r->epoch = n->map.epoch;
     if (w->end_code == 0 && !r->is_open && can_step &&
-        (r->is_reader || parts_open(ws, w))) {
+        (r->is_reader || relay_parts_open(ws, w))) {
         r->is_open = true;
         *out_opened = r->req;
         r->req = NULL;
@@ -863,9 +172,13 @@ enum watch_list_id watch_relay_step(struct watches *ws, struct watch *w,
     if (w->end_code != 0 || !can_step) {
         return w->end_code != 0 ? WATCH_IDLE : WATCH_BLOCKED;
     }
-    return !r->is_open         ? parts_poll(ws, w)
-           : r->filled != NULL ? source_advance(ws, w)
-                               : client_advance(ws, w);
+    if (r->is_open && r->filled == NULL) {
+        return client_advance(ws, w);
+    }
+    if (r->is_open) {
+        relay_parts_store(ws, w);
+    }
+    return relay_parts_poll(ws, w);
 }
 
 void watch_relays_tick(struct watches *ws)
@@ -876,21 +189,11 @@ void watch_relays_tick(struct watches *ws)
     relay_feeds_tick(ws);
     for (struct watch *w = ws->relays; w != NULL; w = w->relay->next) {
         struct watch_relay *r = w->relay;
-        bool is_due =
-            !r->is_open || r->epoch != n->map.epoch || n->phase != NODE_RUNNING;
+        bool is_due = relay_parts_expire(ws, w) || !r->is_open ||
+                      r->epoch != n->map.epoch || n->phase != NODE_RUNNING;
 
-        for (uint32_t i = 0; i < r->parts_count; i++) {
-            struct relay_part *p = &r->parts[i];
-
-            if (p->state == RELAY_ASKED && p->node != n->config.id &&
-                (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node))) {
-                part_fail(ws, p, KV_ENOLEADER,
-                          kv_bytes_str("a replica does not respond"));
-                is_due = true;
-            }
-        }
         /* Its feed may have started, or its floor may have risen or gone. */
-        if (is_due || (is_catch_up(w) && r->parts != NULL)) {
+        if (is_due || (relay_is_catch_up(w) && r->parts != NULL)) {
             watch_move(ws, w, WATCH_READY);
         }
         if (!r->is_open) {
@@ -906,14 +209,9 @@ bool watch_relay_is_open(const struct watch *w)
 
 bool watch_relay_is_behind(const struct watch *w)
 {
-    const struct watch_relay *r =
-        w->relay->is_reader ? relay_feed_source(w->relay->feed)->relay : w->relay;
-    bool is_behind = r->parts == NULL;
+    const struct watch_relay *r = w->relay;
 
-    for (uint32_t i = 0; i < r->parts_count; i++) {
-        is_behind |= r->parts[i].is_behind || r->parts[i].state == RELAY_ANSWERED;
-    }
-    return is_behind;
+    return relay_parts_lag(r->is_reader ? relay_feed_source(r->feed)->relay : r);
 }
 
 /* Returns the position of the feed with which a reader advances, or an empty one. */

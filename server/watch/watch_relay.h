@@ -1,6 +1,7 @@
 /* server/watch/watch_relay.h - the private interfaces of relayed watches.
  *
- *   watch_relay.c        a relay's steps, and its polls of replicas
+ *   watch_relay.c        a relay's steps
+ *   watch_relay_poll.c   its polls of replicas
  *   watch_relay_write.c  its notifications and its position
  *   watch_relay_feed.c   feeds: relays whose events many watches read
  *   watch_mark.c         the marks of consistent watches
@@ -11,6 +12,10 @@
 
 #include "rpc/event.h"
 #include "server/watch/watch_parts.h"
+
+enum {
+    RELAY_ANSWER_MS = 3000, /* For opening, and for a poll beyond its wait. */
+};
 
 struct watch_relay {
     struct watch *prev, *next; /* Of all relays. */
@@ -40,8 +45,31 @@ struct relay_note {
     const struct rpc_events *events; /* NULL if only the position advances. */
 };
 
-/* ---- watch_relay.c ---- */
+/* True if the relay has a client, and needs a poll for each group to catch up. */
+static inline bool relay_is_catch_up(const struct watch *w)
+{
+    return w->conn != 0 && w->scope == WATCH_ALL;
+}
 
+/* ---- watch_relay_poll.c ---- */
+
+/* Makes the parts that the map requires, or ends the watch. Returns false if the relay
+ * must wait, because too many others are catching up. */
+bool relay_parts_update(struct watches *ws, struct watch *w);
+void relay_parts_free(struct watches *ws, struct watch *w);
+/* Returns true once every part has an answer. Without a position, the watch then starts
+ * after those answers. */
+bool relay_parts_open(struct watches *ws, struct watch *w);
+/* Sends the polls that are due. A relay that is on its way to a mark or to a feed polls
+ * only the groups that have not arrived. Returns the list in which the watch waits. */
+enum watch_list_id relay_parts_poll(struct watches *ws, struct watch *w);
+/* Pass the answers on: to the client, or to the feed that the relay fills. */
+void relay_parts_deliver(struct watches *ws, struct watch *w);
+void relay_parts_store(struct watches *ws, struct watch *w);
+/* Gives up the polls whose replica does not respond. Returns true if there was one. */
+bool relay_parts_expire(struct watches *ws, struct watch *w);
+/* True if a replica may have changes that the relay has not passed on. */
+bool relay_parts_lag(const struct watch_relay *r);
 /* True if the relay's parts are those that this node's map requires. */
 bool watch_relay_is_current(const struct node *n, const struct watch *w);
 

@@ -413,7 +413,8 @@ static bool is_txn_end(struct net *net, const struct peer_frame *frame)
     return memmem(frame->body.data, frame->body.len, "txn.end", 7) != NULL;
 }
 
-/* The put of {t}b is later than a transaction whose part in that slot is outstanding. */
+/* The put of {t}b is later than a transaction whose part in that slot is
+ * outstanding. */
 static void a_mark_of_one_slot_waits_for_a_decided_transaction(void **state)
 {
     struct net *net = *state;
