@@ -344,9 +344,11 @@ static struct kv_conn *leader_conn(struct kv_client *c, struct kv_call *call)
     uint32_t group;
     uint32_t node;
 
-    /* Other levels ask no leader: any node will do. */
+    /* Other levels ask no leader: any node will do. So will any for a consistent watch,
+     * which spreads the caches of one prefix over the nodes. */
     if (c->options.routing != KV_ROUTE_LEADER || r->map == NULL || !has_one_key(call) ||
-        call->request.options.level != RPC_LINEARIZABLE) {
+        call->request.options.level != RPC_LINEARIZABLE ||
+        call->request.options.consistent) {
         return NULL;
     }
     call->group = map_group_for_key(r->map, call->request.key);

@@ -150,6 +150,8 @@ async def bank() -> None:
     report("Versions per second and cache", f"{versions / caches / took_s:.1f}")
     report("Lag of a version: p50 and p99", f"{p50:,.0f} and {p99:,.0f} ms")
     report("Snapshots per second, and cores used, of all nodes", f"{snapshots / took_s:.1f} and {cpu_s / took_s:.2f}")
+    serving = sum(marks > 0 for marks in cluster.metrics("kvd_watch_marks_total"))
+    report("Nodes that serve the caches", f"{serving}", "more than one", serving > 1)
     report("Mixed versions", f"{mixed:,.0f} of {versions:,.0f}", "none", mixed == 0 and versions >= caches)
 
 

@@ -98,11 +98,15 @@ class Cluster:
 
     def metric(self, series: str) -> float:
         """The sum over the nodes."""
+        return sum(self.metrics(series))
+
+    def metrics(self, series: str) -> list[float]:
+        """The value at each node."""
         values = [float(line.split()[-1]) for port in self.ports for line in self._page(port, "metrics").splitlines()
                   if line.startswith(series + " ")]
         if len(values) != len(self.ports):
             raise Unmeasured(f"a node lacks the metric {series}")
-        return sum(values)
+        return values
 
     def log_entries(self) -> float:
         """Of all groups, in a cluster in which every node has every group."""

@@ -20,7 +20,7 @@ must fleet "quick receipts ${ETCD:+disk}"
 sed 's/^/# /' "$work/table"
 is "each row has a verdict" "bank cache-bytes cache-entries ${ETCD:+disk }event-cpu frames receipts waiters watchers" \
   rows_with 'met|MISSED'
-is "the caches and the watchers meet their targets" 6 grep -cE '^\| (bank|cache-[a-z]+|watchers) .* met \|$' "$work/table"
+is "the caches and the watchers meet their targets" 7 grep -cE '^\| (bank|cache-[a-z]+|watchers) .* met \|$' "$work/table"
 exits "an unknown row is refused" 2 env ROWS=typo tests/bench/fleet.sh
 exits "a row without a result fails" 2 env ROWS=cache-bytes KVD_ARGS=--typo tests/bench/fleet.sh
 
