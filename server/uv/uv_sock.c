@@ -18,6 +18,8 @@ enum {
     KEEPALIVE_S = 30,
     LOOK_MS = 50,    /* How often links are looked at. */
     REPEATS_MIN = 2, /* The first one comes after 200 ms, the second after 600. */
+    /* Copying this much costs more than a system call outside the turn's batch. */
+    DIRECT_BYTES_MIN = 32 * 1024,
 };
 
 #define PHASE_BIT(phase) (1u << (phase))
@@ -584,6 +586,20 @@ static bool has_room(const struct uv_sock *s, size_t bytes)
                        net->clients_queued <= net->clients_out_max - bytes);
 }
 
+/* Writes a client's large output without copying it, if nothing is queued before it.
+ * Returns the rest, which `out` has room for. The flush meets an error again. */
+static struct kv_bytes sock_write_direct(struct uv_sock *s, struct kv_bytes bytes)
+{
+    ssize_t wrote;
+
+    if (bytes.len < DIRECT_BYTES_MIN || s->kind != UV_SOCK_CLIENT || s->queued > 0 ||
+        buf_grow(&s->out, bytes.len) != 0) {
+        return bytes;
+    }
+    wrote = stream_try_write(&s->stream, bytes);
+    return wrote <= 0 ? bytes : kv_bytes(bytes.data + wrote, bytes.len - (size_t)wrote);
+}
+
 int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes bytes)
 {
     struct uv_sock *s = sock_find(net, id, client);
@@ -598,7 +614,7 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
     buf_borrow(net, &s->out);
     mark = buf_mark(&s->out);
     if (s->tls == NULL) {
-        buf_append_bytes(&s->out, bytes);
+        buf_append_bytes(&s->out, sock_write_direct(s, bytes));
     } else if (buf_grow(&s->out, tls_sealed_bytes(bytes.len)) == 0 &&
                tls_seal(s->tls, bytes, &s->out) != 0) {
         /* Sealing cannot be taken back: so room is made before. */

@@ -486,6 +486,8 @@ static void a_client_that_does_not_read_meets_the_bound(void **state)
 
     (void)state;
     EDGE_UNTIL(&edge, stub.conns_open == 1);
+    /* With a byte queued, the kernel gets nothing before the turn's end. */
+    rc = ops->conn_send(&edge.e.env, stub.last_conn, kv_bytes(bytes, 1));
     while (rc == 0 && sent < 1024) {
         rc = ops->conn_send(&edge.e.env, stub.last_conn, kv_bytes(bytes, sizeof bytes));
         sent++;

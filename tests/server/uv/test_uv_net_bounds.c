@@ -543,8 +543,12 @@ static void output_is_bounded_for_each_client_and_for_all(void **state)
     rounds();
     net->clients_out_max = SIZE_MAX;
     assert_int_equal(put(true, a, UV_SOCK_CLIENT_OUT_MAX + 1), KV_EBUSY);
-    assert_int_equal(put(true, a, UV_SOCK_CLIENT_OUT_MAX), 0);
+    assert_int_equal(put(true, a, 1), 0);
+    assert_int_equal(put(true, a, UV_SOCK_CLIENT_OUT_MAX - 1), 0);
     assert_int_equal(put(true, a, 1), KV_EBUSY);
+    /* Large output with nothing queued before it is written at once. */
+    assert_int_equal(put(true, b, UV_SOCK_CLIENT_OUT_MAX), 0);
+    assert_in_range(ops->conn_queued(env, b), 1, UV_SOCK_CLIENT_OUT_MAX - 1);
     assert_int_equal(put(false, link, UV_SOCK_CLIENT_OUT_MAX + 1), 0);
     for (int i = 0; i < 3; i++) {
         close(fds[i]);
