@@ -155,10 +155,11 @@ def count_cluster(kvd, port, directory, groups, limit, value_bytes):
     """Heartbeats are rare, so that the idle work is small beside that of a few ranges."""
     members = ",".join(f"{i + 1}=127.0.0.1:{port + 10 * i}:{port + 10 * i + 1}" for i in range(3))
     flags = ["--initial-cluster", members, "--groups", str(groups), "--heartbeat-ms", "1000",
-             "--election-timeout-ms", "4000", "--request-deadline-ms", "60000"]
+             "--election-timeout-ms", "4000", "--request-deadline-ms", "60000", "--checkpoint-ms", "500"]
     with contextlib.ExitStack() as stack:
         nodes = {directory / i: stack.enter_context(start(kvd, directory / i, "--id", i, *flags)) for i in "123"}
         conn = connect(nodes[directory / "1"], port, lambda i: put(i, CLUSTER_KEYS, b"v" * value_bytes), CLUSTER_KEYS)
+        wait_until_quiet(directory / "1" / "data")  # The rows are read from LMDB, however long the load took.
         idle = measure_idle(nodes)
         load = functools.partial(scan, keys=CLUSTER_KEYS, limit=limit)
         run(conn, load, 4, 1)  # Valgrind translates the code.
