@@ -493,6 +493,7 @@ uint64_t node_deadline_ms(const struct node *n)
         return UINT64_MAX;
     }
     first = timers_first_ms(n->timers);
+    first = KV_MIN(first, index_reads_deadline_ms(n));
 #define DEADLINE(name, tick, deadline, ...) \
     WHEN(deadline, next = name##_deadline_ms(n); first = KV_MIN(first, next);)
     NODE_SERVICES(DEADLINE)

@@ -37,6 +37,8 @@
  *                      LEVEL_REDIS on
  *   PING               [stamp, is_reply]; to nodes that support LEVEL_WAN
  *   GENERATION         peer_generation.h; to nodes that support LEVEL_PROGRESS
+ *   READ_INDEX and READ_INDEX_REPLY
+ *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -79,6 +81,8 @@ enum peer_kind {
     PEER_CHANNELS,
     PEER_PING,
     PEER_GENERATION,
+    PEER_READ_INDEX,
+    PEER_READ_INDEX_REPLY,
     PEER_KINDS_END,
 };
 

@@ -62,12 +62,23 @@ void group_submit(struct group *g, struct request *req);
 KV_MUST_CHECK bool group_submit_local(struct group *g, struct request *req);
 /* Takes a linearizable read: answered once this replica has applied `rev`, which a
  * leader named behind a round that began later than the read; or given back to the
- * router when that takes too long. False: not taken; nothing was done. */
+ * router when that takes too long. With req->wants_index, `rev` is a log index.
+ * False: not taken; nothing was done. */
 KV_MUST_CHECK bool group_submit_at(struct group *g, struct request *req, uint64_t rev);
 /* Returns what a read that is forwarded now can show the leader in place of a ReadIndex
  * round, or zeros (raft/read.h). */
 struct raft_confirmation group_read_confirmation(const struct group *g,
                                                  const struct request *req);
+/* Returns true if the leader and any other voter are a majority. */
+bool group_read_has_pairs(const struct group *g);
+/* Returns the follower and the term for a READ_INDEX frame, or zeros if a round is
+ * needed. A leader asks about the replica `follower`; a follower names itself. */
+struct raft_confirmation group_read_question(const struct group *g, raft_id follower);
+/* Returns the index that the reads which `c` confirms must wait for at the follower, or
+ * 0 if they need a request that can wait or start a round. */
+raft_index group_read_index(struct group *g, struct raft_confirmation c);
+/* Returns true if `c` is what this replica would send with a forwarded read now. */
+bool group_read_confirms(const struct group *g, struct raft_confirmation c);
 /* Reads the rows of a kv.range whose subrequest this replica has completed with
  * reply_deferred(). io->at is the `at` of that reply, and advances to the state that is
  * read; the other members must be zero. The rows lie in `arena`. Returns false if the

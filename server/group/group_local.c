@@ -86,6 +86,7 @@ static bool token_allows(const struct group *g, const struct request *req)
 static raft_index index_wanted(const struct group *g, const struct request *req)
 {
     enum rpc_level level = req->rpc.options.level;
+    uint64_t offset = req->wants_index ? 0 : g->apply.rev_offset;
     uint64_t rev = 0;
 
     if (level == RPC_LINEARIZABLE) {
@@ -93,7 +94,7 @@ static raft_index index_wanted(const struct group *g, const struct request *req)
     } else if (level == RPC_SESSION) {
         rev = token_rev(req->rpc.options.token, g->id);
     }
-    return rev > g->apply.rev_offset ? rev - g->apply.rev_offset : 0;
+    return rev > offset ? rev - offset : 0;
 }
 
 bool group_token_is_older(const struct group *g, const struct request *req)

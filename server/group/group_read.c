@@ -170,6 +170,69 @@ struct raft_confirmation group_read_confirmation(const struct group *g,
     return raft_confirmation_get(g->raft);
 }
 
+bool group_read_has_pairs(const struct group *g)
+{
+    const struct raft_config *config = group_config(g);
+
+    return config->voters_old_count == 0 && config->voters_count >= 2 &&
+           config->voters_count <= 3;
+}
+
+/* The test for a majority only saves a round trip. The leader decides. */
+struct raft_confirmation group_read_question(const struct group *g, raft_id follower)
+{
+    const struct raft_config *config = group_config(g);
+    struct raft_confirmation c = {.term = g->term, .from = follower};
+
+    if (!group_is_leader(g)) {
+        c = raft_confirmation_get(g->raft);
+    }
+    for (uint32_t i = 0; i < config->voters_count; i++) {
+        if (config->voters[i] == c.from && g->halted == 0 && group_read_has_pairs(g)) {
+            return c;
+        }
+    }
+    return (struct raft_confirmation){0};
+}
+
+bool group_read_confirms(const struct group *g, struct raft_confirmation c)
+{
+    struct raft_confirmation own = raft_confirmation_get(g->raft);
+
+    return g->halted == 0 && own.term == c.term && own.from == c.from;
+}
+
+static bool confirmation_suffices(struct group *g, struct raft_confirmation c,
+                                  raft_index *out_index)
+{
+    struct env *env = g->node->env;
+
+    if (!g->apply.has_slots || !raft_confirmation_suffices(g->raft, c, out_index)) {
+        return false;
+    }
+    if (env->ops->confirmed != NULL) {
+        env->ops->confirmed(env, g, &c, *out_index);
+    }
+    return true;
+}
+
+/* Refuses whenever the router or group_submit() would not take a part of a range. The
+ * leader need not have applied the index, because the follower reads its own state. */
+raft_index group_read_index(struct group *g, struct raft_confirmation c)
+{
+    const struct map *map = &g->node->map;
+    raft_index index;
+
+    if (!group_is_leader(g) || !group_can_show(g) || group_owes_jump(g)) {
+        return 0;
+    }
+    if (map->last_group != 0 && (map_group_find(map, (uint16_t)g->id) == NULL ||
+                                 map_group_is_unsettled(map, g->id))) {
+        return 0;
+    }
+    return confirmation_suffices(g, c, &index) ? index : 0;
+}
+
 /* Returns a confirmed batch that waits for `index`, or NULL if all are in use. */
 static struct group_read_batch *batch_at(struct group *g, raft_index index)
 {
@@ -193,13 +256,11 @@ static struct group_read_batch *batch_at(struct group *g, raft_index index)
 static bool confirmation_use(struct group *g, struct request *req)
 {
     struct raft_confirmation c = req->confirmation;
-    struct env *env = g->node->env;
     struct group_read_batch *b;
     raft_index index;
 
     req->confirmation.term = 0; /* A read that waits and is repeated gets a round. */
-    if (req->confirmation_group != g->id || !g->apply.has_slots ||
-        !raft_confirmation_suffices(g->raft, c, &index)) {
+    if (req->confirmation_group != g->id || !confirmation_suffices(g, c, &index)) {
         return false;
     }
     b = batch_at(g, index);
@@ -210,9 +271,6 @@ static bool confirmation_use(struct group *g, struct request *req)
     stages_enter(req, TRACE_APPLY, node_recent_us(g->node));
     request_list_push_read(&b->requests, req);
     g->reads_waiting++;
-    if (env->ops->confirmed != NULL) {
-        env->ops->confirmed(env, g, &c, index);
-    }
     return true;
 }
 

@@ -9,6 +9,7 @@
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
+#include "server/request/index_read.h"
 #include "server/request/router.h"
 
 enum {
@@ -344,6 +345,7 @@ void peers_cut(struct node *n, struct peer *p)
         router_forward_unsent(n, p->node, unsent);
     }
     router_link_lost(n, p->node);
+    index_reads_on_link_lost(n, p->node);
     n->hooks->peer_lost(n, p->node);
 }
 

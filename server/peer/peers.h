@@ -110,6 +110,12 @@ void peers_forward_reply(struct node *n, const struct request_asker *to,
 /* Is there room for such an answer? Not when the asking node is gone. */
 bool peers_forward_has_room(const struct node *n, const struct request_asker *to);
 
+/* Sends a READ_INDEX frame to a node that supports LEVEL_PROGRESS. False: there is no
+ * link, or too much in it. */
+struct peer_read_index;
+KV_MUST_CHECK bool peers_read_index(struct node *n, uint32_t node,
+                                    const struct peer_read_index *ask);
+
 /* The question of a quorum read, and its answer to a node's process. Lost when there is
  * no link, or too much in it. */
 void peers_quorum_ask(struct node *n, uint32_t node, const struct peer_quorum_ask *ask);

@@ -312,7 +312,7 @@ void peers_link_closed(struct node *n, uint64_t link, bool refused)
 static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f)
 {
     if (n->is_held && f->head.kind != PEER_FORWARD &&
-        f->head.kind != PEER_FORWARD_REPLY) {
+        f->head.kind != PEER_FORWARD_REPLY && f->head.kind != PEER_READ_INDEX) {
         return 0;
     }
     switch ((enum peer_kind)f->head.kind) {
@@ -322,6 +322,10 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
         return forward_take(n, p, f);
     case PEER_FORWARD_REPLY:
         return forward_reply_take(n, p, f->body);
+    case PEER_READ_INDEX:
+        return read_index_take(n, p, f->body);
+    case PEER_READ_INDEX_REPLY:
+        return read_index_reply_take(n, p, f->body);
     case PEER_FETCH_ENTRY:
         return fetch_take(n, p, f->body);
     case PEER_FETCH_ENTRY_REPLY:

@@ -301,6 +301,9 @@ KV_MUST_CHECK int forward_reply_take(struct node *n, struct peer *p,
 KV_MUST_CHECK int fetch_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int fetch_reply_take(struct node *n, struct peer *p,
                                    struct kv_bytes body);
+KV_MUST_CHECK int read_index_take(struct node *n, struct peer *p, struct kv_bytes body);
+KV_MUST_CHECK int read_index_reply_take(struct node *n, struct peer *p,
+                                        struct kv_bytes body);
 KV_MUST_CHECK int quorum_ask_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int quorum_answer_take(struct node *n, struct peer *p,
                                      struct kv_bytes body);

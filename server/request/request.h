@@ -118,7 +118,7 @@ struct request {
     void *owner;                /* FROM_INTERNAL, FROM_REDIS */
     request_done *on_done;      /* The same. */
 
-    /* FROM_PEER: what may spare a read its ReadIndex round in `confirmation_group`. */
+    /* What may spare a read its ReadIndex round in `confirmation_group`. */
     struct raft_confirmation confirmation;
     group_id confirmation_group;
 
@@ -143,6 +143,7 @@ struct request {
     bool is_wide;      /* A transaction of several slots, */
     bool is_cross;     /* and of several groups (coordinator.h). */
     bool is_local;     /* A read that this replica answers without leading. */
+    bool wants_index;  /* Its wanted_rev is a log index instead of a revision. */
     bool may_resend;   /* A deduplicated write that the router sends to a new leader. */
     bool may_be_held;  /* A write that is sent again: another node may have done it. */
     bool is_cancelled; /* FROM_INTERNAL: its owner's client has disconnected. */

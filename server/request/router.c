@@ -380,11 +380,11 @@ static void route(struct node *n, struct request *req)
         return;
     }
     if (g != NULL && group_is_leader(g)) {
-        if (req->retry_ms <= n->now_ms) {
+        if (req->retry_ms > n->now_ms) {
+            wait_push(n, req, req->group);
+        } else if (!req->may_defer || !index_read_submit(n, req)) {
             node_group_touch(n, req->group);
             group_submit(g, req);
-        } else {
-            wait_push(n, req, req->group);
         }
         return;
     }

@@ -9,6 +9,7 @@
 
 #include "raft/record.h"
 #include "rpc/peer/peer_generation.h"
+#include "rpc/peer/peer_read_index.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -109,6 +110,13 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         break;
     case PEER_MAP:
         (void)!peer_map_decode(d, frame->body, &map);
+        break;
+    case PEER_READ_INDEX:
+        (void)!peer_read_index_decode(d, frame->body, &(struct peer_read_index){0});
+        break;
+    case PEER_READ_INDEX_REPLY:
+        (void)!peer_read_index_reply_decode(d, frame->body,
+                                            &(struct peer_read_index_reply){0});
         break;
     case PEER_PING:
         (void)!peer_ping_decode(d, frame->body, &(struct peer_ping){0});

@@ -11,7 +11,7 @@
 #include "rpc/map.h"
 #include "rpc/msg.h"
 #include "rpc/pack.h"
-#include "rpc/peer/peer.h"
+#include "rpc/peer/peer_read_index.h"
 #include "rpc/scan.h"
 #include "tests/lib/replies.h"
 
@@ -391,6 +391,10 @@ static void peer_seeds(void **state)
     peer_seed("state", PEER_STATE, &b);
     peer_map_encode(&b, BYTES("\x80"));
     peer_seed("map", PEER_MAP, &b);
+    peer_read_index_encode(&b, &(struct peer_read_index){1, 1, {{1, false, {2, 3}}}});
+    peer_seed("read_index", PEER_READ_INDEX, &b);
+    peer_read_index_reply_encode(&b, &(struct peer_read_index_reply){1, 2, {7, 0}});
+    peer_seed("read_index_reply", PEER_READ_INDEX_REPLY, &b);
     raft_seeds(&b);
     mark = peer_frame_begin(&b, &head);
     peer_state_encode(&b, &state_of, 1);
@@ -419,6 +423,8 @@ static void resp_seeds(void **state)
          BYTES("HELLO 3\r\nSUBSCRIBE c\r\nPSUBSCRIBE *\r\nPUBLISH c m\r\nQUIT\r\n"));
     seed("link", "channels_message", PEER_CHANNELS,
          BYTES("\0\0:0\r\n$1\r\nc\r\n$1\r\nm\r\n"));
+    seed("link", "read_index", PEER_READ_INDEX,
+         BYTES("\0\0\x92\x01\x92\x94\x01\x03\x01\xc2\x94\x01\x01\x01\xc3"));
     seed("link", "channels_counts", PEER_CHANNELS,
          BYTES("\0\0:3\r\n$0\r\n\r\n:0\r\n:1\r\n$2\r\nc*\r\n:2\r\n"));
 }

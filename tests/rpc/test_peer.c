@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "rpc/pack.h"
 #include "rpc/peer/peer_generation.h"
+#include "rpc/peer/peer_read_index.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 
@@ -416,6 +417,59 @@ static int ping_of(struct body *b)
     return rc;
 }
 
+static int hashes_of(struct body *b, uint32_t more)
+{
+    struct buf *out = &b->f->b;
+    struct peer_hash *hashes;
+    uint32_t count;
+    int rc;
+
+    pack_array(out, KV_GROUPS_MAX + more);
+    for (uint32_t i = 0; i < 3 * (KV_GROUPS_MAX + more); i++) {
+        if (i % 3 == 0) {
+            pack_array(out, 3);
+        }
+        pack_uint(out, i % 3 == 0 ? KV_GROUPS_MAX - 1 : UINT64_MAX);
+    }
+    rc = peer_hashes_decode(&b->f->decoder, buf_bytes(out), &b->f->arena, &hashes,
+                            &count);
+    if (rc == 0) {
+        peer_hashes_encode(&b->again, hashes, count);
+    }
+    return rc;
+}
+
+static int read_index_of(struct body *b, bool is_reply, uint32_t more)
+{
+    struct peer_read_index_reply reply = {0};
+    struct peer_read_index ask = {0};
+    struct buf *out = &b->f->b;
+    int rc;
+
+    pack_array(out, 2);
+    pack_uint(out, UINT64_MAX);
+    pack_array(out, PEER_QUESTIONS_MAX + more);
+    for (uint32_t i = 0; i < PEER_QUESTIONS_MAX + more; i++) {
+        if (!is_reply) {
+            pack_array(out, 4);
+            pack_uint(out, KV_GROUPS_MAX - 1);
+            pack_uint(out, UINT32_MAX);
+        }
+        pack_uint(out, UINT64_MAX - i);
+        if (!is_reply) {
+            pack_bool(out, i % 2 == 0);
+        }
+    }
+    if (is_reply) {
+        rc = peer_read_index_reply_decode(&b->f->decoder, buf_bytes(out), &reply);
+        peer_read_index_reply_encode(&b->again, &reply);
+    } else {
+        rc = peer_read_index_decode(&b->f->decoder, buf_bytes(out), &ask);
+        peer_read_index_encode(&b->again, &ask);
+    }
+    return rc;
+}
+
 /* A body of this kind whose longest field has `more` bytes or items than it may have;
  * the numbers are the greatest. Returns what its decoder does. */
 static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
@@ -446,7 +500,6 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         .key_rev = UINT64_MAX};
     struct kv_bytes map = kv_bytes(b->bytes, KV_VALUE_BYTES_MAX + more);
     struct peer_state *states;
-    struct peer_hash *hashes;
     uint32_t count;
     int rc;
 
@@ -512,18 +565,7 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         peer_quorum_answer_encode(&b->again, &answer);
         return rc;
     case PEER_HASHES:
-        pack_array(out, KV_GROUPS_MAX + more);
-        for (uint32_t i = 0; i < 3 * (KV_GROUPS_MAX + more); i++) {
-            if (i % 3 == 0) {
-                pack_array(out, 3);
-            }
-            pack_uint(out, i % 3 == 0 ? group : UINT64_MAX);
-        }
-        rc = peer_hashes_decode(d, buf_bytes(out), &b->f->arena, &hashes, &count);
-        if (rc == 0) {
-            peer_hashes_encode(&b->again, hashes, count);
-        }
-        return rc;
+        return hashes_of(b, more);
     case PEER_STATUS:
         return news_of(b, more, false);
     case PEER_MAP:
@@ -535,6 +577,9 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It has no variable size. */
     case PEER_GENERATION:
         return generation_of(b, more);
+    case PEER_READ_INDEX:
+    case PEER_READ_INDEX_REPLY:
+        return read_index_of(b, kind == PEER_READ_INDEX_REPLY, more);
     case PEER_KINDS_END:
         break;
     }
@@ -761,6 +806,11 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_ping_decode(d, body, &(struct peer_ping){0});
     case PEER_GENERATION:
         return peer_generation_decode(d, body, &report);
+    case PEER_READ_INDEX:
+        return peer_read_index_decode(d, body, &(struct peer_read_index){0});
+    case PEER_READ_INDEX_REPLY:
+        return peer_read_index_reply_decode(d, body,
+                                            &(struct peer_read_index_reply){0});
     case PEER_RAFT: /* test_peer_raft.c */
     case PEER_CHANNELS:
     case PEER_KINDS_END:

@@ -148,6 +148,8 @@ static const char *frame_name(uint32_t kind)
         [PEER_CHANNELS] = "channels",
         [PEER_PING] = "ping",
         [PEER_GENERATION] = "generation",
+        [PEER_READ_INDEX] = "read_index",
+        [PEER_READ_INDEX_REPLY] = "read_index_reply",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

@@ -395,7 +395,7 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
                       : kind <= PEER_STATUS      ? LEVEL_NODES
                                                  : LEVEL_REDIS;
 
-    if (n != NULL && (kind == PEER_PING || kind == PEER_GENERATION)) {
+    if (n != NULL && kind >= PEER_PING) {
         if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
             (kind == PEER_PING ? LEVEL_WAN : LEVEL_PROGRESS)) {
             judge_fail(

@@ -104,6 +104,28 @@ static void a_confirmation_serves_only_its_own_read(void **state)
     }
 }
 
+static void a_question_is_answered_only_in_its_term(void **state)
+{
+    struct fake_world *w = *state;
+    struct fake_node *f = fake_leader(w);
+    struct group *follower = w->nodes[id_of(f) % 3 + 1].group;
+    struct raft_confirmation c;
+    struct raft_status status;
+
+    fake_put_ok(f, "a", "1");
+    group_raft_status(f->group, &status);
+    c = group_read_question(follower, 0);
+    assert_int_equal(group_read_index(f->group, c), status.commit);
+    assert_int_equal(group_read_index(follower, c), 0);
+    c = group_read_question(f->group, c.from);
+    assert_true(group_read_confirms(follower, c));
+    assert_false(group_read_confirms(f->group, c));
+    c.term++;
+    assert_int_equal(group_read_index(f->group, c), 0);
+    assert_false(group_read_confirms(follower, c));
+    assert_int_equal(group_read_question(f->group, 99).term, 0); /* No voter. */
+}
+
 static void fenced_reads_and_transactions_get_no_confirmation(void **state)
 {
     struct fake_world *w = *state;
@@ -724,6 +746,7 @@ GROUP_TESTS_MAIN("server/group_read", GROUP_TEST(a_cut_off_leader_answers_no_rea
                  GROUP_TEST(more_rounds_than_there_may_be_wait_for_their_turn),
                  GROUP_TEST(a_leader_that_slept_gives_reads_back),
                  GROUP_TEST(a_confirmation_serves_only_its_own_read),
+                 GROUP_TEST(a_question_is_answered_only_in_its_term),
                  GROUP_TEST(fenced_reads_and_transactions_get_no_confirmation),
                  cmocka_unit_test(a_read_waits_for_its_index),
                  TRACE_TEST(reads_return_all_fields_and_count_bytes),

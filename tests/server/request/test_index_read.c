@@ -8,7 +8,10 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "raft/state.h"
 #include "rpc/feature_level.h"
+#include "rpc/slot.h"
+#include "server/group/group_internal.h"
 #include "server/node_parts.h"
 #include "server/request/router.h"
 #include "tests/lib/node_net.h"
@@ -29,6 +32,12 @@ static uint64_t forwards(struct net *net, uint32_t node)
 
     router_stats_get(net->nodes[node].node->router, &stats);
     return stats.forwards;
+}
+
+static bool batch_count(struct net *net, const struct peer_frame *frame)
+{
+    *(uint32_t *)net->lose_ctx += frame->head.kind == PEER_READ_INDEX;
+    return false;
 }
 
 /* Whichever node is written to, the others know it at once, and answer themselves. */
@@ -62,11 +71,13 @@ static void one_question_serves_all_reads_of_a_turn(void **state)
     struct kv_bytes message;
     struct rpc_request q;
     uint64_t before;
-    uint32_t answers = 0;
+    uint32_t answers = 0, batches = 0;
     struct buf all;
 
     (void)state;
     assert_int_equal(net_put(net, node, "k", "v"), 0);
+    net->lose_ctx = &batches;
+    net->hold = batch_count;
     before = forwards(net, node);
     buf_init(&all, 1 << 20);
     for (uint32_t i = 0; i < 100; i++) {
@@ -80,7 +91,8 @@ static void one_question_serves_all_reads_of_a_turn(void **state)
         answers++;
     }
     assert_int_equal(answers, 100);
-    assert_int_equal(forwards(net, node) - before, 1);
+    assert_int_equal(batches, 1);
+    assert_int_equal(forwards(net, node) - before, 0);
     buf_close(&all);
     net_free(net);
 }
@@ -130,7 +142,7 @@ static void reads_that_wait_their_turn_stay_here(void **state)
         assert_true(message.len > 900 * 1000);
     }
     assert_int_equal(answers, 70);
-    assert_int_equal(forwards(net, node) - before, 2); /* The put and one question. */
+    assert_int_equal(forwards(net, node) - before, 1); /* The put. */
     kv_mem_free(value);
     buf_close(&all);
     net_free(net);
@@ -293,6 +305,191 @@ static void an_older_leader_is_sent_no_term(void **state)
     assert_frames_through_follower(3, LEVEL_ATTEMPTS, 4);
 }
 
+/* ---- batches ---- */
+
+enum {
+    GROUPS = 12,
+};
+
+/* Three nodes, each of which leads some groups. Node 3 has the given level. */
+static struct net *net_of_many_groups(uint32_t level_max)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = GROUPS, .replicas = 3});
+    uint32_t leaders = 0;
+
+    net->nodes[3].config.level_max = level_max;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    for (group_id id = 1; id <= GROUPS; id++) {
+        leaders |= 1u << net_leader(net, id);
+    }
+    assert_int_equal(leaders, 0xe);
+    assert_int_equal(net_put(net, 1, "k", "stored"), 0);
+    net_run_ms(net, 200);
+    return net;
+}
+
+/* Returns the first group after `after` that the node leads. */
+static group_id group_led_by(struct net *net, uint32_t node, group_id after)
+{
+    do {
+        assert_true(++after <= GROUPS);
+    } while (net_leader(net, after) != node);
+    return after;
+}
+
+static struct rpc_request range_of_all(void)
+{
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    return q;
+}
+
+static void a_range_needs_two_frames_for_each_other_node(void **state)
+{
+    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    struct rpc_request q = range_of_all();
+
+    (void)state;
+    assert_int_equal(frames_of_rpc(net, 1, &q, "stored"), 4);
+    net_free(net);
+}
+
+static void an_older_node_is_sent_no_batch(void **state)
+{
+    struct net *net = net_of_many_groups(LEVEL_ATTEMPTS);
+    struct rpc_request q = range_of_all();
+    uint64_t before = forwards(net, 1);
+    uint32_t batches = 0, older = 0;
+    struct net_answer a;
+
+    (void)state;
+    for (group_id id = 1; id <= GROUPS; id++) {
+        older += net_leader(net, id) == 3;
+    }
+    net->lose_ctx = &batches;
+    net->hold = batch_count;
+    assert_int_equal(net_call_once(net, 1, &q, &a), 0);
+    assert_int_equal(batches, 1);
+    assert_int_equal(forwards(net, 1) - before, older);
+    net_free(net);
+}
+
+/* Appends a get of a key of this group. */
+static void get_encode(struct net *net, group_id group, struct buf *b)
+{
+    struct rpc_request q;
+    char key[16];
+    uint32_t i = 0;
+
+    rpc_request_init(&q, RPC_KV_GET, group);
+    do {
+        snprintf(key, sizeof key, "%u", i++);
+        q.key = kv_bytes_str(key);
+    } while (net->nodes[1].node->map.slots[slot_of(q.key)] != group);
+    rpc_request_encode(b, &q);
+}
+
+static void a_failing_group_delays_no_other_of_its_batch(void **state)
+{
+    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    group_id failing = group_led_by(net, 2, 0), other = group_led_by(net, 2, failing);
+    struct group *g = node_group(net->nodes[2].node, failing);
+    struct net_client *c = net_connect(net, 1);
+    uint32_t batches = 0, msgid;
+    struct kv_bytes message, tail;
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 1024);
+    get_encode(net, failing, &b);
+    get_encode(net, other, &b);
+    net->lose_ctx = &batches;
+    net->hold = batch_count;
+    g->handing_over = true;
+    net_send(net, c, b.data, b.len);
+    net_run_ms(net, 3);
+    assert_int_equal(batches, 1);
+    assert_true(net_take(c, &message));
+    assert_int_equal(rpc_response_split(message, &msgid, &tail), 0);
+    assert_int_equal(msgid, other);
+    assert_false(net_take(c, &message));
+    g->handing_over = false;
+    assert_true(net_run_until(net, net_has_reply, c, 1000));
+    assert_true(net_take(c, &message));
+    assert_int_equal(rpc_response_split(message, &msgid, &tail), 0);
+    assert_int_equal(rpc_tail_error(tail, &message), 0);
+    buf_close(&b);
+    net_free(net);
+}
+
+static bool hold_raft(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return frame->head.kind == PEER_RAFT;
+}
+
+static void followers_impair(struct net *net, group_id group, bool is_impaired)
+{
+    for (uint32_t node = 2; node <= 3; node++) {
+        node_group(net->nodes[node].node, group)->raft->impaired = is_impaired;
+    }
+}
+
+static void a_leader_that_no_follower_confirms_needs_a_round(void **state)
+{
+    struct net *net = net_of_many_groups(LEVEL_NEWEST);
+    group_id group = group_led_by(net, 1, 0);
+    struct net_client *c = net_connect(net, 1);
+    struct rpc_request q = range_of_all();
+
+    (void)state;
+    net->hold = hold_raft;
+    followers_impair(net, group, true);
+    (void)net_ask(net, c, &q);
+    assert_false(net_run_until(net, net_has_reply, c, 20));
+    followers_impair(net, group, false);
+    net_release(net);
+    assert_true(net_run_until(net, net_has_reply, c, 20));
+    assert_non_null(memmem(c->in.data, c->in.len, "stored", 6));
+    net_free(net);
+}
+
+static bool hold_reply(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return frame->head.kind == PEER_READ_INDEX_REPLY;
+}
+
+static void a_late_reply_answers_no_later_batch(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint32_t leader = net_leader(net, 1), node = leader % 3 + 1;
+    struct net_client *c = net_connect(net, node);
+    struct rpc_request q;
+    struct net_answer a;
+
+    (void)state;
+    assert_int_equal(net_put(net, leader, "k", "old"), 0);
+    net->hold = hold_reply;
+    get_at(net, node, "k", &a);
+    assert_string_equal(a.value, "old");
+    assert_int_equal(a.at.node, leader);
+    net->lose_ctx = &node;
+    net->lose = lose_raft;
+    assert_int_equal(net_put(net, leader, "k", "new"), 0);
+    rpc_request_init(&q, RPC_KV_GET, 0);
+    q.key = kv_bytes_str("k");
+    (void)net_ask(net, c, &q);
+    net_run_ms(net, 3);
+    net_release(net);
+    assert_true(net_run_until(net, net_has_reply, c, 1000));
+    assert_non_null(memmem(c->in.data, c->in.len, "new", 3));
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -304,6 +501,11 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_follower_of_three_voters_needs_two_frames),
         cmocka_unit_test(a_follower_of_five_voters_needs_a_round),
         cmocka_unit_test(an_older_leader_is_sent_no_term),
+        cmocka_unit_test(a_range_needs_two_frames_for_each_other_node),
+        cmocka_unit_test(an_older_node_is_sent_no_batch),
+        cmocka_unit_test(a_failing_group_delays_no_other_of_its_batch),
+        cmocka_unit_test(a_leader_that_no_follower_confirms_needs_a_round),
+        cmocka_unit_test(a_late_reply_answers_no_later_batch),
     };
 
     if (argc > 1) {

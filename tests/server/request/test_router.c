@@ -192,11 +192,11 @@ static void a_read_on_a_lost_link_is_asked_again(void **state)
 
     (void)state;
     assert_int_equal(net_put(net, other, key, "1"), 0);
-    f.seen[other][PEER_FORWARD] = 0;
+    f.seen[other][PEER_READ_INDEX] = 0;
     rpc_request_init(&q, RPC_KV_GET, 0);
     q.key = kv_bytes_str(key);
     (void)net_ask(net, c, &q);
-    while (f.seen[other][PEER_FORWARD] == 0) {
+    while (f.seen[other][PEER_READ_INDEX] == 0) {
         net_run_ms(net, 0);
         net->now_us += 10;
     }
