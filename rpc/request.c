@@ -254,7 +254,9 @@ static int request_watch(const struct request_parse *p)
         why = "parameter 1 (key) is empty";
     } else if ((q->options.has & RPC_OPT(consistent)) == 0 &&
                (q->options.has & (RPC_OPT(mark_now) | RPC_OPT(mark_ms))) != 0) {
-        why = "options mark_now and mark_ms need option consistent";
+        why = (q->options.has & RPC_OPT(mark_now)) != 0
+                  ? "option mark_now needs option consistent"
+                  : "option mark_ms needs option consistent";
     } else if (q->options.consistent && q->options.group != 0) {
         why = "option consistent covers all groups; remove option group";
     }

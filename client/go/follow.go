@@ -131,7 +131,9 @@ func (f *follower) follow(ctx context.Context) (spread time.Duration, err error)
 		if err := f.followMarks(ctx); !errors.As(err, &failure) || failure.Code != "BAD_REQUEST" {
 			return spreadTime, err
 		} else if !f.watch.answered.Equal(answered) {
-			return spreadTime, nil // This node has not learned of the upgrade yet, or the cluster was replaced.
+			// A plain poll succeeds if the node has not learned of the upgrade yet. It fails
+			// if the cluster was replaced, in which case a new read would empty the copy.
+			return spreadTime, f.watch.poll(ctx, 0, time.Now())
 		}
 		// If the option was not the reason, the next poll returns the error.
 		if err := f.followUnmarked(ctx); err != nil {

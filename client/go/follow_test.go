@@ -79,12 +79,29 @@ func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
 }
 
 func TestFollowReportsTheDifferenceOfANewRead(t *testing.T) {
-	for _, refusal := range []string{"COMPACTED", "BAD_REQUEST"} {
-		play(t, 0, step{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"},
-			step{"watch consistent mark_now p", "q a=2 x=1"}, step{"watch consistent q", refusal},
-			step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
-			step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})
+	start := []step{{"range snapshot", "p a=1 b=1 c=1", "[a=1 b=1 c=1]"}, {"watch consistent mark_now p", "q a=2 x=1"}}
+	for _, refusal := range [][]step{
+		{{"watch consistent q", "COMPACTED"}},
+		{{"watch consistent q", "BAD_REQUEST"}, {"watch q", "q"}},
+	} {
+		play(t, 0, append(append(start[:2:2], refusal...), step{"range snapshot", "TOO_LARGE"}, step{"range", "r a=1 b=2"},
+			step{"watch consistent mark_now r", "s d=1 mark", "[b=2 c= d=1]"})...)
 	}
+}
+
+func TestFollowFailsInsteadOfEmptyingTheCopyOfAReplacedCluster(t *testing.T) {
+	steps := []step{{"range snapshot", "p a=1"}, {"watch consistent mark_now p", "q mark"},
+		{"watch consistent q", "BAD_REQUEST"}, {"watch q", "BAD_REQUEST"}}
+	var sent atomic.Int64
+	c := fake(t, func(method string, p params) (int, string) {
+		if n := int(sent.Add(1)); n <= len(steps) {
+			return steps[n-1].serve(t, method, p)
+		}
+		return refuse(403, "DENIED", "")
+	})
+	var failure *Error
+	want(t, errors.As(c.Follow(ctx, "", func(map[string]string) error { return nil }), &failure), true)
+	want(t, failure.Code, "BAD_REQUEST")
 }
 
 func TestFollowKeepsItsInterval(t *testing.T) {

@@ -245,11 +245,16 @@ class Follow(unittest.TestCase):
                   ("watch consistent u", "v b= mark", {"b": None}))
 
     def test_a_new_read_yields_its_difference(self):
-        for refusal in "COMPACTED", "BAD_REQUEST":
+        for refusal in [("watch consistent q", "COMPACTED")], [("watch consistent q", "BAD_REQUEST"), ("watch q", "q")]:
             self.play(("range snapshot", "p a=1 b=1 c=1", {"a": "1", "b": "1", "c": "1"}),
-                      ("watch consistent mark_now p", "q a=2 x=1"), ("watch consistent q", refusal),
+                      ("watch consistent mark_now p", "q a=2 x=1"), *refusal,
                       ("range snapshot", "TOO_LARGE"), ("range", "r a=1 b=2"),
                       ("watch consistent mark_now r", "s d=1 mark", {"b": "2", "c": None, "d": "1"}))
+
+    def test_a_replaced_cluster_raises_instead_of_emptying_the_copy(self):
+        with self.assertRaisesRegex(kvd.NotApplied, "BAD_REQUEST"):
+            self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "q mark"),
+                      ("watch consistent q", "BAD_REQUEST"), ("watch q", "BAD_REQUEST"))
 
     def test_memory_is_bounded_without_marks(self):
         stream = self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "p a=1 b=1 a= c=1 b="))

@@ -261,7 +261,8 @@ static int marks_read(struct run *r)
     }
     r->mark_ms = every != NULL ? ctl_time_parse(every) : 0;
     if (every != NULL && (r->mark_ms == 0 || r->mark_ms > KV_OPTION_MS_MAX)) {
-        return ctl_fail(CTL_USAGE, "--every takes a time of at most 7d, such as 500ms");
+        return ctl_fail(CTL_USAGE,
+                        "--every takes a time from 1ms to 7d, such as 500ms");
     }
     return CTL_OK;
 }

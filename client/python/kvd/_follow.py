@@ -26,8 +26,8 @@ ITEM_BYTES = 40  # Of a response, besides the key and value.
 
 class Follower(Source[T]):
     def __init__(self, client: Requests, prefix: Data, min_interval: float) -> None:
-        if not 0 <= min_interval < math.inf:
-            raise ValueError(f"min_interval is {min_interval}; it must be 0 or more seconds")
+        if not isinstance(min_interval, (int, float)) or not 0 <= min_interval < math.inf:
+            raise ValueError(f"min_interval is {min_interval!r}; it must be 0 or more seconds")
         super().__init__(client)
         self._prefix, self._min_interval = prefix, min_interval
         self._values: dict[str, str] = {}  # The last version.
@@ -92,8 +92,10 @@ class Follower(Source[T]):
         except NotApplied as error:
             if error.code != "BAD_REQUEST":
                 raise
-            if self._has_marks:  # This node has not learned of the upgrade yet, or the cluster was replaced.
-                self._read_later(SPREAD_SECONDS)
+            if self._has_marks:
+                # This raises the error if the cluster was replaced, because a new read would empty the copy.
+                await watch.read(client, 0)
+                self._read_later(SPREAD_SECONDS)  # The node has not learned of the upgrade yet.
             else:  # If the option was not the reason, the next poll raises the error.
                 self._wants_marks, self._probe_at = False, now() + PROBE_SECONDS
                 self._publish()
