@@ -441,6 +441,7 @@ static void part_back_off(const struct node *n, struct relay_part *p)
 
     if (!p->is_behind && leader != p->node && p->backoff_ms == 0 &&
         part_turn_to(n, p, leader)) {
+        p->backoff_ms = 1; /* Only once, because the leader may be unreachable. */
         return;
     }
     p->replica++;
