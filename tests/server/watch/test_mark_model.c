@@ -541,8 +541,8 @@ static const char *model_run(enum bug bug, struct scenario scenario,
         if (has_ended(&w)) {
             continue;
         }
-        for (uint8_t entry = PUT_A; entry <= NEW_TERM; entry *= 2) {
-            entry_step(&m, w, entry);
+        for (int entry = PUT_A; entry <= NEW_TERM; entry *= 2) {
+            entry_step(&m, w, (uint8_t)entry);
         }
         move_step(&m, w);
         snapshot_steps_add(&m, &w);

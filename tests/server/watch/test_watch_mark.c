@@ -4,6 +4,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/event.h"
+#include "server/apply/effect.h"
 #include "server/group/group.h"
 #include "server/watch/watch.h"
 #include "tests/lib/node_fixture.h"
@@ -14,6 +15,8 @@ enum {
     MANY = 6,
     KEYS = 8, /* Each transaction writes its number to w/0 to w/7. */
     POS_BYTES = 1024,
+    BULK_KEYS = EFFECTS_MAX + 200,
+    BULK_LINE_KEYS = 20,
 };
 
 /* A copy of w/ that an HTTP client keeps. */
@@ -29,7 +32,8 @@ struct cache {
 struct stream {
     struct net_client *client;
     uint32_t events_count, marks_count;
-    uint64_t ttl_ms; /* Of the last event. */
+    uint32_t marked_count; /* Events before the last mark. */
+    uint64_t ttl_ms;       /* Of the last event. */
 };
 
 static int setup_many(void **state)
@@ -213,6 +217,8 @@ static void stream_is(struct stream *s, uint32_t events_count, uint32_t marks_co
             rpc_event_get(&events, i, &event);
             assert_int_not_equal(event.type, RPC_EVENT_END);
             s->marks_count += event.type == RPC_EVENT_MARK;
+            s->marked_count =
+                event.type == RPC_EVENT_MARK ? s->events_count : s->marked_count;
             s->events_count += rpc_event_is_change(event.type);
             s->ttl_ms = rpc_event_is_change(event.type) ? event.ttl_ms : s->ttl_ms;
         }
@@ -460,6 +466,45 @@ static void marks_keep_their_interval_while_events_flow(void **state)
     stream_is(&slot, 5, 2);
 }
 
+/* Sends `command` for the keys {t}0, {t}1 and so on, each followed by `value`. */
+static void bulk_say(struct net *net, struct net_client *c, const char *command,
+                     const char *value)
+{
+    for (int at = 0; at < BULK_KEYS; at += BULK_LINE_KEYS) {
+        char line[512];
+        size_t len = 0;
+
+        for (int i = at; i < at + BULK_LINE_KEYS; i++) {
+            len +=
+                (size_t)snprintf(line + len, sizeof line - len, " {t}%d%s", i, value);
+        }
+        say(net, c, "%s%s\n", command, line);
+    }
+    assert_no_errors(net, c, BULK_KEYS / BULK_LINE_KEYS);
+}
+
+static void no_mark_splits_a_revision_of_several_notifications(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct stream wide, slot;
+
+    step_size_set(UINT32_MAX);
+    bulk_say(net, c, "mset", " v");
+    stream_open(net, &wide, 1, "", consistent);
+    stream_open(net, &slot, 1, "{t}", consistent);
+    assert_asks(c, "multi", "+OK");
+    bulk_say(net, c, "unlink", "");
+    say(net, c, "exec\n");
+    assert_no_errors(net, c, 1);
+    net_run_ms(net, 200);
+    stream_is(&wide, BULK_KEYS, 1);
+    stream_is(&slot, BULK_KEYS, 1);
+    assert_int_equal(wide.marked_count, BULK_KEYS);
+    assert_int_equal(slot.marked_count, BULK_KEYS);
+    step_size_set(0);
+}
+
 static void bad_options_and_positions_are_refused(void **state)
 {
     struct net *net = *state;
@@ -618,6 +663,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
+                 ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
                  ALONE_TEST(bad_options_and_positions_are_refused),
                  MANY_TEST(further_watches_and_polls_use_the_feed),
                  MANY_TEST(many_prefixes_share_few_feeds_and_miss_nothing),
