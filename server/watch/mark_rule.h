@@ -11,7 +11,7 @@
  * never passes an ACQUIRE without its RELEASE. The cut must name exactly the groups
  * that the watch follows: otherwise one of the two may lack a group that has keys.
  *
- * The arrays are indexed by group id, and 0 means that a token omits the group.
+ * Each rule compares the revisions of one group; 0 means that a token omits the group.
  * tests/server/watch/test_mark_model.c checks every order of events.
  *
  * Threads: any. */
