@@ -192,6 +192,9 @@ enum kv_op {
     KV_OP_LOCK_REVOKE,
     KV_OP_SET_GROUPS,
     KV_OP_CANCEL_GROUPS,
+    /* Reports a recovery point of a continuous backup at `lock_token` (Unix ms).
+     * `delta` is the interval between points in ms; 0 ends their monitoring. */
+    KV_OP_POINT,
 };
 
 /* Flags for kv_request.change. */

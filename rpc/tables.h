@@ -448,7 +448,9 @@
     X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, NONE, NONE,                            \
       ANY, NODE, 0, get, P(RUN, body))                                                 \
     X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, NONE, NONE,                          \
-      ANY, NODE, 0, change, P(RUN, body))
+      ANY, NODE, 0, change, P(RUN, body))                                              \
+    X(RPC_CLUSTER_POINT, "cluster.point", NODE, 0, NONE, NONE,                         \
+      NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))
 
 /* clang-format on */
 

@@ -24,6 +24,7 @@
 #include "server/auth/auth.h"
 #include "server/node_parts.h"
 #include "server/peer/peers.h"
+#include "server/cluster/recovery_point.h"
 #include "server/cluster/replica_gc.h"
 #include "server/txn/coordinator.h"
 #include "server/request/index_read.h"
@@ -287,6 +288,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         rc = parts_new(n);
     }
     if (rc == 0) {
+        recovery_point_load(n);
         rc = generation_new(n, &n->generations);
         snprintf(error_text, error_bytes, "the node's generation cannot be read: %s",
                  kv_err_text(rc));

@@ -3,6 +3,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "rpc/msg.h"
+#include "server/cluster/recovery_point.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/bootstrap.h"
@@ -181,6 +182,35 @@ void node_cluster_map(struct node *n, struct request *req)
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_map(&b, 0, &at, &n->map, leaders);
+    reply_encoded(req, &b);
+    buf_close(&b);
+}
+
+void node_cluster_point(struct node *n, struct request *req)
+{
+    const struct rpc_request *q = &req->rpc;
+    uint64_t wall_ms = n->env->ops->wall_ms(n->env);
+    struct rpc_change change = {.epoch = n->map.epoch, .level = n->map.level};
+    const char *told = "this recovery point or a later one is recorded";
+    struct rpc_at at = node_at(n);
+    struct buf b;
+
+    if (q->count != 0 && q->token > wall_ms + NODE_NOTE_AHEAD_MS_MAX) {
+        reply_error(req, KV_EBADREQUEST,
+                    "the time of this recovery point is %llu s ahead of the clock of "
+                    "node %u; correct the wrong clock",
+                    (unsigned long long)(q->token - wall_ms) / 1000, n->config.id);
+        return;
+    }
+    if (recovery_point_report(n, q->token, q->count)) {
+        told = q->count != 0 ? "the recovery point is recorded"
+                             : "recovery points are no longer monitored";
+        /* The next report may go to another node, which must order it after this. */
+        status_broadcast_now(n);
+    }
+    change.told = kv_bytes_str(told);
+    buf_init(&b, 4096);
+    rpc_reply_change(&b, 0, &at, &change);
     reply_encoded(req, &b);
     buf_close(&b);
 }

@@ -16,6 +16,8 @@ enum {
     NODE_HAND_OVER_MS = 50, /* How often a stopping node tries to hand over. */
     NODE_EXPIRE_MS = 20,    /* How often deadlines inside groups are looked at. */
     NODE_PASSES_MAX = 8,    /* Of a turn's end; what is left waits for the next turn. */
+    /* A backup time further in the future would hide that backups have stopped. */
+    NODE_NOTE_AHEAD_MS_MAX = 3600 * 1000,
 };
 
 /* The next group id of a bit set at or after *cursor; false at the end. */
@@ -58,6 +60,7 @@ void node_session(struct node *n, struct request *req);
 void node_cluster_status(struct node *n, struct request *req);
 void node_cluster_moves(struct node *n, struct request *req);
 void node_cluster_map(struct node *n, struct request *req);
+void node_cluster_point(struct node *n, struct request *req);
 
 /* ---- node_stop.c ---- */
 

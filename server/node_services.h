@@ -45,6 +45,7 @@
     X(replica_gc,       YES,  YES,      YES)      \
     X(reshard,          YES,  YES,      YES)      \
     X(rescue,           YES,  YES,      NO)       \
+    X(recovery_point,   YES,  YES,      YES)      \
     X(upkeep,           YES,  YES,      NO)       \
     X(leader_cache,     NO,   YES,      NO)       \
     X(redis,            NO,   YES,      NO)       \

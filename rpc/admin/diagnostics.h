@@ -254,6 +254,9 @@ struct diag_report {
     uint32_t jobs_count;
     const struct diag_target *targets; /* Sorted by group; empty without a job. */
     uint32_t targets_count;
+    /* The newest recovery point and the interval between points. Both are 0 unless a
+     * continuous backup is monitored. */
+    uint64_t point_at_ms, point_every_ms;
 };
 
 /* Appends the report. The caller checks b->error. */

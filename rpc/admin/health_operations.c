@@ -5,6 +5,7 @@
 enum {
     BACKUP_DAYS = 8,
     DRILL_DAYS = 90,
+    POINT_INTERVALS = 3, /* A recovery point is late after this many, and a minute. */
 };
 
 bool health_is_loopback(const char *host)
@@ -62,6 +63,22 @@ static void of_note(struct checker *j, const char *name, uint64_t days,
                    "the last %s is %s old", name, health_span(j, age_ms));
     } else {
         health_ok(j, name, "the last %s is %s old", name, health_span(j, age_ms));
+    }
+}
+
+static void of_recovery_point(struct checker *j)
+{
+    uint64_t age_ms = since(j->r, j->r->point_at_ms);
+
+    if (age_ms > HEALTH_MINUTE_MS && age_ms > POINT_INTERVALS * j->r->point_every_ms) {
+        health_add(
+            j, (struct topic){HEALTH_WARN, "recovery-point", 0},
+            "start kvctl backup DIR/ --follow again; if it was ended on purpose: "
+            "kvctl backup --unmonitor",
+            "the last recovery point is %s old", health_span(j, age_ms));
+    } else {
+        health_ok(j, "recovery-point", "the last recovery point is %s old",
+                  health_span(j, age_ms));
     }
 }
 
@@ -303,6 +320,9 @@ void health_of_operations(struct checker *j)
 {
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
         of_settings(j, &j->r->nodes[i]);
+    }
+    if (j->r->point_every_ms != 0) {
+        of_recovery_point(j);
     }
     if (j->r->keeps_notes) {
         of_note(j, "backup", BACKUP_DAYS, "kvctl backup FILE");

@@ -315,6 +315,13 @@ struct peer_status_move {
     uint32_t still_ms; /* and since it last made progress. */
 };
 
+/* The newest report of a continuous backup (server/cluster/recovery_point.h). */
+struct peer_status_point {
+    uint64_t stamp;    /* Orders the records; 0: there is no record. */
+    uint64_t at_ms;    /* Unix time of the recovery point; 0: none. */
+    uint32_t every_ms; /* The interval between points; 0: they are not monitored. */
+};
+
 struct peer_status {
     uint64_t epoch;  /* Of the sender's map. */
     uint32_t missed; /* The node that it would do without; 0: none. */
@@ -324,6 +331,7 @@ struct peer_status {
     bool has_reshard;      /* The rest is sent, from LEVEL_RESHARD on. */
     uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
     struct peer_status_move move;
+    struct peer_status_point point; /* Sent if it has a stamp; needs LEVEL_PROGRESS. */
 };
 
 void peer_status_encode(struct buf *b, const struct peer_status *news);

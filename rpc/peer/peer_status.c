@@ -11,10 +11,11 @@ enum {
     GROUP_ITEMS = 8,
     RESHARD_ITEMS = 2, /* More of each, from LEVEL_RESHARD on. */
     MOVE_ITEMS = 7,
+    POINT_ITEMS = 3, /* They follow the items of LEVEL_RESHARD. */
 };
 
 _Static_assert((1 + GROUP_ITEMS + RESHARD_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX +
-                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS <=
+                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS + POINT_ITEMS <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
@@ -33,9 +34,10 @@ static void move_encode(struct buf *b, const struct peer_status_move *move)
 void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
     uint32_t more = status->has_reshard ? RESHARD_ITEMS : 0;
+    bool has_point = status->has_reshard && status->point.stamp != 0;
 
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
-    pack_array(b, STATUS_ITEMS + more);
+    pack_array(b, STATUS_ITEMS + more + (has_point ? POINT_ITEMS : 0));
     pack_uint(b, status->epoch);
     pack_uint(b, status->missed);
     pack_bool(b, status->is_full);
@@ -64,6 +66,11 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
         pack_uint(b, status->stored_epoch);
         move_encode(b, &status->move);
     }
+    if (has_point) {
+        pack_uint(b, status->point.stamp);
+        pack_uint(b, status->point.at_ms);
+        pack_uint(b, status->point.every_ms);
+    }
 }
 
 static bool is_list(const msgpack_object *o, uint32_t most)
@@ -83,6 +90,13 @@ static bool move_decode(const msgpack_object *o, struct peer_status_move *move)
            unpack_uint(&items[4], UINT64_MAX, &move->copied) &&
            unpack_u32(&items[5], UINT32_MAX, &move->age_ms) &&
            unpack_u32(&items[6], UINT32_MAX, &move->still_ms);
+}
+
+static bool point_decode(const msgpack_object *items, struct peer_status_point *point)
+{
+    return unpack_uint(&items[0], UINT64_MAX, &point->stamp) && point->stamp != 0 &&
+           unpack_uint(&items[1], UINT64_MAX, &point->at_ms) &&
+           unpack_u32(&items[2], UINT32_MAX, &point->every_ms);
 }
 
 static bool group_decode(const msgpack_object *o, bool has_reshard,
@@ -112,17 +126,21 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
                        struct peer_status *out)
 {
     msgpack_object_array list;
-    int rc = peer_unpack_list(d, body, STATUS_ITEMS + RESHARD_ITEMS, &list);
+    int rc =
+        peer_unpack_list(d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS, &list);
+    bool has_point;
 
     if (rc != 0) {
         return rc;
     }
-    *out =
-        (struct peer_status){.has_reshard = list.size == STATUS_ITEMS + RESHARD_ITEMS};
+    has_point = list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS;
+    *out = (struct peer_status){
+        .has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS};
     if ((out->has_reshard
              ? !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
                    !move_decode(&list.ptr[5], &out->move)
              : list.size != STATUS_ITEMS) ||
+        (has_point && !point_decode(&list.ptr[6], &out->point)) ||
         !unpack_uint(&list.ptr[0], UINT64_MAX, &out->epoch) ||
         !unpack_u32(&list.ptr[1], UINT32_MAX, &out->missed) ||
         !unpack_bool(&list.ptr[2], &out->is_full) ||

@@ -9,6 +9,7 @@
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/recovery_point.h"
 #include "server/reshard/reshard_status.h"
 #include "server/condition.h"
 #include "server/group/group.h"
@@ -452,17 +453,23 @@ static void notes_fill(struct builder *m, struct diag_report *out)
 {
     const struct map *map = &m->node->map;
     struct diag_note *notes = arena_alloc(m->arena, MAP_NOTES_COUNT * sizeof *notes);
+    uint64_t point_at_ms = recovery_point_at_ms(m->node);
 
     m->has_failed |= notes == NULL;
     out->keeps_notes = map->level >= LEVEL_NOTES;
     out->is_restoring = map->closed != 0;
     out->notes = notes;
     for (enum map_note i = 0; notes != NULL && i < MAP_NOTES_COUNT; i++) {
-        if (map->notes_ms[i] != 0) {
-            notes[out->notes_count++] =
-                (struct diag_note){map_note_name(i), map->notes_ms[i]};
+        /* A recovery point counts as a backup. */
+        uint64_t at_ms =
+            KV_MAX(map->notes_ms[i], i == MAP_NOTE_BACKUP ? point_at_ms : 0);
+
+        if (at_ms != 0) {
+            notes[out->notes_count++] = (struct diag_note){map_note_name(i), at_ms};
         }
     }
+    out->point_every_ms = recovery_point_every_ms(m->node);
+    out->point_at_ms = out->point_every_ms != 0 ? point_at_ms : 0;
 }
 
 int diag_own_report(struct node *n, bool with_map, struct arena *arena,

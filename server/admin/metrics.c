@@ -638,6 +638,24 @@ static void write_own(struct buf *b, const struct diag_report *r)
     }
 }
 
+static void write_recovery_point(struct buf *b, const struct diag_report *r)
+{
+    family(b, "recovery_point_timestamp_seconds", "gauge",
+           "Unix time of the last recovery point, while a continuous backup is "
+           "monitored.");
+    if (r->point_every_ms != 0) {
+        line(b, "kvd_recovery_point_timestamp_seconds{" CLUSTER "} %" PRIu64,
+             r->cluster, r->point_at_ms / 1000);
+    }
+    family(b, "recovery_point_interval_seconds", "gauge",
+           "Configured time between recovery points, while a continuous backup is "
+           "monitored.");
+    if (r->point_every_ms != 0) {
+        line(b, "kvd_recovery_point_interval_seconds{" CLUSTER "} %.3f", r->cluster,
+             (double)r->point_every_ms / 1e3);
+    }
+}
+
 /* A scrape never waits for other nodes: the first one only has them asked. */
 static void write_report(struct node *n, struct buf *b)
 {
@@ -655,6 +673,7 @@ static void write_report(struct node *n, struct buf *b)
         b->error = KV_ENOMEM;
     } else if (diag_node_find(&own, own.asked) != NULL) { /* Not if it was removed. */
         write_own(b, &own);
+        write_recovery_point(b, &own);
         write_spare(b, gathered != NULL ? gathered : &own, gathered != NULL);
     }
     arena_close(&arena);

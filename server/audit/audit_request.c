@@ -223,6 +223,8 @@ static void admin_describe(const struct request *req, char out[WHAT_BYTES])
     } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
         (void)snprintf(out, WHAT_BYTES, "restore %016llx%s",
                        (unsigned long long)q->token, dry);
+    } else if (q->method == RPC_CLUSTER_POINT) {
+        (void)snprintf(out, WHAT_BYTES, "end of monitoring");
     } else if (q->method == RPC_BF_DUMP) {
         (void)snprintf(out, WHAT_BYTES, "a filter's bits");
     } else if (q->method == RPC_CLUSTER_SET_HEAL) {
@@ -252,10 +254,14 @@ void audit_request(struct request *req, int code, struct kv_bytes denied)
         struct audit_who who = audit_who_of(req->principal);
 
         refusal_count(audit_of(req), &who, did, denied, code);
+    } else if (q->method == RPC_CLUSTER_POINT && q->count != 0) {
+        return; /* A continuous backup reports a point every few seconds. */
     } else if (rpc_method_needs(q->method) == RPC_NEEDS_ADMIN) {
         char *what = arena_alloc(&req->arena, WHAT_BYTES);
 
-        chain = admin_chain(req->principal);
+        /* A continuous backup dumps filters for each point, which must not displace the
+         * records of the admin chain. */
+        chain = q->method == RPC_BF_DUMP ? AUDIT_USE : admin_chain(req->principal);
         if (what != NULL) {
             admin_describe(req, what);
         }

@@ -9,11 +9,6 @@
 #include "server/node_parts.h"
 #include "server/request/request.h"
 
-enum {
-    /* A time in the future would hide that backups have stopped. */
-    NOTE_AHEAD_MS_MAX = 3600 * 1000,
-};
-
 enum answer change_ask_note(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
@@ -32,7 +27,7 @@ enum answer change_ask_note(const struct asked *a)
         return change_refuse(a, "unknown note %s; use backup, drill or restore",
                              text_quote(q->value, quoted));
     }
-    if (q->token > wall_ms + NOTE_AHEAD_MS_MAX) {
+    if (q->token > wall_ms + NODE_NOTE_AHEAD_MS_MAX) {
         return change_refuse(
             a,
             "the time of this %s is %llu s ahead of the clock of node %u; correct the "
@@ -42,7 +37,7 @@ enum answer change_ask_note(const struct asked *a)
     }
     /* A time that was recorded while the clock was ahead is replaced. */
     if (q->token <= a->m->notes_ms[note] &&
-        a->m->notes_ms[note] <= wall_ms + NOTE_AHEAD_MS_MAX) {
+        a->m->notes_ms[note] <= wall_ms + NODE_NOTE_AHEAD_MS_MAX) {
         return change_describe(a, NOTHING, "this %s or a later one is recorded",
                                map_note_name(note));
     }

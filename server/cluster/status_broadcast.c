@@ -6,6 +6,7 @@
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/heal.h"
 #include "server/cluster/reconcile.h"
+#include "server/cluster/recovery_point.h"
 #include "server/cluster/moves.h"
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
@@ -196,6 +197,9 @@ void status_broadcast_frame(struct node *n, struct peer *p)
     status.has_reshard = n->map.level >= LEVEL_RESHARD;
     status.stored_epoch = cluster_map_stored_epoch(n);
     (void)own_move(n, &status.move);
+    if (n->map.level >= LEVEL_PROGRESS) {
+        status.point = recovery_point_record(n);
+    }
     status.groups =
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
     for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {
@@ -234,6 +238,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
         n->status_broadcast->move = status.move;
         n->status_broadcast->move_ms = n->now_ms;
     }
+    recovery_point_merge(n, status.point);
     source_tell(n);
     for (uint32_t i = 0; i < status.groups_count; i++) {
         const struct peer_status_group *g = &status.groups[i];

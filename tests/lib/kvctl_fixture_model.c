@@ -516,6 +516,7 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
         answer_auth(b, q, &at, model.users_rev);
         break;
     case RPC_CLUSTER_NOTE:
+    case RPC_CLUSTER_POINT:
         rpc_reply_change(b, q->msgid, &at,
                          &(struct rpc_change){model.epoch, .told = kv_bytes_str("ok")});
         break;
@@ -651,6 +652,8 @@ static void emit_request(struct buf *out, const struct rpc_request *q)
     } else if (q->method == RPC_CLUSTER_NOTE) {
         emit_value(out, q->value);
         emit(out, " %" PRId64, (int64_t)(q->token - MODEL_DATE_MS));
+    } else if (q->method == RPC_CLUSTER_POINT) {
+        emit(out, " %" PRId64 " %u", (int64_t)(q->token - MODEL_DATE_MS), q->count);
     } else if (q->method == RPC_CLUSTER_CLOSE || q->method == RPC_CLUSTER_OPEN) {
         emit(out, " %" PRIx64, q->token);
     } else if (q->method == RPC_CLUSTER_MOMENT || q->method == RPC_AUDIT_SEALS) {

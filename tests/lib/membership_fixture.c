@@ -603,6 +603,7 @@ int membership_setup(void **state)
     self->balance = kv_mem_zalloc(balance_state_bytes);
     self->reconcile = kv_mem_zalloc(reconcile_state_bytes);
     self->moves = kv_mem_zalloc(moves_state_bytes);
+    self->recovery_point = kv_mem_zalloc(recovery_point_state_bytes);
     self->status_broadcast = kv_mem_zalloc(status_broadcast_state_bytes);
     self->node_lifecycle = kv_mem_zalloc(node_lifecycle_state_bytes);
     self->replica_gc = kv_mem_zalloc(replica_gc_state_bytes);
@@ -619,6 +620,7 @@ int membership_teardown(void **state)
     kv_mem_free(self->balance);
     kv_mem_free(self->reconcile);
     kv_mem_free(self->moves);
+    kv_mem_free(self->recovery_point);
     kv_mem_free(self->status_broadcast);
     kv_mem_free(self->node_lifecycle);
     kv_mem_free(self->replica_gc);

@@ -120,22 +120,32 @@ static void findings_print(const struct health *a, bool all)
     }
 }
 
-/* Summarizes the checks that passed, quoting those that report a measurement. */
-static void rest_print(struct ctl *ctl, const struct health *a)
+/* Returns true for the first findings that report a measurement, and always for the
+ * age of the recovery point. */
+static bool is_quoted(const struct health_finding *f, uint32_t shown)
 {
     static const char *const measured[] = {"clocks", "disk-full", "certificate",
                                            "backup"};
+
+    for (size_t k = 0; k < KV_ARRAY_COUNT(measured) && shown < OK_SHOWN; k++) {
+        if (strcmp(f->id, measured[k]) == 0) {
+            return true;
+        }
+    }
+    return strcmp(f->id, "recovery-point") == 0;
+}
+
+/* Summarizes the checks that passed. */
+static void rest_print(struct ctl *ctl, const struct health *a)
+{
     const char *some = "";
     uint32_t count = 0, shown = 0;
 
     for (uint32_t i = 0; i < a->count; i++) {
         count += a->findings[i].severity == HEALTH_OK;
-        for (size_t k = 0; k < KV_ARRAY_COUNT(measured) && shown < OK_SHOWN; k++) {
-            if (a->findings[i].severity == HEALTH_OK &&
-                strcmp(a->findings[i].id, measured[k]) == 0) {
-                some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
-                shown++;
-            }
+        if (a->findings[i].severity == HEALTH_OK && is_quoted(&a->findings[i], shown)) {
+            some = ctl_text(ctl, "%s%s, ", some, a->findings[i].what);
+            shown++;
         }
     }
     if (count > 0) {
