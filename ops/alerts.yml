@@ -227,6 +227,21 @@ groups:
       summary: "cluster {{ or $labels.exported_cluster $labels.cluster }} has not been backed up for 8 days"
       action: "kvctl backup FILE"
 
+  # The limit of `kvctl check`. The age is taken at the time of the scrape. Half of the nodes
+  # must have the metric, because a node that is cut off misses `kvctl backup --unmonitor`.
+  - alert: KvdRecoveryPointTooOld
+    expr: |
+      min by (cluster, exported_cluster) (
+        timestamp(kvd_recovery_point_timestamp_seconds) - kvd_recovery_point_timestamp_seconds
+      ) > clamp_min(3 * max by (cluster, exported_cluster) (kvd_recovery_point_interval_seconds), 60)
+      and 2 * count by (cluster, exported_cluster) (kvd_recovery_point_timestamp_seconds)
+        >= count by (cluster, exported_cluster) (kvd_node_info)
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: "the continuous backup of cluster {{ or $labels.exported_cluster $labels.cluster }} makes no recovery points"
+      action: "start kvctl backup DIR/ --follow again; if it was ended on purpose: kvctl backup --unmonitor"
+
   - alert: KvdCertificateEnds
     # Older nodes lack kvd_certificate_warning_seconds; for them the period is 60 days.
     expr: |

@@ -262,6 +262,36 @@ tests:
         summary: "cluster c has not been backed up for 8 days"
         action: "kvctl backup FILE"
 
+- name: recovery points stop in cluster c; d has a lagging node, e a long interval, and a node of f missed --unmonitor
+  interval: 1m
+  input_series:
+  - {series: 'kvd_node_info{cluster="c",node="1",instance="c1"}', values: '1x30'}
+  - {series: 'kvd_recovery_point_timestamp_seconds{cluster="c",instance="c1"}', values: '0+60x10 600x19'}
+  - {series: 'kvd_recovery_point_interval_seconds{cluster="c",instance="c1"}', values: '10x30'}
+  - {series: 'kvd_node_info{cluster="d",node="1",instance="d1"}', values: '1x30'}
+  - {series: 'kvd_recovery_point_timestamp_seconds{cluster="d",instance="d1"}', values: '0x30'}
+  - {series: 'kvd_recovery_point_interval_seconds{cluster="d",instance="d1"}', values: '10x30'}
+  - {series: 'kvd_node_info{cluster="d",node="2",instance="d2"}', values: '1x30'}
+  - {series: 'kvd_recovery_point_timestamp_seconds{cluster="d",instance="d2"}', values: '-50+60x30'}
+  - {series: 'kvd_recovery_point_interval_seconds{cluster="d",instance="d2"}', values: '10x30'}
+  - {series: 'kvd_node_info{cluster="e",node="1",instance="e1"}', values: '1x30'}
+  - {series: 'kvd_recovery_point_timestamp_seconds{cluster="e",instance="e1"}', values: '0x30'}
+  - {series: 'kvd_recovery_point_interval_seconds{cluster="e",instance="e1"}', values: '600x30'}
+  - {series: 'kvd_node_info{cluster="f",node="1",instance="f1"}', values: '1x30'}
+  - {series: 'kvd_recovery_point_timestamp_seconds{cluster="f",instance="f1"}', values: '0x30'}
+  - {series: 'kvd_recovery_point_interval_seconds{cluster="f",instance="f1"}', values: '10x30'}
+  - {series: 'kvd_node_info{cluster="f",node="2",instance="f2"}', values: '1x30'}
+  - {series: 'kvd_node_info{cluster="f",node="3",instance="f3"}', values: '1x30'}
+  alert_rule_test:
+  - {eval_time: 16m, alertname: KvdRecoveryPointTooOld, exp_alerts: []}
+  - eval_time: 18m
+    alertname: KvdRecoveryPointTooOld
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c}
+      exp_annotations:
+        summary: "the continuous backup of cluster c makes no recovery points"
+        action: "start kvctl backup DIR/ --follow again; if it was ended on purpose: kvctl backup --unmonitor"
+
 - name: a certificate approaches expiry
   interval: 1m
   input_series:

@@ -135,6 +135,13 @@ def http_get(port: int, path: str) -> str:
         return conn.getresponse().read().decode()
 
 
+def point_report(port: int) -> None:
+    """Sends `cluster.point [1, 1]` in MessagePack, and waits for the response."""
+    with socket.create_connection(("127.0.0.1", port), timeout=30) as conn:
+        conn.sendall(b"\x94\x00\x01\xadcluster.point\x92\x01\x01")
+        conn.recv(1)
+
+
 def metric_rows(text: str) -> list[list[str]]:
     """Returns a row for each metric, or none if a metric has no sample to show its labels."""
     rows = []
@@ -148,7 +155,7 @@ def metric_rows(text: str) -> list[list[str]]:
 
 
 def metrics_page(bin_dir: Path) -> list[str]:
-    """Scrapes a temporary cluster. Some metrics need TLS, and some a second node."""
+    """Scrapes a temporary cluster. Some metrics need TLS, a second node or a recovery point."""
     with contextlib.ExitStack() as stack:
         listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(6)]
         ports = [listener.getsockname()[1] for listener in listeners]
@@ -162,13 +169,14 @@ def metrics_page(bin_dir: Path) -> list[str]:
             node = stack.enter_context(subprocess.Popen(
                 [bin_dir / "kvd", f"--id={i}", f"--data-dir={home}/n{i}", f"--tls={home}/ca/node{i}",
                  f"--initial-cluster={members}", f"--http=127.0.0.1:{ports[3 + i]}", "--groups=1",
-                 "--journal-bytes=1M", "--reserve-bytes=1M"], stdout=log, stderr=log))
+                 "--journal-bytes=1M", "--reserve-bytes=1M", "--insecure"], stdout=log, stderr=log))
             stack.callback(node.kill)
         deadline = time.monotonic() + 60
         while time.monotonic() < deadline and node.poll() is None:
             with contextlib.suppress(OSError):
                 # This waits for the other node's diagnostics, which some metrics need.
                 if '"findings"' in http_get(ports[4], "/v1/cluster"):
+                    point_report(ports[0])
                     if rows := metric_rows(http_get(ports[4], "/metrics")):
                         return [METRICS, table(["Metric", "Type", "Labels", "Description"], rows)]
             time.sleep(0.1)

@@ -2,7 +2,7 @@
 # tests/e2e/351_alerts.sh - the alerts pass their tests and use only metrics that kvd exports.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 15
+plan 16
 
 promtool=$(command -v promtool || echo "$tools/promtool")
 if [ -x "$promtool" ]; then
@@ -56,8 +56,6 @@ unknown_shapes() {
   sorted() { "$python" -c 'import sys; [print(*sorted(line.split())) for line in sys.stdin]'; }
   shapes ops/alerts_test.yml | sorted | sort -u | grep -vxFf <(shapes "$work/metrics" | sorted)
 }
-exits_with "kvd prints each metric that an alert names" 1 "" unknown_names
-exits_with "with the labels that the alerts' tests give it" 1 "" unknown_shapes
 recent() {
   awk -v now="$(date +%s)" '/^kvd_note_timestamp_seconds.*note="backup"/ { f = $2 > now - 3600 && $2 <= now + 1 }
     END { exit !f }' "$work/metrics"
@@ -68,6 +66,13 @@ noted() {
     awk '/note="backup"/ { backup = $2 } /note="drill"/ { drill = $2 } END { exit !(backup > drill) }' "$work/metrics"
 }
 ok "a backup advances it" within 60 noted
+"$BIN/kvctl" --context "$CLUSTER_DIR/tls/root" --endpoints "$(endpoints)" backup "$work/points/" --follow \
+  > "$work/follow.log" 2>&1 &
+follower=$!
+ok "a continuous backup reports its interval" within 60 shows 'kvd_recovery_point_interval_seconds{C} 10.000'
+kill "$follower" && wait "$follower"
+exits_with "kvd prints each metric that an alert names" 1 "" unknown_names
+exits_with "with the labels that the alerts' tests give it" 1 "" unknown_shapes
 has_room() {
   awk '/^kvd_store_[a-z]+_bytes.*env="state"/ { split($1, word, "_"); of[word[3]] = $2 }
     END { exit !(of["free"] > 0 && of["free"] <= of["quota"] - of["used"]) }' "$work/metrics"

@@ -118,6 +118,9 @@ void diag_change(char *rest)
             world_diag(node)->is_full = true;
         } else if (strcmp(name, "restoring") == 0) {
             world.r.is_restoring = true;
+        } else if (strcmp(name, "point") == 0) {
+            world.r.point_at_ms = WORLD_NOW_MS - number_next(&rest);
+            world.r.point_every_ms = 10000;
         } else if (strcmp(name, "down") == 0) {
             world_kill(node, 120000);
         } else if (strcmp(name, "unheard") == 0) {

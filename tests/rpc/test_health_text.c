@@ -668,6 +668,32 @@ static void loopback_is_an_address_or_localhost(void **state)
     assert_false(health_share_machine(&a, &b));
 }
 
+static void a_recovery_point_is_late_after_a_minute_and_three_intervals(void **state)
+{
+    static const struct {
+        uint64_t every_ms, age_ms;
+        enum health_severity severity;
+    } rows[] = {{10000, 60000, HEALTH_OK},
+                {10000, 60001, HEALTH_WARN},
+                {3600000, 10800000, HEALTH_OK},
+                {3600000, 10800001, HEALTH_WARN}};
+    struct health result;
+    struct arena scratch;
+
+    (void)state;
+    FINDS("recovery-point", "");
+    arena_init(&scratch, 4096, 0);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        world.r.point_every_ms = rows[i].every_ms;
+        world.r.point_at_ms = WORLD_NOW_MS - rows[i].age_ms;
+        assert_int_equal(health_check(&world.r, &scratch, &result), 0);
+        assert_int_equal(result.worst, rows[i].severity);
+        assert_int_equal(health_without(&world.r, 2, &scratch, &result), 0);
+        assert_int_equal(result.worst, HEALTH_OK);
+    }
+    arena_close(&scratch);
+}
+
 static void a_backup_is_due_by_the_age_of_the_cluster(void **state)
 {
     (void)state;
@@ -870,6 +896,7 @@ static const struct CMUnitTest tests[] = {
     CASE(names_nodes_without_auth),
     CASE(loopback_is_an_address_or_localhost),
     CASE(a_backup_is_due_by_the_age_of_the_cluster),
+    CASE(a_recovery_point_is_late_after_a_minute_and_three_intervals),
     CASE(the_pair_that_has_differed_longest_is_named),
     CASE(only_nodes_that_could_lead_make_the_mean),
     CASE(a_low_replication_factor_is_a_note),

@@ -857,6 +857,25 @@ static int status_again(struct fixture *f, const struct peer_status *sent,
     return peer_status_decode(&f->decoder, buf_bytes(&f->b), &f->arena, out);
 }
 
+static void status_has_a_recovery_point_only_if_there_is_one(void **state)
+{
+    struct peer_status got, sent = {.has_reshard = true, .point = {3, 4, 5}};
+    struct fixture *f = *state;
+
+    assert_int_equal(status_again(f, &sent, &got), 0);
+    assert_string_equal(test_print(&f->b),
+                        "[0, 0, false, [], 0, [0, 0, 0, 0, 0, 0, 0], 3, 4, 5]");
+    assert_true(got.point.stamp == 3 && got.point.at_ms == 4 &&
+                got.point.every_ms == 5);
+    f->b.data[0]--; /* Without the last item. */
+    f->b.len--;
+    assert_int_equal(decode_as(f, PEER_STATUS), KV_EPROTO);
+    sent.point.stamp = 0;
+    assert_int_equal(status_again(f, &sent, &got), 0);
+    assert_string_equal(test_print(&f->b),
+                        "[0, 0, false, [], 0, [0, 0, 0, 0, 0, 0, 0]]");
+}
+
 static void status_has_the_fields_of_resharding_only_if_asked(void **state)
 {
     struct peer_status_group group = {.group = 2, .version = 7, .rev = 8};
@@ -922,6 +941,7 @@ static const struct CMUnitTest tests[] = {
     TEST(fetches_come_back_as_they_were),
     TEST(quorum_asks_and_answers_come_back_as_they_were),
     TEST(states_come_back_as_they_were),
+    TEST(status_has_a_recovery_point_only_if_there_is_one),
     TEST(status_has_the_fields_of_resharding_only_if_asked),
     TEST(bodies_of_wrong_shape_are_refused),
 };

@@ -12,14 +12,14 @@
 #include "rpc/scan.h"
 #include "tests/lib/replies.h"
 
-/* For `case RPC_CHANGES:` in a switch: all methods that change the cluster map. */
+/* For `case RPC_CHANGES:` in a switch: all methods with the result `change`. */
 /* clang-format off */
 #define RPC_CHANGES                                                                \
     RPC_CLUSTER_UPGRADE: case RPC_CLUSTER_REPLACE: case RPC_CLUSTER_REPLACE_WITH:  \
     case RPC_CLUSTER_ADD: case RPC_CLUSTER_REMOVE: case RPC_CLUSTER_SET_REPLICAS:  \
     case RPC_CLUSTER_SET_HEAL: case RPC_CLUSTER_CANCEL: case RPC_CLUSTER_NOTE:     \
     case RPC_CLUSTER_CLOSE: case RPC_CLUSTER_OPEN: case RPC_CLUSTER_SET_GROUPS:    \
-    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT
+    case RPC_CLUSTER_CANCEL_GROUPS: case RPC_MOVE_REPORT: case RPC_CLUSTER_POINT
 /* The same for all of RPC_KIND_RUN. */
 #define RPC_RUNS                                                                   \
     RPC_BF_RESERVE: case RPC_BF_ADD: case RPC_BF_MADD: case RPC_BF_EXISTS:         \

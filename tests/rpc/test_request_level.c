@@ -46,6 +46,7 @@ static void takes_the_highest_level_of_method_and_options(void **state)
         {RPC_LOCK_ACQUIRE, 15, RPC_OPT(under) | RPC_OPT(attempt),
          "option attempt needs"},
         {RPC_KV_COUNT, 15, RPC_OPT(partial), "option partial needs"},
+        {RPC_CLUSTER_POINT, 16, 0, "cluster.point needs"},
     };
     struct rpc_request q;
 

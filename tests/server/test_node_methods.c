@@ -198,7 +198,7 @@ static void without_a_map_each_method_says_what_is_missing(void **state)
             q.options.has |= level == RPC_LINEARIZABLE ? 0 : RPC_OPT_BIT(RPC_OPT_level);
             (void)net_call_once(net, 1, &q, &a);
             if ((kind == RPC_KIND_NODE && q.method != RPC_CLUSTER_WAITS &&
-                 q.method != RPC_CLUSTER_MOMENT) ||
+                 q.method != RPC_CLUSTER_MOMENT && q.method != RPC_CLUSTER_POINT) ||
                 net_error_of(q.method) == KV_EDENIED) {
                 assert_int_equal(a.error, net_error_of(q.method));
             } else if (net_is_for_nodes(q.method)) {

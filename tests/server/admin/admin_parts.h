@@ -17,6 +17,7 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/handover.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/recovery_point.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/cluster/nodes.h"
 #include "server/reshard/reshard_status.h"
@@ -53,6 +54,7 @@ static struct {
     struct env_tls tls;
     bool has_tls, has_no_space, is_rollback_suspected, has_address;
     uint64_t wall_ms;
+    struct peer_status_point point;
     int auth[10]; /* By node: 1 + its rpc_auth_state; 0: unknown. */
     struct move moves[3];
     uint32_t moves_count;
@@ -125,6 +127,8 @@ RETURNS(uint64_t, bootstrap_cluster_for_clients(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
         parts.is_rollback_suspected)
 RETURNS(uint32_t, generation_awaited_node(const struct node *n, group_id group), 0)
+RETURNS(uint64_t, recovery_point_at_ms(const struct node *n), parts.point.at_ms)
+RETURNS(uint32_t, recovery_point_every_ms(const struct node *n), parts.point.every_ms)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)
 RETURNS(uint32_t, balance_leading(const struct node *n), 202)
 RETURNS(uint64_t, balance_transfers(const struct node *n), 203)

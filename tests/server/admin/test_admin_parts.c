@@ -489,6 +489,27 @@ static void cluster_metrics_come_from_the_report(void **state)
     assert_null(strstr(get("/metrics", NULL, 200), "kvd_hears"));
 }
 
+static void a_recovery_point_has_metrics_and_counts_as_a_backup(void **state)
+{
+    static const char backup[] =
+        "kvd_note_timestamp_seconds{" OURS ",note=\"backup\"} ";
+
+    (void)state;
+    n->map.notes_ms[MAP_NOTE_BACKUP] = 1650000000000;
+    parts.point = (struct peer_status_point){1, 1660000000999, 2500};
+    (void)get("/metrics", NULL, 200);
+    assert_string_equal(lines("kvd_recovery_point_"),
+                        "timestamp_seconds{" OURS "} 1660000000\n"
+                        "interval_seconds{" OURS "} 2.500\n");
+    parts.point.every_ms = 0;
+    (void)get("/metrics", NULL, 200);
+    assert_string_equal(lines("kvd_recovery_point_"), "");
+    assert_string_equal(lines(backup), "1660000000\n");
+    n->map.notes_ms[MAP_NOTE_BACKUP] = 1670000000000;
+    (void)get("/metrics", NULL, 200);
+    assert_string_equal(lines(backup), "1670000000\n");
+}
+
 /* ---- diagnostics ---- */
 
 KV_PRINTF(2, 3) static void is_text(const char *want, const char *format, ...)
@@ -721,6 +742,7 @@ int main(int argc, char **argv)
         T(auth_adds_metrics),
         T(requests_count_by_outcome_and_in_the_bucket_of_their_time),
         T(cluster_metrics_come_from_the_report),
+        T(a_recovery_point_has_metrics_and_counts_as_a_backup),
         T(node_diagnostics_come_from_the_modules),
         T(replica_diagnostics_come_from_the_group),
         T(the_whole_report_has_the_map_with_moves_and_notes),

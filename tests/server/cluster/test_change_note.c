@@ -1,6 +1,8 @@
-/* tests/server/cluster/test_change_note.c - backup notes, and closing a cluster for a
- * restore. */
+/* tests/server/cluster/test_change_note.c - backup notes, recovery points, and closing
+ * a cluster for a restore. */
 #include "rpc/feature_level.h"
+#include "server/cluster/bootstrap.h"
+#include "server/cluster/recovery_point.h"
 #include "tests/lib/node_admin_fixture.h"
 
 static struct rpc_request with(enum rpc_method method, const char *name,
@@ -210,6 +212,164 @@ static void revisions_begin_where_the_setting_says(void **state)
     net_free(net);
 }
 
+/* ---- recovery points ---- */
+
+static uint64_t wall_ms(struct net *net, uint32_t id)
+{
+    return net->nodes[id].env.ops->wall_ms(&net->nodes[id].env);
+}
+
+/* Sends a cluster.point and lets it spread. Returns the reply's error. */
+static int point(struct net *net, uint32_t id, uint64_t at_ms, uint32_t every_ms)
+{
+    struct rpc_request q = with(RPC_CLUSTER_POINT, "", at_ms);
+    struct net_answer a;
+
+    q.count = every_ms;
+    (void)net_call_once(net, id, &q, &a);
+    net_run_ms(net, 100);
+    return a.error;
+}
+
+static void assert_point(struct net *net, uint64_t at_ms, uint32_t every_ms)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        assert_int_equal(recovery_point_at_ms(net->nodes[id].node), at_ms);
+        assert_int_equal(recovery_point_every_ms(net->nodes[id].node), every_ms);
+    }
+}
+
+static void restart_all(struct net *net)
+{
+    for (uint32_t id = 1; id <= net->nodes_count; id++) {
+        net_kill(net, id);
+    }
+    net_start_ready(net);
+}
+
+static void every_node_knows_the_newest_recovery_point(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint64_t epoch = net->nodes[1].node->map.epoch, at_ms = wall_ms(net, 1);
+
+    (void)state;
+    assert_point(net, 0, 0);
+    assert_int_equal(point(net, 1, at_ms - 20, 10000), 0);
+    assert_point(net, at_ms - 20, 10000);
+    assert_int_equal(point(net, 2, at_ms - 30, 500), 0); /* Of a second backup. */
+    assert_point(net, at_ms - 20, 10000);
+    assert_int_equal(point(net, 3, at_ms + 3610000, 500), KV_EBADREQUEST);
+    net_kill(net, 3);
+    assert_int_equal(point(net, 2, at_ms, 500), 0);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 2000);
+    assert_point(net, at_ms, 500);
+    assert_int_equal(net->nodes[1].node->map.epoch, epoch);
+    net_free(net);
+}
+
+static void only_a_later_point_resumes_the_monitoring(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint64_t at_ms = wall_ms(net, 1);
+
+    (void)state;
+    assert_int_equal(point(net, 1, at_ms, 10000), 0);
+    assert_int_equal(point(net, 2, wall_ms(net, 2), 0), 0);
+    assert_point(net, at_ms, 0);
+    assert_int_equal(point(net, 3, at_ms, 10000), 0); /* A late repetition. */
+    restart_all(net);
+    assert_point(net, at_ms, 0);
+    assert_int_equal(point(net, 3, at_ms + 1, 10000), 0);
+    restart_all(net);
+    assert_point(net, at_ms + 1, 10000);
+    net_free(net);
+}
+
+static void a_point_from_a_clock_that_was_ahead_ages_and_is_replaced(void **state)
+{
+    static const int64_t nodes_ahead_ms[] = {0, 86400000};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(nodes_ahead_ms); i++) {
+        struct net *net = net_ready(3, 1);
+        uint64_t at_ms;
+
+        for (uint32_t id = 1; id <= 3; id++) {
+            net->nodes[id].wall_off_ms = nodes_ahead_ms[i];
+        }
+        assert_int_equal(point(net, 1, wall_ms(net, 1) + 3000000, 10000), 0);
+        for (uint32_t id = 1; id <= 3; id++) {
+            net->nodes[id].wall_off_ms = 0;
+        }
+        net_run_ms(net, 5000);
+        for (uint32_t id = 1; id <= 3; id++) {
+            assert_in_range(wall_ms(net, id) -
+                                recovery_point_at_ms(net->nodes[id].node),
+                            4000, 5200);
+        }
+        at_ms = wall_ms(net, 2);
+        assert_int_equal(point(net, 2, at_ms, 10000), 0);
+        assert_point(net, at_ms, 10000);
+        assert_int_equal(point(net, 3, at_ms, 0), 0);
+        assert_point(net, at_ms, 0);
+        net_free(net);
+    }
+}
+
+static void a_point_is_stored_every_ten_minutes_and_after_a_full_disk(void **state)
+{
+    struct net *net = net_ready(1, 1);
+    uint64_t at_ms = wall_ms(net, 1);
+
+    (void)state;
+    net->notes_fail = true;
+    assert_int_equal(point(net, 1, at_ms - 3, 10000), 0);
+    net->notes_fail = false;
+    net_run_ms(net, RECOVERY_POINT_FULL_MS);
+    assert_int_equal(point(net, 1, at_ms - 2, 10000), 0);
+    restart_all(net);
+    assert_point(net, at_ms - 3, 10000);
+
+    assert_int_equal(point(net, 1, at_ms - 1, 10000), 0);
+    assert_int_equal(point(net, 1, at_ms, 10000), 0);
+    net_run_ms(net, RECOVERY_POINT_SAVE_MS);
+    restart_all(net);
+    assert_point(net, at_ms, 10000);
+    net_free(net);
+}
+
+static void a_clone_has_no_recovery_point(void **state)
+{
+    struct net *net = net_ready(1, 1);
+    struct store *store = net->nodes[1].node->store;
+    uint64_t cluster;
+
+    (void)state;
+    assert_int_equal(point(net, 1, wall_ms(net, 1), 10000), 0);
+    net_kill(net, 1);
+    assert_int_equal(bootstrap_clone(store, "copy", 1, &cluster), 0);
+    assert_int_equal(net_start(net, 1), 0);
+    assert_point(net, 0, 0);
+    net_free(net);
+}
+
+static void points_are_neither_accepted_nor_sent_below_their_level(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    (void)state;
+    net->nodes[1].config.level_max = net->nodes[2].config.level_max =
+        net->nodes[3].config.level_max = LEVEL_PROGRESS - 1;
+    net_start_ready(net);
+    assert_int_equal(point(net, 1, 5, 10000), KV_EBADREQUEST);
+    assert_true(recovery_point_report(net->nodes[1].node, 5, 10000));
+    net_run_ms(net, 2000);
+    assert_int_equal(recovery_point_at_ms(net->nodes[2].node), 0);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -220,6 +380,12 @@ int main(int argc, char **argv)
         cmocka_unit_test(each_node_knows_the_latest_note),
         cmocka_unit_test(note_and_close_need_their_feature_level),
         cmocka_unit_test(revisions_begin_where_the_setting_says),
+        cmocka_unit_test(every_node_knows_the_newest_recovery_point),
+        cmocka_unit_test(only_a_later_point_resumes_the_monitoring),
+        cmocka_unit_test(a_point_from_a_clock_that_was_ahead_ages_and_is_replaced),
+        cmocka_unit_test(a_point_is_stored_every_ten_minutes_and_after_a_full_disk),
+        cmocka_unit_test(a_clone_has_no_recovery_point),
+        cmocka_unit_test(points_are_neither_accepted_nor_sent_below_their_level),
     };
 
     if (argc > 1) {
