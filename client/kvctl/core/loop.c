@@ -22,15 +22,14 @@ struct ctl_loop {
     uv_timer_t timer;
     uv_signal_t signals[LOOP_SIGNALS];
     int signal;                     /* The last one that was not taken; 0: none. */
-    uint64_t call;                  /* The call that is waited for. */
+    struct loop_call *call;         /* The context of calls, until one is abandoned. */
     const struct kv_result *result; /* What came of it; NULL: nothing yet. */
     struct ctl *ctl;
 };
 
-/* One call; in the arena, since it may outlive its caller. */
+/* In the arena, since an abandoned call outlives its caller. */
 struct loop_call {
     struct ctl_loop *loop;
-    uint64_t number;
 };
 
 static void on_signal(uv_signal_t *handle, int signal)
@@ -145,7 +144,7 @@ static void on_result(struct kv_client *client, const struct kv_result *result,
     const struct loop_call *call = ctx;
 
     (void)client;
-    if (call->number == call->loop->call) { /* Else nobody waits for it any more. */
+    if (call == call->loop->call) { /* Else nobody waits for it any more. */
         call->loop->result = kv_result_copy(result);
         uv_stop(&call->loop->uv);
     }
@@ -155,14 +154,14 @@ int ctl_loop_call(struct ctl *ctl, struct kv_request request,
                   const struct kv_result **out_result)
 {
     struct ctl_loop *l = ctl->loop;
-    struct loop_call *call = arena_alloc(&ctl->arena, sizeof *call);
     int rc;
 
-    if (call == NULL) {
+    l->call = l->call != NULL ? l->call : arena_alloc(&ctl->arena, sizeof *l->call);
+    if (l->call == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    *call = (struct loop_call){l, ++l->call};
-    rc = kv_start(ctl->client, request, on_result, call);
+    l->call->loop = l;
+    rc = kv_start(ctl->client, request, on_result, l->call);
     if (rc != 0) {
         return ctl_fail(rc == KV_ERR_NO_MEMORY ? CTL_DATA : CTL_USAGE,
                         "%s. See: kvctl help", kv_last_error(ctl->client));
@@ -173,7 +172,7 @@ int ctl_loop_call(struct ctl *ctl, struct kv_request request,
     *out_result = l->result;
     l->result = NULL;
     if (*out_result == NULL) {
-        l->call++;
+        l->call = NULL;
         ctl->ended_by = ctl_loop_signal(ctl);
         return CTL_UNKNOWN;
     }
