@@ -492,32 +492,39 @@ const struct ctl_command ctl_commands[] = {
      "was changed, removed or added, or a file is missing; the message names the\n"
      "first such line or file.\n",
      "  kvctl audit check /var/lib/kvd\n", 0, 1, 2, ctl_audit},
-    {backup, "backup", "FILE|DIR/|- | verify FILE | drill FILE",
-     "write, verify or test a point-in-time backup",
-     "  FILE         back up all keys and users; a failed backup leaves an existing\n"
-     "               FILE unchanged\n"
-     "  DIR/         back up to a new file in DIR\n"
-     "  -            back up to stdout\n"
-     "  verify FILE  check that a backup is complete and undamaged; exit status 7 if\n"
-     "               it is not\n"
-     "  drill FILE   restore a backup into a temporary local node and compare the\n"
-     "               keys\n"
+    {backup, "backup", "FILE|DIR/|- | list DIR/ | verify FILE | drill FILE",
+     "write, list, verify or test point-in-time backups",
+     "  FILE           back up all keys and users; a failed backup leaves an existing\n"
+     "                 FILE unchanged\n"
+     "  DIR/           back up to a new file in DIR\n"
+     "  DIR/ --follow  keep a continuous backup in DIR, until kvctl is stopped\n"
+     "  -              back up to stdout\n"
+     "  list DIR/      show what can be restored from DIR\n"
+     "  verify FILE    check that a backup is complete and undamaged; exit status 7\n"
+     "                 if it is not\n"
+     "  drill FILE     restore a backup into a temporary local node and compare the\n"
+     "                 keys\n"
      "\n"
-     "The cluster keeps accepting writes during a backup. --timeout applies to each\n"
-     "page of keys. See docs/backup.md.\n",
+     "verify and drill also take the directory of a continuous backup. The cluster\n"
+     "keeps accepting writes during a backup. --timeout applies to each page of keys.\n"
+     "See docs/backup.md.\n",
      "  kvctl backup kvd.jsonl\n"
      "  kvctl backup backups/ --keep 7\n"
+     "  kvctl backup backups/ --follow --keep-for 7d\n"
      "  kvctl backup - | zstd > kvd.jsonl.zst\n"
      "  kvctl backup verify kvd.jsonl\n",
-     CTL_BIT(FAST) | CTL_BIT(KEEP), 1, 2, ctl_backup},
-    {backup, "restore", "FILE|-", "restore a backup into an empty cluster",
-     "The cluster rejects other clients until the restore is complete. Repeat the\n"
-     "command to resume an interrupted restore. --timeout applies to each request\n"
-     "and defaults to 30s. Exit status 4 if the cluster already has keys. See\n"
-     "docs/backup.md.\n",
+     CTL_BIT(FAST) | CTL_BIT(KEEP) | CTL_BIT(FOLLOW) | CTL_BIT(EVERY) |
+         CTL_BIT(KEEP_FOR) | CTL_BIT(UNMONITOR) | CTL_BIT(AT) | CTL_BIT(ALL),
+     0, 2, ctl_backup},
+    {backup, "restore", "FILE|DIR/|-", "restore a backup into an empty cluster",
+     "DIR is the directory of a continuous backup. The cluster rejects other clients\n"
+     "until the restore is complete. Repeat the command to resume an interrupted\n"
+     "restore. --timeout applies to each request and defaults to 30s. Exit status 4\n"
+     "if the cluster already has keys. See docs/backup.md.\n",
      "  kvctl restore kvd.jsonl\n"
+     "  kvctl restore backups/ --at '2027-01-05 14:02:30Z'\n"
      "  kvctl restore --abandon  # show how to abandon an unfinished restore\n",
-     CTL_BIT(FLIGHT) | CTL_BIT(ABANDON), 0, 1, ctl_restore},
+     CTL_BIT(FLIGHT) | CTL_BIT(ABANDON) | CTL_BIT(AT), 0, 1, ctl_restore},
     {backup, "export", "[PREFIX]", "print keys and values as JSON lines",
      "Exports all keys, or those that begin with PREFIX. Bytes that are not UTF-8\n"
      "appear in base64 as key_b64 and value_b64. An export is not a snapshot:\n"
@@ -529,11 +536,12 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(FENCE) | CTL_BIT(FROM) | CTL_BIT(LEVEL) | CTL_BIT(MAX_AGE) |
          CTL_BIT(EXPLAIN),
      0, 1, ctl_export},
-    {backup, "import", "FILE|- [PREFIX]",
+    {backup, "import", "FILE|DIR/|- [PREFIX]",
      "load keys from JSON lines, a backup, or an etcd or Consul dump",
      "Imports all keys of FILE (- is stdin), or those that begin with PREFIX. A JSON\n"
      "line looks like {\"key\":\"user/1\",\"value\":\"ann\",\"ttl_ms\":2000}. ttl_ms\n"
-     "is optional, and key_b64 and value_b64 take any bytes in base64.\n"
+     "is optional, and key_b64 and value_b64 take any bytes in base64. DIR is the\n"
+     "directory of a continuous backup.\n"
      "\n"
      "Lines with the same key are applied in order. The import stops at the first\n"
      "line that fails, or at Ctrl-C, and prints how to resume. --timeout applies to\n"
@@ -541,10 +549,11 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl import all.jsonl\n"
      "  kvctl import all.jsonl --skip 1200      # resume an interrupted import\n"
      "  kvctl import kvd.jsonl user/ --missing  # recover deleted keys\n"
+     "  kvctl import backups/ user/ --missing --at 10m\n"
      "  consul kv export | kvctl import -\n"
      "  etcdctl get --prefix '' -w json | kvctl import -\n",
      CTL_BIT(FENCE) | CTL_BIT(SKIP) | CTL_BIT(FLIGHT) | CTL_BIT(MISSING) |
-         CTL_BIT(LEASED),
+         CTL_BIT(LEASED) | CTL_BIT(AT),
      1, 2, ctl_import},
     {tools, "bench", "", "measure throughput and latency under load",
      "By default the load is a closed loop: each client keeps --flight requests in\n"

@@ -113,6 +113,7 @@ static const struct help_option rows[] = {
     {CTL_OPT_FROM, NULL, "KEY", "resume an interrupted run at KEY"},
     {CTL_OPT_FOLLOW, " ping ", "",
      "keep reading, and print a line when an endpoint's state changes"},
+    {CTL_OPT_FOLLOW, " backup ", "", "keep writing changes and recovery points to DIR"},
     {CTL_OPT_FOLLOW, NULL, "", "print a line whenever the leader changes"},
     {CTL_OPT_PREV, NULL, "", "include the previous value in each change"},
     {CTL_OPT_ONLY, NULL, "put|del", "report only puts, or only deletions"},
@@ -121,6 +122,8 @@ static const struct help_option rows[] = {
     {CTL_OPT_POS, NULL, "", "print the watch position to stderr, for use with --from"},
     {CTL_OPT_CONSISTENT, NULL, "",
      "also report marks: positions at which the keys have a state that existed"},
+    {CTL_OPT_EVERY, " backup ", "TIME",
+     "with --follow, the time between recovery points; 100ms to 1h (default: 10s)"},
     {CTL_OPT_EVERY, " watch ", "TIME",
      "with --consistent, the minimum time between marks (default: no minimum)"},
     {CTL_OPT_STALE, NULL, "TIME",
@@ -144,6 +147,7 @@ static const struct help_option rows[] = {
     {CTL_OPT_GROUP, NULL, "G",
      "apply set-w only to Raft group G (default: all groups that own keys)"},
     {CTL_OPT_ALL, " queue ", "", "retry or drop all dead jobs"},
+    {CTL_OPT_ALL, " backup ", "", "for list, also show each recovery point"},
     {CTL_OPT_ALL, NULL, "", "also list the checks that passed"},
     {CTL_OPT_WITHOUT, " cluster ", "NODE",
      "upgrade although this node is permanently down"},
@@ -185,6 +189,15 @@ static const struct help_option rows[] = {
      "keep all)"},
     {CTL_OPT_KEEP, NULL, "DIR",
      "store the nodes' data and logs in DIR and keep them afterwards"},
+    {CTL_OPT_KEEP_FOR, NULL, "TIME",
+     "with --follow, delete the files that no recovery point of this period needs "
+     "(default: keep all)"},
+    {CTL_OPT_UNMONITOR, NULL, "",
+     "tell the cluster that the continuous backup was stopped on purpose, which ends "
+     "its warnings"},
+    {CTL_OPT_AT, NULL, "TIME",
+     "in a continuous backup, use the last recovery point before this time, such as "
+     "'2027-01-05 14:02:30Z', or 10m for ten minutes ago (default: the latest)"},
     {CTL_OPT_ABANDON, NULL, "",
      "abandon an unfinished restore and admit clients to the partial data; needs the "
      "backup's ID instead of FILE"},

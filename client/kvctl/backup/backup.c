@@ -1,13 +1,16 @@
 /* client/kvctl/backup/backup.c - `backup` and `backup verify`: arguments and output. */
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <uv.h>
 
 #include "client/kvctl/backup/backup_take.h"
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/backup/notes.h"
+#include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
 
@@ -189,6 +192,10 @@ static int verify(struct ctl *ctl, int fd, const char *file)
 
     while (is_good && line.kind != BACKUP_END) {
         is_good = backup_read(&r, &line);
+        if (is_good && r.head.after != 0) {
+            (void)snprintf(r.why, sizeof r.why, BACKUP_DIR_IS_CHANGES);
+            is_good = false;
+        }
         if (r.tally.lines % 65536 == 0 && is_good) {
             ctl_progress_show(&progress, r.tally.lines);
         }
@@ -211,9 +218,19 @@ static int verify(struct ctl *ctl, int fd, const char *file)
 
 static int verify_run(struct ctl *ctl, const char *file)
 {
+    struct stat about;
     int status;
     int fd;
 
+    if (ctl_has(ctl, CTL_OPT_AT) ||
+        (stat(file, &about) == 0 && S_ISDIR(about.st_mode))) {
+        status = source_file(ctl, file, &fd);
+        if (status == CTL_OK) {
+            status = ctl_backup_verify_dir(ctl, fd);
+            (void)close(fd);
+        }
+        return status;
+    }
     if (strcmp(file, "-") == 0) {
         return verify(ctl, STDIN_FILENO, NULL);
     }
@@ -226,27 +243,97 @@ static int verify_run(struct ctl *ctl, const char *file)
     return status;
 }
 
-int ctl_backup(struct ctl *ctl)
-{
-    const char *first = ctl->words[0];
-    bool is_verify = strcmp(first, "verify") == 0;
+/* ---- the command ---- */
 
-    if (!is_verify && strcmp(first, "drill") != 0) {
-        return ctl->words_count == 1
-                   ? make_run(ctl, first)
-                   : ctl_fail(
-                         CTL_USAGE,
-                         "too many arguments after \"%s\"; backup takes one file, or "
-                         "verify FILE, or drill FILE",
-                         first);
+static int verify_word(struct ctl *ctl)
+{
+    return verify_run(ctl, ctl->words[1]);
+}
+
+/* Returns the first option of `backup` that was given but is not in `allowed`. */
+static const char *stray_option(const struct ctl *ctl, ctl_bits allowed)
+{
+    for (uint32_t o = 0; o < CTL_OPTIONS_COUNT; o++) {
+        if (((ctl->given & ctl->command->options & ~allowed) >> o & 1) != 0) {
+            return ctl_option_syntax[o].name;
+        }
     }
-    if (ctl->words_count != 2 || ctl_has(ctl, CTL_OPT_FAST) ||
-        ctl_has(ctl, CTL_OPT_KEEP)) {
+    return NULL;
+}
+
+static int follow_word(struct ctl *ctl)
+{
+    const char *where = ctl->words[0];
+    const char *stray = stray_option(ctl, CTL_BIT(FOLLOW) | CTL_BIT(EVERY) |
+                                              CTL_BIT(KEEP_FOR) | CTL_BIT(FAST));
+    struct stat about;
+
+    if (stray != NULL) {
         return ctl_fail(
             CTL_USAGE,
-            "backup %s takes one file or -, without --fast or --keep; for example: "
-            "kvctl backup %s kvd.jsonl",
-            first, first);
+            "--follow does not take --%s; for example: kvctl backup backups/ --follow "
+            "--every 10s --keep-for 7d",
+            stray);
     }
-    return is_verify ? verify_run(ctl, ctl->words[1]) : ctl_drill(ctl);
+    if (where[0] == '\0' || strcmp(where, "-") == 0 ||
+        (stat(where, &about) == 0 ? !S_ISDIR(about.st_mode)
+                                  : fnmatch("*.jsonl", where, 0) == 0)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--follow needs a directory, but \"%s\" is not one; for example: kvctl "
+            "backup backups/ --follow",
+            where);
+    }
+    return ctl_backup_follow(ctl);
+}
+
+int ctl_backup(struct ctl *ctl)
+{
+    static const struct ctl_word words[] = {
+        {"verify", "verify FILE|DIR/|-", 2, 2, CTL_BIT(AT), verify_word},
+        {"drill", "drill FILE|DIR/|-", 2, 2, CTL_BIT(AT), ctl_drill},
+        {"list", "list DIR/", 2, 2, CTL_BIT(ALL), ctl_backup_list},
+    };
+    const char *first = ctl->words[0], *stray;
+
+    if (ctl_has(ctl, CTL_OPT_UNMONITOR)) {
+        return ctl->words_count == 0 && stray_option(ctl, CTL_BIT(UNMONITOR)) == NULL
+                   ? ctl_backup_unmonitor(ctl)
+                   : ctl_fail(
+                         CTL_USAGE,
+                         "--unmonitor takes no other argument; usage: kvctl backup "
+                         "--unmonitor");
+    }
+    if (ctl->words_count == 0) {
+        return ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl backup %s",
+                        ctl->command->words);
+    }
+    /* Without a directory, `list` is the name of a file, as in earlier releases. */
+    if (strcmp(first, "verify") == 0 || strcmp(first, "drill") == 0 ||
+        (strcmp(first, "list") == 0 &&
+         (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_ALL)))) {
+        return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
+    }
+    if (ctl->words_count > 1) {
+        return ctl_fail(CTL_USAGE,
+                        "too many arguments after \"%s\"; usage: kvctl backup %s",
+                        first, ctl->command->words);
+    }
+    if (ctl_has(ctl, CTL_OPT_FOLLOW)) {
+        return follow_word(ctl);
+    }
+    stray = stray_option(ctl, CTL_BIT(FAST) | CTL_BIT(KEEP));
+    if (stray != NULL) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--%s does not apply to a single backup; see --follow in: kvctl help "
+            "backup",
+            stray);
+    }
+    if (strcmp(first, "list") == 0) {
+        ctl_say(
+            "writing a backup to the file \"list\"; to list backups: kvctl backup list "
+            "DIR/");
+    }
+    return make_run(ctl, first);
 }

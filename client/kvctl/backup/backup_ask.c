@@ -42,6 +42,16 @@ int backup_denied(const struct backup *b, const char *what)
                      what, name, name);
 }
 
+int backup_other_cluster(const struct backup *b)
+{
+    return ctl_fail(
+        CTL_CONNECT,
+        "the endpoints now belong to another cluster than %016llx, for example after a "
+        "restore. The recovery points are intact; back up the new cluster to another "
+        "directory",
+        (unsigned long long)b->head.cluster);
+}
+
 int backup_errors_check(struct backup *b)
 {
     const struct kv_result said = {.op = KV_OP_RANGE,
@@ -67,6 +77,9 @@ int backup_errors_check(struct backup *b)
             "a node rejected the watch that a backup needs (%s); it may run an older "
             "kvd. See: kvctl status",
             b->watch_why);
+    }
+    if (b->watch_error == KV_ERR_OTHER_CLUSTER && b->stall != NULL) {
+        return backup_other_cluster(b);
     }
     if (b->watch_error == KV_ERR_DENIED) {
         return backup_denied(b, "permission to watch all keys");
@@ -110,14 +123,19 @@ int backup_drain(struct backup *b, size_t to_bytes)
     return status;
 }
 
+uint64_t backup_pause_us(const struct backup *b, uint64_t began_us)
+{
+    return ctl_has(b->ctl, CTL_OPT_FAST)
+               ? 0
+               : KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
+                        (uint64_t)ASK_PAUSE_US_MAX);
+}
+
 int backup_pace(struct backup *b, uint64_t began_us)
 {
     int status;
 
-    if (!ctl_has(b->ctl, CTL_OPT_FAST)) {
-        b->pause_us += KV_MIN(ASK_PAUSE_PAGES * (backup_now_us() - began_us),
-                              (uint64_t)ASK_PAUSE_US_MAX);
-    }
+    b->pause_us += backup_pause_us(b, began_us);
     status = backup_pause(b, &b->pause_us);
     return status == CTL_OK ? backup_drain(b, ASK_WAITING_BYTES) : status;
 }
@@ -160,6 +178,19 @@ static int fail(struct backup *b, const struct kv_result *failed)
                      group);
 }
 
+/* A continuous backup retries without a limit, between its other work. */
+static int continuous_fail(struct backup *b, const struct kv_result *failed)
+{
+    if (failed->error == KV_ERR_OTHER_CLUSTER) {
+        return backup_other_cluster(b);
+    }
+    if (ctl_error_is_final(failed->error)) {
+        return ctl_result_fail(b->ctl, failed);
+    }
+    (void)snprintf(b->stall, BACKUP_WHY_BYTES, "%s", failed->text);
+    return BACKUP_RETRY;
+}
+
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out)
 {
@@ -181,10 +212,11 @@ int backup_ask(struct backup *b, struct kv_request request, int expected,
             kv_result_free(*out);
             return BACKUP_RESTART;
         }
-        status =
-            b->has_started && is_transient((*out)->error) && backup_now_us() < until_us
-                ? backup_pause(b, &pause_us)
-                : fail(b, *out);
+        status = b->stall != NULL ? continuous_fail(b, *out)
+                 : b->has_started && is_transient((*out)->error) &&
+                         backup_now_us() < until_us
+                     ? backup_pause(b, &pause_us)
+                     : fail(b, *out);
         kv_result_free(*out);
     }
     return status;

@@ -17,16 +17,20 @@
 #include "common/util/parse.h"
 #include "common/tls/base64.h"
 
-#define FIRST_BYTES "{\"kvd\":\"backup\""
-#define BOM         "\xef\xbb\xbf"
+#define FIRST_BYTES   "{\"kvd\":\"backup\""
+#define CHANGES_BYTES "{\"kvd\":\"changes\""
+#define POINT_BYTES   "{\"point\""
+#define CHECK_BYTES   ",\"check\":\""
+#define BOM           "\xef\xbb\xbf"
 
 enum {
     CHECK_EVERY_BYTES = 1024 * 1024,
-    END_CHECK_BYTES = sizeof ",\"check\":\"0123456789abcdef\"}" - 1,
+    END_CHECK_BYTES = sizeof CHECK_BYTES "0123456789abcdef\"}" - 1,
     READ_BYTES = 256 * 1024,
     TEXT_BYTES = BACKUP_LINE_BYTES_MAX + READ_BYTES,
     KEY_CAPACITY = KV_KEY_BYTES_MAX + 3,
     VALUE_CAPACITY = KV_VALUE_BYTES_MAX + 3,
+    POS_CAPACITY = KV_TOKEN_BYTES_MAX + 3,
 };
 
 /* Counts a line and returns its `is_later`. */
@@ -64,17 +68,6 @@ bool backup_ttl_is_capped(const struct backup_head *head,
     return head->level < LEVEL_NUMBERS && line->until_ms >= head->began_ms + UINT32_MAX;
 }
 
-void backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES])
-{
-    time_t s = (time_t)(ms / 1000);
-    struct tm t = {0};
-    size_t len;
-
-    (void)gmtime_r(&s, &t);
-    len = strftime(out, BACKUP_TIME_BYTES, "%Y-%m-%dT%H:%M:%S", &t);
-    (void)snprintf(out + len, BACKUP_TIME_BYTES - len, ".%03uZ", (unsigned)(ms % 1000));
-}
-
 /* ---- writing ---- */
 
 static void put(struct buf *b, const char *text)
@@ -92,6 +85,11 @@ static void put_format(struct buf *b, const char *format, ...)
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     put(b, text);
+}
+
+static void put_hex(struct buf *b, const char *name, uint64_t number)
+{
+    put_format(b, ",\"%s\":\"%016" PRIx64 "\"", name, number);
 }
 
 /* True for UTF-8 without control characters other than tab, CR and LF. */
@@ -179,12 +177,19 @@ void backup_write_head(struct backup_writer *w, struct buf *out,
 
     *w = (struct backup_writer){.out = out};
     backup_time_text(head->began_ms, began);
-    put_format(out,
-               FIRST_BYTES ",\"v\":%d,\"level\":%u,\"id\":\"%016" PRIx64
-                           "\",\"cluster\":\"%016" PRIx64 "\",\"began\":\"%s\"",
-               BACKUP_VERSION, head->level, head->id, head->cluster, began);
+    put(out, head->after != 0 ? CHANGES_BYTES : FIRST_BYTES);
+    put_format(out, ",\"v\":%d,\"level\":%u", BACKUP_VERSION, head->level);
+    put_hex(out, "id", head->id);
+    put_hex(out, "cluster", head->cluster);
+    put_format(out, ",\"began\":\"%s\"", began);
     if (head->min_client != 0) {
         put_format(out, ",\"min_client\":%u", head->min_client);
+    }
+    if (head->every_ms != 0) {
+        put_format(out, ",\"every_ms\":%u", head->every_ms);
+    }
+    if (head->after != 0) {
+        put_hex(out, "after", head->after);
     }
     put(out, "}");
     line_close(w, mark);
@@ -212,6 +217,10 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
     } else if (line->kind == BACKUP_USER) {
         put_field(b, "{\"user", line->key, true);
         put_field(b, ",\"row", line->value, false);
+    } else if (line->kind == BACKUP_USERS_RESET) {
+        put(b, "{\"reset\":\"users\"");
+    } else if (line->kind == BACKUP_FILTER_RESET) {
+        put_field(b, "{\"reset\":\"filter\",\"filter", line->key, true);
     } else {
         KV_ASSERT(line->kind == BACKUP_AGAIN);
         put_field(b, "{\"again", line->key, true);
@@ -228,6 +237,35 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
     }
 }
 
+/* Writes the last fields of an end line or a point, which began at `mark`. */
+static void checked_line_close(struct backup_writer *w, size_t mark, struct kv_view pos)
+{
+    if (pos.len > 0) {
+        put_field(w->out, ",\"pos", pos, false);
+    }
+    line_hash(w, mark);
+    put_hex(w->out, "check", w->tally.hash);
+    put(w->out, "}\n");
+    w->tally.lines++;
+    w->tally.bytes += w->out->len - mark;
+    w->checked_bytes = w->tally.bytes;
+}
+
+uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *end)
+{
+    size_t mark = w->out->len;
+    char point[BACKUP_TIME_BYTES];
+
+    put_format(w->out, POINT_BYTES ":\"%s\",\"took_ms\":%" PRIu64,
+               backup_time_text(backup_point_ms(end), point), end->took_us / 1000);
+    if (end->pos.len > 0) {
+        put_format(w->out, ",\"rev\":%" PRIu64, end->rev);
+        put_field(w->out, ",\"w", kv_str(end->w), true);
+    }
+    checked_line_close(w, mark, end->pos);
+    return w->tally.hash;
+}
+
 void backup_write_end(struct backup_writer *w, const struct backup_end *end)
 {
     size_t mark = w->out->len;
@@ -239,10 +277,11 @@ void backup_write_end(struct backup_writer *w, const struct backup_end *end)
                ",\"rev\":%" PRIu64,
                moment, end->took_us, end->rev);
     put_field(w->out, ",\"w", kv_str(end->w), true);
-    line_hash(w, mark);
-    put_format(w->out, ",\"check\":\"%016" PRIx64 "\"}\n", w->tally.hash);
-    w->tally.lines++;
-    w->tally.bytes += w->out->len - mark;
+    if (end->link != 0) {
+        put_hex(w->out, "link", end->link);
+        put_hex(w->out, "after", end->after);
+    }
+    checked_line_close(w, mark, end->pos);
 }
 
 /* ---- reading: the text ---- */
@@ -270,7 +309,8 @@ static struct kv_view without_bom(struct kv_view text)
 
 bool backup_has_magic(struct kv_view first)
 {
-    return begins(without_bom(first), FIRST_BYTES);
+    first = without_bom(first);
+    return begins(first, FIRST_BYTES) || begins(first, CHANGES_BYTES);
 }
 
 bool backup_reader_open(struct backup_reader *r, int fd, struct kv_view first)
@@ -278,7 +318,7 @@ bool backup_reader_open(struct backup_reader *r, int fd, struct kv_view first)
     KV_ASSERT(first.len <= TEXT_BYTES);
     *r = (struct backup_reader){.fd = fd, .len = first.len};
     r->text = kv_mem_realloc(NULL, TEXT_BYTES);
-    r->bytes = kv_mem_realloc(NULL, KEY_CAPACITY + VALUE_CAPACITY);
+    r->bytes = kv_mem_realloc(NULL, KEY_CAPACITY + VALUE_CAPACITY + POS_CAPACITY);
     if (r->text == NULL || r->bytes == NULL) {
         return fail(r, "out of memory");
     }
@@ -310,11 +350,28 @@ static bool text_fill(struct backup_reader *r)
     if (got < 0 && errno == EAGAIN) {
         (void)poll(&(struct pollfd){.fd = r->fd, .events = POLLIN}, 1, -1);
     } else if (got < 0 && errno != EINTR) {
+        r->has_io_error = true;
         return fail(r, "cannot be read: %s", strerror(errno));
     }
     r->len += got > 0 ? (size_t)got : 0;
     r->is_drained = got == 0;
     return true;
+}
+
+/* True if the line is, or ends with, a complete point. One damaged byte cannot hide
+ * both the start and the end of a point. A block that a power loss left unwritten has
+ * NULs. */
+static bool looks_like_point(struct kv_view text, bool has_end)
+{
+    const char *p = text.data;
+    bool is_like =
+        begins(text, POINT_BYTES)
+            ? has_end || memmem(p, text.len, "\"}", 2) != NULL
+            : has_end && text.len >= END_CHECK_BYTES &&
+                  begins(kv_mem(p + text.len - END_CHECK_BYTES, END_CHECK_BYTES),
+                         CHECK_BYTES);
+
+    return is_like && memchr(p, '\0', text.len) == NULL;
 }
 
 /* Reads the next nonempty line without its line ending, or the start of a line that is
@@ -343,6 +400,7 @@ static bool text_next(struct backup_reader *r, struct kv_view *out, bool *out_ha
         if (len > 0 || end == NULL) {
             *out = kv_mem(p, len);
             *out_has_end = end != NULL || !r->is_drained;
+            r->has_bad_point |= looks_like_point(*out, *out_has_end);
             return true;
         }
         looked = 0;
@@ -446,18 +504,20 @@ static bool not_a_backup(struct backup_reader *r, struct kv_view text)
     return fail(r, "not a backup: it does not begin with " FIRST_BYTES);
 }
 
-static bool head_read(struct backup_reader *r)
+static bool head_read(struct backup_reader *r, bool is_changes)
 {
     uint64_t version;
     uint64_t level;
-    uint64_t min_client = 0;
+    uint64_t min_client = 0, every_ms = 0;
 
     if (!number_get(r, "v", &version) || !number_get(r, "level", &level) ||
-        (has(r, "min_client") && !number_get(r, "min_client", &min_client))) {
+        (has(r, "min_client") && !number_get(r, "min_client", &min_client)) ||
+        (has(r, "every_ms") && !number_get(r, "every_ms", &every_ms))) {
         return damaged(r);
     }
     r->head.level = (uint32_t)KV_MIN(level, (uint64_t)UINT32_MAX);
     r->head.min_client = (uint32_t)KV_MIN(min_client, (uint64_t)UINT32_MAX);
+    r->head.every_ms = (uint32_t)KV_MIN(every_ms, (uint64_t)UINT32_MAX);
     if (version != BACKUP_VERSION || backup_level_needed(&r->head) > LEVEL_NEWEST) {
         return fail(r,
                     "written by a newer kvd (format version %" PRIu64
@@ -468,7 +528,9 @@ static bool head_read(struct backup_reader *r)
     r->has_head = true;
     return (hex_get(r, "id", &r->head.id) && r->head.id > 0 &&
             hex_get(r, "cluster", &r->head.cluster) &&
-            time_get(r, "began", &r->head.began_ms)) ||
+            time_get(r, "began", &r->head.began_ms) &&
+            (!is_changes ||
+             (hex_get(r, "after", &r->head.after) && r->head.after > 0))) ||
            damaged(r);
 }
 
@@ -485,32 +547,72 @@ static bool check_read(struct backup_reader *r, uint64_t hash)
     return true;
 }
 
-static bool end_read(struct backup_reader *r, struct kv_view text)
+/* Reads "rev", "w" and the optional position of an end line or a point. */
+static bool state_get(struct backup_reader *r)
 {
-    struct kv_view w = string_of(r, "w");
-    uint64_t lines = r->tally.lines;
-    bool has_end;
+    struct kv_view w = string_of(r, "w"), pos = string_of(r, "pos_b64");
+    uint8_t *room = r->bytes + KEY_CAPACITY + VALUE_CAPACITY;
 
-    if (text.len < END_CHECK_BYTES || w.data == NULL || w.len >= sizeof r->end.w ||
-        !time_get(r, "moment", &r->end.moment_ms) ||
-        !number_get(r, "took_us", &r->end.took_us) ||
+    if (w.data == NULL || w.len >= sizeof r->end.w ||
         !number_get(r, "rev", &r->end.rev)) {
-        return damaged(r);
+        return false;
     }
     for (size_t i = 0; i < w.len; i++) {
         char c = ((const char *)w.data)[i];
 
         r->end.w[i] = (char)(c >= ' ' && c <= '~' ? c : '?');
     }
-    if (!check_read(
-            r, kv_hash64_seed(text.data, text.len - END_CHECK_BYTES, r->tally.hash)) ||
-        !text_next(r, &text, &has_end)) {
+    r->end.w[w.len] = '\0';
+    r->end.pos = kv_mem(room, 0);
+    return pos.data == NULL || base64_decode(kv_bytes(pos.data, pos.len), room,
+                                             KV_TOKEN_BYTES_MAX, &r->end.pos.len);
+}
+
+/* The hash of an end line or a point, which has at least END_CHECK_BYTES. */
+static uint64_t checked_line_hash(const struct backup_reader *r, struct kv_view text)
+{
+    return kv_hash64_seed(text.data, text.len - END_CHECK_BYTES, r->tally.hash);
+}
+
+static bool end_read(struct backup_reader *r, struct kv_view text)
+{
+    uint64_t lines = r->tally.lines;
+    bool has_end;
+
+    if (text.len < END_CHECK_BYTES || !state_get(r) ||
+        !time_get(r, "moment", &r->end.moment_ms) ||
+        !number_get(r, "took_us", &r->end.took_us) ||
+        (has(r, "link") &&
+         !(hex_get(r, "link", &r->end.link) && hex_get(r, "after", &r->end.after)))) {
+        return damaged(r);
+    }
+    if (!check_read(r, checked_line_hash(r, text)) || !text_next(r, &text, &has_end)) {
         return false;
     }
     return text.len == 0 || fail(r,
                                  "damaged: data follows the end marker in line %" PRIu64
                                  "; were two files concatenated?",
                                  lines);
+}
+
+static bool point_read(struct backup_reader *r, struct kv_view text)
+{
+    uint64_t point_ms, took_ms;
+
+    if (text.len < END_CHECK_BYTES || !time_get(r, "point", &point_ms) ||
+        !number_get(r, "took_ms", &took_ms) || took_ms > point_ms ||
+        (has(r, "w") && !state_get(r)) || r->end.pos.len == 0) {
+        return damaged(r);
+    }
+    r->tally.hash = checked_line_hash(r, text);
+    if (!check_read(r, r->tally.hash)) {
+        return false;
+    }
+    r->end.moment_ms = point_ms - took_ms;
+    r->end.took_us = took_ms * 1000;
+    r->end.link = r->tally.hash;
+    r->has_bad_point = false;
+    return true;
 }
 
 static bool row_read(struct backup_reader *r, struct backup_line *out)
@@ -522,6 +624,12 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
                (!has(r, "until") || number_get(r, "until", &out->until_ms)) &&
                (out->kind == BACKUP_GONE ||
                 bytes_get(r, "value", "value_b64", false, &out->value));
+    }
+    if (r->head.after != 0 && has(r, "reset")) {
+        out->kind =
+            json_object_size(r->json) == 1 ? BACKUP_USERS_RESET : BACKUP_FILTER_RESET;
+        return out->kind == BACKUP_USERS_RESET ||
+               bytes_get(r, "filter", "filter_b64", true, &out->key);
     }
     if (has(r, "part")) {
         out->kind = BACKUP_FILTER;
@@ -544,10 +652,18 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
     json_error_t error;
     bool has_end;
 
-    if (!text_next(r, out, &has_end)) {
-        return false;
+    for (;;) {
+        if (!text_next(r, out, &has_end)) {
+            return false;
+        }
+        if (!r->has_head || !has_end ||
+            !((r->skips_keys && begins(*out, "{\"key")) ||
+              (r->skips_filters && begins(*out, "{\"filter")))) {
+            break;
+        }
+        r->tally.hash = kv_hash64_seed(out->data, out->len, r->tally.hash);
     }
-    if (!r->has_head) {
+    if (!r->has_head && !backup_has_magic(*out)) {
         *out = without_bom(*out);
         if (out->len == 0) {
             return fail(r, "incomplete: the file is empty");
@@ -558,12 +674,14 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
             return not_a_backup(r, *out);
         }
     }
+    *out = r->has_head ? *out : without_bom(*out);
     if (out->len == 0) {
         return fail(r, "incomplete: the file ends after line %" PRIu64, r->tally.lines);
     }
     json_decref(r->json);
     r->json = json_loadb(out->data, out->len, 0, &error);
     if (r->json == NULL && json_error_code(&error) == json_error_out_of_memory) {
+        r->has_io_error = true;
         return fail(r, "out of memory");
     }
     if (r->json == NULL && !has_end) {
@@ -581,19 +699,23 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
     while (json_next(r, &text)) {
         uint64_t before = r->tally.hash;
 
-        if (r->has_head && begins(text, "{\"end\"")) {
+        if (r->has_head && r->head.after == 0 && begins(text, "{\"end\"")) {
             out->kind = BACKUP_END;
             return end_read(r, text);
         }
+        if (r->head.after != 0 && begins(text, POINT_BYTES)) {
+            out->kind = BACKUP_POINT;
+            return point_read(r, text);
+        }
         r->tally.hash = kv_hash64_seed(text.data, text.len, before);
         if (!r->has_head) {
-            return head_read(r);
+            return head_read(r, begins(text, CHANGES_BYTES));
         }
         if (!begins(text, "{\"check\"")) {
             if (!row_read(r, out)) {
                 return damaged(r);
             }
-            out->is_later = tally_line(&r->tally, out);
+            out->is_later = tally_line(&r->tally, out) || r->head.after != 0;
             return true;
         }
         if (!check_read(r, before)) {
@@ -601,4 +723,15 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
         }
     }
     return false;
+}
+
+bool backup_reader_is_torn(struct backup_reader *r)
+{
+    struct kv_view text = kv_str("-");
+    bool has_end = true;
+
+    while (!r->has_io_error && !r->has_bad_point && text.len > 0) {
+        (void)text_next(r, &text, &has_end);
+    }
+    return !r->has_io_error && !r->has_bad_point;
 }

@@ -13,13 +13,25 @@
  * From feature level 12 on, the header ends with "min_client": the feature level that a
  * reader must know. Without it, that is "level".
  *
+ * A change file of a continuous backup (backup_dir.h) has no end line. Its header
+ * begins with {"kvd":"changes", and it has three more kinds of lines:
+ *
+ *   {"reset":"users"}                             voids all earlier users
+ *   {"reset":"filter","filter":"seen"}            voids the filter's earlier rows
+ *   {"point":"..Z","took_ms":2,"rev":14,"w":"2 of 3","pos_b64":"..","check":"16 hex"}
+ *
+ * A recovery point lies in the "took_ms" that end at "point". It omits "rev", "w" and
+ * the watch position if it keeps those of the previous point. Its checksum is its link,
+ * which the header of the next change file repeats as "after". The end line of a base
+ * has the fields "link", "after" and "pos_b64", which released readers ignore.
+ *
  * The last line for a key wins. Bytes that are not text are stored in base64, in the
  * field NAME_b64.
  *
  * Checksums form a chain: each line, without its line ending, is hashed by XXH3 with
- * the previous line's hash as the seed. The end line's checksum also covers that line
- * up to the comma before "check". A BOM, CRLF line endings and empty lines are
- * therefore harmless, and any other change is detected.
+ * the previous line's hash as the seed. The checksum of an end line or a point covers
+ * that line up to the comma before "check". A BOM, CRLF line endings and empty lines
+ * are therefore harmless, and any other change is detected.
  *
  * A writer or reader belongs to one thread at a time. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_FILE_H
@@ -28,6 +40,7 @@
 #include <jansson.h>
 
 #include "client/kv.h"
+#include "client/kvctl/backup/backup_time.h"
 #include "common/util/buf.h"
 #include "rpc/limits.h"
 
@@ -35,7 +48,6 @@ enum {
     BACKUP_VERSION = 1,
     BACKUP_LINE_BYTES_MAX = 2 * (KV_VALUE_BYTES_MAX + KV_KEY_BYTES_MAX) + 256,
     BACKUP_W_BYTES = 64,
-    BACKUP_TIME_BYTES = 32,
 };
 
 enum backup_kind {
@@ -46,6 +58,10 @@ enum backup_kind {
     BACKUP_USER,
     BACKUP_AGAIN,
     BACKUP_END,
+    /* Only in change files: */
+    BACKUP_USERS_RESET,
+    BACKUP_FILTER_RESET,
+    BACKUP_POINT,
 };
 
 /* Times are in ms since 1970, by the clock of the kvctl that wrote the backup. */
@@ -55,6 +71,8 @@ struct backup_head {
     uint64_t cluster;
     uint64_t began_ms;
     uint32_t min_client; /* From cluster.status; 0 if the cluster states none. */
+    uint32_t every_ms;   /* The interval of recovery points; 0: an ordinary backup. */
+    uint64_t after;      /* The link that a change file continues; 0: another file. */
 };
 
 /* The feature level that kvctl must know to write or read this backup. */
@@ -63,16 +81,28 @@ static inline uint32_t backup_level_needed(const struct backup_head *head)
     return head->min_client != 0 ? head->min_client : head->level;
 }
 
+/* The end of a backup, or a recovery point. */
 struct backup_end {
     uint64_t moment_ms;
-    uint64_t took_us;       /* Duration of the backup barrier. */
+    uint64_t took_us;       /* The state existed within this time after moment_ms. */
     uint64_t rev;           /* The highest revision of any group. */
     char w[BACKUP_W_BYTES]; /* Write quorum, such as "2 of 3"; printable ASCII. */
+    /* Only in a continuous backup: */
+    uint64_t link;  /* Identifies the recovery point; never 0. */
+    uint64_t after; /* Of a base: the link of the last point in earlier files, or 0. */
+    struct kv_view
+        pos; /* The watch position. A reader's is valid until it is closed. */
 };
+
+/* The time that names a recovery point. It contains no write that began later. */
+static inline uint64_t backup_point_ms(const struct backup_end *end)
+{
+    return end->moment_ms + end->took_us / 1000;
+}
 
 struct backup_line {
     enum backup_kind kind;
-    struct kv_view key;   /* KEY, GONE, FILTER; USER: the name; AGAIN: the reason. */
+    struct kv_view key;   /* KEY, GONE, FILTER*; USER: the name; AGAIN: the reason. */
     struct kv_view value; /* KEY, FILTER; USER: the row. */
     uint64_t rev;         /* KEY, GONE */
     uint64_t until_ms;    /* KEY: expiry time, possibly before moment_ms; 0: none. */
@@ -103,9 +133,6 @@ struct backup_tally {
 bool backup_ttl_is_capped(const struct backup_head *head,
                           const struct backup_line *line);
 
-/* Formats a time such as "2026-12-20T03:00:41.207Z". */
-void backup_time_text(uint64_t ms, char out[BACKUP_TIME_BYTES]);
-
 /* ---- writing; out->error records an overflow ---- */
 
 struct backup_writer {
@@ -117,20 +144,26 @@ struct backup_writer {
 /* Initializes or resets the writer, and writes the header. */
 void backup_write_head(struct backup_writer *w, struct buf *out,
                        const struct backup_head *head);
-/* Writes a line of any kind but HEAD and END. */
+/* Writes a line of any kind but HEAD, END and POINT. */
 void backup_write_line(struct backup_writer *w, const struct backup_line *line);
 void backup_write_end(struct backup_writer *w, const struct backup_end *end);
+/* Writes a recovery point and returns its link. If end->pos is empty, the point keeps
+ * `rev`, `w` and `pos` of the previous one in this file. */
+uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *end);
 
 /* ---- reading ---- */
 
 struct backup_reader {
     struct backup_head head; /* Valid once HEAD has been read. */
-    struct backup_end end;   /* Valid once END has been read. */
+    struct backup_end end;   /* Valid once END or POINT has been read. */
     struct backup_tally tally;
     char why[256]; /* Error text, such as "incomplete: the file is empty". */
+    /* Set these after opening to hash such lines without parsing or returning them. */
+    bool skips_keys, skips_filters;
     /* Private: */
     int fd;
-    bool has_head, is_drained;
+    bool has_head, is_drained, has_io_error;
+    bool has_bad_point; /* A line that looks like a point has not been accepted. */
     uint64_t checked_lines;
     uint8_t *text; /* [at, len) is read but not yet parsed. */
     size_t at, len;
@@ -151,7 +184,14 @@ void backup_reader_close(struct backup_reader *r);
 /* Reads the next line, HEAD first and END last. Its views are valid until the next
  * call. Only END proves that the earlier lines are intact and that nothing follows. On
  * failure returns false and sets `why`; the exit status is then CTL_DATA. Do not call
- * it after END or a failure. */
+ * it after END or a failure.
+ *
+ * In a change file, each POINT proves that the earlier lines are intact, and reading
+ * always ends with a failure. */
 bool backup_read(struct backup_reader *r, struct backup_line *out);
+
+/* Call after a failure in a change file. Returns true if no complete recovery point
+ * follows the last one that was read, so that the failure is the file's normal end. */
+bool backup_reader_is_torn(struct backup_reader *r);
 
 #endif

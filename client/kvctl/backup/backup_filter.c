@@ -1,5 +1,10 @@
-/* client/kvctl/backup/backup_filter.c - backs up the bits of Bloom filters. */
+/* client/kvctl/backup/backup_filter.c - backs up the bits of Bloom filters.
+ *
+ * A watch reports a filter's head, which changes with each new item, but not its bits.
+ * A continuous backup reads the bits of such filters for each recovery point, and
+ * writes the rows that have changed. */
 #include "client/kvctl/backup/backup_take.h"
+#include "common/base/hash.h"
 #include "rpc/feature_level.h"
 
 /* The first bytes of a Bloom filter's value (server/redis/eval/object.h). */
@@ -9,6 +14,7 @@
 
 enum {
     FILTER_ROW_BYTES = 4096,
+    FILTER_ID_END = sizeof FILTER_HEAD - 1 + 10,
 };
 
 void backup_filter_note(struct backup *b, const struct backup_line *line)
@@ -21,9 +27,53 @@ void backup_filter_note(struct backup *b, const struct backup_line *line)
             json_object_setn_new_nocheck(
                 b->filters, line->key.data, line->key.len,
                 json_stringn_nocheck(line->value.data, line->value.len)) != 0;
-    } else if (json_object_size(b->filters) > 0) {
+    } else if (json_object_size(b->filters) + json_object_size(b->rows) > 0) {
         (void)json_object_deln(b->filters, line->key.data, line->key.len);
+        (void)json_object_deln(b->rows, line->key.data, line->key.len);
     }
+}
+
+/* Returns the hashes of the filter's rows that change files hold. Voids these rows
+ * first if they are unknown or belong to another filter. Returns NULL for other
+ * files. */
+static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes head)
+{
+    json_t *rows = json_object_getn(b->rows, key.data, key.len);
+    const json_t *before = json_object_get(rows, "head");
+    size_t before_len = json_string_length(before);
+
+    if (b->rows == NULL) {
+        return NULL;
+    }
+    /* An import can put back an older head, which has fewer layers. */
+    if (before_len < FILTER_ID_END || before_len > head.len ||
+        memcmp(json_string_value(before), head.data, FILTER_ID_END) != 0) {
+        backup_write_line(
+            &b->writer, &(struct backup_line){.kind = BACKUP_FILTER_RESET, .key = key});
+        rows = json_object();
+        if (json_object_setn_new_nocheck(b->rows, key.data, key.len, rows) != 0) {
+            rows = NULL;
+        }
+    }
+    b->is_starved |=
+        json_object_set_new(
+            rows, "head", json_stringn_nocheck((const char *)head.data, head.len)) != 0;
+    return rows;
+}
+
+/* `part` is a row after its number. Stores its hash, and returns true if that is
+ * new. */
+static bool row_update(struct backup *b, json_t *rows, const uint8_t *part)
+{
+    json_int_t hash = (json_int_t)(kv_hash64_seed(part + 4, FILTER_ROW_BYTES, 0) >> 1);
+    const json_t *before = json_object_getn(rows, (const char *)part, 4);
+
+    if (before != NULL && json_integer_value(before) == hash) {
+        return false;
+    }
+    b->is_starved |= json_object_setn_new_nocheck(rows, (const char *)part, 4,
+                                                  json_integer(hash)) != 0;
+    return true;
 }
 
 /* Handles a filter whose bits are missing. If the key still has the same head, it never
@@ -51,7 +101,8 @@ static int filter_miss(struct backup *b, struct kv_view key, struct kv_bytes hea
 }
 
 /* Writes the parts in a bf.dump response. Returns the number of the next part. */
-static uint32_t parts_write(struct backup *b, struct kv_view key, struct kv_view parts)
+static uint32_t parts_write(struct backup *b, struct kv_view key, json_t *rows,
+                            struct kv_view parts)
 {
     const uint8_t *p = parts.data;
     uint32_t part = 0;
@@ -59,6 +110,9 @@ static uint32_t parts_write(struct backup *b, struct kv_view key, struct kv_view
     for (size_t at = 0; at + 4 + FILTER_ROW_BYTES <= parts.len;
          at += 4 + FILTER_ROW_BYTES) {
         part = kv_get_u32be(p + at);
+        if (rows != NULL && !row_update(b, rows, p + at)) {
+            continue;
+        }
         backup_write_line(
             &b->writer,
             &(struct backup_line){.kind = BACKUP_FILTER,
@@ -76,6 +130,7 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
     struct kv_request request = kv_request_make(KV_OP_FILTER_DUMP, key);
     uint8_t *asked = kv_mem_zalloc(4 + head.len);
     int status = asked == NULL ? ctl_fail(CTL_DATA, "out of memory") : CTL_OK;
+    json_t *rows = rows_find(b, key, head);
     bool more = true;
 
     if (asked != NULL) {
@@ -91,7 +146,7 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
         if (status != CTL_OK) {
             break;
         }
-        next = parts_write(b, key, r->value);
+        next = parts_write(b, key, rows, r->value);
         more = r->value.len > 0 && next > kv_get_u32be(asked);
         kv_put_u32be(asked, next);
         status = r->value.data == NULL ? filter_miss(b, key, head) : CTL_OK;
@@ -113,16 +168,26 @@ int backup_filters_take(struct backup *b)
             "the cluster has Bloom filters, which cannot be backed up at its feature "
             "level; raise it with: kvctl cluster upgrade");
     }
-    for (; at != NULL && status == CTL_OK; at = json_object_iter_next(b->filters, at)) {
+    while (at != NULL && status == CTL_OK) {
+        struct kv_view key =
+            kv_mem(json_object_iter_key(at), json_object_iter_key_len(at));
         const json_t *head = json_object_iter_value(at);
+        uint64_t parts = b->writer.tally.counts.parts;
 
         status = filter_take(
-            b, kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)),
-            kv_bytes(json_string_value(head), json_string_length(head)));
+            b, key, kv_bytes(json_string_value(head), json_string_length(head)));
+        at = json_object_iter_next(b->filters, at);
+        /* An import sets bits without changing the head, so a filter is read again
+         * until it is unchanged. */
+        if (status == CTL_OK && b->rows != NULL &&
+            b->writer.tally.counts.parts == parts) {
+            (void)json_object_deln(b->filters, key.data, key.len);
+        }
     }
     if (status == CTL_OK && b->filters_lost > 0) {
         ctl_say("Bloom filters omitted because they were deleted during the backup: %u",
                 b->filters_lost);
+        b->filters_lost = 0;
     }
     return status;
 }

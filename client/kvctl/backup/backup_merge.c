@@ -17,16 +17,28 @@ void backup_merge_close(struct backup_merge *m)
 
 /* ---- changes ---- */
 
-static bool is_passed(const struct backup_merge *m, struct kv_bytes key)
+bool backup_merge_has_passed(const struct backup_merge *m, struct kv_bytes key)
 {
-    return kv_bytes_compare(key, kv_bytes(m->cursor, m->cursor_len)) < 0;
+    return m->phase >= BACKUP_MOMENT ||
+           kv_bytes_compare(key, kv_bytes(m->cursor, m->cursor_len)) < 0;
 }
 
-static void hold(struct backup_merge *m, const struct backup_change *change)
+void backup_change_push(struct buf *queue, const struct backup_change *change)
 {
-    buf_append(&m->held, change, sizeof *change);
-    buf_append_bytes(&m->held, change->key);
-    buf_append_bytes(&m->held, change->value);
+    buf_append(queue, change, sizeof *change);
+    buf_append_bytes(queue, change->key);
+    buf_append_bytes(queue, change->value);
+}
+
+struct backup_change backup_change_next(const struct buf *queue, size_t *io_at)
+{
+    struct backup_change change;
+
+    memcpy(&change, queue->data + *io_at, sizeof change);
+    change.key.data = queue->data + *io_at + sizeof change;
+    change.value.data = change.key.data + change.key.len;
+    *io_at += sizeof change + change.key.len + change.value.len;
+    return change;
 }
 
 void backup_merge_change(struct backup_merge *m, const struct backup_change *change)
@@ -35,14 +47,14 @@ void backup_merge_change(struct backup_merge *m, const struct backup_change *cha
     switch (m->phase) {
     case BACKUP_BETWEEN:
     case BACKUP_PAGE:
-        if (is_passed(m, change->key)) {
+        if (backup_merge_has_passed(m, change->key)) {
             m->keep(m->ctx, change);
         } else if (m->phase == BACKUP_PAGE) {
-            hold(m, change);
+            backup_change_push(&m->held, change);
         }
         break;
     case BACKUP_MOMENT:
-        hold(m, change);
+        backup_change_push(&m->held, change);
         break;
     case BACKUP_LAST:
         if (change->rev <= m->goal[change->group]) {
@@ -62,12 +74,8 @@ static void release(struct backup_merge *m)
         return;
     }
     for (size_t at = 0; at < m->held.len;) {
-        struct backup_change change;
+        struct backup_change change = backup_change_next(&m->held, &at);
 
-        memcpy(&change, m->held.data + at, sizeof change);
-        change.key.data = m->held.data + at + sizeof change;
-        change.value.data = change.key.data + change.key.len;
-        at += sizeof change + change.key.len + change.value.len;
         backup_merge_change(m, &change);
     }
     buf_reset(&m->held);

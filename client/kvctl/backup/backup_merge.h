@@ -39,6 +39,11 @@ struct backup_change {
     bool is_gone;
 };
 
+/* Append a copy of a change to a queue, and get the one at *io_at, which points into
+ * the queue. */
+void backup_change_push(struct buf *queue, const struct backup_change *change);
+struct backup_change backup_change_next(const struct buf *queue, size_t *io_at);
+
 typedef void (*backup_keep_fn)(void *ctx, const struct backup_change *change);
 
 struct backup_merge {
@@ -59,6 +64,9 @@ struct backup_merge {
 void backup_merge_init(struct backup_merge *m, size_t held_bytes_max,
                        backup_keep_fn keep, void *ctx);
 void backup_merge_close(struct backup_merge *m);
+
+/* True if a page that has ended covers the key. */
+bool backup_merge_has_passed(const struct backup_merge *m, struct kv_bytes key);
 
 /* For each watch batch, pass its changes and then its position, a valid token. */
 void backup_merge_change(struct backup_merge *m, const struct backup_change *change);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <libgen.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -12,7 +13,6 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/kvctl/backup/backup_file.h"
@@ -30,9 +30,13 @@ static int cannot(const struct backup_out *o, const char *what, const char *path
 {
     int error = errno;
 
-    return ctl_fail(CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
-                    o->is_file ? ". No backup was written; older backups are unchanged"
-                               : ". The backup is incomplete");
+    return ctl_fail(
+        CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
+        o->is_continuous
+            ? ". Earlier recovery points are intact; make space or repair the "
+              "directory, and run this command again"
+        : o->is_file ? ". No backup was written; older backups are unchanged"
+                     : ". The backup is incomplete");
 }
 
 static const char *shown(const struct backup_out *o)
@@ -110,16 +114,30 @@ static int stream_open(struct backup_out *o, const char *where)
     return CTL_OK;
 }
 
+static void out_init(struct backup_out *o, struct ctl *ctl, const char *path)
+{
+    static const struct sigaction ignore = {.sa_handler = SIG_IGN};
+
+    *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = path};
+    buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
+    (void)sigaction(SIGXFSZ, &ignore, NULL); /* Fail with EFBIG, as on a full disk. */
+}
+
+int backup_out_open_part(struct backup_out *o, struct ctl *ctl, const char *part)
+{
+    out_init(o, ctl, part);
+    o->is_continuous = true;
+    return part_open(o, part);
+}
+
 int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
                     uint64_t cluster)
 {
-    static const struct sigaction ignore = {.sa_handler = SIG_IGN};
     char real[PATH_MAX];
     struct stat st;
 
-    *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = where, .cluster = cluster};
-    buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
-    (void)sigaction(SIGXFSZ, &ignore, NULL); /* Fail with EFBIG, as on a full disk. */
+    out_init(o, ctl, where);
+    o->cluster = cluster;
     if (backup_out_is_dir(where)) {
         o->is_file = true;
         o->directory =
@@ -222,14 +240,13 @@ int backup_out_rewind(struct backup_out *o)
 
 static int directory_fsync(const struct backup_out *o)
 {
-    const char *slash = strrchr(o->path, '/');
-    const char *directory =
-        slash == NULL ? "."
-                      : ctl_text(o->ctl, "%.*s", (int)(slash - o->path) + 1, o->path);
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* An unreadable directory cannot be opened for fsync, so use syncfs. */
-    int error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
+    char path[PATH_MAX];
+    int fd, error;
 
+    (void)snprintf(path, sizeof path, "%s", o->path);
+    fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    /* An unreadable directory cannot be opened for fsync, so use syncfs. */
+    error = (fd >= 0 ? fsync(fd) : syncfs(o->fd)) == 0 ? 0 : errno;
     if (fd >= 0) {
         (void)close(fd);
     }
@@ -240,25 +257,26 @@ static int directory_fsync(const struct backup_out *o)
                           o->path, strerror(error));
 }
 
+int backup_out_fsync(struct backup_out *o)
+{
+    KV_ASSERT(backup_out_waiting(o) == 0);
+    return o->may_block || fsync(o->fd) == 0 || errno == EINVAL
+               ? CTL_OK
+               : cannot(o, "fsync", shown(o));
+}
+
 int backup_out_end(struct backup_out *o, uint64_t moment_ms)
 {
-    time_t s = (time_t)(moment_ms / 1000);
-    struct tm t = {0};
-    char time_text[32];
+    char time_text[BACKUP_TIME_BYTES];
+    int status = backup_out_fsync(o);
 
-    KV_ASSERT(backup_out_waiting(o) == 0);
-    if (!o->may_block && fsync(o->fd) != 0 && errno != EINVAL) {
-        return cannot(o, "fsync", shown(o));
-    }
-    if (!o->is_file) {
-        return CTL_OK;
+    if (status != CTL_OK || o->part == NULL) {
+        return status;
     }
     if (o->directory != NULL) {
-        (void)gmtime_r(&s, &t);
-        (void)strftime(time_text, sizeof time_text, "%Y%m%dT%H%M%S", &t);
-        o->path =
-            ctl_text(o->ctl, "%skvd-%s.%03uZ-%016llx.jsonl", o->directory, time_text,
-                     (unsigned)(moment_ms % 1000), (unsigned long long)o->cluster);
+        o->path = ctl_text(o->ctl, "%skvd-%s-%016llx.jsonl", o->directory,
+                           backup_time_name(moment_ms, time_text),
+                           (unsigned long long)o->cluster);
     }
     if (rename(o->part, o->path) != 0) {
         return cannot(o, "create", o->path);
@@ -277,7 +295,7 @@ static int newest_first(const void *a, const void *b)
  * ones. On failure returns false and sets errno. */
 static bool others_list(const struct backup_out *o, struct buf *out)
 {
-    const char *ours = ctl_text(o->ctl, "kvd-[0-9]???????T??????.???Z-%016llx.jsonl",
+    const char *ours = ctl_text(o->ctl, "kvd-" BACKUP_TIME_NAME "-%016llx.jsonl",
                                 (unsigned long long)o->cluster);
     DIR *directory = opendir(o->directory);
 

@@ -25,6 +25,7 @@ struct backup_out {
     int fd;                /* -1: none. */
     bool may_block;        /* The output is not a regular file. */
     bool is_file;          /* The output is renamed to `path` when complete. */
+    bool is_continuous;    /* See backup_out_open_part(). */
     const char *path;      /* In a directory, set by backup_out_end(). */
     const char *part;      /* The temporary file, or NULL. */
     const char *directory; /* Set if kvctl chooses the name; ends with a slash. */
@@ -37,6 +38,9 @@ bool backup_out_is_dir(const char *where);
 /* `where` is FILE, DIR/ or "-". Call backup_out_close() even after a failure. */
 int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
                     uint64_t cluster);
+/* Opens a file of a continuous backup under the temporary name `part`. The caller owns
+ * both names, and sets o->path before backup_out_end(). */
+int backup_out_open_part(struct backup_out *o, struct ctl *ctl, const char *part);
 /* Removes the temporary file of an unfinished backup. */
 void backup_out_close(struct backup_out *o);
 
@@ -51,7 +55,9 @@ static inline size_t backup_out_waiting(const struct backup_out *o)
 /* Truncates the temporary file and discards buffered data. */
 int backup_out_rewind(struct backup_out *o);
 
-/* Fsyncs the output and gives a file its final name. No data may be buffered. */
+int backup_out_fsync(struct backup_out *o);
+/* Fsyncs the output and gives a file its final name. No data may be buffered. A change
+ * file can then be appended to, and ended again. */
 int backup_out_end(struct backup_out *o, uint64_t moment_ms);
 
 /* After backup_out_end() in a directory, deletes all but the newest `keep` backups of

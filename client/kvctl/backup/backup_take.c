@@ -1,4 +1,4 @@
-/* client/kvctl/backup/backup_take.c - a backup's watch, paged scan and user table. */
+/* client/kvctl/backup/backup_take.c - a backup's watch and paged scan. */
 #include "client/kvctl/backup/backup_take.h"
 
 #include <stdio.h>
@@ -7,7 +7,6 @@
 #include "client/kvctl/core/ttl.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
-#include "rpc/user.h"
 
 enum {
     TAKE_TRIES = 3,
@@ -30,13 +29,28 @@ static void key_write(struct backup *b, const struct backup_line *line)
     b->has_capped_ttl |= backup_ttl_is_capped(&b->head, line);
 }
 
-static void on_keep(void *ctx, const struct backup_change *c)
+void backup_change_write(void *ctx, const struct backup_change *c)
 {
     key_write(ctx, &(struct backup_line){.kind = c->is_gone ? BACKUP_GONE : BACKUP_KEY,
                                          .key = kv_mem(c->key.data, c->key.len),
                                          .value = kv_mem(c->value.data, c->value.len),
                                          .rev = c->rev,
                                          .until_ms = c->until_ms});
+}
+
+struct backup_change backup_change_of(const struct kv_watch_batch *batch, size_t i,
+                                      uint64_t now_ms)
+{
+    const struct kv_event *e = &batch->events[i];
+    uint64_t ttl_ms = batch->ttl_ms == NULL ? 0 : batch->ttl_ms[i];
+    /* A leased key is left out, so for the backup its put is a deletion. */
+    bool is_gone = e->type != KV_EVENT_PUT || (ttl_ms & KV_TTL_LEASED) != 0;
+
+    return (struct backup_change){.key = kv_bytes(e->key.data, e->key.len),
+                                  .value = kv_bytes(e->value.data, e->value.len),
+                                  .rev = e->rev,
+                                  .until_ms = is_gone ? 0 : until_of(now_ms, ttl_ms),
+                                  .is_gone = is_gone};
 }
 
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
@@ -55,20 +69,10 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         return;
     }
     for (size_t i = 0; i < batch->events_count; i++) {
-        const struct kv_event *e = &batch->events[i];
-        uint64_t ttl_ms = batch->ttl_ms == NULL ? 0 : batch->ttl_ms[i];
-        /* A leased key is left out, so for the backup its put is a deletion. */
-        bool is_gone = e->type != KV_EVENT_PUT || (ttl_ms & KV_TTL_LEASED) != 0;
+        struct backup_change change = backup_change_of(batch, i, now_ms);
 
-        backup_merge_change(&b->merge,
-                            &(struct backup_change){
-                                .key = kv_bytes(e->key.data, e->key.len),
-                                .value = kv_bytes(e->value.data, e->value.len),
-                                .rev = e->rev,
-                                .until_ms = is_gone ? 0 : until_of(now_ms, ttl_ms),
-                                .group = b->slots[kv_slot(e->key)],
-                                .is_gone = is_gone,
-                            });
+        change.group = b->slots[kv_slot(batch->events[i].key)];
+        backup_merge_change(&b->merge, &change);
     }
     b->is_starved |= batch->events_count > 0 && pos.len == 0;
     /* A multi-group watch that is still starting may have the position of only some
@@ -78,16 +82,21 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
     }
 }
 
+void backup_watch_options(const struct backup *b, struct kv_watch_options *out)
+{
+    kv_watch_options_init(out);
+    out->what = KV_WATCH_PREFIX;
+    out->key = kv_str("");
+    out->ttl = true;
+    out->long_ttl = b->head.level >= LEVEL_NUMBERS;
+    out->leased = b->head.level >= LEVEL_ATTEMPTS;
+}
+
 static int watch_begin(struct backup *b)
 {
     struct kv_watch_options options;
 
-    kv_watch_options_init(&options);
-    options.what = KV_WATCH_PREFIX;
-    options.key = kv_str("");
-    options.ttl = true;
-    options.long_ttl = b->head.level >= LEVEL_NUMBERS;
-    options.leased = b->head.level >= LEVEL_ATTEMPTS;
+    backup_watch_options(b, &options);
     options.callback = on_batch;
     options.ctx = b;
     if (kv_watch_start(b->ctl->client, &options, &b->watch) != 0) {
@@ -96,7 +105,7 @@ static int watch_begin(struct backup *b)
     return backup_watch_wait(b, BACKUP_UNPLACED);
 }
 
-static int page_take(struct backup *b)
+int backup_page_take(struct backup *b)
 {
     struct kv_bytes token;
     struct kv_bytes from = backup_merge_page_begin(&b->merge, &token);
@@ -109,7 +118,8 @@ static int page_take(struct backup *b)
     request.limit = step_size(TAKE_PAGE);
     request.with_ttl = true;
     request.change = b->head.level >= LEVEL_NUMBERS ? KV_CHANGE_LONG_TTL : 0;
-    request.level = KV_LEVEL_SESSION;
+    /* A continuous backup outlives rollbacks, after which nodes refuse its token. */
+    request.level = b->stall != NULL ? KV_LEVEL_LINEARIZABLE : KV_LEVEL_SESSION;
     if (kv_token_add(b->ctl->client, kv_mem(token.data, token.len)) != 0) {
         return ctl_fail(CTL_REFUSED, "the endpoints belong to different clusters");
     }
@@ -138,7 +148,6 @@ static int page_take(struct backup *b)
         backup_merge_page_end(&b->merge, r->more, kv_bytes(r->next.data, r->next.len));
     }
     kv_result_free(r);
-    ctl_progress_show(&b->progress, b->writer.tally.counts.keys);
     return status == CTL_OK ? backup_errors_check(b) : status;
 }
 
@@ -149,7 +158,8 @@ static int scan(struct backup *b)
     while (status == CTL_OK && b->merge.phase != BACKUP_MOMENT) {
         uint64_t began_us = backup_now_us();
 
-        status = page_take(b);
+        status = backup_page_take(b);
+        ctl_progress_show(&b->progress, b->writer.tally.counts.keys);
         if (status == CTL_OK && b->merge.phase != BACKUP_MOMENT) {
             status = backup_pace(b, began_us);
         }
@@ -157,7 +167,7 @@ static int scan(struct backup *b)
     return status;
 }
 
-/* ---- cluster settings and users ---- */
+/* ---- cluster settings ---- */
 
 /* Describes the largest write quorum of any group that owns keys. */
 static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
@@ -175,59 +185,22 @@ static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
     }
 }
 
-/* Without `writes`, only checks the permission. */
-static int users_take(struct backup *b, bool writes)
-{
-    struct kv_request request = kv_user_list(kv_str(""));
-    const struct kv_result *r;
-    struct user_item item;
-    struct kv_bytes table;
-    int status = backup_ask(b, kv_auth_status(), KV_ERR_BAD_REQUEST, &r);
-    bool has_users, is_whole = true;
-
-    if (status != CTL_OK) {
-        return status;
-    }
-    has_users = r->error == 0 && r->door->users_rev > 0;
-    kv_result_free(r);
-    request.with_hashes = true;
-    status = has_users ? backup_ask(b, request, KV_ERR_DENIED, &r) : CTL_OK;
-    if (status != CTL_OK || !has_users) {
-        return status;
-    }
-    table = kv_bytes(r->value.data, r->value.len);
-    while (writes && table.len > 0 && (is_whole = user_item_next(&table, &item))) {
-        backup_write_line(
-            &b->writer,
-            &(struct backup_line){.kind = BACKUP_USER,
-                                  .key = kv_mem(item.name.data, item.name.len),
-                                  .value = kv_mem(item.row.data, item.row.len)});
-    }
-    if (r->error != 0) {
-        status = backup_denied(b, "permission to read the users");
-    } else if (!is_whole) {
-        status = ctl_fail(CTL_DATA,
-                          "cannot decode the user table; is kvd newer than kvctl?");
-    }
-    kv_result_free(r);
-    return status;
-}
-
 /* ---- the whole backup ---- */
 
-int backup_prepare(struct backup *b)
+int backup_cluster_read(struct backup *b)
 {
-    struct kv_request all = kv_range(kv_str(""), kv_str(""));
     const struct kv_result *r;
     int status = backup_ask(b, kv_status(), 0, &r);
 
     if (status != CTL_OK) {
         return status;
     }
-    b->head.cluster = r->cluster->id;
-    b->head.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
-    b->head.min_client = (uint32_t)r->number;
-    w_describe(r->cluster, b->end.w);
+    if (r->cluster->id != 0) { /* A node that waits to join knows nothing. */
+        b->head.cluster = r->cluster->id;
+        b->head.level = KV_MAX(r->cluster->level, (uint32_t)LEVEL_FIRST);
+        b->head.min_client = (uint32_t)r->number;
+        w_describe(r->cluster, b->end.w);
+    }
     kv_result_free(r);
     if (backup_level_needed(&b->head) > LEVEL_NEWEST) {
         return ctl_fail(
@@ -236,9 +209,29 @@ int backup_prepare(struct backup *b)
             "might miss data; use a newer kvctl",
             b->head.level, LEVEL_NEWEST);
     }
-    if (b->head.cluster == 0) {
-        return ctl_fail(CTL_REFUSED,
-                        "the cluster is not bootstrapped yet. See: kvctl status");
+    return b->head.cluster != 0
+               ? CTL_OK
+               : ctl_fail(CTL_REFUSED,
+                          "the cluster is not bootstrapped yet. See: kvctl status");
+}
+
+void backup_head_renew(struct backup *b)
+{
+    b->head.began_ms = ctl_clock_ms();
+    if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
+        b->head.id = uv_hrtime() ^ b->head.began_ms << 20;
+    }
+    b->head.id = b->head.id >> 1 | 1;
+}
+
+int backup_prepare(struct backup *b)
+{
+    struct kv_request all = kv_range(kv_str(""), kv_str(""));
+    const struct kv_result *r;
+    int status = backup_cluster_read(b);
+
+    if (status != CTL_OK) {
+        return status;
     }
     all.limit = 1;
     all.level = KV_LEVEL_LINEARIZABLE;
@@ -248,26 +241,22 @@ int backup_prepare(struct backup *b)
     }
     status = r->error != 0 ? backup_denied(b, "permission to read all keys") : CTL_OK;
     kv_result_free(r);
-    b->head.began_ms = ctl_clock_ms();
-    if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
-        b->head.id = uv_hrtime() ^ b->head.began_ms << 20;
-    }
-    b->head.id = b->head.id >> 1 | 1;
-    return status == CTL_OK ? users_take(b, false) : status;
+    backup_head_renew(b);
+    return status == CTL_OK ? backup_users_take(b, false) : status;
 }
 
 static int try_once(struct backup *b)
 {
     int status;
 
-    backup_merge_init(&b->merge, TAKE_HELD_BYTES, on_keep, b);
+    backup_merge_init(&b->merge, TAKE_HELD_BYTES, backup_change_write, b);
     b->filters = json_object();
     b->is_starved = b->filters == NULL;
     status = backup_map_take(b);
     status = status == CTL_OK ? watch_begin(b) : status;
     status = status == CTL_OK ? scan(b) : status;
     status = status == CTL_OK ? backup_barrier_take(b) : status;
-    status = status == CTL_OK ? users_take(b, true) : status;
+    status = status == CTL_OK ? backup_users_take(b, true) : status;
     status = status == CTL_OK ? backup_watch_wait(b, BACKUP_LAST) : status;
     kv_watch_stop(b->watch);
     b->watch = NULL;

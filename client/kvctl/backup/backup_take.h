@@ -13,6 +13,7 @@
 
 enum {
     BACKUP_RESTART = -1, /* Instead of a status: repeat the attempt. */
+    BACKUP_RETRY = -3,   /* Instead of a status: a request failed; see `stall`. */
     BACKUP_WHY_BYTES = 512,
 };
 
@@ -38,6 +39,12 @@ struct backup {
     uint32_t filters_lost;
     bool is_starved;
     bool has_capped_ttl; /* See backup_ttl_is_capped(). */
+    /* Only in a continuous backup: BACKUP_WHY_BYTES for the reason of BACKUP_RETRY. */
+    char *stall;
+    /* Only for change files, which get the rows that differ from those written: */
+    json_t *rows;       /* Filter's key -> {"head": its head, part: hash, ...}. */
+    json_t *users;      /* Name -> row. */
+    uint64_t users_rev; /* Of `users`; 0: the file has no users yet. */
 };
 
 /* ---- backup_take.c ---- */
@@ -46,8 +53,28 @@ struct backup {
  * Call ctl_loop_open() and ctl_open() first. */
 int backup_prepare(struct backup *b);
 
+/* Reads the cluster's ID, feature level and write quorum into b->head and b->end. */
+int backup_cluster_read(struct backup *b);
+/* Gives b->head a new ID and the current time. */
+void backup_head_renew(struct backup *b);
+
 /* Writes all lines to b->out and drains it. */
 int backup_take(struct backup *b);
+
+/* Sets the options of a watch on all keys, except for the callback. */
+void backup_watch_options(const struct backup *b, struct kv_watch_options *out);
+/* Converts event `i` of that watch, except for the change's group. */
+struct backup_change backup_change_of(const struct kv_watch_batch *batch, size_t i,
+                                      uint64_t now_ms);
+/* Writes a change to the struct backup `ctx`; a backup_keep_fn. */
+void backup_change_write(void *ctx, const struct backup_change *change);
+/* Reads and writes the next page of keys, and advances b->merge. */
+int backup_page_take(struct backup *b);
+
+/* ---- backup_users.c ---- */
+
+/* Writes the users. Without `writes`, only checks the permission. */
+int backup_users_take(struct backup *b, bool writes);
 
 /* ---- backup_ask.c ---- */
 
@@ -55,17 +82,22 @@ int backup_take(struct backup *b);
 uint64_t backup_now_us(void);
 /* Reports that the user lacks `what`, and returns CTL_AUTH. */
 int backup_denied(const struct backup *b, const char *what);
+/* Reports that the endpoints have changed their cluster, and returns CTL_CONNECT. */
+int backup_other_cluster(const struct backup *b);
 /* Checks for a signal, a failed watch and memory exhaustion. */
 int backup_errors_check(struct backup *b);
 /* Waits until at most to_bytes are buffered for the output. */
 int backup_drain(struct backup *b, size_t to_bytes);
 /* Runs the event loop for *io_us. A remainder below 1 ms stays in *io_us. */
 int backup_pause(struct backup *b, uint64_t *io_us);
+/* Returns the pause that throttles a step that started at began_us. */
+uint64_t backup_pause_us(const struct backup *b, uint64_t began_us);
 /* Throttles after a step that started at began_us, and lets the output catch up. */
 int backup_pace(struct backup *b, uint64_t began_us);
 /* Sends a request, retrying transient failures once the backup has started. On CTL_OK
  * the caller frees *out, whose error is 0 or `expected`. request.deadline_ms is added
- * to --timeout. A barrier for an outdated layout returns BACKUP_RESTART. */
+ * to --timeout. A barrier for an outdated layout returns BACKUP_RESTART. With b->stall,
+ * a transient failure returns BACKUP_RETRY. */
 int backup_ask(struct backup *b, struct kv_request request, int expected,
                const struct kv_result **out);
 /* Waits until the watch has advanced the merge out of `phase`. */
@@ -88,7 +120,8 @@ int backup_barrier_take(struct backup *b);
 
 /* Call for each KEY or GONE line written, to track which keys are Bloom filters. */
 void backup_filter_note(struct backup *b, const struct backup_line *line);
-/* Writes the bits of all filters in b->filters. Call after the watch has stopped. */
+/* Writes the bits of all filters in b->filters. Call after the watch has stopped.
+ * With b->rows, removes those from b->filters whose bits have not changed. */
 int backup_filters_take(struct backup *b);
 
 #endif

@@ -11,4 +11,11 @@ int ctl_restore(struct ctl *ctl);
 int ctl_export(struct ctl *ctl);
 int ctl_import(struct ctl *ctl);
 
+/* Parts of `backup`, whose arguments are already checked. `fd` is the open
+ * directory. */
+int ctl_backup_follow(struct ctl *ctl);
+int ctl_backup_unmonitor(struct ctl *ctl);
+int ctl_backup_list(struct ctl *ctl);
+int ctl_backup_verify_dir(struct ctl *ctl, int fd);
+
 #endif

@@ -98,10 +98,13 @@ static void report(struct drill *d, const char *directory, uint64_t took_ms,
 
     putter_warn(&d->putter);
     if (d->ctl->format == CTL_JSON) {
-        ctl_json_print(json_pack("{sI sI si sb sb}", "keys", (json_int_t)d->keys,
+        json_t *json = json_pack("{sI sI si sb sb}", "keys", (json_int_t)d->keys,
                                  "took_ms", (json_int_t)took_ms, "users",
                                  (int)restore_users_count(&d->source), "equal", true,
-                                 "noted", is_noted));
+                                 "noted", is_noted);
+
+        source_time_json(&d->source, json);
+        ctl_json_print(json);
         return;
     }
     printf("restored into a temporary node in %s: %s in %llu s, read back and "

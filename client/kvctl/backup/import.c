@@ -420,12 +420,13 @@ static int input_open(struct import *im)
 {
     const char *path = im->ctl->words[0];
     int status = source_file(im->ctl, path, &im->file);
-    struct stat about;
+    struct stat about = {0};
 
     im->name = strcmp(path, "-") == 0 ? "stdin" : ctl_escape(im->ctl, kv_str(path));
     if (status == CTL_OK && fstat(im->file, &about) == 0 && S_ISREG(about.st_mode)) {
         im->file_bytes = (uint64_t)about.st_size;
     }
+    im->is_backup = status == CTL_OK && S_ISDIR(about.st_mode);
     return status;
 }
 
@@ -486,6 +487,10 @@ static int import_all(struct import *im)
     int status = input_open(im);
     uint64_t skip;
 
+    if (im->is_backup) { /* A directory. */
+        ctl_loop_close(ctl);
+        return import_backup(ctl, im->file, kv_nil());
+    }
     if (status == CTL_OK) {
         status = import_open(im);
     }

@@ -238,13 +238,16 @@ static void report(const struct restore *re)
     uint64_t took_ms = uv_hrtime() / NS_PER_MS - re->began_ms;
     char moment[BACKUP_TIME_BYTES];
 
-    backup_time_text(end->moment_ms, moment);
+    backup_time_text(source_time_ms(&re->source), moment);
     putter_warn(&re->putter);
     if (re->ctl->format == CTL_JSON) {
-        ctl_json_print(json_pack("{sI ss sI sb sO sO ss}", "keys", (json_int_t)re->keys,
-                                 "moment", moment, "took_ms", (json_int_t)took_ms,
-                                 "went_on", re->is_resumed, "users", re->users,
-                                 "users_kept", re->kept, "w", end->w));
+        json_t *json =
+            json_pack("{sI ss sI sb sO sO ss}", "keys", (json_int_t)re->keys, "moment",
+                      moment, "took_ms", (json_int_t)took_ms, "went_on", re->is_resumed,
+                      "users", re->users, "users_kept", re->kept, "w", end->w);
+
+        source_time_json(&re->source, json);
+        ctl_json_print(json);
         return;
     }
     printf("restored %s in %llu s, as of %.10s %.12s UTC; read back and verified\n",

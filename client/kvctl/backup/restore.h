@@ -8,7 +8,7 @@
 #ifndef KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 #define KV_CLIENT_KVCTL_BACKUP_RESTORE_H
 
-#include "client/kvctl/backup/backup_file.h"
+#include "client/kvctl/backup/backup_dir.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
 
@@ -39,31 +39,40 @@ void later_close(struct later *l);
 struct source {
     struct ctl *ctl;
     const char *name; /* The file's name, escaped for messages. */
-    const char *word; /* The file's name, quoted for a shell. */
+    const char *word; /* The arguments that select it, quoted for a shell. */
     struct backup_head head;
     struct backup_end end;
     uint64_t bytes;
     struct buf users;      /* An encoded user table, in file order. */
     uint64_t until_ms_max; /* The latest expiry time; 0: no key has a TTL. */
-    int fd;                /* Owned; seekable to `begin`. */
+    int fd;                /* Of a single file; owned; seekable to `begin`. */
     off_t begin;
-    uint64_t void_lines; /* Lines up to the last "again", which are ignored. */
-    uint64_t hash;       /* Checksum from the verification pass. */
-    uint64_t at;         /* Bytes that the current walk has read. */
-    struct later later;
+    struct backup_dir dir; /* Of a continuous backup; `path` is NULL otherwise. */
+    size_t base, last;     /* The first and last of its files that are needed. */
+    uint64_t void_lines;   /* Lines up to the last "again", which are ignored. */
+    uint64_t hash;         /* A single file's checksum from the verification pass. */
+    uint64_t at;           /* Bytes that the current walk has read. */
+    struct later later, later_rows; /* Of keys, and of the rows of Bloom filters. */
+    json_t *rows_of_users;          /* Name -> row, during the verification pass. */
 };
 
-/* Opens the file, or stdin for "-". The caller closes *out_fd. */
+/* Returns the time that the source's state is shown as. */
+uint64_t source_time_ms(const struct source *s);
+/* For a continuous backup, adds the fields of backup_point_json(). */
+void source_time_json(const struct source *s, json_t *object);
+
+/* Opens the file or directory, or stdin for "-", and checks --at. The caller closes
+ * *out_fd. */
 int source_file(struct ctl *ctl, const char *path, int *out_fd);
 /* Reads and verifies a whole backup. `first` holds the bytes already read from `fd`. A
- * pipe is copied to an unlinked temporary file. Call source_close() even after a
- * failure. */
+ * pipe is copied to an unlinked temporary file. In a directory, chooses a recovery
+ * point by --at and prints it. Call source_close() even after a failure. */
 int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                 struct kv_view first);
 void source_close(struct source *s);
 
-/* Calls `take` once for each key, with its state at the backup barrier, and for each
- * row of a Bloom filter. Stops when `take` fails. */
+/* Calls `take` once for each key, with its final state, and then for each row of a
+ * Bloom filter. Stops when `take` fails. */
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
                 void *ctx);
 
@@ -74,7 +83,8 @@ const char *source_dir(void);
 
 /* The Bloom filters of one walk. A zeroed struct is empty. */
 struct filters {
-    json_t *heads;    /* Filters not yet loaded: key -> [hash of the head, is empty]. */
+    json_t *heads;    /* Key -> [hash of the head, is empty]. */
+    json_t *unloaded; /* The keys of `heads` for which no row has come. */
     struct buf parts; /* Unsent rows of the current filter, `key`. */
     uint8_t key[KV_KEY_BYTES_MAX];
     size_t key_len;

@@ -43,11 +43,14 @@ int filters_note(struct filters *f, const struct backup_line *l)
     }
     if (f->heads == NULL) {
         f->heads = json_object();
+        f->unloaded = json_object();
     }
-    return json_object_setn_new_nocheck(
-               f->heads, l->key.data, l->key.len,
-               json_pack("[Ib]", (json_int_t)(filter_hash(l->value, 0) >> 1),
-                         kv_get_u64le(head + FILTER_ITEMS_AT) == 0)) == 0
+    return json_object_setn_new_nocheck(f->unloaded, l->key.data, l->key.len,
+                                        json_true()) == 0 &&
+                   json_object_setn_new_nocheck(
+                       f->heads, l->key.data, l->key.len,
+                       json_pack("[Ib]", (json_int_t)(filter_hash(l->value, 0) >> 1),
+                                 kv_get_u64le(head + FILTER_ITEMS_AT) == 0)) == 0
                ? CTL_OK
                : ctl_fail(CTL_DATA, "out of memory");
 }
@@ -72,7 +75,7 @@ static int filter_begin(struct filters *f, struct ctl *ctl, struct kv_view key)
                    (json_int_t)(filter_hash(r->value, 0) >> 1) ==
                        json_integer_value(json_array_get(noted, 0));
     kv_result_free(r);
-    (void)json_object_deln(f->heads, (const char *)f->key, f->key_len);
+    (void)json_object_deln(f->unloaded, (const char *)f->key, f->key_len);
     return status;
 }
 
@@ -143,16 +146,19 @@ int filters_end(struct filters *f, struct ctl *ctl, int status)
     }
     /* Filters without rows. One whose head counts items had lost its bits before the
      * backup. It is not loaded, because it would give false negatives. */
-    while (status == CTL_OK && (at = json_object_iter(f->heads)) != NULL) {
-        bool is_empty = json_is_true(json_array_get(json_object_iter_value(at), 1));
+    while (status == CTL_OK && (at = json_object_iter(f->unloaded)) != NULL) {
+        struct kv_view key =
+            kv_mem(json_object_iter_key(at), json_object_iter_key_len(at));
+        bool is_empty = json_is_true(
+            json_array_get(json_object_getn(f->heads, key.data, key.len), 1));
 
-        status = filter_begin(
-            f, ctl, kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)));
+        status = filter_begin(f, ctl, key);
         if (status == CTL_OK && f->is_wanted && is_empty) {
             status = parts_load(f, ctl);
         }
     }
     json_decref(f->heads);
+    json_decref(f->unloaded);
     if (f->parts.max > 0) {
         buf_close(&f->parts);
     }

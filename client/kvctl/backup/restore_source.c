@@ -11,6 +11,7 @@
 #include "client/kvctl/backup/import.h"
 #include "client/kvctl/backup/restore.h"
 #include "common/util/parse.h"
+#include "common/util/text.h"
 #include "rpc/user.h"
 
 enum {
@@ -19,6 +20,8 @@ enum {
     SOURCE_SHOW_LINES = 4096,
 };
 
+#define SOURCE_ALL_ROWS UINT64_MAX /* Instead of the number of a filter's row. */
+
 /* ---- the file ---- */
 
 static const char *name_of(struct ctl *ctl, const char *path)
@@ -26,20 +29,47 @@ static const char *name_of(struct ctl *ctl, const char *path)
     return strcmp(path, "-") == 0 ? "stdin" : ctl_escape(ctl, kv_str(path));
 }
 
+/* Without --at, *out_ms is UINT64_MAX. */
+static int at_parse(const struct ctl *ctl, uint64_t *out_ms)
+{
+    const char *text = ctl->values[CTL_OPT_AT], *why;
+
+    *out_ms = UINT64_MAX;
+    why = ctl_has(ctl, CTL_OPT_AT) ? backup_time_parse(text, ctl_clock_ms(), out_ms)
+                                   : NULL;
+    return why == NULL
+               ? CTL_OK
+               : ctl_fail(CTL_USAGE,
+                          "--at \"%s\" %s; write a time such as \"2027-01-05 "
+                          "14:02:30Z\" or \"2027-01-05 15:02+01:00\", or an age "
+                          "such as 10m",
+                          text, why);
+}
+
 int source_file(struct ctl *ctl, const char *path, int *out_fd)
 {
     int fd = strcmp(path, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
                                     : open(path, O_RDONLY | O_CLOEXEC);
     struct stat about;
+    uint64_t at_ms;
+    int status = CTL_OK;
 
     if (fd < 0) {
         return ctl_fail(CTL_USAGE, "cannot open %s: %s", name_of(ctl, path),
                         strerror(errno));
     }
-    if (fstat(fd, &about) == 0 && S_ISDIR(about.st_mode)) {
+    if (ctl_has(ctl, CTL_OPT_AT)) {
+        status =
+            fstat(fd, &about) == 0 && S_ISDIR(about.st_mode)
+                ? at_parse(ctl, &at_ms)
+                : ctl_fail(CTL_USAGE,
+                           "--at needs the directory of a continuous backup, but %s "
+                           "is a file, which holds one point in time",
+                           name_of(ctl, path));
+    }
+    if (status != CTL_OK) {
         (void)close(fd);
-        return ctl_fail(CTL_DATA, "%s is a directory; %s takes one file",
-                        name_of(ctl, path), ctl->command->name);
+        return status;
     }
     *out_fd = fd;
     return CTL_OK;
@@ -148,96 +178,206 @@ static int head_read(const struct source *s, int fd, uint8_t *head, struct kv_vi
         s->name, s->word);
 }
 
-/* ---- reading ---- */
+/* ---- passes ---- */
 
-static int reader_fail(const struct source *s, const struct backup_reader *r)
-{
-    return ctl_fail(CTL_DATA, "%s: %s", s->name, r->why);
-}
+/* One reading of all the source's files. Lines are numbered across them. */
+struct pass {
+    struct source *source;
+    int (*visit)(struct pass *p, const struct backup_line *l);
+    bool skips_keys, skips_filters;
+    uint64_t line, bytes; /* Up to the line that is being visited. */
+    struct ctl_progress progress;
+    int (*take)(void *ctx, const struct backup_line *l);
+    void *ctx;
+};
 
-static int reader_open(const struct source *s, struct backup_reader *r)
+/* Reads a file up to its end, or a change file up to its line `last`. *io_hash is the
+ * checksum that it must have there, or 0 if that is not known yet. */
+static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
+                     uint64_t *io_hash)
 {
-    if (!backup_reader_open(r, s->fd, kv_mem("", 0))) {
-        return reader_fail(s, r);
+    uint64_t lines = p->line, bytes = p->bytes;
+    struct backup_line l = {.kind = BACKUP_HEAD};
+    struct source *s = p->source;
+    struct backup_reader r;
+    bool is_read = backup_reader_open(&r, fd, kv_mem("", 0));
+    int status = CTL_OK;
+
+    r.skips_keys = p->skips_keys;
+    r.skips_filters = p->skips_filters;
+    while (is_read && status == CTL_OK && l.kind != BACKUP_END &&
+           r.tally.lines < last) {
+        is_read = backup_read(&r, &l);
+        p->line = lines + r.tally.lines;
+        p->bytes = bytes + r.tally.bytes;
+        if (is_read && r.head.after != 0 && s->dir.path == NULL) {
+            status = ctl_fail(CTL_DATA, "%s: " BACKUP_DIR_IS_CHANGES, name);
+        } else if (is_read) {
+            status = p->visit(p, &l);
+        }
     }
-    return lseek(s->fd, s->begin, SEEK_SET) < 0
-               ? ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno))
-               : CTL_OK;
+    if (!is_read) {
+        ctl_progress_end(&p->progress);
+        p->progress.shown_ms = 0;
+        status = ctl_fail(CTL_DATA, "%s: %s", name, r.why);
+    } else if (status == CTL_OK && *io_hash == 0) {
+        *io_hash = r.tally.hash;
+        s->head = r.head;
+        s->end = r.end;
+        s->end.pos = kv_nil();
+    } else if (status == CTL_OK && r.tally.hash != *io_hash) {
+        status = ctl_fail(CTL_DATA, "%s changed while it was being read", name);
+    }
+    backup_reader_close(&r);
+    return status;
 }
 
-static int user_note(struct source *s, const struct backup_line *l, uint64_t line)
+static int source_pass(struct pass *p)
 {
-    struct user_item item = {.name = kv_bytes(l->key.data, l->key.len),
-                             .row = kv_bytes(l->value.data, l->value.len)};
+    struct source *s = p->source;
+    int status = CTL_OK;
+
+    if (s->dir.path == NULL) {
+        return lseek(s->fd, s->begin, SEEK_SET) < 0
+                   ? ctl_fail(CTL_DATA, "cannot read %s: %s", s->name, strerror(errno))
+                   : file_pass(p, s->fd, s->name, UINT64_MAX, &s->hash);
+    }
+    for (size_t i = s->base; i <= s->last && status == CTL_OK; i++) {
+        struct backup_dir_file *file = &s->dir.files[i];
+        char path[PATH_MAX];
+        int fd;
+
+        if (file->is_base && i != s->base) {
+            continue; /* It is damaged, and the change files bridge it. */
+        }
+        fd = backup_dir_file_open(&s->dir, file, path);
+        if (fd < 0) {
+            return ctl_fail(CTL_DATA, "cannot read %s: %s", path, strerror(errno));
+        }
+        status = file_pass(p, fd, path, file->is_base ? UINT64_MAX : file->lines,
+                           &file->hash);
+        (void)close(fd);
+    }
+    return status;
+}
+
+/* ---- verification ---- */
+
+/* Returns the key of a filter's row in `later_rows`. */
+static struct kv_view row_key(struct kv_view filter, uint64_t part,
+                              uint8_t out[8 + KV_KEY_BYTES_MAX])
+{
+    memcpy(out, &part, sizeof part);
+    memcpy(out + 8, filter.data, filter.len);
+    return kv_mem(out, 8 + filter.len);
+}
+
+static bool user_is_valid(const struct backup_line *l)
+{
+    struct kv_bytes name = kv_bytes(l->key.data, l->key.len);
     struct user user;
 
-    if ((!user_name_is_valid(item.name) && !user_name_is_reserved(item.name)) ||
-        !user_decode(item.row, &user)) {
+    return (user_name_is_valid(name) || user_name_is_reserved(name)) &&
+           user_decode(kv_bytes(l->value.data, l->value.len), &user);
+}
+
+static int line_note(struct pass *p, const struct backup_line *l)
+{
+    uint8_t key[8 + KV_KEY_BYTES_MAX];
+    struct source *s = p->source;
+    bool is_noted = true;
+
+    if (l->kind == BACKUP_AGAIN) {
+        s->void_lines = p->line;
+        s->until_ms_max = 0;
+        later_close(&s->later);
+    }
+    if (l->kind == BACKUP_AGAIN || l->kind == BACKUP_USERS_RESET) {
+        (void)json_object_clear(s->rows_of_users);
+    } else if (l->kind == BACKUP_USER && !user_is_valid(l)) {
         return ctl_fail(CTL_DATA,
                         "%s: line %llu has a user that this kvctl cannot decode",
-                        s->name, (unsigned long long)line);
+                        s->name, (unsigned long long)p->line);
+    } else if (l->kind == BACKUP_USER) {
+        is_noted = json_object_setn_new_nocheck(
+                       s->rows_of_users, l->key.data, l->key.len,
+                       json_stringn_nocheck(l->value.data, l->value.len)) == 0;
+    } else if (l->kind == BACKUP_FILTER || l->kind == BACKUP_FILTER_RESET) {
+        uint64_t part = l->kind == BACKUP_FILTER ? l->part : SOURCE_ALL_ROWS;
+
+        is_noted = later_add(&s->later_rows, row_key(l->key, part, key), p->line);
+    } else if (l->kind == BACKUP_KEY || l->kind == BACKUP_GONE) {
+        s->until_ms_max = KV_MAX(s->until_ms_max, l->until_ms);
+        is_noted = !l->is_later || later_add(&s->later, l->key, p->line);
     }
-    user_item_append(&s->users, &item);
-    return s->users.error == 0
-               ? CTL_OK
+    if (p->line % SOURCE_SHOW_LINES == 0) {
+        ctl_progress_show(&p->progress, p->line);
+    }
+    return is_noted ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
+}
+
+static int source_check(struct source *s)
+{
+    struct pass p = {.source = s, .visit = line_note, .progress.what = "lines checked"};
+    const char *name;
+    json_t *row;
+    int status;
+
+    s->rows_of_users = json_object();
+    status = source_pass(&p);
+    p.progress.count = p.line;
+    ctl_progress_end(&p.progress);
+    later_end(&s->later);
+    later_end(&s->later_rows);
+    s->bytes = p.bytes;
+    json_object_foreach(s->rows_of_users, name, row)
+    {
+        user_item_append(&s->users,
+                         &(struct user_item){.name = kv_bytes_str(name),
+                                             .row = kv_bytes(json_string_value(row),
+                                                             json_string_length(row))});
+    }
+    json_decref(s->rows_of_users);
+    s->rows_of_users = NULL;
+    return status != CTL_OK || s->users.error == 0
+               ? status
                : ctl_fail(CTL_DATA,
                           "%s: its users exceed the size limit or the available memory",
                           s->name);
 }
 
-static int line_note(struct source *s, const struct backup_line *l, uint64_t line)
+/* ---- the source ---- */
+
+static int point_choose(struct source *s, const char *path)
 {
-    if (l->kind == BACKUP_AGAIN) {
-        s->void_lines = line;
-        s->until_ms_max = 0;
-        later_close(&s->later);
-        buf_reset(&s->users);
-    } else if (l->kind == BACKUP_USER) {
-        return user_note(s, l, line);
-    } else if (l->kind == BACKUP_KEY || l->kind == BACKUP_GONE) {
-        s->until_ms_max = KV_MAX(s->until_ms_max, l->until_ms);
-        if (l->is_later && !later_add(&s->later, l->key, line)) {
-            return ctl_fail(CTL_DATA, "out of memory");
-        }
+    char time[BACKUP_TIME_BYTES], age[TEXT_AMOUNT_BYTES];
+    struct backup_walk *w = arena_zalloc(&s->ctl->arena, sizeof *w);
+    uint64_t at_ms, point_ms, now_ms = ctl_clock_ms();
+    int status =
+        w != NULL ? at_parse(s->ctl, &at_ms) : ctl_fail(CTL_DATA, "out of memory");
+
+    status = status != CTL_OK ? status : backup_dir_open(&s->dir, s->ctl, path);
+    status = status != CTL_OK ? status : backup_walk_choose(w, &s->dir, at_ms);
+    if (status != CTL_OK) {
+        return status;
     }
+    s->base = w->base;
+    s->last = w->file;
+    s->head = w->head;
+    s->head.id = w->end.link >> 1 | 1; /* A restore resumes only with the same point. */
+    s->end = w->end;
+    point_ms = backup_point_ms(&s->end);
+    s->word = ctl_text(s->ctl, "%s --at %s", s->word, backup_time_text(point_ms, time));
+    ctl_say("using the recovery point %s, which is %s old", time,
+            text_span(now_ms - KV_MIN(now_ms, point_ms), age));
     return CTL_OK;
-}
-
-static int source_check(struct source *s)
-{
-    struct ctl_progress progress = {.what = "lines checked"};
-    struct backup_line l = {.kind = BACKUP_HEAD};
-    struct backup_reader r;
-    int status = reader_open(s, &r);
-
-    while (status == CTL_OK && l.kind != BACKUP_END) {
-        if (!backup_read(&r, &l)) {
-            ctl_progress_end(&progress);
-            progress.shown_ms = 0;
-            status = reader_fail(s, &r);
-            break;
-        }
-        status = line_note(s, &l, r.tally.lines);
-        if (r.tally.lines % SOURCE_SHOW_LINES == 0) {
-            ctl_progress_show(&progress, r.tally.lines);
-        }
-    }
-    progress.count = r.tally.lines;
-    ctl_progress_end(&progress);
-    later_end(&s->later);
-    s->head = r.head;
-    s->end = r.end;
-    s->bytes = r.tally.bytes;
-    s->hash = r.tally.hash;
-    backup_reader_close(&r);
-    return status;
 }
 
 int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                 struct kv_view first)
 {
     uint8_t head[SOURCE_HEAD_BYTES];
-    struct stat about;
+    struct stat about = {0};
     int status = CTL_OK;
 
     *s = (struct source){.ctl = ctl,
@@ -245,10 +385,15 @@ int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                          .word = ctl_quoted(ctl, path),
                          .fd = -1};
     buf_init(&s->users, USERS_BYTES_MAX);
+    (void)fstat(fd, &about);
+    if (S_ISDIR(about.st_mode)) {
+        status = point_choose(s, path);
+        return status != CTL_OK ? status : source_check(s);
+    }
     if (first.len == 0) {
         status = head_read(s, fd, head, &first);
     }
-    if (status == CTL_OK && fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) {
+    if (status == CTL_OK && S_ISREG(about.st_mode)) {
         s->begin = lseek(fd, 0, SEEK_CUR) - (off_t)first.len;
         s->fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
     } else if (status == CTL_OK) {
@@ -263,34 +408,62 @@ void source_close(struct source *s)
         (void)close(s->fd);
     }
     s->fd = -1;
+    backup_dir_close(&s->dir);
     later_close(&s->later);
+    later_close(&s->later_rows);
     if (s->users.max > 0) { /* 0 if the source was never opened. */
         buf_close(&s->users);
     }
 }
 
+uint64_t source_time_ms(const struct source *s)
+{
+    return s->dir.path != NULL ? backup_point_ms(&s->end) : s->end.moment_ms;
+}
+
+void source_time_json(const struct source *s, json_t *object)
+{
+    if (s->dir.path != NULL) {
+        backup_point_json(&s->end, object);
+    }
+}
+
+static int key_visit(struct pass *p, const struct backup_line *l)
+{
+    struct source *s = p->source;
+
+    s->at = p->bytes;
+    return l->kind == BACKUP_KEY && p->line > s->void_lines &&
+                   !later_has(&s->later, l->key, p->line)
+               ? p->take(p->ctx, l)
+               : CTL_OK;
+}
+
+static int row_visit(struct pass *p, const struct backup_line *l)
+{
+    const struct later *rows = &p->source->later_rows;
+    uint8_t key[8 + KV_KEY_BYTES_MAX];
+
+    return l->kind == BACKUP_FILTER && p->line > p->source->void_lines &&
+                   !later_has(rows, row_key(l->key, l->part, key), p->line) &&
+                   !later_has(rows, row_key(l->key, SOURCE_ALL_ROWS, key), p->line)
+               ? p->take(p->ctx, l)
+               : CTL_OK;
+}
+
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
                 void *ctx)
 {
-    struct backup_line l = {.kind = BACKUP_HEAD};
-    struct backup_reader r;
-    int status = reader_open(s, &r);
+    struct pass keys = {.source = s,
+                        .visit = key_visit,
+                        .skips_filters = true,
+                        .take = take,
+                        .ctx = ctx};
+    struct pass rows = {
+        .source = s, .visit = row_visit, .skips_keys = true, .take = take, .ctx = ctx};
+    int status = source_pass(&keys);
 
-    while (status == CTL_OK && l.kind != BACKUP_END) {
-        if (!backup_read(&r, &l)) {
-            status = reader_fail(s, &r);
-        } else if (r.tally.lines > s->void_lines &&
-                   (l.kind == BACKUP_FILTER ||
-                    (l.kind == BACKUP_KEY &&
-                     !later_has(&s->later, l.key, r.tally.lines)))) {
-            s->at = r.tally.bytes;
-            status = take(ctx, &l);
-        }
-    }
-    if (status == CTL_OK && r.tally.hash != s->hash) {
-        status = ctl_fail(CTL_DATA, "%s changed while it was being read", s->name);
-    }
     s->at = s->bytes;
-    backup_reader_close(&r);
-    return status;
+    /* A filter's last head can follow its rows, but must be put before them. */
+    return status == CTL_OK && s->later_rows.count > 0 ? source_pass(&rows) : status;
 }

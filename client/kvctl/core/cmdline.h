@@ -87,6 +87,9 @@
     X(CHECK, "check", 0, true)                \
     X(FAST, "fast", 0, false)                 \
     X(KEEP, "keep", 0, true)                  \
+    X(KEEP_FOR, "keep-for", 0, true)          \
+    X(UNMONITOR, "unmonitor", 0, false)       \
+    X(AT, "at", 0, true)                      \
     X(MISSING, "missing", 0, false)           \
     X(LEASED, "leased", 0, false)             \
     X(ABANDON, "abandon", 0, false)           \

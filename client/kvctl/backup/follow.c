@@ -1,0 +1,328 @@
+/* client/kvctl/backup/follow.c - the options and the main loop of a continuous
+ * backup. */
+#include "client/kvctl/backup/follow.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "client/kvctl/backup/commands.h"
+#include "client/kvctl/core/call.h"
+#include "client/kvctl/core/loop.h"
+#include "rpc/feature_level.h"
+
+enum {
+    EVERY_MS = 10 * 1000,
+    EVERY_MS_MIN = 100,
+    EVERY_MS_MAX = 3600 * 1000,
+    RETRY_US = 200 * 1000,
+    CHECK_US = 2000 * 1000,      /* While a mark is overdue. */
+    STALL_US = 10 * 1000 * 1000, /* A shorter delay is not reported. */
+    WAIT_MS_MAX = 1000,
+};
+
+/* ---- reporting ---- */
+
+static struct kv_request point_request(uint64_t point_ms, uint32_t every_ms)
+{
+    struct kv_request request = kv_request_make(KV_OP_POINT, kv_nil());
+
+    request.lock_token = point_ms;
+    request.delta = every_ms;
+    return request;
+}
+
+static void on_recorded(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct follow *f = ctx;
+
+    (void)client;
+    if (r->error == 0) {
+        f->has_said_unrecorded = false;
+    } else if (ctl_error_is_final(r->error) && !f->has_said_unrecorded) {
+        f->has_said_unrecorded = true;
+        ctl_say(
+            "the cluster did not record the recovery point, so kvctl check will not "
+            "show it: %s",
+            r->text);
+    }
+}
+
+static void point_report(struct follow *f)
+{
+    uint32_t every_ms = f->changes.backup.head.every_ms;
+    char time[BACKUP_TIME_BYTES];
+
+    if (f->has_said_stall) {
+        ctl_say("continuing with the recovery point %s",
+                backup_time_text(f->last_ms, time));
+    }
+    f->has_said_stall = false;
+    f->progress_us = backup_now_us() + (uint64_t)every_ms * 1000;
+    if (f->ctl->format == CTL_JSON) {
+        json_t *json = json_object();
+
+        backup_point_json(&f->last, json);
+        ctl_json_print(json);
+        (void)fflush(stdout);
+    }
+    /* If this fails, the next point replaces it. */
+    (void)!kv_start(f->ctl->client, point_request(f->last_ms, every_ms), on_recorded,
+                    f);
+}
+
+static void stall_report(struct follow *f)
+{
+    const char *why = f->stall[0] != '\0' ? f->stall : f->changes.backup.watch_why;
+
+    if (!f->has_said_stall && backup_now_us() > f->progress_us + STALL_US) {
+        f->has_said_stall = true;
+        ctl_say("the next recovery point is overdue, and kvctl keeps trying: %s",
+                why[0] != '\0' ? why : "the watch has not caught up with all groups");
+    }
+}
+
+/* ---- the steps ---- */
+
+static bool is_scanning(const struct follow *f)
+{
+    return f->base.is_open && f->base.backup.merge.phase != BACKUP_MOMENT;
+}
+
+/* Returns when to ask for the next mark. */
+static uint64_t mark_at_us(const struct follow *f)
+{
+    return f->mark != MARK_NONE                 ? UINT64_MAX
+           : f->base.is_open && !is_scanning(f) ? 0
+           : f->changes.is_open                 ? f->point_at_us
+                                                : UINT64_MAX;
+}
+
+static int cluster_check(struct follow *f)
+{
+    int status = backup_cluster_read(&f->changes.backup);
+
+    status = status == CTL_OK ? follow_rollback_check(f) : status;
+    f->check_at_us = backup_now_us() + CHECK_US;
+    if (status == CTL_OK) {
+        f->stall[0] = '\0';
+    }
+    return status;
+}
+
+static int mark_ask(struct follow *f)
+{
+    uint64_t every_us = (uint64_t)f->changes.backup.head.every_ms * 1000;
+    uint64_t now_us = backup_now_us();
+    int status = cluster_check(f);
+
+    status = status == CTL_OK ? backup_errors_check(&f->changes.backup) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    f->point_at_us = now_us + every_us;
+    f->mark = MARK_ASKED;
+    f->mark_ends_base = f->base.is_open && !is_scanning(f);
+    f->asked_ms = ctl_clock_ms();
+    return follow_watch_start(f);
+}
+
+static int mark_take(struct follow *f)
+{
+    uint64_t link = f->last.link;
+    int status = follow_point_write(f);
+
+    f->mark = MARK_NONE;
+    if (f->last.link != link) {
+        point_report(f);
+    } else {
+        f->point_at_us = 0;
+    }
+    return status == CTL_OK ? follow_prune(f) : status;
+}
+
+static int page_take(struct follow *f)
+{
+    struct backup *b = &f->base.backup;
+    uint64_t began_us = backup_now_us();
+    int status = backup_page_take(b);
+
+    f->page_at_us = backup_now_us() + backup_pause_us(b, began_us);
+    if (status == CTL_OK && !f->changes.is_open) {
+        f->progress_us = backup_now_us();
+    }
+    return status == CTL_OK ? backup_out_write(&b->out, 0) : status;
+}
+
+/* Does the most urgent work, or waits for some. */
+static int follow_step(struct follow *f)
+{
+    struct backup *b = &f->changes.backup;
+    int status = backup_errors_check(b);
+    uint64_t now_us = backup_now_us(), next_us = mark_at_us(f);
+
+    status = status == CTL_OK ? follow_queue_write(f) : status;
+    if (status != CTL_OK || f->mark == MARK_RECEIVED) {
+        return status != CTL_OK ? status : mark_take(f);
+    }
+    if (now_us < f->retry_at_us) {
+        ctl_loop_turn(f->ctl, (f->retry_at_us - now_us) / 1000 + 1);
+        return CTL_OK;
+    }
+    if (f->pos.len > 0 && follow_base_is_due(f)) {
+        return follow_base_begin(f);
+    }
+    if (b->watch == NULL && now_us < next_us) {
+        return follow_watch_start(f);
+    }
+    /* Even if points are always due, a page comes between them. */
+    if (is_scanning(f) && now_us >= f->page_at_us &&
+        (now_us < next_us || !f->has_paged)) {
+        f->has_paged = true;
+        return page_take(f);
+    }
+    if (now_us >= next_us) {
+        f->has_paged = false;
+        return mark_ask(f);
+    }
+    if (f->mark == MARK_ASKED && now_us >= f->check_at_us) {
+        return cluster_check(f);
+    }
+    next_us = is_scanning(f) ? KV_MIN(next_us, f->page_at_us) : next_us;
+    ctl_loop_turn(f->ctl, KV_MIN((next_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX));
+    return CTL_OK;
+}
+
+/* Abandons the position, so that the next step begins a base without change files. */
+static void gap_begin(struct follow *f)
+{
+    struct backup *b = &f->changes.backup;
+    char time[BACKUP_TIME_BYTES];
+
+    if (f->changes.is_open) {
+        ctl_say(
+            "error: there is a gap after the recovery point %s; taking a new base. "
+            "Cause: %s",
+            backup_time_text(f->last_ms, time),
+            b->watch_error == KV_ERR_COMPACTED
+                ? "the nodes have discarded the later changes, or the cluster was rolled back"
+                : b->watch_why);
+    } else {
+        ctl_say("restarting the base: %s", b->watch_why);
+    }
+    follow_watch_stop(f);
+    follow_files_close(f);
+    buf_close(&f->queue);
+    b->watch_error = 0;
+    f->pos.len = 0;
+    f->mark = MARK_NONE;
+}
+
+static int follow_run(struct follow *f)
+{
+    int status = CTL_OK;
+
+    f->changes.backup.stall = f->stall;
+    f->progress_us = backup_now_us();
+    ctl_loop_hold(f->ctl, true);
+    while (status == CTL_OK) {
+        status = follow_step(f);
+        if (status == BACKUP_RESTART) {
+            gap_begin(f);
+        }
+        if (status == BACKUP_RESTART || status == BACKUP_RETRY) {
+            f->retry_at_us = backup_now_us() + RETRY_US;
+            status = CTL_OK;
+        }
+        stall_report(f);
+    }
+    ctl_loop_hold(f->ctl, false);
+    return status;
+}
+
+/* ---- the command ---- */
+
+static int options_parse(struct follow *f)
+{
+    const struct ctl *ctl = f->ctl;
+    const char *every = ctl->values[CTL_OPT_EVERY],
+               *keep = ctl->values[CTL_OPT_KEEP_FOR];
+    uint32_t every_ms = ctl_has(ctl, CTL_OPT_EVERY) ? ctl_time_parse(every) : EVERY_MS;
+
+    if (every_ms < EVERY_MS_MIN || every_ms > EVERY_MS_MAX) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--every \"%s\" is not a time from 100ms to 1h; for example: --every 10s",
+            every);
+    }
+    if (ctl_has(ctl, CTL_OPT_KEEP_FOR) &&
+        (!backup_duration_parse(keep, &f->keep_ms) || f->keep_ms == 0)) {
+        return ctl_fail(
+            CTL_USAGE,
+            "--keep-for \"%s\" is not a time above 0 with a unit; for example: "
+            "--keep-for 7d",
+            keep);
+    }
+    f->changes.backup.head.every_ms = every_ms;
+    return CTL_OK;
+}
+
+int ctl_backup_follow(struct ctl *ctl)
+{
+    struct follow *f = arena_zalloc(&ctl->arena, sizeof *f);
+    struct backup *b;
+    int status;
+
+    if (f == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    b = &f->changes.backup;
+    f->ctl = b->ctl = ctl;
+    f->lock_fd = -1;
+    buf_init(&f->queue, BACKUP_WAITING_BYTES_MAX);
+    b->filters = json_object();
+    b->rows = json_object();
+    b->users = json_object();
+    b->is_starved = b->filters == NULL || b->rows == NULL || b->users == NULL;
+    ctl->is_long_running = true;
+    status = options_parse(f);
+    status = status == CTL_OK ? ctl_loop_open(ctl) : status;
+    status = status == CTL_OK ? ctl_open(ctl) : status;
+    status = status == CTL_OK ? backup_prepare(b) : status;
+    if (status == CTL_OK && b->head.level < LEVEL_PROGRESS) {
+        status = ctl_fail(
+            CTL_REFUSED,
+            "a continuous backup needs feature level %d, but the cluster has %u; "
+            "upgrade every node, then run: kvctl cluster upgrade",
+            LEVEL_PROGRESS, b->head.level);
+    }
+    status = status == CTL_OK ? follow_resume(f, ctl->words[0]) : status;
+    status = status == CTL_OK ? follow_run(f) : status;
+    follow_watch_stop(f);
+    follow_files_close(f);
+    backup_dir_close(&f->dir);
+    buf_close(&f->queue);
+    json_decref(b->filters);
+    json_decref(b->rows);
+    json_decref(b->users);
+    if (f->lock_fd >= 0) {
+        (void)close(f->lock_fd);
+    }
+    return status;
+}
+
+int ctl_backup_unmonitor(struct ctl *ctl)
+{
+    const struct kv_result *r;
+    int status = ctl_call(ctl, point_request(ctl_clock_ms(), 0), &r);
+
+    if (status == CTL_OK) {
+        kv_result_free(r);
+        if (ctl->format == CTL_JSON) {
+            ctl_json_print(json_pack("{sb}", "monitored", false));
+        } else {
+            printf(
+                "The cluster expects no recovery points until it records a new one.\n");
+        }
+    }
+    return status;
+}

@@ -1,0 +1,110 @@
+/* client/kvctl/backup/follow.h - `backup DIR/ --follow`: keeps the directory of a
+ * continuous backup (backup_dir.h) current.
+ *
+ *   consistent watch ──► queue ──┬──► change file   a recovery point at each mark
+ *                                └──► base          beside the pages of a scan
+ *
+ * For each point, the watch is restarted at its position with `mark_now`. The mark then
+ * includes every write that was acknowledged before the restart, and none that began
+ * after the mark arrived. These two times are the point's interval.
+ *
+ * A base reads its pages at level linearizable, so a page includes every change that
+ * was received before it was requested. Changes to keys that the scan has passed are
+ * appended, as in backup_merge.h. The first mark that is requested after the last page
+ * ends the base. No step depends on the group of a key, so resharding needs no special
+ * case.
+ *
+ * Functions that return int return CTL_OK, BACKUP_RETRY, BACKUP_RESTART for a gap, or a
+ * status after a message. Single-threaded. */
+#ifndef KV_CLIENT_KVCTL_BACKUP_FOLLOW_H
+#define KV_CLIENT_KVCTL_BACKUP_FOLLOW_H
+
+#include "client/kvctl/backup/backup_dir.h"
+#include "client/kvctl/backup/backup_take.h"
+
+enum follow_mark {
+    MARK_NONE,
+    MARK_ASKED,
+    MARK_RECEIVED,
+};
+
+struct follow_pos {
+    size_t len; /* 0: none. */
+    uint8_t data[KV_TOKEN_BYTES_MAX];
+};
+
+/* A base or a change file that is being written. */
+struct follow_file {
+    struct backup backup;
+    bool is_open;
+    char part[PATH_MAX], path[PATH_MAX];
+};
+
+struct follow {
+    struct ctl *ctl;
+    uint64_t keep_ms; /* 0: keep everything. */
+    struct backup_dir dir;
+    int lock_fd;
+    /* `changes.backup` also holds the watch, and sends the requests of a point. Its
+     * file is closed until there is a base to continue. */
+    struct follow_file changes, base;
+    char stall[BACKUP_WHY_BYTES];
+
+    /* ---- the watch ---- */
+    struct buf queue; /* Changes that are not written yet. */
+    struct follow_pos pos;
+    enum follow_mark mark;
+    bool mark_ends_base;
+    uint64_t asked_ms; /* Wall clock time at which the mark was requested. */
+    uint64_t marked_ms;
+    size_t marked_bytes; /* The part of `queue` that precedes the mark. */
+    struct follow_pos marked_pos;
+
+    /* ---- the files ---- */
+    struct backup_end last; /* The last point, without its position. */
+    uint64_t last_ms;       /* No file or point in the directory is later. */
+    uint64_t base_ms, base_bytes;
+    uint64_t changes_bytes;  /* In closed files since the base. */
+    uint64_t point_lines;    /* The change file's lines up to its last point. */
+    uint32_t file_level;     /* The feature level in the change file's header. */
+    bool has_rows;           /* The change file has more than points. */
+    bool wants_base;         /* Regardless of the sizes. */
+    struct follow_pos saved; /* The last position in the change file. */
+    uint64_t saved_ms;
+    uint64_t prune_ms; /* See backup_dir_prune(). */
+
+    /* ---- the schedule, in backup_now_us() ---- */
+    uint64_t point_at_us, check_at_us, page_at_us;
+    uint64_t retry_at_us; /* After a failure, no request is sent before this time. */
+    uint64_t progress_us; /* When the next point or page is expected. */
+    bool has_paged; /* The base has read a page since the last mark was requested. */
+    bool has_said_stall, has_said_clock, has_said_unrecorded;
+};
+
+/* ---- follow_watch.c ---- */
+
+/* Starts or restarts the watch at f->pos, or now if that is empty. It asks for a mark
+ * if f->mark is MARK_ASKED. */
+int follow_watch_start(struct follow *f);
+void follow_watch_stop(struct follow *f);
+/* Writes the queued changes to the open files, up to the mark if one was received. */
+int follow_queue_write(struct follow *f);
+/* Returns BACKUP_RESTART if the cluster is behind f->pos, and so was rolled back. */
+int follow_rollback_check(struct follow *f);
+
+/* ---- follow_files.c ---- */
+
+/* Locks the directory and continues after its last point, if there is a usable one. */
+int follow_resume(struct follow *f, const char *path);
+int follow_base_begin(struct follow *f);
+/* True if a base is needed and none is in progress. */
+bool follow_base_is_due(const struct follow *f);
+/* Makes a recovery point of the mark. The queue must be written up to it. It is
+ * written if f->last changes, even if the base then fails. */
+int follow_point_write(struct follow *f);
+/* Deletes the files that are older than --keep-for. */
+int follow_prune(struct follow *f);
+/* Closes both files, and deletes them if they have no point. */
+void follow_files_close(struct follow *f);
+
+#endif

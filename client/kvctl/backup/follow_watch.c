@@ -1,0 +1,150 @@
+/* client/kvctl/backup/follow_watch.c - the watch of a continuous backup, and its queue
+ * of changes.
+ *
+ * The callback only appends to the queue, so changes never come between a page and its
+ * request, or between a mark and its recovery point. */
+#include <stdio.h>
+
+#include "client/kvctl/backup/follow.h"
+#include "common/base/step_size.h"
+
+enum {
+    /* At this size the watch stops until the queue is written. */
+    QUEUE_BYTES_MAX = 64 * 1024 * 1024,
+    QUEUE_BYTES_KEPT = 1024 * 1024, /* A larger buffer is freed once it is empty. */
+    WRITE_BYTES = 64 * 1024,
+};
+
+static void on_batch(struct kv_client *client, struct kv_watch *watch,
+                     const struct kv_watch_batch *batch, void *ctx)
+{
+    struct follow *f = ctx;
+    struct backup *b = &f->changes.backup;
+    uint64_t now_ms = ctl_clock_ms();
+
+    (void)client;
+    (void)watch;
+    (void)snprintf(b->watch_why, sizeof b->watch_why, "%s", batch->text);
+    if (batch->error != 0) {
+        b->watch_error = batch->error;
+        b->watch = NULL;
+        return;
+    }
+    for (size_t i = 0; i < batch->events_count; i++) {
+        struct backup_change change = backup_change_of(batch, i, now_ms);
+
+        backup_change_push(&f->queue, &change);
+    }
+    b->is_starved |=
+        f->queue.error != 0 ||
+        (batch->pos.len == 0 && (batch->events_count > 0 || batch->marked));
+    if (batch->pos.len > 0 && batch->pos.len <= sizeof f->pos.data) {
+        f->pos.len = batch->pos.len;
+        memcpy(f->pos.data, batch->pos.data, batch->pos.len);
+    }
+    if (batch->marked && f->mark == MARK_ASKED) {
+        f->mark = MARK_RECEIVED;
+        f->marked_ms = now_ms + 1; /* The clock rounds down. */
+        f->marked_bytes = f->queue.len;
+        f->marked_pos = f->pos;
+    }
+    if (f->queue.len >= step_size(QUEUE_BYTES_MAX) && batch->events_count > 0) {
+        follow_watch_stop(f);
+    }
+}
+
+int follow_watch_start(struct follow *f)
+{
+    struct backup *b = &f->changes.backup;
+    struct kv_watch_options options;
+
+    follow_watch_stop(f);
+    backup_watch_options(b, &options);
+    options.pos = kv_mem(f->pos.data, f->pos.len);
+    options.callback = on_batch;
+    options.ctx = f;
+    return kv_watch_start_consistent(f->ctl->client, &options, f->mark == MARK_ASKED,
+                                     KV_OPTION_MS_MAX, &b->watch) == 0
+               ? CTL_OK
+               : ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
+}
+
+void follow_watch_stop(struct follow *f)
+{
+    kv_watch_stop(f->changes.backup.watch);
+    f->changes.backup.watch = NULL;
+}
+
+static int file_flush(struct follow_file *file)
+{
+    struct backup_out *out = &file->backup.out;
+
+    return file->is_open &&
+                   (backup_out_waiting(out) >= WRITE_BYTES || out->text.error != 0)
+               ? backup_out_write(out, 0)
+               : CTL_OK;
+}
+
+int follow_queue_write(struct follow *f)
+{
+    struct backup *base = &f->base.backup;
+    size_t end = f->mark == MARK_RECEIVED ? f->marked_bytes : f->queue.len;
+    int status = CTL_OK;
+
+    for (size_t at = 0; at < end && status == CTL_OK;) {
+        struct backup_change change = backup_change_next(&f->queue, &at);
+
+        if (f->changes.is_open) {
+            backup_change_write(&f->changes.backup, &change);
+        }
+        if (f->base.is_open && backup_merge_has_passed(&base->merge, change.key)) {
+            backup_change_write(base, &change);
+        }
+        status = file_flush(&f->changes);
+        status = status == CTL_OK ? file_flush(&f->base) : status;
+    }
+    if (end > 0) {
+        memmove(f->queue.data, f->queue.data + end, f->queue.len - end);
+        buf_rewind(&f->queue, f->queue.len - end);
+    }
+    f->marked_bytes = 0;
+    if (f->queue.len == 0 && f->queue.cap > QUEUE_BYTES_KEPT) {
+        buf_close(&f->queue);
+    }
+    return status;
+}
+
+/* After a declared rollback, the nodes refuse the position themselves. After an
+ * undeclared one, a watch waits until the abandoned revisions have been issued
+ * again. */
+int follow_rollback_check(struct follow *f)
+{
+    /* This range covers all groups but cannot contain a key. */
+    struct kv_request request = kv_range(kv_str(""), kv_mem("\0", 1));
+    struct backup *b = &f->changes.backup;
+    struct follow_pos pos = f->pos;
+    const struct kv_result *r;
+    int status;
+
+    request.limit = 1;
+    request.level = KV_LEVEL_LINEARIZABLE;
+    status = backup_ask(b, request, 0, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    for (size_t i = 0; i < r->ats_count && status == CTL_OK; i++) {
+        uint64_t rev = token_rev(kv_bytes(pos.data, pos.len), r->ats[i].group);
+
+        if (r->ats[i].rev < rev) {
+            (void)snprintf(
+                b->watch_why, sizeof b->watch_why,
+                "the cluster was rolled back: group %u is at revision %llu, but "
+                "the backup has reached %llu",
+                r->ats[i].group, (unsigned long long)r->ats[i].rev,
+                (unsigned long long)rev);
+            status = BACKUP_RESTART;
+        }
+    }
+    kv_result_free(r);
+    return status;
+}
