@@ -72,24 +72,22 @@ static void rev_note(struct sim *s, uint32_t node, uint32_t group, raft_index in
     }
 }
 
-static void group_look(struct sim *s, uint32_t id, struct group *g)
+/* Takes in the new revisions of this history, and all after `again_after`. */
+static void group_look(struct sim *s, uint32_t id, struct group *g,
+                       uint64_t again_after)
 {
     uint32_t group = group_id_get(g);
     struct sim_truth_seen *seen = &s->truth_seen[id][group];
     const struct history *h = group_history(g);
-    uint64_t newest, from;
+    uint64_t newest = group_rev(g), from;
     raft_index index;
     struct history_place place;
     struct history_batch batch;
 
-    if (!group_can_show(g) || !group_state_is_whole(g)) {
-        return;
-    }
-    newest = group_rev(g);
     if (seen->life != s->nodes[id].life) {
         *seen = (struct sim_truth_seen){.life = s->nodes[id].life};
     }
-    from = KV_MAX(seen->rev, h->floor);
+    from = KV_MAX(KV_MIN(seen->rev, again_after), h->floor);
     seen->rev = KV_MAX(seen->rev, newest);
     if (from >= newest) {
         return;
@@ -108,19 +106,32 @@ static void group_look(struct sim *s, uint32_t id, struct group *g)
     }
 }
 
+static bool is_needed(const struct sim *s)
+{
+    return !s->is_rescued &&
+           (s->swarm.kinds & (1u << KINDS_watch | 1u << KINDS_backup)) != 0;
+}
+
+void truth_changed(struct sim *s, uint32_t node, struct group *g)
+{
+    /* After an older snapshot, a process applies a revision for the second time. */
+    if (is_needed(s) && group_id_get(g) != NODE_META_GROUP) {
+        group_look(s, node, g, group_rev(g) - 1);
+    }
+}
+
 void truth_look(struct sim *s, uint32_t node)
 {
     struct node *n = s->nodes[node].node;
 
-    if (n == NULL || s->is_rescued ||
-        (s->swarm.kinds & (1u << KINDS_watch | 1u << KINDS_backup)) == 0) {
+    if (n == NULL || !is_needed(s)) {
         return;
     }
     for (uint32_t i = 1; i < n->groups_cap && i < SIM_GROUPS_MAX; i++) {
         struct group *g = node_group(n, i);
 
-        if (g != NULL) {
-            group_look(s, node, g);
+        if (g != NULL && group_can_show(g) && group_state_is_whole(g)) {
+            group_look(s, node, g, UINT64_MAX);
         }
     }
 }

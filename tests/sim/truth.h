@@ -1,7 +1,7 @@
 /* tests/sim/truth.h - what each revision changed, as the first replica to apply it saw.
  *
  * Whatever a watch tells is compared with this. It is the nodes' own history
- * (server/apply/history.h), taken before anything is sent, so it is checked in turn:
+ * (server/apply/history.h), taken as each change is applied, so it is checked in turn:
  * all replicas have the same changes at a revision; the value before each change, where
  * a node keeps it, is the value after the last one of its key; and the last ones are
  * what the states hold in the end. So a change that histories lack, or invent, is found
@@ -28,8 +28,12 @@ struct truth_key {
     uint64_t rev;
 };
 
-/* Takes in what this node has applied since the last look: before it sends to clients,
- * and at the end of its turns. Nothing, where nobody in the seed watches. */
+/* Takes in the changes of the entry that a replica has just applied. By the end of the
+ * turn, the replica may have lost its state or trimmed its history, while its watches
+ * still send these changes. Does nothing if nobody in the seed watches. */
+void truth_changed(struct sim *s, uint32_t node, struct group *g);
+
+/* After a node's turn, takes in the other revisions that its histories cover. */
 void truth_look(struct sim *s, uint32_t node);
 
 /* The changes of a revision, for history_take(); empty: it changed no keys. False: no
@@ -44,7 +48,7 @@ uint64_t truth_rev_after(const struct sim *s, uint32_t group, uint64_t rev);
 struct truth_key *truth_key_of(struct truth_key *table, struct kv_bytes key);
 
 /* Fills a table with the keys that a group owned at a revision, wherever they were
- * written; views until the next truth_look().
+ * written; views until the next truth_changed() or truth_look().
  * False: it lacks those that last changed before a revision that is not known. */
 bool truth_keys(const struct sim *s, uint32_t group, uint64_t at,
                 struct truth_key *out);

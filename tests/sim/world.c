@@ -217,7 +217,6 @@ static int env_conn_send(struct env *e, uint64_t conn, struct kv_bytes messages)
     if (is_dying(of_env(e))) {
         return 0;
     }
-    truth_look(of_env(e)->sim, of_env(e)->id);
     tables_check(of_env(e)->sim, of_env(e)->id);
     probes_hear(of_env(e)->sim, conn, messages);
     client_from_node(of_env(e)->sim, of_env(e)->id, conn, messages);
@@ -289,6 +288,9 @@ static void env_applied(struct env *e, struct group *g, const struct raft_entry 
         shards_applied(s, n->id, g, entry, result);
     }
     tries_applied(e, g, entry, result);
+    if (result->is_change && !n->dying) {
+        truth_changed(s, n->id, g);
+    }
 }
 
 const struct env_ops world_env_ops = {
