@@ -18,8 +18,10 @@
         text, sizeof(text) - 1 \
     }
 
-static const struct backup_head head = {LEVEL_NEWEST, 7, UINT64_MAX, 1797735641007, 0};
-static const struct backup_end end = {1797735641207, 410, 14, "2 of 3"};
+static const struct backup_head head = {
+    .level = LEVEL_NEWEST, .id = 7, .cluster = UINT64_MAX, .began_ms = 1797735641007};
+static const struct backup_end end = {
+    .moment_ms = 1797735641207, .took_us = 410, .rev = 14, .w = "2 of 3"};
 static const struct backup_line lines[] = {
     {.kind = BACKUP_KEY, .key = V("z"), .value = V("void"), .rev = 1},
     {.kind = BACKUP_AGAIN, .key = V("COMPACTED")},
@@ -114,7 +116,8 @@ static void a_backup_file_round_trips(void **state)
     assert_true(is_whole(text.data, text.len, lines));
     assert_true(r.head.id == 7 && r.head.cluster == UINT64_MAX);
     assert_true(r.head.began_ms == head.began_ms && r.head.level == LEVEL_NEWEST);
-    assert_memory_equal(&r.end, &end, sizeof end);
+    assert_memory_equal(&r.end, &end, offsetof(struct backup_end, pos));
+    assert_int_equal(r.end.pos.len, 0);
     assert_true(r.tally.counts.keys == 3 && r.tally.counts.changes == 2);
     assert_true(r.tally.counts.users == 1 && r.tally.counts.parts == 1);
 }

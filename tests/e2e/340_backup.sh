@@ -159,7 +159,7 @@ ok "which is the oldest" test ! -f "$first"
 is "other files stay, and the backups of other clusters" 4 sh -c 'ls "$1" | wc -l' - "$work/all"
 says "--keep requires a directory" 2 'kvctl: --keep must be *' ctl backup "$file" --keep 2
 says "and keeps one at least" 2 'kvctl: --keep must be *' ctl backup "$work/all/" --keep 0
-says "verify needs a file" 2 'kvctl: backup verify takes one file*' ctl backup verify
+says "verify needs a file" 2 'kvctl: an argument is missing; usage: kvctl backup verify *' ctl backup verify
 must cluster wipe
 
 # ---- a secured cluster ----
