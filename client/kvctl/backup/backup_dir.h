@@ -6,7 +6,7 @@
  *   base ─► changes ─► changes ─► changes ─► changes        base ─► changes
  *                          base ─┘                    gap
  *
- * TIME is the file's first point. It only orders the files: a change file continues the
+ * TIME is the file's first point, and orders the files. A change file continues the
  * point whose link is in its header. A base that was taken beside change files has the
  * link of their last point, so the next change file continues both.
  *
@@ -86,7 +86,7 @@ struct backup_walk {
     struct backup_end end;
     size_t base, file; /* Indexes of the files that it is restored from. */
     uint8_t pos[KV_TOKEN_BYTES_MAX];
-    /* What follows that point: */
+    /* What follows that point, except for bases that it does not need: */
     char problem[BACKUP_PROBLEM_BYTES]; /* The first damage, or "". */
     uint64_t next_ms;                   /* The point that ended the walk, or 0. */
     bool is_next;                       /* That point belongs to the same period. */
@@ -100,7 +100,8 @@ void backup_walk_run(struct backup_walk *w, size_t from);
 void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t until_ms);
 
 /* Like backup_walk_to(), but fails unless the point found is the state at `at_ms`, as
- * far as the interval between points allows. UINT64_MAX chooses the latest point. */
+ * far as the interval between points allows. UINT64_MAX chooses the latest point. If
+ * the directory holds several clusters, `at_ms` must be exactly a point. */
 int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t at_ms);
 
 /* Reports a directory without a continuous backup, and returns CTL_DATA. */

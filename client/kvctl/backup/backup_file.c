@@ -359,19 +359,21 @@ static bool text_fill(struct backup_reader *r)
 }
 
 /* True if the line is, or ends with, a complete point. One damaged byte cannot hide
- * both the start and the end of a point. A block that a power loss left unwritten has
- * NULs. */
+ * both the start and the end of a point. A power loss can leave NULs in the last point,
+ * but not in the rows before it, which were fsynced first. */
 static bool looks_like_point(struct kv_view text, bool has_end)
 {
-    const char *p = text.data;
-    bool is_like =
-        begins(text, POINT_BYTES)
-            ? has_end || memmem(p, text.len, "\"}", 2) != NULL
-            : has_end && text.len >= END_CHECK_BYTES &&
-                  begins(kv_mem(p + text.len - END_CHECK_BYTES, END_CHECK_BYTES),
-                         CHECK_BYTES);
+    const char *nul = memrchr(text.data, '\0', text.len);
+    const char *end = (const char *)text.data + text.len;
 
-    return is_like && memchr(p, '\0', text.len) == NULL;
+    if (nul != NULL) {
+        text = kv_mem(nul + 1, (size_t)(end - nul - 1));
+    }
+    if (begins(text, POINT_BYTES)) {
+        return has_end || memmem(text.data, text.len, "\"}", 2) != NULL;
+    }
+    return nul == NULL && has_end && text.len >= END_CHECK_BYTES &&
+           begins(kv_mem(end - END_CHECK_BYTES, END_CHECK_BYTES), CHECK_BYTES);
 }
 
 /* Reads the next nonempty line without its line ending, or the start of a line that is

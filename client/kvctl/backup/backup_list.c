@@ -152,7 +152,13 @@ static void periods_print(const struct list *l)
     }
     json_array_foreach(l->periods, i, item)
     {
-        if (i > 0) {
+        const char *cluster = text_of(item, "cluster");
+        const char *before =
+            i > 0 ? text_of(json_array_get(l->periods, i - 1), "cluster") : cluster;
+
+        if (strcmp(before, cluster) != 0) {
+            printf("gap; the cluster changes from %s to %s\n", before, cluster);
+        } else if (i > 0) {
             printf("gap\n");
         }
         printf(

@@ -71,7 +71,7 @@ bool backup_time_of_name(const char *text, uint64_t *out_ms)
 
 bool backup_duration_parse(const char *text, uint64_t *out_ms)
 {
-    return text[strspn(text, " +." DIGITS)] != '\0' && parse_time(text, 0, out_ms);
+    return text[strspn(text, " +-.eE" DIGITS)] != '\0' && parse_time(text, 0, out_ms);
 }
 
 static const char *date_parse(const char *text, uint64_t *out_ms)
@@ -93,7 +93,7 @@ static const char *date_parse(const char *text, uint64_t *out_ms)
         return "has no time of day";
     }
     rest = strchr("Tt ", rest[0]) != NULL ? strptime(rest + 1, "%H:%M", &t) : NULL;
-    if (rest != NULL && rest[0] == '.') {
+    if (rest != NULL && (rest[0] == '.' || rest[0] == ',')) {
         return "is not a time"; /* It would be a fraction of a minute. */
     }
     rest = rest != NULL && rest[0] == ':' ? strptime(rest, ":%S", &t) : rest;

@@ -52,6 +52,18 @@ static void link_mismatch(struct backup_walk *w, const char *path)
                 before + strlen(w->dir->path), path);
 }
 
+static void overlap_add(struct backup_walk *w, size_t index)
+{
+    char path[PATH_MAX];
+
+    backup_dir_file_path(w->dir, &w->dir->files[index], path);
+    problem_add(
+        w,
+        "%s: an earlier file has later recovery points, so one of them belongs to "
+        "another backup",
+        path);
+}
+
 /* Visits the point that `r` has just read in file `index`, unless it ends the walk. */
 static void point_visit(struct backup_walk *w, size_t index,
                         const struct backup_reader *r)
@@ -96,6 +108,14 @@ static void base_read(struct backup_walk *w, size_t index, struct backup_reader 
             problem_add(w, "%s: not a base of a continuous backup", path);
             return;
         }
+    }
+    if (backup_point_ms(&r->end) != w->dir->files[index].first_ms) {
+        problem_add(w, "%s: its name is not the time of its recovery point", path);
+        return;
+    }
+    if (backup_point_ms(&r->end) < backup_point_ms(&w->end)) {
+        overlap_add(w, index);
+        return;
     }
     if (w->end.link != 0 && w->problem[0] == '\0' && r->end.after != 0 &&
         r->end.after != w->end.link) {
@@ -163,13 +183,83 @@ static void file_read(struct backup_walk *w, size_t index)
 void backup_walk_run(struct backup_walk *w, size_t from)
 {
     for (size_t i = from; i < w->dir->count && w->next_ms == 0; i++) {
-        if (w->dir->files[i].is_base || !w->is_broken) {
+        const struct backup_dir_file *file = &w->dir->files[i];
+        /* The walk has already passed the point of such a base. */
+        bool is_spare = file->is_base && w->problem[0] == '\0' &&
+                        file->first_ms <= backup_point_ms(&w->end);
+
+        if (file->is_base || !w->is_broken) {
             file_read(w, i);
+        }
+        if (is_spare) {
+            w->problem[0] = '\0';
         }
     }
 }
 
 /* ---- choosing ---- */
+
+/* Returns the time of a file's last intact point, regardless of other files. Returns 0
+ * if it has none, or if it belongs to `skipped_cluster`. */
+static uint64_t last_point_read(const struct backup_dir *dir, size_t index,
+                                uint64_t skipped_cluster)
+{
+    struct backup_line line = {.kind = BACKUP_HEAD};
+    char path[PATH_MAX];
+    int fd = backup_dir_file_open(dir, &dir->files[index], path);
+    struct backup_reader r;
+    uint64_t point_ms = 0;
+    bool is_open;
+
+    if (fd < 0) {
+        return 0;
+    }
+    is_open = backup_reader_open(&r, fd, kv_nil());
+    r.skips_keys = r.skips_filters = true;
+    while (is_open && line.kind != BACKUP_END && backup_read(&r, &line) &&
+           r.head.cluster != skipped_cluster) {
+        if (line.kind == BACKUP_POINT || line.kind == BACKUP_END) {
+            point_ms = backup_point_ms(&r.end);
+        }
+    }
+    backup_reader_close(&r);
+    (void)close(fd);
+    return point_ms;
+}
+
+/* True if a walk that starts at this base would miss later points of an earlier
+ * file. */
+static bool is_overlapped(const struct backup_dir *dir, size_t base)
+{
+    size_t before = base;
+
+    while (before > 0 && dir->files[before].is_base) {
+        before--;
+    }
+    return !dir->files[before].is_base &&
+           last_point_read(dir, before, 0) > dir->files[base].first_ms;
+}
+
+/* Fails if the directory has an intact base of another cluster than the walk's
+ * point. */
+static int cluster_check(const struct backup_walk *w, const char *point)
+{
+    char path[PATH_MAX];
+
+    for (size_t i = 0; i < w->dir->count; i++) {
+        if (w->dir->files[i].is_base &&
+            last_point_read(w->dir, i, w->head.cluster) != 0) {
+            backup_dir_file_path(w->dir, &w->dir->files[i], path);
+            return ctl_fail(
+                CTL_DATA,
+                "%s belongs to another cluster than the last usable recovery point for "
+                "this time; see: kvctl backup list %s. To use that point, of cluster "
+                "%016llx: --at %s",
+                path, w->dir->path, (unsigned long long)w->head.cluster, point);
+        }
+    }
+    return CTL_OK;
+}
 
 void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t until_ms)
 {
@@ -182,7 +272,11 @@ void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t unti
             (dir->files[from].is_base && dir->files[from].first_ms <= until_ms)) {
             memcpy(skipped, w->problem, sizeof skipped);
             *w = (struct backup_walk){.dir = dir, .until_ms = until_ms};
-            backup_walk_run(w, from);
+            if (from > 0 && is_overlapped(dir, from)) {
+                overlap_add(w, from);
+            } else {
+                backup_walk_run(w, from);
+            }
         }
     }
     if (skipped[0] != '\0' && w->end.link != 0 && w->problem[0] == '\0') {
@@ -224,6 +318,9 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
     }
     if (at_ms == backup_point_ms(&w->end)) {
         return CTL_OK;
+    }
+    if (cluster_check(w, last) != CTL_OK) {
+        return CTL_DATA;
     }
     if (w->problem[0] != '\0') {
         return ctl_fail(CTL_DATA,
