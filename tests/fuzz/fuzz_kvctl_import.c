@@ -1,7 +1,9 @@
-/* tests/fuzz/fuzz_kvctl_import.c - parses a `kvctl import` file or a backup.
+/* tests/fuzz/fuzz_kvctl_import.c - parses a `kvctl import` file, a backup, a change
+ * file or the time of --at.
  *
  * Accepted keys and values must be within kvd's limits, and the result must not depend
- * on how the input is split into chunks. */
+ * on how the input is split into chunks. Skipping rows must not change which recovery
+ * points are found. */
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -12,6 +14,8 @@
 #include "common/util/parse.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
+
+#define YEAR_10000_MS UINT64_C(253402300800000)
 
 enum {
     INPUT_MAX = 16 * 1024,
@@ -65,21 +69,74 @@ static uint64_t text_read(struct ctl *ctl, const char *text, size_t len, size_t 
     return hash;
 }
 
-static void backup_take(struct kv_view all)
+/* What a reader has accepted. */
+struct reading {
+    uint64_t points; /* Including an end line. */
+    uint64_t links;  /* Their hash, up to the number that was asked for. */
+};
+
+static struct reading backup_take(struct kv_view all, bool skips, uint64_t points_max)
 {
     int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
     struct backup_line l = {.kind = BACKUP_HEAD};
+    struct reading out = {0};
     struct backup_reader r;
     bool is_open = backup_reader_open(&r, nothing, all);
 
+    r.skips_keys = r.skips_filters = skips;
     while (is_open && l.kind != BACKUP_END && backup_read(&r, &l)) {
-        if (l.kind == BACKUP_KEY || l.kind == BACKUP_FILTER) {
+        if (l.kind == BACKUP_KEY || l.kind == BACKUP_FILTER ||
+            l.kind == BACKUP_FILTER_RESET) {
             KV_ASSERT(l.key.len >= 1 && l.key.len <= KV_KEY_BYTES_MAX);
             KV_ASSERT(l.value.len <= KV_VALUE_BYTES_MAX);
         }
+        if (l.kind == BACKUP_POINT || l.kind == BACKUP_END) {
+            char time[BACKUP_TIME_BYTES];
+
+            KV_ASSERT((l.kind == BACKUP_POINT) == (r.head.after != 0));
+            KV_ASSERT(r.end.pos.len <= KV_TOKEN_BYTES_MAX);
+            KV_ASSERT(r.end.pos.len > 0 || l.kind == BACKUP_END);
+            backup_time_text(backup_point_ms(&r.end), time);
+            if (out.points++ < points_max) {
+                out.links = kv_hash64_seed(time, strlen(time), out.links ^ r.end.link);
+            }
+        }
+    }
+    if (is_open && r.head.after != 0 && backup_reader_is_torn(&r)) {
+        KV_ASSERT(r.tally.bytes == all.len); /* Otherwise a point could follow. */
     }
     backup_reader_close(&r);
     (void)close(nothing);
+    return out;
+}
+
+/* A reader that skips rows finds more points only if it has skipped an invalid row. */
+static void backup_compare(struct kv_view all)
+{
+    struct reading parsed = backup_take(all, false, UINT64_MAX);
+    struct reading skipped = backup_take(all, true, parsed.points);
+
+    KV_ASSERT(skipped.points >= parsed.points);
+    KV_ASSERT(skipped.links == parsed.links);
+}
+
+/* Parses the input as a string. An accepted time is the same after it is printed. */
+static void time_take(struct kv_bytes in)
+{
+    const uint64_t now_ms = UINT64_C(1800000000000);
+    char text[2 * BACKUP_TIME_BYTES + 16] = "";
+    uint64_t ms = UINT64_MAX, again_ms = 0;
+    const char *why;
+
+    if (in.len > 0) {
+        memcpy(text, in.data, KV_MIN(in.len, sizeof text - 1));
+    }
+    why = backup_time_parse(text, now_ms, &ms);
+    KV_ASSERT((why == NULL) == (ms != UINT64_MAX));
+    if (ms < YEAR_10000_MS) {
+        why = backup_time_parse(backup_time_text(ms, text), now_ms, &again_ms);
+        KV_ASSERT(why == NULL && again_ms == ms);
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
@@ -90,8 +147,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     size_t text_len;
 
     arena_init(&ctl.arena, INPUT_MAX, 0);
+    time_take(in);
     if (backup_has_magic(kv_mem(in.data, in.len))) {
-        backup_take(kv_mem(in.data, in.len));
+        backup_compare(kv_mem(in.data, in.len));
     } else if (len > 0 && utf_detect(&ctl, in, "import") == NULL) {
         uint64_t whole;
         uint64_t bytewise;
