@@ -5,12 +5,14 @@
  * Tier: ci */
 #include "tests/lib/kvctl_fixture.h"
 #include "tests/lib/kvctl_fixture_model.h"
+#include "tests/lib/kvctl_fixture_transcript.h"
 
 #include <ftw.h>
 #include <glob.h>
 #include <sys/file.h>
 
 #include "client/kvctl/backup/backup_file.h"
+#include "client/watch_parts.h"
 #include "common/base/step_size.h"
 #include "common/tls/make.h"
 #include "common/tls/secret.h"
@@ -23,6 +25,9 @@ enum {
     AUDIT_NODE = 3,
     AUDIT_OF = 0xf01d,
     BACKUP_AGE_MS = 3600 * 1000 + 456,
+    /* Tolerated growth: how many calls libkv pools depends on the timing of replies. */
+    STEADY_OBJECTS = 8,
+    STEADY_BYTES = 4096,
 };
 
 struct runner {
@@ -37,6 +42,13 @@ struct runner {
     struct audit_head heads[AUDIT_CHAINS][AUDIT_LINES_MAX];
     struct buf got;
 };
+
+/* The memory of a continuous backup while it is idle: the peaks up to its recovery
+ * point number `points`, and after that. */
+static struct steady {
+    uint32_t points; /* 0: not measured. */
+    size_t objects[2], bytes[2], arena[2];
+} steady;
 
 static const struct fake_os usual_os = {.traps_raise = true, .is_enabled = true};
 static char temporary[PATH_MAX] = "/tmp"; /* The original TMPDIR. */
@@ -116,8 +128,10 @@ static void backup_make(const char *path, char *rest)
                                      .cluster = number_of(word_next(&rest)),
                                      .began_ms =
                                          MODEL_DATE_MS - 2 * (uint64_t)BACKUP_AGE_MS};
-    const struct backup_end end = {MODEL_DATE_MS - BACKUP_AGE_MS, 2345,
-                                   number_of(word_next(&rest)), "4 of 5"};
+    const struct backup_end end = {.moment_ms = MODEL_DATE_MS - BACKUP_AGE_MS,
+                                   .took_us = 2345,
+                                   .rev = number_of(word_next(&rest)),
+                                   .w = "4 of 5"};
     struct backup_writer w;
     struct buf b;
 
@@ -215,8 +229,6 @@ static bool files_change(struct runner *s, const char *verb, const char *path,
         assert_int_equal(mkdir(path, 0750), 0);
     } else if (is_word(verb, "link")) {
         assert_int_equal(symlink(rest, path), 0);
-    } else if (is_word(verb, "rm")) {
-        assert_int_equal(remove(path), 0);
     } else if (is_word(verb, "backup")) {
         backup_make(path, rest);
     } else if (is_word(verb, "audit")) {
@@ -453,6 +465,10 @@ static bool run_prepare(struct runner *s, const char *verb, char *first, char *r
         fake_os.free_blocks = number_of(first);
     } else if (is_word(verb, "terminal")) {
         fake_os.has_terminal = true;
+    } else if (is_word(verb, "steps")) {
+        step_size_set((uint32_t)number_of(first));
+    } else if (is_word(verb, "steady")) {
+        steady.points = (uint32_t)number_of(first);
     } else if (is_word(verb, "hush")) {
         s->counts_only = true;
     } else {
@@ -491,6 +507,68 @@ static void seconds_blur(struct box *box, const char *before)
     }
 }
 
+static void steady_measure(void)
+{
+    struct kv_mem_held held;
+    bool is_late;
+
+    (void)pthread_mutex_lock(&model_lock);
+    buf_close(&model.log);
+    held = kv_mem_held();
+    is_late = model.requests[RPC_CLUSTER_POINT] > steady.points;
+    steady.objects[is_late] = KV_MAX(steady.objects[is_late], held.objects);
+    steady.bytes[is_late] = KV_MAX(steady.bytes[is_late], held.bytes);
+    steady.arena[is_late] = loop_hooks.ctl->arena.used_bytes;
+    (void)pthread_mutex_unlock(&model_lock);
+}
+
+static size_t growth_of(const size_t peaks[2])
+{
+    assert_true(peaks[0] > 0 && peaks[1] > 0);
+    return peaks[1] - KV_MIN(peaks[0], peaks[1]);
+}
+
+static void emit_growth(struct runner *s)
+{
+    size_t objects = growth_of(steady.objects), bytes = growth_of(steady.bytes);
+    size_t arena = growth_of(steady.arena);
+
+    if (objects <= STEADY_OBJECTS && bytes <= STEADY_BYTES && arena == 0) {
+        emit(&s->got, "~ memory is steady\n");
+    } else {
+        emit(&s->got, "~ memory grew by %zu objects and %zu bytes, the arena by %zu\n",
+             objects, bytes, arena);
+    }
+}
+
+/* A continuous backup waits in real time for its watch to open, and otherwise skips its
+ * waits. The clock therefore never advances while a mark is on its way. */
+static bool follow_waits(uint64_t ms)
+{
+    const struct kv_watch *watch = loop_hooks.ctl->client->watches;
+
+    if (watch != NULL && watch->state != WATCH_OPEN) {
+        return true;
+    }
+    if (steady.points > 0) {
+        steady_measure();
+    }
+    fake_clock.elapsed_ms += ms;
+    return false;
+}
+
+static int follow_run(struct box *box, const char *words)
+{
+    int status;
+
+    loop_hooks.on_wait = follow_waits;
+    status = run_part(
+        box, textf("--endpoints %s %s", fake_server_endpoint(box->server), words),
+        run_hooked);
+    loop_hooks.on_wait = NULL;
+    return status;
+}
+
 /* Releases model_lock while kvctl runs. */
 static void run_line(struct runner *s, const char *words, const char *filter)
 {
@@ -502,10 +580,13 @@ static void run_line(struct runner *s, const char *words, const char *filter)
 
     fake_os.synced[0] = '\0';
     fake_os.syncs_count = fake_os.raised = 0;
-    fake_clock.timers = is_drill ? TIMERS_WAIT : TIMERS_SKIP;
+    fake_os.is_following = strstr(words, " --follow") != NULL;
+    fake_clock.timers = fake_os.is_following ? TIMERS_HOLD
+                        : is_drill           ? TIMERS_WAIT
+                                             : TIMERS_SKIP;
     (void)pthread_mutex_unlock(&model_lock);
     files_limit(s->room);
-    status = run(box, words);
+    status = fake_os.is_following ? follow_run(box, words) : run(box, words);
     files_limit(0);
     while (fake_server_open(box->server) > 0) {
         (void)usleep(100); /* The server is still reading. */
@@ -526,6 +607,9 @@ static void run_line(struct runner *s, const char *words, const char *filter)
     EMIT_IF(fake_clock.elapsed_ms != 0 && !is_drill, &s->got, "~ %" PRIu64 " ms\n",
             (uint64_t)fake_clock.elapsed_ms);
     filter_apply(&s->got, begin, filter);
+    if (steady.points > 0) {
+        emit_growth(s);
+    }
     EMIT_IF(status != 0, &s->got, "= %d\n",
             fake_os.raised != 0 ? -fake_os.raised : status);
 
@@ -537,6 +621,8 @@ static void run_line(struct runner *s, const char *words, const char *filter)
     s->counts_only = false;
     box->stdin_path = NULL;
     fake_os = usual_os;
+    steady = (struct steady){0};
+    step_size_set(UINT32_MAX);
     fake_clock.elapsed_ms = 0;
     model.hooks_count = 0;
     model.watch = 0;
@@ -694,6 +780,7 @@ int main(int argc, char **argv)
     }
     step_size_set(UINT32_MAX); /* The files expect the default page size. */
     signal_set(SIGINT, SIG_DFL);
+    signal_set(SIGPIPE, SIG_IGN); /* As kvctl does. */
     signal_set(SIGHUP, SIG_IGN); /* A `type` terminal may become the controlling one. */
     (void)umask(0);
     (void)setvbuf(stdout, NULL, _IOFBF, 0); /* Even if stdout is a terminal. */

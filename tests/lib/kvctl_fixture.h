@@ -163,7 +163,10 @@ struct fake_os {
     uint64_t free_blocks; /* For statvfs(), of 3 bytes each; 0: it fails. */
     int syncs_count;
     int sync_fails, sync_error; /* fsync() number sync_fails, from 1, fails. */
-    char synced[1024];          /* One line per fsync(). */
+    char synced[8192];          /* One line per fsync(). */
+    /* uv_random() depends on the clock, and `synced` names the first field of each
+     * file's last line. */
+    bool is_following;
 };
 
 extern struct fake_os fake_os;

@@ -2,7 +2,6 @@
 #include "tests/lib/kvctl_fixture_model.h"
 
 #include "client/kvctl/auth/permissions.h"
-#include "rpc/event.h"
 #include "rpc/token.h"
 #include "tests/lib/replies.h"
 
@@ -201,7 +200,8 @@ static uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
 {
     uint64_t rev = map_group_for_key(model.map, key) == 1 ? ++model.rev1 : ++model.rev2;
     uint32_t at = item_place(key), had = item_find(key) != NULL, has = value != NULL;
-    struct rpc_event event = {.type = RPC_EVENT_DEL, .key = key, .rev = rev};
+    struct rpc_event event = {
+        .type = RPC_EVENT_DEL, .key = model_copy(key), .rev = rev};
 
     KV_ASSERT(model.items_count + 1 < MODEL_ITEMS);
     memmove(model.items + at + has, model.items + at + had,
@@ -209,14 +209,47 @@ static uint64_t item_set(struct kv_bytes key, const struct kv_bytes *value,
     model.items_count += has - had;
     if (value != NULL) {
         model.items[at] =
-            (struct rpc_item){model_copy(key), model_copy(*value), rev, ttl_ms, false};
+            (struct rpc_item){event.key, model_copy(*value), rev, ttl_ms, false};
         event.type = RPC_EVENT_PUT;
         event.has_value = true;
-        event.value = *value;
+        event.value = model.items[at].value;
         event.ttl_ms = ttl_ms;
+    }
+    if (model.history_count < MODEL_ITEMS) {
+        model.history[model.history_count++] = event;
     }
     model_notify(&event);
     return rev;
+}
+
+/* A consistent watch gets the changes after its position, and with `mark_now` a mark,
+ * together with the reply. */
+static void answer_watch(struct buf *b, const struct rpc_request *q,
+                         const struct rpc_at *at)
+{
+    struct kv_bytes now = model_token(model.map->cluster, false);
+    struct kv_bytes pos =
+        q->options.consistent && q->options.pos.len > 0 ? q->options.pos : now;
+    struct rpc_event_writer w;
+
+    buf_reset(&model.events);
+    model.watch = model.requests[RPC_KV_WATCH];
+    rpc_reply_watch(b, q->msgid, at, model.watch, pos);
+    rpc_event_begin(&w, b, model.watch);
+    for (uint32_t i = 0; i < model.history_count; i++) {
+        const struct rpc_event *e = &model.history[i];
+        uint32_t group = map_group_for_key(model.map, e->key);
+
+        if (e->rev > token_rev(pos, group) && e->rev <= token_rev(now, group)) {
+            rpc_event_add(&w, e);
+        }
+    }
+    rpc_event_end(&w, now);
+    if (q->options.mark_now) {
+        rpc_event_begin(&w, b, model.watch);
+        rpc_event_add(&w, &(struct rpc_event){.type = RPC_EVENT_MARK});
+        rpc_event_end(&w, now);
+    }
 }
 
 static void answer_range(struct buf *b, const struct rpc_request *q)
@@ -543,10 +576,7 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
         answer_user_set(b, q, &at);
         break;
     case RPC_KV_WATCH:
-        buf_reset(&model.events);
-        model.watch = model.requests[RPC_KV_WATCH];
-        rpc_reply_watch(b, q->msgid, &at, model.watch,
-                        model_token(model.map->cluster, false));
+        answer_watch(b, q, &at);
         break;
     case RPC_KV_UNWATCH:
         model.watch = model.watch == q->watch ? 0 : model.watch;
@@ -584,6 +614,12 @@ bool model_change(const char *line)
         (void)item_set(bytes_of(first), NULL, 0);
     } else if (is_word(verb, "user")) {
         user_store(kv_bytes_str(first), row_parse(rest));
+    } else if (is_word(verb, "deluser")) {
+        user_store(kv_bytes_str(first), kv_bytes_str(""));
+    } else if (is_word(verb, "rm")) {
+        int rc = remove(first);
+
+        KV_ASSERT(rc == 0);
     } else if (is_word(verb, "set")) {
         model_set(first, number_of(word_next(&rest)));
     } else if (is_word(verb, "pass")) {
@@ -615,6 +651,12 @@ static void emit_options(struct buf *out, const struct rpc_options *o)
         emit(out, " token=%" PRIu64 ",%" PRIu64, token_rev(o->token, 1),
              token_rev(o->token, 2));
     }
+    if (o->consistent && o->pos.len > 0) {
+        emit(out, " pos=%" PRIu64 ",%" PRIu64, token_rev(o->pos, 1),
+             token_rev(o->pos, 2));
+    }
+    emit(out, "%s%s", o->consistent ? " consistent" : "",
+         o->mark_now ? " mark_now" : "");
     EMIT_IF(o->limit != 0, out, " limit=%u", o->limit);
     emit(out, "%s%s%s", o->prefix ? " prefix" : "", o->ttl ? " ttl" : "",
          o->hashes ? " hashes" : "");
@@ -691,7 +733,8 @@ void model_says(struct buf *b, const struct rpc_request *q)
         emit_request(&model.log, q);
     }
     action = hooks_run(q);
-    if (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE) {
+    if (!fake_os.is_following &&
+        (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE)) {
         /* Between these two requests a backup waits for its watch to start. */
         fake_clock.timers =
             q->method == RPC_KV_RANGE || model.hurry != 0 ? TIMERS_SKIP : TIMERS_HOLD;
@@ -749,7 +792,7 @@ void model_start(struct fake_server *server)
                            .rev2 = 200,
                            .map = fake_server_map(&server, 1, MODEL_GROUPS, 6)};
     model.cluster = model.map->cluster;
-    arena_init(&model.ctl.arena, 64 * 1024, 0);
+    arena_init(&model.ctl.arena, 1024 * 1024, 0);
     buf_init(&model.events, MODEL_BYTES);
     buf_init(&model.seals, MODEL_BYTES);
     buf_init(&model.log, MODEL_BYTES);

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 
 #include "rpc/admin/audit.h"
+#include "rpc/event.h"
 #include "rpc/feature_level.h"
 #include "tests/lib/kvctl_fixture_golden.h"
 
@@ -58,6 +59,8 @@ struct model {
     struct map *map;
     struct rpc_item items[MODEL_ITEMS];
     uint32_t items_count;
+    struct rpc_event history[MODEL_ITEMS]; /* The first changes. */
+    uint32_t history_count;
     struct user_item users[MODEL_USERS];
     uint32_t users_count;
     uint64_t users_rev;

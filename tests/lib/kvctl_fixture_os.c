@@ -194,13 +194,14 @@ int uv_random(uv_loop_t *loop, uv_random_t *req, void *buf, size_t buflen,
               unsigned flags, uv_random_cb cb)
 {
     int (*real)(uv_loop_t *, uv_random_t *, void *, size_t, unsigned, uv_random_cb);
+    uint64_t salt = fake_os.is_following ? fake_clock.elapsed_ms << 8 : 0;
 
     if (!fake_os.is_enabled) {
         next_symbol("uv_random", &real);
         return real(loop, req, buf, buflen, flags, cb);
     }
     for (size_t i = 0; i < buflen; i++) {
-        ((uint8_t *)buf)[i] = (uint8_t)(0x94 + 0x1b * i);
+        ((uint8_t *)buf)[i] = (uint8_t)(0x94 + 0x1b * i + (salt >> 8 * (i % 8)));
     }
     return 0;
 }
@@ -224,9 +225,24 @@ int statvfs(const char *restrict file, struct statvfs *restrict buf)
     return fake_os.free_blocks == 0 ? -1 : 0;
 }
 
+/* Writes " up to FIELD" for a JSON line that is the last one of a file. */
+static void last_line_name(const char *path, char out[32])
+{
+    static char text[OUT_MAX];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t len = read(fd, text, sizeof text - 1);
+    const char *line = len > 0 ? memrchr(text, '{', (size_t)len) : NULL;
+
+    if (line != NULL) {
+        text[len] = '\0';
+        (void)snprintf(out, 32, " up to %.*s", (int)strcspn(line + 2, "\""), line + 2);
+    }
+    (void)close(fd);
+}
+
 int fsync(int fd)
 {
-    char link[32], path[PATH_MAX] = "";
+    char link[32], path[PATH_MAX] = "", last[32] = "";
     size_t used = strlen(fake_os.synced);
 
     if (!fake_os.is_enabled) {
@@ -234,8 +250,11 @@ int fsync(int fd)
     }
     (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     (void)!readlink(link, path, sizeof path - 1);
+    if (fake_os.is_following) {
+        last_line_name(path, last);
+    }
     (void)snprintf(fake_os.synced + used, sizeof fake_os.synced - used,
-                   "synced %.400s\n", path);
+                   "synced %.400s%s\n", path, last);
     errno = fake_os.sync_error;
     return ++fake_os.syncs_count == fake_os.sync_fails ? -1 : 0;
 }
