@@ -337,7 +337,7 @@ static int chain_continue(struct follow *f, const struct backup_walk *w)
     memcpy(f->pos.data, w->end.pos.data, w->end.pos.len);
     f->base_ms = files[w->base].first_ms;
     f->base_bytes = files[w->base].bytes;
-    for (size_t i = w->base + 1; i <= w->file; i++) {
+    for (size_t i = w->base + 1; i < f->dir.count; i++) {
         f->changes_bytes += files[i].bytes;
         f->wants_base |= files[i].is_base; /* The walk could not use it. */
     }
