@@ -3,6 +3,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [base] # [tls] for TLS and authentication
+# components: [follow] # a continuous backup
 images:
 - {name: kvd, newName: kvd, newTag: latest} # the image of ops/Containerfile, in your registry
 replicas:

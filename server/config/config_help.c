@@ -93,10 +93,12 @@ static const struct roff_row variables[] = {
 static const struct roff_row files[] = {
     {"/etc/kvd/kvd.conf", "the settings of kvd.service"},
     {"/etc/kvd/login/",
-     "the credentials of kvd-restart.service and kvd-backup.service, if the cluster "
-     "requires authentication"},
+     "the credentials of kvd-restart.service, kvd-backup.service and "
+     "kvd-backup-follow.service, if the cluster requires authentication"},
     {"/var/lib/kvd/", "the data of kvd.service; kept when the package is purged"},
     {"/var/lib/kvd-backup/", "the backups of kvd-backup.timer"},
+    {"/var/lib/kvd-backup-follow/",
+     "the continuous backup of kvd-backup-follow.service"},
 };
 
 /* Prints the heading of the topic that begins at `key`, if one does. */

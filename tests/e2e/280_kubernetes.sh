@@ -7,7 +7,7 @@
 # the volumes. kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
-tests=$((${KV_TEST_LONG:-0} ? 20 : 14))
+tests=$((${KV_TEST_LONG:-0} ? 29 : 15))
 if [ -z "${KVD_PODS:-}" ]; then
   plan $tests
   if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
@@ -68,8 +68,38 @@ kvctl() { in_pod 0 kvctl --timeout 1m "$@"; }
 offline() { in_pod "$1" kvd --data-dir /data/kvd "${@:2}"; }
 add_node() { kvctl node add "$1" --listen "kvd-3.$domain:7410" | grep -oP -- '--join \K\S+' > "$home/kvd-join/kvd-3"; }
 back_up() { unshare -m "$python" "$e2e/pod.py" "$variant" "$home" kvd-backup && grep greeting "$home"/kvd-backup/kvd/*.jsonl; }
-show_logs() { [ "$test_failed" -eq 0 ] || tail -n 8 "$work"/*/log? | sed 's/^/# /'; }
+show_logs() { [ "$test_failed" -eq 0 ] || tail -n 8 "$work"/*/log* | sed 's/^/# /'; }
 at_exit show_logs
+
+# ---- the continuous backup ----
+
+follow_container() { exec unshare -m "$python" "$e2e/pod.py" "$variant" "$home" kvd-backup-follow-0 "$@"; }
+follow_start() {
+  follow_container >> "$home/log-follow" 2>&1 &
+  follower=$!
+}
+# follow_stop SIGNAL
+follow_stop() { kill -"$1" "$follower" && ! wait "$follower"; }
+follow_files() { echo "$home/backup-kvd-backup-follow-0/kvd"; }
+# is_recorded KEY: a recovery point follows the key in the files.
+is_recorded() { sed -n "\\,\"key\":\"$1\",,\$p" "$(follow_files)"/*.jsonl | grep -E '^\{"(point|end)"'; }
+# The options of kvctl for a user who can write.
+as_writer=()
+records() { kvctl "${as_writer[@]}" put "$1" ann && within 30 is_recorded "$1"; }
+# manual TEXT [SED-SCRIPT]: runs the `kubectl exec` commands of the manual's code block that contains TEXT.
+manual() (
+  kubectl() { [ "$1" != exec ] || (while [ "$1" != -- ]; do shift; done && follow_container "${@:2}"); }
+  commands=$(awk -v RS='```' -v text="$1" '$1 == "sh" && index($0, text) { sub(/^sh/, ""); print }' docs/kubernetes.md |
+    sed -E "s,kvctl (import|restore),& --timeout 1m ${as_writer[*]},; ${2:-}" | grep .) && cd "$work" || exit
+  while read -r line <&3; do eval "$line" || exit; done 3<<< "$commands"
+)
+undoes_deletion() {
+  local before
+  records user/1 && before=$(date -u +%FT%T.%3NZ) && kvctl "${as_writer[@]}" del --prefix user/ && records later &&
+    manual '--missing' "s/--at 10m/--at $before/" && [ "$(kvctl get user/1)" = ann ]
+}
+
+# ---- the variants ----
 
 use_namespace shop base
 for i in 0 1 2; do echo "10.77.1.1$i kvd-$i.kvd"; done >> "$work/hosts" # The resolver's search path.
@@ -82,6 +112,8 @@ ok "kvctl writes from within a pod" kvctl put greeting hello
 is "HTTP clients read by the service's name" hello \
   curl -fsS --noproxy '*' --max-time 60 --resolve "$domain:7410:10.77.1.10" "http://$domain:7410/v1/kv/greeting"
 ok "the backup job writes a backup" back_up
+follow_start
+ok "the continuous backup writes a recovery point" within 30 is_recorded greeting
 must add_node 7
 start 3
 ok "a fourth pod joins, with any node ID" within 30 ready 3
@@ -93,6 +125,20 @@ ok "kvd-offline keeps a node stopped" within 20 is_offline 1
 ok "offline commands run in its pod" offline 1 --report
 rm "$home/kvd-offline/kvd-1"
 ok "the node starts once that is deleted" within 30 ready 1
+
+if [ "${KV_TEST_LONG:-0}" = 1 ]; then
+  must stop 0
+  start 0
+  must within 30 ready 0
+  ok "the continuous backup continues after nodes have restarted" records restarted
+  must follow_stop KILL
+  must kvctl put unobserved ann
+  follow_start
+  resumes() { within 30 is_recorded unobserved && [ "$(find "$(follow_files)" -name '*-base.jsonl' | wc -l)" = 1 ]; }
+  ok "it resumes after SIGKILL, without a new base" resumes
+  ok "the manual undoes a deletion" undoes_deletion
+fi
+must follow_stop TERM
 
 if [ "${KV_TEST_LONG:-0}" = 1 ]; then
   # The command that rollout.sh passes to `kubectl exec POD -c kvd --`.
@@ -159,5 +205,24 @@ must "$BIN/kvctl" cert node "$work/prod" 4 "kvd-3.$domain"
 must add_certificate 3 4
 start 3
 ok "a fourth pod joins with a certificate that was added to the Secret" within 30 ready 3
-must stop 0 1 2 3
+if [ "${KV_TEST_LONG:-0}" = 1 ]; then
+  as_writer=(--context /dev/shm/root)
+  follow_start
+  must manual 'exec -i kvd-backup-follow-0'
+  ok "the manual undoes a deletion as root" undoes_deletion
+  must stop 0 1 2 3
+  ok "it verifies the backup of a lost cluster" manual 'backup verify'
+  must follow_stop TERM
+  rm -r "$home"/data-kvd-? "$home"/kvd-join/*
+  start 0 1 2
+  must within 30 each ready 0 1 2
+  ok "it restores that backup into a new cluster" manual 'mv -T'
+  is "which has the keys and the user of kvd-login" ann kvctl get later
+  follow_start
+  ok "the continuous backup then records the new cluster" records rebuilt
+  must follow_stop TERM
+  must stop 0 1 2
+else
+  must stop 0 1 2 3
+fi
 done_testing

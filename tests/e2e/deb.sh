@@ -118,7 +118,7 @@ asked() {
 }
 is "installing kvd starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"
 ok "and says where it is" grep '^kvd runs on 127.0.0.1:7410, alone' "$work/said" || sed 's/^/# /' "$work/said"
-is "kvd is enabled, the backup is not" kvd.service find "$root/etc/systemd/system" -name 'kvd*' -printf '%f\n'
+is "kvd is enabled, the backups are not" kvd.service find "$root/etc/systemd/system" -name 'kvd*' -printf '%f\n'
 is "kvctl finds the node" hello serving "$node" 'kvctl put greeting hello > /dev/null; kvctl get greeting'
 is "without the node it says where to look" 1 alone "kvctl get greeting 2>&1 | grep -c 'systemctl status kvd'"
 ok "the command of kvd-backup.service makes a backup" serving "$node" \
@@ -128,7 +128,7 @@ ok "pages, completion and the rest are in their places" inside "cd /usr/share; l
   man/man8/kvd.8.gz bash-completion/completions/kvctl zsh/vendor-completions/_kvctl fish/vendor_completions.d/kvctl.fish \
   kvd/alerts.yml kvd/from-redis.py doc/kvd/install.md doc/kvd/pictures/ring.svg; test -x /usr/lib/kvd/restart
   test -z \"\$(grep -lF '](../' doc/kvd/*.md)\"
-  test -x kvd/kubernetes/rollout.sh; test -s kvd/kubernetes/tls/kustomization.yaml"
+  test -x kvd/kubernetes/rollout.sh; ls kvd/kubernetes/tls/kustomization.yaml kvd/kubernetes/follow/backup.yaml"
 ok "the examples build with libkv-dev, shared and static" inside 'cd /tmp; for f in /usr/share/doc/libkv-dev/examples/*.c; do
   gcc $f $(pkg-config --cflags --libs libkv libuv) -o $(basename $f .c)
   gcc $f $(pkg-config --cflags --libs --static libkv | sed s/-lkv/-l:libkv.a/) -o static; done'
@@ -136,9 +136,11 @@ is "python3-kvd writes and reads a key" hi serving "$node" "python3 -c 'import k
 is "a C example runs" hello serving "$node" "/tmp/sync 127.0.0.1:7410"
 
 echo "zone = mine" >> "$root/etc/kvd/kvd.conf"
-is "an upgrade stops nothing, and leaves the restart to kvd-restart" "start --no-block kvd-restart.service" asked "dpkg -i /newer.deb"
+follow="try-restart kvd-backup-follow.service"
+is "an upgrade stops nothing, and leaves the node's restart to kvd-restart" "$follow
+start --no-block kvd-restart.service" asked "dpkg -i /newer.deb"
 is "as does needrestart" "start --no-block kvd-restart.service" asked /etc/needrestart/restart.d/kvd.service
-is "a stopped node stays so" "" asked "rm /run/active; dpkg -i /newer.deb"
+is "a stopped node stays so" "$follow" asked "rm /run/active; dpkg -i /newer.deb"
 is "settings and data are kept" "zone = mine hello" serving "$node" 'echo $(tail -n 1 /etc/kvd/kvd.conf) $(kvctl get greeting)'
 is "removing stops it" stop asked "touch /run/active; dpkg --remove kvd"
 is "installing it again starts it" "start kvd.service" asked "dpkg -i /debs/kvd_*.deb"

@@ -5,7 +5,7 @@
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
 . "$(dirname "$0")/lib.sh"
-tests=27
+tests=33
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
@@ -15,6 +15,11 @@ if ! { hash etcd kube-apiserver kube-controller-manager kubectl jq openssl && "$
 fi
 manifests=$checkout/ops/kubernetes
 released=tests/data/0.4.0/kubernetes.yaml
+
+# block LANGUAGE TEXT: prints the manual's code block that contains TEXT.
+block() {
+  awk -v RS='```' -v language="$1" -v text="$2" '$1 == language && index($0, text) { sub(/^[a-z]*/, ""); print }' docs/kubernetes.md
+}
 
 # ---- the control plane ----
 
@@ -47,7 +52,7 @@ serve kube-apiserver --etcd-servers "$etcd" --bind-address 127.0.0.1 --secure-po
 is_serving() { sleep 1 && kubectl get --raw /readyz; }
 must within 60 is_serving
 serve kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false \
-  --controllers statefulset,disruption,serviceaccount,job
+  --controllers statefulset,disruption,serviceaccount,job,pvc-protection
 
 # For rollout.sh: `exec` runs $work/check instead of a command in the pod.
 mkdir "$work/bin"
@@ -106,7 +111,7 @@ update_with_first_pod_unready() {
 
 renders_alike() {
   local normal='sort_by(.kind) | del(.[].metadata.namespace) | del(.. | nulls)'
-  diff <("$python" "$e2e/pod.py" "$1" | jq -S "$normal") <(k create -k "$manifests/$1" --dry-run=client -o json | jq -sS "$normal")
+  diff <("$python" "$e2e/pod.py" "$1" | jq -S "$normal") <(k create -k "$work/$1/kvd" --dry-run=client -o json | jq -sS "$normal")
 }
 has_pods() { [ "$(k get pods -o name | wc -l)" -eq "$1" ]; }
 for variant in tls base; do
@@ -114,6 +119,11 @@ for variant in tls base; do
   ok "$variant: applies without a warning under the level restricted" k apply --warnings-as-errors -k "$manifests/$variant"
   must k create job --from cronjob/kvd-backup now
   ok "$variant: three nodes and a backup pod are admitted" within 30 has_pods 4
+  must mkdir "$work/$variant"
+  must cp -r "$manifests" "$work/$variant/kvd"
+  { echo "resources: [$variant]" && block yaml components:; } > "$work/$variant/kvd/kustomization.yaml"
+  ok "$variant: the component follow applies without a warning" k apply --warnings-as-errors -k "$work/$variant/kvd"
+  ok "$variant: its pod is admitted" within 30 has_pods 5
   ok "$variant: pod.py renders what kustomize does" renders_alike "$variant"
 done
 exits "the manifest of 0.4.0 violates that level" 1 k create --dry-run=server --warnings-as-errors \
@@ -122,7 +132,7 @@ exits "the manifest of 0.4.0 violates that level" 1 k create --dry-run=server --
 # ---- rollouts ----
 
 is "a new template stops no pod while kvd-0 is unready" "kvd-1 kvd-2" update_with_first_pod_unready
-ok "the disruption budget does not count the backup pod" has pdb '.status.expectedPods == 3'
+ok "the disruption budget does not count the backup pods" has pdb '.status.expectedPods == 3'
 is "rollout.sh stops no second pod either" "kvd-1 kvd-2" ready_after_rollout
 ok "it replaces the unready pod" grep -x 'replacing kvd-0' "$work/rollout.log"
 must set_ready True 0
@@ -174,10 +184,6 @@ ok "rollout.sh then replaces all pods" complete_rollout
 
 # ---- the manual ----
 
-# block LANGUAGE TEXT: prints the manual's code block that contains TEXT.
-block() {
-  awk -v RS='```' -v language="$1" -v text="$2" '$1 == language && index($0, text) { sub(/^[a-z]*/, ""); print }' docs/kubernetes.md
-}
 customize() {
   cp -r "$manifests" "$work/kvd" && block yaml patches: >> "$work/kvd/kustomization.yaml" && k apply -k "$work/kvd" &&
     has statefulset '.spec.template.spec.containers[0].args == ["--insecure", "--initial-cluster-state=existing"]'
@@ -194,6 +200,24 @@ add_certificate() (
     k get secret kvd-tls -o json | jq -e '.data | length == 9 and has("kvd-0.crt") and has("kvd-3.key")'
 )
 ok "the manual adds a certificate to the Secret and keeps the others" add_certificate
+claim_uid() { k get pvc "$1" -o 'jsonpath={.metadata.uid}'; }
+is_new_claim() { local uid && uid=$(claim_uid "$1") && [ "$uid" != "$2" ]; }
+rebuild() {
+  local backup data commands
+  backup=$(claim_uid backup-kvd-backup-follow-0) && data=$(claim_uid data-kvd-2) && commands=$(block sh 'delete pvc -l') || return
+  (cd "$work/base" && PATH=$work/bin:$PATH exec bash -ec "$commands") &
+  within 30 is_new_claim data-kvd-2 "$data" && set_ready True 0 1 2 && wait $! &&
+    [ "$(claim_uid backup-kvd-backup-follow-0)" = "$backup" ]
+}
+namespace=base
+must kubectl config set-context --current --namespace base
+ok "the manual's rebuild replaces the nodes' claims and keeps that of the continuous backup" rebuild
+enable_follow() {
+  sed -i 's/^# components/components/; s/newName: kvd/newName: registry.test\/kvd/' "$work/kvd/kustomization.yaml" &&
+    k create -k "$work/kvd" --dry-run=client -o json | jq -se '.[] | select(.metadata.name == "kvd-backup-follow").spec |
+      .replicas == 1 and all(.template.spec.containers[]; .image == "registry.test/kvd:latest")'
+}
+ok "the kustomization gives the continuous backup its image, but not the number of nodes" enable_follow
 use_namespace server-side baseline
 must k apply --server-side -f $released
 must bash -e <(block sh OnDelete)

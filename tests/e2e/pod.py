@@ -3,9 +3,10 @@
     pod.py VARIANT                            prints the manifests as a JSON list
     pod.py VARIANT DIR POD [COMMAND...]       runs the pod's command, or COMMAND
 
-VARIANT is base or tls. POD is kvd-N or kvd-backup. DIR is named after the Kubernetes
-namespace, and has a directory for each claim, Secret and ConfigMap. DIR/../image has the
-programs. The caller provides private mount and network namespaces.
+VARIANT is base or tls, and gets the component follow. POD is kvd-N, kvd-backup or
+kvd-backup-follow-0. DIR is named after the Kubernetes namespace, and has a directory for
+each claim, Secret and ConfigMap. DIR/../image has the programs. The caller provides private
+mount and network namespaces.
 """
 import json
 import os
@@ -18,23 +19,35 @@ import yaml
 MANIFESTS = Path(__file__).resolve().parents[2] / "ops/kubernetes"
 
 
-def render(directory):
+def locate(objects, selector, path):
+    """Returns the parent of the field at `path` in the selected object, and the field's name."""
+    parent, = (item for item in objects
+               if (item["kind"], item["metadata"]["name"]) == (selector["kind"], selector["name"]))
+    for step in path[:-1]:
+        parent = parent[int(step) if step.isdigit() else step]
+    return parent, path[-1]
+
+
+def render(directory, inherited=()):
     """Implements the part of kustomize that the variants use; kubernetes.sh compares the two."""
     kustomization = yaml.safe_load((directory / "kustomization.yaml").read_text())
-    objects = []
+    objects = list(inherited)
     for name in kustomization["resources"]:
         path = directory / name
         objects += render(path) if path.is_dir() else yaml.safe_load_all(path.read_text())
     for patch in kustomization.get("patches", []):
         for operation in yaml.safe_load(patch["patch"]):
-            parent, = (item for item in objects if item["kind"] == patch["target"]["kind"])
-            *steps, last = operation["path"].split("/")[1:]
-            for step in steps:
-                parent = parent[int(step) if step.isdigit() else step]
+            parent, last = locate(objects, patch["target"], operation["path"].split("/")[1:])
             if last == "-":
                 parent.append(operation["value"])
             else:
                 parent[last] = operation["value"]
+    for replacement in kustomization.get("replacements", []):
+        source, field = locate(objects, replacement["source"], replacement["source"]["fieldPath"].split("."))
+        for target in replacement["targets"]:
+            for path in target["fieldPaths"]:
+                parent, last = locate(objects, target["select"], path.split("."))
+                parent[last] = source[field]
     return objects
 
 
@@ -61,10 +74,16 @@ def mount_volume(volume, directory, pod, group, target):
 
 
 def run(objects, directory, pod, command):
-    specs = {item["kind"]: item["spec"] for item in objects}
-    owner = specs["CronJob"]["jobTemplate"]["spec"] if pod == "kvd-backup" else specs["StatefulSet"]
+    specs = {(item["kind"], item["metadata"]["name"]): item["spec"] for item in objects}
+    if pod == "kvd-backup":
+        owner = specs["CronJob", pod]["jobTemplate"]["spec"]
+    else:
+        owner = specs["StatefulSet", pod.rpartition("-")[0]]
     spec = owner["template"]["spec"]
     container, security = spec["containers"][0], spec["securityContext"]
+    default = owner["template"]["metadata"].get("annotations", {}).get("kubectl.kubernetes.io/default-container")
+    if command and default:
+        container, = (item for item in spec["containers"] if item["name"] == default)
     claims = [claim["metadata"] for claim in owner.get("volumeClaimTemplates", [])]
     volumes = {volume["name"]: volume for volume in spec["volumes"] + claims}
 
@@ -93,7 +112,8 @@ def run(objects, directory, pod, command):
     os.execvpe(command[0], command, environment)
 
 
+manifests = render(MANIFESTS / "follow", render(MANIFESTS / sys.argv[1]))
 if len(sys.argv) == 2:
-    json.dump(render(MANIFESTS / sys.argv[1]), sys.stdout)
+    json.dump(manifests, sys.stdout)
 else:
-    run(render(MANIFESTS / sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4:])
+    run(manifests, Path(sys.argv[2]), sys.argv[3], sys.argv[4:])

@@ -143,7 +143,7 @@ static void the_manual_of_kvd_has_each_section_and_item(void **state)
         {"SIGNALS", "SIGTERM, SIGINT", "SIGHUP"},
         {"ENVIRONMENT", "NOTIFY_SOCKET", "JOURNAL_STREAM"},
         {"FILES", "/etc/kvd/kvd.conf", "/etc/kvd/login/", "/var/lib/kvd/",
-         "/var/lib/kvd-backup/"},
+         "/var/lib/kvd-backup/", "/var/lib/kvd-backup-follow/"},
         {"EXIT STATUS", "0", "2", "3", "7", "70"},
     };
 
