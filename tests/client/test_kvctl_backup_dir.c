@@ -512,7 +512,10 @@ static void a_truncated_newest_file_gives_its_last_complete_point(void **state)
         if (point >= f->first) {
             assert_loads(LATEST, point);
         } else if (fault_sample_has(len)) { /* The file's name proves a later point. */
-            assert_fails(LATEST, CTL_DATA, point);
+            struct outcome o = load(LATEST);
+
+            outcome_check(&o, is_point(&o, point) && strstr(o.said, "warning") != NULL,
+                          point);
         }
     }
 }

@@ -302,6 +302,11 @@ static bool begins(struct kv_view text, const char *with)
     return text.len >= strlen(with) && memcmp(text.data, with, strlen(with)) == 0;
 }
 
+static bool is_start_of(struct kv_view text, const char *whole)
+{
+    return text.len <= strlen(whole) && memcmp(text.data, whole, text.len) == 0;
+}
+
 static struct kv_view without_bom(struct kv_view text)
 {
     return begins(text, BOM) ? kv_mem((const char *)text.data + 3, text.len - 3) : text;
@@ -665,14 +670,15 @@ static bool json_next(struct backup_reader *r, struct kv_view *out)
         }
         r->tally.hash = kv_hash64_seed(out->data, out->len, r->tally.hash);
     }
+    r->is_incomplete = !has_end;
     if (!r->has_head && !backup_has_magic(*out)) {
         *out = without_bom(*out);
         if (out->len == 0) {
             return fail(r, "incomplete: the file is empty");
         }
-        if (memcmp(out->data, FIRST_BYTES, KV_MIN(out->len, strlen(FIRST_BYTES))) !=
-                0 ||
-            (has_end && out->len < strlen(FIRST_BYTES))) {
+        if (has_end ||
+            !(is_start_of(*out, FIRST_BYTES) || is_start_of(*out, CHANGES_BYTES))) {
+            r->is_incomplete = false;
             return not_a_backup(r, *out);
         }
     }

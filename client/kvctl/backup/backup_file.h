@@ -157,7 +157,8 @@ struct backup_reader {
     struct backup_head head; /* Valid once HEAD has been read. */
     struct backup_end end;   /* Valid once END or POINT has been read. */
     struct backup_tally tally;
-    char why[256]; /* Error text, such as "incomplete: the file is empty". */
+    char why[256];      /* Error text, such as "incomplete: the file is empty". */
+    bool is_incomplete; /* The file has ended at or within the last line read. */
     /* Set these after opening to hash such lines without parsing or returning them. */
     bool skips_keys, skips_filters;
     /* Private: */

@@ -145,7 +145,13 @@ static bool changes_read(struct backup_walk *w, size_t index, struct backup_read
         }
     }
     memcpy(why, r->why, sizeof why);
-    if (is_read || (w->file == index && w->end.link != 0 && backup_reader_is_torn(r))) {
+    /* If a later file needs what is missing here, its link does not match. */
+    if (is_read || (w->end.link != 0 && (w->file == index || r->is_incomplete) &&
+                    backup_reader_is_torn(r))) {
+        if (!is_read && w->file != index && index + 1 == w->dir->count) {
+            ctl_say("warning: ignoring %s, which ends before its first recovery point",
+                    path);
+        }
         return true;
     }
     problem_add(w, "%s: %s", path, why);

@@ -247,8 +247,8 @@ static int source_pass(struct pass *p)
         char path[PATH_MAX];
         int fd;
 
-        if (file->is_base && i != s->base) {
-            continue; /* It is damaged, and the change files bridge it. */
+        if (file->is_base ? i != s->base : file->lines == 0) {
+            continue; /* It is damaged, and the other files bridge it. */
         }
         fd = backup_dir_file_open(&s->dir, file, path);
         if (fd < 0) {
