@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <unistd.h>
+#include <uv.h>
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/core/call.h"
@@ -18,6 +19,8 @@ enum {
     CHECK_US = 2000 * 1000,      /* While a mark is overdue. */
     STALL_US = 10 * 1000 * 1000, /* A shorter delay is not reported. */
     WAIT_MS_MAX = 1000,
+    GATHER_MS = 5,
+    GATHER_BYTES = 32 * 1024, /* Half of what libkv reads at once. */
 };
 
 /* ---- reporting ---- */
@@ -153,6 +156,19 @@ static int page_take(struct follow *f)
     return status == CTL_OK ? backup_out_write(&b->out, 0) : status;
 }
 
+/* Waits for changes, at most until `until_us`. Under load, waking up for each small
+ * notification costs more than its changes do, so more of them gather in the socket. */
+static void changes_wait(struct follow *f, uint64_t now_us, uint64_t until_us)
+{
+    uint64_t ms = KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
+
+    ctl_loop_turn(f->ctl, ms);
+    if (f->mark == MARK_NONE && f->queue.len > 0 && f->queue.len < GATHER_BYTES &&
+        ms > GATHER_MS) {
+        uv_sleep(GATHER_MS);
+    }
+}
+
 /* Does the most urgent work, or waits for some. */
 static int follow_step(struct follow *f)
 {
@@ -187,8 +203,7 @@ static int follow_step(struct follow *f)
     if (f->mark == MARK_ASKED && now_us >= f->check_at_us) {
         return cluster_check(f);
     }
-    next_us = is_scanning(f) ? KV_MIN(next_us, f->page_at_us) : next_us;
-    ctl_loop_turn(f->ctl, KV_MIN((next_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX));
+    changes_wait(f, now_us, is_scanning(f) ? KV_MIN(next_us, f->page_at_us) : next_us);
     return CTL_OK;
 }
 
@@ -199,13 +214,13 @@ static void gap_begin(struct follow *f)
     char time[BACKUP_TIME_BYTES];
 
     if (f->changes.is_open) {
-        ctl_say(
-            "error: there is a gap after the recovery point %s; taking a new base. "
-            "Cause: %s",
-            backup_time_text(f->last_ms, time),
-            b->watch_error == KV_ERR_COMPACTED
-                ? "the nodes have discarded the later changes, or the cluster was rolled back"
-                : b->watch_why);
+        ctl_say("error: there is a gap after the recovery point %s; taking a new base. "
+                "Cause: %s",
+                backup_time_text(f->last_ms, time),
+                b->watch_error == KV_ERR_COMPACTED
+                    ? "the nodes have discarded the later changes, or the cluster was "
+                      "rolled back"
+                    : b->watch_why);
     } else {
         ctl_say("restarting the base: %s", b->watch_why);
     }
