@@ -5,6 +5,7 @@
 # Env: KV_TEST_RELEASES; see released.sh.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/released.sh"
+. "$e2e/follow_lib.sh"
 set -o pipefail
 
 new_level=$(sed -n 's/^ *X(LEVEL_[A-Z_]*, \([0-9]*\),.*/\1/p' rpc/feature_level.h | tail -n 1)
@@ -14,7 +15,7 @@ for release in "${releases[@]}"; do
   case $release in
     0.1.0) tests=$((tests + 31)) ;;
     0.2.0) tests=$((tests + 32)) ;;
-    *) tests=$((tests + 34)) ;;
+    *) tests=$((tests + 36)) ;;
   esac
 done
 plan $tests
@@ -105,6 +106,18 @@ upgrade() { ctl cluster upgrade && level "$new_level"; }
 old_ctl() { "$old/kvctl" --endpoints "$nodes" --timeout 60s "$@"; }
 two_slots() { old_ctl txn 'then' put foo 1 'then' put bar 2; }
 backs_up() { old_ctl backup "$work/$release.jsonl" && "$BIN/kvctl" backup verify "$work/$release.jsonl"; }
+# The released kvctl's --keep deletes only single backups, and a base is a backup that it can restore.
+shares_directory() {
+  local files
+  follow_begin "$release" --every 100ms && points_go_on "$release" && follow_end "$release" || return
+  files=$(cksum "$work/$release"/2*)
+  old_ctl backup "$work/$release/" --keep 1 --fast && old_ctl backup "$work/$release/" --keep 1 --fast &&
+    [ "$(cksum "$work/$release"/2*)" = "$files" ] && [ "$(find "$work/$release" -name 'kvd-*' | wc -l)" = 1 ]
+}
+restores_base() {
+  local bases=("$work/$release"/*-base.jsonl)
+  up 1 && old_ctl restore "${bases[0]}" && [ "$(ctl get bar)" = 2 ] && cluster wipe
+}
 example_prints() { example "${@:2}" | grep "^$1"; }
 lose_disk() { cluster stop 2 && rm -r "$CLUSTER_DIR/n2/data" && cluster start 2; }
 # counted COUNTER: some increments succeeded, none failed, and each was applied once.
@@ -160,6 +173,7 @@ for release in "${releases[@]}"; do
   ok "its cross-slot transaction succeeds" within 30 two_slots
   # Older versions of kvctl refuse to back up a cluster above their feature level.
   [ "$old_level" -lt 14 ] || ok "it makes a backup" within 30 backs_up
+  [ "$old_level" -lt 14 ] || ok "its --keep leaves the files of a continuous backup alone" shares_directory
   ok "a blocking program built for libkv $release runs with the current libkv.so" within 30 example_prints hello sync
   ok "so does an asynchronous one" within 30 example_prints "100 done, 0 not done, 0 unknown" async
   [ "$release" = 0.1.0 ] || ok "and one that uses kv_atomic()" within 30 example_prints moved transfer bar foo 2
@@ -174,5 +188,6 @@ for release in "${releases[@]}"; do
   ok "each increment by the current kvctl was applied once" counted by_new
   ok "so was each by kvctl $release" counted by_old
   ok "the nodes stop" cluster wipe
+  [ "$old_level" -lt 14 ] || ok "kvctl $release restores the base of the continuous backup" restores_base
 done
 done_testing

@@ -4,7 +4,8 @@
 # shellcheck disable=SC2317  # functions that ok() calls
 source "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 30
+. "$e2e/follow_lib.sh"
+plan 31
 
 tls=$CLUSTER_DIR/tls
 prod=$work/prod
@@ -83,6 +84,8 @@ step() {
 }
 
 must kvctl cert user "$prod" shop
+follow_begin saved --every 200ms --context "$prod/root"
+must points_go_on saved
 ok "step 1 adds a CA" step "^step 1 of 3"
 cp "$prod/ca.crt" "$tls/ca.crt"
 must shop rotated
@@ -98,10 +101,15 @@ must copy '*' 2
 ok "writes continue" writes_continue "$prod/root"
 ok "step 3 waits for clients with certificates of the old CA" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
 ok "no request of such a client has failed" bench_end old
+must points_go_on saved
+must follow_end saved # It has such a certificate too.
+follow_begin saved --every 200ms --context "$prod/root"
 ok "step 3 removes the old CA" within 30 step "^step 3 of 3"
 ok "each node reloads ca.crt" copy ca.crt 1 2 3
 ok "writes still continue" writes_continue "$prod/root"
 ok "no request has failed in all three steps" bench_end rotated
+backup_goes_on() { points_go_on saved && follow_end saved && ! grep error "$work/saved.err"; }
+ok "a continuous backup continues without a gap" backup_goes_on
 cp "$prod/ca.crt" "$tls/root/"
 exits "a certificate of the old CA is rejected" 6 kvctl --context "$tls/root" status
 

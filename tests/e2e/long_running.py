@@ -47,6 +47,7 @@ COMMANDS = {
     "watch-command": f"watch trigger --pos {RUN} watch-command",
     "cache": f"cache value --ttl 1h {RUN} cache",
     "cache-waiter": "cache value --ttl 1h -- echo computed",
+    "backup-follow": "backup backups/ --follow --every 1s -o json",
     "top": "top",
     "ping-follow": "ping --follow",
     "node-wait": "node add 9 --listen 127.0.0.1:{unused_port} --wait 1h",
@@ -54,6 +55,7 @@ COMMANDS = {
 FIRST_OUTPUT = {
     "election-follow": "leader", "follow": "first", "service-follow": "a:80",
     "top": "reported by node", "ping-follow": "serving", "node-wait": "start there",
+    "backup-follow": "point",
 }
 HOLDERS = ["lock", "sem", "election"]
 WORKERS = ["queue-work", "follow-group"]
@@ -284,6 +286,11 @@ class Site:
             assert all("a:80" in line for line in self.read(f"{name}.out").splitlines())
         elif name == "watch":
             wait_until(lambda: self.hears_put("after"), "watch prints a change")
+        elif name == "backup-follow":
+            seen = self.read(f"{name}.out")
+            wait_until(lambda: self.read(f"{name}.out") != seen or not self.runs(name),
+                       "the backup adds a recovery point")
+            assert "gap" not in self.read(f"{name}.err"), "it reports a gap"
         elif name == "top":
             seen = len(self.read("top.out"))
             wait_until(lambda: "NODE" in self.read("top.out")[seen:], "top shows a table")
@@ -367,7 +374,8 @@ def restore(site):
             site.check_servers_gone(name)
         else:
             site.await_exit(name, 3)
-            assert "restart this command" in site.read(f"{name}.err")
+            remedy = "another directory" if name == "backup-follow" else "restart this command"
+            assert remedy in site.read(f"{name}.err")
             site.check_servers_gone(name)
 
     return check
@@ -424,6 +432,10 @@ def signaled(site, number):
             assert site.kvctl("count --prefix {jobs}q/") == "1\n", "the job is gone"
         elif name == "follow-group":
             assert site.is_missing("get {feed}o/g"), "the offset has moved"
+        elif name == "backup-follow":
+            site.start_command(name)
+            site.await_output(name, "resuming after", ".err")
+            site.check_continues(name)
 
     return check
 
