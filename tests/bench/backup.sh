@@ -179,11 +179,14 @@ row_idle() {
 }
 
 row_memory() {
-  local count=${POINTS:-300} load early late
+  local count=${POINTS:-300} load first early late
   quietly up 1
   chain_begin --every 100ms --keep-for 5s
+  first=("$work"/chain/*-base.jsonl)
   "$BIN/kvctl" --endpoints "$(endpoints)" bench --clients 2 --rate 500 --keys 200 --bytes 4000 --duration 24h > /dev/null &
   load=$!
+  quietly within 30 test ! -e "${first[0]}" # From then on, kvctl has needed all its buffers.
+  count=$(($(points_count chain) + count))
   while ! points_reach chain "$count"; do
     awk '/^VmRSS/ { print $2 }' "/proc/${follower[chain]}/status" >> "$work/rss"
     sleep 0.2
@@ -191,11 +194,11 @@ row_memory() {
   stop_pids "$load"
   chain_end
   count=$(($(wc -l < "$work/rss") / 5))
-  head -n $((2 * count)) "$work/rss" | tail -n "$count" > "$work/rows"
+  head -n "$count" "$work/rss" > "$work/rows"
   early=$(median '$1')
   tail -n "$count" "$work/rss" > "$work/rows"
   late=$(median '$1')
-  echo "$(points_count chain) points, $(bases_count) bases: $early KiB in the second fifth of the time, $late KiB in the last"
+  echo "$(points_count chain) points, $(bases_count) bases: $early KiB in the first fifth of the time, $late KiB in the last"
   target "$late < 1.1 * $early" "kvctl's memory grows"
 }
 
