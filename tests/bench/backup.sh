@@ -178,14 +178,15 @@ row_idle() {
   done
 }
 
+bases_are_deleted() { [ $(($(bases_count) - $(find "$work/chain" -name '*-base.jsonl' | wc -l))) -ge "$1" ]; }
+
 row_memory() {
-  local count=${POINTS:-300} load first early late
+  local count=${POINTS:-300} load early late
   quietly up 1
   chain_begin --every 100ms --keep-for 5s
-  first=("$work"/chain/*-base.jsonl)
   "$BIN/kvctl" --endpoints "$(endpoints)" bench --clients 2 --rate 500 --keys 200 --bytes 4000 --duration 24h > /dev/null &
   load=$!
-  quietly within 30 test ! -e "${first[0]}" # From then on, kvctl has needed all its buffers.
+  quietly within 30 bases_are_deleted 3 # The heap grows once, by 3 MB, until about the second.
   count=$(($(points_count chain) + count))
   while ! points_reach chain "$count"; do
     awk '/^VmRSS/ { print $2 }' "/proc/${follower[chain]}/status" >> "$work/rss"
