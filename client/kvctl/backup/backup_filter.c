@@ -172,15 +172,11 @@ int backup_filters_take(struct backup *b)
         struct kv_view key =
             kv_mem(json_object_iter_key(at), json_object_iter_key_len(at));
         const json_t *head = json_object_iter_value(at);
-        uint64_t parts = b->writer.tally.counts.parts;
 
         status = filter_take(
             b, key, kv_bytes(json_string_value(head), json_string_length(head)));
         at = json_object_iter_next(b->filters, at);
-        /* An import sets bits without changing the head, so a filter is read again
-         * until it is unchanged. */
-        if (status == CTL_OK && b->rows != NULL &&
-            b->writer.tally.counts.parts == parts) {
+        if (status == CTL_OK) {
             (void)json_object_deln(b->filters, key.data, key.len);
         }
     }

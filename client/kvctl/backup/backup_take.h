@@ -120,8 +120,8 @@ int backup_barrier_take(struct backup *b);
 
 /* Call for each KEY or GONE line written, to track which keys are Bloom filters. */
 void backup_filter_note(struct backup *b, const struct backup_line *line);
-/* Writes the bits of all filters in b->filters. Call after the watch has stopped.
- * With b->rows, removes those from b->filters whose bits have not changed. */
+/* Writes the bits of all filters in b->filters, and removes them from it. No change may
+ * be written meanwhile. */
 int backup_filters_take(struct backup *b);
 
 #endif

@@ -568,7 +568,8 @@ static bool parts_fit(const struct filter *f, struct kv_bytes parts)
 }
 
 /* bf.load KEY PARTS: ORs the bits into the filter. A header without rows becomes a
- * filter of this group, with a new id. */
+ * filter of this group, with a new id. Any other header is written again, because
+ * watches report only keys, and a continuous backup must learn of the new bits. */
 void eval_cmd_bf_load(struct eval *r, struct resp_args a)
 {
     struct eval_key *k = eval_key_of(r, a.v[1], OBJECT_BLOOM);
@@ -583,7 +584,9 @@ void eval_cmd_bf_load(struct eval *r, struct resp_args a)
                     "ERR the key does not hold a Bloom filter that matches these rows");
         return;
     }
-    if (filter_find(r, k, &f) == NULL && !filter_make(r, k, &f)) {
+    if (filter_find(r, k, &f) != NULL) {
+        filter_store(r, k, &f);
+    } else if (!filter_make(r, k, &f)) {
         return;
     }
     for (size_t at = 0; at < parts.len && !eval_has_failed(r); at += BLOOM_PART_BYTES) {

@@ -182,8 +182,13 @@ static void a_filter_of_many_layers_is_dumped_and_loaded(void **state)
     fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data, PART - 1));
     assert_replies(f, "a cut row", "-ERR the key does not hold a Bloom filter...");
     for (size_t at = 0; at < parts.len; at += PART) {
+        uint64_t rev = f->world.rev;
+
         fake_eval_add_with(f, "bf.load f", kv_bytes(parts.data + at, PART));
         assert_replies(f, "bf.load", "+OK");
+        /* Otherwise a watch, and so a continuous backup, would miss the bits. */
+        assert_int_equal(fake_eval_find(f, ROW_KV, kv_bytes_str("{db1}f"))->row.rev,
+                         rev);
     }
     assert_int_equal(items(f, "bf.mexists", 0, COUNT), COUNT);
     assert_in_range(items(f, "bf.mexists", COUNT, COUNT), 0, COUNT / 1000);
