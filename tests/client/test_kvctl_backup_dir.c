@@ -766,6 +766,29 @@ static void pruning_waits_for_readers(void **state)
     assert_string_equal(prune(ms_of(8), UINT64_MAX), "56");
 }
 
+static bool turn_count(void *ctx)
+{
+    return --*(int *)ctx > 0;
+}
+
+static void pruning_gives_turns_and_stops_when_one_fails(void **state)
+{
+    struct backup_dir dir;
+    uint64_t next_ms;
+    int turns = 1;
+
+    (void)state;
+    assert_int_equal(backup_dir_open(&dir, NULL, "./"), CTL_OK);
+    dir.turn = (struct backup_turn){turn_count, &turns};
+    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &next_ms), CTL_OK);
+    assert_int_equal(access(ours.files[0].name, F_OK), 0);
+    turns = 1000;
+    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &next_ms), CTL_OK);
+    assert_int_equal(access(ours.files[0].name, F_OK), -1);
+    assert_in_range(turns, 1, 999);
+    backup_dir_close(&dir);
+}
+
 static void pruning_keeps_an_older_base_for_a_damaged_one(void **state)
 {
     (void)state;
@@ -831,6 +854,7 @@ int main(int argc, char **argv)
         TEST(two_clusters_need_an_exact_point),
         TEST(pruning_keeps_the_period_and_other_files),
         TEST(pruning_waits_for_readers),
+        TEST(pruning_gives_turns_and_stops_when_one_fails),
         TEST(pruning_keeps_an_older_base_for_a_damaged_one),
     };
 

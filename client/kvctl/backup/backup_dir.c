@@ -142,22 +142,43 @@ void backup_dir_close(struct backup_dir *d)
 
 /* ---- retention ---- */
 
+/* Returns false if a reader holds the directory. */
+static bool exclusive_try(struct backup_dir *d)
+{
+    return flock(d->fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK;
+}
+
+static int files_delete(struct backup_dir *d, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        char name[DIR_NAME_BYTES];
+
+        if (unlinkat(d->fd, name_of(&d->files[i], name), 0) != 0 && errno != ENOENT) {
+            return ctl_fail(CTL_DATA,
+                            "cannot delete %s%s, which is older than --keep-for: %s",
+                            d->path, name, strerror(errno));
+        }
+    }
+    return CTL_OK;
+}
+
 int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, uint64_t *out_next_ms)
 {
+    uint64_t next_ms = UINT64_MAX;
     size_t kept = 0; /* The first file that is still needed. */
     int status;
 
     *out_next_ms = from_ms;
-    if (flock(d->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    if (!exclusive_try(d)) {
         return CTL_OK;
     }
+    backup_dir_unlock(d); /* Readers need not wait while a base is verified. */
     status = dir_list(d);
-    *out_next_ms = UINT64_MAX;
     for (size_t i = 0; status == CTL_OK && i < d->count; i++) {
         if (d->files[i].is_base && d->files[i].first_ms <= from_ms) {
             kept = i;
         } else if (d->files[i].is_base) {
-            *out_next_ms = KV_MIN(*out_next_ms, d->files[i].first_ms);
+            next_ms = KV_MIN(next_ms, d->files[i].first_ms);
         }
     }
     if (kept > 0) { /* If that base is damaged, an older one is still needed. */
@@ -166,15 +187,10 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, uint64_t *out_next_
         backup_walk_to(&walk, d, d->files[kept].first_ms);
         kept = walk.end.link != 0 ? walk.base : 0;
     }
-    for (size_t i = 0; status == CTL_OK && i < kept; i++) {
-        char name[DIR_NAME_BYTES];
-
-        if (unlinkat(d->fd, name_of(&d->files[i], name), 0) != 0 && errno != ENOENT) {
-            status = ctl_fail(CTL_DATA,
-                              "cannot delete %s%s, which is older than --keep-for: %s",
-                              d->path, name, strerror(errno));
-        }
+    if (status == CTL_OK && exclusive_try(d)) {
+        *out_next_ms = next_ms;
+        status = files_delete(d, kept);
+        backup_dir_unlock(d);
     }
-    backup_dir_unlock(d);
     return status;
 }

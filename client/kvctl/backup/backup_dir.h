@@ -48,8 +48,9 @@ struct backup_dir {
     int fd;
     struct backup_dir_file *files; /* In the order of their points. */
     size_t count;
-    struct buf list;   /* Holds `files`. */
-    struct buf others; /* The NUL-terminated names of ordinary backups. */
+    struct backup_turn turn; /* For the readers of a walk. */
+    struct buf list;         /* Holds `files`. */
+    struct buf others;       /* The NUL-terminated names of ordinary backups. */
 };
 
 /* Lists the directory, and keeps its files from being deleted until it is closed or

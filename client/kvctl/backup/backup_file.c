@@ -351,6 +351,10 @@ static bool text_fill(struct backup_reader *r)
         r->len -= r->at;
         r->at = 0;
     }
+    if (r->turn.run != NULL && !r->turn.run(r->turn.ctx)) {
+        r->has_io_error = true;
+        return fail(r, "cannot be read: interrupted");
+    }
     got = read(r->fd, r->text + r->len, READ_BYTES);
     if (got < 0 && errno == EAGAIN) {
         (void)poll(&(struct pollfd){.fd = r->fd, .events = POLLIN}, 1, -1);

@@ -153,6 +153,13 @@ uint64_t backup_write_point(struct backup_writer *w, const struct backup_end *en
 
 /* ---- reading ---- */
 
+/* Lets the caller do other work before each read of a file. `run` returns false to make
+ * the read fail. */
+struct backup_turn {
+    bool (*run)(void *ctx);
+    void *ctx;
+};
+
 struct backup_reader {
     struct backup_head head; /* Valid once HEAD has been read. */
     struct backup_end end;   /* Valid once END or POINT has been read. */
@@ -161,6 +168,7 @@ struct backup_reader {
     bool is_incomplete; /* The file has ended at or within the last line read. */
     /* Set these after opening to hash such lines without parsing or returning them. */
     bool skips_keys, skips_filters;
+    struct backup_turn turn; /* Optional; set it after opening. */
     /* Private: */
     int fd;
     bool has_head, is_drained, has_io_error;

@@ -175,6 +175,7 @@ static void file_read(struct backup_walk *w, size_t index)
         problem_add(w, "%s: %s", path, r.why);
     } else {
         r.skips_keys = r.skips_filters = true;
+        r.turn = w->dir->turn;
         if (file->is_base) {
             base_read(w, index, &r, path);
         } else {
@@ -222,6 +223,7 @@ static uint64_t last_point_read(const struct backup_dir *dir, size_t index,
     }
     is_open = backup_reader_open(&r, fd, kv_nil());
     r.skips_keys = r.skips_filters = true;
+    r.turn = dir->turn;
     while (is_open && line.kind != BACKUP_END && backup_read(&r, &line) &&
            r.head.cluster != skipped_cluster) {
         if (line.kind == BACKUP_POINT || line.kind == BACKUP_END) {

@@ -140,7 +140,7 @@ static int mark_take(struct follow *f)
     } else {
         f->point_at_us = 0;
     }
-    return status == CTL_OK ? follow_prune(f) : status;
+    return status;
 }
 
 static int page_take(struct follow *f)
@@ -160,7 +160,9 @@ static int page_take(struct follow *f)
  * notification costs more than its changes do, so more of them gather in the socket. */
 static void changes_wait(struct follow *f, uint64_t now_us, uint64_t until_us)
 {
-    uint64_t ms = KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
+    uint64_t ms = f->is_pruning
+                      ? 0
+                      : KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
 
     ctl_loop_turn(f->ctl, ms);
     if (f->mark == MARK_NONE && f->queue.len > 0 && f->queue.len < GATHER_BYTES &&
@@ -181,7 +183,7 @@ static int follow_step(struct follow *f)
         return status != CTL_OK ? status : mark_take(f);
     }
     if (now_us < f->retry_at_us) {
-        ctl_loop_turn(f->ctl, (f->retry_at_us - now_us) / 1000 + 1);
+        changes_wait(f, now_us, f->retry_at_us);
         return CTL_OK;
     }
     if (f->pos.len > 0 && follow_base_is_due(f)) {
@@ -232,26 +234,45 @@ static void gap_begin(struct follow *f)
     f->mark = MARK_NONE;
 }
 
+/* Runs one step. Returns false once the command must end. */
+static bool follow_turn(void *ctx)
+{
+    struct follow *f = ctx;
+    int status = f->status == CTL_OK ? follow_step(f) : f->status;
+
+    if (status == BACKUP_RESTART) {
+        gap_begin(f);
+    }
+    if (status == BACKUP_RESTART || status == BACKUP_RETRY) {
+        f->retry_at_us = backup_now_us() + RETRY_US;
+    } else {
+        f->status = status;
+    }
+    stall_report(f);
+    return f->status == CTL_OK;
+}
+
+/* Pruning verifies a whole base. The steps continue meanwhile, because the nodes keep
+ * the changes only for a while. */
 static int follow_run(struct follow *f)
 {
+    uint64_t pruned_link = f->last.link;
     int status = CTL_OK;
 
     f->changes.backup.stall = f->stall;
+    f->dir.turn = (struct backup_turn){follow_turn, f};
     f->progress_us = backup_now_us();
     ctl_loop_hold(f->ctl, true);
-    while (status == CTL_OK) {
-        status = follow_step(f);
-        if (status == BACKUP_RESTART) {
-            gap_begin(f);
+    while (status == CTL_OK && follow_turn(f)) {
+        if (f->last.link != pruned_link) {
+            pruned_link = f->last.link;
+            f->is_pruning = true;
+            status = follow_prune(f);
+            f->is_pruning = false;
         }
-        if (status == BACKUP_RESTART || status == BACKUP_RETRY) {
-            f->retry_at_us = backup_now_us() + RETRY_US;
-            status = CTL_OK;
-        }
-        stall_report(f);
     }
     ctl_loop_hold(f->ctl, false);
-    return status;
+    return f->status != CTL_OK ? f->status : status;
 }
 
 /* ---- the command ---- */

@@ -78,6 +78,9 @@ struct follow {
     uint64_t retry_at_us; /* After a failure, no request is sent before this time. */
     uint64_t progress_us; /* When the next point or page is expected. */
     bool has_paged; /* The base has read a page since the last mark was requested. */
+    bool
+        is_pruning; /* Steps run between the reads of follow_prune(), and never wait. */
+    int status;     /* The first failure that ends the command. */
     bool has_said_stall, has_said_clock, has_said_unrecorded;
 };
 

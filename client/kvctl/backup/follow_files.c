@@ -274,10 +274,16 @@ int follow_point_write(struct follow *f)
 int follow_prune(struct follow *f)
 {
     uint64_t now_ms = ctl_clock_ms(), from_ms = now_ms - KV_MIN(now_ms, f->keep_ms);
+    uint64_t next_ms;
+    int status;
 
-    return f->keep_ms == 0 || from_ms < f->prune_ms
-               ? CTL_OK
-               : backup_dir_prune(&f->dir, from_ms, &f->prune_ms);
+    if (f->keep_ms == 0 || from_ms < f->prune_ms) {
+        return CTL_OK;
+    }
+    f->prune_ms = UINT64_MAX; /* A base that ends meanwhile lowers it. */
+    status = backup_dir_prune(&f->dir, from_ms, &next_ms);
+    f->prune_ms = KV_MIN(f->prune_ms, next_ms);
+    return status;
 }
 
 /* ---- resuming ---- */
