@@ -126,7 +126,7 @@ pair() {
   local way cpu
   for way in $(shuf -e alone beside); do
     if [ "$way" = alone ]; then
-      got[alone]=$(puts --duration 5s "$@") || exit
+      got[alone]=$(puts --duration 10s "$@") || exit
       continue
     fi
     chain_begin
