@@ -64,6 +64,7 @@ static void says_what_is_wrong_with_other_texts(void **state)
         {"2024-03-05 06:07", "no time zone"},
         {"2024-03-05", "no time of day"},
         {"06:07:08Z", "no date"},
+        {"Tue Mar  5 06:07:08 UTC 2024", "not a time"},
         {"600", "no unit"},
         {"1709618828", "no unit"},
         {"10 ago", "no unit"},

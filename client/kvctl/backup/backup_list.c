@@ -62,6 +62,18 @@ static void on_problem(struct backup_walk *w, const char *problem)
                                 json_string(ctl_escape(l->ctl, kv_str(problem))));
 }
 
+/* Damage to old files must not lead anyone to restore an old point. */
+static void latest_report(const struct list *l)
+{
+    char time[BACKUP_TIME_BYTES];
+
+    if (json_array_size(l->problems) > 0 && l->walk.end.link != 0 &&
+        l->walk.problem[0] == '\0') {
+        ctl_say("the latest recovery point, %s, is not affected",
+                backup_time_text(backup_point_ms(&l->walk.end), time));
+    }
+}
+
 /* Verifies all files and reports their problems. Sets *out unless memory runs out. */
 static int list_open(struct ctl *ctl, const char *path, struct list **out)
 {
@@ -84,6 +96,7 @@ static int list_open(struct ctl *ctl, const char *path, struct list **out)
     status = backup_dir_open(&l->dir, ctl, path);
     if (status == CTL_OK) {
         backup_walk_run(&l->walk, 0);
+        latest_report(l);
     }
     return status;
 }

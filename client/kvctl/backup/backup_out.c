@@ -32,7 +32,9 @@ static int cannot(const struct backup_out *o, const char *what, const char *path
 
     return ctl_fail(
         CTL_DATA, "cannot %s %s: %s%s", what, path, strerror(error),
-        o->is_continuous
+        o->is_continuous && error == ENOENT
+            ? ". The directory was moved or removed; run this command again"
+        : o->is_continuous
             ? ". Earlier recovery points are intact; make space or repair the "
               "directory, and run this command again"
         : o->is_file ? ". No backup was written; older backups are unchanged"

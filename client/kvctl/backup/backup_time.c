@@ -82,9 +82,7 @@ static const char *date_parse(const char *text, uint64_t *out_ms)
     int64_t ms;
 
     if (rest == NULL) {
-        return strchr(text, ':') != NULL && strchr(text, '-') == NULL &&
-                       strchr(text, '/') == NULL
-                   ? "has no date"
+        return strptime(text, "%H:%M", &t) != NULL ? "has no date"
                : text[0] != '\0' && text[strspn(text, DIGITS)] == '\0'
                    ? "has no unit"
                    : "is not a time";

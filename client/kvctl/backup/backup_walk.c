@@ -49,7 +49,7 @@ static void link_mismatch(struct backup_walk *w, const char *path)
     }
     backup_dir_file_path(w->dir, &w->dir->files[w->file], before);
     problem_add(w, "a file is missing between %s and %s, or the former is incomplete",
-                before + strlen(w->dir->path), path);
+                before, path);
 }
 
 static void overlap_add(struct backup_walk *w, size_t index)

@@ -79,7 +79,8 @@ static void stall_report(struct follow *f)
 
     if (!f->has_said_stall && backup_now_us() > f->progress_us + STALL_US) {
         f->has_said_stall = true;
-        ctl_say("the next recovery point is overdue, and kvctl keeps trying: %s",
+        ctl_say("the next recovery point is overdue, and kvctl keeps trying: %s. See: "
+                "kvctl check",
                 why[0] != '\0' ? why : "the watch has not caught up with all groups");
     }
 }
@@ -294,7 +295,7 @@ static int options_parse(struct follow *f)
         (!backup_duration_parse(keep, &f->keep_ms) || f->keep_ms == 0)) {
         return ctl_fail(
             CTL_USAGE,
-            "--keep-for \"%s\" is not a time above 0 with a unit; for example: "
+            "--keep-for \"%s\" is not a time above 0 in s, m, h or d; for example: "
             "--keep-for 7d",
             keep);
     }

@@ -293,8 +293,10 @@ static int dir_lock(struct follow *f, const char *path)
     int status;
 
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-        return ctl_fail(CTL_DATA, "cannot create the directory %s: %s", path,
-                        strerror(errno));
+        return ctl_fail(
+            CTL_DATA,
+            "cannot create the directory %s: %s; its parent must exist and be writable",
+            path, strerror(errno));
     }
     f->lock_fd = open(ctl_text(f->ctl, "%s/follow.lock", path),
                       O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
@@ -358,8 +360,13 @@ int follow_resume(struct follow *f, const char *path)
     struct backup_walk *w = arena_zalloc(&f->ctl->arena, sizeof *w);
     int status = w != NULL ? dir_lock(f, path) : ctl_fail(CTL_DATA, "out of memory");
 
-    if (status != CTL_OK || f->dir.count == 0) {
+    if (status != CTL_OK) {
         return status;
+    }
+    if (f->dir.count == 0) {
+        ctl_say("beginning a continuous backup in %s; it runs until it is stopped",
+                f->dir.path);
+        return CTL_OK;
     }
     backup_walk_to(w, &f->dir, UINT64_MAX);
     if (w->end.link != 0 && w->head.cluster != cluster) {

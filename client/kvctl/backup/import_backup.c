@@ -48,6 +48,10 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
         text = ctl_text(ctl, "%s; %s skipped: only kvctl restore loads users", text,
                         restore_count(ctl, users, "user"));
     }
+    if (status == CTL_OK && p->done == 0 && m->source.dir.path != NULL) {
+        text = ctl_text(
+            ctl, "%s. To undo a deletion, choose a time before it with --at", text);
+    }
     ctl_say("%s", text);
 }
 
