@@ -150,7 +150,9 @@ def write(endpoints, path):
                         conn.execute_command(*request)
                     else:
                         conn = conn or Conn(random.choice(ports), timeout=1)
-                        conn.call(*request)
+                        result = conn.call(*request)
+                        if request[0] == "kv.delrange" and result[b"more"]:
+                            continue  # Slots have moved, so keys may be left.
                     acked = time.time()
                 except (OSError, EOFError, RpcError, redis.RedisError) as error:
                     print(name, error, file=sys.stderr)
