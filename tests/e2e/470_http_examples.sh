@@ -130,6 +130,7 @@ for l in "${languages[@]}"; do
   is "$l: the watch delivers 300 of 300 events, in order" "$written" events "$l"
   signal STOP "watch.$l"
 done
+must ctl put cfg/last 1 # Answers their waiting polls, which must not receive the next change.
 
 # ---- each leader renews its lease, is paused, and finds that it has been replaced ----
 
