@@ -110,7 +110,7 @@ uninstalled() { make uninstall DESTDIR="$dest" PREFIX=/usr LIBDIR=/usr/lib/kv &&
 ok "make uninstall leaves no file" uninstalled
 service() { make "$1" DESTDIR="$work/a b" PREFIX=/opt/kvd MANDIR=/opt/man; }
 ok "make install-service" service install-service
-is "its units name the programs where they are" "/opt/kvd/bin/kvctl /opt/kvd/lib/kvd/restart /opt/kvd/bin/kvd" \
+is "its units name the programs where they are" "/opt/kvd/bin/kvctl /opt/kvd/bin/kvctl /opt/kvd/lib/kvd/restart /opt/kvd/bin/kvd" \
   sh -c 'sed -n "s/^ExecStart=\([^ ]*\).*/\1/p" "$0"/*.service | paste -sd " "' "$work/a b/opt/kvd/lib/systemd/system"
 echo "id = 7" > "$work/a b/etc/kvd/kvd.conf"
 again() { service install-service && test -s "$work/a b/opt/man/man8/kvd.8" && service uninstall; }
