@@ -545,8 +545,8 @@ bool relay_parts_lag(const struct watch_relay *r)
 {
     bool is_behind = r->parts == NULL;
 
-    for (uint32_t i = 0; i < r->parts_count; i++) {
-        is_behind |= r->parts[i].is_behind || r->parts[i].state == RELAY_ANSWERED;
+    for (uint32_t i = 0; !is_behind && i < r->parts_count; i++) {
+        is_behind = r->parts[i].is_behind || r->parts[i].state == RELAY_ANSWERED;
     }
     return is_behind;
 }

@@ -78,7 +78,7 @@ static int dir_list(struct backup_dir *d)
 
     buf_reset(&d->list);
     buf_reset(&d->others);
-    while (error == 0) {
+    while (directory != NULL && error == 0) {
         const struct dirent *e;
 
         errno = 0;
