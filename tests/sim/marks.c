@@ -163,7 +163,7 @@ static void transaction_check(struct sim *s, const struct token_at *parts,
         for (uint32_t i = 0; i < count; i++) {
             passed_count += parts[i].rev <= v->revs[parts[i].group];
         }
-        for (uint32_t i = 0; passed_count % count != 0 && i < count; i++) {
+        for (uint32_t i = 0; i < count && passed_count % count != 0; i++) {
             uint32_t has = rev_classify(s, v, parts[i].group, parts[i].rev);
             struct change change = {.group = parts[i].group, .rev = parts[i].rev};
 

@@ -507,9 +507,11 @@ static bool is_final(const struct model *m, const struct world *w)
 static void liveness_check(struct model *m)
 {
     struct search *s = &m->search;
-    bool *is_live = calloc(s->count, sizeof *is_live), has_changed = true;
+    bool *is_live, has_changed = true;
     struct world w;
 
+    assert_true(s->count > 0);
+    is_live = calloc(s->count, sizeof *is_live);
     assert_non_null(is_live);
     for (uint32_t i = 0; i < s->count; i++) {
         is_live[i] = is_final(m, memcpy(&w, &s->states[i * s->words], sizeof w));
