@@ -490,11 +490,12 @@ static void the_smallest_budget_serves_full_pages(void **state)
 }
 
 /* Below LEVEL_WAN the group replies with all its keys at once, and the node keeps only
- * the group's share of a page. It must then ask that group again. */
+ * the group's share of a page. It must then ask that group again. A node with a
+ * replica reads that instead, so all four nodes are asked. */
 static void one_group_may_have_more_than_its_share_of_bytes(void **state)
 {
     static const uint8_t value[60 * 1000];
-    struct net *net = net_ready(1, 8);
+    struct net *net = net_ready(4, 8);
     struct asker a = {.net = net, .c = net_connect(net, 1)};
     struct rpc_request q;
     char key[16];
@@ -511,11 +512,14 @@ static void one_group_may_have_more_than_its_share_of_bytes(void **state)
         assert_int_equal(a.r.error, 0);
     }
     for (uint32_t level = LEVEL_WAN - 1; level <= LEVEL_WAN; level++) {
-        net->nodes[1].node->map.level = level;
-        ask(&a, "", "", 0);
-        assert_int_equal(a.r.error, 0);
-        assert_int_equal(a.r.items.count, 10);
-        assert_false(a.r.more);
+        for (uint32_t id = 1; id <= 4; id++) {
+            net->nodes[id].node->map.level = level;
+            a.c = net_connect(net, id);
+            ask(&a, "", "", 0);
+            assert_int_equal(a.r.error, 0);
+            assert_int_equal(a.r.items.count, 10);
+            assert_false(a.r.more);
+        }
     }
     rpc_decoder_close(&a.d);
     net_free(net);
