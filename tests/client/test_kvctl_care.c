@@ -550,7 +550,7 @@ static bool follow_waits(uint64_t ms)
     if (watch != NULL && watch->state != WATCH_OPEN) {
         return true;
     }
-    if (steady.points > 0) {
+    if (steady.points > 0 && ms > 0) { /* 0 while pruning has a file open. */
         steady_measure();
     }
     fake_clock.elapsed_ms += ms;
