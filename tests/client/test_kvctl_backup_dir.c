@@ -861,6 +861,9 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
+#ifdef __SANITIZE_ADDRESS__ /* It is slow at allocating the readers' large buffers. */
+    (void)setenv("KV_TEST_SAMPLE", "50", 0);
+#endif
     step_size_set(300); /* Some files get a checksum line. */
     return cmocka_run_group_tests_name("client/kvctl_backup_dir", tests, NULL, NULL);
 }
