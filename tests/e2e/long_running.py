@@ -76,6 +76,14 @@ def is_alive(pid):
         return False
 
 
+def has_socket(pid):
+    try:
+        return any(os.readlink(fd).startswith("socket:")
+                   for fd in Path(f"/proc/{pid}/fd").iterdir())
+    except OSError:
+        return False
+
+
 class Balancer:
     """A round-robin TCP proxy."""
 
@@ -207,11 +215,12 @@ class Site:
 
     def has_started(self, name):
         # With its default timeout, kvctl allows an overloaded node 1 s to connect.
-        if not self.runs(name) and "within 1000 ms). Start kvd" in self.read(f"{name}.err"):
+        if not self.runs(name):
+            errors = self.read(f"{name}.err")
+            assert "within 1000 ms). Start kvd" in errors, f"{name} has exited"
             (self.dir / f"{name}.err").unlink()
             self.start_command(name)
             return False
-        assert self.runs(name), f"{name} has exited"
         if name == "watch-command" and "pos " in self.read(f"{name}.err"):
             self.kvctl("put trigger 1")
         if name == "service-join":
@@ -219,7 +228,13 @@ class Site:
         if name == "standby":
             return "1 waiting" in self.kvctl("election e")
         if name == "watch":
-            return self.hears_put("before")
+            return self.hears_put("before") and self.runs(name)
+        if name == "cache-waiter":
+            if not has_socket(self.processes[name].pid):
+                return False
+            # Nothing shows its first answer. It takes 1.25 s, after up to 1 s to connect.
+            time.sleep(2.5)
+            return self.runs(name)
         if name in WITH_SCRIPT:
             return self.servers(name)
         return FIRST_OUTPUT.get(name, "") in self.read(f"{name}.out")
@@ -230,7 +245,6 @@ class Site:
         for name in COMMANDS:
             self.start_command(name)
             wait_until(lambda name=name: self.has_started(name), f"{name} starts")
-        time.sleep(1.5)  # Nothing shows a cache waiter's first answer; it takes 1.25 s.
 
     def is_listed(self):
         return "a:80" in self.try_kvctl("service list web").stdout
