@@ -40,6 +40,18 @@ static uint64_t begin_ms(void)
     return (uint64_t)now.tv_sec * 1000 - TLS_DAY_MS;
 }
 
+/* ---- time limits ---- */
+
+void auth_limits_raise(struct cluster *c, uint32_t ms)
+{
+    c->auth.limit_ms_min = ms;
+}
+
+uint32_t auth_limit_ms(const struct cluster *c, uint32_t usual_ms)
+{
+    return KV_MAX(usual_ms, c->auth.limit_ms_min);
+}
+
 /* ---- clients ---- */
 
 bool auth_is_required(const struct cluster *c)
@@ -73,7 +85,8 @@ struct kv_client *auth_client(struct cluster *c, uint32_t node,
     kv_options_init(&options);
     options.endpoints = info.client;
     options.routing = KV_ROUTE_ENDPOINTS;
-    options.deadline_ms = deadline_ms;
+    options.deadline_ms = auth_limit_ms(c, deadline_ms);
+    options.connect_ms = auth_limit_ms(c, options.connect_ms);
     options.retries = 0;
     auth_options(c, user, &options);
     return kv_new(&options, &client) == 0 ? client : NULL;
@@ -106,7 +119,7 @@ static const struct kv_result *root_call(struct cluster *c, uint32_t node,
 static uint32_t nodes_wait(struct cluster *c, uint32_t mask, uint64_t rev, bool fresh,
                            uint32_t timeout_ms)
 {
-    uint64_t end_ms = now_ms() + timeout_ms;
+    uint64_t end_ms = now_ms() + auth_limit_ms(c, timeout_ms);
     uint32_t done = 0;
 
     for (;;) {
@@ -158,11 +171,16 @@ uint64_t auth_user_set(struct cluster *c, const struct auth_user *user,
                        const char *const *prefixes, const uint64_t *if_rev)
 {
     struct kv_request request = kv_user_set(kv_str(user->name), kv_nil());
+    uint64_t end_ms = now_ms() + auth_limit_ms(c, 0);
     uint32_t leaders = cluster_leaders(c, 0);
     const struct kv_result *r;
     uint64_t rev = 0;
     struct buf row;
 
+    while (leaders == 0 && now_ms() < end_ms) {
+        cluster_sleep_ms(AUTH_STEP_MS);
+        leaders = cluster_leaders(c, 0);
+    }
     if (leaders == 0) {
         (void)failed(c, "the meta group has no leader");
         return 0;

@@ -20,6 +20,15 @@ struct auth_user {
     char secret[SECRET_TEXT_BYTES];
 };
 
+/* ---- time limits ---- */
+
+/* The limits for requests and waits are short, because another fault may keep a node
+ * from responding. Without other faults, raise them to `ms` for a busy machine. */
+void auth_limits_raise(struct cluster *c, uint32_t ms);
+
+/* Returns `usual_ms`, or the raised limit. */
+uint32_t auth_limit_ms(const struct cluster *c, uint32_t usual_ms);
+
 /* ---- clients ---- */
 
 bool auth_is_required(const struct cluster *c);

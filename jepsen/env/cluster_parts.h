@@ -17,6 +17,7 @@ struct cluster_auth {
     char root_dir[CLUSTER_PATH_BYTES];
     struct auth_user worker;
     enum auth_rotation rotation;
+    uint32_t limit_ms_min;
     uint64_t until_ms[CLUSTER_NODES_MAX + 1]; /* [node]: of its last certificate. */
 };
 

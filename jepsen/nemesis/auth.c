@@ -21,12 +21,13 @@ static const char *secure_require(struct nemesis *n)
  * read its files at any time, and SIGHUP would terminate it. */
 static uint32_t nodes_responding(struct nemesis *n, uint32_t mask)
 {
+    uint32_t limit_ms = auth_limit_ms(n->c, AUTH_ANSWER_MS);
     char text[512]; /* Must also hold the HTTP header. */
 
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if ((mask & CLUSTER_BIT(i)) != 0 &&
             (cluster_is_stopped(n->c, i) ||
-             cluster_http(n->c, i, "/livez", text, sizeof text, AUTH_ANSWER_MS) <= 0)) {
+             cluster_http(n->c, i, "/livez", text, sizeof text, limit_ms) <= 0)) {
             mask &= ~CLUSTER_BIT(i);
         }
     }

@@ -10,6 +10,7 @@ static void secure_run(enum cluster_env env, const char *const *texts)
     bool good = true;
 
     env_open_as(&t, env, 3, true);
+    auth_limits_raise(t.c, ENV_READY_MS);
     writer_start(&w, &t, VALUE_BYTES);
     for (uint64_t i = 0; good && texts[i] != NULL; i++) {
         good = fault_once(&t, texts[i], i + 1);
