@@ -26,7 +26,7 @@ const char *const help_statuses[CTL_DATA + 1] = {
 
 const char help_conventions[] =
     "Options may come before or after the command; -- ends the options. TIME is a\n"
-    "number with the unit ms, s, m, h or d, such as 500ms or 1.5h; the default unit\n"
+    "number with the unit ms, s, m, h, d or w, as in 500ms or 1.5h; the default unit\n"
     "is seconds. Results go to stdout and all messages to stderr.\n"
     "\n"
     "If neither endpoints nor a context are given, kvctl tries these in order: the\n"

@@ -317,6 +317,7 @@ bool parse_time(const char *text, uint64_t bare_ms, uint64_t *out_ms)
         {" m min mins minute minutes ", 60 * 1000},
         {" h hr hrs hour hours ", 3600 * 1000},
         {" d day days ", 24 * 3600 * 1000},
+        {" w week weeks ", 7 * 24 * 3600 * 1000},
     };
 
     return amount_parse(text, units, KV_ARRAY_COUNT(units), bare_ms, out_ms);

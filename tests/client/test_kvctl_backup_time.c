@@ -44,6 +44,8 @@ static void accepts_times_with_a_zone_and_ages(void **state)
         {"10 minutes AGO", NOW_MS - 600000},
         {"1h30m ago", NOW_MS - 5400000},
         {"1.5d", NOW_MS - 129600000},
+        {"1w2d", NOW_MS - 9 * 86400000},
+        {"2 weeks ago", NOW_MS - 14 * 86400000},
         {"99999d", 0},
     };
 
