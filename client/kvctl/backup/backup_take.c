@@ -224,6 +224,12 @@ void backup_head_renew(struct backup *b)
     b->head.id = b->head.id >> 1 | 1;
 }
 
+void backup_forget(struct backup *b)
+{
+    (void)json_object_clear(b->filters);
+    (void)json_object_clear(b->rows);
+}
+
 int backup_prepare(struct backup *b)
 {
     struct kv_request all = kv_range(kv_str(""), kv_str(""));

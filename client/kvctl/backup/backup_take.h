@@ -58,6 +58,10 @@ int backup_cluster_read(struct backup *b);
 /* Gives b->head a new ID and the current time. */
 void backup_head_renew(struct backup *b);
 
+/* Discards what `b` keeps between recovery points. Call it when the change file and the
+ * base are abandoned, and at the end. */
+void backup_forget(struct backup *b);
+
 /* Writes all lines to b->out and drains it. */
 int backup_take(struct backup *b);
 
