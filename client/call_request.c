@@ -226,6 +226,8 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
     } else if (q->method == RPC_KV_WATCH) {
         watch_fill(call, from, spec->watch, spec->watch_group);
         marks_fill(&q->options, &spec->watch_marks);
+        q->options.coalesce = spec->watch_coalesces;
+        q->options.has |= spec->watch_coalesces ? RPC_OPT(coalesce) : 0;
         if (spec->watch_layout != NULL) {
             q->options.layout = *spec->watch_layout;
             q->options.has |= RPC_OPT_BIT(RPC_OPT_layout);

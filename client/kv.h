@@ -1597,6 +1597,13 @@ KV_API int kv_watch_start_consistent(struct kv_client *client,
                                      bool mark_now, uint32_t mark_ms,
                                      struct kv_watch **out_watch);
 
+/* Lets the node omit a change if the same batch has a later change of that key, so that
+ * a watch on a narrow link keeps up with frequently written keys. The state after each
+ * batch and at each mark stays the same. It has no effect with options.prev. Call it
+ * right after starting the watch. Below feature level 17, the callback receives
+ * KV_ERR_BAD_REQUEST. */
+KV_API void kv_watch_coalesce(struct kv_watch *watch);
+
 /* Stops and frees a watch without another callback. Do not call it for a watch that has
  * delivered an error. */
 KV_API void kv_watch_stop(struct kv_watch *watch);

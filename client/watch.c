@@ -208,6 +208,7 @@ static void watch_ask(struct kv_watch *w)
     spec.watch_group = w->group;
     spec.watch_layout = layout_of(w);
     spec.watch_marks = w->marks;
+    spec.watch_coalesces = (w->joint != NULL ? w->joint : w)->coalesces;
     spec.request.key = w->options.key;
     spec.request.value = w->options.end;
     spec.request.expected = pos_of(is_part_with_layout(w) ? w->joint : w);
@@ -279,11 +280,12 @@ static void watch_undecided(struct kv_watch *w)
     watch_stuck(w, text);
 }
 
-/* Did the node refuse a consistent watch because of its release or the cluster's
+/* Did the node refuse an option of the watch because of its release or the cluster's
  * feature level? Released nodes have no error code for either. */
-static bool lacks_marks(const struct kv_watch *w, const struct kv_call *call)
+static bool lacks_option(const struct kv_watch *w, const struct kv_call *call)
 {
-    return w->marks.is_consistent && call->last_error == KV_EBADREQUEST &&
+    return (w->marks.is_consistent || w->coalesces) &&
+           call->last_error == KV_EBADREQUEST &&
            (strstr(call->last_cause, "unknown option") != NULL ||
             strstr(call->last_cause, "feature level") != NULL);
 }
@@ -297,12 +299,12 @@ static void watch_refused(struct kv_watch *w, const struct kv_call *call)
     uint32_t at = conn_place(c, call->last);
     bool is_final = error == KV_EDENIED || error == KV_ERR_OTHER_CLUSTER;
 
-    if (lacks_marks(w, call)) {
-        (void)snprintf(
-            text, sizeof text,
-            "BAD_REQUEST: a consistent watch needs feature level %d; upgrade "
-            "every node, then run: kvctl cluster upgrade",
-            LEVEL_PROGRESS);
+    if (lacks_option(w, call)) {
+        (void)snprintf(text, sizeof text,
+                       "BAD_REQUEST: a %s watch needs feature level %d; upgrade "
+                       "every node, then run: kvctl cluster upgrade",
+                       w->coalesces ? "coalescing" : "consistent",
+                       w->coalesces ? LEVEL_COALESCE : LEVEL_PROGRESS);
         kv_watch_fail(w, error, text);
         return;
     }
@@ -715,6 +717,12 @@ int kv_watch_start_consistent(struct kv_client *c,
             .is_consistent = true, .is_owed = mark_now, .interval_ms = mark_ms};
     }
     return rc;
+}
+
+void kv_watch_coalesce(struct kv_watch *w)
+{
+    KV_ASSERT(w->magic == WATCH_MAGIC);
+    w->coalesces = true;
 }
 
 void kv_watch_stop(struct kv_watch *w)

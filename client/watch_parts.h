@@ -52,7 +52,8 @@ struct kv_watch {
     uint32_t idle_ends;  /* A part: how often in a row it ended at the same position. */
     /* A part: the node to ask for its map before the next try; NULL: none. */
     struct kv_conn *map_from;
-    bool was_rejected;           /* A part: its last try ended with BAD_REQUEST. */
+    bool was_rejected; /* A part: its last try ended with BAD_REQUEST. */
+    bool coalesces;
     struct kv_watch_marks marks; /* A consistent watch is never joint. */
     struct buf pos;
     struct kv_watch_options options; /* key, end and pos point behind the struct. */

@@ -29,13 +29,14 @@
     X(LEVEL_WAN, 13, "the frame PING; option limit_bytes; delegated transactions")    \
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
     X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
-    X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")
+    X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
+    X(LEVEL_COALESCE, 17, "option coalesce of watches")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_PROGRESS,
+    LEVEL_NEWEST = LEVEL_COALESCE,
 };
 
 #endif

@@ -171,7 +171,10 @@
     X(mark_ms, U32, 0, KV_OPTION_MS_MAX, LEVEL_PROGRESS,                               \
       "With `consistent`: the minimum time between marks.")                            \
     X(value_bytes, U32, 1, KV_VALUE_BYTES_MAX, LEVEL_PROGRESS,                         \
-      "A group's page ends at a larger value, with its key and the revision 0.")
+      "A group's page ends at a larger value, with its key and the revision 0.")      \
+    X(coalesce, BOOL, 0, 0, LEVEL_COALESCE,                                            \
+      "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
+      "has a later change of that key.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
@@ -236,7 +239,7 @@
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
      RPC_OPT(wait_ms) | RPC_OPT(leased) | RPC_OPT(consistent) | RPC_OPT(mark_now) |    \
-     RPC_OPT(mark_ms))
+     RPC_OPT(mark_ms) | RPC_OPT(coalesce))
 
 /* ---- parameters ---- */
 

@@ -80,7 +80,8 @@ bool token_is_kin(struct kv_bytes a, struct kv_bytes b);
  *
  *   0  u8   2
  *   1  u16  length of the position
- *   3  ...  the position; then the token at which the mark will be, or nothing */
+ *   3  ...  the position; then the token at which the mark will be, a ticket
+ *           (server/watch/watch_ticket.c), or nothing */
 
 /* `out` takes KV_TOKEN_BYTES_MAX bytes; a target that does not fit is left out. Returns
  * the bytes used. */
