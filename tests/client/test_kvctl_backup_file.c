@@ -127,20 +127,15 @@ static void the_longest_lines_are_read(void **state)
     static char quotes[KV_VALUE_BYTES_MAX];
     static const char zeroes[KV_VALUE_BYTES_MAX];
     const struct backup_line big[] = {
-        {BACKUP_KEY,
-         {zeroes, KV_KEY_BYTES_MAX},
-         {zeroes, sizeof zeroes},
-         1,
-         0,
-         0,
-         false},
-        {BACKUP_KEY,
-         {quotes, KV_KEY_BYTES_MAX},
-         {quotes, sizeof quotes},
-         INT64_MAX,
-         INT64_MAX,
-         0,
-         false},
+        {.kind = BACKUP_KEY,
+         .key = {zeroes, KV_KEY_BYTES_MAX},
+         .value = {zeroes, sizeof zeroes},
+         .rev = 1},
+        {.kind = BACKUP_KEY,
+         .key = {quotes, KV_KEY_BYTES_MAX},
+         .value = {quotes, sizeof quotes},
+         .rev = INT64_MAX,
+         .until_ms = INT64_MAX},
     };
 
     (void)state;

@@ -178,7 +178,8 @@ void backup_write_head(struct backup_writer *w, struct buf *out,
     *w = (struct backup_writer){.out = out};
     backup_time_text(head->began_ms, began);
     put(out, head->after != 0 ? CHANGES_BYTES : FIRST_BYTES);
-    put_format(out, ",\"v\":%d,\"level\":%u", BACKUP_VERSION, head->level);
+    put_format(out, ",\"v\":%d,\"level\":%u",
+               head->has_bits ? BACKUP_VERSION_BITS : BACKUP_VERSION, head->level);
     put_hex(out, "id", head->id);
     put_hex(out, "cluster", head->cluster);
     put_format(out, ",\"began\":\"%s\"", began);
@@ -213,7 +214,7 @@ void backup_write_line(struct backup_writer *w, const struct backup_line *line)
     } else if (line->kind == BACKUP_FILTER) {
         put_field(b, "{\"filter", line->key, true);
         put_format(b, ",\"part\":%" PRIu64, line->part);
-        put_field(b, ",\"value", line->value, false);
+        put_field(b, line->is_bits ? ",\"bits" : ",\"value", line->value, false);
     } else if (line->kind == BACKUP_USER) {
         put_field(b, "{\"user", line->key, true);
         put_field(b, ",\"row", line->value, false);
@@ -446,6 +447,16 @@ static bool bytes_get(const struct backup_reader *r, const char *name,
     return out->len <= most && (out->len > 0 || !is_key);
 }
 
+static bool bits_get(const struct backup_reader *r, struct kv_view *out)
+{
+    bool is_valid = bytes_get(r, "bits", "bits_b64", false, out) && out->len % 2 == 0;
+
+    for (size_t i = 0; is_valid && i < out->len; i += 2) {
+        is_valid = ((const uint8_t *)out->data)[i] < 8 * BACKUP_ROW_BYTES >> 8;
+    }
+    return is_valid;
+}
+
 static bool number_get(const struct backup_reader *r, const char *name, uint64_t *out)
 {
     const json_t *n = json_object_get(r->json, name);
@@ -529,12 +540,15 @@ static bool head_read(struct backup_reader *r, bool is_changes)
     r->head.level = (uint32_t)KV_MIN(level, (uint64_t)UINT32_MAX);
     r->head.min_client = (uint32_t)KV_MIN(min_client, (uint64_t)UINT32_MAX);
     r->head.every_ms = (uint32_t)KV_MIN(every_ms, (uint64_t)UINT32_MAX);
-    if (version != BACKUP_VERSION || backup_level_needed(&r->head) > LEVEL_NEWEST) {
+    r->head.has_bits = is_changes && version == BACKUP_VERSION_BITS;
+    if ((version != BACKUP_VERSION && !r->head.has_bits) ||
+        backup_level_needed(&r->head) > LEVEL_NEWEST) {
         return fail(r,
                     "written by a newer kvd (format version %" PRIu64
                     ", feature level %" PRIu64
                     "; this kvctl supports %d and %d); use a newer kvctl",
-                    version, level, BACKUP_VERSION, LEVEL_NEWEST);
+                    version, level, is_changes ? BACKUP_VERSION_BITS : BACKUP_VERSION,
+                    LEVEL_NEWEST);
     }
     r->has_head = true;
     return (hex_get(r, "id", &r->head.id) && r->head.id > 0 &&
@@ -644,9 +658,11 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
     }
     if (has(r, "part")) {
         out->kind = BACKUP_FILTER;
+        out->is_bits = r->head.has_bits && has(r, "bits_b64");
         return bytes_get(r, "filter", "filter_b64", true, &out->key) &&
                number_get(r, "part", &out->part) &&
-               bytes_get(r, "value", "value_b64", false, &out->value);
+               (out->is_bits ? bits_get(r, &out->value)
+                             : bytes_get(r, "value", "value_b64", false, &out->value));
     }
     if (has(r, "again")) {
         out->kind = BACKUP_AGAIN;

@@ -14,11 +14,14 @@
  * reader must know. Without it, that is "level".
  *
  * A change file of a continuous backup (backup_dir.h) has no end line. Its header
- * begins with {"kvd":"changes", and it has three more kinds of lines:
+ * begins with {"kvd":"changes", and it has four more kinds of lines:
  *
  *   {"reset":"users"}                             voids all earlier users
  *   {"reset":"filter","filter":"seen"}            voids the filter's earlier rows
+ *   {"filter":"seen","part":0,"bits_b64":".."}    bits to set in that row; u16be each
  *   {"point":"..Z","took_ms":2,"rev":14,"w":"2 of 3","pos_b64":"..","check":"16 hex"}
+ *
+ * Only a change file with "v":2 has "bits_b64". kvctl 0.5.0 refuses that version.
  *
  * A recovery point lies in the "took_ms" that end at "point". It omits "rev", "w" and
  * the watch position if it keeps those of the previous point. Its checksum is its link,
@@ -46,6 +49,8 @@
 
 enum {
     BACKUP_VERSION = 1,
+    BACKUP_VERSION_BITS = 2,
+    BACKUP_ROW_BYTES = 4096, /* Of a Bloom filter. */
     BACKUP_LINE_BYTES_MAX = 2 * (KV_VALUE_BYTES_MAX + KV_KEY_BYTES_MAX) + 256,
     BACKUP_W_BYTES = 64,
 };
@@ -73,6 +78,7 @@ struct backup_head {
     uint32_t min_client; /* From cluster.status; 0 if the cluster states none. */
     uint32_t every_ms;   /* The interval of recovery points; 0: an ordinary backup. */
     uint64_t after;      /* The link that a change file continues; 0: another file. */
+    bool has_bits;       /* A change file that may have lines with `is_bits`. */
 };
 
 /* The feature level that kvctl must know to write or read this backup. */
@@ -110,6 +116,7 @@ struct backup_line {
     /* Set by the reader for KEY and GONE: an earlier line has this key or a higher
      * one. */
     bool is_later;
+    bool is_bits; /* FILTER: `value` lists bits to set, and earlier lines stay valid. */
 };
 
 /* Counted since the header or the last AGAIN. */

@@ -89,6 +89,8 @@ struct filters {
     uint8_t key[KV_KEY_BYTES_MAX];
     size_t key_len;
     bool is_wanted;
+    json_t *added; /* Key -> part -> the unsent bits of lines with `is_bits`. */
+    size_t added_rows;
 };
 
 bool filter_is_head(struct kv_view value);

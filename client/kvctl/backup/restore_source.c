@@ -305,7 +305,9 @@ static int line_note(struct pass *p, const struct backup_line *l)
     } else if (l->kind == BACKUP_FILTER || l->kind == BACKUP_FILTER_RESET) {
         uint64_t part = l->kind == BACKUP_FILTER ? l->part : SOURCE_ALL_ROWS;
 
-        is_noted = later_add(&s->later_rows, row_key(l->key, part, key), p->line);
+        /* Added bits replace no earlier line. */
+        is_noted = later_add(&s->later_rows, row_key(l->key, part, key),
+                             l->is_bits ? 0 : p->line);
     } else if (l->kind == BACKUP_KEY || l->kind == BACKUP_GONE) {
         s->until_ms_max = KV_MAX(s->until_ms_max, l->until_ms);
         is_noted = !l->is_later || later_add(&s->later, l->key, p->line);
