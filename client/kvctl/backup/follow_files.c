@@ -93,8 +93,7 @@ void follow_files_close(struct follow *f)
 {
     base_close(f);
     file_close(&f->changes);
-    (void)json_object_clear(f->changes.backup.filters);
-    (void)json_object_clear(f->changes.backup.rows);
+    backup_forget(&f->changes.backup);
 }
 
 /* ---- bases ---- */
