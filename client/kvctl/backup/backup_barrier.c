@@ -35,7 +35,7 @@ static int revs_read(struct backup *b, uint64_t *revs)
     for (int i = 0; i < BARRIER_READS && b->end.took_us > BARRIER_READ_GOOD_US &&
                     (i == 0 || backup_now_us() < until_us);
          i++) {
-        uint64_t moment_ms = ctl_clock_ms();
+        uint64_t moment_ms = backup_clock_ms(&b->out.clock);
         uint64_t began_us = backup_now_us();
         const struct kv_result *r;
         int status = backup_ask(b, request, 0, &r);
@@ -83,7 +83,7 @@ static int hold_try(struct backup *b, uint32_t hold_ms, uint64_t *revs,
     request.delta = hold_ms;
     request.deadline_ms = hold_ms;
     request.lock_token = b->layout;
-    b->end.moment_ms = ctl_clock_ms();
+    b->end.moment_ms = backup_clock_ms(&b->out.clock);
     status = backup_ask(b, request, KV_ERR_DENIED, &r);
     if (status != CTL_OK) {
         return status;

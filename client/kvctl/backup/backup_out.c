@@ -121,6 +121,7 @@ static void out_init(struct backup_out *o, struct ctl *ctl, const char *path)
     static const struct sigaction ignore = {.sa_handler = SIG_IGN};
 
     *o = (struct backup_out){.ctl = ctl, .fd = -1, .path = path};
+    o->clock.offset_ms = backup_clock_wall_offset_ms();
     buf_init(&o->text, BACKUP_WAITING_BYTES_MAX);
     (void)sigaction(SIGXFSZ, &ignore, NULL); /* Fail with EFBIG, as on a full disk. */
 }

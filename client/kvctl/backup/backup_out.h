@@ -10,6 +10,7 @@
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_OUT_H
 
+#include "client/kvctl/backup/backup_clock.h"
 #include "client/kvctl/core/ctl.h"
 #include "common/util/buf.h"
 
@@ -30,6 +31,7 @@ struct backup_out {
     const char *part;      /* The temporary file, or NULL. */
     const char *directory; /* Set if kvctl chooses the name; ends with a slash. */
     uint64_t cluster;
+    struct backup_clock clock; /* For all times in this output. */
 };
 
 /* True if `where` is a directory or ends with a slash. */

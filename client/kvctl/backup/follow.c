@@ -315,6 +315,7 @@ int ctl_backup_follow(struct ctl *ctl)
     b = &f->changes.backup;
     f->ctl = b->ctl = ctl;
     f->lock_fd = -1;
+    b->out.clock.offset_ms = backup_clock_wall_offset_ms();
     buf_init(&f->queue, BACKUP_WAITING_BYTES_MAX);
     b->filters = json_object();
     b->rows = json_object();
