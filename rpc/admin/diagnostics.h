@@ -24,6 +24,8 @@
 #include "rpc/limits.h"
 
 enum {
+    /* As the time of cluster.point: the backup has no usable recovery point. */
+    DIAG_POINT_NONE_MS = 1,
     DIAG_BUCKETS = 14,
     DIAG_SLOW_MAX = 32,
     DIAG_NOTES_MAX = 64,

@@ -70,7 +70,14 @@ static void of_recovery_point(struct checker *j)
 {
     uint64_t age_ms = since(j->r, j->r->point_at_ms);
 
-    if (age_ms > HEALTH_MINUTE_MS && age_ms > POINT_INTERVALS * j->r->point_every_ms) {
+    if (j->r->point_at_ms <= DIAG_POINT_NONE_MS) {
+        health_add(
+            j, (struct topic){HEALTH_WARN, "recovery-point", 0},
+            "run kvctl backup DIR/ --follow, after a restore with a new directory, and "
+            "wait for its base; to do without: kvctl backup --unmonitor",
+            "the continuous backup has no current recovery point");
+    } else if (age_ms > HEALTH_MINUTE_MS &&
+               age_ms > POINT_INTERVALS * j->r->point_every_ms) {
         health_add(
             j, (struct topic){HEALTH_WARN, "recovery-point", 0},
             "start kvctl backup DIR/ --follow again; if it was ended on purpose: "

@@ -5,6 +5,7 @@
 #include "server/cluster/recovery_point.h"
 
 #include "common/base/err.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/apply/fields.h"
 
 enum {
@@ -36,7 +37,8 @@ static void record_adopt(struct node *n, struct peer_status_point record)
 
         p->local_at_ms = KV_MIN(record.at_ms, wall_ms);
     }
-    if ((record.every_ms == 0) != (p->record.every_ms == 0)) {
+    if ((record.every_ms == 0) != (p->record.every_ms == 0) ||
+        (record.at_ms == 0) != (p->record.at_ms == 0)) {
         p->save_ms = n->now_ms;
     }
     p->record = record;
@@ -48,7 +50,9 @@ bool recovery_point_report(struct node *n, uint64_t at_ms, uint32_t every_ms)
     struct peer_status_point record = n->recovery_point->record;
     uint64_t wall_ms = n->env->ops->wall_ms(n->env);
 
-    if (every_ms != 0) {
+    if (every_ms != 0 && at_ms == DIAG_POINT_NONE_MS) {
+        record.at_ms = 0;
+    } else if (every_ms != 0) {
         if (at_ms == record.at_ms || at_ms < recovery_point_at_ms(n)) {
             return false;
         }

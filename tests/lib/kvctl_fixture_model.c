@@ -2,6 +2,7 @@
 #include "tests/lib/kvctl_fixture_model.h"
 
 #include "client/kvctl/auth/permissions.h"
+#include "rpc/admin/diagnostics.h"
 #include "rpc/token.h"
 #include "tests/lib/replies.h"
 
@@ -675,6 +676,10 @@ static void emit_request(struct buf *out, const struct rpc_request *q)
 {
     struct stat st;
 
+    if (q->method == RPC_CLUSTER_POINT && q->token == DIAG_POINT_NONE_MS) {
+        emit(out, "> unprotected, every %u\n", q->count);
+        return;
+    }
     emit(out, "> %s", rpc_method_name(q->method));
     if (q->key.len > 0) {
         emit_value(out, q->key);

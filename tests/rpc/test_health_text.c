@@ -691,6 +691,10 @@ static void a_recovery_point_is_late_after_a_minute_and_three_intervals(void **s
         assert_int_equal(health_without(&world.r, 2, &scratch, &result), 0);
         assert_int_equal(result.worst, HEALTH_OK);
     }
+    world.r.point_at_ms = 0;
+    assert_int_equal(health_check(&world.r, &scratch, &result), 0);
+    assert_int_equal(result.worst, HEALTH_WARN);
+    assert_non_null(strstr(result.findings[0].what, "no current recovery point"));
     arena_close(&scratch);
 }
 

@@ -1,4 +1,4 @@
-/* client/kvctl/backup/notes.c - calls cluster.note, cluster.close and cluster.open. */
+/* client/kvctl/backup/notes.c - calls cluster.note, .point, .close and .open. */
 #include "client/kvctl/backup/notes.h"
 
 #include <stdlib.h>
@@ -8,6 +8,7 @@
 #include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
+#include "rpc/admin/diagnostics.h"
 
 enum {
     POLL_MS = 20,
@@ -20,7 +21,7 @@ static void deadline_renew(struct ctl *ctl)
     ctl->deadline_at = uv_hrtime() / 1000000 + ctl->timeout_ms;
 }
 
-/* Retries after an unknown outcome, since all three methods are idempotent. The caller
+/* Retries after an unknown outcome, since all these methods are idempotent. The caller
  * frees *out. */
 static int ask(struct ctl *ctl, struct kv_request request, const struct kv_result **out)
 {
@@ -62,6 +63,26 @@ int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_not
         ctl_say(
             "the cluster did not record this %s, so kvctl check will not show it: %s",
             name, r->text);
+    }
+    kv_result_free(r);
+    return CTL_OK;
+}
+
+int ctl_points_expect(struct ctl *ctl, uint32_t every_ms)
+{
+    struct kv_request request = kv_request_make(KV_OP_POINT, kv_nil());
+    const struct kv_result *r;
+    int status;
+
+    request.lock_token = DIAG_POINT_NONE_MS;
+    request.delta = every_ms;
+    status = ask(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (r->error != 0) {
+        ctl_say("kvctl check will not show that a recovery point is missing: %s",
+                r->text);
     }
     kv_result_free(r);
     return CTL_OK;

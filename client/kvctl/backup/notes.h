@@ -12,6 +12,11 @@
  * and still returns CTL_OK. out_is_noted may be NULL. */
 int ctl_note(struct ctl *ctl, const char *name, uint64_t at_ms, bool *out_is_noted);
 
+/* Reports that a continuous backup with this interval is expected, and has no usable
+ * recovery point. `kvctl check` and the alert then warn until it reports one. If the
+ * cluster cannot record that, prints a warning and still returns CTL_OK. */
+int ctl_points_expect(struct ctl *ctl, uint32_t every_ms);
+
 /* Closes the cluster to all other clients, and returns once none of their requests can
  * change a key. `id` is the backup's nonzero ID. Sets *out_again if the cluster was
  * already closed with this ID, and returns CTL_REFUSED if it was closed with

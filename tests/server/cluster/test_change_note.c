@@ -1,6 +1,7 @@
 /* tests/server/cluster/test_change_note.c - backup notes, recovery points, and closing
  * a cluster for a restore. */
 #include "rpc/feature_level.h"
+#include "rpc/admin/diagnostics.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/recovery_point.h"
 #include "tests/lib/node_admin_fixture.h"
@@ -286,6 +287,23 @@ static void only_a_later_point_resumes_the_monitoring(void **state)
     net_free(net);
 }
 
+static void a_backup_without_a_usable_point_is_monitored(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    uint64_t at_ms = wall_ms(net, 1);
+
+    (void)state;
+    for (uint32_t id = 1; id <= 2; id++) { /* Before and after the first point. */
+        assert_int_equal(point(net, id, DIAG_POINT_NONE_MS, 10000), 0);
+        restart_all(net);
+        assert_point(net, 0, 10000);
+        assert_int_equal(point(net, 3, at_ms, 10000), 0);
+        restart_all(net);
+        assert_point(net, at_ms, 10000);
+    }
+    net_free(net);
+}
+
 static void a_point_from_a_clock_that_was_ahead_ages_and_is_replaced(void **state)
 {
     static const int64_t nodes_ahead_ms[] = {0, 86400000};
@@ -384,6 +402,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(only_a_later_point_resumes_the_monitoring),
         cmocka_unit_test(a_point_from_a_clock_that_was_ahead_ages_and_is_replaced),
         cmocka_unit_test(a_point_is_stored_every_ten_minutes_and_after_a_full_disk),
+        cmocka_unit_test(a_backup_without_a_usable_point_is_monitored),
         cmocka_unit_test(a_clone_has_no_recovery_point),
         cmocka_unit_test(points_are_neither_accepted_nor_sent_below_their_level),
     };
