@@ -263,6 +263,7 @@ int follow_point_write(struct follow *f)
     }
     if (b->writer.tally.bytes >= step_size(FILE_BYTES) ||
         b->head.level != f->file_level ||
+        (json_object_size(b->rows) > 0 && !b->head.has_bits) ||
         (f->has_rows && f->last_ms >= b->head.began_ms + FILE_MS)) {
         f->changes_bytes += b->writer.tally.bytes;
         status = changes_begin(f);
