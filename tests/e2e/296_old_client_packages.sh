@@ -47,9 +47,6 @@ for l in python go; do
   ok "$l: its cache follows the keys" caches $l
 done
 
-# From feature level 16, a retried transaction has its results.
-cp -R "$scenarios" "$work/scenarios"
-sed -i 's/-> true lost$/-> true 20 60/' "$work/scenarios/scenarios.txt"
-scenarios_run "$work/scenarios" "go=exec $work/old/driver" \
+scenarios_run "$scenarios" "go=exec $work/old/driver" \
   "py=PYTHONPATH=$old/client/python exec $python -B $scenarios/driver.py"
 done_testing
