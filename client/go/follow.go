@@ -12,6 +12,10 @@ const (
 	pausePerByte = 2 * time.Microsecond // Between two reads.
 	maxReadPause = 5 * time.Second
 	itemBytes    = 40 // Of a response, besides the key and value.
+
+	confirmTime    = 5 * time.Second        // At this age, the next poll asks for a mark.
+	confirmPerByte = 100 * time.Microsecond // Limits the snapshots that confirm a quiet prefix without marks.
+	overdueTime    = 10 * time.Second       // A longer wait for a confirmation is logged.
 )
 
 var probeTime = 10 * time.Second // How often a large prefix asks an older cluster for marks again.
@@ -26,7 +30,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, each func(map[string
 	return c.FollowWith(ctx, prefix, each)
 }
 
-// FollowWith is Follow with the option MinInterval.
+// FollowWith is Follow with the options MinInterval and Track.
 func (c *Client) FollowWith(ctx context.Context, prefix string, each func(map[string]string) error, options ...Option) error {
 	f := &follower{client: c, prefix: prefix}
 	f.report = func(map[string]*string) error {
@@ -49,6 +53,9 @@ func (c *Client) FollowChanges(ctx context.Context, prefix string, each func(map
 // them at each mark. A new read is collected in the same way, as its difference from the
 // last version.
 //
+// A snapshot, or the mark that answers mark_now, confirms the copy as of the time of its
+// request. Other marks may be old, and a node that is cut off still returns empty polls.
+//
 // A cluster below feature level 16 has no marks. The follower then takes a new snapshot after
 // each change, or publishes every batch of events if the prefix is too large for a snapshot.
 type follower struct {
@@ -63,16 +70,23 @@ type follower struct {
 
 	watch     *Watch
 	isPaged   bool
-	revs      map[string]int64 // Of the pages, until the cluster has accepted a consistent poll.
+	revs      map[string]int64 // Of the pages, until the first mark.
 	needsMark bool             // The next mark must be later than the next poll.
 	readBytes int
 	readAt    time.Time
+
+	freshness *Freshness
+	askedAt   time.Time // When the outstanding confirmation was first requested, or zero.
+	isOverdue bool
 }
 
 func (f *follower) run(ctx context.Context, options []Option) error {
+	f.freshness = &Freshness{}
 	for name, value := range (params{}).with(options) {
-		if f.minInterval, _ = value.(time.Duration); name != "min_interval" || f.minInterval < 0 {
-			return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("cannot follow with %s = %v; use a MinInterval of 0 or more", name, value)}
+		if freshness, _ := value.(*Freshness); freshness != nil {
+			f.freshness = freshness
+		} else if f.minInterval, _ = value.(time.Duration); name != "min_interval" || f.minInterval < 0 {
+			return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("cannot follow with %s = %v; use a MinInterval of 0 or more, or Track with a Freshness", name, value)}
 		}
 	}
 	for {
@@ -95,6 +109,10 @@ func (f *follower) run(ctx context.Context, options []Option) error {
 }
 
 func (f *follower) read(ctx context.Context) error {
+	if f.askedAt.IsZero() {
+		f.askedAt = wallClock()
+	}
+	defer f.warnIfOverdue()
 	f.changes, f.revs, f.readBytes = map[string]*string{}, map[string]int64{}, 0
 	for key := range f.values {
 		f.changes[key] = nil
@@ -135,6 +153,7 @@ func (f *follower) follow(ctx context.Context) (spread time.Duration, err error)
 			// if the cluster was replaced, in which case a new read would empty the copy.
 			return spreadTime, f.watch.poll(ctx, 0, time.Now())
 		}
+		f.askedAt = time.Time{}
 		// If the option was not the reason, the next poll returns the error.
 		if err := f.followUnmarked(ctx); err != nil {
 			return spreadTime, err
@@ -151,6 +170,9 @@ func (f *follower) followMarks(ctx context.Context) error {
 	defer delete(f.watch.keys, "consistent")
 	defer delete(f.watch.keys, "mark_now")
 	for f.stop == nil {
+		if f.askedAt.IsZero() && (f.needsMark || f.freshness.Age() >= confirmTime) {
+			f.askedAt, f.needsMark = wallClock(), true
+		}
 		if f.needsMark {
 			f.watch.keys["mark_now"], f.needsMark = true, false
 		}
@@ -158,9 +180,10 @@ func (f *follower) followMarks(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		f.revs = nil
+		f.warnIfOverdue()
 		for _, e := range events {
 			if e.Type == "mark" {
+				f.revs = nil
 				f.publish(ctx)
 			} else {
 				f.collect(e.Key, e.Value, e.Type == "put")
@@ -170,15 +193,21 @@ func (f *follower) followMarks(ctx context.Context) error {
 	return nil
 }
 
-// followUnmarked returns when a snapshot is outdated, or when it is time to ask for marks again.
+// followUnmarked returns when a snapshot is outdated or old, or when it is time to ask for marks again.
 func (f *follower) followUnmarked(ctx context.Context) error {
 	for probe := time.Now().Add(probeTime); ; {
 		if f.publish(ctx); f.stop != nil {
 			return nil
 		}
 		events, err := f.watch.batch(ctx)
-		if err != nil || !f.isPaged {
+		if err != nil {
 			return err
+		}
+		if !f.isPaged {
+			if len(events) > 0 || f.freshness.Age() >= confirmTime+time.Duration(f.readBytes)*confirmPerByte {
+				return nil
+			}
+			continue
 		}
 		for _, e := range events {
 			if e.Rev >= f.revs[e.Key] { // A later page may have shown a newer value.
@@ -202,11 +231,34 @@ func (f *follower) collect(key, value string, exists bool) {
 	}
 }
 
-// publish reports the changes, if there are any, and then waits for the minimum interval.
+func (f *follower) warnIfOverdue() {
+	if waited := -until(f.askedAt); !f.askedAt.IsZero() && waited >= overdueTime && !f.isOverdue {
+		f.isOverdue = true
+		f.client.config.warn("the copy of %q may be stale: no confirmation for %.0f s; check the network and run: kvctl check",
+			f.prefix, waited.Seconds())
+	}
+}
+
+// confirm records that the program has the answer to the outstanding request, if there is one.
+func (f *follower) confirm() {
+	asOf := f.askedAt
+	if asOf.IsZero() {
+		return
+	}
+	f.askedAt = time.Time{}
+	f.freshness.confirmedAt.Store(&asOf)
+	if f.isOverdue && f.freshness.Age() < overdueTime {
+		f.isOverdue = false
+		f.client.config.note("the copy of %q is current again", f.prefix)
+	}
+}
+
+// publish reports the changes, if there are any, confirms the copy, and waits for the minimum interval.
 func (f *follower) publish(ctx context.Context) {
 	if f.values == nil {
 		f.values = make(map[string]string, len(f.changes))
 	} else if len(f.changes) == 0 {
+		f.confirm()
 		return
 	}
 	changes := f.changes
@@ -220,6 +272,7 @@ func (f *follower) publish(ctx context.Context) {
 	}
 	began := time.Now()
 	if f.stop = f.report(changes); f.stop == nil {
+		f.confirm()
 		sleepUntil(ctx, began.Add(f.minInterval))
 	}
 	f.needsMark = true // Otherwise a slow program could fall further behind with each version.

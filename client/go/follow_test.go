@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"sort"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 )
 
 // A step has a request, its error code or its reply, and the changes that are then reported.
+// A reply with the word +N takes N minutes.
 type step [3]string
 
 func (s step) serve(t *testing.T, method string, p params) (int, string) {
@@ -30,7 +32,9 @@ func (s step) serve(t *testing.T, method string, p params) (int, string) {
 	words, rows := strings.Fields(s[1]), []params{}
 	reply := params{"pos": words[0], "token": words[0]}
 	for _, word := range words[1:] {
-		if key, value, isRow := strings.Cut(word, "="); !isRow {
+		if word[0] == '+' {
+			suspend(t, time.Duration(suspended.Load())+must(time.ParseDuration(word+"m")))
+		} else if key, value, isRow := strings.Cut(word, "="); !isRow {
 			reply[word] = true
 		} else if value == "" {
 			rows = append(rows, params{"type": "del", "key": key, "rev": 9})
@@ -42,15 +46,19 @@ func (s step) serve(t *testing.T, method string, p params) (int, string) {
 	return 200, string(must(json.Marshal(reply)))
 }
 
-// play runs FollowChanges against a script.
-func play(t *testing.T, interval time.Duration, steps ...step) {
+// play runs FollowChanges against a script. It returns the age in minutes before each step.
+func play(t *testing.T, interval time.Duration, steps ...step) (ages string, c *Client) {
 	var sent atomic.Int64
-	c := fake(t, func(method string, p params) (int, string) {
+	var freshness Freshness
+	seen := make(chan time.Duration, len(steps))
+	c = fake(t, func(method string, p params) (int, string) {
 		if n := int(sent.Add(1)); n <= len(steps) {
+			seen <- freshness.Age()
 			return steps[n-1].serve(t, method, p)
 		}
 		return refuse(403, "DENIED", "")
 	})
+	c.config.Timeout = time.Hour // Longer than all delays of a script.
 	got := make([]string, len(steps))
 	want(t, c.FollowChanges(ctx, "", func(changes map[string]*string) error {
 		var words []string
@@ -64,10 +72,41 @@ func play(t *testing.T, interval time.Duration, steps ...step) {
 		sort.Strings(words)
 		got[sent.Load()-1] += fmt.Sprint(words)
 		return nil
-	}, MinInterval(interval)), ErrDenied)
+	}, MinInterval(interval), Track(&freshness)), ErrDenied)
 	for i := range steps {
 		want(t, got[i], steps[i][2])
 	}
+	for len(seen) > 0 {
+		if age := <-seen; age == math.MaxInt64 {
+			ages += "-"
+		} else {
+			ages += fmt.Sprint(math.Round(age.Minutes()))
+		}
+	}
+	return ages, c
+}
+
+func TestOnlyASnapshotOrARequestedMarkConfirmsAndAsOfItsRequest(t *testing.T) {
+	ages, c := play(t, 0, step{"range snapshot", "p", "[]"}, step{"watch consistent mark_now p", "p mark"},
+		step{"watch consistent p", "p mark +1"}, step{"watch consistent mark_now p", "q +2"},
+		step{"watch consistent q", "r a=1 +4"}, step{"watch consistent r", "s mark", "[a=1]"},
+		step{"watch consistent mark_now s", "s mark"}, step{"watch consistent s", "s"})
+	want(t, ages, "-0013760")
+	want(t, len(c.config.Logger.(lines)), 2)
+	awaitLog(t, c, "may be stale")
+	awaitLog(t, c, "current again")
+}
+
+func TestWithoutMarksOnlySnapshotsConfirm(t *testing.T) {
+	ages, c := play(t, 0, step{"range snapshot", "p", "[]"}, step{"watch consistent mark_now p", "BAD_REQUEST"},
+		step{"watch p", "p"}, step{"watch p", "p +1"}, step{"range snapshot", "q"}, step{"watch consistent q", "BAD_REQUEST"})
+	want(t, ages, "-00010")
+	want(t, len(c.config.Logger.(lines)), 0)
+	defer func(d time.Duration) { probeTime = d }(probeTime)
+	probeTime = 0
+	ages, _ = play(t, 0, step{"range snapshot", "TOO_LARGE"}, step{"range", "p"}, step{"watch consistent mark_now p", "BAD_REQUEST", "[]"},
+		step{"watch p", "p"}, step{"watch consistent mark_now p", "p mark"}, step{"watch consistent p", "p"})
+	want(t, ages, "-----0")
 }
 
 func TestFollowPublishesPagesAndEventsAtMarks(t *testing.T) {
@@ -130,8 +169,10 @@ func TestFollowPublishesBatchesOfALargePrefixUntilTheUpgrade(t *testing.T) {
 
 func TestFollowReturnsTheCallersErrorAndRefusesOtherOptions(t *testing.T) {
 	c, stop := fake(t, serving), fmt.Errorf("mine: %w", ErrCompacted)
-	want(t, c.Follow(ctx, "", func(map[string]string) error { return stop }), stop)
-	for _, option := range []Option{Prev(), MinInterval(-1)} {
+	var freshness Freshness
+	want(t, c.FollowWith(ctx, "", func(map[string]string) error { return stop }, Track(&freshness)), stop)
+	want(t, freshness.Age(), time.Duration(math.MaxInt64))
+	for _, option := range []Option{Prev(), MinInterval(-1), Track(nil)} {
 		want(t, errors.Is(c.FollowWith(ctx, "", nil, option), ErrNotApplied), true)
 	}
 }

@@ -88,23 +88,31 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) e
 	return nil
 }
 
+// advance polls once. An outage is not an error.
+func (w *Watch) advance(ctx context.Context, since time.Time) error {
+	wait := watchPoll
+	if isShort(ctx) && time.Since(w.answered) > minPollPatience {
+		wait = 0
+	}
+	if err := w.poll(ctx, wait, since); !w.client.outlasts(err) {
+		return err
+	}
+	return nil
+}
+
 // fill waits for events, through any outage.
 func (w *Watch) fill(ctx context.Context) error {
 	for since := time.Now(); len(w.events) == 0; {
-		wait := watchPoll
-		if isShort(ctx) && time.Since(w.answered) > minPollPatience {
-			wait = 0
-		}
-		if err := w.poll(ctx, wait, since); !w.client.outlasts(err) && err != nil {
+		if err := w.advance(ctx, since); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// batch is like Next, for all events of a poll.
+// batch returns the events of one poll, which may be none.
 func (w *Watch) batch(ctx context.Context) (events []Event, err error) {
-	err = w.fill(ctx)
+	err = w.advance(ctx, time.Now())
 	events, w.events = w.events, nil
 	return events, err
 }

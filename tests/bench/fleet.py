@@ -124,6 +124,23 @@ async def cache_entries() -> None:
     report(f"Log entries per put beside {caches} caches", f"{each:.2f}", "at most 1.1", each <= 1.1)
 
 
+async def idle_caches() -> None:
+    count, seconds = setting("CLIENTS", 1000), setting("SECONDS_EACH", 12)
+    cluster = await start(3).settled()
+    fill(cluster, "flag/", 10)
+    caches = [cluster.client().follow("flag/") for _ in range(count)]
+    for cache in caches:
+        await cache.next(PATIENCE_S)
+        tasks.append(asyncio.create_task(cache.next()))
+        await asyncio.sleep(0.006)  # Caches that start together would share more snapshots.
+    snapshots, cpu_s, oldest = cluster.metric("kvd_watch_snapshots_total"), cluster.cpu_s(), 0.0
+    async for _ in paced(2, seconds):
+        oldest = max(oldest, *(cache.age for cache in caches))
+    snapshots, cpu_s = cluster.metric("kvd_watch_snapshots_total") - snapshots, cluster.cpu_s() - cpu_s
+    report("Snapshots per second, and cores used, of all nodes", f"{snapshots / seconds:.1f} and {cpu_s / seconds:.3f}")
+    report(f"Highest age of {count:,} idle caches", f"{oldest:.1f} s", "below 10 s", oldest < 10)
+
+
 async def bank() -> None:
     caches, seconds, per_s = setting("CLIENTS", 1000), setting("SECONDS_EACH", 12), 100
     cluster = await start(6).settled()
@@ -296,7 +313,7 @@ async def frames() -> None:
 
 ROWS: dict[str, Callable[[], Awaitable[None]]] = {
     "cache-bytes": cache_bytes, "cache-entries": cache_entries, "event-cpu": event_cpu, "watchers": watchers,
-    "waiters": waiters, "receipts": receipts, "disk": disk, "frames": frames, "bank": bank,
+    "waiters": waiters, "receipts": receipts, "disk": disk, "frames": frames, "bank": bank, "idle-caches": idle_caches,
 }
 
 

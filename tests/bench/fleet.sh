@@ -8,17 +8,17 @@
 # Exits with status 1 if a target is missed, and with 2 if a row could not be measured.
 #
 # Env: ROWS (all; names of rows, or "quick" or "slow" for the groups below),
-#      CLIENTS (1000 pollers, lock waiters, and caches of the bank),
+#      CLIENTS (1000 pollers, lock waiters, and caches of bank and idle-caches),
 #      KEYS ("1000 9900 100000", for cache-bytes),
 #      WATCHERS (16384; watchers opens at most so many per cluster),
-#      ROUNDS (5, of event-cpu), SECONDS_EACH (12, of waiters and of each half of bank),
+#      ROUNDS (5, of event-cpu), SECONDS_EACH (12, of waiters, idle-caches and each half of bank),
 #      AGE_S (600 seconds of puts before receipts counts),
 #      SLOW_S (150 seconds that the slow rows count),
 #      ETCD (the program; default: the etcd 3.5 of `make deps-bench`),
 #      KVD_ARGS (more flags for kvd).
 . "$(dirname "$0")/lib.sh"
 
-quick="cache-bytes cache-entries event-cpu watchers waiters frames bank"
+quick="cache-bytes cache-entries event-cpu watchers waiters frames bank idle-caches"
 slow="receipts disk"
 
 rows=
@@ -83,6 +83,6 @@ row_start waiters 1
 row_start frames 90
 row_run cache-bytes cache-entries
 row_wait waiters frames
-row_run watchers event-cpu bank
+row_run watchers event-cpu bank idle-caches
 row_wait receipts disk
 exit $status

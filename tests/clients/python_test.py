@@ -7,6 +7,7 @@ import gc
 import inspect
 import itertools
 import logging
+import math
 import os
 import pickle
 import resource
@@ -90,7 +91,7 @@ class Blocking(unittest.TestCase):
             members = {n: v for n, v in inspect.getmembers(cls) if n[0] != "_" and n != "aclose"}
             return {n: callable(v) and [p for p in inspect.signature(v).parameters.values() if p.name != "cancel"]
                     for n, v in members.items()}
-        for name in "Client", "Session", "Lock", "Lease", "Fence", "Watch":
+        for name in "Client", "Session", "Lock", "Lease", "Fence", "Watch", "Cache":
             self.assertEqual(api(getattr(kvd, name)), api(getattr(kvd.aio, name)))
 
     def test_an_event_with_prev_still_has_four_fields(self):
@@ -210,22 +211,30 @@ class Blocking(unittest.TestCase):
 
 
 class Follow(unittest.TestCase):
-    """A script replaces the cluster. Each step has a request, its error code or its reply, and any version."""
+    """A script replaces the cluster. Each step has a request, its error code or its reply, and any version.
+
+    A reply with the word +N takes N minutes. `ages` has the age in minutes before each request.
+    """
 
     def play(self, *steps, **options):
         async def send(_, method, params):
             request, reply, *_ = step = next(script)
             sent.append(step)
+            self.ages.append(stream.age // 60 if stream.age < math.inf else None)
             names = [name for name in ("snapshot", "consistent", "mark_now") if params.get(name)]
             self.assertEqual(" ".join([method[3:], *names, params.get("pos", "")]).strip(), request)
             if reply.isupper():
                 raise kvd._errors.BY_CODE.get(reply, kvd.NotApplied)(reply, "")
             pos, *words = reply.split()
+            delays.extend(60 * int(w) for w in words if w[0] == "+")
             rows = [{"type": "put", "key": w[0], "value": w[2:] or None, "rev": int(w[2:] or 9)} for w in words if "=" in w]
             return {"pos": pos, "token": pos, "items": rows, "events": rows, "mark": "mark" in words,
                     "more": "more" in words, "next": None}
 
-        script, sent = iter(steps), []
+        script, sent, delays, self.ages = iter(steps), [], [], []
+        options["now"] = lambda: began + sum(delays)
+        options.setdefault("READ_BYTES_PER_SECOND", math.inf)
+        began = int(kvd._io.now())
         with mock.patch("kvd._requests.Requests._send", send), mock.patch.multiple("kvd._follow", SPREAD_SECONDS=0, **options):
             stream = kv.follow_changes("")
             for step in steps:
@@ -255,6 +264,37 @@ class Follow(unittest.TestCase):
         with self.assertRaisesRegex(kvd.NotApplied, "BAD_REQUEST"):
             self.play(("range snapshot", "p a=1", {"a": "1"}), ("watch consistent mark_now p", "q mark"),
                       ("watch consistent q", "BAD_REQUEST"), ("watch q", "BAD_REQUEST"))
+
+    def test_only_a_snapshot_or_a_requested_mark_confirms_and_as_of_its_request(self):
+        with self.assertLogs("kvd", "INFO") as logs:
+            self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "p mark"),
+                      ("watch consistent p", "p mark +1"), ("watch consistent mark_now p", "q +2"),
+                      ("watch consistent q", "r a=1 +4"), ("watch consistent r", "s mark", {"a": "1"}),
+                      ("watch consistent mark_now s", "s mark"), ("watch consistent s", "s"))
+        self.assertEqual(self.ages, [None, 0, 0, 1, 3, 7, 6, 0])
+        self.assertEqual([record.levelname for record in logs.records], ["WARNING", "INFO"])
+        self.assertIn("120 s", logs.output[0])
+
+    def test_without_marks_only_snapshots_confirm(self):
+        with self.assertNoLogs("kvd"):
+            self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "BAD_REQUEST"), ("watch p", "p"),
+                      ("watch p", "p +1"), ("range snapshot", "q"), ("watch consistent mark_now q", "BAD_REQUEST"))
+            self.assertEqual(self.ages, [None, 0, 0, 0, 1, 0])
+            self.play(("range snapshot", "TOO_LARGE"), ("range", "p"), ("watch consistent mark_now p", "BAD_REQUEST", {}),
+                      ("watch p", "p +1"), ("watch consistent mark_now p", "p mark"), ("watch consistent p", "p"))
+            self.assertEqual(self.ages, [None] * 5 + [0])
+
+    def test_a_version_counts_once_the_program_has_it(self):
+        async def ages():
+            async with kvd.aio.Client(NODE, timeout=60) as client, client.follow("age/") as versions:
+                self.assertEqual(versions.age, math.inf)
+                with suspended(HOUR):
+                    await versions.next()
+                    self.assertEqual(versions.age // HOUR, 1)
+                    waiter = asyncio.create_task(versions.next())
+                    await until(lambda: versions.age < HOUR)
+                    waiter.cancel()
+        asyncio.run(ages())
 
     def test_memory_is_bounded_without_marks(self):
         stream = self.play(("range snapshot", "p", {}), ("watch consistent mark_now p", "p a=1 b=1 a= c=1 b="))

@@ -18,7 +18,7 @@ rows_with() {
 }
 must fleet "quick receipts ${ETCD:+disk}"
 sed 's/^/# /' "$work/table"
-is "each row has a verdict" "bank cache-bytes cache-entries ${ETCD:+disk }event-cpu frames receipts waiters watchers" \
+is "each row has a verdict" "bank cache-bytes cache-entries ${ETCD:+disk }event-cpu frames idle-caches receipts waiters watchers" \
   rows_with 'met|MISSED'
 is "the caches and the watchers meet their targets" 7 grep -cE '^\| (bank|cache-[a-z]+|watchers) .* met \|$' "$work/table"
 exits "an unknown row is refused" 2 env ROWS=typo tests/bench/fleet.sh

@@ -6,13 +6,13 @@
 . "$e2e/clients_lib.sh"
 
 clients_need_tools
-plan 21
+plan 31
 out=$work/out
 languages=(py go)
 declare -A pid
 mkdir "$out"
 must python_install
-must programs_build election register cache worker
+must programs_build election register cache worker ready
 
 # start ID LANGUAGE NAME ARG...
 start() {
@@ -71,6 +71,26 @@ must kill -KILL "${pid[py]}"
 ok "py: the registration vanishes when its process is killed" within 20 has_registered '{web}go:80'
 must kill -KILL "${pid[go]}"
 ok "go: the registration vanishes when its process is killed" within 20 has_registered ''
+
+# ---- a readiness check, through a quiet period and a loss of quorum ----
+
+declare -A ready_port=([py]=$(http_port 8) [go]=$(http_port 9))
+responds() { [ "$(curl -s -o /dev/null -w '%{http_code}' "http://127.0.0.1:${ready_port[$1]}/readyz")" = "$2" ]; }
+for l in "${languages[@]}"; do start "ready-$l" "$l" ready 127.0.0.1 "${ready_port[$l]}"; done
+for l in "${languages[@]}"; do must within 30 responds "$l" 200; done
+sleep 21 # More than the programs' limit.
+for l in "${languages[@]}"; do
+  ok "$l: the cache of a quiet prefix stays ready" responds "$l" 200
+  exits "$l: and does not warn" 1 grep stale "$out/ready-$l.err"
+done
+must cluster kill 2 3
+for l in "${languages[@]}"; do
+  ok "$l: it is not ready without a quorum" within 30 responds "$l" 503
+  ok "$l: and warns" printed "ready-$l.err" 'may be stale'
+done
+must up 3
+for l in "${languages[@]}"; do ok "$l: it becomes ready again without a change" within 30 responds "$l" 200; done
+stop_all
 
 # ---- a cache of 20,000 keys, through node kills and group add on six nodes ----
 

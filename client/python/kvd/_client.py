@@ -11,7 +11,7 @@ from . import _lock
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, encode
 from ._errors import Cancelled
-from ._follow import Changes, Versions
+from ._follow import Changes, Follower, Versions
 from ._io import Blocking, T, log, run
 from ._lock import Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
@@ -57,6 +57,20 @@ class Stream(Generic[T]):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class Cache(Stream[T]):
+    """A Stream of the versions of a prefix."""
+
+    _source: Follower[T]
+
+    @property
+    def age(self) -> float:
+        """The last version received has every write that was acknowledged more than this many seconds ago.
+
+        It is infinite before the first version, and grows while nobody iterates. Any thread may read it.
+        """
+        return self._source.age
 
 
 class Watch(Stream[Event]):
@@ -196,16 +210,16 @@ class Client:
         run(events.start())
         return Watch(events)
 
-    def follow(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str]]:
+    def follow(self, prefix: Data, *, min_interval: float = 0) -> Cache[dict[str, str]]:
         """Yields the keys and values of a prefix now, and after changes. It may skip versions.
 
         Each dict is a snapshot. Below feature level 16, that excludes a prefix that is too large for snapshot().
         """
-        return Stream(Versions(self._shared, prefix, min_interval))
+        return Cache(Versions(self._shared, prefix, min_interval))
 
-    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str | None]]:
+    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Cache[dict[str, str | None]]:
         """Like follow(), but each later dict has only the keys that have changed, with None for a deleted key."""
-        return Stream(Changes(self._shared, prefix, min_interval))
+        return Cache(Changes(self._shared, prefix, min_interval))
 
     def observe(self, name: Data) -> Stream[str | None]:
         """Yields the value of an election's leader, or None, now and after changes. It may skip leaders."""

@@ -3,6 +3,9 @@
 A follower reads the prefix once, collects the events of a consistent watch, and publishes them at
 each mark. A new read is collected in the same way, as its difference from the last version.
 
+A snapshot, or the mark that answers `mark_now`, confirms the copy as of the time of its request.
+Other marks may be old, and a node that is cut off still returns empty polls.
+
 A cluster below feature level 16 has no marks. The follower then takes a new snapshot after each
 change, or publishes every batch of events if the prefix is too large for a snapshot.
 """
@@ -17,6 +20,9 @@ from ._io import T, chance, log, now
 from ._requests import Pages, Requests
 from ._watch import Events, Source
 
+CONFIRM_SECONDS = 5.0  # At this age, the next poll asks for a mark.
+CONFIRM_BYTES_PER_SECOND = 10_000  # Limits the snapshots that confirm a quiet prefix without marks.
+OVERDUE_SECONDS = 10.0  # A longer wait for a confirmation is logged.
 PROBE_SECONDS = 10.0  # How often a large prefix asks an older cluster for marks again.
 SPREAD_SECONDS = 1.0  # Followers that lose their positions together read again within this time.
 READ_BYTES_PER_SECOND = 500_000  # Determines the pause between two reads.
@@ -35,7 +41,21 @@ class Follower(Source[T]):
         self._due = 0.0  # No request is sent earlier.
         self._read_at = self._probe_at = 0.0
         self._needs_mark = False  # The next mark must be later than the next poll.
+        self._asked_at: float | None = None  # When the outstanding confirmation was first requested.
+        self._confirmed_at = -math.inf  # Of the last version.
+        self._received_confirmed_at = -math.inf  # Of the last version that the program has received.
+        self._is_overdue = False
         self._reset()
+
+    @property
+    def age(self) -> float:
+        confirmed_at = self._received_confirmed_at  # Another thread may raise it beyond now().
+        return now() - confirmed_at
+
+    async def next(self, timeout: float | None) -> T:
+        version = await super().next(timeout)
+        self._received_confirmed_at = self._confirmed_at
+        return version
 
     @abc.abstractmethod
     def _version(self) -> T:
@@ -51,6 +71,7 @@ class Follower(Source[T]):
         self._wants_marks, self._has_marks = True, False
 
     async def _poll(self, client: Requests, wait: float) -> None:
+        self._warn_if_overdue()
         try:
             if now() < self._due:
                 await client._io.sleep(min(self._due, now() + wait))
@@ -65,6 +86,7 @@ class Follower(Source[T]):
             self._read_later(SPREAD_SECONDS)
 
     async def _read(self, client: Requests) -> None:
+        self._asked_at = self._asked_at or now()
         if self._pages is None:
             try:
                 items, pos = await client.snapshot(self._prefix)
@@ -87,6 +109,8 @@ class Follower(Source[T]):
         self._reset()
 
     async def _watch_marks(self, watch: Events, client: Requests, wait: float) -> None:
+        if self._asked_at is None and (self._needs_mark or self.age >= CONFIRM_SECONDS):
+            self._asked_at, self._needs_mark = now(), True
         try:
             events = await watch.read(client, wait, consistent=True, mark_now=self._needs_mark or None)
         except NotApplied as error:
@@ -97,7 +121,7 @@ class Follower(Source[T]):
                 await watch.read(client, 0)
                 self._read_later(SPREAD_SECONDS)  # The node has not learned of the upgrade yet.
             else:  # If the option was not the reason, the next poll raises the error.
-                self._wants_marks, self._probe_at = False, now() + PROBE_SECONDS
+                self._wants_marks, self._probe_at, self._asked_at = False, now() + PROBE_SECONDS, None
                 self._publish()
             return
         self._has_marks, self._needs_mark, self._revs = True, False, {}
@@ -105,11 +129,26 @@ class Follower(Source[T]):
         if events and events[-1].type == "mark":
             self._publish()
 
+    def _confirm(self, as_of: float) -> None:
+        self._warn_if_overdue()
+        self._confirmed_at, self._asked_at = as_of, None
+        if not self._ready:
+            self._received_confirmed_at = as_of
+        if self._is_overdue and now() - as_of < OVERDUE_SECONDS:
+            self._is_overdue = False
+            log.info("the copy of %r is current again", self._prefix)
+
+    def _warn_if_overdue(self) -> None:
+        waited = 0 if self._asked_at is None else now() - self._asked_at
+        if waited >= OVERDUE_SECONDS and not self._is_overdue:
+            self._is_overdue = True
+            log.warning("the copy of %r may be stale: no confirmation for %.0f s; check the network and run: kvctl check",
+                        self._prefix, waited)
+
     def _take_unmarked(self, events: list[Event]) -> None:
-        if not events:
-            return
         if self._pages is None:
-            self._read_later(0)
+            if events or self.age >= CONFIRM_SECONDS + self._read_bytes / CONFIRM_BYTES_PER_SECOND:
+                self._read_later(0)
             return
         self._collect((event.key, event.value) for event in events if self._is_after_pages(event))
         if now() >= self._probe_at:
@@ -152,6 +191,8 @@ class Follower(Source[T]):
             self._changes, self._has_version = {}, True
             self._due = now() + self._min_interval
             self._needs_mark = True  # Otherwise a slow program could fall further behind with each version.
+        if self._asked_at is not None:
+            self._confirm(self._asked_at)
 
 
 class Changes(Follower[dict[str, str | None]]):

@@ -11,14 +11,14 @@ from typing import Any, Generic, Self, TypeVar
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, Json, encode
 from ._errors import Cancelled
-from ._follow import Changes, Versions
+from ._follow import Changes, Follower, Versions
 from ._io import IO, Flag, Job, T, after
 from ._lock import Fence, Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
 from ._watch import Events, Leaders, Source
 
-__all__ = ["Client", "Session", "Acquisition", "Lock", "Lease", "Lost", "Fence", "Stream", "Watch"]
+__all__ = ["Client", "Session", "Acquisition", "Lock", "Lease", "Lost", "Fence", "Stream", "Cache", "Watch"]
 
 _tasks: set[asyncio.Task[None]] = set()  # An event loop has only weak references to its tasks.
 
@@ -124,6 +124,20 @@ class Stream(Generic[T]):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+
+class Cache(Stream[T]):
+    """A Stream of the versions of a prefix."""
+
+    _source: Follower[T]
+
+    @property
+    def age(self) -> float:
+        """The last version received has every write that was acknowledged more than this many seconds ago.
+
+        It is infinite before the first version, and grows while nobody iterates. Any thread may read it.
+        """
+        return self._source.age
 
 
 class Watch(Stream[Event]):
@@ -266,16 +280,16 @@ class Client(Requests):
         """Watches a key or a prefix, from `pos` or else from the start of the Stream."""
         return Watch(Events(self, key, prefix, pos, prev, consistent))
 
-    def follow(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str]]:
+    def follow(self, prefix: Data, *, min_interval: float = 0) -> Cache[dict[str, str]]:
         """Yields the keys and values of a prefix now, and after changes. It may skip versions.
 
         Each dict is a snapshot. Below feature level 16, that excludes a prefix that is too large for snapshot().
         """
-        return Stream(Versions(self, prefix, min_interval))
+        return Cache(Versions(self, prefix, min_interval))
 
-    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Stream[dict[str, str | None]]:
+    def follow_changes(self, prefix: Data, *, min_interval: float = 0) -> Cache[dict[str, str | None]]:
         """Like follow(), but each later dict has only the keys that have changed, with None for a deleted key."""
-        return Stream(Changes(self, prefix, min_interval))
+        return Cache(Changes(self, prefix, min_interval))
 
     def observe(self, name: Data) -> Stream[str | None]:
         """Yields the value of an election's leader, or None, now and after changes. It may skip leaders."""
