@@ -228,6 +228,7 @@ void backup_forget(struct backup *b)
 {
     (void)json_object_clear(b->filters);
     (void)json_object_clear(b->rows);
+    backup_latest_close(&b->latest);
 }
 
 int backup_prepare(struct backup *b)

@@ -6,7 +6,7 @@
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_TAKE_H
 
 #include "client/kvctl/backup/backup_file.h"
-#include "client/kvctl/backup/backup_merge.h"
+#include "client/kvctl/backup/backup_latest.h"
 #include "client/kvctl/backup/backup_out.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/scan.h"
@@ -45,6 +45,7 @@ struct backup {
     json_t *rows;       /* Filter's key -> {"head": its head, part: hash, ...}. */
     json_t *users;      /* Name -> row. */
     uint64_t users_rev; /* Of `users`; 0: the file has no users yet. */
+    struct backup_latest latest; /* Also serves the base that is in progress. */
 };
 
 /* ---- backup_take.c ---- */

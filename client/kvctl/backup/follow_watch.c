@@ -2,11 +2,17 @@
  * of changes.
  *
  * The callback only appends to the queue, so changes never come between a page and its
- * request, or between a mark and its recovery point. */
+ * request, or between a mark and its recovery point.
+ *
+ * From the queue, each key's last change goes to a table (backup_latest.h), which is
+ * written at the mark. The base needs a change only if its scan has passed the key when
+ * the change leaves the queue; any later page includes it. A change can be older than
+ * the page that it follows, but the newer ones then arrive before the base's mark. */
 #include <stdio.h>
 
 #include "client/kvctl/backup/follow.h"
 #include "common/base/step_size.h"
+#include "rpc/feature_level.h"
 
 enum {
     /* At this size the watch stops until the queue is written. */
@@ -20,7 +26,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
 {
     struct follow *f = ctx;
     struct backup *b = &f->changes.backup;
-    uint64_t now_ms = ctl_clock_ms();
+    uint64_t now_ms = backup_clock_ms(&b->out.clock);
+    bool has_moved = !kv_bytes_equal(kv_bytes(batch->pos.data, batch->pos.len),
+                                     kv_bytes(f->pos.data, f->pos.len));
 
     (void)client;
     (void)watch;
@@ -48,7 +56,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         f->marked_bytes = f->queue.len;
         f->marked_pos = f->pos;
     }
-    if (f->queue.len >= step_size(QUEUE_BYTES_MAX) && batch->events_count > 0) {
+    /* A watch that stops within a revision would start with that revision again. */
+    if (f->queue.len >= step_size(QUEUE_BYTES_MAX) && batch->events_count > 0 &&
+        has_moved) {
         follow_watch_stop(f);
     }
 }
@@ -63,10 +73,14 @@ int follow_watch_start(struct follow *f)
     options.pos = kv_mem(f->pos.data, f->pos.len);
     options.callback = on_batch;
     options.ctx = f;
-    return kv_watch_start_consistent(f->ctl->client, &options, f->mark == MARK_ASKED,
-                                     KV_OPTION_MS_MAX, &b->watch) == 0
-               ? CTL_OK
-               : ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
+    if (kv_watch_start_consistent(f->ctl->client, &options, f->mark == MARK_ASKED,
+                                  KV_OPTION_MS_MAX, &b->watch) != 0) {
+        return ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
+    }
+    if (b->head.level >= LEVEL_COALESCE) {
+        kv_watch_coalesce(b->watch);
+    }
+    return CTL_OK;
 }
 
 void follow_watch_stop(struct follow *f)
@@ -85,23 +99,59 @@ static int file_flush(struct follow_file *file)
                : CTL_OK;
 }
 
+static bool base_has_passed(const struct follow *f, struct kv_bytes key)
+{
+    return f->base.is_open && backup_merge_has_passed(&f->base.backup.merge, key);
+}
+
+static int held_write(struct follow *f, const struct backup_held *held)
+{
+    int status;
+
+    if (f->changes.is_open) {
+        backup_change_write(&f->changes.backup, &held->change);
+    }
+    /* Another base may have begun since. */
+    if (held->is_for_base && base_has_passed(f, held->change.key)) {
+        backup_change_write(&f->base.backup, &held->change);
+    }
+    status = file_flush(&f->changes);
+    return status == CTL_OK ? file_flush(&f->base) : status;
+}
+
+static int change_hold(struct follow *f, const struct backup_change *change)
+{
+    struct backup *b = &f->changes.backup;
+    struct backup_held *held;
+    int status = CTL_OK;
+
+    if (!backup_latest_put(&b->latest, change, base_has_passed(f, change->key))) {
+        b->is_starved = true;
+        return backup_errors_check(b);
+    }
+    while (status == CTL_OK && (held = backup_latest_evict(&b->latest)) != NULL) {
+        status = held_write(f, held);
+        kv_mem_free(held);
+    }
+    return status;
+}
+
 int follow_queue_write(struct follow *f)
 {
-    struct backup *base = &f->base.backup;
+    struct backup_latest *latest = &f->changes.backup.latest;
     size_t end = f->mark == MARK_RECEIVED ? f->marked_bytes : f->queue.len;
     int status = CTL_OK;
 
     for (size_t at = 0; at < end && status == CTL_OK;) {
         struct backup_change change = backup_change_next(&f->queue, &at);
 
-        if (f->changes.is_open) {
-            backup_change_write(&f->changes.backup, &change);
+        status = change_hold(f, &change);
+    }
+    if (f->mark == MARK_RECEIVED) {
+        for (uint32_t i = 0; i < latest->keys.count && status == CTL_OK; i++) {
+            status = held_write(f, latest->order[i]);
         }
-        if (f->base.is_open && backup_merge_has_passed(&base->merge, change.key)) {
-            backup_change_write(base, &change);
-        }
-        status = file_flush(&f->changes);
-        status = status == CTL_OK ? file_flush(&f->base) : status;
+        backup_latest_close(latest);
     }
     if (end > 0) {
         memmove(f->queue.data, f->queue.data + end, f->queue.len - end);
