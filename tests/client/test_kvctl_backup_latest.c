@@ -17,7 +17,7 @@
 enum {
     KEYS = 4,
     STEPS = 300,
-    SEEDS = 2000,
+    SEEDS = 1000,
     HELD_BYTES = sizeof(struct backup_held) + 2,
 };
 

@@ -2,9 +2,18 @@
  *
  * A watch reports a filter's head, which changes with each new item, but not its bits.
  * A continuous backup reads the bits of such filters for each recovery point, and
- * writes the rows that have changed. */
+ * writes what has changed. For that, b->rows describes the rows in the change files:
+ *
+ *   key -> {"head": its head, "file": ID of the last file with a change, part: row, ...}
+ *
+ * A row is a copy, from which single new bits can be found. Beyond FILTER_COPIES_MAX it
+ * is a hash, and any change stores the whole row. A missing row is all zeroes.
+ *
+ * A base reads the bits after the change file has read them for the same point. Later
+ * bits therefore complete either of the two. */
 #include "client/kvctl/backup/backup_take.h"
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 
 /* The first bytes of a Bloom filter's value (server/redis/eval/object.h). */
@@ -13,9 +22,38 @@
     "b"
 
 enum {
-    FILTER_ROW_BYTES = 4096,
+    FILTER_COPIES_MAX = 16384, /* 64 MiB. */
     FILTER_ID_END = sizeof FILTER_HEAD - 1 + 10,
 };
+
+static void rows_forget(struct backup *b, struct kv_view key)
+{
+    json_t *rows = json_object_getn(b->rows, key.data, key.len), *row;
+    const char *part;
+
+    (void)json_object_del(rows, "head");
+    json_object_foreach(rows, part, row)
+    {
+        b->row_copies -= json_is_string(row);
+    }
+    (void)json_object_deln(b->rows, key.data, key.len);
+}
+
+void backup_filters_trim(struct backup *b)
+{
+    bool is_full = b->row_copies >= step_size(FILTER_COPIES_MAX);
+
+    for (void *at = json_object_iter(b->rows), *next; is_full && at != NULL;
+         at = next) {
+        const json_t *file = json_object_get(json_object_iter_value(at), "file");
+
+        next = json_object_iter_next(b->rows, at);
+        if ((uint64_t)json_integer_value(file) != b->head.id) {
+            rows_forget(b,
+                        kv_mem(json_object_iter_key(at), json_object_iter_key_len(at)));
+        }
+    }
+}
 
 void backup_filter_note(struct backup *b, const struct backup_line *line)
 {
@@ -29,11 +67,11 @@ void backup_filter_note(struct backup *b, const struct backup_line *line)
                 json_stringn_nocheck(line->value.data, line->value.len)) != 0;
     } else if (json_object_size(b->filters) + json_object_size(b->rows) > 0) {
         (void)json_object_deln(b->filters, line->key.data, line->key.len);
-        (void)json_object_deln(b->rows, line->key.data, line->key.len);
+        rows_forget(b, line->key);
     }
 }
 
-/* Returns the hashes of the filter's rows that change files hold. Voids these rows
+/* Returns the filter's rows that change files hold. Voids these rows
  * first if they are unknown or belong to another filter. Returns NULL for other
  * files. */
 static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes head)
@@ -50,30 +88,68 @@ static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes h
         memcmp(json_string_value(before), head.data, FILTER_ID_END) != 0) {
         backup_write_line(
             &b->writer, &(struct backup_line){.kind = BACKUP_FILTER_RESET, .key = key});
+        rows_forget(b, key);
         rows = json_object();
         if (json_object_setn_new_nocheck(b->rows, key.data, key.len, rows) != 0) {
             rows = NULL;
         }
     }
     b->is_starved |=
-        json_object_set_new(
-            rows, "head", json_stringn_nocheck((const char *)head.data, head.len)) != 0;
+        json_object_set_new(rows, "head",
+                            json_stringn_nocheck((const char *)head.data, head.len)) !=
+            0 ||
+        json_object_set_new(rows, "file", json_integer((json_int_t)b->head.id)) != 0;
     return rows;
 }
 
-/* `part` is a row after its number. Stores its hash, and returns true if that is
- * new. */
-static bool row_update(struct backup *b, json_t *rows, const uint8_t *part)
+/* Turns the line of a whole row into a list of the bits that `before` lacks, unless that
+ * list is longer or does not yield the row. `before` is NULL for zeroes. */
+static void line_shorten(struct backup_line *line, const char *before,
+                         uint8_t bits[BACKUP_ROW_BYTES])
 {
-    json_int_t hash = (json_int_t)(kv_hash64_seed(part + 4, FILTER_ROW_BYTES, 0) >> 1);
-    const json_t *before = json_object_getn(rows, (const char *)part, 4);
+    const uint8_t *row = line->value.data;
+    size_t len = 0;
 
-    if (before != NULL && json_integer_value(before) == hash) {
-        return false;
+    for (uint32_t i = 0; i < BACKUP_ROW_BYTES; i++) {
+        uint32_t changed = row[i] ^ (before != NULL ? (uint8_t)before[i] : 0U);
+
+        for (; changed != 0; changed &= changed - 1) {
+            uint32_t bit = 8 * i + (uint32_t)__builtin_ctz(changed);
+
+            if (len == BACKUP_ROW_BYTES || (changed & row[i]) != changed) {
+                return;
+            }
+            bits[len++] = (uint8_t)(bit >> 8);
+            bits[len++] = (uint8_t)bit;
+        }
     }
-    b->is_starved |= json_object_setn_new_nocheck(rows, (const char *)part, 4,
-                                                  json_integer(hash)) != 0;
-    return true;
+    line->value = kv_mem(bits, len);
+    line->is_bits = true;
+}
+
+/* Writes what the change files lack of a row, and records the row in `rows`. */
+static void row_update(struct backup *b, json_t *rows, struct backup_line line)
+{
+    const char *row = line.value.data, *part = (const char *)&line.part;
+    json_int_t hash = (json_int_t)(kv_hash64(row, BACKUP_ROW_BYTES) >> 1);
+    const json_t *before = json_object_getn(rows, part, sizeof line.part);
+    const char *copy = json_string_value(before);
+    bool copies = copy != NULL || b->row_copies < step_size(FILTER_COPIES_MAX);
+    uint8_t bits[BACKUP_ROW_BYTES];
+
+    if (copy != NULL ? memcmp(copy, row, BACKUP_ROW_BYTES) == 0
+                     : before != NULL && json_integer_value(before) == hash) {
+        return;
+    }
+    if (b->head.has_bits && !json_is_integer(before)) {
+        line_shorten(&line, copy, bits);
+    }
+    backup_write_line(&b->writer, &line);
+    b->row_copies += copies && copy == NULL;
+    b->is_starved |= json_object_setn_new_nocheck(
+                         rows, part, sizeof line.part,
+                         copies ? json_stringn_nocheck(row, BACKUP_ROW_BYTES)
+                                : json_integer(hash)) != 0;
 }
 
 /* Handles a filter whose bits are missing. If the key still has the same head, it never
@@ -105,32 +181,33 @@ static uint32_t parts_write(struct backup *b, struct kv_view key, json_t *rows,
                             struct kv_view parts)
 {
     const uint8_t *p = parts.data;
-    uint32_t part = 0;
+    struct backup_line line = {.kind = BACKUP_FILTER, .key = key};
 
-    for (size_t at = 0; at + 4 + FILTER_ROW_BYTES <= parts.len;
-         at += 4 + FILTER_ROW_BYTES) {
-        part = kv_get_u32be(p + at);
-        if (rows != NULL && !row_update(b, rows, p + at)) {
-            continue;
+    for (size_t at = 0; at + 4 + BACKUP_ROW_BYTES <= parts.len;
+         at += 4 + BACKUP_ROW_BYTES) {
+        line.part = kv_get_u32be(p + at);
+        line.value = kv_mem(p + at + 4, BACKUP_ROW_BYTES);
+        if (rows != NULL) {
+            row_update(b, rows, line);
+        } else {
+            backup_write_line(&b->writer, &line);
         }
-        backup_write_line(
-            &b->writer,
-            &(struct backup_line){.kind = BACKUP_FILTER,
-                                  .key = key,
-                                  .part = part,
-                                  .value = kv_mem(p + at + 4, FILTER_ROW_BYTES)});
     }
-    return part + 1;
+    return (uint32_t)line.part + 1;
 }
 
 /* Bits are never cleared, so reading them after the barrier includes every item that
- * the filter had at the barrier. */
-static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes head)
+ * the filter had at the barrier. Sets *out_is_stale if the change files have rows that
+ * the filter lacks, because an omitted deletion was followed by the same head. */
+static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes head,
+                       bool *out_is_stale)
 {
     struct kv_request request = kv_request_make(KV_OP_FILTER_DUMP, key);
     uint8_t *asked = kv_mem_zalloc(4 + head.len);
     int status = asked == NULL ? ctl_fail(CTL_DATA, "out of memory") : CTL_OK;
     json_t *rows = rows_find(b, key, head);
+    size_t members = 2; /* Of `rows`: "head", "file" and the rows that were read. */
+    uint32_t lost = b->filters_lost;
     bool more = true;
 
     if (asked != NULL) {
@@ -147,12 +224,14 @@ static int filter_take(struct backup *b, struct kv_view key, struct kv_bytes hea
             break;
         }
         next = parts_write(b, key, rows, r->value);
+        members += r->value.len / (4 + BACKUP_ROW_BYTES);
         more = r->value.len > 0 && next > kv_get_u32be(asked);
         kv_put_u32be(asked, next);
         status = r->value.data == NULL ? filter_miss(b, key, head) : CTL_OK;
         kv_result_free(r);
         status = status == CTL_OK ? backup_pace(b, began_us) : status;
     }
+    *out_is_stale = json_object_size(rows) > members && b->filters_lost == lost;
     kv_mem_free(asked);
     return status;
 }
@@ -172,9 +251,15 @@ int backup_filters_take(struct backup *b)
         struct kv_view key =
             kv_mem(json_object_iter_key(at), json_object_iter_key_len(at));
         const json_t *head = json_object_iter_value(at);
+        bool is_stale;
 
         status = filter_take(
-            b, key, kv_bytes(json_string_value(head), json_string_length(head)));
+            b, key, kv_bytes(json_string_value(head), json_string_length(head)),
+            &is_stale);
+        if (status == CTL_OK && is_stale) {
+            rows_forget(b, key);
+            continue;
+        }
         at = json_object_iter_next(b->filters, at);
         if (status == CTL_OK) {
             (void)json_object_deln(b->filters, key.data, key.len);

@@ -58,7 +58,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
 {
     struct backup *b = ctx;
     struct kv_bytes pos = kv_bytes(batch->pos.data, batch->pos.len);
-    uint64_t now_ms = ctl_clock_ms();
+    uint64_t now_ms = backup_clock_ms(&b->out.clock);
 
     (void)client;
     (void)watch;
@@ -127,7 +127,7 @@ int backup_page_take(struct backup *b)
     if (status != CTL_OK) {
         return status;
     }
-    now_ms = ctl_clock_ms();
+    now_ms = backup_clock_ms(&b->out.clock);
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
 
@@ -217,6 +217,8 @@ int backup_cluster_read(struct backup *b)
 
 void backup_head_renew(struct backup *b)
 {
+    backup_filters_trim(b);
+    b->head.has_bits = json_object_size(b->rows) > 0;
     b->head.began_ms = ctl_clock_ms();
     if (uv_random(NULL, NULL, &b->head.id, sizeof b->head.id, 0, NULL) != 0) {
         b->head.id = uv_hrtime() ^ b->head.began_ms << 20;
@@ -228,6 +230,7 @@ void backup_forget(struct backup *b)
 {
     (void)json_object_clear(b->filters);
     (void)json_object_clear(b->rows);
+    b->row_copies = 0;
     backup_latest_close(&b->latest);
 }
 

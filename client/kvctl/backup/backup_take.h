@@ -42,9 +42,10 @@ struct backup {
     /* Only in a continuous backup: BACKUP_WHY_BYTES for the reason of BACKUP_RETRY. */
     char *stall;
     /* Only for change files, which get the rows that differ from those written: */
-    json_t *rows;       /* Filter's key -> {"head": its head, part: hash, ...}. */
-    json_t *users;      /* Name -> row. */
-    uint64_t users_rev; /* Of `users`; 0: the file has no users yet. */
+    json_t *rows;                /* Of Bloom filters; see backup_filter.c. */
+    size_t row_copies;           /* The number of whole rows in `rows`. */
+    json_t *users;               /* Name -> row. */
+    uint64_t users_rev;          /* Of `users`; 0: the file has no users yet. */
     struct backup_latest latest; /* Also serves the base that is in progress. */
 };
 
@@ -56,7 +57,7 @@ int backup_prepare(struct backup *b);
 
 /* Reads the cluster's ID, feature level and write quorum into b->head and b->end. */
 int backup_cluster_read(struct backup *b);
-/* Gives b->head a new ID and the current time. */
+/* Prepares b->head for a new file: gives it a new ID and the current time. */
 void backup_head_renew(struct backup *b);
 
 /* Discards what `b` keeps between recovery points. Call it when the change file and the
@@ -125,6 +126,9 @@ int backup_barrier_take(struct backup *b);
 
 /* Call for each KEY or GONE line written, to track which keys are Bloom filters. */
 void backup_filter_note(struct backup *b, const struct backup_line *line);
+/* Call before a file gets its new ID. If no more rows can be copied, forgets the
+ * filters that have not changed in the previous file. */
+void backup_filters_trim(struct backup *b);
 /* Writes the bits of all filters in b->filters, and removes them from it. No change may
  * be written meanwhile. */
 int backup_filters_take(struct backup *b);

@@ -4,11 +4,15 @@
  * A filter's key holds only its head (server/redis/eval/eval_bloom.c). Loading only
  * sets bits, so it is idempotent; the first load gives the head a new ID. Bits are
  * loaded only if the key holds the backup's head, so a different filter at that key is
- * left unchanged. */
+ * left unchanged.
+ *
+ * A change file can add a few bits to a row at every point, but a load takes whole rows.
+ * Such bits are therefore collected first. */
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 
 #define FILTER_MAGIC          \
     "\xff\xfekvd\x00\x01\xfd" \
@@ -18,7 +22,8 @@ enum {
     FILTER_ID_AT = sizeof FILTER_MAGIC - 1,
     FILTER_ID_END = FILTER_ID_AT + 10,
     FILTER_ITEMS_AT = FILTER_ID_END + 8 + 4 + 8, /* Item count of the first layer. */
-    FILTER_PARTS_BYTES = 32 * (4 + 4096),        /* Per request. */
+    FILTER_PARTS_BYTES = 32 * (4 + BACKUP_ROW_BYTES), /* Per request. */
+    FILTER_ADDED_ROWS_MAX = 16384,                    /* 64 MiB. */
     FILTER_TRIES = 5,
 };
 
@@ -44,6 +49,7 @@ int filters_note(struct filters *f, const struct backup_line *l)
     if (f->heads == NULL) {
         f->heads = json_object();
         f->unloaded = json_object();
+        f->added = json_object();
     }
     return json_object_setn_new_nocheck(f->unloaded, l->key.data, l->key.len,
                                         json_true()) == 0 &&
@@ -112,7 +118,7 @@ static int parts_load(struct filters *f, struct ctl *ctl)
     return status;
 }
 
-int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
+static int row_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
 {
     bool is_next = !kv_bytes_equal(kv_bytes(f->key, f->key_len),
                                    kv_bytes(l->key.data, l->key.len));
@@ -137,10 +143,78 @@ int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
     return f->parts.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
 }
 
+static int added_put(struct filters *f, struct ctl *ctl)
+{
+    int status = CTL_OK;
+
+    for (void *at = json_object_iter(f->added); at != NULL;
+         at = json_object_iter_next(f->added, at)) {
+        struct backup_line l = {
+            .key = kv_mem(json_object_iter_key(at), json_object_iter_key_len(at))};
+        const char *part;
+        json_t *row;
+
+        json_object_foreach(json_object_iter_value(at), part, row)
+        {
+            memcpy(&l.part, part, sizeof l.part);
+            l.value = kv_mem(json_string_value(row), BACKUP_ROW_BYTES);
+            status = status == CTL_OK ? row_put(f, ctl, &l) : status;
+        }
+    }
+    (void)json_object_clear(f->added);
+    f->added_rows = 0;
+    return status;
+}
+
+/* Returns false if out of memory. */
+static bool bits_add(struct filters *f, const struct backup_line *l)
+{
+    json_t *rows = json_object_getn(f->added, l->key.data, l->key.len);
+    const char *part = (const char *)&l->part;
+    const json_t *before = json_object_getn(rows, part, sizeof l->part);
+    const uint8_t *bits = l->value.data;
+    uint8_t row[BACKUP_ROW_BYTES] = {0};
+
+    if (rows == NULL) {
+        rows = json_object();
+        if (json_object_setn_new_nocheck(f->added, l->key.data, l->key.len, rows) !=
+            0) {
+            return false;
+        }
+    }
+    if (before != NULL) {
+        memcpy(row, json_string_value(before), sizeof row);
+    }
+    for (size_t i = 0; i < l->value.len; i += 2) {
+        uint32_t bit = (uint32_t)bits[i] << 8 | bits[i + 1];
+
+        KV_ASSERT(bit / 8 < sizeof row); /* The reader has checked it. */
+        row[bit / 8] |= (uint8_t)(1U << bit % 8);
+    }
+    f->added_rows += before == NULL;
+    return json_object_setn_new_nocheck(
+               rows, part, sizeof l->part,
+               json_stringn_nocheck((const char *)row, sizeof row)) == 0;
+}
+
+int filters_put(struct filters *f, struct ctl *ctl, const struct backup_line *l)
+{
+    if (!l->is_bits) {
+        return row_put(f, ctl, l);
+    }
+    if (json_object_getn(f->heads, l->key.data, l->key.len) != NULL &&
+        !bits_add(f, l)) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    return f->added_rows > step_size(FILTER_ADDED_ROWS_MAX) ? added_put(f, ctl)
+                                                            : CTL_OK;
+}
+
 int filters_end(struct filters *f, struct ctl *ctl, int status)
 {
     void *at;
 
+    status = status == CTL_OK ? added_put(f, ctl) : status;
     if (status == CTL_OK && f->parts.len > 0) {
         status = parts_load(f, ctl);
     }
@@ -159,6 +233,7 @@ int filters_end(struct filters *f, struct ctl *ctl, int status)
     }
     json_decref(f->heads);
     json_decref(f->unloaded);
+    json_decref(f->added);
     if (f->parts.max > 0) {
         buf_close(&f->parts);
     }
