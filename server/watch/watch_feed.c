@@ -266,7 +266,7 @@ static void add_batch(struct watches *ws, struct rpc_event_writer *out,
                                   .prev = c.prev};
 
         if (is_wanted(w, c.cause) && watch_node_holds(&w->node, c.key)) {
-            if (out->count == EFFECTS_MAX) {
+            if (out->count == step_size(EFFECTS_MAX)) {
                 rpc_event_end(out, watch_token(ws, w));
                 rpc_event_begin(out, out->b, w->id);
             }
@@ -306,7 +306,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         has_room =
             b->len + batch.bytes + (w->wants_prev ? batch.prev_bytes : 0) <= room;
         if (!has_room ||
-            (out.count > 0 && (out.count + batch.count > WATCH_NOTE_EVENTS ||
+            (out.count > 0 && (out.count + batch.count > step_size(WATCH_NOTE_EVENTS) ||
                                b->len - out.mark + batch.bytes + batch.prev_bytes >
                                    step_size(WATCH_NOTE_BYTES)))) {
             part->is_pending = true;

@@ -223,8 +223,7 @@ bool watch_mark_holds(const struct watches *ws, const struct watch *w)
 {
     const struct watch_marks *m = w->marks;
 
-    if (m == NULL || m->cut != NULL || ws->node->now_ms < m->due_ms ||
-        w->relay->is_split) {
+    if (m == NULL || m->cut != NULL || ws->node->now_ms < m->due_ms) {
         return false;
     }
     return w->scope == WATCH_SLOT || !ws->snapshots.is_failing;
@@ -273,7 +272,7 @@ static bool cut_take(struct watches *ws, struct watch *w)
     struct watch_marks *m = w->marks;
     struct watch_cut *cut = ws->snapshots.latest;
 
-    if (cut == NULL || w->relay->is_split || !cut_has_keys(cut, &w->node) ||
+    if (cut == NULL || !cut_has_keys(cut, &w->node) ||
         (m->needs_later && !mark_rule_is_later(cut->number, m->begun_count)) ||
         (!m->is_owed &&
          token_covers(buf_bytes(&w->relay->pos), buf_bytes(&cut->token))) ||
@@ -342,7 +341,7 @@ static void slot_read_begin(struct watches *ws)
     struct slot_read *read;
     uint32_t count = 1;
 
-    while (m != NULL && count < MARK_READERS_MAX &&
+    while (m != NULL && count < step_size(MARK_READERS_MAX) &&
            watch_node_covers(&first->node, &m->watch->node)) {
         m = m->next;
         count++;
@@ -399,13 +398,12 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
         if (w->scope == WATCH_ALL && cut_take(ws, w)) {
             return MARK_STEP_AGAIN;
         }
-        if (!m->is_reading && !w->relay->is_split &&
-            (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
+        if (!m->is_reading && (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
             marks_move(ws, m, w->scope == WATCH_ALL ? MARK_WAITING : MARK_TO_READ);
         }
         return MARK_STEP_DONE;
     }
-    if (!token_covers(watch_token(ws, w), watch_mark_goal(w)) || w->relay->is_split) {
+    if (!token_covers(watch_token(ws, w), watch_mark_goal(w))) {
         return MARK_STEP_BEHIND;
     }
     if (m->is_owed && !mark_write(ws, w, b)) {
@@ -470,10 +468,10 @@ static void keys_choose(struct watches *ws, struct watch_cut *cut)
         const struct watch *w = m->watch;
 
         if (!cut_has_keys(cut, &w->node)) {
-            if (cut->keys_count == KV_TXN_WIDE_RANGES_MAX) {
+            if (cut->keys_count == step_size(KV_TXN_WIDE_RANGES_MAX)) {
                 return;
             }
-            if (cut->keys_count >= KV_TXN_WIDE_RANGES_MAX * 3 / 4 &&
+            if (cut->keys_count >= step_size(KV_TXN_WIDE_RANGES_MAX) * 3 / 4 &&
                 w->relay->feed != NULL) {
                 w = relay_feed_source(w->relay->feed);
             }

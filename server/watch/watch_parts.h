@@ -13,6 +13,7 @@
 #ifndef KV_SERVER_WATCH_WATCH_PARTS_H
 #define KV_SERVER_WATCH_WATCH_PARTS_H
 
+#include "common/base/step_size.h"
 #include "rpc/token.h"
 #include "server/apply/history.h"
 #include "server/history/history_disk.h"
@@ -179,7 +180,7 @@ struct watches {
 
 static inline bool watches_have_matched_enough(const struct watches *ws)
 {
-    return ws->stats.matches - ws->matches_before > WATCH_MATCHES_MAX;
+    return ws->stats.matches - ws->matches_before > step_size(WATCH_MATCHES_MAX);
 }
 
 static inline bool watch_part_is_at_limit(const struct watch_part *part)

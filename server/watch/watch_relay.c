@@ -102,9 +102,9 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
         if (may_move) {
             relay_parts_deliver(ws, w);
         }
-        step = w->marks == NULL ? MARK_STEP_DONE
-               : b == NULL      ? MARK_STEP_BEHIND
-                                : watch_mark_step(ws, w, b);
+        step = w->marks == NULL || w->end_code != 0 ? MARK_STEP_DONE
+               : b == NULL                          ? MARK_STEP_BEHIND
+                                                    : watch_mark_step(ws, w, b);
     }
     if (r->is_reader) {
         if (step == MARK_STEP_BEHIND) {

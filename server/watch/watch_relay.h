@@ -22,7 +22,7 @@ struct watch_relay {
     struct request *req;       /* Of the client, until it is answered. */
     struct buf pos;
     bool is_open, has_moved;
-    bool is_split;            /* It has delivered a part of a revision. */
+    uint64_t split_rev;       /* Within a step: a revision delivered in part, or 0. */
     uint64_t open_ms;         /* When opening fails. */
     uint64_t epoch;           /* Of the map at its last step. */
     struct relay_part *parts; /* NULL unless it polls. */
@@ -83,8 +83,7 @@ struct relay_writer {
     uint32_t groups_end; /* Of the entries of both arrays that are not 0. */
     bool holds;          /* It delivers no event. */
     bool is_at_cut;      /* One slot: all further events follow the next mark. */
-    bool is_split;
-    uint64_t event_rev; /* Of the last event of the current group. */
+    uint64_t split_rev;  /* Of the last event, until the position has reached it. */
 };
 
 void relay_writer_begin(struct relay_writer *writer, struct watches *ws,
@@ -98,6 +97,9 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
 bool relay_writer_advance(struct relay_writer *writer, group_id group, uint64_t rev);
 /* Returns false if there was no memory. The relay and its buffer are then unchanged. */
 bool relay_writer_end(struct relay_writer *writer);
+/* Ends a relay that has run out of memory within a revision, so that neither a mark nor
+ * another group's events come between the notifications of that revision. */
+void relay_end_if_split(struct watches *ws, struct watch *w);
 
 /* Advances `io_pos` to `pos`, through ws->token. Returns false, and changes nothing, if
  * there is no memory. */

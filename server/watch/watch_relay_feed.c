@@ -29,12 +29,17 @@ enum {
     FEED_WANT_MS = 1000,                /* How long a wanted position is pursued. */
     FEED_RETRY_MS = 100,                /* After a feed has failed. */
     FEED_RING_MIN = 16,
+    FEED_STEP_BYTES = 512, /* With small step sizes, feeds still keep a few notes. */
 };
 
+/* The notes of a split revision follow each other, and only the last one advances the
+ * position. A reader needs the first of them, so `need_begin` and `need_end` cover the
+ * revision in that one. */
 struct feed_note {
     group_id group;
     uint32_t events_count;
-    uint64_t rev_before, rev; /* The group's positions. */
+    uint64_t rev;                  /* The group's position after it. */
+    uint64_t need_begin, need_end; /* The positions that lack it, and no older note. */
     uint64_t arrived_ms;
     size_t bytes;
     struct rpc_event events[]; /* Their keys and values follow. */
@@ -130,8 +135,8 @@ static uint64_t note_find(struct watches *ws, const struct relay_feed *f,
 
         KV_ASSERT(number > f->first);
         note = note_at(f, --number);
-        behind_count -= note->rev_before <= ws->revs[note->group] &&
-                        ws->revs[note->group] < note->rev;
+        behind_count -= note->need_begin <= ws->revs[note->group] &&
+                        ws->revs[note->group] < note->need_end;
     }
     memset(ws->revs, 0, pos_end * sizeof *ws->revs);
     memset(ws->cut_revs, 0, feed_end * sizeof *ws->cut_revs);
@@ -212,10 +217,11 @@ static bool notification_write(struct watches *ws, struct watch *w, struct buf *
     for (out = &writer.out; *io_number < f->end; ++*io_number) {
         const struct feed_note *note = note_at(f, *io_number);
 
-        has_room = writer.is_split || writer.holds || b->len + note->bytes <= room;
+        has_room =
+            writer.split_rev != 0 || writer.holds || b->len + note->bytes <= room;
         if (!has_room ||
             (out->count > 0 &&
-             (out->count + note->events_count > WATCH_NOTE_EVENTS ||
+             (out->count + note->events_count > step_size(WATCH_NOTE_EVENTS) ||
               b->len - out->mark + note->bytes > step_size(WATCH_NOTE_BYTES)))) {
             break;
         }
@@ -240,8 +246,9 @@ enum watch_list_id relay_feed_read(struct watches *ws, struct watch *w)
     struct buf *b = NULL;
 
     while (number < r->feed->end) {
-        b = r->is_split && b != NULL ? b : watch_out(ws, w);
+        b = r->split_rev != 0 && b != NULL ? b : watch_out(ws, w);
         if (b == NULL || !notification_write(ws, w, b, &number)) {
+            relay_end_if_split(ws, w);
             return WATCH_BLOCKED;
         }
     }
@@ -254,7 +261,8 @@ static void note_drop(struct watches *ws, struct relay_feed *f)
 {
     struct feed_note *note = note_at(f, f->first++);
     uint8_t pos[TOKEN_ONE_BYTES_MAX];
-    size_t len = token_make(bootstrap_cluster(ws->node), note->group, note->rev, pos);
+    size_t len =
+        token_make(bootstrap_cluster(ws->node), note->group, note->need_end, pos);
 
     /* A note from before the floor may belong to a retired group. */
     if (f->floor.len > 0 && !map_group_is_retired(&ws->node->map, note->group) &&
@@ -271,7 +279,8 @@ static void notes_limit(struct watches *ws, const struct relay_feed *own)
 {
     size_t most = KV_MIN(ws->bytes_max / 2, (size_t)FEEDS_BYTES_MAX);
 
-    while (ws->feeds_bytes > step_size((uint32_t)most)) {
+    while (ws->feeds_bytes >
+           (size_t)step_size((uint32_t)(most / FEED_STEP_BYTES)) * FEED_STEP_BYTES) {
         struct relay_feed *largest = NULL;
 
         for (struct relay_feed *f = ws->feeds; f != NULL; f = f->next) {
@@ -289,7 +298,7 @@ static void notes_limit(struct watches *ws, const struct relay_feed *own)
 
 static bool ring_reserve(struct relay_feed *f)
 {
-    uint32_t count = KV_MAX(2 * f->ring_count, (uint32_t)FEED_RING_MIN);
+    uint32_t count = KV_MAX(2 * f->ring_count, step_size(FEED_RING_MIN));
     struct feed_note **ring;
 
     if (f->end - f->first < f->ring_count) {
@@ -343,6 +352,7 @@ static struct feed_note *note_new(const struct rpc_events *events)
             at = bytes_keep(&event.value, at);
             at = bytes_keep(&event.prev, at);
             note->events[note->events_count++] = event;
+            note->need_end = event.rev;
         }
     }
     return note;
@@ -376,7 +386,8 @@ static void readers_wake(struct watches *ws, struct relay_feed *f,
 bool relay_feed_append(struct watches *ws, struct relay_feed *f,
                        const struct relay_note *from)
 {
-    struct buf *pos = &f->source->relay->pos;
+    struct watch_relay *source = f->source->relay;
+    struct buf *pos = &source->pos;
     uint64_t rev_before = token_rev(buf_bytes(pos), from->group);
     uint8_t one[TOKEN_ONE_BYTES_MAX];
     struct feed_note *note;
@@ -394,8 +405,10 @@ bool relay_feed_append(struct watches *ws, struct relay_feed *f,
         return false;
     }
     note->group = from->group;
-    note->rev_before = rev_before;
     note->rev = KV_MAX(from->rev, rev_before);
+    note->need_begin = KV_MAX(rev_before, source->split_rev);
+    note->need_end = KV_MAX(note->need_end, note->rev);
+    source->split_rev = note->need_end > note->rev ? note->need_end : 0;
     note->arrived_ms = ws->node->now_ms;
     readers_wake(ws, f, note);
     is_merged = relay_pos_merge(ws, pos,

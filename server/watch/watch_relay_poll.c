@@ -417,6 +417,9 @@ static bool note_write(struct watches *ws, struct watch *w, struct relay_note no
          is_whole && note.events != NULL && i < note.events->events.count; i++) {
         rpc_event_get(note.events, i, &event);
         is_whole = relay_writer_add(&writer, note.group, &event, 0);
+        if (!is_whole) { /* The position of a split revision can be further behind. */
+            note.rev = KV_MAX(note.rev, event.rev - 1);
+        }
     }
     if (is_whole || !writer.holds) {
         is_whole = relay_writer_advance(&writer, note.group, note.rev) && is_whole;
@@ -482,6 +485,7 @@ static void part_write(struct watches *ws, struct relay_part *p, struct buf *b)
     }
     is_written = is_written &&
                  note_write(ws, w, note_of(n, p, NULL, answer_pos(p)), b, &is_withheld);
+    relay_end_if_split(ws, w);
     ws->looked_bytes += p->answer.len;
     has_advanced = token_rev(buf_bytes(&r->pos), p->group) != before;
     if (code == 0 || has_advanced) {
@@ -531,7 +535,9 @@ void relay_parts_store(struct watches *ws, struct watch *w)
         bool is_due = p->state == RELAY_ANSWERED && w->end_code == 0;
 
         /* The readers get a turn before their notes would be dropped. */
-        if (is_due && ws->looked_bytes - looked_bytes > ws->bytes_max / 8) {
+        if (is_due &&
+            ws->looked_bytes - looked_bytes >
+                step_size((uint32_t)KV_MIN(ws->bytes_max / 8, (size_t)UINT32_MAX))) {
             watch_move(ws, w, WATCH_READY);
         } else if (is_due) {
             part_write(ws, p, NULL);
@@ -641,7 +647,7 @@ bool relay_parts_update(struct watches *ws, struct watch *w)
         return true;
     }
     if (r->parts == NULL && relay_is_catch_up(w) && ws->catch_up_count > 0 &&
-        ws->catch_up_count + n->map.groups_count > watch_polls_max(n) / 2) {
+        ws->catch_up_count + n->map.groups_count > step_size(watch_polls_max(n) / 2)) {
         return false;
     }
     if (r->is_open && w->sink != NULL) { /* Local and relayed events could mix. */

@@ -32,7 +32,7 @@ void relay_writer_begin(struct relay_writer *writer, struct watches *ws,
                                     .watch = w,
                                     .groups_end = KV_MAX(pos_end, cut_end),
                                     .holds = watch_mark_holds(ws, w),
-                                    .is_split = w->relay->is_split};
+                                    .split_rev = w->relay->split_rev};
     writer->is_at_cut = w->scope == WATCH_SLOT && cut_end > 0 &&
                         token_covers(buf_bytes(&w->relay->pos), watch_mark_goal(w));
     rpc_event_begin(&writer->out, b, w->id);
@@ -70,7 +70,7 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
         w->wants_long_ttl ? own.ttl_ms : KV_MIN(own.ttl_ms, (uint64_t)UINT32_MAX);
     own.leased = own.leased && w->wants_leased;
     rpc_event_add(&writer->out, &own);
-    writer->event_rev = event->rev;
+    writer->split_rev = event->rev;
     return true;
 }
 
@@ -85,8 +85,7 @@ bool relay_writer_advance(struct relay_writer *writer, group_id group, uint64_t 
     *pos = mark_rule_advance(*pos, rev, cut);
     writer->is_at_cut = writer->watch->scope == WATCH_SLOT && cut != 0 && *pos >= cut;
     writer->groups_end = KV_MAX(writer->groups_end, group + 1);
-    writer->is_split = writer->event_rev > *pos;
-    writer->event_rev = 0;
+    writer->split_rev = writer->split_rev > *pos ? writer->split_rev : 0;
     return *pos >= rev;
 }
 
@@ -110,6 +109,14 @@ bool relay_writer_end(struct relay_writer *writer)
     conn_output_add(ws->node, out->b->len - out->mark);
     watch_count_events(ws, writer->watch, out->count);
     r->has_moved = has_moved && out->count == 0;
-    r->is_split = writer->is_split;
+    r->split_rev = writer->split_rev;
     return true;
+}
+
+void relay_end_if_split(struct watches *ws, struct watch *w)
+{
+    if (w->relay->split_rev != 0 && w->end_code == 0) {
+        (void)rpc_error_set(&w->relay->error, KV_EBUSY, "no memory for the events");
+        watch_over(ws, w, KV_ENOLEADER, 0);
+    }
 }

@@ -126,6 +126,8 @@ struct sim_swarm {
     X(marks_of_slot)         \
     X(marks_later)           \
     X(marks_at_target)       \
+    X(watch_splits)          \
+    X(watch_omitted)         \
     X(marks_awaited)         \
     X(locks_taken)           \
     X(locks_taken_later)     \

@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -28,6 +29,7 @@
 #include "tests/sim/kinds.h"
 #include "tests/sim/marks.h"
 #include "tests/sim/shards.h"
+#include "tests/sim/split.h"
 #include "tests/sim/truth.h"
 
 enum {
@@ -82,6 +84,7 @@ struct watcher {
     uint64_t epoch, layout;
     bool groups[SIM_GROUPS_MAX];
     struct marks marks;
+    struct split split;
 };
 
 /* ---- asking ---- */
@@ -450,7 +453,7 @@ static bool is_same(const struct watcher *w, const struct rpc_event *e, uint64_t
 /* How far the events of a notification have been found in the truth. Those of several
  * groups may alternate. */
 struct heard {
-    const struct rpc_events *events; /* NULL: there are none. */
+    const struct rpc_event *events;
     uint32_t count, found_count;
     uint32_t at;                     /* After the last event of the current group. */
     uint64_t before[SIM_GROUPS_MAX]; /* The position before the notification. */
@@ -483,7 +486,6 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
     }
     while (!h->is_unclear && history_take(&changes, &change)) {
         bool is_found = false;
-        struct rpc_event e;
 
         if (!is_asked_for(w, &change) ||
             (w->revs[group] == 0 &&
@@ -491,8 +493,7 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
             continue;
         }
         while (!is_found && h->at < h->count) {
-            rpc_event_get(h->events, h->at++, &e);
-            is_found = is_same(w, &e, rev, &change);
+            is_found = is_same(w, &h->events[h->at++], rev, &change);
         }
         if (!is_found) {
             missed(s, c, group, rev, change.key);
@@ -507,11 +508,9 @@ static void judge_slots(struct sim *s, const struct sim_client *c,
                         const struct heard *h)
 {
     for (uint32_t i = 0; i < h->count; i++) {
-        struct rpc_event earlier, later;
-
-        rpc_event_get(h->events, i, &later);
         for (uint32_t k = 0; k < i; k++) {
-            rpc_event_get(h->events, k, &earlier);
+            struct rpc_event earlier = h->events[k], later = h->events[i];
+
             if (earlier.rev > later.rev && slot_of(earlier.key) == slot_of(later.key)) {
                 judge_fail(&s->judge, JUDGE_WATCHES,
                            "node %u: client %u received revision %" PRIu64
@@ -740,7 +739,7 @@ static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes 
     struct watcher *w = c->own;
     struct rpc_events events;
     struct rpc_event first;
-    struct heard h = {.events = &events};
+    struct heard h = {0};
 
     if (rpc_events_decode(&c->decoder, message, &events) != 0 ||
         events.events.count == 0) {
@@ -762,14 +761,24 @@ static void watcher_notice(struct sim *s, struct sim_client *c, struct kv_bytes 
     if (h.part == 0 && (!w->open || w->conn != c->conn || events.watch != w->id)) {
         return; /* Of a watch that it has ended meanwhile. */
     }
-    if (rpc_event_is_change(first.type)) {
-        w->is_owed = w->is_consistent;
-        h.count = events.events.count;
-        s->counts.watch_events += h.count;
+    split_add(s, &w->split, &events);
+    if (w->split.whole_count < w->split.count && first.type != RPC_EVENT_END) {
+        s->counts.watch_splits++;
+        if (!rpc_event_is_change(first.type) || step_size(UINT32_MAX) == UINT32_MAX) {
+            judge_fail(&s->judge, JUDGE_WATCHES,
+                       "node %u: client %u received only a part of a revision", c->node,
+                       c->number);
+        }
+        return;
     }
+    h.events = w->split.events;
+    h.count = w->split.whole_count;
+    w->is_owed = h.count > 0 ? w->is_consistent : w->is_owed;
+    s->counts.watch_events += h.count;
     s->counts.watch_progress += first.type == RPC_EVENT_PROGRESS;
     h.is_end = first.type == RPC_EVENT_END;
     judge_pos(s, c, &h, events.pos);
+    split_clear(&w->split);
     if (first.type == RPC_EVENT_END) {
         w->parts[h.part].conn = 0;
         watcher_ended(s, c, &first);
@@ -848,6 +857,7 @@ static void watcher_answer(struct sim *s, struct sim_client *c,
         return;
     }
     judge_pos(s, c, &nothing, r->pos);
+    split_clear(&w->split);
     w->is_owed = w->sends_mark_now || (w->is_owed && w->is_poller);
     w->asked_us = w->sends_mark_now ? c->op.call_us : w->is_owed ? w->asked_us : 0;
     w->target_len = w->sends_mark_now ? 0 : w->target_len;
@@ -881,6 +891,7 @@ static void watcher_close(struct sim *s, struct sim_client *c)
 
     (void)s;
     marks_close(&w->marks);
+    split_clear(&w->split);
 }
 
 /* A snapshot needs all groups, and one request for each. */

@@ -505,6 +505,45 @@ static void no_mark_splits_a_revision_of_several_notifications(void **state)
     step_size_set(0);
 }
 
+/* With a step size of 3, the feed keeps both notifications of five deletions, and only
+ * the last ones of forty. One reader stays, and one joins afterwards. */
+static void no_reader_of_a_feed_misses_a_part_of_a_revision(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+
+    step_size_set(3);
+    for (uint32_t count = 5; count <= 40; count += 35) {
+        struct stream stream;
+        struct cache cache;
+        uint32_t polled_count = 0;
+        char keys[512] = "";
+        const char *said;
+
+        for (uint32_t i = 0; i < count; i++) {
+            char *key = keys + strlen(keys);
+
+            (void)snprintf(key, 16, " w/{t}%u", i);
+            assert_int_equal(net_put(net, 1, key + 1, "v"), 0);
+        }
+        net_run_ms(net, 100);
+        stream_open(net, &stream, 1, "w/", consistent);
+        cache_start(net, &cache);
+        say(net, c, "del%s\n", keys);
+        assert_no_errors(net, c, 1);
+        net_run_ms(net, 200);
+        stream_is(&stream, count, 1);
+        cache_poll(net, &cache, 1, "");
+        for (said = web_hear(net, cache.client); (said = strstr(said, "'del'"));
+             said++) {
+            polled_count++;
+        }
+        assert_int_equal(polled_count, count);
+        net_disconnect(net, stream.client);
+    }
+    step_size_set(0);
+}
+
 static void bad_options_and_positions_are_refused(void **state)
 {
     struct net *net = *state;
@@ -664,6 +703,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
                  ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
+                 ALONE_TEST(no_reader_of_a_feed_misses_a_part_of_a_revision),
                  ALONE_TEST(bad_options_and_positions_are_refused),
                  MANY_TEST(further_watches_and_polls_use_the_feed),
                  MANY_TEST(many_prefixes_share_few_feeds_and_miss_nothing),
