@@ -28,7 +28,7 @@ if [ -z "${KV_PORTION:-}" ]; then
 else
   skip "20 items take less than one row" "small steps limit the copies of rows"
 fi
-early=$(last_point) early_bits=$(bits)
+early=$(last_point chain) early_bits=$(bits)
 
 # New layers, a recreated filter, a renamed one, one with a TTL, and more bits than a list may have.
 must step 'bf.add growing '{1..350} 'del again' 'bf.add again new' 'rename moved there' 'bf.add there 2' \
