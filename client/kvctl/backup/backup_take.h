@@ -47,6 +47,10 @@ struct backup {
     json_t *users;               /* Name -> row. */
     uint64_t users_rev;          /* Of `users`; 0: the file has no users yet. */
     struct backup_latest latest; /* Also serves the base that is in progress. */
+    /* For narrow links (follow_watch.c), in backup_now_us(): */
+    uint64_t queued_us;      /* When the queue was last empty. */
+    uint64_t polls_until_us; /* Until then, the watch stops at each mark. */
+    uint64_t watch_at_us;    /* Until then, only a recovery point starts the watch. */
 };
 
 /* ---- backup_take.c ---- */
