@@ -42,6 +42,19 @@ static inline uint64_t mark_rule_advance(uint64_t pos, uint64_t rev, uint64_t cu
     return next > pos ? next : pos;
 }
 
+/* May a replica omit a change at `rev` because the key changes again at `later_rev`? */
+static inline bool mark_rule_may_omit(uint64_t rev, uint64_t later_rev, uint64_t cut)
+{
+    return mark_rule_delivers(rev, cut) == mark_rule_delivers(later_rev, cut);
+}
+
+/* May a watch use an answer from which a replica has omitted changes for `asked_cut`? A
+ * feed serves watches with any cuts, so its answers omit nothing. */
+static inline bool mark_rule_takes_answer(uint64_t asked_cut, uint64_t cut)
+{
+    return cut == 0 || cut == asked_cut;
+}
+
 /* Is a snapshot later than a request? Snapshots are numbered as they begin, and
  * `begun_count` had begun when the request arrived. One in flight is not later. */
 static inline bool mark_rule_is_later(uint64_t number, uint64_t begun_count)

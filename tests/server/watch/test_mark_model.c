@@ -7,7 +7,8 @@
  *
  * A poll's answer may end at any revision, which covers replicas that lag. A dropped
  * answer changes nothing. Events may flow unmarked whenever the watch has no cut, as
- * with mark_ms or after a failure.
+ * with mark_ms or after a failure. With the option `coalesce`, the replica omits changes
+ * for the cut that the watch had when it asked, which may be any other cut or none.
  *
  * The model follows every order of these steps. All of them together have too many
  * states, so each scenario selects some. */
@@ -72,6 +73,10 @@ enum bug {
     BUG_ONE_ROUND,
     BUG_IGNORES_LOCKS,
     BUG_IGNORES_VERSIONS,
+    BUG_OMITS_ACROSS_CUT,
+    BUG_ANSWER_FOR_OTHER_CUT,
+    BUG_OMITS_FOR_OTHER_KEY,
+    BUG_OMITS_FOR_LATER_ANSWER,
     BUGS_COUNT,
 };
 
@@ -350,8 +355,41 @@ static bool may_acquire(const struct world *w)
     return has_released(w) || (v->cut[A] != 0 && v->pos[A] >= v->cut[A]);
 }
 
-/* Takes an answer with the group's changes up to `rev`. */
-static void answer_step(struct model *m, struct world w, int g, int rev)
+/* Returns all writes of the key that an entry writes. */
+static uint8_t key_writes(uint8_t entry)
+{
+    return (entry & (PUT_A | TXN_A)) != 0 ? PUT_A | TXN_A
+           : (entry & WRITES) != 0        ? PUT_B | TXN_B
+                                          : 0;
+}
+
+/* Returns the writes that a replica omits from an answer that ends at `rev`. */
+static uint8_t omitted_of(const struct model *m, const struct world *w, int g, int rev,
+                          int asked_cut)
+{
+    int last = m->bug == BUG_OMITS_FOR_LATER_ANSWER ? rev_last(w, g) : rev;
+    uint8_t omitted = 0;
+
+    for (int at = w->watcher.pos[g] > 0 ? w->watcher.pos[g] + 1 : 2; at <= rev; at++) {
+        uint8_t entry = w->log[g][at - 2];
+        uint8_t same = m->bug == BUG_OMITS_FOR_OTHER_KEY ? WRITES : key_writes(entry);
+
+        for (int later = at + 1; later <= last; later++) {
+            if ((w->log[g][later - 2] & same) != 0 &&
+                (mark_rule_may_omit((uint64_t)at, (uint64_t)later,
+                                    (uint64_t)asked_cut) ||
+                 m->bug == BUG_OMITS_ACROSS_CUT)) {
+                omitted |= entry & WRITES;
+            }
+        }
+    }
+    return omitted;
+}
+
+/* Takes an answer with the group's changes up to `rev`. A key's value includes its
+ * earlier writes, so an omitted one takes effect with the next that is delivered. */
+static void answer_step(struct model *m, struct world w, int g, int rev,
+                        uint8_t omitted)
 {
     struct watcher *v = &w.watcher;
     uint8_t delivered = 0, cut = v->cut[g];
@@ -362,9 +400,10 @@ static void answer_step(struct model *m, struct world w, int g, int rev)
         if (entry == ACQUIRE && !may_acquire(&w)) {
             return;
         }
-        if (mark_rule_delivers((uint64_t)at, cut) ||
-            m->bug == BUG_DELIVERS_BEYOND_CUT) {
-            delivered |= entry & WRITES;
+        if ((entry & omitted) == 0 && (mark_rule_delivers((uint64_t)at, cut) ||
+                                       m->bug == BUG_DELIVERS_BEYOND_CUT)) {
+            delivered |= (entry & WRITES) |
+                         (entries_upto(&w, g, at) & key_writes(entry) & ~v->copy);
         }
     }
     search_require(&m->search,
@@ -382,6 +421,20 @@ static void answer_step(struct model *m, struct world w, int g, int rev)
     v->awaits_snapshot =
         v->awaits_snapshot && delivered == 0 && m->bug == BUG_ADVANCES_WHILE_WAITING;
     search_add(&m->search, &w);
+}
+
+static void answer_steps_add(struct model *m, const struct world *w, int g, int rev)
+{
+    answer_step(m, *w, g, rev, 0);
+    for (int asked_cut = 0; asked_cut <= rev_last(w, g); asked_cut++) {
+        uint8_t omitted = omitted_of(m, w, g, rev, asked_cut);
+
+        if (omitted != 0 &&
+            (mark_rule_takes_answer((uint64_t)asked_cut, w->watcher.cut[g]) ||
+             m->bug == BUG_ANSWER_FOR_OTHER_CUT)) {
+            answer_step(m, *w, g, rev, omitted);
+        }
+    }
 }
 
 static void take_step(struct model *m, struct world w)
@@ -465,7 +518,7 @@ static void watch_steps_add(struct model *m, const struct world *w)
         int last = map_has(m, v->map, g) ? rev_last(w, g) : 0;
 
         for (int rev = v->pos[g] + 1; rev <= last; rev++) {
-            answer_step(m, *w, g, rev);
+            answer_steps_add(m, w, g, rev);
         }
     }
     (v->cut[B] == 0 ? take_step : mark_step)(m, *w);
@@ -566,6 +619,7 @@ enum scenario_name {
     REQUESTS,
     NEW_GROUP,
     RETIRED_GROUP,
+    SHARED_GROUP,
 };
 
 static const struct scenario scenarios[] = {
@@ -574,6 +628,7 @@ static const struct scenario scenarios[] = {
     [REQUESTS] = {PUT_B | NEW_TERM, A, .has_rounds = true, .has_requests = true},
     [NEW_GROUP] = {TXN_A | TXN_B, C, .has_requests = true, .has_resumes = true},
     [RETIRED_GROUP] = {PUT_B | NEW_TERM, B},
+    [SHARED_GROUP] = {TXN_A | TXN_B, B},
     {WRITES, A, true, true, true, .is_large = true},
     {PUT_A | PUT_B, C, .has_rounds = true, .is_large = true},
     {PUT_A | PUT_B, C, .has_requests = true, .has_resumes = true, .is_large = true},
@@ -614,6 +669,10 @@ static void each_rule_is_needed(void **state)
         [BUG_ONE_ROUND] = {PUTS, WRONG},
         [BUG_IGNORES_LOCKS] = {TRANSACTION, WRONG},
         [BUG_IGNORES_VERSIONS] = {NEW_GROUP, WRONG},
+        [BUG_OMITS_ACROSS_CUT] = {TRANSACTION, WRONG},
+        [BUG_ANSWER_FOR_OTHER_CUT] = {TRANSACTION, WRONG},
+        [BUG_OMITS_FOR_OTHER_KEY] = {SHARED_GROUP, WRONG},
+        [BUG_OMITS_FOR_LATER_ANSWER] = {TRANSACTION, WRONG},
     };
     uint32_t states = 0;
 
