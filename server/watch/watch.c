@@ -72,6 +72,7 @@ void watches_free(struct watches *ws)
     idmap_close(&ws->asks);
     idmap_close(&ws->by_conn);
     idmap_close(&ws->table);
+    kv_mem_free(ws->note_table);
     kv_mem_free(ws);
 }
 
@@ -471,6 +472,7 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->wants_leased = req->rpc.options.leased;
     w->wants_ttl = req->rpc.options.ttl || w->wants_leased;
     w->wants_long_ttl = req->rpc.options.long_ttl;
+    w->coalesces = req->rpc.options.coalesce && !w->wants_prev;
     w->only = req->rpc.options.only;
     w->scope = what->scope;
     w->slot = what->slot;
@@ -707,6 +709,7 @@ void watch_submit(struct node *n, struct request *req)
         return;
     }
     if (w->conn == 0) {
+        w->cut_rev = token_rev(what.target, w->parts[0].group);
         watch_poll_begin(ws, req, w);
     } else {
         watch_reply(ws, req, w);

@@ -8,7 +8,8 @@
 #include "server/request/conn.h"
 #include "server/node_parts.h"
 #include "server/apply/binding_rule.h"
-#include "server/watch/watch_parts.h"
+#include "server/watch/mark_rule.h"
+#include "server/watch/watch_note.h"
 
 #include <stdio.h>
 
@@ -16,7 +17,6 @@ enum {
     WATCH_LOOK_MS = 20,                      /* Until a blocked one is tried again. */
     WATCH_FLUSH_BYTES = 8 * 1024 * 1024,     /* Of changes that a turn looks at. */
     WATCH_BATCH_BYTES_MAX = 3 * 1024 * 1024, /* More: without the values before. */
-    WATCH_EVENT_BYTES = 48,  /* Of one event, beside key and values, at most. */
     WATCH_WRITE_COST = 1024, /* Serving a watch costs as much as so many bytes. */
     WATCH_SWEEP_COUNT = 512, /* Positions told in a turn. */
 };
@@ -243,7 +243,7 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
 
 /* Only a bulk delete has more than EFFECTS_MAX events, which exceed a notification. All
  * of its notifications but the last carry the position before the batch. */
-static void add_batch(struct watches *ws, struct rpc_event_writer *out,
+static void add_batch(struct watches *ws, struct watch_note *note,
                       const struct watch *w, const struct group *g,
                       const struct history_batch *batch)
 {
@@ -266,14 +266,14 @@ static void add_batch(struct watches *ws, struct rpc_event_writer *out,
                                   .prev = c.prev};
 
         if (is_wanted(w, c.cause) && watch_node_holds(&w->node, c.key)) {
-            if (out->count == step_size(EFFECTS_MAX)) {
-                rpc_event_end(out, watch_token(ws, w));
-                rpc_event_begin(out, out->b, w->id);
+            if (note->added_count == step_size(EFFECTS_MAX)) {
+                watch_note_end(note, watch_token(ws, w));
+                watch_note_begin(note, ws, w, note->out.b);
             }
             event.ttl_ms =
                 w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
             event.leased = w->wants_leased && binding_until_is(c.until_ms);
-            rpc_event_add(out, &event);
+            watch_note_add(note, &event);
         }
     }
 }
@@ -286,7 +286,7 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     struct group *g = node_group(ws->node, part->group);
     const struct history *h = group_history(g);
     struct watch_part before = *part;
-    struct rpc_event_writer out;
+    struct watch_note note;
     struct history_batch batch;
     struct history_place next;
     size_t mark = buf_mark(b), room = conn_output_room(ws->node);
@@ -298,24 +298,26 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         part->at = history_find(h, part->after);
     }
     next = part->at;
-    rpc_event_begin(&out, b, w->id);
+    watch_note_begin(&note, ws, w, b);
     part->is_pending = false;
     while ((span != NULL ? history_batch_take(&span->batches, &batch)
                          : history_next(&next, &batch)) &&
            (part->limit == 0 || batch.rev <= part->limit)) {
-        has_room =
-            b->len + batch.bytes + (w->wants_prev ? batch.prev_bytes : 0) <= room;
+        has_room = b->len + note.held_bytes + batch.bytes +
+                       (w->wants_prev ? batch.prev_bytes : 0) <=
+                   room;
         if (!has_room ||
-            (out.count > 0 && (out.count + batch.count > step_size(WATCH_NOTE_EVENTS) ||
-                               b->len - out.mark + batch.bytes + batch.prev_bytes >
-                                   step_size(WATCH_NOTE_BYTES)))) {
+            !watch_note_has_room(&note, batch.count,
+                                 (size_t)batch.bytes + batch.prev_bytes) ||
+            (note.added_count > 0 &&
+             !mark_rule_may_omit(part->after, batch.rev, w->cut_rev))) {
             part->is_pending = true;
             break;
         }
         ws->looked_bytes += batch.changes.len;
         if (batch.rev > part->after) {
             part->is_pending = true; /* The position is part->after. */
-            add_batch(ws, &out, w, g, &batch);
+            add_batch(ws, &note, w, g, &batch);
             part->is_pending = false;
             part->after = batch.rev;
         }
@@ -330,17 +332,17 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         part->after = KV_MAX(part->after, part->limit);
         part->is_pending = part->limit != 0;
     }
-    rpc_event_end(&out, watch_token(ws, w));
+    watch_note_end(&note, watch_token(ws, w));
     if (b->error != 0) {
         buf_rewind(b, mark);
         *part = before;
         return false;
     }
-    if (out.count > 0) {
+    if (note.out.count > 0) {
         watch_told(ws, w);
     }
     conn_output_add(ws->node, b->len - mark);
-    ws->stats.events += out.count;
+    ws->stats.events += note.out.count;
     return has_room;
 }
 

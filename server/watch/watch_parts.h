@@ -2,6 +2,7 @@
  *
  *   watch.c          life, requests, lists
  *   watch_feed.c     events and progress into clients' buffers
+ *   watch_note.c     the size of a notification, and option `coalesce`
  *   watch_handoff.c  moves of slots between groups
  *   watch_relay*.c   watches that poll replicas, alone or through a shared feed
  *   watch_mark.c     the marks of consistent watches
@@ -26,8 +27,8 @@ enum {
     WATCH_KEEP_MS = 10 * 60 * 1000, /* What watches need, behind the last one. */
     WATCH_START_MS = 10 * 1000,     /* After a start watches come back, and others tell
                                      * of theirs. */
-    WATCH_NOTE_EVENTS = 4096,     /* In a notification, but for a larger batch alone. */
-    WATCH_CUT_OFF_MS = 10 * 1000, /* Without a leader: others know more. */
+    WATCH_EVENT_BYTES = 48,         /* Of one event, beside key and values, at most. */
+    WATCH_CUT_OFF_MS = 10 * 1000,   /* Without a leader: others know more. */
     WATCH_MATCHES_MAX = 256 * 1024, /* Of changes and watches, in a turn. */
     POLL_WAIT_MS = 4000,
 };
@@ -83,6 +84,7 @@ struct watch {
     enum watch_list_id list;
     bool wants_prev;
     bool wants_ttl, wants_long_ttl, wants_leased;
+    bool coalesces;
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */
@@ -94,6 +96,7 @@ struct watch {
     bool is_rerouted;       /* It ends because of resharding. */
     bool owes_progress; /* The client's other parts may wait for its next position. */
     uint64_t layout;    /* Of the map when it opened. */
+    uint64_t cut_rev;   /* Of a poll: its relay's next mark, or 0. */
     size_t bytes;
     uint32_t parts_count;
     struct watch_part parts[]; /* Ascending groups. */
@@ -167,6 +170,7 @@ struct watches {
     size_t feeds_bytes;      /* Of their notifications. */
     uint64_t feeds_retry_ms; /* No feed starts earlier. */
     struct watch_snapshots snapshots;
+    struct note_table *note_table; /* Made for the first watch that coalesces. */
     struct watch_sink mirror;
     bool has_mirror, was_mirror_open;
     uint64_t complete_epoch; /* Of the latest map for which no mirror was needed. */

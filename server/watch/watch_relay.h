@@ -10,8 +10,7 @@
 #ifndef KV_SERVER_WATCH_WATCH_RELAY_H
 #define KV_SERVER_WATCH_WATCH_RELAY_H
 
-#include "rpc/event.h"
-#include "server/watch/watch_parts.h"
+#include "server/watch/watch_note.h"
 
 enum {
     RELAY_ANSWER_MS = 3000, /* For opening, and for a poll beyond its wait. */
@@ -79,7 +78,7 @@ bool watch_relay_is_current(const struct node *n, const struct watch *w);
 struct relay_writer {
     struct watches *ws;
     struct watch *watch;
-    struct rpc_event_writer out;
+    struct watch_note note;
     uint32_t groups_end; /* Of the entries of both arrays that are not 0. */
     bool holds;          /* It delivers no event. */
     bool is_at_cut;      /* One slot: all further events follow the next mark. */

@@ -207,22 +207,19 @@ static bool notification_write(struct watches *ws, struct watch *w, struct buf *
 {
     struct watch_relay *r = w->relay;
     const struct relay_feed *f = r->feed;
-    const struct rpc_event_writer *out;
     size_t room = conn_output_room(ws->node);
     uint64_t next = r->next_note;
     struct relay_writer writer;
     bool has_room = true;
 
     relay_writer_begin(&writer, ws, w, b);
-    for (out = &writer.out; *io_number < f->end; ++*io_number) {
+    for (; *io_number < f->end; ++*io_number) {
         const struct feed_note *note = note_at(f, *io_number);
 
-        has_room =
-            writer.split_rev != 0 || writer.holds || b->len + note->bytes <= room;
+        has_room = writer.split_rev != 0 || writer.holds ||
+                   b->len + writer.note.held_bytes + note->bytes <= room;
         if (!has_room ||
-            (out->count > 0 &&
-             (out->count + note->events_count > step_size(WATCH_NOTE_EVENTS) ||
-              b->len - out->mark + note->bytes > step_size(WATCH_NOTE_BYTES)))) {
+            !watch_note_has_room(&writer.note, note->events_count, note->bytes)) {
             break;
         }
         if (note_write(&writer, note)) {

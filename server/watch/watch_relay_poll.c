@@ -23,6 +23,7 @@
  * waiting poll and sends polls that do not wait. */
 #include <stdio.h>
 
+#include "common/base/hash.h"
 #include "rpc/event.h"
 #include "rpc/scan.h"
 #include "server/cluster/bootstrap.h"
@@ -33,6 +34,7 @@
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
+#include "server/watch/mark_rule.h"
 #include "server/watch/watch_relay.h"
 
 enum {
@@ -65,6 +67,7 @@ struct relay_part {
     uint32_t backoff_ms; /* After the last answer; 0 if that brought progress. */
     uint32_t node;       /* ASKED: who was asked, */
     uint64_t ask;        /* and the id of the poll. */
+    uint64_t asked_cut;  /* cut_id() at its last poll. */
     uint64_t due_ms;     /* IDLE: not before; ASKED: the deadline. */
     uint64_t stuck_ms;   /* Since when it fails; 0 if it does not. */
     struct buf answer;   /* ANSWERED: the notifications, then the position. */
@@ -269,14 +272,39 @@ static void poll_make(const struct relay_part *p, struct rpc_request *out)
              (w->scope == WATCH_SLOT ? 0 : RPC_OPT(group) | RPC_OPT(layout));
 }
 
+/* Identifies the cut across which a replica must omit nothing; 0 if there is none. */
+static uint64_t cut_id(const struct watch *w)
+{
+    struct kv_bytes goal = watch_mark_goal(w);
+
+    return w->coalesces && goal.len > 0 ? kv_hash64(goal.data, goal.len) | 1 : 0;
+}
+
+/* Lets the replica omit changes, unless the cut does not fit into the position. */
+static void poll_coalesce(const struct watch *w, struct rpc_options *o,
+                          uint8_t room[KV_TOKEN_BYTES_MAX])
+{
+    struct kv_bytes goal = watch_mark_goal(w);
+    size_t len = token_unmarked_make(o->pos, goal, room);
+
+    o->coalesce = len > o->pos.len + goal.len;
+    o->has |= RPC_OPT(coalesce);
+    o->pos = kv_bytes(room, len);
+}
+
 static void part_ask(struct watches *ws, struct relay_part *p)
 {
     struct node *n = ws->node;
     struct rpc_request q;
     struct request *req;
+    uint8_t room[KV_TOKEN_BYTES_MAX];
 
     p->is_hurried = p->may_hurry;
+    p->asked_cut = cut_id(p->watch);
     poll_make(p, &q);
+    if (p->watch->coalesces && q.options.pos.len > 0) {
+        poll_coalesce(p->watch, &q.options, room);
+    }
     p->node = part_node(n, p);
     p->ask = ws->asks.count == ws->asks.max ? 0
              : p->node == n->config.id      ? RELAY_LOCAL_ASK | ++ws->last_id
@@ -518,8 +546,14 @@ void relay_parts_deliver(struct watches *ws, struct watch *w)
     struct watch_relay *r = w->relay;
 
     for (uint32_t i = 0; i < r->parts_count && w->end_code == 0; i++) {
-        if (r->parts[i].state == RELAY_ANSWERED) {
-            part_write(ws, &r->parts[i], watch_out(ws, w));
+        struct relay_part *p = &r->parts[i];
+
+        if (p->state == RELAY_ANSWERED &&
+            !mark_rule_takes_answer(p->asked_cut, cut_id(w))) {
+            part_reset(ws, p);
+            p->is_behind = true;
+        } else if (p->state == RELAY_ANSWERED) {
+            part_write(ws, p, watch_out(ws, w));
         }
     }
 }

@@ -35,7 +35,7 @@ void relay_writer_begin(struct relay_writer *writer, struct watches *ws,
                                     .split_rev = w->relay->split_rev};
     writer->is_at_cut = w->scope == WATCH_SLOT && cut_end > 0 &&
                         token_covers(buf_bytes(&w->relay->pos), watch_mark_goal(w));
-    rpc_event_begin(&writer->out, b, w->id);
+    watch_note_begin(&writer->note, ws, w, b);
 }
 
 static bool is_wanted(const struct watch *w, const struct rpc_event *event)
@@ -69,7 +69,7 @@ bool relay_writer_add(struct relay_writer *writer, group_id group,
     own.ttl_ms =
         w->wants_long_ttl ? own.ttl_ms : KV_MIN(own.ttl_ms, (uint64_t)UINT32_MAX);
     own.leased = own.leased && w->wants_leased;
-    rpc_event_add(&writer->out, &own);
+    watch_note_add(&writer->note, &own);
     writer->split_rev = event->rev;
     return true;
 }
@@ -93,7 +93,7 @@ bool relay_writer_end(struct relay_writer *writer)
 {
     struct watches *ws = writer->ws;
     struct watch_relay *r = writer->watch->relay;
-    struct rpc_event_writer *out = &writer->out;
+    struct rpc_event_writer *out = &writer->note.out;
     struct kv_bytes pos =
         kv_bytes(ws->token, token_pack(token_fold(bootstrap_cluster(ws->node)),
                                        ws->revs, writer->groups_end, ws->token));
@@ -101,7 +101,7 @@ bool relay_writer_end(struct relay_writer *writer)
 
     memset(ws->revs, 0, writer->groups_end * sizeof *ws->revs);
     memset(ws->cut_revs, 0, writer->groups_end * sizeof *ws->cut_revs);
-    rpc_event_end(out, pos);
+    watch_note_end(&writer->note, pos);
     if (out->b->error != 0 || !relay_pos_set(&r->pos, pos)) {
         buf_rewind(out->b, out->mark);
         return false;

@@ -64,6 +64,16 @@ void split_add(const struct sim *s, struct split *split,
     }
 }
 
+bool split_has_later(const struct split *split, struct kv_bytes key, uint64_t rev)
+{
+    for (uint32_t i = 0; i < split->whole_count; i++) {
+        if (split->events[i].rev >= rev && kv_bytes_equal(split->events[i].key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void split_clear(struct split *split)
 {
     for (uint32_t i = 0; i < split->count; i++) {

@@ -21,6 +21,8 @@ struct split {
 /* Appends copies of the changes in a notification. */
 void split_add(const struct sim *s, struct split *split,
                const struct rpc_events *events);
+/* True if the position has passed an event of the key at or after this revision. */
+bool split_has_later(const struct split *split, struct kv_bytes key, uint64_t rev);
 void split_clear(struct split *split);
 
 #endif

@@ -58,7 +58,7 @@ struct watcher {
     uint64_t id;   /* open: and its number there. */
     enum watcher_what what;
     char begin[BANK_NAME_BYTES], end[BANK_NAME_BYTES];
-    bool prev;
+    bool prev, coalesces;
     uint8_t only;
     bool is_wide;        /* Its keys may be in any slot, */
     bool in_parts;       /* and each group has its own watch. */
@@ -96,6 +96,8 @@ static void draw_marks(const struct sim *s, struct sim_client *c, struct watcher
     w->reads_first = w->what != WATCHER_KEY && ask_chance(c, 4);
     w->is_consistent =
         n != NULL && n->map_known && n->map.level >= LEVEL_PROGRESS && ask_chance(c, 2);
+    w->coalesces =
+        n != NULL && n->map_known && n->map.level >= LEVEL_COALESCE && ask_chance(c, 2);
     w->is_poller = w->is_consistent && ask_chance(c, 3);
     if (w->is_consistent && ask_chance(c, 4)) {
         w->mark_ms = (uint32_t)prng_between(&c->prng, 1, WATCHER_MARK_MS_MAX);
@@ -336,8 +338,10 @@ static bool ask_watch(struct sim *s, struct sim_client *c, struct watcher *w,
     q.options.prefix = w->what == WATCHER_PREFIX;
     q.options.prev = w->prev;
     q.options.only = w->only;
+    q.options.coalesce = w->coalesces;
     q.options.has |= (q.options.prefix ? RPC_OPT_BIT(RPC_OPT_prefix) : 0) |
                      (w->prev ? RPC_OPT_BIT(RPC_OPT_prev) : 0) |
+                     (w->coalesces ? RPC_OPT(coalesce) : 0) |
                      (w->only != 0 ? RPC_OPT_BIT(RPC_OPT_only) : 0);
     if (w->sends_layout && w->is_wide) {
         q.options.layout = w->layout;
@@ -486,6 +490,7 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
     }
     while (!h->is_unclear && history_take(&changes, &change)) {
         bool is_found = false;
+        uint32_t at = h->at;
 
         if (!is_asked_for(w, &change) ||
             (w->revs[group] == 0 &&
@@ -494,6 +499,12 @@ static void judge_rev(struct sim *s, struct sim_client *c, struct heard *h,
         }
         while (!is_found && h->at < h->count) {
             is_found = is_same(w, &h->events[h->at++], rev, &change);
+        }
+        if (!is_found && w->coalesces && !w->prev &&
+            split_has_later(&w->split, change.key, rev)) {
+            s->counts.watch_omitted++;
+            h->at = at;
+            continue;
         }
         if (!is_found) {
             missed(s, c, group, rev, change.key);

@@ -206,6 +206,38 @@ static void a_notification_ends_between_entries_when_it_is_large(void **state)
     assert_trace("1/1: 1 events, 0 before | 1:108\n");
 }
 
+static void a_coalescing_watch_gets_the_last_change_of_each_key(void **state)
+{
+    static const struct {
+        enum history_cause cause;
+        const char *key;
+    } rows[] = {{HISTORY_PUT, "a"},   {HISTORY_PUT, "b"}, {HISTORY_DEL, "c"},
+                {HISTORY_PUT, "d"},   {HISTORY_PUT, "c"}, {HISTORY_TOUCH, "b"},
+                {HISTORY_EXPIRE, "a"}};
+
+    (void)state;
+    WATCH(1, "", .prefix = true, .group = 1, .ttl = true, .coalesce = true);
+    trace_clear();
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct history *h = entry_begin(1, rows[i].cause);
+
+        h->until_ms = rows[i].cause == HISTORY_TOUCH ? 440 : 0;
+        row_change(h, rows[i].key, kv_bytes_str("o"), kv_bytes_str("n"));
+        entry_end(1);
+    }
+    flush();
+    assert_trace(
+        "1/1: put d=n@104 put c=n@105 put b=n@106 ttl=44 expire a@107 | 1:107\n");
+    world.is_brief = true;
+    for (int i = 0; i < 7; i++) {
+        put_bytes(1, "k", MIB);
+    }
+    put_many(4097);
+    flush();
+    assert_trace(
+        "1/1: 1 events, 0 before | 1:114\n1/1: 4097 events, 0 before | 1:115\n");
+}
+
 static void values_before_are_left_out_where_they_do_not_fit(void **state)
 {
     (void)state;
@@ -466,6 +498,7 @@ int main(int argc, char **argv)
         T(a_watch_that_finds_no_room_leaves_nothing_behind),
         T(options_choose_the_events_and_what_they_carry),
         T(a_notification_ends_between_entries_when_it_is_large),
+        T(a_coalescing_watch_gets_the_last_change_of_each_key),
         T(values_before_are_left_out_where_they_do_not_fit),
         T(an_iteration_scans_at_most_8_mib_of_changes),
         T(events_without_buffer_space_are_sent_whole_later),
