@@ -431,7 +431,15 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
     w->avoid = w->conn;
     w->map_from = w->joint != NULL ? w->conn : NULL;
     w->failures = KV_MAX(w->idle_ends, 1U);
-    kv_watch_wait(w);
+    if (w->marks.is_consistent && w->marks.is_owed) {
+        /* The next node may accept the watch, and send no mark either. */
+        (void)snprintf(text, sizeof text,
+                       "retrying until the watch gets its mark: %.*s", (int)why.len,
+                       why.len > 0 ? (const char *)why.data : "");
+        watch_stuck(w, text);
+    } else {
+        kv_watch_wait(w);
+    }
 }
 
 /* Makes the user's list, in c->results. Returns 0 or KV_ENOMEM. */

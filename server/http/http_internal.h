@@ -91,9 +91,10 @@ struct http_request {
     struct once_ticket once;
     uint64_t deadline_ms; /* Of BODY, POLL and the monitoring port; otherwise 0. */
     uint64_t wait_end_ms; /* Of a watch, and of RETRY. */
-    uint64_t pos_hash;    /* Of a watch's position. */
-    bool is_consistent;   /* The watch has that option, */
-    bool is_mark_owed;    /* and needs a mark even without events. */
+    uint64_t poll_begin_ms;
+    uint64_t pos_hash;  /* Of a watch's position. */
+    bool is_consistent; /* The watch has that option, */
+    bool is_mark_owed;  /* and needs a mark even without events. */
 };
 
 struct http_session {

@@ -7,8 +7,7 @@
  * history for ten minutes after the last watch (server/watch/watch_feed.c).
  *
  * A consistent poll ends at its first mark. If it ends earlier, its position says that
- * a mark is owed, and where it will be (rpc/token.h). Otherwise a poller that always
- * reaches the size limit would never get one. */
+ * a mark is owed, and has its target or a ticket (rpc/token.h). Otherwise a poller that always reaches the size limit or the end of its wait would never get one. */
 #include "server/http/http_internal.h"
 
 #include "common/base/hash.h"
@@ -21,6 +20,7 @@
 enum {
     /* After wait_ms, a poll without events may read the history for this long. */
     POLL_CATCH_UP_MS = 1000,
+    POLL_MARK_MS_MIN = 100, /* A shorter poll still waits this long for a mark. */
 };
 
 /* What the notifications contain. */
@@ -35,6 +35,7 @@ void http_poll_begin(struct http_session *s, const struct rpc_options *o)
 {
     struct kv_bytes pos = o->pos, target;
 
+    s->request.poll_begin_ms = s->frontend->node->now_ms;
     s->request.is_consistent = o->consistent;
     s->request.is_mark_owed = token_unmarked_split(&pos, &target) || o->mark_now;
     s->request.pos_hash = kv_hash64(pos.data, pos.len);
@@ -82,25 +83,42 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
 }
 
 static void body_end(struct http_session *s, const struct poll_result *result,
-                     struct kv_bytes mark_pos)
+                     bool awaits_mark)
 {
-    uint8_t room[KV_TOKEN_BYTES_MAX];
-    struct kv_bytes pos = result->pos;
+    uint8_t room[KV_TOKEN_BYTES_MAX], ticket[TOKEN_ONE_BYTES_MAX];
+    struct kv_bytes pos = result->pos, target = {0};
 
     if (s->request.is_consistent && !result->has_mark && pos.len > 0 &&
-        (s->request.is_mark_owed || result->events_count > 0)) {
-        pos = kv_bytes(room, token_unmarked_make(pos, mark_pos, room));
+        (awaits_mark || s->request.is_mark_owed || result->events_count > 0)) {
+        if (awaits_mark) {
+            target = watches_poll_target(s->frontend->node, s->conn, ticket);
+        }
+        pos = kv_bytes(room, token_unmarked_make(pos, target, room));
     }
     http_json_events_end(pos, result->has_mark, &s->frontend->body);
+}
+
+/* Returns when a poll without events or a mark ends. */
+static uint64_t poll_end_ms(const struct http_session *s,
+                            const struct watch_state *state)
+{
+    uint64_t begin_ms = s->request.poll_begin_ms, end_ms = s->request.wait_end_ms;
+
+    /* With wait_ms 0 the client asks for what exists, and has set no time for that. */
+    if (state->is_behind || (state->awaits_mark && end_ms <= begin_ms)) {
+        end_ms += POLL_CATCH_UP_MS;
+    }
+    end_ms = KV_MIN(end_ms, state->overdue_ms);
+    return state->awaits_mark ? KV_MAX(end_ms, begin_ms + POLL_MARK_MS_MIN) : end_ms;
 }
 
 void http_poll_step(struct http_session *s)
 {
     struct node *n = s->frontend->node;
     struct buf *body = &s->frontend->body;
-    uint64_t end_ms = s->request.wait_end_ms;
     struct watch_state state = {0};
-    bool is_open = watches_conn_state(n, s->conn, &state);
+    bool is_open = watches_poll_state(n, s->conn, &state);
+    uint64_t end_ms = poll_end_ms(s, &state);
     struct poll_result result = {.pos = state.pos};
     int rc;
 
@@ -111,13 +129,14 @@ void http_poll_step(struct http_session *s)
     http_json_events_begin(body);
     rc = notifications_convert(s, &result);
     if (rc == 0 && is_open && result.events_count == 0 && !result.has_mark &&
-        n->now_ms < end_ms + (state.is_behind ? POLL_CATCH_UP_MS : 0)) {
+        n->now_ms < end_ms) {
         buf_reset(body);
         buf_close(&s->held);
+        end_ms = state.is_behind ? KV_MIN(end_ms, s->request.wait_end_ms) : end_ms;
         http_wake_at(s, KV_MAX(end_ms, n->now_ms + 1));
         return;
     }
-    body_end(s, &result, state.mark_pos);
+    body_end(s, &result, state.awaits_mark);
     conn_output_add(n, body->len);
     watches_conn_closed(n, s->conn);
     /* A watch that has ended may have advanced, for example up to a handoff of slots.
@@ -125,6 +144,8 @@ void http_poll_step(struct http_session *s)
      * remains. */
     if (rc != 0 || body->error != 0) {
         http_refuse(s, 0, KV_EBUSY, "no memory for the events; try again");
+    } else if (is_open && !result.has_mark && n->now_ms >= state.overdue_ms) {
+        http_refuse(s, 0, KV_ENOLEADER, WATCH_OVERDUE_FORMAT, n->config.id);
     } else if (!is_open && result.events_count == 0 && !result.has_mark &&
                kv_hash64(result.pos.data, result.pos.len) == s->request.pos_hash) {
         http_refuse(

@@ -261,19 +261,28 @@ struct kv_bytes watch_token(struct watches *ws, const struct watch *w)
                                            w->parts_count, ws->token));
 }
 
-bool watches_conn_state(struct node *n, uint64_t conn, struct watch_state *out)
+bool watches_poll_state(struct node *n, uint64_t conn, struct watch_state *out)
 {
-    const struct watch *w = idmap_find(&n->watches->by_conn, conn);
+    struct watch *w = idmap_find(&n->watches->by_conn, conn);
 
-    if (w != NULL) {
-        *out = (struct watch_state){
-            .pos = watch_token(n->watches, w),
-            .mark_pos = watch_mark_goal(w),
-            .is_behind = w->list != WATCH_IDLE || watch_mark_is_pending(w) ||
-                         (w->relay != NULL && watch_relay_is_behind(w)),
-        };
+    if (w == NULL) {
+        return false;
     }
-    return w != NULL;
+    *out = (struct watch_state){
+        .pos = watch_token(n->watches, w),
+        .is_behind =
+            w->list != WATCH_IDLE || (w->relay != NULL && watch_relay_is_behind(w)),
+        .overdue_ms = UINT64_MAX,
+    };
+    if (w->marks != NULL) {
+        watch_mark_poll(n->watches, w, out);
+    }
+    return true;
+}
+
+struct kv_bytes watches_poll_target(struct node *n, uint64_t conn, uint8_t *room)
+{
+    return watch_ticket_issue(n->watches, idmap_find(&n->watches->by_conn, conn), room);
 }
 
 void watch_told(struct watches *ws, struct watch *w)
@@ -430,7 +439,6 @@ static struct watch *watch_alloc(const struct watches *ws,
     size_t at = sizeof(struct watch) + parts * sizeof(struct watch_part);
     size_t bytes = at + keys->begin.len + keys->end.len;
     struct watch *w = NULL;
-    uint8_t *p;
 
     if (ws->table.count < WATCHES_MAX && ws->stats.bytes + bytes <= ws->bytes_max) {
         w = kv_mem_zalloc(bytes);
@@ -438,16 +446,7 @@ static struct watch *watch_alloc(const struct watches *ws,
     if (w == NULL) {
         return NULL;
     }
-    p = (uint8_t *)w + at;
-    if (keys->begin.len > 0) {
-        memcpy(p, keys->begin.data, keys->begin.len);
-    }
-    w->node.begin = kv_bytes(p, keys->begin.len);
-    if (keys->end.len > 0) {
-        memcpy(p + keys->begin.len, keys->end.data, keys->end.len);
-    }
-    w->node.end = kv_bytes(p + keys->begin.len, keys->end.len);
-    w->node.is_key = keys->is_key;
+    watch_node_copy(keys, (uint8_t *)w + at, &w->node);
     w->bytes = bytes;
     w->parts_count = parts;
     return w;
@@ -740,7 +739,7 @@ void watch_end_submit(struct node *n, struct request *req)
 void watches_stats_get(const struct watches *ws, struct watches_stats *out)
 {
     *out = ws->stats;
-    out->bytes += ws->feeds_bytes;
+    out->bytes += ws->feeds_bytes + ws->tickets_bytes;
     out->history_bytes = history_disk_stats(ws->node->history_disk).bytes;
 }
 

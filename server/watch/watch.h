@@ -94,15 +94,25 @@ void watch_mirror_close(struct node *n);
 /* Watches that cover the group. */
 uint32_t watches_of_group(const struct node *n, group_id group);
 
+/* The text of NO_LEADER for an overdue mark. It takes the node's id. */
+#define WATCH_OVERDUE_FORMAT                                                          \
+    "node %u could not confirm the watched keys with all their groups for 10 s; try " \
+    "another node, or see: kvctl check"
+
 struct watch_state {
     struct kv_bytes pos;
-    struct kv_bytes
-        mark_pos;   /* Where its next mark will be; empty if that is unknown. */
-    bool is_behind; /* It has more to send. */
+    bool is_behind; /* It has more to send, which a later poll would fetch again. */
+    bool awaits_mark;
+    uint64_t overdue_ms; /* When that mark is overdue, or UINT64_MAX. */
 };
 /* Gets the state of a connection's only watch, which is valid until the next call into
- * this module. Returns false if the connection has no watch. */
-bool watches_conn_state(struct node *n, uint64_t conn, struct watch_state *out);
+ * this module. The caller then reports an overdue mark, and the watch does not end for
+ * it. Returns false if the connection has no watch. */
+bool watches_poll_state(struct node *n, uint64_t conn, struct watch_state *out);
+/* Call when a poll that awaits a mark ends. Returns the target for its position, with
+ * which the next poll continues that wait. `room` takes TOKEN_ONE_BYTES_MAX bytes. The
+ * poll's state stays valid. */
+struct kv_bytes watches_poll_target(struct node *n, uint64_t conn, uint8_t *room);
 
 struct watches_stats {
     uint32_t open;

@@ -301,3 +301,17 @@ void watch_index_match(const struct watch_index *x, struct kv_bytes key,
     }
     match_ranges(x->ranges, &m);
 }
+
+void watch_node_copy(const struct watch_node *keys, uint8_t *room,
+                     struct watch_node *out)
+{
+    if (keys->begin.len > 0) {
+        memcpy(room, keys->begin.data, keys->begin.len);
+    }
+    if (keys->end.len > 0) {
+        memcpy(room + keys->begin.len, keys->end.data, keys->end.len);
+    }
+    out->begin = kv_bytes(room, keys->begin.len);
+    out->end = kv_bytes(room + keys->begin.len, keys->end.len);
+    out->is_key = keys->is_key;
+}

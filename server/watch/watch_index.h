@@ -63,4 +63,8 @@ void watch_index_remove(struct watch_index *x, struct watch_node *node);
 void watch_index_match(const struct watch_index *x, struct kv_bytes key,
                        void (*found)(struct watch_node *node, void *ctx), void *ctx);
 
+/* Copies the bounds of `keys`. Their bytes go to `room`. */
+void watch_node_copy(const struct watch_node *keys, uint8_t *room,
+                     struct watch_node *out);
+
 #endif

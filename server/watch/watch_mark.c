@@ -9,7 +9,8 @@
  *
  * A node runs one snapshot at a time, for the keys of many watches. A snapshot may hold
  * writers back, and its marks cost the node time, so a pause follows that grows with
- * both. After a failure, events flow unmarked until a snapshot succeeds again.
+ * both. After a failure, events flow unmarked until a snapshot succeeds again. A watch
+ * ends if it gets no cut, or does not advance toward its cut, for MARK_OVERDUE_MS.
  *
  * Within one slot, a snapshot is one linearizable read, which is sent at once and does
  * not depend on other groups. The end of a revision is not enough: a write can precede
@@ -17,7 +18,7 @@
 #include "server/reshard/token_check.h"
 #include "server/txn/snapshot_range.h"
 #include "server/watch/mark_rule.h"
-#include "server/watch/watch_relay.h"
+#include "server/watch/watch_mark_internal.h"
 
 enum {
     MARK_HOLD_MS = 1000, /* The deadline of a snapshot, unless the last one was slow. */
@@ -29,33 +30,6 @@ enum {
     MARK_PAUSE_MS_MAX = 1000,
     MARK_READERS_MAX = 256, /* Watches that share a read of one slot. */
     MARK_TIMER_MS = 20,     /* The resolution of option mark_ms. */
-};
-
-/* The result of a snapshot. */
-struct watch_cut {
-    uint32_t refs;
-    uint32_t users_count; /* Watches that have taken it. */
-    uint64_t number;
-    uint32_t last_group; /* Of the map when it began. */
-    struct buf token;
-    struct buf bounds; /* Holds the bytes of `keys`. */
-    uint32_t keys_count;
-    struct watch_node keys[];
-};
-
-struct watch_marks {
-    struct watch *watch;
-    struct watch_marks *prev, *next;
-    enum mark_list_id list;
-    bool is_owed;         /* The client has unmarked events, or has asked for a mark. */
-    bool is_withheld;     /* An event waits for a cut. */
-    bool needs_later;     /* The mark must be later than the request, */
-    uint64_t begun_count; /* when this many snapshots had begun. */
-    bool is_reading;      /* One slot: its snapshot is in flight. */
-    uint32_t interval_ms;
-    uint64_t due_ms; /* No mark is sent earlier. */
-    struct watch_cut *cut;
-    uint64_t epoch; /* Of the latest map with which the cut was compared. */
 };
 
 /* ---- cuts ---- */
@@ -73,7 +47,7 @@ static struct watch_cut *cut_new(const struct node *n, uint32_t keys_max)
     return cut;
 }
 
-static void cut_release(struct watch_cut **io_cut)
+void watch_cut_release(struct watch_cut **io_cut)
 {
     struct watch_cut *cut = *io_cut;
 
@@ -85,13 +59,12 @@ static void cut_release(struct watch_cut **io_cut)
     }
 }
 
-/* Returns a cut at `token`, or NULL without memory. */
-static struct watch_cut *cut_of_token(const struct node *n, struct kv_bytes token)
+struct watch_cut *watch_cut_of_token(const struct node *n, struct kv_bytes token)
 {
     struct watch_cut *cut = cut_new(n, 0);
 
     if (cut != NULL && !relay_pos_set(&cut->token, token)) {
-        cut_release(&cut);
+        watch_cut_release(&cut);
     }
     return cut;
 }
@@ -108,10 +81,10 @@ static bool cut_has_keys(const struct watch_cut *cut, const struct watch_node *k
 
 /* A group that was added and retired since the cut began is in neither token. */
 static bool cut_fits(struct watches *ws, const struct watch_cut *cut,
-                     const struct watch *w)
+                     struct kv_bytes pos)
 {
     const struct map *map = &ws->node->map;
-    uint32_t pos_end = token_raise(buf_bytes(&w->relay->pos), ws->revs);
+    uint32_t pos_end = token_raise(pos, ws->revs);
     uint32_t cut_end = token_raise(buf_bytes(&cut->token), ws->cut_revs);
     uint32_t end = KV_MAX(KV_MAX(pos_end, cut_end), map_last_group(map) + 1u);
     uint32_t at = 0;
@@ -140,10 +113,20 @@ static bool slot_cut_fits(struct kv_bytes cut, struct kv_bytes pos)
     return token_every(cut, is_not_passed, &pos);
 }
 
+bool watch_cut_fits(struct watches *ws, const struct watch_cut *cut,
+                    const struct watch *w, struct kv_bytes pos)
+{
+    struct kv_bytes token = buf_bytes(&cut->token);
+
+    return w->scope == WATCH_ALL
+               ? cut_fits(ws, cut, pos)
+               : token_rev(token, ws->node->map.slots[w->slot]) != 0 &&
+                     slot_cut_fits(token, pos);
+}
+
 /* ---- lists ---- */
 
-static void marks_move(struct watches *ws, struct watch_marks *m,
-                       enum mark_list_id list)
+void watch_mark_move(struct watches *ws, struct watch_marks *m, enum mark_list_id list)
 {
     struct mark_list *from = &ws->snapshots.lists[m->list];
     struct mark_list *to = &ws->snapshots.lists[list];
@@ -163,16 +146,24 @@ static void marks_move(struct watches *ws, struct watch_marks *m,
 
 static void marks_wake(struct watches *ws, struct watch_marks *m)
 {
-    marks_move(ws, m, MARK_UNLISTED);
+    watch_mark_move(ws, m, MARK_UNLISTED);
     if (m->watch->list == WATCH_IDLE) {
         watch_move(ws, m->watch, WATCH_READY);
     }
 }
 
-static void list_wake(struct watches *ws, enum mark_list_id list)
+/* `cut` is NULL if the snapshot has failed. */
+static void list_wake(struct watches *ws, enum mark_list_id list,
+                      const struct watch_cut *cut)
 {
-    while (ws->snapshots.lists[list].head != NULL) {
-        marks_wake(ws, ws->snapshots.lists[list].head);
+    struct watch_marks *m;
+
+    while ((m = ws->snapshots.lists[list].head) != NULL) {
+        if (m->watch != NULL) {
+            marks_wake(ws, m);
+        } else {
+            watch_ticket_keep(ws, m, cut);
+        }
     }
 }
 
@@ -189,16 +180,20 @@ int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options
     }
     *m = (struct watch_marks){
         .watch = w,
+        .id = w->id,
+        .keys = &w->node,
         .is_owed = o->mark_now,
         .needs_later = o->mark_now,
         .begun_count = ws->snapshots.begun_count,
         .interval_ms = o->mark_ms,
         .due_ms = n->now_ms + (o->mark_now ? 0 : o->mark_ms),
     };
-    if (target.len > 0 && token_check_passes(n, target, 0) &&
-        (w->scope == WATCH_ALL || (token_rev(target, n->map.slots[w->slot]) != 0 &&
-                                   slot_cut_fits(target, o->pos)))) {
-        m->cut = cut_of_token(n, target);
+    if (target.len > 0 && !watch_ticket_redeem(ws, m, o->pos, target) &&
+        token_check_passes(n, target, 0)) {
+        m->cut = watch_cut_of_token(n, target);
+        if (m->cut != NULL && !watch_cut_fits(ws, m->cut, w, o->pos)) {
+            watch_cut_release(&m->cut);
+        }
     }
     w->marks = m;
     w->bytes += sizeof *m;
@@ -208,8 +203,8 @@ int watch_mark_new(struct watches *ws, struct watch *w, const struct rpc_options
 
 void watch_mark_free(struct watches *ws, struct watch *w)
 {
-    marks_move(ws, w->marks, MARK_UNLISTED);
-    cut_release(&w->marks->cut);
+    watch_mark_move(ws, w->marks, MARK_UNLISTED);
+    watch_cut_release(&w->marks->cut);
     kv_mem_free(w->marks);
 }
 
@@ -252,6 +247,39 @@ void watch_count_events(struct watches *ws, struct watch *w, uint32_t count)
     }
 }
 
+void watch_mark_advanced(struct watch *w)
+{
+    if (w->marks != NULL && w->marks->cut != NULL) {
+        w->marks->has_advanced = true;
+        w->marks->overdue_ms = 0;
+    }
+}
+
+void watch_mark_end_if_overdue(struct watches *ws, struct watch *w)
+{
+    const struct watch_marks *m = w->marks;
+
+    if (m != NULL && !m->is_poll && m->overdue_ms != 0 &&
+        ws->node->now_ms >= m->overdue_ms && w->end_code == 0) {
+        w->relay->is_overdue = true;
+        watch_over(ws, w, KV_ENOLEADER, 0);
+    }
+}
+
+void watch_mark_poll(struct watches *ws, struct watch *w, struct watch_state *io_state)
+{
+    struct watch_marks *m = w->marks;
+
+    m->is_poll = true;
+    io_state->overdue_ms = m->overdue_ms != 0 ? m->overdue_ms : UINT64_MAX;
+    io_state->awaits_mark = m->cut != NULL || watch_mark_is_pending(w);
+    /* The feed and the snapshot continue without the poll. */
+    if (io_state->awaits_mark && w->list != WATCH_READY &&
+        (w->relay->is_reader || watch_mark_waits(ws, w))) {
+        io_state->is_behind = false;
+    }
+}
+
 void watch_mark_check_cut(struct watches *ws, struct watch *w)
 {
     struct watch_marks *m = w->marks;
@@ -261,8 +289,8 @@ void watch_mark_check_cut(struct watches *ws, struct watch *w)
         return;
     }
     m->epoch = ws->node->map.epoch;
-    if (!cut_fits(ws, m->cut, w)) {
-        cut_release(&m->cut);
+    if (!cut_fits(ws, m->cut, buf_bytes(&w->relay->pos))) {
+        watch_cut_release(&m->cut);
     }
 }
 
@@ -276,15 +304,16 @@ static bool cut_take(struct watches *ws, struct watch *w)
         (m->needs_later && !mark_rule_is_later(cut->number, m->begun_count)) ||
         (!m->is_owed &&
          token_covers(buf_bytes(&w->relay->pos), buf_bytes(&cut->token))) ||
-        !cut_fits(ws, cut, w)) {
+        !cut_fits(ws, cut, buf_bytes(&w->relay->pos))) {
         return false;
     }
     cut->refs++;
     cut->users_count++;
     m->cut = cut;
+    m->overdue_ms = 0;
     m->epoch = ws->node->map.epoch;
     m->is_withheld = false;
-    marks_move(ws, m, MARK_UNLISTED);
+    watch_mark_move(ws, m, MARK_UNLISTED);
     return true;
 }
 
@@ -295,15 +324,21 @@ struct slot_read {
 };
 
 /* Gives the watch its cut, or lets its events flow unmarked for a while. */
-static void slot_read_end(struct watches *ws, struct watch *w, struct watch_cut *cut)
+static void slot_read_end(struct watches *ws, struct watch_marks *m,
+                          struct watch_cut *cut)
 {
-    struct watch_marks *m = w->marks;
+    const struct watch *w = m->watch;
 
+    if (w == NULL) {
+        watch_ticket_keep(ws, m, cut);
+        return;
+    }
     m->is_reading = false;
     if (cut != NULL &&
         slot_cut_fits(buf_bytes(&cut->token), buf_bytes(&w->relay->pos))) {
         cut->refs++;
         m->cut = cut;
+        m->overdue_ms = 0;
     } else {
         m->due_ms = ws->node->now_ms + MARK_PAUSE_MS_MAX;
     }
@@ -315,17 +350,19 @@ static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *re
 {
     struct slot_read *read = owner;
     struct watch_cut *cut = reply->error == 0 && reply->token.len > 0
-                                ? cut_of_token(n, reply->token)
+                                ? watch_cut_of_token(n, reply->token)
                                 : NULL;
 
     for (uint32_t i = 0; i < read->count; i++) {
         struct watch *w = idmap_find(&n->watches->table, read->ids[i]);
+        struct watch_marks *m =
+            w != NULL ? w->marks : watch_ticket_find(n->watches, read->ids[i]);
 
-        if (w != NULL) {
-            slot_read_end(n->watches, w, cut);
+        if (m != NULL && m->is_reading) {
+            slot_read_end(n->watches, m, cut);
         }
     }
-    cut_release(&cut);
+    watch_cut_release(&cut);
     kv_mem_free(read);
 }
 
@@ -334,15 +371,15 @@ static void on_slot_read(struct node *n, void *owner, const struct rpc_reply *re
 static void slot_read_begin(struct watches *ws)
 {
     const struct mark_list *list = &ws->snapshots.lists[MARK_TO_READ];
-    struct watch *first = list->head->watch;
-    struct snapshot_keys keys = {first->node.begin, first->node.end,
-                                 first->node.is_key};
+    struct watch_marks *first = list->head;
+    struct snapshot_keys keys = {first->keys->begin, first->keys->end,
+                                 first->keys->is_key};
     struct watch_marks *m = list->head->next;
     struct slot_read *read;
     uint32_t count = 1;
 
     while (m != NULL && count < step_size(MARK_READERS_MAX) &&
-           watch_node_covers(&first->node, &m->watch->node)) {
+           watch_node_covers(first->keys, m->keys)) {
         m = m->next;
         count++;
     }
@@ -354,8 +391,8 @@ static void slot_read_begin(struct watches *ws)
     while (read->count < count) {
         m = list->head;
         m->is_reading = true;
-        read->ids[read->count++] = m->watch->id;
-        marks_move(ws, m, MARK_UNLISTED);
+        read->ids[read->count++] = m->id;
+        watch_mark_move(ws, m, MARK_UNLISTED);
     }
     snapshot_token_submit(ws->node, &keys, 1, ws->node->now_ms + 2 * MARK_HOLD_MS,
                           on_slot_read, read);
@@ -378,6 +415,7 @@ static bool mark_write(struct watches *ws, struct watch *w, struct buf *b)
     m->is_owed = m->needs_later = false;
     m->due_ms = ws->node->now_ms + m->interval_ms;
     ws->stats.marks++;
+    watch_ticket_drop(ws, m);
     return true;
 }
 
@@ -385,21 +423,30 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
 {
     struct watch_marks *m = w->marks;
 
+    if (b ==
+        NULL) { /* A slow client would not get its mark sooner from another node. */
+        m->overdue_ms = m->cut == NULL && ws->snapshots.is_failing ? m->overdue_ms : 0;
+        return MARK_STEP_BEHIND;
+    }
     m->is_withheld = m->is_withheld && watch_mark_holds(ws, w);
     if (m->cut == NULL && !watch_mark_is_pending(w)) {
+        m->overdue_ms = 0;
         return MARK_STEP_DONE;
     }
     if (ws->node->now_ms < m->due_ms) {
-        marks_move(ws, m, MARK_LATER);
+        watch_mark_move(ws, m, MARK_LATER);
         ws->snapshots.later_ms = KV_MIN(ws->snapshots.later_ms, m->due_ms);
         return MARK_STEP_DONE;
+    }
+    if (m->overdue_ms == 0) {
+        m->overdue_ms = ws->node->now_ms + MARK_OVERDUE_MS;
     }
     if (m->cut == NULL) {
         if (w->scope == WATCH_ALL && cut_take(ws, w)) {
             return MARK_STEP_AGAIN;
         }
         if (!m->is_reading && (m->list == MARK_UNLISTED || m->list == MARK_LATER)) {
-            marks_move(ws, m, w->scope == WATCH_ALL ? MARK_WAITING : MARK_TO_READ);
+            watch_mark_move(ws, m, w->scope == WATCH_ALL ? MARK_WAITING : MARK_TO_READ);
         }
         return MARK_STEP_DONE;
     }
@@ -409,7 +456,8 @@ enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w, struct
     if (m->is_owed && !mark_write(ws, w, b)) {
         return MARK_STEP_BEHIND;
     }
-    cut_release(&m->cut);
+    watch_cut_release(&m->cut);
+    m->overdue_ms = 0;
     return MARK_STEP_AGAIN;
 }
 
@@ -419,11 +467,11 @@ static void snapshot_publish(struct watches *ws)
 {
     struct watch_snapshots *s = &ws->snapshots;
 
-    cut_release(&s->latest);
+    watch_cut_release(&s->latest);
     s->latest = s->running;
     s->running = NULL;
     s->phase = SNAPSHOT_IDLE;
-    list_wake(ws, MARK_RUNNING);
+    list_wake(ws, MARK_RUNNING, s->latest);
 }
 
 static void on_snapshot(struct node *n, void *owner, const struct rpc_reply *reply)
@@ -435,16 +483,16 @@ static void on_snapshot(struct node *n, void *owner, const struct rpc_reply *rep
     s->is_failing = reply->error != 0 || reply->token.len == 0 ||
                     !relay_pos_set(&s->running->token, reply->token);
     if (s->is_failing) {
-        cut_release(&s->running);
+        watch_cut_release(&s->running);
         s->phase = SNAPSHOT_IDLE;
-        list_wake(ws, MARK_RUNNING);
-        list_wake(ws, MARK_WAITING);
+        list_wake(ws, MARK_RUNNING, NULL);
+        list_wake(ws, MARK_WAITING, NULL);
         return;
     }
     s->took_ms = (uint32_t)(n->now_ms - s->begun_ms);
     s->phase = SNAPSHOT_REACHING;
     for (struct watch_marks *m = s->lists[MARK_RUNNING].head; m != NULL; m = m->next) {
-        if (m->watch->relay->is_reader) {
+        if (m->watch != NULL && m->watch->relay->is_reader) {
             relay_feed_want(ws, m->watch->relay->feed, buf_bytes(&s->running->token));
         }
     }
@@ -465,21 +513,21 @@ static void keys_choose(struct watches *ws, struct watch_cut *cut)
     struct watch_marks *m;
 
     while ((m = ws->snapshots.lists[MARK_WAITING].head) != NULL) {
-        const struct watch *w = m->watch;
+        const struct watch_node *keys = m->keys;
 
-        if (!cut_has_keys(cut, &w->node)) {
+        if (!cut_has_keys(cut, keys)) {
             if (cut->keys_count == step_size(KV_TXN_WIDE_RANGES_MAX)) {
                 return;
             }
             if (cut->keys_count >= step_size(KV_TXN_WIDE_RANGES_MAX) * 3 / 4 &&
-                w->relay->feed != NULL) {
-                w = relay_feed_source(w->relay->feed);
+                m->watch != NULL && m->watch->relay->feed != NULL) {
+                keys = &relay_feed_source(m->watch->relay->feed)->node;
             }
             cut->keys[cut->keys_count++] =
-                (struct watch_node){.begin = bound_keep(cut, w->node.begin),
-                                    .end = bound_keep(cut, w->node.end)};
+                (struct watch_node){.begin = bound_keep(cut, keys->begin),
+                                    .end = bound_keep(cut, keys->end)};
         }
-        marks_move(ws, m, MARK_RUNNING);
+        watch_mark_move(ws, m, MARK_RUNNING);
     }
 }
 
@@ -544,6 +592,7 @@ void watch_marks_tick(struct watches *ws)
             }
         }
     }
+    watch_tickets_expire(ws);
     while (s->lists[MARK_TO_READ].head != NULL) {
         slot_read_begin(ws);
     }
@@ -578,6 +627,7 @@ uint64_t watch_marks_deadline_ms(const struct watches *ws)
 
 void watch_marks_close(struct watches *ws)
 {
-    cut_release(&ws->snapshots.running);
-    cut_release(&ws->snapshots.latest);
+    watch_cut_release(&ws->snapshots.running);
+    watch_cut_release(&ws->snapshots.latest);
+    watch_tickets_close(ws);
 }

@@ -6,6 +6,7 @@
  *   watch_handoff.c  moves of slots between groups
  *   watch_relay*.c   watches that poll replicas, alone or through a shared feed
  *   watch_mark.c     the marks of consistent watches
+ *   watch_ticket.c   the wait for a mark between a client's polls
  *   watch_poll.c     the replicas' side of those polls
  *   watch_mirror.c   the relay for Redis keyspace notifications
  *
@@ -117,6 +118,7 @@ enum mark_list_id {
     MARK_TO_READ, /* It has one slot, and needs a linearizable read. */
     MARK_WAITING, /* For the next snapshot. */
     MARK_RUNNING, /* For the current snapshot. */
+    MARK_KEPT,    /* A ticket whose snapshot has ended; the oldest is first. */
     MARK_LISTS_COUNT,
 };
 
@@ -170,6 +172,8 @@ struct watches {
     size_t feeds_bytes;      /* Of their notifications. */
     uint64_t feeds_retry_ms; /* No feed starts earlier. */
     struct watch_snapshots snapshots;
+    struct idmap tickets; /* Made for the first. */
+    size_t tickets_bytes;
     struct note_table *note_table; /* Made for the first watch that coalesces. */
     struct watch_sink mirror;
     bool has_mirror, was_mirror_open;
@@ -289,7 +293,7 @@ void relay_feeds_hurry(struct watches *ws);
 
 /* ---- watch_mark.c ---- */
 
-/* Makes a watch consistent. `target` is empty, or the goal of an earlier poll. Returns
+/* Makes a watch consistent. `target` is empty, or from watch_ticket_issue(). Returns
  * 0 or KV_ENOMEM. */
 KV_MUST_CHECK int watch_mark_new(struct watches *ws, struct watch *w,
                                  const struct rpc_options *o, struct kv_bytes target);
@@ -299,12 +303,20 @@ bool watch_mark_is_pending(const struct watch *w);
 /* Returns the position of that mark, which it must not pass; empty if that is
  * unknown. */
 struct kv_bytes watch_mark_goal(const struct watch *w);
+/* Declares a consistent watch a poll, and adds the state of its mark. */
+void watch_mark_poll(struct watches *ws, struct watch *w, struct watch_state *io_state);
 void watch_marks_tick(struct watches *ws);
 /* Wakes the watches whose snapshot is ready. Returns true if there was one. */
 bool watch_marks_flush(struct watches *ws);
 uint64_t watch_marks_deadline_ms(const struct watches *ws);
 /* Call after the node's requests have completed. */
 void watch_marks_close(struct watches *ws);
+
+/* ---- watch_ticket.c ---- */
+
+/* Implements watches_poll_target(). */
+struct kv_bytes watch_ticket_issue(struct watches *ws, struct watch *w,
+                                   uint8_t room[TOKEN_ONE_BYTES_MAX]);
 
 /* ---- watch_poll.c ---- */
 

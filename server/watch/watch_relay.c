@@ -73,7 +73,9 @@ void watch_relay_why(const struct watch *w, const struct node *n, struct rpc_err
 {
     const struct rpc_error *last = &w->relay->error;
 
-    if (w->end_code == last->code && last->code != KV_ENOLEADER) {
+    if (w->relay->is_overdue) {
+        (void)rpc_error_set(out, KV_ENOLEADER, WATCH_OVERDUE_FORMAT, n->config.id);
+    } else if (w->end_code == last->code && last->code != KV_ENOLEADER) {
         *out = *last;
     } else {
         (void)rpc_error_set(out, w->end_code,
@@ -103,7 +105,6 @@ static enum watch_list_id client_advance(struct watches *ws, struct watch *w)
             relay_parts_deliver(ws, w);
         }
         step = w->marks == NULL || w->end_code != 0 ? MARK_STEP_DONE
-               : b == NULL                          ? MARK_STEP_BEHIND
                                                     : watch_mark_step(ws, w, b);
     }
     if (r->is_reader) {
@@ -192,6 +193,7 @@ void watch_relays_tick(struct watches *ws)
         bool is_due = relay_parts_expire(ws, w) || !r->is_open ||
                       r->epoch != n->map.epoch || n->phase != NODE_RUNNING;
 
+        watch_mark_end_if_overdue(ws, w);
         /* Its feed may have started, or its floor may have risen or gone. */
         if (is_due || (relay_is_catch_up(w) && r->parts != NULL)) {
             watch_move(ws, w, WATCH_READY);

@@ -21,6 +21,7 @@ struct watch_relay {
     struct request *req;       /* Of the client, until it is answered. */
     struct buf pos;
     bool is_open, has_moved;
+    bool is_overdue;          /* It ends because its mark is. */
     uint64_t split_rev;       /* Within a step: a revision delivered in part, or 0. */
     uint64_t open_ms;         /* When opening fails. */
     uint64_t epoch;           /* Of the map at its last step. */
@@ -153,7 +154,7 @@ enum watch_mark_step {
 };
 
 /* Call after a consistent watch has delivered what it may to `b`. Appends the mark if
- * it is due, also to a full buffer, or arranges for it. */
+ * it is due, also to a full buffer, or arranges for it. `b` is NULL if the client has no room. */
 enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
                                      struct buf *b);
 /* True if the watch must deliver no event, because its next mark needs a snapshot. */
@@ -162,6 +163,9 @@ bool watch_mark_holds(const struct watches *ws, const struct watch *w);
 void watch_mark_check_cut(struct watches *ws, struct watch *w);
 /* True if it waits for a snapshot. Its position must then stay as it is. */
 bool watch_mark_waits(const struct watches *ws, const struct watch *w);
+/* Reports that a relay's position has moved. */
+void watch_mark_advanced(struct watch *w);
+void watch_mark_end_if_overdue(struct watches *ws, struct watch *w);
 /* Counts the changes that a relay has delivered. */
 void watch_count_events(struct watches *ws, struct watch *w, uint32_t count);
 /* Reports that an event was not delivered because of watch_mark_holds(). */

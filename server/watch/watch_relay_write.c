@@ -97,7 +97,7 @@ bool relay_writer_end(struct relay_writer *writer)
     struct kv_bytes pos =
         kv_bytes(ws->token, token_pack(token_fold(bootstrap_cluster(ws->node)),
                                        ws->revs, writer->groups_end, ws->token));
-    bool has_moved = r->has_moved || !kv_bytes_equal(pos, buf_bytes(&r->pos));
+    bool has_moved = !kv_bytes_equal(pos, buf_bytes(&r->pos));
 
     memset(ws->revs, 0, writer->groups_end * sizeof *ws->revs);
     memset(ws->cut_revs, 0, writer->groups_end * sizeof *ws->cut_revs);
@@ -108,7 +108,10 @@ bool relay_writer_end(struct relay_writer *writer)
     }
     conn_output_add(ws->node, out->b->len - out->mark);
     watch_count_events(ws, writer->watch, out->count);
-    r->has_moved = has_moved && out->count == 0;
+    if (has_moved) {
+        watch_mark_advanced(writer->watch);
+    }
+    r->has_moved = (r->has_moved || has_moved) && out->count == 0;
     r->split_rev = writer->split_rev;
     return true;
 }

@@ -54,6 +54,7 @@ static struct watches_stats stats_of(struct net *net)
         if (net->nodes[id].up) {
             watches_stats_get(net->nodes[id].node->watches, &one);
             sum.open += one.open;
+            sum.bytes += one.bytes;
             sum.events += one.events;
             sum.marks += one.marks;
             sum.snapshots += one.snapshots;
@@ -413,6 +414,152 @@ static void one_slot_needs_no_snapshot_of_all_groups(void **state)
     assert_int_equal(stats_of(net).snapshots, 0);
 }
 
+/* Sends one poll. Returns the response, and keeps its position. */
+static const char *poll_call(struct net *net, uint32_t node, const char *options,
+                             char pos[POS_BYTES])
+{
+    struct net_client *c = net_connect(net, node);
+    const char *said;
+
+    web_post(net, c, "kv.watch", "{'consistent':true,'pos':'%s',%s}", pos, options);
+    assert_true(net_run_until(net, web_has_response, c, 11000));
+    said = web_hear(net, c);
+    if (strtol(said, NULL, 10) == 200) {
+        (void)snprintf(pos, POS_BYTES, "%s", web_field(said, "pos"));
+    }
+    net_disconnect(net, c);
+    return said;
+}
+
+/* Delays the requests of snapshots. */
+static bool is_read(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    return memmem(frame->body.data, frame->body.len, "txn.read", 8) != NULL ||
+           memmem(frame->body.data, frame->body.len, "kv.txn", 6) != NULL;
+}
+
+static const char *const short_polls[] = {"'prefix':'w/','wait_ms':1",
+                                          "'key':'w/0','wait_ms':1"};
+
+/* Reads advance only between polls. Those go to one node, or alternate between the two
+ * that do not lead w/0. */
+static void a_mark_arrives_although_no_poll_outlasts_a_snapshot(void **state)
+{
+    struct net *net = *state;
+
+    step_size_set(UINT32_MAX);
+    for (uint32_t row = 0; row < 4; row++) {
+        uint32_t leader = leader_of(net, "w/0"), count = 0;
+        const char *said = "";
+        struct cache cache;
+
+        cache_start(net, &cache);
+        assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
+        net_run_ms(net, 2000);
+        while (strstr(said, "'mark':true") == NULL) {
+            uint64_t begin_us = net->now_us;
+
+            assert_true(count++ < 5);
+            net->hold = is_read;
+            said = poll_call(net, 1 + (leader + (row < 2 ? 0 : count % 2)) % 3,
+                             short_polls[row % 2], cache.pos);
+            assert_in_range(net->now_us - begin_us, 0, 110 * 1000);
+            net_release(net);
+            net_run_ms(net, 300);
+        }
+        assert_true(count > 1);
+        assert_response(said, 200, "'key':'w/0'");
+    }
+    step_size_set(0);
+}
+
+static void a_new_request_does_not_take_the_cut_of_an_earlier_one(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+
+    cache_start(net, &cache);
+    net->hold = is_read;
+    cache_poll(net, &cache, 1, ",'mark_now':true,'wait_ms':1");
+    assert_false(cache_hear(net, &cache));
+    net_release(net);
+    net_run_ms(net, 300);
+    version_write(net, 1, 1);
+    for (const char *now = ",'mark_now':true"; cache.marks_count == 0; now = "") {
+        cache_poll(net, &cache, 1, now);
+        (void)cache_hear(net, &cache);
+    }
+    assert_int_equal(cache.version, 1);
+}
+
+/* Polls beside steady writes until the node refuses. Returns how long that took. */
+static uint64_t refusal_ms(struct net *net, uint32_t node, const char *options,
+                           char pos[POS_BYTES])
+{
+    uint64_t begin_us = net->now_us;
+    const char *said;
+
+    do {
+        assert_true(net->now_us - begin_us < 12 * 1000 * 1000);
+        assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
+        net_run_ms(net, 200);
+        said = poll_call(net, node, options, pos);
+        assert_null(strstr(said, "'mark':true"));
+    } while (strtol(said, NULL, 10) == 200);
+    assert_response(said, 503, "'error':'NO_LEADER'");
+    return (net->now_us - begin_us) / 1000;
+}
+
+/* Released clients warn only if all nodes keep refusing. */
+static void polls_fail_on_each_node_while_their_mark_is_overdue(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = 1 + leader_of(net, "w/0") % 3, count = 0;
+    struct cache cache;
+
+    step_size_set(UINT32_MAX);
+    cache_start(net, &cache);
+    net->hold = is_read;
+    assert_in_range(refusal_ms(net, node, short_polls[0], cache.pos), 10000, 11000);
+    assert_in_range(refusal_ms(net, 1 + node % 3, short_polls[0], cache.pos), 2000,
+                    3000);
+    assert_in_range(refusal_ms(net, node, "'prefix':'w/'", cache.pos), 0, 500);
+    net_release(net);
+    while (strstr(poll_call(net, node, short_polls[0], cache.pos), "'mark':true") ==
+           NULL) {
+        assert_true(count++ < 10);
+        net_run_ms(net, 500);
+    }
+    net_run_ms(net, 70 * 1000); /* The other node's ticket expires. */
+    assert_int_equal(stats_of(net).bytes, 0);
+    step_size_set(0);
+}
+
+static void only_a_stream_whose_mark_is_overdue_ends(void **state)
+{
+    const struct rpc_options rare = {
+        .consistent = true, .mark_ms = 60000, .has = RPC_OPT(mark_ms)};
+    struct net *net = *state;
+    struct stream overdue, quiet, later;
+    struct kv_bytes message;
+
+    stream_open(net, &overdue, 1, "w/", consistent);
+    stream_open(net, &quiet, 1, "x/", consistent);
+    stream_open(net, &later, 1, "w/", rare);
+    net->hold = is_read;
+    assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
+    net_run_ms(net, 9900);
+    stream_is(&overdue, 1, 0);
+    net_run_ms(net, 400);
+    do {
+        assert_true(net_take(overdue.client, &message));
+    } while (memmem(message.data, message.len, "NO_LEADER", 9) == NULL);
+    stream_is(&quiet, 0, 0);
+    stream_is(&later, 1, 0);
+    net_release(net);
+}
+
 static bool is_txn_end(struct net *net, const struct peer_frame *frame)
 {
     (void)net;
@@ -700,6 +847,10 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
+                 REDIS_TEST(a_mark_arrives_although_no_poll_outlasts_a_snapshot),
+                 REDIS_TEST(a_new_request_does_not_take_the_cut_of_an_earlier_one),
+                 REDIS_TEST(polls_fail_on_each_node_while_their_mark_is_overdue),
+                 REDIS_TEST(only_a_stream_whose_mark_is_overdue_ends),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
                  ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
