@@ -17,8 +17,11 @@ enum {
     CHANGE_HAS_PREV = 1, /* Where that is in it. */
     HISTORY_CHUNK_MIN = 4 * 1024,
     HISTORY_CHUNK_MAX = 64 * 1024,
-    HISTORY_CHUNKS = 16,                        /* In a history, about. */
-    HISTORY_BATCH_BYTES_MAX = 64 * 1024 * 1024, /* A txn replaces at most 16 MiB. */
+    HISTORY_CHUNKS = 16, /* In a history, about. */
+    HISTORY_BATCH_BYTES_MAX = 64 * 1024 * 1024,
+    /* A larger batch has no previous values. Nothing else limits those of a Redis DEL,
+     * and the rest of a batch fits into the difference. */
+    HISTORY_PREV_BYTES_MAX = 40 * 1024 * 1024,
     HISTORY_SPLICES_MAX = 256,
 };
 
@@ -245,8 +248,10 @@ void history_changing(void *ctx, const struct row *before, const struct row *aft
         return;
     }
     c.value = after->deleted ? kv_bytes(NULL, 0) : after->value;
-    c.prev =
-        before == NULL || !history_keeps_prev(h) ? kv_bytes(NULL, 0) : before->value;
+    if (before != NULL && history_keeps_prev(h) &&
+        h->batch.len <= HISTORY_PREV_BYTES_MAX) {
+        c.prev = before->value;
+    }
     buf_init(&earlier, HISTORY_BATCH_BYTES_MAX);
     /* Only a list of operations meets a key twice; what else is long does not. */
     if (h->cause == HISTORY_DEL && !h->is_distinct && h->count > 0 &&
@@ -310,9 +315,28 @@ static void batch_end(struct history *h, uint32_t *out_bytes, uint32_t *out_prev
     }
 }
 
+/* Removes all previous values from the open batch. */
+static void prevs_drop(struct history *h)
+{
+    struct kv_bytes rest = buf_bytes(&h->batch);
+    struct history_change c;
+    uint8_t *to = h->batch.data;
+
+    while (history_take(&rest, &c)) {
+        size_t len = HISTORY_CHANGE_HEAD + c.key.len + c.value.len;
+
+        memmove(to, c.key.data - HISTORY_CHANGE_HEAD, len);
+        to[CHANGE_HAS_PREV] = 0;
+        kv_put_u32le(to + 8, 0);
+        to += len;
+    }
+    h->batch.len = (size_t)(to - h->batch.data);
+    buf_reset(&h->splices); /* Their offsets have changed. */
+}
+
 int history_commit(struct history *h)
 {
-    size_t bytes = HISTORY_BATCH_HEAD + h->batch.len;
+    size_t bytes;
     uint32_t sum, prev_sum;
     struct history_chunk *c;
     uint8_t *p;
@@ -322,6 +346,10 @@ int history_commit(struct history *h)
         history_abort(h);
         return 0;
     }
+    if (!h->is_lost && h->batch.len > HISTORY_PREV_BYTES_MAX) {
+        prevs_drop(h);
+    }
+    bytes = HISTORY_BATCH_HEAD + h->batch.len;
     c = h->is_lost ? NULL : chunk_for(h, bytes);
     if (c == NULL) {
         history_reset(h, h->rev);

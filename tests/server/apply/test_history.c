@@ -93,6 +93,38 @@ static void an_entry_that_failed_leaves_nothing(void **state)
     history_close(&h);
 }
 
+/* A Redis DEL has no limit on the bytes that it removes. */
+static void a_delete_of_many_large_values_loses_only_those_values(void **state)
+{
+    static char value[1000 * 1000];
+    struct history h;
+
+    (void)state;
+    memset(value, 'x', sizeof value - 1);
+    history_init(&h, 1 << 20);
+    for (uint32_t keys = 17; keys <= 68; keys *= 4) {
+        struct history_place place;
+        struct history_batch batch;
+        struct history_change c;
+
+        history_begin(&h, keys, HISTORY_DEL);
+        for (uint32_t i = 0; i < keys; i++) {
+            note(&h, (char[]){(char)('0' + i), 0}, value, NULL);
+        }
+        assert_int_equal(history_commit(&h), 1);
+        place = history_newest(&h);
+        assert_true(history_next(&place, &batch));
+        assert_int_equal(batch.count, keys);
+        for (uint32_t i = 0; i < keys; i++) {
+            assert_true(history_take(&batch.changes, &c));
+            assert_int_equal(c.key.data[0], '0' + i);
+            assert_int_equal(c.has_prev, keys == 17);
+        }
+        assert_int_equal(batch.prev_bytes, keys == 17 ? keys * strlen(value) : 0);
+    }
+    history_close(&h);
+}
+
 static void a_key_appears_once_in_a_batch(void **state)
 {
     struct history h;
@@ -354,6 +386,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(batches_come_back_whole_and_in_order),
         cmocka_unit_test(an_entry_that_failed_leaves_nothing),
+        cmocka_unit_test(a_delete_of_many_large_values_loses_only_those_values),
         cmocka_unit_test(a_key_appears_once_in_a_batch),
         cmocka_unit_test(the_oldest_go_and_the_floor_says_so),
         cmocka_unit_test(batches_share_chunks),
