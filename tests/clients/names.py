@@ -29,7 +29,7 @@ def python_names(name, value):
     elif inspect.ismodule(value):
         members = {k for k, v in inspect.getmembers(value, inspect.isfunction) if v.__module__ == value.__name__}
     elif inspect.isclass(value):
-        if name == "Client":  # Programs get the other objects from a client.
+        if name in ("Client", "aio.Client"):  # Programs get the other objects from a client.
             yield from parameters(name, value)
         yield from (f"{name}/{i}/{field}" for i, field in enumerate(getattr(value, "_fields", ()), 1))
         yield from (f"{name}/is/{base.__name__}" for base in value.__bases__ if is_public(base) and base is not object)
@@ -39,7 +39,8 @@ def python_names(name, value):
     for member in members:
         if not member.startswith("_"):
             yield from python_names(f"{name}.{member}", getattr(value, member, None))
-        elif member in ("__enter__", "__exit__", "__iter__", "__next__", "__bool__"):
+        elif member in ("__enter__", "__exit__", "__iter__", "__next__", "__bool__",
+                        "__aenter__", "__aexit__", "__aiter__", "__anext__", "__await__"):
             yield f"{name}.{member}"
 
 
@@ -50,9 +51,10 @@ def is_public(cls):
 def python(directory):
     sys.dont_write_bytecode = True
     sys.path.insert(0, directory)
-    package = importlib.import_module("kvd")
-    for name in package.__all__:
-        yield from python_names(name, getattr(package, name))
+    for prefix, module in ("", "kvd"), ("aio.", "kvd.aio"):
+        package = importlib.import_module(module)
+        for name in package.__all__:
+            yield from python_names(prefix + name, getattr(package, name))
 
 
 def go(directory):
