@@ -8,6 +8,7 @@
     fill.py options PORT          the same for the TTL options and Redis effects of kvd 0.3.0
     fill.py leases PORT           leased keys, lock attempts and snapshots of kvd 0.4.0; prints what clients must see
     fill.py forget PORT           waits five minutes, until an attempt is forgotten; prints the same
+    fill.py results PORT          the stored results of transactions of kvd 0.5.0; prints the same
     fill.py reshard PORT          adds group 4; prints what clients must see afterwards
     fill.py cancel PORT PID       cancels a job during a move, which waits while node 3 (PID) is paused
     fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
@@ -282,7 +283,7 @@ def leased_keys(c, tag):
 
 
 def contended_snapshots(c):
-    """Reads snapshots between writes, so that some of them take locks through the log."""
+    """Reads snapshots between writes, so that some of them take locks through the log at level 15."""
     request = ["kv.range", "busy/", "busy0", {"snapshot": True}]
     writes = [["kv.incr", "busy/" + t, 1] for t in TAGS]
     writes.append(["kv.txn", [], [["incr", "busy/txn" + t, 1] for t in TAGS], []])
@@ -315,6 +316,14 @@ def forget(c):
             c.call("kv.incr", "awake/" + t, 1)
         select.select([], [], [], 32)
     raise SystemExit("no attempt was forgotten")
+
+
+def results(c):
+    for i, tags in enumerate(([TAGS[1]], [MOVED], [*TAGS, MOVED])):
+        for once in ({**c.session(1, 1), "session": 5000 + i}, c.idem(f"results{i}", idem_ttl_ms=DAY)):
+            request = ["kv.txn", [], [["incr", "results/" + t, 1] for t in tags], [], once]
+            print(json.dumps(["a retried transaction has its results", request,
+                              {"repeated": True, "results": c.call(*request)["results"]}]))
 
 
 def hot_key(c):
@@ -450,6 +459,6 @@ def prepare(c, *pids):
 
 
 if __name__ == "__main__":
-    steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options,
+    steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options, "results": results,
              "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel, "prepare": prepare}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

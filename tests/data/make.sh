@@ -1,8 +1,9 @@
 #!/bin/bash
 # tests/data/make.sh - makes VERSION/three.tar.gz anew: the folders of three nodes.
 #
-#   make.sh OLD_KVD OLD_KVCTL
+#   make.sh OLD_KVD OLD_KVCTL [continuous]
 #
+# With `continuous`, it makes VERSION/continuous.tar.gz instead; see make_continuous.sh.
 # Nodes 2 and 3 never write their state out of memory: all of it is in their logs, but for
 # the one group that node 2 got as a snapshot. Node 1 writes its state at once, and keeps a
 # short log. From kvd 0.2.0 on the cluster uses TLS, and VERSION/backup.jsonl.gz is made, too.
@@ -11,7 +12,7 @@
 # Env: PORT_BASE (22900).
 set -eu -o pipefail
 
-[ $# -eq 2 ] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
+[ $# -eq 2 ] || [ "${*:3}" = continuous ] || { sed -n '2,4s/^# *//p' "$0" >&2; exit 2; }
 # TTLs keep running while a node is down unless the boot id changes (server/times.h). A
 # random boot id in a private mount namespace stops them for every later reader. The wall
 # clock is set back because a restore refuses users who were created in the future.
@@ -43,7 +44,8 @@ if since 0.2.0; then
   login=(--context "$CLUSTER_DIR/tls/root")
 fi
 later="$small --checkpoint-ms 3600000"
-soon="$small --checkpoint-ms 300 --log-window 16"
+# From 0.5.0 on, a quiet group no longer checkpoints a small delta early.
+soon="$small --checkpoint-ms $(since 0.5.0 && echo 15 || echo 300) --log-window 16"
 
 up() { KVD_ARGS=$1 scripts/cluster.sh up > /dev/null; }
 fill() { /usr/bin/python3 -B tests/data/fill.py "$1" $((PORT_BASE + 10)) "${@:2}"; }
@@ -96,6 +98,11 @@ queues_fill() {
   ctl follow orders --group billing --count 1 -- true
 }
 
+if [ $# -eq 3 ]; then
+  . tests/data/make_continuous.sh
+  exit
+fi
+
 up "$later"
 fill begin
 scripts/cluster.sh stop 1
@@ -114,6 +121,10 @@ if since 0.4.0; then
   fill forget > "$work/leased.jsonl"
   fill leases >> "$work/leased.jsonl"
   files+=(leased.jsonl)
+fi
+if since 0.5.0; then
+  fill results > "$work/results.jsonl"
+  files+=(results.jsonl)
 fi
 # A job checkpoints group 0 on every node, so it comes before the users' entries.
 if since 0.3.0; then

@@ -11,7 +11,8 @@ release=${1:-0.2.0}
 case $release in
   0.2.0) plan 37 ;;
   0.3.0) plan 39 ;;
-  *) plan 41 ;;
+  0.4.0) plan 41 ;;
+  *) plan 42 ;;
 esac
 
 data=$work/data
@@ -68,6 +69,7 @@ if [ "$release" != 0.2.0 ]; then
   ok "moved keys, locks and receipts are there, and a watch resumes across the job" requests resharded
   ok "each group has its slots" same_ring
 fi
+[ ! -e "$data/results.jsonl" ] || ok "retried transactions have their results" requests results
 has_leases() { [ -e "$data/leased.jsonl" ]; }
 ! has_leases || ok "leased keys end with their leases, and late lock attempts are refused" requests leased
 for i in 1 2 3; do

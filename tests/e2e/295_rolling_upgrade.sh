@@ -15,7 +15,8 @@ for release in "${releases[@]}"; do
   case $release in
     0.1.0) tests=$((tests + 31)) ;;
     0.2.0) tests=$((tests + 32)) ;;
-    *) tests=$((tests + 36)) ;;
+    0.3.0 | 0.4.0) tests=$((tests + 36)) ;;
+    *) tests=$((tests + 39)) ;;
   esac
 done
 plan $tests
@@ -118,6 +119,13 @@ restores_base() {
   local bases=("$work/$release"/*-base.jsonl)
   up 1 && old_ctl restore "${bases[0]}" && [ "$(ctl get bar)" = 2 ] && cluster wipe
 }
+# resumes BIN: this kvctl takes over the continuous backup that the release has begun, and verifies it.
+resumes() {
+  local name=by-$release
+  follow_end "$name" && : > "$work/$name.err" && BIN=$1 follow_begin "$name" --every 100ms && points_go_on "$name" &&
+    cat "$work/$name.err" && grep -q resuming "$work/$name.err" && ! grep -q error "$work/$name.err" &&
+    "$1/kvctl" backup verify "$work/$name/"
+}
 example_prints() { example "${@:2}" | grep "^$1"; }
 lose_disk() { cluster stop 2 && rm -r "$CLUSTER_DIR/n2/data" && cluster start 2; }
 # counted COUNTER: some increments succeeded, none failed, and each was applied once.
@@ -134,6 +142,7 @@ for release in "${releases[@]}"; do
   ok "three nodes of kvd $release start" start_old
   nodes=$(endpoints) # The file is rewritten whenever a node starts.
   ok "the current kvctl works with them" works "$BIN/kvctl"
+  [ "$old_level" -lt 16 ] || BIN=$old follow_begin "by-$release" --every 300ms
   load_begin --writers 2 --seconds 3600
   count_up "$BIN/kvctl" by_new &
   count_up "$old/kvctl" by_old &
@@ -171,6 +180,12 @@ for release in "${releases[@]}"; do
   ok "the cluster is upgraded to level $new_level" within 30 upgrade
   ok "kvctl $release still works" works "$old/kvctl"
   ok "its cross-slot transaction succeeds" within 30 two_slots
+  if [ "$old_level" -ge 16 ]; then
+    ok "its continuous backup has run through all of this" points_go_on "by-$release"
+    ok "the current kvctl resumes that backup" resumes "$BIN"
+    ok "and kvctl $release resumes it again" resumes "$old"
+    follow_end "by-$release"
+  fi
   # Older versions of kvctl refuse to back up a cluster above their feature level.
   [ "$old_level" -lt 14 ] || ok "it makes a backup" within 30 backs_up
   [ "$old_level" -lt 14 ] || ok "its --keep leaves the files of a continuous backup alone" shares_directory

@@ -56,14 +56,20 @@ enum {
       c->kind == COMMAND_LOCK_RELEASE && c->attempt != 0)                             \
     X(cancel_attempt, LEVEL_ATTEMPTS,                                                 \
       c->kind == COMMAND_LOCK_CANCEL && c->attempt != 0)                              \
-    X(acts_again, LEVEL_ATTEMPTS, c->acts_again)                                      \
     X(wide_idem, LEVEL_ATTEMPTS, c->idem.is_wide)                                     \
     X(idem_guard, LEVEL_ATTEMPTS,                                                     \
       c->kind == COMMAND_TXN_PREPARE && (part_of(c->part).flags & PART_GUARD) != 0)   \
     X(lease, LEVEL_ATTEMPTS, c->lease_lock.len > 0)                                   \
     X(txn_lease, LEVEL_ATTEMPTS, body.lease)                                          \
     X(moved_lease, LEVEL_ATTEMPTS, body.moved_lease)                                  \
-    X(snapshot_lock, LEVEL_ATTEMPTS, c->kind == COMMAND_TXN_PREPARE && body.wide_range)
+    X(keeps_results, LEVEL_PROGRESS, c->keeps_results)                                \
+    X(label, LEVEL_PROGRESS,                                                          \
+      c->kind == COMMAND_TXN_PREPARE && part_of(c->part).label.len > 0)               \
+    /* After 0.4.0, waiters and snapshots of fill.py need no such entries. */         \
+    X(acts_again, LEVEL_ATTEMPTS, f->level > LEVEL_ATTEMPTS || c->acts_again)         \
+    X(snapshot_lock, LEVEL_ATTEMPTS,                                                  \
+      f->level > LEVEL_ATTEMPTS ||                                                    \
+          (c->kind == COMMAND_TXN_PREPARE && body.wide_range))
 
 enum command_part {
 #define PART_ENUM(name, since, test) PART_##name,
@@ -83,7 +89,8 @@ enum command_part {
     X(ttl_with_unix_time, LEVEL_API, r->kind == ROW_TTL && r->value.len == 8 + 2 + 8) \
     X(binding, LEVEL_ATTEMPTS, r->kind == ROW_BINDING)                                \
     X(attempt, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'a')       \
-    X(attempt_floor, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'f')
+    X(attempt_floor, LEVEL_ATTEMPTS, r->kind == ROW_RECEIPT && r->key.data[2] == 'f') \
+    X(txn_record, LEVEL_PROGRESS, r->kind == ROW_RECEIPT && r->key.data[2] == 't')
 
 enum row_form {
 #define FORM_ENUM(name, since, test) FORM_##name,
@@ -359,6 +366,7 @@ static struct found releases[] = {
     {.version = "0.2.0", .level = LEVEL_CROSS, .groups = 4},
     {.version = "0.3.0", .level = LEVEL_API, .groups = 5},
     {.version = "0.4.0", .level = LEVEL_ATTEMPTS, .groups = 5},
+    {.version = "0.5.0", .level = LEVEL_PROGRESS, .groups = 5},
 };
 static struct found *release; /* Of the running group of tests. */
 
