@@ -9,7 +9,7 @@
  * watch is over: its value is "CODE text", and pos is where another one may go on);
  * with option consistent, mark (the events so far give a state that existed). Each of
  * the last three is alone in its notification.
- * Only a revision with more than 10,000 events is split over several notifications.
+ * Only a revision above 10,000 events or 3.5 MiB is split over several notifications.
  *
  * Threads:  as rpc/reply.h.
  * Source:   docs/protocol.md.

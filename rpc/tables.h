@@ -174,14 +174,17 @@
       "A group's page ends at a larger value, with its key and the revision 0.")      \
     X(coalesce, BOOL, 0, 0, LEVEL_COALESCE,                                            \
       "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
-      "has a later change of that key.")
+      "has a later change of that key.")                                               \
+    X(skip, U32, 0, UINT32_MAX, LEVEL_COALESCE,                                        \
+      "The number of changes after `pos` that a node's poll has already fetched.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
 
 /* Options that only nodes send. The JSON API does not offer them. */
 #define RPC_OPTIONS_INTERNAL                                                           \
-    (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys) | RPC_OPT(value_bytes))
+    (RPC_OPT(by) | RPC_OPT(waiter) | RPC_OPT(step_keys) | RPC_OPT(value_bytes) |       \
+     RPC_OPT(skip))
 
 /* The sets of options that methods take. */
 #define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward))
@@ -239,7 +242,7 @@
     (RPC_TAKES_ANY | RPC_OPT(prefix) | RPC_OPT(prev) | RPC_OPT(only) | RPC_OPT(pos) |  \
      RPC_OPT(group) | RPC_OPT(ttl) | RPC_OPT(long_ttl) | RPC_OPT(layout) |             \
      RPC_OPT(wait_ms) | RPC_OPT(leased) | RPC_OPT(consistent) | RPC_OPT(mark_now) |    \
-     RPC_OPT(mark_ms) | RPC_OPT(coalesce))
+     RPC_OPT(mark_ms) | RPC_OPT(coalesce) | RPC_OPT(skip))
 
 /* ---- parameters ---- */
 

@@ -47,7 +47,7 @@ void *http_session_new(struct node *n, uint64_t conn, size_t bytes)
     }
     s->frontend = n->http;
     s->conn = conn;
-    buf_init(&s->held, 2 * (size_t)KV_RESPONSE_BYTES_MAX);
+    buf_init(&s->held, CONN_OUTPUT_BYTES_MAX);
     s->next = n->http->sessions;
     if (s->next != NULL) {
         s->next->prev = s;

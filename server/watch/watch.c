@@ -6,6 +6,7 @@
 #include "server/cluster/bootstrap.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
+#include "server/request/conn.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
@@ -31,7 +32,7 @@ int watches_new(struct node *n, size_t bytes_max, struct watches **out)
     }
     ws->node = n;
     ws->bytes_max = bytes_max;
-    buf_init(&ws->mirror.notes, 2 * (size_t)KV_RESPONSE_BYTES_MAX);
+    buf_init(&ws->mirror.notes, CONN_OUTPUT_BYTES_MAX);
     rc = idmap_init(&ws->table, WATCHES_MAX);
     rc = rc != 0 ? rc : idmap_init(&ws->by_conn, n->config.max_connections);
     rc = rc != 0 ? rc : watch_index_init(&ws->index);

@@ -17,6 +17,7 @@ enum {
     WATCH_LOOK_MS = 20,                      /* Until a blocked one is tried again. */
     WATCH_FLUSH_BYTES = 8 * 1024 * 1024,     /* Of changes that a turn looks at. */
     WATCH_BATCH_BYTES_MAX = 3 * 1024 * 1024, /* More: without the values before. */
+    WATCH_SPLIT_BYTES = KV_RESPONSE_BYTES_MAX - 2 * WATCH_NOTE_BYTES,
     WATCH_WRITE_COST = 1024, /* Serving a watch costs as much as so many bytes. */
     WATCH_SWEEP_COUNT = 512, /* Positions told in a turn. */
 };
@@ -220,6 +221,9 @@ struct buf *watch_out(struct watches *ws, struct watch *w)
     if (w->sink == NULL) {
         return conn_notify_begin(ws->node, w->conn);
     }
+    if (w->sink->skip_count > 0 && w->sink->notes.len > 0) {
+        return NULL; /* Its relay collects only one split revision at a time. */
+    }
     return w->sink->notes.len < step_size(WATCH_NOTE_BYTES) ? &w->sink->notes : NULL;
 }
 
@@ -241,9 +245,10 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
     return bytes <= WATCH_BATCH_BYTES_MAX;
 }
 
-/* Only a bulk delete has more than EFFECTS_MAX events, which exceed a notification. All
- * of its notifications but the last carry the position before the batch. */
-static void add_batch(struct watches *ws, struct watch_note *note,
+/* Redis commands can change more keys or bytes than a notification takes. All
+ * notifications of such a batch but the last carry the position before it. Returns false
+ * if a poll ends within the batch. */
+static bool add_batch(struct watches *ws, struct watch_note *note,
                       const struct watch *w, const struct group *g,
                       const struct history_batch *batch)
 {
@@ -265,16 +270,53 @@ static void add_batch(struct watches *ws, struct watch_note *note,
                                   .has_prev = prev && c.has_prev,
                                   .prev = c.prev};
 
-        if (is_wanted(w, c.cause) && watch_node_holds(&w->node, c.key)) {
-            if (note->added_count == step_size(EFFECTS_MAX)) {
-                watch_note_end(note, watch_token(ws, w));
-                watch_note_begin(note, ws, w, note->out.b);
-            }
-            event.ttl_ms =
-                w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
-            event.leased = w->wants_leased && binding_until_is(c.until_ms);
-            watch_note_add(note, &event);
+        if (!is_wanted(w, c.cause) || !watch_node_holds(&w->node, c.key) ||
+            (w->sink != NULL && ++w->sink->seen_count <= w->sink->skip_count)) {
+            continue;
         }
+        if (note->added_count == step_size(EFFECTS_MAX) ||
+            watch_note_bytes(note) + c.value.len > WATCH_SPLIT_BYTES) {
+            if (w->sink != NULL && w->sink->may_split) {
+                w->sink->skip_count = --w->sink->seen_count;
+                return false;
+            }
+            watch_note_end(note, watch_token(ws, w));
+            watch_note_begin(note, ws, w, note->out.b);
+        }
+        event.ttl_ms =
+            w->wants_ttl ? group_left_ms(g, c.until_ms, w->wants_long_ttl) : 0;
+        event.leased = w->wants_leased && binding_until_is(c.until_ms);
+        watch_note_add(note, &event);
+    }
+    return true;
+}
+
+/* Call after a poll's notifications did not fit. Returns true after ending a poll that
+ * would never get past its largest batch. */
+static bool poll_rewind(struct watches *ws, struct watch *w,
+                        const struct watch_sink *before, size_t batch_bytes)
+{
+    w->sink->skip_count = before->skip_count;
+    w->sink->seen_count = before->seen_count;
+    w->is_too_large = !before->may_split && before->notes.len == 0 &&
+                      batch_bytes > WATCH_BATCH_BYTES_MAX;
+    if (w->is_too_large) {
+        watch_over(ws, w, KV_ECOMPACTED, 0);
+    }
+    return w->is_too_large;
+}
+
+/* Advances a part that has written all of `span`, or if that is NULL, all of memory. */
+static void part_pass(struct watch_part *part, const struct history_span *span)
+{
+    if (span != NULL) {
+        part->after =
+            part->limit != 0 ? KV_MIN(span->end_rev, part->limit) : span->end_rev;
+        part->is_pending = true;
+    } else {
+        part->at = (struct history_place){0};
+        part->after = KV_MAX(part->after, part->limit);
+        part->is_pending = part->limit != 0;
     }
 }
 
@@ -289,7 +331,10 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
     struct watch_note note;
     struct history_batch batch;
     struct history_place next;
-    size_t mark = buf_mark(b), room = conn_output_room(ws->node);
+    struct watch_sink counts = w->sink != NULL ? *w->sink : (struct watch_sink){0};
+    /* The first part of a revision may itself have taken the room. */
+    size_t room = counts.skip_count > 0 ? SIZE_MAX : conn_output_room(ws->node);
+    size_t mark = buf_mark(b), largest = 0;
     bool has_room = true;
 
     if (span != NULL) {
@@ -317,26 +362,23 @@ static bool part_write(struct watches *ws, struct watch *w, struct watch_part *p
         ws->looked_bytes += batch.changes.len;
         if (batch.rev > part->after) {
             part->is_pending = true; /* The position is part->after. */
-            add_batch(ws, &note, w, g, &batch);
+            largest = KV_MAX(largest, (size_t)batch.bytes);
+            if (!add_batch(ws, &note, w, g, &batch)) {
+                break;
+            }
             part->is_pending = false;
             part->after = batch.rev;
         }
         part->at = next;
     }
-    if (!part->is_pending && span != NULL) {
-        part->after =
-            part->limit != 0 ? KV_MIN(span->end_rev, part->limit) : span->end_rev;
-        part->is_pending = true;
-    } else if (!part->is_pending) {
-        part->at = (struct history_place){0};
-        part->after = KV_MAX(part->after, part->limit);
-        part->is_pending = part->limit != 0;
+    if (!part->is_pending) {
+        part_pass(part, span);
     }
     watch_note_end(&note, watch_token(ws, w));
     if (b->error != 0) {
         buf_rewind(b, mark);
         *part = before;
-        return false;
+        return w->sink != NULL && poll_rewind(ws, w, &counts, largest);
     }
     if (note.out.count > 0) {
         watch_told(ws, w);
@@ -379,6 +421,8 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
         w->end_code == KV_EDENIED
             ? "DENIED the user has lost the permission to watch these keys; resume "
               "from pos after it is granted again"
+        : w->is_too_large
+            ? "COMPACTED a revision is too large to relay below feature level 17; read the keys again, and run: kvctl cluster upgrade"
         : w->is_rerouted
             ? "NO_LEADER resharding has changed the groups of this watch; resume from "
               "pos"
@@ -403,7 +447,7 @@ static enum watch_list_id part_drain(struct watches *ws, struct watch *w,
     struct node *n = ws->node;
     const struct history *h = group_history(node_group(n, part->group));
 
-    while (part->is_pending) {
+    while (part->is_pending && w->end_code == 0) {
         struct history_query q = {part->group, part->after, w->wants_prev};
         bool is_on_disk = part->after < history_floor(h, w->wants_prev);
         struct history_span span = {0};

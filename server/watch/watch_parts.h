@@ -70,6 +70,9 @@ enum watch_list_id {
 struct watch_sink {
     struct watch *watch; /* NULL after it has ended. */
     struct buf notes;
+    /* A poll with the option `skip` may end within a revision. */
+    bool may_split;
+    uint32_t skip_count, seen_count; /* Of the changes after its position. */
 };
 
 struct watch {
@@ -89,6 +92,7 @@ struct watch {
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */
+    bool is_too_large;  /* It ends at a revision that exceeds a poll. */
     bool is_at_gap;     /* It ends at a gap in the history on disk. */
     enum watch_scope scope;
     uint16_t slot;          /* WATCH_SLOT */
@@ -194,6 +198,12 @@ static inline bool watches_have_matched_enough(const struct watches *ws)
 static inline bool watch_part_is_at_limit(const struct watch_part *part)
 {
     return part->limit != 0 && part->after >= part->limit;
+}
+
+/* True if the poll's relay has only a part of a revision. */
+static inline bool watch_sink_is_split(const struct watch_sink *sink)
+{
+    return sink != NULL && sink->skip_count > 0 && sink->seen_count <= sink->skip_count;
 }
 
 static inline bool watch_has_layout(const struct rpc_request *q)

@@ -7,7 +7,11 @@
  *
  *   value  the notifications, one after the other
  *   pos    the position after them; empty if the watch has ended
- *   more   whether further changes are pending */
+ *   more   whether further changes are pending
+ *   at     its revision is 0, or the option `skip` for the rest of a split revision
+ *
+ * One revision can exceed a response. A poll with `skip` therefore ends wherever a
+ * revision is split, and the relay repeats it from the same position. */
 #include "common/base/hash.h"
 #include "rpc/event.h"
 #include "server/request/reply.h"
@@ -57,7 +61,10 @@ static void poll_answer(struct watches *ws, struct watch_poll *p)
 
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
     rpc_reply_poll(
-        &b, &(struct rpc_at){.node = ws->node->config.id, .level = RPC_STALE},
+        &b,
+        &(struct rpc_at){.node = ws->node->config.id,
+                         .rev = watch_sink_is_split(&p->sink) ? p->sink.skip_count : 0,
+                         .level = RPC_STALE},
         buf_bytes(&p->sink.notes), w != NULL ? watch_token(ws, w) : kv_bytes(NULL, 0),
         w == NULL || w->list != WATCH_IDLE);
     reply_encoded(poll_end(ws, p), &b);
@@ -90,6 +97,9 @@ void watch_poll_begin(struct watches *ws, struct request *req, struct watch *w)
         return;
     }
     *p = (struct watch_poll){.sink.watch = w,
+                             .sink.may_split =
+                                 (req->rpc.options.has & RPC_OPT(skip)) != 0,
+                             .sink.skip_count = req->rpc.options.skip,
                              .req = req,
                              .key = key,
                              .end_ms = n->now_ms + POLL_WAIT_MS,

@@ -25,6 +25,7 @@
 
 #include "common/base/hash.h"
 #include "rpc/event.h"
+#include "rpc/feature_level.h"
 #include "rpc/scan.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/leader_cache.h"
@@ -72,6 +73,7 @@ struct relay_part {
     uint64_t stuck_ms;   /* Since when it fails; 0 if it does not. */
     struct buf answer;   /* ANSWERED: the notifications, then the position. */
     size_t notes_bytes;
+    uint32_t skip_count; /* Not 0: `answer` ends within a revision. */
 };
 
 /* ---- parts ---- */
@@ -104,6 +106,7 @@ static void part_reset(struct watches *ws, struct relay_part *p)
 
     conn_output_hold(ws->node, -(int64_t)p->answer.len);
     buf_close(&p->answer);
+    p->skip_count = 0;
     p->state = RELAY_IDLE;
     p->due_ms = 0;
     if (was_asked) {
@@ -187,6 +190,7 @@ static void part_on_reply(struct node *n, void *owner, const struct rpc_reply *r
     struct watches *ws = n->watches;
     struct relay_part *p = owner;
     struct kv_bytes notes = reply->value;
+    size_t held_bytes = p->answer.len;
 
     if (p->state != RELAY_ASKED) {
         return;
@@ -201,17 +205,25 @@ static void part_on_reply(struct node *n, void *owner, const struct rpc_reply *r
         return;
     }
     p->is_behind = reply->more;
-    if (notes.len > conn_output_room(n)) {
+    if (held_bytes == 0 && notes.len > conn_output_room(n)) {
         p->is_behind = true; /* They are fetched again when there is memory. */
         p->notes_bytes = 0;
         return;
     }
     buf_append_bytes(&p->answer, notes);
-    buf_append_bytes(&p->answer, reply->pos);
-    p->notes_bytes = notes.len;
-    conn_output_hold(n, (int64_t)p->answer.len);
+    p->notes_bytes = p->answer.len;
+    p->skip_count = (uint32_t)reply->at.rev;
+    if (p->skip_count == 0) {
+        buf_append_bytes(&p->answer, reply->pos);
+    }
+    conn_output_hold(n, (int64_t)(p->answer.len - held_bytes));
     if (p->answer.error != 0) {
         part_fail(ws, p, KV_EBUSY, kv_bytes_str("no memory for the events"));
+    } else if (p->skip_count != 0 && (notes.len == 0 || reply->pos.len == 0)) {
+        part_fail(ws, p, KV_EBUSY, kv_bytes_str("a replica stopped within a revision"));
+    } else if (p->skip_count != 0) {
+        p->state = RELAY_IDLE;
+        p->due_ms = 0;
     }
 }
 
@@ -300,8 +312,14 @@ static void part_ask(struct watches *ws, struct relay_part *p)
     uint8_t room[KV_TOKEN_BYTES_MAX];
 
     p->is_hurried = p->may_hurry;
-    p->asked_cut = cut_id(p->watch);
+    if (p->asked_cut != cut_id(p->watch)) {
+        part_reset(ws, p);
+        p->asked_cut = cut_id(p->watch);
+    }
     poll_make(p, &q);
+    q.options.skip = p->skip_count;
+    q.options.has |=
+        n->map.level >= LEVEL_COALESCE && q.options.pos.len > 0 ? RPC_OPT(skip) : 0;
     if (p->watch->coalesces && q.options.pos.len > 0) {
         poll_coalesce(p->watch, &q.options, room);
     }
@@ -395,7 +413,7 @@ static void parts_make(struct watches *ws, struct watch *w)
 
         if (relay_covers(n, w, mg->id)) {
             *p = (struct relay_part){.watch = w, .group = mg->id, .is_behind = true};
-            buf_init(&p->answer, KV_RESPONSE_BYTES_MAX);
+            buf_init(&p->answer, CONN_OUTPUT_BYTES_MAX);
             (void)part_turn_to(n, p, first);
             r->parts_count++;
         }

@@ -369,6 +369,8 @@
     X(MARK_OF_OTHER_KEYS, "", "a watch takes a snapshot of other keys", "")            \
     X(MARK_NOT_LATER, "", "an earlier snapshot answers mark_now", "")                  \
     X(MARK_SLOT_UNREAD, "", "mark_now trusts the replica of one slot", "")             \
+    X(OMITS_ACROSS_CUT, "", "a replica omits a change for one beyond the cut", "")     \
+    X(FEED_OMITS, "", "a shared feed omits changes", "")                               \
     X(FEED_BEFORE_FLOOR, "", "a watch reads a feed that lacks its changes", "")        \
     X(FEED_UNSETTLED, "", "a feed accepts positions from before a handoff", "")        \
     X(FEED_SKIPS_NOTE, "", "a reader skips a note beyond its cut", "")                 \

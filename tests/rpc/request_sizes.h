@@ -233,6 +233,8 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         return (struct field){"lease", AS_LEASE, 1, KV_LOCK_NAME_BYTES_MAX, 0};
     case RPC_OPT_mark_ms:
         return NUMBER("mark_ms", 0, KV_OPTION_MS_MAX);
+    case RPC_OPT_skip:
+        return NUMBER("skip", 0, UINT32_MAX);
     case RPC_OPT_value_bytes:
         return NUMBER("value_bytes", 1, KV_VALUE_BYTES_MAX);
     case RPC_OPT_step_keys:

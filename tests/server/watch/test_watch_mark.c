@@ -4,6 +4,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/event.h"
+#include "rpc/feature_level.h"
 #include "server/apply/effect.h"
 #include "server/group/group.h"
 #include "server/watch/watch.h"
@@ -652,6 +653,69 @@ static void no_mark_splits_a_revision_of_several_notifications(void **state)
     step_size_set(0);
 }
 
+/* Writes `count` values of 900 kB. */
+static void large_write(struct net *net, int count)
+{
+    struct net_client *c = net_connect(net, 1);
+
+    for (int i = 0; i < count; i++) {
+        say(net, c, "setrange w/{t}%d 900000 x\n", i);
+        assert_no_errors(net, c, 1);
+    }
+}
+
+/* Changes those values in one revision. */
+static void large_append(struct net *net, int count)
+{
+    struct net_client *c = net_connect(net, 1);
+
+    assert_asks(c, "multi", "+OK");
+    for (int i = 0; i < count; i++) {
+        say(net, c, "append w/{t}%d x\n", i);
+        assert_no_errors(net, c, 1);
+    }
+    say(net, c, "exec\n");
+    assert_no_errors(net, c, 1);
+    net_run_ms(net, 500);
+}
+
+static void a_revision_may_exceed_a_response(void **state)
+{
+    struct net *net = *state;
+    struct stream direct, relayed;
+
+    step_size_set(UINT32_MAX);
+    large_write(net, 10);
+    stream_open(net, &direct, 1, "w/", plain);
+    stream_open(net, &relayed, 1, "w/", consistent);
+    large_append(net, 10);
+    stream_is(&direct, 10, 0);
+    stream_is(&relayed, 10, 1);
+    assert_int_equal(relayed.marked_count, 10);
+    step_size_set(0);
+}
+
+static void below_level_17_such_a_revision_ends_a_relay(void **state)
+{
+    struct net *net = net_new(&(struct net_options){1, 2, 1, {0}});
+    struct cache cache;
+
+    *state = net;
+    step_size_set(UINT32_MAX);
+    net->nodes[1].config.level_max = LEVEL_PROGRESS;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    large_write(net, 5);
+    (void)snprintf(
+        cache.pos, POS_BYTES, "%s",
+        web_field(web_call(net, net_connect(net, 1), "kv.range", "{'prefix':'x/'}"),
+                  "token"));
+    large_append(net, 5);
+    cache_poll(net, &cache, 1, "");
+    assert_non_null(strstr(web_hear(net, cache.client), "'error':'COMPACTED'"));
+    step_size_set(0);
+}
+
 /* With a step size of 3, the feed keeps both notifications of five deletions, and only
  * the last ones of forty. One reader stays, and one joins afterwards. */
 static void no_reader_of_a_feed_misses_a_part_of_a_revision(void **state)
@@ -855,6 +919,9 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
                  ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
                  ALONE_TEST(no_reader_of_a_feed_misses_a_part_of_a_revision),
+                 ALONE_TEST(a_revision_may_exceed_a_response),
+                 cmocka_unit_test_teardown(below_level_17_such_a_revision_ends_a_relay,
+                                           teardown),
                  ALONE_TEST(bad_options_and_positions_are_refused),
                  MANY_TEST(further_watches_and_polls_use_the_feed),
                  MANY_TEST(many_prefixes_share_few_feeds_and_miss_nothing),
