@@ -1501,7 +1501,7 @@ struct kv_event {
     struct kv_view key;
     struct kv_view value; /* The new value of a put; otherwise nil. */
     struct kv_view prev;  /* With options.prev, the previous value if any; else nil. */
-    uint64_t rev;         /* All changes of one revision arrive in one batch. */
+    uint64_t rev;         /* Only a very large revision spans several batches. */
 };
 
 /* What a watch delivers to its callback. Everything in it is valid until the callback

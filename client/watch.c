@@ -409,8 +409,8 @@ void kv_watch_conn_lost(struct kv_conn *conn)
 /* The server ended it: "CODE text". */
 static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes pos)
 {
-    static const char denied[] = "DENIED ";
-    size_t skip = sizeof denied - 1;
+    struct kv_bytes cause = {0};
+    int code = rpc_error_read(why, &cause);
     char text[CLIENT_TEXT_MAX];
 
     /* A part that waits for another one at a handoff ends as soon as it opens. */
@@ -422,20 +422,20 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
         kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: out of memory for the watch position");
         return;
     }
-    if (why.len >= skip && memcmp(why.data, denied, skip) == 0) {
-        (void)snprintf(text, sizeof text, "DENIED: %.*s", (int)(why.len - skip),
-                       (const char *)why.data + skip);
+    if (code == KV_EDENIED) {
+        (void)snprintf(text, sizeof text, "DENIED: %.*s", (int)cause.len,
+                       cause.len > 0 ? (const char *)cause.data : "");
         kv_watch_fail(w, KV_EDENIED, text);
         return;
     }
     w->avoid = w->conn;
     w->map_from = w->joint != NULL ? w->conn : NULL;
     w->failures = KV_MAX(w->idle_ends, 1U);
-    if (w->marks.is_consistent && w->marks.is_owed) {
+    if (w->marks.is_consistent && w->marks.is_owed && code == KV_ENOLEADER) {
         /* The next node may accept the watch, and send no mark either. */
         (void)snprintf(text, sizeof text,
-                       "retrying until the watch gets its mark: %.*s", (int)why.len,
-                       why.len > 0 ? (const char *)why.data : "");
+                       "retrying until the watch gets its mark: %.*s", (int)cause.len,
+                       cause.len > 0 ? (const char *)cause.data : "");
         watch_stuck(w, text);
     } else {
         kv_watch_wait(w);

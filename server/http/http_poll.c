@@ -7,7 +7,8 @@
  * history for ten minutes after the last watch (server/watch/watch_feed.c).
  *
  * A consistent poll ends at its first mark. If it ends earlier, its position says that
- * a mark is owed, and has its target or a ticket (rpc/token.h). Otherwise a poller that always reaches the size limit or the end of its wait would never get one. */
+ * a mark is owed, and has its target or a ticket (rpc/token.h). Otherwise a poller that
+ * always reaches the size limit or the end of its wait would never get one. */
 #include "server/http/http_internal.h"
 
 #include "common/base/hash.h"

@@ -246,8 +246,8 @@ static bool prevs_fit(const struct watch *w, const struct history_batch *batch)
 }
 
 /* Redis commands can change more keys or bytes than a notification takes. All
- * notifications of such a batch but the last carry the position before it. Returns false
- * if a poll ends within the batch. */
+ * notifications of such a batch but the last carry the position before it. Returns
+ * false if a poll ends within the batch. */
 static bool add_batch(struct watches *ws, struct watch_note *note,
                       const struct watch *w, const struct group *g,
                       const struct history_batch *batch)
@@ -422,7 +422,8 @@ static bool write_end(struct watches *ws, struct watch *w, struct buf *b)
             ? "DENIED the user has lost the permission to watch these keys; resume "
               "from pos after it is granted again"
         : w->is_too_large
-            ? "COMPACTED a revision is too large to relay below feature level 17; read the keys again, and run: kvctl cluster upgrade"
+            ? "COMPACTED a revision is too large to relay below feature level 17; "
+              "read the keys again, and run: kvctl cluster upgrade"
         : w->is_rerouted
             ? "NO_LEADER resharding has changed the groups of this watch; resume from "
               "pos"

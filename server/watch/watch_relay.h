@@ -154,7 +154,8 @@ enum watch_mark_step {
 };
 
 /* Call after a consistent watch has delivered what it may to `b`. Appends the mark if
- * it is due, also to a full buffer, or arranges for it. `b` is NULL if the client has no room. */
+ * it is due, also to a full buffer, or arranges for it. `b` is NULL if the client has
+ * no room. */
 enum watch_mark_step watch_mark_step(struct watches *ws, struct watch *w,
                                      struct buf *b);
 /* True if the watch must deliver no event, because its next mark needs a snapshot. */

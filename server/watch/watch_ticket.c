@@ -7,9 +7,9 @@
  * A ticket's snapshot begins after a poll with its number has arrived, and is thus
  * later than the client's request for the mark. Losing a ticket only delays the mark.
  *
- * In a position, a ticket has the form of a target that names only the meta group, which
- * nodes of 0.5.0 ignore. Its revision is the serial number, followed by one byte for the
- * time that the client has waited. */
+ * In a position, a ticket has the form of a target that names only the meta group,
+ * which nodes of 0.5.0 ignore. Its revision is the serial number, followed by one byte
+ * for the time that the client has waited. */
 #include "common/base/hash.h"
 #include "server/cluster/bootstrap.h"
 #include "server/watch/watch_mark_internal.h"
@@ -31,7 +31,8 @@ struct watch_ticket {
     struct watch_node keys; /* Their bytes follow. */
 };
 
-/* The id includes the keys, because a client may use one position for several watches. */
+/* The id includes the keys, because a client may use one position for several
+ * watches. */
 static uint64_t id_of(const struct watch_marks *m)
 {
     const struct watch_node *k = m->keys;

@@ -8,7 +8,8 @@
 #include "tests/sim/shards.h"
 #include "tests/sim/truth.h"
 
-/* An event does not name its group, but only one has changed the key at its revision. */
+/* An event does not name its group, but only one has changed the key at its
+ * revision. */
 static bool is_ahead(const struct sim *s, const struct rpc_event *e,
                      struct kv_bytes pos)
 {

@@ -7,8 +7,9 @@
  *
  * A poll's answer may end at any revision, which covers replicas that lag. A dropped
  * answer changes nothing. Events may flow unmarked whenever the watch has no cut, as
- * with mark_ms or after a failure. With the option `coalesce`, the replica omits changes
- * for the cut that the watch had when it asked, which may be any other cut or none.
+ * with mark_ms or after a failure. With the option `coalesce`, the replica omits
+ * changes for the cut that the watch had when it asked, which may be any other cut or
+ * none.
  *
  * The model follows every order of these steps. All of them together have too many
  * states, so each scenario selects some. */
