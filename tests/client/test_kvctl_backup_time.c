@@ -37,6 +37,19 @@ static void accepts_times_with_a_zone_and_ages(void **state)
         {"9999-12-31T23:59:59.999Z", UINT64_C(253402300799999)},
         {"20240305T060708.123Z", MINUTE_MS + 8123},
         {"20240305T060708.123Z-base.jsonl", MINUTE_MS + 8123},
+        {"@1709618828", MINUTE_MS + 8000},
+        {"@1709618828.123999999", MINUTE_MS + 8123},
+        {"Tue Mar  5 06:07:08 UTC 2024", MINUTE_MS + 8000},
+        {"Tue Mar  5 03:07:00 PM XST 2024", MINUTE_MS},
+        {"Tue Mar  5 12:07:00 AM -06 2024", MINUTE_MS},
+        {"Tue  5 Mar 06:07:00 GMT 2024", MINUTE_MS},
+        {"Tue 05 Mar 2024 03:07:00 PM XST", MINUTE_MS},
+        {"Tue 05 Mar 2024 15:07:00 XST", MINUTE_MS},
+        {"Tue, 05 Mar 2024 07:07:00 +0100", MINUTE_MS},
+        {"Thu Feb 29 06:07:00 UTC 2024", MINUTE_MS - 5 * 86400000},
+        /* This hour occurs twice in the local zone. */
+        {"Sun Oct 27 02:30:00 XDT 2024", UINT64_C(1729960200000)},
+        {"Sun Oct 27 02:30:00 XST 2024", UINT64_C(1729963800000)},
         {"now", NOW_MS},
         {"10m", NOW_MS - 600000},
         {"-10m", NOW_MS - 600000},
@@ -66,7 +79,17 @@ static void says_what_is_wrong_with_other_texts(void **state)
         {"2024-03-05 06:07", "no time zone"},
         {"2024-03-05", "no time of day"},
         {"06:07:08Z", "no date"},
-        {"Tue Mar  5 06:07:08 UTC 2024", "not a time"},
+        {"Tue Mar  5 06:07:08 2024", "not a time"},
+        {"Fri Feb 30 06:07:08 UTC 2024", "not a time"},
+        {"Tue 05 Mar 2024 03:07:00 PM", "no time zone"},
+        {"Tue Mar  5 06:07:08 CST 2024", "neither"},
+        {"Tue Mar  5 06:07:08 XDT 2024", "neither"},
+        {"2024-03-05 06:07+1", "neither"},
+        {"2024-03-05 06:07+013", "neither"},
+        {"@1709618828123", "in seconds"},
+        {"@-1", "in seconds"},
+        {"@17s", "in seconds"},
+        {"@", "in seconds"},
         {"600", "no unit"},
         {"1709618828", "no unit"},
         {"10 ago", "no unit"},
@@ -141,7 +164,7 @@ int main(int argc, char **argv)
     if (argc > 1) {
         cmocka_set_test_filter(argv[1]);
     }
-    (void)setenv("TZ", "XST-9", 1); /* The local zone must not matter. */
+    (void)setenv("TZ", "XST-9XDT,M3.5.0,M10.5.0/3", 1);
     tzset();
     return cmocka_run_group_tests_name("client/kvctl_backup_time", tests, NULL, NULL);
 }

@@ -2,6 +2,7 @@
 #include "client/kvctl/backup/backup_time.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
@@ -12,6 +13,7 @@
 
 enum {
     TIME_TEXT_BYTES = 64,
+    EPOCH_DIGITS_MAX = 11,
 };
 
 static const char *time_format(uint64_t ms, bool is_name, char out[BACKUP_TIME_BYTES])
@@ -74,9 +76,98 @@ bool backup_duration_parse(const char *text, uint64_t *out_ms)
     return text[strspn(text, " +-.eE" DIGITS)] != '\0' && parse_time(text, 0, out_ms);
 }
 
+/* Parses +HH, +HHMM or +HH:MM. musl's strptime() has no %z. */
+static bool offset_parse(const char *text, long *out_s)
+{
+    const char *minutes;
+
+    if ((text[0] != '+' && text[0] != '-') || strspn(text + 1, DIGITS) < 2) {
+        return false;
+    }
+    minutes = text + 3 + (text[3] == ':');
+    if (minutes[0] != '\0' &&
+        (strspn(minutes, DIGITS) != 2 || minutes[0] > '5' || minutes[2] != '\0')) {
+        return false;
+    }
+    *out_s =
+        (((text[1] - '0') * 10L + text[2] - '0') * 60 + strtol(minutes, NULL, 10)) *
+        (text[0] == '-' ? -60 : 60);
+    return true;
+}
+
+/* Finds a zone's offset from UTC. Names such as CST are ambiguous, so only the name
+ * that the local zone has at the time `t` is accepted. */
+static bool zone_parse(const char *text, const struct tm *t, long *out_s)
+{
+    if (strcasecmp(text, "Z") == 0 || strcasecmp(text, "UTC") == 0 ||
+        strcasecmp(text, "GMT") == 0) {
+        *out_s = 0;
+        return true;
+    }
+    if (offset_parse(text, out_s)) {
+        return true;
+    }
+    for (int is_dst = 0; is_dst <= 1; is_dst++) {
+        struct tm local = *t;
+
+        local.tm_isdst = is_dst;
+        if (mktime(&local) != -1 && local.tm_isdst == is_dst &&
+            strcasecmp(text, local.tm_zone) == 0) {
+            *out_s = local.tm_gmtoff;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Rewrites the output of date(1) for date_parse(), and leaves other text unchanged. */
+static void date_output_rewrite(char text[TIME_TEXT_BYTES])
+{
+    /* The formats before and after the zone. */
+    static const char *const forms[][2] = {
+        {"%a %b %d %I:%M:%S %p ", " %Y"}, {"%a %b %d %T ", " %Y"},
+        {"%a %d %b %T ", " %Y"},          {"%a %d %b %Y %I:%M:%S %p ", ""},
+        {"%a %d %b %Y %T ", ""},          {"%a, %d %b %Y %T ", ""},
+    };
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(forms); i++) {
+        struct tm t = {0};
+        const char *zone = strptime(text, forms[i][0], &t);
+        size_t zone_len = zone != NULL ? strcspn(zone, " ") : 0;
+        const char *rest =
+            zone != NULL ? strptime(zone + zone_len, forms[i][1], &t) : NULL;
+
+        if (rest != NULL && rest[0] == '\0') {
+            char iso[TIME_TEXT_BYTES] = "";
+            size_t len = strftime(iso, sizeof iso, "%Y-%m-%d %T ", &t);
+
+            (void)snprintf(iso + len, sizeof iso - len, "%.*s", (int)zone_len, zone);
+            memcpy(text, iso, sizeof iso);
+            return;
+        }
+    }
+}
+
+static const char *epoch_parse(const char *text, uint64_t *out_ms)
+{
+    size_t digits = strspn(text, DIGITS);
+    const char *rest = text + digits;
+    time_t s = (time_t)strtoll(text, NULL, 10);
+    struct tm t;
+    int64_t ms;
+
+    if (digits == 0 || digits > EPOCH_DIGITS_MAX || gmtime_r(&s, &t) == NULL ||
+        !time_finish(&t, &rest, &ms) || rest[0] != '\0') {
+        return "is not a time in seconds since 1970";
+    }
+    *out_ms = (uint64_t)ms;
+    return NULL;
+}
+
 static const char *date_parse(const char *text, uint64_t *out_ms)
 {
-    struct tm t = {0}, zone = {0};
+    struct tm t = {0};
+    long offset_s;
     const char *rest =
         strspn(text, DIGITS) == 4 ? strptime(text, "%Y-%m-%d", &t) : NULL;
     int64_t ms;
@@ -102,14 +193,11 @@ static const char *date_parse(const char *text, uint64_t *out_ms)
     if (rest[0] == '\0') {
         return "has no time zone";
     }
-    if (strcasecmp(rest, "Z") != 0 && strcasecmp(rest, "UTC") != 0 &&
-        strcasecmp(rest, "GMT") != 0) {
-        rest = strptime(rest, "%z", &zone);
-        if (rest == NULL || rest[0] != '\0') {
-            return "has a time zone that is neither Z nor an offset";
-        }
+    if (!zone_parse(rest, &t, &offset_s)) {
+        return "has a time zone that is neither Z, an offset, nor this machine's zone "
+               "on that date";
     }
-    ms -= (int64_t)zone.tm_gmtoff * 1000;
+    ms -= (int64_t)offset_s * 1000;
     *out_ms = ms < 0 ? 0 : (uint64_t)ms;
     return NULL;
 }
@@ -135,5 +223,6 @@ const char *backup_time_parse(const char *text, uint64_t now_ms, uint64_t *out_m
         *out_ms = now_ms - KV_MIN(now_ms, ago_ms);
         return NULL;
     }
-    return date_parse(copy, out_ms);
+    date_output_rewrite(copy);
+    return copy[0] == '@' ? epoch_parse(copy + 1, out_ms) : date_parse(copy, out_ms);
 }

@@ -1,5 +1,5 @@
 /* client/kvctl/backup/backup_time.h - the times of backups as text. All are in ms since
- * 1970, and all functions are pure. */
+ * 1970. Only the name of a local time zone depends on the environment. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_BACKUP_TIME_H
 #define KV_CLIENT_KVCTL_BACKUP_BACKUP_TIME_H
 
@@ -25,8 +25,9 @@ bool backup_time_of_name(const char *text, uint64_t *out_ms);
 bool backup_duration_parse(const char *text, uint64_t *out_ms);
 
 /* Parses a time that a person wrote: RFC 3339 with optional seconds and "T" or a space,
- * the time in a file name, "now", or a duration before now_ms. Returns NULL, or what is
- * wrong with the text, such as "has no time zone". */
+ * the English output of date(1), "@" and Unix seconds, the time in a file name, "now",
+ * or a duration before now_ms. Returns NULL, or what is wrong with the text, such as
+ * "has no time zone". */
 const char *backup_time_parse(const char *text, uint64_t now_ms, uint64_t *out_ms);
 
 #endif
