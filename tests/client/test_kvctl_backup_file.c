@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "client/kvctl/backup/backup_file.h"
+#include "common/base/hash.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 
@@ -36,6 +37,7 @@ static const struct backup_line lines[] = {
 
 static struct buf text;
 static struct backup_reader r;
+static struct kv_view prefix;
 
 /* Writes a checksum after every few lines. */
 static void text_make(const struct backup_head *h, const struct backup_line *all,
@@ -58,6 +60,7 @@ static void text_make(const struct backup_head *h, const struct backup_line *all
 static int setup(void **state)
 {
     (void)state;
+    prefix = kv_nil();
     buf_init(&text, 4 * (size_t)BACKUP_LINE_BYTES_MAX);
     text_make(&head, lines, KV_ARRAY_COUNT(lines));
     return 0;
@@ -85,9 +88,13 @@ static bool is_whole(const void *data, size_t len, const struct backup_line *wan
 
     assert_int_equal(pwrite(fd, (const char *)data + first, len - first, 0),
                      len - first);
+    r.prefix = prefix;
     while (is_good && l.kind != BACKUP_END) {
         is_good = backup_read(&r, &l);
-        if (want != NULL && is_good && l.kind != BACKUP_HEAD && l.kind != BACKUP_END) {
+        if (want != NULL && l.kind == BACKUP_SKIPPED) {
+            assert_int_equal(want++->kind, BACKUP_SKIPPED);
+        } else if (want != NULL && is_good && l.kind != BACKUP_HEAD &&
+                   l.kind != BACKUP_END) {
             assert_int_equal(l.kind, want->kind);
             assert_view(l.key, want->key);
             assert_view(l.value, want->value);
@@ -162,6 +169,64 @@ static void detects_every_flipped_bit(void **state)
             fail_msg("bit %zu of byte %zu", bit % 8, bit / 8);
         }
         text.data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+    }
+}
+
+/* Writes `lines` with a space after each opening brace, which the fast path rejects. */
+static void text_make_spaced(void)
+{
+    struct backup_writer w;
+
+    buf_reset(&text);
+    backup_write_head(&w, &text, &head);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(lines); i++) {
+        uint64_t hash = w.tally.hash;
+        size_t at = text.len;
+
+        buf_append(&text, "{", 1);
+        backup_write_line(&w, &lines[i]);
+        text.data[at + 1] = ' ';
+        w.tally.hash = kv_hash64_seed(text.data + at, text.len - at - 1, hash);
+    }
+    backup_write_end(&w, &end);
+}
+
+static void the_json_parser_agrees_with_the_fast_path(void **state)
+{
+    (void)state;
+    assert_true(is_whole(text.data, text.len, lines));
+    text_make_spaced();
+    assert_true(is_whole(text.data, text.len, lines));
+}
+
+static void skips_other_prefixes_but_detects_their_damage(void **state)
+{
+    const struct backup_line skip = {.kind = BACKUP_SKIPPED};
+    const struct backup_line want[] = {skip, lines[1], skip,     lines[3], skip,
+                                       skip, skip,     lines[7], skip};
+
+    prefix = kv_str("a\"");
+    assert_true(is_whole(text.data, text.len, want));
+    detects_every_flipped_bit(state);
+    text_make_spaced();
+    assert_true(is_whole(text.data, text.len, want));
+}
+
+/* The checksums are right, so only decoding can find these values invalid. */
+static void decodes_only_the_values_of_the_prefix(void **state)
+{
+    static char value[KV_VALUE_BYTES_MAX + 1];
+    const struct backup_line line = {
+        .kind = BACKUP_KEY, .key = V("k"), .value = {value, sizeof value}};
+
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        memset(value, "x\t\1"[i], sizeof value); /* Plain, escaped and base64. */
+        text_make(&head, &line, 1);
+        prefix = kv_str("k");
+        assert_refused(kv_mem(text.data, text.len), "damaged");
+        prefix = kv_str("other");
+        assert_true(is_whole(text.data, text.len, NULL));
     }
 }
 
@@ -252,6 +317,9 @@ int main(int argc, char **argv)
         TEST(the_longest_lines_are_read),
         TEST(detects_truncation_at_any_byte),
         TEST(detects_every_flipped_bit),
+        TEST(the_json_parser_agrees_with_the_fast_path),
+        TEST(skips_other_prefixes_but_detects_their_damage),
+        TEST(decodes_only_the_values_of_the_prefix),
         TEST(a_line_that_is_lost_or_doubled_is_noticed),
         TEST(accepts_a_byte_order_mark_and_crlf_line_endings),
         TEST(reads_a_newer_level_if_min_client_allows_it),

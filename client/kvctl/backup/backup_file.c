@@ -20,6 +20,8 @@
 #define FIRST_BYTES   "{\"kvd\":\"backup\""
 #define CHANGES_BYTES "{\"kvd\":\"changes\""
 #define POINT_BYTES   "{\"point\""
+#define END_BYTES     "{\"end\""
+#define REV_BYTES     ",\"rev\":"
 #define CHECK_BYTES   ",\"check\":\""
 #define BOM           "\xef\xbb\xbf"
 
@@ -31,6 +33,8 @@ enum {
     KEY_CAPACITY = KV_KEY_BYTES_MAX + 3,
     VALUE_CAPACITY = KV_VALUE_BYTES_MAX + 3,
     POS_CAPACITY = KV_TOKEN_BYTES_MAX + 3,
+    SCAN_DIGITS_MAX = 18, /* Such a number is below 2^63. */
+    REV_BITS = 52,        /* The limit of the setting first-rev. */
 };
 
 /* Counts a line and returns its `is_later`. */
@@ -495,6 +499,114 @@ static bool has(const struct backup_reader *r, const char *name)
     return json_object_get(r->json, name) != NULL;
 }
 
+/* ---- reading: the fast path ----
+ *
+ * Nearly all lines are keys as backup_write_line() lays them out. These are decoded
+ * without jansson, which is many times slower; it gets every other line. A scan_*()
+ * function consumes the start of *text, or returns false. */
+
+static void text_drop(struct kv_view *text, size_t len)
+{
+    *text = kv_mem((const char *)text->data + len, text->len - len);
+}
+
+static inline bool scan_literal(struct kv_view *text, const char *literal)
+{
+    bool is_there = begins(*text, literal);
+
+    text_drop(text, is_there ? strlen(literal) : 0);
+    return is_there;
+}
+
+static bool scan_number(struct kv_view *text, uint64_t *out)
+{
+    const uint8_t *p = text->data;
+    uint64_t number = 0;
+    size_t len = 0;
+
+    for (; len < text->len && p[len] >= '0' && p[len] <= '9'; len++) {
+        number = number * 10 + (uint64_t)(p[len] - '0');
+    }
+    text_drop(text, len);
+    *out = number;
+    return len > 0 && len <= SCAN_DIGITS_MAX;
+}
+
+/* The inverse of put_text(). Stops at the closing quote, or at what it cannot
+ * decode. */
+static size_t text_unescape(struct kv_view *text, uint8_t *room, size_t most)
+{
+    static const uint8_t unescaped[256] = {
+        ['"'] = '"', ['\\'] = '\\', ['t'] = '\t', ['n'] = '\n', ['r'] = '\r'};
+    const uint8_t *p = text->data, *end = p + text->len;
+    size_t len = 0;
+
+    for (; p < end && *p != '"' && len < most; p++) {
+        if (*p == '\\' && (p + 1 == end || unescaped[p[1]] == 0)) {
+            break;
+        }
+        room[len++] = *p == '\\' ? unescaped[*++p] : *p;
+    }
+    *text = kv_mem(p, (size_t)(end - p));
+    return len;
+}
+
+/* Decodes what put_field() writes after the name. *out has up to `most` bytes, in the
+ * text or in `room`. */
+static bool scan_field(struct kv_view *text, uint8_t *room, size_t most,
+                       struct kv_view *out)
+{
+    bool is_base64 = scan_literal(text, "_b64");
+    const char *quote =
+        scan_literal(text, "\":\"") ? memchr(text->data, '"', text->len) : NULL;
+    struct kv_bytes raw;
+
+    if (quote == NULL) {
+        return false;
+    }
+    raw = kv_bytes(text->data, (size_t)(quote - (const char *)text->data));
+    if (!is_base64 && memchr(raw.data, '\\', raw.len) != NULL) {
+        *out = kv_mem(room, text_unescape(text, room, most));
+        return scan_literal(text, "\"");
+    }
+    text_drop(text, raw.len + 1);
+    *out = kv_mem(is_base64 ? room : raw.data, raw.len);
+    return is_base64 ? base64_decode(raw, room, most, &out->len) : raw.len <= most;
+}
+
+static bool has_prefix(const struct backup_reader *r, struct kv_view key)
+{
+    return r->prefix.len == 0 || (key.len >= r->prefix.len &&
+                                  memcmp(key.data, r->prefix.data, r->prefix.len) == 0);
+}
+
+/* Returns false if the line needs row_read(). */
+static bool row_scan(struct backup_reader *r, struct kv_view text,
+                     struct backup_line *out)
+{
+    bool is_key = scan_literal(&text, "{\"key");
+
+    if (!(is_key || scan_literal(&text, "{\"filter")) ||
+        !scan_field(&text, r->bytes, KV_KEY_BYTES_MAX, &out->key) ||
+        out->key.len == 0) {
+        return false;
+    }
+    if (!has_prefix(r, out->key)) {
+        out->kind = BACKUP_SKIPPED;
+        return true;
+    }
+    out->kind = scan_literal(&text, ",\"gone\":true") ? BACKUP_GONE : BACKUP_KEY;
+    return is_key &&
+           (out->kind == BACKUP_GONE ||
+            (scan_literal(&text, ",\"value") &&
+             scan_field(&text, r->bytes + KEY_CAPACITY, KV_VALUE_BYTES_MAX,
+                        &out->value))) &&
+           scan_literal(&text, REV_BYTES) && scan_number(&text, &out->rev) &&
+           (!scan_literal(&text, ",\"until\":") ||
+            scan_number(&text, &out->until_ms)) &&
+           scan_literal(&text, "}") && text.len == 0;
+}
+
 /* ---- reading: lines ---- */
 
 static bool damaged(struct backup_reader *r)
@@ -673,24 +785,29 @@ static bool row_read(struct backup_reader *r, struct backup_line *out)
            bytes_get(r, "row", "row_b64", false, &out->value);
 }
 
-/* Parses the next line into r->json. */
-static bool json_next(struct backup_reader *r, struct kv_view *out)
+/* Reads the next line that `skips_keys` and `skips_filters` do not exclude. */
+static bool line_next(struct backup_reader *r, struct kv_view *out)
 {
-    json_error_t error;
     bool has_end;
 
-    for (;;) {
-        if (!text_next(r, out, &has_end)) {
-            return false;
-        }
+    while (text_next(r, out, &has_end)) {
         if (!r->has_head || !has_end ||
             !((r->skips_keys && begins(*out, "{\"key")) ||
               (r->skips_filters && begins(*out, "{\"filter")))) {
-            break;
+            r->is_incomplete = !has_end;
+            return true;
         }
         r->tally.hash = kv_hash64_seed(out->data, out->len, r->tally.hash);
     }
-    r->is_incomplete = !has_end;
+    return false;
+}
+
+/* Parses the line into r->json, and removes a byte order mark from *out. */
+static bool json_parse(struct backup_reader *r, struct kv_view *out)
+{
+    bool has_end = !r->is_incomplete;
+    json_error_t error;
+
     if (!r->has_head && !backup_has_magic(*out)) {
         *out = without_bom(*out);
         if (out->len == 0) {
@@ -724,10 +841,17 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
     struct kv_view text;
 
     *out = (struct backup_line){.kind = BACKUP_HEAD};
-    while (json_next(r, &text)) {
+    while (line_next(r, &text)) {
         uint64_t before = r->tally.hash;
+        bool is_scanned = r->has_head && !r->is_incomplete && row_scan(r, text, out);
 
-        if (r->has_head && r->head.after == 0 && begins(text, "{\"end\"")) {
+        if (!is_scanned) {
+            *out = (struct backup_line){.kind = BACKUP_HEAD};
+            if (!json_parse(r, &text)) {
+                return false;
+            }
+        }
+        if (r->has_head && r->head.after == 0 && begins(text, END_BYTES)) {
             out->kind = BACKUP_END;
             return end_read(r, text);
         }
@@ -740,8 +864,13 @@ bool backup_read(struct backup_reader *r, struct backup_line *out)
             return head_read(r, begins(text, CHANGES_BYTES));
         }
         if (!begins(text, "{\"check\"")) {
-            if (!row_read(r, out)) {
+            if (!is_scanned && !row_read(r, out)) {
                 return damaged(r);
+            }
+            if (!is_scanned && out->kind != BACKUP_USER &&
+                out->kind != BACKUP_USERS_RESET && out->kind != BACKUP_AGAIN &&
+                !has_prefix(r, out->key)) {
+                out->kind = BACKUP_SKIPPED;
             }
             out->is_later = tally_line(&r->tally, out) || r->head.after != 0;
             return true;
@@ -762,4 +891,25 @@ bool backup_reader_is_torn(struct backup_reader *r)
         (void)text_next(r, &text, &has_end);
     }
     return !r->has_io_error && !r->has_bad_point;
+}
+
+uint64_t backup_reader_rev_max(struct backup_reader *r)
+{
+    uint64_t rev, highest = 0;
+    struct kv_view text;
+    bool has_end;
+
+    while (text_next(r, &text, &has_end) && text.len > 0) {
+        bool is_point = begins(text, POINT_BYTES) || begins(text, END_BYTES);
+
+        while (is_point && text.len > 0 && !scan_literal(&text, REV_BYTES)) {
+            text_drop(&text, 1);
+        }
+        /* A damaged number must not demand a cluster that cannot be bootstrapped. */
+        if (is_point && scan_number(&text, &rev) && scan_literal(&text, ",") &&
+            rev >> REV_BITS == 0) {
+            highest = KV_MAX(highest, rev);
+        }
+    }
+    return highest;
 }

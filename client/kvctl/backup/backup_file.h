@@ -67,6 +67,8 @@ enum backup_kind {
     BACKUP_USERS_RESET,
     BACKUP_FILTER_RESET,
     BACKUP_POINT,
+    /* Only from a reader with a prefix: a line of another key or filter. */
+    BACKUP_SKIPPED,
 };
 
 /* Times are in ms since 1970, by the clock of the kvctl that wrote the backup. */
@@ -175,7 +177,9 @@ struct backup_reader {
     bool is_incomplete; /* The file has ended at or within the last line read. */
     /* Set these after opening to hash such lines without parsing or returning them. */
     bool skips_keys, skips_filters;
-    struct backup_turn turn; /* Optional; set it after opening. */
+    /* Optional; set these after opening. */
+    struct kv_view prefix; /* The lines of other keys are hashed, but not decoded. */
+    struct backup_turn turn;
     /* Private: */
     int fd;
     bool has_head, is_drained, has_io_error;
@@ -183,7 +187,7 @@ struct backup_reader {
     uint64_t checked_lines;
     uint8_t *text; /* [at, len) is read but not yet parsed. */
     size_t at, len;
-    uint8_t *bytes; /* Decoded base64. */
+    uint8_t *bytes; /* The decoded key, value and position. */
     json_t *json;
 };
 
@@ -209,5 +213,10 @@ bool backup_read(struct backup_reader *r, struct backup_line *out);
 /* Call after a failure in a change file. Returns true if no complete recovery point
  * follows the last one that was read, so that the failure is the file's normal end. */
 bool backup_reader_is_torn(struct backup_reader *r);
+
+/* Use instead of backup_read(). Returns the highest revision in the file's points or
+ * end line, or 0, and sets `why` after an I/O error. Ignores checksums, because the
+ * points after a damaged line also show which revisions were issued. */
+uint64_t backup_reader_rev_max(struct backup_reader *r);
 
 #endif
