@@ -230,10 +230,11 @@ static void verified_print(struct ctl *ctl, const struct source *s, uint64_t key
     json_t *json;
 
     if (ctl->format != CTL_JSON) {
-        printf("verified: %s, %s, %s, as of the recovery point %s\n",
+        printf("verified: %s, %s, %s, as of the recovery point %s%s\n",
                restore_count(ctl, keys, "key"),
                restore_count(ctl, restore_users_count(s), "user"),
-               text_size(s->bytes, size), backup_time_text(source_time_ms(s), time));
+               text_size(s->bytes, size), backup_time_text(source_time_ms(s), time),
+               source_time_remark(ctl, &s->end));
         return;
     }
     json =

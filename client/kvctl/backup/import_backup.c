@@ -12,7 +12,7 @@
 struct backup_import {
     struct source source;
     struct putter putter;
-    struct kv_bytes prefix;
+    struct kv_view prefix;
     uint64_t chosen; /* Keys with the prefix. */
 };
 
@@ -20,8 +20,7 @@ static int line_put(void *ctx, const struct backup_line *l)
 {
     struct backup_import *m = ctx;
 
-    if (l->key.len < m->prefix.len ||
-        memcmp(l->key.data, m->prefix.data, m->prefix.len) != 0) {
+    if (l->kind == BACKUP_SKIPPED) {
         return putter_turn(&m->putter);
     }
     m->chosen += l->kind == BACKUP_KEY;
@@ -43,14 +42,17 @@ static void report(struct ctl *ctl, const struct backup_import *m, int status)
         text = ctl_text(ctl, "%s; repeat the command to retry", text);
     } else if (m->prefix.len > 0 && m->chosen == 0) {
         text = ctl_text(ctl, "%s: no key in the backup begins with \"%s\"", text,
-                        ctl_escape(ctl, kv_mem(m->prefix.data, m->prefix.len)));
+                        ctl_escape(ctl, m->prefix));
     } else if (m->prefix.len == 0 && users > 0) {
         text = ctl_text(ctl, "%s; %s skipped: only kvctl restore loads users", text,
                         restore_count(ctl, users, "user"));
     }
     if (status == CTL_OK && p->done == 0 && m->source.dir.path != NULL) {
         text = ctl_text(
-            ctl, "%s. To undo a deletion, choose a time before it with --at", text);
+            ctl,
+            "%s. To undo a deletion, choose a time before it with --at; see: kvctl "
+            "backup log %s %s",
+            text, ctl_quoted(ctl, m->source.dir.path), ctl_quoted(ctl, m->prefix.data));
     }
     ctl_say("%s", text);
 }
@@ -69,8 +71,8 @@ int import_backup(struct ctl *ctl, int fd, struct kv_view first)
     if (m == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    m->prefix = kv_bytes_str(ctl->words_count > 1 ? ctl->words[1] : "");
-    status = source_open(&m->source, ctl, ctl->words[0], fd, first);
+    m->prefix = kv_str(ctl->words_count > 1 ? ctl->words[1] : "");
+    status = source_open_prefix(&m->source, ctl, ctl->words[0], fd, first, m->prefix);
     status = status != CTL_OK ? status : putter_init(&m->putter, ctl, &m->source);
     status = status != CTL_OK ? status : ctl_fence(ctl, &m->putter.put);
     status = status != CTL_OK ? status : ctl_loop_open(ctl);

@@ -31,6 +31,7 @@ struct restore {
     struct putter putter;
     uint64_t began_ms; /* From uv_hrtime(). */
     uint64_t cluster;
+    uint64_t rev_max; /* Clients of the old cluster may hold tokens up to this. */
     uint64_t keys;
     bool is_resumed;
     json_t *users, *kept; /* User names. */
@@ -69,16 +70,16 @@ static int empty_check(const struct restore *re, const struct kv_result *r)
     }
     /* In the backup's own cluster, revisions only increase. */
     for (size_t i = 0; i < r->ats_count && re->cluster != s->head.cluster; i++) {
-        if (r->ats[i].rev < s->end.rev) {
+        if (r->ats[i].rev < re->rev_max) {
             return refuse(ctl_text(
                 ctl,
                 "the backup has revisions up to %llu, but group %u is only at %llu, so "
                 "old tokens would be accepted. This cluster is older than the "
                 "backup's, or a clock was wrong. Bootstrap it again with the setting "
                 "first-rev = %llu",
-                (unsigned long long)s->end.rev, r->ats[i].group,
+                (unsigned long long)re->rev_max, r->ats[i].group,
                 (unsigned long long)r->ats[i].rev,
-                ((unsigned long long)(s->end.rev >> RESTORE_REV_SHIFT) + 1)
+                ((unsigned long long)(re->rev_max >> RESTORE_REV_SHIFT) + 1)
                     << RESTORE_REV_SHIFT));
         }
     }
@@ -250,9 +251,10 @@ static void report(const struct restore *re)
         ctl_json_print(json);
         return;
     }
-    printf("restored %s in %llu s, as of %.10s %.12s UTC; read back and verified\n",
+    printf("restored %s in %llu s, as of %.10s %.12s UTC%s; read back and verified\n",
            restore_count(re->ctl, re->keys, "key"),
-           (unsigned long long)(took_ms + 500) / 1000, moment, moment + 11);
+           (unsigned long long)(took_ms + 500) / 1000, moment, moment + 11,
+           source_time_remark(re->ctl, end));
     names_print(
         "restored users:", re->users,
         ". Check for any that were deleted or revoked after the backup: kvctl user "
@@ -261,6 +263,11 @@ static void report(const struct restore *re)
     printf("The write quorum (%s) is not restored; to set it: kvctl cluster set-w\n",
            end->w);
     printf("The cluster is open. Restart the clients of the old cluster.\n");
+    if (re->source.head.every_ms != 0) {
+        printf(
+            "This cluster has no continuous backup yet, and kvctl check warns until it "
+            "has. Start one in a new directory: kvctl backup DIR/ --follow\n");
+    }
 }
 
 /* ---- the command ---- */
@@ -298,7 +305,10 @@ static int restore_run(struct restore *re)
             re->source.word);
     }
     report(re);
-    return ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
+    if (re->source.head.every_ms != 0) {
+        status = ctl_points_expect(ctl, re->source.head.every_ms);
+    }
+    return status != CTL_OK ? status : ctl_note(ctl, "restore", ctl_clock_ms(), NULL);
 }
 
 /* Reads the cluster's ID. This fails early, before a long file is verified, if the
@@ -371,6 +381,7 @@ static int restore(struct ctl *ctl)
         status = source_open(&re->source, ctl, ctl->words[0], fd, kv_nil());
     }
     (void)close(fd);
+    re->rev_max = status == CTL_OK ? source_rev_max(&re->source) : 0;
     if (!ctl_has(ctl, CTL_OPT_TIMEOUT)) {
         ctl->timeout_ms = RESTORE_TIMEOUT_MS;
     }

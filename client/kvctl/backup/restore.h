@@ -38,8 +38,9 @@ void later_close(struct later *l);
 
 struct source {
     struct ctl *ctl;
-    const char *name; /* The file's name, escaped for messages. */
-    const char *word; /* The arguments that select it, quoted for a shell. */
+    const char *name;      /* The file's name, escaped for messages. */
+    const char *word;      /* The arguments that select it, quoted for a shell. */
+    struct kv_view prefix; /* Of the keys that it yields. */
     struct backup_head head;
     struct backup_end end;
     uint64_t bytes;
@@ -58,6 +59,11 @@ struct source {
 
 /* Returns the time that the source's state is shown as. */
 uint64_t source_time_ms(const struct source *s);
+/* Returns a remark to print after the time of a point whose interval is long, or "". */
+const char *source_time_remark(struct ctl *ctl, const struct backup_end *end);
+/* Returns the highest revision that the file, or any point of the directory,
+ * records. */
+uint64_t source_rev_max(const struct source *s);
 /* For a continuous backup, adds the fields of backup_point_json(). */
 void source_time_json(const struct source *s, json_t *object);
 
@@ -69,10 +75,15 @@ int source_file(struct ctl *ctl, const char *path, int *out_fd);
  * point by --at and prints it. Call source_close() even after a failure. */
 int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                 struct kv_view first);
+/* Like source_open(), but decodes only the keys with the borrowed `prefix`. The
+ * checksums of all lines are still verified. */
+int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int fd,
+                       struct kv_view first, struct kv_view prefix);
 void source_close(struct source *s);
 
 /* Calls `take` once for each key, with its final state, and then for each row of a
- * Bloom filter. Stops when `take` fails. */
+ * Bloom filter. Lines outside the prefix come as BACKUP_SKIPPED, so that `take` can run
+ * its event loop. Stops when `take` fails. */
 int source_walk(struct source *s, int (*take)(void *ctx, const struct backup_line *l),
                 void *ctx);
 

@@ -18,6 +18,7 @@ enum {
     SOURCE_BUFFER_BYTES = 64 * 1024,
     SOURCE_HEAD_BYTES = 32, /* What backup_has_magic() needs. */
     SOURCE_SHOW_LINES = 4096,
+    SOURCE_LONG_INTERVAL_US = 1000 * 1000,
 };
 
 #define SOURCE_ALL_ROWS UINT64_MAX /* Instead of the number of a filter's row. */
@@ -39,11 +40,13 @@ static int at_parse(const struct ctl *ctl, uint64_t *out_ms)
                                    : NULL;
     return why == NULL
                ? CTL_OK
-               : ctl_fail(CTL_USAGE,
-                          "--at \"%s\" %s; write a time such as \"2027-01-05 "
-                          "14:02:30Z\" or \"2027-01-05 15:02+01:00\", or an age "
-                          "such as 10m",
-                          text, why);
+               : ctl_fail(
+                     CTL_USAGE,
+                     "--at \"%s\" %s; write a time such as \"2027-01-05 "
+                     "14:02:30Z\", \"2027-01-05 15:02+01:00\" or @1799157750, or an "
+                     "age "
+                     "such as 10m",
+                     text, why);
 }
 
 int source_file(struct ctl *ctl, const char *path, int *out_fd)
@@ -203,6 +206,7 @@ static int file_pass(struct pass *p, int fd, const char *name, uint64_t last,
     bool is_read = backup_reader_open(&r, fd, kv_mem("", 0));
     int status = CTL_OK;
 
+    r.prefix = s->prefix;
     r.skips_keys = p->skips_keys;
     r.skips_filters = p->skips_filters;
     while (is_read && status == CTL_OK && l.kind != BACKUP_END &&
@@ -370,13 +374,20 @@ static int point_choose(struct source *s, const char *path)
     s->end = w->end;
     point_ms = backup_point_ms(&s->end);
     s->word = ctl_text(s->ctl, "%s --at %s", s->word, backup_time_text(point_ms, time));
-    ctl_say("using the recovery point %s, which is %s old", time,
+    ctl_say("using the recovery point %s%s, which is %s old", time,
+            source_time_remark(s->ctl, &s->end),
             text_span(now_ms - KV_MIN(now_ms, point_ms), age));
     return CTL_OK;
 }
 
 int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
                 struct kv_view first)
+{
+    return source_open_prefix(s, ctl, path, fd, first, kv_nil());
+}
+
+int source_open_prefix(struct source *s, struct ctl *ctl, const char *path, int fd,
+                       struct kv_view first, struct kv_view prefix)
 {
     uint8_t head[SOURCE_HEAD_BYTES];
     struct stat about = {0};
@@ -385,6 +396,7 @@ int source_open(struct source *s, struct ctl *ctl, const char *path, int fd,
     *s = (struct source){.ctl = ctl,
                          .name = name_of(ctl, path),
                          .word = ctl_quoted(ctl, path),
+                         .prefix = prefix,
                          .fd = -1};
     buf_init(&s->users, USERS_BYTES_MAX);
     (void)fstat(fd, &about);
@@ -423,6 +435,52 @@ uint64_t source_time_ms(const struct source *s)
     return s->dir.path != NULL ? backup_point_ms(&s->end) : s->end.moment_ms;
 }
 
+const char *source_time_remark(struct ctl *ctl, const struct backup_end *end)
+{
+    char start[BACKUP_TIME_BYTES];
+
+    return end->link == 0 || end->took_us < SOURCE_LONG_INTERVAL_US
+               ? ""
+               : ctl_text(ctl, " (may lack writes since %s)",
+                          backup_time_text(end->moment_ms, start));
+}
+
+static uint64_t file_rev_max(const struct backup_dir *dir, size_t index)
+{
+    char path[PATH_MAX];
+    int fd = backup_dir_file_open(dir, &dir->files[index], path);
+    struct backup_reader r = {0};
+    uint64_t rev =
+        fd >= 0 && backup_reader_open(&r, fd, kv_nil()) ? backup_reader_rev_max(&r) : 0;
+
+    if (fd < 0 || r.why[0] != '\0') {
+        ctl_say(
+            "warning: %s: %s. It may record higher fencing tokens than this cluster "
+            "issues, unless the cluster is newer than the file",
+            path, fd < 0 ? strerror(errno) : r.why);
+    }
+    backup_reader_close(&r);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return rev;
+}
+
+/* Revisions fall only in a rollback, which a new base follows. It is therefore enough
+ * to read the last file with a point, and the last one before each base. */
+uint64_t source_rev_max(const struct source *s)
+{
+    uint64_t highest = s->end.rev, rev = 0;
+
+    for (size_t i = s->dir.count; i-- > 0;) {
+        if (rev == 0 || s->dir.files[i + 1].is_base) {
+            rev = file_rev_max(&s->dir, i);
+            highest = KV_MAX(highest, rev);
+        }
+    }
+    return highest;
+}
+
 void source_time_json(const struct source *s, json_t *object)
 {
     if (s->dir.path != NULL) {
@@ -435,8 +493,9 @@ static int key_visit(struct pass *p, const struct backup_line *l)
     struct source *s = p->source;
 
     s->at = p->bytes;
-    return l->kind == BACKUP_KEY && p->line > s->void_lines &&
-                   !later_has(&s->later, l->key, p->line)
+    return l->kind == BACKUP_SKIPPED ||
+                   (l->kind == BACKUP_KEY && p->line > s->void_lines &&
+                    !later_has(&s->later, l->key, p->line))
                ? p->take(p->ctx, l)
                : CTL_OK;
 }
