@@ -492,14 +492,20 @@ const struct ctl_command ctl_commands[] = {
      "was changed, removed or added, or a file is missing; the message names the\n"
      "first such line or file.\n",
      "  kvctl audit check /var/lib/kvd\n", 0, 1, 2, ctl_audit},
-    {backup, "backup", "FILE|DIR/|- | list DIR/ | verify FILE | drill FILE",
+    {backup, "backup", "FILE|DIR/|- | list|log DIR/ | verify|drill FILE",
      "write, list, verify or test point-in-time backups",
      "  FILE           back up all keys and users; a failed backup leaves an existing\n"
      "                 FILE unchanged\n"
      "  DIR/           back up to a new file in DIR\n"
-     "  DIR/ --follow  keep a continuous backup in DIR, until kvctl is stopped\n"
+     "  DIR/ --follow  keep a continuous backup in DIR, until kvctl is stopped;\n"
+     "                 SIGTERM makes a last recovery point, and creating the file\n"
+     "                 DIR/new-base requests a new base\n"
      "  -              back up to stdout\n"
      "  list DIR/      show what can be restored from DIR\n"
+     "  log DIR/ [PREFIX]\n"
+     "                 list the recovery points at which keys with PREFIX were\n"
+     "                 deleted, changed or added, each with the --at that precedes\n"
+     "                 it; exit status 1 if no point has such a key\n"
      "  verify FILE    check that a backup is complete and undamaged; exit status 7\n"
      "                 if it is not\n"
      "  drill FILE     restore a backup into a temporary local node and compare the\n"
@@ -511,11 +517,12 @@ const struct ctl_command ctl_commands[] = {
      "  kvctl backup kvd.jsonl\n"
      "  kvctl backup backups/ --keep 7\n"
      "  kvctl backup backups/ --follow --keep-for 7d\n"
+     "  kvctl backup log backups/ user/\n"
      "  kvctl backup - | zstd > kvd.jsonl.zst\n"
      "  kvctl backup verify kvd.jsonl\n",
      CTL_BIT(FAST) | CTL_BIT(KEEP) | CTL_BIT(FOLLOW) | CTL_BIT(EVERY) |
          CTL_BIT(KEEP_FOR) | CTL_BIT(UNMONITOR) | CTL_BIT(AT) | CTL_BIT(ALL),
-     0, 2, ctl_backup},
+     0, 3, ctl_backup},
     {backup, "restore", "FILE|DIR/|-", "restore a backup into an empty cluster",
      "DIR is the directory of a continuous backup. The cluster rejects other clients\n"
      "until the restore is complete. Repeat the command to resume an interrupted\n"

@@ -27,7 +27,8 @@ const char *const help_statuses[CTL_DATA + 1] = {
 const char help_conventions[] =
     "Options may come before or after the command; -- ends the options. TIME is a\n"
     "number with the unit ms, s, m, h, d or w, as in 500ms or 1.5h; the default unit\n"
-    "is seconds. Results go to stdout and all messages to stderr.\n"
+    "is seconds. Results go to stdout and all messages to stderr. If a signal stops\n"
+    "kvctl as process 1 of a container, the exit status is 128 plus its number.\n"
     "\n"
     "If neither endpoints nor a context are given, kvctl tries these in order: the\n"
     "file cluster/endpoints of a local cluster (next to the build directory, then\n"

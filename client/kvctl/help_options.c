@@ -190,14 +190,16 @@ static const struct help_option rows[] = {
     {CTL_OPT_KEEP, NULL, "DIR",
      "store the nodes' data and logs in DIR and keep them afterwards"},
     {CTL_OPT_KEEP_FOR, NULL, "TIME",
-     "with --follow, delete the files that no recovery point of this period needs "
+     "with --follow, delete the files that no recovery point of this period needs; the "
+     "units are s, m, h, d and w, and with the ambiguous M nothing is deleted "
      "(default: keep all)"},
     {CTL_OPT_UNMONITOR, NULL, "",
      "tell the cluster that the continuous backup was stopped on purpose, which ends "
      "its warnings"},
     {CTL_OPT_AT, NULL, "TIME",
      "in a continuous backup, use the last recovery point before this time, such as "
-     "'2027-01-05 14:02:30Z', or 10m for ten minutes ago (default: the latest)"},
+     "'2027-01-05 14:02:30Z', @1799157750, the output of date, or 10m for ten minutes "
+     "ago (default: the latest)"},
     {CTL_OPT_ABANDON, NULL, "",
      "abandon an unfinished restore and admit clients to the partial data; needs the "
      "backup's ID instead of FILE"},

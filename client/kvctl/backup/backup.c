@@ -293,6 +293,7 @@ int ctl_backup(struct ctl *ctl)
         {"verify", "verify FILE|DIR/|-", 2, 2, CTL_BIT(AT), verify_word},
         {"drill", "drill FILE|DIR/|-", 2, 2, CTL_BIT(AT), ctl_drill},
         {"list", "list DIR/", 2, 2, CTL_BIT(ALL), ctl_backup_list},
+        {"log", "log DIR/ [PREFIX]", 2, 3, 0, ctl_backup_log},
     };
     const char *first = ctl->words[0], *stray;
 
@@ -308,8 +309,9 @@ int ctl_backup(struct ctl *ctl)
         return ctl_fail(CTL_USAGE, "an argument is missing; usage: kvctl backup %s",
                         ctl->command->words);
     }
-    /* Without a directory, `list` is the name of a file, as in earlier releases. */
+    /* Without a directory, `list` and `log` name files, as in earlier releases. */
     if (strcmp(first, "verify") == 0 || strcmp(first, "drill") == 0 ||
+        (strcmp(first, "log") == 0 && ctl->words_count > 1) ||
         (strcmp(first, "list") == 0 &&
          (ctl->words_count > 1 || ctl_has(ctl, CTL_OPT_ALL)))) {
         return ctl_word_run(ctl, words, KV_ARRAY_COUNT(words));
@@ -334,6 +336,10 @@ int ctl_backup(struct ctl *ctl)
         ctl_say(
             "writing a backup to the file \"list\"; to list backups: kvctl backup list "
             "DIR/");
+    } else if (strcmp(first, "log") == 0) {
+        ctl_say(
+            "writing a backup to the file \"log\"; to list changes: kvctl backup log "
+            "DIR/ PREFIX");
     }
     return make_run(ctl, first);
 }

@@ -16,6 +16,7 @@ int ctl_import(struct ctl *ctl);
 int ctl_backup_follow(struct ctl *ctl);
 int ctl_backup_unmonitor(struct ctl *ctl);
 int ctl_backup_list(struct ctl *ctl);
+int ctl_backup_log(struct ctl *ctl);
 int ctl_backup_verify_dir(struct ctl *ctl, int fd);
 
 #endif
