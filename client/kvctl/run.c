@@ -83,6 +83,7 @@ int ctl_run(int argc, char **argv)
         /* Our parent sees that, as if the signal had never been caught. */
         (void)sigaction(ctl.ended_by, &usual, NULL);
         (void)raise(ctl.ended_by);
+        status = 128 + ctl.ended_by; /* Process 1 cannot end by its own signal. */
     }
     return status;
 }

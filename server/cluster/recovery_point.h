@@ -23,7 +23,8 @@ enum {
 void recovery_point_load(struct node *n);
 
 /* Records a client's report. An `every_ms` of 0 ends the monitoring and ignores
- * `at_ms`. DIAG_POINT_NONE_MS withdraws the recorded point. Returns false if this point or a later one is already recorded. */
+ * `at_ms`. DIAG_POINT_NONE_MS withdraws the recorded point. Returns false if this
+ * point or a later one is already recorded. */
 bool recovery_point_report(struct node *n, uint64_t at_ms, uint32_t every_ms);
 
 /* Returns the record to send to other nodes. */

@@ -706,22 +706,22 @@ static void two_clusters_need_an_exact_point(void **state)
 /* ---- retention ---- */
 
 /* Returns the numbers of the files that remain. */
-static const char *prune(uint64_t from_ms, uint64_t wanted_next_ms)
+static const char *prune(uint64_t from_ms, bool is_done_wanted)
 {
     static char left[FILES_MAX + 1];
     struct outcome o = {0};
     FILE *before = said_begin(&o);
     struct backup_dir d;
-    uint64_t next_ms = 0;
+    bool is_done = false;
     size_t count = 0;
 
     o.status = backup_dir_open(&d, NULL, "./");
     backup_dir_unlock(&d);
-    o.status = o.status != CTL_OK ? o.status : backup_dir_prune(&d, from_ms, &next_ms);
+    o.status = o.status != CTL_OK ? o.status : backup_dir_prune(&d, from_ms, &is_done);
     backup_dir_close(&d);
     said_end(before);
     assert_int_equal(o.status, CTL_OK);
-    assert_int_equal(next_ms, wanted_next_ms);
+    assert_int_equal(is_done, is_done_wanted);
     for (int i = 0; i < ours.files_count; i++) {
         left[count] = (char)('0' + i);
         count += access(ours.files[i].name, F_OK) == 0;
@@ -741,14 +741,14 @@ static void pruning_keeps_the_period_and_other_files(void **state)
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
         bytes_put(others[i], "", 0);
     }
-    assert_string_equal(prune(0, ms_of(0)), "0123456");
-    assert_string_equal(prune(ms_of(4) - 1, ms_of(4)), "0123456");
-    assert_string_equal(prune(ms_of(4), ms_of(8)), "3456");
-    assert_string_equal(prune(ms_of(8) - 1, ms_of(8)), "3456");
+    assert_string_equal(prune(0, true), "0123456");
+    assert_string_equal(prune(ms_of(4) - 1, true), "0123456");
+    assert_string_equal(prune(ms_of(4), true), "3456");
+    assert_string_equal(prune(ms_of(8) - 1, true), "3456");
     for (int point = 4; point <= LAST_POINT; point++) {
         assert_loads(ms_of(point), point);
     }
-    assert_string_equal(prune(2 * FIRST_MS, UINT64_MAX), "56");
+    assert_string_equal(prune(2 * FIRST_MS, true), "56");
     assert_loads(LATEST, LAST_POINT);
     for (size_t i = 0; i < KV_ARRAY_COUNT(others); i++) {
         assert_int_equal(access(others[i], F_OK), 0);
@@ -761,9 +761,50 @@ static void pruning_waits_for_readers(void **state)
 
     (void)state;
     assert_int_equal(backup_dir_open(&reader, NULL, "./"), CTL_OK);
-    assert_string_equal(prune(ms_of(8), ms_of(8)), "0123456");
+    assert_string_equal(prune(ms_of(8), false), "0123456");
     backup_dir_close(&reader);
-    assert_string_equal(prune(ms_of(8), UINT64_MAX), "56");
+    assert_string_equal(prune(ms_of(8), true), "56");
+}
+
+static void pruning_spares_a_directory_that_was_moved(void **state)
+{
+    struct backup_dir dir;
+    bool is_done;
+
+    (void)state;
+    assert_int_equal(symlink(".", "link"), 0);
+    assert_int_equal(backup_dir_open(&dir, NULL, "link/"), CTL_OK);
+    assert_true(unlink("link") == 0 && mkdir("link", 0700) == 0);
+    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
+    assert_int_equal(access(ours.files[0].name, F_OK), 0);
+    backup_dir_close(&dir);
+}
+
+static void a_period_between_files_adds_a_limited_age(void **state)
+{
+    /* At the last point the bases are 30, 150.001 and 190.001 s old, since only half of
+     * the gap of 20 s counts. */
+    static const struct {
+        uint64_t later_ms, keep_ms, wait_ms;
+        int point; /* -1: none. */
+    } rows[] = {{0, 30000, 30000, 8},   {0, 30001, 1, 4},   {0, 150001, 120001, 4},
+                {0, 150002, 1, 0},      {0, 190002, 1, -1}, {FIRST_MS, 40000, 40000, 8},
+                {FIRST_MS, 40001, 1, 4}};
+    struct backup_dir dir;
+    uint64_t wait_ms;
+
+    (void)state;
+    assert_int_equal(backup_dir_open(&dir, NULL, "./"), CTL_OK);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint64_t ms = backup_dir_expired_ms(&dir, ms_of(LAST_POINT) + rows[i].later_ms,
+                                            rows[i].keep_ms, EVERY_MS, &wait_ms);
+
+        assert_int_equal(ms, rows[i].point < 0 ? 0 : ms_of(rows[i].point));
+        assert_int_equal(wait_ms, rows[i].wait_ms);
+    }
+    assert_int_equal(backup_dir_expired_ms(&dir, ms_of(0) - 1, 1, EVERY_MS, &wait_ms),
+                     0);
+    backup_dir_close(&dir);
 }
 
 static bool turn_count(void *ctx)
@@ -774,16 +815,16 @@ static bool turn_count(void *ctx)
 static void pruning_gives_turns_and_stops_when_one_fails(void **state)
 {
     struct backup_dir dir;
-    uint64_t next_ms;
+    bool is_done;
     int turns = 1;
 
     (void)state;
     assert_int_equal(backup_dir_open(&dir, NULL, "./"), CTL_OK);
     dir.turn = (struct backup_turn){turn_count, &turns};
-    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &next_ms), CTL_OK);
+    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
     assert_int_equal(access(ours.files[0].name, F_OK), 0);
     turns = 1000;
-    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &next_ms), CTL_OK);
+    assert_int_equal(backup_dir_prune(&dir, ms_of(8), &is_done), CTL_OK);
     assert_int_equal(access(ours.files[0].name, F_OK), -1);
     assert_in_range(turns, 1, 999);
     backup_dir_close(&dir);
@@ -793,12 +834,12 @@ static void pruning_keeps_an_older_base_for_a_damaged_one(void **state)
 {
     (void)state;
     bytes_put(ours.files[BRIDGED_BASE].name, "", 0);
-    assert_string_equal(prune(ms_of(5), ms_of(8)), "0123456");
+    assert_string_equal(prune(ms_of(5), true), "0123456");
     assert_loads(ms_of(5), 5);
 
     file_put(&ours.files[BRIDGED_BASE]);
     bytes_put(ours.files[GAP_BASE].name, "", 0);
-    assert_string_equal(prune(2 * FIRST_MS, UINT64_MAX), "3456");
+    assert_string_equal(prune(2 * FIRST_MS, true), "3456");
     assert_loads(ms_of(7), 7);
 }
 
@@ -854,6 +895,8 @@ int main(int argc, char **argv)
         TEST(two_clusters_need_an_exact_point),
         TEST(pruning_keeps_the_period_and_other_files),
         TEST(pruning_waits_for_readers),
+        TEST(pruning_spares_a_directory_that_was_moved),
+        TEST(a_period_between_files_adds_a_limited_age),
         TEST(pruning_gives_turns_and_stops_when_one_fails),
         TEST(pruning_keeps_an_older_base_for_a_damaged_one),
     };

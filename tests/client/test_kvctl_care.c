@@ -9,7 +9,10 @@
 
 #include <ftw.h>
 #include <glob.h>
+#include <linux/magic.h>
 #include <sys/file.h>
+#include <sys/syscall.h>
+#include <sys/vfs.h>
 
 #include "client/kvctl/backup/backup_file.h"
 #include "client/watch_parts.h"
@@ -54,6 +57,21 @@ static const struct fake_os usual_os = {.traps_raise = true, .is_enabled = true}
 static char temporary[PATH_MAX] = "/tmp"; /* The original TMPDIR. */
 
 /* ---- files ---- */
+
+static bool is_on_fuse; /* The file system is FUSE, and has no locks. */
+
+int flock(int fd, int operation)
+{
+    errno = ENOLCK;
+    return is_on_fuse ? -1 : (int)syscall(SYS_flock, fd, operation);
+}
+
+int fstatfs(int fildes, struct statfs *buf)
+{
+    (void)fildes;
+    *buf = (struct statfs){.f_type = is_on_fuse ? FUSE_SUPER_MAGIC : EXT4_SUPER_MAGIC};
+    return 0;
+}
 
 static struct kv_bytes file_get(const char *path)
 {
@@ -469,6 +487,8 @@ static bool run_prepare(struct runner *s, const char *verb, char *first, char *r
         step_size_set((uint32_t)number_of(first));
     } else if (is_word(verb, "steady")) {
         steady.points = (uint32_t)number_of(first);
+    } else if (is_word(verb, "fuse")) {
+        is_on_fuse = true;
     } else if (is_word(verb, "hush")) {
         s->counts_only = true;
     } else {
@@ -618,12 +638,14 @@ static void run_line(struct runner *s, const char *words, const char *filter)
     }
     s->held = -1;
     s->room = 0;
-    s->counts_only = false;
+    s->counts_only = is_on_fuse = false;
     box->stdin_path = NULL;
     fake_os = usual_os;
     steady = (struct steady){0};
     step_size_set(UINT32_MAX);
     fake_clock.elapsed_ms = 0;
+    fake_clock.date_ms = MODEL_DATE_MS;
+    model.is_interrupted = false;
     model.hooks_count = 0;
     model.watch = 0;
     memset(model.requests, 0, sizeof model.requests);

@@ -96,7 +96,7 @@ manual() (
 undoes_deletion() {
   local before
   records user/1 && before=$(date -u +%FT%T.%3NZ) && kvctl "${as_writer[@]}" del --prefix user/ && records later &&
-    manual '--missing' "s/--at 10m/--at $before/" && [ "$(kvctl get user/1)" = ann ]
+    manual '--missing' "s/--at [^ ]+/--at $before/" && [ "$(kvctl get user/1)" = ann ]
 }
 
 # ---- the variants ----

@@ -5,24 +5,22 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/follow_lib.sh"
-plan 21
+plan 32
 
 site=$work/site
-mkdir "$site"
+mkdir -p "$site/offsite"
 mapfile -t told < <(sed '/^## Continuous backup/q' docs/backup.md | sed -n '/^```sh/,/^```$/{/^```/!p}')
-copy=$(grep '^rsync ' docs/backup.md)
+copy=$(grep -B 1 '^  rsync ' docs/backup.md)
 must test "${#told[@]}" = 7
 
-# run COMMAND [OFFSET_S]: replaces the shell, and shifts the wall clock as 242_clock_skew.sh does.
+# run COMMAND: replaces the shell.
 run() {
-  if [ $# -gt 1 ]; then
-    mkdir "$work/clock$2"
-    "$python" -c 'import struct, sys; sys.stdout.buffer.write(struct.pack("<40xq4048x", int(sys.argv[1]) * 1000))' "$2" > "$work/clock$2/control"
-    export LD_PRELOAD=$BIN/libkvlayer.so KVLAYER_DIR=$work/none KVLAYER_STATE=$work/clock$2
-  fi
   cd "$site" && KVCTL_ENDPOINTS=127.0.0.1:$(client_port 1) exec bash -c "exec $1"
 }
 finish_run() { (run "$@"); }
+copy() { (cd "$site" && bash -c "${copy/\/mnt\//}"); }
+finding() { ctl check --all -o json | jq -r '.findings[] | select(.id == "recovery-point").severity'; }
+are_unlocked() { for file in "$site"/backups/*.jsonl; do flock -ns "$file" true || return; done; }
 has_file() { compgen -G "$site/backups/*-$1.jsonl"; }
 users() { ctl export | jq -r '"\(.key)=\(.value)"' | xargs; }
 metric() { curl -fsS "http://127.0.0.1:$(http_port 1)/metrics" | awk '/^kvd_recovery_point_timestamp_seconds/ { printf "%d\n", $2 }'; }
@@ -33,8 +31,7 @@ must ctl txn 'then' put user/1 ann 'then' put user/2 bob 'then' put other 1
 
 # ---- undo a deletion ----
 
-# The first point is dated 25 s early, so that "ten minutes ago" can lie well between two points.
-run "${told[0]}" -25 2> "$work/first.err" &
+run "${told[0]}" 2> "$work/first.err" &
 ok "the backup writes a base" within 30 has_file base
 exits "a second backup in the directory is refused" 4 finish_run "${told[0]}"
 kill -KILL $! && wait $! 2> /dev/null
@@ -45,32 +42,61 @@ run "${told[0]}" 2> "$work/second.err" &
 follower[told]=$!
 ok "after SIGKILL, the same command adds a recovery point" within 30 has_file changes
 says "it resumes without a new base" 0 "kvctl: resuming after the recovery point *Z" cat "$work/second.err"
-says "the list has one period" 0 "*Z to *Z  ? recovery points"$'\n'"The last recovery point is * old." finish_run "${told[1]}"
-ok "the keys of ten minutes ago are imported" finish_run "${told[2]}" $((600 - 25))
+says "the log shows the deletion" 0 "*1 deleted*; before: --at *Z*" finish_run "${told[1]}"
+at=$(finish_run "${told[1]}" 2> /dev/null | sed -n '/ deleted/s/.*--at //p')
+ok "the keys of the point before it are imported" finish_run "${told[2]% *} $at"
 is "the deleted key is back, and newer writes remain" "other=2 user/1=ann user/2=eve" users
 ok "the metric has the time of the point" within 30 metric_reaches "$resumed_s"
 ok "check shows its age" within 30 fits '[01]' "*recovery point*" ctl check
+ok "no file with points is locked" within 30 are_unlocked
+must ctl put other 3
 follow_end told
+says "SIGTERM makes a last point" 0 "*1 changed*1 changed*" ctl backup log "$site/backups/" other
 
 # ---- rebuild a lost cluster ----
 
 ln -s site/backups "$work/latest"
 follow_begin latest --every 100ms
 must points_go_on latest
-ok "rsync copies the directory meanwhile" finish_run "${copy/\/mnt\/offsite\/kvd/offsite}"
-says "the copy is valid" 0 "*verified: 3 keys*" ctl backup verify "$site/offsite/"
+must finish_run "$(grep '^touch ' docs/backup.md)"
+ok "a base is taken on request" within 30 grep 'wrote a base' "$work/latest.err"
+ok "rsync copies the directory meanwhile" copy
+copied=$(echo "$site"/offsite/*)
+says "the copy is valid" 0 "*verified: 3 keys*" ctl backup verify "$copied"
+sums=$(cksum "$copied"/*.jsonl)
 follow_end latest
 must cluster wipe
 says "the backup is verified without a cluster" 0 "*verified: 3 keys*" finish_run "${told[3]}"
 must up 1
 ok "it is restored into a new cluster" finish_run "${told[4]}"
-is "which has the keys of the last point" "other=2 user/1=ann user/2=eve" users
+is "which has the keys of the last point" "other=3 user/1=ann user/2=eve" users
+is "check warns that it has no backup" warn finding
 says "the old directory is refused for the new cluster" 4 "*another cluster*" finish_run "${told[0]}"
 ok "it is moved away" finish_run "${told[5]}"
+mkdir "$site/backups"
+exits "an empty directory is not copied" 1 copy
 run "${told[6]}" 2> "$work/third.err" &
 follower[told]=$!
 ok "the new cluster is backed up" within 30 has_file base
+ok "and the warning ends" within 30 fits 0 ok finding
 follow_end told
+ok "the new directory is copied" copy
+is "the copy of the old cluster is unchanged" "$sums" cksum "$copied"/*.jsonl
+copies=("$site"/offsite/*/*.jsonl)
+rm "$site"/backups/*
+
+# ---- as process 1, in an emptied directory ----
+
+if unshare -rpf true 2> /dev/null; then
+  run "unshare -rpf --kill-child ${told[0]}" 2> "$work/init.err" &
+  init=$!
+  must within 30 has_file base
+  kill "$(pgrep -P $init)"
+  wait $init
+  is "process 1 reports SIGTERM in its exit status" 143 echo $?
+else
+  skip_all 1 "process 1 reports SIGTERM in its exit status" "needs a PID namespace"
+fi
 
 # ---- an idle cluster ----
 
@@ -83,6 +109,8 @@ points_write_nothing() {
 follow_begin latest --every 100ms
 ok "points change neither the map's epoch nor any log" within 10 points_write_nothing
 follow_end latest
+ok "the emptied directory is copied with its new files" copy
+ok "which erases no earlier file" ls "${copies[@]}"
 must within 30 metric_reaches "$resumed_s"
 ok "--unmonitor succeeds" ctl backup --unmonitor
 ok "and removes the metric" within 30 fits 0 "" metric

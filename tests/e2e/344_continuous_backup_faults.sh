@@ -195,7 +195,7 @@ must ctl put k other
 ok "another cluster at the same address ends the backup" follow_fails chain 3 'another cluster.*recovery points are intact'
 before=$(cksum "$work"/chain/*)
 chain_begin
-ok "which does not start again" follow_fails chain 4 'another cluster.*Nothing was changed'
+ok "which does not start again" follow_fails chain 4 'another cluster.*No file was changed'
 is "and changes no file" "$before" cksum "$work"/chain/*
 is "the last point is restored" g restored chain
 must cluster wipe

@@ -531,6 +531,28 @@ static void answer_moves(struct buf *b, const struct rpc_request *q,
     rpc_reply_moves(b, q->msgid, at, NULL, 0, model.job != 0 ? &job : NULL);
 }
 
+/* The clock of the answering node is a year ahead of the other two. */
+static void answer_facts(struct buf *b, const struct rpc_request *q,
+                         const struct rpc_at *at)
+{
+    const int64_t year_ms = INT64_C(365) * 24 * 3600 * 1000;
+    struct diag_node nodes[] = {
+        {.id = 1, .answer = DIAG_RECEIVED},
+        {.id = 2, .answer = DIAG_RECEIVED, .clock_ms = -year_ms},
+        {.id = 3, .answer = DIAG_RECEIVED, .clock_ms = -year_ms},
+        {.id = 4}};
+    struct diag_report report = {.wall_at_ms = MODEL_DATE_MS + fake_clock.elapsed_ms +
+                                               model.clock + (uint64_t)year_ms,
+                                 .nodes = nodes,
+                                 .nodes_count = KV_ARRAY_COUNT(nodes)};
+    struct buf value;
+
+    buf_init(&value, MODEL_BYTES);
+    diag_encode(&value, &report);
+    rpc_reply_get(b, q->msgid, at, &(struct rpc_item){.value = buf_bytes(&value)});
+    buf_close(&value);
+}
+
 static void model_answer(struct buf *b, const struct rpc_request *q)
 {
     struct rpc_at at = {.group = 2, .node = 1, .rev = model.rev2, .term = 3};
@@ -545,6 +567,9 @@ static void model_answer(struct buf *b, const struct rpc_request *q)
         break;
     case RPC_CLUSTER_STATUS:
         answer_status(b, q, &at);
+        break;
+    case RPC_CLUSTER_FACTS:
+        answer_facts(b, q, &at);
         break;
     case RPC_CLUSTER_DOOR:
         answer_auth(b, q, &at, model.users_rev);
@@ -601,6 +626,17 @@ static void model_set(const char *name, uint64_t number)
     KV_UNREACHABLE();
 }
 
+/* Writes one byte at an offset, and creates the file if necessary. */
+static void file_poke(const char *path, char *rest)
+{
+    off_t at = (off_t)number_of(word_next(&rest));
+    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    ssize_t wrote = pwrite(fd, "#", 1, at);
+
+    KV_ASSERT(wrote == 1);
+    (void)close(fd);
+}
+
 bool model_change(const char *line)
 {
     char *rest = model_text(line);
@@ -617,8 +653,12 @@ bool model_change(const char *line)
         user_store(kv_bytes_str(first), row_parse(rest));
     } else if (is_word(verb, "deluser")) {
         user_store(kv_bytes_str(first), kv_bytes_str(""));
-    } else if (is_word(verb, "rm")) {
-        int rc = remove(first);
+    } else if (is_word(verb, "poke")) {
+        file_poke(first, rest);
+    } else if (is_word(verb, "clock")) {
+        fake_clock.date_ms = MODEL_DATE_MS + number_of(first);
+    } else if (is_word(verb, "rm") || is_word(verb, "mv")) {
+        int rc = verb[0] == 'r' ? remove(first) : rename(first, rest);
 
         KV_ASSERT(rc == 0);
     } else if (is_word(verb, "set")) {
@@ -731,13 +771,17 @@ static const char *hooks_run(const struct rpc_request *q)
 void model_says(struct buf *b, const struct rpc_request *q)
 {
     const char *action;
+    bool is_interrupted;
     size_t mark;
 
     (void)pthread_mutex_lock(&model_lock);
-    if (q->method != RPC_CLUSTER_MAP && q->method != RPC_KV_UNWATCH) {
+    is_interrupted = model.is_interrupted && q->method == RPC_CLUSTER_STATUS;
+    if (q->method != RPC_CLUSTER_MAP && q->method != RPC_KV_UNWATCH &&
+        q->method != RPC_CLUSTER_FACTS && !is_interrupted) {
         emit_request(&model.log, q);
     }
-    action = hooks_run(q);
+    action = is_interrupted ? "signal" : hooks_run(q);
+    model.is_interrupted |= fake_os.is_following && is_word(action, "signal");
     if (!fake_os.is_following &&
         (q->method == RPC_CLUSTER_MAP || q->method == RPC_KV_RANGE)) {
         /* Between these two requests a backup waits for its watch to start. */
@@ -753,6 +797,9 @@ void model_says(struct buf *b, const struct rpc_request *q)
         answer_error(b, q, action + 6);
     } else if (is_word(action, "signal") || is_word(action, "silence")) {
         (void)pthread_kill(pthread_self(), is_word(action, "signal") ? SIGINT : 0);
+    } else if (is_word(action, "term")) {
+        (void)pthread_kill(pthread_self(), SIGTERM);
+        model_answer(b, q);
     } else if (is_word(action, "hold")) {
         model_answer(&model.events, q);
     } else {

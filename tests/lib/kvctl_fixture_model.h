@@ -50,6 +50,7 @@ struct model_hook {
     X(lag)               \
     X(rev1)              \
     X(rev2)              \
+    X(clock)             \
     X(hurry)
 
 struct model {
@@ -68,6 +69,7 @@ struct model {
     struct buf events, seals, log; /* `events` also holds delayed replies. */
     struct model_hook hooks[MODEL_HOOKS];
     uint32_t hooks_count;
+    bool is_interrupted; /* The request for a last point gets a second SIGINT. */
     uint32_t requests[RPC_METHODS_COUNT];
 };
 

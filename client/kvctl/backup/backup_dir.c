@@ -9,13 +9,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/backup_out.h"
 #include "client/kvctl/core/out.h"
 
 enum {
     DIR_LIST_BYTES_MAX = 1024 * 1024 * 1024,
     DIR_NAME_BYTES = 64,
+    DIR_TAIL_BYTES = 2 * KV_TOKEN_BYTES_MAX, /* Holds the line of any point. */
 };
 
 static const char *name_of(const struct backup_dir_file *file, char out[DIR_NAME_BYTES])
@@ -45,10 +48,21 @@ int backup_dir_file_open(const struct backup_dir *d, const struct backup_dir_fil
     return openat(d->fd, name_of(file, name), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 }
 
+void backup_dir_file_stat(const struct backup_dir *d, struct backup_dir_file *file)
+{
+    char name[DIR_NAME_BYTES];
+    struct stat st = {0};
+
+    (void)fstatat(d->fd, name_of(file, name), &st, 0);
+    file->bytes = (uint64_t)st.st_size;
+    file->modified_ns =
+        (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+}
+
 /* ---- listing ---- */
 
 /* A base follows the change file that ends with its point. */
-static int by_time(const void *one, const void *other)
+int backup_dir_file_compare(const void *one, const void *other)
 {
     const struct backup_dir_file *a = one, *b = other;
 
@@ -70,7 +84,7 @@ static void entry_add(struct backup_dir *d, const char *name)
     }
 }
 
-static int dir_list(struct backup_dir *d)
+int backup_dir_list(struct backup_dir *d)
 {
     int fd = openat(d->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *directory = fd < 0 ? NULL : fdopendir(fd);
@@ -98,28 +112,33 @@ static int dir_list(struct backup_dir *d)
     d->files = (struct backup_dir_file *)(void *)d->list.data;
     d->count = d->list.len / sizeof *d->files;
     if (d->count > 0) {
-        qsort(d->files, d->count, sizeof *d->files, by_time);
+        qsort(d->files, d->count, sizeof *d->files, backup_dir_file_compare);
     }
     return error == 0
                ? CTL_OK
                : ctl_fail(CTL_DATA, "cannot list %s: %s", d->path, strerror(error));
 }
 
+void backup_dir_init(struct backup_dir *d, const char *path, int fd)
+{
+    *d = (struct backup_dir){.path = path, .fd = fd};
+    buf_init(&d->list, DIR_LIST_BYTES_MAX);
+    buf_init(&d->others, DIR_LIST_BYTES_MAX);
+}
+
 int backup_dir_open(struct backup_dir *d, struct ctl *ctl, const char *path)
 {
     size_t len = strlen(path);
+    const char *slashed =
+        len > 0 && path[len - 1] == '/' ? path : ctl_text(ctl, "%s/", path);
 
-    *d = (struct backup_dir){
-        .path = len > 0 && path[len - 1] == '/' ? path : ctl_text(ctl, "%s/", path),
-        .fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-    buf_init(&d->list, DIR_LIST_BYTES_MAX);
-    buf_init(&d->others, DIR_LIST_BYTES_MAX);
+    backup_dir_init(d, slashed, open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (d->fd < 0) {
         return ctl_fail(CTL_DATA, "cannot open the directory %s: %s", path,
                         strerror(errno));
     }
     (void)flock(d->fd, LOCK_SH); /* A file system without locks is usable too. */
-    return dir_list(d);
+    return backup_dir_list(d);
 }
 
 void backup_dir_unlock(struct backup_dir *d)
@@ -140,7 +159,84 @@ void backup_dir_close(struct backup_dir *d)
     *d = (struct backup_dir){0};
 }
 
+/* ---- changes by others ---- */
+
+int backup_dir_path_check(const struct backup_dir *d)
+{
+    return backup_path_names(d->path, d->fd)
+               ? CTL_OK
+               : ctl_fail(
+                     CTL_DATA,
+                     "the directory %s was moved, removed or unmounted; to continue "
+                     "at this path, run this command again",
+                     d->path);
+}
+
+const char *backup_chain_compare(const struct backup_dir_file *chain, size_t count,
+                                 const struct backup_dir *d, size_t first,
+                                 const struct backup_dir_file **out_file)
+{
+    for (size_t i = 0, k = first; i < count || k < d->count; i++, k++) {
+        int order = i == count      ? 1
+                    : k == d->count ? -1
+                                    : backup_dir_file_compare(&chain[i], &d->files[k]);
+
+        if (order != 0 || chain[i].bytes != d->files[k].bytes) {
+            *out_file = order > 0 ? &d->files[k] : &chain[i];
+            return order > 0   ? " was not written by this backup"
+                   : order < 0 ? " was removed"
+                               : " has changed its size";
+        }
+    }
+    return NULL;
+}
+
 /* ---- retention ---- */
+
+/* Returns the time of the last point near the file's end, or else of its first one. */
+static uint64_t last_point_peek(const struct backup_dir *d,
+                                const struct backup_dir_file *file)
+{
+    char path[PATH_MAX], time[BACKUP_TIME_BYTES] = "", tail[DIR_TAIL_BYTES + 1] = "";
+    int fd = backup_dir_file_open(d, file, path);
+    uint64_t last_ms = file->first_ms, ms;
+
+    if (fd >= 0) {
+        (void)lseek(fd, -DIR_TAIL_BYTES, SEEK_END); /* Fails in a shorter file. */
+        (void)!read(fd, tail, DIR_TAIL_BYTES);
+        (void)close(fd);
+    }
+    for (const char *at = tail; (at = strstr(at, "\n{\"point\"")) != NULL; at++) {
+        if (sscanf(at, "\n{\"point\":\"%24s", time) == 1 &&
+            backup_time_parse(time, 0, &ms) == NULL) {
+            last_ms = KV_MAX(last_ms, ms);
+        }
+    }
+    return last_ms;
+}
+
+uint64_t backup_dir_expired_ms(const struct backup_dir *d, uint64_t now_ms,
+                               uint64_t keep_ms, uint64_t gap_ms_max,
+                               uint64_t *out_wait_ms)
+{
+    uint64_t age_ms = 0, next_ms = now_ms;
+
+    *out_wait_ms = keep_ms;
+    for (size_t i = d->count; i-- > 0;) {
+        const struct backup_dir_file *file = &d->files[i];
+        uint64_t end_ms = last_point_peek(d, file) + gap_ms_max;
+
+        if (file->first_ms < next_ms) {
+            age_ms += KV_MIN(end_ms, next_ms) - file->first_ms;
+            next_ms = file->first_ms;
+        }
+        if (file->is_base && age_ms >= keep_ms) {
+            return file->first_ms;
+        }
+        *out_wait_ms = file->is_base ? keep_ms - age_ms : *out_wait_ms;
+    }
+    return 0;
+}
 
 /* Returns false if a reader holds the directory. */
 static bool exclusive_try(struct backup_dir *d)
@@ -153,7 +249,12 @@ static int files_delete(struct backup_dir *d, size_t count)
     for (size_t i = 0; i < count; i++) {
         char name[DIR_NAME_BYTES];
 
-        if (unlinkat(d->fd, name_of(&d->files[i], name), 0) != 0 && errno != ENOENT) {
+        if (!backup_path_names(d->path, d->fd)) {
+            break; /* The directory was moved aside to preserve it. */
+        }
+        if (unlinkat(d->fd, name_of(&d->files[i], name), 0) == 0) {
+            ctl_say("deleted %s%s, which is older than --keep-for", d->path, name);
+        } else if (errno != ENOENT) {
             return ctl_fail(CTL_DATA,
                             "cannot delete %s%s, which is older than --keep-for: %s",
                             d->path, name, strerror(errno));
@@ -162,23 +263,20 @@ static int files_delete(struct backup_dir *d, size_t count)
     return CTL_OK;
 }
 
-int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, uint64_t *out_next_ms)
+int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done)
 {
-    uint64_t next_ms = UINT64_MAX;
     size_t kept = 0; /* The first file that is still needed. */
     int status;
 
-    *out_next_ms = from_ms;
+    *out_is_done = false;
     if (!exclusive_try(d)) {
         return CTL_OK;
     }
     backup_dir_unlock(d); /* Readers need not wait while a base is verified. */
-    status = dir_list(d);
+    status = backup_dir_list(d);
     for (size_t i = 0; status == CTL_OK && i < d->count; i++) {
         if (d->files[i].is_base && d->files[i].first_ms <= from_ms) {
             kept = i;
-        } else if (d->files[i].is_base) {
-            next_ms = KV_MIN(next_ms, d->files[i].first_ms);
         }
     }
     if (kept > 0) { /* If that base is damaged, an older one is still needed. */
@@ -188,7 +286,7 @@ int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, uint64_t *out_next_
         kept = walk.end.link != 0 ? walk.base : 0;
     }
     if (status == CTL_OK && exclusive_try(d)) {
-        *out_next_ms = next_ms;
+        *out_is_done = true;
         status = files_delete(d, kept);
         backup_dir_unlock(d);
     }

@@ -40,6 +40,7 @@ struct backup_dir_file {
     bool is_base;
     /* Set by a walk, up to the last point that it has visited in the file: */
     uint64_t lines, bytes, hash;
+    uint64_t modified_ns; /* Set by backup_dir_file_stat(). */
 };
 
 /* A zeroed struct is closed. */
@@ -59,16 +60,38 @@ int backup_dir_open(struct backup_dir *d, struct ctl *ctl, const char *path);
 void backup_dir_unlock(struct backup_dir *d);
 void backup_dir_close(struct backup_dir *d);
 
+/* Takes ownership of `fd`, without locking or listing it. */
+void backup_dir_init(struct backup_dir *d, const char *path, int fd);
+int backup_dir_list(struct backup_dir *d);
+/* Fails if d->path no longer leads to the directory that was opened. */
+int backup_dir_path_check(const struct backup_dir *d);
+
+/* Orders two struct backup_dir_file as in a listing. */
+int backup_dir_file_compare(const void *one, const void *other);
+/* Sets `bytes` to the size of the whole file, and `modified_ns`; 0 after a failure. */
+void backup_dir_file_stat(const struct backup_dir *d, struct backup_dir_file *file);
 void backup_dir_file_path(const struct backup_dir *d,
                           const struct backup_dir_file *file, char out[PATH_MAX]);
 /* Returns a descriptor for reading, or -1 with errno. Always writes out_path. */
 int backup_dir_file_open(const struct backup_dir *d, const struct backup_dir_file *file,
                          char out_path[PATH_MAX]);
 
+/* Compares the names and sizes in `chain` with d->files from index `first` on. Returns
+ * NULL, or the first difference as a text that follows the name of *out_file. Pure. */
+const char *backup_chain_compare(const struct backup_dir_file *chain, size_t count,
+                                 const struct backup_dir *d, size_t first,
+                                 const struct backup_dir_file **out_file);
+
+/* Returns the time of the newest base whose age is at least `keep_ms`, or 0. A period
+ * between files counts for at most `gap_ms_max`, because it may be a step of the clock.
+ * The result stays the same for *out_wait_ms. */
+uint64_t backup_dir_expired_ms(const struct backup_dir *d, uint64_t now_ms,
+                               uint64_t keep_ms, uint64_t gap_ms_max,
+                               uint64_t *out_wait_ms);
+
 /* Deletes the files that no point from `from_ms` on needs, and never those of the last
- * point. Does nothing while a reader holds the directory. *out_next_ms is the value of
- * `from_ms` at which to call it again, or UINT64_MAX for "after the next base". */
-int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, uint64_t *out_next_ms);
+ * point. Logs each deletion. Sets *out_is_done unless a reader holds the directory. */
+int backup_dir_prune(struct backup_dir *d, uint64_t from_ms, bool *out_is_done);
 
 /* ---- backup_walk.c ---- */
 

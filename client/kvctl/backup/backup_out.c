@@ -48,6 +48,14 @@ static const char *shown(const struct backup_out *o)
 
 /* ---- opening ---- */
 
+bool backup_path_names(const char *path, int fd)
+{
+    struct stat named, opened;
+
+    return fd >= 0 && stat(path, &named) == 0 && fstat(fd, &opened) == 0 &&
+           named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+}
+
 bool backup_out_is_dir(const char *where)
 {
     struct stat st;
@@ -61,8 +69,6 @@ bool backup_out_is_dir(const char *where)
 static int part_open(struct backup_out *o, const char *part)
 {
     const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
-    struct stat st;
-    struct stat named;
 
     o->is_file = true;
     for (int i = 0; i < OUT_LOCK_TRIES; i++) {
@@ -73,14 +79,14 @@ static int part_open(struct backup_out *o, const char *part)
         if (!is_new && errno == EEXIST) {
             o->fd = open(part, flags | O_CREAT, 0600);
         }
-        if (o->fd < 0 || fstat(o->fd, &st) != 0) {
+        if (o->fd < 0) {
             return cannot(o, "create", part);
         }
         if (flock(o->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
             break;
         }
         /* The previous lock holder may have just renamed the file. */
-        if (lstat(part, &named) == 0 && named.st_ino == st.st_ino) {
+        if (backup_path_names(part, o->fd)) {
             if (is_new) {
                 o->part = part;
                 return CTL_OK;
@@ -166,7 +172,7 @@ int backup_out_open(struct backup_out *o, struct ctl *ctl, const char *where,
 
 void backup_out_close(struct backup_out *o)
 {
-    if (o->part != NULL) {
+    if (o->part != NULL && backup_path_names(o->part, o->fd)) {
         (void)unlink(o->part);
     }
     if (o->fd >= 0) {
@@ -281,10 +287,16 @@ int backup_out_end(struct backup_out *o, uint64_t moment_ms)
                            backup_time_name(moment_ms, time_text),
                            (unsigned long long)o->cluster);
     }
+    if (access(o->part, F_OK) == 0 && !backup_path_names(o->part, o->fd)) {
+        return ctl_fail(CTL_REFUSED,
+                        "another backup has replaced %s; run only one at a time",
+                        o->part);
+    }
     if (rename(o->part, o->path) != 0) {
         return cannot(o, "create", o->path);
     }
     o->part = NULL;
+    (void)flock(o->fd, LOCK_UN); /* On SMB, the lock would make reads fail. */
     return directory_fsync(o);
 }
 
@@ -293,7 +305,7 @@ static int newest_first(const void *a, const void *b)
     return strcmp(*(const char *const *)b, *(const char *const *)a);
 }
 
-/* Appends pointers to the paths of this cluster's other backups. Backups of other
+/* Appends pointers to the paths of this cluster's older backups. Backups of other
  * clusters are excluded, so that those of a wiped cluster cannot evict the last good
  * ones. On failure returns false and sets errno. */
 static bool others_list(const struct backup_out *o, struct buf *out)
@@ -306,8 +318,16 @@ static bool others_list(const struct backup_out *o, struct buf *out)
         return false;
     }
     for (const struct dirent *e; (e = readdir(directory)) != NULL;) {
-        if (fnmatch(ours, e->d_name, 0) == 0 &&
-            strcmp(e->d_name, o->path + strlen(o->directory)) != 0) {
+        int order = fnmatch(ours, e->d_name, 0) == 0
+                        ? strcmp(e->d_name, o->path + strlen(o->directory))
+                        : 0;
+
+        if (order > 0) {
+            ctl_say(
+                "warning: %s%s is dated after the new backup, so --keep ignores it; "
+                "check the clock",
+                o->directory, e->d_name);
+        } else if (order < 0) {
             const char *path = ctl_text(o->ctl, "%s%s", o->directory, e->d_name);
 
             buf_append(out, (const void *)&path, sizeof path);
@@ -375,6 +395,7 @@ int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted)
             ctl_say("the new backup has no keys; keeping %s, the last one that has",
                     paths[i]);
         } else if (unlink(paths[i]) == 0) {
+            ctl_say("deleted %s, because of --keep %u", paths[i], keep);
             ++*out_deleted;
         } else if (errno != ENOENT && status == CTL_OK) {
             status = ctl_fail(CTL_DATA, "%s is complete, but %s cannot be deleted: %s",

@@ -34,6 +34,9 @@ struct backup_out {
     struct backup_clock clock; /* For all times in this output. */
 };
 
+/* True if `path` still leads to the open file or directory `fd`. */
+bool backup_path_names(const char *path, int fd);
+
 /* True if `where` is a directory or ends with a slash. */
 bool backup_out_is_dir(const char *where);
 
@@ -63,7 +66,8 @@ int backup_out_fsync(struct backup_out *o);
 int backup_out_end(struct backup_out *o, uint64_t moment_ms);
 
 /* After backup_out_end() in a directory, deletes all but the newest `keep` backups of
- * this cluster. The new backup is always among those kept. */
+ * this cluster. The new backup is always among those kept. Backups that are dated
+ * after it are neither counted nor deleted. Logs each deletion. */
 int backup_out_prune(struct backup_out *o, uint32_t keep, uint32_t *out_deleted);
 
 #endif

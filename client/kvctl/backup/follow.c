@@ -2,6 +2,8 @@
  * backup. */
 #include "client/kvctl/backup/follow.h"
 
+#include <ctype.h>
+#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 #include <uv.h>
@@ -9,12 +11,14 @@
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/loop.h"
+#include "common/util/text.h"
 #include "rpc/feature_level.h"
 
 enum {
     EVERY_MS = 10 * 1000,
     EVERY_MS_MIN = 100,
-    EVERY_MS_MAX = 3600 * 1000,
+    STOP_US = 5 * 1000 * 1000, /* For the last point. */
+    STOP_REQUEST_MS = 2000,
     RETRY_US = 200 * 1000,
     CHECK_US = 2000 * 1000,      /* While a mark is overdue. */
     STALL_US = 10 * 1000 * 1000, /* A shorter delay is not reported. */
@@ -126,7 +130,7 @@ static int mark_ask(struct follow *f)
     f->point_at_us = now_us + every_us;
     f->mark = MARK_ASKED;
     f->mark_ends_base = f->base.is_open && !is_scanning(f);
-    f->asked_ms = ctl_clock_ms();
+    f->asked_ms = backup_clock_ms(&f->changes.backup.out.clock);
     return follow_watch_start(f);
 }
 
@@ -161,7 +165,7 @@ static int page_take(struct follow *f)
  * notification costs more than its changes do, so more of them gather in the socket. */
 static void changes_wait(struct follow *f, uint64_t now_us, uint64_t until_us)
 {
-    uint64_t ms = f->is_pruning
+    uint64_t ms = f->is_walking
                       ? 0
                       : KV_MIN((until_us - now_us) / 1000 + 1, (uint64_t)WAIT_MS_MAX);
 
@@ -187,10 +191,16 @@ static int follow_step(struct follow *f)
         changes_wait(f, now_us, f->retry_at_us);
         return CTL_OK;
     }
-    if (f->pos.len > 0 && follow_base_is_due(f)) {
+    if (follow_clock_is_due(f)) {
+        return follow_clock_check(f);
+    }
+    if (now_us >= f->files_at_us && now_us < next_us) { /* A point checks them too. */
+        return follow_files_check(f);
+    }
+    if (!f->is_stopping && f->pos.len > 0 && follow_base_is_due(f)) {
         return follow_base_begin(f);
     }
-    if (b->watch == NULL && now_us < next_us) {
+    if (b->watch == NULL && now_us >= b->watch_at_us && now_us < next_us) {
         return follow_watch_start(f);
     }
     /* Even if points are always due, a page comes between them. */
@@ -219,7 +229,7 @@ static void gap_begin(struct follow *f)
     if (f->changes.is_open) {
         ctl_say("error: there is a gap after the recovery point %s; taking a new base. "
                 "Cause: %s",
-                backup_time_text(f->last_ms, time),
+                backup_time_text(backup_point_ms(&f->last), time),
                 b->watch_error == KV_ERR_COMPACTED
                     ? "the nodes have discarded the later changes, or the cluster was "
                       "rolled back"
@@ -235,48 +245,103 @@ static void gap_begin(struct follow *f)
     f->mark = MARK_NONE;
 }
 
-/* Runs one step. Returns false once the command must end. */
-static bool follow_turn(void *ctx)
+/* Acts on the status of a step. Returns false once the command must end. */
+static bool status_take(struct follow *f, int status)
 {
-    struct follow *f = ctx;
-    int status = f->status == CTL_OK ? follow_step(f) : f->status;
-
     if (status == BACKUP_RESTART) {
         gap_begin(f);
     }
     if (status == BACKUP_RESTART || status == BACKUP_RETRY) {
         f->retry_at_us = backup_now_us() + RETRY_US;
-    } else {
+    } else if (f->status == CTL_OK) {
         f->status = status;
     }
     stall_report(f);
     return f->status == CTL_OK;
 }
 
-/* Pruning verifies a whole base. The steps continue meanwhile, because the nodes keep
- * the changes only for a while. */
+static bool follow_turn(void *ctx)
+{
+    struct follow *f = ctx;
+
+    return f->status == CTL_OK && status_take(f, follow_step(f));
+}
+
+/* After a signal, makes a point that has every write acknowledged before the signal.
+ * Only SIGINT interrupts that, since timeout(1) and shells send other signals twice. */
+static void last_point_make(struct follow *f)
+{
+    uint64_t link = f->last.link, until_us = backup_now_us() + STOP_US;
+    struct ctl *ctl = f->ctl;
+    int signal = ctl->ended_by;
+    char time[BACKUP_TIME_BYTES];
+
+    follow_base_close(f);
+    f->is_stopping = true;
+    f->mark = MARK_NONE;
+    f->point_at_us = f->retry_at_us = 0;
+    ctl->timeout_ms = KV_MIN(ctl->timeout_ms, (uint32_t)STOP_REQUEST_MS);
+    ctl->given |= CTL_BIT(FAST);
+    while (f->changes.is_open && f->last.link == link && backup_now_us() < until_us) {
+        f->status = CTL_OK;
+        if (!follow_turn(f) && (ctl->ended_by == 0 || ctl->ended_by == SIGINT)) {
+            return;
+        }
+    }
+    backup_time_text(backup_point_ms(&f->last), time);
+    if (f->last.link != link) {
+        ctl_loop_turn(ctl, 0); /* Sends the point's report. */
+        ctl_say("stopped after the recovery point %s", time);
+    } else if (f->changes.is_open) {
+        ctl_say("warning: stopped without a last recovery point; writes after %s are "
+                "not in the backup",
+                time);
+    } else {
+        ctl_say("warning: stopped before the base was complete, so recent writes are "
+                "not in the backup");
+    }
+    ctl->ended_by = signal;
+    f->status = CTL_UNKNOWN;
+}
+
+/* Verifying and pruning read whole files. The steps continue meanwhile, because the
+ * nodes keep the changes only for a while. */
 static int follow_run(struct follow *f)
 {
     uint64_t pruned_link = f->last.link;
-    int status = CTL_OK;
 
     f->changes.backup.stall = f->stall;
     f->dir.turn = (struct backup_turn){follow_turn, f};
     f->progress_us = backup_now_us();
+    f->verify_at_us = f->progress_us + FOLLOW_CHECK_US;
     ctl_loop_hold(f->ctl, true);
-    while (status == CTL_OK && follow_turn(f)) {
-        if (f->last.link != pruned_link) {
+    while (follow_turn(f)) {
+        f->is_walking = true;
+        if (status_take(f, follow_verify(f)) && f->last.link != pruned_link) {
             pruned_link = f->last.link;
-            f->is_pruning = true;
-            status = follow_prune(f);
-            f->is_pruning = false;
+            (void)status_take(f, follow_prune(f));
         }
+        f->is_walking = false;
+    }
+    if (f->ctl->ended_by != 0) {
+        last_point_make(f);
     }
     ctl_loop_hold(f->ctl, false);
-    return f->status != CTL_OK ? f->status : status;
+    return f->status;
 }
 
 /* ---- the command ---- */
+
+/* True if a duration has the unit M, which is minutes here but months in systemd. */
+static bool may_be_months(const char *text)
+{
+    for (const char *m = text; (m = strchr(m, 'M')) != NULL; m++) {
+        if (!isalpha((unsigned char)m[1])) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static int options_parse(struct follow *f)
 {
@@ -284,8 +349,9 @@ static int options_parse(struct follow *f)
     const char *every = ctl->values[CTL_OPT_EVERY],
                *keep = ctl->values[CTL_OPT_KEEP_FOR];
     uint32_t every_ms = ctl_has(ctl, CTL_OPT_EVERY) ? ctl_time_parse(every) : EVERY_MS;
+    char span[TEXT_AMOUNT_BYTES];
 
-    if (every_ms < EVERY_MS_MIN || every_ms > EVERY_MS_MAX) {
+    if (every_ms < EVERY_MS_MIN || every_ms > FOLLOW_EVERY_MS_MAX) {
         return ctl_fail(
             CTL_USAGE,
             "--every \"%s\" is not a time from 100ms to 1h; for example: --every 10s",
@@ -295,9 +361,19 @@ static int options_parse(struct follow *f)
         (!backup_duration_parse(keep, &f->keep_ms) || f->keep_ms == 0)) {
         return ctl_fail(
             CTL_USAGE,
-            "--keep-for \"%s\" is not a time above 0 in s, m, h or d; for example: "
+            "--keep-for \"%s\" is not a time above 0 in s, m, h, d or w; for example: "
             "--keep-for 7d",
             keep);
+    }
+    if (f->keep_ms != 0 && may_be_months(keep)) {
+        ctl_say(
+            "warning: --keep-for \"%s\" could mean minutes or months, so no files are "
+            "deleted; write m for minutes, or days such as 90d",
+            keep);
+        f->keep_ms = 0;
+    } else if (f->keep_ms != 0) {
+        ctl_say("keeping the recovery points of the last %s",
+                text_span(f->keep_ms, span));
     }
     f->changes.backup.head.every_ms = every_ms;
     return CTL_OK;
@@ -316,6 +392,7 @@ int ctl_backup_follow(struct ctl *ctl)
     f->ctl = b->ctl = ctl;
     f->lock_fd = -1;
     b->out.clock.offset_ms = backup_clock_wall_offset_ms();
+    buf_init(&f->chain, BACKUP_WAITING_BYTES_MAX);
     buf_init(&f->queue, BACKUP_WAITING_BYTES_MAX);
     b->filters = json_object();
     b->rows = json_object();
@@ -338,6 +415,7 @@ int ctl_backup_follow(struct ctl *ctl)
     follow_watch_stop(f);
     follow_files_close(f);
     backup_dir_close(&f->dir);
+    buf_close(&f->chain);
     buf_close(&f->queue);
     json_decref(b->filters);
     json_decref(b->rows);

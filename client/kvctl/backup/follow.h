@@ -14,6 +14,8 @@
  * ends the base. No step depends on the group of a key, so resharding needs no special
  * case.
  *
+ * The chain is the base and the change files from which the last point is restored.
+ *
  * Functions that return int return CTL_OK, BACKUP_RETRY, BACKUP_RESTART for a gap, or a
  * status after a message. Single-threaded. */
 #ifndef KV_CLIENT_KVCTL_BACKUP_FOLLOW_H
@@ -21,6 +23,17 @@
 
 #include "client/kvctl/backup/backup_dir.h"
 #include "client/kvctl/backup/backup_take.h"
+
+/* Empty files in the directory. A user creates the first to request a base. The second
+ * tells the next run that its clock may differ from the one that dated the chain. */
+#define FOLLOW_NEW_BASE    "new-base"
+#define FOLLOW_WRONG_CLOCK "wrong-clock"
+
+enum {
+    FOLLOW_EVERY_MS_MAX = 3600 * 1000,
+    FOLLOW_CHECK_US = 10 * 1000 * 1000, /* Between checks of the files. */
+    FOLLOW_DAY_MS = 24 * 3600 * 1000,
+};
 
 enum follow_mark {
     MARK_NONE,
@@ -38,6 +51,8 @@ struct follow_file {
     struct backup backup;
     bool is_open;
     char part[PATH_MAX], path[PATH_MAX];
+    struct backup_dir_file name; /* Once the file has a point. */
+    size_t chain_at;             /* The offset of `name` in follow.chain. */
 };
 
 struct follow {
@@ -45,8 +60,8 @@ struct follow {
     uint64_t keep_ms; /* 0: keep everything. */
     struct backup_dir dir;
     int lock_fd;
-    /* `changes.backup` also holds the watch, and sends the requests of a point. Its
-     * file is closed until there is a base to continue. */
+    /* `changes.backup` also holds the watch and the clock, and sends the requests of a
+     * point. Its file is closed until there is a base to continue. */
     struct follow_file changes, base;
     char stall[BACKUP_WHY_BYTES];
 
@@ -55,7 +70,7 @@ struct follow {
     struct follow_pos pos;
     enum follow_mark mark;
     bool mark_ends_base;
-    uint64_t asked_ms; /* Wall clock time at which the mark was requested. */
+    uint64_t asked_ms; /* The time at which the mark was requested. */
     uint64_t marked_ms;
     size_t marked_bytes; /* The part of `queue` that precedes the mark. */
     struct follow_pos marked_pos;
@@ -71,16 +86,23 @@ struct follow {
     bool wants_base;         /* Regardless of the sizes. */
     struct follow_pos saved; /* The last position in the change file. */
     uint64_t saved_ms;
-    uint64_t prune_ms; /* See backup_dir_prune(). */
+    struct buf chain; /* Of struct backup_dir_file. */
+    uint32_t damages; /* Lost chains in a row that had few points. */
+    uint64_t points;  /* In change files, since the last damage. */
+
+    /* ---- the clock ---- */
+    int64_t wall_offset_ms; /* The wall clock's offset, unless it has been stepped. */
+    bool has_clock_jumped;
 
     /* ---- the schedule, in backup_now_us() ---- */
     uint64_t point_at_us, check_at_us, page_at_us;
+    uint64_t files_at_us, verify_at_us, clock_at_us, prune_at_us;
     uint64_t retry_at_us; /* After a failure, no request is sent before this time. */
     uint64_t progress_us; /* When the next point or page is expected. */
-    bool has_paged; /* The base has read a page since the last mark was requested. */
-    bool
-        is_pruning; /* Steps run between the reads of follow_prune(), and never wait. */
-    int status;     /* The first failure that ends the command. */
+    bool has_paged;   /* The base has read a page since the last mark was requested. */
+    bool is_walking;  /* Steps run between the reads of a walk, and never wait. */
+    bool is_stopping; /* A signal has arrived, so no base begins. */
+    int status;       /* The first failure that ends the command. */
     bool has_said_stall, has_said_clock, has_said_unrecorded;
 };
 
@@ -90,16 +112,33 @@ struct follow {
  * if f->mark is MARK_ASKED. */
 int follow_watch_start(struct follow *f);
 void follow_watch_stop(struct follow *f);
-/* Writes the queued changes to the open files, up to the mark if one was received. */
+/* Takes the queued changes, up to the mark if one was received. Each key's last
+ * change is written to the open files at the mark, or earlier if too many are held. */
 int follow_queue_write(struct follow *f);
 /* Returns BACKUP_RESTART if the cluster is behind f->pos, and so was rolled back. */
 int follow_rollback_check(struct follow *f);
+
+/* ---- follow_check.c ---- */
+
+/* Takes the lock in the directory `dir`, unless this command still has it. */
+int follow_lock(struct follow *f, const char *dir);
+/* Tells the cluster that there is no usable point. Returns `status` or a failure. */
+int follow_point_withdraw(struct follow *f, int status);
+/* Checks the directory, its lock, and the names and sizes of the chain's files. */
+int follow_files_check(struct follow *f);
+/* Verifies the chain's checksums if that is due. Steps run meanwhile. */
+int follow_verify(struct follow *f);
+bool follow_clock_is_due(const struct follow *f);
+/* Compares the wall clock with the nodes' clocks, and chooses the backup's clock. */
+int follow_clock_check(struct follow *f);
 
 /* ---- follow_files.c ---- */
 
 /* Locks the directory and continues after its last point, if there is a usable one. */
 int follow_resume(struct follow *f, const char *path);
 int follow_base_begin(struct follow *f);
+/* Closes the base, and deletes it if it is incomplete. */
+void follow_base_close(struct follow *f);
 /* True if a base is needed and none is in progress. */
 bool follow_base_is_due(const struct follow *f);
 /* Makes a recovery point of the mark. The queue must be written up to it. It is

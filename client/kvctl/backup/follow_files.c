@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "client/kvctl/backup/follow.h"
@@ -21,6 +21,10 @@ enum {
      * groups. Such a position is written only this often. */
     POS_MS = 60 * 1000,
     CLOCK_BEHIND_MS = 1000,
+    BASE_AGE_MS_MAX = 7 * FOLLOW_DAY_MS,
+    /* A longer stop may be a step of all clocks, which would shorten the TTLs. */
+    STOP_MS_MAX = 30 * 60 * 1000,
+    FUSE_MAGIC = 0x65735546,
 };
 
 /* ---- opening and closing ---- */
@@ -36,6 +40,7 @@ static void file_close(struct follow_file *file)
 static int file_open(struct follow *f, struct follow_file *file, uint64_t after)
 {
     struct backup *b = &file->backup;
+    struct backup_clock clock = f->changes.backup.out.clock;
     int status;
 
     file_close(file);
@@ -46,8 +51,17 @@ static int file_open(struct follow *f, struct follow_file *file, uint64_t after)
     b->head = f->changes.backup.head;
     b->head.after = after;
     backup_head_renew(b);
+    b->out.clock = clock;
+    b->head.began_ms = backup_clock_ms(&clock);
     backup_write_head(&b->writer, &b->out.text, &b->head);
     return status;
+}
+
+static int chain_add(struct follow *f, struct backup_dir_file file)
+{
+    backup_dir_file_stat(&f->dir, &file);
+    buf_append(&f->chain, &file, sizeof file);
+    return f->chain.error == 0 ? CTL_OK : ctl_fail(CTL_DATA, "out of memory");
 }
 
 /* Writes and fsyncs all lines. A new file gets the name of the point at `point_ms`. */
@@ -57,13 +71,18 @@ static int file_commit(struct follow *f, struct follow_file *file, uint64_t poin
     int status = backup_out_write(out, 0);
 
     if (out->part != NULL) {
-        backup_dir_file_path(&f->dir,
-                             &(struct backup_dir_file){.first_ms = point_ms,
-                                                       .is_base = file == &f->base},
-                             file->path);
+        file->name =
+            (struct backup_dir_file){.first_ms = point_ms, .is_base = file == &f->base};
+        file->chain_at = file->name.is_base ? 0 : f->chain.len;
+        backup_dir_file_path(&f->dir, &file->name, file->path);
         out->path = file->path;
     }
-    return status == CTL_OK ? backup_out_end(out, point_ms) : status;
+    status = status == CTL_OK ? backup_out_end(out, point_ms) : status;
+    if (status != CTL_OK) {
+        return status;
+    }
+    buf_rewind(&f->chain, file->chain_at);
+    return chain_add(f, file->name);
 }
 
 /* Begins the change file that continues f->last. */
@@ -80,7 +99,7 @@ static int changes_begin(struct follow *f)
     return status;
 }
 
-static void base_close(struct follow *f)
+void follow_base_close(struct follow *f)
 {
     if (f->base.is_open) {
         backup_merge_close(&f->base.backup.merge);
@@ -91,7 +110,7 @@ static void base_close(struct follow *f)
 
 void follow_files_close(struct follow *f)
 {
-    base_close(f);
+    follow_base_close(f);
     file_close(&f->changes);
     backup_forget(&f->changes.backup);
 }
@@ -101,9 +120,13 @@ void follow_files_close(struct follow *f)
 bool follow_base_is_due(const struct follow *f)
 {
     uint64_t bytes = f->changes_bytes + f->changes.backup.writer.tally.bytes;
+    uint64_t age_ms_max = f->keep_ms == 0 || f->keep_ms > BASE_AGE_MS_MAX
+                              ? BASE_AGE_MS_MAX
+                              : KV_MAX(f->keep_ms, (uint64_t)FOLLOW_DAY_MS);
 
     return !f->base.is_open &&
            (!f->changes.is_open || f->wants_base ||
+            f->last_ms >= f->base_ms + age_ms_max ||
             (bytes > f->base_bytes && bytes > step_size(CHANGES_BYTES_MIN)));
 }
 
@@ -138,7 +161,7 @@ static int base_end(struct follow *f, struct backup_end *end)
         backup_write_end(&b->writer, end);
         status = file_commit(f, &f->base, backup_point_ms(end));
     }
-    base_close(f); /* After a failure too, since keys cannot follow the filters. */
+    follow_base_close(f); /* After a failure too: keys cannot follow the filters. */
     if (status != CTL_OK) {
         return status;
     }
@@ -147,33 +170,20 @@ static int base_end(struct follow *f, struct backup_end *end)
     f->base_bytes = b->writer.tally.bytes;
     f->changes_bytes = 0;
     f->wants_base = false;
-    f->prune_ms = KV_MIN(f->prune_ms, f->base_ms);
     ctl_say("wrote a base of %s for the recovery point %s",
             text_size(f->base_bytes, size), backup_time_text(f->base_ms, time));
+    if (!f->changes.backup.out.clock.is_disputed) {
+        (void)unlinkat(f->dir.fd, FOLLOW_WRONG_CLOCK, 0);
+    }
+    if (unlinkat(f->dir.fd, FOLLOW_NEW_BASE, 0) != 0 && errno != ENOENT) {
+        return ctl_fail(CTL_DATA,
+                        "cannot delete %s%s: %s; remove it, and run this command again",
+                        f->dir.path, FOLLOW_NEW_BASE, strerror(errno));
+    }
     return changes_begin(f);
 }
 
 /* ---- recovery points ---- */
-
-/* Returns BACKUP_RESTART if someone has removed the base or the change file. */
-static int files_check(struct follow *f)
-{
-    struct backup *b = &f->changes.backup;
-    char base[PATH_MAX];
-    const char *paths[] = {base, b->out.part != NULL ? b->out.part : b->out.path};
-
-    backup_dir_file_path(
-        &f->dir, &(struct backup_dir_file){.first_ms = f->base_ms, .is_base = true},
-        base);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(paths); i++) {
-        if (access(paths[i], F_OK) != 0 && errno == ENOENT) {
-            (void)snprintf(b->watch_why, sizeof b->watch_why, "%.400s was removed",
-                           paths[i]);
-            return BACKUP_RESTART;
-        }
-    }
-    return CTL_OK;
-}
 
 static bool pos_is_due(const struct follow *f, const struct backup_end *end,
                        bool has_rows)
@@ -190,10 +200,9 @@ static int changes_point(struct follow *f, struct backup_end *end)
 {
     struct backup *b = &f->changes.backup;
     struct backup_end line = *end;
-    int status = files_check(f);
+    int status = backup_users_take(b, true);
     bool has_rows;
 
-    status = status == CTL_OK ? backup_users_take(b, true) : status;
     status = status == CTL_OK ? backup_filters_take(b) : status;
     status = status == CTL_OK ? backup_errors_check(b) : status;
     has_rows = b->writer.tally.lines > f->point_lines;
@@ -217,6 +226,7 @@ static int changes_point(struct follow *f, struct backup_end *end)
     if (status == CTL_OK) {
         f->last = *end;
         f->last_ms = backup_point_ms(end);
+        f->points++;
     }
     return status;
 }
@@ -254,8 +264,11 @@ int follow_point_write(struct follow *f)
 {
     const struct backup *b = &f->changes.backup;
     struct backup_end end;
-    int status;
+    int status = follow_files_check(f);
 
+    if (status != CTL_OK) {
+        return status;
+    }
     point_describe(f, &end);
     status = f->changes.is_open ? changes_point(f, &end) : CTL_OK;
     if (status != CTL_OK || f->mark_ends_base) {
@@ -273,16 +286,24 @@ int follow_point_write(struct follow *f)
 
 int follow_prune(struct follow *f)
 {
-    uint64_t now_ms = ctl_clock_ms(), from_ms = now_ms - KV_MIN(now_ms, f->keep_ms);
-    uint64_t next_ms;
+    const struct backup *b = &f->changes.backup;
+    uint64_t now_us = backup_now_us(), from_ms, wait_ms;
+    bool is_done = false;
     int status;
 
-    if (f->keep_ms == 0 || from_ms < f->prune_ms) {
+    if (f->keep_ms == 0 || b->out.clock.is_disputed || now_us < f->prune_at_us) {
         return CTL_OK;
     }
-    f->prune_ms = UINT64_MAX; /* A base that ends meanwhile lowers it. */
-    status = backup_dir_prune(&f->dir, from_ms, &next_ms);
-    f->prune_ms = KV_MIN(f->prune_ms, next_ms);
+    status = backup_dir_list(&f->dir);
+    if (status != CTL_OK) {
+        return status;
+    }
+    from_ms = backup_dir_expired_ms(
+        &f->dir, backup_clock_ms(&b->out.clock), f->keep_ms,
+        f->has_clock_jumped ? b->head.every_ms : FOLLOW_EVERY_MS_MAX, &wait_ms);
+    status = backup_dir_prune(&f->dir, from_ms, &is_done);
+    f->prune_at_us =
+        is_done ? now_us + KV_MIN(wait_ms, (uint64_t)FOLLOW_DAY_MS) * 1000 : 0;
     return status;
 }
 
@@ -290,6 +311,7 @@ int follow_prune(struct follow *f)
 
 static int dir_lock(struct follow *f, const char *path)
 {
+    struct statfs fs;
     int status;
 
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
@@ -298,25 +320,22 @@ static int dir_lock(struct follow *f, const char *path)
             "cannot create the directory %s: %s; its parent must exist and be writable",
             path, strerror(errno));
     }
-    f->lock_fd = open(ctl_text(f->ctl, "%s/follow.lock", path),
-                      O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
-    if (f->lock_fd < 0) {
-        return ctl_fail(CTL_DATA, "cannot write to the directory %s: %s", path,
-                        strerror(errno));
+    status = follow_lock(f, path);
+    status = status == CTL_OK ? backup_dir_open(&f->dir, f->ctl, path) : status;
+    if (status != CTL_OK) {
+        return status;
     }
-    if (flock(f->lock_fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-        return ctl_fail(
-            CTL_REFUSED,
-            "another continuous backup is writing to %s; stop it, or use another "
-            "directory",
-            path);
+    backup_dir_unlock(&f->dir);
+    if (fstatfs(f->dir.fd, &fs) == 0 && fs.f_type == FUSE_MAGIC) {
+        ctl_say(
+            "warning: %s is on a FUSE mount, which may not upload the newest recovery "
+            "points while their file is open; use a disk, and copy the directory",
+            f->dir.path);
     }
-    status = backup_dir_open(&f->dir, f->ctl, path);
-    if (status == CTL_OK) {
-        backup_dir_unlock(&f->dir);
-        (void)unlinkat(f->dir.fd, "base.part", 0); /* It may fill the disk. */
+    if (unlinkat(f->dir.fd, "base.part", 0) == 0) { /* It may fill the disk. */
+        ctl_say("deleted %sbase.part, an incomplete base", f->dir.path);
     }
-    return status;
+    return CTL_OK;
 }
 
 /* The previous process may have been killed before its last point was on disk. */
@@ -349,6 +368,11 @@ static int chain_continue(struct follow *f, const struct backup_walk *w)
         f->changes_bytes += files[i].bytes;
         f->wants_base |= files[i].is_base; /* The walk could not use it. */
     }
+    for (size_t i = w->base; i < f->dir.count && status == CTL_OK; i++) {
+        status = chain_add(f, files[i]);
+    }
+    f->wants_base |=
+        backup_clock_ms(&f->changes.backup.out.clock) > f->last_ms + STOP_MS_MAX;
     ctl_say("resuming after the recovery point %s",
             backup_time_text(backup_point_ms(&w->end), time));
     return status == CTL_OK ? changes_begin(f) : status;
@@ -363,20 +387,25 @@ int follow_resume(struct follow *f, const char *path)
     if (status != CTL_OK) {
         return status;
     }
-    if (f->dir.count == 0) {
-        ctl_say("beginning a continuous backup in %s; it runs until it is stopped",
-                f->dir.path);
-        return CTL_OK;
-    }
     backup_walk_to(w, &f->dir, UINT64_MAX);
     if (w->end.link != 0 && w->head.cluster != cluster) {
-        return ctl_fail(
+        status = ctl_fail(
             CTL_REFUSED,
             "%s holds the continuous backup of cluster %016llx, but the endpoints "
-            "belong to another cluster, %016llx. Nothing was changed; check the "
+            "belong to another cluster, %016llx. No file was changed; check the "
             "endpoints, or use another directory",
             f->dir.path, (unsigned long long)w->head.cluster,
             (unsigned long long)cluster);
+        return follow_point_withdraw(f, status);
+    }
+    status = follow_clock_check(f);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (f->dir.count == 0) {
+        ctl_say("beginning a continuous backup in %s; it runs until it is stopped",
+                f->dir.path);
+        return follow_point_withdraw(f, CTL_OK);
     }
     f->last_ms =
         KV_MAX(backup_point_ms(&w->end), f->dir.files[f->dir.count - 1].first_ms);
@@ -387,8 +416,13 @@ int follow_resume(struct follow *f, const char *path)
             "backup list %s",
             w->problem[0] != '\0' ? w->problem : "the last position is invalid",
             f->dir.path);
-        return CTL_OK;
+        return follow_point_withdraw(f, CTL_OK);
     }
-    status = chain_continue(f, w);
+    f->has_clock_jumped = faccessat(f->dir.fd, FOLLOW_WRONG_CLOCK, F_OK, 0) == 0;
+    if (f->has_clock_jumped) {
+        ctl_say("taking a new base, because a clock has been wrong since the last one");
+    } else {
+        status = chain_continue(f, w);
+    }
     return status == CTL_OK ? follow_prune(f) : status;
 }
