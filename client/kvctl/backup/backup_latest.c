@@ -45,6 +45,7 @@ bool backup_latest_put(struct backup_latest *l, const struct backup_change *chan
     held->named.name = held->change.key;
     if (old != NULL) {
         l->bytes -= held_bytes(&old->change);
+        l->replaced_bytes += held_bytes(&old->change);
         name_table_remove(&l->keys, &old->named);
         kv_mem_free(old);
     }

@@ -29,7 +29,7 @@ struct backup_latest {
     struct backup_held **order; /* Without evictions, by each key's first change. */
     size_t order_cap;
     size_t bytes;
-    uint64_t evictions;
+    uint64_t replaced_bytes, evictions;
 };
 
 /* Replaces the key's change with a copy of this one. Returns false if out of memory. */

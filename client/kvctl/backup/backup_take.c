@@ -231,6 +231,7 @@ void backup_forget(struct backup *b)
     (void)json_object_clear(b->filters);
     (void)json_object_clear(b->rows);
     b->row_copies = 0;
+    b->polls_until_us = b->watch_at_us = 0;
     backup_latest_close(&b->latest);
 }
 

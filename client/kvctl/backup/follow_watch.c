@@ -19,7 +19,32 @@ enum {
     QUEUE_BYTES_MAX = 64 * 1024 * 1024,
     QUEUE_BYTES_KEPT = 1024 * 1024, /* A larger buffer is freed once it is empty. */
     WRITE_BYTES = 64 * 1024,
+    CONGESTED_US = 1000 * 1000,
+    CONGESTED_BYTES = 512 * 1024,
+    POLL_PAUSE_US = 2000 * 1000,
+    POLLS_US = 600 * 1000 * 1000,
 };
+
+/* A node omits values only once the buffers of a narrow link are full, and replies then
+ * wait behind seconds of changes. If a step is that slow and most changes are
+ * overwritten, the watch therefore polls for a while: it runs up to a mark and pauses.
+ * It does not always poll, because the nodes' history must bridge each pause. */
+static void watch_pace(struct follow *f, bool is_marked)
+{
+    struct backup *b = &f->changes.backup;
+    uint64_t now_us = backup_now_us();
+    bool begins = b->head.level >= LEVEL_COALESCE && now_us >= b->polls_until_us &&
+                  now_us >= b->queued_us + CONGESTED_US &&
+                  b->latest.replaced_bytes > b->latest.bytes + CONGESTED_BYTES;
+
+    if (begins) {
+        b->polls_until_us = now_us + POLLS_US;
+    }
+    if (now_us < b->polls_until_us && (begins || is_marked) && f->mark != MARK_ASKED) {
+        follow_watch_stop(f);
+        b->watch_at_us = now_us + POLL_PAUSE_US;
+    }
+}
 
 static void on_batch(struct kv_client *client, struct kv_watch *watch,
                      const struct kv_watch_batch *batch, void *ctx)
@@ -37,6 +62,9 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         b->watch_error = batch->error;
         b->watch = NULL;
         return;
+    }
+    if (f->queue.len == 0) {
+        b->queued_us = backup_now_us();
     }
     for (size_t i = 0; i < batch->events_count; i++) {
         struct backup_change change = backup_change_of(batch, i, now_ms);
@@ -56,6 +84,7 @@ static void on_batch(struct kv_client *client, struct kv_watch *watch,
         f->marked_bytes = f->queue.len;
         f->marked_pos = f->pos;
     }
+    watch_pace(f, batch->marked);
     /* A watch that stops within a revision would start with that revision again. */
     if (f->queue.len >= step_size(QUEUE_BYTES_MAX) && batch->events_count > 0 &&
         has_moved) {
@@ -67,14 +96,16 @@ int follow_watch_start(struct follow *f)
 {
     struct backup *b = &f->changes.backup;
     struct kv_watch_options options;
+    bool mark_now = f->mark == MARK_ASKED || backup_now_us() < b->polls_until_us;
 
     follow_watch_stop(f);
+    b->watch_at_us = 0;
     backup_watch_options(b, &options);
     options.pos = kv_mem(f->pos.data, f->pos.len);
     options.callback = on_batch;
     options.ctx = f;
-    if (kv_watch_start_consistent(f->ctl->client, &options, f->mark == MARK_ASKED,
-                                  KV_OPTION_MS_MAX, &b->watch) != 0) {
+    if (kv_watch_start_consistent(f->ctl->client, &options, mark_now, KV_OPTION_MS_MAX,
+                                  &b->watch) != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_last_error(f->ctl->client));
     }
     if (b->head.level >= LEVEL_COALESCE) {
