@@ -12,11 +12,14 @@
 #   memory    kvctl's resident memory over POINTS recovery points. Fails if it grows by a tenth.
 #   restore   Restores of a base with once and ten times its size in changes. Fails if the time per byte
 #             grows by half.
+#   hot       Bytes per recovery point for a hot key, a hot sorted set and a Bloom filter. Fails above two
+#             copies of the key or the set, or 100 bytes per item of the filter.
+#   bound     kvctl's peak memory if 32 MB and 320 MB of keys change between two points. Fails if it doubles.
 #
-# docs/benchmarks.md describes the last four.
+# docs/benchmarks.md describes all but the first.
 #
 # Env: ROWS (all), ROUNDS (3), VALUE_BYTES (256), POINTS (300); for `single`: SECONDS_EACH (3), KEYS (300000),
-#      CLIENTS (64), LEAST (0.85).
+#      CLIENTS (64), LEAST (0.85); for `hot`: OLD_BIN, the directory of another kvctl to compare with.
 # shellcheck disable=SC2016,SC2317  # awk's expressions; functions that are called by name
 # shellcheck source=tests/bench/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -229,8 +232,73 @@ row_restore() {
   target "${got[10]} < 1.5 * ${got[1]}" "the time per byte of a restore grows"
 }
 
+# commands PER_S FORMAT: sends a Redis command at this rate until SIGTERM. FORMAT gets a rising number.
+commands() {
+  exec "$python" -c 'import itertools, socket, sys, time
+node, began = socket.create_connection(("127.0.0.1", int(sys.argv[1]))), time.monotonic()
+for i in itertools.count():
+    time.sleep(max(0, began + i / int(sys.argv[2]) - time.monotonic()))
+    node.sendall((sys.argv[3] % i + "\r\n").encode())
+    assert node.recv(4096)[:1] in b"+:$"' "$(client_port 1)" "$@"
+}
+
+# point_bytes NAME: the bytes that the backup has added per 10 s, including new bases, over three such periods.
+point_bytes() {
+  local before
+  quietly within 90 points_reach "$1" 3
+  sleep 5 # The default interval is 10 s, so no point is being written then.
+  before=$(du -sb "$work/$1" | cut -f 1)
+  sleep 30
+  echo $((($(du -sb "$work/$1" | cut -f 1) - before) / 3))
+}
+
+# hot_measure TITLE BYTES_MAX PER_S FORMAT
+hot_measure() {
+  local load new old=
+  commands "$3" "$4" &
+  load=$!
+  rm -rf "$work"/old{,.points}
+  if [ -n "${OLD_BIN:-}" ]; then
+    BIN=$OLD_BIN follow_begin old
+    point_bytes old > "$work/old.bytes" &
+    old=$!
+  fi
+  chain_begin
+  new=$(point_bytes chain) || exit
+  [ -z "$old" ] || { wait "$old" && follow_end old KILL; } || die "the other kvctl has failed"
+  kill -0 "$load" || die "the load has failed"
+  stop_pids "$load"
+  chain_end
+  echo "$1, $3 writes/s: $new bytes per point${old:+; the other kvctl: $(cat "$work/old.bytes")}"
+  target "$new > 0 && $new <= $2" "$1 takes more than $2 bytes per point"
+  quietly redis_at 1 del hot
+}
+
+row_hot() {
+  quietly up 1
+  hot_measure "a key" 1000 100 'set hot %0256d'
+  seq 0 9999 | awk '{ printf "%d player:%08d\n", $1, $1 }' | xargs -n 2000 echo zadd hot | quietly redis_at 1
+  hot_measure "a sorted set" 800000 10 'zincrby hot 1 player:%08d'
+  quietly redis_at 1 bf.reserve hot 0.001 1000000
+  seq 500000 | xargs -n 1000 echo bf.madd hot | quietly redis_at 1
+  hot_measure "a Bloom filter" 50000 50 'bf.add hot item:%d'
+}
+
+row_bound() {
+  local mb
+  quietly up 1
+  for mb in 32 320; do
+    chain_begin --every 1h
+    quietly ctl bench --fill --keys $((mb * 250)) --bytes 4000 --warmup 0 --count 1
+    got[$mb]=$(awk '/^VmHWM/ { print $2 }' "/proc/${follower[chain]}/status")
+    chain_end
+    echo "$mb MB of changes: at most ${got[$mb]} KiB"
+  done
+  target "${got[320]} < 2 * ${got[32]}" "kvctl's memory follows the changes"
+}
+
 rows=${ROWS:-all}
-[ "$rows" != all ] || rows="single writers idle memory restore"
+[ "$rows" != all ] || rows="single writers idle memory restore hot bound"
 for row in $rows; do
   [ "$(type -t "row_$row")" = function ] || die "ROWS: there is no row $row"
   echo "---- $row"
