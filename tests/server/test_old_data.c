@@ -65,8 +65,8 @@ enum {
     X(keeps_results, LEVEL_PROGRESS, c->keeps_results)                                \
     X(label, LEVEL_PROGRESS,                                                          \
       c->kind == COMMAND_TXN_PREPARE && part_of(c->part).label.len > 0)               \
-    /* After 0.4.0, waiters and snapshots of fill.py need no such entries. */         \
-    X(acts_again, LEVEL_ATTEMPTS, f->level > LEVEL_ATTEMPTS || c->acts_again)         \
+    X(acts_again, LEVEL_ATTEMPTS, c->acts_again)                                      \
+    /* Later levels do not log these locks. */                                        \
     X(snapshot_lock, LEVEL_ATTEMPTS,                                                  \
       f->level > LEVEL_ATTEMPTS ||                                                    \
           (c->kind == COMMAND_TXN_PREPARE && body.wide_range))
