@@ -129,10 +129,14 @@ async def idle_caches() -> None:
     cluster = await start(3).settled()
     fill(cluster, "flag/", 10)
     caches = [cluster.client().follow("flag/") for _ in range(count)]
-    for cache in caches:
-        await cache.next(PATIENCE_S)
-        tasks.append(asyncio.create_task(cache.next()))
-        await asyncio.sleep(0.006)  # Caches that start together would share more snapshots.
+
+    async def follow(i: int) -> None:
+        await asyncio.sleep(6 * i / count)  # Caches that start together would share more snapshots.
+        async for _ in caches[i]:
+            pass
+
+    tasks.extend(asyncio.create_task(follow(i)) for i in range(count))
+    await until(lambda: all(cache.age < PATIENCE_S for cache in caches), "the caches have started")
     snapshots, cpu_s, oldest = cluster.metric("kvd_watch_snapshots_total"), cluster.cpu_s(), 0.0
     async for _ in paced(2, seconds):
         oldest = max(oldest, *(cache.age for cache in caches))
