@@ -519,9 +519,8 @@ static void keys_choose(struct watches *ws, struct watch_cut *cut)
             if (cut->keys_count == step_size(KV_TXN_WIDE_RANGES_MAX)) {
                 return;
             }
-            if (cut->keys_count >= step_size(KV_TXN_WIDE_RANGES_MAX) * 3 / 4 &&
-                m->watch != NULL && m->watch->relay->feed != NULL) {
-                keys = &relay_feed_source(m->watch->relay->feed)->node;
+            if (cut->keys_count >= step_size(KV_TXN_WIDE_RANGES_MAX) * 3 / 4) {
+                keys = relay_feeds_widen(ws, keys);
             }
             cut->keys[cut->keys_count++] =
                 (struct watch_node){.begin = bound_keep(cut, keys->begin),
@@ -549,6 +548,11 @@ static void snapshot_begin(struct watches *ws)
     s->phase = SNAPSHOT_RUNNING;
     ws->stats.snapshots++;
     keys_choose(ws, cut);
+    /* The others advance in the queue, and would be last again after a restart. */
+    for (struct watch_marks *m = s->lists[MARK_WAITING].head;
+         m != NULL && !s->is_failing; m = m->next) {
+        m->overdue_ms = n->now_ms + MARK_OVERDUE_MS;
+    }
     for (uint32_t i = 0; i < cut->keys_count; i++) {
         keys[i] = (struct snapshot_keys){cut->keys[i].begin, cut->keys[i].end, false};
     }

@@ -133,6 +133,9 @@ void relay_feed_want(struct watches *ws, struct relay_feed *f, struct kv_bytes p
  * wanted. */
 struct kv_bytes relay_feed_wanted(const struct node *n, const struct relay_feed *f,
                                   uint64_t *out_since_ms);
+/* Returns the keys of a feed that has `keys`, or else `keys`. */
+const struct watch_node *relay_feeds_widen(const struct watches *ws,
+                                           const struct watch_node *keys);
 /* True if a feed has not reached its wanted position. */
 bool relay_feeds_lag(const struct watches *ws);
 

@@ -500,6 +500,17 @@ void relay_feeds_hurry(struct watches *ws)
     }
 }
 
+const struct watch_node *relay_feeds_widen(const struct watches *ws,
+                                           const struct watch_node *keys)
+{
+    const struct relay_feed *f = ws->feeds;
+
+    while (f != NULL && !watch_node_covers(&f->source->node, keys)) {
+        f = f->next;
+    }
+    return f != NULL ? &f->source->node : keys;
+}
+
 bool relay_feeds_lag(const struct watches *ws)
 {
     const struct relay_feed *f = ws->feeds;

@@ -537,6 +537,32 @@ static void polls_fail_on_each_node_while_their_mark_is_overdue(void **state)
     step_size_set(0);
 }
 
+/* Each snapshot takes 0.7 s, and is followed by a pause of a second. */
+static void a_watch_outlasts_a_long_queue_of_snapshots(void **state)
+{
+    const struct rpc_options now = {
+        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
+    struct net *net = *state;
+    struct stream streams[10];
+
+    step_size_set(UINT32_MAX);
+    net->hold = is_read;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_open(net, &streams[i], 1, (char[]){(char)('a' + i), 0}, now);
+    }
+    step_size_set(1);
+    for (uint32_t i = 0; i < 60; i++) {
+        net->hold = is_read;
+        net_run_ms(net, 350);
+        net_release(net);
+        assert_true(i != 30 || stats_of(net).marks < KV_ARRAY_COUNT(streams));
+    }
+    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_is(&streams[i], 0, 1);
+    }
+    step_size_set(0);
+}
+
 static void only_a_stream_whose_mark_is_overdue_ends(void **state)
 {
     const struct rpc_options rare = {
@@ -914,6 +940,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(a_mark_arrives_although_no_poll_outlasts_a_snapshot),
                  REDIS_TEST(a_new_request_does_not_take_the_cut_of_an_earlier_one),
                  REDIS_TEST(polls_fail_on_each_node_while_their_mark_is_overdue),
+                 REDIS_TEST(a_watch_outlasts_a_long_queue_of_snapshots),
                  REDIS_TEST(only_a_stream_whose_mark_is_overdue_ends),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
