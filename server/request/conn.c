@@ -299,11 +299,14 @@ struct buf *conn_notify_begin(struct node *n, uint64_t conn)
     struct conns *cs = n->conns;
     struct conn *c = idmap_find(&cs->table, conn);
 
+    /* A paused conn must drain far enough to resume. */
     if (c == NULL || c->is_closing ||
         c->queued + c->out.len > CONN_OUTPUT_PAUSE_BYTES ||
+        (c->is_paused && c->queued > CONN_OUTPUT_PAUSE_BYTES / 2) ||
         (c->queued > 0 && cs->stats.output_bytes > cs->output_bytes_max / 2)) {
         return NULL;
     }
+    c->is_notified = true;
     return c->protocol->notify != NULL ? c->protocol->notify(c->session)
                                        : conn_out(cs, c);
 }
@@ -602,12 +605,15 @@ static bool conn_send(struct node *n, struct conn *c)
     if (c->protocol->drained != NULL) {
         c->protocol->drained(c->session);
     }
-    if (!c->protocol->pauses_on_input && conn_is_full(c)) {
+    /* A watch that is behind refills the output in the turn in which the conn resumes.
+     * Pausing before input arrives would then keep its requests unread for ever. */
+    if (!c->protocol->pauses_on_input && !c->is_notified && conn_is_full(c)) {
         conn_pause(n, c);
         cs->look_ms = KV_MIN(cs->look_ms, n->now_ms + 1); /* It may all be gone then. */
     } else if (is_resumable(c)) { /* conns_look() skips a conn without unread output. */
         cs->resumable++;
     }
+    c->is_notified = false;
     return true;
 }
 

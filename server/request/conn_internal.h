@@ -48,6 +48,7 @@ struct conn {
     bool is_dirty, is_partial, is_slow;
     bool is_dropping; /* The current message is scanned and discarded. */
     bool is_paused;   /* The socket is not being read. */
+    bool is_notified; /* Since its output was last sent. */
     bool is_deferred; /* Paused because the work budget was spent. */
     bool is_excess;   /* Above the connection limit; executes nothing. */
     bool is_closing;  /* Reads nothing more; closed after this iteration. */

@@ -285,6 +285,36 @@ static void reply_capacity_depends_on_unread_output(void **state)
     run_loop();
 }
 
+static uint32_t paused_count(void)
+{
+    struct conns_stats s;
+
+    conns_stats_get(self->conns, &s);
+    return s.paused;
+}
+
+static void notifications_do_not_starve_requests(void **state)
+{
+    (void)state;
+    begin(1);
+    clients.is_quiet = true;
+    clients.unread[1] = 2 * MIB;
+    ask_on(1, "kv.get []");
+    assert_non_null(conn_notify_begin(self, 1));
+    run_loop();
+    assert_int_equal(paused_count(), 0);
+    ask_on(1, "kv.get []");
+    run_loop();
+    assert_int_equal(paused_count(), 1);
+    for (uint32_t over = 2; over-- > 0;) {
+        clients.unread[1] = CONN_OUTPUT_PAUSE_BYTES / 2 + over;
+        advance_linked(200);
+        assert_int_equal(paused_count(), over);
+        assert_int_equal(conn_notify_begin(self, 1) == NULL, over);
+    }
+    run_loop();
+}
+
 static void a_client_may_disconnect_with_replies_pending(void **state)
 {
     (void)state;
@@ -388,6 +418,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(excess_input_while_paused_closes_the_connection),
         CLIENT_TEST(the_slowest_reader_is_closed_when_all_hold_too_much),
         CLIENT_TEST(reply_capacity_depends_on_unread_output),
+        CLIENT_TEST(notifications_do_not_starve_requests),
         CLIENT_TEST(a_client_may_disconnect_with_replies_pending),
         CLIENT_TEST(with_all_requests_open_only_urgent_ones_are_taken),
         CLIENT_TEST(input_that_finds_no_memory_is_answered_busy),
