@@ -266,12 +266,15 @@ static void on_point(struct backup_walk *w, bool is_next)
     memset(l->changes, 0, sizeof l->changes);
     l->status = point_read(l);
     l->keys += c[ADDED].count - c[DELETED].count;
-    if (l->status != CTL_OK || ferror(stdout)) {
-        w->until_ms = 0; /* Ends the walk. */
-    } else if (c[DELETED].count + c[CHANGED].count + c[ADDED].count > 0) {
+    if (l->status == CTL_OK &&
+        c[DELETED].count + c[CHANGED].count + c[ADDED].count > 0) {
         (l->ctl->format == CTL_JSON ? point_print_json : point_print_text)(
             l, before, before != NULL && !is_next);
         l->has_printed = true;
+        l->status = ctl_flush(CTL_OK);
+    }
+    if (l->status != CTL_OK) {
+        w->until_ms = 0; /* Ends the walk. */
     }
     l->before = w->end;
 }
@@ -280,7 +283,6 @@ static void on_problem(struct backup_walk *w, const char *problem)
 {
     struct log *l = w->ctx;
 
-    (void)fflush(stdout);
     ctl_say("%s. The log omits unusable recovery points; see: kvctl backup list %s",
             problem, l->dir.path);
     l->has_problem = true;
@@ -296,9 +298,8 @@ static int log_run(struct log *l)
                                    .on_problem = on_problem,
                                    .ctx = l};
     backup_walk_run(&l->walk, 0);
-    if (l->status != CTL_OK || l->has_problem || fflush(stdout) != 0 ||
-        ferror(stdout)) {
-        return l->has_problem ? CTL_DATA : l->status; /* ctl_flush() reports stdout. */
+    if (l->status != CTL_OK || l->has_problem) {
+        return CTL_DATA;
     }
     if (l->point == 0) {
         return ctl_fail(

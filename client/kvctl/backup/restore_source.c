@@ -44,8 +44,7 @@ static int at_parse(const struct ctl *ctl, uint64_t *out_ms)
                      CTL_USAGE,
                      "--at \"%s\" %s; write a time such as \"2027-01-05 "
                      "14:02:30Z\", \"2027-01-05 15:02+01:00\" or @1799157750, or an "
-                     "age "
-                     "such as 10m",
+                     "age such as 10m",
                      text, why);
 }
 
