@@ -15,6 +15,7 @@
 #   hot       Bytes per recovery point for a hot key, a hot sorted set and a Bloom filter. Fails above two
 #             copies of the key or the set, or 100 bytes per item of the filter.
 #   bound     kvctl's peak memory if 32 MB and 320 MB of keys change between two points. Fails if it doubles.
+#   undo      CPU time of `backup log`, and of importing ten keys, on 1 GB. Fails from 15 s on.
 #
 # docs/benchmarks.md describes all but the first.
 #
@@ -297,8 +298,33 @@ row_bound() {
   target "${got[320]} < 2 * ${got[32]}" "kvctl's memory follows the changes"
 }
 
+# undo_time TEXT ARG...: runs kvctl, whose output must contain TEXT, and prints its CPU time.
+undo_time() {
+  local TIMEFORMAT='%U + %S' cpu
+  cpu=$({ time ctl "${@:2}" > "$work/undo.out" 2>&1; } 2>&1) || die "$(tail -n 1 "$work/undo.out")"
+  grep -q "$1" "$work/undo.out" || die "kvctl ${*:2} does not print: $1"
+  awk "BEGIN { printf \" %10.1f\", $cpu }"
+  target "$cpu < 15" "kvctl ${*:2} takes 15 s of CPU time or more"
+}
+
+row_undo() {
+  local shape
+  quietly up 1
+  printf '%-12s %10s %10s %10s\n' 'CPU s' 'log, all' 'log, ten' import
+  for shape in '4000 binary' '256 text' '16 text'; do
+    mkdir "$work/large"
+    quietly "$BIN/kvbackupwrite" "$work/large" 1000 "${shape% *}" "${shape#* }"
+    printf '%-12s' "$shape"
+    undo_time changed backup log "$work/large" bench/
+    undo_time '10 deleted' backup log "$work/large" user/
+    undo_time '10 keys imported' import "$work/large" user/ --at "$(sed -n 's/.*--at //p' "$work/undo.out")"
+    echo
+    rm -r "$work/large"
+  done
+}
+
 rows=${ROWS:-all}
-[ "$rows" != all ] || rows="single writers idle memory restore hot bound"
+[ "$rows" != all ] || rows="single writers idle memory restore hot bound undo"
 for row in $rows; do
   [ "$(type -t "row_$row")" = function ] || die "ROWS: there is no row $row"
   echo "---- $row"
