@@ -4,7 +4,7 @@
  * A continuous backup reads the bits of such filters for each recovery point, and
  * writes what has changed. For that, b->rows describes the rows in the change files:
  *
- *   key -> {"head": its head, "file": ID of the last file with a change, part: row, ...}
+ *   key -> {"head": its head, "file": ID of the last file that has it, part: row, ...}
  *
  * A row is a copy, from which single new bits can be found. Beyond FILTER_COPIES_MAX it
  * is a hash, and any change stores the whole row. A missing row is all zeroes.
@@ -102,7 +102,7 @@ static json_t *rows_find(struct backup *b, struct kv_view key, struct kv_bytes h
     return rows;
 }
 
-/* Turns the line of a whole row into a list of the bits that `before` lacks, unless that
+/* Turns a whole row's line into a list of the bits that `before` lacks, unless that
  * list is longer or does not yield the row. `before` is NULL for zeroes. */
 static void line_shorten(struct backup_line *line, const char *before,
                          uint8_t bits[BACKUP_ROW_BYTES])

@@ -6,7 +6,7 @@
  * loaded only if the key holds the backup's head, so a different filter at that key is
  * left unchanged.
  *
- * A change file can add a few bits to a row at every point, but a load takes whole rows.
+ * A change file can add a few bits to a row at each point, but loads take whole rows.
  * Such bits are therefore collected first. */
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
