@@ -271,6 +271,29 @@ static void released_rows_are_hidden_then_purged_only_for_their_move(void **stat
     assert_false(p->from->apply.has_ttls);
 }
 
+static void a_purge_that_ends_at_its_bytes_skips_no_row(void **state)
+{
+    static const char *const keys[] = {"{go}1", "{go}2", "{go}3", "{go}4", "{go}5"};
+    static uint8_t value[KV_VALUE_BYTES_MAX];
+    const struct move_step purge = {.verb = MOVE_PURGE, .move = MOVE, .number = 100};
+    struct pair *p = *state;
+
+    for (size_t i = 0; i < KV_ARRAY_COUNT(keys); i++) {
+        struct command c = machine_command(COMMAND_KV_PUT, keys[i]);
+
+        c.value = kv_bytes(value, sizeof value);
+        (void)machine_run(p->from, &c);
+    }
+    (void)run(p->from, step_of(p, MOVE_BEGIN), NULL, 0);
+    assert_true(release(p, p->from->last).is_handoff);
+    (void)run(p->from, purge, NULL, 0);
+    assert_false(is_stored(p->from, "{go}4"));
+    assert_true(is_stored(p->from, "{go}5"));
+    (void)run(p->from, purge, NULL, 0);
+    assert_false(is_stored(p->from, "{go}5"));
+    assert_int_equal(p->from->apply.move.rule.hidden, MOVE_HIDDEN_NONE);
+}
+
 static void acquire_shows_the_copy_and_raises_revisions(void **state)
 {
     struct pair *p = *state;
@@ -475,6 +498,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(release_counts_only_directly_after_the_copied_entry),
         TEST(released_rows_are_hidden_then_purged_only_for_their_move),
+        TEST(a_purge_that_ends_at_its_bytes_skips_no_row),
         TEST(acquire_shows_the_copy_and_raises_revisions),
         TEST(a_new_attempt_purges_the_earlier_copy_first),
         TEST(a_key_keeps_its_remaining_lifetime),

@@ -212,6 +212,45 @@ static void resumes_at_every_replica_after_a_rolling_restart(void **state)
     net_free(c.net);
 }
 
+/* Each start begins a file. */
+static void the_oldest_of_too_many_files_are_deleted(void **state)
+{
+    struct cluster c = cluster_start(1, 1, BUDGET_BYTES);
+    struct watcher oldest = position_now(&c), later = oldest;
+
+    (void)state;
+    for (uint32_t i = 0; i < 260; i++) {
+        later = i == 10 ? position_now(&c) : later;
+        put_many(&c, 1, 1, KEYS);
+        net_run_ms(c.net, CHECKPOINT_MS);
+        net_kill(c.net, 1);
+        net_start_ready(c.net);
+    }
+    assert_int_equal(resume(&c, oldest, 1), KV_ECOMPACTED);
+    assert_int_equal(resume(&c, later, 1), 0);
+    net_free(c.net);
+}
+
+static void a_full_write_queue_leaves_a_gap_that_no_watch_passes(void **state)
+{
+    struct cluster c = cluster_start(1, 1, BUDGET_BYTES);
+    struct node_config *config = &c.net->nodes[1].node->config;
+    struct watcher before = position_now(&c), after;
+    size_t memory_bytes = config->memory_bytes_max;
+
+    (void)state;
+    put_many(&c, 1, 20, KEYS);
+    config->memory_bytes_max = 0; /* The queue's limit is a part of it. */
+    put_many(&c, 1, 20, KEYS);
+    config->memory_bytes_max = memory_bytes;
+    put_many(&c, 1, 1, KEYS);
+    after = position_now(&c);
+    put_many(&c, 1, 20, KEYS);
+    assert_int_equal(resume(&c, before, 1), KV_ECOMPACTED);
+    assert_int_equal(resume(&c, after, 1), 0);
+    net_free(c.net);
+}
+
 static void previous_values_are_served_only_where_they_were_kept(void **state)
 {
     struct cluster c = cluster_start(1, 1, BUDGET_BYTES);
@@ -424,6 +463,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(resumes_at_every_replica_after_a_rolling_restart),
+        cmocka_unit_test(the_oldest_of_too_many_files_are_deleted),
+        cmocka_unit_test(a_full_write_queue_leaves_a_gap_that_no_watch_passes),
         cmocka_unit_test(previous_values_are_served_only_where_they_were_kept),
         cmocka_unit_test(one_key_can_use_the_whole_budget_and_no_more),
         cmocka_unit_test(a_watch_passes_the_gaps_of_each_node_on_another),

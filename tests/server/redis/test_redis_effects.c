@@ -1,6 +1,7 @@
 /* tests/server/redis/test_redis_effects.c - whole nodes: keyspace events, Unix expiry
  * times, and what watches see of splices and bulk deletes. */
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "rpc/event.h"
 #include "server/apply/effect.h"
 #include "server/history/history_disk.h"
@@ -40,6 +41,20 @@ static void every_node_sends_the_events_of_all_classes(void **state)
         assert_messages(net, subscribers[id],
                         "sadd srem del incrby del hset hdel expire");
     }
+}
+
+static void events_that_exceed_their_entry_are_named_by_type(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1), *subscriber = net_connect(net, 2);
+
+    (void)ask(net, subscriber, "psubscribe __keyspace@*");
+    assert_asks(c,
+                "select 1\n"
+                "eval \"for k=1,2 do redis.call('set',k,string.rep('x',752000)) end "
+                "for i=1,8000 do redis.call('incr','n') end return 1\" 0",
+                "+OK :1");
+    assert_messages(net, subscriber, "set set set");
 }
 
 static void a_subscriber_stays_connected_while_the_groups_bootstrap(void **state)
@@ -216,6 +231,43 @@ static void the_history_on_disk_stores_a_changed_collection_once(void **state)
     net_free(net);
 }
 
+/* A block refers to at most 256 keys, and a batch notes at most 256 splices. */
+static void the_history_on_disk_stores_further_splices_whole(void **state)
+{
+    static const uint32_t spans[][2] = {{1, 260}, {1, 200}, {61, 260}, {1, 260}};
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
+    struct watcher live = {0};
+    struct net_client *c;
+    uint32_t changes = 0;
+    uint64_t hash;
+
+    (void)state;
+    net->nodes[1].config.history_disk_bytes = 64 * 1024 * 1024;
+    net->nodes[1].config.history_bytes_max = 8 * 1024 * 1024;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    assert_int_equal(rpc_decoder_init(&live.decoder), 0);
+    watcher_open(net, &live);
+    c = net_connect(net, 1);
+    assert_asks(c, "select 1", "+OK");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(spans); i++) {
+        say(net, c, "eval \"for k=%u,%u do redis.call('setrange',k,%zu,k) end\" 0\n",
+            spans[i][0], spans[i][1], 1100 - 100 * i);
+        assert_no_errors(net, c, 1);
+        changes += spans[i][1] - spans[i][0] + 1;
+    }
+    hash = watcher_hash(net, &live, changes);
+    net_run_ms(net, 2500);
+    net_kill(net, 1);
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    watcher_open(net, &live);
+    assert_int_equal(watcher_hash(net, &live, changes), hash);
+    rpc_decoder_close(&live.decoder);
+    net_free(net);
+}
+
 static void a_watch_receives_a_bulk_delete_in_parts(void **state)
 {
     enum {
@@ -227,6 +279,7 @@ static void a_watch_receives_a_bulk_delete_in_parts(void **state)
     struct watcher w = {0};
     struct rpc_events events;
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     assert_asks(c, "select 1", "+OK");
     for (int pass = 0; pass < 2; pass++) {
         if (pass == 1) {
@@ -257,12 +310,15 @@ static void a_watch_receives_a_bulk_delete_in_parts(void **state)
     watcher_open(net, &w); /* The first part's position skips no delete. */
     (void)watcher_hash(net, &w, KEYS);
     rpc_decoder_close(&w.decoder);
+    step_size_set(0);
 }
 
 REDIS_TESTS_MAIN(
     REDIS_TEST(every_node_sends_the_events_of_all_classes),
+    REDIS_TEST(events_that_exceed_their_entry_are_named_by_type),
     cmocka_unit_test(a_subscriber_stays_connected_while_the_groups_bootstrap),
     cmocka_unit_test(below_level_api_events_are_named_by_type),
     REDIS_TEST(a_unix_expiry_time_survives_a_failover_and_a_move),
     cmocka_unit_test(the_history_on_disk_stores_a_changed_collection_once),
+    cmocka_unit_test(the_history_on_disk_stores_further_splices_whole),
     ALONE_TEST(a_watch_receives_a_bulk_delete_in_parts))

@@ -96,6 +96,21 @@ static void keys_of_the_greatest_length_are_walked_over(void **state)
     assert_has(hear(net, c, 1), "*1 000");
 }
 
+static void a_scan_whose_position_was_evicted_omits_no_key(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    unsigned long long cursor;
+
+    assert_asks(c, "select 1\nmset a 1 b 1 c 1 d 1", "+OK +OK");
+    cursor = strtoull(ask(net, c, "scan 0 count 1") + strlen("*2 "), NULL, 10);
+    assert_int_not_equal(cursor, 0);
+    net->nodes[1].node->redis->cursor_next += REDIS_SCANS_MAX - 1;
+    assert_has(ask(net, c, "scan 0 count 3"), "*3 a b c");
+    say(net, c, "scan %llu\n", cursor);
+    assert_string_equal(hear(net, c, 1), "*2 0 *4 a b c d");
+}
+
 static void counts_add_up_and_flushes_keep_to_their_database(void **state)
 {
     struct net *net = *state;
@@ -253,6 +268,7 @@ static void a_client_may_go_in_the_middle_of_a_walk(void **state)
 
 REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_each_key_of_its_database_once_at_any_step),
                  REDIS_TEST(keys_of_the_greatest_length_are_walked_over),
+                 REDIS_TEST(a_scan_whose_position_was_evicted_omits_no_key),
                  REDIS_TEST(counts_add_up_and_flushes_keep_to_their_database),
                  REDIS_TEST(plain_info_has_the_keys_counted_without_waiting),
                  ALONE_TEST(info_reads_no_keys_of_large_databases),

@@ -82,6 +82,22 @@ static void mget_never_sees_half_of_an_mset(void **state)
     }
 }
 
+static void a_read_of_more_than_100_keys_counts_all(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = connect_quorum(net, 1);
+    char line[512] = "exists";
+    size_t len = strlen(line);
+
+    assert_asks(c, "mset 1 v 100 v 101 v", "+OK");
+    for (int key = 1; key <= 101; key++) {
+        len += (size_t)snprintf(line + len, sizeof line - len, " %d", key);
+        if (key >= 100) {
+            assert_asks(c, line, key == 100 ? ":2" : ":3");
+        }
+    }
+}
+
 /* The leader deletes expired keys in steps, and Redis clients must not see the rest. */
 static void an_expired_key_is_missing_before_it_is_deleted(void **state)
 {
@@ -166,6 +182,7 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(reads_give_the_same_replies_without_a_leader),
     REDIS_TEST(a_pipeline_reads_its_own_writes_and_a_minority_reads_nothing),
     REDIS_TEST(mget_never_sees_half_of_an_mset),
+    REDIS_TEST(a_read_of_more_than_100_keys_counts_all),
     REDIS_TEST(an_expired_key_is_missing_before_it_is_deleted),
     REDIS_TEST(an_undecided_entry_after_the_expiry_time_is_pending),
     AUTH_TEST(quorum_reads_need_the_read_permission),
