@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/admin/audit.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/hash_check.h"
@@ -523,7 +524,8 @@ static void turn_settle(struct node *n)
     uint32_t pass;
     bool busy = true;
 
-    for (pass = 0; busy && pass < NODE_PASSES_MAX && n->phase != NODE_HALTED; pass++) {
+    for (pass = 0; busy && pass < step_size(NODE_PASSES_MAX) && n->phase != NODE_HALTED;
+         pass++) {
         redis_flush(n);
         http_flush(n);
         busy = router_flush(n);

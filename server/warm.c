@@ -120,8 +120,9 @@ int warm_want(struct node *n, enum warm_queue queue, const struct store_span *sp
               uint64_t *out_ticket)
 {
     struct queue *q = &n->warm->queues[queue];
-    struct store_span *s =
-        q->wanted - q->done < WARM_WAITING_MAX ? span_copy(span) : NULL;
+    struct store_span *s = q->wanted - q->done < 8 * step_size(WARM_WAITING_MAX / 8)
+                               ? span_copy(span)
+                               : NULL;
 
     if (s == NULL) {
         q->has_refused = true;
@@ -144,7 +145,7 @@ bool warm_is_busy(const struct node *n)
 {
     const struct queue *q = &n->warm->queues[WARM_POINTS];
 
-    return q->wanted - q->done >= WARM_BUSY;
+    return q->wanted - q->done >= 4 * step_size(WARM_BUSY / 4);
 }
 
 /* ---- jobs ---- */

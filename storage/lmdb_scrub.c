@@ -12,6 +12,7 @@
  * calls, and add their changes of rows that the walk has passed to its sums.
  */
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "storage/lmdb_page.h"
 #include "storage/lmdb_store.h"
@@ -46,7 +47,7 @@ static void damage_found(struct scrub_run *r, group_id group, bool in_state,
  * more. */
 static bool entries_walk(struct scrub_run *r, struct scrub_place *p)
 {
-    for (uint32_t i = 0; i < SCRUB_ENTRIES && r->bytes_left > 0; i++) {
+    for (uint32_t i = 0; i < step_size(SCRUB_ENTRIES) && r->bytes_left > 0; i++) {
         size_t bytes;
         int rc = disklog_check(&r->ls->log, p->group, ++p->index, &bytes);
 

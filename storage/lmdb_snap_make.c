@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/failpoint.h"
 #include "storage/file.h"
 #include "storage/lmdb_snapfile.h"
@@ -50,7 +51,9 @@ static int writer_flush(struct writer *w)
 /* Makes room for `len` bytes in the buffer; *out points at it. */
 static int writer_room(struct writer *w, size_t len, uint8_t **out)
 {
-    int rc = w->filled + len > SNAP_BUFFER_BYTES ? writer_flush(w) : 0;
+    int rc = w->filled + len > 128 * step_size(SNAP_BUFFER_BYTES / 128)
+                 ? writer_flush(w)
+                 : 0;
 
     KV_ASSERT(len <= SNAP_BUFFER_BYTES);
     *out = w->buffer + w->filled;
@@ -64,7 +67,7 @@ static int writer_row(struct writer *w, const struct row *r)
     uint8_t *at;
     int rc;
 
-    if (len <= SNAP_BUFFER_BYTES) {
+    if (len <= 128 * step_size(SNAP_BUFFER_BYTES / 128)) {
         rc = writer_room(w, len, &at);
         w->filled += rc == 0 ? snapshot_row_encode(r, at) : 0;
         return rc;

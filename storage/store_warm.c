@@ -1,6 +1,7 @@
 /* storage/store_warm.c - tests and fetches the spans of a store: rows of the state, and
  * log entries in LMDB or in the journal. */
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "storage/lmdb_store.h"
 #include "storage/row.h"
 
@@ -86,7 +87,7 @@ static void rows_warm(struct lmdb_store *ls, const struct store_span *first)
 
             (void)lmdb_warm_fetch(&ls->state, reader.txn, &span);
         }
-        if (points.count == LMDB_WARM_KEYS_MAX ||
+        if (points.count == step_size(LMDB_WARM_KEYS_MAX) ||
             (s->next == NULL && points.count > 0)) {
             lmdb_warm_fetch_keys(&ls->state, reader.txn, point_key, &points,
                                  points.count);
@@ -184,7 +185,7 @@ static bool log_visit(struct lmdb_store *ls, const struct store_span *s,
 
     while (s->group < ls->groups_max && is_warm && index < end &&
            bytes < s->bytes_max) {
-        uint64_t count = KV_MIN(end - index, (uint64_t)LOG_STEP_ENTRIES);
+        uint64_t count = KV_MIN(end - index, (uint64_t)step_size(LOG_STEP_ENTRIES));
         struct log_state head;
 
         (void)log_index_get(&ls->log.index, s->group, index, index + count, &head,

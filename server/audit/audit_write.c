@@ -2,6 +2,7 @@
 #include "server/audit/audit_write.h"
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "common/tls/secret.h"
 
 enum {
@@ -168,7 +169,7 @@ static uint64_t piece_make(struct writing *x, struct kv_bytes *io)
     }
     count_put(x, "audit.torn", "bytes", x->state->torn_bytes);
     count_put(x, "audit.lost", "lines", x->state->untold);
-    while ((count == 0 || (x->piece.len < PIECE_BYTES &&
+    while ((count == 0 || (x->piece.len < step_size(PIECE_BYTES) &&
                            x->end.bytes + x->piece.len < x->w->file_bytes)) &&
            record_next(io, &r, &fields)) {
         size_t mark;

@@ -4,6 +4,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/leaders.h"
 #include "common/util/idmap.h"
 #include "server/group/group.h"
@@ -220,7 +221,7 @@ void leader_cache_flush(struct node *n)
     struct leaders *ns = n->leaders;
     struct listener *l = NULL;
 
-    for (uint32_t told = 0; ns->is_walking && told < LEADERS_TURN_CONNS;) {
+    for (uint32_t told = 0; ns->is_walking && told < step_size(LEADERS_TURN_CONNS);) {
         struct buf *b;
 
         l = idmap_next(&ns->listeners, &ns->cursor);

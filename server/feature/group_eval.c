@@ -35,6 +35,7 @@
 #include "server/feature/group_eval.h"
 
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/feature/fill.h"
 #include "server/feature/group_time.h"
@@ -373,8 +374,8 @@ static bool must_wait(struct group *g, const struct request *req, raft_index bef
     }
     write_overlay_drop(&runs->ahead, group_applied(g));
     return group_applied(g) < runs->wait_for ||
-           runs->ahead.bytes > GROUP_OVERLAY_BYTES_MAX || g->lost.is_lost ||
-           g->install_phase != GROUP_INSTALL_NONE ||
+           runs->ahead.bytes > 256 * step_size(GROUP_OVERLAY_BYTES_MAX / 256) ||
+           g->lost.is_lost || g->install_phase != GROUP_INSTALL_NONE ||
            (req->rpc.options.fence_lock.len > 0 && group_applied(g) < before) ||
            !warm_is_done(g->node, req->warm.ticket) || group_share_is_used(g);
 }

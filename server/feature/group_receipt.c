@@ -158,7 +158,8 @@ static void look(struct group *g)
     }
     rc = state_range(g->st, ROW_RECEIPT, kv_bytes(r->cursor, r->cursor_len),
                      kv_bytes(NULL, 0), step_size(RECEIPT_SWEEP_ROWS_MAX),
-                     RECEIPT_LOOK_BYTES, &g->records_arena, &rows, &count, &more);
+                     32 * step_size(RECEIPT_LOOK_BYTES / 32), &g->records_arena, &rows,
+                     &count, &more);
     if (group_cold_end(g, &r->warm, rc) == KV_ECOLD) {
         return;
     }
@@ -190,7 +191,8 @@ void group_receipt_flush(struct group *g)
         r->pause_ms = 0;
     }
     for (uint32_t i = 0;
-         i < RECEIPT_LOOKS_MAX && group_receipt_deadline_ms(g) <= g->now_ms; i++) {
+         i < step_size(RECEIPT_LOOKS_MAX) && group_receipt_deadline_ms(g) <= g->now_ms;
+         i++) {
         if (r->term != g->term) {
             *r = (struct group_receipt){.term = g->term};
         }

@@ -17,6 +17,7 @@ enum {
     GROUP_BATCH_BLOCK_BYTES = 4096,
     GROUP_RECORDS_BLOCK_BYTES = 4096,
     GROUP_LOG_LINE_BYTES = 512,
+    GROUP_COUNT_KEYS = 10000, /* Per step of a count. */
 };
 
 /* ---- features ---- */
@@ -112,7 +113,7 @@ void group_limits_init(struct group_limits *l)
         .read_count_max = 4096,
         .serve_bytes_max = (size_t)1024 * 1024,
         .unclaimed_tries = 3,
-        .count_max = step_size(10000),
+        .count_max = step_size(GROUP_COUNT_KEYS),
         .apply_flush_max = 2048,
         .read_ahead_count = 256,
         .read_ahead_bytes = (size_t)1024 * 1024,

@@ -5,6 +5,7 @@
  * may be answered later, whichever replica leads then. */
 #include "server/group/group_cold.h"
 
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence.h"
@@ -180,7 +181,7 @@ static int rehearse(struct group *g, const struct raft_entry *entry, size_t *io_
  * together. These entries may yet be replaced, and see an older state. */
 static void rehearse_ahead(struct group *g, raft_index index)
 {
-    raft_index last = KV_MIN(g->last.index, index + GROUP_COLD_ENTRIES);
+    raft_index last = KV_MIN(g->last.index, index + step_size(GROUP_COLD_ENTRIES));
     raft_index *at = &g->cold.rehearsed;
     struct raft_entry entry;
     struct kv_bytes record;

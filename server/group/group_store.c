@@ -1,5 +1,6 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
+#include "common/base/step_size.h"
 #include "server/group/group_snapshot.h"
 #include "server/group/group_store_internal.h"
 
@@ -354,7 +355,8 @@ static void mark_add(struct group *g)
     if (store->marks_count > 0 && store->marks[store->marks_count - 1].index >= index) {
         return;
     }
-    if (store->marks_count == GROUP_LOG_MARKS) { /* Every other one is as good. */
+    /* Every other mark is as good. */
+    if (store->marks_count >= 4 * step_size(GROUP_LOG_MARKS / 4)) {
         for (uint32_t i = 1; i < store->marks_count; i += 2) {
             store->marks[keep++] = store->marks[i];
         }

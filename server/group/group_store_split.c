@@ -12,6 +12,7 @@
  */
 #include "server/group/group_store_internal.h"
 
+#include "common/base/step_size.h"
 #include "raft/record.h"
 
 enum {
@@ -81,10 +82,11 @@ static int part_fill(struct group *g, struct group_store_split *s)
         raft_index applied = state_meta_get(s->st)->applied.pos.index;
         int rc;
 
-        if (applied == end || state_delta_bytes(s->st) >= SPLIT_PART_BYTES) {
+        if (applied == end ||
+            state_delta_bytes(s->st) >= 1024 * step_size(SPLIT_PART_BYTES / 1024)) {
             return 0;
         }
-        if (count == SPLIT_TURN_ENTRIES || read_bytes >= GROUP_APPLY_BYTES) {
+        if (count == step_size(SPLIT_TURN_ENTRIES) || read_bytes >= GROUP_APPLY_BYTES) {
             return KV_EAGAIN;
         }
         rc = entry_apply(g, s, applied + 1);

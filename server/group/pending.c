@@ -3,6 +3,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/hash.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 
 enum {
@@ -60,16 +61,19 @@ static uint64_t hash_of(const struct raft_entry *e, const struct command *c)
     return c->kind == COMMAND_EXPIRE ? PENDING_DUE_KEYS : PENDING_ALL_KEYS;
 }
 
-/* Makes room for one more. False: there is no memory. */
+/* Makes room for one more. False: the limit is reached, or there is no memory. */
 static bool grow(struct pending *p)
 {
     uint32_t cap = KV_MAX(2 * p->cap, (uint32_t)PENDING_CAP_MIN);
     uint64_t *hashes;
 
+    if (p->end - p->begin >= 4 * step_size(PENDING_CAP_MAX / 4)) {
+        return false;
+    }
     if (p->end - p->begin < p->cap) {
         return true;
     }
-    hashes = cap > PENDING_CAP_MAX ? NULL : kv_mem_zalloc(cap * sizeof *hashes);
+    hashes = kv_mem_zalloc(cap * sizeof *hashes);
     if (hashes == NULL) {
         return false;
     }

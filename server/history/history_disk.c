@@ -2,6 +2,7 @@
 #include "server/history/history_disk.h"
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/node.h"
 
 enum {
@@ -284,7 +285,7 @@ static void cache_add(struct history_disk *d, struct history_job *j)
     j->next = d->cache;
     d->cache = j;
     d->cache_used_ms = d->node->now_ms;
-    for (uint32_t count = 1; j->next != NULL && count < CACHE_BLOCKS_MAX &&
+    for (uint32_t count = 1; j->next != NULL && count < step_size(CACHE_BLOCKS_MAX) &&
                              bytes + j->next->data.cap <= CACHE_BYTES_MAX;
          count++) {
         j = j->next;

@@ -493,7 +493,7 @@ static void scan_some(struct group *g)
         .kind = ROW_LOCK,
         .begin = kv_bytes(g->lock_state->scan_from, g->lock_state->scan_len),
         .rows_max = step_size(LOCK_SCAN_ROWS),
-        .bytes_max = LOCK_SCAN_BYTES};
+        .bytes_max = 32 * step_size(LOCK_SCAN_BYTES / 32)};
     int rc;
 
     if (!group_cold_begin(g, &g->lock_state->warm, GROUP_COLD_LOG)) {

@@ -1,6 +1,7 @@
 /* server/peer/peers_raft.c - Raft messages: those of a turn to one node share a
  * frame. */
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
@@ -82,7 +83,7 @@ static void msg_append(struct node *n, struct peer *p, const struct peer_raft *m
     struct peer_output *out = is_control(p, &m->msg) ? &p->control_out : &p->out;
     size_t need = RAFT_HEAD_BYTES + RAFT_MSG_BYTES + bytes;
 
-    if (out->msgs_count >= KV_PEER_MSGS_MAX ||
+    if (out->msgs_count >= step_size(KV_PEER_MSGS_MAX) ||
         out->entries_count + m->msg.entries_count > KV_PEER_ENTRIES_MAX ||
         out->msgs.len + need > KV_PEER_BODY_BYTES_MAX) {
         raft_frame_close(n, p, out);

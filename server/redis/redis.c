@@ -536,7 +536,7 @@ static bool step(struct redis_session *s)
 
 static void session_flush(struct redis_session *s)
 {
-    uint32_t left = step_size(REDIS_LOOP_COMMANDS);
+    uint32_t left = 4 * step_size(REDIS_LOOP_COMMANDS / 4);
     bool is_over;
 
     s->last_ms = s->frontend->node->now_ms;
@@ -545,9 +545,11 @@ static void session_flush(struct redis_session *s)
     }
     redis_parts_send(s, true);
     while (waiting_bytes(s) > 0 && !s->is_waiting &&
-           !(s->is_closing && s->ignores_input) && s->parts < REDIS_PARTS_MAX &&
-           redis_may_reply(s) && step(s)) {
-        if (--left == 0 || s->frontend->loop_work > REDIS_LOOP_WORK_MAX) {
+           !(s->is_closing && s->ignores_input) &&
+           s->parts < 4 * step_size(REDIS_PARTS_MAX / 4) && redis_may_reply(s) &&
+           step(s)) {
+        if (--left == 0 ||
+            s->frontend->loop_work > 1024 * step_size(REDIS_LOOP_WORK_MAX / 1024)) {
             redis_wake(s);
             break;
         }
@@ -585,7 +587,7 @@ void redis_flush(struct node *n)
     end = frontend->ready_end;
     /* Sessions that wake during this pass run in the next one. */
     while (!is_last && frontend->ready != NULL &&
-           frontend->loop_work <= REDIS_LOOP_WORK_MAX) {
+           frontend->loop_work <= 1024 * step_size(REDIS_LOOP_WORK_MAX / 1024)) {
         struct redis_session *s = frontend->ready;
 
         is_last = end == &s->next_ready;

@@ -9,6 +9,7 @@
  * From LEVEL_API on, records of the first form also carry SCAN cursors. */
 #include "server/redis/redis_internal.h"
 
+#include "common/base/step_size.h"
 #include "server/cluster/nodes.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
@@ -157,7 +158,7 @@ static void count_write(struct buf *b, const struct channel *ch)
 
 static void broadcast_send_if_full(struct redis *frontend)
 {
-    if (frontend->broadcast.len >= BROADCAST_BYTES_ENOUGH ||
+    if (frontend->broadcast.len >= 32 * step_size(BROADCAST_BYTES_ENOUGH / 32) ||
         frontend->broadcast.error != 0) {
         broadcast_send(frontend);
     }
@@ -178,7 +179,7 @@ static bool counts_send(struct redis *frontend, uint32_t node)
             if (ch->here > 0) {
                 count_write(b, ch);
             }
-            if (b->len >= BROADCAST_BYTES_ENOUGH) {
+            if (b->len >= 32 * step_size(BROADCAST_BYTES_ENOUGH / 32)) {
                 ok =
                     b->error == 0 && peers_channels(frontend->node, node, buf_bytes(b));
                 buf_reset(b);

@@ -5,6 +5,7 @@
  * later commands of its slot join it, even across commands of other slots. */
 #include "server/redis/redis_internal.h"
 
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 
 /* Returns the batch that a command with `head` must not overtake. If there is none,
@@ -26,8 +27,8 @@ static struct redis_part *blocking_part_find(const struct redis_session *s,
         batches += p->is_write && p->returns_values;
         bytes += p->body.len;
     }
-    *out_is_full =
-        batches >= REDIS_WINDOW_LEAST + s->window || bytes >= REDIS_SENT_BYTES_MAX;
+    *out_is_full = batches >= REDIS_WINDOW_LEAST + s->window ||
+                   bytes >= 128 * step_size(REDIS_SENT_BYTES_MAX / 128);
     return NULL;
 }
 
@@ -47,7 +48,7 @@ static bool may_join(const struct redis_call *c, const struct redis_part *p,
     return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
            ((p->head.flags ^ head.flags) & EVAL_RESP3) == 0 &&
            p->is_quorum == is_quorum_read(c) && p->max_age_ms == c->s->max_age_ms &&
-           p->count < REDIS_PART_COMMANDS_MAX && c->raw.len > 0 &&
+           p->count < 2 * step_size(REDIS_PART_COMMANDS_MAX / 2) && c->raw.len > 0 &&
            p->body.len + c->raw.len < REDIS_PART_BYTES_ENOUGH;
 }
 
@@ -77,7 +78,7 @@ struct redis_part *redis_part_open(struct redis_call *c, struct eval_head head,
     struct redis_part *p = blocking_part_find(s, head, &is_full);
 
     c->is_deferred = true;
-    if (is_full || s->parts >= REDIS_PARTS_MAX) {
+    if (is_full || s->parts >= 4 * step_size(REDIS_PARTS_MAX / 4)) {
         return NULL;
     }
     if (p != NULL) {

@@ -2,6 +2,7 @@
 #include "server/request/index_read.h"
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "rpc/peer/peer_read_index.h"
 #include "server/group/group.h"
@@ -200,7 +201,8 @@ static struct index_batch *batch_of_follower(struct node *n, struct index_batch 
     if (ask->question.confirmation.term == 0) {
         return NULL;
     }
-    while (b != NULL && (b->node != node || b->count == PEER_QUESTIONS_MAX)) {
+    while (b != NULL &&
+           (b->node != node || b->count == step_size(PEER_QUESTIONS_MAX))) {
         b = b->next;
     }
     if (b == NULL && peers_is_responsive(n, node) &&
@@ -222,7 +224,8 @@ static struct index_batch *batch_of_leader(struct node *n, struct index_batch *b
     for (; b != NULL; b = b->next) {
         ask->question.confirmation =
             group_read_question(g, node_replica_on(n, ask->group, b->node));
-        if (ask->question.confirmation.term != 0 && b->count < PEER_QUESTIONS_MAX) {
+        if (ask->question.confirmation.term != 0 &&
+            b->count < step_size(PEER_QUESTIONS_MAX)) {
             break;
         }
     }

@@ -3,6 +3,7 @@
 #include "server/request/quorum_read.h"
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "common/util/idmap.h"
 #include "server/group/group.h"
 #include "server/peer/peers.h"
@@ -217,8 +218,9 @@ static bool park(struct node *n, uint32_t node, uint64_t nonce,
                  const struct peer_quorum_ask *ask, struct warm_wait warm)
 {
     struct quorums *qs = n->quorums;
-    struct quorum_parked *p =
-        qs->parked_count < QUORUM_PARKED_MAX ? kv_mem_zalloc(sizeof *p) : NULL;
+    struct quorum_parked *p = qs->parked_count < step_size(QUORUM_PARKED_MAX)
+                                  ? kv_mem_zalloc(sizeof *p)
+                                  : NULL;
 
     if (p == NULL) {
         return false;

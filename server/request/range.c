@@ -531,7 +531,8 @@ static bool part_read(struct range *g, struct range_part *p, struct part_limits 
     struct reply_result rows = {.at = p->base.at};
 
     limits_apply(g, limits, LEVEL_PROGRESS, q);
-    if (group == NULL || g->arena.used_bytes >= RANGE_DEFERRED_BYTES ||
+    if (group == NULL ||
+        g->arena.used_bytes >= 32768 * step_size(RANGE_DEFERRED_BYTES / 32768) ||
         !range_admit(g) || !group_range_read(group, q, &g->arena, &rows) ||
         part_take_rows(g, p, &rows) != 0) {
         return false;

@@ -199,8 +199,9 @@ static int row_add(struct batch *b, uint8_t kind, struct kv_bytes key)
     if (b->b->error != 0) {
         return KV_ENOMEM;
     }
-    b->is_full = b->rows > 0 && (b->b->len - b->begin > MOVE_BATCH_BYTES ||
-                                 b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
+    b->is_full =
+        b->rows > 0 && (b->b->len - b->begin > 64 * step_size(MOVE_BATCH_BYTES / 64) ||
+                        b->rows >= step_size(MOVE_BATCH_ROWS_MAX));
     if (b->is_full) {
         buf_rewind(b->b, mark);
     }
@@ -236,8 +237,8 @@ static int scan(struct batch *b)
     struct move_cursor *at = &c->scan;
     int rc = 0;
 
-    for (uint32_t seen = 0;
-         rc == 0 && at->kind != 0 && !b->is_full && seen < SCAN_KEYS_MAX;) {
+    for (uint32_t seen = 0; rc == 0 && at->kind != 0 && !b->is_full &&
+                            seen < 8 * step_size(SCAN_KEYS_MAX / 8);) {
         struct row *rows;
         uint32_t count = 0;
         bool more = false;
@@ -271,7 +272,7 @@ static int dirty_drain(struct batch *b)
     int rc = 0;
 
     for (uint32_t seen = 0; rc == 0 && !move_copy_is_scanning(c) && c->oldest != NULL &&
-                            !b->is_full && seen < SCAN_KEYS_MAX;
+                            !b->is_full && seen < 8 * step_size(SCAN_KEYS_MAX / 8);
          seen++) {
         rc = row_add(b, c->oldest->named.kind, c->oldest->named.name);
         if (rc != KV_ECOLD && !b->is_full) {

@@ -725,7 +725,7 @@ static void drive(struct move_driver *d)
         (void)start_over(d, "too many keys changed during the copy");
     }
     for (uint32_t i = 0; d->goal != MOVE_GOAL_NONE && d->call == NULL; i++) {
-        if (i == STAGES_MAX || g->now_ms < d->next_ms) {
+        if (i == step_size(STAGES_MAX) || g->now_ms < d->next_ms) {
             group_move_poll(g, KV_MAX(d->next_ms, g->now_ms + 1));
             break;
         }

@@ -2,6 +2,7 @@
  * installing snapshot files. */
 #include "tests/lib/fault_interpose.h"
 
+#include "common/base/step_size.h"
 #include "tests/lib/store_fixture.h"
 
 #include <sys/statvfs.h>
@@ -135,6 +136,7 @@ static void a_snapshot_is_made_in_steps(void **state)
     uint64_t calls;
     int steps = 0, rc;
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     (void)fixture_fill(b, GROUP, 9, STEP / 4 - ROW_FRAME);
     fault_io_begin(b->dir);
     do {
@@ -156,6 +158,7 @@ static void a_snapshot_is_made_in_steps(void **state)
         assert_null(store_dir_stray(b->dir));
     }
     fault_io_begin("");
+    step_size_set(0);
 }
 
 /* Rows that fill the writer's buffer, and that do not fit into it. */

@@ -179,7 +179,8 @@ void eval_cmd_walk(struct eval *r, struct resp_args a)
     if (!range_read(r, &range)) {
         return;
     }
-    for (; examined < range.count && (examined == 0 || r->work < EVAL_WORK_ENOUGH);
+    for (; examined < range.count &&
+           (examined == 0 || r->work < 250 * step_size(EVAL_WORK_ENOUGH / 250));
          examined++) {
         const struct row *row = &range.rows[examined];
         size_t skip = KV_MIN(prefix, row->key.len);

@@ -1,6 +1,7 @@
 /* tests/server/audit/test_audit_write.c - the audit log writer over an in-memory store:
  * sequence numbers, file rotation, torn and lost lines. */
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/audit/audit_write.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/mem_store_parts.h"
@@ -274,6 +275,7 @@ static void without_memory_lines_are_counted_and_leave_no_gap(void **state)
     struct fixture *d = *state;
     bool has_failed = true;
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     for (uint32_t nth = 1; has_failed; nth++) {
         uint64_t lost;
 
@@ -294,6 +296,7 @@ static void without_memory_lines_are_counted_and_leave_no_gap(void **state)
                             lost == 0 ? "1" OPENS "|2,2,a|3,2,b|4,2,c|"
                                       : "1" OPENS "|2,9,audit.lost,lines:2|3,2,c|");
     }
+    step_size_set(0);
 }
 
 #define WRITER_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

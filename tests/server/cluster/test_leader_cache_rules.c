@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/step_size.h"
 #include "rpc/leaders.h"
 #include "server/group/group.h"
 #include "server/node.h"
@@ -120,6 +121,7 @@ static void a_hint_counts_only_if_its_source_can_know(void **state)
     };
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     leader_cache_subscribe(&node, 1);
     assert_string_equal(told(1), "");
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
@@ -142,6 +144,7 @@ static void a_hint_counts_only_if_its_source_can_know(void **state)
     group.leader = 9;
     assert_int_equal(leader_cache_find(&node, 2), 9);
     assert_int_equal(leader_cache_find(&node, KV_GROUPS_MAX), 0);
+    step_size_set(0);
 }
 
 static void a_blocked_client_gets_missed_hints_later(void **state)
@@ -188,6 +191,7 @@ static uint32_t told_count(void)
 static void notifications_per_iteration_are_bounded(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     for (uint64_t conn = 1; conn <= CONNS + 1; conn++) { /* One too many. */
         leader_cache_subscribe(&node, conn);
     }
@@ -203,6 +207,7 @@ static void notifications_per_iteration_are_bounded(void **state)
     leader_cache_subscribe(&node, 1);
     assert_int_equal(told_count(), 1);
     assert_int_equal(leader_cache_deadline_ms(&node), UINT64_MAX);
+    step_size_set(0);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

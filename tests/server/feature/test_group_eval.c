@@ -1,6 +1,7 @@
 /* tests/server/feature/test_group_eval.c - Redis command batches during leader changes
  * and concurrent writes.
  * Tier: test, asan-long */
+#include "common/base/step_size.h"
 #include "server/feature/group_eval.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
@@ -35,6 +36,7 @@ static void batches_on_one_key_do_not_wait_for_each_other(void **state)
     struct group *g = leading(net, "n");
     raft_index last;
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     assert_asks(net_connect(net, 1), "incr n", ":1");
     last = g->last.index;
     for (uint32_t id = 1; id <= NODES; id++) {
@@ -53,6 +55,7 @@ static void batches_on_one_key_do_not_wait_for_each_other(void **state)
     net_run_ms(net, 50);
     assert_asks(net_connect(net, 2), "get n", "51");
     assert_int_equal(g->eval_state->ahead.bytes, 0);
+    step_size_set(0);
 }
 
 /* Answers to `lines`, each sent by a client of its own. `is_ahead`: no entry is applied
@@ -107,6 +110,7 @@ static void batch_results_do_not_depend_on_apply_progress(void **state)
     size_t count = KV_ARRAY_COUNT(thens);
     char applied[1024], ahead[1024];
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     for (size_t i = 0; i < KV_ARRAY_COUNT(clients); i++) {
         clients[i] = net_connect(net, leader_of(net, "{db1}"));
         assert_asks(clients[i], "select 1", "+OK");
@@ -123,6 +127,7 @@ static void batch_results_do_not_depend_on_apply_progress(void **state)
         assert_non_null(strstr(applied, "2 a b: *10 "));
         assert_string_equal(ahead, applied);
     }
+    step_size_set(0);
 }
 
 static void a_batch_waits_only_for_a_put_of_its_key(void **state)

@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/base/prng.h"
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "server/apply/history.h"
 #include "server/feature/write_overlay.h"
@@ -282,6 +283,7 @@ static void entries_that_cannot_be_noted_count_for_every_key(void **state)
     struct pending p;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     pending_init(&p);
     for (raft_index i = 1; i < 200; i++) {
         const struct raft_entry e = {.pos = {i, 1}, .type = RAFT_ENTRY_COMMAND};
@@ -304,6 +306,7 @@ static void entries_that_cannot_be_noted_count_for_every_key(void **state)
     }
     pending_close(&p);
     assert_int_equal(pending_find(&p, other, 998, 999), 999);
+    step_size_set(0);
 }
 
 /* ---- history ---- */

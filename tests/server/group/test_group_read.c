@@ -1,5 +1,6 @@
 /* tests/server/group/test_group_read.c - reads at each consistency level: replies,
  * counters, waits and failures. */
+#include "common/base/step_size.h"
 #include "rpc/peer/peer.h"
 #include "rpc/token.h"
 #include "server/feature/group_time.h"
@@ -587,6 +588,7 @@ static void cool(void)
 static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     cool();
     submit(within(30, get("a")));
     submit(get("t"));
@@ -611,6 +613,7 @@ static void cold_reads_wait_for_the_disk_until_their_deadlines(void **state)
            "#11 at 1011 succeeded [1006 33]\n"
            "#12 at 1011 stale age=40 33 found rev=1006\n"
            "= reads+6 served+215");
+    step_size_set(0);
 }
 
 /* ---- quorum reads ---- */

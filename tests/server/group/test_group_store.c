@@ -2,6 +2,7 @@
  * compaction. */
 #include <stdlib.h>
 
+#include "common/base/step_size.h"
 #include "server/group/group_store.h"
 #include "server/group/group_store_internal.h"
 #include "tests/lib/group_fixture.h"
@@ -655,6 +656,7 @@ static void the_log_keeps_between_half_of_its_bytes_and_all(void **state)
 static void a_peer_that_is_up_keeps_up_to_eight_times_the_bytes(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     checkpoint();
     world->dropped_from = 2;
     me->group->options.log_bytes_max = 4000;
@@ -664,11 +666,13 @@ static void a_peer_that_is_up_keeps_up_to_eight_times_the_bytes(void **state)
     assert_int_equal(base(), 3);
     append(2000);
     assert_int_equal(base(), 19);
+    step_size_set(0);
 }
 
 static void many_checkpoints_do_not_blur_the_bound_in_bytes(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     me->group->options.log_bytes_max = 100 * 200;
     for (raft_index last = 4; last < 300; last++) {
         append(200);
@@ -677,6 +681,7 @@ static void many_checkpoints_do_not_blur_the_bound_in_bytes(void **state)
         assert_true(last - base() <= 112);
         assert_true(base() == 0 || last - base() >= 50);
     }
+    step_size_set(0);
 }
 
 static void what_the_store_would_copy_goes_unless_a_peer_may_return(void **state)

@@ -6,6 +6,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/prng.h"
+#include "common/base/step_size.h"
 #include "rpc/slot.h"
 #include "server/apply/command.h"
 #include "server/group/pending.h"
@@ -39,6 +40,7 @@ static void finds_the_highest_of_a_key(void **state)
     char name[16];
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     prng_init(&r, 3);
     pending_init(&p);
     for (uint32_t i = 0; i < 20000; i++) {
@@ -66,6 +68,7 @@ static void finds_the_highest_of_a_key(void **state)
         }
     }
     pending_close(&p);
+    step_size_set(0);
 }
 
 /* After a restart it is unknown what they touch. */

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/bootstrap.h"
 #include "server/node_parts.h"
@@ -385,6 +386,7 @@ static void frames_may_come_in_any_pieces(void **state)
     bool open;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     net_kill(net, 3);
     net_run_ms(net, 10);
     link = link_up(net, &good);
@@ -413,6 +415,7 @@ static void frames_may_come_in_any_pieces(void **state)
     assert_int_equal(stats(net, 1).closed_protocol, 0);
     buf_close(&b);
     net_free(net);
+    step_size_set(0);
 }
 
 static void strangers_are_bounded(void **state)
@@ -486,6 +489,7 @@ static void heartbeats_of_all_groups_share_a_frame(void **state)
     struct count c = {.from = leader};
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     net_run_ms(net, 500);
     for (g = 0; g <= 8; g++) {
         leads += net_leader(net, g) == leader ? 1 : 0;
@@ -499,6 +503,7 @@ static void heartbeats_of_all_groups_share_a_frame(void **state)
     assert_true(c.raft_messages >= leads * 2 * 19);
     assert_true(c.raft_frames <= 2 * 20 * 2 + 8);
     net_free(net);
+    step_size_set(0);
 }
 
 /* node_check() says that no buffer for other nodes stays large. */

@@ -1,5 +1,6 @@
 /* tests/server/peer/test_peers_raft.c - traffic on established links: Raft messages,
  * fetched entries, forwarded requests, and the limits of each. */
+#include "common/base/step_size.h"
 #include "raft/record.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/node_peer_fixture.h"
@@ -45,6 +46,7 @@ static const struct raft_msg entry = {
 static void messages_share_frames_up_to_a_bound(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     (void)leading();
     for (int i = 0; i < KV_PEER_MSGS_MAX + 2; i++) {
         send(3, beat);
@@ -70,6 +72,7 @@ static void messages_share_frames_up_to_a_bound(void **state)
     send(1, beat);
     sent();
     assert_trace("messages_dropped +1\n");
+    step_size_set(0);
 }
 
 /* Adds an entry to the log. Returns the size of its record. */
@@ -104,6 +107,7 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
     size_t around;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     fx.is_disk_held = true;
     around = log_gets(g, &last, eighth) - eighth;
     first = last;
@@ -130,6 +134,7 @@ static void a_message_has_entries_for_half_a_frame_at_most(void **state)
                  "messages_out +4\n");
     fx.is_disk_held = false;
     run_loop();
+    step_size_set(0);
 }
 
 static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
@@ -158,6 +163,7 @@ static void a_link_keeps_the_memory_of_a_chunk_and_no_more(void **state)
 static void entries_wait_when_a_link_is_full(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     (void)leading();
     fx.queued = PEERS_APPEND_QUEUE_BYTES_MAX;
     send(3, entry);
@@ -168,6 +174,7 @@ static void entries_wait_when_a_link_is_full(void **state)
     assert_trace("link 1 to 3: RAFT 3, first of r70 with 1 entries\n"
                  "messages_out +3\n"
                  "messages_dropped +1\n");
+    step_size_set(0);
 }
 
 static void a_link_has_room_for_its_window_less_what_is_queued(void **state)

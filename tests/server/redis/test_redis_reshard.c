@@ -3,6 +3,7 @@
  * Tier: ci */
 #include <stdlib.h>
 
+#include "common/base/step_size.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
 #include "server/request/router.h"
@@ -331,6 +332,7 @@ static void filters_with_equal_ids_stay_separate_in_one_group(void **state)
     uint8_t from[4 + DUMP_BYTES] = {0}, bits[DUMP_BYTES];
     struct kv_bytes position = {.data = from}, none = kv_bytes(NULL, 0);
 
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     reshard_key(net, "f", 0, 1, 1, 3, a);
     reshard_key(net, "f", 0, 4, 1, 3, b);
     twins_make(net, c, a, b);
@@ -357,6 +359,7 @@ static void filters_with_equal_ids_stay_separate_in_one_group(void **state)
     assert_string_equal(call(net, c, 2, "bf.mexists %s a b c\ndel %s", a, a),
                         "*3 :1 :1 :0 :1");
     rows_await(net, 1, 0);
+    step_size_set(0);
 }
 
 static void a_filter_moves_away_and_back(void **state)

@@ -1,5 +1,6 @@
 /* tests/server/request/test_conn_auth.c - one node's connections with authentication,
  * watches and RESP; reads from disk; allocation failures during requests. */
+#include "common/base/step_size.h"
 #include "server/auth/auth.h"
 #include "server/auth/principal.h"
 #include "server/request/quorum_read.h"
@@ -227,6 +228,7 @@ static void watches_end_with_their_connection(void **state)
 static void a_quorum_read_waits_for_the_disk(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     fx.config.cold_bytes_min = 0;
     mem_store_cool(fx.store, 1);
     start_serving();
@@ -243,6 +245,7 @@ static void a_quorum_read_waits_for_the_disk(void **state)
                  "link 1 to 3: ANSWER 9 r70 replica=2 ok=1 found=0\n");
     assert_true(mem_store_warmed(fx.store) > 0);
     mem_store_cool(fx.store, 0);
+    step_size_set(0);
 }
 
 /* ---- allocation failures ---- */

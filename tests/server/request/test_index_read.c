@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "raft/state.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -353,8 +354,10 @@ static void a_range_needs_two_frames_for_each_other_node(void **state)
     struct rpc_request q = range_of_all();
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     assert_int_equal(frames_of_rpc(net, 1, &q, "stored"), 4);
     net_free(net);
+    step_size_set(0);
 }
 
 static void an_older_node_is_sent_no_batch(void **state)
@@ -366,6 +369,7 @@ static void an_older_node_is_sent_no_batch(void **state)
     struct net_answer a;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     for (group_id id = 1; id <= GROUPS; id++) {
         older += net_leader(net, id) == 3;
     }
@@ -375,6 +379,7 @@ static void an_older_node_is_sent_no_batch(void **state)
     assert_int_equal(batches, 1);
     assert_int_equal(forwards(net, 1) - before, older);
     net_free(net);
+    step_size_set(0);
 }
 
 /* Appends a get of a key of this group. */
@@ -403,6 +408,7 @@ static void a_failing_group_delays_no_other_of_its_batch(void **state)
     struct buf b;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     buf_init(&b, 1024);
     get_encode(net, failing, &b);
     get_encode(net, other, &b);
@@ -423,6 +429,7 @@ static void a_failing_group_delays_no_other_of_its_batch(void **state)
     assert_int_equal(rpc_tail_error(tail, &message), 0);
     buf_close(&b);
     net_free(net);
+    step_size_set(0);
 }
 
 static bool hold_raft(struct net *net, const struct peer_frame *frame)

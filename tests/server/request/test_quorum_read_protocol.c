@@ -1,5 +1,6 @@
 /* tests/server/request/test_quorum_read_protocol.c - quorum reads with scripted
  * replicas: hedging, pending writes and limits. */
+#include "common/base/step_size.h"
 #include "server/group/group.h"
 #include "server/request/quorum_read.h"
 #include "tests/lib/node_peer_fixture.h"
@@ -109,6 +110,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
     raft_index applied;
 
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     start_serving();
     applied = group_state_meta(node_group(self, FAR))->applied.pos.index;
     quorum_ask_comes(1, FAR, applied);
@@ -126,6 +128,7 @@ static void a_replica_answers_when_it_has_the_goal_or_after_a_while(void **state
         quorum_ask_comes(10 + i, FAR, applied + 90);
     }
     assert_trace("link 1 to 3: ANSWER 1034 r70 replica=2 ok=1 found=1\n");
+    step_size_set(0);
 }
 
 static void quorum_reads_in_flight_are_limited(void **state)

@@ -1,5 +1,6 @@
 /* tests/server/request/test_router_forward.c - routing on one node with scripted peers:
  * forwarding, retries, and requests that the node refuses itself. */
+#include "common/base/step_size.h"
 #include "tests/lib/node_peer_fixture.h"
 #include "tests/lib/node_peer_fixture_client.h"
 
@@ -156,6 +157,7 @@ static void a_full_link_is_tried_again(void **state)
 static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     start_led();
     ask("lock.acquire [@2 {owner me, deadline_ms 300}]");
     leader_fails(0, KV_EUNKNOWN, "perhaps");
@@ -192,6 +194,7 @@ static void an_acquire_that_may_be_held_is_never_called_undone(void **state)
         "#4 UNKNOWN group 2: no reply before the deadline, and the lock may be held; "
         "retry as the same owner, or release the lock\n"
         "waiting=0 forwarded=1 forwards=6 retries=4 unknown=0 stale=0\n");
+    step_size_set(0);
 }
 
 /* The first attempt may have acquired the lock, so no refusal of the second one means
@@ -307,6 +310,7 @@ static void forward_false_returns_the_leader_instead_of_forwarding(void **state)
 static void without_a_map_errors_say_what_the_node_waits_for(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     start_without_map();
     ask("kv.get [a {forward false}]");
     ask("cluster.set_w [1 1 {forward false}]");
@@ -337,6 +341,7 @@ static void without_a_map_errors_say_what_the_node_waits_for(void **state)
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
         "link 1 to 3: FORWARD 1 flags=0 left=420 kv.get [a {deadline_ms 500}]\n"
         "waiting=0 forwarded=1 forwards=1 retries=0 unknown=0 stale=0\n");
+    step_size_set(0);
 }
 
 static void a_closed_cluster_serves_its_restore_only(void **state)
@@ -418,6 +423,7 @@ static void errors_name_the_missing_feature_level(void **state)
 static void the_level_is_checked_again_when_the_first_map_arrives(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     fx.map.level = LEVEL_REDIS;
     start_without_map();
     ask("kv.get [a {long_ttl true}]");
@@ -434,6 +440,7 @@ static void the_level_is_checked_again_when_the_first_map_arrives(void **state)
         "#2 BAD_REQUEST kv.touch needs feature level 8, the cluster has 5; run: kvctl "
         "cluster upgrade\n"
         "link 1 to 3: FORWARD 1 flags=0 left=450 bf.info [a {deadline_ms 500}]\n");
+    step_size_set(0);
 }
 
 static void options_that_contradict_each_other_are_refused(void **state)

@@ -1,5 +1,6 @@
 /* tests/server/txn/test_coordinator_protocol.c - two-phase commit at the coordinator,
  * with scripted participants: every message and its timing. */
+#include "common/base/step_size.h"
 #include "server/txn/coordinator.h"
 #include "tests/lib/fault_malloc.h"
 #include "tests/lib/node_peer_fixture.h"
@@ -62,6 +63,7 @@ static bool is_open(uint64_t number)
 static void all_groups_vote_and_then_get_the_decision(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     begin();
     ask(WRITE_THREE " {w 1}]");
     assert_trace(
@@ -94,6 +96,7 @@ static void all_groups_vote_and_then_get_the_decision(void **state)
         "0] [1 111 7 1 linearizable 0] [2 211 7 1 linearizable 0]], tries 1, "
         "waited_ms 0, succeeded true, rev 3, results [{rev 3} {found true, rev 33, "
         "value one} {found true, rev 33, value two}]}\n");
+    step_size_set(0);
 }
 
 static void validates_one_byte_keys_and_lock_names_like_others(void **state)
@@ -118,6 +121,7 @@ static void validates_one_byte_keys_and_lock_names_like_others(void **state)
 static void a_conflict_retries_with_the_locked_group_first(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     begin();
     ask(WRITE_THREE "]");
     trace_restart();
@@ -158,6 +162,7 @@ static void a_conflict_retries_with_the_locked_group_first(void **state)
         "1 linearizable 0] [2 211 7 1 linearizable 0]], tries 3, waited_ms 17, "
         "succeeded true, rev 3, results [{rev 3} {found true, rev 33, value one} "
         "{found true, rev 33, value two}]}\n");
+    step_size_set(0);
 }
 
 static void the_prepare_timeout_doubles_up_to_a_limit(void **state)
@@ -225,6 +230,7 @@ static void a_refusal_aborts_all_participants(void **state)
 static void the_votes_determine_the_outcome(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     begin();
     ask("kv.txn [[[exists @70 = false] [exists @2 = true]] [[put @2 a]] [[get @70]]]");
     votes(2, VOTE_DONE, .is_false = true);
@@ -257,6 +263,7 @@ static void the_votes_determine_the_outcome(void **state)
         "try=70.1.3\n"
         "#3 OVERFLOW the result would overflow a 64-bit integer; nothing was "
         "changed\n");
+    step_size_set(0);
 }
 
 static void a_decision_is_resent_until_acknowledged(void **state)
@@ -313,6 +320,7 @@ static void missing_results_are_reported_as_lost(void **state)
 static void a_read_validates_and_locks_below_level_16(void **state)
 {
     (void)state;
+    step_size_set(UINT32_MAX); /* The test expects the usual sizes. */
     begin();
     ask(READ_TWO "]");
     goes_on();
@@ -369,6 +377,7 @@ static void a_read_validates_and_locks_below_level_16(void **state)
         "#3 TOO_LARGE the transaction reads more than 2097152 bytes or 10000 "
         "items, replaces more than 16777216 bytes, or gives a lease more than 256 "
         "keys; nothing was changed\n");
+    step_size_set(0);
 }
 
 static void a_recovered_decision_goes_to_groups_with_work(void **state)
