@@ -132,6 +132,7 @@ static void ask_range(struct sim *s, struct sim_client *c, struct bank *k,
                       struct buf *b)
 {
     char first[BANK_NAME_BYTES], last[BANK_NAME_BYTES];
+    const struct node *n = s->nodes[c->node].node;
     struct rpc_request q;
 
     ask_begin(s, c, &q, k->wish == BANK_HOW_MANY ? RPC_KV_COUNT : RPC_KV_RANGE,
@@ -140,6 +141,11 @@ static void ask_range(struct sim *s, struct sim_client *c, struct bank *k,
     c->op.key = ASK_OTHER_KEYS + k->number;
     q.begin = bank_account(k->number, 0, first);
     q.end = bank_account(k->number, BANK_ACCOUNTS, last);
+    if (k->wish == BANK_HOW_MANY && n != NULL && n->map.level >= LEVEL_ATTEMPTS &&
+        ask_chance(c, 2)) {
+        q.options.partial = true;
+        q.options.has |= RPC_OPT(partial);
+    }
     levels_choose(s, c, &q);
     ask_send(s, c, &q, b);
 }
@@ -224,12 +230,18 @@ static void take_count(struct sim *s, struct sim_client *c, const struct rpc_rep
 {
     const struct bank *k = c->own;
     bool must_be = k->must_be && c->level == RPC_LINEARIZABLE;
+    char name[BANK_NAME_BYTES];
+    uint32_t wanted = 0;
 
+    for (uint32_t i = 0; i < BANK_ACCOUNTS; i++) {
+        wanted +=
+            !r->more || kv_bytes_compare(bank_account(k->number, i, name), r->next) < 0;
+    }
     s->counts.bank_counts++;
-    if (r->count != BANK_ACCOUNTS && (r->count != 0 || must_be)) {
+    if (r->count != wanted && (r->count != 0 || must_be)) {
         judge_fail(&s->judge, JUDGE_LINEAR,
-                   "node %u: bank %u has %" PRIu64 " accounts, there must be %d",
-                   c->node, k->number, r->count, BANK_ACCOUNTS);
+                   "node %u: bank %u has %" PRIu64 " accounts, there must be %u",
+                   c->node, k->number, r->count, wanted);
     }
 }
 

@@ -99,6 +99,12 @@ void limits_apply(const struct sim *s, struct node_config *c)
     if (s->seed % 3 != 0) { /* Few readers would meet writers three times. */
         l->unclaimed_tries = (uint32_t)(s->seed % 3 - 1);
     }
+    if (f->limit_read_ahead > 2) { /* The bytes may end a read before the count. */
+        l->read_ahead_bytes = 200;
+    }
+    if (s->seed % 5 == 2) { /* The log is compacted by its bytes, too. */
+        c->log_bytes_max = 100 * (uint64_t)s->swarm.log_window;
+    }
     if (f->limit_history_disk != 0) {
         c->history_disk_bytes = f->limit_history_disk - 1; /* 0: no history on disk. */
     }

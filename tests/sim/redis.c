@@ -22,6 +22,7 @@ enum {
     REDIS_TTL_MS = 3000,         /* Longest TTL of a shared key. */
     REDIS_LONG_MS = 3600 * 1000, /* TTL of a ledger page; outlives the seed. */
     REDIS_ITEMS = 8,             /* Filter items remembered. */
+    REDIS_TEXT_BYTES = 1024,     /* Enough for splices in the log and in the history. */
 };
 
 /* Equivalent to SET .. IFEQ .. GET; the empty string means a missing key. */
@@ -29,6 +30,11 @@ enum {
     "local v = redis.call('GET', KEYS[1]) "                                 \
     "if (v or '') == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end " \
     "return v"
+
+/* BF.ADD on a filter with several rows. */
+#define REDIS_FILTER_SCRIPT                               \
+    "redis.pcall('BF.RESERVE', KEYS[1], '0.01', '8000') " \
+    "return redis.call('BF.ADD', KEYS[1], ARGV[1])"
 
 enum redis_verb {
     /* On a shared key. */
@@ -49,6 +55,10 @@ enum redis_verb {
     REDIS_FILTER_ADD,
     REDIS_FILTER_HAS,
     REDIS_FILTER_DEL,
+    /* On a long string, each byte of which is written at most once. */
+    REDIS_TEXT_SET,
+    REDIS_TEXT_GET,
+    REDIS_TEXT_EXISTS,
     REDIS_SCANNER, /* A command of scanner.h. */
     /* On the connection. */
     REDIS_ECHO,
@@ -73,7 +83,8 @@ static const struct {
     [REDIS_FILTER_DEL] = {":", true},    [REDIS_ECHO] = {"$", false},
     [REDIS_WATCH] = {"+", false},        [REDIS_MULTI] = {"+", false},
     [REDIS_QUEUE] = {"+", false},        [REDIS_CHANNEL] = {"*", false},
-    [REDIS_SCANNER] = {"+*", false},
+    [REDIS_SCANNER] = {"+*", false},     [REDIS_TEXT_SET] = {":", true},
+    [REDIS_TEXT_GET] = {"$", false},     [REDIS_TEXT_EXISTS] = {":", false},
 };
 
 struct redis_command {
@@ -98,9 +109,11 @@ struct redis_client {
     bool is_too_early; /* The feature level was reported as too low. */
     struct ledger ledger;
     struct scanner scanner;
-    uint32_t timed_page;         /* 1 + the page that has a TTL. */
-    uint32_t filter;             /* Suffix of the filter's name. */
-    uint64_t items[REDIS_ITEMS]; /* Items added to it; 0: unused. */
+    uint32_t timed_page;           /* 1 + the page that has a TTL. */
+    uint32_t filter;               /* Suffix of the filter's name. */
+    uint64_t items[REDIS_ITEMS];   /* Items added to it; 0: unused. */
+    uint32_t letters;              /* Sent to the long string. */
+    uint64_t offsets[REDIS_ITEMS]; /* Of acknowledged letters; 0: unused. */
 };
 
 /* ---- commands ---- */
@@ -274,6 +287,13 @@ static void choose_filter(struct sim *s, struct sim_client *c)
     m->filter = r->filter;
     m->op.value = verb == REDIS_FILTER_ADD ? ++s->next_value : known;
     snprintf(name, sizeof name, "sieve-%u-%u", c->number, r->filter);
+    if (known == 0 && c->number % 2 == 0) {
+        command_send(s, c, "EVAL ? 1 ? ?",
+                     (struct kv_bytes[]){kv_bytes_str(REDIS_FILTER_SCRIPT),
+                                         kv_bytes_str(name),
+                                         resp_print_int((int64_t)m->op.value, room)});
+        return;
+    }
     command_send(s, c,
                  verb == REDIS_FILTER_ADD   ? "BF.ADD ? ?"
                  : verb == REDIS_FILTER_HAS ? "BF.EXISTS ? ?"
@@ -283,6 +303,37 @@ static void choose_filter(struct sim *s, struct sim_client *c)
     if (verb == REDIS_FILTER_DEL) {
         r->filter++;
         memset(r->items, 0, sizeof r->items);
+    }
+}
+
+static struct kv_bytes letter_at(uint64_t offset)
+{
+    return kv_bytes(&"abcdefghijklm"[offset % 13], 1);
+}
+
+/* The node splits EXISTS into one part per key. */
+static void choose_text(struct sim *s, struct sim_client *c)
+{
+    struct redis_client *r = c->own;
+    uint64_t known = r->offsets[prng_below(&c->prng, REDIS_ITEMS)];
+    enum redis_verb verb = known == 0 || ask_chance(c, 3) ? REDIS_TEXT_SET
+                           : ask_chance(c, 2)             ? REDIS_TEXT_GET
+                                                          : REDIS_TEXT_EXISTS;
+    uint64_t offset = verb == REDIS_TEXT_SET ? REDIS_TEXT_BYTES + r->letters++ : known;
+    char name[LEDGER_NAME_BYTES], room[RESP_NUMBER_BYTES];
+    struct kv_bytes k, at = resp_print_int((int64_t)offset, room);
+
+    snprintf(name, sizeof name, "text-%u", c->number);
+    k = kv_bytes_str(name);
+    command_new(s, c, verb, LINEAR_READ, ASK_OTHER_KEYS)->op.value = offset;
+    if (verb == REDIS_TEXT_SET) {
+        command_send(s, c, "SETRANGE ? ? ?",
+                     (struct kv_bytes[]){k, at, letter_at(offset)});
+    } else if (verb == REDIS_TEXT_GET) {
+        command_send(s, c, "GETRANGE ? ? ?", (struct kv_bytes[]){k, at, at});
+    } else {
+        command_send(s, c, "EXISTS ? text-a text-b text-c ?",
+                     (struct kv_bytes[]){k, k});
     }
 }
 
@@ -367,8 +418,10 @@ static bool redis_choose(struct sim *s, struct sim_client *c, struct buf *b)
             choose_channel(s, c);
         } else if (dice < 45) {
             choose_shared(s, c);
-        } else if (dice < 88) {
+        } else if (dice < 78) {
             choose_own(s, c);
+        } else if (dice < 88) {
+            choose_text(s, c);
         } else if (dice < 95) {
             choose_filter(s, c);
         } else {
@@ -513,6 +566,14 @@ static void take_other(struct sim *s, struct sim_client *c,
         judge_fail(&s->judge, JUDGE_LINEAR,
                    "filter %u of client %u has lost item %" PRIu64, m->filter,
                    c->number, m->op.value);
+    } else if (m->verb == REDIS_TEXT_SET) {
+        r->offsets[m->op.value % REDIS_ITEMS] = m->op.value;
+    } else if ((m->verb == REDIS_TEXT_GET &&
+                !kv_bytes_equal(item->text, letter_at(m->op.value))) ||
+               (m->verb == REDIS_TEXT_EXISTS && item->number != 2)) {
+        judge_fail(&s->judge, JUDGE_LINEAR,
+                   "client %u does not find its text with byte %" PRIu64, c->number,
+                   m->op.value);
     } else if (m->verb == REDIS_ECHO &&
                !kv_bytes_equal(item->text,
                                resp_print_int((int64_t)m->op.value, room))) {
