@@ -271,6 +271,10 @@ check_waits() { # no end-to-end script discards the timeout of a wait
     sed -E 's/^([^:]*:[0-9]*):.*/\1: a timeout here goes unnoticed, put `must` in front/'
 }
 
+check_steps() { # tests/SIZES.md lists each step_size() of the server, and only what exists
+  "$here/steps.py" 2>&1
+}
+
 check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   local line name file expression
   tests/bugs/plant.py --check 2>&1
@@ -284,7 +288,7 @@ check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   done
 }
 
-all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts tiers waits mutants"
+all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts tiers waits steps mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0
