@@ -117,6 +117,7 @@ tier_long() {
   fi
   if part sim-reshard; then
     stage sim-reshard - sim MODE=release SIM_ARGS=--reshard SIM_FIRST="$SEED" SIM_SEEDS=2000 SIM_LMDB_SEEDS=10
+    stage sim-reshard-steps - sim SIM_ARGS=--reshard SIM_FIRST="$SEED" SIM_SEEDS=200 SIM_LMDB_SEEDS=5
   fi
   if part fuzz; then
     stage fuzz - fuzz FUZZ_SECONDS="${FUZZ_SECONDS:-30}"

@@ -7,7 +7,7 @@
 #include "rpc/feature_level.h"
 #include "server/apply/effect.h"
 #include "server/group/group.h"
-#include "server/watch/watch.h"
+#include "server/watch/watch_parts.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
 #include "tests/lib/node_reshard_fixture.h"
@@ -494,6 +494,56 @@ static void a_new_request_does_not_take_the_cut_of_an_earlier_one(void **state)
     assert_int_equal(cache.version, 1);
 }
 
+/* The node keeps one ticket. */
+static void a_poll_whose_ticket_was_dropped_gets_its_mark(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = 1 + leader_of(net, "w/0") % 3;
+    struct net_client *readers[3];
+    struct cache caches[3];
+
+    for (size_t i = 0; i < 3; i++) {
+        cache_start(net, &caches[i]);
+    }
+    step_size_set(1);
+    assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
+    net_run_ms(net, 100);
+    for (size_t i = 0; i < 3; i++) {
+        net->hold = is_read;
+        assert_response(poll_call(net, node, short_polls[1], caches[i].pos), 200,
+                        "'events':[]");
+        net_release(net);
+        net_run_ms(net, 100);
+        assert_int_equal(net->nodes[node].node->watches->tickets.count, 1);
+    }
+    for (size_t i = 0; i < 3; i++) {
+        readers[i] = net_connect(net, node);
+        web_post(net, readers[i], "kv.watch",
+                 "{'key':'w/0','consistent':true,'pos':'%s'}", caches[i].pos);
+    }
+    for (size_t i = 0; i < 3; i++) {
+        assert_response(web_hear(net, readers[i]), 200, "'mark':true");
+    }
+    step_size_set(0);
+}
+
+static void more_watches_of_a_slot_than_share_a_read_get_their_marks(void **state)
+{
+    struct net *net = *state;
+    struct stream streams[257];
+
+    step_size_set(UINT32_MAX);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_open(net, &streams[i], 1, "{t}", consistent);
+    }
+    assert_int_equal(net_put(net, 1, "{t}k", "v"), 0);
+    net_run_ms(net, 100);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
+        stream_is(&streams[i], 1, 1);
+    }
+    step_size_set(0);
+}
+
 /* Polls beside steady writes until the node refuses. Returns how long that took. */
 static uint64_t refusal_ms(struct net *net, uint32_t node, const char *options,
                            char pos[POS_BYTES])
@@ -941,6 +991,8 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  REDIS_TEST(a_new_request_does_not_take_the_cut_of_an_earlier_one),
                  REDIS_TEST(polls_fail_on_each_node_while_their_mark_is_overdue),
                  REDIS_TEST(a_watch_outlasts_a_long_queue_of_snapshots),
+                 REDIS_TEST(a_poll_whose_ticket_was_dropped_gets_its_mark),
+                 ALONE_TEST(more_watches_of_a_slot_than_share_a_read_get_their_marks),
                  REDIS_TEST(only_a_stream_whose_mark_is_overdue_ends),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
