@@ -154,7 +154,7 @@ first=$(echo "$work"/all/*)
 touch "$work/all/notes.txt" "$work/all/kvd-20200101T000000.000Z-0123456789abcdef.jsonl"
 must ctl backup "$work/all" --keep 2
 ok "--keep 2 keeps two" test -f "$first"
-says "and deletes the third" 0 '*, 1 older backup deleted' ctl backup "$work/all/" --keep 2
+ok "and deletes the third" fits 0 "kvctl: deleted $first*, 1 older backup deleted" ctl backup "$work/all/" --keep 2
 ok "which is the oldest" test ! -f "$first"
 is "other files stay, and the backups of other clusters" 4 sh -c 'ls "$1" | wc -l' - "$work/all"
 says "--keep requires a directory" 2 'kvctl: --keep must be *' ctl backup "$file" --keep 2

@@ -41,7 +41,7 @@ resumed_s=$(date +%s)
 run "${told[0]}" 2> "$work/second.err" &
 follower[told]=$!
 ok "after SIGKILL, the same command adds a recovery point" within 30 has_file changes
-says "it resumes without a new base" 0 "kvctl: resuming after the recovery point *Z" cat "$work/second.err"
+says "it resumes without a new base" 0 "kvctl: resuming after the recovery point *Z" tail -n 1 "$work/second.err"
 says "the log shows the deletion" 0 "*1 deleted*; before: --at *Z*" finish_run "${told[1]}"
 at=$(finish_run "${told[1]}" 2> /dev/null | sed -n '/ deleted/s/.*--at //p')
 ok "the keys of the point before it are imported" finish_run "${told[2]% *} $at"

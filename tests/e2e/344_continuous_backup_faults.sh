@@ -113,7 +113,7 @@ follow_fails() {
   [ $? = "$2" ] && tail -n 1 "$work/$1.err" | grep -- "$3" || ! cat "$work/$1.err"
 }
 chain_begin() { : > "$work/chain.err" && follow_begin chain --every 100ms; }
-fill() { ctl bench --clients 1 --keys 1 --bytes 100000 --warmup 0 --count "$1"; }
+fill() { ctl bench --clients 1 --keys 1000 --bytes 100000 --warmup 0 --count "$1"; }
 
 NGROUPS=2 must up 1
 for value in a b c; do

@@ -798,6 +798,7 @@ void model_says(struct buf *b, const struct rpc_request *q)
     } else if (is_word(action, "signal") || is_word(action, "silence")) {
         (void)pthread_kill(pthread_self(), is_word(action, "signal") ? SIGINT : 0);
     } else if (is_word(action, "term")) {
+        /* NOLINTNEXTLINE(bugprone-bad-signal-to-kill-thread): kvctl handles it. */
         (void)pthread_kill(pthread_self(), SIGTERM);
         model_answer(b, q);
     } else if (is_word(action, "hold")) {
