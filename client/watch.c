@@ -422,7 +422,7 @@ static void watch_ended(struct kv_watch *w, struct kv_bytes why, struct kv_bytes
         kv_watch_fail(w, KV_ENOMEM, "NO_MEMORY: out of memory for the watch position");
         return;
     }
-    if (code == KV_EDENIED) {
+    if (code == KV_EDENIED && cause.data != NULL) {
         (void)snprintf(text, sizeof text, "DENIED: %.*s", (int)cause.len,
                        cause.len > 0 ? (const char *)cause.data : "");
         kv_watch_fail(w, KV_EDENIED, text);
