@@ -123,6 +123,9 @@ void backup_walk_run(struct backup_walk *w, size_t from);
 /* Walks up to `until_ms`, from the newest base that is usable for that time. */
 void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t until_ms);
 
+/* Finds an intact base of another cluster than that of the walk's point. */
+bool backup_walk_find_foreign(const struct backup_walk *w, char out_path[PATH_MAX]);
+
 /* Like backup_walk_to(), but fails unless the point found is the state at `at_ms`, as
  * far as the interval between points allows. UINT64_MAX chooses the latest point. If
  * the directory holds several clusters, `at_ms` must be exactly a point. */

@@ -248,25 +248,16 @@ static bool is_overlapped(const struct backup_dir *dir, size_t base)
            last_point_read(dir, before, 0) > dir->files[base].first_ms;
 }
 
-/* Fails if the directory has an intact base of another cluster than the walk's
- * point. */
-static int cluster_check(const struct backup_walk *w, const char *point)
+bool backup_walk_find_foreign(const struct backup_walk *w, char out_path[PATH_MAX])
 {
-    char path[PATH_MAX];
-
     for (size_t i = 0; i < w->dir->count; i++) {
         if (w->dir->files[i].is_base &&
             last_point_read(w->dir, i, w->head.cluster) != 0) {
-            backup_dir_file_path(w->dir, &w->dir->files[i], path);
-            return ctl_fail(
-                CTL_DATA,
-                "%s belongs to another cluster than the last usable recovery point for "
-                "this time; see: kvctl backup list %s. To use that point, of cluster "
-                "%016llx: --at %s",
-                path, w->dir->path, (unsigned long long)w->head.cluster, point);
+            backup_dir_file_path(w->dir, &w->dir->files[i], out_path);
+            return true;
         }
     }
-    return CTL_OK;
+    return false;
 }
 
 void backup_walk_to(struct backup_walk *w, struct backup_dir *dir, uint64_t until_ms)
@@ -304,6 +295,7 @@ int backup_dir_is_empty(const struct backup_dir *dir)
 int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t at_ms)
 {
     char at[BACKUP_TIME_BYTES], last[BACKUP_TIME_BYTES], next[BACKUP_TIME_BYTES];
+    char path[PATH_MAX];
 
     if (dir->count == 0) {
         return backup_dir_is_empty(dir);
@@ -327,8 +319,13 @@ int backup_walk_choose(struct backup_walk *w, struct backup_dir *dir, uint64_t a
     if (at_ms == backup_point_ms(&w->end)) {
         return CTL_OK;
     }
-    if (cluster_check(w, last) != CTL_OK) {
-        return CTL_DATA;
+    if (backup_walk_find_foreign(w, path)) {
+        return ctl_fail(
+            CTL_DATA,
+            "%s belongs to another cluster than the last usable recovery point for "
+            "this time; see: kvctl backup list %s. To use that point, of cluster "
+            "%016llx: --at %s",
+            path, dir->path, (unsigned long long)w->head.cluster, last);
     }
     if (w->problem[0] != '\0') {
         return ctl_fail(CTL_DATA,

@@ -103,7 +103,7 @@ struct follow {
     bool is_walking;  /* Steps run between the reads of a walk, and never wait. */
     bool is_stopping; /* A signal has arrived, so no base begins. */
     int status;       /* The first failure that ends the command. */
-    bool has_said_stall, has_said_clock, has_said_unrecorded;
+    bool has_said_stall, has_said_clock, has_said_unrecorded, has_said_foreign;
 };
 
 /* ---- follow_watch.c ---- */

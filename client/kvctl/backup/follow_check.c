@@ -144,6 +144,7 @@ int follow_verify(struct follow *f)
 {
     uint64_t began_us = backup_now_us(), base_ms = f->base_ms, link = f->last.link;
     struct backup_walk w;
+    char path[PATH_MAX];
     int status;
 
     if (!f->changes.is_open || began_us < f->verify_at_us) {
@@ -156,6 +157,13 @@ int follow_verify(struct follow *f)
     f->verify_at_us =
         began_us + (uint64_t)FOLLOW_DAY_MS * 1000; /* Steps may lower it. */
     backup_walk_to(&w, &f->dir, backup_point_ms(&f->last));
+    if (w.end.link == link && !f->has_said_foreign &&
+        backup_walk_find_foreign(&w, path)) {
+        f->has_said_foreign = true;
+        ctl_say("warning: %s belongs to another cluster, so a restore needs an exact "
+                "--at; move that cluster's files away",
+                path);
+    }
     f->verify_at_us =
         KV_MIN(f->verify_at_us, began_us + FOLLOW_CHECK_US +
                                     VERIFY_PAUSES * (backup_now_us() - began_us));
