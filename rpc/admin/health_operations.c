@@ -331,7 +331,9 @@ void health_of_operations(struct checker *j)
     if (j->r->point_every_ms != 0) {
         of_recovery_point(j);
     }
-    if (j->r->keeps_notes) {
+    /* After a point is withdrawn, the time of the last backup is unknown. */
+    if (j->r->keeps_notes &&
+        (j->r->point_every_ms == 0 || j->r->point_at_ms > DIAG_POINT_NONE_MS)) {
         of_note(j, "backup", BACKUP_DAYS, "kvctl backup FILE");
     }
     if (j->r->keeps_notes && diag_note_at_ms(j->r, "backup") != 0) {

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/follow_lib.sh"
-plan 32
+plan 35
 
 site=$work/site
 mkdir -p "$site/offsite"
@@ -19,7 +19,7 @@ run() {
 }
 finish_run() { (run "$@"); }
 copy() { (cd "$site" && bash -c "${copy/\/mnt\//}"); }
-finding() { ctl check --all -o json | jq -r '.findings[] | select(.id == "recovery-point").severity'; }
+finding() { ctl check --all -o json | jq -r '.findings[] | select(.id == $id).severity' --arg id "${1:-recovery-point}"; }
 are_unlocked() { for file in "$site"/backups/*.jsonl; do flock -ns "$file" true || return; done; }
 has_file() { compgen -G "$site/backups/*-$1.jsonl"; }
 users() { ctl export | jq -r '"\(.key)=\(.value)"' | xargs; }
@@ -71,6 +71,7 @@ must up 1
 ok "it is restored into a new cluster" finish_run "${told[4]}"
 is "which has the keys of the last point" "other=3 user/1=ann user/2=eve" users
 is "check warns that it has no backup" warn finding
+is "in one finding" "" finding backup
 says "the old directory is refused for the new cluster" 4 "*another cluster*" finish_run "${told[0]}"
 ok "it is moved away" finish_run "${told[5]}"
 mkdir "$site/backups"
@@ -83,6 +84,11 @@ follow_end told
 ok "the new directory is copied" copy
 is "the copy of the old cluster is unchanged" "$sums" cksum "$copied"/*.jsonl
 copies=("$site"/offsite/*/*.jsonl)
+sums=$(cksum "${copies[@]}")
+truncate -s -9 "$site"/backups/*.jsonl
+printf '{"kvd":"ba' > "$site/backups/0-base.jsonl"
+ok "a directory with truncated files is copied" copy
+is "which shortens no copy" "$sums" cksum "${copies[@]}"
 rm "$site"/backups/*
 
 # ---- as process 1, in an emptied directory ----

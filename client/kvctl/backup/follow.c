@@ -226,7 +226,11 @@ static void gap_begin(struct follow *f)
     struct backup *b = &f->changes.backup;
     char time[BACKUP_TIME_BYTES];
 
-    if (f->changes.is_open) {
+    if (f->is_damaged) {
+        ctl_say(
+            "error: recent recovery points may be lost; taking a new base. Cause: %s",
+            b->watch_why);
+    } else if (f->changes.is_open) {
         ctl_say("error: there is a gap after the recovery point %s; taking a new base. "
                 "Cause: %s",
                 backup_time_text(backup_point_ms(&f->last), time),
@@ -241,6 +245,7 @@ static void gap_begin(struct follow *f)
     follow_files_close(f);
     buf_close(&f->queue);
     b->watch_error = 0;
+    f->is_damaged = false;
     f->pos.len = 0;
     f->mark = MARK_NONE;
 }

@@ -87,6 +87,7 @@ struct follow {
     struct follow_pos saved; /* The last position in the change file. */
     uint64_t saved_ms;
     struct buf chain; /* Of struct backup_dir_file. */
+    bool is_damaged;  /* That is the cause of the current gap. */
     uint32_t damages; /* Lost chains in a row that had few points. */
     uint64_t points;  /* In change files, since the last damage. */
 

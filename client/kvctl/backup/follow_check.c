@@ -75,6 +75,7 @@ static int damage_report(struct follow *f, const char *what, const char *rest)
     follow_watch_stop(f); /* Its callback would replace the reason. */
     f->damages = f->points < DAMAGE_POINTS ? f->damages + 1 : 1;
     f->points = 0;
+    f->is_damaged = true;
     f->verify_at_us = 0;
     return follow_point_withdraw(
         f,
