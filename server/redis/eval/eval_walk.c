@@ -432,6 +432,10 @@ static size_t page_list(struct eval *r, const struct eval_scan *scan,
         }
         for (uint32_t i = 0; i < range->count && eval_spend(r, 0); i++) {
             found += key_list(r, scan, range->rows[i].key, range->rows[i].value, false);
+            if (r->work >= enough && i + 1 < range->count) {
+                range->count = i + 1;
+                range->more = true;
+            }
         }
         range->begin = range->more ? range_next(r, range, range->count) : range->end;
     }

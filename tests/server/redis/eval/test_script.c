@@ -664,6 +664,44 @@ static void the_json_decoder_agrees_with_lua_cjson(void **state)
     lua_close(lua);
 }
 
+/* Matching 1,000 of these names takes more than a third of a script's work. */
+static void a_costly_scan_returns_before_its_count(void **state)
+{
+    struct fake_eval *f = *state;
+    char key[256];
+
+    for (int i = 0; i < 3000; i++) {
+        (void)snprintf(key, sizeof key, "{db1}%0200d", i);
+        fake_eval_write(f, &(struct effect){.verb = EFFECT_PUT,
+                                            .kind = ROW_KV,
+                                            .key = kv_bytes_str(key)});
+    }
+    assert_eval(f, "mset cursor 0 seen 0 -> +OK");
+    for (int page = 0; page < 2; page++) {
+        gives(f,
+              "local p = redis.call('scan', redis.call('get', 'cursor'), "
+              "  'count', 5000, 'match', string.rep('0', 40) .. '*') "
+              "local seen = redis.call('incrby', 'seen', #p[2]) - #p[2] "
+              "for i, k in ipairs(p[2]) do assert(k + 1 == seen + i) end "
+              "redis.call('set', 'cursor', p[1]) return p[1] == '0' and 1 or 0",
+              page == 0 ? ":0" : ":1");
+    }
+    assert_eval(f, "get seen -> 3000");
+}
+
+static void a_scan_whose_cursor_was_evicted_omits_no_key(void **state)
+{
+    struct fake_eval *f = *state;
+
+    f->run->cursors.bytes_max = 1;
+    assert_eval(f, "mset a 1 b 1 c 1 -> +OK");
+    gives(f,
+          "local old = redis.call('scan', 0, 'count', 1)[1] "
+          "local new = redis.call('scan', 0, 'count', 2)[1] "
+          "return {redis.call('scan', old), redis.call('scan', new)}",
+          "*2 *2 0 *3 a b c *2 0 *1 c");
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -679,6 +717,8 @@ int main(int argc, char **argv)
         EVAL_TEST(scripts_of_a_multi_share_the_cpu_time),
         EVAL_TEST(the_buffer_of_cjson_counts_as_memory),
         EVAL_TEST(the_json_decoder_agrees_with_lua_cjson),
+        EVAL_TEST(a_costly_scan_returns_before_its_count),
+        EVAL_TEST(a_scan_whose_cursor_was_evicted_omits_no_key),
         EVAL_TEST(memory_and_depth_have_bounds),
         EVAL_TEST(the_redis_table_has_the_functions_of_redis_7),
         EVAL_TEST(settings_of_cjson_last_for_one_run),
