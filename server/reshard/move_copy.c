@@ -70,7 +70,9 @@ static void row_changed(void *ctx, uint8_t kind, struct kv_bytes key)
         name_table_find(&c->dirty, kind, key) != NULL) {
         return;
     }
-    d = c->dirty_bytes < MOVE_DIRTY_BYTES_MAX ? kv_mem_zalloc(dirty_size(key)) : NULL;
+    d = c->dirty_bytes >> 20 < step_size(MOVE_DIRTY_BYTES_MAX >> 20)
+            ? kv_mem_zalloc(dirty_size(key))
+            : NULL;
     if (d == NULL) {
         c->is_broken = true;
         return;

@@ -542,6 +542,25 @@ static void a_log_below_the_floor_gets_no_vote(void **state)
     }
 }
 
+/* Only ten reporters are considered, so a later one counts as a missing voter. */
+static void a_voter_after_ten_reporters_withholds_the_vote(void **state)
+{
+    (void)state;
+    for (raft_id voter = 17; voter <= 18; voter++) {
+        const uint64_t voters = fingerprint((raft_id[]){5, 9, voter}, 3);
+
+        solo_start();
+        FEED(RAFT_EV_ROLLBACK_SUSPECTED);
+        RECV(RAFT_MSG_PRE_VOTE, .from = 7, .term = 6, .last = {10, 3});
+        for (raft_id id = 9; id <= 18; id++) {
+            RECV(RAFT_MSG_PRE_VOTE, .from = id, .term = 6, .last = {11, 3},
+                 .hash = voters);
+        }
+        RECV(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = {11, 3}, .hash = voters);
+        assert_int_equal(solo.up.vote == 9, voter == 17);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -564,6 +583,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(the_newest_copy_is_elected_first),
         cmocka_unit_test(a_learner_that_must_lead_has_no_vote),
         cmocka_unit_test(a_log_below_the_floor_gets_no_vote),
+        cmocka_unit_test(a_voter_after_ten_reporters_withholds_the_vote),
     };
 
     if (argc > 1) {

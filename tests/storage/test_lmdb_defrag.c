@@ -314,6 +314,28 @@ static void other_threads_continue_through_switches(void **state)
     assert_int_equal(fixture_reopen(b), 0);
 }
 
+static void too_many_changed_keys_postpone_it_and_lose_no_write(void **state)
+{
+    static const uint8_t lowest[510];
+    const MDB_val key = lmdb_val(kv_bytes(lowest, sizeof lowest));
+    struct fixture *b = *state;
+    uint64_t rows;
+
+    state_shrink(b);
+    while (!reclaim(b).more) {
+    }
+    for (size_t bytes = 0; bytes < 64 << 20; bytes += 2 + sizeof lowest) {
+        lmdb_defrag_note(&lmdb_store_of(b->s)->state, &key);
+    }
+    rows_set(b, 0, 10, 100);
+    rows = model_print_state(b->s);
+    assert_int_equal(reclaim(b).result, KV_ENOMEM);
+    assert_int_equal(size_of(b, "state/defrag"), -1);
+    now_ms += 60 * MINUTE_MS;
+    assert_int_equal(replacements(b, "state/data.mdb", 20), 1);
+    assert_int_equal(model_print_state(b->s), rows);
+}
+
 int main(int argc, char **argv)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
@@ -325,6 +347,7 @@ int main(int argc, char **argv)
         CASE(the_switch_waits_for_a_snapshot_which_expires_later),
         CASE(a_damaged_leaf_is_not_copied),
         CASE(other_threads_continue_through_switches),
+        CASE(too_many_changed_keys_postpone_it_and_lose_no_write),
     };
 
     if (argc > 1) {

@@ -554,6 +554,25 @@ static void a_row_of_a_later_version_stops_the_replica(void **state)
     assert_true(state_meta_get(m->st)->applied.pos.index == m->last);
 }
 
+static void large_receipts_take_another_sweep(void **state)
+{
+    struct machine *m = *state;
+    struct command c;
+
+    m->apply.results_max = RECEIPT_RESULTS_MAX;
+    for (uint64_t i = 0; i < 64 * RECEIPT_RESULTS_MAX; i++) {
+        c = incr(1 + i % RECEIPT_RESULTS_MAX, 1, 1);
+        c.session.session += i / RECEIPT_RESULTS_MAX;
+        assert_int_equal(machine_run(m, &c).code, 0);
+    }
+    m->time_ms = T0 + RETENTION + 1;
+    sweep(m, "\1");
+    assert_int_equal(receipts(m), 4);
+    sweep(m, "\1");
+    assert_int_equal(receipts(m), 0);
+    assert_int_equal(machine_run(m, &c).code, KV_ESESSION);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -582,6 +601,7 @@ int main(int argc, char **argv)
         CASE(receipts_are_in_the_state_and_its_hash),
         cmocka_unit_test(the_key_of_a_row_is_as_the_header_says),
         CASE(a_row_of_a_later_version_stops_the_replica),
+        CASE(large_receipts_take_another_sweep),
     };
 
     if (argc > 1) {

@@ -32,6 +32,7 @@ static struct {
     int log_rc, state_rc, entry_rc; /* The last is that of entry 43. */
     uint64_t commit, rows;
     uint32_t voters;
+    uint32_t further; /* Entries after 43, each of another term. */
 } last;
 
 static int log_load(struct store *s, group_id group, struct log_state *out)
@@ -40,9 +41,11 @@ static int log_load(struct store *s, group_id group, struct log_state *out)
         return real->log_load(s, group, out);
     }
     *out = (struct log_state){
-        .term = 9,
+        .term = 9 + last.further,
         .commit_hint = last.commit,
-        .last = {.pos = {.index = 43, .term = 8}, .hash = 0xee, .time_ms = 55}};
+        .last = {.pos = {.index = 43 + last.further, .term = 8 + last.further},
+                 .hash = 0xee,
+                 .time_ms = 55}};
     return last.log_rc;
 }
 
@@ -85,13 +88,14 @@ static int log_read(struct store *s, group_id group, raft_index begin, raft_inde
 {
     static uint8_t payload[4096], bytes[8192];
     static struct kv_bytes record;
-    struct raft_entry e = {.pos = {begin, 7 + (begin == 43)}, .type = RAFT_ENTRY_NOOP};
+    struct raft_entry e = {.pos = {begin, begin < 43 ? 7 : begin - 35},
+                           .type = RAFT_ENTRY_NOOP};
 
     if (group != LAST) {
         return real->log_read(s, group, begin, end, bytes_max, arena, out_records,
                               out_count);
     }
-    if (commands[begin - 41].kind != 0) {
+    if (begin <= 43 && commands[begin - 41].kind != 0) {
         command_encode(&commands[begin - 41], payload);
         e.type = RAFT_ENTRY_COMMAND;
         e.payload = kv_bytes(payload, command_bytes(&commands[begin - 41]));
@@ -384,6 +388,21 @@ static void what_cannot_be_read_at_all_is_an_error(void **state)
     assert_string_equal(text, "");
 }
 
+static void reports_only_the_latest_terms(void **state)
+{
+    struct rescue_report_tail tail;
+
+    (void)state;
+    last.further = REPORT_TERMS_MAX;
+    assert_int_equal(rescue_report_tail_read(store, LAST, &tail), 0);
+    assert_int_equal(tail.rev, 43 + REPORT_TERMS_MAX);
+    assert_int_equal(tail.terms_count, REPORT_TERMS_MAX);
+    for (uint32_t i = 0; i < REPORT_TERMS_MAX; i++) {
+        assert_int_equal(tail.terms[i].index, 44 + i);
+        assert_int_equal(tail.terms[i].term, 9 + i);
+    }
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(int argc, char **argv)
@@ -394,6 +413,7 @@ int main(int argc, char **argv)
         T(reports_the_readable_part_of_a_log),
         T(counts_the_jumps_of_unapplied_entries),
         T(what_cannot_be_read_at_all_is_an_error),
+        T(reports_only_the_latest_terms),
     };
 
     if (argc > 1) {

@@ -169,6 +169,57 @@ static void a_follower_goes_to_the_next_leader_of_the_group(void **state)
     assert_true(heard(f, c, RPC_LOCK_INFO) && f->reply.last_token == token);
 }
 
+/* Adds 490 KB to the waits of a group, for two seconds. */
+static void waits_fill(struct fixture *f, const char *name)
+{
+    static const uint8_t held[KV_LOCK_NAME_BYTES_MAX] = {'h'};
+    struct net_client *c = net_connect(f->net, 1);
+    uint8_t under[RPC_UNDER_BYTES_MAX], *end = under;
+    char owner[16];
+
+    for (int i = 0; i < RPC_UNDER_MAX; i++) {
+        end = rpc_under_put(end, &(struct rpc_under){kv_bytes(held, sizeof held), 1});
+    }
+    (void)hold(f, name, name);
+    for (int i = 0; i < 115; i++) {
+        struct rpc_request q;
+
+        (void)snprintf(owner, sizeof owner, "%d", i);
+        q = acquire_of(name, owner, 2000);
+        q.options.under = kv_bytes(under, (size_t)(end - under));
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_under);
+        (void)net_ask(f->net, c, &q);
+    }
+}
+
+/* A round has room for eight such groups. */
+static void a_deadlock_outside_a_full_round_is_found_later(void **state)
+{
+    struct fixture *f = *state;
+    struct net_client *first, *second;
+    char name[16], a[24], b[24];
+    uint64_t token_a, token_b;
+
+    net_free(f->net);
+    f->net = net_ready(1, 9);
+    f->client = net_connect(f->net, 1);
+    for (uint32_t group = 1, n = 0; group <= 9; group++) {
+        do {
+            (void)snprintf(name, sizeof name, "{%u}", n++);
+        } while (group_of(f, name) != group);
+        waits_fill(f, name);
+    }
+    (void)snprintf(a, sizeof a, "%sa", name);
+    (void)snprintf(b, sizeof b, "%sb", name);
+    token_a = hold(f, a, a);
+    token_b = hold(f, b, b);
+    first = want(f, 1, a, b, token_b);
+    second = want(f, 1, b, a, token_a);
+    net_run_ms(f->net, 5000);
+    assert_false(heard(f, first, RPC_LOCK_ACQUIRE));
+    assert_true(heard(f, second, RPC_LOCK_ACQUIRE) && !f->reply.acquired);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -178,6 +229,7 @@ int main(void)
         CASE(a_deadlock_ends_though_any_node_dies),
         CASE(followers_hear_of_the_next_holder_and_of_none),
         CASE(a_follower_goes_to_the_next_leader_of_the_group),
+        ALONE(a_deadlock_outside_a_full_round_is_found_later),
     };
 
     return cmocka_run_group_tests_name("server/deadlock", tests, NULL, NULL);

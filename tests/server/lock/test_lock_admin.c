@@ -2,6 +2,7 @@
  * level that they share with numeric compares and long TTLs. */
 #include "rpc/feature_level.h"
 #include "rpc/method.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_auth.h"
 
@@ -250,9 +251,40 @@ static void long_ttls_are_capped_only_for_readers_without_the_option(void **stat
     }
 }
 
+/* The last of the locks {t}a0 to {t}a3 takes the page beyond KV_RANGE_BYTES_MAX. */
+static void a_page_of_large_locks_ends_between_two_permissions(void **state)
+{
+    static const uint8_t value[KV_RANGE_BYTES_MAX / 4];
+    static const char *const names[] = {"{t}a0", "{t}a1", "{t}a2",
+                                        "{t}a3", "{t}b",  "{t}c"};
+    struct net *net = *state;
+    struct net_client *ann;
+    struct node *n = net->nodes[leader_of(net, "{t}")].node;
+    struct state *st =
+        group_state(node_group(n, map_group_for_key(&n->map, kv_bytes_str("{t}"))));
+    bool existed;
+
+    user_put(net, "ann", "l:{t}a l:{t}c");
+    ann = connect_as(net, leader_of(net, "{t}"), "ann");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) { /* A list decodes no row. */
+        struct row row = {.kind = ROW_LOCK,
+                          .rev = 1,
+                          .key = kv_bytes_str(names[i]),
+                          .value = kv_bytes(value, sizeof value)};
+
+        assert_int_equal(state_put(st, &row), 0);
+    }
+    assert_string_equal(names_list(net, ann, "", "", 100),
+                        "{t}a0 {t}a1 {t}a2 {t}a3 {t}c ");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
+        assert_int_equal(state_del(st, ROW_LOCK, kv_bytes_str(names[i]), &existed), 0);
+    }
+}
+
 REDIS_TESTS_MAIN(AUTH_TEST(lists_the_permitted_locks_in_pages_of_any_size),
                  AUTH_TEST(no_group_accepts_a_revoked_token),
                  AUTH_TEST(revoking_another_token_leaves_the_holder_alone),
                  AUTH_TEST(revoking_a_permit_leaves_the_other_holders_alone),
                  AUTH_TEST(requests_of_level_11_are_refused_below_it),
-                 AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option))
+                 AUTH_TEST(long_ttls_are_capped_only_for_readers_without_the_option),
+                 AUTH_TEST(a_page_of_large_locks_ends_between_two_permissions))

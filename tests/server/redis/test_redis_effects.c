@@ -313,6 +313,45 @@ static void a_watch_receives_a_bulk_delete_in_parts(void **state)
     step_size_set(0);
 }
 
+/* A block ends at 4 MiB of first versions, or at 32 MiB of decoded changes. */
+static void the_history_on_disk_splits_splices_of_large_values(void **state)
+{
+    enum {
+        KEYS = 5,
+        CHANGES = 2 * KEYS + 20
+    };
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 1, .groups = 1, .replicas = 1});
+    struct watcher live = {0};
+    struct net_client *c;
+    uint64_t hashes[CHANGES];
+
+    (void)state;
+    net->nodes[1].config.history_disk_bytes = 1024 * 1024 * 1024;
+    net->nodes[1].config.history_bytes_max = 64 * 1024 * 1024;
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    assert_int_equal(rpc_decoder_init(&live.decoder), 0);
+    watcher_open(net, &live);
+    c = net_connect(net, 1);
+    assert_asks(c, "select 1", "+OK");
+    for (int i = 0; i < CHANGES; i++) {
+        say(net, c, "setrange %d %d x\n", i < 2 * KEYS ? i % KEYS : 4, 1000000 - i);
+        assert_no_errors(net, c, 1);
+        hashes[i] = watcher_hash(net, &live, 1);
+    }
+    net_run_ms(net, 2500);
+    net_kill(net, 1);
+    net_start_ready(net);
+    net_run_ms(net, 1000);
+    watcher_open(net, &live);
+    for (int i = 0; i < CHANGES; i++) {
+        assert_int_equal(watcher_hash(net, &live, 1), hashes[i]);
+    }
+    rpc_decoder_close(&live.decoder);
+    net_free(net);
+}
+
 REDIS_TESTS_MAIN(
     REDIS_TEST(every_node_sends_the_events_of_all_classes),
     REDIS_TEST(events_that_exceed_their_entry_are_named_by_type),
@@ -321,4 +360,5 @@ REDIS_TESTS_MAIN(
     REDIS_TEST(a_unix_expiry_time_survives_a_failover_and_a_move),
     cmocka_unit_test(the_history_on_disk_stores_a_changed_collection_once),
     cmocka_unit_test(the_history_on_disk_stores_further_splices_whole),
-    ALONE_TEST(a_watch_receives_a_bulk_delete_in_parts))
+    ALONE_TEST(a_watch_receives_a_bulk_delete_in_parts),
+    cmocka_unit_test(the_history_on_disk_splits_splices_of_large_values))

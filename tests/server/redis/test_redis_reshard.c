@@ -408,6 +408,88 @@ static void subscribers_see_no_move_unless_the_destination_is_remote(void **stat
     assert_false(subscriber->open);
 }
 
+static const struct group *only_replica(struct net *net, group_id id)
+{
+    return node_group(net->nodes[1].node, id);
+}
+
+/* Starts to move 11 keys on one node, and stops after the first, `out_tag`. */
+static struct net *net_copying(char out_tag[RESHARD_KEY_BYTES])
+{
+    struct net *net = net_ready(1, 1);
+    group_id to = 2;
+
+    reshard_key(net, "~", 0, 1, 2, 2, out_tag);
+    assert_int_equal(net_put(net, 1, out_tag, "v"), 0);
+    for (int i = 0; i < 10; i++) {
+        char key[2 * RESHARD_KEY_BYTES];
+
+        (void)snprintf(key, sizeof key, "~~{%s}%d", out_tag, i);
+        assert_int_equal(net_put(net, 1, key, "v"), 0);
+    }
+    reshard_start(net, "1-2");
+    reshard_run_until(net, reshard_has_imported, &to);
+    return net;
+}
+
+static bool has_another_attempt(struct net *net, void *ctx)
+{
+    return group_move_state(only_replica(net, 2))->rule.attempt > *(uint64_t *)ctx;
+}
+
+static void a_move_starts_over_if_too_many_keys_change(void **state)
+{
+    char tag[RESHARD_KEY_BYTES];
+    struct net_client *c;
+    struct net *net;
+    uint64_t attempt;
+
+    (void)state;
+    step_size_set(1); /* A copy tracks 1 MiB of changed keys. */
+    net = net_copying(tag);
+    attempt = group_move_state(only_replica(net, 2))->rule.attempt;
+    c = net_connect(net, 1);
+    say(net, c,
+        "eval \"for i=1,2300 do redis.call('set',KEYS[1]..i,i) end "
+        "return redis.call('del',KEYS[2])\" 2 {%s}%0450d %s\n",
+        tag, 0, tag);
+    assert_true(net_run_until(net, has_another_attempt, &attempt, 1000));
+    assert_string_equal(hear(net, c, 1), ":1");
+    step_size_set(UINT32_MAX);
+    reshard_finish(net);
+    say(net, c, "dbsize\nexists %s\n", tag);
+    assert_string_equal(hear(net, c, 2), ":2310 :0");
+    net_free(net);
+    step_size_set(0);
+}
+
+static void all_due_keys_expire_before_a_handoff(void **state)
+{
+    char tag[RESHARD_KEY_BYTES], staying[RESHARD_KEY_BYTES];
+    struct net_client *c;
+    struct net *net;
+    group_id from = 1;
+
+    (void)state;
+    step_size_set(1); /* One key per EXPIRE. */
+    net = net_copying(tag);
+    c = net_connect(net, 1);
+    reshard_key(net, "s", 0, 1, 1, 2, staying);
+    /* The moving key is the last of a backlog that does not delay the copy. */
+    say(net, c,
+        "eval \"for i=1,300 do redis.call('set',KEYS[1]..i,i,'px',1) end\" 1 {%s}\n"
+        "pexpire %s 2\n",
+        staying, tag);
+    assert_no_errors(net, c, 2);
+    assert_false(reshard_has_handed_off(net, &from));
+    reshard_run_until(net, reshard_has_handed_off, &from);
+    assert_int_equal(only_replica(net, from)->apply.due_ms, UINT64_MAX);
+    reshard_finish(net);
+    assert_asks(c, "dbsize", ":10");
+    net_free(net);
+    step_size_set(0);
+}
+
 REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_keys_that_move_to_a_group_it_has_passed),
                  REDIS_TEST(walks_are_exact_during_and_after_a_job),
                  REDIS_TEST(flushdb_deletes_only_its_database_during_a_job),
@@ -416,4 +498,6 @@ REDIS_TESTS_MAIN(REDIS_TEST(scan_finds_keys_that_move_to_a_group_it_has_passed),
                  REDIS_TEST(writes_pass_a_stamp_floor_that_is_hours_ahead),
                  REDIS_TEST(filters_with_equal_ids_stay_separate_in_one_group),
                  REDIS_TEST(a_filter_moves_away_and_back),
-                 REDIS_TEST(subscribers_see_no_move_unless_the_destination_is_remote))
+                 REDIS_TEST(subscribers_see_no_move_unless_the_destination_is_remote),
+                 cmocka_unit_test(a_move_starts_over_if_too_many_keys_change),
+                 cmocka_unit_test(all_due_keys_expire_before_a_handoff))

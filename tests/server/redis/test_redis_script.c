@@ -43,5 +43,27 @@ static void a_multi_repeats_scripts_for_older_nodes(void **state)
     net_free(net);
 }
 
+/* A MULTI block remembers the names of 256 scripts. */
+static void a_multi_repeats_the_text_of_further_scripts(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    char names[258][41], want[4096] = "*516";
+    size_t count = KV_ARRAY_COUNT(names), len = strlen(want);
+
+    for (size_t i = 0; i < count; i++) {
+        say(net, c, "script load \"return %128zu\"\n", i);
+        (void)snprintf(names[i], sizeof names[i], "%s", hear(net, c, 1));
+    }
+    assert_asks(c, "multi", "+OK");
+    for (size_t i = 0; i < 2 * count; i++) {
+        say(net, c, "evalsha %s 1 k\n", names[i % count]);
+        len += (size_t)snprintf(want + len, sizeof want - len, " :%zu", i % count);
+    }
+    assert_no_errors(net, c, 2 * KV_ARRAY_COUNT(names));
+    assert_string_equal(ask(net, c, "exec"), want);
+}
+
 REDIS_TESTS_MAIN(REDIS_TEST(a_multi_carries_each_script_once),
-                 cmocka_unit_test(a_multi_repeats_scripts_for_older_nodes))
+                 cmocka_unit_test(a_multi_repeats_scripts_for_older_nodes),
+                 ALONE_TEST(a_multi_repeats_the_text_of_further_scripts))

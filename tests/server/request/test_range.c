@@ -812,6 +812,59 @@ static void a_client_that_leaves_leaks_nothing(void **state)
     net_free(net);
 }
 
+/* After two rounds the range holds over 8 MiB, and still lacks the second value. */
+static void a_range_that_holds_much_returns_a_short_page(void **state)
+{
+    enum {
+        GROUPS = 32,
+        LARGE = 8,
+        COUNT = 2 * GROUPS - LARGE
+    };
+    static uint8_t value[600000];
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = GROUPS, .replicas = 1});
+    struct asker a = {.net = net};
+    uint8_t next[KV_BOUND_BYTES_MAX];
+    size_t sizes[COUNT];
+    struct rpc_request q;
+    struct rpc_item item;
+
+    (void)state;
+    step_size_set(UINT32_MAX);
+    net_start_ready(net);
+    a.c = net_connect(net, 1);
+    assert_int_equal(rpc_decoder_init(&a.d), 0);
+    for (uint32_t i = 0, n = 0; i < COUNT; i++) {
+        rpc_request_init(&q, RPC_KV_PUT, 0);
+        do {
+            snprintf(keys[i], sizeof keys[i], "%06u", n++);
+            q.key = kv_bytes_str(keys[i]);
+        } while (map_group_for_key(&net->nodes[1].node->map, q.key) !=
+                 1 + (i < LARGE ? i : (i + LARGE) / 2));
+        sizes[i] = i < LARGE ? 524000 : 65000 + i % 2 * 66000;
+        sizes[1] = sizeof value;
+        q.value = kv_bytes(value, sizes[i]);
+        assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
+    }
+    rpc_request_init(&q, RPC_KV_RANGE, 0);
+    while (a.seen < COUNT) {
+        assert_int_equal(net_call(net, a.c, &q, &a.d, &a.r), 0);
+        assert_in_range(a.r.items.count, 1, a.seen == 0 ? 1 : COUNT - a.seen);
+        for (uint32_t i = 0; i < a.r.items.count; i++, a.seen++) {
+            rpc_reply_item_get(&a.r, i, &item);
+            assert_true(kv_bytes_equal(item.key, kv_bytes_str(keys[a.seen])));
+            assert_int_equal(item.value.len, sizes[a.seen]);
+        }
+        assert_int_equal(a.r.more, a.seen < COUNT);
+        if (a.r.more) {
+            q.begin = kv_bytes(memcpy(next, a.r.next.data, a.r.next.len), a.r.next.len);
+        }
+    }
+    rpc_decoder_close(&a.d);
+    net_free(net);
+    step_size_set(0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -833,6 +886,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_group_without_leader_fails_the_whole_range),
         cmocka_unit_test(survives_the_loss_of_a_leader_on_the_way),
         cmocka_unit_test(a_client_that_leaves_leaks_nothing),
+        cmocka_unit_test(a_range_that_holds_much_returns_a_short_page),
     };
 
     if (argc > 1) {

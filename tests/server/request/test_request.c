@@ -174,6 +174,26 @@ static void a_request_may_go_around_and_end(void **state)
     request_pool_free(p);
 }
 
+static void at_most_64_releases_overtake_a_write(void **state)
+{
+    static struct request put = {.lane = LANE_ORDINARY, .slot = 1}, releases[66];
+    struct request_list list = {0};
+
+    (void)state;
+    request_list_push_write(&list, &put);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(releases); i++) {
+        rpc_request_init(&releases[i].rpc, RPC_LOCK_RELEASE, 0);
+        releases[i].rpc.key = kv_bytes_str("lock");
+        releases[i].lane = LANE_URGENT;
+        request_list_push_write(&list, &releases[i]);
+    }
+    for (size_t i = 0; i <= KV_ARRAY_COUNT(releases); i++) {
+        assert_ptr_equal(request_list_pop(&list),
+                         i == 64 ? &put : &releases[i - (i > 64)]);
+    }
+    assert_null(request_list_pop(&list));
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -184,6 +204,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(lists_keep_order_and_count),
         cmocka_unit_test(a_list_gives_up_those_whose_deadline_has_come),
         cmocka_unit_test(a_request_may_go_around_and_end),
+        cmocka_unit_test(at_most_64_releases_overtake_a_write),
     };
 
     if (argc > 1) {
