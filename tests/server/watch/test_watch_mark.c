@@ -7,34 +7,15 @@
 #include "rpc/feature_level.h"
 #include "server/apply/effect.h"
 #include "server/group/group.h"
-#include "server/watch/watch_parts.h"
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_http_fixture.h"
 #include "tests/lib/node_reshard_fixture.h"
+#include "tests/lib/node_watch_fixture.h"
 
 enum {
     MANY = 6,
-    KEYS = 8, /* Each transaction writes its number to w/0 to w/7. */
-    POS_BYTES = 1024,
     BULK_KEYS = EFFECTS_MAX + 200,
     BULK_LINE_KEYS = 20,
-};
-
-/* A copy of w/ that an HTTP client keeps. */
-struct cache {
-    struct net_client *client;
-    char pos[POS_BYTES];
-    unsigned long values[KEYS];
-    unsigned long version; /* At the last mark. */
-    uint32_t marks_count, unmarked_count;
-};
-
-/* What a watch over MessagePack-RPC has received. */
-struct stream {
-    struct net_client *client;
-    uint32_t events_count, marks_count;
-    uint32_t marked_count; /* Events before the last mark. */
-    uint64_t ttl_ms;       /* Of the last event. */
 };
 
 static int setup_many(void **state)
@@ -47,23 +28,6 @@ static int setup_many(void **state)
     return 0;
 }
 
-static struct watches_stats stats_of(struct net *net)
-{
-    struct watches_stats sum = {0}, one;
-
-    for (uint32_t id = 1; id <= net->nodes_count; id++) {
-        if (net->nodes[id].up) {
-            watches_stats_get(net->nodes[id].node->watches, &one);
-            sum.open += one.open;
-            sum.bytes += one.bytes;
-            sum.events += one.events;
-            sum.marks += one.marks;
-            sum.snapshots += one.snapshots;
-        }
-    }
-    return sum;
-}
-
 static uint64_t log_entries(struct net *net)
 {
     uint64_t sum = 0;
@@ -74,77 +38,6 @@ static uint64_t log_entries(struct net *net)
         sum += group_rev(node_group(net->nodes[net_leader(net, id)].node, id));
     }
     return sum;
-}
-
-/* The values are padded with zeros to `width` digits. */
-static void version_post(struct net *net, struct net_client *c, unsigned long version,
-                         int width)
-{
-    struct buf ops;
-
-    buf_init(&ops, KV_REQUEST_BYTES_MAX);
-    for (int i = 0; i < KEYS; i++) {
-        buf_printf(&ops, "%s['put','w/%d','%0*lu']", i > 0 ? "," : "", i, width,
-                   version);
-    }
-    web_post(net, c, "kv.txn", "{'then':[%.*s]}", (int)ops.len, (const char *)ops.data);
-    buf_close(&ops);
-}
-
-static void version_write(struct net *net, unsigned long version, int width)
-{
-    struct net_client *c = net_connect(net, 1);
-
-    version_post(net, c, version, width);
-    assert_response(web_hear(net, c), 200, "");
-    net_disconnect(net, c);
-}
-
-static void cache_start(struct net *net, struct cache *cache)
-{
-    struct net_client *c = net_connect(net, 1);
-
-    *cache = (struct cache){0};
-    (void)snprintf(cache->pos, POS_BYTES, "%s",
-                   web_field(web_call(net, c, "kv.range", "{'prefix':'w/'}"), "token"));
-    net_disconnect(net, c);
-}
-
-static void cache_poll(struct net *net, struct cache *cache, uint32_t node,
-                       const char *options)
-{
-    cache->client = net_connect(net, node);
-    web_post(net, cache->client, "kv.watch",
-             "{'prefix':'w/','consistent':true,'pos':'%s'%s}", cache->pos, options);
-}
-
-/* Applies the response. Returns true if it has a mark, which must be a whole
- * version. */
-static bool cache_hear(struct net *net, struct cache *cache)
-{
-    const char *said = web_hear(net, cache->client);
-
-    net_disconnect(net, cache->client);
-    if (strtol(said, NULL, 10) == 503) {
-        return false;
-    }
-    assert_response(said, 200, "'events':[");
-    for (const char *at = said; (at = strstr(at, "'key':'w/")) != NULL; at++) {
-        unsigned long *value = &cache->values[at[strlen("'key':'w/")] - '0'];
-
-        assert_int_equal(strtoul(strstr(at, "'value':'") + 9, NULL, 10), ++*value);
-    }
-    (void)snprintf(cache->pos, POS_BYTES, "%s", web_field(said, "pos"));
-    if (strstr(said, "'mark':true") == NULL) {
-        cache->unmarked_count++;
-        return false;
-    }
-    for (int i = 0; i < KEYS; i++) {
-        assert_int_equal(cache->values[i], cache->values[0]);
-    }
-    cache->version = cache->values[0];
-    cache->marks_count++;
-    return true;
 }
 
 static bool has_any_response(struct net *net, void *ctx)
@@ -184,50 +77,6 @@ static void cache_follow(struct net *net, struct cache *cache, unsigned long cou
             version_post(net, writer, ++written, 1);
         }
     }
-}
-
-static void stream_open(struct net *net, struct stream *s, uint32_t node,
-                        const char *prefix, struct rpc_options options)
-{
-    struct rpc_decoder decoder;
-    struct rpc_request q;
-    struct rpc_reply reply;
-
-    rpc_request_init(&q, RPC_KV_WATCH, 0);
-    q.key = kv_bytes_str(prefix);
-    q.options = options;
-    q.options.prefix = q.options.forward = true;
-    q.options.has |= RPC_OPT(prefix) | (options.consistent ? RPC_OPT(consistent) : 0);
-    *s = (struct stream){.client = net_connect(net, node)};
-    assert_int_equal(rpc_decoder_init(&decoder), 0);
-    assert_int_equal(net_call(net, s->client, &q, &decoder, &reply), 0);
-    assert_int_equal(reply.error, 0);
-    rpc_decoder_close(&decoder);
-}
-
-static void stream_is(struct stream *s, uint32_t events_count, uint32_t marks_count)
-{
-    struct rpc_decoder decoder;
-    struct kv_bytes message;
-    struct rpc_events events;
-    struct rpc_event event;
-
-    assert_int_equal(rpc_decoder_init(&decoder), 0);
-    while (net_take(s->client, &message)) {
-        assert_int_equal(rpc_events_decode(&decoder, message, &events), 0);
-        for (uint32_t i = 0; i < events.events.count; i++) {
-            rpc_event_get(&events, i, &event);
-            assert_int_not_equal(event.type, RPC_EVENT_END);
-            s->marks_count += event.type == RPC_EVENT_MARK;
-            s->marked_count =
-                event.type == RPC_EVENT_MARK ? s->events_count : s->marked_count;
-            s->events_count += rpc_event_is_change(event.type);
-            s->ttl_ms = rpc_event_is_change(event.type) ? event.ttl_ms : s->ttl_ms;
-        }
-    }
-    rpc_decoder_close(&decoder);
-    assert_int_equal(s->events_count, events_count);
-    assert_int_equal(s->marks_count, marks_count);
 }
 
 static const struct rpc_options plain = {0}, consistent = {.consistent = true};
@@ -415,118 +264,6 @@ static void one_slot_needs_no_snapshot_of_all_groups(void **state)
     assert_int_equal(stats_of(net).snapshots, 0);
 }
 
-/* Sends one poll. Returns the response, and keeps its position. */
-static const char *poll_call(struct net *net, uint32_t node, const char *options,
-                             char pos[POS_BYTES])
-{
-    struct net_client *c = net_connect(net, node);
-    const char *said;
-
-    web_post(net, c, "kv.watch", "{'consistent':true,'pos':'%s',%s}", pos, options);
-    assert_true(net_run_until(net, web_has_response, c, 11000));
-    said = web_hear(net, c);
-    if (strtol(said, NULL, 10) == 200) {
-        (void)snprintf(pos, POS_BYTES, "%s", web_field(said, "pos"));
-    }
-    net_disconnect(net, c);
-    return said;
-}
-
-/* Delays the requests of snapshots. */
-static bool is_read(struct net *net, const struct peer_frame *frame)
-{
-    (void)net;
-    return memmem(frame->body.data, frame->body.len, "txn.read", 8) != NULL ||
-           memmem(frame->body.data, frame->body.len, "kv.txn", 6) != NULL;
-}
-
-static const char *const short_polls[] = {"'prefix':'w/','wait_ms':1",
-                                          "'key':'w/0','wait_ms':1"};
-
-/* Reads advance only between polls. Those go to one node, or alternate between the two
- * that do not lead w/0. */
-static void a_mark_arrives_although_no_poll_outlasts_a_snapshot(void **state)
-{
-    struct net *net = *state;
-
-    step_size_set(UINT32_MAX);
-    for (uint32_t row = 0; row < 4; row++) {
-        uint32_t leader = leader_of(net, "w/0"), count = 0;
-        const char *said = "";
-        struct cache cache;
-
-        cache_start(net, &cache);
-        assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
-        net_run_ms(net, 2000);
-        while (strstr(said, "'mark':true") == NULL) {
-            uint64_t begin_us = net->now_us;
-
-            assert_true(count++ < 5);
-            net->hold = is_read;
-            said = poll_call(net, 1 + (leader + (row < 2 ? 0 : count % 2)) % 3,
-                             short_polls[row % 2], cache.pos);
-            assert_in_range(net->now_us - begin_us, 0, 110 * 1000);
-            net_release(net);
-            net_run_ms(net, 300);
-        }
-        assert_true(count > 1);
-        assert_response(said, 200, "'key':'w/0'");
-    }
-    step_size_set(0);
-}
-
-static void a_new_request_does_not_take_the_cut_of_an_earlier_one(void **state)
-{
-    struct net *net = *state;
-    struct cache cache;
-
-    cache_start(net, &cache);
-    net->hold = is_read;
-    cache_poll(net, &cache, 1, ",'mark_now':true,'wait_ms':1");
-    assert_false(cache_hear(net, &cache));
-    net_release(net);
-    net_run_ms(net, 300);
-    version_write(net, 1, 1);
-    for (const char *now = ",'mark_now':true"; cache.marks_count == 0; now = "") {
-        cache_poll(net, &cache, 1, now);
-        (void)cache_hear(net, &cache);
-    }
-    assert_int_equal(cache.version, 1);
-}
-
-/* The node keeps one ticket. */
-static void a_poll_whose_ticket_was_dropped_gets_its_mark(void **state)
-{
-    struct net *net = *state;
-    uint32_t node = 1 + leader_of(net, "w/0") % 3;
-    struct net_client *readers[3];
-    struct cache caches[3];
-
-    for (size_t i = 0; i < 3; i++) {
-        cache_start(net, &caches[i]);
-    }
-    step_size_set(1);
-    assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
-    net_run_ms(net, 100);
-    for (size_t i = 0; i < 3; i++) {
-        net->hold = is_read;
-        assert_response(poll_call(net, node, short_polls[1], caches[i].pos), 200,
-                        "'events':[]");
-        net_release(net);
-        net_run_ms(net, 100);
-        assert_int_equal(net->nodes[node].node->watches->tickets.count, 1);
-    }
-    for (size_t i = 0; i < 3; i++) {
-        readers[i] = net_connect(net, node);
-        web_post(net, readers[i], "kv.watch",
-                 "{'key':'w/0','consistent':true,'pos':'%s'}", caches[i].pos);
-    }
-    for (size_t i = 0; i < 3; i++) {
-        assert_response(web_hear(net, readers[i]), 200, "'mark':true");
-    }
-    step_size_set(0);
-}
-
 static void more_watches_of_a_slot_than_share_a_read_get_their_marks(void **state)
 {
     struct net *net = *state;
@@ -542,99 +279,6 @@ static void more_watches_of_a_slot_than_share_a_read_get_their_marks(void **stat
         stream_is(&streams[i], 1, 1);
     }
     step_size_set(0);
-}
-
-/* Polls beside steady writes until the node refuses. Returns how long that took. */
-static uint64_t refusal_ms(struct net *net, uint32_t node, const char *options,
-                           char pos[POS_BYTES])
-{
-    uint64_t begin_us = net->now_us;
-    const char *said;
-
-    do {
-        assert_true(net->now_us - begin_us < 12 * 1000 * 1000);
-        assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
-        net_run_ms(net, 200);
-        said = poll_call(net, node, options, pos);
-        assert_null(strstr(said, "'mark':true"));
-    } while (strtol(said, NULL, 10) == 200);
-    assert_response(said, 503, "'error':'NO_LEADER'");
-    return (net->now_us - begin_us) / 1000;
-}
-
-/* Released clients warn only if all nodes keep refusing. */
-static void polls_fail_on_each_node_while_their_mark_is_overdue(void **state)
-{
-    struct net *net = *state;
-    uint32_t node = 1 + leader_of(net, "w/0") % 3, count = 0;
-    struct cache cache;
-
-    step_size_set(UINT32_MAX);
-    cache_start(net, &cache);
-    net->hold = is_read;
-    assert_in_range(refusal_ms(net, node, short_polls[0], cache.pos), 10000, 11000);
-    assert_in_range(refusal_ms(net, 1 + node % 3, short_polls[0], cache.pos), 2000,
-                    3000);
-    assert_in_range(refusal_ms(net, node, "'prefix':'w/'", cache.pos), 0, 500);
-    net_release(net);
-    while (strstr(poll_call(net, node, short_polls[0], cache.pos), "'mark':true") ==
-           NULL) {
-        assert_true(count++ < 10);
-        net_run_ms(net, 500);
-    }
-    net_run_ms(net, 70 * 1000); /* The other node's ticket expires. */
-    assert_int_equal(stats_of(net).bytes, 0);
-    step_size_set(0);
-}
-
-/* Each snapshot takes 0.7 s, and is followed by a pause of a second. */
-static void a_watch_outlasts_a_long_queue_of_snapshots(void **state)
-{
-    const struct rpc_options now = {
-        .consistent = true, .mark_now = true, .has = RPC_OPT(mark_now)};
-    struct net *net = *state;
-    struct stream streams[10];
-
-    step_size_set(UINT32_MAX);
-    net->hold = is_read;
-    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
-        stream_open(net, &streams[i], 1, (char[]){(char)('a' + i), 0}, now);
-    }
-    step_size_set(1);
-    for (uint32_t i = 0; i < 60; i++) {
-        net->hold = is_read;
-        net_run_ms(net, 350);
-        net_release(net);
-        assert_true(i != 30 || stats_of(net).marks < KV_ARRAY_COUNT(streams));
-    }
-    for (size_t i = 0; i < KV_ARRAY_COUNT(streams); i++) {
-        stream_is(&streams[i], 0, 1);
-    }
-    step_size_set(0);
-}
-
-static void only_a_stream_whose_mark_is_overdue_ends(void **state)
-{
-    const struct rpc_options rare = {
-        .consistent = true, .mark_ms = 60000, .has = RPC_OPT(mark_ms)};
-    struct net *net = *state;
-    struct stream overdue, quiet, later;
-    struct kv_bytes message;
-
-    stream_open(net, &overdue, 1, "w/", consistent);
-    stream_open(net, &quiet, 1, "x/", consistent);
-    stream_open(net, &later, 1, "w/", rare);
-    net->hold = is_read;
-    assert_int_equal(net_put(net, 1, "w/0", "v"), 0);
-    net_run_ms(net, 9900);
-    stream_is(&overdue, 1, 0);
-    net_run_ms(net, 400);
-    do {
-        assert_true(net_take(overdue.client, &message));
-    } while (memmem(message.data, message.len, "NO_LEADER", 9) == NULL);
-    stream_is(&quiet, 0, 0);
-    stream_is(&later, 1, 0);
-    net_release(net);
 }
 
 static bool is_txn_end(struct net *net, const struct peer_frame *frame)
@@ -987,13 +631,7 @@ REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(a_poller_that_never_catches_up_reaches_marks),
                  MANY_TEST(without_a_quorum_events_flow_unmarked),
                  MANY_TEST(one_slot_needs_no_snapshot_of_all_groups),
-                 REDIS_TEST(a_mark_arrives_although_no_poll_outlasts_a_snapshot),
-                 REDIS_TEST(a_new_request_does_not_take_the_cut_of_an_earlier_one),
-                 REDIS_TEST(polls_fail_on_each_node_while_their_mark_is_overdue),
-                 REDIS_TEST(a_watch_outlasts_a_long_queue_of_snapshots),
-                 REDIS_TEST(a_poll_whose_ticket_was_dropped_gets_its_mark),
                  ALONE_TEST(more_watches_of_a_slot_than_share_a_read_get_their_marks),
-                 REDIS_TEST(only_a_stream_whose_mark_is_overdue_ends),
                  REDIS_TEST(a_mark_of_one_slot_waits_for_a_decided_transaction),
                  REDIS_TEST(marks_keep_their_interval_while_events_flow),
                  ALONE_TEST(no_mark_splits_a_revision_of_several_notifications),
