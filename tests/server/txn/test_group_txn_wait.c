@@ -4,6 +4,7 @@
 #include "tests/lib/node_fixture.h"
 #include "tests/lib/node_fixture_txn.h"
 
+#include "common/base/step_size.h"
 #include "rpc/event.h"
 
 #define MOVE "incr A1 -30 incr B1 30 put B2 new"
@@ -248,6 +249,7 @@ static void a_watch_sees_a_part_when_it_is_carried_out(void **state)
     struct net_client *w, *c;
     struct kv_bytes answer;
 
+    step_size_set(UINT32_MAX); /* Small steps split the revision. */
     OPTION(q, prefix, true);
     w = begin(3, q);
     assert_true(net_run_until(*state, is_answered, w, 1000) && net_take(w, &answer));
@@ -258,6 +260,7 @@ static void a_watch_sees_a_part_when_it_is_carried_out(void **state)
     finish(c);
     net_run_ms(*state, 200);
     assert_int_equal(changes_of(w), 2);
+    step_size_set(0);
 }
 
 static void each_group_checks_and_marks_a_fence(void **state)
