@@ -422,6 +422,18 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         await tasks
         self.assertLessEqual(len(os.listdir("/proc/self/fd")), files)
 
+    async def test_a_response_that_arrives_during_close_leaves_no_connection(self):
+        async def exchange(connection, *args):
+            response = await original(connection, *args)
+            sockets.append(connection.sock)
+            await self.kv.close()
+            return response
+
+        original, sockets = kvd._http.Connection.exchange, []
+        with mock.patch("kvd._http.Connection.exchange", exchange):
+            await self.kv.get("closing")
+        self.assertEqual({sock.fileno() for sock in sockets}, {-1})
+
     async def test_a_burst_of_polls_opens_4_connections_at_a_time_and_delays_no_request(self):
         async def stall(*_):
             await asyncio.Event().wait()

@@ -47,7 +47,7 @@ class Address:
         self.endpoint = endpoint
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
         self.requests, self.polls = Pool(), Pool()  # Many watches must not delay other requests.
-        self._failed_at = self._avoid_until = -math.inf
+        self._failed_at = self._closed_at = self._avoid_until = -math.inf
         self._avoid_seconds = 0.0  # 0 while the address is healthy.
 
     def rank(self) -> float:
@@ -70,7 +70,8 @@ class Address:
         is_news = not self._avoid_seconds
         self._avoid_seconds = self._avoid_seconds or AVOID_SECONDS_MIN
         self._failed_at, self._avoid_until = now(), now() + self._avoid_seconds
-        self.close()
+        self.requests.close()
+        self.polls.close()
         if is_news:
             log.info("avoiding %s: %s", self.endpoint.name, why)
 
@@ -85,12 +86,14 @@ class Address:
     def give(self, connection: Connection, is_poll: bool) -> None:
         """Keeps a connection for reuse. That of a long poll is needed again soon."""
         is_wanted = is_poll or (connection.opened_at > self._failed_at and len(self.requests.idle) < CONNECTIONS)
-        if connection.is_reusable and is_wanted:
+        if connection.is_reusable and is_wanted and connection.opened_at > self._closed_at:
             (self.polls if is_poll else self.requests).idle.append(connection)
         else:
             connection.close()
 
     def close(self) -> None:
+        """Closes the idle connections now, and the others after their response."""
+        self._closed_at = now()
         self.requests.close()
         self.polls.close()
 
