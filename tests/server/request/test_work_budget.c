@@ -271,6 +271,7 @@ static void many_changes_for_many_watches_are_matched_in_linear_time(void **stat
     struct net_client *c = net_connect(net, 1), *redis = net_connect(net, 1);
     struct rpc_request q;
 
+    step_size_set(UINT32_MAX); /* Small steps would send a million notifications. */
     for (uint32_t i = 0; i < KEYS; i++) {
         say(net, redis, "set k%u v\n", i);
     }
@@ -293,6 +294,7 @@ static void many_changes_for_many_watches_are_matched_in_linear_time(void **stat
         net_run_ms(net, 25);
     }
     assert_int_equal(ws->stats.events, KEYS * WATCHES);
+    step_size_set(0);
 }
 
 static void clients_above_the_limit_are_told_the_reason(void **state)
