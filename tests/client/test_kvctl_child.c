@@ -112,7 +112,9 @@ static void expect_running(struct ctl_child *c)
     assert_false(ctl_child_poll(c, false));
 }
 
-#define EXITS_0_ON_TERM "trap 'exit 0' TERM; echo ready >&8; read line"
+/* dash runs no trap while `read` blocks, if the signal came just before read(2). */
+#define AWAIT_TRAP      "while :; do sleep 0.05; done"
+#define EXITS_0_ON_TERM "trap 'exit 0' TERM; echo ready >&8; " AWAIT_TRAP
 
 static void status_0_after_a_forwarded_signal_is_not_success(void **state)
 {
@@ -172,9 +174,9 @@ static void status_0_after_a_signal_to_all_processes_is_not_success(void **state
 
 static void a_stopped_command_ends_with_its_last_descendant(void **state)
 {
-    struct ctl_child c =
-        start(0, "exec 7<&0; setsid sh -c 'trap \"echo stopping >&8; read line; exit\" "
-                 "TERM; echo ready >&8; read line' <&7 & trap 'exit 9' TERM; wait");
+    struct ctl_child c = start(
+        0, "exec 7<&0; setsid sh -c 'trap \"echo stopping >&8; read line; exit\" "
+           "TERM; echo ready >&8; " AWAIT_TRAP "' <&7 & trap 'exit 9' TERM; wait");
 
     (void)state;
     expect_line("ready");
