@@ -228,7 +228,7 @@ uint32_t group_cold_count(const struct group *g)
 
 void group_cold_park(struct group *g, struct request *req)
 {
-    if (g->cold.is_refused && req->warm.rounds == 0) {
+    if (g->cold.is_refused && req->warm.rounds == 0 && req->lane != LANE_URGENT) {
         group_cold_skip(g);
         g->stats.busy++;
         admission_reply(req, group_cold_count(g),

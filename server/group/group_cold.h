@@ -56,7 +56,8 @@ void group_cold_open(struct group *g);
 /* ---- read requests ---- */
 
 /* Takes a read that has met KV_ECOLD, and has changed nothing. Its fence and its age
- * are checked again when it is served. If the fetcher's queue is full, it gets BUSY. */
+ * are checked again when it is served. If the fetcher's queue is full, it gets BUSY,
+ * unless it is urgent: a lease must not end for that. */
 void group_cold_park(struct group *g, struct request *req);
 /* Returns true if the read must be allowed to wait for the disk (state_wait()). */
 bool group_cold_gives_up(const struct request *req);

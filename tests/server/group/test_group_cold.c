@@ -326,6 +326,7 @@ static void too_many_cold_reads_are_refused(void **state)
 {
     struct fake_world *w = *state;
     struct fake_node *f = cold_leader(w);
+    struct request *urgent;
     uint64_t last;
 
     w->quiet_replies = true;
@@ -340,6 +341,16 @@ static void too_many_cold_reads_are_refused(void **state)
     last = fake_get(f, "b");
     fake_settle(w);
     assert_int_equal(fake_reply_of(w, last)->error, KV_EBUSY);
+
+    /* A keepalive has this lane, and waits for room in the queue. */
+    fake_turn_begin(f);
+    urgent = fake_request(f, RPC_KV_GET, "b", NULL);
+    urgent->lane = LANE_URGENT;
+    last = urgent->conn;
+    group_submit(f->group, urgent);
+    fake_turn_end(f);
+    fake_settle(w);
+    assert_false(is_done(w, last));
     release(w);
     last = fake_get(f, "b");
     fake_settle(w);
