@@ -429,6 +429,7 @@ void tables_judge(struct sim *s, const struct sim_client *c,
     const struct tables *t = s->tables;
     const struct tables_floor *now = &t->nodes[c->node];
     uint64_t from = must_wait(who) ? KV_MAX(floor.had, floor.start) : floor.had;
+    bool was_somebody = false;
 
     if (must_wait(who) && now->life == floor.life && now->had < floor.start) {
         judge_fail(&s->judge, JUDGE_PERMISSIONS,
@@ -438,9 +439,17 @@ void tables_judge(struct sim *s, const struct sim_client *c,
         return;
     }
     for (uint32_t i = table_find(t, from); i < t->count; i++) {
+        bool is_now = is_somebody(who, row_of(t, &t->all[i], who->name));
+
         if (allows(t, &t->all[i], who, need) == is_let_in) {
             return;
         }
+        /* A revocation closes the connection and denies its pending requests, even if
+         * the node would serve a new connection as an unknown client. */
+        if (!is_let_in && was_somebody && !is_now) {
+            return;
+        }
+        was_somebody = is_now;
     }
     judge_fail(&s->judge, JUDGE_PERMISSIONS,
                "node %u %s %s to client %u (%s), which %s table from %" PRIu64
