@@ -178,6 +178,7 @@ static void text_make_spaced(void)
     struct backup_writer w;
 
     buf_reset(&text);
+    step_size_set(UINT32_MAX); /* No checksum line follows a changed line. */
     backup_write_head(&w, &text, &head);
     for (size_t i = 0; i < KV_ARRAY_COUNT(lines); i++) {
         uint64_t hash = w.tally.hash;
@@ -189,6 +190,7 @@ static void text_make_spaced(void)
         w.tally.hash = kv_hash64_seed(text.data + at, text.len - at - 1, hash);
     }
     backup_write_end(&w, &end);
+    step_size_set(0);
 }
 
 static void the_json_parser_agrees_with_the_fast_path(void **state)
