@@ -1,6 +1,7 @@
 /* tests/server/audit/test_audit.c - audit records and seals on three nodes with
  * authentication.
  * Tier: ci */
+#include "common/base/step_size.h"
 #include "rpc/admin/audit_check.h"
 #include "server/audit/audit_internal.h"
 #include "server/group/group_internal.h"
@@ -744,7 +745,9 @@ static void a_disk_that_lags_loses_what_the_queue_cannot_hold(void **state)
         (void)audit_begin(a, &(struct audit_who){0}, "test");
         audit_queue(a, AUDIT_USE, (struct audit_record){0});
     }
+    step_size_set(UINT32_MAX); /* The store in memory copies its file at each write. */
     net_run_ms(net, 2000);
+    step_size_set(0);
 
     assert_use(1, "'did':'audit.lost','lines':3,");
     assert_int_equal(stats_of(net).audit_lines, count - 3);
