@@ -59,6 +59,7 @@ static const struct exception {
      "too rare for 1,000 seeds; server/cluster/test_generation.c"},
     {"count", "watch_feeds_merged",
      "only with small step sizes; server/watch/test_watch_mark.c"},
+    {"count", "watch_splits", "only with small step sizes, which the debug build has"},
     {"count", "marks_awaited", "too rare for 1,000 seeds; common with --kinds watch"},
     {"count", "refused_directory",
      "an empty data directory waits until it is admitted"},
