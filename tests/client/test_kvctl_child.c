@@ -295,8 +295,7 @@ static _Noreturn void run_on_terminal(const char *terminal)
         _exit(1);
     }
     c = start(0, "n=0; trap 'n=$((n + 1)); echo interrupted >&8' INT; "
-                 "trap 'exit $((10 + n))' TERM; echo ready >&8; while :; do read line; "
-                 "done");
+                 "trap 'exit $((10 + n))' TERM; echo ready >&8; " AWAIT_TRAP);
     (void)sigemptyset(&interrupt);
     (void)sigaddset(&interrupt, SIGINT);
     (void)sigprocmask(SIG_BLOCK, &interrupt, NULL);
