@@ -78,6 +78,29 @@ static uint64_t generation_number(const struct sim_node *n)
     return number;
 }
 
+/* A copy waits for every voter, also for a lost disk whose replacement is a learner. */
+static bool lost_disk_votes(const struct sim *s)
+{
+    bool votes = false;
+
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        const struct node *n = s->nodes[id].node;
+
+        for (group_id group = 0; n != NULL && group <= s->last_group; group++) {
+            const struct group *g = node_group(n, group);
+            const struct raft_config *c = g != NULL ? group_config(g) : NULL;
+
+            for (uint32_t i = 0; c != NULL && i < c->voters_count; i++) {
+                votes = votes || disks_node(s, c->voters[i]) == 0;
+            }
+            for (uint32_t i = 0; c != NULL && i < c->voters_old_count; i++) {
+                votes = votes || disks_node(s, c->voters_old[i]) == 0;
+            }
+        }
+    }
+    return votes;
+}
+
 /* Takes a copy of the directory, or restores the copy. A restore often also crashes
  * another node, which may be the only node with newer data. */
 void faults_copy(struct sim *s, uint32_t node)
@@ -86,7 +109,7 @@ void faults_copy(struct sim *s, uint32_t node)
     uint32_t other = faults_draw_between(s, 1, s->swarm.nodes);
     bool copies_again = faults_draw_between(s, 0, 2) == 0;
 
-    if (n->disk == NULL || !faults_may_lose(s, node)) {
+    if (n->disk == NULL || !faults_may_lose(s, node) || lost_disk_votes(s)) {
         return;
     }
     if (s->swarm.f.restore != 0 && faults_draw_between(s, 0, 3) == 0) {
