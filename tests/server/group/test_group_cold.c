@@ -352,6 +352,7 @@ static void too_many_cold_reads_are_refused(void **state)
     fake_settle(w);
     assert_false(is_done(w, last));
     release(w);
+    assert_true(is_done(w, last) && fake_reply_of(w, last)->error == 0);
     last = fake_get(f, "b");
     fake_settle(w);
     assert_true(is_done(w, last) && fake_reply_of(w, last)->error == 0);
