@@ -68,6 +68,10 @@ struct env_tls {
     bool is_stale; /* The folder has files that were refused. */
 };
 
+enum {
+    ENV_JOIN_BYTES_MAX = 256 * 1024, /* The buffers of two joined links. */
+};
+
 struct env_ops {
     /* ---- time and chance ---- */
 
@@ -104,6 +108,17 @@ struct env_ops {
     uint64_t (*link_queued)(struct env *e, uint64_t link);
     /* Ends a link; no event of it follows. */
     void (*link_close)(struct env *e, uint64_t link);
+
+    /* For tunnels. Without these three, the node has no indirect links. */
+
+    /* As link_dial, but never with TLS. */
+    uint64_t (*link_dial_plain)(struct env *e, const char *host, uint16_t port);
+    /* From now on, the input of each open link is sent on the other one, and not
+     * delivered. No byte is dropped. node_link_closed() still reports their ends. */
+    void (*link_join)(struct env *e, uint64_t a, uint64_t b);
+    /* Starts a TLS session inside a dialed, open link. The result comes as a second
+     * node_link_open(), with the far end's certificate, or as node_link_closed(). */
+    void (*link_secure)(struct env *e, uint64_t link);
 
     /* ---- conns: connections to the client port and the monitoring port ---- */
 

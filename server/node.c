@@ -395,6 +395,11 @@ void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t l
     }
 }
 
+void node_link_denied(struct node *n, uint64_t link)
+{
+    peers_link_denied(n, link);
+}
+
 void node_link_closed(struct node *n, uint64_t link, bool refused)
 {
     if (node_event_begin(n)) {

@@ -90,12 +90,13 @@ struct node_config {
      * and for the addresses of nodes that cannot be reached. */
     struct node_address contacts[STORE_NODES_MAX];
     uint32_t contacts_count;
-    enum rpc_auth_state auth;  /* By --tls and --insecure. */
-    bool is_insecure;          /* --insecure was said. */
-    uint32_t audit_file_bytes; /* Of one file of the audit log; 16 MiB. */
-    uint32_t audit_seal_ms;    /* Between two of its seals; 10 minutes. */
-    bool wants_to_lead;        /* --lead; see server/cluster/balance.h. */
-    bool disable_scripts;      /* --disable-scripts: this node runs no Lua code. */
+    enum rpc_auth_state auth;    /* By --tls and --insecure. */
+    bool is_insecure;            /* --insecure was said. */
+    uint32_t audit_file_bytes;   /* Of one file of the audit log; 16 MiB. */
+    uint32_t audit_seal_ms;      /* Between two of its seals; 10 minutes. */
+    bool wants_to_lead;          /* --lead; see server/cluster/balance.h. */
+    bool disable_scripts;        /* --disable-scripts: this node runs no Lua code. */
+    bool disable_indirect_links; /* It neither uses nor carries tunnels. */
     bool trust_data;    /* The data folder is the newest, wherever it lies now. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
@@ -357,6 +358,8 @@ void node_link_open(struct node *n, uint64_t link, bool dialed,
                     const struct env_from *from);
 /* Bytes of a link, in order, in any portions. Borrowed for the call. */
 void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
+/* One end of a dialed link has rejected the other's TLS. node_link_closed() follows. */
+void node_link_denied(struct node *n, uint64_t link);
 /* A link ended, or a dial failed. refused: nobody listens there (ECONNREFUSED). */
 void node_link_closed(struct node *n, uint64_t link, bool refused);
 

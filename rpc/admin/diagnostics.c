@@ -112,7 +112,9 @@ SHAPE(peer_shape, diag_peer, false,
       PLAIN(diag_peer, silent_ms, NUMBER),
       PLAIN(diag_peer, trouble, TEXT),
       PLAIN(diag_peer, twin, TEXT),
-      PLAIN(diag_peer, source, TEXT));
+      PLAIN(diag_peer, source, TEXT),
+      PLAIN(diag_peer, is_indirect, FLAG),
+      PLAIN(diag_peer, via, NUMBER));
 
 SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, group, NUMBER),
@@ -633,4 +635,12 @@ int diag_decode(struct kv_bytes bytes, struct arena *arena, struct diag_report *
         *out = (struct diag_report){0};
     }
     return rc;
+}
+
+bool diag_link_is_indirect(const struct diag_node *a, const struct diag_node *b)
+{
+    const struct diag_peer *there = diag_peer_find(&a->diag, b->id);
+    const struct diag_peer *back = diag_peer_find(&b->diag, a->id);
+
+    return (there != NULL && there->is_indirect) || (back != NULL && back->is_indirect);
 }

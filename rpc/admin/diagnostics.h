@@ -80,6 +80,8 @@ struct diag_peer {
     const char *trouble; /* Why either node rejects the other. */
     const char *twin;    /* Address of a second process that is refused as that node. */
     const char *source;  /* With `twin`: where the connected process connects from. */
+    bool is_indirect;    /* The link passes through a third node, */
+    uint64_t via;        /* which one of its two ends knows; 0 at the other. */
 };
 
 /* A replica on this node. Group 0 is `meta`. */
@@ -277,6 +279,8 @@ struct diag_node *diag_node_insert(struct diag_report *r, uint64_t id);
 struct diag_node *diag_node_find(const struct diag_report *r, uint64_t id);
 const struct diag_replica *diag_replica_find(const struct diag *f, uint64_t group);
 const struct diag_peer *diag_peer_find(const struct diag *f, uint64_t id);
+/* Returns true if either node reports that their link passes through a third node. */
+bool diag_link_is_indirect(const struct diag_node *a, const struct diag_node *b);
 const struct diag_target *diag_target_find(const struct diag_report *r, uint64_t group);
 bool diag_ids_have(struct diag_ids ids, uint64_t id);
 

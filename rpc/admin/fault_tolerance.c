@@ -15,8 +15,9 @@ struct voter_set {
         *nodes[VOTERS_MAX]; /* NULL: the voter's disk was replaced. */
     uint32_t count;
     uint32_t half[2], need[2];
-    uint32_t healthy;             /* The voters that count toward a quorum. */
-    uint32_t reaches[VOTERS_MAX]; /* Reachable voters, including the voter itself. */
+    uint32_t healthy;              /* The voters that count toward a quorum. */
+    uint32_t reaches[VOTERS_MAX];  /* Reachable voters, including the voter itself. */
+    uint32_t indirect[VOTERS_MAX]; /* Those reachable only through a third node. */
 };
 
 /* Failure domains: the voters on each node, or in each zone. */
@@ -136,6 +137,19 @@ static bool is_healthy(const struct diag_node *n, const struct diag_replica *vie
            (leader == NULL || !diag_ids_have(leader->uncounted, n->id));
 }
 
+static void link_add(struct voter_set *s, uint32_t i, uint32_t k, uint64_t without)
+{
+    const struct diag_node *a = s->nodes[i], *b = s->nodes[k];
+    bool is_direct = !diag_link_is_indirect(a, b);
+    uint32_t *links = is_direct ? s->reaches : s->indirect;
+
+    if (reports_link_up(a, b->id) && reports_link_up(b, a->id) &&
+        (is_direct || without == 0)) {
+        links[i] |= 1u << k;
+        links[k] |= 1u << i;
+    }
+}
+
 static void voter_set_fill(struct voter_set *s, const struct diag_report *r,
                            const struct diag_replica *view, uint64_t without)
 {
@@ -155,10 +169,8 @@ static void voter_set_fill(struct voter_set *s, const struct diag_report *r,
         }
         s->reaches[i] = 1u << i;
         for (uint32_t k = 0; k < i; k++) {
-            if ((s->healthy >> k & 1) != 0 && reports_link_up(n, s->nodes[k]->id) &&
-                reports_link_up(s->nodes[k], n->id)) {
-                s->reaches[i] |= 1u << k;
-                s->reaches[k] |= 1u << i;
+            if ((s->healthy >> k & 1) != 0) {
+                link_add(s, i, k, without);
             }
         }
         s->healthy |= 1u << i;
@@ -205,9 +217,11 @@ static bool is_enough(const struct voter_set *s, uint32_t set, uint32_t half)
 static bool is_available(const struct voter_set *s, uint32_t alive)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        if (((alive & s->half[0]) >> i & 1) != 0 &&
-            is_enough(s, s->reaches[i] & alive, 0) &&
-            is_enough(s, s->reaches[i] & alive, 1)) {
+        uint32_t set =
+            (s->reaches[i] & alive) | (alive == s->healthy ? s->indirect[i] : 0);
+
+        if (((alive & s->half[0]) >> i & 1) != 0 && is_enough(s, set, 0) &&
+            is_enough(s, set, 1)) {
             return true;
         }
     }

@@ -4,7 +4,8 @@
  * majority, in both halves of a joint configuration. A link counts only if both nodes
  * report it up. A replica does not count if its node sent no diagnostics, is full, hung
  * or stopping, or if the replica lags, is damaged or is suspected of a rollback.
- * Missing information therefore lowers the result.
+ * Missing information therefore lowers the result. An indirect link counts only while
+ * no further node fails, because that may be the node which carries it.
  *
  * Threads:  any. */
 #ifndef KV_RPC_ADMIN_FAULT_TOLERANCE_H

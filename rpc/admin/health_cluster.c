@@ -216,6 +216,30 @@ static bool has_slow_lookups(const struct diag_report *r)
     return has;
 }
 
+static uint64_t via_of(const struct diag_node *a, const struct diag_node *b)
+{
+    const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
+
+    return p != NULL ? p->via : 0;
+}
+
+static void of_indirect_links(struct checker *j, const struct diag_node *a)
+{
+    for (const struct diag_node *b = a + 1; b < j->r->nodes + j->r->nodes_count; b++) {
+        uint64_t via = KV_MAX(via_of(a, b), via_of(b, a));
+
+        if (diag_link_is_indirect(a, b)) {
+            health_add(j, (struct topic){HEALTH_WARN, "link-indirect", a->id},
+                       "check the network and firewalls between their peer ports",
+                       "nodes %" PRIu64 " and %" PRIu64
+                       " have lost their direct link, and communicate through %s",
+                       a->id, b->id,
+                       via != 0 ? health_text(j, "node %" PRIu64, via)
+                                : "a third node");
+        }
+    }
+}
+
 static void of_links(struct checker *j)
 {
     const struct diag_report *r = j->r;
@@ -251,6 +275,7 @@ static void of_links(struct checker *j)
                        health_nodes(j, &others), others.count == 1 ? "is" : "are",
                        trouble[0] != '\0' ? ": " : "", trouble);
         }
+        of_indirect_links(j, a);
     }
     if (asked > 1 && !j->has_waiting) {
         health_ok(j, "link-down", "all running nodes are connected");

@@ -39,6 +39,7 @@
  *   GENERATION         peer_generation.h; to nodes that support LEVEL_PROGRESS
  *   READ_INDEX and READ_INDEX_REPLY
  *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
+ *   TUNNEL             peer_tunnel.h
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -83,6 +84,7 @@ enum peer_kind {
     PEER_GENERATION,
     PEER_READ_INDEX,
     PEER_READ_INDEX_REPLY,
+    PEER_TUNNEL,
     PEER_KINDS_END,
 };
 

@@ -401,6 +401,10 @@ static void write_network(struct node *n, struct buf *b)
     conns_stats_get(n->conns, &c);
     router_stats_get(n->router, &r);
     gauge(b, "peers_up", p.up, "Other nodes that this node is connected to.");
+    gauge(b, "tunnels", p.tunnels,
+          "Connections that this node carries for indirect links; two for each link.");
+    counter(b, "indirect_links_total", p.indirect_total,
+            "Times that a link of this node came up through a third node.");
     family(b, "peer_frames_total", "counter",
            "Frames exchanged with other nodes, by direction.");
     line(b, "kvd_peer_frames_total{direction=\"in\"} %" PRIu64, p.frames_in);
@@ -614,6 +618,12 @@ static void write_own(struct buf *b, const struct diag_report *r)
     for (uint32_t i = 0; i < f->peers_count; i++) {
         line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
              f->peers[i].id, f->peers[i].is_heard);
+    }
+    family(b, "link_indirect", "gauge",
+           "1 if the link to the labeled node passes through a third node.");
+    for (uint32_t i = 0; i < f->peers_count; i++) {
+        line(b, "kvd_link_indirect{" CLUSTER ",peer=\"%" PRIu64 "\"} %d", r->cluster,
+             f->peers[i].id, f->peers[i].is_indirect);
     }
     family(b, "slow_lookup_seconds", "gauge",
            "Duration of a recent host name lookup that took over a second, or 0.");

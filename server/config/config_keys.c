@@ -45,6 +45,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"zone", CONFIG_NAME, AT(node.zone), 0, KV_ZONE_BYTES_MAX, "NAME",
      "this node's failure domain, such as a rack; the replicas of a group are spread "
      "over zones; default none"},
+    {"disable-indirect-links", CONFIG_SWITCH, AT(node.disable_indirect_links), 0, 0, "",
+     "never connect to a node through a third node, and carry no such connection for "
+     "others; default: a broken link is replaced by an indirect link"},
     {"lead", CONFIG_SWITCH, AT(node.wants_to_lead), 0, 0, "",
      "prefer this node as the leader of the groups that it votes in; nodes with this "
      "flag share those groups; default: leaders are spread over all nodes"},

@@ -227,6 +227,7 @@ void peers_tick(struct node *n)
         links_look(n);
         pings_look(n);
         silent_dial(n);
+        paths_look(n);
     }
     if (n->now_ms >= ps->state_ms) {
         ps->state_ms = n->now_ms + PEERS_STATE_MS;
@@ -484,6 +485,16 @@ const char *peers_source(const struct node *n, uint32_t node)
     return p != NULL && p->up_since_ms != 0 ? p->link->source : "";
 }
 
+bool peers_is_indirect(const struct node *n, uint32_t node)
+{
+    return peers_is_up(n, node) && peer_get(n, node)->link->is_indirect;
+}
+
+uint32_t peers_via(const struct node *n, uint32_t node)
+{
+    return peers_is_up(n, node) ? peer_get(n, node)->link->via : 0;
+}
+
 bool peers_was_met(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);
@@ -586,13 +597,15 @@ static void output_check(const struct peer_output *out)
 void peers_check(const struct peers *ps)
 {
     const struct link *l;
-    uint32_t strangers = 0, cursor = 0;
+    uint32_t strangers = 0, legs = 0, cursor = 0;
 
     while ((l = idmap_next(&ps->links, &cursor)) != NULL) {
         strangers += l->peer == NULL;
+        legs += l->mate != NULL;
     }
     idmap_check(&ps->links);
     KV_ASSERT(strangers == ps->strangers);
+    KV_ASSERT(legs == 2 * ps->stats.tunnels);
     KV_ASSERT(ps->arena.used_bytes == 0 && ps->arena_out.used_bytes == 0);
     for (uint32_t i = 0; i < ps->count; i++) {
         const struct peer *p = &ps->peers[i];

@@ -45,6 +45,7 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
 /* Closes links whose certificate was cut (server/auth/auth.h). */
 void peers_reauthorize(struct node *n);
 void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t len);
+void peers_link_denied(struct node *n, uint64_t link);
 void peers_link_closed(struct node *n, uint64_t link, bool refused);
 /* An iteration of the event loop has taken this long. Call it between two turns. */
 void peers_loop_stalled(struct node *n, uint32_t ms);
@@ -157,6 +158,10 @@ bool peers_is_stuck(const struct node *n, uint32_t node);
 const struct peer_hello *peers_twin(const struct node *n, uint32_t node);
 /* Returns the numeric address at the other end of the node's link, or "". */
 const char *peers_source(const struct node *n, uint32_t node);
+/* Returns true if the node's link is up and passes through a third node. */
+bool peers_is_indirect(const struct node *n, uint32_t node);
+/* Returns that third node, or 0. Only the end that opened the tunnel knows it. */
+uint32_t peers_via(const struct node *n, uint32_t node);
 /* It has exchanged HELLO with us since our start. */
 bool peers_was_met(const struct node *n, uint32_t node);
 /* It confirmed that it has stored our incarnation (since our start). */
@@ -189,6 +194,8 @@ struct peers_stats {
     uint64_t refused;                   /* HELLOs that were refused. */
     uint64_t closed_protocol;           /* Links closed for broken frames. */
     uint64_t queued_bytes;
+    uint64_t indirect_total; /* Indirect links that have come up. */
+    uint32_t tunnels;        /* Carried for other nodes, now. */
 };
 void peers_stats_get(const struct node *n, struct peers_stats *out);
 

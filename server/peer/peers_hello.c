@@ -86,6 +86,7 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
         l->told_claim = claim_flag(n);
         head.flags |= l->told_claim;
         head.flags |= generation_is_in_use(n) ? PEERS_FLAG_GENERATION : 0;
+        head.flags |= l->via != 0 ? PEERS_FLAG_INDIRECT : 0;
     }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
@@ -455,6 +456,7 @@ static bool hello_refused(struct node *n, struct link *l, const struct peer_head
         peer_trouble(n, p, r == REFUSAL_NONE ? REFUSAL_STRANGER : r, true);
     }
     p->backoff_ms = PEERS_BACKOFF_MS_MAX;
+    l->is_denied = true;
     link_drop(n, l);
     return false;
 }
@@ -576,6 +578,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     peer_trouble(n, p, REFUSAL_NONE, false);
     node_log(n, LOG_INFO, "peer=%u node=%u link=up host=%s port=%u", p->node,
              n->config.id, p->hello.host, p->hello.peer_port);
+    path_link_up(n, p);
     router_wake_all(n);
 }
 
@@ -663,6 +666,16 @@ static void start_look(struct node *n, struct link *l, const struct peer_head *h
     }
 }
 
+static void source_note(struct node *n, struct link *l, const struct peer_head *h)
+{
+    if ((h->flags & PEERS_FLAG_INDIRECT) != 0 &&
+        n->config.level_max >= LEVEL_COALESCE) {
+        l->is_indirect = true;
+        l->source[0] = '\0'; /* It is the address of the intermediate node. */
+    }
+    foreign_note(n, l, h);
+}
+
 bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
 {
     struct peers *ps = n->peers;
@@ -682,7 +695,7 @@ bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)
         link_drop(n, l);
         return false;
     }
-    foreign_note(n, l, &f->head);
+    source_note(n, l, &f->head);
     if (report_defers_hello(n, l, &f->head, &hello)) {
         return n->phase != NODE_HALTED;
     }

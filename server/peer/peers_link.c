@@ -52,47 +52,53 @@ static void peer_back_off(struct node *n, struct peer *p)
     p->backoff_ms = KV_MIN(2 * p->backoff_ms, (uint32_t)PEERS_BACKOFF_MS_MAX);
 }
 
-void link_dial(struct node *n, struct peer *p, bool probe)
+struct link *link_connect(struct node *n, struct peer *p, const struct node_address *a,
+                          bool is_plain)
 {
-    const struct node_address *a = node_address_dial(n, p->node, p->failures);
-    uint64_t id;
+    const struct env_ops *ops = n->env->ops;
     struct link *l;
+    uint64_t id;
 
     if (a == NULL || n->peers->links.count >= n->peers->links.max) {
-        peer_back_off(n, p);
-        return;
+        return NULL;
     }
-    id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
+    id = (is_plain ? ops->link_dial_plain : ops->link_dial)(n->env, a->host,
+                                                            a->peer_port);
     KV_ASSERT(id != 0);
-    l = link_new(n, id, probe ? LINK_PROBE : LINK_DIALING);
+    l = link_new(n, id, LINK_DIALING);
     if (l == NULL) {
-        n->env->ops->link_close(n->env, id);
-        peer_back_off(n, p);
-        return;
+        ops->link_close(n->env, id);
+        return NULL;
     }
     l->dialed = true;
     l->address = *a;
     l->peer = p;
-    if (!probe) {
+    return l;
+}
+
+void link_dial(struct node *n, struct peer *p, bool probe)
+{
+    /* The peer closes the old link when it accepts an attempt, whose reply may arrive
+     * later. A new dial would replace that attempt. */
+    const struct link *attempt = p->path.attempt;
+    bool waits = attempt != NULL && attempt->state == LINK_HELLO && !attempt->is_test;
+    struct link *l =
+        waits ? NULL
+              : link_connect(n, p, node_address_dial(n, p->node, p->failures), false);
+
+    if (l == NULL) {
+        peer_back_off(n, p);
+    } else if (probe) {
+        l->state = LINK_PROBE;
+    } else {
         p->link = l;
     }
 }
 
 void link_dial_control(struct node *n, struct peer *p)
 {
-    const struct node_address *a = &p->link->address;
-
-    if (n->peers->links.count < n->peers->links.max) {
-        uint64_t id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
-
-        p->control = link_new(n, id, LINK_DIALING);
-        if (p->control == NULL) {
-            n->env->ops->link_close(n->env, id);
-            return;
-        }
-        p->control->dialed = true;
-        p->control->peer = p;
-    }
+    p->control = p->link->via != 0 ? tunnel_dial(n, p, p->link->via, p->link->turn)
+                                   : link_connect(n, p, &p->link->address, false);
 }
 
 static bool misses_a_node(const struct node *n)
@@ -133,35 +139,25 @@ static const struct node_address *contact_next(struct node *n)
 void link_contact(struct node *n)
 {
     struct peers *ps = n->peers;
-    const struct node_address *a;
     struct link *l;
-    uint64_t id;
 
     if ((n->map_known && !misses_a_node(n)) || ps->strangers >= PEERS_STRANGERS_MAX) {
         return;
     }
-    a = contact_next(n);
-    if (a == NULL) {
-        return;
+    l = link_connect(n, NULL, contact_next(n), false);
+    if (l != NULL) {
+        l->awaits_map = true;
+        ps->strangers++;
     }
-    id = n->env->ops->link_dial(n->env, a->host, a->peer_port);
-    KV_ASSERT(id != 0);
-    l = link_new(n, id, LINK_DIALING);
-    if (l == NULL) {
-        n->env->ops->link_close(n->env, id);
-        return;
-    }
-    l->dialed = true;
-    l->address = *a;
-    l->awaits_map = true;
-    ps->strangers++;
 }
 
 /* An UP link is gone: what was under way on it is lost, and perhaps its process. */
 static void peer_lost(struct node *n, struct peer *p)
 {
     p->up_since_ms = 0;
-    p->lost_ms = n->now_ms;
+    /* The end of a tunnel says nothing about the process, and a firewall on the broken
+     * path may refuse the next dial. */
+    p->lost_ms = p->path.was_indirect ? 0 : n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
     p->dial_ms = n->now_ms;
     node_log(n, LOG_INFO, "peer=%u node=%u link=down", p->node, n->config.id);
@@ -191,6 +187,14 @@ static void link_gone(struct node *n, struct link *l, bool refused)
 
     if (p != NULL && p->control == l) {
         p->control = NULL;
+    }
+    if (p != NULL) {
+        path_link_gone(n, l);
+    }
+    if (l->mate != NULL) {
+        n->env->ops->link_close(n->env, l->mate->id);
+        link_free(n->peers, l->mate);
+        n->peers->stats.tunnels--;
     }
     link_free(n->peers, l);
     if (is_current) {
@@ -253,7 +257,7 @@ void peers_reauthorize(struct node *n)
 
 static bool link_identify(struct node *n, struct link *l, const struct env_from *from)
 {
-    if (from != NULL) {
+    if (from != NULL && !l->is_indirect) {
         memcpy(l->source, from->address, sizeof l->source);
     }
     return hello_prove(n, l, from);
@@ -285,16 +289,32 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
         return;
     }
     KV_ASSERT(l->state == LINK_DIALING);
+    if (l->awaits_tunnel || l->mate != NULL) {
+        tunnel_connected(n, l, from);
+        return;
+    }
     l->state = LINK_HELLO;
     l->begin_ms = n->now_ms;
     l->heard_ms = n->now_ms;
+    buf_reset(&l->in); /* Bytes of an intermediate node must not begin a frame. */
     if (!link_identify(n, l, from)) {
         return;
     }
     if (l->peer != NULL && l->peer->control == l) {
         ping_control_open(n, l);
     } else {
-        hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
+        /* A HELLO to node 0 gets a reply, but replaces no link. */
+        hello_send(n, l, l->peer != NULL && !l->is_test ? l->peer->node : 0,
+                   PEERS_FLAG_ASK);
+    }
+}
+
+void peers_link_denied(struct node *n, uint64_t link)
+{
+    struct link *l = idmap_find(&n->peers->links, link);
+
+    if (l != NULL && !l->awaits_tunnel) {
+        l->is_denied = true;
     }
 }
 
@@ -346,6 +366,7 @@ static int frame_take(struct node *n, struct peer *p, const struct peer_frame *f
     case PEER_MAP:
     case PEER_PING:
     case PEER_GENERATION:
+    case PEER_TUNNEL:
     case PEER_KINDS_END:
         break;
     }
@@ -362,13 +383,16 @@ void link_broken(struct node *n, struct link *l, int code, const char *why)
     link_drop(n, l);
 }
 
-/* A PING on any link, or any frame on a control link. False: the link is gone. */
+/* A PING or a TUNNEL on any link, or any frame on a control link. False: the link is
+ * gone. */
 static bool control_frame(struct node *n, struct link *l, const struct peer_frame *f)
 {
     int rc = KV_EPROTO;
 
     if (f->head.kind == PEER_PING) {
         rc = ping_take(n, l, f);
+    } else if (f->head.kind == PEER_TUNNEL) {
+        rc = tunnel_take(n, l, f);
     } else if (f->head.kind == PEER_RAFT && hello_matches(n, l, &f->head)) {
         l->state = LINK_CONTROL;
         rc = raft_take(n, l->peer, f->body);
@@ -380,7 +404,7 @@ static bool control_frame(struct node *n, struct link *l, const struct peer_fram
     if (rc == KV_ECLOSED) {
         link_drop(n, l);
     } else {
-        link_broken(n, l, rc, "invalid PING, or invalid frame on a control link");
+        link_broken(n, l, rc, "invalid PING, TUNNEL or frame on a control link");
     }
     return false;
 }
@@ -392,8 +416,18 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     int rc;
 
     ps->stats.frames_in++;
-    if (l->state == LINK_REFUSED || l->is_cut) {
+    if (l->state == LINK_REFUSED || l->state == LINK_LEG || l->is_cut) {
         return true;
+    }
+    /* Until the tunnel and its TLS are ready, no frame comes from the far end. */
+    if (l->via != 0 && (l->state == LINK_DIALING ||
+                        (l->state == LINK_TUNNEL && f->head.kind != PEER_TUNNEL))) {
+        link_drop(n, l);
+        return false;
+    }
+    if (l->is_test) {
+        path_test_take(n, l, &f->head);
+        return false;
     }
     if (l->proven.kind == TLS_NODE && f->head.from != l->proven.node) {
         if (l->state == LINK_UP || l->state == LINK_CONTROL) {
@@ -403,7 +437,8 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
         hello_disprove(n, l);
         return true;
     }
-    if (f->head.kind == PEER_PING || (l->peer != NULL && l->peer->control == l)) {
+    if (f->head.kind == PEER_PING || f->head.kind == PEER_TUNNEL ||
+        (l->peer != NULL && l->peer->control == l)) {
         return control_frame(n, l, f);
     }
     if (f->head.kind == PEER_HELLO) {
@@ -527,12 +562,15 @@ static bool link_is_overdue(const struct node *n, const struct link *l)
         return n->now_ms >= l->begin_ms + dial_ms_max(n);
     case LINK_HELLO:
     case LINK_PROBE:
+    case LINK_TUNNEL:
         return n->now_ms >= l->begin_ms + PEERS_HELLO_MS_MAX;
     case LINK_REFUSED:
         return n->now_ms >= l->begin_ms + PEERS_REFUSED_MS;
     case LINK_UP:
     case LINK_CONTROL:
         return n->now_ms >= l->heard_ms + PEERS_SILENT_MS_MAX;
+    case LINK_LEG: /* Its ends time it. */
+        break;
     }
     return false;
 }
@@ -553,7 +591,7 @@ void links_look(struct node *n)
                 ops->link_is_preparing(n->env, l->id)) {
                 l->begin_ms = n->now_ms;
             }
-            if (l->is_cut || link_is_overdue(n, l)) {
+            if (l->is_cut || link_is_overdue(n, l) || tunnel_is_orphaned(n, l)) {
                 link_drop(n, l); /* Moves others in the table: begin anew. */
                 again = true;
                 break;

@@ -6,12 +6,14 @@
 #define KV_SERVER_PEER_PEERS_PARTS_H
 
 #include "common/util/idmap.h"
+#include "rpc/peer/peer_tunnel.h"
 #include "server/peer/peers.h"
 
 enum {
     PEERS_MAGIC_LINK = 0x4c494e4b,
     PEERS_LINKS_MAX = 256,        /* Strangers included. */
     PEERS_STRANGERS_MAX = 64,     /* Links that have not said who they are. */
+    PEERS_TUNNELS_MAX = 56,       /* Carried here: two for each pair of eight nodes. */
     PEERS_HELLO_BYTES_MAX = 2048, /* Of a frame of a stranger. */
     PEERS_MAP_BYTES_MAX =
         PEERS_HELLO_BYTES_MAX + 1024 * 1024, /* Where a map may come. */
@@ -56,14 +58,16 @@ enum {
     PEERS_FLAG_SUSPECTED = 0x0200,
     PEERS_FLAG_CERTAIN = 0x0400,
     PEERS_FLAG_GENERATION = 0x0800, /* generation_is_in_use(); as the two above. */
+    PEERS_FLAG_INDIRECT = 0x1000,   /* It came through a tunnel; as the three above. */
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
     PEERS_FLAG_LOCKED = 0x0004, /* and without --insecure. */
     /* STATE: its last item is of no group; `applied` is the revision of the users. */
     PEERS_FLAG_USERS = 0x0008,
-    PEERS_FLAG_LEAD = 0x0010,  /* STATE: balance_wants_to_lead(). */
-    PEERS_FLAG_STUCK = 0x0020, /* STATE: the sender's disk is stuck. */
+    PEERS_FLAG_LEAD = 0x0010,    /* STATE: balance_wants_to_lead(). */
+    PEERS_FLAG_STUCK = 0x0020,   /* STATE: the sender's disk is stuck. */
+    PEERS_FLAG_TUNNELS = 0x0040, /* STATE: paths_are_enabled(). */
     /* FORWARD: */
     PEERS_FLAG_PART = 0x8000, /* Part of a range; the group: the other bits. */
 };
@@ -100,6 +104,8 @@ enum link_state {
     LINK_REFUSED, /* It was told why; closed soon. */
     LINK_PROBE,   /* Only to see whether somebody listens there. */
     LINK_CONTROL, /* A control link that is in use (peers_ping.c). */
+    LINK_TUNNEL,  /* Waits until the intermediate node has reached the far end. */
+    LINK_LEG,     /* Half of a tunnel that this node carries (peers_tunnel.c). */
 };
 
 struct peer;
@@ -122,6 +128,34 @@ struct link {
     uint64_t begin_ms;      /* Of its state. */
     uint64_t heard_ms;      /* Last byte. */
     struct buf in;          /* A frame that did not arrive whole. */
+
+    bool is_denied;     /* It has ended in a refusal, by HELLO or by TLS. */
+    bool is_test;       /* It only tests the direct path (peers_path.c). */
+    bool is_indirect;   /* It passes through a third node, */
+    uint32_t via, turn; /* which is known if this node called tunnel_dial(). */
+    bool awaits_tunnel; /* So far it leads only to `via`. */
+    struct link *mate;  /* The other leg of a carried tunnel, or NULL. */
+};
+
+/* The choice between the direct path to a peer and a tunnel (peers_path.c). */
+struct peer_path {
+    struct link *attempt; /* On another path than the current link; NULL: none. */
+    uint64_t heard_ms;    /* On the main link or the control link, at the last look. */
+    uint64_t gap_ms;      /* When the peer was last found silent or without a link. */
+    bool was_indirect;    /* Its latest link. */
+
+    uint64_t ask_ms;           /* When to take the best offer, or ask again. */
+    uint64_t refused_until_ms; /* No tunnel is tried before then. */
+    uint64_t offered_ms;       /* The first offer since the last attempt; 0: none. */
+    uint64_t offer_cost;
+    uint32_t offer;    /* The node with the best offer since the last request, or 0. */
+    uint32_t failures; /* Of tunnels, since the last link. */
+
+    uint64_t test_ms;         /* When to test the direct path again. */
+    uint32_t tests;           /* Consecutive successes. */
+    uint32_t turn;            /* Selects the address that is tested. */
+    uint64_t return_ms;       /* The earliest return to the direct path, */
+    uint64_t needed_until_ms; /* unless another pair needs it for a tunnel. */
 };
 
 /* Output for one link in this turn. */
@@ -153,8 +187,10 @@ struct peer {
     enum peers_refusal trouble;
     bool has_told_auth; /* Since our start. */
     enum rpc_auth_state auth;
-    bool wants_to_lead; /* PEERS_FLAG_LEAD */
-    bool is_stuck;      /* PEERS_FLAG_STUCK */
+    bool wants_to_lead;  /* PEERS_FLAG_LEAD */
+    bool is_stuck;       /* PEERS_FLAG_STUCK */
+    bool allows_tunnels; /* PEERS_FLAG_TUNNELS */
+    struct peer_path path;
 
     /* The last process that was refused because another one runs as this node. */
     uint64_t twin_nonce;
@@ -223,8 +259,12 @@ void peers_cut(struct node *n, struct peer *p);
 
 /* ---- peers_link.c ---- */
 
+/* Dials `a` for a peer, with TLS as configured unless `is_plain`. Returns the DIALING
+ * link, or NULL if `a` is NULL or there is no room. */
+struct link *link_connect(struct node *n, struct peer *p, const struct node_address *a,
+                          bool is_plain);
 void link_dial(struct node *n, struct peer *p, bool probe);
-/* Dials the address of the peer's link a second time, for p->control. */
+/* Dials the path of the peer's link a second time, for p->control. */
 void link_dial_control(struct node *n, struct peer *p);
 /* Asks another node for the map and the addresses that it knows, if this node has no
  * map or cannot reach a member. */
@@ -273,6 +313,41 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
 bool report_distrusts(const struct node *n, const struct link *l);
 /* Handles a GENERATION frame. False: the link is gone. */
 bool report_take(struct node *n, struct link *l, const struct peer_frame *f);
+
+/* ---- peers_path.c ---- */
+
+/* Returns true if this node may use and carry tunnels now. */
+bool paths_are_enabled(const struct node *n);
+/* Returns true if the peer, which may be NULL, has a direct link that is up. */
+bool path_is_direct(const struct peer *p);
+/* Returns true if the peer has been silent for so long that a tunnel is wanted. */
+bool path_has_failed(const struct node *n, const struct peer *p);
+/* Asks for offers, and starts the attempts and tests that are due. */
+void paths_look(struct node *n);
+/* Handle a request for a tunnel to `far`, and an offer of one. */
+void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urgent);
+void path_offered(struct node *n, const struct peer *via, struct peer *far);
+/* Handles the first frame on a link with `is_test`, and drops the link. */
+void path_test_take(struct node *n, struct link *l, const struct peer_head *h);
+/* p->link has come up; any link of a peer is about to be freed. */
+void path_link_up(struct node *n, struct peer *p);
+void path_link_gone(struct node *n, const struct link *l);
+
+/* ---- peers_tunnel.c ---- */
+
+/* As link_connect(), through the node `via`. `turn` selects among the addresses. */
+struct link *tunnel_dial(struct node *n, struct peer *far, uint32_t via, uint32_t turn);
+/* A link with `awaits_tunnel` or a `mate` has connected. It may be dropped. */
+void tunnel_connected(struct node *n, struct link *l, const struct env_from *from);
+/* Handles a TUNNEL on any link. Returns 0, or an error if the link must be closed. */
+KV_MUST_CHECK int tunnel_take(struct node *n, struct link *l,
+                              const struct peer_frame *f);
+/* Returns true if all three nodes allow a tunnel, and this node has room for it. */
+bool tunnel_may_carry(const struct node *n, const struct peer *from,
+                      const struct peer *far);
+/* Returns true if the link is part of a tunnel that has lost a direct link beside
+ * it. */
+bool tunnel_is_orphaned(const struct node *n, const struct link *l);
 
 /* ---- peers_ping.c ---- */
 

@@ -36,6 +36,7 @@ void state_frame(struct node *n, struct peer *p, bool whole)
     }
     head.flags =
         (uint16_t)((n->hooks->wants_prev_values(n) ? PEERS_FLAG_PREV : 0) |
+                   (paths_are_enabled(n) ? PEERS_FLAG_TUNNELS : 0) |
                    (balance_wants_to_lead(n) ? PEERS_FLAG_LEAD : 0) |
                    (n->now_ms >= disk_stuck_ms(n->disk) ? PEERS_FLAG_STUCK : 0) |
                    (n->config.auth != RPC_AUTH_OFF ? PEERS_FLAG_TLS : 0) |
@@ -65,6 +66,7 @@ int state_take(struct node *n, struct peer *p, const struct peer_frame *f)
     }
     p->wants_to_lead = (f->head.flags & PEERS_FLAG_LEAD) != 0;
     p->is_stuck = (f->head.flags & PEERS_FLAG_STUCK) != 0;
+    p->allows_tunnels = (f->head.flags & PEERS_FLAG_TUNNELS) != 0;
     p->has_told_auth = true;
     p->auth = (f->head.flags & PEERS_FLAG_LOCKED) != 0 ? RPC_AUTH_REQUIRED
               : (f->head.flags & PEERS_FLAG_TLS) != 0  ? RPC_AUTH_OPTIONAL

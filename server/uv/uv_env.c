@@ -16,6 +16,7 @@
 #include "common/base/hash.h"
 #include "server/node.h"
 #include "server/uv/uv_machine.h"
+#include "server/uv/uv_tunnel.h"
 #include "server/uv/uv_monitor.h"
 
 static struct uv_env *env_of(struct env *env)
@@ -211,6 +212,23 @@ static uint64_t op_link_dial(struct env *env, const char *host, uint16_t port)
     return e->halted ? UINT64_MAX : uv_net_dial(&e->net, host, port);
 }
 
+static uint64_t op_link_dial_plain(struct env *env, const char *host, uint16_t port)
+{
+    struct uv_env *e = env_of(env);
+
+    return e->halted ? UINT64_MAX : uv_net_dial_plain(&e->net, host, port);
+}
+
+static void op_link_join(struct env *env, uint64_t a, uint64_t b)
+{
+    uv_tunnel_join(&env_of(env)->net, a, b);
+}
+
+static void op_link_secure(struct env *env, uint64_t link)
+{
+    uv_tunnel_secure(&env_of(env)->net, link);
+}
+
 static int op_link_send(struct env *env, uint64_t link, struct kv_bytes frames)
 {
     struct uv_env *e = env_of(env);
@@ -301,6 +319,9 @@ static const struct env_ops uv_env_ops = {
     .link_is_preparing = op_link_is_preparing,
     .link_queued = op_link_queued,
     .link_close = op_link_close,
+    .link_dial_plain = op_link_dial_plain,
+    .link_join = op_link_join,
+    .link_secure = op_link_secure,
     .conn_send = op_conn_send,
     .conn_queued = op_conn_queued,
     .conn_close = op_conn_close,

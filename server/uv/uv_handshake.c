@@ -22,6 +22,9 @@ static void log_refusal(const struct uv_sock *s, const char *why)
                    : s->kind == UV_SOCK_CLIENT ? "client"
                                                : "http",
                    s->stream.fd, why);
+    if (s->kind == UV_SOCK_LINK_OUT && s->net->e->node != NULL) {
+        node_link_denied(s->net->e->node, s->id);
+    }
 }
 
 /* ---- handshake slots ---- */

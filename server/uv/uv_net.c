@@ -426,7 +426,7 @@ static void dial_done(struct uv_sock *s, int status)
         --*s->turn; /* This address works. */
         s->turn = NULL;
     }
-    if (s->net->e->tls.context != NULL && !s->is_redialed) {
+    if (s->net->e->tls.context != NULL && !s->is_plain) {
         uv_handshake_begin(s);
         return;
     }
@@ -543,13 +543,16 @@ static void dial_resolve(struct uv_sock *s, const char *host)
     }
 }
 
-uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port)
+static uint64_t dial(struct uv_net *net, const char *host, uint16_t port, bool is_plain)
 {
-    struct uv_sock *s = uv_sock_new(net, UV_SOCK_LINK_OUT);
+    struct uv_sock *s;
     struct sockaddr_storage address;
 
-    /* A node dials each of at most KV_NODES_MAX others, one attempt at a time. */
-    KV_ASSERT(net->counts[UV_SOCK_LINK_OUT] < UV_NET_LINKS_OUT_MAX);
+    /* Sockets that are closing still count. The node's own timeout ends this dial. */
+    if (net->counts[UV_SOCK_LINK_OUT] >= UV_NET_LINKS_OUT_MAX) {
+        return ++net->id_counter << UV_SOCK_SLOT_BITS;
+    }
+    s = uv_sock_new(net, UV_SOCK_LINK_OUT);
     if (s == NULL || !uv_sock_place(net, s)) {
         net->e->env.ops->halt(&net->e->env, KV_ENOMEM, "out of memory for a socket");
         return ++net->id_counter << UV_SOCK_SLOT_BITS;
@@ -557,6 +560,7 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port)
     s->phase = UV_SOCK_DIALING;
     s->tell = true;
     s->port = port;
+    s->is_plain = is_plain;
     uv_sock_deadline(s, uv_env_now_ms(net->e) + UV_NET_DIAL_MS);
     if (address_number(host, port, &address)) {
         dial_connect(s, &address);
@@ -564,6 +568,16 @@ uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port)
         dial_resolve(s, host);
     }
     return s->id;
+}
+
+uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port)
+{
+    return dial(net, host, port, false);
+}
+
+uint64_t uv_net_dial_plain(struct uv_net *net, const char *host, uint16_t port)
+{
+    return dial(net, host, port, true);
 }
 
 /* ---- deadlines, life ---- */

@@ -136,8 +136,9 @@ void uv_net_close(struct uv_net *net);
 
 /* ---- work ---- */
 
-/* As env_ops.link_dial. */
+/* As env_ops.link_dial and env_ops.link_dial_plain. */
 uint64_t uv_net_dial(struct uv_net *net, const char *host, uint16_t port);
+uint64_t uv_net_dial_plain(struct uv_net *net, const char *host, uint16_t port);
 /* Returns the duration of a slow lookup that is in flight or ended recently, or 0. */
 uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms);
 /* Connects a DIALING socket to dial.connect.address. */

@@ -13,6 +13,7 @@
 #include "server/http/http_response.h"
 #include "server/node.h"
 #include "server/uv/uv_env.h"
+#include "server/uv/uv_tunnel.h"
 
 enum {
     KEEPALIVE_S = 30,
@@ -32,7 +33,8 @@ static const unsigned phase_moves[UV_SOCK_PHASES_COUNT] = {
                           PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_SHAKING] = PHASE_BIT(UV_SOCK_OPEN) | PHASE_BIT(UV_SOCK_FLUSHING) |
                         PHASE_BIT(UV_SOCK_CLOSING),
-    [UV_SOCK_OPEN] = PHASE_BIT(UV_SOCK_FLUSHING) | PHASE_BIT(UV_SOCK_CLOSING),
+    [UV_SOCK_OPEN] = PHASE_BIT(UV_SOCK_SHAKING) | PHASE_BIT(UV_SOCK_FLUSHING) |
+                     PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_FLUSHING] = PHASE_BIT(UV_SOCK_LINGERING) | PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_LINGERING] = PHASE_BIT(UV_SOCK_CLOSING),
     [UV_SOCK_CLOSING] = PHASE_BIT(UV_SOCK_DIALING),
@@ -84,6 +86,13 @@ static struct uv_sock *sock_find(const struct uv_net *net, uint64_t id, bool cli
     }
     KV_ASSERT(s->magic == UV_SOCK_MAGIC);
     return s;
+}
+
+struct uv_sock *uv_sock_open_link(const struct uv_net *net, uint64_t id)
+{
+    struct uv_sock *s = sock_find(net, id, false);
+
+    return s != NULL && s->phase == UV_SOCK_OPEN ? s : NULL;
 }
 
 /* ---- deadlines ---- */
@@ -196,6 +205,7 @@ void uv_sock_free(struct uv_sock *s)
         net->unplaced--;
     }
     tls_free(s->tls);
+    tls_free(s->outer);
     s->magic = 0;
     kv_mem_free(s);
 }
@@ -211,7 +221,7 @@ static bool sock_redial(struct uv_sock *s)
     queued_sub(s, s->queued);
     buf_return(s->net, &s->out);
     s->is_wary = s->may_redial = false;
-    s->is_redialed = true;
+    s->is_plain = true;
     uv_sock_move(s, UV_SOCK_DIALING);
     uv_net_connect(s);
     return true;
@@ -290,6 +300,8 @@ void uv_sock_deliver(struct uv_sock *s, struct kv_bytes bytes)
     uv_env_touch(e);
     if (!uv_sock_is_link(s)) {
         node_conn_data(e->node, s->id, bytes.data, bytes.len);
+    } else if (s->mate != 0) {
+        uv_tunnel_copy(s, bytes);
     } else {
         node_link_data(e->node, s->id, bytes.data, bytes.len);
     }
@@ -313,6 +325,8 @@ static void on_read(struct stream *stream, const uint8_t *data, ssize_t count)
         uv_sock_close(s);
     } else if (!s->is_wary) {
         uv_sock_deliver(s, kv_bytes(data, (size_t)count));
+    } else if (s->outer != NULL) {
+        uv_tunnel_unwrap(s, kv_bytes(data, (size_t)count));
     } else if (s->net->e->node != NULL &&
                (!s->net->e->halted || s->kind == UV_SOCK_MONITORING)) {
         uv_handshake_received(s, kv_bytes(data, (size_t)count));
@@ -376,7 +390,7 @@ void uv_sock_open(struct uv_sock *s)
     struct uv_env *e = s->net->e;
     struct env_from from;
 
-    if (uv_sock_is_link(s)) {
+    if (uv_sock_is_link(s) && !s->in_links) {
         s->in_links = true;
         s->links_next = s->net->links;
         s->net->links = s;
@@ -407,7 +421,14 @@ void uv_sock_open(struct uv_sock *s)
 
 /* ---- bytes out ---- */
 
-static void sock_flush(struct uv_sock *s);
+/* Accounts for the bytes that were appended to `out` after `mark`. */
+static void output_added(struct uv_sock *s, size_t mark)
+{
+    if (s->outer != NULL && s->out.len > mark) {
+        uv_tunnel_wrap(s, mark);
+    }
+    queued_add(s, s->out.len - mark);
+}
 
 /* Everything is written: says so to the other side and waits for it to close, since
  * closing with unread input would throw away what it has not read yet. */
@@ -440,7 +461,10 @@ static void on_written(struct stream *stream, int status)
         uv_sock_close(s);
         return;
     }
-    sock_flush(s);
+    uv_sock_flush(s);
+    if (s->mate != 0 && !s->writing) {
+        uv_tunnel_drained(s);
+    }
 }
 
 const struct stream_ops uv_sock_stream_ops = {
@@ -487,8 +511,7 @@ static void sock_sent(struct uv_sock *s, ssize_t wrote)
     }
 }
 
-/* Writes what lies in `out`, unless a write is under way: then on_written() goes on. */
-static void sock_flush(struct uv_sock *s)
+void uv_sock_flush(struct uv_sock *s)
 {
     struct kv_bytes all = buf_bytes(&s->out);
 
@@ -509,9 +532,9 @@ static void flush_later(struct uv_sock *s)
 
 void uv_sock_wrote(struct uv_sock *s, size_t mark)
 {
-    queued_add(s, s->out.len - mark);
+    output_added(s, mark);
     if (!s->in_flush) {
-        sock_flush(s);
+        uv_sock_flush(s);
     }
 }
 
@@ -522,7 +545,7 @@ static void sock_finish(struct uv_sock *s)
 
     if (s->tls != NULL) {
         tls_shutdown(s->tls, &s->out);
-        queued_add(s, s->out.len - mark);
+        output_added(s, mark);
     }
     uv_sock_move(s, UV_SOCK_FLUSHING);
 }
@@ -551,7 +574,7 @@ void uv_sock_flush_all(struct uv_net *net)
                 sock_finish(s);
             }
             if (s->writing || s->out.len == 0) {
-                sock_flush(s);
+                uv_sock_flush(s);
             } else {
                 socks[count] = s;
                 ops[count++] = (struct batch_op){
@@ -626,7 +649,7 @@ int uv_sock_send(struct uv_net *net, uint64_t id, bool client, struct kv_bytes b
         buf_rewind(&s->out, mark);
         return KV_EBUSY;
     }
-    queued_add(s, s->out.len - mark);
+    output_added(s, mark);
     flush_later(s);
     s->is_unanswered = false;
     return 0;
@@ -648,7 +671,7 @@ void uv_sock_answer_halted(struct uv_net *net)
         http_response_halted(&response, env->ops->wall_ms(env), s->is_head);
         if (uv_sock_send(net, s->id, true, buf_bytes(&response)) == 0) {
             sock_finish(s);
-            sock_flush(s);
+            uv_sock_flush(s);
         }
     }
     buf_close(&response);

@@ -47,7 +47,9 @@ enum uv_sock_kind {
  *     │         ▲ ▲        ▲                          │
  *     └─────────┼►SHAKING ─┘                          └──► DIALING, without TLS
  *               │ ▲
- *               LISTENING                 Each may go to CLOSING. */
+ *               LISTENING                 Each may go to CLOSING.
+ *
+ * A tunnel goes from OPEN to SHAKING for its inner handshake. */
 enum uv_sock_phase {
     UV_SOCK_DIALING,   /* Resolving or connecting. */
     UV_SOCK_LISTENING, /* With --tls: accepted, and its first byte has not come. */
@@ -75,7 +77,7 @@ struct uv_sock {
     bool closed;     /* The close callback came. */
     bool is_wary;    /* What it receives goes to uv_handshake_received(). */
     bool may_redial; /* If it closes now, it is dialled again without TLS. */
-    bool is_redialed;
+    bool is_plain;   /* It is dialed without TLS. */
     /* The monitoring port only. */
     bool is_unanswered; /* Input has arrived since the last output, */
     bool is_head;       /* and it began with the method HEAD. */
@@ -87,6 +89,8 @@ struct uv_sock {
 
     struct tls *tls;                /* NULL: plain. */
     struct uv_handshake *handshake; /* NULL: it has no place there. */
+    struct tls *outer; /* NULL unless `tls` runs inside it (uv_tunnel.h). */
+    uint64_t mate;     /* The socket that it is joined with, or 0. */
 
     struct buf out;    /* Gathered in this turn, or while `writing`. */
     struct buf flying; /* Given to stream_write(). */
@@ -142,8 +146,12 @@ void uv_sock_free(struct uv_sock *s);
 /* Sets or moves the deadline; 0 takes it away. */
 void uv_sock_deadline(struct uv_sock *s, uint64_t deadline_ms);
 
-/* ---- for uv_handshake.c ---- */
+/* ---- for uv_handshake.c and uv_tunnel.c ---- */
 
+/* Returns the OPEN link with this id, or NULL. */
+struct uv_sock *uv_sock_open_link(const struct uv_net *net, uint64_t id);
+/* Writes the queued output now, or after the write that is in flight. */
+void uv_sock_flush(struct uv_sock *s);
 /* Reads, or goes on reading; an error closes. */
 void uv_sock_read_begin(struct uv_sock *s);
 void uv_sock_read_end(struct uv_sock *s);

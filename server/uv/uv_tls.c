@@ -208,7 +208,8 @@ static uint32_t connections_close_untrusted(struct uv_tls *t, bool with_links)
 
         if (s != NULL && s->phase != UV_SOCK_CLOSING &&
             (s->tls != NULL || s->phase == UV_SOCK_SHAKING) &&
-            (has_untrusted_ca(t, s->tls) || (with_links && uv_sock_is_link(s)))) {
+            (has_untrusted_ca(t, s->tls) || has_untrusted_ca(t, s->outer) ||
+             (with_links && uv_sock_is_link(s)))) {
             uv_sock_close(s);
             count++;
         }
@@ -300,7 +301,7 @@ int uv_tls_start(struct uv_env *e, const char *dir, uint32_t node,
                          .auth = auth,
                          .source = {.dir = dir, .node = node},
                          .rest_ms = UV_TLS_SETTLE_MS,
-                         .plain = kv_mem_zalloc(UV_TLS_PLAIN_BYTES)};
+                         .plain = kv_mem_zalloc((size_t)2 * UV_TLS_PLAIN_BYTES)};
     if (t->plain == NULL || uv_handshakes_start(&e->handshakes, e) != 0) {
         (void)snprintf(why, TLS_WHY_BYTES, "out of memory");
         return KV_ENOMEM;

@@ -32,7 +32,9 @@ struct uv_tls {
     enum rpc_auth_state auth;
     struct tls_context *context; /* NULL without --tls; all other members are then 0. */
     struct tls_source source;
-    uint8_t *plain; /* UV_TLS_PLAIN_BYTES; the decryption buffer of all sockets. */
+    /* The decryption buffer of all sockets, followed by that of outer sessions. Each
+     * has UV_TLS_PLAIN_BYTES. */
+    uint8_t *plain;
 
     uint64_t stamp;      /* Hash of the files' metadata at the last poll. */
     uint64_t changed_ms; /* When `stamp` changed; 0 if the files were loaded since. */

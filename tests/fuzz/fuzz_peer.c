@@ -128,6 +128,7 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         break;
     }
     case PEER_CHANNELS: /* The server reads it: fuzz_link.c. */
+    case PEER_TUNNEL:
     case PEER_KINDS_END:
         break;
     }

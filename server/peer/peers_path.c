@@ -1,0 +1,278 @@
+/* server/peer/peers_path.c - chooses between the direct path to a peer and a tunnel.
+ *
+ * A node that hears nothing from a peer asks its other peers for a tunnel, and takes
+ * the nearest offer. Direct dials continue meanwhile. While a link is indirect, both
+ * ends test the direct path, and return to it when it is stable.
+ *
+ * A new path is tried in `p->path.attempt`, beside the current link, and replaces that
+ * link only through HELLO. Two attempts that cross close each other, so the node with
+ * the lower id waits longer. README.md gives the reasons for the rules. */
+#include "rpc/feature_level.h"
+#include "server/cluster/cluster_map.h"
+#include "server/node_parts.h"
+#include "server/peer/peers_parts.h"
+
+enum {
+    GAP_MS = 750, /* Three PINGs are missing: no tunnel to this peer is offered. */
+    SILENT_MS =
+        1250, /* The path has failed. By then, a dead peer has a gap everywhere. */
+    STEADY_MS = 1500, /* Longer than a direct dial needs after a peer has returned. */
+    YIELD_MS = 1000,  /* The lower id waits so long for the other's tunnel. */
+    SETUP_TRIPS = 8,  /* Round trips of a tunnel's connections and handshakes. */
+    ASK_MS = 200,     /* Between two requests for offers, */
+    ASK_PEER_MS = 10, /* plus this for each node, which bounds their rate. */
+    RETRY_MS_MAX = 2000,
+    REFUSED_MS = 3000, /* Longer than the interval between direct dials. */
+    NEARER_US = 10000, /* Offers within one such step are equally near. */
+    TEST_MS = 1000,    /* Between two tests of the direct path. */
+    TESTS_MIN = 4,     /* Consecutive successes after which the path is stable. */
+    RETURN_MS = 60000, /* Between two returns to the direct path. */
+    NEEDED_MS = 3000,
+};
+
+bool paths_are_enabled(const struct node *n)
+{
+    return !n->config.disable_indirect_links && n->env->ops->link_join != NULL &&
+           n->config.level_max >= LEVEL_COALESCE && n->phase == NODE_RUNNING &&
+           !n->is_held && cluster_map_epoch(n) != 0;
+}
+
+bool path_is_direct(const struct peer *p)
+{
+    return p != NULL && p->up_since_ms != 0 && !p->link->is_indirect &&
+           !p->link->is_cut;
+}
+
+/* ---- silence ---- */
+
+static uint64_t trip_ms(const struct node *n, const struct peer *p)
+{
+    return KV_MAX(n->timing.trip_ms, p->trips.count > 0 ? ping_trip_us(p) / 1000 : 0);
+}
+
+static uint64_t silent_ms(const struct node *n, const struct peer *p)
+{
+    bool has_control = p->control != NULL && p->control->state == LINK_CONTROL;
+    uint64_t heard_ms = has_control ? p->control->heard_ms : p->path.heard_ms;
+
+    return KV_MIN(peers_silent_ms(n, p->node), n->now_ms - heard_ms);
+}
+
+bool path_has_failed(const struct node *n, const struct peer *p)
+{
+    return silent_ms(n, p) >= SILENT_MS + 4 * trip_ms(n, p);
+}
+
+static bool is_heard(const struct node *n, const struct peer *p)
+{
+    return p->up_since_ms != 0 && silent_ms(n, p) < GAP_MS + 2 * trip_ms(n, p);
+}
+
+static bool is_steady(const struct node *n, const struct peer *p)
+{
+    return path_is_direct(p) && is_heard(n, p) &&
+           n->now_ms >= p->path.gap_ms + STEADY_MS + SETUP_TRIPS * trip_ms(n, p);
+}
+
+/* ---- offers ---- */
+
+static void op_queue(struct node *n, struct peer *to, enum peer_tunnel_op op,
+                     uint32_t node)
+{
+    bool has_control = to->control != NULL && to->control->state == LINK_CONTROL;
+    struct buf *b = has_control ? &to->control_out.frames : &to->out.frames;
+    struct peer_head head = peers_head(n, to->node, PEER_TUNNEL);
+    size_t mark = peer_frame_begin(b, &head);
+
+    peer_tunnel_encode(b, &(struct peer_tunnel){.op = op, .node = node});
+    n->peers->stats.frames_out += peer_frame_end(b, mark) == 0;
+}
+
+static void offers_ask(struct node *n, const struct peer *far)
+{
+    struct peers *ps = n->peers;
+    bool is_urgent =
+        silent_ms(n, far) >= SILENT_MS + YIELD_MS + 2 * trip_ms(n, far) * SETUP_TRIPS;
+
+    for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (p->allows_tunnels && is_heard(n, p)) {
+            op_queue(n, p, is_urgent ? PEER_TUNNEL_ASK_URGENT : PEER_TUNNEL_ASK,
+                     far->node);
+        }
+    }
+}
+
+void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urgent)
+{
+    if (!tunnel_may_carry(n, from, far) || !is_heard(n, far)) {
+        return;
+    }
+    if (is_steady(n, from) && is_steady(n, far)) {
+        op_queue(n, from, PEER_TUNNEL_OFFER, far->node);
+    } else if (is_urgent) {
+        from->path.needed_until_ms = far->path.needed_until_ms = n->now_ms + NEEDED_MS;
+    }
+}
+
+/* The random part spreads tunnels over equally near nodes. After a failure it alone
+ * decides, because the nearest node may be unable to dial the far end. */
+void path_offered(struct node *n, const struct peer *via, struct peer *far)
+{
+    struct peer_path *path = &far->path;
+    uint64_t steps = path->failures == 0 ? ping_trip_us(via) / NEARER_US : 0;
+    uint64_t cost = steps << 32 | (uint32_t)n->env->ops->random(n->env);
+
+    if (path->offer == 0 || cost < path->offer_cost) {
+        path->offer = via->node;
+        path->offer_cost = cost;
+    }
+    if (path->offered_ms == 0) {
+        path->offered_ms = n->now_ms;
+    }
+}
+
+/* ---- changing to a tunnel ---- */
+
+static bool goes_first(const struct peer *p)
+{
+    return p->dials || (p->was_met && p->hello.level_max < LEVEL_COALESCE);
+}
+
+static void tunnel_seek(struct node *n, struct peer *p)
+{
+    struct peer_path *path = &p->path;
+    const struct peer *via = peers_find(n->peers, path->offer);
+    uint64_t yield_ms = goes_first(p) ? 0 : YIELD_MS + 2 * trip_ms(n, p) * SETUP_TRIPS;
+
+    if (n->now_ms < path->ask_ms || n->now_ms < path->refused_until_ms ||
+        (path->attempt != NULL && !path->attempt->is_test)) {
+        return;
+    }
+    path->ask_ms =
+        n->now_ms + ASK_MS + (uint64_t)ASK_PEER_MS * n->peers->count + trip_ms(n, p);
+    path->offer = 0;
+    if (!path_is_direct(via) || !via->allows_tunnels ||
+        n->now_ms < path->offered_ms + yield_ms) {
+        offers_ask(n, p);
+        return;
+    }
+    if (path->attempt != NULL) {
+        link_drop(n, path->attempt);
+    }
+    path->offered_ms = 0;
+    path->attempt = tunnel_dial(n, p, via->node, path->failures);
+}
+
+/* ---- returning to the direct path ---- */
+
+static bool may_return(const struct node *n, const struct peer *p)
+{
+    const struct peer_path *path = &p->path;
+    uint32_t yield = goes_first(p) ? 0 : TESTS_MIN;
+
+    if (path_has_failed(n, p) || n->now_ms < path->needed_until_ms) {
+        return path->tests > 0;
+    }
+    return path->tests >= TESTS_MIN + yield &&
+           n->now_ms >= path->return_ms + (uint64_t)yield * TEST_MS;
+}
+
+static void direct_seek(struct node *n, struct peer *p)
+{
+    struct peer_path *path = &p->path;
+    bool is_test = !may_return(n, p);
+
+    if (path->attempt != NULL || (is_test && n->now_ms < path->test_ms)) {
+        return;
+    }
+    path->test_ms = n->now_ms + TEST_MS;
+    path->attempt =
+        link_connect(n, p, node_address_dial(n, p->node, path->turn), false);
+    if (path->attempt != NULL) {
+        path->attempt->is_test = is_test;
+    }
+}
+
+void path_test_take(struct node *n, struct link *l, const struct peer_head *h)
+{
+    if ((h->kind == PEER_MAP || h->kind == PEER_GENERATION) && hello_matches(n, l, h)) {
+        l->peer->path.tests++;
+        l->peer->path.attempt = NULL;
+    }
+    link_drop(n, l);
+}
+
+/* ---- events ---- */
+
+void path_link_up(struct node *n, struct peer *p)
+{
+    struct peer_path *path = &p->path;
+    bool has_returned = path->was_indirect && !p->link->is_indirect;
+
+    if (path->attempt != NULL && path->attempt != p->link) {
+        link_drop(n, path->attempt);
+    }
+    *path = (struct peer_path){
+        .was_indirect = p->link->is_indirect,
+        .gap_ms = path->gap_ms,
+        .return_ms = has_returned ? n->now_ms + RETURN_MS : path->return_ms,
+    };
+    p->allows_tunnels = false; /* Until its STATE arrives. */
+    if (p->link->is_indirect) {
+        n->peers->stats.indirect_total++;
+        node_log(n, LOG_WARN,
+                 "peer=%u node=%u link=indirect next=\"check the network and firewalls "
+                 "between the two peer ports\"",
+                 p->node, n->config.id);
+    } else if (has_returned) {
+        node_log(n, LOG_INFO, "peer=%u node=%u link=direct", p->node, n->config.id);
+    }
+}
+
+void path_link_gone(struct node *n, const struct link *l)
+{
+    struct peer_path *path = &l->peer->path;
+
+    /* A refusal on an accepted link may concern any process that claims this id. */
+    if (l->dialed && (l->is_denied || l->state == LINK_REFUSED)) {
+        path->refused_until_ms = n->now_ms + REFUSED_MS;
+    }
+    if (path->attempt != l) {
+        return;
+    }
+    path->attempt = NULL;
+    if (l->is_indirect) {
+        uint64_t pause_ms = KV_MIN((uint64_t)++path->failures * ASK_MS, RETRY_MS_MAX);
+
+        path->ask_ms = n->now_ms + n->env->ops->random(n->env) % pause_ms;
+    } else {
+        path->tests = 0;
+        path->turn++;
+    }
+}
+
+void paths_look(struct node *n)
+{
+    struct peers *ps = n->peers;
+
+    for (struct peer *p = ps->peers; p < ps->peers + ps->count; p++) {
+        if (p->node == 0) {
+            continue;
+        }
+        p->path.heard_ms = n->now_ms - silent_ms(n, p);
+        if (!is_heard(n, p)) {
+            p->path.gap_ms = n->now_ms;
+        }
+        if (!paths_are_enabled(n)) {
+            continue;
+        }
+        if (p->up_since_ms != 0 && p->link->is_indirect) {
+            direct_seek(n, p);
+        }
+        if (path_has_failed(n, p)) {
+            tunnel_seek(n, p);
+        } else {
+            p->path.offered_ms = p->path.offer = 0;
+        }
+    }
+}
