@@ -165,6 +165,9 @@ static void request_deadline(struct node *n, struct request *req)
 {
     uint32_t ms = req->rpc.options.deadline_ms;
 
+    if (ms == 0 && req->deadline_ms != 0) {
+        return; /* The default was applied where the client's request arrived. */
+    }
     if (ms == 0) {
         ms = n->config.request_deadline_ms + req->rpc.options.wait_ms;
     }

@@ -24,6 +24,28 @@ static uint64_t bytes_sent(struct net *net)
     return bytes;
 }
 
+/* The parts of a range have no option deadline_ms of their own. */
+static void a_forwarded_part_keeps_the_deadline_of_its_request(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+    struct net_answer answer;
+    struct rpc_request q;
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].config.request_deadline_ms = 100;
+    }
+    net_start_ready(net);
+    net_run_ms(net, 8000); /* Until the leaders are balanced. */
+    net->disk_us = 300000;
+    net_request_of(&q, RPC_KV_DELRANGE);
+    q.options.deadline_ms = 3000;
+    q.options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
+    assert_int_equal(net_call_once(net, net_leader(net, 1) % 3 + 1, &q, &answer), 0);
+    net_free(net);
+}
+
 static void large_values_on_a_slow_link_are_sent_once_without_an_election(void **state)
 {
     enum {
@@ -261,6 +283,7 @@ static void a_silent_control_link_is_replaced_while_the_main_link_stays(void **s
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_forwarded_part_keeps_the_deadline_of_its_request),
         cmocka_unit_test(large_values_on_a_slow_link_are_sent_once_without_an_election),
         cmocka_unit_test(a_read_waits_only_for_the_nearest_follower),
         cmocka_unit_test(groups_share_a_read_round_only_on_a_lan),
