@@ -578,7 +578,7 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     peer_trouble(n, p, REFUSAL_NONE, false);
     node_log(n, LOG_INFO, "peer=%u node=%u link=up host=%s port=%u", p->node,
              n->config.id, p->hello.host, p->hello.peer_port);
-    path_link_up(n, p);
+    path_link_up(n, p, restarted);
     router_wake_all(n);
 }
 

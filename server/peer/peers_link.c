@@ -302,10 +302,10 @@ void peers_link_open(struct node *n, uint64_t link, bool dialed,
     }
     if (l->peer != NULL && l->peer->control == l) {
         ping_control_open(n, l);
+    } else if (l->is_test) {
+        path_test_send(n, l);
     } else {
-        /* A HELLO to node 0 gets a reply, but replaces no link. */
-        hello_send(n, l, l->peer != NULL && !l->is_test ? l->peer->node : 0,
-                   PEERS_FLAG_ASK);
+        hello_send(n, l, l->peer != NULL ? l->peer->node : 0, PEERS_FLAG_ASK);
     }
 }
 

@@ -142,7 +142,9 @@ struct peer_path {
     struct link *attempt; /* On another path than the current link; NULL: none. */
     uint64_t heard_ms;    /* On the main link or the control link, at the last look. */
     uint64_t gap_ms;      /* When the peer was last found silent or without a link. */
-    bool was_indirect;    /* Its latest link. */
+    bool was_indirect;    /* Its latest link, */
+    uint64_t link_ms;     /* and when that came up. */
+    uint32_t brief_links; /* Consecutive direct links before it that soon ended. */
 
     uint64_t ask_ms;           /* When to take the best offer, or ask again. */
     uint64_t refused_until_ms; /* No tunnel is tried before then. */
@@ -320,17 +322,19 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f);
 bool paths_are_enabled(const struct node *n);
 /* Returns true if the peer, which may be NULL, has a direct link that is up. */
 bool path_is_direct(const struct peer *p);
-/* Returns true if the peer has been silent for so long that a tunnel is wanted. */
+/* Returns true if the peer is silent, or its direct links keep ending. */
 bool path_has_failed(const struct node *n, const struct peer *p);
 /* Asks for offers, and starts the attempts and tests that are due. */
 void paths_look(struct node *n);
 /* Handle a request for a tunnel to `far`, and an offer of one. */
 void path_asked(struct node *n, struct peer *from, struct peer *far, bool is_urgent);
 void path_offered(struct node *n, const struct peer *via, struct peer *far);
-/* Handles the first frame on a link with `is_test`, and drops the link. */
+/* Start the test on a link with `is_test`, and handle its reply, which drops the
+ * link. */
+void path_test_send(struct node *n, struct link *l);
 void path_test_take(struct node *n, struct link *l, const struct peer_head *h);
 /* p->link has come up; any link of a peer is about to be freed. */
-void path_link_up(struct node *n, struct peer *p);
+void path_link_up(struct node *n, struct peer *p, bool has_restarted);
 void path_link_gone(struct node *n, const struct link *l);
 
 /* ---- peers_tunnel.c ---- */
@@ -355,6 +359,8 @@ bool tunnel_is_orphaned(const struct node *n, const struct link *l);
 void pings_look(struct node *n);
 /* Handles a PING on any link. Returns 0, or an error if the link must be closed. */
 KV_MUST_CHECK int ping_take(struct node *n, struct link *l, const struct peer_frame *f);
+/* Sends at least so many bytes of frames that every release ignores. */
+void ping_pad(struct node *n, const struct link *l, size_t bytes);
 /* A control link has connected. */
 void ping_control_open(struct node *n, struct link *l);
 /* The shortest recent round trip; UINT32_MAX if none was measured. */

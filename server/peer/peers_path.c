@@ -25,9 +25,12 @@ enum {
     REFUSED_MS = 3000, /* Longer than the interval between direct dials. */
     NEARER_US = 10000, /* Offers within one such step are equally near. */
     TEST_MS = 1000,    /* Between two tests of the direct path. */
+    TEST_BYTES = 9000, /* Fill the largest usual packet. */
     TESTS_MIN = 4,     /* Consecutive successes after which the path is stable. */
     RETURN_MS = 60000, /* Between two returns to the direct path. */
     NEEDED_MS = 3000,
+    BRIEF_MS = 8000, /* A link that is replaced sooner was brief. */
+    BRIEF_LINKS_MAX = 3,
 };
 
 bool paths_are_enabled(const struct node *n)
@@ -58,9 +61,16 @@ static uint64_t silent_ms(const struct node *n, const struct peer *p)
     return KV_MIN(peers_silent_ms(n, p->node), n->now_ms - heard_ms);
 }
 
+/* A path that drops only large packets lets each new link come up, and then stall. */
+static bool is_unstable(const struct node *n, const struct peer *p)
+{
+    return !p->path.was_indirect && p->path.brief_links >= BRIEF_LINKS_MAX &&
+           n->now_ms < p->path.link_ms + BRIEF_MS;
+}
+
 bool path_has_failed(const struct node *n, const struct peer *p)
 {
-    return silent_ms(n, p) >= SILENT_MS + 4 * trip_ms(n, p);
+    return silent_ms(n, p) >= SILENT_MS + 4 * trip_ms(n, p) || is_unstable(n, p);
 }
 
 static bool is_heard(const struct node *n, const struct peer *p)
@@ -70,7 +80,7 @@ static bool is_heard(const struct node *n, const struct peer *p)
 
 static bool is_steady(const struct node *n, const struct peer *p)
 {
-    return path_is_direct(p) && is_heard(n, p) &&
+    return path_is_direct(p) && is_heard(n, p) && !is_unstable(n, p) &&
            n->now_ms >= p->path.gap_ms + STEADY_MS + SETUP_TRIPS * trip_ms(n, p);
 }
 
@@ -193,6 +203,16 @@ static void direct_seek(struct node *n, struct peer *p)
     }
 }
 
+/* A HELLO to node 0 gets a reply, but replaces no link. It shares a write with the
+ * padding, so it is lost where large packets are. */
+void path_test_send(struct node *n, struct link *l)
+{
+    hello_send(n, l, 0, PEERS_FLAG_ASK);
+    if (l->peer->path.brief_links > 0) {
+        ping_pad(n, l, TEST_BYTES);
+    }
+}
+
 void path_test_take(struct node *n, struct link *l, const struct peer_head *h)
 {
     if ((h->kind == PEER_MAP || h->kind == PEER_GENERATION) && hello_matches(n, l, h)) {
@@ -204,17 +224,25 @@ void path_test_take(struct node *n, struct link *l, const struct peer_head *h)
 
 /* ---- events ---- */
 
-void path_link_up(struct node *n, struct peer *p)
+void path_link_up(struct node *n, struct peer *p, bool has_restarted)
 {
     struct peer_path *path = &p->path;
     bool has_returned = path->was_indirect && !p->link->is_indirect;
+    bool was_brief = !path->was_indirect && !has_restarted && path->link_ms != 0 &&
+                     n->now_ms < path->link_ms + BRIEF_MS &&
+                     n->now_ms < path->heard_ms + GAP_MS;
 
     if (path->attempt != NULL && path->attempt != p->link) {
         link_drop(n, path->attempt);
     }
     *path = (struct peer_path){
         .was_indirect = p->link->is_indirect,
+        .link_ms = n->now_ms,
+        .brief_links = p->link->is_indirect ? path->brief_links
+                       : was_brief          ? path->brief_links + 1
+                                            : 0,
         .gap_ms = path->gap_ms,
+        .heard_ms = n->now_ms,
         .return_ms = has_returned ? n->now_ms + RETURN_MS : path->return_ms,
     };
     p->allows_tunnels = false; /* Until its STATE arrives. */

@@ -52,6 +52,13 @@ static void ping_send(struct node *n, const struct link *l, struct peer_ping pin
     buf_close(&b);
 }
 
+void ping_pad(struct node *n, const struct link *l, size_t bytes)
+{
+    for (size_t sent = 0; sent < bytes; sent += PEER_HEAD_BYTES) {
+        ping_send(n, l, (struct peer_ping){.stamp = 1, .is_reply = true});
+    }
+}
+
 static void trip_begin(struct node *n, struct peer *p, const struct link *l)
 {
     p->trips.sent_us = KV_MAX(node_clock_us(n), (uint64_t)1);
