@@ -3,12 +3,12 @@
 # Tier: long
 . "$(dirname "$0")/lib.sh"
 . "$e2e/clients_lib.sh"
+. "$e2e/hosts_lib.sh"
 clients_need_tools
 checks=23
 plan $checks
-PATH=$PATH:/usr/sbin:$tools/haproxy/usr/sbin
-if [ "${KV_TEST_NETNS:-}" != entered ] || ! command -v haproxy > /dev/null ||
-  ! ip link add br0 type bridge || ! nft list tables > /dev/null; then
+PATH=$PATH:$tools/haproxy/usr/sbin
+if ! command -v haproxy > /dev/null || ! bridge_create; then
   skip_all $checks "the web service" "needs root, bridges, nftables and HAProxy (make deps)"
   done_testing
 fi
@@ -20,20 +20,11 @@ ttl=$(sed -n 's/^TTL = //p' web_service.py)
 
 # ---- three hosts with the addresses of the manual, and the load balancer ----
 
-must ip addr add 10.0.0.254/24 dev br0
-must ip link set br0 up
 members=$(for i in 1 2 3; do echo "$i=10.0.0.$i:7410:7411"; done | paste -sd,)
-hosts=()
-on() { nsenter -n -t "${hosts[$1]}" "${@:2}"; }
-has_own_network() { [ "$(readlink "/proc/$1/ns/net")" != "$(readlink /proc/self/ns/net)" ]; }
 must "$BIN/kvctl" cert create prod 10.0.0.{1..3}+10.0.0.254
 for i in 1 2 3; do
-  unshare -n tail --pid=$$ -f /dev/null &
-  hosts[i]=$!
-  must within 10 has_own_network $!
-  must ip link add name "host$i" master br0 up type veth peer name eth0 netns $!
-  must on $i sh -c "ip addr add 10.0.0.$i/24 dev eth0 && ip link set eth0 up && ip link set lo up"
-  nsenter -n -t $! "$BIN/kvd" --id $i --data-dir "n$i" --tls "prod/node$i" --initial-cluster "$members" \
+  must host_create $i
+  nsenter -n -t "${hosts[i]}" "$BIN/kvd" --id $i --data-dir "n$i" --tls "prod/node$i" --initial-cluster "$members" \
     --journal-bytes 16M 2> "n$i.log" &
   at_exit wait $!
   at_exit kill $!

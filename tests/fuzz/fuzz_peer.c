@@ -10,6 +10,7 @@
 #include "raft/record.h"
 #include "rpc/peer/peer_generation.h"
 #include "rpc/peer/peer_read_index.h"
+#include "rpc/peer/peer_tunnel.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -118,6 +119,9 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         (void)!peer_read_index_reply_decode(d, frame->body,
                                             &(struct peer_read_index_reply){0});
         break;
+    case PEER_TUNNEL:
+        (void)!peer_tunnel_decode(d, frame->body, &(struct peer_tunnel){0});
+        break;
     case PEER_PING:
         (void)!peer_ping_decode(d, frame->body, &(struct peer_ping){0});
         break;
@@ -128,7 +132,6 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         break;
     }
     case PEER_CHANNELS: /* The server reads it: fuzz_link.c. */
-    case PEER_TUNNEL:
     case PEER_KINDS_END:
         break;
     }

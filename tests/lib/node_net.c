@@ -265,6 +265,12 @@ static int env_link_send(struct env *e, uint64_t id, struct kv_bytes frames)
     return 0;
 }
 
+static void env_link_join(struct env *e, uint64_t a, uint64_t b)
+{
+    link_at(of_env(e)->net, a)->mate = b;
+    link_at(of_env(e)->net, b)->mate = a;
+}
+
 void net_release(struct net *net)
 {
     for (uint32_t i = 0; i < net->held_count; i++) {
@@ -417,6 +423,8 @@ static const struct env_ops net_ops = {
     .link_send = env_link_send,
     .link_queued = env_link_queued,
     .link_close = env_link_close,
+    .link_dial_plain = env_link_dial,
+    .link_join = env_link_join,
     .conn_send = env_conn_send,
     .conn_queued = env_conn_queued,
     .conns_held = env_conns_held,
@@ -440,7 +448,8 @@ static void config_make(struct net *net, const struct net_options *o, uint32_t i
     n->config.scrub_bytes_per_s = 1 << 20;
     n->config.scrub_pause_s = 0;
     n->config.history_disk_bytes = 0; /* Tests enable it, since it adds disk jobs. */
-    n->config.limits.quiet_bytes_min = 0; /* Tests get a checkpoint by waiting. */
+    n->config.limits.quiet_bytes_min = 0;    /* Tests get a checkpoint by waiting. */
+    n->config.disable_indirect_links = true; /* So a cut stays in effect. */
     n->config.nodes_count = o->nodes;
     for (i = 0; i < o->nodes; i++) {
         struct node_address *a = &n->config.nodes[i];
@@ -684,7 +693,7 @@ static void connect_done(struct net *net, const struct net_event *ev)
     if (!l->open) {
         return;
     }
-    if (!to->up) {
+    if (!to->up || (net->cuts_refuse && net->cut[l->owner][ev->node])) {
         end_close(net, ev->id, true);
         return;
     }
@@ -743,7 +752,10 @@ static void node_event(struct net *net, const struct net_event *ev)
         }
         break;
     case NET_LINK_DATA:
-        if (link_at(net, ev->id)->open) {
+        if (link_at(net, ev->id)->mate != 0) {
+            (void)env_link_send(&n->env, link_at(net, ev->id)->mate,
+                                kv_bytes(ev->data, ev->len));
+        } else if (link_at(net, ev->id)->open) {
             node_link_data(n->node, ev->id, ev->data, ev->len);
         }
         break;

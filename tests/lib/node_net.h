@@ -51,6 +51,7 @@ struct net_link {
     uint32_t owner, peer;
     uint32_t life;
     uint64_t other; /* Id of the other end; 0: none yet. */
+    uint64_t mate;  /* The link that it is joined with, or 0. */
     bool open;
     uint64_t sent_us; /* When its last bytes have left, with net.bytes_per_s. */
     struct buf raw;   /* peer 0: what the node sent to the test. */
@@ -104,6 +105,7 @@ struct net {
     struct net_client clients[NET_CLIENTS_MAX];
     uint64_t conn_id;
     bool cut[NET_NODES_MAX + 1][NET_NODES_MAX + 1]; /* [from][to]: nothing arrives. */
+    bool cuts_refuse; /* A dial across a cut is refused, as by a firewall. */
     struct net_event *heap;
     uint32_t heap_count, heap_cap;
     char (*lines)[160]; /* Log lines of all nodes. */

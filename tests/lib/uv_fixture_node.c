@@ -38,6 +38,13 @@ void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t l
     stub.link_bytes += len;
 }
 
+void node_link_denied(struct node *n, uint64_t link)
+{
+    (void)n;
+    (void)link;
+    stub.links_denied++;
+}
+
 void node_link_closed(struct node *n, uint64_t link, bool refused)
 {
     (void)n;

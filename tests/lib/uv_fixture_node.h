@@ -24,7 +24,7 @@ struct stub {
     uint64_t empty_turns; /* Iterations without an event. */
     uint64_t ticks;
     uint64_t deadline_ms;
-    uint64_t conns_open, conns_closed, links_open, links_closed;
+    uint64_t conns_open, conns_closed, links_open, links_closed, links_denied;
     uint64_t last_conn, last_link, last_link_in;
     bool last_refused;
     struct env_from from; /* Of the last conn or link. */

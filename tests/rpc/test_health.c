@@ -149,6 +149,24 @@ static void reports_a_link_that_is_down(void **state)
     SAYS("node 1 cannot reach node 3, which is running: its certificate has ended");
 }
 
+static void reports_an_indirect_link_and_counts_it_as_no_spare(void **state)
+{
+    struct diag_peer *p = world_deafen(3, 1, 0);
+
+    (void)state;
+    p->is_heard = p->is_indirect = true;
+    FINDS("warn link-indirect, warn no-spare");
+    SAYS("communicate through a third node");
+    p->via = 2;
+    FINDS("warn link-indirect, warn no-spare");
+    SAYS("nodes 1 and 3 have lost their direct link, and communicate through node 2");
+
+    /* The group is available through a node whose own replica does not count. */
+    world_replica(2, 1)->is_damaged = true;
+    assert_int_equal(fault_tolerance_find(&world.r, 0).nodes, 0);
+    assert_int_equal(fault_tolerance_find(&world.r, 2).nodes, -1);
+}
+
 static void reports_that_no_fault_tolerance_is_left(void **state)
 {
     (void)state;
@@ -572,6 +590,7 @@ static const struct CMUnitTest tests[] = {
     CASE(a_trial_on_one_machine_has_only_notes),
     CASE(reports_a_node_that_is_down),
     CASE(reports_a_link_that_is_down),
+    CASE(reports_an_indirect_link_and_counts_it_as_no_spare),
     CASE(reports_that_no_fault_tolerance_is_left),
     CASE(reports_groups_without_a_leader),
     CASE(reports_a_lagging_replica),

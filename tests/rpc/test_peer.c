@@ -5,6 +5,7 @@
 #include "rpc/pack.h"
 #include "rpc/peer/peer_generation.h"
 #include "rpc/peer/peer_read_index.h"
+#include "rpc/peer/peer_tunnel.h"
 
 #define BYTES(text) kv_bytes((text), sizeof(text) - 1)
 
@@ -406,6 +407,18 @@ static int generation_of(struct body *b, uint32_t more)
     return rc;
 }
 
+static int tunnel_of(struct body *b, uint32_t more)
+{
+    struct peer_tunnel in = {PEER_TUNNEL_OPS_COUNT - 1 + more, UINT32_MAX, 7},
+                       out = {0};
+    int rc;
+
+    peer_tunnel_encode(&b->f->b, &in);
+    rc = peer_tunnel_decode(&b->f->decoder, buf_bytes(&b->f->b), &out);
+    peer_tunnel_encode(&b->again, &out);
+    return rc;
+}
+
 static int ping_of(struct body *b)
 {
     struct peer_ping ping = {UINT64_MAX, true};
@@ -575,6 +588,8 @@ static int body_of(struct body *b, enum peer_kind kind, uint32_t more)
         return rc;
     case PEER_PING:
         return more == 0 ? ping_of(b) : KV_ETOOLARGE; /* It has no variable size. */
+    case PEER_TUNNEL:
+        return tunnel_of(b, more);
     case PEER_GENERATION:
         return generation_of(b, more);
     case PEER_READ_INDEX:
@@ -804,6 +819,8 @@ static int decode_as(struct fixture *f, enum peer_kind kind)
         return peer_map_decode(d, body, &map);
     case PEER_PING:
         return peer_ping_decode(d, body, &(struct peer_ping){0});
+    case PEER_TUNNEL:
+        return peer_tunnel_decode(d, body, &(struct peer_tunnel){0});
     case PEER_GENERATION:
         return peer_generation_decode(d, body, &report);
     case PEER_READ_INDEX:

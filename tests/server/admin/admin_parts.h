@@ -116,6 +116,8 @@ RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(const struct peer_hello *,
         peers_twin(const struct node *n, uint32_t node), NULL)
+RETURNS(bool, peers_is_indirect(const struct node *n, uint32_t node), false)
+RETURNS(uint32_t, peers_via(const struct node *n, uint32_t node), 0)
 RETURNS(const char *, peers_source(const struct node *n, uint32_t node), "")
 RETURNS(bool, bootstrap_is_blank(const struct node *n), false)
 RETURNS(bool, peers_is_stuck(const struct node *n, uint32_t node), false)
@@ -183,7 +185,8 @@ FILLS(watches_stats_get(const struct watches *ws, struct watches_stats *out),
 FILLS(peers_stats_get(const struct node *n, struct peers_stats *out), peers_stats,
       .up = 401, .frames_in = 402, .frames_out = 403, .bytes_in = 404, .bytes_out = 405,
       .messages_in = 406, .messages_out = 407, .messages_dropped = 408, .refused = 409,
-      .closed_protocol = 410, .queued_bytes = 411)
+      .closed_protocol = 410, .queued_bytes = 411, .tunnels = 412,
+      .indirect_total = 413)
 FILLS(conns_stats_get(const struct conns *cs, struct conns_stats *out), conns_stats,
       .open = 421, .paused = 422, .accepted = 423, .refused = 424, .closed_slow = 425,
       .closed_protocol = 426, .bytes_in = 427, .bytes_out = 428, .busy = 429,

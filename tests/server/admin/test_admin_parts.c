@@ -353,6 +353,7 @@ static void each_metric_comes_from_its_module(void **state)
             "scrub_rounds_total 312 damages_found_total 313 "
             "store_defrags_total 314 watches 321 watches_behind 322 "
             "watches_bytes 323 watch_events_total 324 watch_overflows_total 325 "
+            "tunnels 412 indirect_links_total 413 "
             "peers_up 401 raft_messages_dropped_total 408 peers_refused_total 409 "
             "peer_protocol_errors_total 410 peer_queued_bytes 411 connections 421 "
             "connections_paused 422 connections_accepted_total 423 "

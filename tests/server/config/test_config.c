@@ -95,7 +95,8 @@ static void every_setting_can_be_a_flag(void **state)
               "--memory-bytes", "1G", "--delta-bytes", "128K", "--checkpoint-ms", "500",
               "--scrub-bytes-per-s", "0", "--request-deadline-ms", "2000", "--slow-ms",
               "1000", "--map-bytes", "2G", "--reserve-bytes", "1M",
-              "--redis-deadline-ms", "900", "--lead", "--disable-scripts"),
+              "--redis-deadline-ms", "900", "--lead", "--disable-scripts",
+              "--disable-indirect-links"),
         0);
 
     assert_true(config.node.wants_to_lead);
@@ -115,6 +116,7 @@ static void every_setting_can_be_a_flag(void **state)
     assert_int_equal(config.node.scrub_bytes_per_s, 0);
     assert_int_equal(config.node.redis_deadline_ms, 900);
     assert_true(config.node.disable_scripts);
+    assert_true(config.node.disable_indirect_links);
     assert_int_equal(config.slow_ms, 1000);
     assert_int_equal(config.map_bytes, 2ull << 30);
 }

@@ -486,7 +486,49 @@ static void a_node_without_tls_is_logged_only_if_auth_is_required(void **state)
         }
     }
     counts_are(0, 1, 0, 0);
+    assert_int_equal(stub.links_denied, 1);
     close(listener);
+}
+
+/* This environment is all three nodes. TLS would notice a lost or repeated byte. */
+static void a_tunnel_nests_tls_and_holds_little_for_a_slow_reader(void **state)
+{
+    static const uint8_t big[24 << 20];
+    const struct env_ops *ops = stub.env->ops;
+    uint64_t ends[2], legs[2];
+
+    (void)state;
+    ends[0] = ops->link_dial(stub.env, "127.0.0.1", edge.peer_port);
+    EDGE_UNTIL(&edge, stub.links_open == 2);
+    legs[0] = stub.last_link_in;
+    legs[1] = ops->link_dial_plain(stub.env, "127.0.0.1", edge.peer_port);
+    EDGE_UNTIL(&edge, stub.links_open == 3);
+    assert_false(stub.from.is_tls);
+    ops->link_join(stub.env, legs[0], legs[1]);
+    ops->link_secure(stub.env, ends[0]);
+    EDGE_UNTIL(&edge, stub.links_open == 5);
+    assert_true(stub.from.is_tls && sock_of(ends[0])->outer != NULL);
+    ends[1] = stub.last_link_in;
+
+    for (size_t i = 0; i < 2; i++) {
+        const struct uv_sock *full = sock_of(legs[1 - i]);
+
+        uv_sock_read_end(sock_of(ends[1 - i]));
+        uv_env_touch(&edge.e);
+        assert_int_equal(ops->link_send(stub.env, ends[i], kv_bytes(big, sizeof big)),
+                         0);
+        EDGE_UNTIL(&edge, full->writing);
+        edge_spin(&edge, 50);
+        assert_in_range(full->out.cap + full->flying.cap, 0, ENV_JOIN_BYTES_MAX / 2);
+        uv_sock_read_begin(sock_of(ends[1 - i]));
+        EDGE_UNTIL(&edge, stub.link_bytes == (i + 1) * sizeof big);
+    }
+
+    /* The intermediate node cannot add bytes of its own. */
+    uv_env_touch(&edge.e);
+    assert_int_equal(ops->link_send(stub.env, legs[0], kv_bytes_str("KVP1 forged")), 0);
+    EDGE_UNTIL(&edge, uv_sock_open_link(&edge.e.net, ends[0]) == NULL);
+    assert_int_equal(stub.link_bytes, 2 * sizeof big);
 }
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -510,6 +552,7 @@ int main(int argc, char **argv)
         T(each_completed_handshake_adds_bounded_wait_time),
         T(a_link_that_was_dialled_has_tls_and_is_not_dialled_again),
         T(a_node_without_tls_is_logged_only_if_auth_is_required),
+        T(a_tunnel_nests_tls_and_holds_little_for_a_slow_reader),
     };
 
     if (argc > 1) {
