@@ -105,6 +105,15 @@ groups:
       summary: "node {{ $labels.node }} is unreachable from all other nodes"
       action: "start the node; if its disk is lost, follow: kvctl check"
 
+  # A flapping link is direct for a few seconds each minute.
+  - alert: KvdLinkIndirect
+    expr: max_over_time(kvd_link_indirect[3m]) == 1
+    for: 15m
+    labels: {severity: ticket}
+    annotations:
+      summary: "{{ $labels.instance }} reaches node {{ $labels.peer }} only through a third node"
+      action: "check the network and firewalls between their peer ports; see: kvctl check"
+
   - alert: KvdRollbackSuspected
     expr: kvd_rollback_suspected * on (job, instance) group_left (cluster, exported_cluster) kvd_node_info == 1
     for: 15m

@@ -150,6 +150,22 @@ tests:
         summary: "node 3 is unreachable from all other nodes"
         action: "start the node; if its disk is lost, follow: kvctl check"
 
+- name: one link is indirect with an interruption, another only briefly
+  interval: 1m
+  input_series:
+  - {series: 'kvd_link_indirect{cluster="c",peer="2",instance="n1"}', values: '1x7 0 1x10 0x10'}
+  - {series: 'kvd_link_indirect{cluster="c",peer="3",instance="n1"}', values: '1x5 0x25'}
+  alert_rule_test:
+  - {eval_time: 14m, alertname: KvdLinkIndirect, exp_alerts: []}
+  - eval_time: 16m
+    alertname: KvdLinkIndirect
+    exp_alerts:
+    - exp_labels: {severity: ticket, cluster: c, peer: "2", instance: n1}
+      exp_annotations:
+        summary: "n1 reaches node 2 only through a third node"
+        action: "check the network and firewalls between their peer ports; see: kvctl check"
+  - {eval_time: 25m, alertname: KvdLinkIndirect, exp_alerts: []}
+
 - name: a disk fills up; another is nearly full and stays so
   interval: 1m
   input_series:
