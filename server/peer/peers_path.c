@@ -64,7 +64,7 @@ static uint64_t silent_ms(const struct node *n, const struct peer *p)
 /* A path that drops only large packets lets each new link come up, and then stall. */
 static bool is_unstable(const struct node *n, const struct peer *p)
 {
-    return !p->path.was_indirect && p->path.brief_links >= BRIEF_LINKS_MAX &&
+    return p->path.brief_links >= BRIEF_LINKS_MAX &&
            n->now_ms < p->path.link_ms + BRIEF_MS;
 }
 
@@ -208,9 +208,7 @@ static void direct_seek(struct node *n, struct peer *p)
 void path_test_send(struct node *n, struct link *l)
 {
     hello_send(n, l, 0, PEERS_FLAG_ASK);
-    if (l->peer->path.brief_links > 0) {
-        ping_pad(n, l, TEST_BYTES);
-    }
+    ping_pad(n, l, TEST_BYTES);
 }
 
 void path_test_take(struct node *n, struct link *l, const struct peer_head *h)
@@ -228,9 +226,9 @@ void path_link_up(struct node *n, struct peer *p, bool has_restarted)
 {
     struct peer_path *path = &p->path;
     bool has_returned = path->was_indirect && !p->link->is_indirect;
-    bool was_brief = !path->was_indirect && !has_restarted && path->link_ms != 0 &&
-                     n->now_ms < path->link_ms + BRIEF_MS &&
-                     n->now_ms < path->heard_ms + GAP_MS;
+    bool was_brief = !path->was_indirect && !p->link->is_indirect && !has_restarted &&
+                     path->link_ms != 0 && n->now_ms < path->link_ms + BRIEF_MS &&
+                     n->now_ms < path->heard_ms + SILENT_MS + GAP_MS;
 
     if (path->attempt != NULL && path->attempt != p->link) {
         link_drop(n, path->attempt);
@@ -238,9 +236,7 @@ void path_link_up(struct node *n, struct peer *p, bool has_restarted)
     *path = (struct peer_path){
         .was_indirect = p->link->is_indirect,
         .link_ms = n->now_ms,
-        .brief_links = p->link->is_indirect ? path->brief_links
-                       : was_brief          ? path->brief_links + 1
-                                            : 0,
+        .brief_links = was_brief ? path->brief_links + 1 : 0,
         .gap_ms = path->gap_ms,
         .heard_ms = n->now_ms,
         .return_ms = has_returned ? n->now_ms + RETURN_MS : path->return_ms,
