@@ -75,14 +75,20 @@ struct diag_slow {
 /* This node's link to another node of the map. */
 struct diag_peer {
     uint64_t id;
-    bool is_heard;       /* The link is up and has received data recently. */
+    bool is_heard;       /* A direct link is up and has received data recently. */
     uint64_t silent_ms;  /* Time since data was last received. */
     const char *trouble; /* Why either node rejects the other. */
     const char *twin;    /* Address of a second process that is refused as that node. */
     const char *source;  /* With `twin`: where the connected process connects from. */
-    bool is_indirect;    /* The link passes through a third node, */
+    bool is_indirect;    /* As `is_heard`, for a link through a third node, */
     uint64_t via;        /* which one of its two ends knows; 0 at the other. */
 };
+
+/* Releases up to 0.5.0 know only `is_heard`, and must not count on an indirect link. */
+static inline bool diag_peer_is_up(const struct diag_peer *p)
+{
+    return p->is_heard || p->is_indirect;
+}
 
 /* A replica on this node. Group 0 is `meta`. */
 struct diag_replica {

@@ -62,7 +62,7 @@ static bool reports_link_up(const struct diag_node *n, uint64_t other)
 {
     const struct diag_peer *p = diag_peer_find(&n->diag, other);
 
-    return p != NULL && p->is_heard;
+    return p != NULL && diag_peer_is_up(p);
 }
 
 uint64_t fault_tolerance_leader(const struct diag_report *r, uint64_t group)

@@ -67,7 +67,7 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
             continue;
         }
         h.is_reported = true;
-        h.is_heard = h.is_heard || p->is_heard;
+        h.is_heard = h.is_heard || diag_peer_is_up(p);
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
         h.trouble = h.trouble[0] != '\0' ? h.trouble : text_or_empty(p->trouble);
         /* A node that started during the outage knows only a lower bound. */
@@ -199,7 +199,7 @@ static const struct diag_peer *missed(const struct checker *j,
     const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
 
     /* A waiting node refuses links to nodes that serve. */
-    return p != NULL && !p->is_heard &&
+    return p != NULL && !diag_peer_is_up(p) &&
                    diag_is_waiting(&a->diag) == diag_is_waiting(&b->diag) &&
                    (j->is_strict || p->silent_ms >= HEALTH_SILENT_MS)
                ? p

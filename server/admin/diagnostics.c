@@ -160,10 +160,10 @@ static void peers_fill(struct builder *m, struct diag *f)
         if (id != n->config.id) {
             peers[f->peers_count++] = (struct diag_peer){
                 .id = id,
-                .is_heard = peers_is_responsive(n, id),
+                .is_heard = peers_is_responsive(n, id) && !peers_is_indirect(n, id),
                 .silent_ms = peers_silent_ms(n, id),
                 .trouble = peers_trouble(n, id),
-                .is_indirect = peers_is_indirect(n, id),
+                .is_indirect = peers_is_responsive(n, id) && peers_is_indirect(n, id),
                 .via = peers_via(n, id),
                 .twin = twin_of(m, id),
                 .source = peers_twin(n, id) != NULL ? peers_source(n, id) : ""};

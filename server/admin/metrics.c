@@ -617,7 +617,7 @@ static void write_own(struct buf *b, const struct diag_report *r)
            "1 if this node is receiving messages from the labeled node.");
     for (uint32_t i = 0; i < f->peers_count; i++) {
         line(b, "kvd_hears{" CLUSTER ",node=\"%" PRIu64 "\"} %d", r->cluster,
-             f->peers[i].id, f->peers[i].is_heard);
+             f->peers[i].id, diag_peer_is_up(&f->peers[i]));
     }
     family(b, "link_indirect", "gauge",
            "1 if the link to the labeled node passes through a third node.");

@@ -29,7 +29,7 @@ static json_t *diag_json(const struct diag *f)
     json_t *o = json_object(), *hears = json_array(), *slow = json_array();
 
     for (uint32_t i = 0; i < f->peers_count; i++) {
-        if (f->peers[i].is_heard) {
+        if (diag_peer_is_up(&f->peers[i])) {
             tojson_append(&hears, tojson_uint(f->peers[i].id));
         }
     }
@@ -64,7 +64,7 @@ static bool is_heard(const struct diag_report *r, uint64_t id)
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         const struct diag_peer *p = diag_peer_find(&r->nodes[i].diag, id);
 
-        if (p != NULL && p->is_heard) {
+        if (p != NULL && diag_peer_is_up(p)) {
             return true;
         }
     }

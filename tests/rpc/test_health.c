@@ -154,7 +154,7 @@ static void reports_an_indirect_link_and_counts_it_as_no_spare(void **state)
     struct diag_peer *p = world_deafen(3, 1, 0);
 
     (void)state;
-    p->is_heard = p->is_indirect = true;
+    p->is_indirect = true;
     FINDS("warn link-indirect, warn no-spare");
     SAYS("communicate through a third node");
     p->via = 2;
