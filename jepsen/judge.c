@@ -24,6 +24,7 @@
 #include "jepsen/checker/versions.h"
 #include "jepsen/checker/watch.h"
 #include "jepsen/handoffs.h"
+#include "jepsen/outages.h"
 #include "common/base/arena.h"
 
 enum {
@@ -127,6 +128,7 @@ static void judge_availability(struct run *r)
         }
     }
     availability_check(&r->history, faults, count, v);
+    outages_judge(r, v);
     kv_mem_free(faults);
 }
 

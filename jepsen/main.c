@@ -9,6 +9,7 @@
 #include <uv.h>
 
 #include "jepsen/check.h"
+#include "jepsen/env/release.h"
 #include "jepsen/judge.h"
 #include "jepsen/remote/remote.h"
 #include "jepsen/report/report.h"
@@ -103,7 +104,7 @@ static int run_main(int argc, char **argv)
 {
     struct remote *remote = NULL;
     struct options o;
-    char error[256];
+    char error[256], latest[CLUSTER_PATH_BYTES];
     struct run *r;
     int status;
 
@@ -115,6 +116,11 @@ static int run_main(int argc, char **argv)
     if (o.seed == 0) {
         o.seed = (uv_hrtime() ^ (uint64_t)getpid() << 40) % UINT64_C(1000000000) + 1;
     }
+    if (o.kvd_old == NULL && strstr(o.nemesis, "upgrade") != NULL &&
+        release_find_latest(latest, sizeof latest)) {
+        o.kvd_old = latest;
+    }
+    o.old_version = o.kvd_old != NULL ? release_of(o.kvd_old) : 0;
     if (options_is_remote(&o)) {
         remote = remote_new(&o);
         if (remote == NULL) {

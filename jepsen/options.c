@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "jepsen/env/cluster.h"
+#include "jepsen/env/release.h"
 #include "jepsen/workload/workload.h"
 #include "common/base/err.h"
 #include "common/util/buf.h"
@@ -64,7 +65,13 @@ static const struct option_row rows[] = {
     {"kvd", OPTION_TEXT, AT(kvd), 0, 0,
      "path of kvd (default: in the directory of kvjepsen)", SCOPE_LOCAL},
     {"kvd-old", OPTION_TEXT, AT(kvd_old), 0, 0,
-     "path of kvd 0.1.0, for the nemesis upgrade", SCOPE_LOCAL},
+     "path of a released kvd, for the nemeses upgrade and tunnel (default for upgrade: "
+     "the latest that `make released` has built)",
+     SCOPE_LOCAL},
+    {"indirect-links", OPTION_TEXT, AT(indirect_links), 0, 0,
+     "on requires kvd's indirect links, off disables them, and auto disables them for "
+     "partitions with an even --seed",
+     SCOPE_LOCAL},
     {"kvd-args", OPTION_TEXT, AT(kvd_args), 0, 0,
      "extra options for kvd, as one space-separated argument", SCOPE_LOCAL},
     {"evict", OPTION_FLAG, AT(evict), 0, 0,
@@ -123,6 +130,10 @@ static const struct option_row rows[] = {
      "operations on a key before it is replaced by a new key", SCOPE_ANY},
     {"deadline", OPTION_U32, AT(deadline_ms), 10, 60000,
      "milliseconds that an operation may take", SCOPE_ANY},
+    {"recovery-max", OPTION_U32, AT(recovery_max_ms), 1, 3600000,
+     "milliseconds for which a kind of operation may fail at a node that must tolerate "
+     "the fault; a running cluster is judged only if this is given",
+     SCOPE_ANY},
     {"read-level", OPTION_TEXT, AT(read_level), 0, 0,
      "consistency level of reads: linearizable, quorum, session or stale (default: "
      "set by the workload)",
@@ -158,6 +169,7 @@ void options_init(struct options *o)
         .nodes = 5,
         .groups = 4,
         .env = "auto",
+        .indirect_links = "auto",
         .prefix = "kvjepsen/",
         .fault_timeout_s = 60,
         .time_s = 60,
@@ -169,6 +181,7 @@ void options_init(struct options *o)
         .keys = 4,
         .ops_per_key = 500,
         .deadline_ms = 1000,
+        .recovery_max_ms = 10000,
         .store = "jepsen/store",
     };
 }
@@ -194,6 +207,20 @@ bool options_has(const struct options *o, const char *name)
 bool options_is_remote(const struct options *o)
 {
     return o->endpoints != NULL || o->context != NULL;
+}
+
+bool options_is_direct_only(const struct options *o)
+{
+    bool partitions = strstr(o->nemesis, "partition") != NULL ||
+                      strstr(o->nemesis, "partial") != NULL ||
+                      strcmp(o->nemesis, "swarm") == 0;
+
+    if (strcmp(o->indirect_links, "auto") != 0) {
+        return strcmp(o->indirect_links, "off") == 0;
+    }
+    return (partitions && o->seed % 2 == 0) ||
+           (o->kvd_args != NULL &&
+            strstr(o->kvd_args, "--disable-indirect-links") != NULL);
 }
 
 uint32_t options_period_ms(const struct options *o)
@@ -441,16 +468,31 @@ static uint32_t node_without(const struct options *o)
 static int protocols_check(const struct options *o, const struct workload *w,
                            char *error, size_t error_bytes)
 {
-    if (o->kvd_old != NULL && w != NULL && (w->speaks_redis || w->speaks_http)) {
+    if (o->old_version == RELEASE_FIRST && w != NULL &&
+        (w->speaks_redis || w->speaks_http)) {
         snprintf(error, error_bytes,
                  "--kvd-old: the workload %s needs %s, which kvd 0.1.0 lacks", w->name,
                  w->speaks_http ? "the HTTP API" : "the Redis protocol");
         return KV_EINVAL;
     }
-    if (w != NULL && w->spans_groups && (o->kvd_old != NULL || o->groups < 2)) {
+    if (w != NULL && w->spans_groups &&
+        (o->old_version == RELEASE_FIRST || o->groups < 2)) {
         snprintf(error, error_bytes,
                  "%s: the workload %s needs transactions across at least two groups",
                  o->groups < 2 ? "--groups 1" : "--kvd-old", w->name);
+        return KV_EINVAL;
+    }
+    if (o->kvd_old != NULL && o->old_version == 0) {
+        snprintf(
+            error, error_bytes,
+            "--kvd-old %.120s: prints no version of kvd; give the path of a release",
+            o->kvd_old);
+        return KV_EINVAL;
+    }
+    if (strcmp(o->indirect_links, "on") != 0 && strcmp(o->indirect_links, "off") != 0 &&
+        strcmp(o->indirect_links, "auto") != 0) {
+        snprintf(error, error_bytes, "--indirect-links %s: must be on, off or auto",
+                 o->indirect_links);
         return KV_EINVAL;
     }
     if (o->lead > o->nodes) {
@@ -458,7 +500,7 @@ static int protocols_check(const struct options *o, const struct workload *w,
                  o->nodes);
         return KV_EINVAL;
     }
-    if (o->secure && o->kvd_old != NULL) {
+    if (o->secure && o->old_version == RELEASE_FIRST) {
         snprintf(error, error_bytes,
                  "--secure: kvd 0.1.0 has no TLS; remove --kvd-old");
         return KV_EINVAL;
@@ -601,7 +643,7 @@ void options_help(void)
     options_init(&o);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         value_print(&o, &rows[i], value, sizeof value);
-        printf("  --%-13s %s%s%s%s\n", rows[i].name, rows[i].help,
+        printf("  --%-14s %s%s%s%s\n", rows[i].name, rows[i].help,
                value[0] != '\0' ? " (default: " : "", value,
                value[0] != '\0' ? ")" : "");
     }
@@ -639,7 +681,8 @@ void options_command(const struct options *o, char *out, size_t bytes)
     buf_printf(&text, "kvjepsen");
     for (const struct option_row *row = rows; row < rows + KV_ARRAY_COUNT(rows);
          row++) {
-        bool shown = row->at == AT(workload) || row->at == AT(nemesis);
+        bool shown = row->at == AT(workload) || row->at == AT(nemesis) ||
+                     (row->at == AT(recovery_max_ms) && options_has(o, row->name));
 
         value_print(o, row, mine, sizeof mine);
         value_print(&usual, row, theirs, sizeof theirs);

@@ -27,11 +27,13 @@ struct options {
     const char *nemesis;
     uint32_t nodes;
     uint32_t groups;
-    uint32_t lead;       /* The node that gets --lead; 0: none. */
-    uint32_t replicas;   /* 0: as many as nodes. */
-    const char *env;     /* "auto", "netns", "veth", "proxy" */
-    const char *kvd;     /* Program; NULL: beside this one. */
-    const char *kvd_old; /* kvd 0.1.0, for the nemesis upgrade; NULL: none. */
+    uint32_t lead;              /* The node that gets --lead; 0: none. */
+    uint32_t replicas;          /* 0: as many as nodes. */
+    const char *env;            /* "auto", "netns", "veth", "proxy" */
+    const char *kvd;            /* Program; NULL: beside this one. */
+    const char *kvd_old;        /* A released kvd; NULL: none. */
+    uint32_t old_version;       /* Its version (env/release.h), for options_finish(). */
+    const char *indirect_links; /* "on", "off" or "auto" */
     const char *kvd_args;
     bool evict;
     bool secure; /* TLS everywhere, and clients log in. */
@@ -54,6 +56,7 @@ struct options {
     uint32_t keys;        /* Worked on at once. */
     uint32_t ops_per_key;
     uint32_t deadline_ms;
+    uint32_t recovery_max_ms;
     const char *read_level; /* NULL: the workload's. */
     uint64_t seed;          /* 0: drawn. */
     /* Where it goes. */
@@ -90,6 +93,9 @@ KV_MUST_CHECK int options_admit(const struct options *o, bool is_check, char *er
 
 /* Does the command line name an existing cluster? */
 bool options_is_remote(const struct options *o);
+
+/* Does kvjepsen start the nodes with --disable-indirect-links? */
+bool options_is_direct_only(const struct options *o);
 
 /* Returns the period of the faults, from --period-ms or --interval. */
 uint32_t options_period_ms(const struct options *o);

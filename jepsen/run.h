@@ -31,18 +31,19 @@ enum {
 
 /* One fault from its beginning to its end; times since the run began. */
 struct run_fault {
-    char kind[32];     /* Name of the nemesis: "partition". */
-    char value[160];   /* What was asked, ":bridge", and what was done. */
-    char why[160];     /* What its probe saw; may be "" if it was effective. */
-    uint32_t number;   /* The nemesis' own. */
-    uint32_t node;     /* KVJEPSEN_NODE of a fault command; otherwise 0. */
-    bool effective;    /* Its probe saw it. */
-    bool ended;        /* Else it lasted until all was healed. */
-    int64_t begin_ns;  /* Its first step was begun. */
-    int64_t begun_ns;  /* ... and was done, the probe included. */
-    int64_t serves_ns; /* Requests must succeed from then on; 0: they need not. */
-    int64_t end_ns;    /* The step that ends it was begun. */
-    int64_t ended_ns;  /* ... and was done. */
+    char kind[32];      /* Name of the nemesis: "partition". */
+    char value[160];    /* What was asked, ":bridge", and what was done. */
+    char why[160];      /* What its probe saw; may be "" if it was effective. */
+    uint32_t number;    /* The nemesis' own. */
+    uint32_t node;      /* KVJEPSEN_NODE of a fault command; otherwise 0. */
+    uint32_t tolerated; /* The nodes that had to serve throughout, a mask. */
+    bool effective;     /* Its probe saw it. */
+    bool ended;         /* Else it lasted until all was healed. */
+    int64_t begin_ns;   /* Its first step was begun. */
+    int64_t begun_ns;   /* ... and was done, the probe included. */
+    int64_t serves_ns;  /* Requests must succeed from then on; 0: they need not. */
+    int64_t end_ns;     /* The step that ends it was begun. */
+    int64_t ended_ns;   /* ... and was done. */
     /* Until each lane had a write again that began after the fault did, the worst
      * lane; -1: that never happened before the fault ended. */
     double recover_ms;
@@ -69,8 +70,9 @@ struct run {
     struct run_fault *faults; /* [RUN_FAULTS_MAX] */
     uint32_t faults_count;
     struct nemesis_summary nemesis;
-    uint32_t damaged; /* Nodes that were damaged on purpose, a mask. */
-    bool healed;      /* All nodes were ready again at the end. */
+    uint32_t damaged;  /* Nodes that were damaged on purpose, a mask. */
+    bool has_indirect; /* The nodes were expected to use indirect links. */
+    bool healed;       /* All nodes were ready again at the end. */
     char heal_why[NEMESIS_WHY_BYTES];
     struct run_times times;
     double clean_rate; /* Known completions per second before the first fault. */

@@ -90,8 +90,13 @@ void run_recoveries(struct run *r)
     for (uint32_t i = 0; i < r->faults_count; i++) {
         struct run_fault *f = &r->faults[i];
         int64_t end = f->ended ? f->end_ns : r->times.faults_ns;
+        /* Until a fault command exits, writes may precede its effect. */
+        int64_t from = f->node != 0 ? KV_MAX(f->begin_ns, f->begun_ns) : f->begin_ns;
 
-        f->recover_ms = recovery(r, f->begin_ns, end);
+        f->recover_ms = recovery(r, from, end);
+        if (f->recover_ms >= 0) {
+            f->recover_ms += (double)(from - f->begin_ns) / (double)NS_PER_MS;
+        }
         f->recover_end_ms =
             recovery(r, end, r->times.quiet_ns > 0 ? r->times.quiet_ns : INT64_MAX);
     }

@@ -31,6 +31,7 @@ struct local {
     bool has_step;
     struct nemesis_step step;
     struct nemesis_outcome outcome;
+    uint32_t tolerated; /* The nodes that must serve since the last job. */
     /* The fault of the current step; NULL if it is not recorded. */
     struct run_fault *fault;
 };
@@ -74,11 +75,30 @@ static void task_note(struct run_loop *l, uint32_t number)
     struct run_fault *f = fault_find(l->r, number);
 
     if (f != NULL) {
+        /* The faults since its planned end were not followed. */
+        f->tolerated =
+            f->ended && l->r->faults + l->r->faults_count > f + 1 ? 0 : f->tolerated;
         f->effective = true;
         f->why[0] = '\0';
         f->ended = true;
         f->end_ns = f->ended_ns = run_now_ns(l);
     }
+}
+
+/* A fault is tolerated at the nodes that had to serve after each step during it. */
+static void tolerated_note(struct run *r, const struct local *t)
+{
+    for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        if (!f->ended) {
+            f->tolerated &= t->outcome.prepared_ms == 0 ? t->tolerated : 0;
+        }
+    }
+}
+
+static bool has_long_faults(const struct options *o)
+{
+    return (o->fault_ms != 0 ? o->fault_ms : options_period_ms(o) / 2) >=
+           o->recovery_max_ms;
 }
 
 static void job_work(uv_work_t *job)
@@ -92,6 +112,10 @@ static void job_work(uv_work_t *job)
         nemesis_work(t->nemesis, &t->outcome);
     } else {
         nemesis_do(t->nemesis, &t->step, &t->outcome);
+    }
+    if (l->phase != RUN_HEAL && t->outcome.value[0] != '\0' &&
+        has_long_faults(l->r->o)) {
+        t->tolerated = nemesis_tolerated(t->nemesis);
     }
 }
 
@@ -110,6 +134,7 @@ static void job_done(uv_work_t *job, int status)
         beside_heal_end(t->beside, t->outcome.effective);
         return;
     }
+    tolerated_note(l->r, t);
     if (t->job_works) {
         if (t->outcome.value[0] != '\0') {
             run_nemesis_row(l, "task", t->outcome.value);
@@ -120,7 +145,9 @@ static void job_done(uv_work_t *job, int status)
     }
     run_nemesis_row(l, t->step.f, t->outcome.value);
     if (f != NULL && t->step.begins) {
+        f->begin_ns += t->outcome.prepared_ms * NS_PER_MS;
         f->begun_ns = run_now_ns(l);
+        f->tolerated = t->tolerated;
         f->effective = t->outcome.effective;
         if (t->outcome.served_ms != 0) {
             f->serves_ns = f->begun_ns - t->outcome.served_ms * NS_PER_MS;
@@ -195,9 +222,10 @@ static int cluster_begin(struct run_loop *l)
         .seed = r->o->seed,
         .bare_disk = r->o->bare_disk,
         .secure = r->o->secure,
+        .direct_only = options_is_direct_only(r->o),
         .kvd_args = r->o->args,
     };
-    const struct nemesis_options no = {
+    struct nemesis_options no = {
         .text = r->o->nemesis,
         .seed = l->seed_nemesis,
         .interval_ms = options_period_ms(r->o),
@@ -214,6 +242,8 @@ static int cluster_begin(struct run_loop *l)
         return KV_EIO;
     }
     snprintf(r->env, sizeof r->env, "%s", cluster_env_name(t->cluster));
+    r->has_indirect = no.has_indirect =
+        cluster_has_indirect(t->cluster) || strcmp(r->o->indirect_links, "on") == 0;
     if (nemesis_open(t->cluster, &no, &t->nemesis, error) != 0) {
         snprintf(r->error, sizeof r->error, "nemesis %s: %s", r->o->nemesis, error);
         return KV_EIO;

@@ -15,6 +15,7 @@
 
 #include "jepsen/format/results.h"
 #include "jepsen/format/rows.h"
+#include "jepsen/outages.h"
 #include "jepsen/remote/observed.h"
 #include "common/base/err.h"
 
@@ -124,14 +125,30 @@ void store_trim(const struct run *r)
 
 /* ---- files ---- */
 
-static json_t *fault_json(const struct run_fault *f)
+static json_t *outages_json(const struct run *r, const struct run_fault *f)
 {
-    return json_pack("{s:s,s:s,s:b,s:s,s:I,s:I,s:I,s:I,s:f,s:f}", "kind", f->kind,
+    json_t *list = json_array();
+    struct outages all;
+
+    outages_measure(r, f, &all);
+    for (const struct outage *o = all.list; o < all.list + all.count; o++) {
+        json_array_append_new(
+            list, json_pack("{s:I,s:s,s:f,s:f}", "node", (json_int_t)o->node, "f",
+                            history_f_name(o->f), "outage_ms", o->longest_ms,
+                            "recover_ms", o->recover_ms));
+    }
+    return list;
+}
+
+static json_t *fault_json(const struct run *r, const struct run_fault *f)
+{
+    return json_pack("{s:s,s:s,s:b,s:s,s:I,s:I,s:I,s:I,s:f,s:f,s:o}", "kind", f->kind,
                      "value", f->value, "effective", f->effective ? 1 : 0, "why",
                      f->why, "begin_ns", (json_int_t)f->begin_ns, "begun_ns",
                      (json_int_t)f->begun_ns, "end_ns", (json_int_t)f->end_ns,
                      "ended_ns", (json_int_t)f->ended_ns, "recover_ms", f->recover_ms,
-                     "recover_end_ms", f->recover_end_ms);
+                     "recover_end_ms", f->recover_end_ms, "service",
+                     outages_json(r, f));
 }
 
 static json_t *observed_json(const struct observed *o)
@@ -168,14 +185,15 @@ static json_t *run_json(const struct run *r)
     uint64_t all = r->count.ok + r->count.fail + r->count.info;
 
     for (uint32_t i = 0; i < r->faults_count; i++) {
-        json_array_append_new(faults, fault_json(&r->faults[i]));
+        json_array_append_new(faults, fault_json(r, &r->faults[i]));
     }
     for (uint32_t i = 0; i < r->verdicts_count; i++) {
         const struct verdict *v = &r->verdicts[i];
 
         json_array_append_new(verdicts,
-                              json_pack("{s:s,s:s,s:s}", "checker", v->checker, "valid",
-                                        verdict_name(v->valid), "text", v->text));
+                              json_pack("{s:s,s:s,s:s,s:b}", "checker", v->checker,
+                                        "valid", verdict_name(v->valid), "text",
+                                        v->text, "measured", v->is_measured ? 1 : 0));
     }
     return json_pack(
         "{s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:i,s:I,s:I,s:I,s:f,s:i,s:i,s:o,s:o}",

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "common/util/parse.h"
+#include "jepsen/outages.h"
 
 static const char *verdict_word(enum verdict_valid valid)
 {
@@ -27,7 +28,7 @@ void summary_verdicts(FILE *out, const struct run *r)
     for (uint32_t i = 0; i < r->verdicts_count; i++) {
         const struct verdict *v = &r->verdicts[i];
 
-        fprintf(out, "  %-10s %-8s", v->checker, verdict_name(v->valid));
+        fprintf(out, "  %-10s %-8s", v->checker, verdict_label(v));
         if (v->text[0] != '\0') {
             fprintf(out, " %.200s", v->text);
         } else {
@@ -46,21 +47,41 @@ void summary_verdicts(FILE *out, const struct run *r)
     }
 }
 
-/* The worst time to recover over all faults, or -1 if one had no recovery. */
-static double worst_recovery(const struct run *r)
+/* Prints how soon writes resumed during the faults, or after their ends. */
+static void recovery_print(FILE *out, const struct run *r, bool is_after)
 {
-    double worst = 0;
+    const char *when = is_after ? "after" : "during";
+    uint32_t never = 0;
+    double worst_ms = 0;
 
-    for (uint32_t i = 0; i < r->faults_count; i++) {
-        const struct run_fault *f = &r->faults[i];
-        double ms = f->recover_ms >= 0 ? f->recover_ms : f->recover_end_ms;
+    for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
+        double ms = is_after ? f->recover_end_ms : f->recover_ms;
 
-        if (ms < 0) {
-            return -1;
-        }
-        worst = KV_MAX(worst, ms);
+        never += ms < 0;
+        worst_ms = KV_MAX(worst_ms, ms);
     }
-    return worst;
+    fprintf(out, "  %-10s ", is_after ? "" : "recovery");
+    if (never > 0) {
+        fprintf(out, "writes did not resume %s %u of %u faults%s", when, never,
+                r->faults_count, never < r->faults_count ? "; " : "\n");
+    }
+    if (never < r->faults_count) {
+        fprintf(out, "%s %s, writes resumed within %.0f ms\n", when,
+                never > 0 ? "the others" : "each fault", worst_ms);
+    }
+}
+
+static void outages_print(FILE *out, const struct run *r)
+{
+    struct outages all;
+
+    outages_measure(r, NULL, &all);
+    for (uint32_t i = 0; i < all.count && all.list[i].node == 0; i++) {
+        fprintf(out, "%s %s %.0f ms",
+                i == 0 ? "  outages    longest at all nodes at once:" : ",",
+                history_f_name(all.list[i].f), all.list[i].longest_ms);
+    }
+    fputs(all.count > 0 ? "\n" : "", out);
 }
 
 void summary_run(FILE *out, const struct run *r)
@@ -75,13 +96,14 @@ void summary_run(FILE *out, const struct run *r)
             ", info %" PRIu64 "; %" PRIu64 " of the fails are mismatches, not errors\n",
             all, (double)all / seconds, r->count.ok, r->count.fail, r->count.info,
             history_mismatches(&r->history));
-    fprintf(out, "  faults     %u, %u confirmed by a probe; ", r->nemesis.begun,
-            r->nemesis.effective);
-    if (worst_recovery(r) < 0) {
-        fputs("writes did not recover from all of them\n", out);
-    } else {
-        fprintf(out, "slowest recovery %.0f ms\n", worst_recovery(r));
+    fprintf(out, "  faults     %u, %u confirmed by a probe%s\n", r->nemesis.begun,
+            r->nemesis.effective,
+            r->observed == NULL && !r->has_indirect ? "; indirect links were off" : "");
+    if (r->faults_count > 0) {
+        recovery_print(out, r, false);
+        recovery_print(out, r, true);
     }
+    outages_print(out, r);
     summary_verdicts(out, r);
     summary_text(out, "  repeat     ", r->command);
 }

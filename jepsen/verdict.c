@@ -111,3 +111,8 @@ const char *verdict_name(enum verdict_valid valid)
     KV_ASSERT((unsigned)valid < KV_ARRAY_COUNT(names));
     return names[valid];
 }
+
+const char *verdict_label(const struct verdict *v)
+{
+    return v->is_measured ? "measured" : verdict_name(v->valid);
+}

@@ -48,6 +48,7 @@ struct verdict_fact {
 struct verdict {
     char checker[32];
     enum verdict_valid valid;
+    bool is_measured;                  /* Valid only because nothing was judged. */
     bool is_vacuous;                   /* See verdict_vacuous(). */
     char text[512];                    /* One line: the reason. */
     struct verdict_anomaly *anomalies; /* [anomalies_count], owned. */
@@ -87,5 +88,8 @@ enum verdict_valid verdict_worse(enum verdict_valid a, enum verdict_valid b);
 
 /* "valid", "unknown", "invalid". Static. */
 const char *verdict_name(enum verdict_valid valid);
+
+/* Returns verdict_name(), or "measured". Static. */
+const char *verdict_label(const struct verdict *v);
 
 #endif

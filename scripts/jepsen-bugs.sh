@@ -38,6 +38,7 @@ VOTE_IGNORES_LOG pause-and-kill-set set pause:minority,kill:leaders 5 40 -
 CONFLICTING_ENTRIES_KEPT leaders-cut-append append partition:leaders 5 40 -
 LOG_NOT_SYNCED power-all-set set power:all 3 24 -
 ISOLATED_LEADER_READS leaders-cut-set set partition:leaders 5 200 -
+CONFIRMED_BY_MINORITY deposed-register register deposed 5 40 -
 WATCH_RESUME_SKIPS_REVISION watch-kill watch kill:leaders 5 40 -
 WATCH_POSITION_AHEAD watch-partition watch partition 5 40 -
 WATCH_MATCHES_FIRST_CHANGE watch-partition watch partition 5 40 -

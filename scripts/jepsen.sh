@@ -19,11 +19,11 @@
 #
 # Env: BIN (build), STORE (jepsen/store), SEED (cells: 1; else drawn), CELL_SECONDS (13; wide: 40),
 #      JEPSEN_ARGS (more options for each run), RUN_SECONDS (120, of the swarm's runs),
-#      KVD_OLD (BUILD/0.1.0/build/kvd): cells with `upgrade` are skipped without it.
+#      KVD_OLD (the latest release in BUILD): the kvd of cells with `--kvd-old latest`. A cell is
+#      skipped without its release.
 set -u
 cd "$(dirname "$0")/.." || exit 1
 BIN=${BIN:-build}
-KVD_OLD=${KVD_OLD:-${BUILD:-build}/0.1.0/build/kvd}
 STORE=${STORE:-jepsen/store}
 [ "${1:-}" != cells ] || : "${SEED:=1}"
 SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
@@ -71,7 +71,11 @@ leased leased groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 -
 snapshot bank-groups groups,kill:one,partition:one 3 --time 12 --clean 1 --interval 3 --quiet 1 --rate 300
 reshard scan groups:cancel,kill:one,partition:one 3 --beside marks --time 10 --clean 1 --interval 3 --quiet 1 --rate 300
 mixed bank-groups groups:add,kill:one,partition:one 3 --beside leased,txn-groups,watch,lock,lock-set,scan,set,queue,redis-counter,http-register --evict --interval 3 --rate 30 --keys 2 --deadline 5000
-upgrade register upgrade,pause:one 3
+upgrade register upgrade,pause:one 3 --kvd-old 0.1.0
+upgrade-latest register upgrade,partition 3 --kvd-old latest --rate 300
+deposed register deposed 5 --time 10 --clean 5 --interval 60 --fault-ms 5000 --quiet 1 --rate 300
+direct-register register partial 5 --indirect-links off --fault-ms 1500 --rate 300
+direct-groups txn-groups partial 5 --indirect-links off --fault-ms 1500 --rate 300
 secure-certs append certs,partition:one 3 --secure
 secure-users watch users,kill:one 3 --secure
 END
@@ -91,6 +95,22 @@ END
   for order in first last first-marked last-marked; do
     echo "copy-later-$order revisions revert:later-$order 4 --replicas 3 $one"
   done
+  # One fault that outlasts --recovery-max. Each read of scan and bank-groups needs several leaders.
+  one='--indirect-links on --clean 1 --interval 60 --fault-ms 59000 --quiet 1 --rate 100 --keys 2 --beside scan'
+  cat << END
+partial-link bank-groups partial:link 3 $one --time 13 --env proxy --bare-disk
+partial-one-way txn-groups partial:one-way 3 $one --time 13 --secure
+partial-bridge lock-set partial:bridge 5 $one --time 13 --env proxy --secure
+partial-ring register partial:ring 5 $one,bank-groups --time 13
+partial-star watch partial:star 5 $one --time 13 --env proxy
+partial-stale-star append partial:stale-star 5 $one --time 16
+partial-unserved scan partial:link 3 $one --time 13 --recovery-max 3000 --kvd-args --disable-indirect-links
+tunnel-kill bank-groups tunnel:kill 5 $one --time 16 --secure
+tunnel-pause register tunnel:pause 4 $one --time 16 --env proxy
+tunnel-remove append tunnel:remove 4 $one --time 16 --replicas 3
+tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure
+tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
+END
 }
 
 wide_matrix() {
@@ -267,9 +287,18 @@ run() {
     > "$out" 2>&1
 }
 
+# has_passed NAME STATUS: some cells must judge availability, and one shows that this verdict can fail.
+has_passed() {
+  case $1 in
+    partial-unserved) [ "$2" -eq 1 ] && grep -q '^  availability invalid' "$out" ;;
+    partial-* | tunnel-*) [ "$2" -eq 0 ] && grep -q '^  availability valid' "$out" ;;
+    *) [ "$2" -eq 0 ] ;;
+  esac
+}
+
 # cells MATRIX PATTERN OPTION...
 cells() {
-  local list n=0 failed=0 name workload nemesis nodes more rc
+  local list n=0 failed=0 name workload nemesis nodes more rc release old
   list=$("$1" | awk -v pattern="$2" '$1 ~ pattern')
   [ -n "$list" ] || { echo "jepsen: no cell matches $2" >&2; exit 2; }
   shift 2
@@ -280,24 +309,27 @@ cells() {
       echo "ok $n - $name # SKIP needs root and nft (Debian: nftables)"
       continue
     fi
-    if [[ $nemesis == *upgrade* ]]; then
-      if [ ! -x "$KVD_OLD" ]; then
-        echo "ok $n - $name # SKIP needs kvd 0.1.0 as $KVD_OLD, which \`KV_TEST_RELEASES=0.1.0 make released\` builds"
+    [[ $nemesis != *upgrade* || $more == *--kvd-old* ]] || more="$more --kvd-old latest"
+    if [[ $more =~ --kvd-old\ ([^ ]+) ]]; then
+      release=${BASH_REMATCH[1]} old=
+      [ "$release" != latest ] || { release=$(tests/e2e/released.sh list | tail -n 1) old=${KVD_OLD:-}; }
+      : "${old:=${BUILD:-build}/$release/build/kvd}"
+      if [ ! -x "$old" ]; then
+        echo "ok $n - $name # SKIP needs $old, which \`KV_TEST_RELEASES=$release make released\` builds"
         continue
       fi
-      more="$more --kvd-old $KVD_OLD"
+      more="$more --kvd-old $old"
     fi
     # shellcheck disable=SC2086
     run "$name" "$workload" "$nemesis" "$nodes" "$SEED" "$@" $more < /dev/null
     rc=$?
     sed 's/^/# /' "$out"
-    case $rc in
-      0) echo "ok $n - $name: $workload under $nemesis, $nodes nodes, seed $SEED" ;;
-      *)
-        echo "not ok $n - $name: $workload under $nemesis, $nodes nodes, seed $SEED: exit status $rc"
-        failed=1
-        ;;
-    esac
+    if has_passed "$name" $rc; then
+      echo "ok $n - $name: $workload under $nemesis, $nodes nodes, seed $SEED"
+    else
+      echo "not ok $n - $name: $workload under $nemesis, $nodes nodes, seed $SEED: exit status $rc"
+      failed=1
+    fi
   done <<< "$list"
   return $failed
 }

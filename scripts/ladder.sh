@@ -51,7 +51,7 @@ tier_ci() {
   stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=100 SIM_LMDB_SEEDS=20
   stage build-latest 50 released
   stage e2e-release 270 e2e E2E=ci
-  stage jepsen-release 70 jepsen T='^(partition|groups-kill|power|member|reshard|secure-certs|sick-full-3)$$'
+  stage jepsen-release 70 jepsen T='^(partial-ring|groups-kill|power|member|reshard|secure-certs|sick-full-3)$$'
   # With KV_PORTION all work is done in small steps (common/base/step_size.h).
   stage build-asan 275 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
   stage unit-asan 80 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
@@ -134,7 +134,7 @@ tier_long() {
     stage e2e - e2e KV_TEST_LONG=1 KV_TEST_RELEASES="$releases"
   fi
   if part jepsen; then
-    stage build-released - released KV_TEST_RELEASES=0.1.0
+    stage build-released - released KV_TEST_RELEASES="0.1.0 ${releases##* }"
     stage jepsen - jepsen
   fi
 }

@@ -89,10 +89,10 @@ static void kind_measure(const struct history *h,
     fact(v, kind, "never", (double)never);
 }
 
-/* A compare that did not match is an answer. */
-static bool is_error(const struct history_op *op)
+bool availability_is_error(const struct history_op *op)
 {
-    return op->type == HISTORY_INFO || (op->type == HISTORY_FAIL && op->at_rev == 0);
+    return op->type == HISTORY_INFO ||
+           (op->type == HISTORY_FAIL && op->at_rev == 0 && !history_is_mismatch(op));
 }
 
 static void service_check(const struct history *h, const struct availability_fault *f,
@@ -112,7 +112,7 @@ static void service_check(const struct history *h, const struct availability_fau
             op->node < NODES_MAX) {
             total++;
             nodes[op->node].all++;
-            if (is_error(&h->ops[op->mate])) {
+            if (availability_is_error(&h->ops[op->mate])) {
                 nodes[op->node].failed++;
                 nodes[op->node].example = &h->ops[op->mate];
             }
@@ -162,8 +162,10 @@ void availability_check(const struct history *h,
             kinds++;
         }
     }
+    out->is_measured = true;
     for (size_t i = 0; i < count; i++) {
         if (faults[i].serves_ns != 0) {
+            out->is_measured = false;
             service_check(h, &faults[i], out);
         }
     }

@@ -25,6 +25,9 @@ enum {
     AVAILABILITY_KINDS_MAX = 6,       /* More are left out: a verdict has 32 facts. */
 };
 
+/* Did a completed operation go unserved? A compare that did not match was served. */
+bool availability_is_error(const struct history_op *op);
+
 /* The longest time without a success of any client that overlaps [begin, end), in ms;
  * 0 where there was none longer than that between two operations. */
 double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t end_ns);
@@ -32,7 +35,7 @@ double availability_gap_ms(const struct history *h, int64_t begin_ns, int64_t en
 /* Measures. Facts per kind: KIND_recover_p50_ms, _p99_ms, _max_ms, KIND_gap_max_ms,
  * KIND_never (faults in which writes did not succeed again). Invalid (`unavailable`) if
  * too many requests failed after a serves_ns; unknown without memory. *out is
- * initialised here. */
+ * initialised here, and is only measured if no fault has a serves_ns. */
 void availability_check(const struct history *h,
                         const struct availability_fault *faults, size_t count,
                         struct verdict *out);

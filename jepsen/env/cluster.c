@@ -20,6 +20,7 @@
 #include "jepsen/env/cluster_parts.h"
 #include "jepsen/env/power.h"
 #include "jepsen/env/preload.h"
+#include "jepsen/env/release.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
@@ -297,10 +298,11 @@ static int program_check(const struct cluster_options *o, const char *kvd,
     if (access(kvd, X_OK) != 0) {
         return open_fail(error, KV_EINVAL, "%.160s: %s", kvd);
     }
-    if (o->bare_disk) {
-        return 0;
-    }
+    preload[0] = '\0';
     if (!preload_beside(LAYER_NAME, layer, sizeof layer)) {
+        if (o->bare_disk) {
+            return 0;
+        }
         return open_fail(error, KV_EINVAL,
                          "%s: not found in the directory of kvjepsen (%s)", LAYER_NAME);
     }
@@ -336,13 +338,15 @@ static int options_check(const struct cluster_options *o, struct keeper_config *
         k->kvd = p->kvd;
     }
     k->kvd_old = o->kvd_old;
-    if (!o->bare_disk) {
-        k->preload = p->preload;
-        k->preload_old = p->preload_old;
-    }
     rc = program_check(o, k->kvd, p->preload, error);
     if (rc == 0 && k->kvd_old != NULL) {
         rc = program_check(o, k->kvd_old, p->preload_old, error);
+    }
+    if (rc == 0) {
+        k->preload = p->preload[0] != '\0' ? p->preload : NULL;
+        k->preload_old = p->preload_old;
+        k->version = release_of(k->kvd);
+        k->old_version = k->kvd_old != NULL ? release_of(k->kvd_old) : 0;
     }
     return rc;
 }
@@ -355,8 +359,11 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
                               .seed = o->seed,
                               .pcap = o->pcap,
                               .secure = o->secure,
+                              .bare_disk = o->bare_disk,
+                              .direct_only = o->direct_only,
                               .kvd_args = o->kvd_args};
     struct programs programs;
+    bool knows_dialers;
     struct cluster *c;
     int rc;
 
@@ -371,7 +378,7 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
     c->nodes = o->nodes;
     c->seed = o->seed;
     snprintf(c->kvd, sizeof c->kvd, "%s", k.kvd);
-    c->has_old = k.kvd_old != NULL;
+    c->old_version = k.old_version;
     c->auth.is_required = o->secure;
     c->control = -1;
     c->home_ns = -1;
@@ -386,10 +393,12 @@ int cluster_open(const struct cluster_options *o, struct cluster **out_c, char *
             rc = keeper_start(c, &k, CLUSTER_PROXY, error);
         }
     }
-    if (rc == 0 && o->secure && o->bare_disk && c->env == CLUSTER_PROXY) {
+    knows_dialers = c->env != CLUSTER_PROXY || k.preload != NULL;
+    c->has_indirect = k.version >= RELEASE_INDIRECT && !o->direct_only && knows_dialers;
+    if (rc == 0 && o->secure && !knows_dialers) {
         snprintf(error, CLUSTER_ERROR_BYTES,
-                 "with --secure, the proxy needs the disk layer to identify encrypted "
-                 "connections; remove --bare-disk");
+                 "with --secure, the proxy needs %s; put it beside kvjepsen",
+                 LAYER_NAME);
         rc = KV_EINVAL;
     }
     if (rc == 0 && o->secure && !cluster_auth_open(c)) {
@@ -433,7 +442,7 @@ void cluster_role_set(struct cluster *c, uint32_t node, const struct cluster_rol
     const struct keeper_request q = {.verb = KEEPER_ROLE, .node = node, .role = *role};
     struct keeper_reply r;
 
-    KV_ASSERT(node >= 1 && node <= c->nodes && (c->has_old || !role->old));
+    KV_ASSERT(node >= 1 && node <= c->nodes && (c->old_version != 0 || !role->old));
     (void)cluster_ask(c, &q, &r); /* Gone: then no node is started any more. */
 }
 
@@ -607,9 +616,14 @@ uint32_t cluster_up(struct cluster *c)
     return up_of(c, &r);
 }
 
-bool cluster_has_old(const struct cluster *c)
+uint32_t cluster_old_version(const struct cluster *c)
 {
-    return c->has_old;
+    return c->old_version;
+}
+
+bool cluster_has_indirect(const struct cluster *c)
+{
+    return c->has_indirect;
 }
 
 bool cluster_is_stopped(struct cluster *c, uint32_t node)

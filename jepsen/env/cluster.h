@@ -55,12 +55,13 @@ struct cluster_options {
     uint32_t lead;       /* The node that gets --lead; 0: none. */
     uint32_t groups;     /* 0: kvd's default. */
     const char *kvd;     /* The program; NULL: "kvd" beside the running program. */
-    const char *kvd_old; /* kvd 0.1.0, for nodes whose role says so; NULL: none. */
+    const char *kvd_old; /* A release, for nodes whose role says so; NULL: none. */
     const char *dir;     /* Is made if missing; node I lives in DIR/nI. */
     const char *pcap;    /* netns: all packets of the switch go there; NULL: none. */
     uint64_t seed;       /* Of delays, losses and torn writes. */
     bool bare_disk;      /* Without the disk layer: no power, disk and clock faults. */
     bool secure;         /* Nodes get --tls; see auth.h. */
+    bool direct_only;    /* Nodes that know --disable-indirect-links get it. */
     const char *const
         *kvd_args; /* More flags for each node, NULL-terminated; or NULL. */
 };
@@ -80,6 +81,7 @@ struct cluster_role {
     bool leaving;    /* It may end unasked with status 0: see `leaves`. */
     bool is_refused; /* It may exit unasked with any status. */
     bool uses_names; /* Its flags list host names; all nodes must agree. */
+    bool leads_long; /* It gets --lead and a long election timeout. */
     bool is_eager;   /* It checkpoints and scrubs about once a second. */
     uint32_t secret; /* Not 0: it is started with --join, and this secret. */
 };
@@ -161,8 +163,11 @@ bool cluster_stands(struct cluster *c);
 /* Nodes that are up; a paused one counts. */
 uint32_t cluster_up(struct cluster *c);
 
-/* Was it opened with a kvd_old? */
-bool cluster_has_old(const struct cluster *c);
+/* Returns the version of kvd_old (release.h), or 0 without one. */
+uint32_t cluster_old_version(const struct cluster *c);
+
+/* Do the version of kvd, the network and `direct_only` allow indirect links? */
+bool cluster_has_indirect(const struct cluster *c);
 
 /* Is the node's process stopped at this moment (/proc: T)? */
 bool cluster_is_stopped(struct cluster *c, uint32_t node);

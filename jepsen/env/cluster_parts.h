@@ -32,7 +32,8 @@ struct cluster {
     uint64_t powers;              /* Power failures so far, over all nodes. */
     char dir[CLUSTER_PATH_BYTES]; /* Absolute. */
     char kvd[CLUSTER_PATH_BYTES];
-    bool has_old;
+    uint32_t old_version;
+    bool has_indirect;
     char host_seen[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     char host_own[FAULT_ENDS_MAX][CLUSTER_ADDRESS_BYTES];
     struct layer_control *layers[CLUSTER_NODES_MAX + 1]; /* [node]; NULL: bare disk. */

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "jepsen/env/power.h"
+#include "jepsen/env/release.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
@@ -154,17 +155,52 @@ static void environment_set(const struct keeper *s, uint32_t node, struct places
     if (points[0] != '\0') {
         setenv("KVD_FAILPOINTS", points, 1);
     }
-    if (s->k->preload == NULL) {
+    if (s->k->preload == NULL || (s->k->bare_disk && s->net.ops != &proxy_ops)) {
         return;
     }
     setenv("LD_PRELOAD",
            s->nodes[node - 1].seen.role.old ? s->k->preload_old : s->k->preload, 1);
-    if (s->k->secure) {
+    if (s->net.ops == &proxy_ops) {
         setenv("KVLAYER_FROM", s->net.host_own[node], 1);
+    }
+    if (s->k->bare_disk) {
+        return;
     }
     setenv("KVLAYER_DIR", p->data, 1);
     snprintf(p->text, sizeof p->text, "%s/n%u/layer", s->k->dir, node);
     setenv("KVLAYER_STATE", p->text, 1);
+}
+
+/* Appends the options that depend on the node's role and version, and a NULL. */
+static void args_finish(const struct keeper *s, uint32_t node, const char **argv,
+                        size_t count)
+{
+    const struct cluster_role *role = &s->nodes[node - 1].seen.role;
+    const uint32_t version = role->old ? s->k->old_version : s->k->version;
+    const char *const *more = s->k->kvd_args;
+
+    if ((node == s->k->lead && !role->old) || role->leads_long) {
+        argv[count++] = "--lead";
+    }
+    if (role->leads_long) {
+        argv[count++] = "--election-timeout-ms=5000";
+    }
+    if (role->is_eager) {
+        argv[count++] = "--checkpoint-ms=300";
+        argv[count++] = "--scrub-pause-s=1";
+    }
+    if (s->k->direct_only && version >= RELEASE_INDIRECT) {
+        argv[count++] = "--disable-indirect-links";
+    }
+    for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
+        if (version == RELEASE_FIRST && strcmp(more[i], "--journal-bytes") == 0 &&
+            more[i + 1] != NULL) {
+            i++;
+        } else if (count < KEEPER_ARGS_MAX - 1) {
+            argv[count++] = more[i];
+        }
+    }
+    argv[count] = NULL;
 }
 
 /* In the new process: becomes kvd. Comes back only when that fails. */
@@ -172,7 +208,6 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
                        const char *points, enum fault_twin twin)
 {
     const struct cluster_role *role = &s->nodes[node - 1].seen.role;
-    const char *const *more = s->k->kvd_args;
     const char *argv[KEEPER_ARGS_MAX];
     struct places p;
     size_t count = 0;
@@ -210,22 +245,7 @@ static void child_exec(struct keeper *s, uint32_t node, pid_t keeper,
         argv[count++] = "--groups";
         argv[count++] = p.groups;
     }
-    if (node == s->k->lead && !role->old) {
-        argv[count++] = "--lead";
-    }
-    if (role->is_eager) {
-        argv[count++] = "--checkpoint-ms=300";
-        argv[count++] = "--scrub-pause-s=1";
-    }
-    for (size_t i = 0; more != NULL && more[i] != NULL; i++) {
-        if (role->old && strcmp(more[i], "--journal-bytes") == 0 &&
-            more[i + 1] != NULL) {
-            i++; /* kvd 0.1.0 has no journal. */
-        } else if (count < KEEPER_ARGS_MAX - 1) {
-            argv[count++] = more[i];
-        }
-    }
-    argv[count] = NULL;
+    args_finish(s, node, argv, count);
     if (twin == FAULT_TWIN_NONE) {
         environment_set(s, node, &p, points);
     }

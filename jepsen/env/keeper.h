@@ -88,10 +88,12 @@ struct keeper_config {
     const char *kvd_old; /* NULL: none. */
     const char *dir;     /* Absolute. */
     const char *pcap;
-    const char *preload;     /* LD_PRELOAD of the nodes; NULL: no disk layer. */
+    const char *preload;     /* LD_PRELOAD of the nodes; NULL: none. */
     const char *preload_old; /* The same for kvd_old. */
     const char *const *kvd_args;
-    bool secure; /* Nodes get --tls DIR/tls/nodeI. */
+    uint32_t version, old_version; /* Of kvd and kvd_old; see release.h. */
+    bool bare_disk, direct_only;   /* See cluster_options. */
+    bool secure;                   /* Nodes get --tls DIR/tls/nodeI. */
 };
 
 /* A secure node serves plain HTTP to its own loopback only: it listens there, and is

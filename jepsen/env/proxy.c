@@ -1,9 +1,10 @@
 /* jepsen/env/proxy.c - proxy: loopback addresses, and a proxy in each link.
  *
  * Node I is known to all as 127.X.Y.I, where the proxy listens, and listens itself at
- * 127.X.Y.(100 + I). X and Y are this run's own. A stream between nodes names in its
- * first frame its sender, or with TLS comes from that node's own address; a client's
- * needs no name. Pieces of a stream wait until they are due, and while their direction
+ * 127.X.Y.(100 + I). X and Y are this run's own. A stream between nodes belongs to
+ * the node whose own address it comes from, because the frames in a tunnel name another
+ * sender. Only a process without the disk layer is identified by its first frame.
+ * Pieces of a stream wait until they are due, and while their direction
  * is cut. A new stream is not passed on before both directions are open, as no
  * handshake could come about.
  */
@@ -22,7 +23,6 @@
 #include "common/base/bytes.h"
 #include "common/base/err.h"
 #include "rpc/peer/peer.h"
-#include "common/tls/channel.h"
 
 enum {
     PROXY_STREAMS_MAX = 1024,
@@ -330,7 +330,7 @@ static void stream_dialed(struct net *n, struct stream *s)
     stream_pump(n, s, net_now_ns());
 }
 
-/* The node whose own address the stream comes from; UINT32_MAX: none's. */
+/* The node whose own address the stream comes from; 0: none's. */
 static uint32_t node_dialing(const struct net *n, const struct stream *s)
 {
     struct sockaddr_in from = {0};
@@ -342,7 +342,7 @@ static uint32_t node_dialing(const struct net *n, const struct stream *s)
             return i;
         }
     }
-    return UINT32_MAX;
+    return 0;
 }
 
 /* Looks which node sends, without taking the bytes. */
@@ -351,7 +351,6 @@ static void stream_name(struct net *n, struct stream *s)
     uint8_t head[PROXY_NAME_BYTES];
     ssize_t len = recv(s->fd[0], head, sizeof head, MSG_PEEK);
     uint32_t magic;
-    bool is_tls;
 
     if (len > 0 && len < PROXY_NAME_BYTES) {
         return; /* The rest comes. */
@@ -361,15 +360,14 @@ static void stream_name(struct net *n, struct stream *s)
         return;
     }
     magic = kv_get_u32le(head);
-    is_tls = head[0] == TLS_FIRST_BYTE;
-    s->end[0] = is_tls ? node_dialing(n, s) : kv_get_u32le(head + 24);
+    s->end[0] = kv_get_u32le(head + 24);
     if (magic == PROXY_PROBE_MAGIC) {
         s->probe = true;
         s->end[1] = kv_get_u32le(head + 4);
         s->port = NET_PORT_PEER;
         (void)recv(s->fd[0], head, sizeof head, 0);
     }
-    if ((magic != PEER_MAGIC && !is_tls && !s->probe) || s->end[0] > n->nodes ||
+    if ((magic != PEER_MAGIC && !s->probe) || s->end[0] > n->nodes ||
         s->end[1] > n->nodes || s->end[0] == s->end[1]) {
         stream_free(s);
         return;
@@ -433,11 +431,11 @@ static void accept_all(struct net *n, uint32_t tag)
         swift(fd);
         s->fd[0] = fd;
         s->end[1] = tag / 2;
-        if (tag % 2 == 0 && tag != 0) {
-            s->port = NET_PORT_CLIENT;
+        s->port = tag % 2 == 0 ? NET_PORT_CLIENT : NET_PORT_PEER;
+        s->end[0] = s->port == NET_PORT_PEER ? node_dialing(n, s) : 0;
+        if (s->port == NET_PORT_CLIENT || s->end[0] != 0) {
             stream_dial(n, s);
         } else {
-            s->port = NET_PORT_PEER;
             watch(n, s, 0, EPOLLIN);
         }
     }

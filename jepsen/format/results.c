@@ -48,6 +48,10 @@ static void verdict_write(struct emit *e, const struct verdict *v)
     emit_name(e, v->checker);
     emit_map_begin(e);
     valid_write(e, v->valid);
+    if (v->is_measured) {
+        emit_name(e, "measured?");
+        emit_bool(e, true);
+    }
     if (v->text[0] != '\0') {
         emit_name(e, "text");
         emit_text(e, v->text);

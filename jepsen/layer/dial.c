@@ -1,7 +1,7 @@
 /* jepsen/layer/dial.c - binds a node's outgoing connections to the address
  * KVLAYER_FROM, if that is set, and delays its name lookups.
  *
- * The proxy uses the source address to identify the sender of an encrypted stream. */
+ * The proxy uses the source address to identify the node that dialed. */
 #include <arpa/inet.h>
 #include <dlfcn.h>
 #include <netdb.h>

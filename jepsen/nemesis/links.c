@@ -84,6 +84,16 @@ static bool links_look(struct nemesis *n, struct prng *p, const struct fault_gru
     return true;
 }
 
+bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
+                   const struct fault_grudge *g, struct nemesis_outcome *out)
+{
+    fault_cut(n->c, g);
+    n->cut = *g;
+    grudge_say(g, n->nodes, out);
+    return links_look(n, &f->prng, g, true, out) &&
+           links_look(n, &f->prng, g, false, out);
+}
+
 static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
                             struct nemesis_outcome *out)
 {
@@ -102,15 +112,11 @@ static bool partition_begin(struct nemesis *n, struct nemesis_fault *f,
         return nemesis_blame(out, "the partition %s is impossible with %u nodes", shape,
                              n->nodes);
     }
-    fault_cut(n->c, &g);
-    n->cut = g;
-    grudge_say(&g, n->nodes, out);
-    return links_look(n, &f->prng, &g, true, out) &&
-           links_look(n, &f->prng, &g, false, out);
+    return partition_cut(n, f, &g, out);
 }
 
-static bool partition_end(struct nemesis *n, struct nemesis_fault *f,
-                          struct nemesis_outcome *out)
+bool partition_end(struct nemesis *n, struct nemesis_fault *f,
+                   struct nemesis_outcome *out)
 {
     const struct fault_grudge none = {{0}};
 

@@ -112,7 +112,7 @@ bool member_add(struct nemesis *n, struct task *t)
            task_release(n, t);
 }
 
-static const struct task_stage remove_stages[] = {
+const struct task_stage member_remove_stages[] = {
     {"counted", task_count},         {"replicas-set", task_copies_change},
     {"chosen", member_mark_leaving}, {"removed", member_remove},
     {"ended", member_leave},         {"due", task_is_over},
@@ -167,7 +167,8 @@ static bool member_begin(struct nemesis *n, struct nemesis_fault *f,
         return task_begin_move(n, f, replicas_stages, out);
     }
     return task_begin_move(
-        n, f, strstr(f->word, "remove") != NULL ? remove_stages : replace_stages, out);
+        n, f, strstr(f->word, "remove") != NULL ? member_remove_stages : replace_stages,
+        out);
 }
 
 const struct nemesis_action nemesis_member = {

@@ -20,6 +20,7 @@ static const struct nemesis_action *const actions[] = {
     &nemesis_panic,     &nemesis_member,    &nemesis_away,      &nemesis_upgrade,
     &nemesis_certs,     &nemesis_users,     &nemesis_groups,    &nemesis_wan,
     &nemesis_sick,      &nemesis_slow_dns,  &nemesis_twin,      &nemesis_revert,
+    &nemesis_partial,   &nemesis_tunnel,    &nemesis_deposed,
 };
 
 const struct nemesis_kind *nemesis_kind(uint32_t i)
@@ -160,6 +161,7 @@ int nemesis_open(struct cluster *c, const struct nemesis_options *o,
         return KV_ENOMEM;
     }
     n->c = c;
+    n->has_indirect = o->has_indirect;
     n->nodes = cluster_size(c);
     n->replicas = o->replicas != 0 ? o->replicas : map_copies_default(n->nodes);
     n->late_ms = o->late_ms != 0 ? o->late_ms : UINT64_MAX;

@@ -43,6 +43,7 @@ struct nemesis_options {
     uint32_t fault_ms;    /* Of each fault, from its period's start; 0: drawn. */
     uint32_t replicas;    /* Of each group at first; 0: kvd's default. */
     uint64_t late_ms;     /* An upgrade from then on raises the level; 0: at the end. */
+    bool has_indirect;    /* The nodes are expected to use indirect links. */
 };
 
 struct nemesis;
@@ -67,8 +68,9 @@ struct nemesis_outcome {
     /* Requests must succeed from so long before the end of this step on; 0: need
      * not. */
     uint32_t served_ms;
-    bool pending;      /* A task was begun; whether it is effective is told later: */
-    uint32_t finished; /* Number of the fault whose task is done now; 0: none. */
+    uint32_t prepared_ms; /* The fault began so long after the start of this step. */
+    bool pending;         /* A task was begun; whether it is effective is told later: */
+    uint32_t finished;    /* Number of the fault whose task is done now; 0: none. */
     uint32_t finished_job; /* The same for the nemesis groups. */
 };
 
@@ -123,6 +125,10 @@ void nemesis_heal(struct nemesis *n, uint32_t timeout_ms, struct nemesis_outcome
 /* ---- looking in ---- */
 
 void nemesis_summary(const struct nemesis *n, struct nemesis_summary *out);
+
+/* Returns the nodes that must serve every request despite the active faults, or 0 if
+ * that is unknown. Blocks while it asks a node for the map. */
+uint32_t nemesis_tolerated(struct nemesis *n);
 
 /* Mask of nodes whose files were damaged or replaced on purpose: their logs may
  * complain, and they may have ended on their own. */

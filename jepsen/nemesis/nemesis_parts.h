@@ -63,14 +63,18 @@ struct nemesis {
     struct task job;                     /* groups: runs alongside `task`. */
     bool is_job_next;                    /* The two take turns. */
     uint64_t retired_ms; /* groups: about when the latest retirement ends; 0: none. */
-    bool level_low;   /* The cluster began with kvd 0.1.0, and was not upgraded yet. */
-    uint32_t rolls;   /* Of all nodes to the other kvd; odd: they run the new one. */
-    uint64_t late_ms; /* See nemesis_options. */
+    bool level_low;    /* The cluster began with --kvd-old, and was not upgraded yet. */
+    uint32_t rolls;    /* Of all nodes to the other kvd; odd: they run the new one. */
+    uint64_t late_ms;  /* See nemesis_options. */
+    bool has_indirect; /* See nemesis_options. */
     char baseline[NEMESIS_REPORT_BYTES]; /* /v1/cluster before the fault, */
     char report[NEMESIS_REPORT_BYTES];   /* and now. */
 };
 
 extern const struct nemesis_action nemesis_partition;
+extern const struct nemesis_action nemesis_partial;
+extern const struct nemesis_action nemesis_tunnel;
+extern const struct nemesis_action nemesis_deposed;
 extern const struct nemesis_action nemesis_packet;
 extern const struct nemesis_action nemesis_slow_link;
 extern const struct nemesis_action nemesis_wan;
@@ -122,7 +126,17 @@ bool nemesis_start(struct nemesis *n, uint32_t mask, struct nemesis_outcome *out
 
 void nemesis_sleep_ms(uint32_t ms);
 
+/* ---- links.c ---- */
+
+/* Replaces the current partition with `g`, and probes its links. */
+bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
+                   const struct fault_grudge *g, struct nemesis_outcome *out);
+bool partition_end(struct nemesis *n, struct nemesis_fault *f,
+                   struct nemesis_outcome *out);
+
 /* ---- members.c: stages that remove the task's node and add it again ---- */
+
+extern const struct task_stage member_remove_stages[];
 
 bool member_mark_leaving(struct nemesis *n, struct task *t);
 bool member_remove(struct nemesis *n, struct task *t);

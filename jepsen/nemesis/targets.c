@@ -80,9 +80,8 @@ bool targets_cuts(const struct fault_grudge *g, uint32_t from, uint32_t to)
     return (g->from[to] >> from & 1) != 0;
 }
 
-/* Cuts the nodes of `side` from all others. */
-static void side_cut(struct fault_grudge *g, uint32_t n, uint32_t side,
-                     enum targets_way way)
+void targets_side_cut(struct fault_grudge *g, uint32_t n, uint32_t side,
+                      enum targets_way way)
 {
     for (uint32_t a = 1; a <= n; a++) {
         for (uint32_t b = 1; b <= n; b++) {
@@ -130,6 +129,27 @@ static void bridge_cut(struct prng *p, struct fault_grudge *g, uint32_t n)
     }
 }
 
+/* Cuts the shape "link", "star" or "ring", with the nodes in a random order. */
+static void pairs_cut(struct prng *p, struct fault_grudge *g, uint32_t n,
+                      const char *shape)
+{
+    uint32_t order[CLUSTER_NODES_MAX] = {0};
+
+    shuffled(p, n, order);
+    for (uint32_t i = 0; i < n; i++) {
+        for (uint32_t k = i + 1; k < n; k++) {
+            bool is_cut = strcmp(shape, "link") == 0   ? k == 1
+                          : strcmp(shape, "star") == 0 ? i > 0
+                                                       : k - i > 1 && k - i < n - 1;
+
+            if (is_cut) {
+                deafen(g, order[i], order[k]);
+                deafen(g, order[k], order[i]);
+            }
+        }
+    }
+}
+
 /* Of each pair that is cut both ways, heals one way. */
 static void pairs_halve(struct prng *p, struct fault_grudge *g, uint32_t n)
 {
@@ -159,10 +179,13 @@ bool targets_grudge(struct prng *p, uint32_t n, const char *shape, enum targets_
         ring_cut(p, &g, n);
     } else if (strcmp(shape, "bridge") == 0) {
         bridge_cut(p, &g, n);
+    } else if (strcmp(shape, "link") == 0 || strcmp(shape, "star") == 0 ||
+               (strcmp(shape, "ring") == 0 && n > 3)) {
+        pairs_cut(p, &g, n, shape);
     } else if (strcmp(shape, "leaders") == 0) {
         for (uint32_t i = 1; i <= n; i++) {
             if ((leaders & CLUSTER_BIT(i)) != 0) {
-                side_cut(&g, n, CLUSTER_BIT(i), way);
+                targets_side_cut(&g, n, CLUSTER_BIT(i), way);
             }
         }
         *out = g;
@@ -173,7 +196,7 @@ bool targets_grudge(struct prng *p, uint32_t n, const char *shape, enum targets_
         if (side == 0 || side == CLUSTER_ALL(n)) {
             return false;
         }
-        side_cut(&g, n, side, way);
+        targets_side_cut(&g, n, side, way);
         *out = g;
         return true;
     }
@@ -182,4 +205,43 @@ bool targets_grudge(struct prng *p, uint32_t n, const char *shape, enum targets_
     }
     *out = g;
     return true;
+}
+
+/* ---- connectivity ---- */
+
+/* Returns `mask` and the running nodes that have a two-way link to one of its nodes. */
+static uint32_t neighbors_add(const struct fault_grudge *g, uint32_t running,
+                              uint32_t mask)
+{
+    uint32_t all = mask;
+
+    for (uint32_t a = 1; a <= CLUSTER_NODES_MAX; a++) {
+        for (uint32_t b = 1; (mask & CLUSTER_BIT(a)) != 0 && b <= CLUSTER_NODES_MAX;
+             b++) {
+            if (!targets_cuts(g, a, b) && !targets_cuts(g, b, a)) {
+                all |= CLUSTER_BIT(b) & running;
+            }
+        }
+    }
+    return all;
+}
+
+uint32_t targets_connected(const struct fault_grudge *g, uint32_t running,
+                           uint32_t node, bool has_indirect)
+{
+    uint32_t all = CLUSTER_BIT(node) & running;
+
+    for (uint32_t hops = 1; hops < CLUSTER_NODES_MAX; hops++) {
+        all = neighbors_add(g, running, all);
+    }
+    for (uint32_t i = 1; i <= CLUSTER_NODES_MAX; i++) {
+        uint32_t direct = neighbors_add(g, running, CLUSTER_BIT(i));
+        uint32_t heard = running & ~(g->from[i] >> 1);
+
+        if ((all & CLUSTER_BIT(i)) != 0 &&
+            (has_indirect ? neighbors_add(g, running, direct) : heard) != all) {
+            return 0;
+        }
+    }
+    return all;
 }

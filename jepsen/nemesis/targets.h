@@ -31,7 +31,8 @@ enum targets_way {
 
 /* Draws the grudge of a shape: one, minority-third, halves, majority (a majority on
  * one side, the rest on the other), majorities-ring (each sees a majority, no two the
- * same), bridge (halves that only one node sees both of), leaders (each of `leaders`).
+ * same), bridge (halves that only one node sees both of), leaders (each of `leaders`),
+ * link (one pair), star (all pairs without the hub), ring (all but neighbors).
  * One-way halves of a ring or bridge are drawn per pair. Clients are cut from no node.
  * False: no such shape, or it needs more nodes. */
 bool targets_grudge(struct prng *p, uint32_t n, const char *shape, enum targets_way way,
@@ -39,5 +40,15 @@ bool targets_grudge(struct prng *p, uint32_t n, const char *shape, enum targets_
 
 /* Does the grudge cut what `from` sends to `to` (nodes)? */
 bool targets_cuts(const struct fault_grudge *g, uint32_t from, uint32_t to);
+
+/* Adds the links between `side` and all other nodes to a grudge. */
+void targets_side_cut(struct fault_grudge *g, uint32_t n, uint32_t side,
+                      enum targets_way way);
+
+/* Returns the running nodes that two-way links join with `node`, if each pair of them
+ * is connected directly or, with `has_indirect`, through one node. Without indirect
+ * links, they must also hear no other node. Otherwise it returns 0. */
+uint32_t targets_connected(const struct fault_grudge *g, uint32_t running,
+                           uint32_t node, bool has_indirect);
 
 #endif

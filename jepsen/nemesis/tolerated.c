@@ -9,7 +9,7 @@ enum {
     RECOVER_MS = 3500, /* A disk counts as stuck after 2 s. */
     SERVED_MS = 2000,  /* The least time for which requests are then observed. */
     NAMED_MS = 10000,
-    CLEAN_MS = 30000,
+    CLEAN_MS = 90000, /* An indirect link may outlast its cause by a minute. */
     POLL_MS = 200,
     ASK_MS = 3000,
 };
@@ -83,4 +83,61 @@ void tolerated_end(struct nemesis *n)
         is_clean = health_is_clean(n->baseline, n->report, finding);
     } while (!is_clean && task_now_ms() < until_ms);
     report_judge(n, is_clean, "kvctl check still reports after healing: ", finding);
+}
+
+/* ---- the nodes that must serve ---- */
+
+/* Do the active faults only cut links and stop nodes? Others, such as a slow disk, may
+ * legitimately make every request miss its deadline. */
+static bool faults_are_modeled(const struct nemesis *n)
+{
+    for (const struct nemesis_fault *f = n->faults; f < n->faults + PLAN_ITEMS_MAX;
+         f++) {
+        const struct nemesis_action *a = f->action;
+
+        if (f->begun && a->end != partition_end && a != &nemesis_tunnel &&
+            a != &nemesis_kill && a != &nemesis_term && a != &nemesis_pause) {
+            return false;
+        }
+    }
+    return n->damaged == 0 && n->job.stage == NULL &&
+           (n->task.stage == NULL || n->task.action == &nemesis_tunnel);
+}
+
+static bool has_quorums(const struct kv_cluster *map, uint32_t mask)
+{
+    for (const struct kv_group *g = map->groups; g < map->groups + map->groups_count;
+         g++) {
+        uint32_t count = 0;
+
+        for (size_t i = 0; i < g->nodes_count; i++) {
+            count += (mask & CLUSTER_BIT(g->nodes[i])) != 0;
+        }
+        if (count <= g->nodes_count / 2 || count < g->w) {
+            return false;
+        }
+    }
+    return true;
+}
+
+uint32_t nemesis_tolerated(struct nemesis *n)
+{
+    uint32_t running = cluster_up(n->c), tolerated = 0;
+    struct task asker = {.prng = n->plan.prng};
+    const struct kv_result *map = faults_are_modeled(n) ? task_map(n, &asker) : NULL;
+
+    for (uint32_t i = 1; i <= n->nodes; i++) {
+        if (cluster_is_stopped(n->c, i) ||
+            (n->task.stage != NULL && n->task.node == i)) {
+            running &= ~CLUSTER_BIT(i);
+        }
+    }
+    for (uint32_t i = 1; map != NULL && i <= n->nodes; i++) {
+        uint32_t mask =
+            targets_connected(&n->cut, running, i, n->has_indirect && !n->level_low);
+
+        tolerated |= has_quorums(map->cluster, mask) ? mask : 0;
+    }
+    kv_result_free(map);
+    return tolerated;
 }

@@ -1,4 +1,4 @@
-/* jepsen/nemesis/upgrade.c - the nemesis upgrade: rolling upgrades from kvd 0.1.0, and
+/* jepsen/nemesis/upgrade.c - the nemesis upgrade: rolling upgrades from a release, and
  * downgrades.
  *
  * All nodes start with the old kvd. Each fault rolls every node to the other binary,
@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "jepsen/env/release.h"
 #include "jepsen/nemesis/nemesis_parts.h"
 #include "rpc/feature_level.h"
 
@@ -18,8 +19,6 @@ enum {
     UPGRADE_TEXT_BYTES = 1024, /* The version is near the start of the status. */
     HTTP_OK = 200,
 };
-
-#define UPGRADE_OLD "\"version\":\"0.1.0\""
 
 static bool goes_back(const struct nemesis *n)
 {
@@ -46,7 +45,8 @@ static bool node_swap(struct nemesis *n, struct task *t, uint32_t node)
 
     t->node = node;
     if (cluster_stop(n->c, CLUSTER_BIT(t->node), UPGRADE_STOP_MS) != 0 ||
-        (role.old && fault_offline(n->c, t->node, "--back-to-0.1") != 0)) {
+        (role.old && cluster_old_version(n->c) == RELEASE_FIRST &&
+         fault_offline(n->c, t->node, "--back-to-0.1") != 0)) {
         return task_break(t, "%s", cluster_error(n->c));
     }
     cluster_role_set(n->c, t->node, &role);
@@ -64,9 +64,10 @@ static bool node_is_ready(struct nemesis *n, struct task *t)
             HTTP_OK) {
         return task_wait(t, "the node is not ready: %.150s", text);
     }
-    if ((strstr(text, UPGRADE_OLD) != NULL) != goes_back(n)) {
-        return task_break(
-            t, "--kvd-old must be kvd 0.1.0, and --kvd a newer version: %.100s", text);
+    if ((release_parse(text, "\"version\":\"") <= cluster_old_version(n->c)) !=
+        goes_back(n)) {
+        return task_break(t, "--kvd must be a newer version than --kvd-old: %.100s",
+                          text);
     }
     return true;
 }
@@ -161,8 +162,8 @@ static const struct task_stage last_stages[] = {
 
 static const char *upgrade_open(struct nemesis *n)
 {
-    if (!cluster_has_old(n->c)) {
-        return "kvd 0.1.0; pass --kvd-old PATH";
+    if (cluster_old_version(n->c) == 0) {
+        return "a released kvd; run `make released`, or pass --kvd-old PATH";
     }
     for (uint32_t i = 1; i <= n->nodes; i++) {
         cluster_role_set(n->c, i, &(struct cluster_role){.old = true});

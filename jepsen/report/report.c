@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "jepsen/handoffs.h"
+#include "jepsen/outages.h"
 #include "jepsen/report/page.h"
 #include "common/base/err.h"
 
@@ -206,7 +207,8 @@ static void verdicts_write(FILE *f, const struct run *r)
         const struct verdict *v = &r->verdicts[i];
 
         fprintf(f, "<tr><td>%s</td><td><span class=\"badge %s\">%s</span></td><td>",
-                v->checker, verdict_name(v->valid), verdict_name(v->valid));
+                v->checker, v->is_measured ? "unknown" : verdict_name(v->valid),
+                verdict_label(v));
         report_text(f, v->text);
         if (v->text[0] != '\0') {
             fputs("<br>", f);
@@ -228,6 +230,28 @@ static void milliseconds(FILE *f, double ms)
     } else {
         fprintf(f, "<td class=\"n\">%.0f ms</td>", ms);
     }
+}
+
+static void outages_write(FILE *f, const struct run *r, const struct run_fault *fault)
+{
+    struct outages all;
+
+    outages_measure(r, fault, &all);
+    fputs(
+        "<details><summary>by node</summary><table><tr><th>node</th><th>operation</th>"
+        "<th class=\"n\">longest outage</th><th class=\"n\">recovery</th></tr>\n",
+        f);
+    for (const struct outage *o = all.list; o < all.list + all.count; o++) {
+        char node[16];
+
+        snprintf(node, sizeof node, "%u", o->node);
+        fprintf(f, "<tr><td>%s</td><td>%s</td>", o->node != 0 ? node : "any",
+                history_f_name(o->f));
+        milliseconds(f, o->longest_ms);
+        milliseconds(f, o->recover_ms);
+        fputs("</tr>\n", f);
+    }
+    fputs("</table></details>", f);
 }
 
 static void faults_write(FILE *f, const struct run *r)
@@ -260,6 +284,7 @@ static void faults_write(FILE *f, const struct run *r)
         milliseconds(f, fault->recover_end_ms);
         fputs("<td class=\"small\">", f);
         report_text(f, fault->value);
+        outages_write(f, r, fault);
         fputs("</td></tr>\n", f);
     }
     fputs("</table>\n", f);

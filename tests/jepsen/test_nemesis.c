@@ -88,7 +88,8 @@ static void tasks_say_what_they_lack(void **state)
     static const char *const rows[][2] = {
         {"member", "member needs at least 3 replicas"},
         {"heal", "heal needs at least 4 nodes and 3 replicas"},
-        {"kill,upgrade", "upgrade needs kvd 0.1.0; pass --kvd-old PATH"},
+        {"kill,upgrade",
+         "upgrade needs a released kvd; run `make released`, or pass --kvd-old PATH"},
     };
     char error[CLUSTER_ERROR_BYTES] = "";
     struct nemesis *n;

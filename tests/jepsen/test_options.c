@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "jepsen/env/release.h"
 #include "jepsen/options.h"
 #include "common/base/err.h"
 
@@ -91,6 +92,9 @@ static void the_old_kvd_is_refused_for_a_workload_in_resp(void **state)
     assert_int_equal(parse("--workload", "redis-counter"), 0);
     assert_int_equal(options_finish(&o, error, sizeof error), 0);
     o.kvd_old = "old";
+    o.old_version = release_parse("kvd 0.5.0", "kvd ");
+    assert_int_equal(options_finish(&o, error, sizeof error), 0);
+    o.old_version = release_parse("kvd 0.1.0", "kvd ");
     assert_int_equal(options_finish(&o, error, sizeof error), KV_EINVAL);
     assert_non_null(strstr(error, "needs the Redis protocol"));
     o.workload = "http-register";

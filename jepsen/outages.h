@@ -1,0 +1,37 @@
+/* jepsen/outages.h - measures and judges the service of each node during faults.
+ *
+ * An outage is a time in which operations of one kind were tried through a node, and
+ * none succeeded. An operation belongs to the node that its client contacted, not to
+ * the leader that answered. Clients that know several nodes count only for the cluster
+ * as a whole, because their failover would hide a node that serves nothing.
+ *
+ * Threads: any; the run is only read. */
+#ifndef KV_JEPSEN_OUTAGES_H
+#define KV_JEPSEN_OUTAGES_H
+
+#include "jepsen/run.h"
+
+struct outage {
+    uint32_t node; /* 0: all nodes together. */
+    enum history_f f;
+    double longest_ms;
+    double recover_ms; /* From the start until the success that ended it; -1: none. */
+    uint64_t row;      /* The invocation of an operation of that outage. */
+};
+
+/* An entry for each node and kind of operation that was tried, sorted in that order. */
+struct outages {
+    struct outage list[(OPTIONS_NODES_MAX + 1) * HISTORY_F_COUNT];
+    uint32_t count;
+};
+
+/* Measures the outages during a fault or, with NULL, during the whole fault phase. */
+void outages_measure(const struct run *r, const struct run_fault *fault,
+                     struct outages *out);
+
+/* Adds the anomaly `unavailable` for each outage beyond --recovery-max at a node that
+ * had to tolerate the fault. An existing cluster is judged as a whole, and only if the
+ * option was given. Clears v->is_measured if that proves anything. */
+void outages_judge(const struct run *r, struct verdict *v);
+
+#endif
