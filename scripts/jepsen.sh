@@ -96,7 +96,7 @@ END
     echo "copy-later-$order revisions revert:later-$order 4 --replicas 3 $one"
   done
   # One fault that outlasts --recovery-max. Each read of scan and bank-groups needs several leaders.
-  one='--indirect-links on --clean 1 --interval 60 --fault-ms 59000 --quiet 1 --rate 100 --keys 2 --beside scan'
+  one='--indirect-links on --clean 1 --interval 60 --fault-ms 59000 --quiet 1 --rate 100 --rate-min 0 --keys 2 --beside scan'
   cat << END
 partial-link bank-groups partial:link 3 $one --time 13 --env proxy --bare-disk
 partial-one-way txn-groups partial:one-way 3 $one --time 13 --secure
