@@ -385,6 +385,11 @@
     X(READ_LOCKS, "", "a read-only transaction takes logged locks", "kvd 0.4.0")       \
     X(READ_CLAIM_STAYS, "", "a read claim outlives its deadline", "")                  \
     X(READ_CLAIM_TRUSTED, "", "a reader with a claim ignores changes of its keys", "") \
+    X(NO_INDIRECT_LINKS, "", "a broken link is not replaced", "kvd 0.5.0")             \
+    X(PATH_STAYS_INDIRECT, "", "a link stays indirect after its path has healed", "")  \
+    X(PATH_FLAPS, "", "a link follows every change of its direct path", "")            \
+    X(TUNNEL_ASKS_OLD_NODE, "", "a node of kvd 0.5.0 is asked for a tunnel", "")       \
+    X(TUNNEL_WITHOUT_TLS, "", "the far end of a tunnel shows no certificate", "")      \
     X(EXPIRY_AWAITS_IDLE, "", "keys expire only if all entries are applied",           \
       "kvd 0.4.0")                                                                     \
     X(VOTER_CAMPAIGNS, "", "a voter campaigns before its vote is durable", "kvd 0.4.0")

@@ -65,16 +65,16 @@ struct env_from auth_sim_ordinary(struct sim *s, uint32_t node)
 const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
                                      struct env_from *room)
 {
-    struct sim_node *peer = &s->nodes[l->peer_node];
+    struct sim_node *peer = &s->nodes[net_far_node(s, l)];
 
-    if (s->tables == NULL) {
+    if (s->tables == NULL || l->is_plain) {
         return NULL;
     }
     if (s->healed || s->now_us >= peer->renews_us) {
         peer->certificate = peer->cut;
     }
     l->certificate = peer->certificate;
-    *room = auth_sim_certificate(TABLES_ROOT + l->peer_node, l->certificate);
+    *room = auth_sim_certificate(TABLES_ROOT + peer->id, l->certificate);
     return room;
 }
 
@@ -90,20 +90,26 @@ void auth_sim_cut(struct sim *s, uint32_t node, uint64_t revoked_at)
 
 void auth_sim_frames(struct sim *s, const struct sim_link *l, struct kv_bytes frames)
 {
+    uint32_t to = net_far_node(s, l);
     uint64_t rev;
 
+    if (l->awaits_tls) {
+        judge_fail(&s->judge, JUDGE_CUT,
+                   "node %u sends to node %u through a tunnel without TLS", l->owner,
+                   to);
+    }
     /* Byte 5 is the kind (rpc/peer/peer.h). HELLO is allowed: it explains a
      * rejection. */
     if (s->tables == NULL || s->is_rescued || frames.data[5] == PEER_HELLO ||
-        l->certificate == s->nodes[l->peer_node].cut) {
+        l->certificate == s->nodes[to].cut) {
         return;
     }
     rev = tables_floor(s, l->owner, s->now_us).had;
-    if (l->certificate < tables_cut(s, rev, TABLES_ROOT + l->peer_node)) {
+    if (l->certificate < tables_cut(s, rev, TABLES_ROOT + to)) {
         judge_fail(&s->judge, JUDGE_CUT,
                    "node %u sends to node %u, whose certificate its user table %" PRIu64
                    " revokes",
-                   l->owner, l->peer_node, rev);
+                   l->owner, to, rev);
     }
 }
 

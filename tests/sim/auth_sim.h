@@ -22,7 +22,7 @@ void auth_sim_config(struct sim *s, struct node_config *c);
 struct env_from auth_sim_certificate(uint32_t name, uint64_t made);
 /* Returns unrestricted credentials, for clients of the other kinds. */
 struct env_from auth_sim_ordinary(struct sim *s, uint32_t node);
-/* Writes the peer's credentials to `room`. Returns NULL if authentication is off. */
+/* Writes the peer's credentials to `room`. Returns NULL if the link has no TLS. */
 const struct env_from *auth_sim_link(struct sim *s, struct sim_link *l,
                                      struct env_from *room);
 

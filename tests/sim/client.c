@@ -231,7 +231,7 @@ static uint32_t node_choose(struct sim *s, struct sim_client *c)
     bool may_hop = s->shards != NULL && !s->healed && s->rescue == NULL &&
                    (c->kind == &kind_plain || c->kind == &kind_watch);
 
-    if (s->swarm.is_steady) {
+    if (s->swarm.is_steady || s->swarm.is_partition) {
         return 1 + c->number % s->swarm.nodes;
     }
     for (uint32_t node = 1; may_hop && node <= s->swarm.nodes; node++) {

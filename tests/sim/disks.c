@@ -397,7 +397,9 @@ void disks_frame(struct sim *s, uint32_t node, uint32_t to, uint32_t kind)
 
     if (n != NULL && kind >= PEER_PING) {
         if (KV_MIN(n->config.level_max, s->nodes[to].node->config.level_max) <
-            (kind == PEER_PING ? LEVEL_WAN : LEVEL_PROGRESS)) {
+            (kind == PEER_PING     ? LEVEL_WAN
+             : kind == PEER_TUNNEL ? LEVEL_COALESCE
+                                   : LEVEL_PROGRESS)) {
             judge_fail(
                 &s->judge, JUDGE_LEVEL,
                 "node %u sends frame kind %u to node %u, but one of them is too old",

@@ -237,6 +237,8 @@ enum {
 
 /* ---- swarm.c: what a seed may do ---- */
 void swarm_draw(struct sim *s, const struct sim_swarm *fixed);
+/* Removes all faults and limits, and makes the network and the disks fast. */
+void swarm_calm(struct sim_swarm *w);
 
 /* ---- limits.c: how little room the nodes have ---- */
 struct node_config;

@@ -71,7 +71,9 @@ enum {
     X(45, JUDGE_OVERDUE, "keys expire under load")                          \
     X(46, JUDGE_ELECTS, "a connected quorum elects a leader")               \
     X(47, JUDGE_SPIN, "the event loop does not spin")                       \
-    X(48, JUDGE_ATTEMPT, "a wrong clock locks out no other client")
+    X(48, JUDGE_ATTEMPT, "a wrong clock locks out no other client")         \
+    X(49, JUDGE_AVAILABLE, "a tolerated fault stops no request")            \
+    X(50, JUDGE_PATH, "only a broken path is replaced")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -9,6 +9,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/partition.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/wan.h"
 
@@ -103,6 +104,9 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
     uint32_t but_fill = but_large & ~(1u << KINDS_fill);
     uint32_t drawn = but_fill & ~(1u << KINDS_flood), clients = s->swarm.clients;
 
+    if (s->swarm.is_partition) {
+        return &kind_partition;
+    }
     if (s->swarm.is_steady) {
         return &kind_steady;
     }

@@ -3,14 +3,24 @@
  * What a node hands to link_send() are whole frames; they travel together and are
  * lost, doubled or overtaken together. A real TCP connection does none of that, so
  * this is harder than the real network: Raft must stand it anyway.
+ *
+ * A tunnel consists of two such connections. The intermediate node copies each delivery
+ * while it runs. Cuts, delays and bandwidth apply to both legs, random faults to the
+ * first.
  */
 #include "common/base/arena.h"
+#include "rpc/peer/peer_tunnel.h"
 #include "tests/sim/auth_sim.h"
+#include "tests/sim/tunnel.h"
 #include "tests/sim/wan.h"
 
 enum {
     NET_MAP_LOSS_PPM = 500000,
+    NET_RESEND_US = 200000, /* Of a close that meets a cut. */
 };
+
+/* Crosses a tunnel once in each direction, in place of a TLS handshake. */
+#define NET_HANDSHAKE kv_bytes_str("TLS handshake")
 
 static struct sim_link *link_at(struct sim *s, uint64_t id)
 {
@@ -52,13 +62,14 @@ static bool chance_ppm(struct sim *s, enum sim_chance kind, uint32_t ppm)
     return ppm > 0 && !s->healed && prng_below(&s->chances[kind], 1000000) < ppm;
 }
 
-uint64_t net_dial(struct sim *s, uint32_t from, uint16_t port)
+uint64_t net_dial(struct sim *s, uint32_t from, uint16_t port, bool is_plain)
 {
     uint32_t to = ((uint32_t)port - SIM_PORTS) / 10;
     uint64_t id;
 
     KV_ASSERT(to >= 1 && to <= s->swarm.nodes);
     id = link_new(s, from, to, 0);
+    link_at(s, id)->is_plain = is_plain;
     heap_push(s, (struct sim_event){.at_us = s->now_us + hop_us(s, from, to),
                                     .kind = EV_LINK_CONNECT,
                                     .node = to,
@@ -91,6 +102,7 @@ static void net_connect(struct sim *s, struct sim_event *ev)
         return;
     }
     if (s->cut[from][to] || s->cut[to][from]) {
+        s->counts.dials_cut++;
         push_closed(s, ev->id, false, 1000000); /* SYNs vanish: a time-out. */
         return;
     }
@@ -101,11 +113,15 @@ static void net_connect(struct sim *s, struct sim_event *ev)
     accepted = link_new(s, to, from, ev->id);
     link_at(s, ev->id)->other = accepted;
     s->counts.reconnects++;
-    memory_enter(&s->nodes[to].memory_in);
-    node_link_open(s->nodes[to].node, accepted, false,
-                   auth_sim_link(s, link_at(s, accepted), &room));
-    memory_leave();
-    world_turn_end(s, to);
+    if (link_at(s, ev->id)->is_plain && s->tables != NULL) {
+        link_at(s, accepted)->awaits_tls = true;
+    } else {
+        memory_enter(&s->nodes[to].memory_in);
+        node_link_open(s->nodes[to].node, accepted, false,
+                       auth_sim_link(s, link_at(s, accepted), &room));
+        memory_leave();
+        world_turn_end(s, to);
+    }
     heap_push(s, (struct sim_event){.at_us = s->now_us + hop_us(s, to, from),
                                     .kind = EV_LINK_OPEN,
                                     .node = from,
@@ -213,6 +229,93 @@ static struct kv_bytes pieces_push(struct sim *s, const struct sim_link *l,
     return frames;
 }
 
+/* ---- tunnels ---- */
+
+uint32_t net_far_node(const struct sim *s, const struct sim_link *l)
+{
+    return l->far != 0 ? s->links[l->far - 1].owner : l->peer_node;
+}
+
+/* Sends bytes that need not be whole frames, in order. */
+static void stream_send(struct sim *s, uint64_t link, struct kv_bytes bytes)
+{
+    struct sim_link *l = link_at(s, link);
+    uint64_t at;
+
+    if (!l->open || s->cut[l->owner][l->peer_node]) {
+        return;
+    }
+    at = wan_transmit(s, link, bytes.len) + hop_us(s, l->owner, l->peer_node);
+    at = KV_MAX(at, l->last_at_us + 1);
+    bytes = pieces_push(s, l, bytes, l->last_at_us, at);
+    l->last_at_us = at;
+    push_data(s, link_at(s, l->other), l->other, bytes, at, false);
+}
+
+void net_link_join(struct sim *s, uint64_t near, uint64_t far)
+{
+    struct sim_link *a = link_at(s, near), *b = link_at(s, far);
+
+    KV_ASSERT(a->owner == b->owner && b->is_plain);
+    a->mate = far;
+    b->mate = near;
+    link_at(s, a->other)->far = b->other;
+    link_at(s, b->other)->far = a->other;
+    link_at(s, a->other)->awaits_tls = s->tables != NULL;
+    tunnel_check(s, a->peer_node, a->owner, b->peer_node);
+}
+
+void net_link_secure(struct sim *s, uint64_t link)
+{
+    KV_ASSERT(link_at(s, link)->awaits_tls);
+    stream_send(s, link, NET_HANDSHAKE);
+}
+
+/* The far end replies to the opener's handshake. Each sees the other's certificate. */
+static void handshake_take(struct sim *s, uint64_t link)
+{
+    struct sim_link *l = link_at(s, link);
+    struct sim_node *n = &s->nodes[l->owner];
+    bool is_opener = !link_at(s, l->other)->is_plain;
+    struct env_from room;
+
+    l->awaits_tls = false;
+    s->counts.tunnels_secured += is_opener;
+    if (!is_opener) {
+        stream_send(s, link, NET_HANDSHAKE);
+    }
+    memory_enter(&n->memory_in);
+    node_link_open(n->node, link, is_opener, auth_sim_link(s, l, &room));
+    memory_leave();
+    world_turn_end(s, n->id);
+}
+
+/* Handles bytes that are not for the link's node. Returns false for all others. */
+static bool tunnel_input(struct sim *s, uint64_t link, struct kv_bytes bytes)
+{
+    const struct sim_link *l = link_at(s, link);
+
+    if (l->mate != 0) {
+        s->counts.tunnel_copies++;
+        stream_send(s, l->mate, bytes);
+        return true;
+    }
+    if (l->awaits_tls && kv_bytes_compare(bytes, NET_HANDSHAKE) == 0) {
+        handshake_take(s, link);
+        return true;
+    }
+    return false;
+}
+
+/* OPEN and OPENED delimit a byte stream, so a copy would be read as its content. */
+static bool begins_stream(struct kv_bytes frames)
+{
+    return frames.data[5] == PEER_TUNNEL &&
+           frames.data[PEER_HEAD_BYTES + 1] >= PEER_TUNNEL_OPEN;
+}
+
+/* ---- sending, closing and events ---- */
+
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames)
 {
     struct sim_link *l = link_at(s, link), *other;
@@ -229,7 +332,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
     s->counts.frames++;
     auth_sim_frames(s, l, frames);
     other = link_at(s, l->other);
-    if (!other->open) {
+    if (!other->open || (l->far != 0 && !link_at(s, l->far)->open)) {
         return 0; /* The close is on its way here. */
     }
     watch_frames(s, from, frames);
@@ -255,6 +358,9 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         l->last_at_us = at;
     }
     push_data(s, other, l->other, frames, at, false);
+    if (begins_stream(frames)) {
+        return 0;
+    }
     if (chance_ppm(s, CHANCE_DUP, s->swarm.f.dup_ppm)) {
         s->counts.frames_dup++;
         push_data(s, other, l->other, frames, at + net_delay_us(s), false);
@@ -336,6 +442,16 @@ void net_event(struct sim *s, struct sim_event *ev)
         s->under_way[l->peer_node][l->owner] -= ev->arg == 0;
     }
     if (!l->open || s->nodes[ev->node].life != ev->life || !world_is_up(s, ev->node)) {
+        return;
+    }
+    if (ev->kind == EV_LINK_DATA &&
+        tunnel_input(s, ev->id, kv_bytes(ev->data, ev->len))) {
+        return;
+    }
+    /* Where recovery is timed, a close must not tell a node about the cut. */
+    if (ev->kind == EV_LINK_CLOSED && s->swarm.is_partition && l->other != 0 &&
+        s->cut[l->peer_node][l->owner]) {
+        push_closed(s, ev->id, false, NET_RESEND_US);
         return;
     }
     memory_enter(&s->nodes[ev->node].memory_in);

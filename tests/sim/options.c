@@ -135,6 +135,12 @@ bool options_is_without(const struct sim_options *o, const char *name)
     return (o->without & bits) != 0;
 }
 
+bool options_are_restricted(const struct sim_options *o)
+{
+    return o->without != 0 || o->reshards || o->wan || o->fixed.lmdb ||
+           o->fixed.kinds != 0 || o->fixed.clients != 0;
+}
+
 /* The same with kinds of clients. */
 static bool kinds_named(const char *list, uint32_t *out)
 {
@@ -270,6 +276,8 @@ static void usage(FILE *out)
         "  --reshard           give every seed the fault groups\n"
         "  --wan               give every seed long round trips and limited bandwidth\n"
         "  --steady            check latency, traffic and elections on such a network\n"
+        "  --partitions        check that requests succeed during tolerated faults\n"
+        "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"
         "  --probes            send health checks to the monitoring port of each node\n"
         "  --value-bytes N     size of large values; the bandwidth grows with it\n"
@@ -321,11 +329,48 @@ enum option_code {
     OPT_RESHARD,
     OPT_WAN,
     OPT_STEADY,
+    OPT_PARTITIONS,
+    OPT_INDIRECT,
     OPT_STRAIN,
     OPT_PROBES,
     OPT_VALUE_BYTES,
     OPT_BUG,
 };
+
+/* An option without a value. */
+static bool option_switch(int code, struct sim_command *c)
+{
+    switch (code) {
+    case OPT_TRACE:
+        return c->run.trace = true;
+    case OPT_HEARTBEATS:
+        return c->run.heartbeats = true;
+    case OPT_TWICE:
+        return c->twice = true;
+    case OPT_SHRINK:
+        return c->shrink = true;
+    case OPT_QUIET:
+        return c->quiet = true;
+    case OPT_KEEP:
+        return c->run.fixed.keep = true;
+    case OPT_RESHARD:
+        return c->run.reshards = true;
+    case OPT_WAN:
+        return c->run.wan = true;
+    case OPT_STEADY:
+        return c->run.steady = true;
+    case OPT_PARTITIONS:
+        return c->run.partitions = true;
+    case OPT_INDIRECT:
+        return c->run.indirect = true;
+    case OPT_STRAIN:
+        return c->run.strains = true;
+    case OPT_PROBES:
+        return c->run.probes = true;
+    default:
+        return false;
+    }
+}
 
 static bool option(int code, const char *arg, struct sim_command *c)
 {
@@ -333,7 +378,7 @@ static bool option(int code, const char *arg, struct sim_command *c)
     struct sim_swarm *f = &c->run.fixed;
     options_faults named;
 
-    switch ((enum option_code)code) {
+    switch (code) {
     case OPT_SEED:
         return range(&arg, &c->first, &c->last) && *arg == '\0';
     case OPT_TIME:
@@ -361,43 +406,22 @@ static bool option(int code, const char *arg, struct sim_command *c)
         return true;
     case OPT_SKIP:
         return skips(arg, &c->run);
-    case OPT_TRACE:
-        return c->run.trace = true;
-    case OPT_HEARTBEATS:
-        return c->run.heartbeats = true;
     case OPT_JOBS:
         return whole(arg, 0, 256, &c->jobs);
     case OPT_COVERAGE:
         c->coverage = arg;
         return true;
-    case OPT_TWICE:
-        return c->twice = true;
-    case OPT_SHRINK:
-        return c->shrink = true;
-    case OPT_QUIET:
-        return c->quiet = true;
     case OPT_STORE:
         f->lmdb = strcmp(arg, "lmdb") == 0;
         return f->lmdb || strcmp(arg, "memory") == 0;
-    case OPT_KEEP:
-        return f->keep = true;
-    case OPT_RESHARD:
-        return c->run.reshards = true;
-    case OPT_WAN:
-        return c->run.wan = true;
-    case OPT_STEADY:
-        return c->run.steady = true;
-    case OPT_STRAIN:
-        return c->run.strains = true;
-    case OPT_PROBES:
-        return c->run.probes = true;
     case OPT_VALUE_BYTES:
         return whole(arg, 8 * 1024, KV_VALUE_BYTES_MAX, &f->value_bytes);
     case OPT_BUG:
         f->bug = bug_find(arg);
         return f->bug != 0;
+    default:
+        return option_switch(code, c);
     }
-    return false;
 }
 
 int options_parse(int argc, char **argv, struct sim_command *out)
@@ -427,6 +451,8 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"reshard", no_argument, NULL, OPT_RESHARD},
         {"wan", no_argument, NULL, OPT_WAN},
         {"steady", no_argument, NULL, OPT_STEADY},
+        {"partitions", no_argument, NULL, OPT_PARTITIONS},
+        {"indirect", no_argument, NULL, OPT_INDIRECT},
         {"strain", no_argument, NULL, OPT_STRAIN},
         {"probes", no_argument, NULL, OPT_PROBES},
         {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
@@ -538,6 +564,8 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->reshards ? " --reshard" : "", out);
     fputs(o->wan ? " --wan" : "", out);
     fputs(o->steady ? " --steady" : "", out);
+    fputs(o->partitions ? " --partitions" : "", out);
+    fputs(o->indirect ? " --indirect" : "", out);
     fputs(o->strains ? " --strain" : "", out);
     fputs(o->probes ? " --probes" : "", out);
     fputs(o->fixed.lmdb ? " --store lmdb" : "", out);

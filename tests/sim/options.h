@@ -28,6 +28,8 @@ struct sim_options {
     bool reshards;                      /* Every seed has the fault `groups`. */
     bool wan;                           /* Every seed has the fault `wan`. */
     bool steady;                        /* Every seed is a steady seed (wan.h). */
+    bool partitions;                    /* Every seed is one of partition.h. */
+    bool indirect;                      /* No seed disables indirect links. */
     bool strains;                       /* Every seed has the faults of strain.h. */
     bool probes;                        /* Nodes get health checks (probes.h). */
     bool trace, heartbeats;
@@ -57,6 +59,8 @@ options_faults options_fault_bit(uint32_t number);
 bool options_fault_is_on(const struct sim_swarm *w, uint32_t number);
 /* Do the options switch off the fault with this name? */
 bool options_is_without(const struct sim_options *o, const char *name);
+/* Do the options select faults or clients, which a seed must then not replace? */
+bool options_are_restricted(const struct sim_options *o);
 /* Switches off what the options leave out. */
 void options_apply(const struct sim_options *o, struct sim_swarm *w);
 

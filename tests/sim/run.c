@@ -18,6 +18,7 @@
 #include "tests/sim/kinds.h"
 #include "tests/sim/levels.h"
 #include "tests/sim/options.h"
+#include "tests/sim/partition.h"
 #include "tests/sim/peace.h"
 #include "tests/sim/probes.h"
 #include "tests/sim/progress.h"
@@ -200,6 +201,21 @@ static void run_to_a_worse_moment(struct sim *s)
     }
 }
 
+static void run_faults(struct sim *s)
+{
+    if (s->swarm.is_steady) {
+        steady_run(s);
+        s->end_us = s->now_us;
+    } else if (s->swarm.is_partition) {
+        partition_run(s);
+        s->end_us = s->now_us;
+    } else {
+        while (step(s, s->end_us)) {
+        }
+        run_to_a_worse_moment(s);
+    }
+}
+
 static bool has_watches(const struct sim *s)
 {
     struct watches_stats stats = {0};
@@ -365,6 +381,9 @@ static void world_make(struct sim *s)
         n->replica = i;
         s->number_given[i] = true;
         n->level_max = s->swarm.f.upgrade_every_ms == 0 ? LEVEL_NEWEST : LEVEL_FIRST;
+        if ((s->swarm.old_nodes >> i & 1) != 0) {
+            n->level_max = LEVEL_PROGRESS;
+        }
         n->rate_ppm =
             s->swarm.f.rate_ppm == 0
                 ? 0
@@ -454,14 +473,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     client_init_all(s);
     faults_start(s);
     s->end_us = s->now_us + (uint64_t)o->time_ms * 1000;
-    if (s->swarm.is_steady) {
-        steady_run(s);
-        s->end_us = s->now_us;
-    } else {
-        while (step(s, s->end_us)) {
-        }
-        run_to_a_worse_moment(s);
-    }
+    run_faults(s);
     if (!sim_failed(s)) {
         strain_run(s);
     }

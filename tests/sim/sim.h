@@ -50,10 +50,13 @@ struct sim_swarm {
     uint32_t bug;           /* Planted (tests/lib/bug.h); never drawn. */
     struct sim_strengths f; /* Faults: faults.h. */
     uint32_t log_window, checkpoint_ms;
-    uint32_t value_bytes; /* Of the clients of the kind `large`. */
-    bool is_steady;       /* steady.c runs instead of faults. */
-    bool lmdb;            /* The real store on a simulated disk. */
-    bool keep;            /* Leave its folders behind. */
+    uint32_t value_bytes;  /* Of the clients of the kind `large`. */
+    bool is_steady;        /* steady.c runs instead of faults. */
+    bool is_partition;     /* partition.c does. */
+    uint32_t direct_nodes; /* Bits by id: they have --disable-indirect-links. */
+    uint32_t old_nodes;    /* Bits by id: they run kvd 0.5.0. */
+    bool lmdb;             /* The real store on a simulated disk. */
+    bool keep;             /* Leave its folders behind. */
 };
 
 /* Counted where it happens; printed as the table of what happened. disk_*: with
@@ -234,6 +237,18 @@ struct sim_swarm {
     X(wan_shared)            \
     X(steady_latencies)      \
     X(steady_failovers)      \
+    X(partition_rounds)      \
+    X(partition_untolerated) \
+    X(partition_returns)     \
+    X(partition_flaps)       \
+    X(partition_via_crashes) \
+    X(partition_via_pauses)  \
+    X(tunnels)               \
+    X(tunnels_in_swarm)      \
+    X(tunnels_to_old)        \
+    X(tunnels_secured)       \
+    X(tunnel_copies)         \
+    X(dials_cut)             \
     X(frames)                \
     X(nodes_left)            \
     X(replicas_closed)       \
@@ -357,6 +372,10 @@ struct sim_link {
     uint64_t last_at_us;
     uint64_t sent_us;     /* When its queued bytes will have left the owner (wan.h). */
     uint64_t certificate; /* Its moment, of the other end (auth_sim.h). */
+    uint64_t mate;        /* The link on which its owner sends its input, or 0. */
+    uint64_t far;    /* The opposite end of the tunnel that it is an end of, or 0. */
+    bool is_plain;   /* It was dialed without TLS. */
+    bool awaits_tls; /* An end of a tunnel, before the handshake between the ends. */
     bool open;
 };
 
@@ -636,7 +655,12 @@ bool heap_pop(struct sim *s, struct sim_event *out);
 /* ---- net.c ---- */
 /* Both ends hear that the connections between these nodes are gone; other 0: all. */
 void net_reset(struct sim *s, uint32_t node, uint32_t other);
-uint64_t net_dial(struct sim *s, uint32_t from, uint16_t port);
+uint64_t net_dial(struct sim *s, uint32_t from, uint16_t port, bool is_plain);
+/* As env_ops.link_join and link_secure. `near` leads to the opener of the tunnel. */
+void net_link_join(struct sim *s, uint64_t near, uint64_t far);
+void net_link_secure(struct sim *s, uint64_t link);
+/* The node that reads what the owner of a link sends, also through a tunnel. */
+uint32_t net_far_node(const struct sim *s, const struct sim_link *l);
 int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes frames);
 uint64_t net_link_queued(struct sim *s, uint64_t link);
 void net_link_close(struct sim *s, uint32_t from, uint64_t link);

@@ -56,12 +56,11 @@ void steady_swarm(struct sim *s, const struct sim_swarm *fixed)
 {
     const struct sim_options *o = s->options;
     struct sim_swarm *w = &s->swarm;
-    bool is_restricted = o->without != 0 || o->reshards || o->wan || fixed->lmdb ||
-                         fixed->kinds != 0 || fixed->clients != 0;
     struct prng own;
 
     prng_init(&own, s->seed ^ 0x737465616479);
-    if ((prng_below(&own, STEADY_ONE_IN) != 0 || is_restricted) && !o->steady) {
+    if ((prng_below(&own, STEADY_ONE_IN) != 0 || options_are_restricted(o)) &&
+        !o->steady) {
         return;
     }
     w->is_steady = true;
@@ -70,10 +69,7 @@ void steady_swarm(struct sim *s, const struct sim_swarm *fixed)
     w->clients = STEADY_CLIENTS;
     w->kinds = 1u << KINDS_large;
     w->ops_per_s = 4 * STEADY_CLIENTS;
-    w->delay_us_min = w->delay_us_mean = 50;
-    w->disk_us_min = w->disk_us_mean = 200;
-    w->log_window = 4096;
-    w->checkpoint_ms = 2000;
+    swarm_calm(w);
     /* The proportions of 1 MiB values, 100 to 200 Mbit/s and kvd's default windows. */
     w->f = (struct sim_strengths){.wan_ms = WAN_TRIP_MS_MAX,
                                   .bandwidth = 12 * w->value_bytes,
@@ -107,16 +103,6 @@ static uint64_t reach_us(const struct sim *s, uint32_t node, uint32_t count)
 static uint64_t quorum_us(const struct sim *s, uint32_t leader)
 {
     return reach_us(s, leader, s->swarm.nodes / 2 + 1);
-}
-
-static uint64_t longest_trip_us(const struct sim *s)
-{
-    uint64_t us = 0;
-
-    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
-        us = KV_MAX(us, reach_us(s, i, s->swarm.nodes));
-    }
-    return us;
 }
 
 /* The target of a transfer is never a pre-candidate, and does not count. */
@@ -294,7 +280,7 @@ const struct client_kind kind_steady = {
 static void leaders_await(struct sim *s, const char *phase)
 {
     uint64_t limit_ms =
-        STEADY_ELECT_MS + STEADY_ELECT_TRIPS * longest_trip_us(s) / 1000;
+        STEADY_ELECT_MS + STEADY_ELECT_TRIPS * wan_longest_trip_us(s) / 1000;
     uint64_t ms = 0;
 
     for (; !sim_failed(s) && !step_run(s); ms += STEADY_STEP_MS) {
@@ -302,7 +288,7 @@ static void leaders_await(struct sim *s, const char *phase)
             judge_fail(&s->judge, JUDGE_STEADY,
                        "%s: a group has no leader after %" PRIu64
                        " ms, with round trips of up to %" PRIu64 " ms",
-                       phase, ms, longest_trip_us(s) / 1000);
+                       phase, ms, wan_longest_trip_us(s) / 1000);
         }
     }
     s->steady->phase = phase;
@@ -389,7 +375,7 @@ static void latencies_check(struct sim *s)
     st->phase = "a transaction across groups";
     for (uint32_t node = 1; node <= 3; node++) {
         latency_check(s, STEADY_TXN, node,
-                      STEADY_TXN_TRIPS * (longest_trip_us(s) + STEADY_COMMIT_US));
+                      STEADY_TXN_TRIPS * (wan_longest_trip_us(s) + STEADY_COMMIT_US));
     }
 }
 

@@ -7,8 +7,10 @@
 #include "tests/sim/flood.h"
 #include "tests/sim/groups.h"
 #include "tests/sim/kinds.h"
+#include "tests/sim/partition.h"
 #include "tests/sim/rings.h"
 #include "tests/sim/strain.h"
+#include "tests/sim/tunnel.h"
 #include "tests/sim/wan.h"
 
 static uint32_t draw(struct sim *s, uint32_t low, uint32_t high)
@@ -155,6 +157,15 @@ static void take_fixed(struct sim_swarm *w, const struct sim_swarm *fixed)
     flood_swarm(w);
 }
 
+void swarm_calm(struct sim_swarm *w)
+{
+    w->delay_us_min = w->delay_us_mean = 50;
+    w->disk_us_min = w->disk_us_mean = 200;
+    w->log_window = 4096;
+    w->checkpoint_ms = 2000;
+    w->f = (struct sim_strengths){0};
+}
+
 void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
 {
     struct sim_swarm *w = &s->swarm;
@@ -230,6 +241,8 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     cross_swarm(s, fixed);
     groups_swarm_end(s);
     steady_swarm(s, fixed);
+    partition_swarm(s, fixed);
+    tunnel_swarm(s);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
     s->counts.dup_above_40_percent += w->f.dup_ppm > 400000;

@@ -39,6 +39,7 @@ static void prints_the_options_that_repeat_a_run(void **ctx)
         " --time 7953ms --nodes 3 --groups 1 --replicas 3 --clients 2 --keys 1 --ops 9",
         " --time 60s --store lmdb",
         " --time 60s --value-bytes 65536 --wan --steady --probes",
+        " --time 20s --partitions --indirect",
         " --time 60s --without crash,loss",
         " --time 60s --only crash,loss",
         " --time 60s --only member,rescue",

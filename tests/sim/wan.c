@@ -56,6 +56,18 @@ void wan_open(struct sim *s)
     s->counts.wan_seeds += f->wan_ms != 0;
 }
 
+uint64_t wan_longest_trip_us(const struct sim *s)
+{
+    uint64_t us = 0;
+
+    for (uint32_t a = 1; a <= s->swarm.nodes; a++) {
+        for (uint32_t b = 1; b < a; b++) {
+            us = KV_MAX(us, s->paths[a][b].delay_us + s->paths[b][a].delay_us);
+        }
+    }
+    return us;
+}
+
 /* A connection sends its bytes in order. If another connection of the pair has a
  * backlog, the two take turns until one is done, so each is delayed by the shorter. */
 uint64_t wan_transmit(struct sim *s, uint64_t link, size_t bytes)

@@ -25,6 +25,7 @@ enum {
 void wan_swarm(struct sim *s, const struct sim_swarm *fixed);
 /* Sets s->paths from the seed's parameters. */
 void wan_open(struct sim *s);
+uint64_t wan_longest_trip_us(const struct sim *s);
 /* Queues `bytes` on a connection. Returns when the last of them leaves the sender. */
 uint64_t wan_transmit(struct sim *s, uint64_t link, size_t bytes);
 /* The bytes of a connection that have not left the sender. */

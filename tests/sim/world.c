@@ -183,7 +183,28 @@ static uint64_t env_link_dial(struct env *e, const char *host, uint16_t port)
 {
     MEMORY_OURS();
     (void)host;
-    return net_dial(of_env(e)->sim, of_env(e)->id, port);
+    return net_dial(of_env(e)->sim, of_env(e)->id, port, false);
+}
+
+static uint64_t env_link_dial_plain(struct env *e, const char *host, uint16_t port)
+{
+    MEMORY_OURS();
+    (void)host;
+    return net_dial(of_env(e)->sim, of_env(e)->id, port, true);
+}
+
+static void env_link_join(struct env *e, uint64_t a, uint64_t b)
+{
+    MEMORY_OURS();
+    net_link_join(of_env(e)->sim, a, b);
+}
+
+static void env_link_secure(struct env *e, uint64_t link)
+{
+    MEMORY_OURS();
+    if (!is_dying(of_env(e))) {
+        net_link_secure(of_env(e)->sim, link);
+    }
 }
 
 static int env_link_send(struct env *e, uint64_t link, struct kv_bytes frames)
@@ -304,6 +325,9 @@ const struct env_ops world_env_ops = {
     .link_send = env_link_send,
     .link_queued = env_link_queued,
     .link_close = env_link_close,
+    .link_dial_plain = env_link_dial_plain,
+    .link_join = env_link_join,
+    .link_secure = env_link_secure,
     .conn_send = env_conn_send,
     .conn_queued = env_conn_queued,
     .conn_close = env_conn_close,
@@ -382,6 +406,7 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
         c->zone[0] = (char)(id <= 2 + s->seed / 4 % 3 ? 'a' : 'b' + id % 2);
     }
     c->level_max = s->nodes[id].level_max;
+    c->disable_indirect_links = (s->swarm.direct_nodes >> id & 1) != 0;
     c->wants_to_lead = s->swarm.f.transfer_every_ms % 2 == 1 &&
                        (s->seed + id + s->nodes[id].life) % 3 == 0;
     c->counts_from_one = !s->is_rescued;

@@ -1,0 +1,67 @@
+/* tests/sim/tunnel.c - invariant 50: only a broken path is replaced. */
+#include "tests/sim/tunnel.h"
+
+#include "tests/sim/options.h"
+
+enum {
+    TUNNEL_MIXED_ONE_IN = 8, /* Of the seeds that disable indirect links. */
+};
+
+void tunnel_swarm(struct sim *s)
+{
+    struct sim_swarm *w = &s->swarm;
+    struct prng own;
+
+    prng_init(&own, s->seed ^ 0x74756e6e656c);
+    if (prng_below(&own, 2) == 0 || s->options->indirect) {
+        return;
+    }
+    w->direct_nodes = UINT32_MAX;
+    if (prng_below(&own, TUNNEL_MIXED_ONE_IN) == 0) {
+        w->direct_nodes = 2u << prng_below(&own, w->nodes);
+        w->direct_nodes |= 2u << prng_below(&own, w->nodes);
+    }
+    w->direct_nodes &= ~w->old_nodes; /* kvd 0.5.0 lacks the setting. */
+}
+
+bool tunnel_is_allowed(const struct sim *s, uint32_t from, uint32_t via, uint32_t far)
+{
+    uint32_t active = 1u << from | 1u << via;
+
+    return (s->swarm.old_nodes & active) == 0 &&
+           (s->swarm.direct_nodes & (active | 1u << far)) == 0;
+}
+
+/* Frames that are repeated or out of order can make a node close a link. */
+static uint64_t network_faults(const struct sim_counts *c)
+{
+    return c->dials_cut + c->frames_cut + c->frames_lost + c->frames_clogged +
+           c->frames_refused + c->frames_over_capacity + c->frames_reordered +
+           c->frames_replayed + c->strays_cluster + c->strays_receiver + c->resets;
+}
+
+void tunnel_check(struct sim *s, uint32_t from, uint32_t via, uint32_t far)
+{
+    const char *why = !tunnel_is_allowed(s, from, via, far) ? "one of them forbids it"
+                      : network_faults(&s->counts) == 0 ? "the network has had no fault"
+                                                        : NULL;
+
+    if (why != NULL) {
+        judge_fail(&s->judge, JUDGE_PATH,
+                   "node %u opens a tunnel through node %u to node %u, although %s",
+                   from, via, far, why);
+    }
+    s->counts.tunnels++;
+    s->counts.tunnels_in_swarm += !s->swarm.is_partition;
+    s->counts.tunnels_to_old += s->swarm.old_nodes >> far & 1;
+}
+
+uint32_t tunnel_carrier(const struct sim *s)
+{
+    for (size_t i = s->links_cap; i-- > 0;) {
+        if (s->links[i].open && s->links[i].mate != 0) {
+            return s->links[i].owner;
+        }
+    }
+    return 0;
+}
