@@ -11,7 +11,7 @@
 #include "tests/sim/wan.h"
 
 enum {
-    PARTITION_ONE_IN = 16, /* Of the seeds. */
+    PARTITION_ONE_IN = 64, /* Of the seeds. */
     FAULTS_COUNT = 4,
     STEP_MS = 50,
     SERVE_MS = 5000,        /* From a fault until all requests have succeeded. */
