@@ -47,6 +47,13 @@ static void side_open(struct run_loop *l)
     l->workers_options.prefix = s->prefix;
 }
 
+static void side_connect(struct run_loop *l)
+{
+    if (l->r->o->secure) {
+        workers_connect(&l->workers);
+    }
+}
+
 static void side_tick(struct run_loop *l)
 {
     const struct side *s = l->state;
@@ -63,7 +70,8 @@ static void side_tick(struct run_loop *l)
 
 static void side_run(void *argument)
 {
-    static const struct run_target target = {.open = side_open, .tick = side_tick};
+    static const struct run_target target = {
+        .open = side_open, .connect = side_connect, .tick = side_tick};
     struct side *s = argument;
 
     if (run_cluster(&s->run, &target, s) != 0 && s->run.error[0] == '\0') {

@@ -99,16 +99,16 @@ END
   one='--indirect-links on --clean 1 --interval 60 --fault-ms 59000 --quiet 1 --rate 100 --rate-min 0 --keys 2 --beside scan'
   cat << END
 partial-link bank-groups partial:link 3 $one --time 13 --env proxy --bare-disk
-partial-one-way txn-groups partial:one-way 3 $one --time 13 --secure
-partial-bridge lock-set partial:bridge 5 $one --time 13 --env proxy --secure
+partial-one-way txn-groups partial:one-way 3 $one --time 13 --secure --deadline 4000
+partial-bridge lock-set partial:bridge 5 $one --time 13 --env proxy --secure --deadline 4000
 partial-ring register partial:ring 5 $one,bank-groups --time 13
 partial-star watch partial:star 5 $one --time 13 --env proxy
 partial-stale-star append partial:stale-star 5 $one --time 16
 partial-unserved scan partial:link 3 $one --time 13 --recovery-max 3000 --kvd-args --disable-indirect-links
-tunnel-kill bank-groups tunnel:kill 5 $one --time 16 --secure
+tunnel-kill bank-groups tunnel:kill 5 $one --time 16 --secure --deadline 4000
 tunnel-pause register tunnel:pause 4 $one --time 16 --env proxy
 tunnel-remove append tunnel:remove 4 $one --time 16 --replicas 3
-tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure
+tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure --deadline 4000
 tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
 END
 }

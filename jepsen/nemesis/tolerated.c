@@ -12,6 +12,7 @@ enum {
     CLEAN_MS = 90000, /* An indirect link may outlast its cause by a minute. */
     POLL_MS = 200,
     ASK_MS = 3000,
+    MAP_TRIES = 4,
 };
 
 const char *tolerated_open(struct nemesis *n)
@@ -124,8 +125,11 @@ uint32_t nemesis_tolerated(struct nemesis *n)
 {
     uint32_t running = cluster_up(n->c), tolerated = 0;
     struct task asker = {.prng = n->plan.prng};
-    const struct kv_result *map = faults_are_modeled(n) ? task_map(n, &asker) : NULL;
+    const struct kv_result *map = NULL;
 
+    for (int i = 0; i < MAP_TRIES && map == NULL && faults_are_modeled(n); i++) {
+        map = task_map(n, &asker);
+    }
     for (uint32_t i = 1; i <= n->nodes; i++) {
         if (cluster_is_stopped(n->c, i) ||
             (n->task.stage != NULL && n->task.node == i)) {
