@@ -102,12 +102,13 @@ static bool are_neighbors(const struct sim *s, uint32_t a, uint32_t b)
     return reaches(s, a, b) && reaches(s, b, a);
 }
 
+/* The node that hears nothing opens the tunnel, which one of kvd 0.5.0 cannot. */
 static bool are_connected(const struct sim *s, uint32_t a, uint32_t b)
 {
     for (uint32_t via = 1; via <= s->swarm.nodes; via++) {
         if (are_neighbors(s, a, via) && are_neighbors(s, via, b) &&
-            (via == a || tunnel_is_allowed(s, a, via, b) ||
-             tunnel_is_allowed(s, b, via, a))) {
+            (via == a || (s->cut[b][a] && tunnel_is_allowed(s, a, via, b)) ||
+             (s->cut[a][b] && tunnel_is_allowed(s, b, via, a)))) {
             return true;
         }
     }
