@@ -620,7 +620,10 @@ bool relay_parts_expire(struct watches *ws, struct watch *w)
         struct relay_part *p = &w->relay->parts[i];
 
         if (p->state == RELAY_ASKED && p->node != n->config.id &&
-            (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node))) {
+            (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node) ||
+             /* The poll or its reply was lost with the previous link. */
+             peers_up_since_ms(n, p->node) + POLL_WAIT_MS + RELAY_ANSWER_MS >
+                 p->due_ms)) {
             part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica does not respond"));
             has_failed = true;
         }
