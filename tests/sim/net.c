@@ -236,13 +236,30 @@ uint32_t net_far_node(const struct sim *s, const struct sim_link *l)
     return l->far != 0 ? s->links[l->far - 1].owner : l->peer_node;
 }
 
+/* Returns true if a send is lost to a cut. TCP never continues after a gap, so where
+ * recovery is timed, such a connection ends when the cut does. */
+static bool cut_drops(struct sim *s, uint64_t link)
+{
+    struct sim_link *l = link_at(s, link);
+
+    if (s->cut[l->owner][l->peer_node]) {
+        l->has_gap = s->swarm.is_partition;
+        return true;
+    }
+    if (l->has_gap) {
+        push_closed(s, link, false, 1);
+        push_closed(s, l->other, false, hop_us(s, l->owner, l->peer_node));
+    }
+    return l->has_gap;
+}
+
 /* Sends bytes that need not be whole frames, in order. */
 static void stream_send(struct sim *s, uint64_t link, struct kv_bytes bytes)
 {
     struct sim_link *l = link_at(s, link);
     uint64_t at;
 
-    if (!l->open || s->cut[l->owner][l->peer_node]) {
+    if (!l->open || cut_drops(s, link)) {
         return;
     }
     at = wan_transmit(s, link, bytes.len) + hop_us(s, l->owner, l->peer_node);
@@ -341,7 +358,7 @@ int net_link_send(struct sim *s, uint32_t from, uint64_t link, struct kv_bytes f
         return 0;
     }
     at += wan_transmit(s, link, frames.len) + s->paths[from][l->peer_node].delay_us;
-    if (s->cut[from][l->peer_node]) {
+    if (cut_drops(s, link)) {
         s->counts.frames_cut++;
         return 0;
     }

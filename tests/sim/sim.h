@@ -374,6 +374,7 @@ struct sim_link {
     uint64_t certificate; /* Its moment, of the other end (auth_sim.h). */
     uint64_t mate;        /* The link on which its owner sends its input, or 0. */
     uint64_t far;    /* The opposite end of the tunnel that it is an end of, or 0. */
+    bool has_gap;    /* A cut has dropped some of its output. */
     bool is_plain;   /* It was dialed without TLS. */
     bool awaits_tls; /* An end of a tunnel, before the handshake between the ends. */
     bool open;
