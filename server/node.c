@@ -154,6 +154,12 @@ static bool on_peer_reply(struct node *n, uint32_t from, uint64_t id,
            diag_collect_on_reply(n, from, id, tail);
 }
 
+static void on_peer_lost(struct node *n, uint32_t node)
+{
+    redis_link_lost(n, node);
+    watches_on_peer_lost(n, node);
+}
+
 static const struct node_hooks hooks = {
     .dispatch = node_request,
     .resubmit = once_resubmit,
@@ -172,7 +178,7 @@ static const struct node_hooks hooks = {
     .publish = redis_publish_all,
     .peer_channels = redis_channels_take,
     .peer_reply = on_peer_reply,
-    .peer_lost = redis_link_lost,
+    .peer_lost = on_peer_lost,
 };
 
 /* ---- life ---- */

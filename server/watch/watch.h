@@ -70,6 +70,8 @@ void watches_reauthorize(struct node *n, uint64_t conn,
 /* Takes a node's answer to a poll. Returns false if `id` is not that of a poll. */
 bool watches_on_peer_reply(struct node *n, uint32_t from, uint64_t id,
                            struct kv_bytes tail);
+/* The link to a node has ended: its polls expire, even if a new link is up at once. */
+void watches_on_peer_lost(struct node *n, uint32_t node);
 /* A client has gone. */
 void watches_conn_closed(struct node *n, uint64_t conn);
 /* Turn end, before conns_flush(): writes what clients have room for. Returns true if it

@@ -244,6 +244,17 @@ bool watches_on_peer_reply(struct node *n, uint32_t from, uint64_t id,
     return true;
 }
 
+void watches_on_peer_lost(struct node *n, uint32_t node)
+{
+    struct watches *ws = n->watches;
+    struct relay_part *p;
+    uint32_t cursor = 0;
+
+    while (ws->relays != NULL && (p = idmap_next(&ws->asks, &cursor)) != NULL) {
+        p->due_ms = p->node == node ? n->now_ms : p->due_ms;
+    }
+}
+
 /* Returns the id of the poll, or 0 if it cannot be sent. */
 static uint64_t poll_send(struct node *n, uint32_t node, const struct rpc_request *q)
 {
@@ -620,10 +631,7 @@ bool relay_parts_expire(struct watches *ws, struct watch *w)
         struct relay_part *p = &w->relay->parts[i];
 
         if (p->state == RELAY_ASKED && p->node != n->config.id &&
-            (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node) ||
-             /* The poll or its reply was lost with the previous link. */
-             peers_up_since_ms(n, p->node) + POLL_WAIT_MS + RELAY_ANSWER_MS >
-                 p->due_ms)) {
+            (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node))) {
             part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica does not respond"));
             has_failed = true;
         }
