@@ -266,8 +266,9 @@ void path_link_gone(struct node *n, const struct link *l)
     }
     path->attempt = NULL;
     if (l->is_indirect) {
-        uint64_t pause_ms = KV_MIN((uint64_t)++path->failures * ASK_MS, RETRY_MS_MAX);
+        uint64_t pause_ms = (uint64_t)++path->failures * ASK_MS;
 
+        pause_ms = KV_MIN(pause_ms, (uint64_t)RETRY_MS_MAX);
         path->ask_ms = n->now_ms + n->env->ops->random(n->env) % pause_ms;
     } else {
         path->tests = 0;

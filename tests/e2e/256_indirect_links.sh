@@ -25,7 +25,7 @@ begin() {
 }
 restart() { nodes_kill "$1" && node_start "$@"; }
 is_indirect() { has_links 1 2 1 && has_links 2 2 1 && [ "$(metric_on 3 kvd_tunnels)" = 2 ]; }
-serves_indirectly() { within 10 is_indirect && nodes_serve; }
+serves_indirectly() { within 10 is_indirect && nodes_serve 120; }
 check_says() { ctl_on 3 check "${@:2}" | grep "$1"; }
 
 # ---- signals, and firewalls that do not drop everything ----

@@ -22,6 +22,7 @@ host_create() {
 
 # links_cut [A-B | A:B]...: from now on, only these links drop packets; A:B only from A to B.
 # Env: VERDICT (drop), of nftables.
+# shellcheck disable=SC2120  # scripts pass links
 links_cut() {
   local i link rules
   for i in "${!hosts[@]}"; do
@@ -42,6 +43,7 @@ node_pids=()
 nodes_plan() {
   nodes_kill "${!node_pids[@]}"
   rm -rf "${work:?}"/n[0-9]* "$work/prod"
+  # shellcheck disable=SC2119
   links_cut || return
   members=$(for i in $(seq "$1"); do echo "$i=10.0.0.$i:7410:7411"; done | paste -sd,)
   unset KVCTL_CONTEXT
@@ -51,12 +53,12 @@ nodes_plan() {
 
 # node_start I [FLAG...]. Env: KVD, the program; CGROUP, a directory to join.
 node_start() {
-  local security=(--insecure)
-  [ ! -d "$work/prod/node$1" ] || security=(--tls "$work/prod/node$1")
+  local flags=(--insecure)
+  [ ! -d "$work/prod/node$1" ] || flags=(--tls "$work/prod/node$1")
   (
     [ -z "${CGROUP:-}" ] || echo "$BASHPID" > "$CGROUP/cgroup.procs"
     exec nsenter -n -t "${hosts[$1]}" "${KVD:-$BIN/kvd}" --id "$1" --data-dir "$work/n$1" \
-      --initial-cluster "$members" "${security[@]}" --http 127.0.0.1:7412 "${@:2}"
+      --initial-cluster "$members" "${flags[@]}" --http 127.0.0.1:7412 "${@:2}"
   ) >> "$work/n$1.log" 2>&1 &
   node_pids[$1]=$!
 }
