@@ -178,7 +178,12 @@ static double fault_judge(const struct run *r, const struct run_fault *f,
 
 void outages_judge(const struct run *r, struct verdict *v)
 {
-    const char *reason = "no tolerated fault lasted longer than --recovery-max";
+    const char *reason =
+        r->has_indirect
+            ? "not judged: that needs a tolerated fault with a --fault-ms above "
+              "--recovery-max"
+            : "not judged: that needs a --fault-ms above --recovery-max, and for a "
+              "partial partition --indirect-links on";
     double longest_ms = -1;
 
     for (uint32_t i = 0; r->observed == NULL && i < r->faults_count; i++) {
