@@ -156,7 +156,8 @@ static void reports_an_indirect_link_and_counts_it_as_no_spare(void **state)
     (void)state;
     p->is_indirect = true;
     FINDS("warn link-indirect, warn no-spare");
-    SAYS("communicate through a third node");
+    SAYS("nodes 1 and 3 have lost their direct link, and communicate through a "
+         "third node");
     p->via = 2;
     FINDS("warn link-indirect, warn no-spare");
     SAYS("nodes 1 and 3 have lost their direct link, and communicate through node 2");
