@@ -111,7 +111,7 @@ groups:
     for: 15m
     labels: {severity: ticket}
     annotations:
-      summary: "{{ $labels.instance }} reaches node {{ $labels.peer }} only through a third node"
+      summary: "{{ $labels.instance }} reaches node {{ or $labels.exported_peer $labels.peer }} only through a third node"
       action: "check the network and firewalls between their peer ports; see: kvctl check"
 
   - alert: KvdRollbackSuspected
