@@ -104,7 +104,7 @@ start_small 1 && start_small 2 --lead && start_small 3
 leads_all() { [ "$(metric_on 2 kvd_groups_led)" = 2 ]; }
 must within 60 leads_all
 nodes_kill 1
-must ctl_on 2 bench --fill --warmup 0s --clients 4 --bytes 100000 --keys $((10 * mb)) --count 1
+must ctl_on 2 bench --warmup 0s --clients 16 --bytes 100000 --keys 100000000 --count $((10 * mb + 10))
 must links_cut 1-2
 sent_mb() { on 3 cat /proc/net/dev | awk '$1 == "eth0:" { print int($10 / 1e6) }'; }
 before=$(sent_mb) since=$SECONDS

@@ -7,6 +7,7 @@ count from the Unix time in $SINCE, if that is set.
 """
 import itertools
 import os
+import ssl
 import sys
 import threading
 import time
@@ -18,6 +19,11 @@ started = time.monotonic() - max(0, time.time() - float(os.environ.get("SINCE", 
 limit, nodes = float(sys.argv[1]), sys.argv[2:]
 attempts = itertools.count()
 TAGS = "cajeodEb"  # One for each of eight groups.
+
+tls = None  # Shared, because loading certificates for each client would dominate the times.
+if directory := os.environ.get("KVCTL_CONTEXT"):
+    tls = ssl.create_default_context(cafile=f"{directory}/ca.crt")
+    tls.load_cert_chain(f"{directory}/tls.crt", f"{directory}/tls.key")
 
 
 def put_get(kv, prefix, keys):
@@ -53,7 +59,6 @@ served = {kind: [] for kind in KINDS}
 
 
 def attempt(kind, node):
-    tls = os.environ.get("KVCTL_CONTEXT") or None
     while time.monotonic() < started + limit:
         prefix = f"{os.getpid()}/{next(attempts)}/"
         try:
