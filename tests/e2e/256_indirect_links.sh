@@ -101,17 +101,18 @@ start_small() {
 }
 must nodes_plan 3 tls
 start_small 1 && start_small 2 --lead && start_small 3
-leads_all() { [ "$(metric_on 2 kvd_groups_led)" = 2 ]; }
-must within 60 leads_all
+leads_data() { [ "$(metric_on 2 'kvd_group_is_leader.group="1"')" = 1 ]; } # --lead does not move meta.
+must within 60 leads_data
 nodes_kill 1
 must ctl_on 2 bench --warmup 0s --clients 16 --bytes 100000 --keys 100000000 --count $((10 * mb + 10))
 must links_cut 1-2
 sent_mb() { on 3 cat /proc/net/dev | awk '$1 == "eth0:" { print int($10 / 1e6) }'; }
+has_carried() { [ $(($(sent_mb) - before)) -ge "$mb" ] && leads_data; }
 before=$(sent_mb) since=$SECONDS
 start_small 1
 peak=$(within 300 grep -q snapshot=installed "$work/n1.log" | peak_mb)
 ok "a snapshot of $mb MB is installed: $((SECONDS - since)) s" grep snapshot=installed "$work/n1.log"
-ok "node 3 has carried it: $(($(sent_mb) - before)) MB" test $(($(sent_mb) - before)) -ge "$mb" -a "$(metric_on 3 kvd_groups_led)" = 0
+ok "node 3 has carried it: $(($(sent_mb) - before)) MB" has_carried
 ok "all nodes stay below 0.6 of their limit: $peak MiB" test "$peak" -lt 153
 ok "and serve" serves_indirectly
 done_testing
