@@ -16,7 +16,7 @@
 #include "jepsen/format/results.h"
 #include "jepsen/format/rows.h"
 #include "jepsen/outages.h"
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 #include "common/base/err.h"
 
 enum {

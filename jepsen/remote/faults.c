@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/util/parse.h"
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 
 enum {
     MARK_READ_BYTES = 4096, /* Per tick. */

@@ -8,7 +8,7 @@
 
 #include "client/kvctl/core/out.h"
 #include "jepsen/remote/faults.h"
-#include "jepsen/remote/observer.h"
+#include "jepsen/observer.h"
 #include "jepsen/remote/prefix.h"
 #include "jepsen/remote/survey.h"
 

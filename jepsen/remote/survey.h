@@ -5,7 +5,7 @@
 #define KV_JEPSEN_REMOTE_SURVEY_H
 
 #include "jepsen/remote/login.h"
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 #include "jepsen/workload/workload.h"
 
 enum {

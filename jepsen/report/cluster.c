@@ -2,7 +2,7 @@
  * cluster, as a timeline and as tables. */
 #include <inttypes.h>
 
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 #include "jepsen/report/report.h"
 
 enum {

@@ -9,7 +9,7 @@
 
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/outages.h"
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 
 #define MS INT64_C(1000000)
 

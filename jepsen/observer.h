@@ -1,13 +1,13 @@
-/* jepsen/remote/observer.h - polls the status of every endpoint during a run.
+/* jepsen/observer.h - polls the status of every endpoint during a run.
  *
  * Threads: the loop's thread. */
-#ifndef KV_JEPSEN_REMOTE_OBSERVER_H
-#define KV_JEPSEN_REMOTE_OBSERVER_H
+#ifndef KV_JEPSEN_OBSERVER_H
+#define KV_JEPSEN_OBSERVER_H
 
 #include <uv.h>
 
 #include "jepsen/remote/login.h"
-#include "jepsen/remote/observed.h"
+#include "jepsen/observed.h"
 
 struct observer_poll {
     struct observer *observer;

@@ -1,12 +1,12 @@
-/* jepsen/remote/observed.h - what the status of an existing cluster shows over time.
+/* jepsen/observed.h - what the status of an existing cluster shows over time.
  *
  * It derives leader changes and outages from the nodes' responses to status requests,
  * and decides whether a fault had an effect. It performs no I/O. Times are those of the
  * history.
  *
  * Threads: one. */
-#ifndef KV_JEPSEN_REMOTE_OBSERVED_H
-#define KV_JEPSEN_REMOTE_OBSERVED_H
+#ifndef KV_JEPSEN_OBSERVED_H
+#define KV_JEPSEN_OBSERVED_H
 
 #include "client/kv.h"
 #include "jepsen/history.h"

@@ -1,5 +1,5 @@
-/* jepsen/remote/observed.c - derives leader changes and outages; see observed.h. */
-#include "jepsen/remote/observed.h"
+/* jepsen/observed.c - derives leader changes and outages; see observed.h. */
+#include "jepsen/observed.h"
 
 #include <stdlib.h>
 

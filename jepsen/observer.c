@@ -1,5 +1,5 @@
-/* jepsen/remote/observer.c - polls the status of every endpoint; see observer.h. */
-#include "jepsen/remote/observer.h"
+/* jepsen/observer.c - polls the status of every endpoint; see observer.h. */
+#include "jepsen/observer.h"
 
 #include "common/base/err.h"
 
