@@ -30,6 +30,7 @@ struct beside {
     struct run *main;
     struct workers_options access; /* The main run's endpoints and login. */
     _Atomic enum main_state state;
+    _Atomic bool is_cut_short;
     char store[CLUSTER_PATH_BYTES + sizeof "/beside"];
     struct side sides[OPTIONS_BESIDE_MAX];
     uint32_t count; /* Those whose thread was started. */
@@ -47,18 +48,14 @@ static void side_open(struct run_loop *l)
     l->workers_options.prefix = s->prefix;
 }
 
-static void side_connect(struct run_loop *l)
-{
-    if (l->r->o->secure) {
-        workers_connect(&l->workers);
-    }
-}
-
 static void side_tick(struct run_loop *l)
 {
     const struct side *s = l->state;
     enum main_state state = s->beside->state;
 
+    if (s->beside->is_cut_short) {
+        run_cut_short(l, "the main run was interrupted");
+    }
     if (state == MAIN_FAILED) {
         snprintf(l->r->error, sizeof l->r->error, "the main run has failed");
     } else if (l->phase == RUN_FAULTS) {
@@ -71,7 +68,7 @@ static void side_tick(struct run_loop *l)
 static void side_run(void *argument)
 {
     static const struct run_target target = {
-        .open = side_open, .connect = side_connect, .tick = side_tick};
+        .open = side_open, .tick = side_tick, .is_beside = true};
     struct side *s = argument;
 
     if (run_cluster(&s->run, &target, s) != 0 && s->run.error[0] == '\0') {
@@ -127,6 +124,13 @@ struct beside *beside_start(struct run_loop *l)
     return b;
 }
 
+void beside_cut_short(struct beside *b)
+{
+    if (b != NULL) {
+        b->is_cut_short = true;
+    }
+}
+
 void beside_heal_end(struct beside *b, bool is_healed)
 {
     if (b != NULL) {
@@ -152,6 +156,7 @@ static void cluster_facts_copy(struct run *to, const struct run *from)
     memcpy(to->nodes, from->nodes, sizeof to->nodes);
     memcpy(to->faults, from->faults, from->faults_count * sizeof *to->faults);
     to->faults_count = from->faults_count;
+    *to->observed = *from->observed;
     to->nemesis = from->nemesis;
     to->damaged = from->damaged;
     run_recoveries(to);

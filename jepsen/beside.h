@@ -19,6 +19,9 @@ struct beside *beside_start(struct run_loop *l);
 /* Tells the workloads that the faults are over. */
 void beside_heal_end(struct beside *b, bool is_healed);
 
+/* Makes the workloads finish early, like the main run. */
+void beside_cut_short(struct beside *b);
+
 /* Waits for their final reads, or stops them if the main run has an error. */
 void beside_join(struct beside *b);
 

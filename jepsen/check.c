@@ -2,7 +2,10 @@
 #include "jepsen/check.h"
 
 #include <inttypes.h>
+#include <jansson.h>
+#include <limits.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/arena.h"
 #include "jepsen/format/read.h"
@@ -50,6 +53,7 @@ static const char *workload_name_of(const char *typed)
 
 static void names_show(struct run *r, const struct names *names)
 {
+    names_restore(names, r->explanation.text, sizeof r->explanation.text);
     for (struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count; v++) {
         names_restore(names, v->text, sizeof v->text);
         for (uint32_t i = 0; i < v->anomalies_count; i++) {
@@ -125,10 +129,44 @@ static int file_check(struct run *r, const char *path, struct read_source *sourc
     return summary_end(out, r);
 }
 
+/* Selects the history of a run's directory, and the run's options that its checkers
+ * need. Returns false if the directory has no finished run. */
+static bool directory_read(const char *dir, struct options *o, char path[PATH_MAX],
+                           FILE *out)
+{
+    const char *workload, *command, *valid;
+    json_t *run;
+    bool is_run;
+
+    snprintf(path, PATH_MAX, "%s/run.json", dir);
+    run = json_load_file(path, 0, NULL);
+    is_run = json_unpack(run, "{s:s,s:s,s:s}", "workload", &workload, "command",
+                         &command, "valid", &valid) == 0 &&
+             workload_find(workload) != NULL;
+    if (is_run) {
+        const struct workload *w = workload_find(workload);
+
+        o->workload = options_has(o, "workload") ? o->workload : w->name;
+        if (o->read_level == NULL && w->history == HISTORY_REGISTER && w->takes_level &&
+            strstr(command, " --read-level quorum") != NULL) {
+            o->read_level = "quorum";
+        }
+        summary_text(out, "Only the history is checked again. The whole run was ",
+                     valid);
+    }
+    json_decref(run);
+    snprintf(path, PATH_MAX, "%s/history.edn", dir);
+    return is_run;
+}
+
 int check_command(int argc, char **argv, FILE *out, FILE *err)
 {
     struct run *r = kv_mem_zalloc(sizeof *r);
-    char error[256] = "check needs a history file first: check FILE --workload W";
+    char error[256] =
+        "check needs a history file first, or the directory of a run: check "
+        "FILE --workload W";
+    char path[PATH_MAX];
+    struct stat file;
     struct read_source source;
     struct options o;
     bool allows_stale;
@@ -138,6 +176,15 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
     if (r == NULL || argc < 1 || strncmp(argv[0], "--", 2) == 0 ||
         options_parse(&o, argc - 1, argv + 1, error, sizeof error) != 0 ||
         options_admit(&o, true, error, sizeof error) != 0) {
+        goto usage;
+    }
+    snprintf(path, sizeof path, "%s", argv[0]);
+    if (stat(path, &file) == 0 && S_ISDIR(file.st_mode) &&
+        !directory_read(argv[0], &o, path, out)) {
+        snprintf(error, sizeof error,
+                 "%.120s has no run.json of a finished run; give a history file, or "
+                 "a directory such as jepsen/store/latest",
+                 argv[0]);
         goto usage;
     }
     allows_stale = strcmp(o.workload, "set-full") == 0;
@@ -153,7 +200,7 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
         goto usage;
     }
     r->allows_stale = allows_stale;
-    status = file_check(r, argv[0], &source, out, err);
+    status = file_check(r, path, &source, out, err);
     read_source_close(&source);
     run_close(r);
     kv_mem_free(r);
@@ -161,6 +208,6 @@ int check_command(int argc, char **argv, FILE *out, FILE *err)
 
 usage:
     kv_mem_free(r);
-    fprintf(err, "kvjepsen: %s\n", error);
+    summary_text(err, "kvjepsen: ", error);
     return SUMMARY_EXIT_HARNESS;
 }

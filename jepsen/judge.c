@@ -23,6 +23,7 @@
 #include "jepsen/checker/unique.h"
 #include "jepsen/checker/versions.h"
 #include "jepsen/checker/watch.h"
+#include "jepsen/explain.h"
 #include "jepsen/handoffs.h"
 #include "jepsen/outages.h"
 #include "common/base/arena.h"
@@ -83,8 +84,8 @@ static void judge_nemesis(struct run *r)
 {
     struct verdict *v = run_verdict(r, "nemesis");
     const struct nemesis_summary *s = &r->nemesis;
-    bool wanted = r->observed != NULL ? r->o->fault_start != NULL
-                                      : strcmp(r->o->nemesis, "none") != 0;
+    bool wanted =
+        r->is_existing ? r->o->fault_start != NULL : strcmp(r->o->nemesis, "none") != 0;
     bool draws = strstr(r->o->nemesis, "swarm") != NULL;
 
     verdict_fact(v, "begun", s->begun);
@@ -147,7 +148,7 @@ static void judge_health(struct run *r)
 
 /* ---- nodes ---- */
 
-static void judge_final_reads(const struct run *r, struct verdict *v)
+static void judge_ending(const struct run *r, struct verdict *v)
 {
     for (uint32_t i = 1; i <= r->o->nodes; i++) {
         if ((r->final_failed & ~r->damaged & CLUSTER_BIT(i)) != 0) {
@@ -155,6 +156,9 @@ static void judge_final_reads(const struct run *r, struct verdict *v)
                     "no final read through node %u succeeded after the faults ended",
                     i);
         }
+    }
+    if (r->cut_short[0] != '\0') {
+        verdict_doubt(v, "the run ended early: %s", r->cut_short);
     }
 }
 
@@ -184,7 +188,7 @@ static void judge_nodes(struct run *r)
         }
     }
     verdict_fact(v, "starts", starts);
-    judge_final_reads(r, v);
+    judge_ending(r, v);
 }
 
 /* Blanks the run's folder out: its name may be that of a nemesis. */
@@ -344,6 +348,7 @@ void judge_history(struct run *r)
         }
         r->valid = verdict_worse(r->valid, v->valid);
     }
+    explain_run(r);
 }
 
 void judge_beside(struct run *r, struct run *side)
@@ -355,7 +360,7 @@ void judge_beside(struct run *r, struct run *side)
     judge_rate(side);
     judge_stats(side);
     judge_availability(side);
-    judge_final_reads(side, run_verdict(side, "nodes"));
+    judge_ending(side, run_verdict(side, "nodes"));
     judge_history(side);
     while (worst->valid != side->valid) {
         worst++;
@@ -379,7 +384,7 @@ void judge_run(struct run *r)
     judge_nemesis(r);
     handoffs_judge(r);
     judge_availability(r);
-    if (r->observed == NULL) {
+    if (!r->is_existing) {
         judge_health(r);
         judge_nodes(r);
         judge_logs(r);

@@ -11,6 +11,7 @@
 #include "jepsen/check.h"
 #include "jepsen/env/release.h"
 #include "jepsen/judge.h"
+#include "jepsen/nemesis/plan.h"
 #include "jepsen/remote/remote.h"
 #include "jepsen/report/report.h"
 #include "jepsen/run.h"
@@ -22,12 +23,16 @@
 static int usage(FILE *to)
 {
     fputs(
-        "usage: kvjepsen [--workload W] [--nemesis N] [--time SECONDS] ...\n"
-        "       kvjepsen --endpoints HOST:PORT,... [--fault-start CMD --fault-heal "
-        "CMD] ...\n"
+        "kvjepsen runs clients against kvd during faults, and checks what they saw.\n\n"
+        "Examples:\n"
+        "  kvjepsen --nemesis partition --time 30s          partition five new nodes\n"
+        "  kvjepsen --nemesis partition --read-level stale  see a test fail\n"
+        "  kvjepsen check jepsen/store/latest               recheck the last run\n\n"
+        "usage: kvjepsen [OPTION...]     start a cluster and test it\n"
+        "       kvjepsen --endpoints HOST:PORT,... [OPTION...]\n"
         "                                test a running cluster\n"
         "       kvjepsen list            list the workloads and nemeses\n"
-        "       kvjepsen check FILE [--workload W]\n"
+        "       kvjepsen check RUN_DIRECTORY | FILE [--workload W]\n"
         "                                check a history of kvjepsen, Jepsen or Elle\n"
         "       kvjepsen index [STORE]   write STORE/index.html, a list of all runs\n"
         "       kvjepsen help            list all options\n"
@@ -83,10 +88,10 @@ static int run_all(struct run *r, struct remote *remote)
         return SUMMARY_EXIT_HARNESS;
     }
     summary_run(stdout, r);
-    rc = summary_end(stdout, r);
     if (r->cut_short[0] != '\0') {
         summary_text(stderr, "kvjepsen: ", r->cut_short);
     }
+    rc = summary_end(stdout, r);
     return r->cut_short[0] != '\0' && r->valid != VERDICT_INVALID ? SUMMARY_EXIT_HARNESS
                                                                   : rc;
 }
@@ -105,12 +110,14 @@ static int run_main(int argc, char **argv)
     struct remote *remote = NULL;
     struct options o;
     char error[256], latest[CLUSTER_PATH_BYTES];
+    struct plan plan;
     struct run *r;
     int status;
 
     options_init(&o);
     if (options_parse(&o, argc, argv, error, sizeof error) != 0 ||
-        options_admit(&o, false, error, sizeof error) != 0) {
+        options_admit(&o, false, error, sizeof error) != 0 ||
+        plan_init(&plan, &(struct nemesis_options){.text = o.nemesis}, error) != 0) {
         return options_fail(error);
     }
     if (o.seed == 0) {
@@ -142,6 +149,11 @@ static int run_main(int argc, char **argv)
     return status;
 }
 
+static bool is_help(const char *word)
+{
+    return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
+}
+
 int main(int argc, char **argv)
 {
     /* As kv.h asks for a loop of one's own: a killed node must not end us. */
@@ -152,9 +164,8 @@ int main(int argc, char **argv)
     if (strcmp(verb, "list") == 0) {
         return list_all();
     }
-    if (strcmp(verb, "help") == 0 || strcmp(verb, "--help") == 0) {
+    if (strcmp(verb, "help") == 0 || is_help(verb) || is_help(argv[argc - 1])) {
         usage(stdout);
-        printf("options:\n");
         options_help();
         return 0;
     }

@@ -1,4 +1,4 @@
-/* jepsen/observed.h - what the status of an existing cluster shows over time.
+/* jepsen/observed.h - what the status of a cluster shows over time.
  *
  * It derives leader changes and outages from the nodes' responses to status requests,
  * and decides whether a fault had an effect. It performs no I/O. Times are those of the

@@ -3,6 +3,10 @@
 
 #include "common/base/err.h"
 
+enum {
+    DEADLINE_MS_MIN = 1000,
+};
+
 static int64_t now_ns(const struct observer *o)
 {
     return (int64_t)(uv_hrtime() - o->begin_ns);
@@ -22,18 +26,19 @@ static void on_status(struct kv_client *client, const struct kv_result *r, void 
     }
 }
 
-int observer_open(struct observer *o, uv_loop_t *loop, struct login *login)
+int observer_open(struct observer *o, const struct workers_options *access)
 {
     for (uint32_t i = 0; i < o->observed->nodes_count; i++) {
         struct kv_options options;
 
         kv_options_init(&options);
         options.endpoints = o->observed->nodes[i].endpoint;
-        options.loop = loop;
-        options.deadline_ms = options.connect_ms = o->deadline_ms;
+        options.loop = access->loop;
+        options.deadline_ms = options.connect_ms =
+            KV_MAX(access->deadline_ms, (uint32_t)DEADLINE_MS_MIN);
         options.retries = 0;
         options.routing = KV_ROUTE_ENDPOINTS;
-        login_apply(login, &options);
+        access->login(access->login_ctx, &options);
         o->polls[i] = (struct observer_poll){.observer = o};
         if (kv_new(&options, &o->polls[i].client) != 0) {
             return KV_ENOMEM;
@@ -42,7 +47,7 @@ int observer_open(struct observer *o, uv_loop_t *loop, struct login *login)
     observer_poll(o);
     for (uint32_t i = 0; i < o->observed->nodes_count; i++) {
         while (o->polls[i].is_in_flight) {
-            uv_run(loop, UV_RUN_ONCE);
+            uv_run(access->loop, UV_RUN_ONCE);
         }
     }
     return 0;

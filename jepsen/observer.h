@@ -6,8 +6,8 @@
 
 #include <uv.h>
 
-#include "jepsen/remote/login.h"
 #include "jepsen/observed.h"
+#include "jepsen/worker.h"
 
 struct observer_poll {
     struct observer *observer;
@@ -19,15 +19,14 @@ struct observer_poll {
 struct observer {
     struct observed *observed; /* NULL: not open. */
     uint64_t begin_ns; /* uv_hrtime() of the history's time 0; 0: record nothing. */
-    uint32_t deadline_ms;
     struct observer_poll polls[OPTIONS_NODES_MAX];
 };
 
-/* Creates a client for each node of o->observed, and runs the loop until each has
- * connected or failed. The caller sets the fields before `polls`. Returns 0 or
- * KV_ENOMEM. Call observer_close() in either case. */
-KV_MUST_CHECK int observer_open(struct observer *o, uv_loop_t *loop,
-                                struct login *login);
+/* Creates a client for each node of o->observed, with the workers' loop and login, and
+ * runs the loop until each has connected or failed. Returns 0 or KV_ENOMEM. Call
+ * observer_close() in either case. */
+KV_MUST_CHECK int observer_open(struct observer *o,
+                                const struct workers_options *access);
 
 /* Sends a status request to each node that has none in flight. */
 void observer_poll(struct observer *o);

@@ -9,6 +9,7 @@
 
 #include "jepsen/env/cluster.h"
 #include "jepsen/env/release.h"
+#include "jepsen/text.h"
 #include "jepsen/workload/workload.h"
 #include "common/base/err.h"
 #include "common/util/buf.h"
@@ -19,6 +20,8 @@
 enum option_kind {
     OPTION_TEXT,
     OPTION_U32,
+    OPTION_SECONDS, /* These two are like OPTION_U32, and also accept a unit. */
+    OPTION_MS,
     OPTION_U64,
     OPTION_FLAG,
 };
@@ -88,33 +91,31 @@ static const struct option_row rows[] = {
      "test the running cluster of this kvctl context, with its credentials",
      SCOPE_REMOTE},
     {"secret-file", OPTION_TEXT, AT(secret_file), 0, 0,
-     "for a running cluster: file with the user's secret; - is stdin", SCOPE_REMOTE},
+     "file with the user's secret; - is stdin", SCOPE_REMOTE},
     {"prefix", OPTION_TEXT, AT(prefix), 0, 0,
-     "for a running cluster: the run's keys begin with this and a random part",
-     SCOPE_REMOTE},
+     "the run's keys begin with this and a random part", SCOPE_REMOTE},
     {"fault-start", OPTION_TEXT, AT(fault_start), 0, 0,
-     "for a running cluster: shell command that starts a fault in each period; it "
+     "shell command that starts a fault in each period; it "
      "gets KVJEPSEN_HOST, KVJEPSEN_NODE and KVJEPSEN_FAULT",
      SCOPE_REMOTE},
     {"fault-heal", OPTION_TEXT, AT(fault_heal), 0, 0,
-     "for a running cluster: shell command that heals the fault, also after an "
+     "shell command that heals the fault, also after an "
      "interruption",
      SCOPE_REMOTE},
-    {"fault-timeout", OPTION_U32, AT(fault_timeout_s), 1, 3600,
-     "for a running cluster: seconds that each of those commands may take",
-     SCOPE_REMOTE},
-    {"time", OPTION_U32, AT(time_s), 1, 86400,
+    {"fault-timeout", OPTION_SECONDS, AT(fault_timeout_s), 1, 3600,
+     "seconds that each of those commands may take", SCOPE_REMOTE},
+    {"time", OPTION_SECONDS, AT(time_s), 1, 86400,
      "seconds until the faults end, including --clean", SCOPE_ANY},
-    {"clean", OPTION_U32, AT(clean_s), 0, 3600,
+    {"clean", OPTION_SECONDS, AT(clean_s), 0, 3600,
      "seconds of load before the first fault; half of a --time that is not longer",
      SCOPE_ANY},
-    {"quiet", OPTION_U32, AT(quiet_s), 0, 3600,
+    {"quiet", OPTION_SECONDS, AT(quiet_s), 0, 3600,
      "seconds of load after the faults have ended", SCOPE_ANY},
-    {"interval", OPTION_U32, AT(interval_s), 1, 3600,
+    {"interval", OPTION_SECONDS, AT(interval_s), 1, 3600,
      "seconds per nemesis period, which has one fault of each kind", SCOPE_ANY},
-    {"period-ms", OPTION_U32, AT(period_ms), 0, 3600000,
+    {"period-ms", OPTION_MS, AT(period_ms), 0, 3600000,
      "milliseconds per nemesis period; overrides --interval", SCOPE_ANY},
-    {"fault-ms", OPTION_U32, AT(fault_ms), 0, 3600000,
+    {"fault-ms", OPTION_MS, AT(fault_ms), 0, 3600000,
      "milliseconds that each fault lasts (default: 25% to 50% of the period; 50% "
      "for --fault-start)",
      SCOPE_ANY},
@@ -128,9 +129,9 @@ static const struct option_row rows[] = {
     {"keys", OPTION_U32, AT(keys), 1, 64, "number of keys in use at a time", SCOPE_ANY},
     {"ops-per-key", OPTION_U32, AT(ops_per_key), 10, 1000000,
      "operations on a key before it is replaced by a new key", SCOPE_ANY},
-    {"deadline", OPTION_U32, AT(deadline_ms), 10, 60000,
+    {"deadline", OPTION_MS, AT(deadline_ms), 10, 60000,
      "milliseconds that an operation may take", SCOPE_ANY},
-    {"recovery-max", OPTION_U32, AT(recovery_max_ms), 1, 3600000,
+    {"recovery-max", OPTION_MS, AT(recovery_max_ms), 1, 3600000,
      "milliseconds for which a kind of operation may fail at a node that must tolerate "
      "the fault; a running cluster is judged only if this is given",
      SCOPE_ANY},
@@ -151,12 +152,24 @@ static const struct option_row rows[] = {
     {"no-progress", OPTION_FLAG, AT(quiet), 0, 0,
      "do not print a status line every second", SCOPE_ANY},
     {"initial", OPTION_U64, AT(initial), 0, INT64_MAX,
-     "for check: the first value of each register (default: nil)", SCOPE_CHECK},
+     "the first value of each register (default: nil)", SCOPE_CHECK},
     {"total", OPTION_U64, AT(total), 0, INT64_MAX,
-     "for check: the sum of a bank's accounts (default: that of the first read)",
-     SCOPE_CHECK},
+     "the sum of a bank's accounts (default: that of the first read)", SCOPE_CHECK},
     {"negative-balances", OPTION_FLAG, AT(negative_balances), 0, 0,
-     "for check: allow negative balances in a bank", SCOPE_CHECK},
+     "allow negative balances in a bank", SCOPE_CHECK},
+};
+
+/* The sections of the help, each with its first option. */
+static const struct {
+    const char *first, *title;
+} sections[] = {
+    {"workload", "What to test"},
+    {"nodes", "A cluster that kvjepsen starts"},
+    {"endpoints", "A running cluster"},
+    {"time", "Timing (times also take a unit, as in 500ms, 10s or 2m)"},
+    {"rate", "Clients"},
+    {"seed", "The run and its files"},
+    {"initial", "Only for `kvjepsen check`"},
 };
 
 _Static_assert(KV_ARRAY_COUNT(rows) <= 64, "a bit of options.given for each");
@@ -194,6 +207,17 @@ static const struct option_row *row_find(const char *name)
         }
     }
     return NULL;
+}
+
+static const char *row_name_at(uint32_t i)
+{
+    return i < KV_ARRAY_COUNT(rows) ? rows[i].name : NULL;
+}
+
+/* Returns 0 if the option is not a time. */
+static uint32_t unit_ms_of(const struct option_row *row)
+{
+    return row->kind == OPTION_SECONDS ? 1000 : row->kind == OPTION_MS;
 }
 
 bool options_has(const struct options *o, const char *name)
@@ -241,7 +265,9 @@ static const void *field_in(const struct options *o, const struct option_row *ro
 static bool value_set(struct options *o, const struct option_row *row, const char *text)
 {
     char *rest = NULL;
-    unsigned long long n;
+    const uint32_t unit_ms = unit_ms_of(row);
+    bool is_number;
+    uint64_t n, ms;
 
     if (row->kind == OPTION_TEXT) {
         *(const char **)field_of(o, row) = text;
@@ -249,8 +275,12 @@ static bool value_set(struct options *o, const struct option_row *row, const cha
     }
     errno = 0;
     n = strtoull(text, &rest, 10);
-    if (errno != 0 || rest == text || *rest != '\0' || text[0] == '-' || n < row->min ||
-        n > row->max) {
+    is_number = errno == 0 && rest != text && *rest == '\0' && text[0] != '-';
+    if (!is_number && unit_ms != 0 && parse_time(text, unit_ms, &ms)) {
+        is_number = ms % unit_ms == 0;
+        n = ms / unit_ms;
+    }
+    if (!is_number || n < row->min || n > row->max) {
         return false;
     }
     if (row->kind == OPTION_U64) {
@@ -265,38 +295,42 @@ int options_parse(struct options *o, int argc, char **argv, char *error,
                   size_t error_bytes)
 {
     for (int i = 0; i < argc; i++) {
-        const struct option_row *row =
-            strncmp(argv[i], "--", 2) == 0 ? row_find(argv[i] + 2) : NULL;
+        const char *equals = strchr(argv[i], '='), *value;
+        const struct option_row *row;
+        char name[64]; /* Without the value, which may be a URL with a secret. */
 
+        snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[i], "="), argv[i]);
+        row = strncmp(name, "--", 2) == 0 ? row_find(name + 2) : NULL;
         if (row == NULL) {
-            /* The value after a '=' may be a URL with a secret. */
-            size_t len = strcspn(argv[i], "=");
-
-            snprintf(error, error_bytes, "%.*s%s", (int)len, argv[i],
-                     argv[i][len] == '=' ? "=...: give the value as a separate argument"
-                                         : ": no such option");
+            snprintf(error, error_bytes, "%s: no such option", name);
+            text_add_nearest(error, error_bytes, name + strspn(name, "-"), "--",
+                             row_name_at);
             return KV_EINVAL;
         }
         o->given |= UINT64_C(1) << (row - rows);
-        if (row->kind == OPTION_FLAG) {
+        if (row->kind == OPTION_FLAG && equals == NULL) {
             *(bool *)field_of(o, row) = true;
             continue;
         }
-        if (i + 1 >= argc) {
-            snprintf(error, error_bytes, "%s: needs a value", argv[i]);
+        if (row->kind == OPTION_FLAG || (equals == NULL && i + 1 >= argc)) {
+            snprintf(error, error_bytes, "%s: %s value", name,
+                     equals != NULL ? "takes no" : "needs a");
             return KV_EINVAL;
         }
-        if (!value_set(o, row, argv[i + 1])) {
+        value = equals != NULL ? equals + 1 : argv[++i];
+        if (!value_set(o, row, value)) {
             if (row->kind == OPTION_TEXT) {
-                snprintf(error, error_bytes, "%s: the value is empty", argv[i]);
+                snprintf(error, error_bytes, "%s: the value is empty", name);
             } else {
                 snprintf(error, error_bytes,
-                         "%s %s: must be a number from %" PRIu64 " to %" PRIu64,
-                         argv[i], argv[i + 1], row->min, row->max);
+                         "%s %s: must be %s from %" PRIu64 " to %" PRIu64, name, value,
+                         row->kind == OPTION_SECONDS ? "whole seconds"
+                         : row->kind == OPTION_MS    ? "milliseconds"
+                                                     : "a number",
+                         row->min, row->max);
             }
             return KV_EINVAL;
         }
-        i++;
     }
     return 0;
 }
@@ -520,6 +554,7 @@ static int beside_split(struct options *o, char *error, size_t error_bytes)
         w = workload_find(name);
         if (w == NULL) {
             snprintf(error, error_bytes, "--beside: no such workload: \"%s\"", name);
+            text_add_nearest(error, error_bytes, name, "", workload_name_at);
             return KV_EINVAL;
         }
         if (o->beside_count == OPTIONS_BESIDE_MAX) {
@@ -626,7 +661,8 @@ static void value_print(const struct options *o, const struct option_row *row,
     out[0] = '\0';
     if (row->kind == OPTION_TEXT && *(const char *const *)field != NULL) {
         snprintf(out, bytes, "%s", *(const char *const *)field);
-    } else if (row->kind == OPTION_U32 && *(const uint32_t *)field != 0) {
+    } else if ((row->kind == OPTION_U32 || unit_ms_of(row) != 0) &&
+               *(const uint32_t *)field != 0) {
         snprintf(out, bytes, "%u", *(const uint32_t *)field);
     } else if (row->kind == OPTION_U64 && *(const uint64_t *)field != 0) {
         snprintf(out, bytes, "%" PRIu64, *(const uint64_t *)field);
@@ -638,14 +674,21 @@ static void value_print(const struct options *o, const struct option_row *row,
 void options_help(void)
 {
     struct options o;
-    char value[128];
+    char value[128], text[512];
+    size_t section = 0;
 
     options_init(&o);
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
         value_print(&o, &rows[i], value, sizeof value);
-        printf("  --%-14s %s%s%s%s\n", rows[i].name, rows[i].help,
-               value[0] != '\0' ? " (default: " : "", value,
-               value[0] != '\0' ? ")" : "");
+        if (section < KV_ARRAY_COUNT(sections) &&
+            strcmp(sections[section].first, rows[i].name) == 0) {
+            printf("\n%s:\n", sections[section++].title);
+        }
+        snprintf(text, sizeof text, "%s", rows[i].help);
+        if (value[0] != '\0') {
+            text_add(text, sizeof text, " (default: %s)", value);
+        }
+        text_wrap(stdout, printf("  --%-18s", rows[i].name), text);
     }
 }
 

@@ -81,8 +81,8 @@ struct options {
 /* Fills in the defaults. */
 void options_init(struct options *o);
 
-/* Reads "--name value" pairs; `argv` is borrowed for as long as `o` lives. `error`
- * says what is wrong. Returns 0 or KV_EINVAL. */
+/* Reads "--name value" and "--name=value"; `argv` is borrowed for as long as `o` lives.
+ * `error` says what is wrong. Returns 0 or KV_EINVAL. */
 KV_MUST_CHECK int options_parse(struct options *o, int argc, char **argv, char *error,
                                 size_t error_bytes);
 

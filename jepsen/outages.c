@@ -8,7 +8,6 @@
 
 enum {
     UNTRIED_MS = 3000, /* So long without an operation in flight ends an outage. */
-    LATENCY_MS = 200,  /* A shorter outage does not postpone the recovery. */
 };
 
 /* The state behind an entry of struct outages. Times count from the fault's start. */
@@ -29,7 +28,7 @@ static void outage_extend(struct outage *o, const struct tally *t, double ms)
     if (ms - t->since_ms > o->longest_ms) {
         o->longest_ms = ms - t->since_ms;
         o->row = t->row;
-        o->recover_ms = o->longest_ms > LATENCY_MS ? -1 : o->recover_ms;
+        o->recover_ms = o->longest_ms > OUTAGES_LATENCY_MS ? -1 : o->recover_ms;
     }
 }
 
@@ -61,7 +60,9 @@ static void row_count(struct outages *all, struct tally *tallies, uint32_t node,
     t->in_flight--;
     t->completed_ms = ms;
     t->is_failing = availability_is_error(op);
-    if (!t->is_failing) {
+    if (t->is_failing) {
+        o->error_ms = ms;
+    } else {
         t->since_ms = ms;
         o->recover_ms = o->recover_ms < 0 ? ms : o->recover_ms;
     }
@@ -72,6 +73,16 @@ static int by_node_and_kind(const void *a, const void *b)
     const struct outage *x = a, *y = b;
 
     return x->node != y->node ? (x->node < y->node ? -1 : 1) : (int)x->f - (int)y->f;
+}
+
+static void tallies_end(struct outages *all, const struct tally *tallies, double end_ms)
+{
+    for (uint32_t i = 0; i < all->count; i++) {
+        if (tallies[i].in_flight > 0) {
+            outage_extend(&all->list[i], &tallies[i], end_ms);
+        }
+    }
+    qsort(all->list, all->count, sizeof *all->list, by_node_and_kind);
 }
 
 static int64_t begin_ns_of(const struct run *r, const struct run_fault *f)
@@ -115,12 +126,36 @@ void outages_measure(const struct run *r, const struct run_fault *fault,
             row_count(out, tallies, call->node, op, ms);
         }
     }
-    for (uint32_t i = 0; i < out->count; i++) {
-        if (tallies[i].in_flight > 0) {
-            outage_extend(&out->list[i], &tallies[i], end_ms);
+    tallies_end(out, tallies, end_ms);
+}
+
+void outages_of_writes(const struct run *r, int64_t begin_ns, int64_t end_ns,
+                       struct outages *out_lanes, struct outages *out_nodes)
+{
+    struct tally lanes[WORKLOAD_LANES_MAX] = {{0}}, nodes[OPTIONS_NODES_MAX] = {{0}};
+    const struct history *h = &r->history;
+    const size_t first =
+        history_row_at(h, begin_ns - r->o->deadline_ms * INT64_C(1000000));
+
+    out_lanes->count = out_nodes->count = 0;
+    for (size_t i = first; i < h->count && h->ops[i].time_ns < end_ns; i++) {
+        struct history_op op = h->ops[i];
+        double ms = (double)KV_MAX(op.time_ns - begin_ns, 0) / 1e6;
+
+        if (op.f == HISTORY_READ || op.f == HISTORY_WATCH || op.f == HISTORY_FAULT ||
+            op.mate < first ||
+            (op.mate != HISTORY_NO_MATE &&
+             h->ops[KV_MAX(i, op.mate)].time_ns < begin_ns)) {
+            continue;
+        }
+        op.f = HISTORY_WRITE;
+        row_count(out_lanes, lanes, run_lane_of(r, &op), &op, ms);
+        if (!fails_over(r)) {
+            row_count(out_nodes, nodes, h->ops[KV_MIN(i, op.mate)].node, &op, ms);
         }
     }
-    qsort(out->list, out->count, sizeof *out->list, by_node_and_kind);
+    tallies_end(out_lanes, lanes, (double)(end_ns - begin_ns) / 1e6);
+    tallies_end(out_nodes, nodes, (double)(end_ns - begin_ns) / 1e6);
 }
 
 /* ---- the verdict ---- */
@@ -186,12 +221,12 @@ void outages_judge(const struct run *r, struct verdict *v)
               "partial partition --indirect-links on";
     double longest_ms = -1;
 
-    for (uint32_t i = 0; r->observed == NULL && i < r->faults_count; i++) {
+    for (uint32_t i = 0; !r->is_existing && i < r->faults_count; i++) {
         double ms = fault_judge(r, &r->faults[i], v);
 
         longest_ms = KV_MAX(longest_ms, ms);
     }
-    if (r->observed != NULL) {
+    if (r->is_existing) {
         reason = "to judge it, give a --recovery-max that is shorter than the run";
         longest_ms = options_has(r->o, "recovery-max") ? fault_judge(r, NULL, v) : -1;
     } else if (fails_over(r)) {

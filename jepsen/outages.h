@@ -11,11 +11,16 @@
 
 #include "jepsen/run.h"
 
+enum {
+    OUTAGES_LATENCY_MS = 200, /* A shorter outage does not postpone the recovery. */
+};
+
 struct outage {
     uint32_t node; /* 0: all nodes together. */
     enum history_f f;
     double longest_ms;
     double recover_ms; /* From the start until the success that ended it; -1: none. */
+    double error_ms;   /* From the start until the last error; 0: none. */
     uint64_t row;      /* The invocation of an operation of that outage. */
 };
 
@@ -28,6 +33,11 @@ struct outages {
 /* Measures the outages during a fault or, with NULL, during the whole fault phase. */
 void outages_measure(const struct run *r, const struct run_fault *fault,
                      struct outages *out);
+
+/* Measures all kinds of writes together, by lane and by node. In `out_lanes`, `node` is
+ * the lane. Operations may still be in flight. */
+void outages_of_writes(const struct run *r, int64_t begin_ns, int64_t end_ns,
+                       struct outages *out_lanes, struct outages *out_nodes);
 
 /* Adds the anomaly `unavailable` for each outage beyond --recovery-max at a node that
  * had to tolerate the fault. An existing cluster is judged as a whole, and only if the

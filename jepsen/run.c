@@ -47,11 +47,12 @@ static void status_print(struct run_loop *l, uint64_t completed)
     if (r->o->quiet) {
         return;
     }
+    /* A terminal must not wrap the line, or the next one could not replace it. */
     printf("%s%4" PRId64 "/%u s %5" PRIu64 " ops/s  ok %-7" PRIu64
            " mismatch %-6" PRIu64 " fail %-5" PRIu64 " info %-5" PRIu64 " %-32.32s%s",
-           l->tty ? "\r" : "", l->second_end_ns / NS_PER_S, r->o->time_s, completed,
-           c->ok, c->mismatch, c->fail - c->mismatch, c->info, what,
-           l->tty ? "" : "\n");
+           l->tty ? "\r\033[?7l" : "", l->second_end_ns / NS_PER_S, r->o->time_s,
+           completed, c->ok, c->mismatch, c->fail - c->mismatch, c->info, what,
+           l->tty ? "\033[?7h" : "\n");
     fflush(stdout);
 }
 
@@ -152,9 +153,15 @@ static void run_on_idle(void *ctx)
         r->times.drain_ns = run_now_ns(l);
         memcpy(r->ok_by_f, l->workers.ok_by_f, sizeof r->ok_by_f);
         l->phase = RUN_FINAL;
-        workers_read_last(&l->workers, r->cut_short[0] != '\0' || !r->healed
-                                           ? (uint64_t)RUN_SHORT_MS
-                                           : RUN_FINAL_MS);
+        if (!l->target->is_beside) {
+            narrate_faults(&l->narrator, r, run_now_ns(l));
+            narrate_line(&l->narrator, run_now_ns(l),
+                         "the clients have stopped; checking the results");
+        }
+        workers_read_last(&l->workers,
+                          (r->is_existing && r->cut_short[0] != '\0') || !r->healed
+                              ? (uint64_t)RUN_SHORT_MS
+                              : RUN_FINAL_MS);
         return;
     }
     KV_ASSERT(l->phase == RUN_FINAL);
@@ -172,6 +179,11 @@ static void run_on_tick(uv_timer_t *timer)
         return; /* The tick only ends each UV_RUN_ONCE. */
     }
     seconds_count(l);
+    if (run_now_ns(l) >= l->poll_ns) {
+        l->poll_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
+        observer_poll(&l->observer);
+        narrate_faults(&l->narrator, r, run_now_ns(l));
+    }
     if (l->phase == RUN_CLEAN && phase_is_over(l, r->o->clean_s * NS_PER_S)) {
         r->times.clean_ns = run_now_ns(l);
         r->clean_rate = (double)(l->workers.count.ok + l->workers.count.fail) * 1e9 /
@@ -200,16 +212,14 @@ static void run_on_signal(uv_signal_t *handle, int number)
                        : number == SIGHUP ? "SIGHUP"
                                           : "SIGTERM";
 
-    if (l->target->finishes_after_signal && l->signal_ns == 0) {
+    if (l->signal_ns == 0) {
         l->signal_ns = uv_hrtime();
         run_cut_short(l, "interrupted by %s", name);
-        fprintf(
-            stderr,
-            "%skvjepsen: healing and finishing the run; interrupt again to skip its "
-            "report\n",
-            l->tty ? "\n" : "");
-    } else if (l->signal_ns == 0 ||
-               uv_hrtime() - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
+        fprintf(stderr,
+                "%skvjepsen: healing and checking the run so far; interrupt again "
+                "to skip that\n",
+                l->tty ? "\n" : "");
+    } else if (uv_hrtime() - l->signal_ns >= RUN_SIGNAL_ECHO_MS * NS_PER_MS) {
         snprintf(l->r->error, sizeof l->r->error, "interrupted by %s", name);
         uv_stop(&l->loop);
     }
@@ -223,8 +233,9 @@ static void signals_open(struct run_loop *l)
         uv_signal_init(&l->loop, &l->signals[i]);
         l->signals[i].data = l;
         (void)sigaction(run_signals[i], NULL, &old);
-        if (run_signals[i] != SIGHUP ||
-            old.sa_handler != SIG_IGN) { /* As under nohup. */
+        /* nohup ignores SIGHUP. */
+        if (!l->target->is_beside &&
+            (run_signals[i] != SIGHUP || old.sa_handler != SIG_IGN)) {
             uv_signal_start(&l->signals[i], run_on_signal, run_signals[i]);
         }
     }
@@ -238,6 +249,9 @@ static int loop_open(struct run_loop *l)
     l->begin_ns = uv_hrtime();
     l->second_end_ns = NS_PER_S;
     l->tty = isatty(STDOUT_FILENO) == 1;
+    l->narrator.out = stdout;
+    l->narrator.has_status_line = l->tty && !l->r->o->quiet;
+    l->observer.observed = l->r->observed;
     uv_timer_init(&l->loop, &l->tick);
     l->tick.data = l;
     signals_open(l);
@@ -252,6 +266,8 @@ static void loop_close(struct run_loop *l)
     if (l->target->stop != NULL) {
         l->target->stop(l);
     }
+    observer_close(&l->observer);
+    observed_end(l->r->observed, run_now_ns(l));
     workers_close(&l->workers);
     uv_close((uv_handle_t *)&l->tick, NULL);
     uv_run(&l->loop, UV_RUN_DEFAULT); /* Also waits for a job under way. */
@@ -267,15 +283,24 @@ static void loop_run(struct run_loop *l)
         snprintf(r->error, sizeof r->error, "cannot create the clients");
     } else {
         uv_timer_start(&l->tick, run_on_tick, RUN_TICK_MS, RUN_TICK_MS);
-        if (l->target->connect != NULL) {
-            l->target->connect(l);
+        if (r->is_existing || r->o->secure) {
+            workers_connect(&l->workers);
         }
-        l->begin_ns = l->workers.o.begin_ns = uv_hrtime();
+        if (observer_open(&l->observer, &l->workers_options) != 0) {
+            snprintf(r->error, sizeof r->error, "cannot create the clients");
+        }
+        if (!l->target->is_beside) {
+            narrate_line(&l->narrator, 0,
+                         "%u clients run the workload %s on %u node%s for %u s",
+                         r->o->concurrency, r->workload->name, r->o->nodes,
+                         r->o->nodes > 1 ? "s" : "", r->o->time_s);
+        }
+        l->begin_ns = l->workers.o.begin_ns = l->observer.begin_ns = uv_hrtime();
         l->phase = RUN_CLEAN;
         workers_start(&l->workers);
         uv_run(&l->loop, UV_RUN_DEFAULT);
         if (l->tty && !r->o->quiet) {
-            printf("\n");
+            printf("\r\033[K");
         }
     }
     r->count = l->workers.count;

@@ -19,6 +19,7 @@
 #include "jepsen/env/cluster.h"
 #include "jepsen/history.h"
 #include "jepsen/nemesis/nemesis.h"
+#include "jepsen/observed.h"
 #include "jepsen/options.h"
 #include "jepsen/verdict.h"
 #include "jepsen/worker.h"
@@ -31,13 +32,15 @@ enum {
 
 /* One fault from its beginning to its end; times since the run began. */
 struct run_fault {
-    char kind[32];      /* Name of the nemesis: "partition". */
-    char value[160];    /* What was asked, ":bridge", and what was done. */
+    char kind[32];                 /* Name of the nemesis: "partition". */
+    char value[160];               /* What was asked, ":bridge", and what was done. */
+    char text[NEMESIS_TEXT_BYTES]; /* For people: "partition 1 2 | 3 4 5". */
     char why[160];      /* What its probe saw; may be "" if it was effective. */
     uint32_t number;    /* The nemesis' own. */
     uint32_t node;      /* KVJEPSEN_NODE of a fault command; otherwise 0. */
     uint32_t tolerated; /* The nodes that had to serve throughout, a mask. */
     bool effective;     /* Its probe saw it. */
+    bool is_pending;    /* Its task has not completed. */
     bool ended;         /* Else it lasted until all was healed. */
     int64_t begin_ns;   /* Its first step was begun. */
     int64_t begun_ns;   /* ... and was done, the probe included. */
@@ -53,6 +56,16 @@ struct run_fault {
 /* When phases ended, since the run began. 0: never. */
 struct run_times {
     int64_t clean_ns, faults_ns, heal_ns, quiet_ns, drain_ns, final_ns;
+};
+
+/* The verdict in words; see explain.h. */
+struct run_explanation {
+    char text[1024];
+    /* The rest describes one violation, and is zero where that is unknown. */
+    char faults[1024];
+    const struct verdict_anomaly *anomaly;
+    int64_t begin_ns, end_ns;
+    uint32_t node; /* That returned a stale value. */
 };
 
 struct run {
@@ -80,10 +93,12 @@ struct run {
     uint32_t stops_late; /* Nodes that SIGTERM did not end in time, a mask. */
     struct verdict verdicts[RUN_VERDICTS_MAX];
     uint32_t verdicts_count;
-    enum verdict_valid valid; /* The worst of them. */
-    bool is_foreign;          /* A stored history that lacks kvd's revisions. */
-    bool allows_stale;        /* A read of a set may miss an element for a while. */
-    const struct observed *observed; /* Of an existing cluster, or NULL; borrowed. */
+    enum verdict_valid valid;  /* The worst of them. */
+    bool is_foreign;           /* A stored history that lacks kvd's revisions. */
+    bool allows_stale;         /* A read of a set may miss an element for a while. */
+    bool is_existing;          /* kvjepsen has not started the cluster. */
+    struct observed *observed; /* Owned. It has no nodes for a stored history. */
+    struct run_explanation explanation;
     char cut_short[512]; /* Why the faults ended before --time; "" they did not. */
     char error[512];     /* Why the harness failed; "" it did not. */
 };
@@ -109,6 +124,12 @@ KV_MUST_CHECK int run_cluster(struct run *r, const struct run_target *target,
 
 /* A fresh verdict of the run; when there are too many, the last one again. */
 struct verdict *run_verdict(struct run *r, const char *checker);
+
+/* Returns when the healing of a fault began, or 0 if it has not begun. */
+int64_t run_fault_end_ns(const struct run *r, const struct run_fault *f);
+
+/* Returns the lane of a client's operation. */
+uint32_t run_lane_of(const struct run *r, const struct history_op *op);
 
 /* Computes when each fault was recovered from, out of history and faults. */
 void run_recoveries(struct run *r);

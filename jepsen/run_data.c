@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "jepsen/run.h"
+#include "jepsen/text.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 
@@ -18,12 +19,14 @@ int run_open(struct run *r, const struct options *o)
     if (r->workload == NULL) {
         snprintf(r->error, sizeof r->error, "--workload %s: no such workload",
                  o->workload);
+        text_add_nearest(r->error, sizeof r->error, o->workload, "", workload_name_at);
         return KV_EINVAL;
     }
     history_init(&r->history);
     options_command(o, r->command, sizeof r->command);
     r->faults = kv_mem_zalloc(RUN_FAULTS_MAX * sizeof *r->faults);
-    if (r->faults == NULL) {
+    r->observed = kv_mem_zalloc(sizeof *r->observed);
+    if (r->faults == NULL || r->observed == NULL) {
         run_close(r);
         return KV_ENOMEM;
     }
@@ -39,6 +42,8 @@ void run_close(struct run *r)
     history_close(&r->history);
     kv_mem_free(r->faults);
     r->faults = NULL;
+    kv_mem_free(r->observed);
+    r->observed = NULL;
 }
 
 struct verdict *run_verdict(struct run *r, const char *checker)
@@ -53,6 +58,16 @@ struct verdict *run_verdict(struct run *r, const char *checker)
 }
 
 /* ---- recovery ---- */
+
+int64_t run_fault_end_ns(const struct run *r, const struct run_fault *f)
+{
+    return f->ended ? f->end_ns : r->times.faults_ns;
+}
+
+uint32_t run_lane_of(const struct run *r, const struct history_op *op)
+{
+    return (uint32_t)op->process % r->o->concurrency % r->o->keys;
+}
 
 /* From `from_ns` until the last lane had a write that began after it; -1 when one lane
  * had none that ended before `until_ns`. */
@@ -73,7 +88,7 @@ static double recovery(const struct run *r, int64_t from_ns, int64_t until_ns)
         if (op->time_ns >= until_ns) {
             break;
         }
-        lane = (uint32_t)op->process % r->o->concurrency % r->o->keys;
+        lane = run_lane_of(r, op);
         if (!seen[lane]) {
             seen[lane] = true;
             left--;
@@ -89,7 +104,7 @@ void run_recoveries(struct run *r)
 {
     for (uint32_t i = 0; i < r->faults_count; i++) {
         struct run_fault *f = &r->faults[i];
-        int64_t end = f->ended ? f->end_ns : r->times.faults_ns;
+        int64_t end = run_fault_end_ns(r, f);
         /* Until a fault command exits, writes may precede its effect. */
         int64_t from = f->node != 0 ? KV_MAX(f->begin_ns, f->begun_ns) : f->begin_ns;
 

@@ -9,6 +9,8 @@
 
 #include <uv.h>
 
+#include "jepsen/narrate.h"
+#include "jepsen/observer.h"
 #include "jepsen/run.h"
 
 #define NS_PER_MS INT64_C(1000000)
@@ -46,6 +48,9 @@ struct run_loop {
     enum run_phase phase;
     uint64_t begin_ns; /* uv_hrtime() of the run's time 0. */
     uint64_t seed_nemesis;
+    struct observer observer;
+    struct narrator narrator;
+    int64_t poll_ns; /* When those two are next due. */
     /* The status line. */
     char now_broken[64];
     uint64_t second_count; /* Operations that had completed a second ago. */
@@ -57,9 +62,6 @@ struct run_loop {
 struct run_target {
     /* Prepares the cluster. It may fork, because there is no loop or thread yet. */
     void (*open)(struct run_loop *l);
-    /* Connects clients before the run's clock starts, and may run the loop for that.
-     * May be NULL. */
-    void (*connect)(struct run_loop *l);
     /* Runs every 10 ms. It injects faults in RUN_FAULTS, and calls run_heal_begin() and
      * run_heal_end(). */
     void (*tick)(struct run_loop *l);
@@ -69,8 +71,8 @@ struct run_target {
     /* Runs once after open(), even if that has failed, when the loop is closed.
      * May be NULL. */
     void (*close)(struct run_loop *l);
-    /* The first signal only cuts the run short, so that it still has a report. */
-    bool finishes_after_signal;
+    /* The run follows another one, which handles signals, observes and narrates. */
+    bool is_beside;
 };
 
 /* Returns the time since the run began. */

@@ -1,6 +1,7 @@
 /* jepsen/run_local.c - the target that starts its own cluster and runs a nemesis. */
 #include "jepsen/run_internal.h"
 
+#include <signal.h>
 #include <stdio.h>
 
 #include "common/base/arena.h"
@@ -65,7 +66,11 @@ static struct run_fault *fault_note(struct run_loop *l)
         }
         return f;
     }
-    return run_fault_add(l, step->kind, step->fault);
+    f = run_fault_add(l, step->kind, step->fault);
+    if (f != NULL) {
+        snprintf(f->text, sizeof f->text, "%s%.60s", step->kind, step->value);
+    }
+    return f;
 }
 
 /* A fault with a task (see nemesis.h) ends, and counts as effective, only when the task
@@ -79,6 +84,7 @@ static void task_note(struct run_loop *l, uint32_t number)
         f->tolerated =
             f->ended && l->r->faults + l->r->faults_count > f + 1 ? 0 : f->tolerated;
         f->effective = true;
+        f->is_pending = false;
         f->why[0] = '\0';
         f->ended = true;
         f->end_ns = f->ended_ns = run_now_ns(l);
@@ -149,6 +155,8 @@ static void job_done(uv_work_t *job, int status)
         f->begun_ns = run_now_ns(l);
         f->tolerated = t->tolerated;
         f->effective = t->outcome.effective;
+        f->is_pending = t->outcome.pending;
+        snprintf(f->text, sizeof f->text, "%s", t->outcome.text);
         if (t->outcome.served_ms != 0) {
             f->serves_ns = f->begun_ns - t->outcome.served_ms * NS_PER_MS;
         }
@@ -258,6 +266,8 @@ static int cluster_begin(struct run_loop *l)
     for (uint32_t i = 0; i < r->o->nodes; i++) {
         cluster_node(t->cluster, i + 1, &r->nodes[i]);
         t->endpoints[i] = r->nodes[i].client;
+        r->observed->nodes[r->observed->nodes_count++] =
+            (struct observed_node){.id = i + 1, .endpoint = t->endpoints[i]};
     }
     return 0;
 }
@@ -318,22 +328,34 @@ static void local_open(struct run_loop *l)
     }
 }
 
-static void local_connect(struct run_loop *l)
-{
-    if (l->r->o->secure) {
-        workers_connect(&l->workers);
-    }
-}
-
 static void local_tick(struct run_loop *l)
 {
     struct local *t = l->state;
 
+    if (l->r->cut_short[0] != '\0') {
+        beside_cut_short(t->beside);
+    }
     if (l->phase == RUN_FAULTS && !t->has_begun) {
         t->has_begun = true;
         t->has_step = nemesis_next(t->nemesis, &t->step);
     } else if (l->phase == RUN_FAULTS) {
         faults_turn(l);
+    }
+}
+
+static void signal_discard(int number)
+{
+    (void)number;
+}
+
+/* A first Ctrl-C asks for the checks, which now follow anyway. */
+static void local_stop(struct run_loop *l)
+{
+    const struct sigaction once = {.sa_handler = signal_discard,
+                                   .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
+
+    if (l->signal_ns == 0) {
+        (void)sigaction(SIGINT, &once, NULL);
     }
 }
 
@@ -351,7 +373,7 @@ static void local_close(struct run_loop *l)
 
 const struct run_target run_local = {
     .open = local_open,
-    .connect = local_connect,
     .tick = local_tick,
+    .stop = local_stop,
     .close = local_close,
 };

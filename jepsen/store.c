@@ -272,7 +272,7 @@ static int write_run_json(FILE *f, const struct run *r)
     json_t *root = run_json(r);
     int rc = root == NULL ? KV_ENOMEM : 0;
 
-    if (rc == 0 && r->observed != NULL &&
+    if (rc == 0 && r->is_existing &&
         json_object_set_new(root, "cluster", observed_json(r->observed)) != 0) {
         rc = KV_ENOMEM;
     }

@@ -5,6 +5,7 @@
 
 #include "common/util/parse.h"
 #include "jepsen/outages.h"
+#include "jepsen/text.h"
 
 static const char *verdict_word(enum verdict_valid valid)
 {
@@ -98,7 +99,7 @@ void summary_run(FILE *out, const struct run *r)
             history_mismatches(&r->history));
     fprintf(out, "  faults     %u, %u confirmed by a probe%s\n", r->nemesis.begun,
             r->nemesis.effective,
-            r->observed == NULL && !r->has_indirect ? "; indirect links were off" : "");
+            !r->is_existing && !r->has_indirect ? "; indirect links were off" : "");
     if (r->faults_count > 0) {
         recovery_print(out, r, false);
         recovery_print(out, r, true);
@@ -112,6 +113,11 @@ int summary_end(FILE *out, const struct run *r)
 {
     if (r->dir[0] != '\0') {
         fprintf(out, "  report     %s/report.html\n", r->dir);
+    }
+    fputc('\n', out);
+    text_wrap(out, 0, r->explanation.text);
+    if (r->explanation.faults[0] != '\0') {
+        text_wrap(out, 0, r->explanation.faults);
     }
     fprintf(out, "\n%s\n", verdict_word(r->valid));
     return r->valid == VERDICT_VALID ? 0 : r->valid == VERDICT_INVALID ? 1 : 2;

@@ -18,8 +18,8 @@ void summary_verdicts(FILE *out, const struct run *r);
 /* Prints the counts of a run, its verdicts and the command that repeats it. */
 void summary_run(FILE *out, const struct run *r);
 
-/* Prints the report's path and the overall verdict. Returns the exit status: 0 for
- * valid, 1 for invalid and 2 for unknown. */
+/* Prints the report's path, the explanation and the bare verdict. Returns the exit
+ * status: 0 for valid, 1 for invalid and 2 for unknown. */
 int summary_end(FILE *out, const struct run *r);
 
 /* Prints a line, with the control characters of `text` escaped. */

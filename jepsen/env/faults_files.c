@@ -194,6 +194,7 @@ int fault_offline(struct cluster *c, uint32_t node, const char *flag)
     char log[CLUSTER_PATH_BYTES];
     const char *const argv[] = {c->kvd, "--data-dir", data, flag, NULL};
     posix_spawn_file_actions_t files;
+    posix_spawnattr_t attributes;
     int status = 0;
     pid_t pid;
     int rc = data_of(c, node, data);
@@ -206,8 +207,11 @@ int fault_offline(struct cluster *c, uint32_t node, const char *flag)
     posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, log,
                                      O_WRONLY | O_CREAT | O_APPEND, 0644);
     posix_spawn_file_actions_adddup2(&files, STDOUT_FILENO, STDERR_FILENO);
-    rc = posix_spawn(&pid, c->kvd, &files, NULL, (char *const *)(uintptr_t)argv,
+    posix_spawnattr_init(&attributes);
+    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP); /* Survives Ctrl-C. */
+    rc = posix_spawn(&pid, c->kvd, &files, &attributes, (char *const *)(uintptr_t)argv,
                      environ);
+    posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&files);
     if (rc != 0) {
         return cluster_fail(c, KV_EIO, "%.160s: %s", c->kvd, strerror(rc));

@@ -90,6 +90,7 @@ bool partition_cut(struct nemesis *n, struct nemesis_fault *f,
     fault_cut(n->c, g);
     n->cut = *g;
     grudge_say(g, n->nodes, out);
+    targets_describe(g, n->nodes, out->text, sizeof out->text);
     return links_look(n, &f->prng, g, true, out) &&
            links_look(n, &f->prng, g, false, out);
 }

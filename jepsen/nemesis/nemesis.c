@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "jepsen/nemesis/nemesis_parts.h"
+#include "jepsen/text.h"
 #include "common/base/arena.h"
 #include "common/base/err.h"
 #include "rpc/map.h"
@@ -234,6 +235,31 @@ static void wrong_note(struct nemesis *n, const struct nemesis_outcome *out)
     }
 }
 
+/* Adds the kind and the nodes to out->text, which already describes any partition. */
+static void fault_describe(const struct nemesis *n, const struct nemesis_fault *f,
+                           struct nemesis_outcome *out)
+{
+    bool has_cut = out->text[0] != '\0';
+    uint32_t mask = f->mask;
+
+    if (has_cut && f->action->end == partition_end) {
+        return;
+    }
+    if (f->action == &nemesis_rollback || mask == CLUSTER_ALL(n->nodes)) {
+        mask = 0; /* Such a mask also has nodes that the fault only involves. */
+    } else if (mask == 0 && n->task.number == f->number && n->task.node != 0 &&
+               strcmp(f->word, "replicas") != 0) {
+        mask = CLUSTER_BIT(n->task.node);
+    }
+    text_add(out->text, sizeof out->text, "%s%s:%s", has_cut ? ", " : "",
+             f->action->kind.name, f->word);
+    if (mask != 0) {
+        text_add(out->text, sizeof out->text, " on node%s",
+                 targets_count(mask) > 1 ? "s" : "");
+        text_add_nodes(out->text, sizeof out->text, mask);
+    }
+}
+
 void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
                 struct nemesis_outcome *out)
 {
@@ -245,6 +271,7 @@ void nemesis_do(struct nemesis *n, const struct nemesis_step *step,
         n->sum.begun++;
         f->begun = true;
         out->effective = f->action->begin(n, f, out) && !out->pending;
+        fault_describe(n, f, out);
         if (out->effective) {
             n->sum.effective++;
             proven_note(n, f->action);

@@ -23,6 +23,7 @@
 enum {
     NEMESIS_VALUE_BYTES = 512,
     NEMESIS_WHY_BYTES = 256,
+    NEMESIS_TEXT_BYTES = 256,
     NEMESIS_WORK_MS = 50, /* Between two turns of a task that has to wait. */
 };
 
@@ -63,6 +64,7 @@ struct nemesis_step {
 struct nemesis_outcome {
     bool effective; /* The probe saw it. For an end: the fault is gone. */
     char value[NEMESIS_VALUE_BYTES]; /* :value of the row after, as EDN. */
+    char text[NEMESIS_TEXT_BYTES];   /* The fault that has begun, for people. */
     char why[NEMESIS_WHY_BYTES];     /* When not effective: what was seen; else "". */
     bool wrong; /* What was seen is the cluster's failure, not the nemesis': invalid. */
     /* Requests must succeed from so long before the end of this step on; 0: need

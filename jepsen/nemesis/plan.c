@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "jepsen/text.h"
 
 enum {
     PLAN_PERIODS_EMPTY_MAX = 64 /* In a row; more are no chance. */
@@ -53,6 +54,11 @@ static bool has_word(const char *words, const char *word)
     return false;
 }
 
+static const char *kind_name_at(uint32_t i)
+{
+    return nemesis_kind(i) != NULL ? nemesis_kind(i)->name : NULL;
+}
+
 /* Reads "kind" or "kind:word". */
 static int item_read(struct plan *p, const char *text, size_t len, char *error)
 {
@@ -88,6 +94,9 @@ static int item_read(struct plan *p, const char *text, size_t len, char *error)
         return 0;
     }
     snprintf(error, CLUSTER_ERROR_BYTES, "%.60s: no such nemesis", item);
+    if (k == NULL) {
+        text_add_nearest(error, CLUSTER_ERROR_BYTES, item, "", kind_name_at);
+    }
     return KV_EINVAL;
 }
 

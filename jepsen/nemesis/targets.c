@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "jepsen/text.h"
+
 uint32_t targets_count(uint32_t mask)
 {
     return (uint32_t)__builtin_popcount(mask);
@@ -244,4 +246,61 @@ uint32_t targets_connected(const struct fault_grudge *g, uint32_t running,
         }
     }
     return all;
+}
+
+/* ---- descriptions ---- */
+
+static void links_describe(const struct fault_grudge *g, uint32_t n, char *out,
+                           size_t bytes)
+{
+    snprintf(out, bytes, "partial partition, cut links");
+    for (uint32_t a = 1; a <= n; a++) {
+        for (uint32_t b = 1; b <= n; b++) {
+            if (targets_cuts(g, a, b) && (a < b || !targets_cuts(g, b, a))) {
+                text_add(out, bytes, " %u%s%u", a, targets_cuts(g, b, a) ? "-" : "->",
+                         b);
+            }
+        }
+    }
+}
+
+void targets_describe(const struct fault_grudge *g, uint32_t n, char *out, size_t bytes)
+{
+    /* A side is a set of nodes that cannot receive from the same senders. */
+    uint32_t sides[CLUSTER_NODES_MAX] = {0}, senders[CLUSTER_NODES_MAX] = {0};
+    uint32_t count = 0, affected = 0;
+
+    for (uint32_t node = 1; node <= n; node++) {
+        uint32_t at = 0;
+
+        while (at < count && senders[at] != g->from[node] >> 1) {
+            at++;
+        }
+        if (g->from[node] >> 1 != 0) {
+            count += at == count;
+            senders[at] = g->from[node] >> 1;
+            sides[at] |= CLUSTER_BIT(node);
+            affected |= CLUSTER_BIT(node);
+        }
+    }
+    if (count == 1) {
+        snprintf(out, bytes, "one-way partition:");
+        text_add_nodes(out, bytes, senders[0]);
+        text_add(out, bytes, " cannot send to");
+        text_add_nodes(out, bytes, sides[0]);
+        return;
+    }
+    snprintf(out, bytes, count > 0 ? "partition" : "partition that cuts no link");
+    for (uint32_t i = 0; i < count; i++) {
+        if (senders[i] != (affected & ~sides[i])) {
+            links_describe(g, n, out, bytes);
+            return;
+        }
+        text_add(out, bytes, "%s", i > 0 ? " |" : "");
+        text_add_nodes(out, bytes, sides[i]);
+    }
+    if (count > 0 && affected != CLUSTER_ALL(n)) {
+        text_add(out, bytes, ", bridged by");
+        text_add_nodes(out, bytes, CLUSTER_ALL(n) & ~affected);
+    }
 }

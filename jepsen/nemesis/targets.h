@@ -51,4 +51,9 @@ void targets_side_cut(struct fault_grudge *g, uint32_t n, uint32_t side,
 uint32_t targets_connected(const struct fault_grudge *g, uint32_t running,
                            uint32_t node, bool has_indirect);
 
+/* Describes a partition of `n` nodes, such as "partition 1 2 | 3 4 5". The forms are
+ * listed in jepsen/README.md. */
+void targets_describe(const struct fault_grudge *g, uint32_t n, char *out,
+                      size_t bytes);
+
 #endif

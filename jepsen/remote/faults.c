@@ -46,6 +46,8 @@ static void start_begin(struct remote_faults *f, struct run_loop *l)
         f->commanded->node = node->id;
         snprintf(f->commanded->value, sizeof f->commanded->value,
                  "fault %u, node %u, host %.100s", f->started, node->id, fault.host);
+        snprintf(f->commanded->text, sizeof f->commanded->text,
+                 "--fault-start for node %u (%.100s)", node->id, fault.host);
     }
     snprintf(value, sizeof value, "{:fault %u :node %u}", f->started, node->id);
     run_nemesis_row(l, "start-command", value);
@@ -149,6 +151,7 @@ static void mark_take(struct remote_faults *f, struct run_loop *l)
         snprintf(f->manual->value, sizeof f->manual->value, "%s", text);
         /* With this label it is written as a string, even if it looks like EDN. */
         snprintf(value, sizeof value, "by hand: %s", text);
+        snprintf(f->manual->text, sizeof f->manual->text, "%s", value);
         run_nemesis_row(l, "start-manual", value);
     }
 }

@@ -8,14 +8,13 @@
 
 #include "client/kvctl/core/out.h"
 #include "jepsen/remote/faults.h"
-#include "jepsen/observer.h"
 #include "jepsen/remote/prefix.h"
 #include "jepsen/remote/survey.h"
+#include "jepsen/text.h"
 
 enum {
     REMOTE_REMOVE_MS = 60000,
     REMOTE_REFUSAL_MS = 2000, /* A rejected request stops a run at least until then. */
-    REMOTE_STATUS_DEADLINE_MS = 1000,
 };
 
 struct remote {
@@ -26,11 +25,10 @@ struct remote {
     const char *endpoints[OPTIONS_NODES_MAX];
     uint32_t ids[OPTIONS_NODES_MAX];
     struct remote_faults faults;
-    struct observer observer;
-    int64_t poll_ns;   /* When the next status requests are due. */
+    int64_t reset_ns;  /* When new connections are next set to reset on close. */
     int64_t healed_ns; /* When the last command had ended in RUN_HEAL; 0: not yet. */
     struct sigaction on_int, on_term; /* Before remote_stop(). */
-    struct observed observed;
+    struct observed surveyed;         /* The nodes before the run. */
 };
 
 /* ---- before the run ---- */
@@ -54,14 +52,16 @@ static bool cluster_admit(struct remote *t, struct options *o)
     char error[SURVEY_ERROR_BYTES];
 
     if (w == NULL) {
-        return ctl_fail(false, "--workload %s: no such workload; see: kvjepsen list",
-                        o->workload);
+        error[0] = '\0';
+        text_add_nearest(error, sizeof error, o->workload, "", workload_name_at);
+        return ctl_fail(false, "--workload %s: no such workload%s; see: kvjepsen list",
+                        o->workload, error);
     }
-    if (survey_take(t->login, &t->observed, &t->survey, error) != 0 ||
+    if (survey_take(t->login, &t->surveyed, &t->survey, error) != 0 ||
         survey_admit(&t->survey, w, error) != 0) {
         return ctl_fail(false, "%s", error);
     }
-    o->nodes = t->observed.nodes_count;
+    o->nodes = t->surveyed.nodes_count;
     o->groups = t->survey.groups;
     if (options_finish(o, error, sizeof error) != 0) {
         return ctl_fail(false, "%s", error);
@@ -119,35 +119,22 @@ static void remote_open(struct run_loop *l)
     struct remote *t = l->state;
     struct run *r = l->r;
 
-    for (uint32_t i = 0; i < t->observed.nodes_count; i++) {
-        t->endpoints[i] = t->observed.nodes[i].endpoint;
-        t->ids[i] = t->observed.nodes[i].id;
+    for (uint32_t i = 0; i < t->surveyed.nodes_count; i++) {
+        t->endpoints[i] = t->surveyed.nodes[i].endpoint;
+        t->ids[i] = t->surveyed.nodes[i].id;
     }
     l->workers_options.endpoints = t->endpoints;
     l->workers_options.ids = t->ids;
     l->workers_options.prefix = t->prefix;
     l->workers_options.login = login_apply;
     l->workers_options.login_ctx = t->login;
-    r->observed = &t->observed;
+    *r->observed = t->surveyed;
+    r->is_existing = true;
     snprintf(r->env, sizeof r->env, "existing");
     remote_faults_open(&t->faults, r);
     printf("testing %u of the cluster's %u nodes, with keys under %s\n",
-           t->observed.nodes_count, t->survey.nodes, t->prefix);
+           t->surveyed.nodes_count, t->survey.nodes, t->prefix);
     fflush(stdout);
-}
-
-static void remote_connect(struct run_loop *l)
-{
-    struct remote *t = l->state;
-
-    workers_connect(&l->workers);
-    t->observer =
-        (struct observer){.observed = &t->observed,
-                          .deadline_ms = KV_MAX(l->r->o->deadline_ms,
-                                                (uint32_t)REMOTE_STATUS_DEADLINE_MS)};
-    if (observer_open(&t->observer, &l->loop, t->login) != 0) {
-        snprintf(l->r->error, sizeof l->r->error, "cannot create the clients");
-    }
 }
 
 /* ---- during the run ---- */
@@ -165,14 +152,6 @@ static void connection_reset_on_close(uv_handle_t *handle, void *unused)
     }
 }
 
-static void poll_tick(struct remote *t, struct run_loop *l)
-{
-    t->observer.begin_ns = l->begin_ns;
-    t->poll_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
-    observer_poll(&t->observer);
-    uv_walk(&l->loop, connection_reset_on_close, NULL);
-}
-
 static void heal_tick(struct remote *t, struct run_loop *l)
 {
     int64_t limit_ms = l->r->cut_short[0] != '\0' ? RUN_SHORT_MS : RUN_HEAL_MS;
@@ -182,7 +161,7 @@ static void heal_tick(struct remote *t, struct run_loop *l)
     if (t->healed_ns == 0) {
         t->healed_ns = run_now_ns(l);
     }
-    down = observed_find_down(&t->observed, t->healed_ns);
+    down = observed_find_down(l->r->observed, t->healed_ns);
     if (down == NULL) {
         run_heal_end(l, true, ":serving", "");
         return;
@@ -194,8 +173,8 @@ static void heal_tick(struct remote *t, struct run_loop *l)
     if (run_now_ns(l) - t->healed_ns >= limit_ms * NS_PER_MS) {
         uint32_t others = 0;
 
-        for (uint32_t i = 0; i < t->observed.nodes_count; i++) {
-            const struct observed_node *n = &t->observed.nodes[i];
+        for (uint32_t i = 0; i < l->r->observed->nodes_count; i++) {
+            const struct observed_node *n = &l->r->observed->nodes[i];
 
             others += n != down && n->state != OBSERVED_SERVING;
         }
@@ -221,8 +200,9 @@ static void remote_tick(struct run_loop *l)
         grant_widen(r->error, sizeof r->error, r->o);
         return;
     }
-    if (run_now_ns(l) >= t->poll_ns) {
-        poll_tick(t, l);
+    if (run_now_ns(l) >= t->reset_ns) {
+        t->reset_ns = run_now_ns(l) + OBSERVED_POLL_MS * NS_PER_MS;
+        uv_walk(&l->loop, connection_reset_on_close, NULL);
     }
     if (l->phase == RUN_FAULTS) {
         (void)run_heal_begin(l);
@@ -244,17 +224,15 @@ static void remote_stop(struct run_loop *l)
     (void)sigaction(SIGINT, &ignore, &t->on_int);
     (void)sigaction(SIGTERM, &ignore, &t->on_term);
     uv_walk(&l->loop, connection_reset_on_close, NULL);
-    observer_close(&t->observer);
-    observed_end(&t->observed, run_now_ns(l));
 }
 
 /* ---- after the run ---- */
 
-static void faults_confirm(const struct remote *t, struct run *r)
+static void faults_confirm(struct run *r)
 {
     for (struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
         const char *effect =
-            observed_effect(&t->observed, &r->history, f->node,
+            observed_effect(r->observed, &r->history, f->node,
                             KV_MIN(r->times.clean_ns, r->faults[0].begin_ns),
                             f->begin_ns, f->ended ? f->ended_ns : r->times.faults_ns);
 
@@ -274,9 +252,9 @@ static void cluster_judge(const struct remote *t, struct run *r)
 {
     struct verdict *v = run_verdict(r, "cluster");
 
-    verdict_fact(v, "leader_changes", (double)t->observed.changes_total);
-    verdict_fact(v, "outages", (double)t->observed.outages_total);
-    if (t->observed.differing > 0) {
+    verdict_fact(v, "leader_changes", (double)r->observed->changes_total);
+    verdict_fact(v, "outages", (double)r->observed->outages_total);
+    if (r->observed->differing > 0) {
         verdict_add(v,
                     &(struct verdict_anomaly){
                         .kind = "diverged",
@@ -323,7 +301,7 @@ static void remote_close(struct run_loop *l)
     if (!remote_faults_close(&t->faults, r)) {
         run_cut_short(l, "a fault may still be active");
     }
-    faults_confirm(t, r);
+    faults_confirm(r);
     cluster_judge(t, r);
     keys_remove(t, r);
     (void)sigaction(SIGINT, &t->on_int, NULL);
@@ -332,9 +310,7 @@ static void remote_close(struct run_loop *l)
 
 const struct run_target remote_target = {
     .open = remote_open,
-    .connect = remote_connect,
     .tick = remote_tick,
     .stop = remote_stop,
     .close = remote_close,
-    .finishes_after_signal = true,
 };

@@ -1,13 +1,14 @@
-/* jepsen/report/cluster.c - the faults, outages and leader changes of an existing
+/* jepsen/report/cluster.c - the faults, outages and leader changes of a
  * cluster, as a timeline and as tables. */
 #include <inttypes.h>
 
-#include "jepsen/observed.h"
+#include "jepsen/checker/availability.h"
 #include "jepsen/report/report.h"
 
 enum {
     ROW_HEIGHT = 22, /* Pixels. */
-    BAR_HEIGHT = 14,
+    BAR_HEIGHT = 12,
+    LABEL_WIDTH = 26,
     TABLE_ROWS_MAX = 200,
 };
 
@@ -61,7 +62,7 @@ static void labels_write(FILE *f, const struct observed *o, uint32_t rows)
                 REPORT_LEFT, row_middle(row), REPORT_WIDTH - 8, REPORT_LEFT - 6,
                 row_middle(row) + 4);
         if (row == 0 || row > o->nodes_count) {
-            fputs(row == 0 ? "faults" : "others", f);
+            fputs(row == 0 ? "faults" : o->nodes_count > 0 ? "others" : "nodes", f);
         } else {
             fprintf(f, "node %u<title>", o->nodes[row - 1].id);
             report_text(f, o->nodes[row - 1].endpoint);
@@ -71,34 +72,100 @@ static void labels_write(FILE *f, const struct observed *o, uint32_t rows)
     }
 }
 
+/* Shades each fault across all rows, and numbers it where there is room. */
+static void bands_write(FILE *f, const struct run *r, uint32_t rows)
+{
+    double free_x = 0;
+
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        const struct run_fault *fault = &r->faults[i];
+        double x = plot_x_of(r, seconds(fault->begin_ns));
+
+        fprintf(f,
+                "<rect class=\"fault\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" "
+                "height=\"%u\"><title>#%u ",
+                x, REPORT_TOP,
+                KV_MAX(plot_x_of(r, seconds(run_fault_end_ns(r, fault))) - x, 2.0),
+                rows * ROW_HEIGHT, i + 1);
+        report_text(f, fault->text);
+        fputs("</title></rect>\n", f);
+        if (x >= free_x) {
+            fprintf(f, "<text class=\"kind\" x=\"%.1f\" y=\"%d\">#%u</text>\n", x + 1,
+                    row_middle(0) + 4, i + 1);
+            free_x = x + LABEL_WIDTH;
+        }
+    }
+}
+
+/* Underlines a node while requests through it were in flight that ended in an error. */
+static void errors_write(FILE *f, const struct run *r)
+{
+    const struct history *h = &r->history;
+    int drawn_x[OPTIONS_NODES_MAX + 2] = {0};
+
+    fputs("<path class=\"errors\" d=\"", f);
+    for (size_t i = 0; i < h->count; i++) {
+        const struct history_op *op = &h->ops[i];
+
+        if (op->type == HISTORY_INVOKE && op->mate != HISTORY_NO_MATE &&
+            availability_is_error(&h->ops[op->mate])) {
+            uint32_t row = row_of(r->observed, op->node);
+            int end_x = (int)plot_x_of(r, seconds(h->ops[op->mate].time_ns)) + 1;
+
+            if (end_x > drawn_x[row]) {
+                fprintf(f, "M%d %dH%d", (int)plot_x_of(r, seconds(op->time_ns)),
+                        row_middle(row) + BAR_HEIGHT / 2 + 2, end_x);
+                drawn_x[row] = end_x;
+            }
+        }
+    }
+    fputs("\"/>\n", f);
+}
+
+static void violation_write(FILE *f, const struct run *r, uint32_t rows)
+{
+    const struct run_explanation *e = &r->explanation;
+    double x = plot_x_of(r, seconds(e->end_ns));
+
+    if (e->end_ns != 0) {
+        fprintf(f, "<path class=\"violation\" d=\"M%.1f %dv%u\"/>\n", x,
+                REPORT_TOP + ROW_HEIGHT, (rows - 1) * ROW_HEIGHT);
+    }
+    if (e->node != 0) {
+        fprintf(f, "<circle class=\"violation\" cx=\"%.1f\" cy=\"%d\" r=\"8\"/>\n", x,
+                row_middle(row_of(r->observed, e->node)));
+    }
+}
+
 void report_cluster_timeline(FILE *f, const struct run *r)
 {
     const struct observed *o = r->observed;
-    uint32_t rows = o->nodes_count + 1;
+    uint32_t rows = KV_MAX(o->nodes_count, 1u) + 1;
     int height;
 
     for (uint32_t i = 0; i < o->changes_count; i++) {
         rows = KV_MAX(rows, row_of(o, o->changes[i].to) + 1);
     }
     height = REPORT_TOP + (int)rows * ROW_HEIGHT + REPORT_BOTTOM;
-    fprintf(f,
-            "<h2>Timeline of faults and leader changes</h2>\n<p class=\"legend\">"
-            "<span><span class=\"swatch command\"></span>fault by command</span> "
-            "<span><span class=\"swatch manual\"></span>fault by hand</span> "
-            "<span><span class=\"swatch unreachable\"></span>node unreachable</span> "
-            "<span><span class=\"swatch leaderless\"></span>node has no leader</span> "
-            "<span>&#9670; node became a leader</span></p>\n"
-            "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
-            "height=\"%d\">\n",
-            REPORT_WIDTH, height, REPORT_WIDTH, height);
+    fprintf(
+        f,
+        "<h2>Timeline of nodes and leaders</h2>\n<p class=\"legend\">"
+        "<span><span class=\"swatch fault\"></span>fault</span> "
+        "<span><span class=\"swatch fail\"></span>requests failed or timed out</span> "
+        "<span><span class=\"swatch unreachable\"></span>node unreachable</span> "
+        "<span><span class=\"swatch leaderless\"></span>node knows no leader of "
+        "a group</span> "
+        "<span>&#9670; node became a leader</span>%s</p>\n"
+        "<svg id=\"cluster\" class=\"plot\" viewBox=\"0 0 %d %d\" width=\"%d\" "
+        "height=\"%d\">\n",
+        r->explanation.end_ns != 0
+            ? " <span><b style=\"color:#C0392B\">|</b> the violation</span>"
+            : "",
+        REPORT_WIDTH, height, REPORT_WIDTH, height);
     labels_write(f, o, rows);
     plot_time_axis(f, r, height);
-    for (const struct run_fault *x = r->faults; x < r->faults + r->faults_count; x++) {
-        bar_begin(f, r, 0, x->kind, x->begin_ns,
-                  x->ended ? x->end_ns : r->times.faults_ns);
-        report_text(f, x->value);
-        fputs("</title></rect>\n", f);
-    }
+    bands_write(f, r, rows);
+    errors_write(f, r);
     for (uint32_t i = 0; i < o->outages_count; i++) {
         const struct observed_outage *x = &o->outages[i];
 
@@ -114,7 +181,13 @@ void report_cluster_timeline(FILE *f, const struct run *r)
                 plot_x_of(r, seconds(x->time_ns)), row_middle(row_of(o, x->to)) - 5,
                 seconds(x->time_ns), x->group, x->from, x->to);
     }
+    violation_write(f, r, rows);
     fputs("</svg>\n", f);
+    if (o->nodes_count == 0) {
+        fputs("<p class=\"small\">A stored history does not record leaders or the "
+              "states of nodes.</p>\n",
+              f);
+    }
 }
 
 static void table_end(FILE *f, uint64_t total)

@@ -50,8 +50,7 @@ static void fault_bands(FILE *f, const struct run *r, const struct plot *p)
     for (uint32_t i = 0; i < r->faults_count; i++) {
         const struct run_fault *fault = &r->faults[i];
         double begin = plot_x(p, (double)fault->begin_ns / NS_PER_S);
-        double end = plot_x(
-            p, (double)(fault->ended ? fault->end_ns : r->times.faults_ns) / NS_PER_S);
+        double end = plot_x(p, (double)run_fault_end_ns(r, fault) / NS_PER_S);
 
         for (band = 0; band < kinds_count; band++) {
             if (strcmp(kinds[band], fault->kind) == 0) {
@@ -67,9 +66,7 @@ static void fault_bands(FILE *f, const struct run *r, const struct plot *p)
                 "height=\"%.1f\" fill=\"%s\" fill-opacity=\"0.6\"><title>",
                 begin, REPORT_TOP + band * height, KV_MAX(end - begin, 1.0), height,
                 report_colour(fault->kind));
-        report_text(f, fault->kind);
-        fputs(" ", f);
-        report_text(f, fault->value);
+        report_text(f, fault->text);
         fputs("</title></rect>\n", f);
         fprintf(f,
                 "<path class=\"edge\" stroke=\"%s\" d=\"M%.1f %dV%dM%.1f %dV%d\"/>\n",

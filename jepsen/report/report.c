@@ -3,12 +3,13 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <string.h>
 
 #include "jepsen/handoffs.h"
+#include "jepsen/narrate.h"
 #include "jepsen/outages.h"
 #include "jepsen/report/page.h"
+#include "jepsen/text.h"
 #include "common/base/err.h"
 
 enum {
@@ -41,30 +42,16 @@ void report_text(FILE *f, const char *text)
     }
 }
 
-/* Adds to a text that may be full. */
-static void add(char *out, size_t bytes, const char *format, ...) KV_PRINTF(3, 4);
-static void add(char *out, size_t bytes, const char *format, ...)
-{
-    size_t len = strlen(out);
-    va_list args;
-
-    if (len + 1 < bytes) {
-        va_start(args, format);
-        vsnprintf(out + len, bytes - len, format, args);
-        va_end(args);
-    }
-}
-
 /* The end of a list: where elements differ. */
 static void add_list(char *out, size_t bytes, const int64_t *ints, uint32_t count)
 {
     uint32_t begin = count > REPORT_LIST_MAX ? count - REPORT_LIST_MAX : 0;
 
-    add(out, bytes, begin > 0 ? "[.. " : "[");
+    text_add(out, bytes, begin > 0 ? "[.. " : "[");
     for (uint32_t i = begin; i < count; i++) {
-        add(out, bytes, "%s%" PRId64, i > begin ? " " : "", ints[i]);
+        text_add(out, bytes, "%s%" PRId64, i > begin ? " " : "", ints[i]);
     }
-    add(out, bytes, "]");
+    text_add(out, bytes, "]");
 }
 
 void report_value(const struct history *h, const struct history_op *op, char *out,
@@ -78,10 +65,10 @@ void report_value(const struct history *h, const struct history_op *op, char *ou
     out[0] = '\0';
     switch (v->kind) {
     case HISTORY_INT:
-        add(out, bytes, "%" PRId64, ints[0]);
+        text_add(out, bytes, "%" PRId64, ints[0]);
         break;
     case HISTORY_PAIR:
-        add(out, bytes, "%" PRId64 " to %" PRId64, ints[0], ints[1]);
+        text_add(out, bytes, "%" PRId64 " to %" PRId64, ints[0], ints[1]);
         break;
     case HISTORY_LIST:
         add_list(out, bytes, ints, v->count);
@@ -89,17 +76,17 @@ void report_value(const struct history *h, const struct history_op *op, char *ou
     case HISTORY_MICRO:
         while (history_micro_next(h, v, &at, &micro)) {
             if (micro.is_append) {
-                add(out, bytes, "append %" PRId64 " ", micro.element);
+                text_add(out, bytes, "append %" PRId64 " ", micro.element);
             } else if (!micro.is_nil) {
-                add(out, bytes, "r ");
+                text_add(out, bytes, "r ");
                 add_list(out, bytes, micro.ids, micro.ids_count);
-                add(out, bytes, " ");
+                text_add(out, bytes, " ");
             }
         }
         break;
     case HISTORY_NIL:
     case HISTORY_TEXT:
-        add(out, bytes, "nil");
+        text_add(out, bytes, "nil");
         break;
     }
 }
@@ -176,10 +163,19 @@ static void head_write(FILE *f, const struct run *r)
     fprintf(f, ": %s</title>\n<style>\n%s</style></head>\n<body>\n<h1>", valid,
             page_style);
     report_text(f, r->o->name);
-    fprintf(
-        f,
-        " <span id=\"verdict\" class=\"badge %s\">%s</span></h1>\n<p class=\"small\">",
-        valid, valid);
+    fprintf(f,
+            " <span id=\"verdict\" class=\"badge %s\">%s</span></h1>\n<p "
+            "id=\"explanation\">",
+            valid, valid);
+    report_text(f, r->explanation.text);
+    if (r->explanation.faults[0] != '\0') {
+        fputs("<br>", f);
+        report_text(f, r->explanation.faults);
+    }
+    if (r->explanation.anomaly != NULL) {
+        fputs(" <a href=\"#anomalies\">Details</a>", f);
+    }
+    fputs("</p>\n<p class=\"small\">", f);
     report_text(f, r->begun);
     fputs(", ", f);
     report_text(f, r->env);
@@ -237,10 +233,9 @@ static void outages_write(FILE *f, const struct run *r, const struct run_fault *
     struct outages all;
 
     outages_measure(r, fault, &all);
-    fputs(
-        "<details><summary>by node</summary><table><tr><th>node</th><th>operation</th>"
-        "<th class=\"n\">longest outage</th><th class=\"n\">recovery</th></tr>\n",
-        f);
+    fputs("<table><tr><th>node</th><th>operation</th>"
+          "<th class=\"n\">longest outage</th><th class=\"n\">recovery</th></tr>\n",
+          f);
     for (const struct outage *o = all.list; o < all.list + all.count; o++) {
         char node[16];
 
@@ -251,41 +246,48 @@ static void outages_write(FILE *f, const struct run *r, const struct run_fault *
         milliseconds(f, o->recover_ms);
         fputs("</tr>\n", f);
     }
-    fputs("</table></details>", f);
+    fputs("</table>", f);
 }
 
 static void faults_write(FILE *f, const struct run *r)
 {
     if (r->faults_count == 0) {
-        fputs("<h2>Faults</h2>\n<p>None.</p>\n", f);
+        fputs("<h2>Faults</h2>\n<p>None were recorded.</p>\n", f);
         return;
     }
-    fputs(
-        "<h2>Faults and recovery</h2>\n"
-        "<table id=\"faults\"><tr><th>fault</th><th class=\"n\">start</th><th "
-        "class=\"n\">end</th><th>probe</th><th class=\"n\">recovery from start</th><th "
-        "class=\"n\">recovery from end</th><th>details</th></tr>\n",
-        f);
+    fputs("<h2>Faults and recovery</h2>\n"
+          "<p class=\"small\">Numbers are nodes. Nodes on different sides of | "
+          "cannot reach each other; 1-2 is one cut link, and 1-&gt;2 one cut "
+          "direction. Clients reach every node during a partition.</p>\n"
+          "<table id=\"faults\"><tr><th>fault</th><th class=\"n\">start</th>"
+          "<th class=\"n\">end</th><th>during the fault</th><th>details</th></tr>\n",
+          f);
     for (uint32_t i = 0; i < KV_MIN(r->faults_count, REPORT_FAULT_ROWS_MAX); i++) {
         const struct run_fault *fault = &r->faults[i];
-        int64_t end = fault->ended ? fault->end_ns : r->times.faults_ns;
+        char writes[NARRATE_LINE_BYTES];
 
-        fprintf(f, "<tr><td><span class=\"swatch\" style=\"background:%s\"></span>",
-                report_colour(fault->kind));
-        report_text(f, fault->kind);
-        fprintf(f, "</td><td class=\"n\">%.2f s</td><td class=\"n\">%.2f s</td><td>%s ",
-                (double)fault->begin_ns / 1e9, (double)end / 1e9,
+        narrate_writes(r, fault, writes);
+        fprintf(f, "<tr><td><span class=\"swatch\" style=\"background:%s\"></span>#%u ",
+                report_colour(fault->kind), i + 1);
+        report_text(f, fault->text);
+        fprintf(f,
+                "</td><td class=\"n\">%.1f s</td><td class=\"n\">%.1f s</td><td>%s</td>"
+                "<td class=\"small\"><details><summary>%s ",
+                (double)fault->begin_ns / 1e9, (double)run_fault_end_ns(r, fault) / 1e9,
+                writes,
                 !fault->effective       ? "not confirmed:"
                 : fault->why[0] != '\0' ? "confirmed:"
                                         : "confirmed");
         report_text(f, fault->why);
-        fputs("</td>", f);
-        milliseconds(f, fault->recover_ms);
-        milliseconds(f, fault->recover_end_ms);
-        fputs("<td class=\"small\">", f);
+        fputs("</summary>", f);
         report_text(f, fault->value);
+        fputs("<table><tr><td>recovery from start</td>", f);
+        milliseconds(f, fault->recover_ms);
+        fputs("</tr><tr><td>recovery from end</td>", f);
+        milliseconds(f, fault->recover_end_ms);
+        fputs("</tr></table>", f);
         outages_write(f, r, fault);
-        fputs("</td></tr>\n", f);
+        fputs("</details></td></tr>\n", f);
     }
     fputs("</table>\n", f);
 }
@@ -354,6 +356,41 @@ static void ops_write(FILE *f, const struct run *r, const struct verdict_anomaly
     fputs("</table>\n", f);
 }
 
+static void anomaly_write(FILE *f, const struct run *r, const struct verdict *v,
+                          const struct verdict_anomaly *a)
+{
+    fprintf(f, "<div class=\"anomaly\"><h2>%s: ", v->checker);
+    report_text(f, a->kind);
+    if (a->ops_count > 0 && a->key != VERDICT_NO_KEY) {
+        fprintf(f, ", key %u", a->key);
+    }
+    fputs("</h2>\n<p>", f);
+    report_text(f, a->text);
+    fputs("</p>\n", f);
+    if (a->ops_count > 0) {
+        fputs("<p class=\"small\">A minimal set of operations that shows the "
+              "anomaly:</p>\n",
+              f);
+        ops_write(f, r, a);
+        timeline_write(f, r, a, 0, 0);
+    }
+    fputs("</div>\n", f);
+}
+
+/* Writes the anomaly that the top of the page explains. */
+static void explained_write(FILE *f, const struct run *r)
+{
+    for (const struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count;
+         v++) {
+        for (uint32_t i = 0; i < v->anomalies_count; i++) {
+            if (&v->anomalies[i] == r->explanation.anomaly) {
+                fputs("<a id=\"anomalies\"></a>", f);
+                anomaly_write(f, r, v, &v->anomalies[i]);
+            }
+        }
+    }
+}
+
 static void anomalies_write(FILE *f, const struct run *r)
 {
     uint32_t shown = 0;
@@ -363,25 +400,10 @@ static void anomalies_write(FILE *f, const struct run *r)
 
         for (uint32_t j = 0; j < v->anomalies_count && shown < REPORT_ANOMALIES_MAX;
              j++) {
-            const struct verdict_anomaly *a = &v->anomalies[j];
-
             shown++;
-            fprintf(f, "<div class=\"anomaly\"><h2>%s: ", v->checker);
-            report_text(f, a->kind);
-            if (a->ops_count > 0 && a->key != VERDICT_NO_KEY) {
-                fprintf(f, ", key %u", a->key);
+            if (&v->anomalies[j] != r->explanation.anomaly) {
+                anomaly_write(f, r, v, &v->anomalies[j]);
             }
-            fputs("</h2>\n<p>", f);
-            report_text(f, a->text);
-            fputs("</p>\n", f);
-            if (a->ops_count > 0) {
-                fputs("<p class=\"small\">A minimal set of operations that shows the "
-                      "anomaly:</p>\n",
-                      f);
-                ops_write(f, r, a);
-                timeline_write(f, r, a, 0, 0);
-            }
-            fputs("</div>\n", f);
         }
         if (v->anomalies_total > v->anomalies_count) {
             fprintf(f,
@@ -413,13 +435,15 @@ int report_write(struct run *r)
     f = fopen(path, "we");
     if (f != NULL) {
         head_write(f, r);
-        verdicts_write(f, r);
-        if (r->observed != NULL) {
-            report_cluster_timeline(f, r);
-        }
-        plot_write(f, r);
+        report_cluster_timeline(f, r);
         faults_write(f, r);
-        (r->observed != NULL ? report_cluster_tables : handoffs_write)(f, r);
+        explained_write(f, r);
+        verdicts_write(f, r);
+        plot_write(f, r);
+        report_cluster_tables(f, r);
+        if (!r->is_existing) {
+            handoffs_write(f, r);
+        }
         anomalies_write(f, r);
         fprintf(f, "<script>\n%s</script>\n</body></html>\n", page_script);
         rc = ferror(f) != 0;

@@ -66,7 +66,7 @@ void plot_write(FILE *f, const struct run *r);
 double plot_x_of(const struct run *r, double seconds);
 void plot_time_axis(FILE *f, const struct run *r, int height);
 
-/* The faults, outages and leader changes of a run that has r->observed. */
+/* The faults, outages and leader changes. */
 void report_cluster_timeline(FILE *f, const struct run *r);
 void report_cluster_tables(FILE *f, const struct run *r);
 

@@ -11,7 +11,7 @@ enum {
     TIMELINE_COLUMNS_MAX = 60,
     TIMELINE_COLUMN = 104, /* Pixels. */
     TIMELINE_ROW_MIN = 13, /* Height of a box with a line of text. */
-    TIMELINE_HEAD = 24,
+    TIMELINE_HEAD = 34,
     TIMELINE_HEIGHT = 1400, /* At most, of all time. */
 };
 
@@ -22,6 +22,7 @@ struct timeline {
     int64_t begin_ns, end_ns;
     double pixels_per_ms;
     int32_t columns[TIMELINE_COLUMNS_MAX]; /* Processes, in order of appearance. */
+    uint32_t nodes[TIMELINE_COLUMNS_MAX];  /* That they contacted; 0: unknown. */
     uint32_t columns_count;
     uint32_t ops_count;
 };
@@ -64,17 +65,18 @@ static bool is_shown(const struct timeline *t, const struct history_op *op)
 }
 
 /* The column of a process, a new one where there is room; -1 where not. */
-static int column_of(struct timeline *t, int32_t process)
+static int column_of(struct timeline *t, const struct history_op *op)
 {
     for (uint32_t i = 0; i < t->columns_count; i++) {
-        if (t->columns[i] == process) {
+        if (t->columns[i] == op->process) {
             return (int)i;
         }
     }
     if (t->columns_count == TIMELINE_COLUMNS_MAX) {
         return -1;
     }
-    t->columns[t->columns_count] = process;
+    t->columns[t->columns_count] = op->process;
+    t->nodes[t->columns_count] = op->node;
     return (int)t->columns_count++;
 }
 
@@ -88,7 +90,7 @@ static void op_write(FILE *f, struct timeline *t, const struct history_op *op)
 {
     const struct history *h = &t->run->history;
     const struct history_op *end = op->mate == HISTORY_NO_MATE ? op : &h->ops[op->mate];
-    int column = column_of(t, op->process);
+    int column = column_of(t, op);
     double top = y_of(t, op->time_ns);
     double bottom = y_of(t, returned_ns(h, op));
     char asked[64], answered[64];
@@ -170,9 +172,25 @@ void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *
     t->pixels_per_ms = KV_MIN(TIMELINE_HEIGHT / ms, 20.0);
     for (size_t i = 0; i < h->count && t->columns_count < TIMELINE_COLUMNS_MAX; i++) {
         if (is_shown(t, &h->ops[i])) {
-            (void)column_of(t, h->ops[i].process);
+            (void)column_of(t, &h->ops[i]);
         }
     }
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        const struct run_fault *x = &r->faults[i];
+
+        if (x->begin_ns <= t->end_ns && run_fault_end_ns(r, x) >= t->begin_ns) {
+            fprintf(f,
+                    "<p><span class=\"swatch\" style=\"background:%s\"></span>From "
+                    "%.3f s to %.3f s: #%u ",
+                    report_colour(x->kind), (double)x->begin_ns / 1e9,
+                    (double)run_fault_end_ns(r, x) / 1e9, i + 1);
+            report_text(f, x->text);
+            fputs("</p>\n", f);
+        }
+    }
+    fprintf(f,
+            "<p class=\"small\">Each column is a client, and time runs down.%s</p>\n",
+            a != NULL ? " The operations of the anomaly have a red frame." : "");
     report_legend(f);
     fprintf(f,
             "<div class=\"scroll\"><svg class=\"timeline\" width=\"%u\" "
@@ -182,6 +200,10 @@ void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *
     for (uint32_t i = 0; i < t->columns_count; i++) {
         fprintf(f, "<text class=\"axis\" x=\"%u\" y=\"14\">process %d</text>\n",
                 i * TIMELINE_COLUMN + 5, t->columns[i]);
+        if (t->nodes[i] != 0) {
+            fprintf(f, "<text class=\"axis\" x=\"%u\" y=\"27\">node %u</text>\n",
+                    i * TIMELINE_COLUMN + 5, t->nodes[i]);
+        }
     }
     for (size_t i = 0; i < h->count; i++) {
         if (is_shown(t, &h->ops[i])) {

@@ -47,6 +47,11 @@ const struct workload *workload_at(uint32_t at)
     return at < KV_ARRAY_COUNT(workloads) ? workloads[at] : NULL;
 }
 
+const char *workload_name_at(uint32_t i)
+{
+    return workload_at(i) != NULL ? workload_at(i)->name : NULL;
+}
+
 const struct workload *workload_find(const char *name)
 {
     for (uint32_t i = 0; i < KV_ARRAY_COUNT(workloads); i++) {

@@ -181,6 +181,7 @@ struct workload {
 
 /* The at-th workload; NULL behind the last. */
 const struct workload *workload_at(uint32_t at);
+const char *workload_name_at(uint32_t i);
 
 /* Finds a workload by name; NULL when there is none. */
 const struct workload *workload_find(const char *name);

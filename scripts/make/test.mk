@@ -215,11 +215,11 @@ canary-check:
 
 PARTITION_SECONDS ?= 60
 .PHONY: partition-test
-partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED=)
+partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED= PARTITION_ARGS=)
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
-	$(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
-	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress
+	@exec $(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
+	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress $(PARTITION_ARGS)
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)

@@ -2,7 +2,7 @@
 # tests/e2e/160_jepsen.sh - kvjepsen's verdicts, exit statuses, cleanup and HTML report.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 21
+plan 33
 
 store=$work/store
 # Prints the processes that use the store.
@@ -22,7 +22,9 @@ unprivileged() (
 )
 ok "an ordinary user's partition test ends with 0" unprivileged
 cp "$work/ok.out" "$work/out"
-ok "it says VALID" grep '^VALID' "$work/out"
+is "its last line is the verdict" VALID tail -n 1 "$work/out"
+ok "it says what was proved" grep -E '^In [0-9]+ operations under [0-9]+ partition' "$work/out"
+ok "it narrates its faults" grep -E '^ +[0-9.]+ s  #1 .*partition' "$work/out"
 ok "and how to repeat it" grep -E '^  repeat .*--seed 1( |$)' "$work/out"
 ok "it prints a status line while it works" grep -q 'ops/s' "$work/out"
 good=$store/good/latest
@@ -30,6 +32,7 @@ ok "it leaves history, results and logs" \
   ls "$good/history.edn" "$good/history.txt" "$good/results.edn" "$good/results.json" \
   "$good/run.json" "$good/report.html" "$good/n1/log" "$store/index.html" \
   "$good"/independent/0/history.edn
+ok "its report has the timeline of the nodes" grep -q '>node 3<title>' "$good/report.html"
 ok "the data of a valid run is not kept" test ! -e "$good/n1/data"
 exits_with "no process is left" 1 "" users
 exits "its stored history is judged valid again" 0 \
@@ -56,17 +59,30 @@ ok "and is named as the reason" grep -e "--rate-min is 500" "$work/exits.out"
 exits "a kvd that does not start is the harness' failure" 3 \
   "$BIN/kvjepsen" "${no_faults[@]}" --kvd /bin/false --name broken
 exits "an unknown workload as well" 3 "$BIN/kvjepsen" --workload nothing
+exits "and an unknown nemesis" 3 "$BIN/kvjepsen" --nemesis partitions
+ok "whose error names the nearest" grep -F 'mean partition?' "$work/exits.out"
+help_fits() { "$BIN/kvjepsen" -h > "$work/help" && grep -q '^Examples' "$work/help" && ! grep '.\{81\}' "$work/help"; }
+ok "-h prints examples and fits 80 columns" help_fits
 
 # ---- Ctrl-C ----
 
-"$BIN/kvjepsen" "${run[@]}" --time 600 --beside set,watch --name ended > "$work/ended.out" 2>&1 &
+# A terminal signals the whole process group.
+setsid "$BIN/kvjepsen" "${run[@]}" --time 600 --clean 2 --nemesis partition:one --interval 600 --fault-ms 500s \
+  --rate 200 --beside set,watch --name ended > "$work/ended.out" 2>&1 &
 pid=$!
-must within 20 grep -q 'ops/s' "$work/ended.out"
+must within 60 grep -q '#1 partition .* | ' "$work/ended.out"
 must pgrep -f -- "--data-dir $store/"
-kill -INT $pid
+kill -INT -- -$pid
 wait $pid
-is "Ctrl-C ends a run as the harness' failure" 3 echo $?
+is "Ctrl-C during a fault ends a run with status 3" 3 echo $?
+ok "it checks the history so far" grep -E '^  linear +valid' "$work/ended.out"
+is "does not call the run valid" UNKNOWN tail -n 1 "$work/ended.out"
+ok "writes the reports" ls "$store"/ended/latest/{,beside/set/latest/}report.html
 exits_with "and leaves no process" 1 "" users
+
+exits "check takes the directory of a run" 0 "$BIN/kvjepsen" check "$store/ended/latest/beside/set/latest"
+ok "and uses its workload" grep -E '^  set +valid' "$work/exits.out"
+exits "but no other directory" 3 "$BIN/kvjepsen" check "$store"
 
 "$BIN/kvjepsen" "${run[@]}" --time 600 --name killed > "$work/killed.out" 2>&1 &
 pid=$!

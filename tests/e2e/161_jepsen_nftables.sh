@@ -70,7 +70,7 @@ example=$(block 'Isolates five nodes')
 exits "a run under its partitions is valid" 0 sh -ec "$example"
 ok "its faults go from host to host" report '[f["value"][-8:] for f in run["faults"][:2]] == ["10.0.0.1", "10.0.0.2"]'
 ok "an isolated node is seen without a leader" report 'any(o["state"] == "no leader" for o in run["cluster"]["outages"])'
-ok "the page has the timeline" grep -q '<rect class="command"' jepsen/store/latest/report.html
+ok "the page has the timeline" grep -q '<rect class="fault"' jepsen/store/latest/report.html
 [ -z "${PICTURES:-}" ] || cp -rL jepsen/store/latest "$PICTURES/valid"
 exits "with stale reads it is invalid" 1 env EXTRA='--read-level stale' sh -ec "$example"
 ok "by the checker of linearizability" report '{"linear": "invalid"}.items() <= {v["checker"]: v["valid"] for v in run["verdicts"]}.items()'

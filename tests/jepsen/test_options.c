@@ -33,6 +33,34 @@ static void refuses_what_it_does_not_know(void **state)
     assert_int_equal(parse("--workload", ""), KV_EINVAL);
 }
 
+static void accepts_equals_signs_and_units(void **state)
+{
+    char *refused[] = {"--time=",   "--time=1500ms", "--time=-1s",
+                       "--time=2d", "--nodes=3s",    "--secure=no"};
+
+    (void)state;
+    assert_int_equal(parse("--time=10", "--kvd-args=--a=b"), 0);
+    assert_int_equal(o.time_s, 10);
+    assert_string_equal(o.kvd_args, "--a=b");
+    assert_int_equal(parse("--time", "2m"), 0);
+    assert_int_equal(o.time_s, 120);
+    assert_int_equal(parse("--deadline", "1.5s"), 0);
+    assert_int_equal(o.deadline_ms, 1500);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(refused); i++) {
+        assert_int_equal(parse(refused[i], NULL), KV_EINVAL);
+    }
+}
+
+static void names_the_nearest_option_without_the_value(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("--time-limit", "10"), KV_EINVAL);
+    assert_non_null(strstr(error, "mean --time?"));
+    assert_int_equal(parse("--endpiont=kvds://ann:secret@host", NULL), KV_EINVAL);
+    assert_non_null(strstr(error, "mean --endpoints?"));
+    assert_null(strstr(error, "secret"));
+}
+
 static void numbers_have_bounds(void **state)
 {
     (void)state;
@@ -264,17 +292,12 @@ static void a_short_run_gets_a_shorter_clean_phase(void **state)
     assert_int_equal(o.clean_s, 2);
 }
 
-static void an_unknown_option_is_named_without_its_value(void **state)
-{
-    (void)state;
-    assert_int_equal(parse("--endpoints=kvds://ann:hunter2@h:1", NULL), KV_EINVAL);
-    assert_null(strstr(error, "hunter2"));
-}
-
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(refuses_what_it_does_not_know),
+        cmocka_unit_test(accepts_equals_signs_and_units),
+        cmocka_unit_test(names_the_nearest_option_without_the_value),
         cmocka_unit_test(numbers_have_bounds),
         cmocka_unit_test(workloads_beside_are_checked),
         cmocka_unit_test(a_read_level_is_checked),
@@ -287,7 +310,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(options_apply_only_to_their_kind_of_run),
         cmocka_unit_test(the_repeated_command_is_quoted_and_has_no_local_options),
         cmocka_unit_test(a_short_run_gets_a_shorter_clean_phase),
-        cmocka_unit_test(an_unknown_option_is_named_without_its_value),
         cmocka_unit_test(transactions_over_groups_need_two_groups),
     };
 

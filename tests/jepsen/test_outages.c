@@ -9,7 +9,6 @@
 
 #include "jepsen/nemesis/targets.h"
 #include "jepsen/outages.h"
-#include "jepsen/observed.h"
 
 #define MS INT64_C(1000000)
 
@@ -53,7 +52,6 @@ static void judges_each_kind_at_each_node_that_must_serve(void **state)
         {"invalid", "register", 0, 3, 30000, 20000, 50, true, true},
         {"valid", "register", 0, 2, 30000, 20000, 50, true, true},
     };
-    static struct observed observed;
     static struct options o;
     static struct run r;
     char *argv[] = {"--recovery-max", "10000"}, error[256];
@@ -70,7 +68,7 @@ static void judges_each_kind_at_each_node_that_must_serve(void **state)
         o.workload = e->workload;
         assert_int_equal(run_open(&r, &o), 0);
         history_fill(&r.history, e);
-        r.observed = e->is_remote ? &observed : NULL;
+        r.is_existing = e->is_remote;
         r.times.faults_ns = e->fault_ms * MS;
         r.faults[r.faults_count++].tolerated = e->tolerated;
         v = run_verdict(&r, "availability");

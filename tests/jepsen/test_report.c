@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "jepsen/explain.h"
 #include "jepsen/report/report.h"
 #include "jepsen/store.h"
 #include "common/base/err.h"
@@ -75,8 +76,10 @@ static int begin(void **state)
     row(3, HISTORY_FAIL, HISTORY_WRITE, 1302, 4);
     run.faults[0] = (struct run_fault){.kind = "partition",
                                        .value = "[:n1 & :n2]",
+                                       .text = "partition 1 | <2>",
                                        .begin_ns = 120 * MS,
                                        .end_ns = 900 * MS,
+                                       .ended_ns = 900 * MS,
                                        .effective = true,
                                        .ended = true,
                                        .recover_ms = 250,
@@ -121,12 +124,20 @@ static void the_page_shows_verdict_faults_points_and_anomaly(void **state)
     char path[CLUSTER_PATH_BYTES + 32];
 
     (void)state;
+    run.times.faults_ns = 2000 * MS;
+    explain_run(&run);
     assert_int_equal(report_write(&run), 0);
     snprintf(path, sizeof path, "%s/report.html", run.dir);
     load(path);
     assert_true(has("<span id=\"verdict\" class=\"badge invalid\">invalid</span>"));
     assert_true(has("fill=\"#e9dca0\"")); /* The band of a partition. */
-    assert_true(has("<title>partition [:n1 &amp; :n2]</title>"));
+    assert_true(has("<title>partition 1 | &lt;2&gt;</title>"));
+    assert_true(has("[:n1 &amp; :n2]"));
+    assert_false(has("<2>"));
+    assert_true(has("<path class=\"violation\""));
+    assert_true(has("<path class=\"errors\" d=\"M"));
+    assert_true(has("those operations: #1 partition"));
+    assert_true(strstr(page, "those operations") < strstr(page, "<svg id=\"cluster"));
     assert_true(has("class=\"points ok\" d=\"M"));
     assert_true(has("class=\"points fail\" d=\"M"));
     assert_true(has("class=\"points info\" d=\"M"));
@@ -159,7 +170,7 @@ static void a_mismatch_is_not_drawn_as_an_error(void **state)
     for (const char *at = page; (at = strstr(at, "class=\"legend\"")) != NULL; at++) {
         legends++;
     }
-    assert_int_equal(legends, 4); /* Three plots and the anomaly's timeline. */
+    assert_int_equal(legends, 5); /* Three plots and two timelines. */
 }
 
 static void the_index_lists_runs_with_their_verdicts(void **state)

@@ -1,0 +1,179 @@
+/* jepsen/narrate.c - prints the faults of a run as they happen; see narrate.h. */
+#include "jepsen/narrate.h"
+
+#include <stdarg.h>
+
+#include "jepsen/outages.h"
+#include "jepsen/text.h"
+
+#define SLOW_START_NS INT64_C(1000000000)  /* A start that takes longer is announced. */
+#define FOLLOW_NS     INT64_C(10000000000) /* For writes to resume afterwards. */
+#define MEASURABLE_NS INT64_C(400000000)
+
+/* What has been printed about a fault. */
+enum stage {
+    STAGE_NOTHING,
+    STAGE_STARTING,
+    STAGE_BEGUN,
+    STAGE_ENDED,
+    STAGE_ALL,
+};
+
+void narrate_line(const struct narrator *n, int64_t time_ns, const char *format, ...)
+{
+    char text[NARRATE_LINE_BYTES];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    fputs(n->has_status_line ? "\r\033[K" : "", n->out);
+    text_wrap(n->out, fprintf(n->out, "%5.1f s  ", (double)time_ns / 1e9), text);
+    fflush(n->out);
+}
+
+static uint32_t failing_count(const struct outages *all)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < all->count; i++) {
+        count += all->list[i].recover_ms < 0;
+    }
+    return count;
+}
+
+/* Lists the nodes that never recovered, or those that did but fared worse than the
+ * cluster. */
+static void nodes_add(const struct outages *nodes, double resumed_ms,
+                      bool has_recovered, char out[NARRATE_LINE_BYTES])
+{
+    char ids[128] = "";
+    uint32_t count = 0;
+
+    for (const struct outage *o = nodes->list; o < nodes->list + nodes->count; o++) {
+        double until_ms =
+            KV_MAX(o->error_ms, o->longest_ms > OUTAGES_LATENCY_MS ? o->recover_ms : 0);
+
+        if (o->recover_ms < 0
+                ? !has_recovered
+                : has_recovered && until_ms > resumed_ms + OUTAGES_LATENCY_MS) {
+            text_add(ids, sizeof ids, " %u", o->node);
+            count++;
+        }
+    }
+    if (count > 0) {
+        text_add(out, NARRATE_LINE_BYTES, "%s on node%s%s",
+                 has_recovered ? "; some failed or stalled" : ", except",
+                 count > 1 ? "s" : "", ids);
+    }
+}
+
+void narrate_writes(const struct run *r, const struct run_fault *f,
+                    char out[NARRATE_LINE_BYTES])
+{
+    const size_t bytes = NARRATE_LINE_BYTES;
+    struct outages lanes, nodes;
+    double resumed_ms = 0, longest_ms = 0;
+
+    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
+    for (const struct outage *o = lanes.list; o < lanes.list + lanes.count; o++) {
+        if (o->longest_ms > OUTAGES_LATENCY_MS) {
+            resumed_ms = KV_MAX(resumed_ms, o->recover_ms);
+            longest_ms = KV_MAX(longest_ms, o->longest_ms);
+        }
+    }
+    if (lanes.count == 0 || run_fault_end_ns(r, f) - f->begin_ns < MEASURABLE_NS) {
+        snprintf(out, bytes, "too few writes were tried to measure them");
+        return;
+    }
+    if (failing_count(&lanes) == lanes.count) {
+        snprintf(out, bytes, "writes stopped and did not resume");
+        return;
+    }
+    if (failing_count(&lanes) > 0) {
+        snprintf(out, bytes, "writes to %u of %u keys stopped and did not resume",
+                 failing_count(&lanes), lanes.count);
+        return;
+    }
+    if (resumed_ms > longest_ms + OUTAGES_LATENCY_MS) { /* Not from the start on. */
+        snprintf(out, bytes, "writes paused for up to %.1f s", longest_ms / 1000);
+    } else if (resumed_ms > 0) {
+        snprintf(out, bytes, "writes resumed after %.1f s", resumed_ms / 1000);
+    } else {
+        snprintf(out, bytes, "writes continued");
+    }
+    nodes_add(&nodes, resumed_ms, false, out);
+    nodes_add(&nodes, resumed_ms, true, out);
+}
+
+static void begin_print(struct narrator *n, const struct run_fault *f, uint32_t i,
+                        int64_t now_ns)
+{
+    bool has_failed = !f->effective && !f->is_pending && f->why[0] != '\0';
+
+    if (f->begun_ns != 0) {
+        narrate_line(n, f->begin_ns, "#%u %s%s%s", i + 1, f->text,
+                     has_failed ? "; not confirmed: " : "", has_failed ? f->why : "");
+        n->faults[i].stage = STAGE_BEGUN;
+    } else if (n->faults[i].stage == STAGE_NOTHING &&
+               now_ns - f->begin_ns >= SLOW_START_NS) {
+        narrate_line(n, f->begin_ns, "#%u starting %s", i + 1, f->text);
+        n->faults[i].stage = STAGE_STARTING;
+    }
+}
+
+static void end_print(struct narrator *n, const struct run *r, uint32_t i)
+{
+    const struct run_fault *f = &r->faults[i];
+    char text[NARRATE_LINE_BYTES];
+    struct outages lanes, nodes;
+
+    narrate_writes(r, f, text);
+    narrate_line(n, run_fault_end_ns(r, f), "  #%u ends; during it, %s", i + 1, text);
+    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
+    n->faults[i].writers = (uint8_t)(lanes.count + nodes.count);
+    n->faults[i].stage =
+        failing_count(&lanes) + failing_count(&nodes) > 0 ? STAGE_ENDED : STAGE_ALL;
+}
+
+static void recovery_print(struct narrator *n, const struct run *r, uint32_t i,
+                           int64_t now_ns)
+{
+    const int64_t end_ns = run_fault_end_ns(r, &r->faults[i]);
+    struct outages lanes, nodes;
+
+    outages_of_writes(r, end_ns, now_ns, &lanes, &nodes);
+    if (failing_count(&lanes) + failing_count(&nodes) == 0 &&
+        lanes.count + nodes.count >= n->faults[i].writers) {
+        narrate_line(n, now_ns, "  after #%u, writes succeed%s again", i + 1,
+                     nodes.count == r->o->nodes ? " on every node" : "");
+    } else if (r->times.drain_ns != 0) {
+        narrate_line(n, now_ns,
+                     "  after #%u, the clients stopped before all writes resumed",
+                     i + 1);
+    } else if (now_ns - end_ns >= FOLLOW_NS) {
+        narrate_line(n, now_ns, "  after #%u, some writes have still not resumed",
+                     i + 1);
+    } else {
+        return;
+    }
+    n->faults[i].stage = STAGE_ALL;
+}
+
+void narrate_faults(struct narrator *n, const struct run *r, int64_t now_ns)
+{
+    for (uint32_t i = 0; i < r->faults_count; i++) {
+        const struct run_fault *f = &r->faults[i];
+
+        if (n->faults[i].stage < STAGE_BEGUN) {
+            begin_print(n, f, i, now_ns);
+        }
+        if (n->faults[i].stage == STAGE_BEGUN && !f->is_pending &&
+            run_fault_end_ns(r, f) != 0) {
+            end_print(n, r, i);
+        }
+        if (n->faults[i].stage == STAGE_ENDED) {
+            recovery_print(n, r, i, now_ns);
+        }
+    }
+}
