@@ -96,7 +96,7 @@ void narrate_writes(const struct run *r, const struct run_fault *f,
         return;
     }
     if (resumed_ms > longest_ms + OUTAGES_LATENCY_MS) { /* Not from the start on. */
-        snprintf(out, bytes, "writes paused for up to %.1f s", longest_ms / 1000);
+        snprintf(out, bytes, "writes resumed after a %.1f s pause", longest_ms / 1000);
     } else if (resumed_ms > 0) {
         snprintf(out, bytes, "writes resumed after %.1f s", resumed_ms / 1000);
     } else {

@@ -48,6 +48,19 @@ void summary_verdicts(FILE *out, const struct run *r)
     }
 }
 
+/* Like f->recover_ms, but also counts an outage that follows a lane's first write. */
+static double resumed_ms(const struct run *r, const struct run_fault *f)
+{
+    struct outages lanes, nodes;
+    double ms = f->recover_ms;
+
+    outages_of_writes(r, f->begin_ns, run_fault_end_ns(r, f), &lanes, &nodes);
+    for (uint32_t i = 0; i < lanes.count && ms >= 0; i++) {
+        ms = lanes.list[i].recover_ms < 0 ? -1 : KV_MAX(ms, lanes.list[i].longest_ms);
+    }
+    return ms;
+}
+
 /* Prints how soon writes resumed during the faults, or after their ends. */
 static void recovery_print(FILE *out, const struct run *r, bool is_after)
 {
@@ -56,7 +69,7 @@ static void recovery_print(FILE *out, const struct run *r, bool is_after)
     double worst_ms = 0;
 
     for (const struct run_fault *f = r->faults; f < r->faults + r->faults_count; f++) {
-        double ms = is_after ? f->recover_end_ms : f->recover_ms;
+        double ms = is_after ? f->recover_end_ms : resumed_ms(r, f);
 
         never += ms < 0;
         worst_ms = KV_MAX(worst_ms, ms);

@@ -34,7 +34,7 @@ const char page_style[] =
     ".swatch.q3{background:#E08A00}.swatch.q4{background:#C0392B}\n"
     "#explanation{font-size:16px;padding:10px 14px;background:#f4f4f4}\n"
     ".fault{fill:#d9c560;fill-opacity:.3;background:#f0e8bf}td.n{white-space:nowrap}\n"
-    "#faults td:last-child{min-width:90px}\n"
+    "#faults td:last-child{min-width:90px}#faults>*>tr>:first-child{width:44%}\n"
     ".errors{stroke:#FF1E90;stroke-width:3}\n"
     ".violation{stroke:#C0392B;stroke-width:2;fill:none}\n"
     ".unreachable{fill:#777;background:#777}.leader{fill:#222;stroke:#fff}\n"

@@ -21,7 +21,7 @@ struct timeline {
     const struct verdict_anomaly *anomaly; /* NULL: none. */
     int64_t begin_ns, end_ns;
     double pixels_per_ms;
-    int32_t columns[TIMELINE_COLUMNS_MAX]; /* Processes, in order of appearance. */
+    int32_t columns[TIMELINE_COLUMNS_MAX]; /* Processes. */
     uint32_t nodes[TIMELINE_COLUMNS_MAX];  /* That they contacted; 0: unknown. */
     uint32_t columns_count;
     uint32_t ops_count;
@@ -170,6 +170,11 @@ void timeline_write(FILE *f, const struct run *r, const struct verdict_anomaly *
     }
     ms = KV_MAX((double)(t->end_ns - t->begin_ns) / 1e6, 1.0);
     t->pixels_per_ms = KV_MIN(TIMELINE_HEIGHT / ms, 20.0);
+    for (size_t i = 0; a != NULL && i < h->count; i++) { /* These columns come first. */
+        if (h->ops[i].type == HISTORY_INVOKE && is_marked(t, i, h->ops[i].mate)) {
+            (void)column_of(t, &h->ops[i]);
+        }
+    }
     for (size_t i = 0; i < h->count && t->columns_count < TIMELINE_COLUMNS_MAX; i++) {
         if (is_shown(t, &h->ops[i])) {
             (void)column_of(t, &h->ops[i]);

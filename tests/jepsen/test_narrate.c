@@ -9,6 +9,7 @@
 
 #include "jepsen/narrate.h"
 #include "jepsen/nemesis/targets.h"
+#include "jepsen/summary.h"
 
 #define MS INT64_C(1000000)
 
@@ -79,9 +80,10 @@ static void tells_when_and_where_writes_resumed(void **state)
     options_init(&o);
     o.nodes = o.keys = 2;
     o.concurrency = 4;
+    o.name = "test";
     for (const struct example *e = examples; e < examples + KV_ARRAY_COUNT(examples);
          e++) {
-        char text[1024] = "";
+        char text[2048] = "";
 
         n = (struct narrator){.out = fmemopen(text, sizeof text, "w")};
         assert_int_equal(run_open(&r, &o), 0);
@@ -98,7 +100,11 @@ static void tells_when_and_where_writes_resumed(void **state)
             }
             operations_add(&r.history, e, ms);
         }
+        run_recoveries(&r);
+        summary_run(n.out, &r);
         fclose(n.out);
+        assert_int_equal(strstr(text, "did not resume during 1") != NULL,
+                         strstr(text, "stopped") != NULL);
         run_close(&r);
         if (strstr(text, e->during) == NULL ||
             (e->after != NULL ? strstr(text, e->after) == NULL
