@@ -323,6 +323,11 @@ static void call_dispatch(struct kv_call *call)
     }
 }
 
+static uint64_t slack_ms(uint64_t left)
+{
+    return KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX);
+}
+
 void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
                     const char *cause)
 {
@@ -356,6 +361,12 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     call->is_turned_away = false;
     if (call->is_unknown) {
         delay = KV_MIN(delay, left / 2); /* The next answer may tell. */
+    } else if ((error == KV_ENOLEADER || error == KV_ETIMEOUT) &&
+               left <= slack_ms(call->deadline_ms) + 2) {
+        /* The node has waited until its deadline, give or take the rounding of two
+         * clocks. A retry in the time that was kept for this reply would only make the
+         * outcome unknown. */
+        delay = left;
     }
     if (delay >= left) {
         call_end_error(call, error, outcome);
@@ -486,8 +497,7 @@ uint32_t kv_call_server_ms(const struct kv_call *call)
     uint64_t now = kv_client_now(call->client);
     uint64_t left = call->deadline_at > now ? call->deadline_at - now : 1;
 
-    return (uint32_t)(left -
-                      KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX));
+    return (uint32_t)(left - slack_ms(left));
 }
 
 /* ---- the timer ---- */

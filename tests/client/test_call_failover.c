@@ -374,6 +374,15 @@ static void backoff_stays_within_the_deadline(void **state)
     fx_reply_error(1, KV_EBUSY, "later");
     EXPECT(PUT(1) PUT(1));
     AFTER(15, PUT(1));
+    client_make(NODE1, 1000); /* A retry now could only end with an unknown outcome. */
+    put();
+    fx_advance(100);
+    send_heartbeat(1);
+    fx_advance(850);
+    fx_clear_trace();
+    fx_reply_error(1, KV_ENOLEADER, "none");
+    EXPECT("put: NO_LEADER \"kv.put \"k\": NO_LEADER: none (" NODE1
+           "); it was not applied: try again\"\n");
 }
 
 /* ---- the map ---- */
