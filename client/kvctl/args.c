@@ -1,5 +1,4 @@
-/* client/kvctl/args.c - the command line: commands, options before or behind them,
- * and "did you mean". */
+/* client/kvctl/args.c - the command line: a command and its options. */
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,89 +12,22 @@
 #include "client/kvctl/core/secret.h"
 #include "client/kvctl/help.h"
 #include "client/kvctl/kvctl.h"
-#include "common/util/address.h"
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
 
 enum {
     TIMEOUT_MS_DEFAULT = 5000,
     TIMEOUT_MS_MAX = 7 * 24 * 3600 * 1000,
-    TYPO_EDITS = 2, /* So many edits still are. */
     WRITE_QUORUM_MAX = 16,
     GROUP_MAX = 1023,
 };
 
-static const ctl_bits options_global = HELP_GLOBAL | CTL_BIT(HELP) | CTL_BIT(VERSION);
-
-/* ---- did you mean ---- */
-
-/* What other stores call our commands, and how ours are written. */
-static const struct {
-    const char *names; /* With a blank around each. */
-    const char *ours;
-} command_others[] = {
-    {" set add insert store write save create update upsert ", "put KEY VALUE"},
-    {" setex psetex expire pexpire lease ", "put --ttl 10s KEY VALUE"},
-    {" ttl pttl ", "get -o json KEY (see the field ttl_ms)"},
-    {" kv ", "put KEY VALUE, get KEY, del KEY"},
-    {" read fetch show cat print find exists getkey ", "get KEY"},
-    {" delete rm remove unlink unset erase drop deleterange ", "del KEY"},
-    {" deleteall rmr deltree ", "del --prefix P"},
-    {" flush flushall flushdb truncate ", "del --range '' ''"},
-    {" ls list scan keys dir all getall dump-keys ",
-     "range [--prefix P] [--keys-only]"},
-    {" dbsize size total ", "count [--prefix P]"},
-    {" mget getmulti ", "txn then get A then get B"},
-    {" mset putall ", "import FILE"},
-    {" setnx putnx ", "cas --absent KEY VALUE"},
-    {" compare-and-swap compareandswap cad testandset ", "cas KEY EXPECTED NEW"},
-    {" incrby inc increment counter ", "incr KEY [DELTA]"},
-    {" decr decrby decrement ", "incr KEY -1"},
-    {" multi exec transaction begin ", "txn if ... then ..."},
-    {" subscribe psubscribe listen observe tail monitor ", "watch KEY"},
-    {" snapshot dump bgsave ", "backup FILE"},
-    {" load ", "import FILE"},
-    {" doctor ", "check"},
-    {" elect leader campaign ", "election NAME"},
-    {" semaphore ", "sem NAME N -- COMMAND"},
-    {" enqueue lpush rpush xadd ", "queue push NAME VALUE"},
-    {" mutex unlock ", "lock NAME -- COMMAND"},
-    {" info health ping member members endpoint nodes operator ", "status"},
-    {" benchmark perf ", "bench"},
-    {" auth signin ", "login kvds://USER@HOST:PORT"},
-    {" logout ", "context del NAME"},
-    {" acl role users grant passwd ", "user add|allow|secret|list"},
-    {" man usage ", "help"},
+/* An option that cannot be parsed. It is reported when the command is known. */
+struct mistake {
+    const char *what; /* NULL: none. */
+    const char *word; /* For ctl_option_hint(). */
+    bool is_unknown;
 };
-
-/* Options that other stores have, and ours. */
-static const struct {
-    const char *names;
-    const char *ours;
-} option_others[] = {
-    {" host port server servers address addr http-addr url hosts node nodes cluster ",
-     "endpoints HOST:PORT,..."},
-    {" json format write-out writeout print-value-only ", "output json"},
-    {" ex px expire expiry lease ", "ttl 10s"},
-    {" dial-timeout command-timeout wait-time deadline ", "timeout 5s"},
-    {" consistency ", "level LEVEL"},
-    {" secret pass askpass auth ", "secret-file FILE"},
-    {" user username tls cacert ca ", "endpoints 'kvds://USER@HOST:PORT/?ca=FILE'"},
-    {" cert certs-dir tls-dir profile ", "context NAME|DIR/"},
-    {" prev-kv ", "prev"},
-    {" recurse recursive ", "prefix P"},
-};
-
-/* Keeps the name if it is nearer to the word than *best. */
-static void nearer(const char *word, const char *name, int *best, const char **out)
-{
-    int edits = suggest_distance(word, name);
-
-    if (edits <= TYPO_EDITS && edits < *best && edits < (int)strlen(name)) {
-        *best = edits;
-        *out = name;
-    }
-}
 
 const struct ctl_command *ctl_command_find(const char *name)
 {
@@ -105,78 +37,6 @@ const struct ctl_command *ctl_command_find(const char *name)
         }
     }
     return NULL;
-}
-
-int ctl_command_unknown(const char *word)
-{
-    const char *meant = NULL;
-    int best = INT_MAX;
-    char host[ADDRESS_HOST_BYTES];
-    uint16_t port;
-
-    if (address_parse(kv_bytes_str(word), host, &port) == NULL) {
-        return ctl_fail(
-            CTL_USAGE,
-            "\"%s\" is an address, not a command; pass all endpoints as one "
-            "argument: --endpoints HOST:PORT,HOST:PORT",
-            word);
-    }
-    if (strncmp(word, "\xe2\x80\x93", 3) == 0 ||
-        strncmp(word, "\xe2\x80\x94", 3) == 0) {
-        return ctl_fail(CTL_USAGE,
-                        "\"%s\" begins with a typographic dash; use two hyphens: --%s",
-                        word, word + 3);
-    }
-    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        if (strcasecmp(c->name, word) == 0) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
-                            c->name);
-        }
-    }
-    for (size_t i = 0; i < KV_ARRAY_COUNT(command_others); i++) {
-        if (suggest_one_of(word, command_others[i].names)) {
-            return ctl_fail(CTL_USAGE, "unknown command \"%s\"; use: kvctl %s", word,
-                            command_others[i].ours);
-        }
-    }
-    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
-        nearer(word, c->name, &best, &meant);
-    }
-    if (help_topic_find(word) != NULL) {
-        return ctl_fail(CTL_USAGE, "unknown command \"%s\"; see: kvctl help %s", word,
-                        help_topic_find(word)[0]);
-    }
-    if (meant != NULL) {
-        return ctl_fail(CTL_USAGE, "unknown command \"%s\"; did you mean: kvctl %s",
-                        word, meant);
-    }
-    return ctl_fail(CTL_USAGE, "unknown command \"%s\"; see: kvctl help", word);
-}
-
-/* `name` has len bytes, without the dashes. */
-static int unknown_option(const char *name, size_t len)
-{
-    char word[SUGGEST_BYTES_MAX + 1] = "";
-    const char *meant = NULL;
-    int best = INT_MAX;
-
-    (void)snprintf(word, sizeof word, "%.*s", (int)KV_MIN(len, SUGGEST_BYTES_MAX),
-                   name);
-    for (size_t i = 0; i < KV_ARRAY_COUNT(option_others); i++) {
-        if (suggest_one_of(word, option_others[i].names)) {
-            return ctl_fail(CTL_USAGE, "unknown option --%s; use: --%s", word,
-                            option_others[i].ours);
-        }
-    }
-    for (int i = 0; i < CTL_OPTIONS_COUNT; i++) {
-        nearer(word, ctl_option_syntax[i].name, &best, &meant);
-    }
-    if (meant != NULL) {
-        return ctl_fail(CTL_USAGE, "unknown option --%s; did you mean: --%s", word,
-                        meant);
-    }
-    return ctl_fail(CTL_USAGE,
-                    "unknown option --%s; see: kvctl help (-- ends the options)", word);
 }
 
 /* ---- values of options ---- */
@@ -301,13 +161,38 @@ static bool takes_value(int option, const char *command)
            (option != CTL_OPT_LEASE || command == NULL || strcmp(command, "put") != 0);
 }
 
+/* Such an argument is not taken as a value, which must be written as --NAME=VALUE. */
+static bool names_option(const char *text)
+{
+    return text[0] == '-' && text[1] != '\0' &&
+           (text[1] == '-' ? option_find(text + 2, strcspn(text + 2, "=")) >= 0
+                           : text[2] == '\0' && letter_find(text[1]) >= 0);
+}
+
+/* `next` is the following argument, or "". */
+static struct mistake option_unknown(struct ctl *ctl, const char *text,
+                                     const char *next)
+{
+    const char *name = text + (text[1] == '-' ? 2 : 1);
+    const char *word =
+        ctl_text(ctl, "%.*s", (int)KV_MIN(strcspn(name, "="), SUGGEST_BYTES_MAX), name);
+    const char *what =
+        ctl_text(ctl, "unknown option %.*s%s", (int)(name - text), text, word);
+
+    /* -w is etcdctl's --write-out, unless a number of replicas follows. */
+    if (strcmp(word, "w") == 0 && (next[0] < '0' || next[0] > '9')) {
+        word = "write-out";
+    }
+    return (struct mistake){what, word, true};
+}
+
 /* An option at argv[*at]; its value may be the next argument. `command` is NULL if the
  * option precedes it. */
-static int option_parse(struct ctl *ctl, const char *command, int argc, char **argv,
-                        int *at)
+static struct mistake option_parse(struct ctl *ctl, const char *command, int argc,
+                                   char **argv, int *at)
 {
-    const char *text = argv[*at];
-    const char *name = text + (text[1] == '-' ? 2 : 1);
+    const char *text = argv[*at], *next = *at + 1 < argc ? argv[*at + 1] : NULL;
+    const char *name = text + (text[1] == '-' ? 2 : 1), *wrong = NULL;
     size_t len = strcspn(name, "=");
     int found = option_find(name, len);
     bool is_long = text[1] == '-' || (len > 1 && found >= 0); /* Some write -timeout. */
@@ -316,30 +201,23 @@ static int option_parse(struct ctl *ctl, const char *command, int argc, char **a
         len = 1;
         found = letter_find(name[0]);
     }
-    if (found < 0) {
-        return is_long ? unknown_option(name, len)
-                       : ctl_fail(CTL_USAGE,
-                                  "unknown option %s; see: kvctl help (-- ends the "
-                                  "options)",
-                                  text);
+    if (found < 0 || (!is_long && found == CTL_OPT_HELP && strcspn(name, "=") > 1)) {
+        return option_unknown(ctl, text, next != NULL ? next : "");
     }
     ctl->given |= (ctl_bits)1 << found;
-    if (!takes_value(found,
-                     command == NULL && *at + 1 < argc ? argv[*at + 1] : command)) {
-        return name[len] == '\0' ? CTL_OK
-                                 : ctl_fail(CTL_USAGE, "option --%s takes no value",
-                                            ctl_option_syntax[found].name);
-    }
-    if (name[len] != '\0') {
+    if (!takes_value(found, command != NULL ? command : next)) {
+        wrong = name[len] != '\0' ? "takes no value" : NULL;
+    } else if (name[len] != '\0') {
         ctl->values[found] = name + len + (is_long || name[len] == '=' ? 1 : 0);
-        return CTL_OK;
+    } else if (next == NULL || names_option(next)) {
+        wrong = "needs a value";
+    } else {
+        ctl->values[found] = argv[++*at];
     }
-    if (*at + 1 == argc) {
-        return ctl_fail(CTL_USAGE, "option --%s needs a value; see: kvctl help",
-                        ctl_option_syntax[found].name);
-    }
-    ctl->values[found] = argv[++*at];
-    return CTL_OK;
+    name = ctl_option_syntax[found].name;
+    return (struct mistake){wrong != NULL ? ctl_text(ctl, "option --%s %s", name, wrong)
+                                          : NULL,
+                            name, false};
 }
 
 /* A lone dash is stdin, a dash and a digit a number. */
@@ -351,12 +229,13 @@ static bool is_option(const char *text)
 static int command_check(struct ctl *ctl)
 {
     const struct ctl_command *command = ctl->command;
-    ctl_bits foreign = ctl->given & ~(options_global | command->options);
+    ctl_bits foreign = ctl->given & ~(CTL_OPTIONS_GLOBAL | command->options);
 
     for (int i = 0; foreign != 0 && i < CTL_OPTIONS_COUNT; i++) {
         if ((foreign & ((ctl_bits)1 << i)) != 0) {
-            return ctl_fail(CTL_USAGE, "%s has no option --%s; see: kvctl help %s",
-                            command->name, ctl_option_syntax[i].name, command->name);
+            return ctl_fail(CTL_USAGE, "%s has no option --%s; %s", command->name,
+                            ctl_option_syntax[i].name,
+                            ctl_option_hint(ctl, ctl_option_syntax[i].name, false));
         }
     }
     if (ctl->words_count < command->words_min ||
@@ -373,6 +252,7 @@ static int command_check(struct ctl *ctl)
 int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
 {
     const char *name = NULL;
+    struct mistake first = {0};
     bool is_ended = false;
     int status;
 
@@ -382,10 +262,9 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
             is_ended = true;
             ctl->words_ended = ctl->words_count;
         } else if (!is_ended && is_option(argv[i])) {
-            status = option_parse(ctl, name, argc, argv, &i);
-            if (status != CTL_OK) {
-                return status;
-            }
+            struct mistake m = option_parse(ctl, name, argc, argv, &i);
+
+            first = first.what != NULL ? first : m;
         } else if (name == NULL) {
             name = argv[i];
         } else if (ctl->words_count == CTL_WORDS_MAX) {
@@ -393,6 +272,11 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
         } else {
             ctl->words[ctl->words_count++] = argv[i];
         }
+    }
+    if (first.what != NULL) {
+        ctl->command = name == NULL ? NULL : ctl_command_find(name);
+        return ctl_fail(CTL_USAGE, "%s; %s", first.what,
+                        ctl_option_hint(ctl, first.word, first.is_unknown));
     }
     if (ctl_secret_refuse(name) != CTL_OK ||
         ctl_secret_refuse(ctl->values[CTL_OPT_ENDPOINTS]) != CTL_OK ||
@@ -403,7 +287,11 @@ int ctl_args_parse(struct ctl *ctl, int argc, char **argv)
         name = "version";
         ctl->words_count = 0;
     } else if (name == NULL && !ctl_has(ctl, CTL_OPT_HELP)) {
-        ctl_help_print(NULL);
+        if (isatty(STDOUT_FILENO)) {
+            help_short_print();
+        } else {
+            ctl_help_print(NULL);
+        }
         return ctl_fail(CTL_USAGE, "no command given; try: kvctl status");
     }
     ctl->command = name == NULL ? NULL : ctl_command_find(name);

@@ -141,6 +141,21 @@ static void overview_print(void)
     }
 }
 
+void help_short_print(void)
+{
+    printf("usage: kvctl [OPTIONS] COMMAND [ARGUMENTS]\n\n"
+           "  kvctl put greeting hello\n"
+           "  kvctl get greeting\n"
+           "  kvctl range --prefix greet\n");
+    for (const struct ctl_command *c = ctl_commands; c->name != NULL; c++) {
+        if (c == ctl_commands || c->section != c[-1].section) {
+            printf("\n%s:\n ", c->section);
+        }
+        printf(" %s", c->name);
+    }
+    printf("\n\nFor details, run: kvctl help, or kvctl help COMMAND\n");
+}
+
 void ctl_help_print(const struct ctl_command *command)
 {
     if (command != NULL) {

@@ -11,6 +11,7 @@
 #define HELP_GLOBAL                                                               \
     (CTL_BIT(ENDPOINTS) | CTL_BIT(TIMEOUT) | CTL_BIT(OUTPUT) | CTL_BIT(CONTEXT) | \
      CTL_BIT(SECRET_FILE))
+#define CTL_OPTIONS_GLOBAL (HELP_GLOBAL | CTL_BIT(HELP) | CTL_BIT(VERSION))
 
 enum {
     HELP_TOPIC_COMMANDS_MAX = 3,
@@ -52,5 +53,8 @@ void help_man_print(void);
 int ctl_help(struct ctl *ctl);
 int ctl_version(struct ctl *ctl);
 int ctl_completion(struct ctl *ctl);
+
+/* Prints a first help that fits a terminal. */
+void help_short_print(void);
 
 #endif

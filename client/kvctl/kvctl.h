@@ -21,4 +21,8 @@ const struct ctl_command *ctl_command_find(const char *name);
 /* Reports an unknown command and suggests the intended one. Returns CTL_USAGE. */
 int ctl_command_unknown(const char *word);
 
+/* Returns the remedy for an option that is unknown, or wrong for ctl->command, which
+ * may be NULL. `word` has no dashes. */
+const char *ctl_option_hint(struct ctl *ctl, const char *word, bool is_unknown);
+
 #endif

@@ -144,7 +144,8 @@ static void finds_the_endpoints_beside_its_build_dir(void **state)
     (void)snprintf(
         hint, sizeof hint,
         "no endpoints are configured; start a cluster with: make -C '%s/top' up, or "
-        "specify endpoints with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n",
+        "specify endpoints with: --endpoints HOST:PORT,... (or, for example: export "
+        "KVCTL_ENDPOINTS=127.0.0.1:7410)\n",
         box->directory);
     assert_message(box, hint);
 

@@ -68,7 +68,7 @@ static void sources_apply_in_order_of_precedence(void **state)
     contexts_make();
     part_says(box, chosen, "status",
               "! kvctl: no endpoints are configured; specify them with: --endpoints "
-              "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+              "HOST:PORT,... (or, for example: export KVCTL_ENDPOINTS=127.0.0.1:7410)\n"
               "= 3\n");
     file_create("kvd.conf", "id = 3\n");
     variable_set("KVD_CONF", "kvd.conf");
@@ -282,10 +282,12 @@ static void reaches_the_local_node_through_its_settings(void **state)
     variable_set("KVD_CONF", "");
     assert_int_equal(
         mkdir("scripts", 0700) + symlink("/bin/true", "scripts/cluster.sh"), 0);
-    part_says(box, chosen, "status",
-              "! kvctl: no endpoints are configured; start a cluster with: make up, or "
-              "specify endpoints with: --endpoints HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
-              "= 3\n");
+    part_says(
+        box, chosen, "status",
+        "! kvctl: no endpoints are configured; start a cluster with: make up, or "
+        "specify endpoints with: --endpoints HOST:PORT,... (or, for example: export "
+        "KVCTL_ENDPOINTS=127.0.0.1:7410)\n"
+        "= 3\n");
 }
 
 static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void **state)
@@ -296,7 +298,7 @@ static void only_a_variable_that_is_one_letter_off_is_taken_for_a_mistake(void *
     variable_set("KVCTLXENDPOINTS", "a:1");
     part_says(box, chosen, "status",
               "! kvctl: no endpoints are configured; specify them with: --endpoints "
-              "HOST:PORT,... (or KVCTL_ENDPOINTS)\n"
+              "HOST:PORT,... (or, for example: export KVCTL_ENDPOINTS=127.0.0.1:7410)\n"
               "= 3\n");
     variable_set("KVCTL_XNDPOINTS", "a:1");
     part_says(box, chosen, "status",

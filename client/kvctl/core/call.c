@@ -13,6 +13,7 @@
 #include "client/kvctl/core/token.h"
 #include "common/util/address.h"
 #include "common/util/parse.h"
+#include "common/util/suggest.h"
 
 enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
@@ -151,7 +152,8 @@ static const char *next_of(const struct kv_result *result, int status, bool *out
         return ". Try: kvctl get ";
     }
     if (status == CTL_REFUSED && !is_mistake) {
-        return ". Try: kvctl status";
+        return strstr(result->text, "kvctl status") != NULL ? ""
+                                                            : ". Try: kvctl status";
     }
     return status == CTL_REFUSED || status == CTL_USAGE ? ". See: kvctl help" : "";
 }
@@ -199,7 +201,14 @@ static int denial_print(struct ctl *ctl, const struct kv_result *result)
                     strstr(said, " wants TLS; write ") != NULL;
     /* Nothing stands behind a command that is to be copied. */
     bool names = ctl->context != NULL && strstr(said, "kvctl ") == NULL;
+    const char *context = ctl_context_for_endpoints(ctl);
 
+    if (context != NULL) {
+        return ctl_fail(
+            CTL_AUTH,
+            "DENIED %s requires TLS and a login; use: --context %s --endpoints %s",
+            ctl->endpoints, ctl_quoted(ctl, context), ctl_quoted(ctl, ctl->endpoints));
+    }
     return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ", said,
                     names ? ctl_text(ctl, " (context %s)", ctl->context) : "");
 }
@@ -229,12 +238,19 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
         return status;
     }
     next = next_of(result, status, &with_key);
+    /* Only for these commands is the first argument the key. */
+    if (with_key && ctl->command != NULL &&
+        !suggest_one_of(ctl->command->name, " put del cas incr getset ")) {
+        with_key = false;
+        next = "";
+    }
     len = strlen(result->text);
     if (next[0] == '.' && len > 0 && result->text[len - 1] == '?') {
         next++; /* One mark ends a sentence. */
     }
-    return ctl_fail(status, "%s%s%s", result->text, next,
-                    with_key ? ctl->words[0] : "");
+    return ctl_fail(status, "%s%s%s%s", result->text, next,
+                    with_key && ctl->words[0][0] == '-' ? "-- " : "",
+                    with_key ? ctl_quoted(ctl, ctl->words[0]) : "");
 }
 
 uint32_t ctl_left_ms(const struct ctl *ctl)

@@ -305,8 +305,8 @@ static int nothing_found(struct ctl *ctl)
     command = command == NULL ? make_up(ctl, ".") : command;
     return ctl_fail(
         CTL_CONNECT,
-        "no endpoints are configured; %s%s%s with: --endpoints HOST:PORT,... (or "
-        "KVCTL_ENDPOINTS)",
+        "no endpoints are configured; %s%s%s with: --endpoints HOST:PORT,... (or, "
+        "for example: export KVCTL_ENDPOINTS=127.0.0.1:7410)",
         command == NULL ? "" : "start a cluster with: ", command == NULL ? "" : command,
         command == NULL ? "specify them" : ", or specify endpoints");
 }
@@ -433,6 +433,43 @@ int ctl_endpoints_as(struct ctl *ctl, const char *context)
         status = context_take(ctl, context);
     }
     return status != CTL_OK ? status : secret_take(ctl);
+}
+
+static bool context_lists(struct ctl *ctl, const char *directory, const char *hosts)
+{
+    const char *text = file_text(ctl, ctl_text(ctl, "%s/url", directory));
+    struct kv_bytes rest = kv_bytes_str(hosts), item;
+    struct url url;
+    bool lists = text != NULL && url_parse(kv_bytes_str(text), &url) == NULL;
+
+    text = lists
+               ? ctl_text(ctl, "%.*s", (int)url.hosts.len, (const char *)url.hosts.data)
+               : "";
+    while (lists && address_next(&rest, &item)) {
+        lists = list_has(text, item);
+    }
+    url_wipe(&url);
+    return lists;
+}
+
+const char *ctl_context_for_endpoints(struct ctl *ctl)
+{
+    const char *beside = ctl_text(ctl, "%s/%s", own_dir(ctl), local_context);
+    const char *current = context_current(ctl), *directory = NULL;
+
+    if (ctl->context != NULL || ctl->endpoints == NULL || ctl->url.user[0] != '\0') {
+        return NULL;
+    }
+    if (context_lists(ctl, local_context, ctl->endpoints)) {
+        return local_context;
+    }
+    if (context_lists(ctl, beside, ctl->endpoints)) {
+        return beside;
+    }
+    return current != NULL && context_dir(ctl, current, &directory) == CTL_OK &&
+                   context_lists(ctl, directory, ctl->endpoints)
+               ? current
+               : NULL;
 }
 
 const char *ctl_endpoints_first(struct ctl *ctl)

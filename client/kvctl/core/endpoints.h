@@ -16,6 +16,9 @@ int ctl_endpoints(struct ctl *ctl);
 int ctl_endpoints_typed(struct ctl *ctl, const char *url, const char *from);
 /* Sets them from a context, whose credentials also apply to the --endpoints nodes. */
 int ctl_endpoints_as(struct ctl *ctl, const char *context);
+/* Returns the local cluster's context or the current one, if it lists endpoints that
+ * were given without credentials. Otherwise returns NULL. */
+const char *ctl_context_for_endpoints(struct ctl *ctl);
 /* Names the source that takes precedence over the current context, or returns NULL. */
 const char *ctl_endpoints_first(struct ctl *ctl);
 

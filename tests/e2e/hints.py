@@ -1,0 +1,89 @@
+"""tests/e2e/hints.py - follows the hints of kvctl and kvd.
+
+hints.py BIN DIRECTORY ENDPOINT. Options are tried with a few commands, or with all if
+KV_TEST_LONG=1.
+"""
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+BIN, HOME, ENDPOINT = Path(sys.argv[1]).absolute(), sys.argv[2], sys.argv[3]
+SOURCE = Path("client/kvctl/hints.c").read_text(encoding="utf-8")
+REJECTED = re.compile("unknown (option|command)|has no (option|subcommand)|takes no value")
+
+
+def kvctl(words, endpoint="no-port"):
+    return subprocess.run([BIN / "kvctl", *words], cwd=HOME, stdin=subprocess.DEVNULL,
+                          env={"HOME": HOME, "KVCTL_ENDPOINTS": endpoint},
+                          capture_output=True, text=True, timeout=120, check=False)
+
+
+COMMANDS = re.findall(r"^  ([a-z]+)  ", kvctl(["help"]).stdout, re.MULTILINE)
+SUBCOMMANDS = re.search(r'with_subcommands\[\] =\s*"(.*)"', SOURCE)[1].split()
+
+
+def rejection(words):
+    """Returns kvctl's complaint about a command or an option, or None."""
+    # An invalid timeout stops a command after parsing. Subcommands are parsed later.
+    stop = [] if words[0] in [*SUBCOMMANDS, "help"] else ["--timeout", "0"]
+    said = kvctl(stop + words).stderr
+    return f"kvctl {shlex.join(words)}: {said}" if REJECTED.search(said) else None
+
+
+def names(table):
+    rows = SOURCE.split(f"{table}[] = {{")[1].split("};")[0]
+    return " ".join(re.findall(r'\{" ([^"]*)"', rows)).split()
+
+
+def follow(words):
+    said = kvctl(["--timeout", "0", *words]).stderr
+    hint = re.search(r"(?:use|did you mean|see): ([^(\n]*)", said)
+    if hint is None:
+        return None if not REJECTED.search(said) else f"no hint: {said}"
+    new = shlex.split(re.sub(r"[][]|\|\S*", "", hint[1]))
+    return rejection(new[1:] if new[0] == "kvctl" else [words[0], *new])
+
+
+def option_hints():
+    commands = COMMANDS if os.getenv("KV_TEST_LONG") == "1" else ["get", "node"]
+    for command in commands:
+        for name in [*names("option_others"), "tll", "rwa", "prefx", "keys-only", "wiat"]:
+            yield follow([command, f"--{name}"])
+        yield follow([command, "-w", "json"])
+
+
+def message_hints():
+    """Finds the command lines in all texts of the two programs."""
+    texts = b"".join((BIN / name).read_bytes() for name in ("kvctl", "kvd"))
+    for line in sorted(set(re.findall(rb": kvctl ([a-z][-a-zA-Z0-9%/ ]*)", texts))):
+        words = re.split(" (?:or|and|on|with) ", line.decode())[0].split()
+        if not re.search("%|COMMAND", " ".join(words[:2])):  # Known only at run time.
+            yield rejection([re.sub("%[a-z]+", "1", word) for word in words])
+
+
+def prefix_hints():
+    for key in "a b/1", "a b/2", "other":
+        assert kvctl(["--timeout", "1m", "put", key, "v"], ENDPOINT).returncode == 0
+    for line in ["get P --prefix", "get --prefix P", "get --recurse P", "get -recurse P",
+                 "get P --prefix --keys-only", "range P --prefix", "--recurse get P"]:
+        said = kvctl([word.replace("P", "a b/") for word in line.split()]).stderr
+        hint = shlex.split(said.partition("use: kvctl ")[2])
+        listed = kvctl(["--timeout", "1m", *hint], ENDPOINT).stdout.replace("\tv", "")
+        yield None if listed == "a b/1\na b/2\n" else f"{line}: {said}"
+
+
+def report(sentence, results, least):
+    results = list(results)
+    failures = [result for result in results if result is not None]
+    print("not ok" if failures or len(results) < least else "ok", len(results), sentence)
+    for failure in failures:
+        print("#", failure.strip())
+
+
+report("hints for other stores' commands", (follow([n]) for n in names("command_others")), 100)
+report("hints for wrong options", option_hints(), 80)
+report("commands in messages", message_hints(), 80)
+report("ways to list a prefix lead to its keys", prefix_hints(), 7)
