@@ -103,7 +103,7 @@ groups:
     labels: {severity: ticket}
     annotations:
       summary: "node {{ $labels.node }} is unreachable from all other nodes"
-      action: "start the node; if its disk is lost, follow: kvctl check"
+      action: "check the network, or start the node; if its disk is lost, follow: kvctl check"
 
   # A flapping link is direct for a few seconds each minute.
   - alert: KvdLinkIndirect

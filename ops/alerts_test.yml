@@ -148,7 +148,7 @@ tests:
     - exp_labels: {severity: ticket, cluster: c, node: "3"}
       exp_annotations:
         summary: "node 3 is unreachable from all other nodes"
-        action: "start the node; if its disk is lost, follow: kvctl check"
+        action: "check the network, or start the node; if its disk is lost, follow: kvctl check"
 
 - name: one link is indirect with an interruption, another only briefly
   interval: 1m

@@ -17,6 +17,7 @@
 #include "server/config/config.h"
 #include "server/admin/log.h"
 #include "server/admin/preflight.h"
+#include "server/admin/reach_log.h"
 #include "server/cluster/rescue_report.h"
 #include "server/admin/service.h"
 #include "server/cluster/bootstrap.h"
@@ -58,6 +59,7 @@ struct kvd {
     uv_timer_t status;
     struct banner_state shown; /* What the last status line said. */
     bool shown_once;
+    struct reach_log reach;
     struct service service;
     uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
 };
@@ -202,6 +204,7 @@ static void on_status(uv_timer_t *timer)
     if (k->env.stopping) {
         return;
     }
+    reach_log_update(&k->reach, k->node);
     status_tell(k, &now, line, sizeof line);
     if (k->shown_once && now.ready == k->shown.ready) {
         return;
@@ -659,6 +662,8 @@ static int kvd_run(struct kvd *k)
         complain("cannot start: out of memory or threads");
         _exit(UV_ENV_EXIT_BROKEN);
     }
+    k->env.partition = (struct uv_partition){.path = k->config.partition_file,
+                                             .self = k->config.node.id};
     uv_env_attach(&k->env, k->node);
     /* Ready with open ports, not with a leader: the first of three has none. */
     if (!service_open(&k->service, getenv("NOTIFY_SOCKET"))) {

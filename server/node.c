@@ -413,6 +413,11 @@ void node_link_closed(struct node *n, uint64_t link, bool refused)
     }
 }
 
+void node_partition_set(struct node *n, const struct node_partition *partition)
+{
+    peers_partition_set(n, partition);
+}
+
 bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from)
 {
     return node_event_begin(n) && conn_open(n, conn, from);

@@ -363,6 +363,13 @@ void node_link_denied(struct node *n, uint64_t link);
 /* A link ended, or a dial failed. refused: nobody listens there (ECONNREFUSED). */
 void node_link_closed(struct node *n, uint64_t link, bool refused);
 
+/* For fault testing: the node discards all that these nodes send to it directly. */
+struct node_partition {
+    uint32_t nodes[KV_NODES_MAX];
+    uint32_t count;
+};
+void node_partition_set(struct node *n, const struct node_partition *partition);
+
 /* A client connected; `from` as of a link. Returns false when it must be closed at once
  * (too many). */
 bool node_conn_open(struct node *n, uint64_t conn, const struct env_from *from);

@@ -370,6 +370,7 @@ void node_group_changed(struct node *n, struct group *g)
     group_id id = group_id_get(g);
     uint32_t leader = group_leader_node(g);
     bool leads = group_is_leader(g);
+    const char *why = group_step_down_take(g);
     struct raft_status status;
     static const char *const roles[] = {
         [RAFT_FOLLOWER] = "follower",
@@ -380,9 +381,13 @@ void node_group_changed(struct node *n, struct group *g)
 
     group_raft_status(g, &status);
     /* Pre-votes come and go while a node is cut off: not worth a line each. */
-    node_log(n, leader != 0 || status.role == RAFT_CANDIDATE ? LOG_INFO : LOG_DEBUG,
-             "group=%u node=%u term=%llu became=%s leader=%u", id, n->config.id,
-             (unsigned long long)status.term, roles[status.role], leader);
+    node_log(n,
+             why != NULL || leader != 0 || status.role == RAFT_CANDIDATE ? LOG_INFO
+                                                                         : LOG_DEBUG,
+             "group=%u node=%u term=%llu became=%s leader=%u%s%s%s", id, n->config.id,
+             (unsigned long long)status.term, roles[status.role], leader,
+             why != NULL ? " stepped_down=yes why=\"" : "", why != NULL ? why : "",
+             why != NULL ? "\"" : "");
     leader_cache_seen(n, id, leader, status.term);
     balance_note(n, id, leads);
     if (leads) {

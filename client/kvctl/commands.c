@@ -42,7 +42,8 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(TTL) | CTL_BIT(LEASE) | CTL_BIT(IF_REV) | OPTIONS_FENCED, 2, 2, ctl_put},
     {keys, "get", "KEY", "print the value of a key",
      "Prints the value and a newline. With -o json, also prints the revision and the\n"
-     "remaining TTL. Exit status 1 if the key does not exist.\n",
+     "remaining TTL. Exit status 1 if the key does not exist. To list the keys with\n"
+     "a prefix, use: kvctl range --prefix P\n",
      "  kvctl get greeting\n"
      "  kvctl get --raw blob > file                      # the exact bytes\n"
      "  kvctl get --level quorum --explain greeting      # works without a leader\n"
@@ -293,7 +294,8 @@ const struct ctl_command ctl_commands[] = {
      CTL_BIT(TTL) | CTL_BIT(STALE) | CTL_BIT(WAIT), 1, CTL_WORDS_MAX, ctl_cache},
     {cluster, "status", "", "show the state of all nodes and Raft groups",
      "Exit status 1 if the cluster needs attention, for example because a node does\n"
-     "not respond, a group has no leader, or a move of replicas or slots is stuck.\n",
+     "not respond or is cut off from a quorum, a group has no leader, or a move of\n"
+     "replicas or slots is stuck.\n",
      "  kvctl status\n"
      "  kvctl status -o json\n",
      0, 0, 0, ctl_status},

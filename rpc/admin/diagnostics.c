@@ -114,7 +114,9 @@ SHAPE(peer_shape, diag_peer, false,
       PLAIN(diag_peer, twin, TEXT),
       PLAIN(diag_peer, source, TEXT),
       PLAIN(diag_peer, is_indirect, FLAG),
-      PLAIN(diag_peer, via, NUMBER));
+      PLAIN(diag_peer, via, NUMBER),
+      PLAIN(diag_peer, is_port_closed, FLAG),
+      PLAIN(diag_peer, is_partitioned, FLAG));
 
 SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, group, NUMBER),

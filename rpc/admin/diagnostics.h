@@ -82,6 +82,8 @@ struct diag_peer {
     const char *source;  /* With `twin`: where the connected process connects from. */
     bool is_indirect;    /* As `is_heard`, for a link through a third node, */
     uint64_t via;        /* which one of its two ends knows; 0 at the other. */
+    bool is_port_closed; /* Its peer port refuses connections. */
+    bool is_partitioned; /* --partition-file makes this node discard its traffic. */
 };
 
 /* Releases up to 0.5.0 know only `is_heard`, and must not count on an indirect link. */
@@ -203,7 +205,8 @@ struct diag_node {
     uint64_t client_port, http_port;
     uint64_t state; /* enum map_state */
     bool is_reader;
-    uint64_t answer; /* enum diag_answer */
+    uint64_t answer;     /* enum diag_answer */
+    bool is_port_closed; /* Its client port refuses kvctl. Not encoded. */
     /* Clock offset from the queried node, accurate to +- trip_ms / 2. */
     int64_t clock_ms;
     uint64_t trip_ms;

@@ -185,6 +185,7 @@ static int checker_begin(struct checker *j, const struct diag_report *r,
         j->has_waiting |=
             r->nodes[i].answer != DIAG_NONE && diag_is_waiting(&r->nodes[i].diag);
     }
+    reach_find(r, &out->reach);
     j->is_unformed = j->has_waiting && r->groups_count == 0 && r->epoch == 0;
     return 0;
 }
@@ -218,7 +219,9 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
         return rc;
     }
     out->spare = fault_tolerance_find(r, 0);
-    out->verdict = health_text(&j, "%s", health_verdict(&out->spare, verdict));
+    out->verdict = health_is_minority(&j)
+                       ? "The unreachable nodes may still be serving."
+                       : health_text(&j, "%s", health_verdict(&out->spare, verdict));
     health_of_cluster(&j);
     health_of_fault_tolerance(&j);
     health_of_machines(&j);

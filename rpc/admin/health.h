@@ -8,6 +8,7 @@
 
 #include "rpc/admin/diagnostics.h"
 #include "rpc/admin/fault_tolerance.h"
+#include "rpc/admin/reach.h"
 
 enum health_severity {
     HEALTH_OK,   /* The check passed. */
@@ -36,6 +37,7 @@ struct health {
     uint32_t count;
     enum health_severity worst;
     struct fault_tolerance spare;
+    struct reach reach;
     const char *verdict; /* See health_verdict(). */
     uint32_t down;       /* Nodes that did not answer and that no peer reaches. */
     uint32_t leaderless; /* Groups without a leader. */

@@ -1,4 +1,4 @@
-/* rpc/admin/health_cluster.c - health checks of nodes, links, leaders and replicas. */
+/* rpc/admin/health_cluster.c - health checks of nodes, leaders and replicas. */
 #include <stdio.h>
 
 #include "rpc/admin/health_internal.h"
@@ -48,7 +48,6 @@ static bool all_have_majorities(const struct checker *j)
 
 /* What the other nodes report about one node. */
 struct peer_reports {
-    bool is_heard;
     bool is_reported; /* At least one node lists it as a peer. */
     uint64_t silent_ms;
     const char *trouble;
@@ -67,7 +66,6 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
             continue;
         }
         h.is_reported = true;
-        h.is_heard = h.is_heard || diag_peer_is_up(p);
         h.silent_ms = KV_MAX(h.silent_ms, p->silent_ms);
         h.trouble = h.trouble[0] != '\0' ? h.trouble : text_or_empty(p->trouble);
         /* A node that started during the outage knows only a lower bound. */
@@ -80,30 +78,32 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
 }
 
 /* Membership changes need a quorum. */
-static const char *down_advice(struct checker *j, const struct diag_node *n)
+static const char *down_advice(struct checker *j, const struct diag_node *n,
+                               bool is_down)
 {
-    const char *host = text_or_empty(n->host);
+    const char *first =
+        health_text(j, "%sstart kvd on %s", is_down ? "" : "check the network, or ",
+                    text_or_empty(n->host));
 
-    if (j->has_waiting) {
-        return health_text(j, "start kvd on %s", host);
+    if (j->has_waiting || !all_have_majorities(j)) {
+        return first;
     }
-    if (!all_have_majorities(j)) {
-        return health_text(
-            j, "start kvd on %s; if a majority is lost: kvctl help rescue", host);
-    }
-    return health_text(
-        j, "start kvd on %s; if it is lost: kvctl node %s %" PRIu64, host,
-        n->state == MAP_HERE && !n->is_reader ? "replace" : "remove", n->id);
+    return health_text(j, "%s; if it is lost: kvctl node %s %" PRIu64, first,
+                       n->state == MAP_HERE && !n->is_reader ? "replace" : "remove",
+                       n->id);
 }
 
 static void of_silent_node(struct checker *j, const struct diag_node *n)
 {
     struct peer_reports h = peer_reports_of(j->r, n->id);
+    enum reach_state state = reach_of(&j->out->reach, j->r, n).state;
+    const char *why =
+        h.trouble[0] != '\0' || state == REACH_DOWN ? h.trouble : "stopped, or cut off";
     /* A short outage may be a restart. Tolerate it only if another node may fail. */
     bool is_new = !j->has_waiting && h.is_reported && h.silent_ms < HEALTH_SILENT_MS &&
                   (!j->out->spare.is_known || j->out->spare.nodes > 0);
 
-    if (h.is_heard) {
+    if (state < REACH_UNREACHABLE) {
         health_add(
             j, (struct topic){transient_severity(j), "no-answer", n->id}, "kvctl check",
             "node %" PRIu64 " is connected to peers but did not answer in time", n->id);
@@ -117,14 +117,14 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
         return;
     }
     j->out->down++;
-    health_add(j,
-               (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
-                              n->id},
-               down_advice(j, n), "node %" PRIu64 " is down%s%s%s%s%s", n->id,
-               h.is_reported ? " for " : "",
-               h.is_reported ? health_span(j, h.silent_ms) : "",
-               n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "",
-               h.trouble[0] != '\0' ? ": " : "", h.trouble);
+    health_add(
+        j,
+        (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
+                       n->id},
+        down_advice(j, n, state == REACH_DOWN), "node %" PRIu64 " is %s%s%s%s%s%s",
+        n->id, reach_word(state), h.is_reported ? " for " : "",
+        h.is_reported ? health_span(j, h.silent_ms) : "", why[0] != '\0' ? ": " : "",
+        why, n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "");
 }
 
 /* Either process may be the copy, and both may advertise the same address. */
@@ -186,99 +186,6 @@ static void of_nodes(struct checker *j)
     }
     if (!j->is_unformed) {
         health_ok(j, "node-down", "%u node%s up", answers, answers == 1 ? "" : "s");
-    }
-}
-
-/* ---- links ---- */
-
-/* Returns the entry of `a` for peer `b` if that link is considered down, else NULL. */
-static const struct diag_peer *missed(const struct checker *j,
-                                      const struct diag_node *a,
-                                      const struct diag_node *b)
-{
-    const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
-
-    /* A waiting node refuses links to nodes that serve. */
-    return p != NULL && !diag_peer_is_up(p) &&
-                   diag_is_waiting(&a->diag) == diag_is_waiting(&b->diag) &&
-                   (j->is_strict || p->silent_ms >= HEALTH_SILENT_MS)
-               ? p
-               : NULL;
-}
-
-static bool has_slow_lookups(const struct diag_report *r)
-{
-    bool has = false;
-
-    for (uint32_t i = 0; i < r->nodes_count; i++) {
-        has = has || r->nodes[i].diag.lookup_ms > 0;
-    }
-    return has;
-}
-
-static uint64_t via_of(const struct diag_node *a, const struct diag_node *b)
-{
-    const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
-
-    return p != NULL ? p->via : 0;
-}
-
-static void of_indirect_links(struct checker *j, const struct diag_node *a)
-{
-    for (const struct diag_node *b = a + 1; b < j->r->nodes + j->r->nodes_count; b++) {
-        uint64_t via = KV_MAX(via_of(a, b), via_of(b, a));
-
-        if (diag_link_is_indirect(a, b)) {
-            health_add(j, (struct topic){HEALTH_WARN, "link-indirect", a->id},
-                       "check the network and firewalls between their peer ports",
-                       "nodes %" PRIu64 " and %" PRIu64
-                       " have lost their direct link, and communicate through %s",
-                       a->id, b->id,
-                       via != 0 ? health_text(j, "node %" PRIu64, via)
-                                : "a third node");
-        }
-    }
-}
-
-static void of_links(struct checker *j)
-{
-    const struct diag_report *r = j->r;
-    bool runs[KV_NODES_MAX];
-    uint32_t count = KV_MIN(r->nodes_count, (uint32_t)KV_NODES_MAX), asked = 0;
-
-    for (uint32_t i = 0; i < count; i++) {
-        runs[i] = r->nodes[i].answer != DIAG_NONE ||
-                  peer_reports_of(r, r->nodes[i].id).is_heard;
-        asked += r->nodes[i].diag.peers_count > 0;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        const struct diag_node *a = &r->nodes[i];
-        struct health_list others = {0};
-        const char *trouble = "";
-
-        for (uint32_t k = 0; k < count; k++) {
-            const struct diag_peer *p = missed(j, a, &r->nodes[k]);
-
-            /* Report each link once, from the first endpoint that sees it down. */
-            if (p != NULL && runs[k] && (k > i || missed(j, &r->nodes[k], a) == NULL)) {
-                health_list_add(&others, p->id);
-                trouble = trouble[0] != '\0' ? trouble : text_or_empty(p->trouble);
-            }
-        }
-        if (others.count > 0) {
-            health_add(j, (struct topic){HEALTH_WARN, "link-down", a->id},
-                       trouble[0] != '\0' ? "check the logs of both nodes"
-                       : has_slow_lookups(r)
-                           ? "check the name servers first"
-                           : "check the network and firewalls between their peer ports",
-                       "node %" PRIu64 " cannot reach %s, which %s running%s%s", a->id,
-                       health_nodes(j, &others), others.count == 1 ? "is" : "are",
-                       trouble[0] != '\0' ? ": " : "", trouble);
-        }
-        of_indirect_links(j, a);
-    }
-    if (asked > 1 && !j->has_waiting) {
-        health_ok(j, "link-down", "all running nodes are connected");
     }
 }
 
@@ -380,11 +287,12 @@ static void of_leaders(struct checker *j)
                    lacks_copy       ? see_newest_copy
                    : j->has_waiting ? see_waiting
                    : lacks_majority
-                       ? "start the nodes that are down; on permanent quorum loss: "
-                         "kvctl help rescue"
+                       ? "check the network, and start the nodes that are down; "
+                         "only on permanent quorum loss: kvctl help rescue"
                        : "kvctl status",
-                   "%s %s no leader and cannot accept writes",
-                   health_groups(j, &without), without.count == 1 ? "has" : "have");
+                   "%s %s no leader and cannot accept writes%s",
+                   health_groups(j, &without), without.count == 1 ? "has" : "have",
+                   health_is_minority(j) ? " through the reachable nodes" : "");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }
@@ -558,7 +466,7 @@ void health_of_cluster(struct checker *j)
 {
     of_nodes(j);
     if (!j->is_unformed) { /* Otherwise each node names the peers that it lacks. */
-        of_links(j);
+        health_of_links(j);
     }
     of_leaders(j);
     for (uint32_t i = 0; i < j->r->nodes_count; i++) {
@@ -591,9 +499,10 @@ void health_of_fault_tolerance(struct checker *j)
                    "damaged, hung or full)",
                    group);
     } else if (s->nodes == 0 && s->nodes_whole > 0) {
-        health_add(j, (struct topic){HEALTH_WARN, "no-spare", 0},
-                   "do not stop a node until the others recover: kvctl status",
-                   "no fault tolerance left: one more failure can stop %s", group);
+        health_add(
+            j, (struct topic){HEALTH_WARN, "no-spare", 0},
+            "do not stop a node until all nodes and links have recovered: kvctl status",
+            "no fault tolerance left: one more failure can stop %s", group);
     } else if (s->nodes == 0) {
         health_add(j, (struct topic){HEALTH_NOTE, "no-spare", 0},
                    j->r->nodes_count < 3 ? "kvctl help node" : "kvctl help cluster",

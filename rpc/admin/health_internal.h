@@ -68,6 +68,12 @@ static inline const char *text_or_empty(const char *text)
     return text != NULL ? text : "";
 }
 
+/* Returns true if the report may lack a majority that serves. */
+static inline bool health_is_minority(const struct checker *j)
+{
+    return j->out->reach.is_minority && !j->has_waiting;
+}
+
 /* ---- health.c ---- */
 
 /* These return strings in the arena, or "" if it is exhausted. */
@@ -84,7 +90,11 @@ void health_add(struct checker *j, struct topic t, const char *command,
 void health_ok(struct checker *j, const char *id, const char *format, ...)
     KV_PRINTF(3, 4);
 
-/* ---- health_cluster.c: nodes, links, leaders, replicas ---- */
+/* ---- health_links.c: partitions, and broken and indirect links ---- */
+
+void health_of_links(struct checker *j);
+
+/* ---- health_cluster.c: nodes, leaders, replicas ---- */
 
 void health_of_cluster(struct checker *j);
 void health_of_fault_tolerance(struct checker *j);

@@ -45,7 +45,7 @@ void banner_status(const struct node *n, const struct banner_state *s, char *out
         snprintf(
             out, size,
             "node=%u waiting: for leaders in %u groups; a majority of each group's "
-            "nodes must be up",
+            "nodes must be up and reachable",
             n->config.id, s->leaderless);
     } else if (s->behind > 0) {
         snprintf(out, size, "node=%u waiting: for %u replicas to catch up",
@@ -97,7 +97,7 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
 {
     struct banner_state s;
     char cluster[64] = "not bootstrapped yet";
-    char of[16] = ""; /* The flags of a node that joins do not name all. */
+    char of[16] = ""; /* The flags name all nodes only in a new cluster. */
     char groups[64];
     char status[256];
     char listen[ADDRESS_TEXT_BYTES];
@@ -114,8 +114,9 @@ size_t banner_start(const struct config *c, const struct node *n, char *out,
         snprintf(cluster, sizeof cluster, "%016llx",
                  (unsigned long long)n->identity.cluster);
     }
-    if (n->config.join == 0) {
-        snprintf(of, sizeof of, " of %u", n->config.nodes_count);
+    if (n->map_known || (n->config.join == 0 && n->identity.cluster == 0)) {
+        snprintf(of, sizeof of, " of %u",
+                 n->map_known ? s.nodes : n->config.nodes_count);
     }
     len =
         snprintf(out, size,

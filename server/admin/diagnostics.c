@@ -165,6 +165,8 @@ static void peers_fill(struct builder *m, struct diag *f)
                 .trouble = peers_trouble(n, id),
                 .is_indirect = peers_is_responsive(n, id) && peers_is_indirect(n, id),
                 .via = peers_via(n, id),
+                .is_port_closed = peers_is_port_closed(n, id),
+                .is_partitioned = peers_is_partitioned(n, id),
                 .twin = twin_of(m, id),
                 .source = peers_twin(n, id) != NULL ? peers_source(n, id) : ""};
         }
@@ -504,6 +506,21 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
         moves_fill(&m, out);
         job_fill(&m, out);
         notes_fill(&m, out);
+    }
+    return m.has_failed ? KV_ENOMEM : 0;
+}
+
+int diag_links_report(struct node *n, struct arena *arena, struct diag_report *out)
+{
+    struct builder m = {.node = n, .arena = arena};
+    struct diag_node *own;
+
+    *out = (struct diag_report){.asked = n->config.id};
+    nodes_fill(&m, n->map.nodes_count, out);
+    own = diag_node_find(out, n->config.id);
+    if (own != NULL) {
+        own->answer = DIAG_RECEIVED;
+        peers_fill(&m, &own->diag);
     }
     return m.has_failed ? KV_ENOMEM : 0;
 }

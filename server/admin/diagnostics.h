@@ -15,4 +15,9 @@
 KV_MUST_CHECK int diag_own_report(struct node *n, bool with_map, struct arena *arena,
                                   struct diag_report *out);
 
+/* As diag_own_report(), with only the nodes of the map and this node's links to
+ * them. */
+KV_MUST_CHECK int diag_links_report(struct node *n, struct arena *arena,
+                                    struct diag_report *out);
+
 #endif

@@ -71,7 +71,8 @@ static bool is_heard(const struct diag_report *r, uint64_t id)
     return false;
 }
 
-static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
+static json_t *node_json(const struct diag_report *r, const struct diag_node *n,
+                         struct reach_node reach)
 {
     static const char *const states[MAP_STATES_COUNT] = {
         [MAP_HERE] = "here",
@@ -84,6 +85,7 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
                          : n->answer == DIAG_UNSUPPORTED ? "old"
                                                          : "none";
     json_t *o = json_object();
+    char text[REACH_TEXT_BYTES];
 
     tojson_set(&o, "id", tojson_uint(n->id));
     tojson_set(&o, "host", tojson_text(n->host));
@@ -94,6 +96,8 @@ static json_t *node_json(const struct diag_report *r, const struct diag_node *n)
     tojson_set(&o, "reader", json_boolean(n->is_reader));
     tojson_set(&o, "heard", json_boolean(is_heard(r, n->id)));
     tojson_set(&o, "answer", tojson_text(answer));
+    tojson_set(&o, "reach", tojson_text(reach_word(reach.state)));
+    tojson_set(&o, "reach_text", tojson_text(reach_text(r, reach, text)));
     if (n->answer == DIAG_RECEIVED) {
         tojson_set(&o, "clock_ms", json_integer(n->clock_ms));
         tojson_set(&o, "facts", diag_json(&n->diag));
@@ -221,7 +225,8 @@ void overview_write(const struct diag_report *r, const struct health *health,
         tojson_append(&findings, finding_json(&health->findings[i]));
     }
     for (uint32_t i = 0; i < r->nodes_count; i++) {
-        tojson_append(&nodes, node_json(r, &r->nodes[i]));
+        tojson_append(&nodes, node_json(r, &r->nodes[i],
+                                        reach_of(&health->reach, r, &r->nodes[i])));
     }
     for (uint32_t i = 0; i < r->groups_count; i++) {
         tojson_append(&groups, group_json(r, &r->groups[i]));

@@ -315,7 +315,7 @@ static int root_check(struct auth *d, struct request *req, struct rpc_error *err
     return rpc_error_set(
         error, KV_ENOLEADER,
         "node %u has not reached a leader of meta and serves only stale reads; check "
-        "that a majority of nodes is up: kvctl status",
+        "that a majority of nodes is up and reachable: kvctl status",
         d->node->config.id);
 }
 

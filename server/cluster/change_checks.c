@@ -202,8 +202,8 @@ static void refuse_no_quorum(const struct asked *a, const uint64_t *groups,
     }
     reply_error(
         a->req, code,
-        "%s %s only %u of %u voters%s; start node %s with its old disk or, if %s lost, "
-        "see: kvctl help rescue",
+        "%s %s only %u of %u voters%s; check the network, and start node %s with "
+        "its old disk or, if %s lost, see: kvctl help rescue",
         names, count == 1 ? "has" : "have", voters_available(n, g, without),
         g->voters_count, late, down,
         down_count == 1   ? "it is"

@@ -219,7 +219,8 @@ const char *moves_node_trouble(const struct node *n, uint32_t node)
     return m != NULL && m->state == MAP_JOINING ? "has not joined yet; start it"
            : peers_blank(n, node) != 0 && !peers_is_up(n, node)
                ? "has an empty disk; run kvctl node replace"
-           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS ? "is down; start it"
+           : peers_silent_ms(n, node) >= STATUS_BROADCAST_FRESH_MS
+               ? "is unreachable; start it, or check the network"
            : status_broadcast_is_full(n, node) ? "is full; free disk space"
                                                : NULL;
 }

@@ -13,6 +13,9 @@ enum {
 static const char examples[] =
     "  Start a single node on 127.0.0.1:7410:\n"
     "    kvd --id 1 --data-dir data\n"
+    "  Write a key to it, from another terminal:\n"
+    "    export KVCTL_ENDPOINTS=127.0.0.1:7410\n"
+    "    kvctl put greeting hello\n"
     "  Start the first of three nodes; start the others with --id 2 and --id 3:\n"
     "    kvd --id 1 --data-dir n1 --initial-cluster "
     "1=127.0.0.1:7410:7411,2=127.0.0.1:7420:7421,3=127.0.0.1:7430:7431\n"
@@ -32,6 +35,7 @@ static const struct roff_row topics[] = {
     {"max-connections", "Limits and timeouts"},
     {"quota-bytes", "Storage"},
     {"trust-data", "Recovery"},
+    {"partition-file", "Fault testing"},
 };
 
 /* Flags that a configuration file cannot contain. */

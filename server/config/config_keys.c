@@ -152,6 +152,10 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
      "start a new cluster's revisions above N, if kvctl restore asks for it; must be "
      "the same on every node; default: derived from the clock"},
+    {"partition-file", CONFIG_PATH, AT(partition_file), 1, CONFIG_PATH_BYTES - 1,
+     "FILE",
+     "for tests only: poll FILE for cuts, one per line, and discard the traffic of the "
+     "nodes on their other side, as make partition does; default off"},
 };
 
 /* ---- one setting ---- */

@@ -153,6 +153,9 @@ uint64_t group_deadline_ms(const struct group *g);
 const struct clock *group_clock(const struct group *g, raft_term *out_term);
 bool group_is_dirty(const struct group *g); /* group_flush() has something to do. */
 bool group_is_leader(const struct group *g);
+/* Returns why this replica stopped leading since the last call, or NULL. Static
+ * text. */
+const char *group_step_down_take(struct group *g);
 /* Node that leads, 0 when unknown. */
 uint32_t group_leader_node(const struct group *g);
 /* The disk turned out to be an older copy: no promise before all voters were heard. */

@@ -1,5 +1,6 @@
 /* server/group/group_feed.c - one event into the core, the duties of its update out. */
 #include "raft/record.h"
+#include "server/cluster/desired_config.h"
 #include "server/disk.h"
 #include "server/feature/group_time.h"
 #include "server/group/group_internal.h"
@@ -131,6 +132,32 @@ static void feed_send(struct group *g, const struct raft_update *up)
     }
 }
 
+static const char *step_down_reason(const struct group *g, const struct raft_update *up)
+{
+    const struct raft_config *c = group_config(g);
+    struct raft_status status;
+
+    group_raft_status(g, &status);
+    return status.impaired   ? "its replica is damaged"
+           : status.doubtful ? "its data may be an older copy"
+           : up->role != RAFT_FOLLOWER
+               ? "a follower has lost its log, and needs a new term"
+           : up->term > g->term && g->handing_over ? "it has transferred its leadership"
+           : up->term > g->term                    ? "another replica has a higher term"
+           : !members_list_has(c->voters, c->voters_count, status.id) &&
+                   c->voters_old_count == 0
+               ? "it is no longer a voter"
+               : "no majority has answered within the election timeout";
+}
+
+const char *group_step_down_take(struct group *g)
+{
+    const char *reason = g->step_down_reason;
+
+    g->step_down_reason = NULL;
+    return reason;
+}
+
 static void note_role(struct group *g, const struct raft_update *up)
 {
     if (!up->role_changed && !up->config_changed) {
@@ -147,6 +174,9 @@ static void note_role(struct group *g, const struct raft_update *up)
             group_raft_status(g, &status);
             g->stats.elections_won++;
             g->stats.elections_asked += status.by_transfer;
+        }
+        if (g->role == RAFT_LEADER && up->role != RAFT_LEADER) {
+            g->step_down_reason = step_down_reason(g, up);
         }
         g->handing_over = false;
     }

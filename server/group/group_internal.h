@@ -122,8 +122,9 @@ struct group {
 
     /* What the core said last. */
     bool feeding;
-    bool dirty;   /* group_flush() has something to do. */
-    bool changed; /* node_group_changed() has to be told. */
+    bool dirty;                   /* group_flush() has something to do. */
+    bool changed;                 /* node_group_changed() has to be told. */
+    const char *step_down_reason; /* See group_step_down_take(). */
     enum raft_role role;
     raft_id leader;
     raft_term term;

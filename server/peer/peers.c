@@ -485,6 +485,13 @@ const char *peers_source(const struct node *n, uint32_t node)
     return p != NULL && p->up_since_ms != 0 ? p->link->source : "";
 }
 
+bool peers_is_port_closed(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peer_get(n, node);
+
+    return p != NULL && p->up_since_ms == 0 && p->is_port_closed;
+}
+
 bool peers_is_indirect(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node) && peer_get(n, node)->link->is_indirect;
@@ -555,6 +562,10 @@ const char *peers_trouble(const struct node *n, uint32_t node)
 {
     const struct peer *p = peer_get(n, node);
 
+    if (p != NULL && p->trouble == REFUSAL_NONE && n->now_ms < p->tls_failed_until_ms &&
+        p->up_since_ms == 0) {
+        return "the TLS handshake fails; a certificate may be expired or of another CA";
+    }
     return p == NULL ? "" : hello_refusal_text(p->trouble);
 }
 

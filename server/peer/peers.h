@@ -132,8 +132,14 @@ void peers_tell_state(struct node *n);
  * tell all at the turn's end. */
 void peers_state_changed(struct node *n, group_id group);
 
+/* See node_partition_set(). */
+void peers_partition_set(struct node *n, const struct node_partition *partition);
+
 /* ---- looking in ---- */
 
+bool peers_is_partitioned(const struct node *n, uint32_t node);
+/* Returns true if the node has no link, and its port refused the last connection. */
+bool peers_is_port_closed(const struct node *n, uint32_t node);
 /* A link with a valid HELLO is up. */
 bool peers_is_up(const struct node *n, uint32_t node);
 /* And something came through it lately: worth sending a request to. */

@@ -366,12 +366,17 @@ static void foreign_note(struct node *n, const struct link *l,
 void hello_refusal_log(struct node *n, const struct link *l, struct peer *p,
                        uint32_t from, enum peers_refusal r)
 {
+    struct peers_refused_node *last = &n->peers->refused[from % KV_NODES_MAX];
+
     n->peers->stats.refused++;
     if (p != NULL) {
         peer_trouble(n, p, is_awaited(n, from) ? REFUSAL_NONE : r, false);
-    } else {
-        node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"",
-                 (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r));
+    } else if (last->node != from || last->reason != r || n->now_ms >= last->until_ms) {
+        *last = (struct peers_refused_node){from, r, n->now_ms + PEERS_RELOG_MS};
+        node_log(n, LOG_WARN, "link=%llu node=%u peer=%u refused=yes why=\"%s\"%s",
+                 (unsigned long long)l->id, n->config.id, from, hello_refusal_text(r),
+                 r == REFUSAL_STRANGER ? " next=\"stop it, or add it: kvctl node add\""
+                                       : "");
     }
 }
 

@@ -155,6 +155,7 @@ void link_contact(struct node *n)
 static void peer_lost(struct node *n, struct peer *p)
 {
     p->up_since_ms = 0;
+    p->is_port_closed = false;
     /* The end of a tunnel says nothing about the process, and a firewall on the broken
      * path may refuse the next dial. */
     p->lost_ms = p->path.was_indirect ? 0 : n->now_ms;
@@ -189,6 +190,7 @@ static void link_gone(struct node *n, struct link *l, bool refused)
         p->control = NULL;
     }
     if (p != NULL) {
+        p->is_port_closed = l->dialed && l->via == 0 ? refused : p->is_port_closed;
         path_link_gone(n, l);
     }
     if (l->mate != NULL) {
@@ -315,6 +317,9 @@ void peers_link_denied(struct node *n, uint64_t link)
 
     if (l != NULL && !l->awaits_tunnel) {
         l->is_denied = true;
+        if (l->peer != NULL) {
+            l->peer->tls_failed_until_ms = n->now_ms + PEERS_SILENT_MS_MAX;
+        }
     }
 }
 
@@ -416,7 +421,8 @@ static bool link_frame(struct node *n, struct link *l, const struct peer_frame *
     int rc;
 
     ps->stats.frames_in++;
-    if (l->state == LINK_REFUSED || l->state == LINK_LEG || l->is_cut) {
+    if (l->state == LINK_REFUSED || l->state == LINK_LEG || l->is_cut ||
+        (l->peer == NULL && partition_discard(n, l, &f->head))) {
         return true;
     }
     /* Until the tunnel and its TLS are ready, no frame comes from the far end. */
@@ -513,7 +519,7 @@ void peers_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t 
     struct buf whole;
     size_t taken;
 
-    if (l == NULL || len == 0) {
+    if (l == NULL || len == 0 || partition_discard(n, l, NULL)) {
         return;
     }
     KV_ASSERT(l->magic == PEERS_MAGIC_LINK);

@@ -34,7 +34,8 @@ enum {
     PEERS_REVERSE_DIAL_MS = 2000, /* Before and between dials to a silent higher id. */
     PEERS_MOVED_MS = 500,         /* Before such dials if an address has changed. */
     PEERS_FOREIGN_MS = 10000,     /* How long a foreign node or a twin is reported. */
-    PEERS_RECONNECT_MS = 2000,    /* A dial refused so soon after a loss: it died. */
+    PEERS_RELOG_MS = 600000,   /* Until the refusal of a non-member is logged again. */
+    PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
 };
 
 /* Flags of frames, by kind. HELLO: */
@@ -135,6 +136,7 @@ struct link {
     uint32_t via, turn; /* which is known if this node called tunnel_dial(). */
     bool awaits_tunnel; /* So far it leads only to `via`. */
     struct link *mate;  /* The other leg of a carried tunnel, or NULL. */
+    uint32_t discards;  /* The partitioned node whose bytes it has lost, or 0. */
 };
 
 /* The choice between the direct path to a peer and a tunnel (peers_path.c). */
@@ -179,6 +181,7 @@ struct peer {
     uint64_t up_since_ms; /* 0: down. */
     uint64_t heard_ms;    /* Over a link that was up, at the last look. */
     bool was_met;
+    bool is_port_closed;     /* The last direct dial was refused. */
     bool is_gone;            /* It leaves this table. */
     bool is_confirmed;       /* It has stored our incarnation. */
     bool has_own_id;         /* PEERS_FLAG_OWN_ID */
@@ -187,7 +190,8 @@ struct peer {
     uint64_t incarnation;
     struct peer_hello hello;
     enum peers_refusal trouble;
-    bool has_told_auth; /* Since our start. */
+    uint64_t tls_failed_until_ms; /* A rejected handshake is reported until then. */
+    bool has_told_auth;           /* Since our start. */
     enum rpc_auth_state auth;
     bool wants_to_lead;  /* PEERS_FLAG_LEAD */
     bool is_stuck;       /* PEERS_FLAG_STUCK */
@@ -246,6 +250,12 @@ struct peers {
         uint32_t node;
         uint64_t until_ms;
     } foreign[PEERS_FOREIGN_MAX]; /* See peers_foreign(). */
+    struct peers_refused_node {
+        uint32_t node;
+        enum peers_refusal reason;
+        uint64_t until_ms;
+    } refused[KV_NODES_MAX]; /* Non-members whose refusal was logged, by id. */
+    struct node_partition partition;
     struct peers_stats stats;
 };
 
@@ -352,6 +362,12 @@ bool tunnel_may_carry(const struct node *n, const struct peer *from,
 /* Returns true if the link is part of a tunnel that has lost a direct link beside
  * it. */
 bool tunnel_is_orphaned(const struct node *n, const struct link *l);
+
+/* ---- peers_partition.c ---- */
+
+/* Returns true if input on this link must be discarded, and then marks the link. `h` is
+ * the frame of a link that has no peer yet, or NULL for any bytes. */
+bool partition_discard(const struct node *n, struct link *l, const struct peer_head *h);
 
 /* ---- peers_ping.c ---- */
 

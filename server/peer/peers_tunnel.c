@@ -32,12 +32,17 @@ static bool op_send(struct node *n, const struct link *l, uint32_t to,
     return link_frame_send(n, l, &b, mark);
 }
 
+static bool is_neighbor(const struct node *n, const struct peer *p)
+{
+    return path_is_direct(p) && !peers_is_partitioned(n, p->node);
+}
+
 bool tunnel_is_orphaned(const struct node *n, const struct link *l)
 {
     if (l->mate != NULL) {
-        return !path_is_direct(l->peer) || l->peer->up_since_ms > l->begin_ms;
+        return !is_neighbor(n, l->peer) || l->peer->up_since_ms > l->begin_ms;
     }
-    return l->via != 0 && !path_is_direct(peers_find(n->peers, l->via));
+    return l->via != 0 && !is_neighbor(n, peers_find(n->peers, l->via));
 }
 
 /* ---- the node that opens a tunnel ---- */
@@ -113,7 +118,7 @@ static int open_take(struct node *n, struct link *l, const struct peer_head *h,
     struct peer *from = peers_find(n->peers, h->from);
     struct peer *far = peers_find(n->peers, t->node);
 
-    if (!path_is_direct(from) || !path_is_direct(far) ||
+    if (!path_is_direct(from) || !is_neighbor(n, far) ||
         !hello_matches(n, from->link, h) || !tunnel_may_carry(n, from, far)) {
         return KV_ECLOSED;
     }

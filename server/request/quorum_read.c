@@ -592,7 +592,7 @@ static void answer_late(struct node *n, struct quorum *q)
         reply_error(
             req, KV_ETIMEOUT,
             "group %u: only %u of %u replicas replied before the deadline; check that "
-            "a majority of its nodes is up: kvctl status",
+            "a majority of its nodes is up and reachable: kvctl status",
             req->group, have, all);
     }
 }

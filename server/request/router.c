@@ -222,13 +222,13 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
         reply_error(
             req, KV_ENOLEADER,
             "group %u: no leader before the deadline; check that a majority of its "
-            "nodes is up: kvctl status",
+            "nodes is up and reachable: kvctl status",
             list);
     } else {
         reply_error(
             req, KV_ETIMEOUT,
             "group %u: the deadline passed before the request was sent; check that a "
-            "majority of its nodes is up: kvctl status",
+            "majority of its nodes is up and reachable: kvctl status",
             list);
     }
 }

@@ -456,6 +456,7 @@ static void on_sweep(uv_timer_t *timer)
 
     uv_net_sweep(&e->net, now);
     uv_tls_sweep(&e->tls, now);
+    uv_partition_poll(e);
     memory_rest(e, now);
     if (e->log != NULL) {
         log_sink_flush(e->log, wall_ms(), false);
@@ -536,6 +537,7 @@ void uv_env_attach(struct uv_env *e, struct node *n)
 {
     KV_ASSERT(e->node == NULL);
     e->node = n;
+    uv_partition_poll(e);
     uv_timer_start(&e->timer, on_timer, 0, 0);
 }
 

@@ -21,6 +21,7 @@
 #include "server/uv/uv_disk.h"
 #include "server/uv/uv_net.h"
 #include "server/uv/uv_handshake.h"
+#include "server/uv/uv_partition.h"
 #include "server/uv/uv_tls.h"
 
 enum {
@@ -86,6 +87,7 @@ struct uv_env {
     struct uv_disk disk;
     struct uv_net net;
     struct uv_tls tls;
+    struct uv_partition partition;
     struct uv_handshakes handshakes;
 };
 

@@ -125,24 +125,6 @@ static void warns_of_expiry_60_days_ahead(void **state)
         "the renewed CA certificate into tls.crt\n");
 }
 
-static void reports_a_node_unreachable_from_half_of_the_nodes(void **state)
-{
-    struct box *box = *state;
-    static const uint32_t both[] = {5, 8}, one[] = {8};
-
-    views_reset();
-    views[0].silent = both;
-    views[0].silent_count = 2;
-    part_says(box, lines, "status", "");
-    views[3].silent = one;
-    views[3].silent_count = 1;
-    part_says(
-        box, lines, "status",
-        "|\n"
-        "| the other nodes receive nothing from node 8: its certificate may be revoked "
-        "or signed by another CA; check their logs\n");
-}
-
 static int head(struct ctl *ctl)
 {
     const struct kv_result *r = NULL;
@@ -289,7 +271,6 @@ static void without_memory_a_list_of_nodes_is_whole_or_empty(void **state)
 static const struct CMUnitTest tests[] = {
     WITH_TRANSCRIPT(shows_disabled_authentication_if_any_node_has_tls),
     WITH_TRANSCRIPT(warns_of_expiry_60_days_ahead),
-    WITH_TRANSCRIPT(reports_a_node_unreachable_from_half_of_the_nodes),
     WITH_TRANSCRIPT(the_head_names_the_context_and_the_user),
     WITH_TRANSCRIPT(without_memory_a_list_of_nodes_is_whole_or_empty),
 };

@@ -171,11 +171,11 @@ exits "deleting the user invalidates the certificate" 6 kvctl --context prod/use
 must root user add shop all:shop/
 says "the certificate is invalid for a new user of the same name" 6 "*predates kvctl user add*" kvctl --context prod/user-shop get shop/a
 root user cut node/3 > /dev/null 2>&1
-is_out() { root status | grep 'the other nodes receive nothing from node 3: its certificate may be revoked'; }
+is_out() { root status 2>&1 | grep 'node 3 is cut off from .*certificate was revoked'; }
 ok "a revoked node is excluded, and status reports it" within 60 is_out
 says "cert renew says what to copy" 0 "prod/node3/*cp -p prod/node3/*" kvctl cert renew prod node3
 kill -HUP "${pids[2]}"
-is_in() { root status > report && ! grep 'receive nothing' report && all_up; }
+is_in() { root status > report && ! grep 'cut off' report && all_up; }
 ok "the node rejoins with a new certificate" within 60 is_in
 ok "root revokes its own certificate" root user cut root
 exits "root is then denied" 6 root status

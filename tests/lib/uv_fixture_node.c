@@ -38,6 +38,13 @@ void node_link_data(struct node *n, uint64_t link, const uint8_t *data, size_t l
     stub.link_bytes += len;
 }
 
+void node_partition_set(struct node *n, const struct node_partition *partition)
+{
+    (void)n;
+    (void)partition;
+    KV_UNREACHABLE(); /* There is no --partition-file. */
+}
+
 void node_link_denied(struct node *n, uint64_t link)
 {
     (void)n;

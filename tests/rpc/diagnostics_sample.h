@@ -153,9 +153,10 @@ static inline void world_mute(uint32_t node, enum diag_answer answer)
 static inline void world_kill(uint32_t node, uint64_t ms)
 {
     world_mute(node, DIAG_NONE);
+    world.nodes[node - 1].is_port_closed = true;
     for (uint32_t id = 1; id <= world.r.nodes_count; id++) {
         if (id != node) {
-            (void)world_deafen(id, node, ms);
+            world_deafen(id, node, ms)->is_port_closed = true;
         }
         for (uint32_t i = 0; i < world_diag(id)->replicas_count; i++) {
             struct diag_replica *x = &world.replicas[id - 1][i];

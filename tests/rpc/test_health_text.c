@@ -189,6 +189,48 @@ static void describes_a_silent_node_from_peer_reports(void **state)
 
 #define NETWORK " -> check the network and firewalls between their peer ports\n"
 
+static const char *reach(uint32_t id)
+{
+    (void)found(NULL);
+    return reach_text(&world.r, health.reach.nodes[id - 1], text);
+}
+
+static void tells_stopped_cut_off_and_unreachable_nodes_apart(void **state)
+{
+    (void)state;
+    world_make(3, 3, 3);
+    world_deafen(3, 1, 0)->is_indirect = true;
+    assert_string_equal(reach(1), "up, indirect link to 3");
+    (void)world_deafen(3, 1, REACH_SILENT_MS);
+    (void)world_deafen(2, 3, REACH_SILENT_MS - 1);
+    assert_string_equal(reach(3), "up, no link to 1");
+    (void)world_deafen(2, 3, 9000);
+    assert_string_equal(reach(3), "up, cut off from 1 2");
+    FINDS("link-down",
+          "warn 3 node 3 is cut off from nodes 1 2, which are running" NETWORK);
+    world_diag(3)->uptime_ms = 100; /* It was silent because it was stopped. */
+    assert_string_equal(reach(2), "up");
+
+    world_kill(3, 9000);
+    world.nodes[2].is_port_closed = false;
+    assert_string_equal(reach(3), "down");
+    FINDS("minority", "");
+    /* The refusals that a minority sees may come from its own firewall. */
+    world_kill(2, 9000);
+    world.nodes[1].is_port_closed = false;
+    assert_string_equal(reach(3), "unreachable");
+    assert_string_equal(health.findings[0].id, "minority");
+    world.nodes[2].is_port_closed = true;
+    assert_string_equal(reach(3), "down");
+
+    world_make(KV_NODES_MAX, 3, 3);
+    for (uint32_t id = 1; id < KV_NODES_MAX; id++) {
+        (void)world_deafen(id, KV_NODES_MAX, 9000);
+    }
+    assert_string_equal(reach(KV_NODES_MAX),
+                        "up, cut off from 1 2 3 4 5 6 7 8 and 55 more");
+}
+
 static void each_broken_link_is_named_once(void **state)
 {
     (void)state;
@@ -220,7 +262,7 @@ static void the_advice_depends_on_what_can_still_work(void **state)
     assert_non_null(strstr(found("damaged"), "running replicas repair it"));
     world_kill(2, 9000);
     assert_null(strstr(found("node-down"), "kvctl node replace"));
-    assert_non_null(strstr(found("node-down"), "kvctl help rescue"));
+    assert_null(strstr(found("node-down"), "rescue")); /* no-leader has that advice. */
     assert_non_null(strstr(found("damaged"), "no undamaged replica is running"));
 }
 
@@ -236,14 +278,18 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
                        "kvctl status\n");
     world_make(3, 3, 1);
     world_kill(2, 9000);
-    FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
-                       "start the nodes that are down; on permanent quorum loss: "
-                       "kvctl help rescue\n");
+    FINDS("no-leader",
+          "bad 0 group 1 has no leader and cannot accept writes -> "
+          "check the network, and start the nodes that are down; only on permanent "
+          "quorum loss: "
+          "kvctl help rescue\n");
     world_mute(3, DIAG_UNSUPPORTED);
     world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
-    FINDS("no-leader", "bad 0 group 1 has no leader and cannot accept writes -> "
-                       "start the nodes that are down; on permanent quorum loss: "
-                       "kvctl help rescue\n");
+    FINDS("no-leader",
+          "bad 0 group 1 has no leader and cannot accept writes -> "
+          "check the network, and start the nodes that are down; only on permanent "
+          "quorum loss: "
+          "kvctl help rescue\n");
     world_mute(2, DIAG_UNSUPPORTED);
     FINDS("no-leader", "");
 }
@@ -360,9 +406,10 @@ static void describes_the_remaining_fault_tolerance(void **state)
 {
     (void)state;
     world_kill(3, 100);
-    FINDS("no-spare", "warn 0 no fault tolerance left: one more failure can stop "
-                      "group meta -> do not stop a node until the others recover: "
-                      "kvctl status\n");
+    FINDS("no-spare",
+          "warn 0 no fault tolerance left: one more failure can stop "
+          "group meta -> do not stop a node until all nodes and links have recovered: "
+          "kvctl status\n");
     world_diag(2)->is_stopping = true;
     FINDS("no-spare", "bad 0 group meta has too few healthy voters (down, "
                       "unreachable, behind, damaged, hung or full) -> kvctl status\n");
@@ -882,6 +929,7 @@ static const struct CMUnitTest tests[] = {
     CASE(lists_all_passed_checks),
     CASE(omits_checks_that_lack_data),
     CASE(describes_a_silent_node_from_peer_reports),
+    CASE(tells_stopped_cut_off_and_unreachable_nodes_apart),
     CASE(each_broken_link_is_named_once),
     CASE(a_group_without_a_leader_may_be_with_an_older_node),
     CASE(the_advice_depends_on_what_can_still_work),

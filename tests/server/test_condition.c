@@ -192,7 +192,45 @@ static void all_crowded(struct net *net)
     }
 }
 
+static void isolated(struct net *net)
+{
+    net_isolate(net, SICK, true);
+}
+
+static void all_isolated(struct net *net)
+{
+    isolated(net);
+    net_cut(net, 1, 2, true);
+}
+
+static void tunnels_allow(struct net *net)
+{
+    for (uint32_t node = 1; node <= 3; node++) {
+        net->nodes[node].config.disable_indirect_links = false;
+        restart(net, node);
+    }
+}
+
+static void bridged(struct net *net)
+{
+    tunnels_allow(net);
+    net_cut(net, 1, SICK, true);
+}
+
+static void one_way(struct net *net)
+{
+    tunnels_allow(net);
+    node_partition_set(net->nodes[SICK].node, &(struct node_partition){{1}, 1});
+}
+
 /* ---- remedies ---- */
+
+static void reconnect(struct net *net)
+{
+    net_isolate(net, SICK, false);
+    net_cut(net, 1, 2, false);
+    node_partition_set(net->nodes[SICK].node, &(struct node_partition){0});
+}
 
 static void start_all(struct net *net)
 {
@@ -308,6 +346,11 @@ static const struct state_row {
     {"One node is down", one_down, "start kvd on node3", start_all},
     {"Two nodes are down", two_down, "start the nodes that are down", start_all},
     {"One node is down, with W = 3", one_down_of_w, "start kvd on node3", start_all},
+    {"One node is cut off from both others", isolated, "check the network", reconnect},
+    {"All nodes are cut off from each other", all_isolated, "check the network first",
+     reconnect},
+    {"One link is broken", bridged, "check the network", reconnect},
+    {"One link is broken in one direction", one_way, "make heal", reconnect},
     {"One disk is full", one_full, "delete keys", mend_machines},
     {"Two disks are full", two_full, "delete keys", mend_machines},
     {"One disk is hung", one_hung, "recovers when its disk does", mend_machines},
@@ -398,6 +441,32 @@ static void each_state_shows_in_its_signals(void **state)
 }
 
 /* ---- leadership ---- */
+
+static void a_leader_logs_once_why_it_stepped_down(void **state)
+{
+    static const struct {
+        void (*enter)(struct net *net);
+        const char *line;
+    } rows[] = {
+        {isolated, "stepped_down=yes why=\"no majority has answered"},
+        {one_full, "stepped_down=yes why=\"it has transferred"},
+        {all_damaged, "stepped_down=yes why=\"its replica is damaged"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        struct net *net = cluster();
+        uint32_t led = rows[i].enter == all_damaged ? 1 : groups_led_by(net, SICK);
+        uint32_t before = net_lines(net, rows[i].line);
+
+        assert_true(led > 0);
+        rows[i].enter(net);
+        (void)failed_puts(net);
+        net_run_ms(net, 2000);
+        assert_int_equal(net_lines(net, rows[i].line) - before, led);
+        net_free(net);
+    }
+}
 
 static void a_sick_node_leads_nothing_until_it_recovers(void **state)
 {
@@ -511,6 +580,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_state_shows_in_its_signals),
+        cmocka_unit_test(a_leader_logs_once_why_it_stepped_down),
         cmocka_unit_test(a_sick_node_leads_nothing_until_it_recovers),
         cmocka_unit_test(without_space_on_w_voters_any_leader_refuses_at_once),
         cmocka_unit_test(a_restarted_full_node_is_ready),

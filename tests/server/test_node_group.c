@@ -172,6 +172,12 @@ bool group_is_dirty(const struct group *g)
     return !g->is_clean;
 }
 
+const char *group_step_down_take(struct group *g)
+{
+    (void)g;
+    return NULL;
+}
+
 bool group_is_leader(const struct group *g)
 {
     return g->role == RAFT_LEADER;

@@ -41,7 +41,7 @@ static void the_status_is_what_this_node_knows(void **state)
     assert_trace(
         "#2 {at [0 0 0 2 linearizable 0], moves [{group 2, from [2], to [3], bytes "
         "900, copied 300, age_ms 70000, still_ms 65000, state stuck, why node 3 is "
-        "down; start it}]}\n"
+        "unreachable; start it, or check the network}]}\n"
         "#3 {at [0 0 0 2 linearizable 0], node 2, v 1, cluster 00000000000000c1, epoch "
         "20, vnodes 8, nodes [{id 1, host h1, client 100, peer 101, http 107, zone } "
         "{id 2, host h2, client 200, peer 201, http 205, zone } {id 3, host h3, client "

@@ -27,6 +27,13 @@ static inline bool check_is_too_old(const struct kv_result *r)
     return r->error == KV_ERR_BAD_REQUEST;
 }
 
+/* Returns true if libkv's message, which may be NULL, reports a refused connection. */
+bool check_is_port_closed(const char *error);
+
+/* Adds "reach" to a node's JSON, and the peers "direct", "indirect" and "broken". */
+void check_json_reach_add(const struct diag_report *r, struct reach_node n,
+                          json_t *out);
+
 /* Returns {"nodes", "nodes_whole", "group"}, plus "zones" if the cluster has zones;
  * JSON null if the fault tolerance is unknown. */
 json_t *check_json_tolerance(const struct fault_tolerance *s);

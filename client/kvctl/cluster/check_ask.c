@@ -165,6 +165,7 @@ static void report_of_unformed(struct ctl *ctl, const struct status *s,
             out->wall_at_ms = v->report->wall_at_ms;
         }
         out->nodes[i].diag.waiting = v->waiting;
+        out->nodes[i].is_port_closed = !v->is_up && check_is_port_closed(v->error);
         out->asked = v->is_up ? v->id : out->asked;
     }
 }
@@ -201,6 +202,13 @@ const struct kv_result *check_ask(struct ctl *ctl, const struct status *s,
     }
     failure = members_ask(ctl, s, out);
     for (size_t i = 0; i < s->map->nodes_count; i++) {
+        const struct node_view *v = &s->views[i];
+        struct diag_node *n = diag_node_find(out, v->node->id);
+
+        /* Behind a load balancer, the advertised addresses mean nothing here. */
+        if (n != NULL && !v->is_up && !s->is_indirect) {
+            n->is_port_closed = check_is_port_closed(v->error);
+        }
         if (s->views[i].is_empty) {
             waiting_add(ctl, (struct waiting_node){s->views[i].id, s->views[i].waiting},
                         out);
@@ -222,6 +230,21 @@ bool check_pause(const struct ctl *ctl, uint32_t looks)
     }
     uv_sleep(pause_ms);
     return true;
+}
+
+bool check_is_port_closed(const char *error)
+{
+    return error != NULL && strstr(error, uv_strerror(UV_ECONNREFUSED)) != NULL;
+}
+
+void check_json_reach_add(const struct diag_report *r, struct reach_node n, json_t *out)
+{
+    uint32_t ids[KV_NODES_MAX];
+
+    ctl_json_set(out, "reach", json_string(reach_word(n.state)));
+    ctl_json_set(out, "direct", ctl_json_ids(ids, reach_ids(r, n.direct, ids)));
+    ctl_json_set(out, "indirect", ctl_json_ids(ids, reach_ids(r, n.indirect, ids)));
+    ctl_json_set(out, "broken", ctl_json_ids(ids, reach_ids(r, n.broken, ids)));
 }
 
 json_t *check_json_tolerance(const struct fault_tolerance *s)

@@ -8,6 +8,7 @@
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
+#include "common/util/suggest.h"
 #include "common/util/text.h"
 
 /* Groups that the node leads, and groups of which it is a voter. */
@@ -207,8 +208,11 @@ static void count_wanted(const struct status *s, uint32_t node, uint32_t *out_ha
 
 /* A node that leads groups, as others say, is not down: only not reached from here. */
 static const char *down_text(struct ctl *ctl, const struct node_view *newest,
-                             const struct node_view *v, uint32_t leads)
+                             const struct node_view *v, uint32_t leads,
+                             enum reach_state state)
 {
+    bool runs = leads > 0 || state < REACH_UNREACHABLE;
+    const char *word = reach_word(KV_MAX(state, REACH_UNREACHABLE));
     char span[TEXT_AMOUNT_BYTES], left[TEXT_AMOUNT_BYTES], heal[TEXT_AMOUNT_BYTES];
     uint32_t id = v->node->id;
     uint64_t silent_ms = 0;
@@ -226,21 +230,21 @@ static const char *down_text(struct ctl *ctl, const struct node_view *newest,
     if (is_in(newest->away, newest->away_count, id)) {
         return ctl_text(
             ctl,
-            "down, replicas moved to other nodes; if it is lost: kvctl node remove %u",
-            id);
+            "%s, replicas moved to other nodes; if it is lost: kvctl node remove %u",
+            word, id);
     }
     if (silent_ms == 0 || newest->heal_ms == 0 ||
         is_in(newest->readers, newest->readers_count, id)) {
-        return ctl_text(ctl, "%s (%s)", leads > 0 ? "unreachable from here" : "down",
+        return ctl_text(ctl, "%s (%s)", runs ? "unreachable from here" : word,
                         v->error);
     }
     (void)text_span(silent_ms, span);
     (void)text_span(newest->heal_ms, heal);
     return silent_ms < newest->heal_ms
-               ? ctl_text(ctl, "down for %s, healing starts in %s (set-heal %s)", span,
-                          text_span(newest->heal_ms - silent_ms, left), heal)
-               : ctl_text(ctl, "down for %s, not healed yet; see: kvctl help cluster",
-                          span);
+               ? ctl_text(ctl, "%s for %s, healing starts in %s (set-heal %s)", word,
+                          span, text_span(newest->heal_ms - silent_ms, left), heal)
+               : ctl_text(ctl, "%s for %s, not healed yet; see: kvctl help cluster",
+                          word, span);
 }
 
 /* Returns what keeps a running node from counting toward a quorum, or NULL. */
@@ -262,14 +266,22 @@ static const char *fault_of(const struct diag_node *n)
 
 static const char *state_text(struct ctl *ctl, const struct status *s,
                               const struct node_view *v, uint32_t leads,
-                              const char *fault)
+                              const struct diag_report *report, const struct reach *all)
 {
+    const struct diag_node *n = diag_node_find(report, v->node->id);
+    struct reach_node reach = reach_of(all, report, n);
+    const char *fault = fault_of(n);
+    char text[REACH_TEXT_BYTES];
     const struct node_view *newest = view_newest(s);
     uint32_t has, wanted;
 
     count_wanted(s, v->node->id, &has, &wanted);
+    if ((v->is_up || v->is_relayed) && (reach.broken | reach.indirect) != 0) {
+        return ctl_text(ctl, "%s%s%s", reach_text(report, reach, text),
+                        fault != NULL ? ", " : "", fault != NULL ? fault : "");
+    }
     return v->is_relayed   ? "up, seen through another node"
-           : !v->is_up     ? down_text(ctl, newest, v, leads)
+           : !v->is_up     ? down_text(ctl, newest, v, leads, reach.state)
            : fault != NULL ? ctl_text(ctl, "up, %s", fault)
            : is_in(newest->leaving, newest->leaving_count, v->node->id) ? "up, leaving"
            : is_in(newest->readers, newest->readers_count, v->node->id) ? "up, reader"
@@ -278,7 +290,7 @@ static const char *state_text(struct ctl *ctl, const struct status *s,
 }
 
 static void status_tables(struct ctl *ctl, const struct status *s,
-                          const struct diag_report *report)
+                          const struct diag_report *report, const struct reach *reach)
 {
     static const char *const node_heads[] = {"NODE", "ADDRESS", "STATE", "LEADS",
                                              "EPOCH"};
@@ -295,12 +307,10 @@ static void status_tables(struct ctl *ctl, const struct status *s,
         const struct node_view *v = &s->views[i];
 
         count_groups(s, v->node->id, &leads, &votes);
-        ctl_table_row(&t, (const char *[]){
-                              number(ctl, v->node->id), v->address,
-                              state_text(ctl, s, v, leads,
-                                         fault_of(diag_node_find(report, v->node->id))),
-                              ctl_text(ctl, "%u of %u", leads, votes),
-                              v->is_up ? number(ctl, v->epoch) : "-"});
+        ctl_table_row(&t, (const char *[]){number(ctl, v->node->id), v->address,
+                                           state_text(ctl, s, v, leads, report, reach),
+                                           ctl_text(ctl, "%u of %u", leads, votes),
+                                           v->is_up ? number(ctl, v->epoch) : "-"});
     }
     for (size_t i = 0; i < newest->joining_count; i++) {
         if (view_node(s, newest->joining[i]) != NULL) {
@@ -387,8 +397,9 @@ static json_t *json_group_view(const struct kv_cluster *map, const struct kv_gro
 }
 
 static void status_json(struct ctl *ctl, const struct status *s,
-                        const struct fault_tolerance *tolerance)
+                        const struct diag_report *report, const struct health *health)
 {
+    const struct fault_tolerance *tolerance = &health->spare;
     json_t *out = json_object();
     json_t *nodes = json_array();
     json_t *groups = json_array();
@@ -396,7 +407,11 @@ static void status_json(struct ctl *ctl, const struct status *s,
     char id[20];
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        (void)json_array_append_new(nodes, json_node_view(s, &s->views[i]));
+        const struct diag_node *n = diag_node_find(report, s->views[i].node->id);
+        json_t *node = json_node_view(s, &s->views[i]);
+
+        check_json_reach_add(report, reach_of(&health->reach, report, n), node);
+        (void)json_array_append_new(nodes, node);
     }
     for (size_t i = 0; i < s->groups_count; i++) {
         (void)json_array_append_new(groups, json_group_view(s->map, &s->groups[i]));
@@ -422,7 +437,8 @@ static void status_json(struct ctl *ctl, const struct status *s,
 }
 
 /* One line on stderr about what is wrong, if anything is. */
-static int status_verdict(struct ctl *ctl, const struct status *s)
+static int status_verdict(struct ctl *ctl, const struct status *s,
+                          const struct reach *reach)
 {
     uint32_t down = 0;
     uint32_t leaderless = 0;
@@ -452,8 +468,11 @@ static int status_verdict(struct ctl *ctl, const struct status *s)
         }
     }
     if (down > 0) {
-        return ctl_fail(CTL_NO, "%u of %zu nodes do not respond. %s", down,
-                        s->map->nodes_count, ctl_hint_up(ctl));
+        return ctl_fail(
+            CTL_NO, "%u of %zu nodes do not respond. %s", down, s->map->nodes_count,
+            reach_has(reach, REACH_UNREACHABLE)
+                ? "They are stopped, or the network is cut. See: kvctl check"
+                : ctl_hint_up(ctl));
     }
     if (leaderless > 0) {
         return ctl_fail(CTL_NO,
@@ -494,29 +513,29 @@ static int service_verdict(struct ctl *ctl, const struct diag_report *r,
                     group_name(ctl, tolerance->group), faults);
 }
 
-/* Prints the nodes that wait or run twice to stderr. Returns CTL_NO if there are any,
- * and otherwise `status`. */
-static int processes_print(struct ctl *ctl, const struct diag_report *r, int status)
+/* Prints broken links, and the nodes that wait or run twice, to stderr. Returns CTL_NO
+ * if there is such a node or one is cut off, and otherwise `status`. */
+static int findings_print(const struct diag_report *r, const struct health *health,
+                          int status)
 {
-    struct health health;
-
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         if (diag_is_waiting(&r->nodes[i].diag)) {
             status = ctl_fail(CTL_NO, "node %u is waiting: %s",
                               (uint32_t)r->nodes[i].id, r->nodes[i].diag.waiting);
         }
     }
-    if (health_check(r, &ctl->arena, &health) != 0) {
-        return ctl_fail(CTL_DATA, "out of memory");
-    }
-    for (uint32_t i = 0; i < health.count; i++) {
-        const struct health_finding *f = &health.findings[i];
+    for (uint32_t i = 0; i < health->count; i++) {
+        const struct health_finding *f = &health->findings[i];
 
         if (strcmp(f->id, "twin") == 0) {
             status = ctl_fail(CTL_NO, "%s; %s", f->what, f->command);
+        } else if (f->severity >= HEALTH_WARN &&
+                   suggest_one_of(
+                       f->id, " minority link-down link-indirect test-partition ")) {
+            ctl_say("%s. Next: %s", f->what, f->command);
         }
     }
-    return status;
+    return reach_has(&health->reach, REACH_CUT_OFF) ? CTL_NO : status;
 }
 
 /* Prints the nodes' ignored settings to stderr. Returns `status`, or CTL_NO if that was
@@ -537,16 +556,6 @@ static int ignored_print(const struct diag_report *r, int status)
     return status;
 }
 
-static bool has_waiting(const struct diag_report *r)
-{
-    bool has = false;
-
-    for (uint32_t i = 0; i < r->nodes_count; i++) {
-        has = has || diag_is_waiting(&r->nodes[i].diag);
-    }
-    return has;
-}
-
 /* Returns true if a change of leader may be the only reason for a failing status. */
 static bool may_settle(const struct status *s, const struct diag_report *r)
 {
@@ -563,12 +572,32 @@ static bool may_settle(const struct status *s, const struct diag_report *r)
     return is_failing;
 }
 
+static int status_print(struct ctl *ctl, const struct status *s,
+                        const struct diag_report *report, const struct health *health)
+{
+    int status;
+
+    if (ctl->format == CTL_JSON) {
+        status_json(ctl, s, report, health);
+    } else {
+        auth_head_print(ctl);
+        status_tables(ctl, s, report, &health->reach);
+        job_print(ctl, s);
+        auth_lines_print(ctl, s);
+        if (health->spare.is_known) {
+            printf("\n%s\n", health->verdict);
+        }
+    }
+    status = status_verdict(ctl, s, &health->reach);
+    status = status == CTL_OK ? service_verdict(ctl, report, &health->spare) : status;
+    return ignored_print(report, findings_print(report, health, status));
+}
+
 int ctl_status(struct ctl *ctl)
 {
     const struct kv_result *r, *moves;
-    char verdict[HEALTH_VERDICT_BYTES];
     struct diag_report report;
-    struct fault_tolerance tolerance;
+    struct health health;
     struct status s;
     int status = cluster_find_view(ctl, true, &s, &r);
 
@@ -591,24 +620,9 @@ int ctl_status(struct ctl *ctl)
         s.views[i].is_relayed =
             !s.views[i].is_up && n != NULL && n->answer == DIAG_RECEIVED;
     }
-    tolerance = fault_tolerance_find(&report, 0);
-    if (ctl->format == CTL_JSON) {
-        status_json(ctl, &s, &tolerance);
-    } else {
-        auth_head_print(ctl);
-        status_tables(ctl, &s, &report);
-        job_print(ctl, &s);
-        if (!has_waiting(&report)) { /* Its silence would be blamed on certificates. */
-            auth_lines_print(ctl, &s);
-        }
-        if (tolerance.is_known) {
-            printf("\n%s\n", health_verdict(&tolerance, verdict));
-        }
-    }
-    status = status_verdict(ctl, &s);
-    status = status == CTL_OK ? service_verdict(ctl, &report, &tolerance) : status;
-    status = processes_print(ctl, &report, status);
-    status = ignored_print(&report, status);
+    status = health_check(&report, &ctl->arena, &health) == 0
+                 ? status_print(ctl, &s, &report, &health)
+                 : ctl_fail(CTL_DATA, "out of memory");
     kv_result_free(moves);
     kv_result_free(r);
     return status;

@@ -85,26 +85,6 @@ static const char *node_lines(struct ctl *ctl, const struct node_view *v)
                                 is_ca ? NULL : "renew"));
 }
 
-/* Returns a warning if the node responds to kvctl but at least half of the nodes
- * receive nothing from it; otherwise "". */
-static const char *isolated_line(struct ctl *ctl, const struct status *s, uint32_t id)
-{
-    size_t silent_at = 0;
-
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        for (size_t k = 0; k < s->views[i].silent_count; k++) {
-            silent_at += s->views[i].silent[k] == id;
-        }
-    }
-    return 2 * silent_at < s->map->nodes_count
-               ? ""
-               : ctl_text(
-                     ctl,
-                     "the other nodes receive nothing from node %u: its certificate "
-                     "may be revoked or signed by another CA; check their logs\n",
-                     id);
-}
-
 void auth_lines_print(struct ctl *ctl, const struct status *s)
 {
     uint64_t ca_until_ms = UINT64_MAX, warn_ms = 0;
@@ -118,8 +98,7 @@ void auth_lines_print(struct ctl *ctl, const struct status *s)
             continue;
         }
         has_tls = has_tls || v->auth.state != KV_DOOR_OPEN;
-        lines = ctl_text(ctl, "%s%s%s", lines, node_lines(ctl, v),
-                         isolated_line(ctl, s, v->node->id));
+        lines = ctl_text(ctl, "%s%s", lines, node_lines(ctl, v));
         for (size_t k = 0; k < v->auth.authorities_count; k++) {
             if (v->auth.authorities[k].signs_node &&
                 v->auth.authorities[k].until_ms < ca_until_ms) {

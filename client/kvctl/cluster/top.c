@@ -14,6 +14,7 @@
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/cluster/top_probe.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
@@ -46,6 +47,7 @@ struct top {
     bool met_other_cluster;   /* During the last sample_take(). */
     uint64_t epoch;           /* Of the newest map whose nodes are in `urls`. */
     struct sample samples[2]; /* The newest, then the previous one. */
+    struct top_probes probes;
     bool has_screen, has_keys, quits;
     struct termios keys; /* The terminal settings to restore. */
 };
@@ -229,6 +231,11 @@ static bool sample_take(struct top *t, uint64_t cluster)
             if (is_cut_off(&next.report)) {
                 url_next(t);
             }
+            top_probes_start(&t->probes, t->ctl, &t->samples[0].report,
+                             &t->samples[0].arena);
+            while (t->probes.pending > 0 && !t->quits) {
+                loop_step(t, KEYS_MS);
+            }
             return true;
         }
         arena_reset(&next.arena);
@@ -354,6 +361,7 @@ int ctl_top(struct ctl *ctl)
     arena_init(&frame.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     status = run(&t, cluster, count);
     screen_close(&t);
+    top_probes_close(&t.probes);
     kv_free(t.client);
     kv_result_free(t.result);
     arena_close(&t.samples[0].arena);

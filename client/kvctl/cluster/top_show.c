@@ -1,6 +1,7 @@
 /* client/kvctl/cluster/top_show.c - computes and prints the rows of `kvctl top`. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "client/kvctl/cluster/check.h"
 #include "client/kvctl/cluster/top.h"
@@ -107,7 +108,8 @@ static json_t *json_node(const struct diag_node *n, const struct top_row *row)
     return out;
 }
 
-static void json_show(const struct diag_report *now, const struct diag_report *before)
+static void json_show(const struct diag_report *now, const struct diag_report *before,
+                      const struct reach *reach)
 {
     struct fault_tolerance tolerance = fault_tolerance_find(now, 0);
     json_t *out = json_object();
@@ -116,8 +118,12 @@ static void json_show(const struct diag_report *now, const struct diag_report *b
 
     for (uint32_t i = 0; i < now->nodes_count; i++) {
         struct top_row row = top_row_of(now, before, &now->nodes[i]);
+        json_t *node = json_node(&now->nodes[i], &row);
 
-        (void)json_array_append_new(nodes, json_node(&now->nodes[i], &row));
+        ctl_json_set(
+            node, "reach",
+            json_string(reach_word(reach_of(reach, now, &now->nodes[i]).state)));
+        (void)json_array_append_new(nodes, node);
     }
     ctl_json_set(out, "cluster", json_string(text_hex64(now->cluster, id)));
     number_set(out, "at_ms", now->wall_at_ms);
@@ -183,10 +189,13 @@ void top_show(struct ctl *ctl, const struct diag_report *now,
                                         "GET p50/p99", "PUT p50/p99", "DISK SYNC",
                                         "LEADS",       "BEHIND",      "FREE"};
     uint32_t count = KV_MIN(now->nodes_count, rows_max);
+    char text[REACH_TEXT_BYTES];
+    struct reach reach;
     struct ctl_table t;
 
+    reach_find(now, &reach);
     if (ctl->format == CTL_JSON) {
-        json_show(now, before);
+        json_show(now, before, &reach);
         return;
     }
     ctl_table_begin(&t, ctl, count, heads, KV_ARRAY_COUNT(heads));
@@ -198,5 +207,15 @@ void top_show(struct ctl *ctl, const struct diag_report *now,
     ctl_table_print(&t);
     if (count < now->nodes_count) {
         printf("and %u more: kvctl top --count 1\n", now->nodes_count - count);
+    }
+    /* In a pipe, stdout has only the table. */
+    for (uint32_t i = 0; i < reach.count && count < rows_max; i++) {
+        if (reach.nodes[i].state != REACH_UP) {
+            FILE *to = isatty(STDOUT_FILENO) || fflush(stdout) != 0 ? stdout : stderr;
+
+            (void)fprintf(to, "node %" PRIu64 " is %s\n", now->nodes[i].id,
+                          reach_text(now, reach.nodes[i], text));
+            count++;
+        }
     }
 }

@@ -116,6 +116,8 @@ RETURNS(uint32_t, ignored_find(const struct node *n,
                                struct ignored_setting out[DIAG_IGNORED_MAX]), 0)
 RETURNS(const struct peer_hello *,
         peers_twin(const struct node *n, uint32_t node), NULL)
+RETURNS(bool, peers_is_port_closed(const struct node *n, uint32_t node), false)
+RETURNS(bool, peers_is_partitioned(const struct node *n, uint32_t node), false)
 RETURNS(bool, peers_is_indirect(const struct node *n, uint32_t node), false)
 RETURNS(uint32_t, peers_via(const struct node *n, uint32_t node), 0)
 RETURNS(const char *, peers_source(const struct node *n, uint32_t node), "")

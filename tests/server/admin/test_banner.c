@@ -123,7 +123,7 @@ static void a_formed_one_names_its_cluster_and_zone_and_danger(void **state)
     config.insecure = true;
     banner_start(&config, &node, text, sizeof text);
     assert_string_equal(text, "kvd " KV_VERSION_STRING "\n"
-                              "  node      1 of 3, zone east\n"
+                              "  node      1, zone east\n"
                               "  data      cluster/n1 (start 7)\n"
                               "  clients   [::]:7410\n"
                               "  peers     127.0.0.1:7411\n"
@@ -168,7 +168,7 @@ static void readiness_needs_map_and_leaders(void **state)
     assert_string_equal(
         text,
         "node=1 waiting: for leaders in 1 groups; a majority of each group's nodes "
-        "must be up");
+        "must be up and reachable");
 
     groups[3].is_unwanted = true;
     condition.behind = 0;

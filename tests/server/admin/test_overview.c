@@ -228,7 +228,8 @@ static void a_group_is_shown_as_its_leader_sees_it(void **state)
     assert_json(json_object_get(item(json, "nodes", 2), "heard"), "true");
     assert_json(item(json, "nodes", 3),
                 "{'id':4,'host':'d','client':7410,'http':0,'zone':'','state':'away',"
-                "'reader':false,'heard':false,'answer':'none'}");
+                "'reader':false,'heard':false,'answer':'none','reach':'unreachable',"
+                "'reach_text':'unreachable'}");
     assert_json(json_object_get(json, "spare"),
                 "{'nodes':-1,'nodes_whole':1,'group':8}");
     json_decref(json);
@@ -293,6 +294,7 @@ static void each_field_has_its_name_and_position(void **state)
                                   .worst = HEALTH_BAD,
                                   .verdict = "so",
                                   .down = 73,
+                                  .reach.count = 1,
                                   .leaderless = 74,
                                   .spare = {.is_known = true,
                                             .nodes = 75,
@@ -306,7 +308,8 @@ static void each_field_has_its_name_and_position(void **state)
     assert_json(
         item(json, "nodes", 0),
         "{'id':4,'host':'h','client':11,'http':12,'zone':'z','state':'leaving',"
-        "'reader':true,'heard':true,'answer':'given','clock_ms':13,'facts':{"
+        "'reader':true,'heard':true,'answer':'given','reach':'up','reach_text':'up',"
+        "'clock_ms':13,'facts':{"
         "'version':'v','uptime_ms':14,'hears':[4,8],'fs':'f','disk_bytes':15,"
         "'disk_free_bytes':16,'log_bytes':17,'state_bytes':18,'full':true,"
         "'sync_p99_us':19,'memory_bytes':20,'connections':21,'reads':22,'writes':23,"

@@ -79,8 +79,10 @@ static void missing_nodes_are_logged_every_ten_seconds(void **state)
         "refused +1\n"
         "link 3 to 9: HELLO epoch=0 refused why=3\n"
         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
-        "member of the cluster\"\n"
+        "member of the cluster\" next=\"stop it, or add it: kvctl node add\"\n"
         "refused +1\n");
+    hello(accept_link(), .from = 9); /* It is logged once. */
+    assert_trace("link 4 to 9: HELLO epoch=0 refused why=3\nrefused +1\n");
 }
 
 static void frames_are_ignored_before_bootstrap(void **state)

@@ -412,7 +412,8 @@ static void replace_detects_quorum_loss_in_a_remote_group(void **state)
                      KV_EBADREQUEST);
     (void)snprintf(id, sizeof id, " %u ", g->id);
     assert_non_null(strstr(a.text, id));
-    assert_non_null(strstr(a.text, " 1 of 3 voters; start node "));
+    assert_non_null(
+        strstr(a.text, " 1 of 3 voters; check the network, and start node "));
     net_free(net);
 }
 

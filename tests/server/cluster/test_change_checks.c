@@ -584,23 +584,26 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     is_down(1, 0);
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST groups 3 70 have only 1 of 3 voters; start node 1 or 4 with "
+    expect("KV_EBADREQUEST groups 3 70 have only 1 of 3 voters; check the network, and "
+           "start node 1 or 4 with "
            "its old disk or, if both are lost, see: kvctl help rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST group 70 has only 1 of 3 voters; start node 1 or 4 with its "
-           "old disk or, if both are lost, see: kvctl help rescue\n");
+    expect(
+        "KV_EBADREQUEST group 70 has only 1 of 3 voters; check the network, and start "
+        "node 1 or 4 with its "
+        "old disk or, if both are lost, see: kvctl help rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
-    expect(
-        "KV_EBADREQUEST group 70 has only 1 of 3 voters (node 3 is catching up); start "
-        "node 1 or 4 with its old disk or, if both are lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST group 70 has only 1 of 3 voters (node 3 is catching up); "
+           "check the network, and start node 1 or 4 with its old disk or, if both are "
+           "lost, see: kvctl help rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
-    expect(
-        "KV_EBADREQUEST meta and groups 2 3 70 have only 1 of 4 voters; start node 1 "
-        "or 3 or 4 with its old disk or, if all are lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST meta and groups 2 3 70 have only 1 of 4 voters; check the "
+           "network, and start node 1 "
+           "or 3 or 4 with its old disk or, if all are lost, see: kvctl help rescue\n");
 }
 
 static void is_hopeless(bool wanted)
@@ -621,15 +624,18 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_hopeless(false);
     is_down(1, STATUS_BROADCAST_FRESH_MS);
     is_hopeless(true);
-    expect("KV_ENOLEADER meta and group 1 have only 1 of 3 voters (node 4 is catching "
-           "up); start node 1 or 3 with its old disk or, if both are lost, see: kvctl "
-           "help rescue\n");
+    expect(
+        "KV_ENOLEADER meta and group 1 have only 1 of 3 voters (node 4 is catching "
+        "up); check the network, and start node 1 or 3 with its old disk or, if both "
+        "are lost, see: kvctl "
+        "help rescue\n");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
     is_hopeless(true);
     expect(
-        "KV_ENOLEADER meta has only 1 of 3 voters (node 4 is catching up); start node "
+        "KV_ENOLEADER meta has only 1 of 3 voters (node 4 is catching up); check the "
+        "network, and start node "
         "1 with its old disk or, if it is lost, see: kvctl help rescue\n");
     (void)holds(NODE_META_GROUP, "289");
     is_hopeless(true);

@@ -111,12 +111,15 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
         look(net, at, &seen);
         assert_int_equal(seen.count, lacks);
         assert_int_equal(seen.by_state[MOVE_STUCK], lacks);
-        assert_string_equal(seen.last.why, "node 4 is down; start it");
+        assert_string_equal(seen.last.why,
+                            "node 4 is unreachable; start it, or check the network");
         assert_true(seen.last.told.from_count == 1 && seen.last.told.from[0] == 3);
         assert_true(seen.last.told.to_count == 1 && seen.last.told.to[0] == 4);
         assert_true(seen.last.told.bytes > 0 && seen.last.told.copied == 0);
     }
-    assert_true(page_has(net, "/readyz", " is stuck: node 4 is down; start it\n"));
+    assert_true(
+        page_has(net, "/readyz",
+                 " is stuck: node 4 is unreachable; start it, or check the network\n"));
     while (seen.count > 0) {
         for (uint32_t again = 0; again < 2; again++) {
             assert_reply(net,

@@ -640,8 +640,8 @@ static void a_stuck_move_reports_the_reason(void **state)
     expect(
         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is full; free "
         "disk space\n"
-        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is down; start "
-        "it\n"
+        "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 is "
+        "unreachable; start it, or check the network\n"
         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has an empty "
         "disk; run kvctl node replace\n"
         "r70 stuck 300/900 age=77777 still=10000 from=[1] to=[4] node 4 has not joined "

@@ -79,6 +79,7 @@ static void topic(size_t i, bool is_roff)
         {"max-connections", "Limits and timeouts"},
         {"quota-bytes", "Storage"},
         {"trust-data", "Recovery"},
+        {"partition-file", "Fault testing"},
     };
 
     for (size_t k = 0; k < KV_ARRAY_COUNT(topics); k++) {

@@ -272,7 +272,7 @@ static void each_refusal_says_why(void **state)
         "link 3 to 9: MAP 20\n"
         "link 3 to 9: HELLO epoch=20 refused formed why=3\n"
         "warn: link=3 node=2 peer=9 refused=yes why=\"the rejected node is not a "
-        "member of the cluster\"\n"
+        "member of the cluster\" next=\"stop it, or add it: kvctl node add\"\n"
         "refused +1\n");
     hello(accept_link(), .from = 3, .flags = USUAL, .level_max = 8);
     hello(accept_link(), .from = 3, .flags = USUAL, .level_min = LEVEL_NEWEST + 1,

@@ -297,6 +297,44 @@ static bool opens(struct peer_head head, uint32_t far)
     return is_open;
 }
 
+static void discard(uint32_t id, uint32_t a, uint32_t b)
+{
+    node_partition_set(node(id), &(struct node_partition){{a, b},
+                                                          a == 0   ? 0
+                                                          : b == 0 ? 1
+                                                                   : 2});
+}
+
+static void a_test_partition_cuts_direct_links_and_their_tunnels(void **state)
+{
+    (void)state;
+    cluster_new(3);
+    cluster_start();
+    for (uint32_t end = 1; end <= 2; end++) {
+        discard(1, 2, 0);
+        discard(2, 1, 0);
+        net_run_ms(net, 1000);
+        assert_true(peers_is_up(node(1), 2)); /* Nothing was closed. */
+        net_run_ms(net, 20000);
+        assert_string_equal(path(1, 2), "indirect");
+        assert_int_equal(stats(1).indirect_total, end);
+        assert_int_equal(peers_find(node(1)->peers, 2)->control->state, LINK_CONTROL);
+        discard(end, 3 - end, 3);
+        discard(3, end, 0);
+        net_run_ms(net, 2000);
+        assert_string_equal(path(1, 2), "none");
+        assert_string_equal(path(end, 3), "none");
+        for (uint32_t id = 1; id <= 3; id++) {
+            discard(id, 0, 0);
+        }
+        net_run_ms(net, 1000);
+        assert_string_equal(path(1, 2), "direct");
+        assert_string_equal(path(end, 3), "direct");
+        net_run_ms(net, 3000);
+    }
+    assert_int_equal(stats(1).closed_protocol + stats(2).closed_protocol, 0);
+}
+
 static void a_node_is_no_open_proxy(void **state)
 {
     struct peer_head good, bad[4];
@@ -339,6 +377,7 @@ int main(int argc, char **argv)
         T(any_of_the_three_nodes_can_disable_the_link),
         T(an_older_node_is_only_the_far_end),
         T(a_peer_that_refuses_is_not_tried_indirectly),
+        T(a_test_partition_cuts_direct_links_and_their_tunnels),
         T(a_node_is_no_open_proxy),
     };
 

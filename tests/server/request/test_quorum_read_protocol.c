@@ -42,7 +42,7 @@ static void a_quorum_read_asks_a_quorum_first_and_then_all_replicas(void **state
         "65 ms, link 101 to 1: ASK 1 r2 k7 goal=0\n"
         "65 ms, link 1 to 3: ASK 1 r2 k7 goal=0\n"
         "100 ms, #1 TIMEOUT group 2: only 0 of 2 replicas replied before the deadline; "
-        "check that a majority of its nodes is up: kvctl status\n");
+        "check that a majority of its nodes is up and reachable: kvctl status\n");
     ask("kv.get [@2 {level quorum}]");
     tells(1, 2, 40, 0, "v");
     assert_trace("link 101 to 1: ASK 2 r2 k7 goal=0\n"

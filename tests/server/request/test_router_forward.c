@@ -78,7 +78,7 @@ static void retries_back_off_exponentially(void **state)
         "5000 ms, warn: request=slow method=kv.put group=2 outcome=NO_LEADER ms=5000 "
         "queue=5000 disk=0 peers=0 apply=0 answer=0 others=0\n"
         "5000 ms, #1 NO_LEADER group 2: no leader before the deadline; check that a "
-        "majority of its nodes is up: kvctl status\n");
+        "majority of its nodes is up and reachable: kvctl status\n");
 }
 
 static void an_unsent_request_is_retried(void **state)
@@ -146,7 +146,7 @@ static void a_full_link_is_tried_again(void **state)
     advance_linked(100);
     assert_trace(
         "100 ms, #1 TIMEOUT group 2: the deadline passed before the request was sent; "
-        "check that a majority of its nodes is up: kvctl status\n");
+        "check that a majority of its nodes is up and reachable: kvctl status\n");
     ask("kv.put [@2 v]");
     advance_linked(40);
     fx.queued = 0;

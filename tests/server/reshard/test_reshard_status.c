@@ -111,8 +111,10 @@ static void a_node_that_is_down_is_named(void **state)
     (void)state;
     reshard_start(net, "1-3");
     net_kill(net, 3);
-    assert_gets_stuck(net, "node 3 is down; start it");
-    assert_overview_has(net, "resharding is stuck: node 3 is down; start it");
+    assert_gets_stuck(net, "node 3 is unreachable; start it, or check the network");
+    assert_overview_has(
+        net,
+        "resharding is stuck: node 3 is unreachable; start it, or check the network");
     net_run_ms(net, 2000);
     assert_true(state_is(job_at(net, 2), "stuck"));
     assert_int_equal(net_start(net, 3), 0);

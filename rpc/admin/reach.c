@@ -1,0 +1,204 @@
+/* rpc/admin/reach.c - derives whether each node runs, and whom it reaches. */
+#include "rpc/admin/reach.h"
+
+#include <stdio.h>
+
+#include "rpc/admin/fault_tolerance.h"
+#include "rpc/map.h"
+
+enum {
+    IDS_SHOWN = 8,
+};
+
+_Static_assert(KV_NODES_MAX <= 64, "each node has a bit");
+
+static uint64_t bit(uint32_t index)
+{
+    return index < KV_NODES_MAX ? UINT64_C(1) << index : 0;
+}
+
+static bool is_majority(uint64_t set, uint32_t of)
+{
+    return (uint32_t)__builtin_popcountll(set) > of / 2;
+}
+
+static void running_find(const struct diag_report *r, struct reach *out)
+{
+    uint64_t refusing = 0, voting = 0, unreachable = 0;
+    uint32_t voters = 0;
+    bool has_majority;
+
+    for (uint32_t i = 0; i < out->count; i++) {
+        const struct diag_node *n = &r->nodes[i];
+
+        out->running |= n->answer != DIAG_NONE ? bit(i) : 0;
+        if (!n->is_reader && (n->state == MAP_HERE || n->state == MAP_LEAVING)) {
+            voting |= bit(i);
+            voters++;
+        }
+        for (uint32_t k = 0; k < out->count; k++) {
+            const struct diag_peer *p = diag_peer_find(&n->diag, r->nodes[k].id);
+
+            if (p != NULL) {
+                out->running |= diag_peer_is_up(p) ? bit(k) : 0;
+                out->partitioned |= p->is_partitioned ? bit(i) : 0;
+                refusing |= p->is_port_closed ? bit(k) : 0;
+            }
+        }
+    }
+    has_majority = is_majority(out->running & voting, voters);
+    for (uint32_t i = 0; i < out->count; i++) {
+        const struct diag_node *n = &r->nodes[i];
+        bool is_down = n->is_port_closed || diag_is_waiting(&n->diag) ||
+                       (has_majority && (refusing & bit(i)) != 0);
+
+        if ((out->running & bit(i)) == 0) {
+            out->nodes[i].state = is_down ? REACH_DOWN : REACH_UNREACHABLE;
+            unreachable |= is_down ? 0 : bit(i);
+        }
+    }
+    out->is_minority = is_majority(unreachable & voting, voters);
+}
+
+/* Returns the time for which `a` has not heard `b`, although `b` was running. */
+static uint64_t missed_ms(const struct diag_node *a, const struct diag_node *b)
+{
+    const struct diag_peer *p = diag_peer_find(&a->diag, b->id);
+
+    if (p == NULL || diag_peer_is_up(p)) {
+        return 0;
+    }
+    return KV_MAX(1, b->answer == DIAG_RECEIVED
+                         ? KV_MIN(p->silent_ms, b->diag.uptime_ms)
+                         : p->silent_ms);
+}
+
+static void links_find(const struct diag_report *r, struct reach *out, uint32_t at)
+{
+    const struct diag_node *a = &r->nodes[at];
+    struct reach_node *n = &out->nodes[at];
+
+    for (uint32_t i = 0; i < out->count; i++) {
+        const struct diag_node *b = &r->nodes[i];
+        uint64_t ms = KV_MAX(missed_ms(a, b), missed_ms(b, a));
+
+        /* A waiting node refuses links to nodes that serve. */
+        if (i == at || (out->running & bit(i)) == 0 ||
+            diag_is_waiting(&a->diag) != diag_is_waiting(&b->diag)) {
+            continue;
+        }
+        if (ms > 0) {
+            n->broken |= ms >= REACH_SILENT_MS ? bit(i) : 0;
+        } else if (diag_link_is_indirect(a, b)) {
+            n->indirect |= bit(i);
+        } else if (a->diag.peers_count > 0 || b->diag.peers_count > 0) {
+            n->direct |= bit(i);
+        }
+    }
+    n->state = n->broken != 0     ? REACH_PARTIAL
+               : n->indirect != 0 ? REACH_INDIRECT
+                                  : REACH_UP;
+}
+
+static void cut_off_find(const struct diag_report *r, struct diag_ids voters,
+                         struct reach *out)
+{
+    uint64_t running = 0;
+
+    for (uint32_t i = 0; i < out->count; i++) {
+        running |= diag_ids_have(voters, r->nodes[i].id) ? out->running & bit(i) : 0;
+    }
+    for (uint32_t i = 0; i < out->count && is_majority(running, voters.count); i++) {
+        if (!is_majority(running & ~out->nodes[i].broken, voters.count)) {
+            out->nodes[i].state = REACH_CUT_OFF;
+        }
+    }
+}
+
+void reach_find(const struct diag_report *r, struct reach *out)
+{
+    uint64_t broken = 0;
+
+    *out = (struct reach){.count = KV_MIN(r->nodes_count, (uint32_t)KV_NODES_MAX)};
+    running_find(r, out);
+    for (uint32_t i = 0; i < out->count; i++) {
+        if ((out->running & bit(i)) != 0) {
+            links_find(r, out, i);
+            broken |= out->nodes[i].broken;
+        }
+    }
+    for (uint32_t i = 0; broken != 0 && i < r->groups_count; i++) {
+        const struct diag_replica *view = fault_tolerance_view(r, r->groups[i].id);
+
+        if (view != NULL && !diag_group_is_transient(r, &r->groups[i])) {
+            cut_off_find(r, view->voters, out);
+            cut_off_find(r, view->voters_old, out);
+        }
+    }
+}
+
+bool reach_has(const struct reach *reach, enum reach_state state)
+{
+    bool has = false;
+
+    for (uint32_t i = 0; i < reach->count; i++) {
+        has = has || reach->nodes[i].state == state;
+    }
+    return has;
+}
+
+struct reach_node reach_of(const struct reach *reach, const struct diag_report *r,
+                           const struct diag_node *n)
+{
+    return n != NULL && n < r->nodes + reach->count
+               ? reach->nodes[n - r->nodes]
+               : (struct reach_node){.state = REACH_UNREACHABLE};
+}
+
+/* ---- text ---- */
+
+static const struct {
+    const char *word, *phrase;
+} names[] = {
+    [REACH_UP] = {"up", "up"},
+    [REACH_INDIRECT] = {"indirect", "up, indirect link to"},
+    [REACH_PARTIAL] = {"partial", "up, no link to"},
+    [REACH_CUT_OFF] = {"cut-off", "up, cut off from"},
+    [REACH_UNREACHABLE] = {"unreachable", "unreachable"},
+    [REACH_DOWN] = {"down", "down"},
+};
+
+const char *reach_word(enum reach_state state)
+{
+    return names[state].word;
+}
+
+uint32_t reach_ids(const struct diag_report *r, uint64_t set,
+                   uint32_t out[KV_NODES_MAX])
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        if ((set & bit(i)) != 0) {
+            out[count++] = (uint32_t)r->nodes[i].id;
+        }
+    }
+    return count;
+}
+
+const char *reach_text(const struct diag_report *r, struct reach_node n,
+                       char out[REACH_TEXT_BYTES])
+{
+    uint32_t ids[KV_NODES_MAX];
+    uint32_t count = reach_ids(r, n.broken != 0 ? n.broken : n.indirect, ids);
+    size_t len = (size_t)snprintf(out, REACH_TEXT_BYTES, "%s", names[n.state].phrase);
+
+    for (uint32_t i = 0; i < count && i < IDS_SHOWN; i++) {
+        len += (size_t)snprintf(out + len, REACH_TEXT_BYTES - len, " %u", ids[i]);
+    }
+    if (count > IDS_SHOWN) {
+        (void)snprintf(out + len, REACH_TEXT_BYTES - len, " and %u more",
+                       count - IDS_SHOWN);
+    }
+    return out;
+}
