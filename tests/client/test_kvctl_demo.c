@@ -200,8 +200,9 @@ static void reports_each_step_of_a_script(void **state)
     assert_string_equal(
         lines_await("kept/n3/log", 1),
         "--id 3 --data-dir kept/n3/data --initial-cluster 1=127.0.0.1:21010:21011,"
-        "2=127.0.0.1:21020:21021,3=127.0.0.1:21030:21031 --peer 127.2:21031 --http "
-        "127.0.0.1:21032 --insecure --replicas 3 --journal-bytes 16M --reserve-bytes "
+        "2=127.0.0.1:21020:21021,3=127.0.0.1:21030:21031 --peer 127.0.0.1:21031 "
+        "--http 127.0.0.1:21032 --partition-file kept/partition --replicas 3 "
+        "--journal-bytes 16M --reserve-bytes "
         "8M --log-window 8192 --quota-bytes 1G []\n");
 }
 
@@ -406,12 +407,6 @@ static void exits_if_a_node_or_port_cannot_be_started(void **state)
         played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
         "! kvctl: cannot bind ports of 127.0.0.1 from 21000 to 21099: Permission "
         "denied. See: ip address show lo\n"
-        "= 7\n");
-    ports.bound_count = 0;
-    ports.after = 12;
-    assert_string_equal(
-        played(box, STEPS({0}), run_hooked, "--nodes 3 --keep kept --script q"),
-        "! kvctl: cannot listen on port 21011: permission denied; try again\n"
         "= 7\n");
 }
 

@@ -15,7 +15,7 @@ static struct fake_server *server;
 static int begin(void **state)
 {
     const struct local_options options = {
-        .keep = "kept", .nodes = 3, .is_behind = true};
+        .keep = "kept", .nodes = 3, .may_partition = true};
     struct map *map;
 
     (void)nodes_setup(state);
@@ -28,9 +28,7 @@ static int begin(void **state)
     arena_init(&ctl.arena, 4096, 0);
     assert_int_equal(ctl_loop_open(&ctl), CTL_OK);
     assert_int_equal(local_open(&local, &ctl, &options), CTL_OK);
-    text_clear(&ports.bound);
     assert_int_equal(demo_nodes_open(&all, &local, &load), CTL_OK);
-    assert_string_equal(ports.bound.bytes, " 1:15011 1:15021 1:15031");
     assert_int_equal(local_run(&local), CTL_OK);
     for (uint32_t id = 1; id <= 3; id++) {
         (void)lines_await(textf("kept/n%u/log", id), 1);
@@ -80,7 +78,7 @@ static const char *shown(void)
         assert_int_equal(n->client_port, 15000 + 10 * id);
         assert_int_equal(n->http_port, 15002 + 10 * id);
         assert_int_equal(n->ended, local.nodes[id].ended);
-        assert_int_equal(all.cut.is_off[id], n->state == DEMO_CUT);
+        assert_int_equal(all.cut >> id & 1, n->state == DEMO_CUT);
         text = textf("%s%s%s %llu %u", text, id > 1 ? ", " : "", states[n->state],
                      (unsigned long long)n->since_ms, n->leads);
     }
@@ -117,6 +115,7 @@ static void a_node_starts_serves_and_is_silent_after_two_seconds(void **state)
 static void each_fault_takes_the_place_of_the_one_before(void **state)
 {
     pid_t first = local.nodes[1].pid, third = local.nodes[3].pid;
+    char cuts[OUT_MAX] = "";
 
     (void)state;
     assert_int_equal(ask(), 3);
@@ -129,6 +128,8 @@ static void each_fault_takes_the_place_of_the_one_before(void **state)
     assert_int_equal(ask(), 1);
     fake_clock.elapsed_ms += 3000;
     assert_string_equal(shown(), "paused 3020 0, silent 3000 0, cut 3000 0");
+    (void)slurp("kept/partition", cuts);
+    assert_string_equal(cuts, "1 | 3\n2 | 3\n");
     demo_nodes_break(&all, 1, DEMO_CUT);
     assert_not_paused(first);
     demo_nodes_break(&all, 3, DEMO_KILLED);
@@ -143,6 +144,7 @@ static void each_fault_takes_the_place_of_the_one_before(void **state)
         assert_not_paused(local.nodes[id].pid);
     }
     assert_int_equal(local.nodes[1].pid, first);
+    assert_int_equal(access("kept/partition", F_OK), -1);
     fake_clock.elapsed_ms += 5;
     assert_string_equal(shown(), "serves 5 0, serves 5 0, starts 5 0");
     assert_int_equal(ask(), 3);

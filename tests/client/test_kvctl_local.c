@@ -105,15 +105,14 @@ static void a_busy_port_moves_all_ports_up_by_100(void **state)
 
     options_reset(2);
     options.port_base = 30000;
-    options.is_behind = true;
     ports.from = ports.to = 30021;
     ports.error = EADDRINUSE;
     part_says(box, opens, "status",
               "| bin/kvd in kept\n"
               "| 127.0.0.1:30110,127.0.0.1:30120\n"
               "| 1=127.0.0.1:30110:30111,2=127.0.0.1:30120:30121\n"
-              "| bound 1:30010 1:30011 1:30012 2:30011 1:30020 1:30110 1:30111 1:30112 "
-              "2:30111 1:30120 1:30121 1:30122 2:30121\n");
+              "| bound 1:30010 1:30011 1:30012 1:30020 1:30110 1:30111 1:30112 "
+              "1:30120 1:30121 1:30122\n");
     options_reset(1);
     ports.from = 15000;
     ports.to = 19899;
@@ -169,13 +168,14 @@ static void each_node_gets_its_arguments_and_is_polled_until_ready(void **state)
                                  "\r\n");
     options_reset(1);
     options.flags = flags;
-    options.is_behind = true;
+    options.may_partition = true;
     has_loop = false;
     ports.unready = 1;
     part_says(
         box, runs, "status",
         "| --id 1 --data-dir kept/n1/data --initial-cluster 1=127.0.0.1:15010:15011 "
-        "--peer 127.2:15011 --http 127.0.0.1:15012 --insecure --one two []\n"
+        "--peer 127.0.0.1:15011 --http 127.0.0.1:15012 --partition-file "
+        "kept/partition --one two []\n"
         "| asked 15012 15012\n");
 }
 

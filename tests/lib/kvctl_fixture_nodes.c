@@ -16,14 +16,12 @@ int nodes_bind(int fd, const struct sockaddr *to, socklen_t len)
     }
     memcpy(&a, to, sizeof a);
     port = ntohs(a.sin_port);
-    if (port != 0 && port >= ports.from && port <= ports.to &&
-        ports.bound_count >= ports.after) {
+    if (port != 0 && port >= ports.from && port <= ports.to) {
         errno = ports.error;
         return -1;
     }
     if (port != 0) {
         text_add(&ports.bound, " %u:%u", ntohl(a.sin_addr.s_addr) & 0xff, port);
-        ports.bound_count++;
     }
     a.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     a.sin_port = 0;

@@ -18,11 +18,9 @@
 struct ports {
     uint16_t server;   /* 0: bind() and connect() are not redirected. */
     struct text bound; /* " 1:15010" per bind(): last byte of the address, port. */
-    uint32_t bound_count;
-    /* After `after` successes, binding a port in [from, to] fails with `error`. */
+    /* Binding a port in [from, to] fails with `error`. */
     uint16_t from, to;
     int error;
-    uint32_t after;
     struct text asked; /* The ports of readiness checks. */
     uint32_t unready;  /* So many of the next checks get status 503. */
     int connect_error; /* An errno for readiness checks. */

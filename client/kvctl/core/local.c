@@ -31,11 +31,6 @@ enum {
     BY_SIGNAL = 128,
 };
 
-/* LOCAL_HOST_BEHIND in short form. kvd rejects a numeric --peer address that differs
- * from --initial-cluster, but treats this form as a host name, which needs
- * --insecure. */
-#define HOST_BEHIND_SHORT "127.2"
-
 /* ---- finding kvd ---- */
 
 static bool is_program(const char *path)
@@ -101,7 +96,7 @@ static int port_hold(const char *host, uint16_t port)
 static void ports_drop(struct local *l)
 {
     for (uint32_t id = 1; id <= l->options.nodes; id++) {
-        for (int i = 0; i <= LOCAL_PORTS; i++) {
+        for (int i = 0; i < LOCAL_PORTS; i++) {
             if (l->nodes[id].held[i] >= 0) {
                 (void)close(l->nodes[id].held[i]);
             }
@@ -114,10 +109,8 @@ static void ports_drop(struct local *l)
 static int ports_hold(struct local *l)
 {
     for (uint32_t id = 1; id <= l->options.nodes; id++) {
-        for (int i = 0; i < LOCAL_PORTS + l->options.is_behind; i++) {
-            int fd = i < LOCAL_PORTS
-                         ? port_hold(LOCAL_HOST, local_port(l, id, (enum local_port)i))
-                         : port_hold(LOCAL_HOST_BEHIND, local_port(l, id, LOCAL_PEER));
+        for (int i = 0; i < LOCAL_PORTS; i++) {
+            int fd = port_hold(LOCAL_HOST, local_port(l, id, (enum local_port)i));
 
             if (fd < 0) {
                 int error = errno;
@@ -189,9 +182,33 @@ static void node_exec(const char *const *words, int log, pid_t parent)
     _exit(CANNOT_RUN);
 }
 
+int local_partition(const struct local *l, uint32_t nodes)
+{
+    char path[PATH_MAX], next[PATH_MAX];
+    FILE *file;
+
+    (void)snprintf(path, sizeof path, "%s/partition", l->directory);
+    (void)snprintf(next, sizeof next, "%s/partition.new", l->directory);
+    if (nodes == 0) {
+        return unlink(path) == 0 || errno == ENOENT ? 0 : errno;
+    }
+    file = fopen(next, "we");
+    if (file == NULL) {
+        return errno;
+    }
+    for (uint32_t a = 1; a <= l->options.nodes; a++) {
+        for (uint32_t b = a + 1; b <= l->options.nodes; b++) {
+            if (((nodes >> a | nodes >> b) & 1) != 0) {
+                (void)fprintf(file, "%u | %u\n", a, b);
+            }
+        }
+    }
+    return fclose(file) == 0 && rename(next, path) == 0 ? 0 : errno;
+}
+
 int local_start(struct local *l, uint32_t id)
 {
-    char data[PATH_MAX], path[PATH_MAX];
+    char data[PATH_MAX], path[PATH_MAX], partition[PATH_MAX];
     char number[WORD_BYTES], peer[WORD_BYTES], http[WORD_BYTES];
     const char *words[LOCAL_FLAGS_MAX + 16] = {
         l->kvd,     "--id",   number, "--data-dir", data, "--initial-cluster",
@@ -203,15 +220,15 @@ int local_start(struct local *l, uint32_t id)
     KV_ASSERT(l->kvd != NULL);
     KV_ASSERT(l->nodes[id].pid == 0);
     (void)snprintf(number, sizeof number, "%u", id);
-    (void)snprintf(peer, sizeof peer, "%s:%u",
-                   l->options.is_behind ? HOST_BEHIND_SHORT : LOCAL_HOST,
-                   local_port(l, id, LOCAL_PEER));
+    (void)snprintf(peer, sizeof peer, LOCAL_HOST ":%u", local_port(l, id, LOCAL_PEER));
     (void)snprintf(http, sizeof http, LOCAL_HOST ":%u", local_port(l, id, LOCAL_HTTP));
     while (words[count] != NULL) {
         count++;
     }
-    if (l->options.is_behind) {
-        words[count++] = "--insecure";
+    if (l->options.may_partition) {
+        (void)snprintf(partition, sizeof partition, "%s/partition", l->directory);
+        words[count++] = "--partition-file";
+        words[count++] = partition;
     }
     for (size_t i = 0; l->options.flags != NULL && l->options.flags[i] != NULL; i++) {
         KV_ASSERT(i < LOCAL_FLAGS_MAX);
@@ -414,7 +431,7 @@ int local_open(struct local *l, struct ctl *ctl, const struct local_options *opt
     KV_ASSERT(options->nodes >= 1 && options->nodes <= LOCAL_NODES_MAX);
     *l = (struct local){.ctl = ctl, .options = *options, .lock = -1};
     for (uint32_t id = 1; id <= options->nodes; id++) {
-        for (int i = 0; i <= LOCAL_PORTS; i++) {
+        for (int i = 0; i < LOCAL_PORTS; i++) {
             l->nodes[id].held[i] = -1;
         }
     }

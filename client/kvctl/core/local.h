@@ -20,8 +20,6 @@
 #include "client/kvctl/core/ctl.h"
 
 #define LOCAL_HOST "127.0.0.1"
-/* Where nodes that run behind a proxy listen for their peers. */
-#define LOCAL_HOST_BEHIND "127.0.0.2"
 
 enum {
     LOCAL_NODES_MAX = 9,
@@ -44,16 +42,14 @@ struct local_options {
     /* Node I uses ports from port_base + 10 * I. The base grows by 100 until all ports
      * are free. 0 means 15000. */
     uint16_t port_base;
-    /* The caller runs a proxy from the peer ports of LOCAL_HOST to the same ports of
-     * LOCAL_HOST_BEHIND. */
-    bool is_behind;
+    bool may_partition;       /* See local_partition(). */
     const char *const *flags; /* Additional kvd arguments, NULL-terminated, or NULL. */
 };
 
 struct local_node {
-    pid_t pid;                 /* 0 if the node is not running. */
-    int ended;                 /* Its last exit status, as in a shell. */
-    int held[LOCAL_PORTS + 1]; /* Sockets that reserve its ports; -1: none. */
+    pid_t pid;             /* 0 if the node is not running. */
+    int ended;             /* Its last exit status, as in a shell. */
+    int held[LOCAL_PORTS]; /* Sockets that reserve its ports; -1: none. */
 };
 
 /* Strings live in ctl->arena. */
@@ -87,6 +83,10 @@ int local_run(struct local *l);
  * variables. Requests to the user's own cluster must therefore come before this call,
  * or use a second struct ctl on which ctl_endpoints() has already run. */
 void local_point(const struct local *l, struct ctl *ctl);
+
+/* Cuts each node whose bit (1 << ID) is set off from all others, and heals the rest.
+ * Needs options.may_partition. Returns 0 or an errno. */
+int local_partition(const struct local *l, uint32_t nodes);
 
 /* Kills the nodes and deletes the directory, unless options.keep is set. Returns false
  * after a message if the deletion fails. */

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <uv.h>
 
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
@@ -84,10 +85,13 @@ static void press(struct demo *d, struct demo_step step)
     d->chosen += step.key == DEMO_DOWN && d->chosen < d->nodes_count;
     d->draw_at = 0;
     if (step.key == 'k' || step.key == 'p' || step.key == 'c') {
-        demo_nodes_break(&d->nodes, d->chosen,
-                         step.key == 'k'   ? DEMO_KILLED
-                         : step.key == 'p' ? DEMO_PAUSED
-                                           : DEMO_CUT);
+        rc = demo_nodes_break(&d->nodes, d->chosen,
+                              step.key == 'k'   ? DEMO_KILLED
+                              : step.key == 'p' ? DEMO_PAUSED
+                                                : DEMO_CUT);
+        if (rc != 0) {
+            demo_abort(d, "cannot write the partition file", strerror(rc));
+        }
     }
     for (uint32_t id = 1; id <= d->nodes_count && !d->is_over; id++) {
         if (is_for_all || (step.key == 'b' && id == d->chosen)) {
@@ -423,7 +427,7 @@ static int demo_run(struct demo *d)
                                           .keep = d->ctl->values[CTL_OPT_KEEP],
                                           .nodes = d->nodes_count,
                                           .port_base = PORT_BASE,
-                                          .is_behind = true,
+                                          .may_partition = true,
                                           .flags = flags};
     int status = local_open(&d->local, d->ctl, &options);
     bool is_clean;

@@ -2,7 +2,6 @@
  * them. */
 #include "client/kvctl/demo/demo_nodes.h"
 
-#include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 
 enum {
@@ -21,13 +20,8 @@ int demo_nodes_open(struct demo_nodes *all, struct local *local,
     all->clock = clock;
     all->count = local->options.nodes;
     for (uint32_t id = 1; id <= all->count; id++) {
-        uint16_t peer = local_port(local, id, LOCAL_PEER);
-        int rc = cut_listen(&all->cut, ctl_loop_uv(ctl), id, peer);
+        int rc;
 
-        if (rc != 0) {
-            return ctl_fail(CTL_DATA, "cannot listen on port %u: %s; try again", peer,
-                            uv_strerror(rc));
-        }
         all->nodes[id] = (struct demo_node){.all = all, .id = id};
         rc = demo_client(
             ctl, ctl_text(ctl, LOCAL_HOST ":%u", local_port(local, id, LOCAL_CLIENT)),
@@ -44,41 +38,46 @@ void demo_nodes_close(struct demo_nodes *all)
     for (uint32_t id = 1; id <= all->count; id++) {
         kv_free(all->nodes[id].client);
     }
-    cut_close(&all->cut);
 }
 
 /* ---- faults ---- */
 
-void demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault)
+static int cut_set(struct demo_nodes *all, uint32_t id, bool is_cut)
+{
+    all->cut = is_cut ? all->cut | 1u << id : all->cut & ~(1u << id);
+    return local_partition(all->local, all->cut);
+}
+
+int demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault)
 {
     struct demo_node *n = &all->nodes[id];
 
     if (!local_runs(all->local, id) || n->fault == fault) {
-        return;
+        return 0;
     }
     if (fault == DEMO_KILLED) {
         local_kill(all->local, id);
     }
-    cut_set(&all->cut, id, fault == DEMO_CUT);
     local_pause(all->local, id, fault == DEMO_PAUSED);
     n->fault = fault;
     n->fault_at = demo_load_now(all->clock);
     n->leads = 0;
+    return cut_set(all, id, fault == DEMO_CUT);
 }
 
 int demo_nodes_repair(struct demo_nodes *all, uint32_t id)
 {
     struct demo_node *n = &all->nodes[id];
     bool runs = local_runs(all->local, id);
+    int rc = cut_set(all, id, false);
 
-    cut_set(&all->cut, id, false);
     local_pause(all->local, id, false);
     if (!runs || n->fault != DEMO_SERVES) {
         n->heard_at = demo_load_now(all->clock);
     }
     n->has_answered = n->has_answered && runs;
     n->fault = DEMO_SERVES;
-    return runs ? 0 : local_start(all->local, id);
+    return runs || rc != 0 ? rc : local_start(all->local, id);
 }
 
 void demo_nodes_hold(struct demo_nodes *all, bool on)

@@ -4,7 +4,7 @@
 #ifndef KV_CLIENT_KVCTL_DEMO_DEMO_NODES_H
 #define KV_CLIENT_KVCTL_DEMO_DEMO_NODES_H
 
-#include "client/kvctl/demo/partition_proxy.h"
+#include "client/kvctl/core/local.h"
 #include "client/kvctl/demo/demo_load.h"
 
 struct demo_node {
@@ -19,12 +19,12 @@ struct demo_node {
     uint64_t fault_at;
 };
 
-/* Starts zeroed. Must not move, because it contains libuv handles. */
+/* Starts zeroed. Must not move, because its nodes point to it. */
 struct demo_nodes {
     struct local *local;
     const struct demo_load *clock;
     uint32_t count;
-    struct cut cut;
+    uint32_t cut;                               /* See local_partition(). */
     struct demo_node nodes[DEMO_NODES_MAX + 1]; /* Indexed by node ID. */
 };
 
@@ -35,8 +35,8 @@ int demo_nodes_open(struct demo_nodes *all, struct local *local,
 void demo_nodes_close(struct demo_nodes *all);
 
 /* Injects DEMO_KILLED, DEMO_PAUSED or DEMO_CUT, replacing the node's previous fault.
- * Does nothing if the node is not running. */
-void demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault);
+ * Does nothing if the node is not running. Returns 0 or an errno. */
+int demo_nodes_break(struct demo_nodes *all, uint32_t id, enum demo_state fault);
 /* Removes the fault and restarts the node if necessary. Returns 0 or an errno. */
 int demo_nodes_repair(struct demo_nodes *all, uint32_t id);
 /* Pauses all nodes if `on`. Otherwise resumes those whose fault is not DEMO_PAUSED. */
