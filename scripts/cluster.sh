@@ -10,6 +10,8 @@
 #   cluster.sh start I    start one node, do not wait
 #   cluster.sh stop I     end one node cleanly
 #   cluster.sh kill I...  end nodes with SIGKILL, and wait until they are gone
+#   cluster.sh partition  cut the nodes in NODE off, or the link between the two in LINK
+#   cluster.sh heal       end all cuts, as `down` does too
 #   cluster.sh wait       wait until every group has a leader
 #   cluster.sh table      print the nodes
 #
@@ -234,7 +236,9 @@ auth_mode() {
 }
 
 start() {
-  local i=$1 home=$dir/n$1 secure=() lead=()
+  local i=$1 home=$dir/n$1 secure=() lead=() faults=()
+  # Releases up to 0.5.0 lack this flag.
+  ! grep -qaF partition-file "$kvd" || faults=(--partition-file "$dir/partition")
   [ "$i" != "$LEAD" ] || lead=(--lead)
   [ "$(auth_mode)" = open ] || secure=(--tls "$dir/tls/node$i")
   [ "$(auth_mode)" != moving ] || secure+=(--insecure)
@@ -242,7 +246,7 @@ start() {
   # shellcheck disable=SC2046,SC2086 # Both are words without spaces of their own.
   setsid nohup "$kvd" $(membership "$i") --data-dir "$home/data" \
     --listen "127.0.0.1:$(client_port "$i")" --peer "127.0.0.1:$(peer_port "$i")" \
-    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" "${lead[@]}" $KVD_ARGS \
+    --http "127.0.0.1:$(http_port "$i")" --groups "$groups" "${secure[@]}" "${lead[@]}" "${faults[@]}" $KVD_ARGS \
     < /dev/null >> "$home/log" 2>&1 &
   echo $! > "$home/pid"
   # Until the new process has become kvd, pid_of may know it at one moment and not at the next.
@@ -344,6 +348,17 @@ ctl() {
   local where=(--endpoints "$(cat "$dir/endpoints")")
   [ ! -f "$dir/tls/root/url" ] || where=(--context "$dir/tls/root")
   KVCTL_ENDPOINTS='' KVCTL_CONTEXT='' KVCTL_OUTPUT=simple "$BIN/kvctl" "${where[@]}" "$@"
+}
+
+# The command with which the user reaches this cluster.
+ctl_command() {
+  if [ "$CLUSTER_DIR" = cluster ]; then
+    echo "$BIN/kvctl"
+  elif [ -f "$dir/tls/root/url" ]; then
+    echo "$BIN/kvctl --context $(printf %q "$CLUSTER_DIR/tls/root")"
+  else
+    echo "$BIN/kvctl --endpoints $(cat "$dir/endpoints")"
+  fi
 }
 
 # ---- TLS and authentication ----
@@ -554,6 +569,7 @@ up() {
     fi
     lead_check "${wanted:-$nodes}"
     replicas_check "${wanted:-$nodes}"
+    partition_refuse_change "$wanted"
     if [ -n "$LEAD" ] && i=$(pid_of "$LEAD") && ! grep -qzx -- --lead "/proc/$i/cmdline"; then
       die "node $LEAD runs without --lead. Stop the cluster (make down$here), and then: make up LEAD=$LEAD$here" 2
     fi
@@ -608,6 +624,11 @@ up() {
       start "$i"
     done
   fi
+  if is_partitioned; then
+    # shellcheck disable=SC2086  # numbers
+    partition_up $to_start
+    return
+  fi
   wait_ready "${running[@]}" || exit 1
   [ "$asked_secure" != 1 ] || auth_move
   if [ -n "$wanted" ]; then
@@ -635,13 +656,11 @@ up() {
   if [ -n "$asked_nodes" ] && [[ $(table) == *' removed'* ]]; then
     echo "NODES counts removed nodes too; to add a node: make up NODES=$((nodes + 1))$here"
   fi
-  local ctl=$BIN/kvctl secured=
+  local ctl secured=
+  ctl=$(ctl_command)
   if [ -f "$dir/tls/root/url" ]; then
-    [ "$CLUSTER_DIR" = cluster ] || ctl="$ctl --context $(printf %q "$CLUSTER_DIR/tls/root")"
     secured=$'\n'"  $ctl user add shop all:shop/     (you are root; others need $CLUSTER_DIR/tls/ca.crt)"
     [ "$(auth_mode)" = locked ] || secured="$secured"$'\n'"  make up SECURE=1$here     (makes authentication mandatory; it is still optional)"
-  elif [ "$CLUSTER_DIR" != cluster ]; then
-    ctl="$ctl --endpoints $(cat "$dir/endpoints")"
   fi
   cat << TEXT
 
@@ -693,6 +712,8 @@ end() {
   done
 }
 
+# shellcheck source=scripts/cluster_partition.sh
+. "$(dirname "$0")/cluster_partition.sh"
 kvd=$(cd "$BIN" 2> /dev/null && pwd)/kvd
 case ${1:-} in
   up) up ;;
@@ -700,6 +721,7 @@ case ${1:-} in
     need
     # shellcheck disable=SC2046
     end TERM $(seq "$nodes")
+    ! is_partitioned || { rm "$dir/partition" && echo "the partition has ended"; }
     echo "stopped; the data is in $CLUSTER_DIR/, start again with: make up$here"
     ;;
   wipe)
@@ -714,7 +736,7 @@ case ${1:-} in
       rm -rf "${dir:?}/n$i"
     done
     rm -rf "${dir:?}/tls" "${dir:?}/local"
-    rm -f "$dir/params" "$dir/endpoints" "$dir/door" "$dir/replicas" "$dir/growing"
+    rm -f "$dir/params" "$dir/endpoints" "$dir/door" "$dir/replicas" "$dir/growing" "$dir/partition"
     rmdir "$dir" 2> /dev/null
     echo "stopped and deleted $CLUSTER_DIR/"
     ;;
@@ -735,10 +757,12 @@ case ${1:-} in
       kill) end KILL "${@:2}" ;;
     esac
     ;;
+  partition) need && partition ;;
+  heal) need && heal ;;
   wait) need && wait_ready ;;
   table) need && table ;;
   *)
-    echo "usage: cluster.sh up|down|wipe|start I|stop I|kill I...|wait|table" >&2
+    echo "usage: cluster.sh up|down|wipe|start I|stop I|kill I...|partition|heal|wait|table" >&2
     exit 2
     ;;
 esac

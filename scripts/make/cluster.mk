@@ -3,7 +3,7 @@
 CLUSTER = BIN='$(O)' NODES='$(NODES)' NODES_ORIGIN='$(origin NODES)' NGROUPS='$(NGROUPS)' \
   NGROUPS_ORIGIN='$(origin NGROUPS)' PORT_BASE='$(PORT_BASE)' PORT_BASE_ORIGIN='$(origin PORT_BASE)' \
   SECURE='$(SECURE)' LEAD='$(LEAD)' REPLICAS='$(REPLICAS)' CLUSTER_DIR='$(CLUSTER_DIR)' scripts/cluster.sh
-.PHONY: deps deps-ci deps-build deps-bench up down wipe
+.PHONY: deps deps-ci deps-build deps-bench up down wipe partition heal
 deps: ## install the Debian packages and tools for building and for all tests
 	@BUILD='$(BUILD)' scripts/deps.sh ci old deb deb-test tools
 
@@ -20,6 +20,13 @@ up: ## start or grow a local cluster: NODES=3 (1, or 3 to 64) NGROUPS=8 (reshard
 	@scripts/deps.sh up
 	+@$(SUB) $(PARALLEL) server client
 	@$(CLUSTER) up
+
+# NODE and LINK reach the script through its environment.
+partition: ## partition the local cluster: NODE=1 or NODE="1 2" cuts nodes off from the others; LINK="1 2" cuts one link
+	@$(CLUSTER) partition
+
+heal: ## end the partition of the local cluster
+	@$(CLUSTER) heal
 
 down: ## stop the local cluster and keep its data
 	@$(CLUSTER) down
