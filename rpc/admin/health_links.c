@@ -123,7 +123,9 @@ void health_of_links(struct checker *j)
 
     if (health_is_minority(j) && running.count > 0) {
         health_add(j, (struct topic){HEALTH_BAD, "minority", health_list_one(&running)},
-                   "check the network first, and the status page of another node",
+                   reach->partitioned != 0
+                       ? network_advice(j)
+                       : "check the network first, and the status page of another node",
                    "%s %s cut off from the majority, or the other nodes are stopped",
                    health_nodes(j, &running), running.count == 1 ? "is" : "are");
     }

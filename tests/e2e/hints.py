@@ -3,6 +3,7 @@
 hints.py BIN DIRECTORY ENDPOINT. Options are tried with a few commands, or with all if
 KV_TEST_LONG=1.
 """
+import functools
 import os
 import re
 import shlex
@@ -25,11 +26,12 @@ COMMANDS = re.findall(r"^  ([a-z]+)  ", kvctl(["help"]).stdout, re.MULTILINE)
 SUBCOMMANDS = re.search(r'with_subcommands\[\] =\s*"(.*)"', SOURCE)[1].split()
 
 
-def rejection(words):
+@functools.cache
+def rejection(*words):
     """Returns kvctl's complaint about a command or an option, or None."""
     # An invalid timeout stops a command after parsing. Subcommands are parsed later.
     stop = [] if words[0] in [*SUBCOMMANDS, "help"] else ["--timeout", "0"]
-    said = kvctl(stop + words).stderr
+    said = kvctl([*stop, *words]).stderr
     return f"kvctl {shlex.join(words)}: {said}" if REJECTED.search(said) else None
 
 
@@ -44,7 +46,7 @@ def follow(words):
     if hint is None:
         return None if not REJECTED.search(said) else f"no hint: {said}"
     new = shlex.split(re.sub(r"[][]|\|\S*", "", hint[1]))
-    return rejection(new[1:] if new[0] == "kvctl" else [words[0], *new])
+    return rejection(*new[1:]) if new[0] == "kvctl" else rejection(words[0], *new)
 
 
 def option_hints():
@@ -56,12 +58,14 @@ def option_hints():
 
 
 def message_hints():
-    """Finds the command lines in all texts of the two programs."""
-    texts = b"".join((BIN / name).read_bytes() for name in ("kvctl", "kvd"))
-    for line in sorted(set(re.findall(rb": kvctl ([a-z][-a-zA-Z0-9%/ ]*)", texts))):
-        words = re.split(" (?:or|and|on|with) ", line.decode())[0].split()
+    """Finds the command lines in all string literals of the two programs."""
+    code = "".join(path.read_text(encoding="utf-8") for top in ("client/kvctl", "rpc", "server")
+                   for path in Path(top).rglob("*.[ch]"))
+    texts = "".join(re.findall('".*"', re.sub(r'"\s*\n\s*"', "", code)))
+    for line in sorted(set(re.findall(": kvctl ([a-z][-a-zA-Z0-9%/ ]*)", texts))):
+        words = re.split(" (?:or|and|on|with) ", line)[0].split()
         if not re.search("%|COMMAND", " ".join(words[:2])):  # Known only at run time.
-            yield rejection([re.sub("%[a-z]+", "1", word) for word in words])
+            yield rejection(*[re.sub("%[a-z]+", "1", word) for word in words])
 
 
 def prefix_hints():

@@ -7,7 +7,8 @@
 # The commands are the lines of its ```sh blocks. Each must exit with status 0, or with N
 # if its comment ends in "exit status N". If the comment is "-> text", the output must be
 # that text; "..." in it stands for anything. Prints a transcript, and an "ok" or "not ok"
-# line per command for run_clients of lib.sh.
+# line per command for run_clients of lib.sh. A kvctl that "fails after" its timeout may exit
+# with 4 or 5, because a busy node's refusal can arrive too late.
 #
 # Env: PORT_BASE replaces 7400 in port numbers. README_SUDO=1: a sudo line that a command
 #      prints is run, and then the command again, as README.md tells users to do.
@@ -43,8 +44,9 @@ for line in "${lines[@]}"; do
   want_status=0 want='*'
   [[ ! $line =~ \ \#\ .*exit\ status\ ([0-9]+)$ ]] || want_status=${BASH_REMATCH[1]}
   [[ ! $line =~ \ \#\ -\>\ (.*)$ ]] || want=${BASH_REMATCH[1]%", exit status $want_status"}
+  [[ $line != *' # fails after '* ]] || want_status='[45]'
   # shellcheck disable=SC2053  # a pattern
-  if [ "$status" -eq "$want_status" ] && [[ $(< "$out") == ${want//.../*} ]]; then
+  if [[ $status == $want_status && $(< "$out") == ${want//.../*} ]]; then
     echo "ok $command"
   else
     echo "not ok $command (exit status $status)"
