@@ -107,7 +107,7 @@ static uint32_t balance_target(struct node *n, group_id group)
     uint32_t i;
 
     if (since == 0 || n->now_ms < since + BALANCE_STABLE_MS ||
-        !condition_may_lead(n, to)) {
+        !peers_is_responsive(n, to) || !condition_may_lead(n, to)) {
         return 0;
     }
     group_raft_status(n->groups[group], &status);

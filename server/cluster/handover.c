@@ -25,9 +25,9 @@ uint32_t handover_successor(const struct node *n, const struct group *g)
         for (j = 0; j < config->voters_count; j++) {
             votes = votes || config->voters[j] == p->id;
         }
-        if (votes && node != 0 && node != n->config.id && peers_is_up(n, node) &&
-            !peers_is_stuck(n, node) && !p->amnesiac && !p->in_snapshot &&
-            (p->has_state || p->active_ms == 0) &&
+        if (votes && node != 0 && node != n->config.id &&
+            peers_is_responsive(n, node) && !peers_is_stuck(n, node) && !p->amnesiac &&
+            !p->in_snapshot && (p->has_state || p->active_ms == 0) &&
             (best == 0 ||
              (may_lead != best_may_lead ? may_lead : p->match > best_match))) {
             best_may_lead = may_lead;

@@ -61,6 +61,32 @@ static uint64_t transfers(struct net *net)
     return sum;
 }
 
+/* Its links are still open, and a transfer would block writes until it times out. */
+static void gives_nothing_to_a_silent_node(void **state)
+{
+    struct net *net = ready(true);
+    uint64_t before;
+
+    (void)state;
+    net_run_ms(net, 40000);
+    balance_enable(net->nodes[1].node, false);
+    balance_enable(net->nodes[2].node, false);
+    net_kill(net, 3);
+    net_run_ms(net, 3000);
+    assert_int_equal(net_start(net, 3), 0);
+    net_run_ms(net, 10000);
+    assert_true(misplaced(net) > 0);
+    before = transfers(net);
+    node_partition_set(net->nodes[1].node, &(struct node_partition){{3}, 1});
+    node_partition_set(net->nodes[2].node, &(struct node_partition){{3}, 1});
+    net_run_ms(net, 2000);
+    balance_enable(net->nodes[1].node, true);
+    balance_enable(net->nodes[2].node, true);
+    net_run_ms(net, 5000);
+    assert_int_equal(transfers(net), before);
+    net_free(net);
+}
+
 static void brings_every_leader_home(void **state)
 {
     struct net *net = ready(true);
@@ -297,6 +323,7 @@ static void writes_go_on_meanwhile(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(gives_nothing_to_a_silent_node),
         cmocka_unit_test(brings_every_leader_home),
         cmocka_unit_test(who_wants_to_lead_gets_all_while_he_is_up),
         cmocka_unit_test(over_a_disk_that_hangs_he_does_not_want_to),
