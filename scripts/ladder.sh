@@ -48,7 +48,7 @@ tier_ci() {
   stage tidy 35 tidy
   test_beside_cluster
   stage unit-slow 60 unit UNITS=slow KV_TEST_SAMPLE=10
-  stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=100 SIM_LMDB_SEEDS=20
+  stage sim-release 30 MODE=release sim SIM_FIRST=51 SIM_SEEDS=50 SIM_LMDB_SEEDS=10 SIM_PROBE_SEEDS=2
   stage build-latest 50 released
   stage e2e-release 270 e2e E2E=ci
   stage jepsen-release 70 jepsen T='^(partial-ring|groups-kill|power|member|reshard|secure-certs|sick-full-3)$$'
@@ -56,7 +56,7 @@ tier_ci() {
   stage build-asan 275 MODE=asan all unit-programs fuzz-replays UNITS=sanitized
   stage unit-asan 80 MODE=asan unit UNITS=sanitized KV_PORTION=1 KV_TEST_SAMPLE=10
   stage scenario-asan 5 MODE=asan scenario KV_PORTION=1
-  stage sim-asan 15 MODE=asan sim SIM_SEEDS=10 KV_PORTION=1
+  stage sim-asan 15 MODE=asan sim SIM_SEEDS=10 SIM_PROBE_SEEDS=2 KV_PORTION=1
   stage corpora-asan 5 MODE=asan fuzz-replay
   stage e2e-asan 30 MODE=asan e2e E2E=asan-ci KV_PORTION=2
   stage unit-tsan 90 MODE=tsan unit UNITS=sanitized KV_PORTION=3 KV_TEST_SAMPLE=10
