@@ -23,10 +23,13 @@ is_cut() {
   return 1
 }
 
+# A paused node reports nothing, and reads the file when it continues.
+is_paused() { grep -qs '^State:.T' "/proc/$(pid_of "$1")/status"; }
+
 running_nodes() {
   local i
   for ((i = 1; i <= nodes; i++)); do
-    ! pid_of $i > /dev/null || echo $i
+    ! pid_of $i > /dev/null || is_paused $i || echo $i
   done
 }
 
@@ -107,6 +110,8 @@ heal() {
   links_wait "the partition has ended"
   if [[ $(table) == *' stopped'* ]]; then
     echo "the partition has ended; start the stopped nodes with: make up$here"
+  elif [ "$(running_nodes | wc -l)" -lt "$(table | grep -c ' running$')" ]; then
+    echo "the partition has ended; some nodes are still paused"
   else
     wait_ready && echo "the partition has ended; all nodes are connected"
   fi

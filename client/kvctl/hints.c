@@ -104,6 +104,12 @@ int ctl_command_unknown(const char *word)
             "argument: --endpoints HOST:PORT,HOST:PORT",
             word);
     }
+    if (suggest_one_of(word, " partition heal ")) {
+        return ctl_fail(CTL_USAGE,
+                        "unknown command \"%s\"; for a local cluster, use: make "
+                        "partition NODE=1, and make heal",
+                        word);
+    }
     if (strncmp(word, "\xe2\x80\x93", 3) == 0 ||
         strncmp(word, "\xe2\x80\x94", 3) == 0) {
         return ctl_fail(CTL_USAGE,

@@ -219,10 +219,10 @@ int health_check(const struct diag_report *r, struct arena *arena, struct health
         return rc;
     }
     out->spare = fault_tolerance_find(r, 0);
-    out->verdict = health_is_minority(&j)
+    health_of_cluster(&j);
+    out->verdict = j.may_serve_elsewhere
                        ? "The unreachable nodes may still be serving."
                        : health_text(&j, "%s", health_verdict(&out->spare, verdict));
-    health_of_cluster(&j);
     health_of_fault_tolerance(&j);
     health_of_machines(&j);
     if (!j.is_unformed) {

@@ -79,11 +79,13 @@ static struct peer_reports peer_reports_of(const struct diag_report *r, uint64_t
 
 /* Membership changes need a quorum. */
 static const char *down_advice(struct checker *j, const struct diag_node *n,
-                               bool is_down)
+                               bool is_down, bool is_rejected)
 {
-    const char *first =
-        health_text(j, "%sstart kvd on %s", is_down ? "" : "check the network, or ",
-                    text_or_empty(n->host));
+    const char *first = health_text(j, "%s kvd on %s",
+                                    is_down       ? "start"
+                                    : is_rejected ? "check the log of"
+                                                  : "check the network, or start",
+                                    text_or_empty(n->host));
 
     if (j->has_waiting || !all_have_majorities(j)) {
         return first;
@@ -117,14 +119,15 @@ static void of_silent_node(struct checker *j, const struct diag_node *n)
         return;
     }
     j->out->down++;
-    health_add(
-        j,
-        (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
-                       n->id},
-        down_advice(j, n, state == REACH_DOWN), "node %" PRIu64 " is %s%s%s%s%s%s",
-        n->id, reach_word(state), h.is_reported ? " for " : "",
-        h.is_reported ? health_span(j, h.silent_ms) : "", why[0] != '\0' ? ": " : "",
-        why, n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "");
+    health_add(j,
+               (struct topic){is_new ? transient_severity(j) : HEALTH_WARN, "node-down",
+                              n->id},
+               down_advice(j, n, state == REACH_DOWN, h.trouble[0] != '\0'),
+               "node %" PRIu64 " is %s%s%s%s%s%s", n->id, reach_word(state),
+               h.is_reported ? " for " : "",
+               h.is_reported ? health_span(j, h.silent_ms) : "",
+               why[0] != '\0' ? ": " : "", why,
+               n->state == MAP_AWAY ? "; its replicas were moved to other nodes" : "");
 }
 
 /* Either process may be the copy, and both may advertise the same address. */
@@ -281,6 +284,8 @@ static void of_leaders(struct checker *j)
         }
     }
     j->out->leaderless = without.count;
+    j->may_serve_elsewhere = lacks_majority && !j->has_waiting &&
+                             reach_has(&j->out->reach, REACH_UNREACHABLE);
     if (without.count > 0) {
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
         health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
@@ -292,7 +297,7 @@ static void of_leaders(struct checker *j)
                        : "kvctl status",
                    "%s %s no leader and cannot accept writes%s",
                    health_groups(j, &without), without.count == 1 ? "has" : "have",
-                   health_is_minority(j) ? " through the reachable nodes" : "");
+                   j->may_serve_elsewhere ? " through the reachable nodes" : "");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }

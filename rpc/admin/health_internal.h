@@ -31,6 +31,7 @@ struct checker {
     bool is_strict;   /* For health_without(): transient conditions are warnings. */
     bool has_waiting; /* A member waits, and its own remedy comes first. */
     bool is_unformed; /* No node has a cluster map. */
+    bool may_serve_elsewhere; /* Unreachable nodes may have the missing majorities. */
     bool is_out_of_memory;
     struct health_finding *findings; /* In order of creation. */
     uint32_t count;
@@ -66,12 +67,6 @@ static inline uint64_t health_list_one(const struct health_list *l)
 static inline const char *text_or_empty(const char *text)
 {
     return text != NULL ? text : "";
-}
-
-/* Returns true if the report may lack a majority that serves. */
-static inline bool health_is_minority(const struct checker *j)
-{
-    return j->out->reach.is_minority && !j->has_waiting;
 }
 
 /* ---- health.c ---- */

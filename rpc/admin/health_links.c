@@ -121,7 +121,7 @@ void health_of_links(struct checker *j)
     struct health_list partitioned = list_of(j, reach->partitioned);
     uint32_t asked = 0;
 
-    if (health_is_minority(j) && running.count > 0) {
+    if (reach->is_minority && !j->has_waiting && running.count > 0) {
         health_add(j, (struct topic){HEALTH_BAD, "minority", health_list_one(&running)},
                    reach->partitioned != 0
                        ? network_advice(j)

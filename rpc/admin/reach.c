@@ -68,6 +68,9 @@ static uint64_t missed_ms(const struct diag_node *a, const struct diag_node *b)
     if (p == NULL || diag_peer_is_up(p)) {
         return 0;
     }
+    if (p->is_partitioned) {
+        return REACH_SILENT_MS;
+    }
     return KV_MAX(1, b->answer == DIAG_RECEIVED
                          ? KV_MIN(p->silent_ms, b->diag.uptime_ms)
                          : p->silent_ms);

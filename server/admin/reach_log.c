@@ -27,7 +27,7 @@ static void changes_log(struct reach_log *log, struct node *n,
             is_settled = false;
             continue;
         }
-        if (state != REACH_UP && (state != log->states[i] || id != log->ids[i])) {
+        if (state != REACH_UP && (state > log->states[i] || id != log->ids[i])) {
             node_log(n, LOG_WARN,
                      "peer=%u node=%u is=%s why=\"%s\" next=\"kvctl check\"", id,
                      n->config.id, reach_word(state),
@@ -36,8 +36,11 @@ static void changes_log(struct reach_log *log, struct node *n,
                          ? peers_trouble(n, id)
                          : "it is stopped, or the network is cut");
         }
-        log->ids[i] = id;
-        log->states[i] = state;
+        /* A firewall that limits its refusals would make the two states alternate. */
+        if (state == REACH_UP || state > log->states[i] || id != log->ids[i]) {
+            log->ids[i] = id;
+            log->states[i] = state;
+        }
     }
     if (!is_settled || reach.is_minority == log->is_minority) {
         return;

@@ -5,7 +5,7 @@
 # 010_readme.sh covers the simplest case in CI.
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
-plan 51
+plan 53
 
 cut_off() { NODE=$1 cluster partition; }
 cut_link() { LINK=$1 cluster partition; }
@@ -68,7 +68,7 @@ must cluster kill 3
 ok "but does so after it has stopped" within 10 says 0 "node 3 is down" page 1
 ok "as does the log" logs 1 "peer=3 .*is=down"
 must up 3
-ok "a restarted node is still cut off" within 10 says 1 "up, cut off from 1 2" ctl status
+ok "a restarted node is still cut off" says 1 "up, cut off from 1 2" ctl status
 echo nonsense >> "$CLUSTER_DIR/partition"
 ok "an invalid file is reported" logs 3 partition_file=rejected
 ok "and changes nothing" says 1 "up, cut off from 1 2" ctl status
@@ -78,6 +78,13 @@ must up 5
 must cut_off "1 2"
 ok "two of five nodes are cut off together" says 1 "cut off from 3 4 5*cut off from 3 4 5*no link to 1 2" ctl status
 ok "and three serve" within 30 serves 3 4 5
+kill -STOP "$(cat "$CLUSTER_DIR/n5/pid")"
+ok "healing does not wait for a paused node" says 0 "still paused" cluster heal
+must cluster kill 5 1
+"$BIN/kvd" --id 1 --data-dir "$work/alone" --listen "127.0.0.1:$(client_port 1)" --journal-bytes 8M 2> /dev/null &
+alone=$!
+ok "status fails if an endpoint has formed its own cluster" within 10 says 1 "belongs to another cluster" ctl status
+kill $alone && wait $alone
 must cluster wipe
 if old=$("$e2e/released.sh" build 0.5.0 2> /dev/null); then
   BIN=$old must up 3

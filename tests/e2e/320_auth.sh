@@ -98,9 +98,9 @@ says "a context's credentials are not sent to another address" 2 "kvctl: --endpo
 
 # ---- refusals ----
 
-says "no login" 6 "kvctl: DENIED log in first: kvctl login kvds://USER@$one" \
+says "no login" 6 "kvctl: DENIED log in first: kvctl login kvds://USER@$one; or use: --context shop *" \
   kvctl --endpoints "kvds://$one/?ca=prod/ca.crt" get a
-says "no TLS" 6 "*wants TLS*kvds://$one*" \
+says "no TLS" 6 "*wants TLS; use: --context shop --endpoints $one" \
   kvctl --endpoints "$one" get a
 says "a secret on the command line" 2 \
   "*secret on the command line*" \

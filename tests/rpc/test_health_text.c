@@ -220,6 +220,7 @@ static void tells_stopped_cut_off_and_unreachable_nodes_apart(void **state)
     world.nodes[1].is_port_closed = false;
     assert_string_equal(reach(3), "unreachable");
     assert_string_equal(health.findings[0].id, "minority");
+    assert_non_null(strstr(health.verdict, "may still be serving"));
     world.nodes[2].is_port_closed = true;
     assert_string_equal(reach(3), "down");
 
@@ -281,15 +282,14 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
     FINDS("no-leader",
           "bad 0 group 1 has no leader and cannot accept writes -> "
           "check the network, and start the nodes that are down; only on permanent "
-          "quorum loss: "
-          "kvctl help rescue\n");
+          "quorum loss: kvctl help rescue\n");
     world_mute(3, DIAG_UNSUPPORTED);
     world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
     FINDS("no-leader",
-          "bad 0 group 1 has no leader and cannot accept writes -> "
+          "bad 0 group 1 has no leader and cannot accept writes through the reachable "
+          "nodes -> "
           "check the network, and start the nodes that are down; only on permanent "
-          "quorum loss: "
-          "kvctl help rescue\n");
+          "quorum loss: kvctl help rescue\n");
     world_mute(2, DIAG_UNSUPPORTED);
     FINDS("no-leader", "");
 }

@@ -590,6 +590,12 @@ static int status_print(struct ctl *ctl, const struct status *s,
     }
     status = status_verdict(ctl, s, &health->reach);
     status = status == CTL_OK ? service_verdict(ctl, report, &health->spare) : status;
+    if (s->foreign != NULL) {
+        status = ctl_fail(CTL_NO,
+                          "endpoint %s belongs to another cluster than the one "
+                          "shown, and writes may go to either. See: kvctl check",
+                          s->foreign);
+    }
     return ignored_print(report, findings_print(report, health, status));
 }
 

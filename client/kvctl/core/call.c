@@ -204,10 +204,12 @@ static int denial_print(struct ctl *ctl, const struct kv_result *result)
     const char *context = ctl_context_for_endpoints(ctl);
 
     if (context != NULL) {
-        return ctl_fail(
-            CTL_AUTH,
-            "DENIED %s requires TLS and a login; use: --context %s --endpoints %s",
-            ctl->endpoints, ctl_quoted(ctl, context), ctl_quoted(ctl, ctl->endpoints));
+        const char *remedy = strstr(said, "; ");
+
+        said = ctl_text(ctl, "%.*s; %suse: --context %s --endpoints %s",
+                        (int)(remedy != NULL ? (size_t)(remedy - said) : strlen(said)),
+                        said, remedy != NULL ? "" : "or ", ctl_quoted(ctl, context),
+                        ctl_quoted(ctl, ctl->endpoints));
     }
     return ctl_fail(CTL_AUTH, "%s%s%s", is_early ? "" : "DENIED ", said,
                     names ? ctl_text(ctl, " (context %s)", ctl->context) : "");

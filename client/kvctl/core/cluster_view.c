@@ -374,10 +374,14 @@ static int ask_nodes(struct ctl *ctl, struct status *s, bool wants_auth)
     }
     s->is_indirect = false;
     s->waiting_count = 0;
+    s->foreign = NULL;
     for (size_t i = 0; i < ends_count; i++) {
         if (ends[i].waiting != NULL) {
             s->waiting[s->waiting_count++] =
                 (struct waiting_node){ends[i].id, ends[i].waiting};
+        }
+        if (ends[i].is_up && ends[i].epoch != 0 && ends[i].cluster != s->map->id) {
+            s->foreign = ends[i].address;
         }
         is_indirect[i] = endpoint_view_take(s, &ends[i]);
         s->is_indirect = s->is_indirect || is_indirect[i];

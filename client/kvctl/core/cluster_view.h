@@ -69,7 +69,8 @@ struct status {
     size_t groups_max;
     /* A node responded through an endpoint, but not at its own address. */
     bool is_indirect;
-    bool is_unformed; /* No node has a cluster map; see cluster_find.h. */
+    const char *foreign; /* An endpoint that serves another cluster, or NULL. */
+    bool is_unformed;    /* No node has a cluster map; see cluster_find.h. */
     struct waiting_node waiting[CTL_ENDPOINTS_MAX]; /* Endpoints without a map. */
     size_t waiting_count;
     const struct kv_move *moves; /* Set by view_moves(). */
