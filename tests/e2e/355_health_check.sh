@@ -75,8 +75,8 @@ kill -STOP "$(pid_of 4)"
 ok "a second node is paused: fault tolerance drops again immediately" spare_at_most 0
 ok "check names both nodes and the group at risk" within 60 prints 1 \
   "!  node 1 is down for *kvctl node replace 1
-!  node 4 is down for *
-!  no fault tolerance left: one more failure can stop group meta *
+!  node 4 is unreachable for *
+!  no fault tolerance left: one more failure can stop group meta*
 This cluster cannot lose another node." ctl check
 ok "the cluster still writes" within 60 ctl put key 1
 ok "top works without them" within 60 prints 0 "*

@@ -192,7 +192,8 @@ class Site:
         members = ",".join(f"{i}=127.0.0.1:{port}:{port + 1}"
                            for i, port in enumerate(ports, 1))
         for i in range(1, len(ports) + 1):
-            self.start_node(i, f"--id {i} --groups 2 --initial-cluster {members} {flags}")
+            lead = "--lead" if i == 2 else ""
+            self.start_node(i, f"--id {i} --groups 2 --initial-cluster {members} {flags} {lead}")
         if "KVCTL_CONTEXT" not in self.env:
             self.env["KVCTL_ENDPOINTS"] = f"127.0.0.1:{ports[0]}"
         wait_until(lambda: self.try_kvctl("count").returncode == 0, "the cluster serves")
@@ -412,6 +413,9 @@ def replaced_nodes(site):
 def load_balancer(site):
     ports = [site.take_port() for _ in range(3)]
     site.start_cluster(ports)
+    # A change of leader would end the fill token of `cache`.
+    wait_until(lambda: re.search(r"\n2 .* up +2 of 2", site.try_kvctl("status").stdout),
+               "node 2 leads")
     port = site.take_port()
     balancer = Balancer(port, ports)
     site.env["KVCTL_ENDPOINTS"] = f"127.0.0.1:{port}"

@@ -154,7 +154,7 @@ async function failing(tab) {
   await test('that looks right, too', () => looksRight(tab, 'down'));
   await test('node 2 is killed: no group can write', async () => {
     cluster('kill', '2');
-    await tab.sees('#verdict.bad', /9 of 9 groups cannot accept writes/);
+    await tab.sees('#verdict.bad', /Node 1 cannot reach a majority/);
     await tab.sees('#place', /without a leader/);
   });
   await test('no node responds: the page reports that and the age of its data', async () => {
@@ -165,7 +165,7 @@ async function failing(tab) {
   await test('and that looks right', () => looksRight(tab, 'silent'));
   await test('the node is back: the page resumes by itself', async () => {
     cluster('start', '1');
-    await tab.sees('#verdict', /cannot accept writes/);
+    await tab.sees('#verdict', /cannot reach a majority/);
     await tab.sees('#others[hidden]', /./);
   });
 }
