@@ -266,6 +266,19 @@ static bool of_newest_copies(struct checker *j)
     return first != 0;
 }
 
+static bool is_majority_unreachable(const struct checker *j, uint32_t at)
+{
+    struct diag_ids voters =
+        j->views[at] != NULL ? j->views[at]->voters : j->r->groups[at].wanted;
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < j->out->reach.count; i++) {
+        count += j->out->reach.nodes[i].state == REACH_UNREACHABLE &&
+                 diag_ids_have(voters, j->r->nodes[i].id);
+    }
+    return count > voters.count / 2;
+}
+
 static void of_leaders(struct checker *j)
 {
     struct health_list without = {0};
@@ -281,11 +294,10 @@ static void of_leaders(struct checker *j)
         if (j->leaders[i] == 0 && !diag_group_is_transient(j->r, g) &&
             (j->views[i] != NULL || !is_hidden(j, g))) {
             health_list_add(&without, g->id);
+            j->may_serve_elsewhere |= !j->has_waiting && is_majority_unreachable(j, i);
         }
     }
     j->out->leaderless = without.count;
-    j->may_serve_elsewhere = lacks_majority && !j->has_waiting &&
-                             reach_has(&j->out->reach, REACH_UNREACHABLE);
     if (without.count > 0) {
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
         health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},

@@ -17,7 +17,7 @@ says() {
   status=$?
   echo "$out"
   # shellcheck disable=SC2053  # a pattern
-  [ $status = "$1" ] && [[ $out == *$2* ]]
+  [ "$status" = "$1" ] && [[ $out == *$2* ]]
 }
 logs() { within 10 grep -E "$2" "$CLUSTER_DIR/n$1/log"; }
 page() { curl -fsS --noproxy '*' "http://127.0.0.1:$(http_port "$1")/v1/cluster"; }

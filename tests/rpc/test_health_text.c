@@ -218,11 +218,13 @@ static void tells_stopped_cut_off_and_unreachable_nodes_apart(void **state)
     /* The refusals that a minority sees may come from its own firewall. */
     world_kill(2, 9000);
     world.nodes[1].is_port_closed = false;
+    world_replica(1, 1)->leader = 0;
     assert_string_equal(reach(3), "unreachable");
     assert_string_equal(health.findings[0].id, "minority");
     assert_non_null(strstr(health.verdict, "may still be serving"));
     world.nodes[2].is_port_closed = true;
     assert_string_equal(reach(3), "down");
+    assert_non_null(strstr(health.verdict, "too few healthy nodes"));
 
     world_make(KV_NODES_MAX, 3, 3);
     for (uint32_t id = 1; id < KV_NODES_MAX; id++) {
@@ -286,8 +288,7 @@ static void a_group_without_a_leader_may_be_with_an_older_node(void **state)
     world_mute(3, DIAG_UNSUPPORTED);
     world_mute(1, DIAG_NONE); /* `meta` may be anywhere. */
     FINDS("no-leader",
-          "bad 0 group 1 has no leader and cannot accept writes through the reachable "
-          "nodes -> "
+          "bad 0 group 1 has no leader and cannot accept writes -> "
           "check the network, and start the nodes that are down; only on permanent "
           "quorum loss: kvctl help rescue\n");
     world_mute(2, DIAG_UNSUPPORTED);
