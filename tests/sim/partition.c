@@ -163,6 +163,12 @@ static uint64_t bound_us(const struct sim *s, uint64_t lan_ms)
     return lan_ms * 1000 + BOUND_TRIPS * wan_longest_trip_us(s);
 }
 
+/* A round trip through a tunnel takes two direct ones. */
+static uint64_t serve_us(const struct sim *s)
+{
+    return bound_us(s, SERVE_MS) + bound_us(s, 0);
+}
+
 /* Invariant 50. Returns true if the link between two running nodes is indirect. */
 static bool pair_check(struct partition *t, uint32_t a, uint32_t b)
 {
@@ -220,7 +226,7 @@ static bool steps_run(struct partition *t, uint32_t ms)
 static void round_run(struct partition *t)
 {
     struct sim *s = t->s;
-    uint64_t us = bound_us(s, SERVE_MS);
+    uint64_t us = serve_us(s);
     uint64_t limit_us = KV_MAX(t->fault_us + us, s->now_us + us / 2);
     struct peace p;
 
@@ -346,7 +352,7 @@ static void carrier_stop(struct partition *t)
 {
     struct sim *s = t->s;
     uint32_t node = tunnel_carrier(s);
-    uint64_t until_us = s->now_us + bound_us(s, SERVE_MS + 4 * STEP_MS);
+    uint64_t until_us = s->now_us + serve_us(s) + (uint64_t)4 * STEP_MS * 1000;
 
     if (node == 0 || sim_failed(s)) {
         return;

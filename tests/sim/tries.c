@@ -490,11 +490,12 @@ bool tries_are_over(struct sim *s, struct peace *p)
         if (node == 0 || !peace_lives(s, p, group)) {
             continue;
         }
-        /* A partitioned node may still consider itself the leader. */
+        /* A partitioned node may still consider itself the leader. One that is leaving
+         * is outside the core too, but leads until others have taken its place. */
         g = node_group(s->nodes[node].node, group);
-        count = !p->core[node] ? 1
-                : can_all      ? rows_count(&s->nodes[node], g)
-                               : parts_count(s, p, g);
+        count = p->is_out[node] ? 1
+                : can_all       ? rows_count(&s->nodes[node], g)
+                                : parts_count(s, p, g);
         if (count > 0) {
             snprintf(p->why, sizeof p->why,
                      "group %u on node %u keeps %u rows of transactions, %u parts",
