@@ -16,7 +16,9 @@
 #include "server/peer/peers_parts.h"
 
 enum {
-    MEMORY_PART = 4, /* Tunnels may hold a quarter of the node's budget. */
+    /* Tunnels may hold half of the node's budget. The smallest node can then be the
+     * only connection between six others. */
+    MEMORY_PART = 2,
 };
 
 static bool op_send(struct node *n, const struct link *l, uint32_t to,

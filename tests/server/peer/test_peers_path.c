@@ -205,14 +205,14 @@ static void the_nearest_node_carries_the_tunnel(void **state)
 static void a_small_node_carries_few_tunnels(void **state)
 {
     (void)state;
-    cluster_new(6);
-    net->nodes[6].config.memory_bytes_max = (size_t)16 << 20;
+    cluster_new(8);
+    net->nodes[8].config.memory_bytes_max = (size_t)16 << 20;
     cluster_start();
-    for (uint32_t i = 0; i < 25; i++) {
-        net_cut(net, 1 + i / 5, 1 + i % 5, true);
+    for (uint32_t i = 0; i < 49; i++) {
+        net_cut(net, 1 + i / 7, 1 + i % 7, true);
     }
     net_run_ms(net, 6000);
-    assert_int_equal(stats(6).tunnels, 16); /* Ten pairs want 20. */
+    assert_int_equal(stats(8).tunnels, 32); /* 21 pairs want 42. */
 }
 
 static void any_of_the_three_nodes_can_disable_the_link(void **state)
