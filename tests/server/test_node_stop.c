@@ -70,7 +70,7 @@ uint32_t node_of_replica(const struct node *n, group_id id, raft_id replica)
     return replica - 10;
 }
 
-bool peers_is_up(const struct node *n, uint32_t id)
+bool peers_is_responsive(const struct node *n, uint32_t id)
 {
     (void)n;
     return id != world.down;
