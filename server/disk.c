@@ -17,17 +17,19 @@
 #include "server/env.h"
 #include "server/group/group.h"
 #include "server/node.h"
+#include "server/throttle.h"
 #include "storage/failpoint.h"
 
 enum {
     DISK_RETRY_MS = 250, /* Between tries on a full disk. */
     DISK_JOB_BYTES_MAX =
-        32 * 1024 * 1024,   /* Record bytes of one commit, or one write. */
-    DISK_STATS_MS = 200,    /* Between two looks at the store's space. */
-    DISK_STUCK_MS = 2000,   /* A commit is stuck after this time, */
-    DISK_STUCK_COMMITS = 4, /* or this many times the duration of the previous one. */
-    DISK_HUNG_MS = 5000,    /* No commit of a disk that works takes so long. */
-    DISK_FREE_MAX = 256,    /* Idle write structs that are kept. */
+        32 * 1024 * 1024,     /* Record bytes of one commit, or one write. */
+    DISK_STATS_MS = 200,      /* Between two looks at the store's space. */
+    DISK_STUCK_MS = 2000,     /* A commit is stuck after this time, */
+    DISK_STUCK_COMMITS = 4,   /* or this many times the duration of the previous one. */
+    DISK_HUNG_MS = 5000,      /* No commit of a disk that works takes so long. */
+    DISK_COMMIT_BYTES = 4096, /* Journal space of a commit without entries. */
+    DISK_FREE_MAX = 256,      /* Idle write structs that are kept. */
 };
 
 /* One or more disk_log_add() of a group. */
@@ -68,6 +70,9 @@ struct disk {
     struct disk_job *stepped;   /* The one job in steps that is under way; NULL. */
     struct disk_job *wait_head; /* Others, until it is done. */
     struct disk_job *wait_tail;
+
+    struct throttle throttle;    /* Zero unless the journal is filling. */
+    uint64_t journal_room_bytes; /* After the previous commit. */
 
     bool no_space;          /* The last try of everything met a full disk. */
     bool store_full;        /* The store says that ordinary writes should stop. */
@@ -473,7 +478,8 @@ void disk_flush(struct disk *d)
     if (d->store_full) {
         look_at_space(d); /* It may have healed without a job of ours. */
     }
-    if (d->in_flight || d->node->phase == NODE_HALTED) {
+    if (d->in_flight || d->node->phase == NODE_HALTED ||
+        now < throttle_next_ms(&d->throttle)) {
         return;
     }
     if (d->head == NULL) {
@@ -557,6 +563,26 @@ static void stuck_limit_update(struct disk *d)
     }
 }
 
+/* Delays the next commit while less than a quarter of the journal is left for ordinary
+ * writes, which shows that the sweeps are behind. */
+static void journal_throttle(struct disk *d)
+{
+    struct store_stats st = {0};
+
+    d->store->ops->stats(d->store, &st);
+    if (st.journal_room_bytes >= st.journal_bytes / 4 || disk_no_space(d)) {
+        d->throttle = (struct throttle){0};
+        return;
+    }
+    if (d->throttle.since_ms == 0 || st.journal_room_bytes > d->journal_room_bytes) {
+        d->throttle.since_ms = d->node->now_ms;
+    }
+    d->journal_room_bytes = st.journal_room_bytes;
+    throttle_charge(&d->throttle, d->node->now_ms,
+                    st.journal_room_bytes / (d->flight_bytes + DISK_COMMIT_BYTES));
+    d->node->throttles += throttle_next_ms(&d->throttle) > d->node->now_ms;
+}
+
 static void log_job_done(struct disk *d, const struct disk_job *job)
 {
     struct disk_write *q = d->flight;
@@ -576,6 +602,7 @@ static void log_job_done(struct disk *d, const struct disk_job *job)
     if (d->flight_is_all) {
         set_no_space(d, false);
     }
+    journal_throttle(d);
     d->flight = NULL;
     while (q != NULL) {
         struct disk_write *next = q->next;
@@ -613,6 +640,7 @@ void disk_done(struct disk *d, struct disk_job *job)
         log_job_done(d, job);
     } else if (!is_stepped(job->kind) || !step_done(d, job)) {
         d->stats.state_jobs[job->kind]++;
+        d->stats.checkpoint_us_total += job->kind == DISK_CHECKPOINT ? us : 0;
         (void)KV_FAILPOINT(job_heard);
         if (!is_weather(job->result)) {
             halt_for_job(d, job);
@@ -638,7 +666,9 @@ uint64_t disk_deadline_ms(const struct node *n)
     uint64_t at = d->store_full ? d->stats_next_ms : UINT64_MAX;
 
     if (d->no_space && !d->in_flight) {
-        at = KV_MIN(at, d->retry_ms);
+        at = KV_MIN(at, KV_MAX(d->retry_ms, throttle_next_ms(&d->throttle)));
+    } else if (d->throttle.since_ms != 0 && d->head != NULL && !d->in_flight) {
+        at = KV_MIN(at, throttle_next_ms(&d->throttle));
     }
     return at;
 }

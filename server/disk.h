@@ -7,7 +7,8 @@
  * sweeping and scrubbing, one job at a time; a snapshot is made or installed in steps,
  * so that a large group does not hold up the checkpoints of others. The read lane
  * and the scan lane fetch pages for the event loop (server/warm.h). The auth lane
- * hashes passwords and writes the audit log, when nothing else wants the processor.
+ * hashes passwords and writes the audit log, when nothing else wants the processor. The
+ * sweep lane frees the journal, which therefore never waits for a checkpoint.
  *
  * Threads:  disk_job_run: the job's lane; everything else: loop thread.
  */
@@ -30,6 +31,7 @@ enum disk_lane {
     DISK_LANE_READ,
     DISK_LANE_SCAN,
     DISK_LANE_AUTH,
+    DISK_LANE_SWEEP,
     DISK_LANES_COUNT
 };
 
@@ -52,7 +54,8 @@ enum disk_lane {
     X(DISK_HASH, DISK_LANE_AUTH, "hash")                    \
     X(DISK_AUDIT, DISK_LANE_AUTH, "audit")                  \
     X(DISK_HISTORY, DISK_LANE_STATE, "history")             \
-    X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")
+    X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")    \
+    X(DISK_LOG_SWEEP, DISK_LANE_SWEEP, "log_sweep")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
@@ -105,7 +108,7 @@ struct disk_job {
             struct raft_chunk chunk; /* Its data: borrowed until done. */
         } chunk;
         struct {
-            bool flush; /* Also move a part of the journal into LMDB. */
+            bool flush; /* LOG_SWEEP: also move a part of the journal into LMDB. */
             bool more;  /* Out. */
             uint64_t now_ms;
             struct store_reclaim reclaim; /* Out. */
@@ -170,6 +173,7 @@ uint64_t disk_hung_ms(const struct disk *d);
 struct disk_stats {
     uint64_t log_jobs, log_writes, log_records, log_bytes;
     uint64_t log_us_total;
+    uint64_t checkpoint_us_total; /* Including the wait for the lane. */
     uint64_t state_jobs[DISK_KINDS_COUNT];
     uint32_t log_queued; /* Writes waiting. */
 };

@@ -50,16 +50,24 @@ static void hash_run(struct disk_hash *h)
     }
 }
 
-static int sweep_run(struct disk_job *job)
+static int log_sweep_run(struct disk_job *job)
 {
     struct store *s = job->store;
     bool flush_more = false;
     int rc = job->u.sweep.flush ? s->ops->log_flush(s, &flush_more) : 0;
 
     if (rc == 0) {
-        rc = s->ops->sweep(s, &job->u.sweep.more);
+        rc = s->ops->log_sweep(s, &job->u.sweep.more);
     }
     job->u.sweep.more = job->u.sweep.more || flush_more;
+    return rc;
+}
+
+static int sweep_run(struct disk_job *job)
+{
+    struct store *s = job->store;
+    int rc = s->ops->sweep(s, &job->u.sweep.more);
+
     if ((rc == 0 || rc == KV_ENOSPACE) && s->ops->reclaim != NULL) {
         int reclaim_rc = s->ops->reclaim(s, job->u.sweep.now_ms, &job->u.sweep.reclaim);
 
@@ -93,6 +101,8 @@ static int job_run(struct disk_job *job)
         return ops->install(s, job->group, &job->u.snapshot);
     case DISK_MARK_CLEAR:
         return ops->mark_clear(s, job->group);
+    case DISK_LOG_SWEEP:
+        return log_sweep_run(job);
     case DISK_SWEEP:
         return sweep_run(job);
     case DISK_SCRUB:

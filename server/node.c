@@ -442,7 +442,8 @@ static void node_on_job(struct node *n, struct disk_job *job)
 {
     if (job->kind == DISK_IDENTITY) {
         bootstrap_on_job(n, job);
-    } else if (job->kind == DISK_SWEEP || job->kind == DISK_SCRUB) {
+    } else if (job->kind == DISK_LOG_SWEEP || job->kind == DISK_SWEEP ||
+               job->kind == DISK_SCRUB) {
         upkeep_on_job(n, job);
         history_disk_tick(n->history_disk);
     } else if (job->kind == DISK_NOTE) {

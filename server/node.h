@@ -15,6 +15,7 @@
 #include "rpc/msg.h"
 #include "rpc/user.h"
 #include "server/apply/history.h"
+#include "server/checkpoint_turns.h"
 #include "server/disk.h"
 #include "server/env.h"
 #include "server/node_services.h"
@@ -247,6 +248,7 @@ struct node {
     bool may_owe_jump;      /* See cluster/revision_jump.h. */
     uint64_t peer_full_ms;  /* Until then, a peer's disk may be full. */
     uint64_t damages_found; /* Since the start, by whatever means. */
+    uint64_t throttles;     /* Delays by a throttle (throttle.h) since the start. */
 
     struct map map; /* Current cluster map; epoch 0 until meta has one. */
     bool map_known;
@@ -327,6 +329,8 @@ struct node {
     /* Why this node does not serve, as "CONDITION; REMEDY", or "". /readyz, the
      * metrics, `kvctl status` and `kvctl check` all report it. */
     char waiting_for[256];
+
+    struct checkpoint_turns checkpoint_turns;
 };
 
 /* ---- life ---- */

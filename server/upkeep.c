@@ -12,12 +12,15 @@ enum {
     UPKEEP_DELTAS_BYTES_MIN = 256 * 1024,
 };
 
+/* A job that is repeated. */
+struct task {
+    struct disk_job job;
+    uint64_t next_ms; /* UINT64_MAX while it runs, or if it is disabled. */
+};
+
 struct upkeep {
-    struct disk_job sweep, scrub;
-    bool sweeping, scrubbing; /* The job is under way. */
-    bool scrub_on;
-    uint64_t sweep_ms, scrub_ms; /* When the next one begins. */
-    uint64_t limit_ms;           /* When the limits may be updated next. */
+    struct task log_sweep, sweep, scrub;
+    uint64_t limit_ms; /* When the limits may be updated next. */
     size_t scrub_step_bytes;
     /* The interval over which log load is measured, and the counters at its start. */
     uint64_t interval_ms, interval_commits, interval_bytes;
@@ -29,7 +32,7 @@ struct upkeep {
 
 /* Limits the deltas of all groups by the memory budget, and deltas and backlog to what
  * fits on the disk: a delete reaches the disk only after the puts before it. */
-static void limits_update(struct node *n)
+static void limits_update(struct upkeep *u, struct node *n)
 {
     const struct node_config *c = &n->config;
     uint64_t bytes = KV_MAX(c->memory_bytes_max / 4 * 3,
@@ -49,13 +52,18 @@ static void limits_update(struct node *n)
     n->backlog.is_limited = store.state_room_bytes != 0;
     n->backlog.bytes_max =
         store.state_full ? 0 : 1 + store.state_room_bytes / UPKEEP_ROOM_PER_ENTRY;
+    /* Commits are throttled from here on (disk.c), so the sweep must not wait. */
+    if (store.journal_room_bytes < store.journal_bytes / 4 && !store.log_full &&
+        u->log_sweep.next_ms != UINT64_MAX) {
+        u->log_sweep.next_ms = n->now_ms;
+    }
 }
 
 void upkeep_limits_update(struct node *n)
 {
     if (n->now_ms >= n->upkeep->limit_ms) {
         n->upkeep->limit_ms = n->now_ms + UPKEEP_LIMIT_MS;
-        limits_update(n);
+        limits_update(n->upkeep, n);
     }
 }
 
@@ -66,15 +74,15 @@ int upkeep_new(struct node *n, struct upkeep **out)
     if (u == NULL) {
         return KV_ENOMEM;
     }
-    u->scrub_on = n->config.scrub_bytes_per_s > 0;
     u->scrub_step_bytes =
         (size_t)KV_MAX(n->config.scrub_bytes_per_s / (1000 / UPKEEP_SCRUB_MS), 1);
-    u->sweep_ms = n->now_ms + UPKEEP_SWEEP_MS;
+    u->log_sweep.next_ms = u->sweep.next_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
-    u->scrub_ms = u->scrub_on ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
+    u->scrub.next_ms =
+        n->config.scrub_bytes_per_s > 0 ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
     n->deltas.commit_bytes_max = n->config.commit_bytes_max;
     n->deltas.page_bytes = n->config.page_bytes;
-    limits_update(n);
+    limits_update(u, n);
     *out = u;
     return 0;
 }
@@ -111,33 +119,38 @@ static void flush_decide(struct upkeep *u, const struct node *n)
     u->interval_bytes = now.log_bytes;
 }
 
+static void task_start(struct node *n, struct task *t, struct disk_job job)
+{
+    *t = (struct task){.job = job, .next_ms = UINT64_MAX};
+    disk_submit(n->disk, &t->job);
+}
+
 void upkeep_tick(struct node *n)
 {
     struct upkeep *u = n->upkeep;
 
-    if (!u->sweeping && n->now_ms >= u->sweep_ms) {
-        u->sweep = (struct disk_job){.kind = DISK_SWEEP, .store = n->store};
+    if (n->now_ms >= u->log_sweep.next_ms) {
         flush_decide(u, n);
-        u->sweep.u.sweep.flush = u->flushing;
-        u->sweep.u.sweep.now_ms = n->now_ms;
-        u->sweeping = true;
-        disk_submit(n->disk, &u->sweep);
+        task_start(
+            n, &u->log_sweep,
+            (struct disk_job){.kind = DISK_LOG_SWEEP, .u.sweep.flush = u->flushing});
     }
-    if (u->scrub_on && !u->scrubbing && n->now_ms >= u->scrub_ms) {
-        u->scrub = (struct disk_job){.kind = DISK_SCRUB, .store = n->store};
-        u->scrub.u.scrub.bytes = u->scrub_step_bytes;
-        u->scrubbing = true;
-        disk_submit(n->disk, &u->scrub);
+    if (n->now_ms >= u->sweep.next_ms) {
+        task_start(n, &u->sweep,
+                   (struct disk_job){.kind = DISK_SWEEP, .u.sweep.now_ms = n->now_ms});
+    }
+    if (n->now_ms >= u->scrub.next_ms) {
+        task_start(n, &u->scrub,
+                   (struct disk_job){.kind = DISK_SCRUB,
+                                     .u.scrub.bytes = u->scrub_step_bytes});
     }
 }
 
 uint64_t upkeep_deadline_ms(const struct node *n)
 {
     const struct upkeep *u = n->upkeep;
-    uint64_t sweep = u->sweeping ? UINT64_MAX : u->sweep_ms;
-    uint64_t scrub = !u->scrub_on || u->scrubbing ? UINT64_MAX : u->scrub_ms;
 
-    return KV_MIN(sweep, scrub);
+    return KV_MIN(KV_MIN(u->log_sweep.next_ms, u->sweep.next_ms), u->scrub.next_ms);
 }
 
 static void scrub_done(struct node *n, const struct disk_job *job)
@@ -187,21 +200,23 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
 {
     struct upkeep *u = n->upkeep;
 
-    if (job == &u->sweep) {
+    if (job == &u->log_sweep.job) {
         bool has_more = job->result == 0 && job->u.sweep.more;
 
-        u->sweeping = false;
         u->flushing = u->flushing && has_more;
+        u->log_sweep.next_ms = n->now_ms + (has_more ? 0 : UPKEEP_SWEEP_MS);
+    } else if (job == &u->sweep.job) {
+        bool has_more =
+            (job->result == 0 && job->u.sweep.more) || job->u.sweep.reclaim.more;
+
         u->stats.sweeps++;
-        has_more = has_more || job->u.sweep.reclaim.more;
-        u->sweep_ms = has_more ? n->now_ms : n->now_ms + UPKEEP_SWEEP_MS;
+        u->sweep.next_ms = n->now_ms + (has_more ? 0 : UPKEEP_SWEEP_MS);
         reclaim_report(n, &job->u.sweep.reclaim);
     } else {
-        KV_ASSERT(job == &u->scrub);
-        u->scrubbing = false;
-        u->scrub_ms = n->now_ms + UPKEEP_SCRUB_MS;
+        KV_ASSERT(job == &u->scrub.job);
+        u->scrub.next_ms = n->now_ms + UPKEEP_SCRUB_MS;
         if (job->result == 0 && job->u.scrub.done.round > u->stats.scrub_rounds) {
-            u->scrub_ms += (uint64_t)n->config.scrub_pause_s * 1000;
+            u->scrub.next_ms += (uint64_t)n->config.scrub_pause_s * 1000;
             hash_check_sample_all(n);
         }
         if (job->result == 0) {

@@ -3,14 +3,14 @@
  * Sweeping deletes what old snapshots and compaction left, in bounded steps, until
  * nothing is left. Scrubbing reads everything that is stored, a few bytes at a time and
  * with a pause after each round, and tells the group whose entry or rows are
- * damaged. One job of each at most.
+ * damaged. The log and the state are swept by separate jobs, on separate lanes.
  *
- * A sweep also flushes the journal into LMDB when the log is quiet: after
+ * The log's sweep also flushes the journal into LMDB when the log is quiet: after
  * UPKEEP_IDLE_INTERVALS of UPKEEP_SWEEP_MS without a commit, or after
  * UPKEEP_LIGHT_INTERVALS in a row with light load. A flush writes several times as much
  * as a commit, so it should cover many. It ends early when the load is no longer light.
  *
- * Each sweep also lets the store return unused space to the file system. The limits of
+ * The state's sweep also returns unused space to the file system. The limits of
  * node.deltas and node.backlog follow the space that is left.
  *
  * Threads:  loop thread.

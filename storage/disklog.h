@@ -114,6 +114,7 @@ int disklog_read(struct store *s, group_id group, raft_index begin, raft_index e
                  uint32_t *out_count);
 bool disklog_is_old(struct store *s, group_id group, raft_index index);
 int disklog_flush(struct store *s, bool *out_more);
+int disklog_sweep(struct store *s, bool *out_more);
 int disklog_repair(struct store *s, group_id group, raft_index index,
                    struct kv_bytes record);
 
@@ -129,9 +130,8 @@ KV_MUST_CHECK int disklog_identity_save(struct disklog *l, struct kv_bytes recor
 KV_MUST_CHECK int disklog_check(struct disklog *l, group_id group, raft_index index,
                                 size_t *out_bytes);
 
-/* Takes one bounded step: frees journal space if more than half is in use, or else
- * deletes compacted entries. Checkpoint thread. */
-KV_MUST_CHECK int disklog_sweep(struct disklog *l, bool *out_more);
+/* Returns store_stats.journal_room_bytes. Any thread. */
+uint64_t disklog_room_bytes(struct disklog *l);
 
 /* Implements store_seal(). */
 KV_MUST_CHECK int disklog_seal(struct disklog *l);

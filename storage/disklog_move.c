@@ -85,7 +85,12 @@ static int entries_move(struct disklog *l, uint64_t before, bool *out_moved)
         while (rc == 0 && has_more) {
             has_more = log_index_leaving(&l->index, g, before, &next, leaving,
                                          step_size(MOVE_ENTRIES), &count);
-            *out_moved = *out_moved || count > 0;
+            if (count > 0 && !*out_moved) {
+                journal_file_warm(
+                    &l->journal, 0,
+                    KV_MIN(before, journal_file_cached_from(&l->journal)));
+                *out_moved = true;
+            }
             for (uint32_t i = 0; rc == 0 && i < count; i++) {
                 rc = entry_move(l, g, &leaving[i]);
             }
@@ -160,6 +165,13 @@ static bool reserve_restore(struct disklog *l)
     return ballast_is_full(l->ballast) || ballast_restore(l->ballast) ||
            (!l->ballast->is_used_by_state &&
             atomic_load(&l->rows.env.shared.free_bytes) >= l->ballast->full_bytes);
+}
+
+uint64_t disklog_room_bytes(struct disklog *l)
+{
+    uint64_t available = journal_file_available(&l->journal);
+
+    return available - KV_MIN(available, l->journal.form.bytes / URGENT_PART);
 }
 
 int disklog_reserve(struct disklog *l, uint64_t bytes, bool is_urgent)
@@ -386,8 +398,9 @@ static int compacted_sweep(struct disklog *l, bool *out_more)
     return rc;
 }
 
-int disklog_sweep(struct disklog *l, bool *out_more)
+int disklog_sweep(struct store *s, bool *out_more)
 {
+    struct disklog *l = &lmdb_store_of(s)->log;
     int rc = KV_ENOSPACE;
 
     *out_more = false;

@@ -2,6 +2,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "storage/disklog.h"
+#include "storage/file.h"
 #include "storage/lmdb_store.h"
 
 enum {
@@ -211,6 +212,11 @@ int disklog_check(struct disklog *l, group_id group, raft_index index,
     *out_bytes = rc == 0 ? found.record.len : 0;
     (void)log_index_get(&l->index, group, index, index + 1, &h, &place);
     if (rc == 0 && place.commit != LOG_ROW && place.commit != l->side_commit) {
+        /* The group's next entries are too far apart for the kernel's read-ahead. */
+        if (place.commit / FILE_AHEAD_BYTES != l->side_commit / FILE_AHEAD_BYTES) {
+            journal_file_warm(&l->journal, place.commit,
+                              place.commit + FILE_AHEAD_BYTES);
+        }
         l->side_commit = place.commit;
         rc = log_reader_frame(l, &l->side, place.commit, &at, &f);
         rc = rc == 0 && !frame_is_listed(at, &f) ? KV_EDAMAGED : rc;

@@ -20,6 +20,7 @@
 enum {
     NAME_DIGITS = 15, /* Hexadecimal. */
     PATH_BYTES = 48,
+    WRITEBACK_BYTES = 256 * 1024,
 };
 
 static int history_open(struct store *s, uint64_t file, int flags)
@@ -65,6 +66,19 @@ void history_files_list(struct store *s, store_file_fn *found, void *ctx)
     (void)closedir(dir);
 }
 
+/* Starts the writeback of each WRITEBACK_BYTES that a write has completed. The kernel
+ * would otherwise write all history in one burst, ahead of the journal. The call does
+ * not wait for the result, and so consumes no write error. */
+static void writeback_start(int fd, uint64_t begin, uint64_t end)
+{
+    begin -= begin % WRITEBACK_BYTES;
+    end -= end % WRITEBACK_BYTES;
+    if (begin < end) {
+        (void)sync_file_range(fd, (off_t)begin, (off_t)(end - begin),
+                              SYNC_FILE_RANGE_WRITE);
+    }
+}
+
 int history_files_write(struct store *s, struct store_offset at, struct kv_bytes bytes)
 {
     int fd, rc;
@@ -78,6 +92,9 @@ int history_files_write(struct store *s, struct store_offset at, struct kv_bytes
         return errno == ENOENT ? KV_ENOTFOUND : file_error(errno);
     }
     rc = file_write(fd, bytes.data, bytes.len, at.offset);
+    if (rc == 0) {
+        writeback_start(fd, at.offset, at.offset + bytes.len);
+    }
     (void)close(fd);
     return rc;
 }

@@ -421,6 +421,16 @@ int journal_file_read(struct journal_file *r, uint64_t place, uint64_t offset,
     return is_ours ? 0 : KV_EDAMAGED;
 }
 
+uint64_t journal_file_cached_from(struct journal_file *r)
+{
+    uint64_t place;
+
+    pthread_mutex_lock(&r->lock);
+    place = r->newest_from;
+    pthread_mutex_unlock(&r->lock);
+    return place;
+}
+
 /* Returns where the blocks of these contents begin that the pass has not seen and that
  * are not among the newest sectors. They end at w->end. */
 static uint64_t blocks_take(struct journal_file *r, struct journal_warm *w,
@@ -429,11 +439,8 @@ static uint64_t blocks_take(struct journal_file *r, struct journal_warm *w,
     uint64_t begin = place + journal_sector_of(offset) * JOURNAL_SECTOR_BYTES;
     uint64_t last =
         place + journal_sector_of(offset + bytes - 1) * JOURNAL_SECTOR_BYTES;
-    bool is_newest;
+    bool is_newest = begin >= journal_file_cached_from(r);
 
-    pthread_mutex_lock(&r->lock);
-    is_newest = begin >= r->newest_from;
-    pthread_mutex_unlock(&r->lock);
     begin = KV_MAX(begin - begin % JOURNAL_BLOCK_BYTES, w->end);
     w->end = KV_MAX(last - last % JOURNAL_BLOCK_BYTES + JOURNAL_BLOCK_BYTES, w->end);
     return is_newest ? w->end : begin;
@@ -446,6 +453,19 @@ void journal_file_request(struct journal_file *r, struct journal_warm *w,
 
     if (begin < w->end) {
         journal_disk_request(&r->disk, begin, w->end - begin);
+    }
+}
+
+void journal_file_warm(struct journal_file *r, uint64_t begin, uint64_t end)
+{
+    pthread_mutex_lock(&r->lock);
+    begin = KV_MAX(begin, r->from.place);
+    end = KV_MIN(end, r->end.place);
+    pthread_mutex_unlock(&r->lock);
+    /* One read at a time leaves the disk's queue to the commits. */
+    for (uint64_t at = begin; at < end; at += FILE_AHEAD_BYTES) {
+        journal_disk_request(&r->disk, at, KV_MIN(end - at, FILE_AHEAD_BYTES));
+        (void)journal_disk_is_warm(&r->disk, at, true);
     }
 }
 

@@ -122,6 +122,12 @@ void journal_file_request(struct journal_file *r, struct journal_warm *w,
 bool journal_file_is_warm(struct journal_file *r, struct journal_warm *w,
                           uint64_t place, uint64_t offset, size_t bytes);
 
+/* Returns the place from which journal_file_read() needs no disk. */
+uint64_t journal_file_cached_from(struct journal_file *r);
+
+/* Reads the live part of [begin, end) into the page cache, with few large reads. */
+void journal_file_warm(struct journal_file *r, uint64_t begin, uint64_t end);
+
 /* Returns true if an older copy was written over the journal's file, which is `name`.
  * Reads the newest block and the one that was newest at the previous call. One thread
  * at a time. */

@@ -181,7 +181,7 @@ uint32_t lmdb_state_delete_rows_max(const struct lmdb_store *ls);
 /* ---- storage/lmdb_sweep.c ---- */
 
 /* Deletes rows of generations that nobody reads, at most SWEEP_STEP, in one commit. */
-int lmdb_state_sweep(struct lmdb_store *ls, bool *out_more);
+int lmdb_state_sweep(struct store *s, bool *out_more);
 
 /* ---- storage/lmdb_snap_make.c, _recv.c, _install.c, lmdb_snapfile.c: verbs ---- */
 

@@ -108,8 +108,9 @@ static int sweep_in(struct lmdb_store *ls, MDB_txn *txn, bool delete, bool *out_
     return rc;
 }
 
-int lmdb_state_sweep(struct lmdb_store *ls, bool *out_more)
+int lmdb_state_sweep(struct store *s, bool *out_more)
 {
+    struct lmdb_store *ls = lmdb_store_of(s);
     struct lmdb_demand d = {.pages = 256, .urgent = true};
     bool found;
     MDB_txn *txn;

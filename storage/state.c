@@ -43,9 +43,9 @@ struct store_look {
 struct state {
     struct store *store; /* Borrowed. */
     group_id group;
-    size_t delta_bytes_max;                     /* Soft bound of each delta. */
-    struct state_budget *budget;                /* Borrowed; NULL: none. */
-    size_t counted_bytes, counted_active_bytes; /* This state's part of the budget. */
+    size_t delta_bytes_max;      /* Soft bound of each delta. */
+    struct state_budget *budget; /* Borrowed; NULL: none. */
+    struct state_usage usage;    /* This state's part of the budget. */
     struct delta deltas[2];      /* One is active, the other frozen or empty. */
     uint32_t active;             /* Which of them. */
     bool is_frozen;              /* The other one is with the checkpoint thread. */
@@ -83,12 +83,8 @@ static void budget_count(struct state *st)
     size_t bytes = active + delta_bytes(frozen_of(st));
 
     if (st->budget != NULL) {
-        st->budget->bytes = st->budget->bytes - st->counted_bytes + bytes;
-        st->budget->active_bytes =
-            st->budget->active_bytes - st->counted_active_bytes + active;
+        state_budget_count(st->budget, &st->usage, bytes, active);
     }
-    st->counted_bytes = bytes;
-    st->counted_active_bytes = active;
 }
 
 /* Empties a delta and keeps no block for it: there may be a thousand groups. */
@@ -102,7 +98,7 @@ static void delta_drop(struct state *st, struct delta *d)
 void state_share(struct state *st, struct state_budget *budget)
 {
     KV_ASSERT(st->budget == NULL);
-    KV_ASSERT(st->counted_bytes == 0);
+    KV_ASSERT(st->usage.bytes == 0);
     st->budget = budget;
     budget->states_count++;
 }
@@ -873,29 +869,6 @@ static bool commit_reaches(const struct state *st, uint32_t quarters)
                b->commit_bytes_max / 4 * quarters;
 }
 
-/* The last quarter of the budget is divided equally, so that states whose checkpoints
- * cannot proceed do not stop the others. */
-static bool budget_has_room(const struct state *st)
-{
-    const struct state_budget *b = st->budget;
-
-    if (b == NULL || b->bytes_max == 0 || b->bytes < b->bytes_max / 4 * 3) {
-        return true;
-    }
-    return b->bytes < b->bytes_max &&
-           st->counted_bytes <= b->bytes_max / 4 / b->states_count;
-}
-
-/* Once half of the budget is in use, the deltas of more than average size are due. */
-static bool budget_is_due(const struct state *st)
-{
-    const struct state_budget *b = st->budget;
-    size_t bytes = state_delta_bytes(st);
-
-    return b != NULL && b->bytes_max != 0 && b->bytes > b->bytes_max / 2 && bytes > 0 &&
-           (bytes >= b->active_bytes / b->states_count || !budget_has_room(st));
-}
-
 static bool active_has_room(const struct state *st)
 {
     return state_delta_bytes(st) < st->delta_bytes_max &&
@@ -904,12 +877,39 @@ static bool active_has_room(const struct state *st)
 
 bool state_has_room(const struct state *st)
 {
-    return active_has_room(st) && budget_has_room(st) && !commit_reaches(st, 4);
+    return active_has_room(st) && state_budget_room(st->budget, &st->usage) > 0 &&
+           !commit_reaches(st, 4);
+}
+
+size_t state_room_rows(const struct state *st, size_t row_bytes)
+{
+    const struct state_budget *b = st->budget;
+    size_t bytes = state_delta_bytes(st), rows = st->deltas[st->active].rows_count;
+    size_t room;
+
+    if (!state_has_room(st)) {
+        return 0;
+    }
+    room = KV_MIN(st->delta_bytes_max - bytes, state_budget_room(b, &st->usage));
+    room = KV_MIN(room / row_bytes, STATE_ROWS_MAX - rows);
+    if (b != NULL && b->commit_bytes_max != 0) {
+        room = KV_MIN(room, (b->commit_bytes_max - bytes - rows * b->page_bytes) /
+                                (row_bytes + b->page_bytes));
+    }
+    return room;
+}
+
+bool state_is_filling(const struct state *st)
+{
+    size_t rows = st->deltas[st->active].rows_count;
+
+    return rows > 0 && state_room_rows(st, state_delta_bytes(st) / rows) <= 2 * rows;
 }
 
 bool state_is_due(const struct state *st)
 {
-    return state_delta_bytes(st) > st->delta_bytes_max / 2 || budget_is_due(st) ||
+    return state_delta_bytes(st) > st->delta_bytes_max / 2 ||
+           state_budget_is_due(st->budget, &st->usage) ||
            st->deltas[st->active].rows_count >= STATE_ROWS_DUE || commit_reaches(st, 3);
 }
 

@@ -12,6 +12,7 @@
 #ifndef KV_STORAGE_STATE_H
 #define KV_STORAGE_STATE_H
 
+#include "storage/state_budget.h"
 #include "storage/store.h"
 
 enum {
@@ -21,19 +22,6 @@ enum {
 };
 
 struct state; /* Opaque. */
-
-/* Memory that the deltas of several states share. They exceed bytes_max by at most one
- * entry and the arrays of their frozen rows. */
-struct state_budget {
-    size_t bytes_max;    /* Set by the owner at any time; 0: no limit. */
-    size_t bytes;        /* In all deltas. */
-    size_t active_bytes; /* In the active ones. */
-    uint32_t states_count;
-    /* Memory for the dirty pages of one checkpoint; 0: no limit. However small a row
-     * is, the store may copy a page of page_bytes for it. */
-    size_t commit_bytes_max;
-    uint32_t page_bytes;
-};
 
 /* ---- life ---- */
 
@@ -159,6 +147,12 @@ bool state_full(const struct state *st);
 
 /* May the active delta take more, by its own bound and by the budget? */
 bool state_has_room(const struct state *st);
+
+/* Returns how many more rows of `row_bytes` fit by the same limits. */
+size_t state_room_rows(const struct state *st, size_t row_bytes);
+
+/* Has the active delta used a third of the room that it can have? */
+bool state_is_filling(const struct state *st);
 
 /* Should a checkpoint begin, because the delta or the budget is half full? */
 bool state_is_due(const struct state *st);

@@ -39,22 +39,6 @@ enum {
 
 /* ---- verbs of the whole store ---- */
 
-static int store_sweep(struct store *s, bool *out_more)
-{
-    struct lmdb_store *ls = lmdb_store_of(s);
-    bool log_more = false;
-    bool state_more = false;
-    int rc = disklog_sweep(&ls->log, &log_more);
-
-    if (rc == 0 && !log_more) {
-        rc = lmdb_state_sweep(ls, &state_more);
-    }
-    if (rc == 0) {
-        *out_more = log_more || state_more;
-    }
-    return rc;
-}
-
 /* After a lack of space, the next attempt has the space of the watch history. */
 static int store_snapshot_make(struct store *s, group_id group,
                                struct raft_snapshot *out)
@@ -116,6 +100,8 @@ static void store_stats(struct store *s, struct store_stats *out)
         .checkpoints = atomic_load(&ls->checkpoints),
         .log_file_bytes = file_bytes_of(&ls->log.rows.env),
         .state_file_bytes = file_bytes_of(&ls->state),
+        .journal_bytes = ls->log.journal.form.bytes,
+        .journal_room_bytes = disklog_room_bytes(&ls->log),
         .state_room_bytes = 1 + atomic_load(&ls->ballast.disk_bytes) +
                             atomic_load(&ls->state.shared.tail_bytes) +
                             ls->ballast.held_bytes,
@@ -185,6 +171,7 @@ static const struct store_ops lmdb_ops = {
     .log_read = disklog_read,
     .log_is_old = disklog_is_old,
     .log_flush = disklog_flush,
+    .log_sweep = disklog_sweep,
     .log_repair = disklog_repair,
     .state_load = lmdb_state_load,
     .state_get = lmdb_state_get,
@@ -201,7 +188,7 @@ static const struct store_ops lmdb_ops = {
     .install = lmdb_snapshot_install,
     .mark_clear = lmdb_state_mark_clear,
     .state_drop = lmdb_state_drop,
-    .sweep = store_sweep,
+    .sweep = lmdb_state_sweep,
     .reclaim = lmdb_reclaim,
     .scrub = lmdb_scrub,
     .stats = store_stats,

@@ -11,8 +11,8 @@
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
  *   snapshot_make, chunk_store, sweep, state_drop,
- *   log_flush, scrub, note_save,
- *   reclaim                            one thread at a time: the checkpoint thread
+ *   scrub, note_save, reclaim          one thread at a time: the checkpoint thread
+ *   log_sweep, log_flush               one thread at a time: the sweep thread
  *   spans_warm, all_is_warm            any thread
  *   audit_*                            one thread at a time: the authentication thread
  *   history_write, history_trim        one thread at a time: the checkpoint thread
@@ -178,6 +178,8 @@ struct store_stats {
     uint64_t commits;                      /* Log commits since open. */
     uint64_t checkpoints;
     uint64_t log_file_bytes, state_file_bytes; /* Sizes of the two LMDB files. */
+    /* The journal's size, or 0; and what ordinary writes can use without a sweep. */
+    uint64_t journal_bytes, journal_room_bytes;
     /* By which the state's file can still grow, the reserve included; 0: not known. */
     uint64_t state_room_bytes;
     /* So many scattered rows can be deleted within the reserve; 0: not known. */
@@ -271,6 +273,9 @@ struct store_ops {
      * step. *out_more: call again. On a full disk it returns 0, leaves the rest in the
      * journal and does not use the ballast. Any error is fatal. */
     int (*log_flush)(struct store *s, bool *out_more);
+    /* Takes one bounded step: frees journal space if more than half is in use, or else
+     * deletes compacted entries. *out_more: call again. Any error is fatal. */
+    int (*log_sweep)(struct store *s, bool *out_more);
     /* Replaces the damaged record at `index`, which is in the log, by this one: its
      * index, term and hash must be those that the damaged entry's successor or the
      * log's meta demands; a disk-thread verb with a commit of its own. 0, KV_EINVAL,
@@ -338,8 +343,7 @@ struct store_ops {
      * stays, and how far the state was; state_load says KV_EDAMAGED until a snapshot
      * was installed. 0, KV_ENOTFOUND (nothing is stored), KV_ENOSPACE, fatal. */
     int (*state_drop)(struct store *s, group_id group);
-    /* Deletes rows of old generations and compacted entries in one bounded step.
-     * *out_more: call again. */
+    /* Deletes rows of old generations in one bounded step. *out_more: call again. */
     int (*sweep)(struct store *s, bool *out_more);
     /* Returns unused space to the file system in one bounded step. To be called about
      * once a second, with the time of a monotonic clock. Any error is fatal. NULL if

@@ -334,6 +334,7 @@ struct peer_status {
     uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
     struct peer_status_move move;
     struct peer_status_point point; /* Sent if it has a stamp; needs LEVEL_PROGRESS. */
+    uint64_t checkpoint_ticket;     /* Sent unless 0; needs LEVEL_COALESCE. */
 };
 
 void peer_status_encode(struct buf *b, const struct peer_status *news);

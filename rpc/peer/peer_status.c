@@ -11,11 +11,13 @@ enum {
     GROUP_ITEMS = 8,
     RESHARD_ITEMS = 2, /* More of each, from LEVEL_RESHARD on. */
     MOVE_ITEMS = 7,
-    POINT_ITEMS = 3, /* They follow the items of LEVEL_RESHARD. */
+    POINT_ITEMS = 3,  /* They follow the items of LEVEL_RESHARD. */
+    TICKET_ITEMS = 1, /* Always the last item. */
 };
 
 _Static_assert((1 + GROUP_ITEMS + RESHARD_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX +
-                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS + POINT_ITEMS <=
+                       1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS + POINT_ITEMS +
+                       TICKET_ITEMS <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
@@ -35,9 +37,11 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
     uint32_t more = status->has_reshard ? RESHARD_ITEMS : 0;
     bool has_point = status->has_reshard && status->point.stamp != 0;
+    bool has_ticket = status->has_reshard && status->checkpoint_ticket != 0;
 
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
-    pack_array(b, STATUS_ITEMS + more + (has_point ? POINT_ITEMS : 0));
+    pack_array(b, STATUS_ITEMS + more + (has_point ? POINT_ITEMS : 0) +
+                      (has_ticket ? TICKET_ITEMS : 0));
     pack_uint(b, status->epoch);
     pack_uint(b, status->missed);
     pack_bool(b, status->is_full);
@@ -70,6 +74,9 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
         pack_uint(b, status->point.stamp);
         pack_uint(b, status->point.at_ms);
         pack_uint(b, status->point.every_ms);
+    }
+    if (has_ticket) {
+        pack_uint(b, status->checkpoint_ticket);
     }
 }
 
@@ -126,15 +133,24 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
                        struct peer_status *out)
 {
     msgpack_object_array list;
-    int rc =
-        peer_unpack_list(d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS, &list);
+    int rc = peer_unpack_list(
+        d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + TICKET_ITEMS, &list);
+    uint64_t ticket = 0;
     bool has_point;
 
     if (rc != 0) {
         return rc;
     }
+    if (list.size == STATUS_ITEMS + RESHARD_ITEMS + TICKET_ITEMS ||
+        list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + TICKET_ITEMS) {
+        list.size -= TICKET_ITEMS;
+        if (!unpack_uint(&list.ptr[list.size], INT64_MAX, &ticket) || ticket == 0) {
+            return KV_EPROTO;
+        }
+    }
     has_point = list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS;
     *out = (struct peer_status){
+        .checkpoint_ticket = ticket,
         .has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS};
     if ((out->has_reshard
              ? !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||

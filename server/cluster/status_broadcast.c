@@ -183,6 +183,30 @@ uint64_t status_broadcast_known_rev(const struct node *n, group_id group)
 
 /* ---- frames ---- */
 
+static bool shares_group(const struct node *n, uint32_t node)
+{
+    for (group_id id = NODE_META_GROUP + 1; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL && node_replica_on(n, id, node) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void ticket_take(struct node *n, uint32_t from, uint64_t ticket)
+{
+    struct checkpoint_turns *turns = &n->checkpoint_turns;
+    struct checkpoint_peer peer = {
+        .node = from,
+        .ticket = ticket != 0 && shares_group(n, from) ? ticket : 0,
+        .until_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS};
+
+    checkpoint_turns_heard(turns, node_position(n, from), peer);
+    if (checkpoint_turns_ticket(turns) != 0) {
+        node_group_touch(n, turns->first);
+    }
+}
+
 void status_broadcast_frame(struct node *n, struct peer *p)
 {
     struct peer_head head = peers_head(n, p->node, PEER_STATUS);
@@ -200,6 +224,7 @@ void status_broadcast_frame(struct node *n, struct peer *p)
     if (n->map.level >= LEVEL_PROGRESS) {
         status.point = recovery_point_record(n);
     }
+    status.checkpoint_ticket = checkpoint_turns_ticket(&n->checkpoint_turns);
     status.groups =
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
     for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {
@@ -238,6 +263,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
         n->status_broadcast->move = status.move;
         n->status_broadcast->move_ms = n->now_ms;
     }
+    ticket_take(n, from, status.checkpoint_ticket);
     recovery_point_merge(n, status.point);
     source_tell(n);
     for (uint32_t i = 0; i < status.groups_count; i++) {

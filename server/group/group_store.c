@@ -1,6 +1,9 @@
 /* server/group/group_store.c - checkpoints, compaction, the tail's front, reading the
  * log. */
+#include "common/base/prng.h"
 #include "common/base/step_size.h"
+#include "rpc/feature_level.h"
+#include "server/cluster/status_broadcast.h"
 #include "server/group/group_snapshot.h"
 #include "server/group/group_store_internal.h"
 
@@ -120,54 +123,117 @@ void group_store_touched(struct group *g)
     store->was_full = store->was_full || disk_no_space(g->node->disk);
     store->quiet_ms = g->now_ms + g->options.checkpoint_ms_max / GROUP_QUIET_PART + 1;
     if (store->checkpoint_ms == UINT64_MAX) {
-        /* Groups that are written at the same time need not flush at the same time. */
+        struct prng offset; /* Differs between replicas that are written together. */
+
+        prng_init(&offset, (uint64_t)g->node->config.id << 32 | g->id);
         store->checkpoint_ms =
-            g->now_ms + g->options.checkpoint_ms_max - g->id * 37u % spread;
+            g->now_ms + g->options.checkpoint_ms_max - prng_below(&offset, spread);
     }
 }
 
-/* Has the log grown by half of what it may be since the last checkpoint, or would much
- * of it be copied without one? */
-static bool log_has_grown(const struct group *g)
+/* Returns the bytes by which the log has grown since the last checkpoint. */
+static uint64_t log_growth(const struct group *g)
 {
-    uint64_t then = g->store_state->marks_count == 0
-                        ? 0
-                        : g->store_state->marks[g->store_state->marks_count - 1].bytes;
-    raft_index next = state_checkpoint_base(g->st)->pos.index + 1;
-    struct store *s = g->node->store;
+    const struct group_store *store = g->store_state;
 
-    return (g->options.log_bytes_max != 0 &&
-            g->log_bytes - then >= g->options.log_bytes_max / 2) ||
-           (g->log_bytes - then >= GROUP_COPY_BYTES &&
-            s->ops->log_is_old(s, g->id, next));
+    return g->log_bytes -
+           (store->marks_count == 0 ? 0 : store->marks[store->marks_count - 1].bytes);
 }
 
-/* A checkpoint writes a dozen pages even for one row, so a quiet group keeps a small
- * delta until checkpoint_ms. The exceptions: deletes free space only at a checkpoint,
- * and a node starts with the cluster map in the checkpoint of `meta`. */
-static bool quiet_is_due(const struct group *g)
+static bool log_is_long(const struct group *g)
+{
+    return g->options.log_bytes_max != 0 &&
+           log_growth(g) >= g->options.log_bytes_max / 2;
+}
+
+/* Would the store copy much of the log without a checkpoint? */
+static bool log_is_old(const struct group *g)
+{
+    struct store *s = g->node->store;
+
+    return log_growth(g) >= GROUP_COPY_BYTES &&
+           s->ops->log_is_old(s, g->id, state_checkpoint_base(g->st)->pos.index + 1);
+}
+
+/* Deletes free space only at a checkpoint, and a node starts with the cluster map in
+ * the checkpoint of `meta`. */
+static bool is_eager(const struct group *g)
 {
     const struct node *n = g->node;
 
-    return g->now_ms >= g->store_state->quiet_ms &&
-           (state_delta_bytes(g->st) >= g->options.limits.quiet_bytes_min ||
-            g->store_state->was_full ||
-            (n->backlog.is_limited && n->backlog.bytes_max < GROUP_TIGHT_BYTES) ||
-            g->id == NODE_META_GROUP);
+    return g->store_state->was_full ||
+           (n->backlog.is_limited && n->backlog.bytes_max < GROUP_TIGHT_BYTES) ||
+           g->id == NODE_META_GROUP;
 }
 
-static bool checkpoint_is_due(const struct group *g)
+/* A checkpoint writes a dozen pages even for one row, so a quiet group keeps a small
+ * delta until checkpoint_ms. */
+static bool delta_is_small(const struct group *g)
 {
+    return state_delta_bytes(g->st) < g->options.limits.quiet_bytes_min;
+}
+
+/* Returns when the wait for a turn ends. */
+static uint64_t turn_begin_ms(const struct group *g)
+{
+    const struct node *n = g->node;
+    uint64_t at_ms =
+        checkpoint_turns_begin_ms(&n->checkpoint_turns, n->config.id, g->id);
+
+    return KV_MIN(at_ms, g->store_state->turn_ms);
+}
+
+/* Takes a ticket if the checkpoint needs one. Returns true if it may begin. */
+static bool turn_request(struct group *g)
+{
+    struct node *n = g->node;
+
+    if (is_eager(g) || delta_is_small(g) || n->map.level < LEVEL_COALESCE ||
+        n->map.nodes_count < 3) {
+        return true;
+    }
+    if (g->store_state->turn_ms == 0) {
+        g->store_state->turn_ms = g->now_ms + g->options.checkpoint_ms_max;
+        if (checkpoint_turns_enter(&n->checkpoint_turns, g->id,
+                                   g->now_ms + GROUP_ANNOUNCE_MS + n->timing.trip_ms)) {
+            status_broadcast_now(n);
+        }
+    }
+    return g->now_ms >= turn_begin_ms(g);
+}
+
+/* Gives up the group's ticket. Returns true if the peers need to know. */
+static bool turn_leave(struct group *g)
+{
+    struct checkpoint_turns *turns = &g->node->checkpoint_turns;
+
+    g->store_state->turn_ms = 0;
+    if (!checkpoint_turns_leave(turns, g->id)) {
+        return false;
+    }
+    node_group_touch(g->node, turns->first);
+    return true;
+}
+
+/* Returns true if a checkpoint should begin now. Only one that relieves no limit waits
+ * for its turn. */
+static bool checkpoint_decide(struct group *g)
+{
+    const struct group_store *store = g->store_state;
     raft_index applied = group_applied(g);
     raft_index checkpoint = state_checkpoint_base(g->st)->pos.index;
 
     if (applied <= checkpoint) {
         return false;
     }
-    return g->now_ms >= g->store_state->checkpoint_ms || quiet_is_due(g) ||
-           state_is_due(g->st) ||
-           applied - checkpoint >= KV_MAX(g->options.log_window / 2, 1u) ||
-           log_has_grown(g) || group_snapshot_is_missing(g);
+    if (state_is_due(g->st) || applied - checkpoint >= g->options.log_window ||
+        log_is_long(g) || group_snapshot_is_missing(g)) {
+        return true;
+    }
+    return (store->turn_ms != 0 || g->now_ms >= store->checkpoint_ms ||
+            applied - checkpoint >= g->options.log_window / 2 || log_is_old(g) ||
+            (g->now_ms >= store->quiet_ms && (!delta_is_small(g) || is_eager(g)))) &&
+           turn_request(g);
 }
 
 /* The state on disk never runs ahead of this node's own durable log. A replica with a
@@ -186,12 +252,14 @@ static void checkpoint_start(struct group *g)
 
     *job = (struct disk_job){.kind = DISK_CHECKPOINT, .group = g->id};
     if (state_freeze(g->st, &job->u.checkpoint) != 0) {
+        (void)turn_leave(g);
         store->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
         store->quiet_ms = UINT64_MAX;
         return;
     }
     (void)KV_FAILPOINT(checkpoint_freeze);
     history_disk_cut(g->node->history_disk, g->id, group_history_point(g));
+    store->throttle.since_ms = g->now_ms;
     store->was_full = false;
     store->quiet_ms = UINT64_MAX;
     if (frozen_is_durable(g)) {
@@ -241,8 +309,14 @@ uint64_t group_store_deadline_ms(const struct group *g)
     const struct group_store *store = g->store_state;
     uint64_t at = store->budget_ms != 0 ? store->budget_ms : UINT64_MAX;
 
+    if (g->queued.head != NULL && throttle_next_ms(&store->throttle) > g->now_ms) {
+        at = KV_MIN(at, throttle_next_ms(&store->throttle));
+    }
     if (!checkpoint_may_begin(g)) {
         return at;
+    }
+    if (store->turn_ms != 0 && !store->checkpoint_retry) {
+        return KV_MIN(at, turn_begin_ms(g));
     }
     at = KV_MIN(at, store->checkpoint_ms);
     return store->checkpoint_retry ? at : KV_MIN(at, store->quiet_ms);
@@ -278,7 +352,7 @@ static void checkpoint_flush(struct group *g)
         }
         return;
     }
-    if (checkpoint_is_due(g)) {
+    if (checkpoint_decide(g)) {
         checkpoint_start(g);
     } else if (g->now_ms >= g->store_state->quiet_ms) {
         group_store_touched(g); /* Checks again later, since the disk may fill up. */
@@ -291,6 +365,12 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
 
     KV_ASSERT(store->checkpoint_running);
     store->checkpoint_running = false;
+    store->throttle.expected_ms =
+        g->node->now_ms - KV_MIN(g->node->now_ms, store->throttle.since_ms);
+    store->throttle.next_us = 0;
+    if (turn_leave(g)) {
+        status_broadcast_now(g->node);
+    }
     group_wake(g);
     if (job->result == 0 && group_store_split_next(g)) {
         store->checkpoint_retry = true;
@@ -325,6 +405,32 @@ static void checkpoint_done(struct group *g, const struct disk_job *job)
     }
     store->checkpoint_ms = g->now_ms + GROUP_NO_SPACE_MS;
     group_log(g, LOG_WARN, "checkpoint=no_space retry_ms=%d", GROUP_NO_SPACE_MS);
+}
+
+uint32_t group_store_admit(struct group *g, uint32_t max)
+{
+    struct throttle *t = &g->store_state->throttle;
+    uint32_t count = 0;
+
+    if (!g->store_state->checkpoint_running || !state_is_filling(g->st)) {
+        return max;
+    }
+    for (const struct request *req = g->queued.head; req != NULL && count < max;
+         req = req->next, count++) {
+        size_t fitting;
+
+        if (req->lane == LANE_URGENT) {
+            continue;
+        }
+        if (g->now_ms < throttle_next_ms(t)) {
+            g->node->throttles += count > 0;
+            break;
+        }
+        fitting = state_room_rows(g->st, req->message.len + GROUP_ROW_BYTES);
+        throttle_charge(t, g->now_ms,
+                        fitting - KV_MIN(fitting, (size_t)g->proposed_count + count));
+    }
+    return count;
 }
 
 /* ---- compaction ---- */
@@ -556,6 +662,7 @@ void group_store_replaced(struct group *g)
 {
     struct group_store *store = g->store_state;
 
+    (void)turn_leave(g);
     if (store->checkpoint_retry) {
         store->checkpoint_retry = false;
         group_store_split_end(g);
@@ -573,5 +680,6 @@ void group_store_log_replaced(struct group *g)
 
 void group_store_close(struct group *g)
 {
+    (void)turn_leave(g);
     group_store_split_end(g);
 }

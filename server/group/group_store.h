@@ -12,6 +12,9 @@ void group_store_open(struct group *g);
 void group_store_job(struct group *g, struct disk_job *job);
 /* True while a checkpoint job is on the disk thread. */
 bool group_store_is_writing(const struct group *g);
+/* Returns how many of the first `max` queued writes may be proposed now, and charges
+ * them to the throttle. If that is none, the group is flushed after the delay. */
+uint32_t group_store_admit(struct group *g, uint32_t max);
 /* Notes that the state has changes that a checkpoint must write. */
 void group_store_touched(struct group *g);
 /* Abandons a checkpoint that is due or has met a full disk, because a snapshot has

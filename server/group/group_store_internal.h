@@ -6,11 +6,14 @@
 #define KV_SERVER_GROUP_GROUP_STORE_INTERNAL_H
 
 #include "server/group/group_store.h"
+#include "server/throttle.h"
 
 enum {
-    GROUP_LOG_MARKS = 64,           /* Places where the log may be cut by its bytes. */
-    GROUP_BUDGET_MS = 100,          /* Between looks at a full budget for deltas. */
-    GROUP_LIVE_MS = 1000,           /* A peer that answered since then is there. */
+    GROUP_LOG_MARKS = 64,  /* Places where the log may be cut by its bytes. */
+    GROUP_BUDGET_MS = 100, /* Between looks at a full budget for deltas. */
+    GROUP_ANNOUNCE_MS = 5, /* With a round trip: until peers have a new ticket. */
+    GROUP_ROW_BYTES = 128, /* Of a delta, about, for a row beyond its request. */
+    GROUP_LIVE_MS = 1000,  /* A peer that answered since then is there. */
     GROUP_GONE_MS = 10 * 60 * 1000, /* The log keeps nothing for it any more. */
     GROUP_COPY_BYTES = 256 * 1024, /* Of the log, for which a checkpoint is worth it. */
     GROUP_QUIET_PART = 30, /* Of checkpoint_ms_max without a change: it is quiet. */
@@ -34,6 +37,8 @@ struct group_store {
     uint64_t checkpoint_ms; /* When the next one is due; UINT64_MAX: not by time. */
     uint64_t quiet_ms;      /* When the group is quiet, if nothing more changes. */
     uint64_t budget_ms; /* When to look for room in a node budget again; 0: never. */
+    uint64_t turn_ms;   /* The wait for a turn ends then at the latest; 0: no wait. */
+    struct throttle throttle; /* Of proposals, since the delta was frozen. */
     uint32_t marks_count;
     struct group_log_mark marks[GROUP_LOG_MARKS]; /* Oldest first; indexes ascend. */
     struct disk_job checkpoint_job;

@@ -14,7 +14,7 @@
 #include "server/feature/group_eval.h"
 #include "server/feature/group_replica_wait.h"
 #include "server/feature/group_time.h"
-#include "server/group/group_internal.h"
+#include "server/group/group_store.h"
 #include "server/lock/group_fence.h"
 #include "server/lock/group_lock.h"
 #include "server/request/admission.h"
@@ -572,11 +572,14 @@ static void propose_queued(struct group *g)
         uint32_t fitting = backlog_room(g, max);
         int rc;
 
+        max = KV_MIN(max, flight_room(g));
+        if (max > 0) {
+            fitting = group_store_admit(g, KV_MIN(max, fitting));
+        }
         if (fitting == 0) {
             return; /* Apply or group_store_deadline_ms() wakes the group. */
         }
-        max = KV_MIN(max, flight_room(g));
-        rc = max == 0 ? KV_EBUSY : propose_some(g, KV_MIN(max, fitting));
+        rc = max == 0 ? KV_EBUSY : propose_some(g, fitting);
         if (rc == KV_EAGAIN) {
             return; /* Apply, the disk or the next turn wakes the group. */
         }

@@ -666,6 +666,7 @@ static const struct store_ops mem_ops = {
     .mark_clear = mem_mark_clear,
     .state_drop = mem_state_drop,
     .sweep = mem_sweep,
+    .log_sweep = mem_sweep,
     .scrub = mem_scrub,
     .stats = mem_stats,
     .close = mem_close,
