@@ -36,6 +36,7 @@ void raft_election_timing(struct raft *r, const struct raft_timing *t)
     }
     r->o.election_timeout_ms = t->election_timeout_ms;
     r->trip_ms = t->trip_ms;
+    r->commit_ms = t->commit_ms;
     r->window_scale = t->window_scale;
 }
 

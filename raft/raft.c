@@ -150,7 +150,7 @@ static int step_event(struct raft *r, const struct raft_event *ev)
     case RAFT_EV_PROPOSE_CONFIG:
         return raft_config_propose(r, ev->u.config);
     case RAFT_EV_READ:
-        return raft_read_add(r, ev->u.read.tag, ev->u.read.ask);
+        return raft_read_add(r, ev->u.read.tag, ev->u.read.ask, ev->u.read.overlaps);
     case RAFT_EV_TRANSFER:
         return raft_transfer_start(r, ev->u.peer);
     case RAFT_EV_PERSISTED:

@@ -70,11 +70,12 @@ enum raft_event_kind {
     RAFT_EV_TIMING,
 };
 
-/* What depends on the network. Only liveness and speed depend on these values. */
+/* What depends on network and disks. Only liveness and speed depend on it. */
 struct raft_timing {
     uint32_t election_timeout_ms; /* Replaces the option; above heartbeat_ms. */
     uint32_t trip_ms;             /* The longest round trip to a voter; initially 0. */
     uint32_t window_scale;        /* Multiplies snapshot_flight_max; initially 1. */
+    uint32_t commit_ms;           /* How long a commit takes; initially 0. */
 };
 
 /* What is durable after a disk job: pass back what the update named. */
@@ -107,6 +108,8 @@ struct raft_event {
             /* A voter to be asked alone first, if one answer is enough: others are
              * asked only if it is slow. 0: all are asked at once. */
             raft_id ask;
+            /* Begin a round at once, also while another is under way. */
+            bool overlaps;
         } read;
         raft_id peer; /* TRANSFER, PEER_DOWN, PEER_GONE. */
         struct raft_persisted persisted;

@@ -11,7 +11,18 @@ enum {
     ASK_MS_MIN = 2,     /* Clocks have milliseconds: at least one has passed. */
 };
 
-int raft_read_add(struct raft *r, uint64_t tag, raft_id ask)
+/* Does any read wait for the answers to a round? */
+static bool is_under_way(const struct raft *r)
+{
+    for (uint32_t i = 0; i < r->reads_waiting_count; i++) {
+        if (r->reads_waiting[i].round != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int raft_read_add(struct raft *r, uint64_t tag, raft_id ask, bool overlaps)
 {
     if (!raft_leads(r)) {
         return KV_ENOTLEADER;
@@ -26,6 +37,9 @@ int raft_read_add(struct raft *r, uint64_t tag, raft_id ask)
         .index = KV_MAX(r->commit, r->term_begin),
     };
     r->read_ask = ask;
+    if (overlaps && is_under_way(r)) {
+        raft_read_round(r, true);
+    }
     return 0;
 }
 
@@ -107,17 +121,6 @@ static void answer_confirmed(struct raft *r)
         }
     }
     r->reads_waiting_count = kept;
-}
-
-/* Does any read wait for the answers to a round? */
-static bool is_under_way(const struct raft *r)
-{
-    for (uint32_t i = 0; i < r->reads_waiting_count; i++) {
-        if (r->reads_waiting[i].round != 0) {
-            return true;
-        }
-    }
-    return false;
 }
 
 void raft_read_advance(struct raft *r)

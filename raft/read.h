@@ -9,6 +9,10 @@
  *      │  (joins the next round while one is under way)                    ▲
  *      └───────────────── leadership ends: KV_ENOTLEADER ──────────────────┘
  *
+ * Over long round trips, a read may instead begin its own round at once. Several rounds
+ * are then under way, and each confirms only the reads that arrived before it was sent.
+ * tests/raft/test_read_rounds_model.c checks every state.
+ *
  * With three voters one answer makes a majority with the leader itself, so a round for
  * reads may go to one voter, which halves its messages and the replicas that they wake.
  * If it takes longer than twice what the last round took, a new round goes to all.
@@ -28,7 +32,8 @@
 #include "raft/raft.h"
 
 /* RAFT_EV_READ. Returns 0, KV_ENOTLEADER, or KV_EBUSY (RAFT_READS_MAX wait already). */
-KV_MUST_CHECK int raft_read_add(struct raft *r, uint64_t tag, raft_id ask);
+KV_MUST_CHECK int raft_read_add(struct raft *r, uint64_t tag, raft_id ask,
+                                bool overlaps);
 
 /* Begins a round for all waiting reads, and asks all replicas or only the voters. */
 void raft_read_round(struct raft *r, bool voters_only);

@@ -136,9 +136,10 @@ struct raft {
     bool hint;              /* Our leader's process is said to be dead. */
     bool has_yielded;       /* To another pre-candidate, since that hint. */
     struct prng prng;
-    uint64_t election_at_ms;        /* Campaign then, unless a leader is heard. */
-    uint64_t heard_ms;              /* When the leader was heard last. */
-    uint32_t trip_ms, window_scale; /* Of the last RAFT_EV_TIMING; 0 before it. */
+    uint64_t election_at_ms; /* Campaign then, unless a leader is heard. */
+    uint64_t heard_ms;       /* When the leader was heard last. */
+    /* Of the last RAFT_EV_TIMING; 0 before it. */
+    uint32_t trip_ms, window_scale, commit_ms;
 
     /* A disk that may be older than what was promised (rollback.c). */
     struct raft_rollback rollback;

@@ -34,6 +34,12 @@ static struct raft_progress *best_follower(struct raft *r)
     return best;
 }
 
+/* The target stores the entries in flight, and then its vote. */
+static uint64_t step_timeout_ms(const struct raft *r)
+{
+    return KV_MAX(r->o.election_timeout_ms, 3 * r->commit_ms);
+}
+
 int raft_transfer_start(struct raft *r, raft_id to)
 {
     const struct raft_config *c = &r->configs.now;
@@ -57,7 +63,7 @@ int raft_transfer_start(struct raft *r, raft_id to)
     r->transfer_to = to;
     r->transfer_told = false;
     r->transfer_begin_ms = r->now_ms;
-    r->transfer_until_ms = r->now_ms + r->o.election_timeout_ms;
+    r->transfer_until_ms = r->now_ms + step_timeout_ms(r);
     return 0;
 }
 
@@ -88,9 +94,11 @@ void raft_transfer_extend(struct raft *r, const struct raft_msg *pre_vote)
 
     /* A pre-vote request carries the sender's term plus one. */
     if (pre_vote->from == r->transfer_to && pre_vote->term - 1 > r->term) {
-        r->transfer_until_ms =
+        uint64_t until_ms =
             KV_MIN(r->now_ms + timeout_ms,
                    r->transfer_begin_ms + TRANSFER_TIMEOUTS_MAX * timeout_ms);
+
+        r->transfer_until_ms = KV_MAX(r->transfer_until_ms, until_ms);
     }
 }
 

@@ -306,6 +306,7 @@ struct node {
     /* The ReadIndex round that all groups share; see group/group_read.c. */
     struct read_round {
         bool is_begun; /* In this turn, and it is not confirmed yet. */
+        bool overlaps; /* Peers are distant, so a group may have several in flight. */
         uint64_t
             until_ms; /* The next round waits until then; 0 once it is confirmed. */
         uint64_t waiting[NODE_GROUP_WORDS]; /* Groups with reads for the next round. */
@@ -315,6 +316,7 @@ struct node {
     uint64_t stop_next_ms;   /* STOPPING: when to hand over again. */
     uint64_t rescue_ms; /* When to propose a rescue's map again (cluster/rescue.c). */
     struct raft_timing timing; /* From the measured round trips (peers_ping.c). */
+    uint32_t commit_ms;        /* Of the slowest group in the cluster (latency.h). */
     size_t served_bytes;       /* Values given to readers in this turn. */
     group_id served_last;      /* By this group the last of them. */
     group_id unserved;         /* The first group whose readers got nothing; 0: none. */
@@ -410,6 +412,14 @@ static inline uint32_t node_data_groups_count(const struct node *n)
 static inline void node_group_touch(struct node *n, group_id id)
 {
     n->touched[id / 64] |= (uint64_t)1 << (id % 64);
+}
+
+/* Returns a timeout that is `base_ms` in a fast cluster, and also lasts for `commits`
+ * commits or round trips. Each of them counts with at most LATENCY_MS_MAX. */
+static inline uint32_t node_timeout_ms(const struct node *n, uint32_t base_ms,
+                                       uint32_t commits)
+{
+    return base_ms + commits * KV_MAX(n->timing.trip_ms, n->commit_ms);
 }
 
 /* Reads the clock for latency figures. */

@@ -239,7 +239,8 @@ int node_group_open(struct node *n, group_id id)
     history_disk_open(n->history_disk, id, group_history_point(g));
     n->groups_end = KV_MAX(n->groups_end, id + 1);
     node_group_touch(n, id);
-    if (n->timing.trip_ms != 0 || n->timing.window_scale > 1 ||
+    if (n->timing.trip_ms != 0 || n->timing.commit_ms != 0 ||
+        n->timing.window_scale > 1 ||
         n->timing.election_timeout_ms > o.election_timeout_ms) {
         group_on_timing(g);
     }
@@ -538,8 +539,13 @@ void node_groups_settle(struct node *n)
         }
     }
     memset(n->flushed, 0, sizeof(n->flushed));
-    if (n->read_round.is_begun && peers_any_is_near(n)) {
-        n->read_round.until_ms = n->now_ms + NODE_READ_ROUND_MS;
+    if (n->read_round.is_begun) {
+        uint32_t trip_ms = n->timing.trip_ms;
+
+        n->read_round.overlaps = trip_ms > 0 || !peers_any_is_near(n);
+        n->read_round.until_ms =
+            n->now_ms + (n->read_round.overlaps ? 1 + 2 * trip_ms / RAFT_READS_MAX
+                                                : NODE_READ_ROUND_MS);
     }
     n->read_round.is_begun = false;
 }

@@ -56,7 +56,7 @@
     X(moves,            NO,   NO,       YES)      \
     X(revision_jump,    NO,   NO,       YES)      \
     X(stages,           NO,   NO,       YES)      \
-    X(status_broadcast, NO,   NO,       YES)
+    X(status_broadcast, YES,  NO,       YES)
 /* clang-format on */
 
 #define NODE_SERVICE_STATE(name) const size_t name##_state_bytes = sizeof(struct name)

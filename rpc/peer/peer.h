@@ -334,7 +334,9 @@ struct peer_status {
     uint64_t stored_epoch; /* As cluster_map_stored_epoch(). */
     struct peer_status_move move;
     struct peer_status_point point; /* Sent if it has a stamp; needs LEVEL_PROGRESS. */
-    uint64_t checkpoint_ticket;     /* Sent unless 0; needs LEVEL_COALESCE. */
+    /* These two are sent unless both are 0; they need LEVEL_COALESCE. */
+    uint64_t checkpoint_ticket;
+    uint32_t commit_ms;
 };
 
 void peer_status_encode(struct buf *b, const struct peer_status *news);

@@ -11,13 +11,13 @@ enum {
     GROUP_ITEMS = 8,
     RESHARD_ITEMS = 2, /* More of each, from LEVEL_RESHARD on. */
     MOVE_ITEMS = 7,
-    POINT_ITEMS = 3,  /* They follow the items of LEVEL_RESHARD. */
-    TICKET_ITEMS = 1, /* Always the last item. */
+    POINT_ITEMS = 3, /* They follow the items of LEVEL_RESHARD. */
+    DISK_ITEMS = 1,  /* The pair of checkpoint_ticket and commit_ms comes last. */
 };
 
 _Static_assert((1 + GROUP_ITEMS + RESHARD_ITEMS + RAFT_REPLICAS_MAX) * KV_GROUPS_MAX +
                        1 + STATUS_ITEMS + RESHARD_ITEMS + MOVE_ITEMS + POINT_ITEMS +
-                       TICKET_ITEMS <=
+                       DISK_ITEMS + 2 <=
                    KV_PEER_NODES_MAX,
                "one node may lead all groups");
 
@@ -37,11 +37,12 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
 {
     uint32_t more = status->has_reshard ? RESHARD_ITEMS : 0;
     bool has_point = status->has_reshard && status->point.stamp != 0;
-    bool has_ticket = status->has_reshard && status->checkpoint_ticket != 0;
+    bool has_disk = status->has_reshard &&
+                    (status->checkpoint_ticket != 0 || status->commit_ms != 0);
 
     KV_ASSERT(status->groups_count <= KV_GROUPS_MAX);
     pack_array(b, STATUS_ITEMS + more + (has_point ? POINT_ITEMS : 0) +
-                      (has_ticket ? TICKET_ITEMS : 0));
+                      (has_disk ? DISK_ITEMS : 0));
     pack_uint(b, status->epoch);
     pack_uint(b, status->missed);
     pack_bool(b, status->is_full);
@@ -75,8 +76,10 @@ void peer_status_encode(struct buf *b, const struct peer_status *status)
         pack_uint(b, status->point.at_ms);
         pack_uint(b, status->point.every_ms);
     }
-    if (has_ticket) {
+    if (has_disk) {
+        pack_array(b, 2);
         pack_uint(b, status->checkpoint_ticket);
+        pack_uint(b, status->commit_ms);
     }
 }
 
@@ -104,6 +107,14 @@ static bool point_decode(const msgpack_object *items, struct peer_status_point *
     return unpack_uint(&items[0], UINT64_MAX, &point->stamp) && point->stamp != 0 &&
            unpack_uint(&items[1], UINT64_MAX, &point->at_ms) &&
            unpack_u32(&items[2], UINT32_MAX, &point->every_ms);
+}
+
+static bool disk_decode(const msgpack_object *o, struct peer_status *out)
+{
+    return unpack_is_array(o, 2) &&
+           unpack_uint(&o->via.array.ptr[0], INT64_MAX, &out->checkpoint_ticket) &&
+           unpack_u32(&o->via.array.ptr[1], UINT32_MAX, &out->commit_ms) &&
+           (out->checkpoint_ticket != 0 || out->commit_ms != 0);
 }
 
 static bool group_decode(const msgpack_object *o, bool has_reshard,
@@ -134,24 +145,22 @@ int peer_status_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
 {
     msgpack_object_array list;
     int rc = peer_unpack_list(
-        d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + TICKET_ITEMS, &list);
-    uint64_t ticket = 0;
+        d, body, STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + DISK_ITEMS, &list);
     bool has_point;
 
     if (rc != 0) {
         return rc;
     }
-    if (list.size == STATUS_ITEMS + RESHARD_ITEMS + TICKET_ITEMS ||
-        list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + TICKET_ITEMS) {
-        list.size -= TICKET_ITEMS;
-        if (!unpack_uint(&list.ptr[list.size], INT64_MAX, &ticket) || ticket == 0) {
+    *out = (struct peer_status){0};
+    if (list.size == STATUS_ITEMS + RESHARD_ITEMS + DISK_ITEMS ||
+        list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS + DISK_ITEMS) {
+        list.size -= DISK_ITEMS;
+        if (!disk_decode(&list.ptr[list.size], out)) {
             return KV_EPROTO;
         }
     }
     has_point = list.size == STATUS_ITEMS + RESHARD_ITEMS + POINT_ITEMS;
-    *out = (struct peer_status){
-        .checkpoint_ticket = ticket,
-        .has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS};
+    out->has_reshard = has_point || list.size == STATUS_ITEMS + RESHARD_ITEMS;
     if ((out->has_reshard
              ? !unpack_uint(&list.ptr[4], UINT64_MAX, &out->stored_epoch) ||
                    !move_decode(&list.ptr[5], &out->move)

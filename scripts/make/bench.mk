@@ -26,6 +26,13 @@ bench-limits: $(O)/tests/bench/bench_limits ## measure the machine's fsync, LMDB
 bench-versus: deps-bench all $(O)/kvrival $(O)/kvdelay ## compare kvd with etcd and Redis (ROUNDS=5 SECONDS_EACH=5 ROWS=all WRITE=1)
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/versus.sh
 
+$(O)/kvvolume: $(call obj,tests/bench/volume.c)
+	$(call link,)
+
+.PHONY: bench-tail
+bench-tail: deps-bench all $(O)/kvrival $(O)/kvvolume ## compare the tail latency of kvd and etcd, on the local disk and on a simulated cloud volume (ROUNDS=3 ROWS="local:200 volume:1000 volume:max")
+	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/tail.sh
+
 all: $(O)/kvbank # For tests/e2e/171_bench_fleet.sh.
 $(O)/kvbank: $(call obj,tests/bench/bank.c client/kvctl/bench/hist.c) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls))

@@ -34,6 +34,7 @@ struct query {
 
 /* Requests wait only while a round is in progress. */
 struct diag_collect {
+    uint32_t round_ms; /* The timeout of the round. */
     bool in_round;
     uint64_t begin_ms; /* Start of the latest round. */
     uint64_t begin_us;
@@ -187,9 +188,10 @@ static void round_begin(struct node *n)
     buf_init(&b, 256);
     rpc_request_encode(&b, &q);
     g->in_round = true;
+    g->round_ms = DIAG_COLLECT_ROUND_MS + 2 * n->timing.trip_ms;
     g->begin_ms = n->now_ms;
     g->begin_us = node_clock_us(n);
-    g->wake_ms = n->now_ms + DIAG_COLLECT_ROUND_MS;
+    g->wake_ms = n->now_ms + g->round_ms;
     g->awaited = 0;
     for (uint32_t i = 0; b.error == 0 && i < n->map.nodes_count; i++) {
         struct query query = {.node = n->map.nodes[i].id};
@@ -198,7 +200,7 @@ static void round_begin(struct node *n)
             continue;
         }
         if (peers_level(n, query.node) >= LEVEL_USERS) {
-            query.id = router_ask(n, query.node, buf_bytes(&b), DIAG_COLLECT_ROUND_MS);
+            query.id = router_ask(n, query.node, buf_bytes(&b), g->round_ms);
         } else if (peers_is_responsive(n, query.node)) {
             query.answer = DIAG_UNSUPPORTED; /* Its version would reject the request. */
         }
@@ -314,7 +316,7 @@ static void waiting_expire(struct node *n)
     struct request_list late;
     struct buf report;
 
-    g->wake_ms = g->begin_ms + DIAG_COLLECT_ROUND_MS;
+    g->wake_ms = g->begin_ms + g->round_ms;
     late = request_list_expire(&g->waiting, n->now_ms, &g->wake_ms);
     report_make(n, g, true, &report);
     report_send_all(&late, &report);
@@ -335,7 +337,7 @@ void diag_collect_tick(struct node *n)
     if (!g->in_round) {
         round_begin(n);
     }
-    if (g->awaited == 0 || n->now_ms >= g->begin_ms + DIAG_COLLECT_ROUND_MS) {
+    if (g->awaited == 0 || n->now_ms >= g->begin_ms + g->round_ms) {
         round_end(n);
     } else if (n->now_ms >= g->wake_ms) {
         waiting_expire(n);

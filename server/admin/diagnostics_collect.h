@@ -14,7 +14,7 @@
 #include "server/node.h"
 
 enum {
-    DIAG_COLLECT_ROUND_MS = 300,
+    DIAG_COLLECT_ROUND_MS = 300,    /* Plus two round trips. */
     DIAG_COLLECT_WAITING_MAX = 256, /* Requests per round; more get BUSY. */
 };
 

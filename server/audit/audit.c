@@ -314,7 +314,9 @@ static void seal_begin(struct audit *a)
     rpc_request_init(&q, RPC_AUDIT_SEAL, 0);
     q.value = kv_bytes(seal, sizeof seal);
     subrequest_group(n, NODE_META_GROUP, &q,
-                     n->now_ms + (is_stopping(a) ? AUDIT_STOP_MS : 2 * AUDIT_STOP_MS),
+                     n->now_ms + (is_stopping(a)
+                                      ? AUDIT_STOP_MS
+                                      : node_timeout_ms(n, 2 * AUDIT_STOP_MS, 3)),
                      seal_done, a);
 }
 

@@ -135,7 +135,8 @@ static void fetch(struct auth *d)
     q.options.has = RPC_OPT_BIT(RPC_OPT_if_rev);
     d->is_fetching = true;
     d->asked_rev = d->wanted_rev;
-    subrequest_group(d->node, NODE_META_GROUP, &q, d->node->now_ms + 2 * AUTH_FETCH_MS,
+    subrequest_group(d->node, NODE_META_GROUP, &q,
+                     d->node->now_ms + node_timeout_ms(d->node, 2 * AUTH_FETCH_MS, 2),
                      fetch_done, d);
 }
 

@@ -199,7 +199,8 @@ void balance_tick(struct node *n)
         b->leading_count == 0 || n->now_ms < KV_MAX(b->next_ms, b->quiet_ms)) {
         return;
     }
-    is_second = b->has_goals && n->now_ms < b->next_ms + BALANCE_LAG_MS;
+    is_second =
+        b->has_goals && n->now_ms < b->next_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2);
     if (!is_second) {
         memset(b->goals, 0, sizeof b->goals);
     }
@@ -214,7 +215,8 @@ void balance_tick(struct node *n)
         }
     }
     b->has_goals = b->has_goals && !is_second;
-    b->next_ms = b->has_goals ? n->now_ms + BALANCE_LAG_MS : b->next_ms;
+    b->next_ms =
+        b->has_goals ? n->now_ms + node_timeout_ms(n, BALANCE_LAG_MS, 2) : b->next_ms;
 }
 
 uint64_t balance_deadline_ms(const struct node *n)

@@ -214,7 +214,8 @@ static bool fit_collect(struct node *n, group_id group, struct desired_config *d
     }
     m->term[group] = status.term;
     if (commit == 0 || !status.can_read ||
-        (knows && n->now_ms >= m->commit_ms[group] + RECONCILE_LIVE_MS)) {
+        (knows &&
+         n->now_ms >= m->commit_ms[group] + node_timeout_ms(n, RECONCILE_LIVE_MS, 2))) {
         m->commit[group] = status.can_read ? status.commit : 0;
         m->commit_ms[group] = n->now_ms;
     }

@@ -160,7 +160,9 @@ static void leader_ask(struct node *n, group_id group)
     j->ask_ms = n->now_ms + JUMP_ASK_PAUSE_MS;
     rpc_request_init(&q, RPC_KV_RANGE, 0);
     q.begin = q.end = kv_bytes("", 1);
-    subrequest_group(n, group, &q, n->now_ms + JUMP_ASK_DEADLINE_MS, ask_done, j);
+    subrequest_group(n, group, &q,
+                     n->now_ms + node_timeout_ms(n, JUMP_ASK_DEADLINE_MS, 3), ask_done,
+                     j);
 }
 
 bool revision_jump_settle(struct node *n)

@@ -9,8 +9,13 @@
 #include "server/cluster/recovery_point.h"
 #include "server/cluster/moves.h"
 #include "server/group/group.h"
+#include "server/latency.h"
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
+
+enum {
+    LATENCY_UPDATE_MS = 200,
+};
 
 struct status_node {
     uint32_t id;
@@ -19,6 +24,7 @@ struct status_node {
     uint64_t heard_ms;
     uint64_t incarnation; /* Of the data directory that has the next one. */
     uint64_t stored_epoch;
+    uint32_t commit_ms;
 };
 
 struct status_broadcast {
@@ -27,7 +33,9 @@ struct status_broadcast {
     struct status_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
     uint64_t known_revs[KV_GROUPS_MAX];
     struct peer_status_move move;
-    uint64_t move_ms; /* When that was received. */
+    uint64_t move_ms;   /* When that was received. */
+    uint32_t commit_ms; /* Of the slowest group that this node leads. */
+    uint64_t update_ms; /* When that is computed again. */
 };
 
 NODE_SERVICE_STATE(status_broadcast);
@@ -104,6 +112,28 @@ bool status_broadcast_is_full(const struct node *n, uint32_t node)
 uint32_t status_broadcast_missed(const struct node *n, uint32_t node)
 {
     return node == n->config.id ? heal_missed(n) : of_node(n, node).missed;
+}
+
+void status_broadcast_tick(struct node *n)
+{
+    struct status_broadcast *s = n->status_broadcast;
+
+    if (n->now_ms < s->update_ms) {
+        return;
+    }
+    s->update_ms = n->now_ms + LATENCY_UPDATE_MS;
+    s->commit_ms = 0;
+    for (group_id id = 0; id < n->groups_end; id++) {
+        uint32_t ms = n->groups[id] != NULL ? group_commit_ms(n->groups[id]) : 0;
+
+        s->commit_ms = KV_MAX(s->commit_ms, ms);
+    }
+    n->commit_ms = s->commit_ms;
+    for (uint32_t i = 0; i < n->nodes_end; i++) {
+        if (n->now_ms < s->nodes[i].heard_ms + STATUS_BROADCAST_FRESH_MS) {
+            n->commit_ms = KV_MAX(n->commit_ms, s->nodes[i].commit_ms);
+        }
+    }
 }
 
 /* ---- resharding ---- */
@@ -224,7 +254,10 @@ void status_broadcast_frame(struct node *n, struct peer *p)
     if (n->map.level >= LEVEL_PROGRESS) {
         status.point = recovery_point_record(n);
     }
-    status.checkpoint_ticket = checkpoint_turns_ticket(&n->checkpoint_turns);
+    if (n->map.level >= LEVEL_COALESCE) {
+        status.checkpoint_ticket = checkpoint_turns_ticket(&n->checkpoint_turns);
+        status.commit_ms = n->status_broadcast->commit_ms;
+    }
     status.groups =
         arena_alloc(&n->peers->arena_out, (n->groups_end + 1) * sizeof *status.groups);
     for (group_id id = 0; status.groups != NULL && id < n->groups_end; id++) {
@@ -255,7 +288,8 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
                              status.is_full,
                              n->now_ms,
                              peers_find(n->peers, from)->incarnation,
-                             status.stored_epoch};
+                             status.stored_epoch,
+                             KV_MIN(status.commit_ms, (uint32_t)LATENCY_MS_MAX)};
     if (status.is_full) {
         n->peer_full_ms = n->now_ms + STATUS_BROADCAST_FRESH_MS;
     }

@@ -2,9 +2,9 @@
  * nodes.
  *
  * Once a second, and after a change, each node sends all others the status of the
- * groups that it leads, whether its disk is full, and which node it cannot reach. Any
- * node can thus report moves (moves.h), and the leader of `meta` can estimate the cost
- * of a change.
+ * groups that it leads, whether its disk is full, which node it cannot reach, its
+ * commit latency and its checkpoint ticket. Any node can thus report moves (moves.h),
+ * and the leader of `meta` can estimate the cost of a change.
  *
  * A status may be late or missing. It is used for scheduling and for messages.
  * Resharding also relies on facts in it that stay true once they are: a stored epoch, a

@@ -116,7 +116,7 @@ static bool voters_check(struct group *g)
             continue;
         }
         if (v->stall_ms == 0) {
-            v->stall_ms = g->now_ms + PACE_STALL_MS;
+            v->stall_ms = g->now_ms + node_timeout_ms(g->node, PACE_STALL_MS, 2);
         }
         waits = waits || g->now_ms < v->stall_ms;
     }

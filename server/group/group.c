@@ -646,6 +646,11 @@ uint64_t group_deadline_ms(const struct group *g)
     return earlier(at, flush_deadline_ms(g));
 }
 
+uint32_t group_commit_ms(const struct group *g)
+{
+    return commit_latency_ms(&g->latency, g->node->now_ms);
+}
+
 bool group_is_dirty(const struct group *g)
 {
     return g->dirty;

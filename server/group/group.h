@@ -152,6 +152,8 @@ uint64_t group_deadline_ms(const struct group *g);
  * entry that told it. */
 const struct clock *group_clock(const struct group *g, raft_term *out_term);
 bool group_is_dirty(const struct group *g); /* group_flush() has something to do. */
+/* Returns how long its commits take (server/latency.h), or 0 unless it leads. */
+uint32_t group_commit_ms(const struct group *g);
 bool group_is_leader(const struct group *g);
 /* Returns why this replica stopped leading since the last call, or NULL. Static
  * text. */

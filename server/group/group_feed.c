@@ -179,6 +179,7 @@ static void note_role(struct group *g, const struct raft_update *up)
             g->step_down_reason = step_down_reason(g, up);
         }
         g->handing_over = false;
+        g->latency = (struct commit_latency){0};
     }
     g->role = up->role;
     g->leader = up->leader;
@@ -201,6 +202,9 @@ static void feed_note(struct group *g, const struct raft_update *up)
 {
     g->raft_deadline_ms = up->deadline_ms;
     note_role(g, up);
+    if (g->role == RAFT_LEADER) {
+        commit_latency_step(&g->latency, g->now_ms, g->last.index, up->commit);
+    }
     for (uint32_t i = 0; i < up->reads_count; i++) {
         group_read_confirmed(g, &up->reads[i]);
     }

@@ -34,6 +34,7 @@
 #include "server/group/group_cold.h"
 #include "server/group/group_features.h"
 #include "server/apply/history.h"
+#include "server/latency.h"
 #include "server/node.h"
 #include "server/group/pending.h"
 #include "server/request/reply.h"
@@ -151,6 +152,8 @@ struct group {
     raft_term matched_term; /* Of the last applied entry. */
     raft_term slots_term;   /* OWN_SLOTS was proposed in this term; 0 not yet. */
     raft_term jump_term;    /* A jump is being proposed in this term; 0 none. */
+
+    struct commit_latency latency;
 
     /* Reads. */
     struct request_list reads_queued;

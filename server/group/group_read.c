@@ -8,8 +8,8 @@
  * reads of all groups wait, and its first confirmation lets them start together. Their
  * heartbeats then share one frame, and so do the replies. Each group still gets its own
  * confirmation, so this only delays the start of a round, by NODE_READ_ROUND_MS at
- * most. If no peer is near, the delay would cost more than the frames, and no group
- * waits.
+ * most. If peers are distant, the rounds of a group overlap, and begin at intervals of
+ * a small part of the round trip.
  *
  * A read that its follower has confirmed (raft/read.h) skips the queue and the round,
  * and joins a batch that only waits for its index.
@@ -108,6 +108,7 @@ void group_read_flush(struct group *g)
     batch_fill(g, b);
     ev.u.read.tag = b->tag;
     ev.u.read.ask = peers_first_replica(g->node, g->id);
+    ev.u.read.overlaps = round->overlaps;
     rc = group_feed(g, &ev);
     if (rc == 0) {
         round->is_begun = round->is_begun || !b->confirmed;

@@ -371,7 +371,7 @@ void group_repair_flush(struct group *g)
         feed_impaired(g, true);
     }
     if (g->now_ms >= d->fetch_ms) {
-        d->fetch_ms = g->now_ms + GROUP_FETCH_MS;
+        d->fetch_ms = g->now_ms + GROUP_FETCH_MS + g->node->timing.trip_ms;
         if (!give_up(g)) {
             fetch(g);
         }

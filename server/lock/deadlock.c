@@ -50,7 +50,8 @@ void deadlock_notify(struct node *n, group_id group)
     if (n->map.level >= LEVEL_PATTERNS) {
         (void)fields_put_u16(body + 1, group);
         deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body),
-                      n->now_ms + DEADLOCK_TIMEOUT_MS, notify_done, NULL);
+                      n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3),
+                      notify_done, NULL);
     }
 }
 
@@ -111,7 +112,8 @@ static void round_begin(struct node *n, struct deadlock *d)
         d->is_round = true;
         d->in_flight++;
         deadlock_send(n, group, kv_bytes(body, sizeof body),
-                      n->now_ms + DEADLOCK_TIMEOUT_MS, on_reply, d);
+                      n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3), on_reply,
+                      d);
     }
 }
 
@@ -124,8 +126,8 @@ static void victim_cancel(struct node *n, struct deadlock *d,
     p = fields_put_bytes(fields_put_bytes(p, v->lock), kv_bytes_str(v->why));
     d->in_flight++;
     deadlock_send(n, map_group_for_key(&n->map, v->lock),
-                  kv_bytes(body, (size_t)(p - body)), n->now_ms + DEADLOCK_TIMEOUT_MS,
-                  on_reply, d);
+                  kv_bytes(body, (size_t)(p - body)),
+                  n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3), on_reply, d);
 }
 
 static void round_analyze(struct node *n, struct deadlock *d)

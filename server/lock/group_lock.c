@@ -205,7 +205,8 @@ static void lease_renew(struct group *g, struct lease *l)
 static uint64_t wait_end_ms(const struct group *g, const struct request *req)
 {
     uint64_t left = req->deadline_ms - KV_MIN(req->deadline_ms, g->now_ms);
-    uint64_t answer_ms = req->is_write ? LOCK_ANSWER_MS : LOCK_REREAD_MS;
+    uint64_t answer_ms =
+        req->is_write ? LOCK_ANSWER_MS : LOCK_REREAD_MS + g->node->timing.trip_ms;
 
     return KV_MIN(g->now_ms + req->rpc.options.wait_ms,
                   req->deadline_ms - KV_MIN(left / 4, answer_ms));

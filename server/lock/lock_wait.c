@@ -32,9 +32,10 @@ static void series_send(struct node *n, struct series *s)
 
     s->is_last = n->now_ms >= s->wait_end_ms;
     o->wait_ms = s->is_last ? 1 : (uint32_t)(s->wait_end_ms - n->now_ms);
-    o->deadline_ms = o->wait_ms > SERIES_STEP_MS
-                         ? SERIES_STEP_MS
-                         : o->wait_ms + KV_MAX(default_ms, (uint32_t)SERIES_LEAVE_MS);
+    o->deadline_ms =
+        o->wait_ms > SERIES_STEP_MS
+            ? SERIES_STEP_MS
+            : o->wait_ms + KV_MAX(default_ms, node_timeout_ms(n, SERIES_LEAVE_MS, 3));
     o->deadline_ms = KV_MIN(o->deadline_ms, (uint32_t)NODE_DEADLINE_MS_MAX);
     o->has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     s->req->deadline_ms = n->now_ms + o->deadline_ms;
@@ -52,7 +53,8 @@ static void series_on_done(struct node *n, void *owner, const struct rpc_reply *
     if (reply->error != 0) {
         is_open = req->may_be_held || n->now_ms < s->wait_end_ms;
     }
-    if (is_open && !s->is_last && n->now_ms + SERIES_EARLY_MS >= req->deadline_ms &&
+    if (is_open && !s->is_last &&
+        n->now_ms + SERIES_EARLY_MS + n->timing.trip_ms >= req->deadline_ms &&
         n->phase == NODE_RUNNING && !req->is_cancelled && reply_has_room(req)) {
         series_send(n, s);
     } else if (reply->error != 0) {

@@ -172,6 +172,7 @@ static struct raft_timing timing_of(const struct node *n)
                        ? 0
                        : KV_MAX(ELECTION_TRIPS * voter_ms, stalls_ms)),
         .trip_ms = voter_ms,
+        .commit_ms = n->commit_ms,
         .window_scale = KV_MIN(1 + any_ms / WINDOW_TRIP_MS, (uint32_t)WINDOW_SCALE_MAX),
     };
 }
@@ -181,7 +182,8 @@ static void timing_update(struct node *n)
     struct raft_timing t = timing_of(n);
 
     if (t.election_timeout_ms == n->timing.election_timeout_ms &&
-        t.trip_ms == n->timing.trip_ms && t.window_scale == n->timing.window_scale) {
+        t.trip_ms == n->timing.trip_ms && t.commit_ms == n->timing.commit_ms &&
+        t.window_scale == n->timing.window_scale) {
         return;
     }
     n->timing = t;

@@ -264,7 +264,8 @@ static void forward(struct node *n, struct request *req, uint32_t leader)
     uint64_t left = req->deadline_ms - n->now_ms;
     /* The other node gives up a little earlier, so that its answer, which knows more
      * than our silence, arrives in time. */
-    uint64_t theirs = left - KV_MIN(left / 4, (uint64_t)ROUTER_ANSWER_MS);
+    uint64_t theirs =
+        left - KV_MIN(left / 4, (uint64_t)ROUTER_ANSWER_MS + n->timing.trip_ms);
     struct peers_forward f = {
         .node = leader,
         .id = r->forward_id + 1,

@@ -217,7 +217,8 @@ static void call_send(struct move_driver *d)
     d->sent_ms = n->now_ms;
     rpc_request_init(&q, d->method, 0);
     q.value = buf_bytes(&d->message);
-    subrequest_group(n, call_target(d), &q, n->now_ms + CALL_MS, call_done, d->call);
+    subrequest_group(n, call_target(d), &q, n->now_ms + node_timeout_ms(n, CALL_MS, 3),
+                     call_done, d->call);
 }
 
 /* Makes d->message the current request, and `next` the stage after its reply. */

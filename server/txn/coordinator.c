@@ -18,6 +18,8 @@
 
 enum {
     CROSS_EQUAL_TRIES_MAX = 8, /* Then a reader counts as older than all writers. */
+    CROSS_SLOW_READ_MS = 100,  /* After so long, a read takes claims at once. */
+    CROSS_SLOW_KEEP_MS = 30 * 1000, /* So do the same reads during this time. */
     CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
 };
 
@@ -28,12 +30,12 @@ static const uint64_t cross_once_options =
     RPC_OPT_BIT(RPC_OPT_stamp) | RPC_OPT_BIT(RPC_OPT_fence) |
     RPC_OPT_BIT(RPC_OPT_under);
 
-/* Returns the local replica of the first group, marked for flushing, or NULL. */
 uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
-    return COORDINATOR_LOCK_WAIT_MS + 4 * n->timing.trip_ms;
+    return node_timeout_ms(n, COORDINATOR_LOCK_WAIT_MS, 4);
 }
 
+/* Returns the local replica of the first group, marked for flushing, or NULL. */
 static struct group *group_of(const struct cross *x)
 {
     struct group *g = node_group(x->node, x->id.group);
@@ -395,6 +397,22 @@ static void resubmit(struct cross *x)
     cross_free(x);
 }
 
+/* Returns true if this read, or a recent one of the same keys, has lost much time in
+ * attempts without claims. */
+static bool claims_recall(const struct cross *x, bool follows_error)
+{
+    uint64_t hash = kv_hash64(x->req->txn.data, x->req->txn.len);
+    struct cross_slow_read *slow = cross_slow_read_of(x->node, hash);
+    uint64_t now_ms = x->node->now_ms;
+
+    if (follows_error) {
+        slow->until_ms = 0;
+    } else if (x->tries > 1 && x->waited_ms >= CROSS_SLOW_READ_MS) {
+        *slow = (struct cross_slow_read){hash, now_ms + CROSS_SLOW_KEEP_MS};
+    }
+    return slow->hash == hash && now_ms < slow->until_ms;
+}
+
 /* Starts an attempt of a read-only transaction, or returns false if it needs locks.
  * After an error it takes no claims, so that it delays no writer while it waits for a
  * group that is unavailable. */
@@ -407,7 +425,9 @@ static bool read_begin(struct cross *x, bool follows_error)
     if (is_contended && x->node->map.level < LEVEL_PROGRESS) {
         return false;
     }
-    x->takes_claims = is_contended && !follows_error;
+    x->takes_claims = x->node->map.level >= LEVEL_PROGRESS &&
+                      (claims_recall(x, follows_error) || is_contended) &&
+                      !follows_error;
     if (x->takes_claims) { /* Slow attempts need claims that last as long. */
         x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, x->waited_ms / 2);
         attempt_timeout_double(x);
@@ -755,7 +775,9 @@ static void ends_send(struct cross *x)
             share_send(s, RPC_TXN_END, &p, 0,
                        x->req != NULL
                            ? x->req->deadline_ms
-                           : n->now_ms + coordinator_recovery_ms(x->end_rounds));
+                           : n->now_ms +
+                                 node_timeout_ms(
+                                     n, coordinator_recovery_ms(x->end_rounds), 2));
         }
     }
     x->end_rounds += x->req == NULL;

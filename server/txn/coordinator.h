@@ -18,10 +18,11 @@
  * results (server/apply/txn_record.h), as it does if the reply to a txn.end is lost.
  *
  * A read-only transaction is atomic if no group changed or locked its keys between the
- * two rounds. After three failed attempts it holds writers back with read claims
- * (group_read_claim.h), or below LEVEL_PROGRESS with locks. Only such a transaction may
- * have a wide range (server/apply/txn.h), which goes to every group. The results must
- * then come from the groups' versions in one cluster map, as in fanout.h.
+ * two rounds. After three failed attempts, or a slow one, it holds writers back with
+ * read claims (group_read_claim.h), or below LEVEL_PROGRESS with locks. Only such a
+ * transaction may have a wide range (server/apply/txn.h), which goes to every group.
+ * The results must then come from the groups' versions in one cluster map, as in
+ * fanout.h.
  *
  * Slots may move between groups (move_rule.h), but never out of a group with a prepared
  * part. A group that lacks a slot votes VOTE_MOVED, and the attempt is aborted. The
@@ -56,11 +57,11 @@
 
 enum {
     COORDINATOR_LOCK_WAIT_MS = 100, /* On a LAN. */
+    COORDINATOR_AGE_SHIFT = 20, /* Of the wall time in ms, in a transaction's age. */
 };
 
-/* How long a transaction that holds locks waits for other locks, and how long a
- * prepared part waits before it requests the outcome. A part is locked for about four
- * round trips. */
+/* How long a transaction that holds locks waits for other locks. A part is locked for
+ * about three commits. */
 uint32_t coordinator_lock_wait_ms(const struct node *n);
 
 /* An attempt's time for collecting votes, or for holding read claims, doubles after

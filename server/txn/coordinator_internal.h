@@ -92,6 +92,11 @@ struct cross {
     struct share shares[]; /* [0] is the coordinator's; in a delegate, [1] the first. */
 };
 
+/* A read-only transaction that needed read claims. */
+struct cross_slow_read {
+    uint64_t hash, until_ms;
+};
+
 /* True for the first group's share in a delegate. */
 static inline bool share_is_first(const struct share *s)
 {
@@ -114,6 +119,8 @@ void cross_free(struct cross *x);
 struct request *cross_request_take(struct cross *x);
 uint64_t cross_number_next(struct node *n);
 struct heat_table *cross_heat(const struct node *n);
+/* Returns the table entry for a hash, which another hash may occupy. */
+struct cross_slow_read *cross_slow_read_of(const struct node *n, uint64_t hash);
 
 /* ---- coordinator_split.c ---- */
 

@@ -8,7 +8,7 @@
 
 enum {
     CROSS_PAUSE_MS = 10, /* Before a retry after an error. */
-    CROSS_AGE_SHIFT = 20,
+    CROSS_SLOW_READS = 64,
     CROSS_KEPT_BLOCK_BYTES = 1024,
     CROSS_OVERLAP_MAX = 64, /* Recent transactions that a new one is compared with. */
 };
@@ -20,6 +20,7 @@ struct crosses {
     uint64_t pause_ms; /* The earliest end of a pause. */
     raft_term terms[KV_GROUPS_MAX];
     struct heat_table heat;
+    struct cross_slow_read slow_reads[CROSS_SLOW_READS];
 };
 
 /* ---- life cycle ---- */
@@ -102,6 +103,11 @@ struct heat_table *cross_heat(const struct node *n)
     return &n->crosses->heat;
 }
 
+struct cross_slow_read *cross_slow_read_of(const struct node *n, uint64_t hash)
+{
+    return &n->crosses->slow_reads[hash % CROSS_SLOW_READS];
+}
+
 /* Counts a conflict if a transaction in progress uses one of the group's keys of `x`.
  * These keys are not locked, so this keeps them hot while they would conflict. */
 static void overlap_count(const struct cross *x)
@@ -133,8 +139,8 @@ void coordinator_submit(struct node *n, struct request *req)
     }
     stages_enter(req, TRACE_PEERS, node_recent_us(n));
     x->id.group = x->shares[0].member.group;
-    x->age = n->env->ops->wall_ms(n->env) << CROSS_AGE_SHIFT |
-             random_bits >> (64 - CROSS_AGE_SHIFT);
+    x->age = n->env->ops->wall_ms(n->env) << COORDINATOR_AGE_SHIFT |
+             random_bits >> (64 - COORDINATOR_AGE_SHIFT);
     if (req->is_part) {
         x->age = part_of(req->rpc.value).age;
     }

@@ -31,6 +31,13 @@ enum {
 
 GROUP_FEATURE_STATE(txn);
 
+/* How long a prepared part waits before it requests the outcome. The request needs no
+ * commit, so slow disks do not delay the discovery of a lost coordinator. */
+static uint32_t ask_pause_ms(const struct node *n)
+{
+    return COORDINATOR_LOCK_WAIT_MS + 4 * n->timing.trip_ms;
+}
+
 /* ---- replies ---- */
 
 void group_txn_reply(struct group *g, struct request *req, enum vote_word word)
@@ -344,8 +351,7 @@ bool group_txn_applied(struct group *g, struct request *req, int code)
     } else if (held != NULL) {
         /* Time spent waiting for locks counts, since the attempt may have been aborted
          * meanwhile. */
-        held->ask_ms =
-            group_txn_wait_since_ms(g, req) + coordinator_lock_wait_ms(g->node);
+        held->ask_ms = group_txn_wait_since_ms(g, req) + ask_pause_ms(g->node);
         (void)KV_FAILPOINT(txn_voted);
     }
     return false;
@@ -374,7 +380,7 @@ static void query_done(struct node *n, void *owner, const struct rpc_reply *repl
         p->is_asking = false;
         p->failed_asks = has_reply ? 0 : p->failed_asks + 1;
         p->is_void = has_reply && vote.word == VOTE_VOID;
-        p->ask_ms = n->now_ms + (p->is_void ? 0 : coordinator_lock_wait_ms(n));
+        p->ask_ms = n->now_ms + (p->is_void ? 0 : ask_pause_ms(n));
         node_group_touch(n, q->group);
         group_wake(g);
     }
@@ -399,8 +405,9 @@ static void part_ask(struct group *g, struct prepared *p)
     p->is_asking = true;
     g->stats.txn_asked++;
     subrequest_group(g->node, p->part.id.group, &q,
-                     g->now_ms + coordinator_recovery_ms(p->failed_asks), query_done,
-                     query);
+                     g->now_ms + coordinator_recovery_ms(p->failed_asks) +
+                         2 * (uint64_t)g->node->timing.trip_ms,
+                     query_done, query);
 }
 
 static void parts_recover(struct group *g)
@@ -413,7 +420,7 @@ static void parts_recover(struct group *g)
         if (p->is_asking || p->ask_ms > g->now_ms) {
             continue;
         }
-        p->ask_ms = g->now_ms + coordinator_lock_wait_ms(g->node);
+        p->ask_ms = g->now_ms + ask_pause_ms(g->node);
         if (map_group_is_retired(&g->node->map, p->part.id.group)) {
             p->is_void = true;
         }

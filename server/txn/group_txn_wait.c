@@ -8,8 +8,9 @@
  * DECIDEs resume first, then ordinary requests in order of arrival, then PREPAREs by
  * age. To prevent starvation, a request that has waited for PARK_RESERVE_MS reserves
  * its keys: no PREPARE later in this order may lock them. The reservation lapses if the
- * lock that the request waits for is overdue. Such a lock depends on an unavailable
- * group, so the reservation would not help and would only block others.
+ * lock that the request waits for is overdue: its coordinator does not answer, or it
+ * has lasted for eight commits. Such a lock depends on an unavailable group, so the
+ * reservation would not help and would only block others.
  *
  * A PREPARE for a contended key does not wait if its coordinator can delegate the
  * transaction to this group (server/txn/coordinator.h). It gets VOTE_HOT.
@@ -150,6 +151,26 @@ static uint64_t order_of_prepare(const struct parked *p)
     return p->part.age | UINT64_C(1) << 63;
 }
 
+static bool is_overdue(const struct group *g, const struct prepared *p)
+{
+    return p->failed_asks > 0 ||
+           held_ms(g, p) >= 2 * (uint64_t)coordinator_lock_wait_ms(g->node);
+}
+
+/* A transaction that has locks in other groups passes a read that is younger. Otherwise
+ * readers in alternating groups could abort it forever. Ages come from wall clocks, so
+ * this ends when the read has waited for as long as a transaction takes. */
+static bool may_overtake(const struct group *g, const struct parked *p,
+                         const struct request *w)
+{
+    uint64_t waited_ms = g->now_ms - w->parked->since_ms;
+    struct env *env = g->node->env;
+
+    return !w->is_write && (p->part.flags & PART_ALONE) == 0 &&
+           waited_ms < coordinator_lock_wait_ms(g->node) &&
+           (p->part.age >> COORDINATOR_AGE_SHIFT) + waited_ms < env->ops->wall_ms(env);
+}
+
 static bool is_reserved(const struct group *g, const struct parked *p)
 {
     for (const struct request *w = g->txn_wait_state->parked.head; w != NULL;
@@ -158,11 +179,11 @@ static bool is_reserved(const struct group *g, const struct parked *p)
             break;
         }
         if (w->parked->since_ms + PARK_RESERVE_MS <= g->now_ms &&
+            !may_overtake(g, p, w) &&
             claims_meet(&w->parked->claims, &p->claims) != NULL) {
             const struct prepared *holder = holder_of(g, w);
 
-            if (holder == NULL ||
-                held_ms(g, holder) < 2 * (uint64_t)coordinator_lock_wait_ms(g->node)) {
+            if (holder == NULL || !is_overdue(g, holder)) {
                 return true;
             }
         }
@@ -355,6 +376,19 @@ static int claims_of_read(struct request *req, struct parked *p)
     KV_UNREACHABLE();
 }
 
+/* True for the second round of a read without claims. Waiting for a lock would only
+ * show it that its keys have changed. */
+static bool is_unclaimed_recheck(const struct request *req)
+{
+    struct part p;
+
+    if (req->rpc.method != RPC_TXN_READ) {
+        return false;
+    }
+    p = part_of(req->rpc.value);
+    return p.list != RPC_TXN_COMPARES && p.id.term == 0;
+}
+
 bool group_txn_wait_read(struct group *g, struct request *req)
 {
     bool is_new = req->parked == NULL;
@@ -373,7 +407,11 @@ bool group_txn_wait_read(struct group *g, struct request *req)
     if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
         return false;
     }
-    park(g, req);
+    if (holder != NULL && is_unclaimed_recheck(req)) {
+        group_txn_reply(g, req, VOTE_CHANGED);
+    } else {
+        park(g, req);
+    }
     return true;
 }
 

@@ -25,7 +25,12 @@ enum {
     MARK_PROBE_MS = 5000,  /* Its deadline after a failure, and the longest one. */
     MARK_REACH_MS = 100,   /* The longest wait for feeds. */
     MARK_PAUSE_FACTOR = 4, /* Of a snapshot's duration. */
+    /* A mark costs about 45 µs per watch. The pause is ten times that cost while it
+     * stays short, and otherwise four times. */
     MARK_WATCHES_PER_MS = 2,
+    MARK_SHORT_PAUSE_MS = 64,
+    MARK_MANY_WATCHES_PER_MS = 6,
+    MARK_COMMITS = 16, /* That a snapshot may take beyond these deadlines. */
     MARK_PAUSE_MS_MIN = 2,
     MARK_PAUSE_MS_MAX = 1000,
     MARK_READERS_MAX = 256, /* Watches that share a read of one slot. */
@@ -255,12 +260,19 @@ void watch_mark_advanced(struct watch *w)
     }
 }
 
+static uint64_t overdue_at_ms(const struct watches *ws, const struct watch_marks *m)
+{
+    return m->overdue_ms == 0
+               ? UINT64_MAX
+               : m->overdue_ms + node_timeout_ms(ws->node, 0, MARK_COMMITS * 3 / 2);
+}
+
 void watch_mark_end_if_overdue(struct watches *ws, struct watch *w)
 {
     const struct watch_marks *m = w->marks;
 
-    if (m != NULL && !m->is_poll && m->overdue_ms != 0 &&
-        ws->node->now_ms >= m->overdue_ms && w->end_code == 0) {
+    if (m != NULL && !m->is_poll && ws->node->now_ms >= overdue_at_ms(ws, m) &&
+        w->end_code == 0) {
         w->relay->is_overdue = true;
         watch_over(ws, w, KV_ENOLEADER, 0);
     }
@@ -271,7 +283,7 @@ void watch_mark_poll(struct watches *ws, struct watch *w, struct watch_state *io
     struct watch_marks *m = w->marks;
 
     m->is_poll = true;
-    io_state->overdue_ms = m->overdue_ms != 0 ? m->overdue_ms : UINT64_MAX;
+    io_state->overdue_ms = overdue_at_ms(ws, m);
     io_state->awaits_mark = m->cut != NULL || watch_mark_is_pending(w);
     /* The feed and the snapshot continue without the poll. */
     if (io_state->awaits_mark && w->list != WATCH_READY &&
@@ -394,7 +406,9 @@ static void slot_read_begin(struct watches *ws)
         read->ids[read->count++] = m->id;
         watch_mark_move(ws, m, MARK_UNLISTED);
     }
-    snapshot_token_submit(ws->node, &keys, 1, ws->node->now_ms + 2 * MARK_HOLD_MS,
+    snapshot_token_submit(ws->node, &keys, 1,
+                          ws->node->now_ms + node_timeout_ms(ws->node, 2 * MARK_HOLD_MS,
+                                                             MARK_COMMITS / 2),
                           on_slot_read, read);
 }
 
@@ -556,26 +570,29 @@ static void snapshot_begin(struct watches *ws)
     for (uint32_t i = 0; i < cut->keys_count; i++) {
         keys[i] = (struct snapshot_keys){cut->keys[i].begin, cut->keys[i].end, false};
     }
+    wait_ms = s->is_failing ? MARK_PROBE_MS : KV_MIN(wait_ms, (uint32_t)MARK_PROBE_MS);
     snapshot_token_submit(n, keys, cut->keys_count,
-                          n->now_ms + (s->is_failing
-                                           ? MARK_PROBE_MS
-                                           : KV_MIN(wait_ms, (uint32_t)MARK_PROBE_MS)),
+                          n->now_ms + node_timeout_ms(n, wait_ms, MARK_COMMITS),
                           on_snapshot, ws);
 }
 
 /* Returns when the next snapshot begins, or UINT64_MAX. */
-static uint64_t snapshot_due_ms(const struct watch_snapshots *s)
+static uint64_t snapshot_due_ms(const struct watches *ws)
 {
+    const struct watch_snapshots *s = &ws->snapshots;
+    uint32_t pause_ms_max =
+        node_timeout_ms(ws->node, MARK_PAUSE_MS_MAX, MARK_COMMITS / 2);
     uint32_t users_count = s->latest != NULL ? s->latest->users_count : 0;
+    uint32_t marks_ms =
+        KV_MIN(users_count / MARK_WATCHES_PER_MS, (uint32_t)MARK_SHORT_PAUSE_MS);
     uint32_t pause_ms = MARK_PAUSE_MS_MIN + MARK_PAUSE_FACTOR * s->took_ms +
-                        users_count / MARK_WATCHES_PER_MS;
+                        KV_MAX(marks_ms, users_count / MARK_MANY_WATCHES_PER_MS);
 
     if (s->phase != SNAPSHOT_IDLE || s->lists[MARK_WAITING].head == NULL) {
         return UINT64_MAX;
     }
-    return s->ended_ms + (s->is_failing
-                              ? MARK_PAUSE_MS_MAX
-                              : KV_MIN(pause_ms, (uint32_t)MARK_PAUSE_MS_MAX));
+    return s->ended_ms +
+           (s->is_failing ? MARK_PAUSE_MS_MAX : KV_MIN(pause_ms, pause_ms_max));
 }
 
 void watch_marks_tick(struct watches *ws)
@@ -600,7 +617,7 @@ void watch_marks_tick(struct watches *ws)
     while (s->lists[MARK_TO_READ].head != NULL) {
         slot_read_begin(ws);
     }
-    if (now_ms >= snapshot_due_ms(s)) {
+    if (now_ms >= snapshot_due_ms(ws)) {
         snapshot_begin(ws);
     }
 }
@@ -621,7 +638,7 @@ uint64_t watch_marks_deadline_ms(const struct watches *ws)
 {
     const struct watch_snapshots *s = &ws->snapshots;
     uint64_t first = s->phase == SNAPSHOT_REACHING ? s->ended_ms + MARK_REACH_MS
-                                                   : snapshot_due_ms(s);
+                                                   : snapshot_due_ms(ws);
 
     if (s->lists[MARK_TO_READ].head != NULL) {
         return ws->node->now_ms;

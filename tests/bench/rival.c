@@ -2,7 +2,7 @@
  *
  *     kvrival etcd|redis|kvd -e H:P,... [-m put|get|fill|gap] [-c 64] [-f 1] [-t 10]
  *             [-w 1] [-v 256] [-k 100000] [-s] [-r 1]
- *             [-W WORKLOAD [-p bench/] [-S] [-T DIR] [-l TTL]]
+ *             [-W WORKLOAD [-p bench/] [-S] [-T DIR] [-l TTL] [-R RATE]]
  *
  *     -e  endpoints; clients are dealt out to them in turn
  *     -m  fill: puts every key once, with 1,024 requests under way, and ends
@@ -16,6 +16,7 @@
  *     -S  that workload uses libkv's sessions; etcd has no equivalent and ignores it
  *     -T  that workload uses mutual TLS, with ca.crt, tls.crt and tls.key of DIR
  *     -l  that workload's keys are leases with this TTL in seconds
+ *     -R  that workload is an open loop with this many transactions per second
  *
  * The systems etcd-http and kvd-http take -m put and get as JSON (rival_http.c).
  *
@@ -337,7 +338,7 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
     const char *endpoints = NULL;
     int option;
 
-    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:ST:l:")) != -1) {
+    while ((option = getopt(argc, argv, "e:m:c:f:t:w:v:k:sW:p:r:ST:l:R:")) != -1) {
         switch (option) {
         case 'e':
             endpoints = optarg;
@@ -382,6 +383,9 @@ static const char *options_read(struct rival *r, int argc, char **argv, bool *ou
             break;
         case 'l':
             r->lease_s = number(optarg, 86400);
+            break;
+        case 'R':
+            r->rate = number(optarg, 1000000);
             break;
         case 'r':
             prng_init(&r->prng, number(optarg, UINT32_MAX));
@@ -436,8 +440,8 @@ int main(int argc, char **argv)
     if (r.workload != NULL) {
         return rival_work_run(&r, endpoints, warmup_ms, ms);
     }
-    if (r.has_sessions || r.tls_dir != NULL) {
-        rival_die("-S and -T need -W");
+    if (r.has_sessions || r.tls_dir != NULL || r.rate != 0) {
+        rival_die("-R, -S and -T need -W");
     }
     if (r.shared && r.wire != &rival_etcd) {
         rival_die("-s needs etcd or -W");

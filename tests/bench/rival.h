@@ -62,6 +62,7 @@ struct rival {
     const char *tls_dir;  /* The workload's certificates; NULL without TLS. */
     bool has_sessions;    /* The workload uses libkv's exactly-once sessions. */
     uint32_t lease_s;     /* If not 0, the workload's keys are leases of this TTL. */
+    uint32_t rate;        /* Transactions that are due per second; 0: a closed loop. */
     uint32_t clients, flight, value_bytes;
     uint64_t keys, next_key;
     struct prng prng;

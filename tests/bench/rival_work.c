@@ -16,7 +16,11 @@
  * the above, for `lock` one that changes the holder, and for `watch` and `cache` one
  * event. As in kvctl bench, those count that begin after the warm-up, and the
  * measurement ends with the last response. The result line has an eighth field, the
- * number of transactions including the warm-up.
+ * number of transactions including the warm-up, and a ninth, the longest time in ms
+ * between two successes after it.
+ *
+ * With -R, transactions are due at fixed times, and their latency counts from then,
+ * also if all clients are busy. This corrects for coordinated omission.
  *
  * Reads must return exactly the expected keys with values of the full size, a lock must
  * have one holder at a time, each watch must deliver each put once and in order, and no
@@ -29,6 +33,8 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
 
 #include "client/kvctl/bench/keys.h"
 #include "common/base/arena.h"
@@ -36,6 +42,7 @@
 
 enum {
     NS_PER_MS = 1000 * 1000,
+    NS_PER_S = 1000 * NS_PER_MS,
     KEY_DIGITS = 10,
     SCAN_ROWS = 50,
     YCSB_SCAN_ROWS_MAX = 100,
@@ -101,6 +108,12 @@ struct rival_work {
     uint64_t total;   /* Successful transactions, including the warm-up. */
     struct rival_worker *holder, *last_holder;
     uint32_t writers; /* The workers that send requests; the others only watch. */
+    uint64_t success_ns, gap_ns; /* The latest success; the longest time before one. */
+    /* The open loop. */
+    struct rival_worker *idle;
+    uint64_t due_ns; /* Of the next transaction. */
+    int timer_fd;    /* libuv's timers have only milliseconds. */
+    uv_poll_t timer;
 };
 
 static size_t key_format(const struct rival *r, uint64_t number, char *out)
@@ -149,6 +162,15 @@ static void transaction_begin(struct rival_worker *w)
     enum kind kind = work->load->kind;
 
     w->begun_ns = rival_now_ns();
+    if (r->rate != 0 && work->due_ns > w->begun_ns) {
+        w->next_idle = work->idle;
+        work->idle = w;
+        return;
+    }
+    if (r->rate != 0) {
+        w->begun_ns = work->due_ns;
+        work->due_ns += work->due_ns < r->end_ns ? NS_PER_S / r->rate : 0;
+    }
     w->counts = true;
     if (kind == KIND_FILL ? r->next_key == r->keys : w->begun_ns >= r->end_ns) {
         if (--work->active == 0) {
@@ -171,6 +193,42 @@ static void transaction_begin(struct rival_worker *w)
     }
 }
 
+static void on_due(uv_poll_t *timer, int status, int events)
+{
+    struct rival_work *work = timer->data;
+    uint64_t ticks;
+
+    (void)status, (void)events;
+    (void)!read(work->timer_fd, &ticks, sizeof ticks);
+    while (work->idle != NULL && work->due_ns <= rival_now_ns()) {
+        struct rival_worker *w = work->idle;
+
+        work->idle = w->next_idle;
+        transaction_begin(w);
+    }
+}
+
+static struct timespec timespec_of(uint64_t ns)
+{
+    return (struct timespec){(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
+}
+
+static void schedule_start(struct rival_work *work)
+{
+    struct itimerspec times = {.it_value = timespec_of(work->last_ns),
+                               .it_interval =
+                                   timespec_of(NS_PER_S / work->setup.rival->rate)};
+
+    work->due_ns = work->last_ns;
+    work->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK);
+    work->timer.data = work;
+    if (timerfd_settime(work->timer_fd, TFD_TIMER_ABSTIME, &times, NULL) != 0 ||
+        uv_poll_init(work->setup.loop, &work->timer, work->timer_fd) != 0 ||
+        uv_poll_start(&work->timer, UV_READABLE, on_due) != 0) {
+        rival_die("cannot start a timer");
+    }
+}
+
 static void failure_count(struct rival *r, const char *error)
 {
     if (r->failed++ == 0) {
@@ -186,6 +244,11 @@ static void success_count(struct rival_work *work, uint64_t begun_ns)
         failure_count(r, "the response arrived after the deadline");
         return;
     }
+    if (work->last_ns > r->count_ns) {
+        work->gap_ns =
+            KV_MAX(work->gap_ns, work->last_ns - KV_MAX(work->success_ns, r->count_ns));
+    }
+    work->success_ns = work->last_ns;
     work->total++;
     if (begun_ns >= r->count_ns) {
         r->done++;
@@ -205,6 +268,9 @@ void rival_work_ready(struct rival_worker *w)
     r->count_ns = work->last_ns + work->warmup_ms * NS_PER_MS;
     r->end_ns = r->count_ns + work->ms * NS_PER_MS;
     work->active = work->writers;
+    if (r->rate != 0) {
+        schedule_start(work);
+    }
     for (uint32_t i = 0; i < work->writers; i++) {
         transaction_begin(&work->workers[i]);
     }
@@ -392,6 +458,6 @@ int rival_work_run(struct rival *r, const char *endpoints, uint64_t warmup_ms,
     }
     (void)uv_run(work.setup.loop, UV_RUN_DEFAULT);
     rival_print(r, work.last_ns > r->count_ns ? work.last_ns - r->count_ns : 1);
-    printf(" %" PRIu64 "\n", work.total);
+    printf(" %" PRIu64 " %.1f\n", work.total, (double)work.gap_ns / NS_PER_MS);
     return r->done > 0 && r->failed == 0 ? 0 : 1;
 }

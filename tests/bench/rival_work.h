@@ -30,6 +30,7 @@ struct rival_worker {
     uint64_t number; /* Of `key`; during a read, of the key of the next row. */
     uint32_t rows_left;
     /* The rest is private to rival_work.c. */
+    struct rival_worker *next_idle;
     uint32_t rows_asked; /* rows_left when the request was sent. */
     bool writes_back;    /* A put of the same key follows the get. */
     bool counts;         /* The transaction is counted when it completes. */

@@ -194,6 +194,9 @@ static void client_send(struct sim *s, struct sim_client *c, uint64_t at,
                                     .len = (uint32_t)b->len});
     c->busy = true;
     c->deadline_us = s->now_us + 7000000;
+    if (s->swarm.is_contended) {
+        c->deadline_us += (uint64_t)NODE_DEADLINE_MS_MAX * 1000;
+    }
     s->counts.ops++;
     heap_push(s, (struct sim_event){.at_us = c->deadline_us,
                                     .kind = EV_CLIENT_WAKE,

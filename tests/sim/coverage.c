@@ -60,6 +60,7 @@ static const struct exception {
     {"count", "watch_feeds_merged",
      "only with small step sizes; server/watch/test_watch_mark.c"},
     {"count", "watch_splits", "only with small step sizes, which the debug build has"},
+    {"count", "contended_rounds", "rare without --strain or --wan"},
     {"count", "partition_flaps", "rare without --partitions"},
     {"count", "partition_via_crashes", "rare without --partitions"},
     {"count", "partition_via_pauses", "rare without --partitions"},

@@ -73,7 +73,8 @@ enum {
     X(47, JUDGE_SPIN, "the event loop does not spin")                       \
     X(48, JUDGE_ATTEMPT, "a wrong clock locks out no other client")         \
     X(49, JUDGE_AVAILABLE, "a tolerated fault stops no request")            \
-    X(50, JUDGE_PATH, "only a broken path is replaced")
+    X(50, JUDGE_PATH, "only a broken path is replaced")                     \
+    X(51, JUDGE_STARVES, "steady transactions starve no request")
 
 enum judge_number {
     JUDGE_NOTHING = 0,

@@ -11,7 +11,12 @@
 #include "tests/sim/wan.h"
 
 enum {
-    PARTITION_ONE_IN = 64, /* Of the seeds. */
+    PARTITION_ONE_IN = 64,     /* Of the seeds. */
+    CONTENDED_ONE_IN = 128,    /* Of the seeds, */
+    CONTENDED_SLOW_ONE_IN = 8, /* and of those of --strain and --wan. */
+    CONTENDED_WRITERS = 16,
+    CONTENDED_ROUNDS = 3,
+    CONTENDED_COMMITS = 60, /* For one round. */
     FAULTS_COUNT = 4,
     STEP_MS = 50,
     SERVE_MS = 5000,        /* From a fault until all requests have succeeded. */
@@ -52,23 +57,52 @@ struct partition {
     struct pair pairs[SIM_NODES_MAX + 1][SIM_NODES_MAX + 1];
 };
 
+static bool contended_draw(const struct sim *s, const struct sim_swarm *fixed)
+{
+    const struct sim_options *o = s->options;
+    struct sim_options lan = *o;
+    struct prng own;
+
+    lan.wan = false;
+    prng_init(&own, s->seed ^ 0x636f6e74656e64);
+    if (o->partitions) {
+        return o->strains;
+    }
+    return !options_are_restricted(&lan) && fixed->nodes == 0 && !s->swarm.is_steady &&
+           prng_below(&own, o->strains || o->wan ? CONTENDED_SLOW_ONE_IN
+                                                 : CONTENDED_ONE_IN) == 0;
+}
+
+static void contended_swarm(struct sim *s, struct prng *own)
+{
+    struct sim_swarm *w = &s->swarm;
+
+    w->is_contended = true;
+    w->old_nodes = 0;
+    w->clients = KV_MIN(w->clients + CONTENDED_WRITERS, (uint32_t)SIM_CLIENTS_MAX);
+    if (w->f.wan_ms == 0 || s->options->strains) {
+        w->f.fsync_ms = (uint32_t)prng_between(own, 50, 900);
+    }
+}
+
 void partition_swarm(struct sim *s, const struct sim_swarm *fixed)
 {
     static const uint32_t sizes[] = {3, 3, 4, 5, 5, 5, 5, 7};
     const struct sim_options *o = s->options;
+    bool is_contended = contended_draw(s, fixed);
     struct sim_swarm *w = &s->swarm;
     struct prng own;
 
     prng_init(&own, s->seed ^ 0x7061727469);
     if ((prng_below(&own, PARTITION_ONE_IN) != 0 || options_are_restricted(o) ||
          o->strains || fixed->nodes != 0 || w->is_steady) &&
-        !o->partitions) {
+        !o->partitions && !is_contended) {
         return;
     }
     swarm_calm(w);
     w->is_steady = false;
     w->is_partition = true;
-    w->nodes = sizes[prng_below(&own, KV_ARRAY_COUNT(sizes))];
+    w->nodes = sizes[prng_below(&own, is_contended ? 4 : KV_ARRAY_COUNT(sizes))];
     w->nodes = fixed->nodes != 0 ? KV_MAX(fixed->nodes, 3u) : w->nodes;
     w->replicas = prng_below(&own, 4) == 0 || w->nodes < 5 ? 3 : 5;
     w->groups = (uint32_t)prng_between(&own, 2, 5);
@@ -82,6 +116,9 @@ void partition_swarm(struct sim *s, const struct sim_swarm *fixed)
     }
     if (prng_below(&own, 6) == 0 || o->wan) {
         w->f.wan_ms = (uint32_t)prng_between(&own, 20, WAN_TRIP_MS_MAX);
+    }
+    if (is_contended) {
+        contended_swarm(s, &own);
     }
 }
 
@@ -405,6 +442,33 @@ static void shapes_run(struct partition *t)
     }
 }
 
+/* Invariant 51. */
+static void contention_run(struct partition *t)
+{
+    struct sim *s = t->s;
+    uint32_t bound_ms = SERVE_MS + CONTENDED_COMMITS * partition_commit_ms(s);
+    struct peace p;
+
+    sim_note(s, 0, "steady transactions begin");
+    s->strain.is_contending = true;
+    steps_run(t, SERVE_MS / 2 + 4 * partition_commit_ms(s));
+    for (uint32_t i = 0; i < CONTENDED_ROUNDS && core_find(s, &p); i++) {
+        partition_round_begin(s);
+        for (uint32_t ms = 0; !sim_failed(s) && !partition_round_is_over(s, &p);
+             ms += STEP_MS) {
+            if (ms >= bound_ms) {
+                judge_fail(&s->judge, JUDGE_STARVES,
+                           "%s after %u ms; a commit takes %u ms", p.why, ms,
+                           partition_commit_ms(s));
+            }
+            steps_run(t, STEP_MS);
+        }
+        s->counts.contended_rounds++;
+    }
+    s->strain.is_contending = false;
+    steps_run(t, 4 * partition_commit_ms(s));
+}
+
 void partition_run(struct sim *s)
 {
     struct partition t = {.s = s};
@@ -412,7 +476,9 @@ void partition_run(struct sim *s)
     steps_run(&t, (uint32_t)(bound_us(s, SERVE_MS) / 2000)); /* The cluster forms. */
     order_draw(&t);
     shape_hold(&t, SHAPE_HEALED, 0);
-    if (faults_draw_between(s, 1, 6) == 1) {
+    if (s->swarm.is_contended) {
+        contention_run(&t);
+    } else if (faults_draw_between(s, 1, 6) == 1) {
         link_flap(&t);
     } else {
         shapes_run(&t);

@@ -4,6 +4,9 @@
  * of partitions, crashes and pauses, and runs rounds of requests during each. Every
  * node has one client for each kind of request.
  *
+ * A contended seed runs the same rounds beside steady transactions, on slow disks or
+ * long round trips (invariant 51).
+ *
  * Threads:  one.
  */
 #ifndef KV_TESTS_SIM_PARTITION_H
@@ -22,6 +25,12 @@ enum partition_request {
     PARTITION_MARK,
     PARTITION_REQUESTS,
 };
+
+/* Returns the longest time that a commit takes in the seed. */
+static inline uint32_t partition_commit_ms(const struct sim *s)
+{
+    return s->swarm.f.wan_ms + 2 * s->swarm.f.fsync_ms;
+}
 
 /* ---- partition.c ---- */
 

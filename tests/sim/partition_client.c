@@ -7,8 +7,8 @@
 #include "tests/sim/partition.h"
 
 enum {
-    DEADLINE_MS = 500,   /* Of one attempt, */
-    DEADLINE_TRIPS = 20, /* plus this many round trips. */
+    DEADLINE_MS = 500,     /* Of one attempt, */
+    DEADLINE_COMMITS = 20, /* plus this many commits. */
 };
 
 #define KEYS_BEGIN kv_bytes_str("part-")
@@ -16,6 +16,7 @@ enum {
 
 struct asker {
     enum partition_request request;
+    bool is_writer; /* Sends transactions without pause in a contended seed. */
     uint64_t round_us;
     uint32_t left; /* Successes that the round needs; also the group of the next key. */
     int error;     /* The latest of the round. */
@@ -29,7 +30,9 @@ static void asker_open(struct sim *s, struct sim_client *c)
     struct asker *a = c->own = kv_mem_zalloc(sizeof *a);
 
     KV_ASSERT(a != NULL);
-    a->request = (enum partition_request)(c->number / s->swarm.nodes);
+    a->is_writer = c->number >= PARTITION_REQUESTS * s->swarm.nodes;
+    a->request = a->is_writer ? PARTITION_TXN
+                              : (enum partition_request)(c->number / s->swarm.nodes);
 }
 
 /* Returns a name in the group that is the same for each `prefix` and `id`. */
@@ -97,16 +100,17 @@ static bool asker_choose(struct sim *s, struct sim_client *c, struct buf *b)
     struct rpc_request q;
     struct buf txn;
 
-    if (a->left == 0 || a->watch_conn == c->conn || kinds_group_of(s, KEYS_END) == 0) {
+    if ((a->left == 0 && !(a->is_writer && s->strain.is_contending)) ||
+        a->watch_conn == c->conn || kinds_group_of(s, KEYS_END) == 0) {
         return false;
     }
     ask_begin(s, c, &q, acquires ? RPC_LOCK_ACQUIRE : requests[a->request].method,
               LINEAR_ADD);
     c->op.key = ASK_OTHER_KEYS;
-    q.key = q.value = name_in(s, a->left, "part", c->number, name);
+    q.key = q.value = name_in(s, KV_MAX(a->left, 1u), "part", c->number, name);
     q.begin = KEYS_BEGIN;
     q.end = KEYS_END;
-    q.options.deadline_ms = DEADLINE_MS + DEADLINE_TRIPS * s->swarm.f.wan_ms;
+    q.options.deadline_ms = DEADLINE_MS + DEADLINE_COMMITS * partition_commit_ms(s);
     q.options.has |= RPC_OPT(deadline_ms);
     buf_init(&txn, 4096);
     if (a->request == PARTITION_QUORUM_GET) {
@@ -139,12 +143,15 @@ static void asker_answer(struct sim *s, struct sim_client *c, const struct rpc_r
         a->error = r->error;
         return;
     }
-    c->wake_us = s->now_us;
+    /* Writers that stay in step would leave gaps for the readers. */
+    c->wake_us =
+        s->now_us +
+        (a->is_writer ? prng_below(&c->prng, 1000ull * partition_commit_ms(s)) : 0);
     if (c->method == RPC_KV_WATCH) {
         a->watch_conn = c->conn;
     } else if (c->method == RPC_LOCK_ACQUIRE) {
         a->token = r->lock_token;
-    } else if (c->op.call_us > a->round_us) {
+    } else if (c->op.call_us > a->round_us && a->left > 0) {
         a->left--;
     }
 }

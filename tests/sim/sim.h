@@ -52,7 +52,8 @@ struct sim_swarm {
     uint32_t log_window, checkpoint_ms;
     uint32_t value_bytes;  /* Of the clients of the kind `large`. */
     bool is_steady;        /* steady.c runs instead of faults. */
-    bool is_partition;     /* partition.c does. */
+    bool is_partition;     /* partition.c does, */
+    bool is_contended;     /* with steady transactions in place of faults. */
     uint32_t direct_nodes; /* Bits by id: they have --disable-indirect-links. */
     uint32_t old_nodes;    /* Bits by id: they run kvd 0.5.0. */
     bool lmdb;             /* The real store on a simulated disk. */
@@ -240,6 +241,7 @@ struct sim_swarm {
     X(partition_rounds)      \
     X(partition_untolerated) \
     X(partition_returns)     \
+    X(contended_rounds)      \
     X(partition_flaps)       \
     X(partition_via_crashes) \
     X(partition_via_pauses)  \
@@ -537,6 +539,7 @@ struct sim_progress {
 
 /* The state of strain.h. */
 struct sim_strain {
+    bool is_contending; /* The writers of a contended seed run. */
     bool is_fsync_over;
     uint32_t in_flight; /* Requests of the batch job. */
 };
