@@ -959,6 +959,7 @@ void state_checkpointed(struct state *st, const struct state_meta *written)
 {
     KV_ASSERT(st->is_frozen);
     if (written == NULL) {
+        st->usage.reserve_bytes = st->usage.bytes; /* Others need the space more. */
         return;
     }
     /* What blind rows replaced was met, and counts no more. */

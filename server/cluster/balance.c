@@ -152,13 +152,13 @@ static bool balance_step(struct node *n, group_id group)
 }
 
 /* One a second; more if so much is led that it would take all day. */
-static uint64_t balance_pace_ms(const struct balance *b)
+static uint64_t balance_pace_ms(const struct node *n, const struct balance *b)
 {
-    uint64_t pace =
-        (uint64_t)BALANCE_EVERY_MS * BALANCE_FEW / KV_MAX(b->leading_count, 1u);
+    /* A request that spans groups should not meet one slow transfer after another. */
+    uint64_t every_ms = KV_MAX((uint32_t)BALANCE_EVERY_MS, 16 * n->commit_ms);
+    uint64_t pace = every_ms * BALANCE_FEW / KV_MAX(b->leading_count, 1u);
 
-    return KV_MIN(KV_MAX(pace, (uint64_t)BALANCE_EVERY_MS_MIN),
-                  (uint64_t)BALANCE_EVERY_MS);
+    return KV_MIN(KV_MAX(pace, (uint64_t)BALANCE_EVERY_MS_MIN), every_ms);
 }
 
 /* Gives all groups away while the disk is stuck. While it is full, gives away those
@@ -205,7 +205,7 @@ void balance_tick(struct node *n)
         memset(b->goals, 0, sizeof b->goals);
     }
     b->has_goals = false;
-    b->next_ms = n->now_ms + balance_pace_ms(b);
+    b->next_ms = n->now_ms + balance_pace_ms(n, b);
     for (tries = 0; tries <= b->leading_count; tries++) {
         if (!node_bits_next(b->leading, &b->cursor, &group)) {
             b->cursor = 0;

@@ -20,6 +20,7 @@ enum {
     CROSS_EQUAL_TRIES_MAX = 8, /* Then a reader counts as older than all writers. */
     CROSS_SLOW_READ_MS = 100,  /* After so long, a read takes claims at once. */
     CROSS_SLOW_KEEP_MS = 30 * 1000, /* So do the same reads during this time. */
+    CROSS_REPEATS_MAX = 3,          /* Of slow first rounds. */
     CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
 };
 
@@ -328,6 +329,7 @@ static void read_send(struct share *s, uint32_t bytes_max)
  * bytes in flight, a group with more than its share first returns only their size. */
 static void reads_send(struct cross *x, enum cross_phase phase, uint32_t count)
 {
+    x->round_ms = x->node->now_ms;
     step_begin(x, phase);
     for (uint32_t i = 0; i < count; i++) {
         read_send(&x->shares[i], 2 * TXN_RESULT_BYTES_MAX / count);
@@ -430,6 +432,7 @@ static bool read_begin(struct cross *x, bool follows_error)
                       !follows_error;
     if (x->takes_claims) { /* Slow attempts need claims that last as long. */
         x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, x->waited_ms / 2);
+        x->attempt_timeout_ms = KV_MAX(x->attempt_timeout_ms, 6 * x->node->commit_ms);
         attempt_timeout_double(x);
     }
     reads_send(x, CROSS_COMPARE, x->shares_count);
@@ -495,8 +498,20 @@ static void try_again(struct cross *x, struct share *s)
     }
 }
 
+/* While a slow first round waited in one group, older transactions may have passed the
+ * claims in another. The round is then repeated, because a failed second round would
+ * release the claims and admit all waiting writers. */
 static void on_compares(struct cross *x)
 {
+    const struct node *n = x->node;
+
+    if (x->takes_claims && x->repeats_count < CROSS_REPEATS_MAX &&
+        n->now_ms >=
+            x->round_ms + CROSS_SLOW_READ_MS + 4 * (uint64_t)n->timing.trip_ms) {
+        x->repeats_count++;
+        reads_send(x, CROSS_COMPARE, x->shares_count);
+        return;
+    }
     x->succeeded = true;
     for (uint32_t i = 0; i < x->shares_count; i++) {
         x->succeeded = x->succeeded && x->shares[i].holds;

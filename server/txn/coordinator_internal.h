@@ -55,7 +55,8 @@ struct cross {
     struct try_id id;
     uint64_t age; /* The wait-die timestamp, which all attempts share. */
     uint64_t begin_ms;
-    uint32_t tries, waited_ms;
+    uint64_t round_ms; /* When the latest round of reads was sent. */
+    uint32_t tries, waited_ms, repeats_count;
     uint32_t end_rounds; /* Rounds of txn.end without a client. */
     uint32_t attempt_timeout_ms;
     bool takes_claims;   /* The attempt is read-only, and takes read claims. */

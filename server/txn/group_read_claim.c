@@ -30,20 +30,24 @@ struct read_claim_ages group_read_claim_ages(const struct group *g,
 
 /* ---- taking and releasing ---- */
 
+static void claim_renew(struct group *g, const struct request *req,
+                        struct prepared *claim)
+{
+    claim->until_ms =
+        KV_MIN(req->deadline_ms, g->now_ms + coordinator_attempt_ms_max(g->node));
+    g->expire_ms = KV_MIN(g->expire_ms, claim->until_ms);
+}
+
 /* Without room for its claim a reader continues, and relies on the other claims. */
 static void claim_add(struct group *g, const struct request *req, const struct part *p)
 {
     struct txn_locks *table = &g->apply.read_claims;
     struct prepared *claim =
-        txn_locks_have_room(table, p) && txn_locks_find(table, &p->id) == NULL
-            ? txn_locks_add(table, p)
-            : NULL;
+        txn_locks_have_room(table, p) ? txn_locks_add(table, p) : NULL;
 
     if (claim != NULL) {
         claim->changed_rev = group_rev(g);
-        claim->until_ms =
-            KV_MIN(req->deadline_ms, g->now_ms + coordinator_attempt_ms_max(g->node));
-        g->expire_ms = KV_MIN(g->expire_ms, claim->until_ms);
+        claim_renew(g, req, claim);
     }
 }
 
@@ -62,7 +66,12 @@ static bool request_advance(struct group *g, struct request *req)
     }
     if (req->pos.term != g->term) {
         struct part p = part_of(req->rpc.value);
+        struct prepared *claim = txn_locks_find(&g->apply.read_claims, &p.id);
 
+        if (claim != NULL) { /* The round is repeated. */
+            claim_renew(g, req, claim);
+            return true;
+        }
         if (read_claim_rule_yields(p.age, g->read_claim_state->expiry_awaited_age) ||
             group_txn_wait_precedes_reader(g, req, p.age)) {
             return false;

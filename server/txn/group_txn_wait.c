@@ -376,17 +376,12 @@ static int claims_of_read(struct request *req, struct parked *p)
     KV_UNREACHABLE();
 }
 
-/* True for the second round of a read without claims. Waiting for a lock would only
- * show it that its keys have changed. */
-static bool is_unclaimed_recheck(const struct request *req)
+/* True for the second round of a read. Waiting for a lock would only show it that its
+ * keys have changed. */
+static bool is_recheck(const struct request *req)
 {
-    struct part p;
-
-    if (req->rpc.method != RPC_TXN_READ) {
-        return false;
-    }
-    p = part_of(req->rpc.value);
-    return p.list != RPC_TXN_COMPARES && p.id.term == 0;
+    return req->rpc.method == RPC_TXN_READ &&
+           part_of(req->rpc.value).list != RPC_TXN_COMPARES;
 }
 
 bool group_txn_wait_read(struct group *g, struct request *req)
@@ -407,7 +402,10 @@ bool group_txn_wait_read(struct group *g, struct request *req)
     if (readers_check(g, req, holder) == READ_CLAIM_PASS && holder == NULL) {
         return false;
     }
-    if (holder != NULL && is_unclaimed_recheck(req)) {
+    if (holder != NULL && is_recheck(req)) {
+        struct part read = part_of(req->rpc.value);
+
+        group_read_claim_release(g, &read.id);
         group_txn_reply(g, req, VOTE_CHANGED);
     } else {
         park(g, req);

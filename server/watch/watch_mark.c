@@ -28,7 +28,7 @@ enum {
     /* A mark costs about 45 µs per watch. The pause is ten times that cost while it
      * stays short, and otherwise four times. */
     MARK_WATCHES_PER_MS = 2,
-    MARK_SHORT_PAUSE_MS = 64,
+    MARK_SHORT_PAUSE_MS = 60,
     MARK_MANY_WATCHES_PER_MS = 6,
     MARK_COMMITS = 16, /* That a snapshot may take beyond these deadlines. */
     MARK_PAUSE_MS_MIN = 2,

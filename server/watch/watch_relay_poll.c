@@ -43,6 +43,7 @@ enum {
     RELAY_RETRY_MS = 50, /* After all replicas have failed, or at a handoff. */
     RELAY_BACKOFF_MS_MAX = 400,
     RELAY_LOCAL_LAG_MS = 50, /* A feed waits this long for its local replica. */
+    RELAY_STALLED_MS = 1000, /* A local replica that is so much out of date is left. */
 };
 
 #define RELAY_LOCAL_ASK ((uint64_t)1 << 63) /* In the id of a poll of this node. */
@@ -622,6 +623,28 @@ bool relay_parts_lag(const struct watch_relay *r)
 
 /* ---- polling ---- */
 
+/* A replica with a hung disk still answers polls, but shows no changes. Returns true if
+ * the part has left such a replica for the leader. */
+static bool part_leave_stalled(struct watches *ws, struct relay_part *p)
+{
+    const struct node *n = ws->node;
+    const struct group *g = node_group(n, p->group);
+    bool is_stalled =
+        p->node != n->config.id
+            ? peers_is_stuck(n, p->node)
+            : g != NULL && group_age_ms(g) > node_timeout_ms(n, RELAY_STALLED_MS, 4);
+    uint32_t leader = is_stalled ? leader_cache_find(n, p->group) : 0;
+
+    if (leader == 0 || leader == p->node || p->failures > 0 ||
+        map_group_find(&n->map, (uint16_t)p->group) == NULL ||
+        (leader != n->config.id && !peers_is_responsive(n, leader)) ||
+        !part_turn_to(n, p, leader)) {
+        return false;
+    }
+    part_reset(ws, p);
+    return true;
+}
+
 bool relay_parts_expire(struct watches *ws, struct watch *w)
 {
     struct node *n = ws->node;
@@ -633,6 +656,8 @@ bool relay_parts_expire(struct watches *ws, struct watch *w)
         if (p->state == RELAY_ASKED && p->node != n->config.id &&
             (n->now_ms >= p->due_ms || !peers_is_responsive(n, p->node))) {
             part_fail(ws, p, KV_ENOLEADER, kv_bytes_str("a replica does not respond"));
+            has_failed = true;
+        } else if (p->state == RELAY_ASKED && part_leave_stalled(ws, p)) {
             has_failed = true;
         }
     }

@@ -185,7 +185,7 @@ static int sweep(struct store *s)
 {
     bool more;
 
-    return s->ops->sweep(s, &more);
+    return store_sweep_step(s, &more);
 }
 
 /* ---- the snapshot ---- */

@@ -105,8 +105,7 @@ void coordinator_refuse_too_large(struct request *req)
 
 uint32_t coordinator_lock_wait_ms(const struct node *n)
 {
-    (void)n;
-    return COORDINATOR_LOCK_WAIT_MS;
+    return node_timeout_ms(n, COORDINATOR_LOCK_WAIT_MS, 4);
 }
 
 bool coordinator_is_open(const struct node *n, const struct try_id *id)

@@ -307,6 +307,12 @@ uint64_t group_rev(const struct group *g)
     return g->meta.applied.pos.index;
 }
 
+uint32_t group_commit_ms(const struct group *g)
+{
+    (void)g;
+    return 0;
+}
+
 uint64_t group_version(const struct group *g)
 {
     (void)g;

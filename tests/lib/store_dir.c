@@ -416,7 +416,6 @@ static void log_rows_compare(struct lmdb_store *ls, uint64_t moves)
 static int sweep_and_count(struct store *s, bool *out_more)
 {
     struct lmdb_store *ls = lmdb_store_of(s);
-    uint64_t moves = log_index_moves(&ls->log.index);
     uint64_t rows;
     MDB_txn *txn;
     MDB_stat st;
@@ -428,11 +427,28 @@ static int sweep_and_count(struct store *s, bool *out_more)
         KV_ASSERT(mdb_stat(txn, ls->state.dbis[STATE_ROWS], &st) == 0);
         KV_ASSERT(rows == UINT64_MAX || st.ms_entries == rows + 1);
         mdb_txn_abort(txn);
-        if (!atomic_load(&ls->log.rows.env.shared.is_full)) { /* Else it gave up. */
-            log_rows_compare(ls, moves);
-        }
     }
     return rc;
+}
+
+/* The same for the entries, unless the sweep gave up on a full disk. */
+static int log_sweep_and_count(struct store *s, bool *out_more)
+{
+    struct lmdb_store *ls = lmdb_store_of(s);
+    uint64_t moves = log_index_moves(&ls->log.index);
+    int rc = watched_of(s)->real->log_sweep(s, out_more);
+
+    if (rc == 0 && !*out_more && !atomic_load(&ls->log.rows.env.shared.is_full)) {
+        log_rows_compare(ls, moves);
+    }
+    return rc;
+}
+
+int store_sweep_step(struct store *s, bool *out_more)
+{
+    int rc = s->ops->log_sweep(s, out_more);
+
+    return rc != 0 || *out_more ? rc : s->ops->sweep(s, out_more);
 }
 
 int store_dir_open_as(const struct store_options *o, struct store **out, char *text,
@@ -454,6 +470,7 @@ int store_dir_open_as(const struct store_options *o, struct store **out, char *t
     watched[i].ops = *s->ops;
     watched[i].ops.close = close_and_look;
     watched[i].ops.sweep = sweep_and_count;
+    watched[i].ops.log_sweep = log_sweep_and_count;
     watched[i].ops.log_write = write_and_look;
     snprintf(watched[i].path, sizeof watched[i].path, "%s", o->dir);
     s->ops = &watched[i].ops;

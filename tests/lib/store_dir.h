@@ -50,6 +50,9 @@ const char *store_dir_journal(const char *path);
 /* Deletes a folder and all below it. */
 void store_dir_remove(const char *path);
 
+/* Takes a step of the log's sweep or, once that is complete, of the state's. */
+int store_sweep_step(struct store *s, bool *out_more);
+
 /* store_open(); closing that store ends the test program if a stray file is left, or
  * a snapshot that the store does not know of. */
 KV_MUST_CHECK int store_dir_open_as(const struct store_options *o, struct store **out,

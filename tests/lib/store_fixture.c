@@ -72,7 +72,7 @@ void sweep_all(struct store *s)
 
     for (int steps = 0; more; steps++) {
         assert_true(steps < 10000);
-        assert_int_equal(s->ops->sweep(s, &more), 0);
+        assert_int_equal(store_sweep_step(s, &more), 0);
     }
 }
 

@@ -6,6 +6,7 @@
 
 #include "common/base/check.h"
 #include "common/base/err.h"
+#include "tests/lib/store_dir.h"
 #include "common/base/hash.h"
 #include "raft/record.h"
 #include "storage/row.h"
@@ -401,7 +402,7 @@ static void step_sweep(struct store_model *m)
     bool more = true;
 
     for (int i = 0; more && i < 1000; i++) {
-        KV_ASSERT(m->store->ops->sweep(m->store, &more) == 0);
+        KV_ASSERT(store_sweep_step(m->store, &more) == 0);
     }
     KV_ASSERT(!more);
 }

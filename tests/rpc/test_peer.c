@@ -893,6 +893,22 @@ static void status_has_a_recovery_point_only_if_there_is_one(void **state)
                         "[0, 0, false, [], 0, [0, 0, 0, 0, 0, 0, 0]]");
 }
 
+static void status_may_end_with_a_ticket_and_a_latency(void **state)
+{
+    for (uint32_t i = 0; i < 8; i++) {
+        struct peer_status got, sent = {.has_reshard = true,
+                                        .point.stamp = i & 1,
+                                        .checkpoint_ticket = i & 2,
+                                        .commit_ms = i & 4};
+
+        assert_int_equal(status_again(*state, &sent, &got), 0);
+        assert_true(got.has_reshard);
+        assert_int_equal(got.point.stamp, i & 1);
+        assert_int_equal(got.checkpoint_ticket, i & 2);
+        assert_int_equal(got.commit_ms, i & 4);
+    }
+}
+
 static void status_has_the_fields_of_resharding_only_if_asked(void **state)
 {
     struct peer_status_group group = {.group = 2, .version = 7, .rev = 8};
@@ -959,6 +975,7 @@ static const struct CMUnitTest tests[] = {
     TEST(quorum_asks_and_answers_come_back_as_they_were),
     TEST(states_come_back_as_they_were),
     TEST(status_has_a_recovery_point_only_if_there_is_one),
+    TEST(status_may_end_with_a_ticket_and_a_latency),
     TEST(status_has_the_fields_of_resharding_only_if_asked),
     TEST(bodies_of_wrong_shape_are_refused),
 };

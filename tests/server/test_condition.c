@@ -564,6 +564,7 @@ static void leaders_stay_on_slow_disks_but_leave_a_hung_one(void **state)
 
     (void)state;
     net->disk_us = 2500 * 1000;
+    (void)terms_after_load(net); /* Leaders are spread again, slowly. */
     terms = terms_after_load(net);
     assert_int_equal(terms_after_load(net), terms);
     assert_int_equal(groups_led_by(net, 0), 0);

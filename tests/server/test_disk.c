@@ -248,6 +248,52 @@ static void back(struct world *w, struct disk_job *job, int result)
     disk_done(w->disk, job);
 }
 
+static uint64_t journal_room_bytes;
+
+static void journal_stats(struct store *s, struct store_stats *out)
+{
+    (void)s;
+    *out = (struct store_stats){.journal_bytes = 4 << 20,
+                                .journal_room_bytes = journal_room_bytes};
+}
+
+/* Commits for a second, and returns how often. Each commit takes a block and 1 ms. */
+static uint32_t commits_in_a_second(struct world *w)
+{
+    uint32_t count = 0;
+
+    for (uint64_t end_ms = w->node->now_ms + 1000; w->node->now_ms < end_ms; count++) {
+        add(w, 1, 1, 1, false);
+        disk_flush(w->disk);
+        if (w->jobs_count == 0) {
+            w->node->now_ms = disk_deadline_ms(w->node);
+            disk_flush(w->disk);
+        }
+        assert_true(journal_room_bytes > 4096);
+        journal_room_bytes -= 4096;
+        w->node->now_ms++;
+        run(w);
+    }
+    return count;
+}
+
+static void commits_slow_down_while_the_journal_fills(void **state)
+{
+    static struct store_ops store_ops;
+    struct world *w = *state;
+
+    store_ops = *mem_store_base(w->mem)->ops;
+    store_ops.stats = journal_stats;
+    mem_store_base(w->mem)->ops = &store_ops;
+    journal_room_bytes = 1 << 20;
+    assert_in_range(commits_in_a_second(w), 150, 230);
+    assert_in_range(commits_in_a_second(w), 10, 30);
+    assert_in_range(commits_in_a_second(w), 5, 10);
+    assert_true(w->node->throttles > 0);
+    journal_room_bytes = 8 << 20;
+    assert_in_range(commits_in_a_second(w), 800, 1000);
+}
+
 static void a_snapshot_lets_others_in_between_its_steps(void **state)
 {
     struct world *w = *state;
@@ -799,6 +845,7 @@ int main(int argc, char **argv)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         CASE(one_job_carries_what_all_groups_queued),
+        CASE(commits_slow_down_while_the_journal_fills),
         CASE(a_snapshot_lets_others_in_between_its_steps),
         CASE(an_idle_disk_hands_out_nothing),
         CASE(the_newest_hard_state_wins_in_a_merge),

@@ -24,6 +24,7 @@ static struct group group, *groups[3] = {[2] = &group};
 static struct disk_job *jobs[DISK_KINDS_COUNT]; /* In flight. */
 static char line[128];
 static struct disk_stats written;
+static struct store_stats space;
 static uint32_t samples;
 
 void hash_check_sample_all(struct node *n)
@@ -66,7 +67,7 @@ static void on_halt(struct env *e, int code, const char *why)
 static void on_stats(struct store *s, struct store_stats *out)
 {
     (void)s;
-    *out = (struct store_stats){0};
+    *out = space;
 }
 
 static int setup(void **state)
@@ -80,6 +81,7 @@ static int setup(void **state)
     memset(&node, 0, sizeof node);
     memset(jobs, 0, sizeof jobs);
     memset(&written, 0, sizeof written);
+    space = (struct store_stats){0};
     node.env = &env;
     node.store = &store;
     node.now_ms = 5000;
@@ -153,7 +155,7 @@ static bool sweep_flushes(uint64_t ms, uint64_t commits, uint64_t bytes, bool mo
 
     written.log_jobs += commits;
     written.log_bytes += bytes;
-    job = begins_after(DISK_SWEEP, ms);
+    job = begins_after(DISK_LOG_SWEEP, ms);
     job->u.sweep.more = more;
     (void)end(job, 0);
     return job->u.sweep.flush;
@@ -191,6 +193,22 @@ static void the_journal_is_flushed_periodically_under_light_load(void **state)
     }
     /* The interval in which a load ends does not count. */
     assert_true((UPKEEP_IDLE_INTERVALS + 1) * UPKEEP_SWEEP_MS < 5000);
+}
+
+static void a_filling_journal_is_swept_at_once_on_its_own_lane(void **state)
+{
+    (void)state;
+    space = (struct store_stats){.journal_bytes = 400, .journal_room_bytes = 100};
+    assert_int_equal(upkeep_new(&node, &node.upkeep), 0);
+    (void)end(begins_after(DISK_LOG_SWEEP, UPKEEP_SWEEP_MS), 0);
+    space.journal_room_bytes--;
+    upkeep_limits_update(&node);
+    assert_non_null(jobs[DISK_SWEEP]);
+    (void)begins_after(DISK_LOG_SWEEP, 0);
+    for (enum disk_kind kind = 0; kind < DISK_KINDS_COUNT; kind++) {
+        assert_int_equal(disk_job_lane(kind) == DISK_LANE_SWEEP,
+                         kind == DISK_LOG_SWEEP);
+    }
 }
 
 static void a_scrub_is_rate_limited_and_reports_damage(void **state)
@@ -242,6 +260,7 @@ int main(int argc, char **argv)
         T(a_sweep_follows_at_once_only_while_there_is_more),
         T(the_journal_is_flushed_when_idle_and_not_under_load),
         T(the_journal_is_flushed_periodically_under_light_load),
+        T(a_filling_journal_is_swept_at_once_on_its_own_lane),
         T(a_scrub_is_rate_limited_and_reports_damage),
         T(the_scrubber_progresses_at_the_lowest_rate),
     };

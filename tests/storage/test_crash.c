@@ -241,7 +241,7 @@ static void workload(struct crash *c, uint64_t seed, bool drop_syncs, int steps)
         ack(c);
     }
     while (more) {
-        assert_int_equal(c->s->ops->sweep(c->s, &more), 0);
+        assert_int_equal(store_sweep_step(c->s, &more), 0);
         ack(c);
     }
     model_check(&m);

@@ -581,7 +581,7 @@ static void *sweep_on(void *ctx)
         bool more;
 
         pthread_mutex_lock(&m->lane);
-        assert_int_equal(m->fixture->s->ops->sweep(m->fixture->s, &more), 0);
+        assert_int_equal(store_sweep_step(m->fixture->s, &more), 0);
         pthread_mutex_unlock(&m->lane);
         m->steps += more;
     }

@@ -475,7 +475,7 @@ static void entries_over_half_a_journal_back_are_old_and_swept(void **state)
         history_store(&x.ours, x.s, GROUP, i, i);
         room = journal_file_available(journal);
         assert_int_equal(x.s->ops->log_is_old(x.s, GROUP, 3), i > half + 2);
-        assert_int_equal(disklog_sweep(&lmdb_store_of(x.s)->log, &more), 0);
+        assert_int_equal(disklog_sweep(x.s, &more), 0);
         assert_int_equal(more, room < STORE_DIR_JOURNAL_BYTES / 2);
         assert_int_equal(more, journal_file_available(journal) > room);
         if (more) {

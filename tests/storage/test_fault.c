@@ -560,7 +560,7 @@ static bool open_twice(struct faults *f, const struct kind *k, uint64_t n, bool 
 
         assert_int_equal(s->ops->log_write(s, &(struct log_write){.urgent = true}, 1),
                          0);
-        assert_int_equal(s->ops->sweep(s, &more), 0);
+        assert_int_equal(store_sweep_step(s, &more), 0);
         assert_int_equal(s->ops->scrub(s, 1 << 20, &scrubbed), 0);
         s->ops->close(s);
     }

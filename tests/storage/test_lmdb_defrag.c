@@ -142,7 +142,7 @@ static void compacted_entries_return_their_space(void **state)
                          b->s, &(struct log_write){.group = 1, .compact_to = &base}, 1),
                      0);
     for (bool more = true; more;) {
-        assert_int_equal(b->s->ops->sweep(b->s, &more), 0);
+        assert_int_equal(store_sweep_step(b->s, &more), 0);
     }
     assert_int_equal(replacements(b, "log/data.mdb", 30), 1);
     assert_true(size_of(b, "log/data.mdb") < full / 4);

@@ -327,7 +327,7 @@ static size_t swept(struct fixture *b)
     size_t before = table_count(env_of(b), STATE_ROWS), gone;
     bool more;
 
-    assert_int_equal(b->s->ops->sweep(b->s, &more), 0);
+    assert_int_equal(store_sweep_step(b->s, &more), 0);
     gone = before - table_count(env_of(b), STATE_ROWS);
     assert_int_equal(more, gone > 0);
     return gone;

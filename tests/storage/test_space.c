@@ -170,7 +170,7 @@ static void free_space(struct fixture *f, group_id group)
     state_close(st);
     assert_int_equal(f->s->ops->log_write(f->s, &w, 1), 0);
     while (more) {
-        assert_int_equal(f->s->ops->sweep(f->s, &more), 0);
+        assert_int_equal(store_sweep_step(f->s, &more), 0);
     }
 }
 
@@ -792,7 +792,7 @@ static void a_snapshot_that_does_not_fit_is_refused_at_once(void **state)
 static void sweep_all(struct fixture *f)
 {
     for (bool more = true; more;) {
-        assert_int_equal(f->s->ops->sweep(f->s, &more), 0);
+        assert_int_equal(store_sweep_step(f->s, &more), 0);
     }
 }
 

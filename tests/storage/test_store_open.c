@@ -424,7 +424,7 @@ static void each_loss_of_the_log_has_its_message(void **state)
             "copy");
     started(l);
     history_store(&l->history, l->s, GROUP, 4, 8);
-    assert_true(l->s->ops->sweep(l->s, &more) == 0 && more);
+    assert_true(store_sweep_step(l->s, &more) == 0 && more);
     back(l, store_dir_journal(l->dir));
     refused(l, KV_ELOST,
             "D/log: the journal is older than data.mdb: one of them was replaced by a "

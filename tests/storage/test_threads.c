@@ -107,10 +107,22 @@ static void *checkpoint_thread(void *arg)
             expect(sh, store_dir_snapshot(sh->s, THREADS_GROUP, &snap) == 0,
                    "a snapshot is made");
         }
-        expect(sh, ops->log_flush(sh->s, &more) == 0, "it flushes");
         expect(sh, ops->sweep(sh->s, &more) == 0, "it sweeps");
         expect(sh, ops->scrub(sh->s, 2000, &scrub) == 0, "it scrubs");
         expect(sh, !scrub.found, "nothing is damaged");
+    }
+    return NULL;
+}
+
+static void *sweep_thread(void *arg)
+{
+    struct shared *sh = arg;
+    bool more;
+
+    while (!atomic_load(&sh->is_done)) {
+        expect(sh, sh->s->ops->log_flush(sh->s, &more) == 0, "it flushes");
+        expect(sh, sh->s->ops->log_sweep(sh->s, &more) == 0, "it sweeps the log");
+        (void)sched_yield(); /* The mover's lock is not fair. */
     }
     return NULL;
 }
@@ -172,23 +184,26 @@ static void all_verbs_at_once(struct store *s)
     pthread_t disk;
     pthread_t side;
     pthread_t reading;
+    pthread_t sweep;
 
     arena_init(&arena, 4096, 0);
     assert_int_equal(pthread_create(&disk, NULL, disk_thread, &sh), 0);
     assert_int_equal(pthread_create(&side, NULL, checkpoint_thread, &sh), 0);
     assert_int_equal(pthread_create(&reading, NULL, reading_thread, &sh), 0);
+    assert_int_equal(pthread_create(&sweep, NULL, sweep_thread, &sh), 0);
     while (!atomic_load(&sh.is_done)) {
         loop_look(&sh, &arena);
     }
     assert_int_equal(pthread_join(disk, NULL), 0);
     assert_int_equal(pthread_join(side, NULL), 0);
     assert_int_equal(pthread_join(reading, NULL), 0);
+    assert_int_equal(pthread_join(sweep, NULL), 0);
     arena_close(&arena);
     assert_int_equal(atomic_load(&sh.failures), 0);
     assert_true(atomic_load(&sh.checkpoint) > 0);
 }
 
-static void four_threads_run(uint64_t journal_bytes)
+static void five_threads_run(uint64_t journal_bytes)
 {
     char dir[STORE_DIR_BYTES];
     struct store *s;
@@ -200,23 +215,23 @@ static void four_threads_run(uint64_t journal_bytes)
     store_dir_remove(dir);
 }
 
-static void lmdb_serves_four_threads(void **unused)
+static void lmdb_serves_five_threads(void **unused)
 {
     (void)unused;
-    four_threads_run(STORE_DIR_JOURNAL_BYTES);
+    five_threads_run(STORE_DIR_JOURNAL_BYTES);
 }
 
-static void lmdb_serves_four_threads_without_a_journal(void **unused)
+static void lmdb_serves_five_threads_without_a_journal(void **unused)
 {
     (void)unused;
-    four_threads_run(STORE_JOURNAL_NONE);
+    five_threads_run(STORE_JOURNAL_NONE);
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lmdb_serves_four_threads),
-        cmocka_unit_test(lmdb_serves_four_threads_without_a_journal),
+        cmocka_unit_test(lmdb_serves_five_threads),
+        cmocka_unit_test(lmdb_serves_five_threads_without_a_journal),
     };
 
     if (argc > 1) {

@@ -143,6 +143,41 @@ static uint64_t checkpoints_within(struct fake_node *f, uint32_t ms)
     return f->group->stats.checkpoints - before;
 }
 
+static void writes_slow_down_but_go_on_during_a_long_checkpoint(void **state)
+{
+    struct fake_world *w = fake_world_new(1);
+    uint32_t per_second[6] = {0};
+    struct fake_node *f;
+    uint64_t put = 0;
+
+    (void)state;
+    w->options.delta_bytes_max = 256 * 1024;
+    w->options.checkpoint_ms_max = 100;
+    fake_world_start(w);
+    f = fake_elect(w);
+    for (uint32_t ms = 0; ms < 6000; ms++, w->now_ms++) {
+        char key[16];
+
+        if (put == 0 || fake_reply_of(w, put)->done) {
+            assert_true(put == 0 || fake_reply_of(w, put)->error == 0);
+            (void)snprintf(key, sizeof key, "%u", ms);
+            put = fake_put(f, key, "v");
+            per_second[ms / 1000]++;
+        }
+        fake_turn_begin(f);
+        group_tick(f->group);
+        fake_turn_end(f);
+        (void)fake_run_job(f, DISK_LANE_LOG);
+    }
+    for (uint32_t i = 1; i < KV_ARRAY_COUNT(per_second); i++) {
+        assert_in_range(per_second[i], per_second[i - 1] / 4 + 1,
+                        per_second[i - 1] - 1);
+    }
+    fake_settle(w);
+    fake_put_ok(f, "without", "delay");
+    fake_world_free(w);
+}
+
 static void a_small_delta_waits_unless_space_is_scarce(void **state)
 {
     struct fake_world *w = fake_world_new(1);
@@ -482,6 +517,8 @@ static void checkpoint(void)
 
 static void a_checkpoint_comes_when_it_is_quiet_or_has_waited_long(void **state)
 {
+    uint64_t before = me->group->stats.checkpoints;
+
     (void)state;
     advance(2 * QUIET_MS);
     expect("+100001 job checkpoint\n"
@@ -494,12 +531,14 @@ static void a_checkpoint_comes_when_it_is_quiet_or_has_waited_long(void **state)
            "+101 job checkpoint\n"
            "= proposals+1 checkpoints+1");
     for (int i = 0; i < 30; i++) {
+        assert_true(i > 22 || me->group->stats.checkpoints == before + 2);
         write_some(1);
         trace_clear();
-        advance(i < 29 ? 100 : 90);
+        advance(100);
     }
-    expect("+63 job checkpoint\n"
-           "= checkpoints+1");
+    assert_int_equal(me->group->stats.checkpoints, before + 3);
+    advance(1);
+    trace_clear();
     advance(5000);
     expect("");
 }
@@ -828,6 +867,7 @@ GROUP_TESTS_MAIN("server/group_store",
                  GROUP_TEST(a_slow_disk_holds_its_checkpoint_back),
                  GROUP_TEST(a_node_that_has_halted_stores_no_state),
                  cmocka_unit_test(a_busy_group_is_checkpointed_later_than_a_quiet_one),
+                 cmocka_unit_test(writes_slow_down_but_go_on_during_a_long_checkpoint),
                  cmocka_unit_test(a_small_delta_waits_unless_space_is_scarce),
                  cmocka_unit_test(a_checkpoint_that_does_not_fit_is_written_in_parts),
                  GROUP_TEST(a_leader_proposes_no_more_puts_than_its_disk_can_store),

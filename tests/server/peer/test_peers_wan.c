@@ -155,11 +155,37 @@ static uint64_t last_replies_apart_us(uint32_t far_us)
     return apart_us;
 }
 
-static void groups_share_a_read_round_only_on_a_lan(void **state)
+static void a_get_beside_others_takes_one_long_round_trip(void **state)
+{
+    struct net *net = net_ready(3, 1);
+    struct net_client *other, *timed;
+    struct kv_bytes reply;
+    struct rpc_request q;
+
+    (void)state;
+    for (uint32_t id = 1; id <= 3; id++) {
+        net->nodes[id].far_us = 15000;
+    }
+    net_run_ms(net, 12000);
+    other = net_connect(net, net_leader(net, 1));
+    timed = net_connect(net, net_leader(net, 1));
+    net_request_of(&q, RPC_KV_GET);
+    for (uint32_t i = 0; i < 10; i++) {
+        (void)net_ask(net, timed, &q);
+        for (uint32_t us = 0; !net_take(timed, &reply); us += 100) {
+            assert_true(us < 33000);
+            (void)net_ask(net, other, &q);
+            net_run_us(net, 100);
+        }
+    }
+    net_free(net);
+}
+
+static void groups_share_a_read_round(void **state)
 {
     (void)state;
     assert_int_equal(last_replies_apart_us(200), 0);
-    assert_int_equal(last_replies_apart_us(1000), 100);
+    assert_int_equal(last_replies_apart_us(1000), 0);
 }
 
 static void all_go_far(struct net *net, uint32_t trip_ms)
@@ -286,7 +312,8 @@ int main(void)
         cmocka_unit_test(a_forwarded_part_keeps_the_deadline_of_its_request),
         cmocka_unit_test(large_values_on_a_slow_link_are_sent_once_without_an_election),
         cmocka_unit_test(a_read_waits_only_for_the_nearest_follower),
-        cmocka_unit_test(groups_share_a_read_round_only_on_a_lan),
+        cmocka_unit_test(a_get_beside_others_takes_one_long_round_trip),
+        cmocka_unit_test(groups_share_a_read_round),
         cmocka_unit_test(a_new_leader_lasts_at_a_round_trip_above_the_default_timeout),
         cmocka_unit_test(the_election_timeout_follows_the_round_trip_unless_it_is_set),
         cmocka_unit_test(one_slow_round_trip_does_not_change_the_timeout),

@@ -78,6 +78,35 @@ static void a_claim_ends_without_its_coordinator(void **state)
     assert_ends(reader, "then 107 x 0");
 }
 
+static void a_read_that_was_slow_without_claims_begins_with_them(void **state)
+{
+    struct net_client *reader = stop_at(hold_votes, txn(GETS));
+
+    net_run_ms(*state, 100);
+    (void)run(1, on(RPC_KV_INCR, "A1", ""));
+    net_release(*state);
+    assert_ends(reader, "then 101 50 0");
+    for (int i = 0; i < 2; i++) {
+        reader = stop_at(hold_votes, txn(GETS));
+        assert_int_equal(is_claimed("B"), i == 0);
+        net_release(*state);
+        assert_ends(reader, "then 101 50 0");
+        net_run_ms(*state, i == 0 ? 30000 : 0);
+    }
+}
+
+static void a_slow_first_round_is_repeated_with_its_claims(void **state)
+{
+    struct net_client *reader = stop_with_claims("get A1 get B1");
+
+    the_net->nodes[1].wall_off_ms = -1000;
+    assert_txn(1, "incr A1 1 incr C1 1", "then 107 1");
+    net_run_ms(*state, 100);
+    net_release(*state);
+    assert_ends(reader, "then 107 50");
+    assert_int_equal(last.reply.tries, 4);
+}
+
 static void a_lost_claim_costs_one_attempt(void **state)
 {
     struct net_client *reader = stop_with_claims(GETS);
@@ -261,6 +290,8 @@ static void expiry_and_overlapping_readers_take_turns(void **state)
 
 REDIS_TESTS_MAIN(CROSS_TEST(claims_hold_writers_back_without_an_entry),
                  CROSS_TEST(a_claim_ends_without_its_coordinator),
+                 CROSS_TEST(a_read_that_was_slow_without_claims_begins_with_them),
+                 CROSS_TEST(a_slow_first_round_is_repeated_with_its_claims),
                  CROSS_TEST(a_lost_claim_costs_one_attempt),
                  CROSS_TEST(only_an_older_transaction_passes_a_claim),
                  CROSS_TEST(a_younger_reader_lets_a_waiting_write_go_first),

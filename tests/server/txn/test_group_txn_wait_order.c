@@ -164,6 +164,51 @@ static void a_reservation_lapses_when_the_lock_is_overdue(void **state)
            "= proposals+1 txn_steps_back+1 txn_open:2 waiting:1");
 }
 
+static bool prepares(uint64_t number, const char *words)
+{
+    uint32_t before = me->group->apply.locks.count;
+
+    submit(prepare(number, 0, words));
+    trace_clear();
+    return me->group->apply.locks.count > before;
+}
+
+static void slow_commits_prolong_a_reservation_up_to_a_bound(void **state)
+{
+    (void)state;
+    me->node->commit_ms = 300;
+    hold();
+    submit(txn("pa2 pd2"));
+    advance(200 + 8 * 300 - 1);
+    assert_false(prepares(60, "pd3"));
+    advance(1);
+    assert_true(prepares(61, "pd3"));
+}
+
+static void a_reservation_lapses_when_the_coordinator_is_lost(void **state)
+{
+    (void)state;
+    me->node->commit_ms = 2000;
+    hold();
+    submit(txn("pa2 pd2"));
+    advance(100);
+    assert_false(prepares(60, "pd3"));
+    reply_no_leader();
+    assert_true(prepares(61, "pd3"));
+}
+
+static void an_older_part_passes_a_read_only_for_a_while(void **state)
+{
+    (void)state;
+    hold();
+    submit(range(RPC_KV_RANGE, "0", "z"));
+    advance(99);
+    assert_false(prepares(UINT64_MAX / 2, "pd3"));
+    assert_true(prepares(60, "pd3"));
+    advance(1);
+    assert_false(prepares(61, "pe3"));
+}
+
 static void an_older_part_ignores_a_younger_reservation(void **state)
 {
     (void)state;
@@ -201,6 +246,7 @@ static void a_timeout_names_the_blocker(void **state)
     submit(within(9, put("c", "1")));
     submit(txn("pa2 pd2"));
     advance(9);
+    me->group->apply.locks.first->failed_asks = 0;
     submit(within(12, prepare(60, PART_ALONE, "pd3")));
     advance(20);
     expect("+9 #4 TIMEOUT group 1: \"c\" has been locked by a transaction for 116 ms; "
@@ -342,6 +388,9 @@ GROUP_TESTS_MAIN("server/group_txn_wait_order", TRACE_TEST(waiters_resume_in_ord
                  TRACE_TEST(the_older_of_two_holders_decides),
                  TRACE_TEST(a_waiter_reserves_its_keys_after_a_delay),
                  TRACE_TEST(a_reservation_lapses_when_the_lock_is_overdue),
+                 TRACE_TEST(slow_commits_prolong_a_reservation_up_to_a_bound),
+                 TRACE_TEST(a_reservation_lapses_when_the_coordinator_is_lost),
+                 TRACE_TEST(an_older_part_passes_a_read_only_for_a_while),
                  TRACE_TEST(an_older_part_ignores_a_younger_reservation),
                  TRACE_TEST(a_timeout_names_the_blocker),
                  TRACE_TEST(the_number_of_waiters_is_bounded),

@@ -104,6 +104,28 @@ static void each_mark_is_a_whole_version_during_resharding(void **state)
     assert_true(cache.marks_count > 2);
 }
 
+static void marks_go_on_at_a_node_with_a_hung_disk(void **state)
+{
+    struct net *net = *state;
+    struct cache cache;
+
+    cache_start(net, &cache);
+    cache_follow(net, &cache, 1);
+    cache_poll(net, &cache, 2, "");
+    net_hang(net, 2, true);
+    for (unsigned long version = 2; version <= 3; version++) {
+        uint64_t end_us = net->now_us + 4000 * 1000;
+
+        version_write(net, version, 1);
+        while (cache.version < version) {
+            (void)cache_hear(net, &cache);
+            assert_true(net->now_us < end_us);
+            cache_poll(net, &cache, 2, "");
+        }
+    }
+    net_hang(net, 2, false);
+}
+
 static void only_a_change_or_a_request_causes_a_mark(void **state)
 {
     struct net *net = *state;
@@ -625,6 +647,7 @@ static void keyspace_notifications_work_on_every_node_after_resharding(void **st
 
 REDIS_TESTS_MAIN(REDIS_TEST(each_mark_is_a_whole_version_on_any_node),
                  MANY_TEST(each_mark_is_a_whole_version_during_resharding),
+                 REDIS_TEST(marks_go_on_at_a_node_with_a_hung_disk),
                  MANY_TEST(only_a_change_or_a_request_causes_a_mark),
                  REDIS_TEST(watches_of_different_keys_share_a_snapshot),
                  REDIS_TEST(changes_of_other_keys_do_not_outdate_a_snapshot),

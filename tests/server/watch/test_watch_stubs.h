@@ -205,6 +205,8 @@ void conn_output_add(struct node *n, size_t bytes)
 NOT_CALLED(void conn_output_hold(struct node *n, int64_t bytes), (void)n, (void)bytes)
 NOT_CALLED(void request_move(struct request *req, enum request_phase to), (void)req,
            (void)to)
+NOT_CALLED(bool peers_is_stuck(const struct node *n, uint32_t node), (void)n,
+           (void)node)
 NOT_CALLED(bool peers_is_responsive(const struct node *n, uint32_t node), (void)n,
            (void)node)
 NOT_CALLED(bool leader_cache_is_subscribed(const struct node *n, uint64_t conn),
