@@ -30,7 +30,7 @@
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
     X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
     X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
-    X(LEVEL_COALESCE, 17, "options coalesce and skip of watches; the frame TUNNEL")
+    X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),

@@ -316,17 +316,17 @@ static void write_disk(struct node *n, struct buf *b)
             "Bytes of Raft log entries written.");
     gauge(b, "log_queued_writes", d.log_queued,
           "Raft log writes queued for the disk thread.");
-    gauge(
-        b, "journal_free_bytes", s.journal_room_bytes,
-        "Journal space that writes can use before the next sweep; 0 without a journal.");
+    gauge(b, "journal_free_bytes", s.journal_room_bytes,
+          "Journal space that writes can use before the next sweep; 0 without a "
+          "journal.");
     family(b, "checkpoint_duration_seconds", "summary",
            "Duration of checkpoints, including the wait for the disk thread.");
     line(b, "kvd_checkpoint_duration_seconds_sum %.6f", seconds(d.checkpoint_us_total));
     line(b, "kvd_checkpoint_duration_seconds_count %" PRIu64,
          d.state_jobs[DISK_CHECKPOINT]);
-    counter(
-        b, "throttles_total", n->throttles,
-        "Times that writes were delayed because checkpoints or journal sweeps were behind.");
+    counter(b, "throttles_total", n->throttles,
+            "Times that writes were delayed because checkpoints or journal sweeps were "
+            "behind.");
     family(b, "state_jobs_total", "counter",
            "Jobs run by the disk thread for the state, by kind.");
     for (i = 0; i < DISK_KINDS_COUNT; i++) {

@@ -132,8 +132,9 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "an explicit value may exceed --memory-bytes; default 16M, or less to stay "
      "within --memory-bytes"},
     {"checkpoint-ms", CONFIG_MS, AT(node.checkpoint_ms_max), 10, 3600000, "MS",
-     "maximum interval between a group's checkpoints; a group with 64K of changes "
-     "checkpoints when it has been idle for 1/30 of this; default 30000 ms"},
+     "time after which a group's changes are due for a checkpoint, which waits at "
+     "most as long again for those of other nodes; 64K of changes are due when the "
+     "group has been idle for 1/30 of this; default 30000 ms"},
     {"cold-bytes", CONFIG_U64, AT(node.cold_bytes_min), 0, 1024 * GIB, "BYTES",
      "size of the state above which reads check the page cache first, and fetch "
      "missing pages in the background; default 256M, or 1/4 of the memory limit if "

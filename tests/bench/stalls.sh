@@ -14,14 +14,14 @@
 # gap is what the unluckiest writer waited. Ratios to the quiet run are taken within a
 # round. Fails when the median ratio is above 2 or the median gap above 50 ms.
 #
-# Env: ROUNDS (5), SECONDS_EACH (6), RATE (5000), KEYS (100000), VALUE_BYTES (256),
+# Env: ROUNDS (5), SECONDS_EACH (6), RATE (5000), KEYS (1000000), VALUE_BYTES (256),
 #      LOG_WINDOW (32768, of the case snapshot).
 . "$(dirname "$0")/lib.sh"
 
 rounds=${ROUNDS:-5}
 seconds=${SECONDS_EACH:-6}
 window=${LOG_WINDOW:-32768}
-load=(--keys "${KEYS:-100000}" --bytes "${VALUE_BYTES:-256}")
+load=(--keys "${KEYS:-1000000}" --bytes "${VALUE_BYTES:-256}")
 still="--checkpoint-ms 3600000 --delta-bytes 16G --log-window 100000000 --log-bytes 1024G"
 [ $# -gt 0 ] || set -- checkpoints snapshot restart
 for name in "$@"; do

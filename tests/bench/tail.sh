@@ -77,6 +77,10 @@ load() {
 # system_start SYSTEM DISK
 system_start() {
   local i
+  if [ "$1:$2" = kvd:volume ]; then # Only cluster.sh may create its directory.
+    quietly up 3
+    quietly cluster down
+  fi
   for i in 1 2 3; do
     case $1:$2 in
       kvd:volume) volume_mount "$CLUSTER_DIR/n$i/data" ;;

@@ -2,7 +2,7 @@
 # tests/e2e/170_bench_tools.sh - the benchmark tools compute correct results from fixed input.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 21
+plan 23
 
 row() { # round name per_s cpu
   printf '%s\t%s\tput:1:1\t%s\t1.5\t2.5\t3\t4\t0\t%s\t0.5\n' "$@" >> "$work/rows"
@@ -107,4 +107,10 @@ cross() { # The latency of two groups in three rounds, in which a put takes 100,
 }
 ok "two groups are compared with the put of their round" grep -F '| 500 | 0 | 3.00 (1.00 to 5.00) |' <(cross 500 600 400)
 exits "more than 3.5 puts fail" 1 cross 360 720 400
+tail_table() { # The leader changes of the last round.
+  printf 'volume:9 kvd 9 1 %s 4 5 %s 0 %s 1.5 8\n' 3 70 0 2 10 0 9 20 "$1" |
+    awk -f tests/bench/plot.awk -f tests/bench/tail.awk
+}
+ok "tail latency has the median p99 and the longest gap" grep -F '| 3.0 | 4.0 | 5 | 70 | 0 | 0 | 1.50 |' <(tail_table 0)
+exits "a leader change in one round fails" 1 tail_table 1
 done_testing

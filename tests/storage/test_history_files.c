@@ -72,6 +72,29 @@ static void trim_deletes_older_files_for_good(void **state)
     assert_sizes(f->s, 0, 0, 3);
 }
 
+static off_t writeback_end;
+
+int sync_file_range(int fd, off_t offset, off_t bytes, unsigned flags)
+{
+    (void)fd;
+    assert_int_equal(flags, SYNC_FILE_RANGE_WRITE); /* Waiting would consume errors. */
+    writeback_end += offset == writeback_end ? bytes : 0;
+    return 0;
+}
+
+static void writeback_follows_the_writes_without_waiting(void **state)
+{
+    static char block[50001];
+    struct fixture *f = *state;
+
+    memset(block, 'x', sizeof block - 1);
+    writeback_end = 0;
+    for (off_t end = 50000; end <= 1000000; end += 50000) {
+        assert_int_equal(put(f->s, 1, (uint64_t)end - 50000, block), 0);
+        assert_in_range(end - writeback_end, 0, 256 * 1024);
+    }
+}
+
 static void drop_leaves_foreign_files_alone(void **state)
 {
     struct fixture *f = *state;
@@ -139,6 +162,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         ON_BOTH(files_grow_and_survive_a_restart),
         ON_BOTH(trim_deletes_older_files_for_good),
+        ON_LMDB(writeback_follows_the_writes_without_waiting),
         ON_LMDB(drop_leaves_foreign_files_alone),
         ON_LMDB(a_file_in_place_of_the_directory_only_fails_history),
         cmocka_unit_test(a_write_on_a_full_disk_takes_the_space_of_the_history),

@@ -83,7 +83,8 @@ static void reports_peer_contact_and_leader_age(void **state)
     net_run_ms(f->net, 3000);
     own = diag_of(f, other);
     assert_false(diag_peer_find(own, leader)->is_heard);
-    assert_in_range(diag_peer_find(own, leader)->silent_ms, 2900, 3200);
+    /* An idle main link carries one frame per second. */
+    assert_in_range(diag_peer_find(own, leader)->silent_ms, 2900, 4000);
     assert_in_range(diag_replica_find(own, 1)->leader_ms, 1, 3000);
     assert_int_equal(diag_replica_find(diag_of(f, leader), 1)->leader, 0);
 }
