@@ -43,7 +43,7 @@ enum raft_event_kind {
     RAFT_EV_APPLIED,         /* The state machine has applied up to u.index. */
     RAFT_EV_COMPACTED,       /* The log now begins behind u.base. */
     RAFT_EV_SNAPSHOT_READY,  /* A snapshot to send exists: u.snapshot. */
-    RAFT_EV_SNAPSHOT_STORED, /* A received chunk is durable: u.stored. */
+    RAFT_EV_SNAPSHOT_STORED, /* A received chunk is stored: u.stored. */
     /* The received snapshot is the state now: u.snapshot. */
     RAFT_EV_SNAPSHOT_INSTALLED,
     /* Making, storing or installing it failed: u.snapshot_id. */

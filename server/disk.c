@@ -29,6 +29,7 @@ enum {
     DISK_STUCK_COMMITS = 4,   /* or this many times the duration of the previous one. */
     DISK_HUNG_MS = 5000,      /* No commit of a disk that works takes so long. */
     DISK_COMMIT_BYTES = 4096, /* Journal space of a commit without entries. */
+    DISK_ROOM_COMMITS = 8,    /* So many commits fit into the journal's room. */
     DISK_FREE_MAX = 256,      /* Idle write structs that are kept. */
 };
 
@@ -73,6 +74,7 @@ struct disk {
 
     struct throttle throttle;    /* Zero unless the journal is filling. */
     uint64_t journal_room_bytes; /* After the previous commit. */
+    size_t job_bytes_max;        /* A commit takes no further write beyond this. */
 
     bool no_space;          /* The last try of everything met a full disk. */
     bool store_full;        /* The store says that ordinary writes should stop. */
@@ -94,6 +96,7 @@ int disk_new(struct node *n, struct env *env, struct store *store, struct disk *
     d->node = n;
     d->env = env;
     d->store = store;
+    d->job_bytes_max = step_size(DISK_JOB_BYTES_MAX);
     *out = d;
     return 0;
 }
@@ -397,7 +400,7 @@ static uint32_t flush_take(struct disk *d, bool all)
     while (*link != NULL) {
         struct disk_write *q = *link;
 
-        if (bytes >= step_size(DISK_JOB_BYTES_MAX) || !flush_wants(d, q, all)) {
+        if (bytes >= d->job_bytes_max || !flush_wants(d, q, all)) {
             q->was_in_job = false;
             previous = q;
             link = &q->next;
@@ -564,12 +567,18 @@ static void stuck_limit_update(struct disk *d)
 }
 
 /* Delays the next commit while less than a quarter of the journal is left for ordinary
- * writes, which shows that the sweeps are behind. */
+ * writes, which shows that the sweeps are behind. Also limits its size, because a delay
+ * or a slow disk would otherwise only make the commits larger. */
 static void journal_throttle(struct disk *d)
 {
     struct store_stats st = {0};
 
     d->store->ops->stats(d->store, &st);
+    d->job_bytes_max = step_size(DISK_JOB_BYTES_MAX);
+    if (st.journal_bytes != 0 && !disk_no_space(d)) {
+        d->job_bytes_max =
+            KV_MIN(d->job_bytes_max, 1 + st.journal_room_bytes / DISK_ROOM_COMMITS);
+    }
     if (st.journal_room_bytes >= st.journal_bytes / 4 || disk_no_space(d)) {
         d->throttle = (struct throttle){0};
         return;

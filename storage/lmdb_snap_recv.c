@@ -13,12 +13,19 @@
 
 /* ---- receiving ---- */
 
-/* Writes the chunk at the file's end and syncs it. */
+enum {
+    SYNC_BYTES = 1024 * 1024
+};
+
+/* Writes the chunk at the file's end. Syncs limit the unwritten data and report errors,
+ * but one for each chunk would limit the transfer on a slow disk. */
 static int chunk_write(struct lmdb_store *ls, group_id group,
-                       const struct raft_chunk *c)
+                       const struct raft_chunk *c, bool is_last)
 {
     char room[SNAP_NAME_BYTES];
     bool is_new = c->offset == 0;
+    bool syncs = is_new || is_last ||
+                 c->offset / SYNC_BYTES != (c->offset + c->len) / SYNC_BYTES;
     int flags = O_WRONLY | O_CLOEXEC | (is_new ? O_CREAT | O_TRUNC : 0);
     int fd = openat(ls->snap_fd, snap_name(group, c->snapshot_id, "recv", room), flags,
                     0600);
@@ -35,7 +42,7 @@ static int chunk_write(struct lmdb_store *ls, group_id group,
     if (rc == 0) {
         rc = KV_FAILPOINT(chunk_sync);
     }
-    if (rc == 0 && fdatasync(fd) != 0) {
+    if (rc == 0 && syncs && fdatasync(fd) != 0) {
         rc = file_error(errno);
     }
     if (is_new) {
@@ -99,7 +106,7 @@ int lmdb_snapshot_chunk_store(struct store *s, group_id group,
         return KV_ENOSPACE;
     }
     do {
-        rc = chunk_write(ls, group, chunk);
+        rc = chunk_write(ls, group, chunk, chunk->offset + chunk->len == snap->bytes);
     } while (rc == KV_ENOSPACE && lmdb_snapshot_is_urgent(ls, group, snap) &&
              ballast_give(&ls->ballast, chunk->len));
     if (rc == 0) {

@@ -324,9 +324,9 @@ struct store_ops {
      * 0, KV_ENOTFOUND (another id by now), KV_EIO. Loop thread; from the page cache. */
     int (*snapshot_read)(struct store *s, group_id group, uint64_t id, uint64_t offset,
                          uint32_t len, uint8_t *out);
-    /* Stores a received chunk durably at its offset; offset 0 starts a new file and
-     * drops that of another id. 0, KV_EINVAL (not the next offset), KV_ENOSPACE,
-     * KV_EIO. */
+    /* Stores a received chunk at its offset; the last one makes the file durable.
+     * Offset 0 starts a new file and drops that of another id. 0, KV_EINVAL (not the
+     * next offset), KV_ENOSPACE, KV_EIO. */
     int (*chunk_store)(struct store *s, group_id group,
                        const struct raft_snapshot *snap,
                        const struct raft_chunk *chunk);

@@ -55,10 +55,15 @@ void balance_disturbed(struct node *n)
     n->balance->quiet_ms = n->now_ms + BALANCE_STABLE_MS;
 }
 
+/* If all disks have become slow at once, the peers are about to report theirs. */
 static uint64_t flee_deadline_ms(const struct node *n)
 {
-    return KV_MAX(disk_no_space(n->disk) ? 0 : disk_stuck_ms(n->disk),
-                  n->balance->flee_ms);
+    uint64_t stuck_ms = disk_stuck_ms(n->disk);
+
+    if (stuck_ms != UINT64_MAX) {
+        stuck_ms += BALANCE_REPORT_MS + n->timing.trip_ms;
+    }
+    return KV_MAX(disk_no_space(n->disk) ? 0 : stuck_ms, n->balance->flee_ms);
 }
 
 bool balance_wants_to_lead(const struct node *n)

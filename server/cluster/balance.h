@@ -28,8 +28,9 @@ enum {
     BALANCE_STABLE_MS = 5000,  /* Without links lost or elections won here. */
     BALANCE_AGAIN_MS = 10000,  /* A group whose transfer failed is left alone. */
     BALANCE_LAG_MAX = 64,      /* Entries that the target may miss. */
-    BALANCE_LAG_MS = 200,  /* Or the time in which it must reach the commit index. */
-    BALANCE_FLEE_MS = 500, /* Between tries to get away from such a disk. */
+    BALANCE_LAG_MS = 200,    /* Or the time in which it must reach the commit index. */
+    BALANCE_REPORT_MS = 150, /* For a peer to report that its disk is stuck. */
+    BALANCE_FLEE_MS = 500,   /* Between tries to get away from such a disk. */
 };
 
 /* The node began or ceased to lead a group, or its leader changed. */

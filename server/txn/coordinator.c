@@ -21,7 +21,8 @@ enum {
     CROSS_SLOW_READ_MS = 100,  /* After so long, a read takes claims at once. */
     CROSS_SLOW_KEEP_MS = 30 * 1000, /* So do the same reads during this time. */
     CROSS_REPEATS_MAX = 3,          /* Of slow first rounds. */
-    CROSS_HEAT_MIN = 4, /* A single conflict may count twice, because of its retry. */
+    CROSS_ROUND_MS = 500, /* The most that a further round is expected to take. */
+    CROSS_HEAT_MIN = 4,   /* A single conflict may count twice, because of its retry. */
 };
 
 /* The client's options that the entry with the receipt inherits. */
@@ -499,15 +500,17 @@ static void try_again(struct cross *x, struct share *s)
 }
 
 /* While a slow first round waited in one group, older transactions may have passed the
- * claims in another. The round is then repeated, because a failed second round would
- * release the claims and admit all waiting writers. */
+ * claims in another. The round is then repeated if the deadline allows, because a
+ * failed second round would release the claims and admit all waiting writers. */
 static void on_compares(struct cross *x)
 {
     const struct node *n = x->node;
+    uint64_t took_ms = n->now_ms - x->round_ms;
 
     if (x->takes_claims && x->repeats_count < CROSS_REPEATS_MAX &&
-        n->now_ms >=
-            x->round_ms + CROSS_SLOW_READ_MS + 4 * (uint64_t)n->timing.trip_ms) {
+        took_ms >= CROSS_SLOW_READ_MS + 4 * (uint64_t)n->timing.trip_ms &&
+        n->now_ms + 3 * KV_MIN(took_ms, (uint64_t)CROSS_ROUND_MS) <
+            x->req->deadline_ms) {
         x->repeats_count++;
         reads_send(x, CROSS_COMPARE, x->shares_count);
         return;

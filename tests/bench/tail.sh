@@ -39,7 +39,7 @@ volume_mount() {
   setsid "$BIN/kvvolume" "$image" 16 1000 "${IOPS:-3000}" 125 &
   servers+=($!)
   later umount -l "$image"
-  within 10 test -s "$image" && device=$(losetup -f --show --direct-io=on "$image") ||
+  device=$(within 10 test -s "$image" && losetup -f --show --direct-io=on "$image") ||
     die "cannot set up a volume; use ROWS=local:200"
   later losetup -d "$device"
   devices+=("/sys/block/${device##*/}")

@@ -170,8 +170,9 @@ def transactions(nodes, _):
             assert len(n.post("kv.txn", then=[["get", key] for key in keys])["results"]) == 128
     keys = names("{replaced}", 16)
     nodes[0].fill(keys, VALUE[100:])
+    pos = bytes.fromhex(nodes[0].post("kv.range", prefix="{replaced}", limit=1)["token"])  # A follower may lag.
     for n in nodes:
-        n.call("kv.watch", "{replaced}", {"prefix": True, "prev": True})
+        n.call("kv.watch", "{replaced}", {"prefix": True, "prev": True, "pos": pos})
     assert Node(nodes[0].port).call("kv.txn", [], [["del", key] for key in keys], [])["succeeded"]
     for n in nodes:
         assert len(n.events(16)) == 16

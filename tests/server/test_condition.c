@@ -563,9 +563,8 @@ static void leaders_stay_on_slow_disks_but_leave_a_hung_one(void **state)
     raft_term terms;
 
     (void)state;
-    net->disk_us = 2500 * 1000;
-    (void)terms_after_load(net); /* Leaders are spread again, slowly. */
     terms = terms_after_load(net);
+    net->disk_us = 2500 * 1000;
     assert_int_equal(terms_after_load(net), terms);
     assert_int_equal(groups_led_by(net, 0), 0);
     assert_true(groups_led_by(net, SICK) > 0);

@@ -277,21 +277,44 @@ static uint32_t commits_in_a_second(struct world *w)
     return count;
 }
 
-static void commits_slow_down_while_the_journal_fills(void **state)
+static void journal_add(struct world *w, uint64_t room_bytes)
 {
     static struct store_ops store_ops;
-    struct world *w = *state;
 
     store_ops = *mem_store_base(w->mem)->ops;
     store_ops.stats = journal_stats;
     mem_store_base(w->mem)->ops = &store_ops;
-    journal_room_bytes = 1 << 20;
+    journal_room_bytes = room_bytes;
+}
+
+static void commits_slow_down_while_the_journal_fills(void **state)
+{
+    struct world *w = *state;
+
+    journal_add(w, 1 << 20);
     assert_in_range(commits_in_a_second(w), 150, 230);
     assert_in_range(commits_in_a_second(w), 10, 30);
     assert_in_range(commits_in_a_second(w), 5, 10);
     assert_true(w->node->throttles > 0);
     journal_room_bytes = 8 << 20;
     assert_in_range(commits_in_a_second(w), 800, 1000);
+}
+
+static void commits_shrink_with_the_room_in_the_journal(void **state)
+{
+    struct world *w = *state;
+
+    journal_add(w, 256);
+    add(w, 1, 1, 1, false);
+    disk_flush(w->disk);
+    run(w);
+    add(w, 2, 1, 2, false);
+    add(w, 1, 1, 2, false);
+    w->node->now_ms = disk_deadline_ms(w->node);
+    disk_flush(w->disk);
+    run(w);
+    assert_int_equal(stored(w, 2), 2);
+    assert_int_equal(stored(w, 1), 1);
 }
 
 static void a_snapshot_lets_others_in_between_its_steps(void **state)
@@ -846,6 +869,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         CASE(one_job_carries_what_all_groups_queued),
         CASE(commits_slow_down_while_the_journal_fills),
+        CASE(commits_shrink_with_the_room_in_the_journal),
         CASE(a_snapshot_lets_others_in_between_its_steps),
         CASE(an_idle_disk_hands_out_nothing),
         CASE(the_newest_hard_state_wins_in_a_merge),

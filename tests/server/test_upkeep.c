@@ -301,7 +301,7 @@ static void a_follower_with_full_deltas_waits_and_catches_up(void **state)
 
     (void)state;
     wrapped.stalled = mem_store_base(net->nodes[follower].store);
-    assert_in_range(deltas_peak(net), 8 * MIB, 12 * MIB);
+    assert_in_range(deltas_peak(net), 8 * MIB, 12 * MIB + VALUE_BYTES);
     assert_false(has_applied_all(net, &follower));
     wrapped.stalled = NULL;
     assert_true(net_run_until(net, has_applied_all, &follower, 20000));
@@ -327,6 +327,8 @@ static void other_groups_apply_when_the_budget_shrinks_below_a_stuck_delta(void 
     }
     wrapped.room_bytes = MIB;
     net_run_ms(net, 2000);
+    assert_int_equal(net_put(net, 1, "{a}reserve", value), 0);
+    net_run_ms(net, 100);
     assert_false(state_has_room(node_group(n, stuck)->st));
     assert_true(state_has_room(node_group(n, stuck == 1 ? 2 : 1)->st));
 

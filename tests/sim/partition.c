@@ -466,7 +466,8 @@ static void contention_run(struct partition *t)
         s->counts.contended_rounds++;
     }
     s->strain.is_contending = false;
-    steps_run(t, 4 * partition_commit_ms(s));
+    /* The last snapshot for marks ends, and so does the pause after it. */
+    steps_run(t, (4 + 8) * partition_commit_ms(s));
 }
 
 void partition_run(struct sim *s)

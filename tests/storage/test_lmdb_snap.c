@@ -230,16 +230,19 @@ static void a_chunk_that_finds_no_space_can_come_again(void **state)
 
     sent_make(b, 2, 5, &s);
     fault_io_begin(b->dir);
-    for (uint64_t offset = 0; offset < 20; offset += 10) {
-        for (uint64_t n = 1; n <= (offset == 0 ? 4 : 3);
-             n++) { /* The first fsyncs the directory. */
+    for (uint64_t offset = 0; offset <= 20; offset += 10) {
+        /* The first and the last chunk sync the file, the first also the directory. */
+        uint64_t calls = offset == 0 ? 4 : offset == 10 ? 2 : 3;
+        uint64_t end = offset == 20 ? s.about.bytes : offset + 10;
+
+        for (uint64_t n = 1; n <= calls; n++) {
             fault_io_fail(n, ENOSPC);
-            assert_int_equal(chunk(b, &s, offset, offset + 10), KV_ENOSPACE);
+            assert_int_equal(chunk(b, &s, offset, end), KV_ENOSPACE);
             has(b, &s, offset);
         }
         fault_io_fail(0, 0);
-        assert_int_equal(chunk(b, &s, offset, offset + 10), 0);
-        assert_int_equal(fault_io_calls(), offset == 0 ? 4 : 3);
+        assert_int_equal(chunk(b, &s, offset, end), 0);
+        assert_int_equal(fault_io_calls(), calls);
     }
     fault_io_begin("");
 }

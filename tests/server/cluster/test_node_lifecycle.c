@@ -530,8 +530,8 @@ static void a_stuck_disk_hands_over_all_leaders(void **state)
     (void)leads_for(1, "213");
     (void)leads_for(FAR, "213");
     fixture.stuck_ms += 100;
-    assert_int_equal(balance_deadline_ms(self), fixture.stuck_ms);
-    after(99, balance_tick);
+    assert_int_equal(balance_deadline_ms(self), fixture.stuck_ms + BALANCE_REPORT_MS);
+    after(99 + BALANCE_REPORT_MS, balance_tick);
     expect("");
     after(1, balance_tick);
     expect("warn: disk log=stuck leaders=2\n"

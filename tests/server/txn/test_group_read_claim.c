@@ -182,18 +182,23 @@ static void a_younger_reader_lets_a_waiting_expiry_go_first(void **state)
 static void a_slow_reader_claims_sooner_and_for_longer(void **state)
 {
     struct net_client *reader = stop_at(hold_votes, within(2000, txn(GETS)));
+    struct net_client *writers[8];
+    uint32_t count = 0;
 
     while (!is_answered(*state, reader)) {
-        struct net_client *writer = begin(1, on(RPC_KV_INCR, "A1", ""));
-
+        assert_true(count < KV_ARRAY_COUNT(writers));
+        writers[count++] = begin(1, on(RPC_KV_INCR, "A1", ""));
         net_run_ms(*state, 300);
         net_release(*state);
         the_net->hold = hold_votes;
         net_run_ms(*state, 5);
-        (void)end(writer);
     }
     assert_ends(reader, "then 102 50 0");
     assert_int_equal(last.reply.tries, 2);
+    net_release(*state);
+    while (count > 0) {
+        (void)end(writers[--count]);
+    }
 }
 
 /* ---- steady load ---- */

@@ -113,6 +113,14 @@ static void marks_go_on_at_a_node_with_a_hung_disk(void **state)
     cache_follow(net, &cache, 1);
     cache_poll(net, &cache, 2, "");
     net_hang(net, 2, true);
+    /* The replicas go on applying until their leaders' windows are full. */
+    for (int i = 0; i < 400; i++) {
+        char key[16];
+
+        snprintf(key, sizeof key, "other%d", i);
+        assert_int_equal(net_put(net, 1, key, "v"), 0);
+        net_run_ms(net, 15); /* Meanwhile the node gives up its leaderships. */
+    }
     for (unsigned long version = 2; version <= 3; version++) {
         uint64_t end_us = net->now_us + 4000 * 1000;
 
