@@ -32,7 +32,10 @@ void checkpoint_turns_heard(struct checkpoint_turns *t, uint32_t position,
                             struct checkpoint_peer peer)
 {
     t->peers[position] = peer;
-    t->highest = KV_MAX(t->highest, peer.ticket);
+    /* No correct node counts this far, and later tickets must fit into a message. */
+    if (peer.ticket <= INT64_MAX / 2) {
+        t->highest = KV_MAX(t->highest, peer.ticket);
+    }
 }
 
 uint64_t checkpoint_turns_begin_ms(const struct checkpoint_turns *t, uint32_t self,

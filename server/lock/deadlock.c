@@ -25,8 +25,9 @@ struct deadlock {
 
 /* Sends `lock.waits` to a group, as subrequest_group() does. */
 static void deadlock_send(struct node *n, group_id group, struct kv_bytes body,
-                          uint64_t deadline_ms, request_done *done, void *owner)
+                          request_done *done, void *owner)
 {
+    uint64_t deadline_ms = n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3);
     struct rpc_request q;
 
     rpc_request_init(&q, RPC_LOCK_WAITS, 0);
@@ -49,9 +50,8 @@ void deadlock_notify(struct node *n, group_id group)
 
     if (n->map.level >= LEVEL_PATTERNS) {
         (void)fields_put_u16(body + 1, group);
-        deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body),
-                      n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3),
-                      notify_done, NULL);
+        deadlock_send(n, NODE_META_GROUP, kv_bytes(body, sizeof body), notify_done,
+                      NULL);
     }
 }
 
@@ -111,9 +111,7 @@ static void round_begin(struct node *n, struct deadlock *d)
     while (node_bits_next(groups, &cursor, &group)) {
         d->is_round = true;
         d->in_flight++;
-        deadlock_send(n, group, kv_bytes(body, sizeof body),
-                      n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3), on_reply,
-                      d);
+        deadlock_send(n, group, kv_bytes(body, sizeof body), on_reply, d);
     }
 }
 
@@ -126,8 +124,7 @@ static void victim_cancel(struct node *n, struct deadlock *d,
     p = fields_put_bytes(fields_put_bytes(p, v->lock), kv_bytes_str(v->why));
     d->in_flight++;
     deadlock_send(n, map_group_for_key(&n->map, v->lock),
-                  kv_bytes(body, (size_t)(p - body)),
-                  n->now_ms + node_timeout_ms(n, DEADLOCK_TIMEOUT_MS, 3), on_reply, d);
+                  kv_bytes(body, (size_t)(p - body)), on_reply, d);
 }
 
 static void round_analyze(struct node *n, struct deadlock *d)

@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "server/checkpoint_turns.h"
 #include "server/group/group_store.h"
 #include "tests/lib/node_net.h"
 
@@ -80,6 +81,17 @@ static void a_hung_checkpoint_delays_others_by_one_interval(void **state)
     net_free(net);
 }
 
+static void an_impossible_ticket_is_not_continued(void **state)
+{
+    struct checkpoint_turns t = {0};
+
+    (void)state;
+    checkpoint_turns_heard(&t, 1, (struct checkpoint_peer){.ticket = 7});
+    checkpoint_turns_heard(&t, 2, (struct checkpoint_peer){.ticket = INT64_MAX});
+    assert_true(checkpoint_turns_enter(&t, 1, 0));
+    assert_int_equal(checkpoint_turns_ticket(&t), 8);
+}
+
 static void the_ticket_of_a_dead_node_expires(void **state)
 {
     struct net *net = written();
@@ -98,6 +110,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(replicas_that_are_due_together_write_in_turn),
         cmocka_unit_test(a_hung_checkpoint_delays_others_by_one_interval),
+        cmocka_unit_test(an_impossible_ticket_is_not_continued),
         cmocka_unit_test(the_ticket_of_a_dead_node_expires),
     };
 
