@@ -27,8 +27,8 @@ static void group_timer_check(const struct node *n, const struct group *g, group
 
 void node_check(const struct node *n, bool is_quiet)
 {
-    /* After a pause, the node may receive an event before its overdue timers run. */
-    uint64_t now_ms = KV_MIN(n->now_ms, node_deadline_ms(n));
+    /* After a pause, the node may need several iterations for its overdue work. */
+    uint64_t now_ms = node_deadline_ms(n) > n->now_ms ? n->now_ms : 0;
     uint32_t leading = 0, handing_over = 0;
 
     KV_ASSERT(n->magic == NODE_MAGIC && !n->in_turn_end);
