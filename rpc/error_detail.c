@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-/* Released clients and nodes know the phrases of overload and of option stamp. */
+/* Released clients and nodes match the phrases, so these must not change. */
 static const struct {
     int code;
     const char
@@ -74,4 +74,12 @@ struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
         }
     }
     return (struct rpc_error_detail){RPC_CAUSE_OTHER, 0};
+}
+
+const char *rpc_cause_field(enum rpc_cause cause)
+{
+    return cause == RPC_CAUSE_OTHER      ? NULL
+           : cause == RPC_CAUSE_OVERLOAD ? "retry_after_ms"
+           : rpc_cause_is_stamp(cause)   ? "stamp"
+                                         : "attempt";
 }

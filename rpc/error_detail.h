@@ -41,5 +41,7 @@ void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
 void rpc_error_overload_format(uint32_t retry_ms, const char *why,
                                struct rpc_error *out);
 struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text);
+/* Returns the JSON field for the number of a cause, or NULL for RPC_CAUSE_OTHER. */
+const char *rpc_cause_field(enum rpc_cause cause);
 
 #endif

@@ -5,6 +5,7 @@
 #include "common/tls/base64.h"
 #include "common/util/encoding.h"
 #include "common/util/parse.h"
+#include "rpc/error_detail.h"
 #include "rpc/event.h"
 #include "rpc/result.h"
 #include "rpc/unpack.h"
@@ -234,14 +235,24 @@ int http_json_status(int code)
 
 int http_json_error(int code, struct kv_bytes message, struct buf *out)
 {
+    struct rpc_error_detail detail = rpc_error_detail_parse(code, message);
+
     code = wire_code(code);
     put(out, "{\"error\":\"");
     put(out, kv_err_word(code));
     put(out, "\",\"message\":");
     put_string(out, message.len > 0 ? message : kv_bytes_str(kv_err_text(code)));
-    put(out, kv_err_outcome(code) == KV_OUTCOME_NOT_DONE
-                 ? ",\"outcome\":\"not_done\"}\n"
-                 : ",\"outcome\":\"unknown\"}\n");
+    put(out, kv_err_outcome(code) == KV_OUTCOME_NOT_DONE ? ",\"outcome\":\"not_done\""
+                                                         : ",\"outcome\":\"unknown\"");
+    if (detail.cause != RPC_CAUSE_OTHER) {
+        char field[64];
+
+        (void)snprintf(field, sizeof field, ",\"%s\":%llu",
+                       rpc_cause_field(detail.cause),
+                       (unsigned long long)detail.number);
+        put(out, field);
+    }
+    put(out, "}\n");
     return http_json_status(code);
 }
 

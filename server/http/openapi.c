@@ -208,11 +208,13 @@ static json_t *error_responses(void)
     }
     return json_pack(
         "{s{ssso}}", "Error", "description", text, "content",
-        json_content(
-            json_pack("{sss[sss]s{s{ssso}soso}}", "type", "object", "required", "error",
-                      "message", "outcome", "properties", "error", "type", "string",
-                      "examples", words, "message", parse(STRING), "outcome",
-                      parse("{'type':'string','enum':['not_done','unknown']}"))));
+        json_content(json_pack("{sss[sss]s{s{ssso}sosos{ss}s{ss}s{ss}}}", "type",
+                               "object", "required", "error", "message", "outcome",
+                               "properties", "error", "type", "string", "examples",
+                               words, "message", parse(STRING), "outcome",
+                               parse("{'type':'string','enum':['not_done','unknown']}"),
+                               "retry_after_ms", "type", "integer", "attempt", "type",
+                               "integer", "stamp", "type", "integer")));
 }
 
 /* POST /v1/METHOD */

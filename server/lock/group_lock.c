@@ -33,8 +33,9 @@
 #include "server/times.h"
 
 enum {
-    LOCK_LOOK_MS = 100,   /* While there are leases, the loop should come by. */
-    LOCK_LATE_MS = 100,   /* It came later by this: it was held up. */
+    LOCK_FULL_RETRY_MS = 2000, /* Each refusal of a full queue costs a log entry. */
+    LOCK_LOOK_MS = 100,        /* While there are leases, the loop should come by. */
+    LOCK_LATE_MS = 100,        /* It came later by this: it was held up. */
     LOCK_GRACE_MS = 1000, /* Nothing ends then, for so long: keepalives may queue. */
     LOCK_GRACES_MAX = 3,
     LOCK_RETRY_MS = 20,     /* Until a proposal that was not taken is made again. */
@@ -373,11 +374,13 @@ void group_lock_refused(struct request *req, const struct apply_result *r)
             req, code,
             "the lock is held with a different number of permits; nothing was changed");
     } else {
+        struct rpc_error error;
+
         KV_ASSERT(code == KV_EBUSY);
-        reply_error(
-            req, code,
-            "the lock has reached its limit of %d holders and waiters; try again later",
-            KV_LOCK_CLAIMS_MAX);
+        rpc_error_overload_format(LOCK_FULL_RETRY_MS, "the lock has reached its limit",
+                                  &error);
+        reply_error(req, code, "%s of %d holders and waiters; try again later",
+                    error.text, KV_LOCK_CLAIMS_MAX);
     }
 }
 

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "rpc/error_detail.h"
 #include "rpc/event.h"
 #include "rpc/scan.h"
 #include "server/http/json.h"
@@ -399,6 +400,52 @@ static void control_characters_are_escaped(void **state)
     assert_out("{'error':'DENIED','message':'a\\u00ff','outcome':'not_done'}\n");
 }
 
+/* Released clients, and all clients of the binary protocol, match these beginnings. */
+static void errors_have_fields_and_the_wording_that_clients_match(void **state)
+{
+    static const char *const rows[RPC_CAUSES_COUNT][3] = {
+        [RPC_CAUSE_OVERLOAD] = {"BUSY", "retry_after_ms", "70 ms: "},
+        [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
+            {"SESSION_EXPIRED", "stamp",
+             "70 is the group's time in ms: the request predates"},
+        [RPC_CAUSE_STAMP_OLD] = {"SESSION_EXPIRED", "stamp", "70 is the group's time"},
+        [RPC_CAUSE_STAMP_AHEAD] = {"BUSY", "stamp", "70 is the group's time"},
+        [RPC_CAUSE_ATTEMPT_SUPERSEDED] = {"SESSION_EXPIRED", "attempt",
+                                          "70 is a later attempt"},
+        [RPC_CAUSE_ATTEMPT_OLD] = {"SESSION_EXPIRED", "attempt",
+                                   "70 is the latest forgotten attempt"},
+        [RPC_CAUSE_ATTEMPT_AHEAD] = {"BUSY", "attempt",
+                                     "70 is the node's time in microseconds"},
+    };
+
+    (void)state;
+    for (enum rpc_cause i = RPC_CAUSE_OVERLOAD; i < RPC_CAUSES_COUNT; i++) {
+        const char *code, *message, *outcome;
+        json_t *body;
+        int number;
+
+        if (i == RPC_CAUSE_OVERLOAD) {
+            rpc_error_overload_format(70, "a queue is full", &error);
+        } else {
+            rpc_error_detail_format((struct rpc_error_detail){i, 70}, 5, &error);
+        }
+        buf_reset(&wire);
+        buf_reset(&out);
+        rpc_reply_error(&wire, 1, &error);
+        assert_in_range(reply(RPC_KV_PUT), 422, 429);
+        body = json_loadb((const char *)out.data, out.len, 0, NULL);
+        assert_int_equal(json_unpack(body, "{sssssssi!}", "error", &code, "message",
+                                     &message, "outcome", &outcome, rows[i][1],
+                                     &number),
+                         0);
+        assert_string_equal(code, rows[i][0]);
+        assert_ptr_equal(strstr(message, rows[i][2]), message);
+        assert_int_equal(number, 70);
+        json_decref(body);
+    }
+    buf_reset(&out);
+}
+
 static void only_an_unknown_outcome_has_status_500(void **state)
 {
 #define ERROR_CODE(name, ...) name,
@@ -625,6 +672,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(raw_requests_take_options_from_the_query),
         cmocka_unit_test(results_have_named_fields),
         cmocka_unit_test(control_characters_are_escaped),
+        cmocka_unit_test(errors_have_fields_and_the_wording_that_clients_match),
         cmocka_unit_test(only_an_unknown_outcome_has_status_500),
         cmocka_unit_test(a_write_whose_result_does_not_fit_is_unknown),
         cmocka_unit_test(events_of_several_notifications_form_one_list),

@@ -442,7 +442,7 @@ static void so_many_hold_or_wait_and_no_more(void **state)
     q = acquire_of("l", "late", 1000);
     assert_int_equal(call(f, &q), KV_EBUSY);
     assert_non_null(memmem(f->reply.error_text.data, f->reply.error_text.len,
-                           "1024 holders and waiters", 24));
+                           "2000 ms: the lock has reached its limit of 1024", 47));
     release_of(f, "o500");
     q = acquire_of("l", "late", 100);
     assert_int_equal(call(f, &q), 0);
