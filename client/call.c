@@ -25,6 +25,12 @@ enum {
     SERVER_SLACK_PART = 20,  /* The server's deadline comes so much before ours. */
 };
 
+/* How long a call waits for one node, before and again after it is sent. */
+static uint32_t try_ms(const struct kv_call *call)
+{
+    return KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
+}
+
 /* ---- the heap ---- */
 
 static void heap_set(struct kv_client *c, uint32_t at, struct kv_call *call)
@@ -211,6 +217,9 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     if (error == KV_ECONNECT) {
         error = refusal_take(call, error);
     }
+    call->is_unknown |=
+        call->earlier != NULL && silence_outcome(call) == KV_OUTCOME_UNKNOWN;
+    kv_overlap_end(call, try_ms(call));
     if (call->is_unknown && outcome == KV_OUTCOME_NOT_DONE && !is_decisive(error)) {
         error = KV_EUNKNOWN;
         outcome = KV_OUTCOME_UNKNOWN;
@@ -281,18 +290,12 @@ void kv_call_end_all(struct kv_client *c, bool only_internal)
 
 /* ---- trying ---- */
 
-/* How long a call waits for one node, before and again after it is sent. */
-static uint32_t try_ms(const struct kv_call *call)
-{
-    return KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
-}
-
 /* Finds a connection and hands the call over, or waits for one. */
 static void call_dispatch(struct kv_call *call)
 {
     struct kv_client *c = call->client;
     uint64_t wait_ms = 0;
-    struct kv_conn *conn = kv_route_pick(c, call, &wait_ms);
+    struct kv_conn *conn = kv_overlap_route(call, kv_route_pick(c, call, &wait_ms));
 
     KV_ASSERT(call->phase == CALL_WAITING && call->conn == NULL);
     if (call->hook == NULL) {
@@ -328,6 +331,70 @@ static uint64_t slack_ms(uint64_t left)
     return KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX);
 }
 
+/* Errors that describe a node or a connection rather than the request. */
+static bool is_transient(int error)
+{
+    return error == KV_ENOLEADER || error == KV_ENOTLEADER || error == KV_ETIMEOUT ||
+           error == KV_EBUSY || error == KV_EUNKNOWN || error == KV_ECONNECT ||
+           error == KV_ECLOSED || error == KV_EPROTO;
+}
+
+/* True if the error ends the call even while another sending is unanswered. */
+static bool is_final(const struct kv_call *call, int error)
+{
+    return is_decisive(error) ||
+           (!is_transient(error) && silence_outcome(call) == KV_OUTCOME_NOT_DONE);
+}
+
+static void call_give_up(struct kv_call *call, int error, enum kv_outcome outcome)
+{
+    if (call->earlier == NULL || is_final(call, error)) {
+        call_end_error(call, error, outcome);
+        return;
+    }
+    call->has_given_up = true;
+    wake_set(call, call->deadline_at);
+}
+
+static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
+{
+    struct kv_call *call = kv_overlap_free(earlier);
+
+    call->is_unknown |=
+        outcome == KV_OUTCOME_UNKNOWN && silence_outcome(call) == outcome;
+    if (call->has_given_up) {
+        call_give_up(call, call->last_error, KV_OUTCOME_NOT_DONE);
+    }
+}
+
+/* Returns the call, off its connection, if it takes the reply as its own, or NULL. */
+static struct kv_call *earlier_answered(struct kv_call *earlier,
+                                        const struct rpc_reply *reply)
+{
+    struct kv_call *call = earlier->parent;
+    struct kv_conn *conn = call->conn;
+
+    if (reply->error != 0 && !is_final(call, reply->error) &&
+        (is_transient(reply->error) || call->phase == CALL_SENT)) {
+        if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
+            kv_health_reconnect(earlier, try_ms(call));
+        } else if (!is_transient(reply->error)) {
+            wake_set(call, call->deadline_at); /* A further node would refuse it too. */
+        }
+        earlier_failed(earlier, kv_err_outcome(reply->error));
+        return NULL;
+    }
+    kv_call_detach(call);
+    if (conn != NULL) {
+        kv_conn_settle(conn);
+    }
+    call->last = earlier->last;
+    call->sent_at = earlier->sent_at;
+    call->sent_us = earlier->sent_us;
+    call->has_given_up = false;
+    return kv_overlap_free(earlier);
+}
+
 void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
                     const char *cause)
 {
@@ -337,6 +404,10 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     uint64_t delay;
 
     KV_ASSERT(call->conn == NULL && call->phase == CALL_WAITING);
+    if (call->parent != NULL) {
+        earlier_failed(call, outcome);
+        return;
+    }
     call->is_unknown = call->is_unknown || (outcome == KV_OUTCOME_UNKNOWN &&
                                             silence_outcome(call) == outcome);
     if (!call->is_write) {
@@ -354,7 +425,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
      * it again. */
     if ((outcome == KV_OUTCOME_UNKNOWN && !call->is_repeatable) ||
         !kv_retry_may(call, error)) {
-        call_end_error(call, error, outcome);
+        call_give_up(call, error, outcome);
         return;
     }
     delay = kv_retry_pause_ms(call, error, left);
@@ -369,7 +440,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
         delay = left;
     }
     if (delay >= left) {
-        call_end_error(call, error, outcome);
+        call_give_up(call, error, outcome);
         return;
     }
     kv_client_log(c, KV_LOG_DEBUG, "attempt %u failed, retrying in %u ms: %s: %s",
@@ -384,6 +455,10 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     struct kv_client *c = call->client;
     char cause[CLIENT_CAUSE_MAX];
 
+    call = call->parent != NULL ? earlier_answered(call, reply) : call;
+    if (call == NULL) {
+        return;
+    }
     kv_route_learn(c, call, reply);
     kv_health_reply(call, reply);
     if (reply->error != 0) {
@@ -393,7 +468,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
             kv_route_turn(c, call->last); /* It may be cut off from the others. */
-            (void)kv_health_reconnect(call, try_ms(call));
+            kv_health_reconnect(call, try_ms(call));
         }
         (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
                        (const char *)reply->error_detail.data);
@@ -427,6 +502,17 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
     struct kv_result result;
     int rc;
 
+    kv_overlap_end(call, try_ms(call));
+    if (call->op == KV_OP_LOCK && reply->acquired && c->options.retries != 0 &&
+        reply->ttl_ms != 0 && kv_client_now(c) - call->sent_at >= reply->ttl_ms) {
+        /* The same request renews the lease, or finds that it has ended. */
+        call->is_unknown = true;
+        call->last_error = KV_ETIMEOUT;
+        (void)snprintf(call->last_cause, sizeof call->last_cause,
+                       "the grant arrived after its TTL, so it may have expired");
+        wake_set(call, kv_client_now(c));
+        return;
+    }
     kv_budget_success(&c->budget);
     kv_hedge_leave(call);
     kv_hedge_answered(call);
@@ -473,7 +559,7 @@ void kv_call_sent(struct kv_call *call)
     call->hedge_at = kv_hedge_at(call);
     if (may_move(call) && (kv_route_has_choice(c) ||
                            call->sent_at - call->conn->heard_at >= CONN_IDLE_MS ||
-                           kv_route_is_balanced(call->conn))) {
+                           kv_route_is_balanced(call->conn) || call->conn->is_spare)) {
         call->move_at = call->sent_at + try_ms(call);
     }
     if (call->hedge_at >= call->move_at) {
@@ -482,11 +568,17 @@ void kv_call_sent(struct kv_call *call)
     wake_set(call, call->hedge_at != 0 ? call->hedge_at : call->move_at);
 }
 
+/* True if a part of a response, perhaps the call's, has been received. */
+static bool is_arriving(const struct kv_call *call)
+{
+    return call->phase == CALL_SENT && call->socket->in.len > 0;
+}
+
 void kv_call_outdated(struct kv_call *call)
 {
     uint64_t at = kv_client_now(call->client) + OUTDATED_MS;
 
-    if (!call->is_outdated && may_move(call)) {
+    if (!call->is_outdated && may_move(call) && !is_arriving(call)) {
         call->is_outdated = true;
         wake_set(call, KV_MIN(at, call->wake_at));
     }
@@ -593,26 +685,26 @@ static void call_check_queue(struct kv_call *call, uint64_t now)
 /* A call has waited long enough for a node: another one may answer. A node that talks
  * is only slow, and a read that is asked twice would make it slower; but a write may
  * hang on a leader that is cut off, while another one was elected. */
-static void call_try_elsewhere(struct kv_call *call)
+static void call_try_elsewhere(struct kv_call *call, uint64_t now)
 {
     struct kv_conn *conn = call->conn;
     bool is_silent = conn->heard_at <= call->sent_at;
-    /* A silent connection closes after its last call, which may be a long wait. */
-    bool stays_open =
-        !is_silent || (conn->calls_count > 1 && call->client->endpoints_count == 1);
+    uint64_t quiet_at = call->socket->heard_at + try_ms(call);
+    bool is_unserved, is_kept;
 
-    if (stays_open && call->request.options.wait_ms == 0 &&
-        kv_health_reconnect(call, try_ms(call))) {
-        call->moves++;
-        kv_health_silence(call);
-        wake_set(call, call->deadline_at); /* It is retried when the socket breaks. */
+    if (is_arriving(call) && now < quiet_at) {
+        wake_set(call, quiet_at);
         return;
     }
-    if (!is_silent && (!call->is_write || !kv_route_has_choice(call->client))) {
+    is_unserved = call->request.options.wait_ms == 0 &&
+                  kv_health_note_unserved(call, try_ms(call));
+    if (!is_silent && !is_unserved &&
+        (!call->is_write || !kv_route_has_choice(call->client))) {
         wake_set(call, call->deadline_at);
         return;
     }
     call->moves++;
+    is_kept = kv_overlap_keep(call);
     kv_call_detach(call);
     kv_health_silence(call);
     if (is_silent) {
@@ -620,7 +712,9 @@ static void call_try_elsewhere(struct kv_call *call)
     }
     kv_route_suspect(call->client, conn);
     kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED, silence_outcome(call), "no response in time");
+    kv_call_failed(call, KV_ECLOSED,
+                   is_kept ? KV_OUTCOME_NOT_DONE : silence_outcome(call),
+                   "no response in time");
     if (is_silent) {
         kv_conn_empty(conn);
     }
@@ -653,7 +747,7 @@ void kv_call_on_timer(uv_timer_t *timer)
             wake_set(call, call->move_at);
             kv_hedge_begin(call);
         } else {
-            call_try_elsewhere(call);
+            call_try_elsewhere(call, now);
         }
     }
     timer_arm(c);

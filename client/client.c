@@ -385,7 +385,7 @@ void kv_free(struct kv_client *c)
 
 struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t port)
 {
-    struct kv_conn *spare = NULL;
+    struct kv_conn *unused = NULL;
     struct kv_conn *conn;
     char port_text[8];
 
@@ -397,8 +397,8 @@ struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t p
             return conn;
         }
         if (conn->is_retired && conn->state == CONN_IDLE && conn->calls_count == 0 &&
-            !conn->gai_busy) {
-            spare = conn;
+            !conn->gai_busy && !conn->is_spare) {
+            unused = conn;
         }
     }
     if (c->conns_count < CLIENT_CONNS_MAX) {
@@ -408,10 +408,10 @@ struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t p
         }
         return conn;
     }
-    if (spare != NULL) {
-        kv_conn_name(spare, host, port);
+    if (unused != NULL) {
+        kv_conn_name(unused, host, port);
     }
-    return spare;
+    return unused;
 }
 
 /* ---- looking in ---- */

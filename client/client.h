@@ -116,6 +116,7 @@ struct kv_call {
     bool may_be_partial;    /* A count sends the option if the cluster knows it. */
     bool is_turned_away;    /* The error at hand is a node's answer. */
     bool is_copy;           /* A hedge or a probe: one sending, at one node. */
+    bool has_given_up;      /* It is not sent again, but awaits its earlier sendings. */
     uint16_t slot;          /* Of a repeatable write with a number. */
     uint64_t ordinal;       /* Among the numbered ones of the slot. */
     uint64_t newest;        /* Of the oldest one: the last ordinal that was given. */
@@ -133,6 +134,8 @@ struct kv_call {
     uint64_t move_at;              /* When this sending has waited long enough. */
     uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
     struct kv_call *twin;      /* Of a read its hedge, and the other way round; NULL. */
+    struct kv_call *earlier;   /* The list of its earlier sendings, latest first. */
+    struct kv_call *parent;    /* Of an earlier sending; otherwise NULL. */
     uint32_t pause_ms;         /* The last one between two tries. */
     uint32_t heap_at;          /* Its place in client->heap. */
     uint32_t msgid;            /* Of this sending; the low bits are the slot. */
@@ -231,8 +234,10 @@ struct kv_conn {
     bool gai_busy;       /* The lookup `gai` has not called back. */
     bool has_timer;      /* `timer` was initialized. */
     bool is_separate;    /* It has left a share, and joins none again. */
+    bool is_spare;       /* The second connection to an endpoint; see overlap.c. */
     uint64_t heard_at;   /* Last byte received, ms. */
 
+    struct kv_conn *spare;   /* Of an endpoint, or NULL. */
     struct kv_share *via;    /* The share that it is a member of, or NULL. */
     struct kv_share *share;  /* The share whose socket it is, or NULL. */
     struct call_link member; /* In via->members. */
@@ -520,10 +525,12 @@ uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply);
 void kv_health_silence(const struct kv_call *call);
 
-/* Notes that call->last responds, but has not served the call. If it has served no call
- * for `patience_ms`, and its address may lead to another node, breaks the connection in
- * the next loop iteration and returns true. */
-bool kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms);
+/* Notes that call->last has not served the call. Returns true if it has served no call
+ * for `patience_ms`, and its address may lead to another node. */
+bool kv_health_note_unserved(const struct kv_call *call, uint32_t patience_ms);
+
+/* The same, but then breaks the connection in the next loop iteration. */
+void kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms);
 
 /* Would a success of this call close the node's breaker? */
 bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn);
@@ -544,6 +551,22 @@ void kv_hedge_leave(struct kv_call *call);
 
 /* The call has its answer: a read earns hedges, and is copied for probes. */
 void kv_hedge_answered(const struct kv_call *call);
+
+/* ---- overlap.c ---- */
+
+/* Takes a sent call off its connection, where an earlier sending awaits the response.
+ * Returns false, and changes nothing, if that is not possible. */
+KV_MUST_CHECK bool kv_overlap_keep(struct kv_call *call);
+
+/* Frees an earlier sending that is off its connection, and returns its call. */
+struct kv_call *kv_overlap_free(struct kv_call *earlier);
+
+/* Ends the call's earlier sendings, and the connections that they show to be bad. */
+void kv_overlap_end(struct kv_call *call, uint32_t patience_ms);
+
+/* Returns `picked`, which may be NULL, or a second connection to the address of an
+ * earlier sending if there is no other choice. */
+struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked);
 
 /* ---- conn.c ---- */
 

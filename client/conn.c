@@ -329,6 +329,7 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     conn->state = CONN_GREETING;
+    timer_start(conn, conn->waits_ms); /* Each round trip has the whole time. */
     rc = kv_conn_listen(conn);
     if (rc != 0) {
         kv_conn_break(conn, KV_ECONNECT, uv_strerror(rc));

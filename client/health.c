@@ -37,7 +37,7 @@ static bool proves_service(const struct kv_call *call)
            (is_sample(call) || rpc_method_kind(call->request.method) == RPC_KIND_LOCK);
 }
 
-bool kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms)
+bool kv_health_note_unserved(const struct kv_call *call, uint32_t patience_ms)
 {
     struct kv_conn *conn = call->last;
     struct kv_health *h = &conn->health;
@@ -50,12 +50,17 @@ bool kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms)
     if (h->failing_at == 0) {
         h->failing_at = call->sent_at;
     }
-    if (kv_client_now(call->client) - h->failing_at <
-        KV_MAX(patience_ms, RECONNECT_AFTER_MIN_MS)) {
-        return false;
+    return kv_client_now(call->client) - h->failing_at >=
+           KV_MAX(patience_ms, RECONNECT_AFTER_MIN_MS);
+}
+
+void kv_health_reconnect(const struct kv_call *call, uint32_t patience_ms)
+{
+    struct kv_conn *conn = call->last;
+
+    if (kv_health_note_unserved(call, patience_ms)) {
+        kv_conn_abandon(conn);
     }
-    kv_conn_abandon(conn);
-    return true;
 }
 
 bool kv_health_may_clear(const struct kv_call *call, const struct kv_conn *conn)

@@ -630,7 +630,9 @@ KV_INLINE struct kv_request kv_transact_one_slot(const struct kv_txn *txn)
 /* Acquires a lock, or waits up to request.wait_ms for it. A repeated request from the
  * same owner finds the existing token or queue position, so the library retries until
  * the deadline. Count the lease, ttl_ms, from before the call, and renew it with
- * kv_lock_keepalive() before it expires.
+ * kv_lock_keepalive() before it expires. Unless `retries` is 0, a grant that arrives
+ * ttl_ms or more after its request is requested again, which renews it or finds it
+ * lost.
  *
  * After KV_UNKNOWN the owner may hold the lock or a queue position. Repeat the request
  * with the same owner, release by owner, or let the lease expire. A queue position is
@@ -1267,7 +1269,7 @@ struct kv_options {
     /* Your loop, for kv_start(). NULL creates a private loop, for kv_wait(). */
     struct uv_loop_s *loop;
     uint32_t deadline_ms; /* Time limit of each call; the default is 5000. */
-    uint32_t connect_ms;  /* Time limit of a connection attempt; the default is 1000. */
+    uint32_t connect_ms;  /* Limits each step of connecting; the default is 1000. */
     /* The maximum number of attempts after the first, including those that reach no
      * node. The default, KV_RETRIES_UNLIMITED, retries until the deadline. With 0, a
      * call reports the outcome of its only attempt. */

@@ -308,7 +308,8 @@ bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
         }
         return false;
     }
-    if (!conn->is_endpoint && place != UINT32_MAX && r->conns[place] != conn) {
+    if (!conn->is_endpoint && !conn->is_spare && place != UINT32_MAX &&
+        r->conns[place] != conn) {
         (void)snprintf(
             why, CLIENT_CAUSE_MAX,
             "node %u responded, but the cluster map has a different node at this "
@@ -372,7 +373,8 @@ static struct kv_conn *candidate(const struct kv_client *c, uint32_t i)
 
 bool kv_route_has_choice(const struct kv_client *c)
 {
-    return candidates_count(c) > 1;
+    return candidates_count(c) > 2 ||
+           (candidates_count(c) == 2 && !c->conns[1]->is_spare);
 }
 
 bool kv_route_is_balanced(const struct kv_conn *conn)

@@ -276,8 +276,8 @@ bool kv_session_restamp(struct kv_call *call, const struct rpc_reply *reply)
         return attempt_restamp(call, detail);
     }
     if (!rpc_cause_is_stamp(detail.cause) || !call->is_repeatable || call->is_unknown ||
-        !may_restamp(call, time_ms) || c->options.retries == 0 || time_ms == 0 ||
-        time_ms > SESSION_TIME_MS_MAX) {
+        call->earlier != NULL || !may_restamp(call, time_ms) ||
+        c->options.retries == 0 || time_ms == 0 || time_ms > SESSION_TIME_MS_MAX) {
         return false;
     }
     c->session.has_time = false;

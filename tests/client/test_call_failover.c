@@ -1,6 +1,7 @@
 /* tests/client/test_call_failover.c - deadlines, failover, backoff, routing and hedging
  * of calls, on a fake clock. */
 #include "tests/lib/client_fixture.h"
+#include "tests/lib/replies.h"
 
 #define TWO NODE1 "," NODE2
 #define ALL NODE1 "," NODE2 "," NODE3
@@ -144,8 +145,8 @@ static void read_fails_over_once_after_a_third_of_its_deadline(void **state)
         get();
         EXPECT(GET(1));
         AFTER(rows[i].after_ms, GET(2));
-        assert_null(fx.nodes[1].tcp);
         AFTER(rows[i].deadline_ms - rows[i].after_ms, rows[i].end);
+        assert_null(fx.nodes[1].tcp);
     }
 }
 
@@ -158,6 +159,84 @@ static void a_get_reaches_the_third_node(void **state)
     AFTER(300, GET(2));
     AFTER(300, GET(3));
     AFTER(300, SILENT(900, NODE3));
+}
+
+static void on_outcome(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    (void)c;
+    *(int *)ctx = r->error;
+}
+
+/* Returns the error of a put to which three nodes give these answers, in an order that
+ * begins at node `first` + 1. KV_ECLOSED breaks the connection. */
+static int overlapping_put(const int *answers, uint32_t first)
+{
+    int error = 1;
+
+    client_make(ALL, 900);
+    assert_int_equal(
+        kv_start(fx.client, kv_put(kv_str("k"), kv_str("v")), on_outcome, &error), 0);
+    EXPECT(PUT(1));
+    AFTER(300, PUT(2));
+    AFTER(300, PUT(3));
+    fx_advance(255);
+    for (uint32_t i = 0; i < 3 && error == 1; i++) {
+        uint32_t node = 1 + (first + i) % 3;
+
+        if (answers[i] == 0) {
+            fx_reply_put(node);
+        } else if (answers[i] == KV_ECLOSED) {
+            fx_disconnect(node);
+        } else if (answers[i] != KV_EAGAIN) {
+            fx_reply_error(node, answers[i], "no");
+        }
+    }
+    fx_advance(45);
+    fx_clear_trace();
+    return error;
+}
+
+static void the_outcome_is_that_of_all_overlapping_sendings(void **state)
+{
+    /* KV_EAGAIN is silence. The last three leave the outcome open. */
+    static const int kinds[] = {0,         KV_EFENCED,  KV_ENOLEADER,
+                                KV_EAGAIN, KV_EUNKNOWN, KV_ECLOSED};
+
+    (void)state;
+    for (uint32_t i = 0; i < 3 * 216; i++) {
+        uint32_t a = i % 6, b = i / 6 % 6, c = i / 36 % 6;
+        int error;
+
+        fx.second_node = 4;
+        error = overlapping_put((int[]){kinds[a], kinds[b], kinds[c]}, i / 216);
+        if (a == 0 || b == 0 || c == 0) {
+            assert_int_equal(error, 0);
+        } else if (a > 2 || b > 2 || c > 2) {
+            assert_int_equal(error, KV_EUNKNOWN);
+        } else {
+            assert_true(error == KV_EFENCED || error == KV_ENOLEADER);
+        }
+    }
+}
+
+static void a_grant_as_old_as_its_ttl_is_requested_again(void **state)
+{
+    const struct rpc_lock_result grant = {.acquired = true, .token = 7, .ttl_ms = 500};
+    const struct rpc_at at = fx_at(1);
+    int error = 1;
+
+    (void)state;
+    client_make(NODE1, 9000);
+    assert_int_equal(
+        kv_start(fx.client, kv_lock(kv_str("l"), kv_str("me")), on_outcome, &error), 0);
+    for (uint32_t age_ms = 500; age_ms >= 499; age_ms--) {
+        fx_advance(age_ms);
+        assert_int_equal(error, 1);
+        rpc_reply_acquire(&fx.out, fx_pop_request(1), &at, &grant);
+        fx_send(1);
+    }
+    fx_clear_trace();
+    assert_int_equal(error, 0);
 }
 
 static void a_short_call_takes_the_first_connection(void **state)
@@ -193,7 +272,13 @@ static void reconnects_to_a_balancer_whose_node_serves_nothing(void **state)
     (void)state;
     balanced_get();
     send_heartbeat(3);
-    AFTER(1999, "3< cluster.map\n" GET(3));
+    fx.second_node = 4;
+    AFTER(1999, "3< cluster.map\n" GET(4));
+    fx.traces_sockets = true;
+    fx_reply_get(4, NULL, 0);
+    EXPECT(
+        "get: OK\n4 closed\n3 closed\n3 dialled at 127.0.0.1\n3< hello leaders=1\n3< "
+        "cluster.map\n");
 }
 
 static void keeps_a_balancer_whose_node_serves_other_calls(void **state)
@@ -246,7 +331,8 @@ static void reconnects_to_the_only_node_after_an_idle_second(void **state)
     fx_advance(1000);
     get();
     EXPECT(GET(1));
-    AFTER(300, GET(1));
+    fx.second_node = 4;
+    AFTER(300, GET(4));
     fx_advance(1000);
     all_open();
     fx_advance(1000);
@@ -271,6 +357,9 @@ static void unsent_requests_fail_over_too(void **state)
     EXPECT("");
     fx_advance(1);
     assert_int_equal(fx.nodes[2].pending_count, 2);
+    fx_reply_error(2, KV_EBADREQUEST, "no");
+    fx_reply_error(2, KV_EBADREQUEST, "no");
+    (void)fx_run();
     assert_null(fx.nodes[1].tcp);
 }
 
@@ -647,6 +736,8 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
         WITH_FAKE_UV(read_fails_over_once_after_a_third_of_its_deadline),
         WITH_FAKE_UV(a_get_reaches_the_third_node),
+        WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
+        WITH_FAKE_UV(a_grant_as_old_as_its_ttl_is_requested_again),
         WITH_FAKE_UV(a_short_call_takes_the_first_connection),
         WITH_FAKE_UV(reconnects_to_a_balancer_whose_node_serves_nothing),
         WITH_FAKE_UV(keeps_a_balancer_whose_node_serves_other_calls),

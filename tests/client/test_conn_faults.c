@@ -90,7 +90,7 @@ static void each_step_of_connecting_may_fail_again_and_again(void **state)
     }
 }
 
-static void connect_and_hello_share_one_timeout(void **state)
+static void connect_and_hello_each_have_the_timeout(void **state)
 {
     (void)state;
     client_make(NODE1, 0);
@@ -104,7 +104,7 @@ static void connect_and_hello_share_one_timeout(void **state)
     node->connect_result = 0;
     node->has_manual_hello = true;
     EXPECT(DIALLED "1< hello\n");
-    AFTER(400,
+    AFTER(700,
           "1 closed\n" FAILED(NODE1, "CONNECT", "no response to hello within 700 ms"));
     node->has_manual_hello = false;
     expect_works();
@@ -554,7 +554,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
-        WITH_FAKE_UV(connect_and_hello_share_one_timeout),
+        WITH_FAKE_UV(connect_and_hello_each_have_the_timeout),
         WITH_FAKE_UV(backoff_doubles_up_to_a_second_and_resets),
         WITH_FAKE_UV(waits_a_second_after_a_denial),
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),

@@ -81,7 +81,8 @@ struct fx_timer {
 struct client_fixture {
     struct kv_client *client;
     struct fx_node nodes[FX_NODES + 1];
-    uint64_t now; /* In ms. */
+    uint32_t second_node; /* Gets a second connection to any address; 0: none. */
+    uint64_t now;         /* In ms. */
     struct {
         size_t len;
         char text[4096];

@@ -157,6 +157,7 @@ int uv_tcp_connect(uv_connect_t *request, uv_tcp_t *tcp, const struct sockaddr *
     struct fx_node *n;
 
     assert_in_range(node, 1, FX_NODES);
+    node = fx.nodes[node].tcp != NULL && fx.second_node != 0 ? fx.second_node : node;
     n = &fx.nodes[node];
     assert_null(n->tcp);
     if (fx.connect_error != 0) {

@@ -1,0 +1,100 @@
+/* client/overlap.c - sendings that stay open while their call asks another node.
+ *
+ * A node that has not answered within its share of the deadline may only be slow. A
+ * copy of the call, its earlier sending, then takes the call's place on that
+ * connection. It has no timer and no bytes of its own, and ends with the call at the
+ * latest. call.c decides what its response means. */
+#include "client/client.h"
+
+#include <stdlib.h>
+
+bool kv_overlap_keep(struct kv_call *call)
+{
+    struct kv_call *earlier;
+
+    KV_ASSERT(call->phase == CALL_SENT);
+    /* A node is expected to be silent during a wait, which the next sending ends. */
+    if (call->hook != NULL || call->request.options.wait_ms != 0 ||
+        call->conn->is_spare || (earlier = kv_mem_zalloc(sizeof *earlier)) == NULL) {
+        return false;
+    }
+    *earlier = *call;
+    earlier->parent = call;
+    earlier->is_copy = true;
+    call_link_append(&call->link, &earlier->link);
+    call_link_remove(&call->link);
+    call->socket->slots[call->msgid % CONN_INFLIGHT_MAX] = earlier;
+    call->earlier = earlier;
+    call->conn = NULL;
+    call->phase = CALL_WAITING;
+    return true;
+}
+
+struct kv_call *kv_overlap_free(struct kv_call *earlier)
+{
+    struct kv_call *call = earlier->parent, *at = call;
+
+    KV_ASSERT(earlier->conn == NULL);
+    while (at->earlier != earlier) {
+        at = at->earlier;
+    }
+    at->earlier = earlier->earlier;
+    kv_mem_free(earlier);
+    return call;
+}
+
+void kv_overlap_end(struct kv_call *call, uint32_t patience_ms)
+{
+    while (call->earlier != NULL) {
+        struct kv_call *earlier = call->earlier;
+        struct kv_conn *conn = earlier->conn;
+
+        kv_call_detach(earlier);
+        kv_conn_settle(conn);
+        /* A silent connection closes after its last call, which may be a long wait. */
+        if (earlier->sent_at <= call->sent_at &&
+            (!conn->is_suspect || call->client->endpoints_count == 1)) {
+            kv_health_reconnect(earlier, patience_ms);
+        }
+        (void)kv_overlap_free(earlier);
+    }
+}
+
+/* Returns the second connection to an endpoint, or NULL if there is no room. It counts
+ * as retired, so that no other call chooses it and it closes after its last call. */
+static struct kv_conn *spare_of(struct kv_conn *conn)
+{
+    struct kv_client *c = conn->client;
+
+    if (conn->spare == NULL && c->conns_count < CLIENT_CONNS_MAX) {
+        conn->spare =
+            kv_conn_new(c, conn->host, (uint32_t)strtoul(conn->port, NULL, 10));
+        if (conn->spare != NULL) {
+            conn->spare->is_spare = conn->spare->is_retired = true;
+            conn->spare->is_separate = true;
+            c->conns[c->conns_count++] = conn->spare;
+        }
+    }
+    return conn->spare;
+}
+
+struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked)
+{
+    for (const struct kv_call *e = call->earlier; e != NULL; e = e->earlier) {
+        const struct kv_conn *socket = e->socket;
+        struct kv_conn *conn = e->conn, *spare;
+
+        if ((picked != NULL && picked != conn) || !conn->is_endpoint ||
+            !(conn->is_suspect || kv_route_is_balanced(conn)) ||
+            (spare = spare_of(conn)) == NULL) {
+            continue;
+        }
+        if (spare->state == CONN_IDLE && spare != call->last) {
+            memcpy(spare->addrs, socket->addrs, sizeof spare->addrs);
+            spare->addrs_count = socket->addrs_count;
+            spare->addr_next = socket->addr_after;
+        }
+        return spare;
+    }
+    return picked;
+}
