@@ -28,6 +28,27 @@ func sleepUntil(ctx context.Context, t time.Time) {
 	}
 }
 
+// errorOf is like ctx.Err, but waits for the timer of a deadline that has just passed.
+func errorOf(ctx context.Context) error {
+	if end, ok := ctx.Deadline(); ok && time.Until(end) < time.Millisecond {
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
+
+// enter takes a place in a semaphore, unless ctx or the time ends first.
+func enter(ctx context.Context, semaphore chan struct{}, limit time.Duration) bool {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}
+
 func milliseconds(d time.Duration) int64 { return (d + time.Millisecond - 1).Milliseconds() }
 
 func shorter(a, b time.Duration) time.Duration {
@@ -37,7 +58,7 @@ func shorter(a, b time.Duration) time.Duration {
 	return b
 }
 
-func longer(a, b time.Duration) time.Duration { return -shorter(-a, -b) }
+func longer(a, b time.Duration) time.Duration { return a + b - shorter(a, b) }
 
 // jitter returns between half of d and d.
 func jitter(d time.Duration) time.Duration { return d/2 + d/2000*time.Duration(randomBelow(1000)) }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -39,6 +40,30 @@ func TestUpdateCreatesDeletesAndKeepsTTLs(t *testing.T) {
 	a := must(c.Get(ctx, p+"a"))
 	want(t, fmt.Sprintln(runs, a.Value, a.TTL > 0, must(c.Count(ctx, p))), "2 2 true 2\n")
 	must(c.Get(ctx, p+"c"))
+}
+
+func TestUpdateOfALockIsFenced(t *testing.T) {
+	c, p := cluster(t)
+	lock, add := must(c.Lock(ctx, p, time.Hour)), func(v map[string]string) error { v[p] += "x"; return nil }
+	fence := c.Fence(p, lock.Token())
+	want(t, lock.Update(ctx, []string{p}, add), nil)
+	want(t, fence.Update(ctx, []string{p}, add), nil)
+	want(t, c.Call(ctx, "lock.revoke", params{"name": p, "token": lock.Token()}, nil), nil)
+	want(t, fence.Update(ctx, []string{p}, add), ErrFenced)
+	want(t, lock.Update(ctx, []string{p}, add), ErrFenced)
+	want(t, lock.Reason(), ErrFenced)
+	want(t, must(c.Get(ctx, p)).Value, "xx")
+}
+
+func TestUpdatesOfAHotKeyTakeTurns(t *testing.T) {
+	c, p := cluster(t)
+	var runs atomic.Int64
+	parallel(200, func(int) {
+		want(t, c.Update(ctx, []string{p}, func(v map[string]string) error { runs.Add(1); v[p] += "x"; return nil }), nil)
+	})
+	want(t, len(must(c.Get(ctx, p)).Value), 200)
+	want(t, runs.Load() <= 600, true)
+	c.hotKeys.Range(func(name, _ any) bool { t.Error("still hot:", name); return true })
 }
 
 func TestLimitCountAndDeletePrefixSpanPages(t *testing.T) {

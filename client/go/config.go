@@ -55,7 +55,8 @@ func (c *Config) note(format string, args ...any) {
 }
 
 func (c *Config) warn(format string, args ...any) {
-	if c.note(format, args...); c.Logger == nil {
+	c.note(format, args...)
+	if c.Logger == nil {
 		log.Printf("kvd: "+format, args...)
 	}
 }
@@ -67,8 +68,9 @@ type location struct {
 	caFile, caHash, directory string
 }
 
-func firstOf(a, b string) string {
-	if a != "" {
+// firstOf returns a, or b if a is the zero value.
+func firstOf[T comparable](a, b T) T {
+	if a != *new(T) {
 		return a
 	}
 	return b
@@ -136,7 +138,8 @@ func parseURL(text string) (l location, err error) {
 	}
 	l.scheme = parts[1]
 	for _, node := range strings.Split(parts[4], ",") {
-		if node = strings.TrimSpace(node); !nodePattern.MatchString(node) {
+		node = strings.TrimSpace(node)
+		if !nodePattern.MatchString(node) {
 			return l, invalid
 		}
 		if !contains(l.endpoints, node) {

@@ -2,8 +2,8 @@ package kvd
 
 import (
 	"errors"
+	"regexp"
 	"strconv"
-	"strings"
 )
 
 // Every error of a request matches exactly one of these two with errors.Is.
@@ -61,9 +61,19 @@ func (e *Error) Is(target error) bool {
 	return target == ErrNotApplied || target == reasons[e.Code] || e.unavailable && target == ErrUnavailable
 }
 
-// number returns the number at the start of the message, if the phrase follows it.
-func (e *Error) number(phrase string) (int64, bool) {
-	digits, _, found := strings.Cut(e.Message, phrase)
-	n, err := strconv.ParseInt(digits, 10, 64)
-	return n, found && err == nil
+// errorDetail is the body of an error response.
+type errorDetail struct {
+	Error, Message, Outcome string
+	Attempt                 int64
+	RetryAfter              int64 `json:"retry_after_ms"`
+}
+
+var oldPhrases = regexp.MustCompile(`^(?:(\d+) ms:|(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt))`)
+
+// complete adds the fields that nodes before 0.6.0 have only at the start of the message.
+func (d *errorDetail) complete() {
+	if found := oldPhrases.FindStringSubmatch(d.Message); found != nil && d.Attempt == 0 && d.RetryAfter == 0 {
+		d.RetryAfter, _ = strconv.ParseInt(found[1], 10, 64)
+		d.Attempt, _ = strconv.ParseInt(found[2], 10, 64)
+	}
 }

@@ -160,6 +160,7 @@ func TestShortWaitsOfAWatchLeaveASilentNode(t *testing.T) {
 	t.Parallel()
 	c := fake(t, silent, func(string, params) (int, string) { return 200, `{"events":[{"type":"put"}]}` })
 	w, err := &Watch{client: c, keys: params{}, answered: time.Now()}, context.DeadlineExceeded
+	c.config.Timeout = 3 * time.Second
 	for i := 0; i < 100 && err != nil; i++ {
 		_, err = w.Next(within(t, 200*time.Millisecond))
 	}
@@ -179,14 +180,67 @@ func TestCancelAndBusyBlameNoAddress(t *testing.T) {
 func TestRestedAddressIsUsedAgain(t *testing.T) {
 	c := fake(t, serving, serving)
 	c.pool.addresses[0].failed = time.Now().Add(-2 * restTime)
-	_, _, isTrial := c.pool.pick(nil, true)
-	_, _, isSecondTrial := c.pool.pick(nil, true)
-	want(t, isTrial && !isSecondTrial, true)
+	_, _, isProbe := c.pool.pick(nil, restTime)
+	_, _, isSecondProbe := c.pool.pick(nil, restTime)
+	want(t, isProbe && !isSecondProbe, true)
 	for i := 0; i < 100 && !c.pool.addresses[0].failed.IsZero(); i++ {
 		c.pool.addresses[0].failed = time.Now().Add(-2 * restTime)
 		want(t, put(ctx, c), nil)
 	}
 	awaitLog(t, c, "serving again")
+}
+
+func TestWatchReturnsToARestedAddress(t *testing.T) {
+	c := fake(t, func(_ string, p params) (int, string) { want(t, p["wait_ms"], 1.0); return 200, "{}" }, silent)
+	c.pool.addresses[0].failed = time.Now().Add(-5 * restTime)
+	want(t, (&Watch{client: c, keys: params{}}).advance(ctx), nil)
+	awaitLog(t, c, "serving again")
+}
+
+func TestFieldsOfErrorsNeedNoWording(t *testing.T) {
+	later := time.Now().Add(time.Hour).UnixMicro()
+	c := fake(t, func(_ string, p params) (int, string) {
+		if int64(p["attempt"].(float64)) <= later {
+			return 422, fmt.Sprintf(`{"error":"SESSION_EXPIRED","message":"","outcome":"not_done","attempt":%d}`, later)
+		}
+		return 200, granted
+	})
+	want(t, c.Call(ctx, "lock.acquire", params{"name": "l", "owner": "me"}, nil), nil)
+}
+
+func TestOverlappingAcquireKeepsItsNumberAndItsConnection(t *testing.T) {
+	t.Parallel()
+	numbers := make(chan any, 9)
+	c := fake(t, func(_ string, p params) (int, string) { want(t, p["attempt"], <-numbers); return 200, `{"place":1}` },
+		func(_ string, p params) (int, string) {
+			numbers <- p["attempt"]
+			time.Sleep(200 * time.Millisecond)
+			return 200, granted
+		})
+	var r struct{ Acquired bool }
+	want(t, c.Call(within(t, 6*time.Second), "lock.acquire", params{"name": "l", "owner": "me"}, &r), nil)
+	want(t, r.Acquired, true)
+}
+
+func TestLockPollGrowsUntilACommitFits(t *testing.T) {
+	c := fake(t, func(_ string, p params) (int, string) {
+		if p["deadline_ms"].(float64) < 15000 {
+			return refuse(503, "TIMEOUT", "")
+		}
+		return 200, granted
+	})
+	want(t, must(c.Lock(within(t, time.Minute), "l", time.Hour)).Release(), nil)
+}
+
+func TestOnlyATransferThatEndsInTimeExtendsTheShare(t *testing.T) {
+	zero := time.Now()
+	at := func(seconds int64) time.Time { return zero.Add(time.Duration(seconds) * time.Second) }
+	for _, row := range [][3]int64{{10, 3, 3}, {50, 3, 5}, {90, 3, 6}} { // Percent, the last byte, overdue.
+		a := &attempt{began: zero, share: 3 * time.Second}
+		a.sentAt.Store(&zero)
+		a.progress.Store(&transfer{began: zero, moved: at(row[1]), count: row[0], size: 100})
+		want(t, a.overdueAt(at(10)), at(row[2]))
+	}
 }
 
 func TestNameFollowsItsAddresses(t *testing.T) {
@@ -225,7 +279,7 @@ func TestBurstsReuseConnectionsUntilTheyExpire(t *testing.T) {
 	}
 	want(t, opened.Load(), int64(burst))
 	idle := c.pool.addresses[0].idle[0]
-	want(t, idle.expiry.Reset(0), true)
+	want(t, idle.socket.SetDeadline(time.Now().Add(idleTimeout/2)), nil)
 	_, err := idle.reader.ReadByte()
 	want(t, err, net.ErrClosed)
 }

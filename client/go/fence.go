@@ -66,6 +66,11 @@ func (f *Fence) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnRes
 	return result, &Error{Code: "FENCED", Message: fmt.Sprintf("%q is no longer held with token %d", f.name, f.token)}
 }
 
+// Update is like Client.Update while the lock is held, or fails with ErrFenced.
+func (f *Fence) Update(ctx context.Context, keys []string, change func(values map[string]string) error) error {
+	return f.client.update(ctx, keys, change, f.Txn)
+}
+
 // Put sets a key while the lock is held, or fails with ErrFenced.
 func (f *Fence) Put(ctx context.Context, key, value string) error {
 	_, err := f.Txn(ctx, nil, OpPut(key, value))

@@ -85,7 +85,10 @@ func (f *follower) run(ctx context.Context, options []Option) error {
 	for name, value := range (params{}).with(options) {
 		if freshness, _ := value.(*Freshness); freshness != nil {
 			f.freshness = freshness
-		} else if f.minInterval, _ = value.(time.Duration); name != "min_interval" || f.minInterval < 0 {
+			continue
+		}
+		f.minInterval, _ = value.(time.Duration)
+		if name != "min_interval" || f.minInterval < 0 {
 			return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("cannot follow with %s = %v; use a MinInterval of 0 or more, or Track with a Freshness", name, value)}
 		}
 	}
@@ -125,7 +128,8 @@ func (f *follower) read(ctx context.Context) error {
 	for _, item := range items {
 		take(item)
 	}
-	if f.isPaged = errors.Is(err, ErrTooLarge); f.isPaged {
+	f.isPaged = errors.Is(err, ErrTooLarge)
+	if f.isPaged {
 		pos, err = f.client.pages(ctx, params{"prefix": data(f.prefix), "level": "linearizable"}, func(item Item) error {
 			take(item)
 			f.revs[item.Key] = item.Rev
@@ -151,7 +155,7 @@ func (f *follower) follow(ctx context.Context) (spread time.Duration, err error)
 		} else if !f.watch.answered.Equal(answered) {
 			// A plain poll succeeds if the node has not learned of the upgrade yet. It fails
 			// if the cluster was replaced, in which case a new read would empty the copy.
-			return spreadTime, f.watch.poll(ctx, 0, time.Now())
+			return spreadTime, f.watch.poll(ctx, 0)
 		}
 		f.askedAt = time.Time{}
 		// If the option was not the reason, the next poll returns the error.
@@ -196,7 +200,8 @@ func (f *follower) followMarks(ctx context.Context) error {
 // followUnmarked returns when a snapshot is outdated or old, or when it is time to ask for marks again.
 func (f *follower) followUnmarked(ctx context.Context) error {
 	for probe := time.Now().Add(probeTime); ; {
-		if f.publish(ctx); f.stop != nil {
+		f.publish(ctx)
+		if f.stop != nil {
 			return nil
 		}
 		events, err := f.watch.batch(ctx)
@@ -271,7 +276,8 @@ func (f *follower) publish(ctx context.Context) {
 		}
 	}
 	began := time.Now()
-	if f.stop = f.report(changes); f.stop == nil {
+	f.stop = f.report(changes)
+	if f.stop == nil {
 		f.confirm()
 		sleepUntil(ctx, began.Add(f.minInterval))
 	}

@@ -225,7 +225,8 @@ func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (po
 				return "", err
 			}
 		}
-		if left -= len(page.Items); !page.More || hasLimit && left <= 0 {
+		left -= len(page.Items)
+		if !page.More || hasLimit && left <= 0 {
 			return pos, nil
 		}
 		p["begin"] = page.Next
@@ -256,7 +257,8 @@ func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (c
 		if err != nil {
 			return 0, err
 		}
-		if count += page.Count; !page.More {
+		count += page.Count
+		if !page.More {
 			return count, nil
 		}
 		p["begin"] = page.Next
@@ -280,7 +282,8 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (deleted int64
 			message := fmt.Sprintf("%d keys were deleted before %s: %s", deleted, failure.Code, failure.Message)
 			return deleted, &Error{Code: "UNKNOWN", Message: message, unknown: true, cause: failure.cause}
 		}
-		if deleted, begin = deleted+r.Deleted, r.Next; err != nil || !r.More {
+		deleted, begin = deleted+r.Deleted, r.Next
+		if err != nil || !r.More {
 			return deleted, err
 		}
 	}

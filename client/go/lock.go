@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// lockPoll is the longest time that one node holds a waiting acquire.
-const lockPoll = 5 * time.Second
+// One node holds a waiting acquire for a time between these, or a third of a short TTL.
+const minLockPoll, maxLockPoll = 250 * time.Millisecond, 5 * time.Second
 
 // holder acquires a lock, and renews it until it is lost or released.
 type holder struct {
@@ -37,7 +37,6 @@ type attemptClock struct {
 	skew  *atomic.Int64
 	mutex sync.Mutex
 	last  int64
-	isOff bool
 	keeps bool // Stamps equal the last one, until that is refused.
 }
 
@@ -49,7 +48,7 @@ func (c *attemptClock) repeat(keeps bool) {
 	c.keeps = keeps
 }
 
-func (c *attemptClock) stamp(p params) {
+func (c *attemptClock) next() int64 {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	if !c.keeps {
@@ -58,27 +57,20 @@ func (c *attemptClock) stamp(p params) {
 			c.last = now
 		}
 	}
-	if !c.isOff {
-		p["attempt"] = c.last
-	}
+	return c.last
 }
 
-// correct adopts the number in a refusal of an attempt. It returns false for other errors.
-func (c *attemptClock) correct(failure *Error, corrections int) bool {
+// correct adopts the number in a refusal: the node's clock if isAhead, and else a lower bound.
+func (c *attemptClock) correct(number int64, isAhead bool) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if now, isAhead := failure.number(" is the node's time in microseconds"); isAhead {
-		c.last = now
-		c.skew.Store(now - time.Now().UnixMicro())
-	} else if failure.Code != "SESSION_EXPIRED" {
-		return false
-	} else if bound, _ := failure.number(" is "); bound > c.last {
-		c.last = bound
+	if isAhead {
+		c.skew.Store(number - time.Now().UnixMicro())
+	}
+	if isAhead || number > c.last {
+		c.last = number
 	}
 	c.keeps = false
-	// Below feature level 16, no number may be acceptable. The owner is unique anyway.
-	c.isOff = corrections+1 == maxCorrections
-	return true
 }
 
 // Lock is a held lock, semaphore permit or leadership. It is reported lost no later than
@@ -178,13 +170,15 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 	if host, err := os.Hostname(); err == nil && p["value"] == nil {
 		p["value"] = fmt.Sprintf("%s:%d", host, os.Getpid()) // For kvctl locks.
 	}
-	q := request{method: method, params: p, attempts: &h.attempts, since: time.Now()}
-	mayWait := p["wait_ms"] == nil
-	for isFirst := true; ; isFirst = false {
-		if mayWait && !(isFirst && isShort(ctx)) {
-			// A request that ends before its wait_ms keeps the place in the queue.
-			q.wait, q.waitName = shorter(h.ttl/3, lockPoll), "deadline_ms"
-			p["wait_ms"] = milliseconds(24 * time.Hour)
+	q := request{method: method, params: p, attempts: &h.attempts}
+	mayWait, share := p["wait_ms"] == nil, never
+	if end, ok := ctx.Deadline(); ok { // Three nodes get a poll and a share each.
+		share = longer(time.Until(end)/6, minLockPoll)
+	}
+	// If ctx ends too soon to tell a wait from a silent node, the first request does not wait.
+	for waits := mayWait && share > minLockPoll; ; waits = mayWait {
+		if waits { // A request that ends before its wait_ms keeps the place in the queue.
+			q.wait, q.nodeTime, q.maxShare = 24*time.Hour, shorter(shorter(h.ttl/3, maxLockPoll), share), share
 		}
 		var r struct {
 			Acquired bool
@@ -192,11 +186,16 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 			Place    int64
 		}
 		sent, err := h.client.call(ctx, q, &r)
-		h.attempts.repeat(mayWait && err == nil && r.Place > 0)
+		h.attempts.repeat(mayWait && err == nil && !r.Acquired && r.Place > 0)
+		h.token = r.Token
+		for err == nil && r.Acquired && -until(sent) > h.ttl/2 { // The grant was slow, or the process was paused.
+			sent, err = h.keepAlive(ctx)
+		}
 		switch {
-		case mayWait && h.client.outlasts(err):
+		case mayWait && (h.client.outlasts(err) || errors.Is(err, ErrFenced)):
+		case errors.Is(err, ErrFenced):
+			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q expired before its grant arrived; raise its TTL", h.name)}
 		case err != nil || r.Acquired:
-			h.token = r.Token
 			return sent, err
 		case !mayWait:
 			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name)}
@@ -211,19 +210,26 @@ func (h *holder) release(ctx context.Context, timeout time.Duration) error {
 	return err
 }
 
-func (h *holder) renew(confirmed time.Time) {
+func (h *holder) keepAlive(ctx context.Context) (time.Time, error) {
 	p := params{"name": data(h.name), "token": h.token}
 	q := request{method: "lock.keepalive", params: p, timeout: shorter(h.ttl/2, h.client.config.Timeout)}
+	return h.client.call(ctx, q, &struct{}{})
+}
+
+func (h *holder) renew(confirmed time.Time) {
 	for {
-		if sleepUntil(h.ctx, confirmed.Add(h.ttl/3)); h.Reason() != nil {
+		sleepUntil(h.ctx, confirmed.Add(h.ttl/3))
+		if h.Reason() != nil {
 			return
 		}
-		sent, err := h.client.call(h.ctx, q, &struct{}{})
-		if h.checkExpiry(); !h.client.outlasts(err) && err != nil {
+		sent, err := h.keepAlive(h.ctx)
+		h.checkExpiry()
+		if !h.client.outlasts(err) && err != nil {
 			h.end(err)
 		}
 		h.mutex.Lock()
-		if h.failure = err; err == nil {
+		h.failure = err
+		if err == nil {
 			confirmed, h.until = sent, sent.Add(h.ttl)
 		}
 		h.mutex.Unlock()
@@ -329,6 +335,11 @@ func (l *Lock) Txn(ctx context.Context, compares []Compare, then ...Op) (TxnResu
 	}
 	result, err := l.client.Fence(l.name, l.token).Txn(ctx, compares, then...)
 	return result, l.endIfFenced(err)
+}
+
+// Update is like Client.Update while the lock is held, or fails with ErrFenced.
+func (l *Lock) Update(ctx context.Context, keys []string, change func(values map[string]string) error) error {
+	return l.client.update(ctx, keys, change, l.Txn)
 }
 
 // Put sets a key while the lock is held, or fails with ErrFenced.

@@ -6,17 +6,18 @@ import (
 )
 
 const (
-	maxIdle     = 1024 // Connections per address.
-	idleTimeout = time.Minute
-	restTime    = 5 * time.Second // From the failure of an address to its next trial.
+	idleTimeout = time.Minute // Firewalls and load balancers drop idle connections without notice.
+	idleKept    = 8           // Per address. Further connections close after surplusTime.
+	surplusTime = 3 * time.Second
 )
 
 // address is one IP address of an endpoint. The pool's mutex guards all but endpoint.
 type address struct {
-	endpoint string    // HOST:PORT as listed.
-	ip       string    // "" until the first lookup.
-	failed   time.Time // The last failure or trial; zero while it is healthy.
-	idle     []*conn   // The most recently used one is last.
+	endpoint   string    // HOST:PORT as listed.
+	ip         string    // "" until the first lookup.
+	failed     time.Time // The last failure or probe; zero while it is healthy.
+	idle       []*conn   // The most recently used one is last.
+	isTrimming bool      // A timer will call trim.
 }
 
 // pool has the health and the idle connections of all addresses.
@@ -45,28 +46,35 @@ func (p *pool) arrange(list []string) []string {
 }
 
 // pick returns the first healthy address that is not in skip, or else the one whose
-// failure is oldest, and the number of candidates. With mayTry, it instead returns a
-// preferred address that has rested, to one caller per restTime.
-func (p *pool) pick(skip map[*address]bool, mayTry bool) (best *address, count int, isTrial bool) {
+// failure is oldest, and the number of candidates. It instead returns a preferred address
+// whose last failure or probe is older than rest.
+func (p *pool) pick(skip map[*address]bool, rest time.Duration) (best *address, count int, isProbe bool) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	for _, a := range p.addresses {
 		if !skip[a] {
-			if count++; best == nil || a.failed.Before(best.failed) {
+			count++
+			if best == nil || a.failed.Before(best.failed) {
 				best = a
 			}
 		}
 	}
 	for _, a := range p.addresses {
-		if !mayTry || a == best {
+		if a == best {
 			break
 		}
-		if !skip[a] && time.Since(a.failed) > restTime {
+		if !skip[a] && time.Since(a.failed) > rest {
 			a.failed = time.Now()
 			return a, count, true
 		}
 	}
 	return best, count, false
+}
+
+func (p *pool) size() int {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return len(p.addresses)
 }
 
 // resolved records the IP addresses of a's endpoint, and returns the one to dial for a.
@@ -101,7 +109,8 @@ func (p *pool) resolved(a *address, ips []string) string {
 			list = append(list, &address{endpoint: a.endpoint, ip: ip})
 		}
 	}
-	if p.addresses = list; !contains(ips, a.ip) {
+	p.addresses = list
+	if !contains(ips, a.ip) {
 		return ips[0] // The name has lost this address.
 	}
 	return a.ip
@@ -120,12 +129,14 @@ func (p *pool) blame(a *address, why string) {
 	}
 }
 
-func (p *pool) markHealthy(a *address) {
+func (p *pool) markHealthy(a *address, sent time.Time) {
 	p.mutex.Lock()
-	wasHealthy := a.failed.IsZero()
-	a.failed = time.Time{}
+	isNews := !a.failed.IsZero() && !sent.Before(a.failed)
+	if isNews {
+		a.failed = time.Time{}
+	}
 	p.mutex.Unlock()
-	if !wasHealthy {
+	if isNews {
 		p.config.note("%s is serving again", a.endpoint)
 	}
 }
@@ -138,7 +149,7 @@ func (p *pool) take(a *address) *conn {
 		last := len(a.idle) - 1
 		c := a.idle[last]
 		a.idle[last], a.idle = nil, a.idle[:last]
-		if c.expiry.Stop() && until(c.idleSince.Add(idleTimeout)) > 0 && !c.isReadable() {
+		if until(c.idleSince.Add(idleTimeout)) > 0 && !c.isReadable() {
 			return c
 		}
 		c.close()
@@ -149,25 +160,45 @@ func (p *pool) take(a *address) *conn {
 func (p *pool) put(a *address, c *conn) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	for len(a.idle) == maxIdle || len(a.idle) > 0 && time.Since(a.idle[0].idleSince) > idleTimeout {
+	c.idleSince, a.idle = time.Now(), append(a.idle, c)
+	if !a.isTrimming {
+		p.trim(a)
+	}
+}
+
+// trim closes the expired idle connections, now and while any remain. It needs the mutex.
+func (p *pool) trim(a *address) {
+	for len(a.idle) > 0 {
+		age := time.Since(a.idle[0].idleSince)
+		if age < surplusTime || age < idleTimeout && len(a.idle) <= idleKept {
+			break
+		}
 		a.idle[0].close()
 		a.idle[0], a.idle = nil, a.idle[1:]
 	}
-	c.idleSince, c.expiry = time.Now(), time.AfterFunc(idleTimeout, c.close)
-	a.idle = append(a.idle, c)
+	a.isTrimming = len(a.idle) > 0
+	if a.isTrimming {
+		time.AfterFunc(surplusTime/3, func() {
+			p.mutex.Lock()
+			defer p.mutex.Unlock()
+			p.trim(a)
+		})
+	}
 }
 
-func (p *pool) closeIdle() {
+// closeIdle closes the idle connections of an address, or with nil of all.
+func (p *pool) closeIdle(only *address) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	for _, a := range p.addresses {
-		a.closeIdle()
+		if only == nil || only == a {
+			a.closeIdle()
+		}
 	}
 }
 
 func (a *address) closeIdle() {
 	for _, c := range a.idle {
-		c.expiry.Stop()
 		c.close()
 	}
 	a.idle = nil

@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	responseGrace   = 100 * time.Millisecond // Lets a node's own timeout arrive.
-	minPatience     = 10 * time.Millisecond
-	minPollPatience = 500 * time.Millisecond
-	trialPatience   = 200 * time.Millisecond
-	maxPause        = 500 * time.Millisecond
-	maxCorrections  = 8
+	maxRequests    = 128             // In flight, besides long polls and renewals.
+	restTime       = 5 * time.Second // From the failure of an address until a read probes it.
+	probeShare     = 200 * time.Millisecond
+	maxPause       = 500 * time.Millisecond
+	maxCorrections = 8
+	never          = 1e6 * time.Hour
 )
 
 var (
@@ -25,268 +25,332 @@ var (
 )
 
 type request struct {
-	method  string
-	params  params
-	write   bool          // Its outcome can be unknown.
-	timeout time.Duration // 0: the client's.
-	wait    time.Duration // How much longer a node may hold the request.
-	// A poll is repeated by its caller since this time. Its wait is shortened to fit the
-	// context, and sent as the parameter waitName.
-	since    time.Time
-	waitName string
+	method   string
+	params   params
+	write    bool          // Its outcome can be unknown.
+	timeout  time.Duration // 0: the client's.
+	wait     time.Duration // The parameter wait_ms, or 0.
+	nodeTime time.Duration // The limit of the parameter deadline_ms, or 0.
+	maxShare time.Duration // 0: no limit.
+	isStream bool          // Its caller repeats it, so it may return before its wait ends.
 	attempts *attemptClock // For an acquire or a release.
 }
 
-// provesHealth is false if a node that is cut off from the others can serve the request.
-func (r *request) provesHealth() bool {
-	return r.method != "kv.watch" && r.params["level"] != "stale" && r.params["level"] != "session"
+// isLocal reports whether a node that is cut off from the others can serve the request.
+func (q *request) isLocal() bool {
+	return q.method == "kv.watch" || q.params["level"] == "stale" || q.params["level"] == "session"
 }
 
-// isShort reports whether ctx ends too soon to tell a poll that waits from a silent node.
-// The caller then asks without waiting first.
-func isShort(ctx context.Context) bool {
-	end, ok := ctx.Deadline()
-	return ok && time.Until(end) < 3*minPollPatience
-}
-
-// retry is the state of a request. It asks the addresses in rounds, with a pause between
-// them. The next attempt starts when the latest one fails or has used its share of the
-// time, its patience. The earlier attempt continues, so a slow node can still succeed.
+// retry is the state of a request. It follows the algorithm in docs/protocol.md ("Attempts").
 type retry struct {
 	request
 	*transport
-	ctx      context.Context
-	deadline time.Time     // Of the timeout; the context may end sooner.
-	budget   time.Duration // All the time that the caller allows.
-	waited   map[*address]time.Duration
+	ctx       context.Context
+	out       any
+	deadline  time.Time
+	waitUntil time.Time
+	hold      time.Duration // Extends the deadline once an attempt was sent.
+	grace     time.Duration // Lets a node's own timeout arrive, which has a known outcome.
 
-	results  chan *attempt
-	inFlight int
-	latest   *attempt  // nil once it has failed or used its patience.
-	next     time.Time // When the next attempt starts.
-	pause    time.Duration
+	results        chan *attempt
+	open           []*attempt // Oldest first.
+	latest         *attempt   // nil once it has ended.
+	pauseUntil     time.Time
+	pause          time.Duration
+	tried, refused map[*address]bool // tried is per round, and includes refused.
+	started        int
+	corrections    int
+	number         int64 // The option attempt.
 
-	tried, blamed, refused map[*address]bool // tried is per round.
-	failure, refusal       *Error
-	corrections            int
-	isAdmitted             bool // Some node has responded without a refusal.
-	mayBeApplied           bool
+	// After a success or a final error no attempt starts, but an open one can replace it.
+	success                 *attempt
+	final, failure, refusal *Error
+	isAdmitted              bool // Some node has responded without a refusal.
+	wasSent, mayBeApplied   bool
 }
 
-// call runs a request, decodes its result into out, and returns when that attempt began.
+// call runs a request, decodes its result into out, and returns when that attempt was sent.
 func (t *transport) call(ctx context.Context, q request, out any) (time.Time, error) {
-	if q.timeout == 0 {
-		q.timeout = t.config.Timeout
+	q.timeout, q.nodeTime = firstOf(q.timeout, t.config.Timeout), firstOf(q.nodeTime, never)
+	if end, ok := ctx.Deadline(); ok && q.wait == 0 { // A poll stays open until its context ends.
+		q.timeout = shorter(q.timeout, time.Until(end))
 	}
 	if q.write && idemMethods[q.method] && q.params["idem"] == nil && q.params["session"] == nil {
 		q.params["idem"] = randomID()
 	}
 	attemptCtx, cancel := context.WithCancel(ctx)
-	r := &retry{request: q, transport: t, ctx: attemptCtx, deadline: time.Now().Add(q.timeout),
-		results: make(chan *attempt), next: time.Now(), pause: 20 * time.Millisecond, waited: map[*address]time.Duration{},
-		tried: map[*address]bool{}, blamed: map[*address]bool{}, refused: map[*address]bool{}}
-	r.budget = r.left()
-	success, failure := r.run(out)
-	for cancel(); r.inFlight > 0; r.inFlight-- {
-		if a := <-r.results; success == nil && r.record(a, out) {
-			success = a
+	defer cancel()
+	r := &retry{request: q, transport: t, ctx: attemptCtx, out: out,
+		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait), hold: shorter(q.wait, q.nodeTime),
+		grace:   shorter(100*time.Millisecond+q.timeout/100, q.timeout/10),
+		results: make(chan *attempt), pause: 20 * time.Millisecond, tried: map[*address]bool{}, refused: map[*address]bool{}}
+	if q.wait > 0 || q.method == "lock.keepalive" {
+		r.run()
+	} else if enter(ctx, t.inFlight, q.timeout*4/5) {
+		r.run()
+		<-t.inFlight
+	} else if ctx.Err() == nil {
+		r.failure = &Error{Code: "BUSY", Message: fmt.Sprintf("%s timed out behind %d other requests of this client", q.method, maxRequests)}
+		sleepUntil(ctx, r.deadline)
+	}
+	cancel()
+	for range r.open {
+		a := <-r.results
+		if r.success == nil && !r.record(a) && !time.Now().Before(a.overdueAt(time.Now())) {
+			t.pool.blame(a.address, "no response in time")
 		}
 	}
-	if success != nil {
-		if t.hasReached.Store(true); q.provesHealth() {
-			t.pool.markHealthy(success.address)
-		}
-		return success.began, nil
+	if r.success != nil {
+		return r.success.sent(), nil
 	}
-	if failure == nil {
-		failure = r.timedOut(ctx.Err())
-	}
-	if failure.unknown = r.mayBeApplied && !finalCodes[failure.Code]; failure.unknown {
-		failure.Message = "the write may have been applied; its last attempt got " + failure.Code + ": " + failure.Message
-		failure.Code = "UNKNOWN"
-	}
-	return time.Time{}, failure
+	return time.Time{}, r.outcome(errorOf(ctx))
 }
 
-// left returns the time for further attempts. A poll stays open until its context ends.
 func (r *retry) left() time.Duration {
-	if end, ok := r.ctx.Deadline(); ok && r.wait == 0 {
-		return shorter(until(r.deadline), time.Until(end))
+	if r.wasSent || r.hasUnanswered() {
+		return until(r.deadline) + r.hold
 	}
 	return until(r.deadline)
 }
 
-// run returns the attempt that succeeded, a final error, or neither if the time is over.
-func (r *retry) run(out any) (success *attempt, final *Error) {
-	for final == nil && r.ctx.Err() == nil && (r.inFlight > 0 || until(r.deadline) > 0) {
-		if time.Until(r.next) <= 0 {
-			final = r.advance()
+func (r *retry) hasUnanswered() bool {
+	for _, a := range r.open {
+		if !a.sent().IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *retry) isDecided() bool {
+	if r.final != nil && (!r.write || finalCodes[r.final.Code]) {
+		return true
+	}
+	return (r.final != nil || r.success != nil) && !r.hasUnanswered()
+}
+
+func (r *retry) run() {
+	for isDone := false; !isDone && r.ctx.Err() == nil && r.left() > 0 && !r.isDecided(); {
+		delay := r.untilNextStart()
+		if delay <= 0 {
+			r.advance()
 			continue
 		}
-		timer := time.NewTimer(time.Until(r.next))
+		timer := time.NewTimer(shorter(delay, r.left()))
 		select {
 		case <-r.ctx.Done():
 		case <-timer.C:
 		case a := <-r.results:
-			timer.Stop()
-			if r.inFlight--; r.record(a, out) {
-				return a, nil
-			}
-			final = r.judge(a)
+			isDone = r.finish(a)
 		}
 		timer.Stop()
 	}
-	return nil, final
 }
 
-// advance starts the next attempt or ends the round. It may return a final error.
-func (r *retry) advance() *Error {
+func (r *retry) untilNextStart() time.Duration {
+	isLate := r.left() < r.grace*3/2 // Such an attempt would only make the outcome unknown.
+	isFull := len(r.open) >= 3 && len(r.open) >= r.pool.size()
+	if r.final != nil || r.success != nil || isLate || isFull {
+		return never
+	}
 	if r.latest != nil {
-		r.blame(r.latest.address, "no response in time")
-		r.leaveLatest()
+		return longer(time.Until(r.pauseUntil), time.Until(r.latest.overdueAt(time.Now().Add(r.left()))))
 	}
-	if r.left() <= shorter(responseGrace, r.budget/10) || r.budget <= 0 {
-		// Such a late attempt would only make the outcome unknown.
-		r.next = time.Now().Add(longer(r.left(), minPatience))
-		return nil
-	}
-	// A trial can make a write's outcome unknown, so only an Ordered client risks that.
-	mayTry := len(r.tried) == 0 && r.wait == 0 && r.provesHealth() && (!r.write || r.config.Ordered)
-	if to, untried, isTrial := r.pool.pick(r.tried, mayTry); to != nil {
-		return r.start(to, untried, isTrial)
-	}
-	// One node's refusal is not final: its clock may be wrong, or it may lack a new user.
-	if r.refusal != nil && (r.refusal.Code == "COMPACTED" || !r.isAdmitted && (len(r.refused) > 1 || len(r.login.endpoints) == 1)) {
-		return r.refusal
+	return time.Until(r.pauseUntil)
+}
+
+// advance starts the next attempt, or ends the round.
+func (r *retry) advance() {
+	to, untried, isProbe := r.pool.pick(r.tried, r.rest())
+	if to != nil {
+		r.start(&attempt{address: to, began: time.Now(), share: r.share(untried, isProbe), isProbe: isProbe})
+		return
 	}
 	r.tried = map[*address]bool{}
 	for a := range r.refused {
 		r.tried[a] = true
 	}
-	if to, _, _ := r.pool.pick(r.tried, false); to == nil {
-		return r.refusal
+	// One node's refusal is not final: its clock may be wrong, or it may lack a new user.
+	isConfirmed := !r.isAdmitted && (len(r.refused) > 1 || len(r.login.endpoints) == 1)
+	willing, _, _ := r.pool.pick(r.refused, never)
+	if r.refusal != nil && (isConfirmed || willing == nil || r.refusal.Code == "COMPACTED") {
+		r.final = r.refusal
 	}
-	r.next = time.Now().Add(shorter(jitter(shorter(r.pause, r.budget/10)), r.left()/2))
+	r.pauseFor(shorter(r.pause, r.timeout/10))
 	r.pause = shorter(2*r.pause, maxPause)
-	return nil
 }
 
-// shares returns how long the next attempt may be held, and its patience.
-func (r *retry) shares(untried int) (wait, patience time.Duration) {
-	patience = longer(shorter(r.budget/3, r.left()/time.Duration(untried)), minPatience)
-	if end, ok := r.ctx.Deadline(); ok && r.wait > 0 && r.waitName != "" {
-		share := longer(shorter(end.Sub(r.since)/3, end.Sub(r.since)/time.Duration(untried+len(r.tried))), minPollPatience)
-		wait = shorter(r.wait, share/2)
-		return wait, shorter(share, wait+patience)
-	}
-	return r.wait, r.wait + patience
+func (r *retry) pauseFor(d time.Duration) {
+	r.pauseUntil = time.Now().Add(shorter(jitter(d), r.left()/2))
 }
 
-func (r *retry) start(to *address, untried int, isTrial bool) *Error {
-	now := time.Now()
-	wait, patience := r.shares(untried)
-	if isTrial {
-		patience = shorter(patience, trialPatience)
+// rest returns how long ago an address must have failed for the next attempt to probe it.
+func (r *retry) rest() time.Duration {
+	switch {
+	case r.started > 0 || r.wait > 0 && !r.isStream:
+		return never
+	case r.isLocal():
+		return 4 * restTime
+	case r.write:
+		return 2 * restTime
 	}
-	limit := longer(shorter(r.timeout/3, r.left()), 2*minPatience)
-	p := params{"deadline_ms": milliseconds(shorter(wait+limit-shorter(responseGrace, limit/5), time.Hour))}
-	for name, value := range r.params {
-		p[name] = value
+	return restTime
+}
+
+func (r *retry) share(untried int, isProbe bool) time.Duration {
+	left, latency := shorter(r.left(), r.timeout)-r.grace*3/2, time.Duration(r.latency.Load())
+	share := longer(shorter(left/time.Duration(untried), r.timeout/3), r.timeout/10)
+	share = longer(shorter(share, firstOf(r.maxShare, never)), shorter(latency*3/2, left/2))
+	if isProbe {
+		return shorter(share, probeShare+3*latency)
 	}
-	if r.waitName != "" {
-		p[r.waitName] = milliseconds(wait)
+	return share
+}
+
+func (r *retry) start(a *attempt) {
+	if a.isProbe {
+		r.waitUntil = a.began
 	}
-	if r.attempts != nil {
-		r.attempts.stamp(p)
-	}
-	body, err := json.Marshal(p)
+	a.wait = shorter(longer(time.Until(r.waitUntil), 0), r.nodeTime)
+	a.end = r.deadline.Add(r.hold)
+	body, err := r.body(a)
 	if err != nil {
-		return &Error{Code: "BAD_REQUEST", Message: err.Error()}
+		r.final = &Error{Code: "BAD_REQUEST", Message: err.Error()}
+		return
 	}
-	a := &attempt{address: to, began: now, end: now.Add(wait + limit + responseGrace), needsNew: r.blamed[to]}
-	r.latest, r.next, r.tried[to] = a, now.Add(patience), true
-	r.inFlight++
+	for _, other := range r.open {
+		if other.address == a.address { // Behind a load balancer, only a new connection reaches another node.
+			r.pool.closeIdle(a.address)
+		}
+	}
+	r.open, r.latest, r.tried[a.address] = append(r.open, a), a, true
+	r.started++
 	go func() {
 		r.send(r.ctx, a, r.method, body)
 		r.results <- a
 	}()
-	return nil
+}
+
+func (r *retry) body(a *attempt) ([]byte, error) {
+	p := params{}
+	for name, value := range r.params {
+		p[name] = value
+	}
+	p["deadline_ms"] = milliseconds(longer(shorter(shorter(until(a.end)-r.grace, r.nodeTime), time.Hour), 1))
+	if r.wait > 0 {
+		p["wait_ms"] = milliseconds(longer(time.Until(r.waitUntil), 1))
+	}
+	if r.attempts != nil {
+		if r.number == 0 || len(r.open) == 0 { // Of overlapping attempts, only one takes effect.
+			r.number = r.attempts.next()
+		}
+		p["attempt"] = r.number
+	}
+	return json.Marshal(p)
+}
+
+// finish handles the end of an attempt, and reports whether its success ends the request.
+func (r *retry) finish(a *attempt) bool {
+	index := 0
+	for r.open[index] != a {
+		index++
+	}
+	r.open = append(r.open[:index], r.open[index+1:]...)
+	if a == r.latest {
+		r.latest = nil
+	}
+	r.wasSent = r.wasSent || !a.sent().IsZero()
+	if !r.record(a) {
+		r.judge(a)
+		return false
+	}
+	for _, overtaken := range r.open[:index] {
+		if overtaken.address != a.address {
+			r.pool.blame(overtaken.address, "no response in time")
+		}
+	}
+	if a.isProbe || !r.isLocal() {
+		r.pool.markHealthy(a.address, a.sent())
+	}
+	if r.wait == 0 {
+		r.latency.Store(int64(time.Since(a.began)))
+	}
+	r.hasReached.Store(true)
+	// A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
+	var lock struct{ Place int }
+	return index == len(r.open) || json.Unmarshal(a.response, &lock) != nil || lock.Place == 0
 }
 
 // record decodes the result of an attempt, or notes its failure and returns false.
-func (r *retry) record(a *attempt, out any) bool {
+func (r *retry) record(a *attempt) bool {
 	if a.failure == nil {
-		err := json.Unmarshal(a.response, out)
+		err := json.Unmarshal(a.response, r.out)
 		if err == nil {
+			r.success = a
 			return true
 		}
 		a.fail(err)
 	}
-	r.failure = a.failure
-	r.failure.Message += fmt.Sprintf(" (%s at %s)", r.method, a.address.endpoint)
+	a.failure.Message += fmt.Sprintf(" (%s at %s)", r.method, a.address.endpoint)
+	if a.status != 0 || !r.isAdmitted { // A node's error says more than a missing response.
+		r.failure = a.failure
+	}
 	r.mayBeApplied = r.mayBeApplied || r.write && a.failure.unknown
 	return false
 }
 
-// judge handles a failed attempt, and returns its error if that is final.
-func (r *retry) judge(a *attempt) *Error {
-	if a == r.latest {
-		r.leaveLatest()
-		if nodeFailures[a.status] && r.ctx.Err() == nil {
-			r.blame(a.address, a.failure.Code+": "+a.failure.Message)
-		}
+// judge decides how the request continues after a failed attempt.
+func (r *retry) judge(a *attempt) {
+	code := a.failure.Code
+	if nodeFailures[a.status] && r.ctx.Err() == nil {
+		r.pool.blame(a.address, code+": "+a.failure.Message)
 	}
-	switch code := a.failure.Code; {
-	case r.attempts != nil && r.corrections < maxCorrections && r.attempts.correct(a.failure, r.corrections):
-		r.corrections++
+	if r.wait > 0 && (code == "TIMEOUT" || code == "UNKNOWN") {
+		r.nodeTime = shorter(2*r.nodeTime, never) // A commit takes longer than the poll.
+	}
+	switch {
+	case r.attempts != nil && a.detail.Attempt != 0:
+		r.attempts.correct(a.detail.Attempt, code == "BUSY")
+		r.number, r.corrections = 0, r.corrections+1
 		delete(r.tried, a.address)
+		if r.corrections == maxCorrections {
+			r.attempts = nil // The nodes' clocks disagree. Mutual exclusion needs none of them.
+		}
 	case a.status == http.StatusUnauthorized && a.isReused: // A new connection reloads the credentials.
 		delete(r.tried, a.address)
 	case a.status == http.StatusUnauthorized || code == "TLS" || code == "COMPACTED":
-		if r.refused[a.address] = true; r.refusal == nil || code == "COMPACTED" {
+		r.refused[a.address], r.tried[a.address] = true, true
+		if r.refusal == nil || code == "COMPACTED" {
 			r.refusal = a.failure
 		}
-	case a.status == http.StatusTooManyRequests:
-		r.isAdmitted = true
-		if ms, ok := a.failure.number(" ms:"); ok { // An overloaded group asks for this delay.
-			r.next = time.Now().Add(shorter(jitter(2*time.Duration(ms)*time.Millisecond), r.left()/2))
-			r.latest = nil
-		}
-	case nodeFailures[a.status]:
+	case a.status == http.StatusTooManyRequests || nodeFailures[a.status]:
 		r.isAdmitted = r.isAdmitted || a.status != 0
+		r.pauseFor(2 * time.Duration(a.detail.RetryAfter) * time.Millisecond)
 	default:
-		return a.failure
+		r.final = a.failure
 	}
-	return nil
 }
 
-// leaveLatest makes the next attempt due. An attempt's wait does not count toward the
-// timeout, once for each address.
-func (r *retry) leaveLatest() {
-	waited := shorter(time.Since(r.latest.began), r.wait-r.waited[r.latest.address])
-	r.waited[r.latest.address] += waited
-	r.deadline, r.latest, r.next = r.deadline.Add(waited), nil, time.Now()
-}
-
-func (r *retry) blame(a *address, why string) {
-	r.blamed[a] = true
-	r.pool.blame(a, why)
-}
-
-// timedOut returns the error after the timeout, or after the context ended with cause.
-func (r *retry) timedOut(cause error) *Error {
-	if r.refusal != nil && !r.isAdmitted && cause != context.Canceled {
-		r.refusal.cause = cause
-		return r.refusal
+// outcome returns the error of the whole request. cause is that of its context, or nil.
+func (r *retry) outcome(cause error) *Error {
+	failure := r.final
+	if failure == nil && !r.isAdmitted && cause != context.Canceled {
+		failure = r.refusal
 	}
-	failure := r.failure
 	if failure == nil {
-		failure = &Error{Code: "CONNECT", Message: r.method + " was not sent"}
-	} else if reasons[failure.Code] != nil {
-		failure.Code = "CONNECT" // Only some nodes refused the request.
+		failure = firstOf(r.failure, &Error{Code: "CONNECT", Message: r.method + " was not sent"})
+		failure.unavailable = cause == nil
+		if reasons[failure.Code] != nil {
+			failure.Code = "CONNECT" // Only some nodes refused the request.
+		}
+		if cause != nil && failure.Code == "CONNECT" {
+			failure.Code, failure.Message = "CANCELED", cause.Error()+": "+failure.Message
+		}
 	}
-	if failure.cause, failure.unavailable = cause, cause == nil; cause != nil && failure.Code == "CONNECT" {
-		failure.Code, failure.Message = "CANCELED", cause.Error()+": "+failure.Message
+	failure.cause, failure.unknown = cause, r.mayBeApplied && !finalCodes[failure.Code]
+	if failure.unknown {
+		failure.Message = "the write may have been applied; its last attempt got " + failure.Code + ": " + failure.Message
+		failure.Code = "UNKNOWN"
 	}
 	return failure
 }

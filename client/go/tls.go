@@ -55,7 +55,8 @@ func (l *login) reload() credentials {
 		return l.current
 	}
 	var next credentials
-	if l.files = files; err == nil {
+	l.files = files
+	if err == nil {
 		next, err = l.parse()
 	}
 	if err == nil && l.current.tls.RootCAs != nil && next.tls.RootCAs == nil {

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/url"
 	"reflect"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -35,7 +36,10 @@ type transport struct {
 	login      *login
 	pool       *pool
 	lookup     func(ctx context.Context, host string) ([]net.IPAddr, error)
-	hasReached atomic.Bool // Some request has succeeded, so the endpoints are right.
+	hasReached atomic.Bool   // Some request has succeeded, so the endpoints are right.
+	inFlight   chan struct{} // Has an element for each request that counts toward maxRequests.
+	latency    atomic.Int64  // Of the last successful attempt that was no long poll.
+	hotKeys    sync.Map      // A semaphore for each list of keys whose updates take turns after a conflict.
 	hasOutage  atomic.Bool
 	clockSkew  atomic.Int64 // The cluster's clock less this machine's, in microseconds.
 }
@@ -52,7 +56,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr}
+	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr, inFlight: make(chan struct{}, maxRequests)}
 	if t.login, err = newLogin(&t.config, from); err != nil {
 		return nil, err
 	}
@@ -61,7 +65,7 @@ func New(config Config) (*Client, error) {
 }
 
 // Close closes the idle connections. Locks and leases stay held until they are released.
-func (c *Client) Close() { c.pool.closeIdle() }
+func (c *Client) Close() { c.pool.closeIdle(nil) }
 
 // outlasts reports whether a wait continues after a request's result. It logs the
 // beginning and the end of an outage, once for all waits.
@@ -86,11 +90,12 @@ func (c *Client) Call(ctx context.Context, method string, parameters map[string]
 	for name, value := range parameters {
 		q.params[name] = withData(value)
 	}
-	if text, _ := json.Marshal(parameters["wait_ms"]); string(text) != "null" {
-		q.wait, _ = time.ParseDuration(string(text) + "ms")
-		q.wait = longer(q.wait, 0)
-	} else if method == "kv.watch" {
+	q.wait, q.nodeTime = durationOf(parameters["wait_ms"]), durationOf(parameters["deadline_ms"])
+	if method == "kv.watch" && parameters["wait_ms"] == nil {
 		q.wait = 30 * time.Second
+	}
+	if parameters["owner"] != nil && parameters["attempt"] == nil {
+		q.attempts = &attemptClock{skew: &c.clockSkew}
 	}
 	var response json.RawMessage
 	if _, err := c.call(ctx, q, &response); err != nil || result == nil {
@@ -100,6 +105,13 @@ func (c *Client) Call(ctx context.Context, method string, parameters map[string]
 		return &Error{Code: "PROTOCOL", Message: "cannot decode the result: " + err.Error(), unknown: q.write}
 	}
 	return nil
+}
+
+// durationOf converts a number of milliseconds, of any type. Other values give 0.
+func durationOf(ms any) time.Duration {
+	text, _ := json.Marshal(ms)
+	d, _ := time.ParseDuration(string(text) + "ms")
+	return longer(d, 0)
 }
 
 // withData converts the byte slices and strings that package json would alter.

@@ -135,18 +135,45 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult
 // client has written one of the keys meanwhile, it starts again, and after the timeout
 // fails with ErrConflict. The keys keep their TTLs and leases.
 func (c *Client) Update(ctx context.Context, keys []string, change func(values map[string]string) error) error {
-	deadline := time.Now().Add(c.config.Timeout)
-	for pause := 2 * time.Millisecond; ; pause = shorter(2*pause, 128*time.Millisecond) {
+	return c.update(ctx, keys, change, func(ctx context.Context, compares []Compare, then ...Op) (TxnResult, error) {
+		if len(then) == 0 {
+			return TxnResult{Succeeded: true}, nil
+		}
+		return c.Txn(ctx, Txn{If: compares, Then: then})
+	})
+}
+
+func (c *Client) update(ctx context.Context, keys []string, change func(map[string]string) error,
+	commit func(context.Context, []Compare, ...Op) (TxnResult, error)) error {
+	deadline, name, hasTurn := time.Now().Add(c.config.Timeout), fmt.Sprintf("%q", keys), false
+	for pause := 2 * time.Millisecond; until(deadline) > 0; pause = shorter(2*pause, 128*time.Millisecond) {
+		if turn, isHot := c.hotKeys.Load(name); isHot && !hasTurn {
+			hasTurn = enter(ctx, turn.(chan struct{}), until(deadline))
+			if hasTurn {
+				defer c.endTurn(name, turn.(chan struct{}))
+			} else if ctx.Err() == nil {
+				break
+			}
+		}
 		txn, err := c.draft(ctx, keys, change)
-		if err != nil || len(txn.Then) == 0 {
+		if err != nil {
 			return err
 		}
-		if result, err := c.Txn(ctx, txn); err != nil || result.Succeeded {
+		if result, err := commit(ctx, txn.If, txn.Then...); err != nil || result.Succeeded {
 			return err
 		}
-		if sleepUntil(ctx, time.Now().Add(jitter(pause))); until(deadline) <= 0 {
-			return &Error{Code: "CONFLICT", Message: fmt.Sprintf("other clients kept changing %q for %v", keys, c.config.Timeout)}
+		sleepUntil(ctx, time.Now().Add(jitter(pause)))
+		if !hasTurn && ctx.Err() == nil && until(deadline) > 0 {
+			c.hotKeys.LoadOrStore(name, make(chan struct{}, 1))
 		}
+	}
+	return &Error{Code: "CONFLICT", Message: fmt.Sprintf("other updates kept changing %s for %v", name, c.config.Timeout)}
+}
+
+func (c *Client) endTurn(name string, turn chan struct{}) {
+	<-turn
+	if len(turn) == 0 { // A waiting update would have filled it again.
+		c.hotKeys.Delete(name)
 	}
 }
 

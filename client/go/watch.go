@@ -25,6 +25,14 @@ type Watch struct {
 	events       []Event
 	pos, nextPos string
 	answered     time.Time
+	pending      *pendingPoll
+}
+
+// pendingPoll advances a copy of a Watch, so that it can outlast the deadline of a Next.
+type pendingPoll struct {
+	watch  Watch
+	done   chan error
+	cancel context.CancelFunc
 }
 
 // Watch watches a key from pos. If pos is "", it watches from this call.
@@ -49,13 +57,13 @@ func (c *Client) WatchPrefixWith(ctx context.Context, prefix, pos string, option
 
 func (c *Client) watch(ctx context.Context, keys params, pos string) (*Watch, error) {
 	w := &Watch{client: c, keys: keys, nextPos: pos}
-	if err := w.poll(ctx, 0, time.Now()); err != nil {
+	if err := w.poll(ctx, 0); err != nil {
 		return nil, err
 	}
 	return w, nil
 }
 
-func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) error {
+func (w *Watch) poll(ctx context.Context, wait time.Duration) error {
 	var r struct {
 		Pos    string
 		Mark   bool
@@ -69,7 +77,8 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) e
 	if w.nextPos != "" {
 		w.keys["pos"] = w.nextPos
 	}
-	q := request{method: "kv.watch", params: w.keys, wait: wait, waitName: "wait_ms", since: since}
+	w.keys["wait_ms"] = 0
+	q := request{method: "kv.watch", params: w.keys, wait: wait, isStream: true}
 	if _, err := w.client.call(ctx, q, &r); err != nil {
 		return err
 	}
@@ -89,30 +98,39 @@ func (w *Watch) poll(ctx context.Context, wait time.Duration, since time.Time) e
 }
 
 // advance polls once. An outage is not an error.
-func (w *Watch) advance(ctx context.Context, since time.Time) error {
-	wait := watchPoll
-	if isShort(ctx) && time.Since(w.answered) > minPollPatience {
-		wait = 0
-	}
-	if err := w.poll(ctx, wait, since); !w.client.outlasts(err) {
+func (w *Watch) advance(ctx context.Context) error {
+	if err := w.poll(ctx, watchPoll); !w.client.outlasts(err) {
 		return err
 	}
 	return nil
 }
 
 // fill waits for events, through any outage.
-func (w *Watch) fill(ctx context.Context) error {
-	for since := time.Now(); len(w.events) == 0; {
-		if err := w.advance(ctx, since); err != nil {
-			return err
+func (w *Watch) fill(ctx context.Context) (err error) {
+	for len(w.events) == 0 && err == nil {
+		if w.pending == nil {
+			pollCtx, cancel := context.WithCancel(context.Background())
+			w.pending = &pendingPoll{*w, make(chan error, 1), cancel}
+			go func(p *pendingPoll) { p.done <- p.watch.advance(pollCtx) }(w.pending)
 		}
+		select {
+		case err = <-w.pending.done:
+		case <-ctx.Done():
+			err = &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
+			if ctx.Err() == context.DeadlineExceeded {
+				return err
+			}
+			w.pending.cancel()
+			<-w.pending.done
+		}
+		*w = w.pending.watch
 	}
-	return nil
+	return err
 }
 
 // batch returns the events of one poll, which may be none.
 func (w *Watch) batch(ctx context.Context) (events []Event, err error) {
-	err = w.advance(ctx, time.Now())
+	err = w.advance(ctx)
 	events, w.events = w.events, nil
 	return events, err
 }
@@ -140,7 +158,7 @@ func (w *Watch) Pos() string {
 // changes, until ctx ends or each returns an error. The token is 0 while there is no
 // leader. It may skip leaders, but never returns to a former one.
 func (c *Client) Observe(ctx context.Context, name string, each func(value string, token int64) error) error {
-	q := request{method: "election.leader", params: params{"name": data(name)}, since: time.Now()}
+	q := request{method: "election.leader", params: params{"name": data(name)}, isStream: true}
 	for {
 		var r struct {
 			Token   int64 `json:"last_token"`
@@ -158,6 +176,6 @@ func (c *Client) Observe(ctx context.Context, name string, each func(value strin
 		if err != nil {
 			return err
 		}
-		q.params["after"], q.wait, q.waitName = r.Token, watchPoll, "wait_ms"
+		q.params["after"], q.wait = r.Token, watchPoll
 	}
 }
