@@ -16,6 +16,7 @@
 #   etcd       etcd 3.5 of Debian 13, unpacked into $BUILD/tools, unless ETCD names a program
 #   kubernetes the Kubernetes servers, kubectl and etcd in $BUILD/tools, from conda-forge;
 #              without micromamba, their test is skipped
+#   python     Python 3.9 to 3.14, in the same way
 #   tools      etcd, promtool, HAProxy and npm packages, unpacked into $BUILD/tools; a test
 #              is skipped if its tool cannot be downloaded
 #
@@ -33,7 +34,7 @@ test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils
 wheel_packages="python3-pip python3-setuptools python3-wheel"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim python3-yaml ca-certificates iproute2 nftables openssl redis-tools python3-redis
-  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 libnghttp2-dev
+  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 gunicorn libnghttp2-dev
   golang-go $wheel_packages python3-venv git valgrind chromium-headless-shell|chromium"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
   eslint@9.39.5 @eslint/js@9.39.5 globals@17.15.1"
@@ -42,6 +43,7 @@ want=
 want_tools=
 want_etcd=
 want_kubernetes=
+want_pythons=
 kinds=
 for kind in "${@:-build}"; do
   case $kind in
@@ -67,23 +69,26 @@ for kind in "${@:-build}"; do
     bench) want="$want libnghttp2-dev redis-tools curl" ;;
     etcd) want_etcd=1 && continue ;;
     kubernetes) want_kubernetes=1 && continue ;;
+    python) want_pythons='3.9 3.10 3.11 3.12.1 3.13 3.14' && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|arm64|bench|etcd|kubernetes|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|arm64|bench|etcd|kubernetes|python|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
 
 tools=${BUILD:-build}/tools
 
-# Debian has no package of the Kubernetes servers.
-if [ -n "$want_kubernetes" ] && [ ! -x "$tools/kubernetes/bin/kube-apiserver" ]; then
+# conda_install NAME PROGRAM PACKAGE...: into $tools/NAME, for what Debian lacks.
+conda_install() {
+  [ ! -x "$tools/$1/bin/$2" ] || return 0
   mkdir -p "$tools" || exit 1
-  if ! micromamba create -y -p "$(realpath "$tools")/kubernetes" --override-channels -c conda-forge \
-    kubernetes-server kubernetes-client etcd > "$tools/kubernetes.log" 2>&1; then
-    rm -rf "$tools/kubernetes"
-    echo "deps: micromamba is missing or cannot install kubernetes-server; see $tools/kubernetes.log" >&2
+  if ! micromamba create -y -p "$(realpath "$tools")/$1" --override-channels -c conda-forge "${@:3}" > "$tools/$1.log" 2>&1; then
+    rm -rf "${tools:?}/$1"
+    echo "deps: micromamba is missing or cannot install $3; see $tools/$1.log" >&2
   fi
-fi
+}
+[ -z "$want_kubernetes" ] || conda_install kubernetes kube-apiserver kubernetes-server kubernetes-client etcd
+for version in $want_pythons; do conda_install "python$version" python "python=$version"; done
 
 # On other systems the Makefile names a library that pkg-config does not find.
 command -v dpkg-query > /dev/null || exit 0

@@ -94,6 +94,9 @@ tier_long() {
   if part kubernetes; then
     stage kubernetes - kubernetes-test
   fi
+  if part python; then
+    stage python - python-test
+  fi
   if part arm64; then
     stage arm64 - arm64-test
   fi

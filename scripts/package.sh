@@ -67,7 +67,7 @@ wheel() {
   /usr/bin/python3 -m pip wheel --quiet --no-deps --no-index --no-build-isolation --no-cache-dir --wheel-dir "$out" "$out/source"
   rm -rf "$out/source"
   [ -f "$out/$name-py3-none-any.whl" ] ||
-    die "client/python/pyproject.toml does not have the Makefile's VERSION ${name#kvd-}; change it there"
+    die "client/python/kvd/__init__.py does not have the Makefile's VERSION ${name#kvd-}; change it there"
   echo "$out/$name-py3-none-any.whl"
 }
 

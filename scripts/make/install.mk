@@ -22,7 +22,7 @@ part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist wheel deb deb-test debian-test kubernetes-test
+.PHONY: install install-service uninstall dist wheel deb deb-test debian-test kubernetes-test python-test
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -75,6 +75,10 @@ deb-test: ## install, upgrade, remove and purge the Debian packages in an empty 
 kubernetes-test: ## apply ops/kubernetes to a real API server and controller manager; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh kubernetes
 	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/e2e/kubernetes.sh
+
+python-test: server client ## test the Python client on Python 3.10 to 3.14; needs micromamba
+	@BUILD='$(BUILD)' scripts/deps.sh python
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n python -j 1 tests/e2e/python_versions.sh
 
 debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb; README_USER=root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test

@@ -4,8 +4,10 @@ import asyncio
 import contextlib
 import faulthandler
 import gc
+import http.server
 import inspect
 import itertools
+import json
 import logging
 import math
 import os
@@ -37,9 +39,10 @@ def state(name):
 
 
 async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.005)
+    end = time.monotonic() + 30
+    while not condition():
+        assert time.monotonic() < end
+        await asyncio.sleep(0.005)
 
 
 def revoke(lock):
@@ -59,6 +62,25 @@ def fake_node(response=None):
         if response is not None:
             threading.Thread(target=serve, daemon=True).start()
         yield f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+@contextlib.contextmanager
+def scripted(*nodes, timeout=60):
+    """A client of functions that take a request's parameters, and return a status and the response's fields."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            status, fields = self.server.node(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            body = json.dumps({"at": {}, "message": "", "outcome": "not_done", **fields})
+            with contextlib.suppress(OSError):
+                self.wfile.write(f"HTTP/1.0 {status} -\r\n\r\n{body}".encode())
+
+    with contextlib.ExitStack() as stack:
+        servers = [stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)) for _ in nodes]
+        for server, node in zip(servers, nodes):
+            server.node = node
+            threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+            stack.callback(server.shutdown)
+        yield kvd.Client([f"127.0.0.1:{server.server_port}" for server in servers], ordered=True, timeout=timeout)
 
 
 @contextlib.contextmanager
@@ -93,6 +115,28 @@ class Blocking(unittest.TestCase):
                     for n, v in members.items()}
         for name in "Client", "Session", "Lock", "Lease", "Fence", "Watch", "Cache":
             self.assertEqual(api(getattr(kvd, name)), api(getattr(kvd.aio, name)))
+
+    def test_a_mock_has_the_kind_and_signature_of_each_method(self):
+        for cls in kvd.Client, kvd.Lock:
+            self.assertFalse(inspect.iscoroutinefunction(inspect.unwrap(cls.put)))
+            self.assertNotIsInstance(mock.Mock(spec=cls).put, mock.AsyncMock)
+            self.assertRaises(TypeError, mock.create_autospec(cls, instance=True).put, "no value")
+        self.assertIsInstance(mock.Mock(spec=kvd.aio.Client).put, mock.AsyncMock)
+
+    def test_calls_work_at_exit_with_and_without_new_threads(self):
+        code = """if True:
+            import atexit, sys, threading, kvd
+            def refuse(_): raise RuntimeError
+            @atexit.register
+            def last():
+                if sys.argv[2]: threading.Thread.start = refuse
+                kv.close(), held.release()
+                with kv.lock("atexit", ttl=3600) as lock: print(lock.update("atexit", lambda _: "done"))
+            kv = kvd.Client(sys.argv[1], timeout=60)
+            held = kv.lock("atexit", ttl=3600)"""
+        for refuses in "", "yes":
+            output = subprocess.check_output([sys.executable, "-Bc", code, NODE.replace("127.0.0.1", "localhost"), refuses])
+            self.assertEqual((output, state("atexit")), (b"done\n", (0, 0)))
 
     def test_an_event_with_prev_still_has_four_fields(self):
         kv.put("prev", "")
@@ -208,6 +252,85 @@ class Blocking(unittest.TestCase):
             with mock.patch("kvd._lock.LEAVE_SECONDS", 60):
                 asyncio.run(main())
             self.assertEqual(state("exit"), (0, 0))
+
+
+class Attempts(unittest.TestCase):
+    def test_a_refusal_beside_an_unanswered_attempt_is_unknown(self):
+        end = threading.Event()
+        with scripted(lambda _: (end.wait(), {}), lambda _: (409, {"error": "FENCED"}), timeout=1.5) as client:
+            self.assertRaises(kvd.OutcomeUnknown, client.put, "k", "v")
+        end.set()
+
+    def test_the_attempt_is_corrected_by_a_field_or_by_the_message_of_an_older_node(self):
+        later = time.time_ns() // 1000 + 10**10
+        for fields in {"attempt": later}, {"message": f"{later} is the latest forgotten attempt, and"}:
+            with scripted(lambda p: (200, p) if p["attempt"] > later else (422, {"error": "SESSION_EXPIRED", **fields})) as client:
+                self.assertGreater(client.call("lock.acquire", {"name": "l", "owner": "me"})["attempt"], later)
+
+    def test_an_overlapping_acquire_keeps_its_number_and_its_connection(self):
+        def node(params, place):
+            numbers.add(params["attempt"])
+            both.wait()
+            time.sleep(0 if place else 0.2)
+            return 200, {"place": place}
+
+        numbers, both = set(), threading.Barrier(2)
+        with scripted(lambda p: node(p, 1), lambda p: node(p, 0), timeout=5) as client:
+            self.assertEqual((client.call("lock.acquire", {"name": "l", "owner": "me"})["place"], len(numbers)), (0, 1))
+
+    def test_a_lock_poll_grows_until_a_commit_fits(self):
+        granted = {"acquired": True, "token": 7, "released": True}
+        with scripted(lambda p: (503, {"error": "TIMEOUT"}) if p["deadline_ms"] < 15000 else (200, granted)) as client:
+            with client.lock("l", ttl=HOUR) as lock:
+                self.assertEqual(lock.token, 7)
+
+    def test_only_a_transfer_that_ends_in_time_extends_the_share(self):
+        for percent, overdue in (10, 1), (50, 5), (90, 6):
+            with mock.patch("kvd._http.now", side_effect=[0, 3]):
+                transfer = kvd._http.Transfer(100)
+                transfer.add(percent)
+            self.assertEqual(transfer.overdue_at(3, 10), overdue)
+
+    def test_a_watch_returns_to_a_rested_address(self):
+        def node(name):
+            return 200, {"pos": "p", "events": [{"type": "del", "key": name, "value": None, "rev": 1}]}
+
+        failures = [(503, {"error": "NO_LEADER"})]
+        with scripted(lambda _: failures.pop() if failures else node("a"), lambda _: node("b")) as client:
+            watch = client.watch("k")
+            self.assertEqual([next(watch).key for _ in range(2)], ["b", "b"])
+            with suspended(21), mock.patch("kvd._call.PROBE_SECONDS", 60):
+                self.assertEqual([next(watch).key for _ in range(2)], ["a", "a"])
+
+    def test_a_request_that_is_set_aside_does_not_expire_or_keep_its_session(self):
+        def node(params):
+            if params.get("snapshot"):
+                requests.append(params)
+                answer.wait()
+            return 200, {"items": [], "token": "t", "found": False}
+
+        requests, answer = [], threading.Event()
+        with scripted(node) as client, self.assertNoLogs("kvd", "INFO"):
+            session = client.session()
+            versions = session.follow("p")
+            while not requests:
+                self.assertRaises(TimeoutError, versions.next, 0)
+            self.assertIsNone(session.get("k"))
+            with suspended(HOUR), mock.patch("kvd._follow.OVERDUE_SECONDS", math.inf):
+                self.assertRaises(TimeoutError, versions.next, 0)
+                answer.set()
+                self.assertEqual(next(versions), {})
+
+    def test_a_request_that_is_set_aside_ends_with_its_stream_or_client(self):
+        for end in (lambda: streams[0].close()), (lambda: client.close()), (lambda: streams.clear()):
+            with socket.create_server(("127.0.0.1", 0)) as listener:
+                client = kvd.Client(f"127.0.0.1:{listener.getsockname()[1]}", timeout=60)
+                streams = [client.follow("p")]
+                self.assertRaises(TimeoutError, streams[0].next, 0)
+                end()
+                with listener.accept()[0] as connection, connection.makefile("rb") as file:
+                    connection.settimeout(30)
+                    self.assertIn(file.read()[:4], (b"POST", b""))
 
 
 class Follow(unittest.TestCase):
@@ -348,7 +471,8 @@ class Follow(unittest.TestCase):
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         asyncio.get_running_loop().set_debug(False)
-        self.kv = await self.enterAsyncContext(kvd.aio.Client(NODE, timeout=120))
+        self.kv = kvd.aio.Client(NODE, timeout=120)
+        self.addAsyncCleanup(self.kv.close)
 
     async def cancel_lock_at(self, point, is_contended, is_late, is_repeated):
         """Returns False if a wait, a write and a release have no such suspension."""
@@ -403,7 +527,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                     self.assertTrue(await lock.lost.wait())
         self.assertEqual(lock.lost_reason, "expired")
 
-    async def test_1000_watches_need_no_threads_and_end_with_the_client(self):
+    async def test_1000_watches_need_one_thread_and_end_with_the_client(self):
         async def consume(watch):
             async for event in watch:
                 seen.append(event.key)
@@ -411,13 +535,13 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         seen, keys = [], [f"many/{i:03}" for i in range(1000)]
         threads, files = threading.active_count(), len(os.listdir("/proc/self/fd"))
         watches = await asyncio.gather(*map(self.kv.watch, keys))
-        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 64)  # A burst shares connections.
+        self.assertLessEqual(len(os.listdir("/proc/self/fd")), files + 128)  # A burst shares connections.
         tasks = asyncio.gather(*map(consume, watches))
         await asyncio.gather(*(self.kv.put(key, "1") for key in keys))
         while (count := len(seen)) < len(keys):
             await until(lambda: len(seen) > count)
         self.assertEqual(sorted(seen), keys)
-        self.assertLessEqual(threading.active_count(), threads)
+        self.assertLessEqual(threading.active_count(), threads + 1)  # One closes the surplus connections.
         await self.kv.close()
         await tasks
         self.assertLessEqual(len(os.listdir("/proc/self/fd")), files)
@@ -434,14 +558,14 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             await self.kv.get("closing")
         self.assertEqual({sock.fileno() for sock in sockets}, {-1})
 
-    async def test_a_burst_of_polls_opens_4_connections_at_a_time_and_delays_no_request(self):
-        async def stall(*_):
-            await asyncio.Event().wait()
+    async def test_a_burst_of_polls_opens_64_connections_at_a_time_and_delays_no_request(self):
+        async def stall(io, *_):
+            await io.sleep(math.inf)
 
         with mock.patch("kvd._config.connect", side_effect=stall) as connect:
             polls = [asyncio.create_task(self.kv.call("kv.watch", {"key": "k"})) for _ in range(100)]
             await asyncio.sleep(0)
-        self.assertEqual(connect.call_count, 4)
+        self.assertEqual(connect.call_count, 64)
         await asyncio.wait_for(self.kv.get("missing"), 15)
         for poll in polls:
             poll.cancel()
@@ -460,9 +584,15 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_short_asyncio_timeouts_leave_a_silent_node(self):
         with fake_node() as silent:
             client = kvd.aio.Client([silent, NODE], ordered=True, timeout=240)
-            with self.assertRaises(TimeoutError):
+            with self.assertRaises(asyncio.TimeoutError):
                 await asyncio.wait_for(client.get("missing"), 0.5)
             await asyncio.wait_for(client.get("missing"), 20)
+
+    async def test_the_updates_of_a_hot_key_take_turns(self):
+        change = mock.Mock(side_effect=lambda old: (old or "") + "x")
+        await asyncio.gather(*(self.kv.update("hot", change) for _ in range(100)))
+        self.assertEqual(await self.kv.get("hot"), "x" * 100)
+        self.assertLessEqual(change.call_count, 300)
 
     async def test_the_requests_of_a_session_take_turns(self):
         session = self.kv.session()

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 
-plan 4
+plan 5
 NGROUPS=2 must up 1
 KVCTL_ENDPOINTS=$(endpoints)
 export KVCTL_ENDPOINTS PYTHONPATH=$checkout/client/python PYTHONUNBUFFERED=1
@@ -19,4 +19,15 @@ kill -TERM $program
 wait $program
 is "it exits cleanly on SIGTERM" 0 echo "$?$(grep -v '^Executing .* seconds$' "$work/err")"
 says "and has resigned" 1 '*' kvctl election '{cron}'
+
+serves() { [ "$(curl -sS "http://127.0.0.1:$(http_port 9)/tea")" = "$1" ]; }
+follows() { within 30 serves unknown && kvctl put price/tea 3 && within 30 serves 3; }
+if command -v gunicorn > /dev/null; then
+  awk '/^```/ { on = 0 } /^# shop.py$/ { on = 1 } on' docs/python.md > "$work/shop.py"
+  (cd "$work" && exec gunicorn --config python:shop --preload --bind "127.0.0.1:$(http_port 9)" shop:app 2> gunicorn.log) &
+  at_exit kill $!
+  ok "the manual's gunicorn worker follows a change" follows
+else
+  skip "the manual's gunicorn worker follows a change" "gunicorn is not installed"
+fi
 done_testing

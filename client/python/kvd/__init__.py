@@ -1,5 +1,10 @@
 """Client for kvd, a Raft-replicated key-value store. kvd.aio is its asyncio form. See docs/python.md."""
 
+import sys
+
+if sys.version_info < (3, 10):
+    raise ImportError("kvd needs Python 3.10 or newer, but this is %d.%d; use a newer Python" % sys.version_info[:2])
+
 from . import compare, op
 from ._client import Cache, Client, Fence, Lease, Lock, Session, Stream, Watch
 from ._data import Event, Item, Page, Snapshot, TxnResult
@@ -16,10 +21,13 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
+from ._lock import Reason
+from ._requests import Level
 
+__version__ = "0.6.0"
 __all__ = [
     "Client", "Session", "Lock", "Lease", "Fence", "Stream", "Cache", "Watch", "compare", "op",
-    "Event", "Item", "Page", "Snapshot", "TxnResult",
+    "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason",
     "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Denied",
     "Fenced", "LockTimeout", "TooLarge", "Unavailable",
 ]

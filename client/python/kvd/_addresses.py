@@ -8,94 +8,75 @@ import ipaddress
 import math
 import socket
 import threading
+import time
 from collections import deque
 
 from ._http import Connection, Target
 from ._io import IO, Flag, Gate, chance, log, now
 
-CONNECTIONS = 64  # Idle ones for each address, and short requests in flight for an asyncio client.
-HANDSHAKES = 4  # At a time. A thousand at once would all time out, and then start again.
+HANDSHAKES = 64  # Of long polls, at a time. Thousands at once would delay the client's other requests.
 IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections without notice.
-AVOID_SECONDS_MIN, AVOID_SECONDS_MAX = 10.0, 60.0
-
-
-class Pool:
-    def __init__(self) -> None:
-        self.idle: deque[Connection] = deque()
-        self.openings = Gate(HANDSHAKES)
-
-    def expire(self) -> None:
-        with contextlib.suppress(IndexError):
-            while now() - self.idle[0].used_at > IDLE_SECONDS:
-                self.idle.popleft().close()
-
-    def take(self) -> Connection | None:
-        with contextlib.suppress(IndexError):
-            while not (connection := self.idle.pop()).is_alive():
-                connection.close()
-            return connection
-        return None
-
-    def close(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self.idle.pop().close()
+IDLE_KEPT, SURPLUS_SECONDS = 8, 3.0  # Further idle connections close after this time.
 
 
 class Address:
     def __init__(self, endpoint: "Endpoint", target: Target | None) -> None:
         self.endpoint = endpoint
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
-        self.requests, self.polls = Pool(), Pool()  # Many watches must not delay other requests.
-        self._failed_at = self._closed_at = self._avoid_until = -math.inf
-        self._avoid_seconds = 0.0  # 0 while the address is healthy.
-
-    def rank(self) -> float:
-        """Lower is better: addresses that are not avoided, and then the one with the oldest failure."""
-        return self._failed_at if now() < self._avoid_until else -math.inf
-
-    def begin(self) -> None:
-        """Lets one request probe an address that has failed, while the others still avoid it."""
-        if self._avoid_seconds and now() >= self._avoid_until:
-            self._avoid_seconds = min(2 * self._avoid_seconds, AVOID_SECONDS_MAX)
-            self._avoid_until = now() + self._avoid_seconds
+        self.openings = Gate(HANDSHAKES)
+        self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
+        self._idle: deque[Connection] = deque()  # The most recently used one is last.
+        self._closed_at = -math.inf
+        self._is_trimming = False
 
     def succeed(self, sent: float) -> None:
-        if self._avoid_seconds and sent > self._failed_at:
-            self._avoid_seconds, self._avoid_until = 0, -math.inf
+        if -math.inf < self.failed_at <= sent:
+            self.failed_at = -math.inf
             log.info("%s is serving again", self.endpoint.name)
 
     def fail(self, why: str) -> None:
         """Also drops the connections, so that a load balancer can choose another node."""
-        is_news = not self._avoid_seconds
-        self._avoid_seconds = self._avoid_seconds or AVOID_SECONDS_MIN
-        self._failed_at, self._avoid_until = now(), now() + self._avoid_seconds
-        self.requests.close()
-        self.polls.close()
-        if is_news:
+        if self.failed_at == -math.inf:
             log.info("avoiding %s: %s", self.endpoint.name, why)
+        self.failed_at = now()
+        self.close_idle()
 
-    def take(self, is_poll: bool, is_busy: bool) -> Connection | None:
-        """A long poll takes the connection of other requests only while the client has none in flight."""
-        self.requests.expire()
-        self.polls.expire()
-        if is_poll:
-            return self.polls.take() or (None if is_busy else self.requests.take())
-        return self.requests.take() or self.polls.take()
+    def take(self) -> Connection | None:
+        self.close_idle(IDLE_SECONDS)
+        with contextlib.suppress(IndexError):
+            while not (connection := self._idle.pop()).is_alive():
+                connection.close()
+            return connection
+        return None
 
-    def give(self, connection: Connection, is_poll: bool) -> None:
-        """Keeps a connection for reuse. That of a long poll is needed again soon."""
-        is_wanted = is_poll or (connection.opened_at > self._failed_at and len(self.requests.idle) < CONNECTIONS)
-        if connection.is_reusable and is_wanted and connection.opened_at > self._closed_at:
-            (self.polls if is_poll else self.requests).idle.append(connection)
-        else:
+    def give(self, connection: Connection) -> None:
+        if not connection.is_reusable or connection.opened_at <= self._closed_at:
             connection.close()
+            return
+        self._idle.append(connection)
+        if len(self._idle) > IDLE_KEPT and not self._is_trimming:
+            self._is_trimming = True
+            try:
+                threading.Thread(target=self._trim, name="kvd idle connections", daemon=True).start()
+            except RuntimeError:
+                self._is_trimming = False
+                self.close_idle(kept=IDLE_KEPT)
+
+    def _trim(self) -> None:
+        while len(self._idle) > IDLE_KEPT:
+            time.sleep(SURPLUS_SECONDS / 3)
+            self.close_idle(SURPLUS_SECONDS, IDLE_KEPT)
+        self._is_trimming = False
+
+    def close_idle(self, seconds: float = -math.inf, kept: int = 0) -> None:
+        with contextlib.suppress(IndexError):
+            while len(self._idle) > kept and now() - self._idle[0].used_at > seconds:
+                self._idle.popleft().close()
 
     def close(self) -> None:
         """Closes the idle connections now, and the others after their response."""
         self._closed_at = now()
-        self.requests.close()
-        self.polls.close()
+        self.close_idle()
 
 
 class Endpoint:
@@ -115,16 +96,19 @@ class Endpoint:
         self.addresses = [Address(self, target)]
 
     async def resolve(self, io: IO, seconds: float) -> None:
-        """Updates `addresses`. If the lookup fails or is slow, the known ones stay."""
+        """Updates `addresses`. If the lookup fails or is slow, the known ones stay after `seconds`."""
         if self._is_literal:
             return
         lookup = self._lookup
         if lookup is None or lookup.is_set():
             # getaddrinfo() cannot be interrupted. In a pool, it would delay other names and the exit.
             lookup = Flag()
-            threading.Thread(target=self._look_up, args=(lookup,), name="kvd lookup", daemon=True).start()
+            try:
+                threading.Thread(target=self._look_up, args=(lookup,), name="kvd lookup", daemon=True).start()
+            except RuntimeError:  # Python 3.12.0 to 3.12.2 refuse new threads in atexit handlers.
+                self._look_up(lookup)
             self._lookup = lookup
-        await io.sleep(now() + (min(seconds / 4, 0.1) if self.addresses[0].target else seconds), lookup)
+        await io.sleep(now() + seconds if self.addresses[0].target else math.inf, lookup)
 
     def _look_up(self, done: Flag) -> None:
         try:

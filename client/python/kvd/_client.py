@@ -2,17 +2,18 @@
 
 import copy
 import functools
+import inspect
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Concatenate, Generic, ParamSpec, Self
+from typing import Any, Concatenate, Generic, ParamSpec
 
 from . import _lock
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, encode
 from ._errors import Cancelled
 from ._follow import Changes, Follower, Versions
-from ._io import Blocking, T, log, run
+from ._io import Blocking, Self, T, log, run
 from ._lock import Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
@@ -26,6 +27,8 @@ def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> 
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return run(method(self._shared, *args, **kwargs))
+    setattr(call, "__signature__", inspect.signature(method))
+    delattr(call, "__wrapped__")  # unittest.mock would follow it, and take the method for a coroutine function.
     return call
 
 
@@ -34,6 +37,7 @@ class Stream(Generic[T]):
 
     def __init__(self, source: Source[T]) -> None:
         self._source = source
+        weakref.finalize(self, source.end_request)
 
     def next(self, timeout: float | None = None) -> T:
         """Returns the next value. Raises TimeoutError, which loses nothing, or Cancelled after close()."""

@@ -75,13 +75,13 @@ class Config:
         elif self._user or self._secret or url.ca:
             raise ValueError("a login or a CA needs TLS; use kvds:// endpoints, or pass tls")
 
-    async def connect(self, io: IO, until: float, target: Target, host: str) -> Connection:
+    async def connect(self, io: IO, target: Target, host: str) -> Connection:
         if self._secret_file:
             with contextlib.suppress(OSError):
                 self._secret = self._secret_file.read_text("utf-8-sig").rstrip("\n") or self._secret
         if isinstance(self._tls, Certificates):
-            return await self._tls.connect(io, until, target, host)
-        return await connect(io, until, target, host, self._tls)
+            return await self._tls.connect(io, target, host)
+        return await connect(io, target, host, self._tls)
 
     def login_header(self) -> bytes:
         if not self._secret:

@@ -1,7 +1,8 @@
 """The interface through which the shared logic waits, and its blocking implementation.
 
 The logic is written once, as coroutines that wait only through an IO. With Blocking they never
-suspend, so run() needs no event loop. kvd.aio has the other implementation.
+suspend, so run() needs no event loop. kvd.aio has the implementation for asyncio. With Nested,
+a coroutine runs as a Task within another one, which can advance several tasks or set one aside.
 """
 
 import abc
@@ -15,14 +16,22 @@ import select
 import socket
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, ClassVar, Self, TypeVar, cast
+import typing
+from collections.abc import Callable, Collection, Coroutine, Generator, Iterator
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar, cast
+
+if TYPE_CHECKING:
+    from typing_extensions import Self as Self
+else:
+    Self = getattr(typing, "Self", Any)  # New in Python 3.11.
 
 T = TypeVar("T")
+Sockets = dict[socket.socket, bool]  # True waits until the socket is writable, False until it is readable.
+Ready = Collection[socket.socket]
 Job = Callable[["IO"], Coroutine[Any, Any, None]]
 
 CLOCK_CHECK_SECONDS = 1.0  # Timers stand still during a suspend, so long waits read now() again.
-STOP_CHECK_SECONDS = 0.2  # poll() cannot wait for a threading.Event.
+STOP_CHECK_SECONDS, FLAG_CHECK_SECONDS = 0.2, 0.01  # poll() cannot wait for a threading.Event.
 
 log = logging.getLogger("kvd")
 chance = random.SystemRandom()  # Programs that seed `random` must not all choose the same node.
@@ -56,6 +65,15 @@ class Flag(threading.Event):
             wake()
 
 
+class Wait(NamedTuple):
+    sockets: Sockets
+    flags: list[Flag]
+    until: float
+
+    def __await__(self) -> Generator["Wait", Ready, Ready]:
+        return (yield self)
+
+
 @dataclasses.dataclass(frozen=True)
 class IO(abc.ABC):
     """Its waits raise Stopped once one of `stops` is set, at `deadline`, or outside the process `pid`."""
@@ -73,38 +91,46 @@ class IO(abc.ABC):
         if any(s.is_set() for s in self.stops) or now() >= self.deadline or (self.pid and self.pid != os.getpid()):
             raise Stopped
 
-    async def ready(self, sock: socket.socket, until: float, *, write: bool = False) -> None:
-        """Waits until a socket is readable or writable, or raises TimeoutError."""
+    def clock(self) -> float:
+        """The time by which timeouts pass."""
+        return now()
+
+    async def wait(self, until: float, *waits: Wait) -> Ready:
+        """Waits for the first of the times, sockets and flags, and returns the ready sockets. May return early."""
+        self.check()
+        sockets, flags = {}, []
+        for each in waits:
+            sockets.update(each.sockets)
+            flags += each.flags
+            until = min(until, each.until)
+        return await self._wait(sockets, flags, max(min(until, self.deadline) - now(), 0))
+
+    async def ready(self, sock: socket.socket, *, write: bool = False) -> None:
         pid = os.getpid()
-        while True:
-            self.check()
-            is_ready = await self._poll(sock, write, max(min(until, self.deadline) - now(), 0))
-            if pid != os.getpid():
-                raise ConnectionError("the connection belongs to the parent process")
-            if is_ready:
-                return
-            if now() >= until:
-                raise TimeoutError("no response in time")
+        while sock not in await self.wait(math.inf, Wait({sock: write}, [], math.inf)) and pid == os.getpid():
+            pass
+        if pid != os.getpid():
+            raise ConnectionError("the connection belongs to the parent process")
 
     async def sleep(self, until: float, flag: Flag | None = None) -> bool:
         """Waits for a time or a flag, and returns whether the flag is set."""
         flag = flag or Flag()
         while not flag.is_set() and now() < until:
-            self.check()
-            await self._pause(flag, min(min(until, self.deadline) - now(), CLOCK_CHECK_SECONDS))
+            await self.wait(now() + CLOCK_CHECK_SECONDS, Wait({}, [flag], until))
         return flag.is_set()
 
     @abc.abstractmethod
-    async def _poll(self, sock: socket.socket, write: bool, seconds: float) -> bool:
-        """Returns whether the socket became ready. May return early."""
+    async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
+        """Implements wait()."""
 
-    @abc.abstractmethod
-    async def _pause(self, flag: Flag, seconds: float) -> None:
-        """Waits for the flag. May return early."""
-
-    @abc.abstractmethod
     def spawn(self, name: str, job: Job) -> None:
         """Runs a job in the background."""
+        try:
+            threading.Thread(target=lambda: run(job(self)), name=name, daemon=True).start()
+        except RuntimeError:  # Python 3.12.0 to 3.12.2 refuse new threads in atexit handlers.
+            if threading.main_thread().is_alive():
+                raise
+            log.warning("cannot start the thread %r while Python exits; the lock ends after its TTL", name)
 
     async def finish(self, job: Job) -> None:
         """Runs a short job to its end, even if the task is cancelled meanwhile."""
@@ -112,19 +138,50 @@ class IO(abc.ABC):
 
 
 class Blocking(IO):
-    async def _poll(self, sock: socket.socket, write: bool, seconds: float) -> bool:
+    async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
         seconds = min(seconds, STOP_CHECK_SECONDS if self.stops else CLOCK_CHECK_SECONDS)
+        if len(flags) > (0 if sockets else 1):
+            seconds = min(seconds, FLAG_CHECK_SECONDS)
+        if not sockets:
+            (flags[0] if flags else Flag()).wait(seconds)
+            return ()
         if not hasattr(select, "poll"):  # Windows and eventlet.
-            return any(select.select([] if write else [sock], [sock] if write else [], [sock], seconds))
+            readers, writers = ([sock for sock in sockets if sockets[sock] == write] for write in (False, True))
+            return [sock for ready in select.select(readers, writers, list(sockets), seconds) for sock in ready]
         poll = select.poll()
-        poll.register(sock, select.POLLOUT if write else select.POLLIN)
-        return bool(poll.poll(seconds * 1000))
+        for sock, write in sockets.items():
+            poll.register(sock, select.POLLOUT if write else select.POLLIN)
+        events = dict(poll.poll(seconds * 1000))
+        return [sock for sock in sockets if sock.fileno() in events]
 
-    async def _pause(self, flag: Flag, seconds: float) -> None:
-        flag.wait(min(seconds, STOP_CHECK_SECONDS) if self.stops else seconds)
 
-    def spawn(self, name: str, job: Job) -> None:
-        threading.Thread(target=lambda: run(job(self)), name=name, daemon=True).start()
+@dataclasses.dataclass(frozen=True)
+class Nested(IO):
+    pauses: list[float] = dataclasses.field(default_factory=list)  # The seconds for which the task was set aside.
+
+    def clock(self) -> float:
+        return now() - sum(self.pauses)
+
+    async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
+        return await Wait(sockets, flags, now() + seconds)
+
+
+class Task(Generic[T]):
+    """A coroutine that waits only through Nested. Its owner waits for `wait`, and then calls step()."""
+
+    result: T
+
+    def __init__(self, coroutine: Coroutine[Wait, Ready | None, T]) -> None:
+        self._coroutine, self.close = coroutine, coroutine.close
+        self.step(None)
+
+    def step(self, ready: Ready | None) -> None:
+        """Runs the coroutine until it waits again or ends. Its exceptions propagate."""
+        self.is_done, self.wait = True, Wait({}, [], 0)
+        try:
+            self.wait, self.is_done = self._coroutine.send(ready), False
+        except StopIteration as end:
+            self.result = end.value
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:

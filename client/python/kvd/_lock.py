@@ -11,11 +11,12 @@ from collections.abc import Sequence
 from typing import Literal
 
 from . import op
+from ._call import Attempts, Call
 from ._data import Data, Json, TxnResult, encode, milliseconds, present
 from ._errors import Cancelled, Denied, Error, Fenced, LockTimeout, Unavailable
 from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
 from ._requests import Change, Changes, Requests
-from ._transport import Attempts, Call, Reply
+from ._transport import Reply
 from .compare import Compare
 
 Reason = Literal["released", "expired", "fenced", "denied", "abandoned"]
@@ -92,11 +93,10 @@ class Hold:
         params = {**self._owner, "ttl_ms": milliseconds(self._ttl), "value": label, **params}
         io = self._io.limited(*self._stops, *([cancel] if cancel else []))
         try:
-            grant = await self._queue(io, method, params, after(wait))
+            sent = await self._queue(io, method, params, after(wait))
             io.check()
-            self.token = grant["token"]
-            self._confirm(grant.sent)
-            self._io.spawn("kvd keepalive", lambda io: self._renew(io, grant.sent))
+            self._confirm(sent)
+            self._io.spawn("kvd keepalive", lambda io: self._renew(io, sent))
             return self
         except BaseException as error:
             self.lost.set()
@@ -105,7 +105,8 @@ class Hold:
                 raise Cancelled("CANCELLED", f"the wait for {self.name!r} was cancelled") from None
             raise
 
-    async def _queue(self, io: IO, method: str, params: Json, end: float) -> Reply:
+    async def _queue(self, io: IO, method: str, params: Json, end: float) -> float:
+        """Sets the token, and returns the time from which the lease counts."""
         transport, poll = self.client._transport, min(self._ttl / 3, POLL_SECONDS)
         is_queued = False
         while True:
@@ -115,18 +116,22 @@ class Hold:
             if transport.has_reached and left > timeout:
                 timeout = min(timeout, max(self._ttl, 3))  # A silent node must not cost the place.
             # With an unchanged attempt, the request needs no log entry, but it cannot join the queue.
-            repeat = is_queued and left > poll
+            self._attempts.repeats = is_queued and left > poll
             try:
-                reply = await Call(transport, io, method, {**params, **timing}, timeout, wait=min(left, poll),
-                                   attempts=self._attempts, repeat=repeat).run()
+                reply = await Call(transport, io, method, {**params, **timing}, timeout, attempts=self._attempts).run()
+                is_queued, self.token = bool(reply.get("place")), reply.get("token", 0)
+                if reply["acquired"]:
+                    while now() - reply.sent > self._ttl / 2:  # The grant was slow, or the process was paused.
+                        reply = await self._keep_alive(io)
+                    return reply.sent
+            except Fenced:
+                if now() >= end:
+                    raise LockTimeout("TIMEOUT", f"{self.name!r} expired before its grant arrived; raise its ttl") from None
             except Unavailable as error:
                 if not transport.has_reached or now() >= end:
                     raise
                 transport.warn_of_outage(error)
                 continue
-            if reply["acquired"]:
-                return reply
-            is_queued = bool(reply.get("place"))
             if now() >= end:
                 raise LockTimeout("TIMEOUT", f"{self.name!r} is held by another client")
 
@@ -134,14 +139,16 @@ class Hold:
         if not self._is_lease and not self.lost.is_set():
             self.lost.until = sent + self._ttl
 
+    async def _keep_alive(self, io: IO) -> Reply:
+        params, timeout = {"name": self._owner["name"], "token": self.token}, min(self._ttl / 2, self.client._timeout)
+        return await Call(self.client._transport, io, "lock.keepalive", params, timeout).run()
+
     async def _renew(self, io: IO, sent: float) -> None:
-        params = {"name": self._owner["name"], "token": self.token}
-        timeout, has_warned = min(self._ttl / 2, self.client._timeout), False
+        has_warned = False
         try:
             while not await io.sleep(sent + self._ttl / 3, self.lost):
                 try:
-                    limited = io.limited(self.lost, deadline=self.lost.until)
-                    sent = (await Call(self.client._transport, limited, "lock.keepalive", params, timeout).run()).sent
+                    sent = (await self._keep_alive(io.limited(self.lost, deadline=self.lost.until))).sent
                     self._confirm(sent)
                     has_warned = False
                 except Unavailable as error:
@@ -180,6 +187,7 @@ class Hold:
             raise self.lost.error()
 
     async def _send_release(self, io: IO, timeout: float) -> Reply:
+        self._attempts.repeats = False
         return await Call(self.client._transport, io, "lock.release", self._owner, timeout, attempts=self._attempts).run()
 
     async def _release_or_warn(self, io: IO) -> Reply | None:

@@ -1,17 +1,19 @@
 """The requests of both clients. kvd.aio.Client inherits them, and kvd.Client wraps them."""
 
+import contextlib
 import copy
 import math
 import re
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Literal, Self
+from typing import Any, Literal
 
 from . import op
+from ._call import Attempts, Call
 from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds, present
 from ._errors import Conflict, NotApplied, OutcomeUnknown
-from ._io import IO, Flag, Gate, chance, now
-from ._transport import Attempts, Call, Transport
+from ._io import IO, Flag, Gate, Self, chance, now
+from ._transport import Transport
 from .compare import Compare, rev
 
 Level = Literal["linearizable", "quorum", "stale"]
@@ -99,8 +101,8 @@ class Requests:
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
         return await Call(self._transport, self._io, method, params, self._timeout,
-                          write=writes_keys or method.endswith(LOCK_WRITES), wait=(params.get("wait_ms") or 0) / 1000,
-                          attempts=Attempts() if "owner" in params and "attempt" not in params else None).run_in_turn()
+                          write=writes_keys or method.endswith(LOCK_WRITES),
+                          attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 
     async def _call(self, method: str, params: Json) -> Json:
         return await self.call(method, present(params))
@@ -178,22 +180,28 @@ class Requests:
     async def _update(self, keys: Sequence[Data], change: Changes, commit: Commit) -> list[str | None]:
         if isinstance(keys, (str, bytes)) or len({decode(encode(key)) for key in keys}) != len(keys):
             raise ValueError("keys must be a list of different keys")
-        deadline, pause = now() + self._timeout, 0.005
-        while True:
-            items = (await self.txn(then=[op.get(key) for key in keys])).results or []
-            old = [item and item.value for item in items]
-            values = change(list(old))
-            if isinstance(values, (str, bytes)) or len(values) != len(keys):
-                raise ValueError(f"change must return a list of {len(keys)} values, one for each key")
-            new = [None if value is None else decode(encode(value)) for value in values]
-            writes = [op.delete(key) if value is None else op.put(key, value) + KEEP_TTL
-                      for key, before, value in zip(keys, old, new) if value != before]
-            if await commit([rev(key, "=", item.rev if item else 0) for key, item in zip(keys, items)], writes):
-                return new
-            if now() + pause >= deadline:
-                raise Conflict("CONFLICT", f"other clients kept changing {keys!r} until the timeout")
-            await self._io.sleep(now() + chance.uniform(0, pause))
-            pause = min(2 * pause, 0.25)
+        deadline, pause, name = now() + self._timeout, 0.005, repr(list(keys))
+        gate, turn = self._transport.hot_keys.get(name), None
+        with contextlib.ExitStack() as stack:
+            while now() < deadline:
+                if gate and not turn:
+                    turn = stack.enter_context(gate.place())
+                    await self._io.sleep(deadline, turn)
+                    continue
+                items = (await self.txn(then=[op.get(key) for key in keys])).results or []
+                old = [item and item.value for item in items]
+                values = change(list(old))
+                if isinstance(values, (str, bytes)) or len(values) != len(keys):
+                    raise ValueError(f"change must return a list of {len(keys)} values, one for each key")
+                new = [None if value is None else decode(encode(value)) for value in values]
+                writes = [op.delete(key) if value is None else op.put(key, value) + KEEP_TTL
+                          for key, before, value in zip(keys, old, new) if value != before]
+                if await commit([rev(key, "=", item.rev if item else 0) for key, item in zip(keys, items)], writes):
+                    return new
+                gate = self._transport.hot_keys.setdefault(name, Gate(1))
+                await self._io.sleep(min(now() + chance.uniform(0, pause), deadline))
+                pause = min(2 * pause, 0.25)
+        raise Conflict("CONFLICT", f"other updates kept changing {name} until the timeout")
 
     # Ranges
 

@@ -96,27 +96,27 @@ class Certificates:
             self._loaded = versions
         return self._contexts
 
-    async def connect(self, io: IO, until: float, target: Target, host: str) -> Connection:
+    async def connect(self, io: IO, target: Target, host: str) -> Connection:
         contexts = self._current()
         if self._pinned or not self._hash:
             try:
-                return await connect(io, until, target, host, contexts[0])
+                return await connect(io, target, host, contexts[0])
             except ssl.SSLCertVerificationError:
                 if not self._hash and (len(contexts) == 1 or host == target[1][0]):  # An IP address gets tls.crt.
                     raise
         if self._hash:
-            self._pinned = await self._fetch_ca(io, until, target, host)
+            self._pinned = await self._fetch_ca(io, target, host)
             contexts = self._current()
-        connection = await connect(io, until, target, host, other := contexts[-1])
+        connection = await connect(io, target, host, other := contexts[-1])
         contexts[:] = sorted(contexts, key=lambda context: context is not other)
         return connection
 
-    async def _fetch_ca(self, io: IO, until: float, target: Target, host: str) -> bytes:
+    async def _fetch_ca(self, io: IO, target: Target, host: str) -> bytes:
         """The ssl module has no verification callback, so a connection without requests fetches the CA."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         context.set_alpn_protocols(NODE_PROTOCOLS)
-        with contextlib.closing(await connect(io, until, target, host, context)) as connection:
+        with contextlib.closing(await connect(io, target, host, context)) as connection:
             sock: Any = connection.sock
             if hasattr(sock, "get_unverified_chain"):  # Public since Python 3.13.
                 chain: list[bytes] = sock.get_unverified_chain()

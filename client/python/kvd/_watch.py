@@ -1,17 +1,19 @@
 """Watches and election observers, for both clients.
 
-Their state changes only after a response, so a wait that is interrupted loses nothing.
+Their state changes only after a response, so a wait that is interrupted loses nothing. Its request
+is set aside with its connections, and the next wait continues it.
 """
 
 import abc
+import contextlib
 import copy
 from collections import deque
 from typing import Generic
 
 from ._data import Data, Event, Json, encode, event_of, milliseconds
 from ._errors import Cancelled, Unavailable
-from ._io import Flag, Stopped, T, after, now
-from ._requests import Requests, leader_of
+from ._io import Flag, Nested, Stopped, T, Task, after, now
+from ._requests import Requests, SessionState, leader_of
 
 POLL_SECONDS = 3.0  # A paused node delays a watch by this, plus a third of the timeout.
 LAST_POLL_SECONDS = 0.25  # How long the response may take after the timeout of next().
@@ -23,9 +25,11 @@ class Source(abc.ABC, Generic[T]):
     def __init__(self, client: Requests) -> None:
         self.closed = Flag()
         self._client = client
-        self._io = client._io.limited(self.closed, *client._stops())
+        self._stops = self.closed, *client._stops()
+        self._io = client._io.limited(*self._stops)
         self._ready: deque[T] = deque()
-        self._has_started = self._is_responding = self._is_in_use = False
+        self._has_started = self._is_in_use = False
+        self._aside: list[tuple[Task[None], Nested, float]] = []  # At most one. Whichever thread pops it owns it.
 
     @abc.abstractmethod
     async def _poll(self, client: Requests, wait: float) -> None:
@@ -33,8 +37,16 @@ class Source(abc.ABC, Generic[T]):
 
     async def start(self) -> None:
         if not self._has_started:
+            self.end_request()
             await self._poll(self._client, 0)
-            self._has_started = self._is_responding = True
+            self._has_started = True
+
+    def end_request(self) -> None:
+        """Closes the request that is set aside, if there is one."""
+        for stop in self._stops:
+            stop.wakers.discard(self.end_request)
+        with contextlib.suppress(IndexError):
+            self._aside.pop()[0].close()
 
     async def next(self, timeout: float | None) -> T:
         if self._is_in_use:
@@ -44,24 +56,41 @@ class Source(abc.ABC, Generic[T]):
             self._is_in_use = True
             self._io.check()
             while not self._ready:
+                is_new = not self._aside  # An earlier response does not show that there is no change now.
                 await self._advance(end)
-                if not self._ready and now() >= end:
+                if not self._ready and is_new and now() >= end:
                     raise Stopped
             return self._ready.popleft()
         except Stopped:
-            if any(stop.is_set() for stop in self._io.stops):
+            if any(stop.is_set() for stop in self._stops):
+                self.end_request()
                 raise Cancelled("CANCELLED", "the iterator or its client is closed") from None
             raise TimeoutError(f"no change was received within {timeout} seconds") from None
         finally:
             self._is_in_use = False
 
     async def _advance(self, end: float) -> None:
-        client, left = copy.copy(self._client), max(end - now(), 0)
-        client._io = self._io.limited(deadline=end + LAST_POLL_SECONDS)
-        client._timeout = min(client._timeout, max(left, 1))
-        # After an interrupted poll, one that returns at once shows whether the node is silent.
-        wait = min(POLL_SECONDS, left, max(left / 3, 0.5)) if self._is_responding else 0.001 if self._has_started else 0
-        self._is_responding = False
+        try:
+            task, nested, since = self._aside.pop()
+            nested.pauses.append(now() - since)
+        except IndexError:
+            nested = Nested()
+            task = Task(self._request(nested, min(max(end - now(), 0), POLL_SECONDS) if self._has_started else 0))
+        io = self._io.limited(deadline=end + LAST_POLL_SECONDS)
+        try:
+            while not task.is_done:
+                task.step(await io.wait(io.deadline, task.wait))
+        finally:
+            if not task.is_done:
+                self._aside.append((task, nested, now()))
+                for stop in self._stops:
+                    stop.wakers.add(self.end_request)
+
+    async def _request(self, io: Nested, wait: float) -> None:
+        client, session = copy.copy(self._client), self._client._session
+        token = session.token if session else ""
+        # A request that is set aside must not keep the session's turn.
+        client._io, client._session = io, session and SessionState(token)
         try:
             await self._poll(client, wait)
         except Unavailable as error:
@@ -70,7 +99,9 @@ class Source(abc.ABC, Generic[T]):
                 raise
             client._transport.warn_of_outage(error)
         else:
-            self._has_started = self._is_responding = True
+            self._has_started = True
+            if session and client._session and session.token == token:
+                session.token = client._session.token
 
 
 class Events(Source[Event]):

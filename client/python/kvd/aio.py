@@ -6,13 +6,13 @@ import dataclasses
 import socket
 import weakref
 from collections.abc import AsyncIterator, Coroutine, Generator
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ._config import Config, Endpoints, Tls
 from ._data import Data, Event, Item, Json, encode
 from ._errors import Cancelled
 from ._follow import Changes, Follower, Versions
-from ._io import IO, Flag, Job, T, after
+from ._io import IO, Flag, Job, Ready, Self, Sockets, T, after
 from ._lock import Fence, Hold, Reason
 from ._requests import Level, Pages, Requests, SessionState
 from ._transport import Transport
@@ -30,26 +30,12 @@ class _Asyncio(IO):
     is_asyncio = True
     deferred: list[asyncio.CancelledError] | None = None  # Collects the cancellations within finish().
 
-    async def _poll(self, sock: socket.socket, write: bool, seconds: float) -> bool:
-        loop, woken, fd, is_ready = asyncio.get_running_loop(), asyncio.Event(), sock.fileno(), False
+    async def _wait(self, sockets: Sockets, flags: list[Flag], seconds: float) -> Ready:
+        loop, woken, ready = asyncio.get_running_loop(), asyncio.Event(), set()
 
-        def on_ready() -> None:
-            nonlocal is_ready
-            is_ready = True
+        def on_ready(sock: socket.socket) -> None:
+            ready.add(sock)
             woken.set()
-
-        (loop.add_writer if write else loop.add_reader)(fd, on_ready)
-        try:
-            await self._wait(woken, seconds)
-        finally:
-            (loop.remove_writer if write else loop.remove_reader)(fd)
-        return is_ready
-
-    async def _pause(self, flag: Flag, seconds: float) -> None:
-        await self._wait(asyncio.Event(), seconds, flag)
-
-    async def _wait(self, woken: asyncio.Event, seconds: float, *more: Flag) -> None:
-        loop = asyncio.get_running_loop()
 
         def wake() -> None:
             with contextlib.suppress(RuntimeError):  # The loop is closed.
@@ -58,9 +44,12 @@ class _Asyncio(IO):
                 else:
                     loop.call_soon_threadsafe(woken.set)
 
-        flags = [flag for flag in (*self.stops, *more) if isinstance(flag, Flag)]
+        flags = [flag for flag in (*self.stops, *flags) if isinstance(flag, Flag)]
+        files = [(sock.fileno(), sock, write) for sock, write in sockets.items()]
         timer = loop.call_later(seconds, woken.set)
         try:
+            for fd, sock, write in files:
+                (loop.add_writer if write else loop.add_reader)(fd, on_ready, sock)
             for flag in flags:
                 flag.wakers.add(wake)
             if not any(flag.is_set() for flag in flags):
@@ -73,6 +62,9 @@ class _Asyncio(IO):
             timer.cancel()
             for flag in flags:
                 flag.wakers.discard(wake)
+            for fd, _, write in files:
+                (loop.remove_writer if write else loop.remove_reader)(fd)
+        return ready
 
     def spawn(self, name: str, job: Job) -> None:
         task = asyncio.get_running_loop().create_task(job(self), name=name)
@@ -95,6 +87,7 @@ class Stream(Generic[T]):
 
     def __init__(self, source: Source[T]) -> None:
         self._source = source
+        weakref.finalize(self, source.end_request)
 
     async def next(self, timeout: float | None = None) -> T:
         """Returns the next value. Raises TimeoutError, or kvd.Cancelled after close()."""

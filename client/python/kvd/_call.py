@@ -1,0 +1,238 @@
+"""One request, by the algorithm in docs/protocol.md ("Attempts"): failover, retries and outcomes."""
+
+import json
+import math
+import time
+
+from ._addresses import Address
+from ._data import Json, encode
+from ._errors import BY_CODE, Error, NotApplied, OutcomeUnknown, Unavailable
+from ._io import IO, Nested, Stopped, chance, now
+from ._transport import REQUESTS_MAX, Attempt, Reply, Transport
+
+REST_SECONDS = 5.0  # From the failure of an address until a read probes it.
+PROBE_SECONDS = 0.2
+SILENCE_SECONDS = 0.05  # An attempt that is cancelled after this time counts against its address.
+BURST_CALLERS = 4
+CORRECTIONS_MAX = 8
+# These errors are the outcome of every attempt of a write, not only of the last one.
+FINAL_CODES = {"BAD_REQUEST", "OVERFLOW", "TOO_LARGE", "CROSS_SLOT"}
+# These count against the address. BUSY (429) does not: a group's leader returns it through any node.
+FAILURE_STATUSES = {0, 401, 408, 500, 502, 503, 504}
+
+
+class Attempts:
+    """The option `attempt` of one lock owner: a rising clock in microseconds that the nodes correct."""
+
+    def __init__(self) -> None:
+        self.last = self._skew = 0
+        self.repeats = False  # Requests keep the last number, until that is refused.
+
+    def next(self) -> int:
+        if not self.repeats:
+            self.last = max(self.last + 1, time.time_ns() // 1000 + self._skew)
+        return self.last
+
+    def correct(self, number: int) -> None:
+        if not self.repeats:  # A repeated attempt gets old with a correct clock too.
+            self.last, self._skew = number, number - time.time_ns() // 1000
+        self.repeats = False
+
+
+class Call:
+    """A request that is safe to repeat. The time for which a node may hold it does not count toward `timeout`."""
+
+    def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
+                 write: bool = False, attempts: Attempts | None = None) -> None:
+        self._transport, self._io, self._method, self._params = transport, io, method, params
+        self._timeout, self._is_write, self._attempts = timeout, write, attempts
+        self._node_seconds: float = (params.get("deadline_ms") or math.inf) / 1000
+        wait: float = (params.get("wait_ms") or 0) / 1000
+        self._wait, self._wait_until = min(wait, self._node_seconds), now() + wait
+        self._deadline = io.clock() + timeout
+        self._grace = min(0.1 + timeout / 100, timeout / 10)  # Lets a node's own timeout arrive, which has a known outcome.
+        self._is_stream = isinstance(io, Nested)
+        self._is_poll = self._is_stream or wait > 0
+        # A node that is cut off from the others can serve such a request.
+        self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
+        self._open: list[Attempt] = []  # Oldest first.
+        self._round: list[Attempt] = []
+        self._rounds = self._corrections = self._number = 0
+        self._pause_until = 0.0
+        self._refusals: dict[Address, Error] = {}  # Errors that another node may not have.
+        self._failure = Unavailable("CONNECT", f"{method} was not sent")
+        self._result: Reply | Error | None = None  # No further attempt starts, but an open one can replace it.
+        self._was_sent = self._is_admitted = self._may_be_applied = False
+
+    async def run(self) -> Reply:
+        if self._is_poll or self._method == "lock.keepalive":
+            return await self._run()
+        with self._transport.gate.place() as turn:
+            if not await self._io.sleep(self._deadline - self._timeout / 5, turn):
+                raise Unavailable("BUSY", f"{self._method} timed out behind {REQUESTS_MAX} other requests of this client")
+            return await self._run()
+
+    async def _run(self) -> Reply:
+        try:
+            while self._left() > 0 and not self._is_decided():
+                if now() >= (start_at := self._next_start()):
+                    self._advance()
+                    continue
+                ready = await self._io.wait(min(start_at, now() + self._left()), *(a.task.wait for a in self._open))
+                for attempt in list(self._open):
+                    if not attempt.task.is_done:
+                        attempt.task.step(ready)
+                    if attempt.task.is_done and (reply := self._finish(attempt)):
+                        return reply
+            for attempt in self._open:
+                self._record(attempt, attempt.unanswered())
+                if now() >= attempt.overdue_at(now()):
+                    attempt.address.fail("no response in time")
+        except (Stopped, GeneratorExit):
+            raise
+        except BaseException:
+            for attempt in self._open:  # Callers within a short asyncio.timeout() must leave a silent node too.
+                if now() > attempt.began + attempt.wait + SILENCE_SECONDS:
+                    attempt.address.fail("no response before the request was cancelled")
+            raise
+        finally:
+            for attempt in self._open:
+                attempt.task.close()
+        if isinstance(self._result, Reply):
+            return self._result
+        error = self._result or (self._refusals.popitem()[1] if self._refusals and not self._is_admitted else self._failure)
+        if self._is_write and self._may_be_applied and error.code not in FINAL_CODES:
+            raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
+        raise error
+
+    def _left(self) -> float:
+        return self._deadline + (self._wait if self._was_sent else 0) - self._io.clock()
+
+    def _has_unanswered(self) -> bool:
+        return any(attempt.is_sent for attempt in self._open)
+
+    def _is_decided(self) -> bool:
+        if isinstance(self._result, Error) and (not self._is_write or self._result.code in FINAL_CODES):
+            return True
+        return self._result is not None and not self._has_unanswered()
+
+    # Starting attempts
+
+    def _next_start(self) -> float:
+        is_late = self._left() < 1.5 * self._grace  # Such an attempt would only make the outcome unknown.
+        if self._result or is_late or len(self._open) >= max(len(self._transport.addresses()), 3):
+            return math.inf
+        if self._round and self._round[-1] in self._open:
+            return max(self._pause_until, self._round[-1].overdue_at(now() + self._left()))
+        return self._pause_until
+
+    def _advance(self) -> None:
+        """Starts the next attempt, or ends the round."""
+        self._io.check()
+        willing = [address for address in self._transport.addresses() if address not in self._refusals]
+        if untried := [address for address in willing if all(a.address is not address for a in self._round)]:
+            self._start(untried)
+            return
+        # One node's refusal is not final: its clock may be wrong, or it may not know a new user yet.
+        is_confirmed = not self._is_admitted and len(self._refusals) >= min(2, len(self._transport.config.nodes))
+        for refusal in self._refusals.values():
+            if is_confirmed or not willing or refusal.code == "COMPACTED":
+                self._result = refusal
+        self._pause(min(0.02 * 2 ** min(self._rounds, 5), 0.5, self._timeout / 10))
+        self._rounds, self._round = self._rounds + 1, []
+
+    def _pause(self, seconds: float) -> None:
+        self._pause_until = now() + min(seconds * chance.uniform(0.5, 1), self._left() / 2)
+
+    def _start(self, untried: list[Address]) -> None:
+        address, share = min(untried, key=lambda a: a.failed_at), self._share(len(untried))
+        rested = [a for a in untried[:untried.index(address)] if now() - a.failed_at > self._rest_seconds()]
+        if rested:
+            address, share = rested[0], min(share, PROBE_SECONDS + 3 * self._transport.latency)
+            address.failed_at = self._wait_until = now()
+        if any(attempt.address is address for attempt in self._open):
+            address.close_idle()  # Behind a load balancer, only a new connection reaches another node.
+        wait = min(max(self._wait_until - now(), 0), self._node_seconds)
+        self._open.append(Attempt(self._transport.config, address, self._method, self._body,
+                                  wait=wait, share=share, is_poll=self._is_poll, is_probe=bool(rested)))
+        self._round.append(self._open[-1])
+
+    def _rest_seconds(self) -> float:
+        """How long ago an address must have failed for the next attempt to probe it."""
+        if self._round or self._rounds or (self._wait and not self._is_stream):
+            return math.inf
+        return REST_SECONDS * (4 if self._is_local else 2 if self._is_write else 1)
+
+    def _share(self, untried: int) -> float:
+        left, least = min(self._left(), self._timeout) - 1.5 * self._grace, self._timeout / 10
+        share = min(left / untried, self._timeout / 3)
+        is_first = not self._round and not self._rounds and untried > 1
+        if is_first and self._io.is_asyncio and not self._is_poll and self._transport.gate.callers() <= BURST_CALLERS:
+            share = least  # The deadline of an enclosing asyncio.timeout() is unknown.
+        return max(share, least, min(1.5 * self._transport.latency, left / 2))
+
+    def _body(self) -> bytes:
+        if self._left() <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
+            raise TimeoutError("no connection in time")
+        self._was_sent, params = True, dict(self._params)
+        params["deadline_ms"] = max(round(min(self._left() - self._grace, self._node_seconds) * 1000), 1)
+        if self._wait:
+            params["wait_ms"] = max(round((self._wait_until - now()) * 1000), 1)
+        if self._attempts:
+            if not self._number or not self._has_unanswered():  # Of overlapping attempts, only one takes effect.
+                self._number = self._attempts.next()
+            params["attempt"] = self._number
+        return json.dumps(params, default=encode).encode()
+
+    # Responses
+
+    def _finish(self, attempt: Attempt) -> Reply | None:
+        """Returns the attempt's reply if that ends the request."""
+        reply, index = attempt.task.result, self._open.index(attempt)
+        del self._open[index]
+        if reply.status != 200:
+            self._record(attempt, reply)
+            self._judge(attempt, reply)
+            return None
+        for overtaken in self._open[:index]:
+            if overtaken.address is not attempt.address:
+                overtaken.address.fail("no response in time")
+        if attempt.is_probe or not self._is_local:
+            attempt.address.succeed(reply.sent)
+        if not self._wait:
+            self._transport.latency = min(now() - attempt.began, self._timeout - self._left())
+        self._transport.has_reached, reply.is_repeated = True, self._may_be_applied or self._has_unanswered()
+        self._result = reply
+        # A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
+        return None if reply.get("place") and self._open[index:] else reply
+
+    def _record(self, attempt: Attempt, reply: Reply) -> None:
+        self._may_be_applied |= reply["outcome"] != "not_done"
+        if reply.status or not self._is_admitted:  # A node's error says more than a missing response.
+            self._failure = Unavailable(reply["error"], self._describe(attempt, reply))
+
+    def _describe(self, attempt: Attempt, reply: Reply) -> str:
+        return f"{reply['message']} ({self._method} at {attempt.address.endpoint.name})"
+
+    def _judge(self, attempt: Attempt, reply: Reply) -> None:
+        code = reply["error"]
+        error = BY_CODE.get(code, NotApplied)(code, self._describe(attempt, reply))
+        if reply.status in FAILURE_STATUSES:
+            attempt.address.fail(reply["message"])
+        if self._wait and code in ("TIMEOUT", "UNKNOWN"):
+            self._node_seconds *= 2  # A commit takes longer than the poll.
+        if self._attempts and "attempt" in reply:
+            self._attempts.correct(reply["attempt"])
+            self._number, self._corrections = 0, self._corrections + 1
+            self._round = [a for a in self._round if a is not attempt]
+            if self._corrections == CORRECTIONS_MAX:
+                self._attempts = None  # The nodes' clocks disagree. Mutual exclusion needs none of them.
+        elif reply.status == 401 and attempt.is_reused:  # A new connection reloads the credentials.
+            self._round = [a for a in self._round if a is not attempt]
+        elif reply.status == 401 or code in ("COMPACTED", "TLS"):
+            self._refusals[attempt.address] = error
+        elif reply.status == 429 or reply.status in FAILURE_STATUSES:
+            self._is_admitted |= reply.status != 0
+            self._pause(2 * reply.get("retry_after_ms", 0) / 1000)
+        else:
+            self._result = error

@@ -1,0 +1,23 @@
+#!/bin/bash
+# tests/e2e/python_versions.sh - the Python client works on each supported version, and refuses an older one.
+#
+# The interpreters come from `scripts/deps.sh python`.
+. "$(dirname "$0")/lib.sh"
+. "$e2e/patient.sh"
+
+plan 6
+export PYTHONPATH=$checkout/client/python PYTHONDONTWRITEBYTECODE=1 KVCTL_ENDPOINTS
+for version in 3.9 3.10 3.11 3.12.1 3.13 3.14; do # 3.12.1 refuses new threads at exit.
+  program=$tools/python$version/bin/python
+  if [ ! -x "$program" ]; then
+    skip "Python $version" "micromamba cannot install it"
+  elif [ $version = 3.9 ]; then
+    says "Python $version is refused" 1 '*ImportError: kvd needs Python 3.10*' "$program" -c 'import kvd'
+  else
+    NGROUPS=2 must up 1
+    KVCTL_ENDPOINTS=$(endpoints)
+    ok "Python $version passes python_test.py" "$program" tests/clients/python_test.py
+    must cluster wipe
+  fi
+done
+done_testing
