@@ -32,6 +32,7 @@ static struct {
     struct kv_client *client;
     struct holder holders[UINT8_MAX + 1]; /* By their first letter. */
     uint32_t owners_count;
+    uint32_t burst_count; /* Calls of `burst` in flight. */
     uint32_t within_ms;   /* The current command's bound, or 0. */
     bool is_starting;     /* The current command runs in the background. */
     struct call *started; /* NULL after `start next`. */
@@ -82,7 +83,7 @@ static const char *finish(const struct call *call)
 {
     const struct kv_result *r;
 
-    while (call->result == NULL) {
+    while (call->result == NULL || g.burst_count > 0) {
         (void)uv_run(g.loop, UV_RUN_ONCE);
     }
     r = call->result;
@@ -186,6 +187,27 @@ static const char *transfer(const char **a)
     struct kv_txn txn = {&compare, ops, ops + 2, 1, 2, 1};
 
     return submit(kv_transact(&txn), NULL);
+}
+
+static void on_burst(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    (void)client;
+    (void)ctx;
+    if (r->error != 0) {
+        (void)describe_error(r);
+        abort();
+    }
+    g.burst_count--;
+}
+
+static const char *burst(const char **a)
+{
+    for (; g.burst_count < strtoul(a[1], NULL, 10); g.burst_count++) {
+        if (kv_start(g.client, kv_incr(kv_str(a[0]), 1), on_burst, NULL) != 0) {
+            return kv_last_error(g.client);
+        }
+    }
+    return submit(kv_put(kv_str("burst"), kv_str("")), NULL);
 }
 
 static const char *release(const struct holder *h)
@@ -313,6 +335,9 @@ static const char *execute(const char *command, const char **a)
     }
     if (is(command, "incr")) {
         return submit(kv_incr(kv_str(a[0]), strtoll(a[1], NULL, 10)), NULL);
+    }
+    if (is(command, "burst")) {
+        return burst(a);
     }
     if (is(command, "transfer")) {
         return transfer(a);

@@ -201,6 +201,13 @@ class Driver:
         for future in [background(add) for _ in range(int(count))]:
             future.result()
 
+    def burst(self, key, count):
+        if OnLoop.loop:
+            self.kv.run(lambda: asyncio.gather(*(self.kv.target.incr(key) for _ in range(int(count)))))
+        else:
+            for future in [background(lambda: self.kv.incr(key)) for _ in range(int(count))]:
+                future.result()
+
     def snapshot(self, prefix):
         return words(len(self.kv.snapshot(prefix).items))
 

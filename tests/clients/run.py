@@ -23,6 +23,7 @@ $NODE_PORTS. The pairs run concurrently. These lines are then also possible:
 
 $A, $B and $C are the proxy's links, $ALL lists them, $BALANCER is its load balancer, and $PORT
 their port. $DIR is an empty directory, $PID the driver, and $LOG its standard error.
+$LONG has 600 characters.
 
 --sample runs each row with one of the clients. --dns serves names on 127.0.0.1:53; without it,
 rows with names are skipped.
@@ -30,6 +31,7 @@ rows with names are skipped.
 import argparse
 import os
 import re
+import resource
 import select
 import socket
 import string
@@ -66,7 +68,9 @@ class Driver:
             self.process.stdin.write(f"{command}\n".encode())
         except BrokenPipeError:
             return ""
-        if not select.select([self.process.stdout], [], [], HANG_SECONDS)[0]:
+        poll = select.poll()
+        poll.register(self.process.stdout, select.POLLIN)
+        if not poll.poll(HANG_SECONDS * 1000):
             self.process.kill()
             return ""
         return self.process.stdout.readline().decode().rstrip("\n")
@@ -117,7 +121,7 @@ def run_pair(lines, name, command, prefix):
     with tempfile.TemporaryDirectory() as directory, tempfile.NamedTemporaryFile() as log:
         driver = Driver(name, command, prefix, proxy, log)
         driver.env.update(zip("ABC", links), ALL=",".join(links), BALANCER=f"{proxy.BALANCER}:{proxy.port}",
-                          PORT=str(proxy.port), DIR=directory, LOG=log.name)
+                          PORT=str(proxy.port), DIR=directory, LOG=log.name, LONG="x" * 600)
         try:
             failure = driver.run(*lines)
             if not failure and any(proxy.planned.values()):
@@ -166,6 +170,7 @@ def run_table(scenarios, commands, options):
 
 
 def main():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     parser = argparse.ArgumentParser(usage=__doc__.replace("%", "%%"))
     parser.add_argument("--table")
     parser.add_argument("--sample", action="store_true")

@@ -18,8 +18,11 @@ It understands HTTP and MessagePack-RPC. With TLS, only the first four faults wo
     busy         answers BUSY
     unavailable  answers NO_LEADER
     partitioned  answers NO_LEADER at the request's deadline, like a node without a quorum
+    slow         delays each response by 4 s
+    narrow       sends each response at 100 bytes per second
+    stalled      holds requests for keys until the fault ends
 
-The last five affect only requests for keys and locks.
+Those after `mute` affect only requests for keys and locks.
 """
 import contextlib
 import http.client
@@ -29,11 +32,12 @@ import signal
 import socket
 import sys
 import threading
+import time
 
 import msgpack
 
 REFUSALS = {"busy": (429, "BUSY"), "unavailable": (503, "NO_LEADER"), "partitioned": (503, "NO_LEADER")}
-FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", *REFUSALS}
+FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", "slow", "narrow", "stalled", *REFUSALS}
 VARYING = {"attempt", "deadline_ms", "wait_ms", "ack"}  # Between the attempts of one request.
 
 
@@ -94,7 +98,7 @@ def listen(address, serve):
             while True:
                 spawn(serve, listener.accept()[0])
 
-    listener = socket.create_server(address)
+    listener = socket.create_server(address, backlog=1024)
     spawn(accept)
     return listener
 
@@ -137,6 +141,8 @@ class Link:
                     delay = options.get("deadline_ms", 5000) / 1000 if fault == "partitioned" else 0
                     spawn(client.sendall, refusal(msgid, *REFUSALS[fault]), after=delay)
                     continue
+                while self.fault == "stalled" and method.startswith("kv."):
+                    time.sleep(0.1)
                 pending[msgid] = method, repr([params, sorted(o for o in options.items() if o[0] not in VARYING)])
             if self.fault != "silent":
                 node.sendall(data)
@@ -148,7 +154,13 @@ class Link:
                 if request and self.fault in ("lossy", "truncating") and not self.proxy.is_retry(request):
                     client.sendall(data[:-10] if self.fault == "truncating" else b"")
                     return
-                if self.fault not in ("silent", "mute"):
+                if request and self.fault == "slow":
+                    spawn(client.sendall, data, after=4)
+                elif request and self.fault == "narrow":
+                    for at in range(0, len(data), 25):
+                        client.sendall(data[at:at + 25])
+                        time.sleep(0.25)
+                elif self.fault not in ("silent", "mute"):
                     client.sendall(data)
         finally:
             shut(client)
@@ -207,6 +219,15 @@ class Proxy:
 
     def reached(self):
         return " ".join(str(n) for n, link in enumerate(self.links, 1) if link.requests) or "none"
+
+    def connected(self, most, seconds=0):
+        """Checks that no link has more connections, now or within this time."""
+        end = time.monotonic() + float(seconds)
+        while (count := max(len(link.connections) for link in self.links)) > int(most):
+            if time.monotonic() >= end:
+                return str(count)
+            time.sleep(0.1)
+        return "ok"
 
     def faulted(self, least, most):
         """Checks the number of requests at links with a fault."""

@@ -78,17 +78,21 @@ func (j job) stop() string {
 	return <-j.answer
 }
 
-func update(ctx context.Context, count int, keys []string) (err error) {
+func update(ctx context.Context, count int, keys []string) error {
+	return parallel(count, func() error {
+		return kv.Update(ctx, keys, func(values map[string]string) error {
+			for _, key := range keys {
+				values[key] = fmt.Sprint(number(values[key]) + 1)
+			}
+			return nil
+		})
+	})
+}
+
+func parallel(count int, run func() error) (err error) {
 	errs := make(chan error, count)
 	for i := 0; i < count; i++ {
-		go func() {
-			errs <- kv.Update(ctx, keys, func(values map[string]string) error {
-				for _, key := range keys {
-					values[key] = fmt.Sprint(number(values[key]) + 1)
-				}
-				return nil
-			})
-		}()
+		go func() { errs <- run() }()
 	}
 	for i := 0; i < count && err == nil; i++ {
 		err = <-errs
@@ -131,6 +135,8 @@ func keys(ctx context.Context, command string, a []string) (any, error) {
 		return kv.Delete(ctx, a[0])
 	case "update":
 		return "ok", update(ctx, int(number(a[0])), a[1:len(a)-1])
+	case "burst":
+		return "ok", parallel(int(number(a[1])), func() error { _, err := kv.Incr(ctx, a[0], 1); return err })
 	case "call":
 		var parameters map[string]any
 		var result map[string]json.RawMessage
