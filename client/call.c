@@ -16,19 +16,28 @@ enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
     TRY_PART = 3,            /* A call waits a third of its deadline for one node, */
+    TRY_PART_MAX = 10,       /* or less with more endpoints, */
     TRY_MIN_MS = 100,        /* but not less than this. */
     READ_MOVES_MAX = 1,      /* What is slow everywhere gets the rest of the time. */
-    WRITE_MOVES_MAX = 2,     /* Also for gets and keepalives, which are never slow. */
     CONNECTING_POLL_MS = 10, /* While a call waits for any connection to open. */
     CONN_IDLE_MS = 1000,     /* After that a connection may be dead without knowing. */
     OUTDATED_MS = 10,        /* The old leader may have answered already. */
     SERVER_SLACK_PART = 20,  /* The server's deadline comes so much before ours. */
 };
 
+/* How many nodes share the deadline of a call. */
+static uint32_t tries_count(const struct kv_call *call)
+{
+    uint32_t count =
+        call->request.options.wait_ms == 0 ? call->client->endpoints_count : 0;
+
+    return KV_MIN(KV_MAX(count, (uint32_t)TRY_PART), (uint32_t)TRY_PART_MAX);
+}
+
 /* How long a call waits for one node, before and again after it is sent. */
 static uint32_t try_ms(const struct kv_call *call)
 {
-    return KV_MAX(call->deadline_ms / TRY_PART, TRY_MIN_MS);
+    return KV_MAX(call->deadline_ms / tries_count(call), TRY_MIN_MS);
 }
 
 /* ---- the heap ---- */
@@ -537,12 +546,13 @@ static bool may_move(const struct kv_call *call)
     if (call->phase == CALL_QUEUED) {
         return true;
     }
-    if (call->moves == READ_MOVES_MAX && call->client->conns_count > 2 &&
-        !call->is_write && call->request.options.wait_ms == 0) {
-        return call->request.method == RPC_KV_GET ||
+    if (call->moves >= READ_MOVES_MAX && call->moves + 1 < tries_count(call) &&
+        call->client->conns_count > 2 && !call->is_write &&
+        call->request.options.wait_ms == 0) {
+        return call->request.method == RPC_KV_GET || call->op == KV_OP_LOCK ||
                call->request.method == RPC_LOCK_KEEPALIVE;
     }
-    return call->is_write ? call->is_repeatable && call->moves < WRITE_MOVES_MAX
+    return call->is_write ? call->is_repeatable && call->moves + 1 < tries_count(call)
                           : call->moves < READ_MOVES_MAX;
 }
 
@@ -699,7 +709,8 @@ static void call_try_elsewhere(struct kv_call *call, uint64_t now)
     is_unserved = call->request.options.wait_ms == 0 &&
                   kv_health_note_unserved(call, try_ms(call));
     if (!is_silent && !is_unserved &&
-        (!call->is_write || !kv_route_has_choice(call->client))) {
+        (!(call->is_write || kv_route_lacks_leader(call)) ||
+         !kv_route_has_choice(call->client))) {
         wake_set(call, call->deadline_at);
         return;
     }

@@ -564,8 +564,8 @@ struct kv_call *kv_overlap_free(struct kv_call *earlier);
 /* Ends the call's earlier sendings, and the connections that they show to be bad. */
 void kv_overlap_end(struct kv_call *call, uint32_t patience_ms);
 
-/* Returns `picked`, which may be NULL, or a second connection to the address of an
- * earlier sending if there is no other choice. */
+/* Returns `picked`, which may be NULL, unless that has an earlier sending. Then it
+ * prefers an endpoint without one, and else a second connection to the same address. */
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked);
 
 /* ---- conn.c ---- */
@@ -703,6 +703,9 @@ struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call);
 
 /* Is the connection open for calls? If not, it may be next time. */
 bool kv_route_reach(struct kv_conn *conn);
+
+/* The call needs a leader, and the map names none: its node may be in a minority. */
+bool kv_route_lacks_leader(struct kv_call *call);
 
 /* There is more than one connection to choose from. */
 bool kv_route_has_choice(const struct kv_client *c);

@@ -78,8 +78,28 @@ static struct kv_conn *spare_of(struct kv_conn *conn)
     return conn->spare;
 }
 
+static bool is_asked(const struct kv_call *call, const struct kv_conn *conn)
+{
+    const struct kv_call *e = call->earlier;
+
+    while (e != NULL && e->conn != conn) {
+        e = e->earlier;
+    }
+    return e != NULL;
+}
+
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked)
 {
+    const struct kv_client *c = call->client;
+
+    for (uint32_t i = 0; i < c->endpoints_count && is_asked(call, picked); i++) {
+        struct kv_conn *conn = c->conns[(c->cursor + i) % c->endpoints_count];
+
+        if (!is_asked(call, conn) && conn != call->avoid && conn->failures == 0 &&
+            !conn->is_suspect) {
+            return conn;
+        }
+    }
     for (const struct kv_call *e = call->earlier; e != NULL; e = e->earlier) {
         const struct kv_conn *socket = e->socket;
         struct kv_conn *conn = e->conn, *spare;

@@ -72,7 +72,8 @@ static uint32_t own_pause_ms(struct kv_call *call, int error)
 
     /* Another node can be tried immediately, but an overloaded or leaderless group
      * needs time. */
-    if (error != KV_EBUSY && error != KV_ENOLEADER && call->failures <= FAST_RETRIES) {
+    if (error != KV_EBUSY && error != KV_ENOLEADER &&
+        call->failures <= KV_MAX((uint32_t)FAST_RETRIES, call->moves)) {
         return 0;
     }
     if (error == KV_ECONNECT) {

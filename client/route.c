@@ -358,6 +358,14 @@ static struct kv_conn *leader_conn(struct kv_client *c, struct kv_call *call)
     return node == UINT32_MAX ? NULL : r->conns[node];
 }
 
+bool kv_route_lacks_leader(struct kv_call *call)
+{
+    return call->client->route.map != NULL && call->client->endpoints_count > 1 &&
+           has_one_key(call) && call->request.options.wait_ms == 0 &&
+           call->request.options.level == RPC_LINEARIZABLE &&
+           leader_conn(call->client, call) == NULL;
+}
+
 /* How many connections may be asked: all, or only the user's endpoints. */
 static uint32_t candidates_count(const struct kv_client *c)
 {

@@ -122,8 +122,8 @@ func (p *pool) blame(a *address, why string) {
 	p.mutex.Lock()
 	wasHealthy := a.failed.IsZero()
 	a.failed = time.Now()
-	a.closeIdle()
 	p.mutex.Unlock()
+	p.closeIdle(a)
 	if wasHealthy {
 		p.config.note("avoiding %s: %s", a.endpoint, why)
 	}
@@ -192,14 +192,10 @@ func (p *pool) closeIdle(only *address) {
 	defer p.mutex.Unlock()
 	for _, a := range p.addresses {
 		if only == nil || only == a {
-			a.closeIdle()
+			for _, c := range a.idle {
+				c.close()
+			}
+			a.idle = nil
 		}
 	}
-}
-
-func (a *address) closeIdle() {
-	for _, c := range a.idle {
-		c.close()
-	}
-	a.idle = nil
 }

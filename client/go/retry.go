@@ -81,7 +81,7 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	attemptCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &retry{request: q, transport: t, ctx: attemptCtx, out: out,
-		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait), hold: shorter(q.wait, q.nodeTime),
+		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait),
 		grace:   shorter(100*time.Millisecond+q.timeout/100, q.timeout/10),
 		results: make(chan *attempt), pause: 20 * time.Millisecond, tried: map[*address]bool{}, refused: map[*address]bool{}}
 	if q.wait > 0 || q.method == "lock.keepalive" {
@@ -107,6 +107,11 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 }
 
 func (r *retry) left() time.Duration {
+	for _, a := range r.open { // A stream has no deadline while a response arrives.
+		if t := a.progress.Load(); r.isStream && t != nil && t.moved.Add(r.timeout).After(r.deadline) {
+			r.deadline = t.moved.Add(r.timeout)
+		}
+	}
 	if r.wasSent || r.hasUnanswered() {
 		return until(r.deadline) + r.hold
 	}
@@ -153,10 +158,13 @@ func (r *retry) untilNextStart() time.Duration {
 	if r.final != nil || r.success != nil || isLate || isFull {
 		return never
 	}
-	if r.latest != nil {
-		return longer(time.Until(r.pauseUntil), time.Until(r.latest.overdueAt(time.Now().Add(r.left()))))
+	end := time.Now().Add(r.left())
+	if r.latest == nil {
+		return time.Until(r.pauseUntil)
+	} else if r.isStream {
+		end = end.Add(never)
 	}
-	return time.Until(r.pauseUntil)
+	return longer(time.Until(r.pauseUntil), time.Until(r.latest.overdueAt(end)))
 }
 
 // advance starts the next attempt, or ends the round.
@@ -212,6 +220,9 @@ func (r *retry) start(a *attempt) {
 		r.waitUntil = a.began
 	}
 	a.wait = shorter(longer(time.Until(r.waitUntil), 0), r.nodeTime)
+	if r.started < r.pool.size() {
+		r.hold = shorter(r.hold+a.wait, r.wait)
+	}
 	a.end = r.deadline.Add(r.hold)
 	body, err := r.body(a)
 	if err != nil {

@@ -239,6 +239,20 @@ static void a_grant_as_old_as_its_ttl_is_requested_again(void **state)
     assert_int_equal(error, 0);
 }
 
+static void a_write_reaches_each_of_five_endpoints(void **state)
+{
+    (void)state;
+    client_make(ALL ",127.0.0.1:7004,127.0.0.1:7005", 1000);
+    put();
+    for (uint32_t node = 1; node <= 5; node++) { /* They talk, but reach no leader. */
+        fx_advance(1);
+        assert_int_equal(fx.nodes[node].pending_count, 1);
+        send_heartbeat(node);
+        fx_advance(199);
+    }
+    fx_clear_trace();
+}
+
 static void a_short_call_takes_the_first_connection(void **state)
 {
     (void)state;
@@ -738,6 +752,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_get_reaches_the_third_node),
         WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
         WITH_FAKE_UV(a_grant_as_old_as_its_ttl_is_requested_again),
+        WITH_FAKE_UV(a_write_reaches_each_of_five_endpoints),
         WITH_FAKE_UV(a_short_call_takes_the_first_connection),
         WITH_FAKE_UV(reconnects_to_a_balancer_whose_node_serves_nothing),
         WITH_FAKE_UV(keeps_a_balancer_whose_node_serves_other_calls),

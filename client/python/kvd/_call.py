@@ -47,12 +47,12 @@ class Call:
         self._transport, self._io, self._method, self._params = transport, io, method, params
         self._timeout, self._is_write, self._attempts = timeout, write, attempts
         self._node_seconds: float = (params.get("deadline_ms") or math.inf) / 1000
-        wait: float = (params.get("wait_ms") or 0) / 1000
-        self._wait, self._wait_until = min(wait, self._node_seconds), now() + wait
+        self._wait: float = (params.get("wait_ms") or 0) / 1000
+        self._hold, self._wait_until = 0.0, now() + self._wait
         self._deadline = io.clock() + timeout
         self._grace = min(0.1 + timeout / 100, timeout / 10)  # Lets a node's own timeout arrive, which has a known outcome.
         self._is_stream = isinstance(io, Nested)
-        self._is_poll = self._is_stream or wait > 0
+        self._is_poll = self._is_stream or self._wait > 0
         # A node that is cut off from the others can serve such a request.
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
         self._open: list[Attempt] = []  # Oldest first.
@@ -106,7 +106,9 @@ class Call:
         raise error
 
     def _left(self) -> float:
-        return self._deadline + (self._wait if self._was_sent else 0) - self._io.clock()
+        if self._is_stream and (moved := max((a.received_at() for a in self._open), default=0)):
+            self._deadline = max(self._deadline, moved - now() + self._io.clock() + self._timeout)
+        return self._deadline + (self._hold if self._was_sent else 0) - self._io.clock()
 
     def _has_unanswered(self) -> bool:
         return any(attempt.is_sent for attempt in self._open)
@@ -123,7 +125,7 @@ class Call:
         if self._result or is_late or len(self._open) >= max(len(self._transport.addresses()), 3):
             return math.inf
         if self._round and self._round[-1] in self._open:
-            return max(self._pause_until, self._round[-1].overdue_at(now() + self._left()))
+            return max(self._pause_until, self._round[-1].overdue_at(now() + (1e6 if self._is_stream else self._left())))
         return self._pause_until
 
     def _advance(self) -> None:
@@ -153,6 +155,8 @@ class Call:
         if any(attempt.address is address for attempt in self._open):
             address.close_idle()  # Behind a load balancer, only a new connection reaches another node.
         wait = min(max(self._wait_until - now(), 0), self._node_seconds)
+        if not self._rounds:
+            self._hold = min(self._hold + wait, self._wait)
         self._open.append(Attempt(self._transport.config, address, self._method, self._body,
                                   wait=wait, share=share, is_poll=self._is_poll, is_probe=bool(rested)))
         self._round.append(self._open[-1])

@@ -21,15 +21,15 @@ class Transfer:
 
     def __init__(self, size: int, count: int = 0) -> None:
         self._size, self._count = size, count
-        self._began = self._moved = now()
+        self._began = self.moved = now()
 
     def add(self, count: int) -> None:
-        self._count, self._moved = self._count + count, now()
+        self._count, self.moved = self._count + count, now()
 
     def overdue_at(self, share: float, deadline: float) -> float:
         """When it has paused for `share`, or is too slow to end before the deadline."""
         part = self._count / max(self._size, self._count, 1)
-        return min(self._moved + share, self._began + max(part * (deadline - self._began), share / 3))
+        return min(self.moved + share, self._began + max(part * (deadline - self._began), share / 3))
 
 
 class Connection:

@@ -102,6 +102,9 @@ class Attempt:
         end = self.began + self._share + (self.wait if self.is_sent else 0)
         return max(end, transfer.overdue_at(self._share, deadline)) if transfer else end
 
+    def received_at(self) -> float:
+        return self._connection.transfer.moved if self._connection and self._connection.transfer else 0
+
     def unanswered(self) -> Reply:
         endpoint = self.address.endpoint
         if self.is_sent:
