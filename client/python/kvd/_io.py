@@ -14,6 +14,7 @@ import os
 import random
 import select
 import socket
+import sys
 import threading
 import time
 import typing
@@ -39,8 +40,8 @@ chance = random.SystemRandom()  # Programs that seed `random` must not all choos
 
 def now() -> float:
     """Monotonic seconds. On Linux they include the time that the machine was suspended."""
-    if hasattr(time, "CLOCK_BOOTTIME"):
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "linux":
+        return time.clock_gettime(7)  # CLOCK_BOOTTIME, which some builds of Python do not name.
     return time.monotonic()
 
 
