@@ -588,7 +588,7 @@ void kv_call_outdated(struct kv_call *call)
 {
     uint64_t at = kv_client_now(call->client) + OUTDATED_MS;
 
-    if (!call->is_outdated && may_move(call) && !is_arriving(call)) {
+    if (!call->is_outdated && may_move(call)) {
         call->is_outdated = true;
         wake_set(call, KV_MIN(at, call->wake_at));
     }
@@ -649,6 +649,11 @@ static void call_follow_leader(struct kv_call *call)
     struct kv_conn *conn = call->conn;
     bool was_sent = call->phase == CALL_SENT;
 
+    if (is_arriving(call)) {
+        call->is_outdated = false;
+        wake_set(call, call->move_at);
+        return;
+    }
     call->moves += was_sent;
     kv_call_detach(call);
     kv_conn_settle(conn);

@@ -566,6 +566,20 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
     EXPECT(GET(1));
 }
 
+static void an_arriving_response_is_not_left_for_a_new_leader(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx_reply_map(1, 3, "123");
+    all_open();
+    get();
+    EXPECT(GET(1));
+    send_leader(2, 3, 5);
+    fx_deliver(1, kv_bytes_str("\x94\x01"), 0);
+    fx_advance(50);
+    EXPECT("");
+}
+
 static void an_unsent_call_follows_a_new_leader(void **state)
 {
     (void)state;
@@ -765,7 +779,8 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(backoff_stays_within_the_deadline),
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
-        WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
+        WITH_FAKE_UV(an_arriving_response_is_not_left_for_a_new_leader),
+WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
         WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),
         WITH_FAKE_UV(a_node_is_asked_at_the_endpoint_that_leads_to_it),
         WITH_FAKE_UV(follows_leader_hints),
