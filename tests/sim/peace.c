@@ -243,12 +243,16 @@ bool peace_lives(const struct sim *s, const struct peace *p, uint32_t group)
         const struct raft_config *c;
         raft_index index;
 
-        if (p->is_out[i] || g == NULL) {
+        if (g == NULL) {
             continue;
         }
         /* One that is to leave may have the newest configuration. */
         any = any || (p->core[i] && wanted_group(n, group) != NULL);
         c = raft_config_get(group_raft(g), &index);
+        /* The replicas that knew a committed one may have been deleted in the core. */
+        if (p->is_out[i] && index > judge_commit_max(&s->judge, group)) {
+            continue;
+        }
         /* The leader may not have heard of the newest one yet. */
         if (index >= committed && !has_quorums(s, p, group, c)) {
             return false;

@@ -336,11 +336,12 @@ void watch_crash(struct sim *s, uint32_t id)
     }
 }
 
-/* What the deltas may have beyond their limit, by one entry each. */
+/* What the deltas may have beyond their limit, by one entry each. An entry can write
+ * all rows of redis.c's Bloom filter. */
 static uint64_t entry_bytes(const struct sim *s, uint32_t group)
 {
     uint64_t bytes =
-        8192 + (s->swarm.kinds >> KINDS_large & 1) * 2 * s->swarm.value_bytes;
+        16384 + (s->swarm.kinds >> KINDS_large & 1) * 2 * s->swarm.value_bytes;
 
     if (s->shards == NULL) {
         return bytes;
