@@ -258,12 +258,19 @@ static bool tolerance_lower(const struct voter_set *s, bool by_zone,
     return false;
 }
 
-static int32_t tolerance_if_healthy(struct diag_ids voters, uint64_t w)
+/* Counts the voters that the map wants, because a replacement removes the old one
+ * first. The report has no such list for `meta`, which has at least the voters of a
+ * data group, up to five. */
+static int32_t tolerance_if_whole(const struct diag_report *r,
+                                  const struct diag_group *g,
+                                  const struct diag_replica *view)
 {
-    uint64_t need = KV_MAX(KV_MIN(w, voters.count), voters.count / 2 + 1);
+    uint32_t least = KV_MIN(r->groups[r->groups_count - 1].wanted.count, 5u);
+    uint32_t count =
+        g->wanted.count > 0 ? g->wanted.count : KV_MAX(view->voters.count, least);
+    uint64_t need = KV_MAX(KV_MIN(view->w, count), count / 2 + 1);
 
-    return voters.count == 0 ? FAULT_TOLERANCE_NODES_MAX
-                             : (int32_t)(voters.count - need);
+    return count == 0 ? FAULT_TOLERANCE_NODES_MAX : (int32_t)(count - need);
 }
 
 static bool is_too_old(const struct diag_report *r, const struct diag_replica *view)
@@ -322,11 +329,9 @@ struct fault_tolerance fault_tolerance_find(const struct diag_report *r,
         if (out.has_zones && tolerance_lower(&s, true, &out.zones)) {
             out.zones_group = (uint32_t)g->id;
         }
-        out.nodes_whole =
-            KV_MIN(out.nodes_whole, tolerance_if_healthy(view->voters, view->w));
-        out.nodes_whole = KV_MIN(out.nodes_whole,
-                                 tolerance_if_healthy(view->voters_old, view->w_old));
+        out.nodes_whole = KV_MIN(out.nodes_whole, tolerance_if_whole(r, g, view));
     }
+    out.nodes_whole = KV_MAX(out.nodes_whole, out.nodes);
     out.zones = out.has_zones ? out.zones : 0;
     return r->groups_count > 0 ? out : (struct fault_tolerance){0};
 }

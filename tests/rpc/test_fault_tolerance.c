@@ -39,6 +39,19 @@ static void names_the_first_group_that_allows_no_more(void **state)
     assert_int_equal(s.nodes_whole, 1);
 }
 
+static void a_replacement_that_never_joins_is_still_wanted(void **state)
+{
+    (void)state;
+    world_make(3, 2, 3);
+    for (uint32_t i = 0; i < world.r.nodes_count; i++) {
+        for (uint32_t k = 0; k < world.r.nodes[i].diag.replicas_count; k++) {
+            world.replicas[i][k].voters.count = 2;
+        }
+    }
+    assert_int_equal(spare_now(), 0);
+    assert_int_equal(fault_tolerance_find(&world.r, 0).nodes_whole, 1);
+}
+
 static void an_unhealthy_replica_does_not_count(void **state)
 {
     static const uint32_t second[] = {2};
@@ -228,6 +241,7 @@ static void copes_with_the_largest_cluster(void **state)
 static const struct CMUnitTest tests[] = {
     cmocka_unit_test(a_healthy_cluster_can_lose_a_minority_of_each_group),
     cmocka_unit_test(names_the_first_group_that_allows_no_more),
+    cmocka_unit_test(a_replacement_that_never_joins_is_still_wanted),
     cmocka_unit_test(an_unhealthy_replica_does_not_count),
     cmocka_unit_test(is_not_known_while_a_voter_is_too_old),
     cmocka_unit_test(an_unreported_group_is_unavailable),
