@@ -62,10 +62,10 @@ static int reset_apply(struct disklog *l, struct log_change *c, struct log_state
 {
     bool is_kept = false; /* What lies behind it. */
 
-    if (to->pos.index <= h->base.pos.index) {
+    if (to->pos.index > 0 && to->pos.index <= h->base.pos.index) {
         return 0; /* A late snapshot, or the same once more. */
     }
-    if (to->pos.index <= h->last.pos.index) {
+    if (to->pos.index > 0 && to->pos.index <= h->last.pos.index) {
         int same = entry_is(l, c->group, h, to);
 
         if (same != 0 && same != 1) {

@@ -837,7 +837,8 @@ int lmdb_state_mark_clear(struct store *s, group_id group)
     return rc;
 }
 
-int lmdb_state_drop(struct store *s, group_id group)
+/* Gives the group a new generation without rows. */
+static int rows_abandon(struct store *s, group_id group, bool keeps_position)
 {
     struct lmdb_store *ls = lmdb_store_of(s);
     struct lmdb_demand d = {.pages = 16, .urgent = true};
@@ -852,7 +853,7 @@ int lmdb_state_drop(struct store *s, group_id group)
         return rc;
     }
     rc = lmdb_state_meta(ls, txn, group, &meta, &old);
-    if (rc == 0 && old == 0) {
+    if (rc == 0 && old == 0 && keeps_position) {
         rc = KV_ENOTFOUND;
     }
     rc = rc != 0 ? rc : lmdb_state_generation_new(ls, txn, group, &generation);
@@ -860,12 +861,26 @@ int lmdb_state_drop(struct store *s, group_id group)
         meta.rows_count = STATE_ROWS_DROPPED;
         meta.rows_bytes = 0;
         meta.state_hash = 0;
+        meta = keeps_position ? meta : (struct state_meta){.mark = true};
         rc = lmdb_state_meta_put(ls, txn, group, &meta, generation);
+    }
+    if (rc == 0 && !keeps_position) {
+        rc = lmdb_key_counts_put(ls, txn, group, &meta, &(struct key_counts){0});
     }
     rc = lmdb_write_end(&ls->state, txn, rc);
     if (rc == 0) {
-        atomic_store(&ls->damaged[group], generation);
+        atomic_store(&ls->damaged[group], keeps_position ? generation : 0);
         atomic_store(&ls->generations[group], generation);
     }
     return rc;
+}
+
+int lmdb_state_drop(struct store *s, group_id group)
+{
+    return rows_abandon(s, group, true);
+}
+
+int lmdb_state_clear(struct store *s, group_id group)
+{
+    return rows_abandon(s, group, false);
 }

@@ -146,6 +146,7 @@ int lmdb_state_range(struct store *s, const struct store_span *span,
 int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io_meta,
                           const struct row *rows, size_t count);
 int lmdb_state_mark_clear(struct store *s, group_id group);
+int lmdb_state_clear(struct store *s, group_id group);
 int lmdb_state_drop(struct store *s, group_id group);
 
 /* What the transaction sees of the group's state; all zero when there is nothing. */

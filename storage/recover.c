@@ -15,6 +15,13 @@ static int reset_finish(struct store *s, group_id group, const struct raft_base 
     return rc != 0 ? rc : s->ops->mark_clear(s, group);
 }
 
+int recover_clear(struct store *s, group_id group)
+{
+    int rc = s->ops->state_clear(s, group);
+
+    return rc != 0 ? rc : reset_finish(s, group, &(struct raft_base){0});
+}
+
 /* Is the entry that the state ends with the one that the log holds there? */
 static int meeting_check(struct store *s, group_id group, const struct log_state *log,
                          const struct raft_base *applied, const char **out_reason)

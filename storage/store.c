@@ -187,6 +187,7 @@ static const struct store_ops lmdb_ops = {
     .chunk_offset = lmdb_snapshot_chunk_offset,
     .install = lmdb_snapshot_install,
     .mark_clear = lmdb_state_mark_clear,
+    .state_clear = lmdb_state_clear,
     .state_drop = lmdb_state_drop,
     .sweep = lmdb_state_sweep,
     .reclaim = lmdb_reclaim,

@@ -10,7 +10,7 @@
  * Threads, by verb:
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
- *   snapshot_make, chunk_store, sweep, state_drop,
+ *   snapshot_make, chunk_store, sweep, state_drop, state_clear,
  *   scrub, note_save, reclaim          one thread at a time: the checkpoint thread
  *   log_sweep, log_flush               one thread at a time: the sweep thread
  *   spans_warm, all_is_warm            any thread
@@ -57,7 +57,8 @@ struct log_write {
     /* A snapshot was installed: base becomes this. Entries behind it stay if the entry
      * at it had the same term, else all are dropped. A damaged entry at it is known by
      * what follows; when that is damaged too, all stay. Hard state stays. Nothing
-     * happens when the base is there or further already. */
+     * happens when the base is there or further already, except that index 0 empties
+     * the log; see state_clear. */
     const struct raft_base *reset_to;
     /* May use the reserve: votes, no-ops, deletes, compaction. A call gets it only when
      * all its writes are urgent. */
@@ -343,6 +344,10 @@ struct store_ops {
      * stays, and how far the state was; state_load says KV_EDAMAGED until a snapshot
      * was installed. 0, KV_ENOTFOUND (nothing is stored), KV_ENOSPACE, fatal. */
     int (*state_drop)(struct store *s, group_id group);
+    /* Switches in an empty state at index 0, with `mark` set. The caller continues as
+     * after an install, and may call log_write for that beside the disk thread. The
+     * group must be closed. 0, KV_ENOSPACE, fatal. */
+    int (*state_clear)(struct store *s, group_id group);
     /* Deletes rows of old generations in one bounded step. *out_more: call again. */
     int (*sweep)(struct store *s, bool *out_more);
     /* Returns unused space to the file system in one bounded step. To be called about

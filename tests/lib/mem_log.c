@@ -163,10 +163,11 @@ static bool log_is(const struct mem_log *log, const struct raft_base *at)
 static void log_reset(struct mem_log *log, struct mem_undo *u,
                       const struct raft_base *to)
 {
-    if (to->pos.index <= log->head.base.pos.index) {
+    if (to->pos.index == 0) {
+        log->head.commit_hint = 0;
+    } else if (to->pos.index <= log->head.base.pos.index) {
         return; /* A late snapshot, or the same again. */
-    }
-    if (to->pos.index < log_end(log) && log_is(log, to)) {
+    } else if (to->pos.index < log_end(log) && log_is(log, to)) {
         front_drop(log, u, to);
         return;
     }

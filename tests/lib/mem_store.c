@@ -588,6 +588,18 @@ static int mem_state_drop(struct store *s, group_id group)
     return verb_end(m, MEM_STATE, rc);
 }
 
+static int mem_state_clear(struct store *s, group_id group)
+{
+    struct mem_store *m = mem_of(s);
+    int rc = verb_begin(m, true);
+
+    if (rc == 0) {
+        mem_rows_give_up(m, mem_store_group(m, group));
+        mem_store_group(m, group)->meta = (struct state_meta){.mark = true};
+    }
+    return verb_end(m, MEM_STATE, rc);
+}
+
 static int mem_sweep(struct store *s, bool *out_more)
 {
     (void)s;
@@ -664,6 +676,7 @@ static const struct store_ops mem_ops = {
     .chunk_offset = mem_chunk_offset,
     .install = mem_install,
     .mark_clear = mem_mark_clear,
+    .state_clear = mem_state_clear,
     .state_drop = mem_state_drop,
     .sweep = mem_sweep,
     .log_sweep = mem_sweep,

@@ -9,6 +9,7 @@
 #include "rpc/limits.h"
 #include "storage/failpoint.h"
 #include "storage/lmdb_snapfile.h"
+#include "storage/recover.h"
 #include "storage/row.h"
 
 /* ---- the log ---- */
@@ -678,6 +679,55 @@ static void a_state_that_was_dropped_waits_for_a_snapshot(void **state)
     fixture_close(&from);
 }
 
+/* The bits of `how` flush the old log into LMDB, and interrupt the deletion. */
+static void a_cleared_group_keeps_only_its_term_and_vote(void **state)
+{
+    struct fixture *b = *state;
+
+    for (group_id how = 0; how < 4; how++) {
+        struct raft_base base;
+        struct log_write w = {.group = how,
+                              .store_hard = true,
+                              .term = 7,
+                              .vote = 3,
+                              .compact_to = &base};
+        const char *reason;
+        struct state_meta meta;
+        struct row row;
+
+        fill(b, how, 40, 10);
+        base = base_at(b, how, 10);
+        assert_int_equal(b->s->ops->log_write(b->s, &w, 1), 0);
+        assert_true((how & 1) == 0 || b->disk != NULL || store_dir_flush(b->s) == 0);
+        if ((how & 2) != 0) {
+            assert_int_equal(b->s->ops->state_clear(b->s, how), 0);
+            assert_int_equal(fixture_reopen(b), 0);
+            assert_int_equal(recover_group(b->s, how, &reason), 0);
+        } else {
+            assert_int_equal(recover_clear(b->s, how), 0);
+        }
+        assert_int_equal(append(b, how, 5, 20), 0);
+        for (int opened = 0; opened < 3; opened++) {
+            struct log_state log = head_of(b->s, how);
+
+            assert_true(log.term == 7 && log.vote == 3 && log.commit_hint == 0);
+            assert_true(log.base.pos.index == 0 && log.last.pos.index == 20);
+            for (raft_index i = 1; i <= 20; i++) {
+                assert_int_equal(base_at(b, how, i).pos.term, 5);
+            }
+            assert_int_equal(b->s->ops->state_load(b->s, how, &meta), 0);
+            assert_true(meta.applied.pos.index == 0 && !meta.mark);
+            assert_int_equal(b->s->ops->state_get(b->s, how, ROW_KV,
+                                                  kv_bytes_str("key-000001"), &b->arena,
+                                                  &row),
+                             KV_ENOTFOUND);
+            assert_true(opened == 0 || b->disk != NULL || store_dir_flush(b->s) == 0);
+            sweep_all(b->s);
+            assert_int_equal(fixture_reopen(b), 0);
+        }
+    }
+}
+
 /* As after a rescue where nobody has anything of the group any more. */
 static void a_state_that_was_dropped_can_begin_empty(void **state)
 {
@@ -868,6 +918,7 @@ int main(int argc, char **argv)
         ON_BOTH(an_old_state_is_replaced_as_a_whole),
         ON_BOTH(a_state_that_was_dropped_waits_for_a_snapshot),
         ON_BOTH(a_state_that_was_dropped_can_begin_empty),
+        ON_BOTH(a_cleared_group_keeps_only_its_term_and_vote),
         ON_BOTH(chunks_must_follow_each_other),
         ON_BOTH(a_clean_store_scrubs_clean_in_bounded_steps),
         ON_LMDB(a_group_beyond_the_last_is_refused),
