@@ -86,9 +86,9 @@ static bool check_zone(const struct node *n, struct ignored_setting *out)
 
     SET(out->what, "--zone %s is ignored: the cluster map has %s%s", n->config.zone,
         zone[0] != '\0' ? "zone " : "no zone", zone);
-    SET(out->command,
-        "restore the previous --zone, or remove the node and add it again");
-    return n->config.zone[0] != '\0' && strcmp(n->config.zone, zone) != 0;
+    SET(out->command, "restore the previous --zone, or run: kvctl cluster upgrade");
+    return n->map.level < LEVEL_COALESCE && n->config.zone[0] != '\0' &&
+           strcmp(n->config.zone, zone) != 0;
 }
 
 static bool check_first_rev(const struct node *n, struct ignored_setting *out)

@@ -11,6 +11,7 @@
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
+#include "server/cluster/placement.h"
 
 enum {
     NODE_LIFECYCLE_POLL_MS = 200,
@@ -36,6 +37,47 @@ static bool has_address_change(const struct node *n)
     return false;
 }
 
+/* Returns the zone that a running member has set in place of the map's, or NULL. */
+static const char *zone_changed(const struct node *n, const struct map_node *m)
+{
+    const struct peer_hello *hello =
+        peers_is_up(n, m->id) ? peers_hello_get(n, m->id) : NULL;
+    const char *zone = m->id == n->config.id ? n->config.zone
+                       : hello != NULL       ? hello->zone
+                                             : "";
+
+    return n->map.level >= LEVEL_COALESCE && m->state == MAP_HERE && zone[0] != '\0' &&
+                   strcmp(zone, m->zone) != 0
+               ? zone
+               : NULL;
+}
+
+/* Stores the changed zones in *m, and returns true if there are any. It waits while a
+ * node is down, to which a replica might move. */
+static bool zones_change(const struct node *n, struct map *m)
+{
+    bool is_changed = false;
+
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        if (map_node_holds(&m->nodes[i]) &&
+            peers_silent_ms(n, m->nodes[i].id) >= STATUS_BROADCAST_FRESH_MS) {
+            return false;
+        }
+    }
+    for (uint32_t i = 0; i < m->nodes_count; i++) {
+        const char *zone = zone_changed(n, &m->nodes[i]);
+
+        if (zone != NULL) {
+            memcpy(m->nodes[i].zone, zone, sizeof m->nodes[i].zone);
+            is_changed = true;
+        }
+    }
+    if (is_changed) {
+        placement_spread_zones(m);
+    }
+    return is_changed;
+}
+
 static bool must_raise_epoch(const struct node *n)
 {
     return n->map.epoch < n->epoch_min && n->map.level >= LEVEL_MEMBERS &&
@@ -43,7 +85,7 @@ static bool must_raise_epoch(const struct node *n)
 }
 
 /* Returns true if this node leads `meta` and may have to change a node's state, store
- * an address, or raise the replication factor or the epoch. */
+ * an address or a zone, or raise the replication factor or the epoch. */
 static bool is_waiting(const struct node *n)
 {
     bool waiting = n->map_known && n->map.heal_ms != 0;
@@ -53,7 +95,8 @@ static bool is_waiting(const struct node *n)
         return false;
     }
     for (uint32_t i = 0; n->map_known && i < n->map.nodes_count; i++) {
-        waiting = waiting || n->map.nodes[i].state != MAP_HERE;
+        waiting = waiting || n->map.nodes[i].state != MAP_HERE ||
+                  zone_changed(n, &n->map.nodes[i]) != NULL;
         holders += map_node_holds(&n->map.nodes[i]);
     }
     waiting = waiting || map_copies_for(&n->map, holders) > n->map.copies;
@@ -141,7 +184,7 @@ static bool next_make(const struct node *n, struct map *m)
     if (missed != 0) {
         (void)change_state(m, missed, MAP_AWAY);
     }
-    return missed != 0 || factor_raise(n, m, 0);
+    return missed != 0 || factor_raise(n, m, 0) || zones_change(n, m);
 }
 
 void node_lifecycle_tick(struct node *n)

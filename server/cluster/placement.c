@@ -361,6 +361,27 @@ uint32_t placement_change(struct map *m, uint64_t down)
     return moved;
 }
 
+void placement_spread_zones(struct map *m)
+{
+    struct placement p;
+
+    (void)placement_resume(&p, m);
+    for (struct map_group *g = m->groups; g < m->groups + m->groups_count; g++) {
+        for (uint32_t to = 0; to < m->nodes_count && g->replicas_count > 0; to++) {
+            uint32_t r = placement_spare(&p, g);
+            uint32_t from = placement_node_at(&p, g->replicas[r].node);
+
+            if ((p.away >> to & 1) == 0 && map_replica_on_node(g, p.ids[to]) == 0 &&
+                placement_in_zone(&p, g, p.zones[to]) + 1 <
+                    placement_in_zone(&p, g, p.zones[from])) {
+                p.held[from]--;
+                placement_put(&p, g, r, to);
+            }
+        }
+    }
+    (void)placement_change(m, 0);
+}
+
 void placement_complete(struct map *m)
 {
     struct placement p;

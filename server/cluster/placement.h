@@ -39,6 +39,10 @@ KV_MUST_CHECK int placement_make(struct map *m, uint32_t groups, uint32_t replic
  *             nodes go first, and none is moved there. */
 uint32_t placement_change(struct map *m, uint64_t down);
 
+/* After zones have changed: moves replicas out of a zone that has two more of a group
+ * than another zone, and then continues as placement_change(). */
+void placement_spread_zones(struct map *m);
+
 /* Gives m->copies replicas to each group that has none, and spreads the leaders evenly.
  * No other replica moves. */
 void placement_complete(struct map *m);

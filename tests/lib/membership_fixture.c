@@ -115,6 +115,13 @@ int node_groups_open(struct node *n, bool is_start)
     return fixture.result;
 }
 
+int node_group_open(struct node *n, group_id id)
+{
+    (void)n;
+    trace_add("open group %u\n", id);
+    return fixture.result;
+}
+
 void handover_begin(struct node *n, struct group *g)
 {
     (void)n;
@@ -212,6 +219,11 @@ uint64_t peers_silent_ms(const struct node *n, uint32_t node)
 bool peers_is_responsive(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node) && peers_silent_ms(n, node) < PEERS_QUIET_MS_MAX;
+}
+
+const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node)
+{
+    return &fake_peer(n, node)->hello;
 }
 
 uint64_t peers_blank(const struct node *n, uint32_t node)

@@ -585,6 +585,27 @@ static bool is_ready(struct net *net, void *ctx)
     return admin_checks(net->nodes[*(uint32_t *)ctx].node, checks);
 }
 
+static void changed_zones_spread_the_replicas(void **state)
+{
+    struct net *net = cluster_new(4, 3, 3);
+
+    (void)state;
+    add_node(net, 4);
+    for (uint32_t id = 1; id <= 4; id++) {
+        net->nodes[id].config.zone[0] = "aabc"[id - 1];
+        restart(net, id);
+        net_run_ms(net, 3000);
+        settle(net);
+    }
+    assert_string_equal(map_node_find(&net->nodes[1].node->map, 4)->zone, "c");
+    for (uint32_t id = 3; id <= 4; id++) {
+        assert_int_equal(replicas_on(net, 1, id), net->nodes[1].node->map.groups_count);
+    }
+    assert_int_equal(net_lines(net, " ignored="), 0);
+    assert_keys(net);
+    net_free(net);
+}
+
 static void a_node_is_ready_once_it_has_caught_up(void **state)
 {
     struct net *net = cluster_new(3, 3, 3);
@@ -659,7 +680,7 @@ static void ignored_settings_are_reported(void **state)
     assert_ignored(net, 1, "groups", "--groups 6");
     *c = first;
     snprintf(c->zone, sizeof c->zone, "%s", "west");
-    assert_ignored(net, 1, "zone", "--zone");
+    assert_ignored(net, 1, "", "");
     *c = first;
     c->first_rev = (uint64_t)1 << 52;
     assert_ignored(net, 1, "first-rev", "new cluster");
@@ -778,6 +799,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_second_process_does_not_move_a_running_node),
         cmocka_unit_test(a_copy_at_new_addresses_stays_away_from_the_original),
         cmocka_unit_test(a_node_advertises_a_host_that_others_can_use),
+        cmocka_unit_test(changed_zones_spread_the_replicas),
         cmocka_unit_test(a_node_is_ready_once_it_has_caught_up),
         cmocka_unit_test(a_cold_start_of_a_majority_becomes_ready),
         cmocka_unit_test(ignored_settings_are_reported),
