@@ -59,6 +59,7 @@ struct kvd {
     uv_timer_t status;
     struct banner_state shown; /* What the last status line said. */
     bool shown_once;
+    uint32_t level; /* As preflight_level_read() finds it. */
     struct reach_log reach;
     struct service service;
     uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
@@ -203,6 +204,10 @@ static void on_status(uv_timer_t *timer)
     memory_relieve(&k->config);
     if (k->env.stopping) {
         return;
+    }
+    if (k->node->map_known && k->node->map.level != k->level) {
+        k->level = k->node->map.level;
+        preflight_level_write(k->config.data_dir, k->level);
     }
     reach_log_update(&k->reach, k->node);
     status_tell(k, &now, line, sizeof line);
@@ -547,6 +552,7 @@ static int kvd_open(struct kvd *k)
     if (rc != 0) {
         return rc;
     }
+    k->level = preflight_level_read(k->config.data_dir);
     local_names_set(&k->config);
     rc =
         node_new(&k->config.node, &k->env.env, k->store, &k->node, error, sizeof error);

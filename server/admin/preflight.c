@@ -13,6 +13,7 @@
 
 #include "common/util/parse.h"
 #include "common/util/suggest.h"
+#include "rpc/feature_level.h"
 
 enum {
     SYNCS = 3,
@@ -90,6 +91,36 @@ static int syncs_time(const char *dir, uint32_t *out_us)
     return error;
 }
 
+static FILE *level_open(const char *dir, const char *mode)
+{
+    char path[PATH_BYTES];
+
+    snprintf(path, sizeof path, "%s/kvd.level", dir);
+    return fopen(path, mode);
+}
+
+uint32_t preflight_level_read(const char *dir)
+{
+    FILE *file = level_open(dir, "re");
+    char text[8] = "";
+
+    if (file != NULL) {
+        text[fread(text, 1, sizeof text - 1, file)] = '\0';
+        (void)fclose(file);
+    }
+    return (uint32_t)strtoul(text, NULL, 10);
+}
+
+void preflight_level_write(const char *dir, uint32_t level)
+{
+    FILE *file = level_open(dir, "we");
+
+    if (file != NULL) {
+        fprintf(file, "%u\n", level);
+        (void)fclose(file);
+    }
+}
+
 void preflight_probe(const struct config *c, struct preflight *out)
 {
     static const char *const parts[] = {"log", "state", "state/data.mdb", "LOCK"};
@@ -101,6 +132,7 @@ void preflight_probe(const struct config *c, struct preflight *out)
     *out = (struct preflight){.is_new = true,
                               .failed = is_missing ? "create" : "write to"};
     snprintf(out->dir, sizeof out->dir, "%s", is_missing ? dirname(path) : c->data_dir);
+    out->level = preflight_level_read(c->data_dir);
     out->is_in_use = is_locked(c->data_dir);
     for (size_t i = 0; out->error == 0 && i < KV_ARRAY_COUNT(parts); i++) {
         snprintf(path, sizeof path, "%s/%s", c->data_dir, parts[i]);
@@ -160,6 +192,14 @@ static bool dir_print(const struct config *c, const struct preflight *p, FILE *t
             "data: user %lu cannot %s %s: %s; choose a --data-dir that this user can "
             "write to, or can create in an existing directory",
             (unsigned long)geteuid(), p->failed, c->data_dir, strerror(p->error));
+        return false;
+    }
+    if (!p->is_new && p->level > LEVEL_NEWEST) {
+        line_print(
+            to, "NO",
+            "data: %s has feature level %u, but this kvd supports at most %d; use the "
+            "newer kvd that wrote it",
+            c->data_dir, p->level, LEVEL_NEWEST);
         return false;
     }
     if (is_remote && p->is_new && !c->network_disk) {

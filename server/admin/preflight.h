@@ -16,6 +16,7 @@ struct preflight {
     char dir[CONFIG_PATH_BYTES];
     bool is_new;        /* The directory has no store yet. */
     bool is_in_use;     /* A running node holds its lock. */
+    uint32_t level;     /* The feature level of its data, or 0. */
     int error;          /* errno of the failed probe, or 0. */
     const char *failed; /* The failed action, such as "write to". */
     uint32_t sync_us;   /* Duration of the slowest fsync. */
@@ -24,6 +25,11 @@ struct preflight {
     bool is_deaf;         /* A port cannot be opened; the error was already printed. */
     struct diag machine;  /* The clock, open files and the file system of `dir`. */
 };
+
+/* A node copies its feature level into a file, because its store cannot be opened while
+ * it runs. The file is only a hint: errors are ignored, and a missing one gives 0. */
+uint32_t preflight_level_read(const char *dir);
+void preflight_level_write(const char *dir, uint32_t level);
 
 /* Probes the data directory, and initializes all of *out. */
 void preflight_probe(const struct config *c, struct preflight *out);

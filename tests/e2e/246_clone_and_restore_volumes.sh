@@ -2,7 +2,7 @@
 # tests/e2e/246_clone_and_restore_volumes.sh - a cluster is cloned, and its volumes are restored, with the commands of docs/recovery.md.
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
-plan 16
+plan 17
 
 # told HEADING CLUSTER_DIR: runs the section's command on each node.
 told() {
@@ -57,4 +57,8 @@ exits "a watch from a lost position is refused" 4 ctl watch --count 1 --from "$(
 cp "$work/exits.out" "$work/said"
 ok "with COMPACTED" grep COMPACTED "$work/said"
 exits "a running node's directory is refused" 7 told "Restore all volumes" "$CLUSTER_DIR"
+must within 20 test -s "$CLUSTER_DIR/n1/data/kvd.level"
+must sed -i 's/$/0/' "$CLUSTER_DIR/n1/data/kvd.level"
+ok "kvd --check refuses the data of a later feature level" grep "^NO data.*feature level" \
+  <("$BIN/kvd" --id 1 --data-dir "$CLUSTER_DIR/n1/data" --check 2>&1)
 done_testing

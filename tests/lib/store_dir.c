@@ -183,6 +183,7 @@ static const char *const may_hold[] = {
     "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
     "history/[0-9a-f]{15}[.]changes",
+    "kvd[.]level",
     "log/[0-9a-f]{16}[.]journal",
     "(log|state)/(data|lock)[.]mdb",
     "snap/[0-9]+-[0-9a-f]{16}[.](snap|recv)",

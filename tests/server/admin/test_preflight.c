@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "rpc/feature_level.h"
 #include "server/admin/preflight.h"
 
 static struct config config = {.data_dir = "/d"};
@@ -55,6 +56,18 @@ static void warnings_do_not_prevent_a_start(void **state)
     config.node.memory_limit_bytes = 1 << 30;
     expect_verdict(&well, true, "ok memory: a limit of 1024 MiB");
     config.node.memory_limit_bytes = 0;
+}
+
+static void data_of_a_later_feature_level_prevents_a_start(void **state)
+{
+    struct preflight p = well;
+
+    (void)state;
+    p.is_new = false;
+    p.level = LEVEL_NEWEST;
+    expect_verdict(&p, true, NULL);
+    p.level++;
+    expect_verdict(&p, false, "use the newer kvd that wrote it");
 }
 
 static void a_node_with_data_starts_where_a_new_one_does_not(void **state)
@@ -321,6 +334,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(warnings_do_not_prevent_a_start),
+        cmocka_unit_test(data_of_a_later_feature_level_prevents_a_start),
         cmocka_unit_test(a_node_with_data_starts_where_a_new_one_does_not),
         cmocka_unit_test(prints_one_line_for_each_check),
         cmocka_unit_test(probes_the_data_directory_or_its_parent),
