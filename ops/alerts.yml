@@ -302,5 +302,5 @@ groups:
     for: 15m
     labels: {severity: ticket}
     annotations:
-      summary: "{{ $labels.instance }} runs without rollback detection"
+      summary: "{{ $labels.instance }} trusts any copy of its data directory"
       action: "remove trust-data from the settings and restart the node"

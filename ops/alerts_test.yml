@@ -477,5 +477,5 @@ tests:
     exp_alerts:
     - exp_labels: {severity: ticket, cluster: c, instance: n1}
       exp_annotations:
-        summary: "n1 runs without rollback detection"
+        summary: "n1 trusts any copy of its data directory"
         action: "remove trust-data from the settings and restart the node"

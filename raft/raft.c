@@ -234,6 +234,7 @@ int raft_step(struct raft *r, const struct raft_event *ev,
     r->now_ms = KV_MAX(r->now_ms, ev->now_ms);
     r->time_ms = ev->time_ms;
     rc = step_event(r, ev);
+    rc = r->floor.is_contradicted ? KV_ECORRUPT : rc;
     failed = rc != 0;
     if (!failed) {
         step_settle(r, ev->kind == RAFT_EV_PERSISTED);

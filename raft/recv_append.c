@@ -60,7 +60,7 @@ static int check_message(const struct raft_msg *m)
 /* Same index and term, another hash: one of the two logs was changed (§5.3). */
 static int contradiction(const struct raft *r, raft_index index)
 {
-    return index <= r->commit ? KV_ECORRUPT : KV_EPROTO;
+    return index <= KV_MAX(r->commit, r->floor.last.index) ? KV_ECORRUPT : KV_EPROTO;
 }
 
 /* Compares prev with our log. Returns 0 or an error. */

@@ -7,6 +7,17 @@
 #include "raft/transfer.h"
 #include "raft/update.h"
 
+enum {
+    ABSTAIN_TIMEOUTS = 20, /* Election timeouts without a leader. */
+};
+
+static bool abstains(const struct raft *r)
+{
+    return r->floor.was_discarded && raft_pos_is_newer(r->floor.last, r->log.last) &&
+           r->now_ms - KV_MAX(r->heard_ms, r->fresh.begin_ms) <
+               (uint64_t)ABSTAIN_TIMEOUTS * r->o.election_timeout_ms;
+}
+
 /* Would, or do, we vote for the sender in m->term? It is not older than ours. */
 static bool would_grant(const struct raft *r, const struct raft_msg *m)
 {
@@ -16,7 +27,7 @@ static bool would_grant(const struct raft *r, const struct raft_msg *m)
     /* §5.2: one vote per term; a new term brings a new one. */
     free_vote =
         m->term > r->term || r->vote == m->from || (r->vote == 0 && r->leader == 0);
-    if (raft_pos_is_newer(r->floor.last, m->last)) {
+    if (raft_pos_is_newer(r->floor.last, m->last) || abstains(r)) {
         return false;
     }
     return free_vote && !r->impaired && raft_rollback_may_vote(r, m->last) &&

@@ -44,6 +44,11 @@ struct raft_floor {
     /* This replica is no voter, but no voter has that log. It may lead without a vote
      * of its own (diss. §4.2.2) until a later entry is committed. */
     bool must_lead;
+    bool is_contradicted; /* The log conflicts with that one: every step fails. */
+    /* The replica has discarded such a log. It does not vote until it has the floor,
+     * unless the others elect nobody. Its vote is safe, because it has promised nothing
+     * since the restore. */
+    bool was_discarded;
 };
 
 /* A follower's term at a moment after a read arrived there. It replaces the follower's

@@ -55,7 +55,8 @@ enum disk_lane {
     X(DISK_AUDIT, DISK_LANE_AUTH, "audit")                  \
     X(DISK_HISTORY, DISK_LANE_STATE, "history")             \
     X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")    \
-    X(DISK_LOG_SWEEP, DISK_LANE_SWEEP, "log_sweep")
+    X(DISK_LOG_SWEEP, DISK_LANE_SWEEP, "log_sweep")         \
+    X(DISK_CLEAR, DISK_LANE_STATE, "clear")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,

@@ -111,6 +111,8 @@ static int job_run(struct disk_job *job)
         return ops->note_save(s, job->u.note.name, job->u.note.value);
     case DISK_DROP:
         return ops->state_drop(s, job->group);
+    case DISK_CLEAR:
+        return recover_clear(s, job->group);
     case DISK_WARM:
     case DISK_WARM_SCAN:
         if (job->u.warm.spans != NULL) {

@@ -450,7 +450,7 @@ static void node_on_job(struct node *n, struct disk_job *job)
         job->u.note.done(n, job);
     } else if (job->kind == DISK_WARM || job->kind == DISK_WARM_SCAN) {
         warm_on_job(n, job);
-    } else if (job->kind == DISK_DROP) {
+    } else if (job->kind == DISK_DROP || job->kind == DISK_CLEAR) {
         replica_gc_on_job(n, job);
     } else if (job->kind == DISK_HASH) {
         auth_on_job(n, job);

@@ -98,7 +98,7 @@ struct node_config {
     bool wants_to_lead;          /* --lead; see server/cluster/balance.h. */
     bool disable_scripts;        /* --disable-scripts: this node runs no Lua code. */
     bool disable_indirect_links; /* It neither uses nor carries tunnels. */
-    bool trust_data;    /* The data folder is the newest, wherever it lies now. */
+    bool trust_data;             /* Each suspected start counts as after --trusted. */
     uint32_t level_max; /* Feature levels that it speaks; tests play older versions. */
     bool counts_from_one; /* Revisions of new groups: for tests that use them as places,
                            * not as server/apply/initial_rev.h says. */
@@ -330,10 +330,18 @@ struct node {
 
     /* Why this node does not serve, as "CONDITION; REMEDY", or "". /readyz, the
      * metrics, `kvctl status` and `kvctl check` all report it. */
-    char waiting_for[256];
+    char waiting_for[384];
 
     struct checkpoint_turns checkpoint_turns;
 };
+
+/* The length of the first sentence of `waiting_for`; an error has no room for more. */
+static inline int node_waiting_brief(const struct node *n)
+{
+    const char *end = strstr(n->waiting_for, ". ");
+
+    return (int)(end != NULL ? (size_t)(end - n->waiting_for) : strlen(n->waiting_for));
+}
 
 /* ---- life ---- */
 

@@ -309,6 +309,7 @@ int node_groups_open(struct node *n, bool is_start)
     int rc = 0;
 
     if (n->map_known && n->groups[NODE_META_GROUP] == NULL &&
+        !replica_gc_is_deleting(n, NODE_META_GROUP) &&
         node_is_in_meta(n, n->config.id)) {
         rc = node_group_open(n, NODE_META_GROUP);
     }

@@ -103,7 +103,8 @@ static int request_tokens(const struct node *n, const struct request *req,
     }
     if (n->identity.cluster == 0) { /* It cannot tell yet. */
         return rpc_error_set(error, KV_ENOLEADER,
-                             "the cluster has no map yet; waiting: %s", n->waiting_for);
+                             "the cluster has no map yet; waiting: %.*s",
+                             node_waiting_brief(n), n->waiting_for);
     }
     return rpc_error_set(error, KV_EBADREQUEST,
                          "option %s belongs to another cluster or is corrupted",

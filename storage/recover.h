@@ -19,9 +19,4 @@
 KV_MUST_CHECK int recover_group(struct store *s, group_id group,
                                 const char **out_reason);
 
-/* Deletes the log and the state of a closed group, but keeps its term and vote. After a
- * crash, recover_group() finds it unchanged or completes it. For the checkpoint thread.
- * Returns 0, KV_ENOSPACE (call it again), or a fatal error. */
-KV_MUST_CHECK int recover_clear(struct store *s, group_id group);
-
 #endif

@@ -439,4 +439,9 @@ KV_MUST_CHECK int store_seal(struct store *s);
  * 0, KV_ENOSPACE, KV_ENOMEM, KV_EIO. */
 KV_MUST_CHECK int store_close_as_v1(struct store *s);
 
+/* Deletes the log and the state of a closed group, but keeps its term and vote. After a
+ * crash, recover_group() finds it unchanged or completes it. For the checkpoint thread.
+ * Returns 0, KV_ENOSPACE (call it again), or a fatal error. */
+KV_MUST_CHECK int recover_clear(struct store *s, group_id group);
+
 #endif

@@ -137,7 +137,8 @@ SHAPE(replica_shape, diag_replica, true,
       PLAIN(diag_replica, w_old, NUMBER),
       PLAIN(diag_replica, uncounted, IDS),
       PLAIN(diag_replica, overdue_ms, NUMBER),
-      PLAIN(diag_replica, awaited_node, NUMBER));
+      PLAIN(diag_replica, awaited_node, NUMBER),
+      PLAIN(diag_replica, has_conflict, FLAG));
 
 SHAPE(ignored_shape, diag_ignored, false,
       PLAIN(diag_ignored, name, TEXT),

@@ -99,9 +99,10 @@ struct diag_replica {
     uint64_t leader;    /* The leader's node id as known here; 0 if none. */
     uint64_t leader_ms; /* Time since `leader` last changed. */
     uint64_t last, commit, applied;
-    uint64_t age_ms;            /* Upper bound on staleness; see raft_age_get(). */
-    bool is_unaged;             /* age_ms is unknown. */
-    bool is_damaged;            /* The replica is impaired or has lost its state. */
+    uint64_t age_ms;   /* Upper bound on staleness; see raft_age_get(). */
+    bool is_unaged;    /* age_ms is unknown. */
+    bool has_conflict; /* It has halted, because its log contradicts another. */
+    bool is_damaged;   /* The replica is impaired or has lost its state. */
     bool is_rollback_suspected; /* The replica does not vote until this clears. */
     uint64_t bytes;             /* Total size of keys and values. */
     uint64_t overdue_ms;        /* On the leader: the age of the oldest overdue key. */

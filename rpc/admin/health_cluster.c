@@ -12,9 +12,8 @@ enum {
 };
 
 static const char trust_advice[] =
-    "start all other nodes; if one is lost, then for each node whose data directory is "
-    "certainly not an older copy: stop the node, run its kvd command line once with "
-    "--trusted, start it";
+    "start all other nodes. To continue without a lost node and the writes that only "
+    "it has, stop this node, run kvd --trusted on it, and start it";
 static const char see_waiting[] = "follow the advice for the waiting nodes";
 static const char see_newest_copy[] = "follow the advice for the newest restored copy";
 
@@ -300,16 +299,19 @@ static void of_leaders(struct checker *j)
     j->out->leaderless = without.count;
     if (without.count > 0) {
         j->out->may_settle = j->out->down == 0 && !j->has_waiting;
-        health_add(j, (struct topic){HEALTH_BAD, "no-leader", 0},
-                   lacks_copy       ? see_newest_copy
-                   : j->has_waiting ? see_waiting
-                   : lacks_majority
-                       ? "check the network, and start the nodes that are down; "
-                         "only on permanent quorum loss: kvctl help rescue"
-                       : "kvctl status",
-                   "%s %s no leader and cannot accept writes%s",
-                   health_groups(j, &without), without.count == 1 ? "has" : "have",
-                   j->may_serve_elsewhere ? " through the reachable nodes" : "");
+        health_add(
+            j, (struct topic){HEALTH_BAD, "no-leader", 0},
+            lacks_copy ? see_newest_copy
+            : j->has_waiting && lacks_majority
+                ? "follow the advice for the waiting nodes; if most disks are lost: "
+                  "kvctl help rescue"
+            : j->has_waiting ? see_waiting
+            : lacks_majority ? "check the network, and start the nodes that are down; "
+                               "only on permanent quorum loss: kvctl help rescue"
+                             : "kvctl status",
+            "%s %s no leader and cannot accept writes%s", health_groups(j, &without),
+            without.count == 1 ? "has" : "have",
+            j->may_serve_elsewhere ? " through the reachable nodes" : "");
     } else if (led > 0) {
         health_ok(j, "no-leader", "%u groups have a leader", led);
     }
@@ -350,7 +352,7 @@ static bool has_source(const struct diag_report *r, uint64_t group)
 /* A node whose replica of `meta` is damaged may know no groups. */
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
-    struct health_list damaged = {0};
+    struct health_list damaged = {0}, conflicts = {0};
     bool is_repairable = true, is_awaited = false;
 
     for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
@@ -360,11 +362,23 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         for (uint32_t k = 0; x->is_damaged && k < j->r->groups_count; k++) {
             is_listed = is_listed || j->r->groups[k].id == x->group;
         }
-        if (x->is_damaged && is_listed) {
+        if (x->has_conflict && is_listed) {
+            health_list_add(&conflicts, x->group);
+        } else if (x->is_damaged && is_listed) {
             health_list_add(&damaged, x->group);
             is_repairable = is_repairable && has_source(j->r, x->group);
             is_awaited = is_awaited || awaited_node(j->r, x->group) == n->id;
         }
+    }
+    if (conflicts.count > 0) {
+        health_add(
+            j, (struct topic){HEALTH_BAD, "conflict", n->id},
+            "stop all nodes, and save their directories, which may have the only copy "
+            "of some writes. Then run kvd --restored on each node, and start them",
+            "node %" PRIu64
+            " has a log that conflicts with other replicas in %s, as after an "
+            "undeclared rollback",
+            n->id, health_groups(j, &conflicts));
     }
     if (damaged.count > 0) {
         health_add(
@@ -413,7 +427,8 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
             diag_is_waiting(&n->diag) ? see_waiting : trust_advice,
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
-            "changed by chmod or chown without a clean stop; it cannot vote "
+            "changed by chmod, chown or relabeling without a clean stop; it cannot "
+            "vote "
             "until it has reached all other nodes",
             n->id);
     }

@@ -486,8 +486,8 @@ void health_of_machines(struct checker *j)
     of_spare_connections(j);
     add_for_nodes(
         j, (struct topic){HEALTH_WARN, "trust-data", 0}, trusts_data,
-        "--trust-data is set, so an older copy of the data directory would lose "
-        "writes unnoticed",
+        "--trust-data is set, so an older copy of the data directory would give up "
+        "the writes of absent nodes",
         "remove the setting and restart the node");
     health_ok(j, "disk-full", "disks %u %% full", full);
     add_for_nodes(j, (struct topic){HEALTH_BAD, "disk-hung", 0}, is_hung,

@@ -8,6 +8,7 @@
 enum {
     WORD = sizeof(uint64_t), /* Every field has this size. */
     WORDS_MAX = sizeof(struct generation_report) / WORD,
+    SHORT_BYTES = offsetof(struct generation_report, is_extended),
 };
 
 _Static_assert((int)WORDS_MAX < (int)KV_PEER_NODES_MAX, "the largest report fits");
@@ -23,7 +24,7 @@ _Static_assert((int)WORDS_MAX < (int)KV_PEER_NODES_MAX, "the largest report fits
 static const struct report_list {
     size_t offset, bytes, item_bytes;
 } lists[] = {LIST(members), LIST(logs), LIST(generation.founders),
-             LIST(generation.starts)};
+             LIST(generation.starts), LIST(details)};
 
 static uint64_t word_at(const struct generation_report *report, size_t offset)
 {
@@ -54,13 +55,14 @@ static size_t field_next(const struct generation_report *report, size_t offset)
 
 void peer_generation_encode(struct buf *b, const struct generation_report *report)
 {
+    size_t end = report->is_extended != 0 ? sizeof *report : SHORT_BYTES;
     uint32_t count = 0;
 
-    for (size_t at = 0; at < sizeof *report; at = field_next(report, at)) {
+    for (size_t at = 0; at < end; at = field_next(report, at)) {
         count++;
     }
     pack_array(b, count);
-    for (size_t at = 0; at < sizeof *report; at = field_next(report, at)) {
+    for (size_t at = 0; at < end; at = field_next(report, at)) {
         pack_uint(b, word_at(report, at));
     }
 }
@@ -83,6 +85,12 @@ int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,
         }
         memcpy((uint8_t *)out + at, &word, WORD);
         at = field_next(out, at);
+    }
+    if (at == SHORT_BYTES) {
+        memset((uint8_t *)out + at, 0, sizeof *out - at);
+        at = sizeof *out;
+    } else if (out->is_extended == 0) {
+        return KV_EPROTO;
     }
     return at == sizeof *out && out->state <= GENERATION_RESCUED ? 0 : KV_EPROTO;
 }

@@ -3,7 +3,8 @@
  *
  * The body is one array of unsigned integers: the fields of struct generation_report in
  * their order, where a list is its count followed by the fields of its items. A node
- * stores its generation in the same form.
+ * stores its generation in the same form. The fields from `is_extended` on are sent
+ * only to nodes that support LEVEL_COALESCE, and are not stored.
  *
  * Threads:  a decoder has one owner at a time. */
 #ifndef KV_RPC_PEER_PEER_GENERATION_H
@@ -15,7 +16,7 @@
 enum generation_state {
     GENERATION_RUNNING,
     /* In these three states a node is held: it takes no part in Raft. */
-    GENERATION_COPIED,   /* It suspects a rollback. */
+    GENERATION_COPIED,   /* It suspects a rollback, or a trusted node has called. */
     GENERATION_RESTORED, /* After --restored or --clone. */
     GENERATION_RESCUED,  /* After --rescue. */
     /* These two are never sent, but derived from a HELLO. */
@@ -36,13 +37,14 @@ struct generation {
     } founders[KV_NODES_MAX];
     uint64_t starts_count; /* 0 after a rescue, whose plan has chosen the logs. */
     struct generation_start {
-        struct raft_pos last; /* The end of the newest log. */
-        uint64_t node;        /* A founder that has it, if possible a voter. */
+        struct raft_pos last; /* The end of the chosen log. */
+        uint64_t node;        /* A founder that has it, if possible a voter, and
+                               * the log's GENERATION_HASH. */
         uint64_t is_learner;  /* No voter has it. */
     } starts[KV_GROUPS_MAX];  /* By group id. */
 };
 
-/* About 70 KiB, so allocate it on the heap. */
+/* About 95 KiB, so allocate it on the heap. */
 struct generation_report {
     uint64_t node, incarnation;
     uint64_t nonce;      /* Of the process. */
@@ -62,14 +64,30 @@ struct generation_report {
     struct generation_log {
         struct raft_pos last; /* Zeros if the node has no usable replica. */
         uint64_t commit;
-        uint64_t flags;    /* GENERATION_LOG_* */
+        uint64_t flags;    /* GENERATION_LOG_*, and GENERATION_HASH. */
     } logs[KV_GROUPS_MAX]; /* By group id. */
     struct generation generation;
+
+    uint64_t is_extended;
+    uint64_t is_suspected; /* Its directory may be an older copy. */
+    uint64_t is_calling;   /* The running members must stop, to found a generation. */
+    uint64_t reached;      /* A bit for each of `members` that it hears. */
+    uint64_t details_count;
+    struct generation_detail {
+        uint64_t commit_hash, commit_time_ms; /* Of the entry at `commit`, or 0. */
+        uint64_t voters;                      /* A bit for each of `members`. */
+    } details[KV_GROUPS_MAX];                 /* By group id. */
 };
+
+/* These bits are those of the hash of a log's last entry, or 0 if that is unknown. */
+#define GENERATION_HASH UINT64_C(0xffffffff00000000)
 
 enum {
     GENERATION_LOG_MAPPED = 1, /* The map has the group. */
     GENERATION_LOG_VOTES = 2,  /* The replica is a voter. */
+    /* It was declared restored, and lacks entries that most founders have committed. */
+    GENERATION_LOG_OUTVOTED = 4,
+    GENERATION_LOG_IN_TERM = 8, /* Its last entry has the replica's current term. */
 };
 
 void peer_generation_encode(struct buf *b, const struct generation_report *report);

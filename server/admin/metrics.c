@@ -375,7 +375,8 @@ static void write_condition(struct node *n, struct buf *b)
     gauge(b, "rollback_suspected", rollback_detect_is_suspected(n),
           "1 if this node does not vote, because its data may be an older copy.");
     gauge(b, "trust_data", n->config.trust_data,
-          "1 if --trust-data is set, which turns rollback detection off.");
+          "1 if --trust-data is set, which trusts a copied data directory at every "
+          "start.");
     gauge(b, "waiting", n->waiting_for[0] != '\0',
           "1 if this node does not serve, because it is waiting for its cluster.");
     gauge(b, "twins", twins,

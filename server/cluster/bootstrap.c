@@ -452,7 +452,9 @@ static void waiting_describe(struct node *n)
         trouble = "storing the member list";
     } else if (trouble[0] == '\0') {
         trouble =
-            "start them with the same --initial-cluster, and open their peer ports";
+            "start them with the same --initial-cluster, and open their peer ports. "
+            "If one will never start, list only the others; to rebuild lost data, "
+            "see: kvctl help restore";
     }
     snprintf(n->waiting_for, sizeof n->waiting_for, "to bootstrap the cluster:%s%s %s",
              missing, missing[0] == '\0' ? "" : ";", trouble);

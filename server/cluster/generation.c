@@ -8,8 +8,9 @@
 #include "rpc/admin/health.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
-#include "server/cluster/generation_rule.h"
+#include "server/cluster/generation_advice.h"
 #include "server/cluster/generation_store.h"
+#include "server/cluster/replica_gc.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
@@ -34,6 +35,14 @@ struct generations {
     } heard[KV_NODES_MAX];
     uint32_t heard_count;
     uint64_t poll_ms, log_ms;
+    uint64_t waited_ms; /* When generation_view.has_waited becomes true. */
+    bool has_news;      /* `heard` has changed since the logs were compared. */
+    bool must_report;   /* The linked nodes lack the current `own`. */
+    bool is_stopping;   /* After GENERATION_HOLD, until the logs are durable. */
+    /* The logs with which it has founded its generation after --restored. */
+    uint64_t declared_count;
+    struct generation_log declared[KV_GROUPS_MAX];
+    bool ends_suspicion;            /* When `next` is used. */
     struct generation_report *next; /* The note that is being stored, or NULL. */
     bool is_writing;
     struct buf note;
@@ -51,6 +60,21 @@ static bool has_other_voters(const struct generation_report *own)
 static uint64_t epoch_min_of(const struct generation *g)
 {
     return g->starts_count > 0 ? g->epoch + RESCUE_STEP : 0;
+}
+
+static void declared_set(struct generations *s, const struct generation_report *note)
+{
+    s->declared_count = note->logs_count;
+    memcpy(s->declared, note->logs, note->logs_count * sizeof *note->logs);
+}
+
+/* Reads the report of a held node. Returns 0 or KV_ENOMEM. */
+static int own_read(struct node *n, struct generations *s)
+{
+    s->map = s->map != NULL ? s->map : kv_mem_zalloc(sizeof *s->map);
+    return s->map == NULL
+               ? KV_ENOMEM
+               : generation_store_read(n->store, &n->identity, &s->own, s->map);
 }
 
 int generation_new(struct node *n, struct generations **out)
@@ -72,11 +96,11 @@ int generation_new(struct node *n, struct generations **out)
     own->node = n->config.id;
     own->incarnation = n->identity.incarnation;
     own->nonce = n->boot_nonce;
+    if (rc == 0) {
+        declared_set(s, own);
+    }
     if (rc == 0 && n->is_held) {
-        s->map = kv_mem_zalloc(sizeof *s->map);
-        rc = s->map == NULL
-                 ? KV_ENOMEM
-                 : generation_store_read(n->store, &n->identity, own, s->map);
+        rc = own_read(n, s);
     }
     if (rc != 0) {
         generation_free(s);
@@ -85,12 +109,15 @@ int generation_new(struct node *n, struct generations **out)
     if (n->is_held) {
         /* One undeclared copy must not end the cluster that has grown from it. */
         n->is_held = own->ticket != 0 || has_other_voters(own);
-        own->is_trusted = !is_suspected;
     }
     if (!n->is_held || own->ticket == 0) {
         own->state = n->is_held ? GENERATION_COPIED : GENERATION_RUNNING;
     }
-    s->log_ms = n->now_ms + GENERATION_WAIT_MS;
+    if (rollback_detect_is_trusted(n) &&
+        (!n->is_held || own->state == GENERATION_RESCUED)) {
+        rollback_detect_end(n);
+    }
+    s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
     n->epoch_min = epoch_min_of(&own->generation);
     *out = s;
     return 0;
@@ -100,6 +127,7 @@ static void heard_remove(struct generations *s, uint32_t at)
 {
     kv_mem_free(s->heard[at].report);
     s->heard[at] = s->heard[--s->heard_count];
+    s->has_news = true;
 }
 
 void generation_free(struct generations *s)
@@ -121,8 +149,61 @@ bool generation_is_in_use(const struct node *n)
     return n->is_held || n->generations->own.generation.id != 0;
 }
 
+/* ---- replicas of a declared restore ---- */
+
+enum declared_state {
+    DECLARED_NONE, /* It was not declared, has the chosen log, or has changed since. */
+    DECLARED_UNCHANGED, /* A conflict can only be in the declared entries. */
+    DECLARED_DISCARDED,
+};
+
+static enum declared_state declared_state(const struct node *n, group_id group)
+{
+    const struct generations *s = n->generations;
+    const struct generation_start *start = &s->own.generation.starts[group];
+    const struct generation_log *then = &s->declared[group];
+    struct log_state log;
+
+    if (group >= KV_MIN(s->declared_count, s->own.generation.starts_count) ||
+        then->last.index == 0 ||
+        !(raft_pos_is_newer(start->last, then->last) ||
+          generation_contradicts(then, start)) ||
+        n->store->ops->log_load(n->store, group, &log) != 0) {
+        return DECLARED_NONE;
+    }
+    if (log.last.pos.index == then->last.index &&
+        ((log.last.hash ^ then->flags) & GENERATION_HASH) == 0) {
+        return DECLARED_UNCHANGED;
+    }
+    return log.last.pos.index == 0 ? DECLARED_DISCARDED : DECLARED_NONE;
+}
+
+static void conflicts_discard(struct node *n)
+{
+    const struct generations *s = n->generations;
+
+    for (group_id id = 0; id < s->declared_count && n->phase == NODE_RUNNING; id++) {
+        const struct generation_log *log = &s->declared[id];
+        const struct group *g = node_group(n, id);
+
+        if (g != NULL && group_halted(g) == KV_ECORRUPT &&
+            declared_state(n, id) == DECLARED_UNCHANGED && replica_gc_clear(n, id)) {
+            node_log(
+                n, LOG_WARN,
+                "node=%u group=%u replica=discarded last=%" PRIu64 " term=%" PRIu64
+                " commit=%" PRIu64
+                " chosen_node=%u text=\"its log conflicts with the copy that the "
+                "restore has chosen; the writes that only it had are given up, and "
+                "the leader sends a new copy\"",
+                n->config.id, id, log->last.index, log->last.term, log->commit,
+                (uint32_t)s->own.generation.starts[id].node);
+        }
+    }
+}
+
 struct raft_floor generation_floor(const struct node *n, group_id group)
 {
+    enum declared_state state = declared_state(n, group);
     const struct generation *g = &n->generations->own.generation;
 
     if (n->is_held) {
@@ -131,9 +212,14 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
     if (group >= g->starts_count) {
         return (struct raft_floor){0};
     }
-    return (struct raft_floor){g->starts[group].last,
-                               g->starts[group].is_learner != 0 &&
-                                   g->starts[group].node == n->config.id};
+    return (struct raft_floor){
+        .last = g->starts[group].last,
+        .must_lead = g->starts[group].is_learner != 0 &&
+                     (uint32_t)g->starts[group].node == n->config.id,
+        .is_contradicted =
+            state == DECLARED_UNCHANGED &&
+            generation_contradicts(&n->generations->declared[group], &g->starts[group]),
+        .was_discarded = state == DECLARED_DISCARDED};
 }
 
 uint32_t generation_awaited_node(const struct node *n, group_id group)
@@ -156,16 +242,33 @@ uint32_t generation_awaited_node(const struct node *n, group_id group)
 
 /* ---- entering a generation ---- */
 
-/* Returns true if the generation has compared the logs of this very process. */
-static bool has_compared(const struct node *n, const struct generation *g)
+/* Returns this node's entry if `g` is a new generation that has compared its logs. */
+static const struct generation_founder *founder_of(const struct node *n,
+                                                   const struct generation *g)
 {
-    for (uint32_t i = 0; i < g->founders_count; i++) {
+    for (uint32_t i = 0; g->starts_count > 0 && i < g->founders_count; i++) {
         if (g->founders[i].node == n->config.id &&
-            g->founders[i].nonce == n->boot_nonce) {
-            return g->starts_count > 0;
+            g->id != n->generations->own.generation.id) {
+            return &g->founders[i];
         }
     }
-    return false;
+    return NULL;
+}
+
+/* Returns true if those logs were reported by this very process. */
+static bool has_compared(const struct node *n, const struct generation *g)
+{
+    return founder_of(n, g) != NULL && founder_of(n, g)->nonce == n->boot_nonce;
+}
+
+static void floors_tell(struct node *n, bool ends_suspicion)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL) {
+            node_group_touch(n, id);
+            group_on_floor(n->groups[id], ends_suspicion);
+        }
+    }
 }
 
 /* Uses s->next, which is durable. */
@@ -180,17 +283,21 @@ static void next_use(struct node *n)
     n->epoch_min = epoch_min_of(g);
     s->own.state = s->next->state;
     s->own.ticket = s->next->ticket;
+    declared_set(s, s->next);
     kv_mem_free(s->next);
     s->next = NULL;
     buf_close(&s->note);
     n->is_held = generation_report_is_held(&s->own);
-    s->log_ms = n->now_ms + GENERATION_WAIT_MS;
+    s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
     peers_cut_all(n);
     if (is_new) {
-        rollback_detect_generation_entered(n, is_founder);
+        rollback_detect_generation_entered(n);
     }
     if (n->is_held) {
         return;
+    }
+    if (is_founder || s->ends_suspicion) { /* A founder has promised nothing in it. */
+        rollback_detect_end(n);
     }
     while (s->heard_count > 0) {
         heard_remove(s, 0);
@@ -205,12 +312,14 @@ static void next_use(struct node *n)
              g->id,
              is_founder ? "the cluster continues from the newest copy of each group"
                         : "this node continues the history of the other nodes");
-    for (group_id id = 0; id < n->groups_end; id++) {
-        if (n->groups[id] != NULL) {
-            node_group_touch(n, id);
-            group_on_floor(n->groups[id], is_founder);
-        }
-    }
+    floors_tell(n, is_founder || s->ends_suspicion);
+}
+
+static void full_describe(struct node *n)
+{
+    (void)snprintf(n->waiting_for, sizeof n->waiting_for,
+                   "the disk is too full to store the cluster's generation; free or "
+                   "add space");
 }
 
 static void note_done(struct node *n, struct disk_job *job)
@@ -220,10 +329,7 @@ static void note_done(struct node *n, struct disk_job *job)
     s->is_writing = false;
     if (job->result == KV_ENOSPACE) {
         s->poll_ms = n->now_ms + GENERATION_RETRY_MS;
-        (void)snprintf(
-            n->waiting_for, sizeof n->waiting_for,
-            "the disk is too full to store the cluster's generation; free or "
-            "add space");
+        full_describe(n);
     } else if (job->result != 0) {
         node_halt(n, job->result, "cannot store node metadata: %s",
                   kv_err_text(job->result));
@@ -235,7 +341,15 @@ static void note_done(struct node *n, struct disk_job *job)
 static void note_write(struct node *n)
 {
     struct generations *s = n->generations;
+    /* A crash must not leave the generation without its jump. */
+    int rc = has_compared(n, &s->next->generation) ? rollback_detect_claim_jump(n) : 0;
 
+    if (rc == KV_ENOSPACE) {
+        full_describe(n);
+    }
+    if (rc != 0) {
+        return;
+    }
     buf_reset(&s->note);
     peer_generation_encode(&s->note, s->next);
     if (s->note.error != 0) {
@@ -257,6 +371,7 @@ static void next_begin(struct node *n, struct generation_decision d,
 {
     struct generations *s = n->generations;
     const struct generation_report *own = &s->own;
+    const struct generation_founder *self;
 
     s->next = kv_mem_zalloc(sizeof *s->next);
     if (s->next == NULL) {
@@ -269,6 +384,16 @@ static void next_begin(struct node *n, struct generation_decision d,
                                   ? own->generation
                                   : d.report->generation;
     }
+    self = founder_of(n, &s->next->generation);
+    if (self != NULL && own->state == GENERATION_RESTORED &&
+        self->ticket == own->ticket) {
+        s->next->logs_count = own->logs_count;
+        memcpy(s->next->logs, own->logs, own->logs_count * sizeof *own->logs);
+    } else if (s->next->generation.id == own->generation.id) {
+        s->next->logs_count = s->declared_count;
+        memcpy(s->next->logs, s->declared, s->declared_count * sizeof *s->declared);
+    }
+    s->ends_suspicion = d.ends_suspicion;
     if (d.step == GENERATION_ADVANCE) {
         s->next->state = own->state;
         s->next->ticket = own->ticket;
@@ -302,64 +427,87 @@ static void abandon(struct node *n, const struct generation_report *by)
 
 static void waiting_describe(struct node *n, struct generation_decision d)
 {
-    uint64_t state = n->generations->own.state;
-    size_t size = sizeof n->waiting_for;
     char *text = n->waiting_for;
 
-    if (state == GENERATION_RESCUED && d.step != GENERATION_MISMATCH) {
-        (void)snprintf(text, size,
-                       "the rescue waits for node %u; apply the plan there with kvd "
-                       "--rescue, and start it",
-                       d.node);
-    } else if (d.step == GENERATION_MISSING) {
-        (void)snprintf(text, size,
-                       "this %s waits for node %u; start all nodes. To continue "
-                       "without a lost node and the writes that only it has, stop "
-                       "each waiting node, run kvd --trusted on it, and start it",
-                       state == GENERATION_COPIED ? "node suspects a rollback and"
-                                                  : "restored node",
-                       d.node);
-    } else if (d.step == GENERATION_UNMARKED) {
-        (void)snprintf(
-            text, size,
-            "this node was restored, but node %u was not; to restore the "
-            "cluster, stop node %u, restore its volume, run kvd --restored on "
-            "it, and start it. Otherwise start the remaining nodes",
-            d.node, d.node);
-    } else if (d.step == GENERATION_MISMATCH) {
-        (void)snprintf(
-            text, size,
-            "the cluster was changed or restored between the copies of nodes "
-            "%u and %u; stop all nodes, restore copies of one moment, and run "
-            "kvd --restored on each. Without such copies, see: kvctl rescue "
-            "plan",
-            n->config.id, d.node);
-    } else {
-        (void)snprintf(
-            text, size,
-            "node %u has yet to start the restored cluster; see what it waits "
-            "for with: kvctl check",
-            d.node);
-    }
+    generation_advice(&n->generations->own, d, peers_blank(n, d.node) != 0, text,
+                      sizeof n->waiting_for);
     if (n->now_ms >= n->generations->log_ms) {
         n->generations->log_ms = n->now_ms + GENERATION_LOG_MS;
         node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, text);
     }
 }
 
-static void decide(struct node *n)
+/* Takes a running node out of Raft. It has no links until hold_finish(). */
+static void hold_begin(struct node *n)
+{
+    n->is_held = n->generations->is_stopping = true;
+    peers_cut_all(n);
+    floors_tell(n, false);
+    node_log(
+        n, LOG_WARN,
+        "node=%u serving=no text=\"a trusted node continues without an absent one, so "
+        "the present nodes compare their logs\"",
+        n->config.id);
+}
+
+static void hold_finish(struct node *n)
 {
     struct generations *s = n->generations;
-    struct generation_view view = {
-        .own = &s->own, .has_waited = n->now_ms >= n->start_ms + GENERATION_WAIT_MS};
-    struct generation_decision d;
+
+    for (group_id id = 0; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL && group_halted(n->groups[id]) == 0 &&
+            !group_is_idle(n->groups[id])) {
+            return;
+        }
+    }
+    if (own_read(n, s) == 0) {
+        s->own.state = GENERATION_COPIED;
+        s->is_stopping = false;
+        /* The members with which it had a link must have time to report. */
+        s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
+    }
+}
+
+/* Returns the view, after updating the fields of `own` that depend on it. */
+static struct generation_view view_update(struct node *n)
+{
+    struct generations *s = n->generations;
+    struct generation_report *own = &s->own;
+    struct generation_view view = {.own = own, .has_waited = n->now_ms >= s->waited_ms};
+    uint64_t reached = own->reached, is_calling = own->is_calling;
 
     for (; view.count < s->heard_count; view.count++) {
         view.others[view.count] = s->heard[view.count].report;
     }
-    d = generation_decide(&view);
+    own->is_extended = n->config.level_max >= LEVEL_COALESCE;
+    own->is_suspected = rollback_detect_is_suspected(n);
+    /* The --trusted of 0.5.0, and that after a rescue, have ended the suspicion. */
+    own->is_trusted =
+        rollback_detect_is_trusted(n) || (own->ticket != 0 && own->is_suspected == 0);
+    own->reached = 0;
+    for (uint32_t i = 0; i < own->members_count; i++) {
+        if (generation_report_find(&view, own->members[i]) != NULL ||
+            (!n->is_held && peers_is_up(n, (uint32_t)own->members[i].node))) {
+            own->reached |= (uint64_t)1 << i;
+        }
+    }
+    own->is_calling = generation_is_calling(&view);
+    s->must_report |= own->reached != reached || own->is_calling != is_calling;
+    s->must_report |= s->has_news && generation_outvote(&view, generation_store_match,
+                                                        n->store, own->logs);
+    s->has_news = false;
+    return view;
+}
+
+static void decide(struct node *n)
+{
+    struct generation_view view = view_update(n);
+    struct generation_decision d = generation_decide(&view);
+
     if (d.step == GENERATION_ABANDON) {
         abandon(n, d.report);
+    } else if (d.step == GENERATION_HOLD) {
+        hold_begin(n);
     } else if (d.step >= GENERATION_MISSING) {
         waiting_describe(n, d);
     } else if (d.step != GENERATION_STAY) {
@@ -383,12 +531,14 @@ static bool own_refresh(struct node *n)
         return is_read;
     }
     generation_store_describe(&n->map, &n->identity, own);
-    own->logs_count = n->groups_end;
+    own->logs_count = own->details_count = n->groups_end;
     for (group_id id = 0; id < n->groups_end; id++) {
         struct raft_status status = {0};
 
         if (n->groups[id] != NULL) {
             group_raft_status(n->groups[id], &status);
+            own->details[id].voters =
+                generation_store_voters(&n->map, group_config(n->groups[id]), own);
         }
         own->logs[id] =
             (struct generation_log){.last = status.last, .commit = status.commit};
@@ -396,44 +546,59 @@ static bool own_refresh(struct node *n)
     return true;
 }
 
-void generation_encode(struct node *n, uint32_t to, struct buf *out)
+void generation_encode(struct node *n, uint32_t to, bool is_extended, struct buf *out)
 {
     struct generation_report *own = &n->generations->own;
     bool is_held = generation_report_is_held(own);
     const struct map *map = is_held ? n->generations->map : &n->map;
     const struct map_node *known = map_node_find(map, to);
 
-    if (!is_held) {
+    if (!is_held && !(is_extended && n->map_known && own_refresh(n))) {
         generation_store_describe(map, &n->identity, own);
-        own->logs_count = 0;
+        own->logs_count = own->details_count = 0;
     }
+    (void)view_update(n);
+    own->is_extended = is_extended;
     own->known_incarnation = rescue_incarnation(map, &n->identity, to);
     own->known_replica = known != NULL ? known->meta : 0;
     peer_generation_encode(out, own);
 }
 
 /* Returns true if this data directory got all its data in the sender's generation: it
- * is being admitted, or was admitted while it ran a release without generations. */
+ * is being admitted, or was admitted or rejoined while it ran a release without
+ * generations. A node that has rejoined has a map with the generation's raised
+ * epoch. */
 static bool is_admitted(const struct node *n, const struct generation_report *by)
 {
     const struct generation *g = &by->generation;
     uint64_t own_id = n->generations->own.generation.id;
+    bool has_rejoined = g->starts_count > 0 && !n->is_held &&
+                        n->map.level < LEVEL_PROGRESS &&
+                        n->map.epoch >= epoch_min_of(g) && n->map.epoch <= by->epoch &&
+                        n->generations->own.shape == by->shape;
 
     return g->id != 0 && g->id != own_id &&
            by->known_incarnation == n->identity.incarnation &&
            (n->identity.cluster == 0 ||
-            (own_id == 0 && g->next != 0 && by->known_replica >= g->next));
+            (own_id == 0 && g->next != 0 &&
+             (by->known_replica >= g->next || has_rejoined)));
 }
 
 bool generation_take(struct node *n, struct generation_report *report, bool is_dialed)
 {
     struct generations *s = n->generations;
     bool may_link = n->identity.cluster == 0 || generation_may_link(&s->own, report);
+    bool is_known = false;
 
+    if (s->is_stopping) {
+        kv_mem_free(report);
+        return false;
+    }
     for (uint32_t i = s->heard_count; i-- > 0;) {
         if (s->heard[i].report->node == report->node &&
             s->heard[i].report->incarnation == report->incarnation &&
             (n->is_held || is_dialed || may_link)) {
+            is_known = s->heard[i].report->nonce == report->nonce;
             heard_remove(s, i);
         }
     }
@@ -448,10 +613,14 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
         s->heard[s->heard_count++] =
             (struct generation_heard){report, n->now_ms + GENERATION_REPORT_MS};
         report = NULL;
+        s->has_news = true;
+        if (!is_known) { /* That node must have time to reach the others. */
+            s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
+        }
         decide(n);
     }
     kv_mem_free(report);
-    return may_link && s->next == NULL;
+    return may_link && s->next == NULL && !s->is_stopping;
 }
 
 /* Logs the first group that has no leader and lacks its newest copy. Only the health
@@ -484,7 +653,7 @@ void generation_tick(struct node *n)
         s->log_ms = n->now_ms + GENERATION_LOG_MS;
         awaited_log(n);
     }
-    if (n->now_ms < generation_deadline_ms(n)) {
+    if (n->now_ms < s->poll_ms) {
         return;
     }
     s->poll_ms = n->now_ms + GENERATION_POLL_MS;
@@ -497,8 +666,18 @@ void generation_tick(struct node *n)
     }
     if (s->next != NULL && !s->is_writing) {
         note_write(n);
-    } else if (s->next == NULL && n->is_held && n->phase == NODE_RUNNING) {
+    } else if (s->is_stopping) {
+        hold_finish(n);
+    } else if (s->next == NULL && n->phase == NODE_RUNNING &&
+               (n->is_held ||
+                (rollback_detect_is_trusted(n) && n->map_known && own_refresh(n)))) {
         decide(n);
+    }
+    if (!n->is_held) {
+        conflicts_discard(n);
+    } else if (s->must_report && s->next == NULL && !s->is_stopping) {
+        s->must_report = false;
+        peers_report_changed(n);
     }
 }
 

@@ -56,47 +56,30 @@ bool generation_may_link(const struct generation_report *own,
 static struct generation_decision decided(enum generation_step step,
                                           const struct generation_report *report)
 {
-    return (struct generation_decision){step, (uint32_t)report->node, report};
+    return (struct generation_decision){step, (uint32_t)report->node, report, false};
 }
 
-/* Returns the report of the node's i-th member, which may be its own, or NULL. */
-static const struct generation_report *member_at(const struct generation_view *view,
+/* Returns the others' reports for i below view->count, and then the node's own. */
+static const struct generation_report *report_at(const struct generation_view *view,
                                                  uint32_t i)
 {
-    const struct generation_report *own = view->own;
-
-    for (uint32_t k = 0; k < view->count; k++) {
-        if (view->others[k]->node == own->members[i].node &&
-            view->others[k]->incarnation == own->members[i].incarnation) {
-            return view->others[k];
-        }
-    }
-    return own->members[i].node == own->node ? own : NULL;
+    return i < view->count ? view->others[i] : view->own;
 }
 
-/* ---- founding a generation ---- */
-
-struct founders {
-    uint32_t count;
-    const struct generation_report *reports[KV_NODES_MAX];
-    bool is_trusted, is_declared, is_rescued; /* True of at least one. */
-};
-
-static void founders_get(const struct generation_view *view, struct founders *out)
+const struct generation_report *generation_report_find(
+    const struct generation_view *view, struct generation_member m)
 {
-    *out = (struct founders){0};
-    for (uint32_t i = 0; i < view->own->members_count; i++) {
-        const struct generation_report *r = member_at(view, i);
+    for (uint32_t i = 0; i <= view->count; i++) {
+        const struct generation_report *r = report_at(view, i);
 
-        if (r != NULL && generation_report_is_held(r) &&
-            r->generation.id == view->own->generation.id) {
-            out->reports[out->count++] = r;
-            out->is_trusted |= r->is_trusted != 0;
-            out->is_declared |= r->state == GENERATION_RESTORED;
-            out->is_rescued |= r->state == GENERATION_RESCUED;
+        if (r->node == m.node && r->incarnation == m.incarnation) {
+            return r;
         }
     }
+    return NULL;
 }
+
+/* ---- logs ---- */
 
 static const struct generation_log *log_find(const struct generation_report *report,
                                              uint32_t group)
@@ -104,6 +87,249 @@ static const struct generation_log *log_find(const struct generation_report *rep
     return group < report->logs_count && report->logs[group].last.index > 0
                ? &report->logs[group]
                : NULL;
+}
+
+bool generation_is_later(const struct generation_report *other,
+                         const struct generation_report *own)
+{
+    for (uint32_t id = 0; id < own->logs_count; id++) {
+        if (log_find(own, id) != NULL && log_find(other, id) != NULL &&
+            other->logs[id].commit > own->logs[id].last.index) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool generation_contradicts(const struct generation_log *log,
+                            const struct generation_start *start)
+{
+    return raft_pos_is_newer(log->last, start->last) ||
+           log->commit > start->last.index ||
+           (!raft_pos_is_newer(start->last, log->last) &&
+            (start->node & GENERATION_HASH) != 0 &&
+            ((start->node ^ log->flags) & GENERATION_HASH) != 0);
+}
+
+static bool is_founder(const struct generation_report *own,
+                       const struct generation_report *r)
+{
+    return generation_report_is_held(r) && r->generation.id == own->generation.id &&
+           is_member(own, r);
+}
+
+/* Returns true if most voters stored this last entry in its own term, which commits it
+ * although none of them may have stored that fact. */
+static bool is_last_committed(const struct generation_view *view,
+                              const struct generation_report *of, uint32_t group)
+{
+    const uint64_t needed = GENERATION_LOG_VOTES | GENERATION_LOG_IN_TERM;
+    int count = 0, voters = __builtin_popcountll(of->details[group].voters);
+
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct generation_log *log = log_find(view->others[i], group);
+
+        count += log != NULL && is_founder(view->own, view->others[i]) &&
+                 (log->flags & needed) == needed &&
+                 ((log->flags ^ of->logs[group].flags) & GENERATION_HASH) == 0;
+    }
+    return voters > 0 && count > voters / 2;
+}
+
+/* What is true of most founders with a copy of a group, for this node's log. */
+struct comparison {
+    bool lacks;       /* It lacks an entry that they have committed. */
+    bool contradicts; /* It has committed another entry in its place. */
+    bool is_unproved; /* It is not known to have their last entry. */
+};
+
+static struct comparison log_compare(const struct generation_view *view, uint32_t group,
+                                     generation_match_fn *match, void *ctx)
+{
+    const struct generation_log *own = log_find(view->own, group);
+    uint32_t copies = 1, lacks = 0, contradicts = 0, unproved = 0;
+
+    for (uint32_t i = 0; own != NULL && i < view->count; i++) {
+        const struct generation_report *r = view->others[i];
+        const struct generation_log *log = log_find(r, group);
+        const struct generation_detail *d = &r->details[group];
+        enum generation_match commit, last;
+
+        copies += log != NULL && is_founder(view->own, r);
+        if (log == NULL || !is_founder(view->own, r) || group >= r->details_count) {
+            continue;
+        }
+        commit = match(ctx, group,
+                       (struct raft_base){
+                           {.index = log->commit}, d->commit_hash, d->commit_time_ms});
+        last = match(ctx, group,
+                     (struct raft_base){log->last, log->flags & GENERATION_HASH, 0});
+        lacks += commit >= GENERATION_MATCH_BEYOND;
+        contradicts +=
+            (commit == GENERATION_MATCH_DIFFERS && log->commit <= own->commit) ||
+            (last == GENERATION_MATCH_DIFFERS && log->last.index <= own->commit &&
+             is_last_committed(view, r, group));
+        /* A newer map reaches all nodes, so the log of `meta` must have it. */
+        unproved += last != GENERATION_MATCH_SAME &&
+                    (group != 0 || r->epoch >= view->own->epoch);
+    }
+    return (struct comparison){lacks > copies / 2, contradicts > copies / 2,
+                               unproved > copies / 2};
+}
+
+bool generation_outvote(const struct generation_view *view, generation_match_fn *match,
+                        void *ctx, struct generation_log *io_logs)
+{
+    uint64_t count =
+        view->own->state == GENERATION_RESTORED ? view->own->logs_count : 0;
+    bool is_apart = false, is_changed = false;
+
+    for (uint32_t id = 0; id < count && !is_apart; id++) {
+        is_apart = log_compare(view, id, match, ctx).contradicts;
+    }
+    for (uint32_t id = 0; id < count; id++) {
+        struct comparison c = log_compare(view, id, match, ctx);
+
+        if ((c.lacks || (is_apart && c.is_unproved)) !=
+            ((io_logs[id].flags & GENERATION_LOG_OUTVOTED) != 0)) {
+            io_logs[id].flags ^= GENERATION_LOG_OUTVOTED;
+            is_changed = true;
+        }
+    }
+    return is_changed;
+}
+
+/* ---- who is present ---- */
+
+static bool reaches(const struct generation_report *r, struct generation_member m)
+{
+    for (uint32_t i = 0; i < r->members_count; i++) {
+        if (r->members[i].node == m.node) {
+            return r->members[i].incarnation == m.incarnation &&
+                   (r->reached >> i & 1) != 0;
+        }
+    }
+    return false;
+}
+
+static bool is_absent(const struct generation_view *view, struct generation_member m)
+{
+    bool is_reached = generation_report_find(view, m) != NULL;
+
+    for (uint32_t i = 0; !is_reached && i <= view->count; i++) {
+        is_reached = reaches(report_at(view, i), m);
+    }
+    return !is_reached;
+}
+
+/* Returns true if more than half of the voters in the group's newest log are absent. */
+static bool lacks_voters(const struct generation_view *view, uint32_t group)
+{
+    const struct generation_report *newest = NULL;
+    int32_t balance = 0;
+
+    for (uint32_t i = 0; i <= view->count; i++) {
+        const struct generation_report *r = report_at(view, i);
+
+        if (group < r->details_count && log_find(r, group) != NULL &&
+            (newest == NULL ||
+             raft_pos_is_newer(r->logs[group].last, newest->logs[group].last))) {
+            newest = r;
+        }
+    }
+    for (uint32_t i = 0; newest != NULL && i < newest->members_count; i++) {
+        if ((newest->details[group].voters >> i & 1) != 0) {
+            balance += is_absent(view, newest->members[i]) ? -1 : 1;
+        }
+    }
+    return balance < 0;
+}
+
+/* By the newest map of the node's generation. */
+struct presence {
+    bool has_absent;
+    bool has_hidden;  /* A member of this node reports only to other nodes. */
+    bool has_quorum;  /* The present members suffice for a generation. */
+    bool needs_trust; /* A member is absent, and the intact ones are no majority. */
+    bool is_called;
+};
+
+static struct presence presence_of(const struct generation_view *view)
+{
+    const struct generation_report *own = view->own, *newest = own;
+    uint32_t present = 0, intact = 0;
+    struct presence p = {0};
+
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct generation_report *r = view->others[i];
+
+        if (r->generation.id == own->generation.id && generation_has_say(own, r)) {
+            newest = r->epoch > newest->epoch ? r : newest;
+            p.is_called |= r->is_calling != 0 && is_member(own, own);
+        }
+    }
+    for (uint32_t i = 0; i < newest->members_count; i++) {
+        const struct generation_report *r =
+            generation_report_find(view, newest->members[i]);
+
+        if (!is_absent(view, newest->members[i])) {
+            present++;
+            p.has_hidden |= r == NULL && has_member(own, newest->members[i]);
+            intact += r != NULL && r->state == GENERATION_RUNNING &&
+                      r->is_suspected == 0 && r->generation.id == own->generation.id;
+        }
+    }
+    p.has_absent = present < newest->members_count;
+    p.needs_trust = p.has_absent && intact <= newest->members_count / 2;
+    p.has_quorum = present > newest->members_count / 2;
+    for (uint32_t id = 0; p.has_absent && p.has_quorum && id < newest->logs_count;
+         id++) {
+        p.has_quorum = !lacks_voters(view, id);
+    }
+    return p;
+}
+
+/* A rescue has already given up the lost nodes. */
+static bool is_trusted_voter(const struct generation_report *own)
+{
+    return own->is_trusted != 0 && own->state != GENERATION_RESCUED &&
+           is_member(own, own);
+}
+
+bool generation_is_calling(const struct generation_view *view)
+{
+    struct presence p;
+
+    if (!generation_report_is_held(view->own) || !is_trusted_voter(view->own)) {
+        return false;
+    }
+    p = presence_of(view);
+    return view->has_waited && p.needs_trust && p.has_quorum && !p.has_hidden;
+}
+
+/* ---- founding a generation ---- */
+
+struct founders {
+    uint32_t count;
+    const struct generation_report *reports[KV_NODES_MAX];
+    bool is_trusted, is_declared, is_rescued, has_short; /* True of at least one. */
+};
+
+static void founders_get(const struct generation_view *view, struct founders *out)
+{
+    *out = (struct founders){0};
+    for (uint32_t i = 0; i < view->own->members_count; i++) {
+        const struct generation_report *r =
+            generation_report_find(view, view->own->members[i]);
+
+        if (r != NULL && is_founder(view->own, r)) {
+            out->has_short |= r->is_extended == 0;
+            out->reports[out->count++] = r;
+            out->is_trusted |= r->is_trusted != 0;
+            out->is_declared |= r->state == GENERATION_RESTORED;
+            out->is_rescued |= r->state == GENERATION_RESCUED;
+        }
+    }
 }
 
 /* Returns true if a member of `report` has a newer map. Otherwise those members found a
@@ -127,7 +353,9 @@ static const struct generation_report *outdated_find(const struct founders *f,
     const struct generation_report *found = NULL;
 
     for (uint32_t i = 0; i < f->count; i++) {
-        if (log_find(f->reports[i], group) != NULL) {
+        const struct generation_log *log = log_find(f->reports[i], group);
+
+        if (log != NULL && (log->flags & GENERATION_LOG_OUTVOTED) == 0) {
             if (f->reports[i]->shape == shape || f->reports[i]->members_count == 0) {
                 return NULL;
             }
@@ -137,10 +365,26 @@ static const struct generation_report *outdated_find(const struct founders *f,
     return found;
 }
 
-static struct generation_decision founding_decide(const struct generation_report *own,
+/* Returns a founder that has not compared its logs with all others, or NULL. */
+static const struct generation_report *uncompared_find(const struct founders *f)
+{
+    for (uint32_t i = 0; f->is_declared && !f->has_short && i < f->count * f->count;
+         i++) {
+        const struct generation_report *a = f->reports[i / f->count],
+                                       *b = f->reports[i % f->count];
+
+        if (a != b && is_member(a, b) &&
+            !reaches(a, (struct generation_member){b->node, b->incarnation})) {
+            return a;
+        }
+    }
+    return NULL;
+}
+
+static struct generation_decision founding_decide(const struct generation_view *view,
                                                   const struct founders *f)
 {
-    const struct generation_report *first = f->reports[0];
+    const struct generation_report *own = view->own, *first = f->reports[0], *late;
 
     for (uint32_t i = 1; i < f->count; i++) {
         const struct generation_report *r = f->reports[i];
@@ -167,10 +411,13 @@ static struct generation_decision founding_decide(const struct generation_report
             return decided(GENERATION_MISMATCH, outdated);
         }
     }
-    return decided(GENERATION_FOUND, own);
+    late = view->has_waited ? NULL : uncompared_find(f);
+    return late != NULL ? decided(GENERATION_PENDING, late)
+                        : decided(GENERATION_FOUND, own);
 }
 
-static struct generation_start start_choose(const struct founders *f, uint32_t group)
+static struct generation_start start_choose(const struct founders *f, uint32_t group,
+                                            uint64_t skipped_flags)
 {
     struct generation_start start = {0};
 
@@ -178,12 +425,14 @@ static struct generation_start start_choose(const struct founders *f, uint32_t g
         const struct generation_log *log = log_find(f->reports[i], group);
         bool votes;
 
-        if (log == NULL || raft_pos_is_newer(start.last, log->last)) {
+        if (log == NULL || (log->flags & skipped_flags) != 0 ||
+            raft_pos_is_newer(start.last, log->last)) {
             continue;
         }
         votes = (log->flags & GENERATION_LOG_VOTES) != 0;
         if (votes || raft_pos_is_newer(log->last, start.last)) {
             start = (struct generation_start){log->last, f->reports[i]->node, !votes};
+            start.node |= f->has_short ? 0 : log->flags & GENERATION_HASH;
         }
     }
     return start;
@@ -209,7 +458,10 @@ void generation_found(const struct generation_view *view, uint64_t id,
     }
     out->starts_count = f.is_rescued ? 0 : own->logs_count;
     for (uint32_t group = 0; group < out->starts_count; group++) {
-        out->starts[group] = start_choose(&f, group);
+        out->starts[group] = start_choose(&f, group, GENERATION_LOG_OUTVOTED);
+        if (out->starts[group].last.index == 0) {
+            out->starts[group] = start_choose(&f, group, 0);
+        }
     }
 }
 
@@ -307,54 +559,127 @@ static enum generation_step member_decide(const struct generation_view *view,
                : GENERATION_STAY;
 }
 
-struct generation_decision generation_decide(const struct generation_view *view)
+/* Returns the first step that a member's generation causes, or GENERATION_STAY. */
+static struct generation_decision following_decide(const struct generation_view *view,
+                                                   struct presence p, bool is_eager)
 {
     const struct generation_report *own = view->own;
-    bool is_held = generation_report_is_held(own), is_enough, is_eager;
-    struct founders f;
+    bool leaves_own = p.is_called || (is_trusted_voter(own) && p.needs_trust);
 
-    founders_get(view, &f);
-    is_enough = view->has_waited && f.is_trusted && f.count > own->members_count / 2;
-    /* One running member then shows that the cluster as a whole was not restored. */
-    is_eager = own->state == GENERATION_COPIED || own->members_count == 0 ||
-               (view->has_waited && own->is_trusted != 0 && !is_enough);
     /* Other generations come first, because they may have abandoned this one. */
     for (uint32_t i = 0; i < 2 * view->count; i++) {
-        bool wants_same = i >= view->count;
-        const struct generation_report *r =
-            view->others[wants_same ? i - view->count : i];
+        const struct generation_report *r = view->others[i % view->count];
         bool is_same = r->generation.id == own->generation.id;
-        enum generation_step step;
+        const struct generation_founder *self = founder_find(&r->generation, own->node);
+        struct generation_decision d;
 
-        if (is_same != wants_same ||
+        if (is_same != (i >= view->count) ||
             !(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
             r->state == GENERATION_BLANK) {
             continue;
         }
         if (r->state == GENERATION_UNSUPPORTED) {
-            step = is_held ? GENERATION_ENTER : GENERATION_STAY;
-            r = own;
+            d = decided(generation_report_is_held(own) ? GENERATION_ENTER
+                                                       : GENERATION_STAY,
+                        own);
+            d.ends_suspicion = true;
         } else {
-            step = member_decide(view, r, is_eager);
+            d = decided(is_same && leaves_own ? GENERATION_STAY
+                                              : member_decide(view, r, is_eager),
+                        r);
+            d.ends_suspicion =
+                !is_trusted_voter(own) || (is_same ? p.has_absent
+                                                   : self != NULL && own->ticket != 0 &&
+                                                         self->ticket == own->ticket);
         }
-        if (step != GENERATION_STAY) {
-            return decided(step, r);
+        if (d.step != GENERATION_STAY) {
+            d.ends_suspicion = d.ends_suspicion && own->is_trusted != 0;
+            return d;
         }
     }
-    for (uint32_t i = 0; is_held && !is_enough && i < own->members_count; i++) {
-        const struct generation_report *r = member_at(view, i);
+    return decided(GENERATION_STAY, own);
+}
 
-        if (r == NULL || f.count == 0) {
-            return (struct generation_decision){GENERATION_MISSING,
-                                                (uint32_t)own->members[i].node, NULL};
-        }
-        if (r->state == GENERATION_RUNNING) {
-            return decided(GENERATION_UNMARKED, r);
-        }
-        if (r->state != GENERATION_BLANK && r->generation.id != own->generation.id) {
-            return decided(GENERATION_MISMATCH, r);
+/* Returns why a held node waits for a member without a report, or GENERATION_STAY. */
+static struct generation_decision missing_decide(const struct generation_view *view,
+                                                 struct presence p,
+                                                 const struct founders *f)
+{
+    for (uint32_t i = 0; i < view->own->members_count; i++) {
+        struct generation_member m = view->own->members[i];
+        enum generation_step step = !is_absent(view, m) ? GENERATION_HIDDEN
+                                    : !p.has_quorum     ? GENERATION_NEEDED
+                                    : !f->is_trusted    ? GENERATION_MISSING
+                                    : !view->has_waited ? GENERATION_PENDING
+                                                        : GENERATION_STAY;
+
+        if (step != GENERATION_STAY && generation_report_find(view, m) == NULL) {
+            return (struct generation_decision){.step = step, .node = (uint32_t)m.node};
         }
     }
-    return is_held && f.count > 0 ? founding_decide(own, &f)
-                                  : decided(GENERATION_STAY, own);
+    return decided(GENERATION_STAY, view->own);
+}
+
+/* Decides for a held node that follows no other node. */
+static struct generation_decision held_decide(const struct generation_view *view,
+                                              struct presence p)
+{
+    const struct generation_report *own = view->own, *blank = NULL;
+    struct generation_decision d;
+    struct founders f;
+
+    founders_get(view, &f);
+    if (own->state == GENERATION_COPIED && own->is_suspected == 0 && !f.is_trusted) {
+        return decided(GENERATION_ENTER, own); /* The node that called it is gone. */
+    }
+    d = missing_decide(view, p, &f);
+    for (uint32_t i = 0; d.step == GENERATION_STAY && i < own->members_count; i++) {
+        const struct generation_report *r =
+            generation_report_find(view, own->members[i]);
+
+        if (r != NULL && r->state == GENERATION_RUNNING) {
+            d = decided(GENERATION_UNMARKED, r);
+        } else if (r != NULL && r->state == GENERATION_BLANK) {
+            blank = r;
+        } else if (r != NULL && r->generation.id != own->generation.id) {
+            d = decided(GENERATION_MISMATCH, r);
+        }
+    }
+    if (d.step != GENERATION_STAY || f.count == 0) {
+        return d;
+    }
+    if (blank != NULL && p.has_absent && f.count <= own->members_count / 2) {
+        return decided(GENERATION_NEEDED, blank);
+    }
+    if (f.is_trusted && !f.is_declared && !f.is_rescued && !p.has_absent &&
+        own->ticket == 0) {
+        return decided(GENERATION_ENTER, own); /* The directories were only moved. */
+    }
+    return founding_decide(view, &f);
+}
+
+struct generation_decision generation_decide(const struct generation_view *view)
+{
+    const struct generation_report *own = view->own;
+    struct presence p = presence_of(view);
+    struct generation_decision d;
+    /* One running member then shows that the cluster as a whole was not restored. */
+    bool is_eager = own->state == GENERATION_COPIED || own->members_count == 0;
+
+    for (uint32_t i = 0;
+         view->has_waited && own->is_trusted != 0 && i < own->members_count; i++) {
+        is_eager = is_eager || generation_report_find(view, own->members[i]) == NULL;
+    }
+    d = following_decide(view, p, is_eager);
+    if (d.step != GENERATION_STAY) {
+        return d;
+    }
+    if (generation_report_is_held(own)) {
+        return held_decide(view, p);
+    }
+    if (p.has_absent && ((p.is_called && p.has_quorum) ||
+                         (is_trusted_voter(own) && view->has_waited))) {
+        d.step = GENERATION_HOLD;
+    }
+    return d;
 }

@@ -15,10 +15,21 @@
  *     ├────the members are running──► enters their generation, as a single old copy
  *     └────otherwise──► waits, and says for which node
  *
- * A generation records the newest log of each group among its founders. Only a replica
- * with that log can be elected (struct raft_floor), so the copies may be of different
- * moments. Any other directory of the parent generation may enter later if it has
- * nothing beyond those logs. A directory that has more is abandoned.
+ * A member is absent if no reporting node reaches it. Trust gives up the writes of
+ * absent members, which always takes a generation: the trusted node calls the running
+ * members, they become held, and all found it together. They must be a majority, and
+ * half of each group's voters. If no member is absent, a trusted copy instead catches
+ * up like any other, and if the intact members are a majority, it votes at once.
+ *
+ * A generation records the newest log of each group among its founders, except for logs
+ * that most of them contradict. Only a replica with that log can be elected (struct
+ * raft_floor), so the copies may be of different moments. Any other directory of the
+ * parent generation may enter later if it has nothing beyond those logs. A directory
+ * that has more is abandoned.
+ *
+ * A founder that was declared restored discards a replica that conflicts with the
+ * chosen log, if it is unchanged since it entered. It has then promised nothing in the
+ * generation.
  *
  * If the only copy of such a log is lost before the first election, its group waits.
  * The other replicas cannot tell whether the entries that they lack were acknowledged,
@@ -45,8 +56,12 @@ enum generation_step {
     GENERATION_ENTER,   /* Store the generation of `report`, and run. */
     GENERATION_ADVANCE, /* Store the generation of `report`, and remain held. */
     GENERATION_ABANDON, /* Stop, because `report` is of the cluster's history. */
+    GENERATION_HOLD,    /* Stop serving, and then report the logs. */
     /* A held node waits, because `node`: */
-    GENERATION_MISSING,  /* has not reported; */
+    GENERATION_MISSING,  /* is absent, and no node is trusted; */
+    GENERATION_NEEDED,   /* is absent, and the others are too few to continue; */
+    GENERATION_HIDDEN,   /* is reached only by other nodes; */
+    GENERATION_PENDING,  /* still has time to report; */
     GENERATION_UNMARKED, /* is running; */
     GENERATION_MISMATCH, /* has a copy that cannot be combined with this one; */
     GENERATION_DEFERRED, /* is the one to found the generation. */
@@ -56,8 +71,12 @@ struct generation_decision {
     enum generation_step step;
     uint32_t node;
     const struct generation_report *report;
+    bool ends_suspicion; /* With ENTER: a trusted node may vote at once. */
 };
 
+/* Returns the report of a member, which may be the node itself, or NULL. */
+const struct generation_report *generation_report_find(
+    const struct generation_view *view, struct generation_member m);
 bool generation_report_is_held(const struct generation_report *report);
 /* Returns false if generation_decide() would ignore `other` at any time. */
 bool generation_has_say(const struct generation_report *own,
@@ -66,6 +85,32 @@ bool generation_has_say(const struct generation_report *own,
  * other's addresses and to answer kvctl. */
 bool generation_may_link(const struct generation_report *own,
                          const struct generation_report *other);
+
+/* Returns true if `other` has committed entries beyond those of `own`. */
+bool generation_is_later(const struct generation_report *other,
+                         const struct generation_report *own);
+/* Returns true if a founder's log is certainly no prefix of the chosen one. Raft finds
+ * the other conflicts. */
+bool generation_contradicts(const struct generation_log *log,
+                            const struct generation_start *start);
+
+enum generation_match {
+    GENERATION_MATCH_SAME,
+    GENERATION_MATCH_UNKNOWN, /* The entry is compacted or damaged. */
+    GENERATION_MATCH_BEYOND,  /* The log ends before it. */
+    GENERATION_MATCH_DIFFERS,
+};
+
+/* Looks for another node's entry in this node's log. Its hash and time may be 0. */
+typedef enum generation_match generation_match_fn(void *ctx, uint32_t group,
+                                                  struct raft_base entry);
+/* Updates GENERATION_LOG_OUTVOTED in the node's own logs; returns true if one changes.
+ * A directory whose committed entries most founders contradict in one group is of
+ * another history. Its other logs then count only if they provably continue theirs. */
+bool generation_outvote(const struct generation_view *view, generation_match_fn *match,
+                        void *ctx, struct generation_log *io_logs);
+/* Computes `is_calling` for the node's own report. */
+bool generation_is_calling(const struct generation_view *view);
 
 struct generation_decision generation_decide(const struct generation_view *view);
 /* Builds the generation after GENERATION_FOUND. `id` must be random and not 0. */

@@ -114,6 +114,57 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
     return votes;
 }
 
+uint64_t generation_store_voters(const struct map *map, const struct raft_config *c,
+                                 const struct generation_report *report)
+{
+    uint64_t bits = 0;
+
+    for (uint32_t i = 0; map->level >= LEVEL_MEMBERS && i < c->voters_count; i++) {
+        uint32_t node = map_node_of_meta(map, c->voters[i]);
+
+        for (uint32_t k = 0; k < report->members_count; k++) {
+            bits |= (uint64_t)(report->members[k].node == node) << k;
+        }
+    }
+    return bits;
+}
+
+/* Returns zeros if the entry cannot be read. */
+static struct raft_meta entry_at(struct store *s, group_id group,
+                                 const struct log_state *log, raft_index index)
+{
+    struct raft_meta meta = {.hash = log->base.hash, .time_ms = log->base.time_ms};
+
+    return log->base.pos.index == index || s->ops->log_meta(s, group, index, &meta) == 0
+               ? meta
+               : (struct raft_meta){0};
+}
+
+enum generation_match generation_store_match(void *store, uint32_t group,
+                                             struct raft_base entry)
+{
+    struct store *s = store;
+    struct log_state log;
+    uint64_t own;
+
+    if (s->ops->log_load(s, group, &log) != 0) {
+        return GENERATION_MATCH_UNKNOWN;
+    }
+    if (entry.pos.index > log.last.pos.index) {
+        return GENERATION_MATCH_BEYOND;
+    }
+    /* The time never decreases within one log. */
+    if (entry.pos.index < log.base.pos.index && entry.time_ms > log.base.time_ms) {
+        return GENERATION_MATCH_DIFFERS;
+    }
+    own = entry_at(s, group, &log, entry.pos.index).hash;
+    if (own == 0 || entry.hash == 0) {
+        return GENERATION_MATCH_UNKNOWN;
+    }
+    return ((own ^ entry.hash) & GENERATION_HASH) == 0 ? GENERATION_MATCH_SAME
+                                                       : GENERATION_MATCH_DIFFERS;
+}
+
 int generation_store_read(struct store *s, const struct store_identity *id,
                           struct generation_report *io, struct map *out_map)
 {
@@ -130,6 +181,8 @@ int generation_store_read(struct store *s, const struct store_identity *id,
     for (group_id group = 0; rc != KV_ENOMEM && group < KV_GROUPS_MAX; group++) {
         struct generation_log *log = &io->logs[group];
         struct rescue_report_log found;
+        struct raft_meta committed;
+        struct log_state head;
 
         if (group == NODE_META_GROUP ||
             map_group_find(out_map, (uint16_t)group) != NULL) {
@@ -138,7 +191,7 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         }
         rc = rescue_report_log_read(s, group, &found);
         if (rc != 0 || found.end.pos.index == 0 || found.is_dropped ||
-            found.is_damaged) {
+            found.is_damaged || s->ops->log_load(s, group, &head) != 0) {
             continue;
         }
         log->last = found.end.pos;
@@ -146,7 +199,14 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         log->flags |= voters_add(out_map, id, group, &found.config, io)
                           ? GENERATION_LOG_VOTES
                           : 0;
+        log->flags |= found.end.hash & GENERATION_HASH;
+        log->flags |= head.term == log->last.term ? GENERATION_LOG_IN_TERM : 0;
+        committed = entry_at(s, group, &head, found.commit);
+        io->details[group] = (struct generation_detail){
+            committed.hash, committed.time_ms,
+            generation_store_voters(out_map, &found.config, io)};
         io->logs_count = group + 1;
     }
+    io->details_count = io->logs_count;
     return rc == KV_ENOMEM ? rc : 0;
 }

@@ -5,10 +5,11 @@
 #define KV_SERVER_CLUSTER_GENERATION_STORE_H
 
 #include "rpc/map.h"
-#include "rpc/peer/peer_generation.h"
+#include "server/cluster/generation_rule.h"
 #include "storage/store.h"
 
-/* The note is a report, of which `state`, `ticket` and `generation` are used. */
+/* The note is a report, of which `state`, `ticket` and `generation` are used. Its
+ * `logs` are those with which the node has founded the generation after --restored. */
 #define GENERATION_NOTE "generation"
 
 /* Reads the note into a zeroed report, which stays so if there is no note. Returns 0,
@@ -24,6 +25,12 @@ KV_MUST_CHECK int generation_store_hold(struct store *s, enum generation_state s
  * passes an empty one. */
 void generation_store_describe(const struct map *map, const struct store_identity *id,
                                struct generation_report *io);
+/* Returns a bit for each member of the report that is a voter in `c`. */
+uint64_t generation_store_voters(const struct map *map, const struct raft_config *c,
+                                 const struct generation_report *report);
+/* A generation_match_fn, whose context is the store. */
+enum generation_match generation_store_match(void *store, uint32_t group,
+                                             struct raft_base entry);
 /* Reads the newest map and all logs, and describes both. Damaged parts are left out;
  * without its map, the node has no members. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int generation_store_read(struct store *s,

@@ -4,6 +4,7 @@
 
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/generation.h"
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
@@ -173,8 +174,11 @@ static bool sample_add(struct node *n, uint32_t position, group_id group,
 static void sample_own(struct node *n, struct group *g, raft_index index)
 {
     struct hash_sample fresh = {index, group_state_meta(g)->changes_hash | 1};
+    struct raft_floor floor = generation_floor(n, group_id_get(g));
 
-    if (n->map.level < LEVEL_MEMBERS ||
+    /* A restored replica may be of another history until it has the chosen log. */
+    if (n->map.level < LEVEL_MEMBERS || floor.is_contradicted ||
+        raft_pos_is_newer(floor.last, group_state_meta(g)->applied.pos) ||
         !sample_add(n, node_position(n, n->config.id), group_id_get(g), fresh)) {
         return;
     }

@@ -18,6 +18,7 @@ struct replica_gc {
     /* Groups that were asked to compact their log. */
     uint64_t compacted[NODE_GROUP_WORDS];
     uint64_t deleting[NODE_GROUP_WORDS]; /* Closed; rows not yet deleted. */
+    uint64_t clearing[NODE_GROUP_WORDS]; /* Those whose logs are deleted too. */
     bool is_dropping;
     struct disk_job job;
 };
@@ -73,9 +74,21 @@ static void drop_next(struct node *n)
 
     if (!u->is_dropping && node_bits_next(u->deleting, &cursor, &id)) {
         u->is_dropping = true;
-        u->job = (struct disk_job){.kind = DISK_DROP, .group = id};
+        u->job = (struct disk_job){
+            .kind = bit_get(u->clearing, id) ? DISK_CLEAR : DISK_DROP, .group = id};
         disk_submit(n->disk, &u->job);
     }
+}
+
+bool replica_gc_clear(struct node *n, group_id group)
+{
+    if (!node_group_leave(n, group)) {
+        return false;
+    }
+    bit_set(n->replica_gc->deleting, group, true);
+    bit_set(n->replica_gc->clearing, group, true);
+    drop_next(n);
+    return true;
 }
 
 /* A node that restarted with an older map would open the replica again. */
@@ -131,7 +144,13 @@ void replica_gc_on_job(struct node *n, struct disk_job *job)
         return; /* Retried at the next poll. */
     }
     bit_set(u->deleting, job->group, false);
-    rc = node_groups_open(n, false); /* The map may have assigned it again. */
+    bit_set(u->clearing, job->group, false);
+    if (job->kind == DISK_CLEAR) {
+        rc = job->result != 0 ? job->result : node_group_open(n, job->group);
+        drop_next(n);
+    } else {
+        rc = node_groups_open(n, false); /* The map may have assigned it again. */
+    }
     if (rc != 0) {
         node_halt(n, rc, "cannot open a group of the cluster map: %s", kv_err_text(rc));
     }

@@ -16,6 +16,10 @@
 void replica_gc_map_changed(struct node *n);
 void replica_gc_on_job(struct node *n, struct disk_job *job);
 
+/* Closes a replica, deletes its log and state, and opens it again with its term and
+ * vote. Returns false if the replica cannot be closed yet. */
+bool replica_gc_clear(struct node *n, group_id group);
+
 /* Returns true while the group's rows are being deleted; it must not be opened then. */
 bool replica_gc_is_deleting(const struct node *n, group_id group);
 

@@ -28,6 +28,7 @@ enum {
 enum {
     NOTE_SUSPECTED = 1,
     NOTE_CERTAIN = 2, /* A revision jump is owed. */
+    NOTE_TRUSTED = 4, /* In place of NOTE_SUSPECTED. */
 };
 
 static const char note_name[] = "folder";
@@ -35,7 +36,7 @@ static const char note_name[] = "folder";
 static const char skip_note_name[] = "starts";
 
 struct rollback_detect {
-    bool is_suspected;
+    bool is_suspected, is_trusted;
     enum rollback_claim claim;
     bool dirty;           /* The note must be written. */
     bool saving;          /* The note is being written. */
@@ -58,7 +59,8 @@ static void note_done(struct node *n, struct disk_job *job)
     struct rollback_detect *f = n->rollback_detect;
 
     f->saving = false;
-    f->rollback_stored = job->result == 0 && (f->note[1] & NOTE_SUSPECTED) != 0;
+    f->rollback_stored =
+        job->result == 0 && (f->note[1] & (NOTE_SUSPECTED | NOTE_TRUSTED)) != 0;
     if (f->rollback_stored) {
         peers_rollback_stored(n);
     }
@@ -74,7 +76,9 @@ static void note_done(struct node *n, struct disk_job *job)
 static struct kv_bytes note_encode(struct store *s, struct rollback_detect *f)
 {
     f->note[0] = NOTE_VERSION;
-    f->note[1] = (uint8_t)((f->is_suspected ? NOTE_SUSPECTED : 0) |
+    f->note[1] = (uint8_t)((f->is_trusted     ? NOTE_TRUSTED
+                            : f->is_suspected ? NOTE_SUSPECTED
+                                              : 0) |
                            (f->claim == ROLLBACK_CERTAIN ? NOTE_CERTAIN : 0));
     kv_put_u64le(f->note + 2, s->ops->place(s));
     kv_put_u16le(f->note + 10, (uint16_t)f->starts_count);
@@ -125,6 +129,8 @@ static void note_read(struct store *s, struct rollback_detect *f)
     f->claim = (flags & NOTE_CERTAIN) != 0 ? ROLLBACK_CERTAIN
                : f->is_suspected           ? ROLLBACK_SUSPECTED
                                            : ROLLBACK_NONE;
+    f->is_trusted = is_same && (flags & NOTE_TRUSTED) != 0;
+    f->is_suspected = f->is_suspected || f->is_trusted;
     f->dirty = !is_same;
     f->rollback_stored = f->is_suspected && is_same;
 }
@@ -146,25 +152,25 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
     note_read(n->store, f);
     if (n->config.trust_data) {
         f->dirty = f->dirty || f->is_suspected;
-        f->is_suspected = false;
+        f->is_trusted = f->is_suspected;
         f->claim = f->claim == ROLLBACK_CERTAIN ? f->claim : ROLLBACK_NONE;
         node_log(
             n, LOG_WARN,
-            "node=%u data=trusted why=\"--trust-data\" text=\"rollback detection is "
-            "off, so an older copy of this data directory would lose writes\" "
+            "node=%u data=trusted why=\"--trust-data\" text=\"if this data directory "
+            "is an older copy, the writes of absent nodes are given up\" "
             "next=\"remove the setting; kvd --trusted trusts a copy once\"",
             n->config.id);
-    } else if (f->is_suspected) {
+    } else if (f->is_suspected && !f->is_trusted) {
         node_log(
             n, LOG_WARN,
             "node=%u data=copied text=\"%s; this node cannot vote until it has reached "
-            "all other nodes\" next=\"start all other nodes; if this data directory is "
-            "certainly the newest, stop the node and run kvd --trusted\"",
+            "all other nodes\" next=\"start all other nodes; if one is lost, stop "
+            "this node and run kvd --trusted\"",
             n->config.id,
             f->claim == ROLLBACK_CERTAIN
                 ? "the data directory was restored or cloned"
                 : "suspected rollback: the data directory was copied or restored, or "
-                  "changed by chmod or chown without a clean stop");
+                  "changed by chmod, chown or relabeling without a clean stop");
     }
     claim_set(n, f, f->claim);
     *out = f;
@@ -176,7 +182,7 @@ bool rollback_detect_would_suspect(struct store *s)
     struct rollback_detect f = {0};
 
     note_read(s, &f);
-    return f.is_suspected;
+    return f.is_suspected && !f.is_trusted;
 }
 
 int rollback_detect_declare(struct store *s, uint64_t ticket)
@@ -186,6 +192,7 @@ int rollback_detect_declare(struct store *s, uint64_t ticket)
 
     note_read(s, &f);
     f.is_suspected = true;
+    f.is_trusted = false;
     f.claim = ROLLBACK_CERTAIN;
     rc = s->ops->note_save(s, note_name, note_encode(s, &f));
     return rc != 0 ? rc : generation_store_hold(s, GENERATION_RESTORED, ticket);
@@ -212,7 +219,7 @@ int rollback_detect_trust(struct store *s)
     kv_put_u64le(skipped, starts_skipped(s) + TRUSTED_STARTS);
     rc = s->ops->note_save(s, skip_note_name, kv_bytes(skipped, sizeof skipped));
     note_read(s, &f);
-    f.is_suspected = false;
+    f.is_trusted = true;
     return rc != 0 ? rc : s->ops->note_save(s, note_name, note_encode(s, &f));
 }
 
@@ -281,7 +288,7 @@ void rollback_detect_is_older(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
 
-    if (n->config.trust_data || f->rollback_stored) {
+    if (f->rollback_stored) {
         peers_rollback_stored(n);
         return;
     }
@@ -290,7 +297,8 @@ void rollback_detect_is_older(struct node *n)
     }
     f->is_suspected = true;
     f->dirty = true;
-    claim_set(n, f, KV_MAX(f->claim, ROLLBACK_SUSPECTED));
+    f->is_trusted = n->config.trust_data;
+    claim_set(n, f, f->is_trusted ? f->claim : KV_MAX(f->claim, ROLLBACK_SUSPECTED));
     rollback_detect_review(n);
     node_log(
         n, LOG_WARN,
@@ -308,14 +316,22 @@ void rollback_detect_is_older(struct node *n)
 
 bool rollback_detect_is_stored(const struct node *n)
 {
-    return n->rollback_detect->rollback_stored || n->config.trust_data;
+    return n->rollback_detect->rollback_stored;
 }
 
 /* ---- ending the suspicion ---- */
 
-static void suspicion_end(struct node *n)
+bool rollback_detect_is_trusted(const struct node *n)
 {
-    n->rollback_detect->is_suspected = false;
+    return n->rollback_detect->is_trusted;
+}
+
+void rollback_detect_end(struct node *n)
+{
+    if (!n->rollback_detect->is_suspected) {
+        return;
+    }
+    n->rollback_detect->is_suspected = n->rollback_detect->is_trusted = false;
     n->rollback_detect->dirty = true;
     node_log(n, LOG_INFO,
              "node=%u data=whole text=\"this node has caught up with the others and "
@@ -323,19 +339,19 @@ static void suspicion_end(struct node *n)
              n->config.id);
 }
 
-void rollback_detect_generation_entered(struct node *n, bool was_compared)
+int rollback_detect_claim_jump(struct node *n)
 {
     struct rollback_detect *f = n->rollback_detect;
 
-    f->starts_count =
-        0; /* This copy may be of a later moment than those of the peers. */
-    f->dirty = true;
-    if (was_compared) {
-        claim_set(n, f, ROLLBACK_CERTAIN);
-    }
-    if (was_compared && f->is_suspected) {
-        suspicion_end(n);
-    }
+    f->dirty = f->dirty || f->claim != ROLLBACK_CERTAIN;
+    claim_set(n, f, ROLLBACK_CERTAIN);
+    return n->now_ms < f->save_ms ? KV_ENOSPACE : f->dirty || f->saving ? KV_EAGAIN : 0;
+}
+
+void rollback_detect_generation_entered(struct node *n)
+{
+    n->rollback_detect->starts_count = 0;
+    n->rollback_detect->dirty = true;
 }
 
 static uint32_t groups_suspected(const struct node *n)
@@ -397,7 +413,7 @@ void rollback_detect_tick(struct node *n)
         groups = groups_suspected(n);
         /* Peers report the rollback until they hear that it is stored. */
         if (groups == 0 && f->rollback_stored) {
-            suspicion_end(n);
+            rollback_detect_end(n);
         } else if (groups > 0 && n->now_ms >= f->log_ms) {
             if (f->log_ms != 0) {
                 waiting_log(n, groups);
@@ -425,7 +441,7 @@ uint64_t rollback_detect_deadline_ms(const struct node *n)
 {
     const struct rollback_detect *f = n->rollback_detect;
 
-    if (f->claim != ROLLBACK_NONE) {
+    if (f->claim != ROLLBACK_NONE || f->is_suspected) {
         return n->now_ms + ROLLBACK_POLL_MS;
     }
     return f->dirty && !f->saving ? KV_MAX(f->save_ms, n->now_ms) : UINT64_MAX;

@@ -7,9 +7,11 @@
  * suspect a rollback (raft/rollback.h). That state survives restarts, and ends when
  * each replica has heard from every other voter:
  *
- *   same location ──────────────────────────────────────────────────────────► trusted
- *   other location, or still suspected ──► suspected ──all have caught up───► trusted
- *                                             └───────────--trusted─────────┘
+ *   same location ──────────────────────────────────────────────────────────► whole
+ *   other location, or still suspected ──► suspected ──all have caught up───► whole
+ *
+ * After --trusted, a directory is suspected but makes no claim, and the node need not
+ * wait for absent voters (generation_rule.h). The trust ends with the suspicion.
  *
  * An older copy at the same location, such as a virtual machine snapshot, can be
  * detected only by the other nodes. Each node stores the latest start number of every
@@ -35,12 +37,17 @@ bool rollback_detect_would_suspect(struct store *s);
  * and its cluster begin a generation. `ticket` is random. Returns 0 or an error of the
  * store. */
 KV_MUST_CHECK int rollback_detect_declare(struct store *s, uint64_t ticket);
-/* Ends the suspicion of a stopped node, for the present state of its data directory.
+/* Trusts the present state of a stopped node's data directory.
  * Returns 0 or an error of the store. */
 KV_MUST_CHECK int rollback_detect_trust(struct store *s);
-/* Reports a new generation. If it `was_compared` with this node's logs, the suspicion
- * ends: the node has made no promise in that generation. */
-void rollback_detect_generation_entered(struct node *n, bool was_compared);
+bool rollback_detect_is_trusted(const struct node *n);
+/* Ends any suspicion and trust. The caller tells the open groups. */
+void rollback_detect_end(struct node *n);
+/* Makes the groups' revisions jump. Returns 0 once that claim is durable, and until
+ * then KV_EAGAIN or KV_ENOSPACE. */
+KV_MUST_CHECK int rollback_detect_claim_jump(struct node *n);
+/* Forgets the peers' starts, because their copies may be older than this one. */
+void rollback_detect_generation_entered(struct node *n);
 
 /* Returns a nonce for this process: its start number followed by random bits. */
 uint64_t rollback_detect_nonce(const struct node *n, uint64_t random_bits);
@@ -52,8 +59,7 @@ void rollback_detect_start_known(struct node *n, uint32_t node, uint64_t nonce);
 /* Handles a peer's report that this node's data directory was rolled back. */
 void rollback_detect_is_older(struct node *n);
 
-/* Returns true if the suspicion is durable or --trust-data is set, so that peers can
- * stop reporting the rollback. */
+/* Returns true if the suspicion is durable, so that peers can stop reporting it. */
 bool rollback_detect_is_stored(const struct node *n);
 
 /* Returns true if the data directory may lack votes or acknowledgments of this node. */

@@ -77,7 +77,7 @@ enum config_action {
     CONFIG_REPORT,
     CONFIG_RESCUE,   /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
     CONFIG_RESTORED, /* --restored: declare a rollback. */
-    CONFIG_TRUSTED,  /* --trusted: end a suspected rollback. */
+    CONFIG_TRUSTED,  /* --trusted: do not wait for absent nodes. */
     CONFIG_CLONE,    /* --clone NAME: as --restored, with a new cluster id. */
 };
 

@@ -62,9 +62,9 @@ static const struct {
      "declare that the data directory of a stopped node was restored from an older "
      "copy or snapshot, so that revisions and fencing tokens are not reused, and exit"},
     {"trusted", "",
-     "let a stopped node vote with the present state of its copied or restored data "
-     "directory without waiting for all other nodes, and exit; loses the writes that "
-     "only the absent nodes have"},
+     "let a stopped node with a copied or restored data directory continue without "
+     "absent nodes, and exit; that gives up the writes that only they have, and "
+     "revisions jump"},
     {"clone", "NAME",
      "make the copied data directory of a stopped node part of a separate cluster, "
      "and exit; use the same new NAME on all nodes of the copy"},

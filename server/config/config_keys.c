@@ -148,8 +148,8 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "allow creating the data directory on NFS, SMB or another network file system, "
      "where fsync may not be durable; default off"},
     {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
-     "turn rollback detection off at every start, so that an older copy of the data "
-     "directory loses writes; use the command --trusted instead; default off"},
+     "apply --trusted at each start that suspects a rollback, which can give up the "
+     "writes of absent nodes; use the command --trusted instead; default off"},
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
      "start a new cluster's revisions above N, if kvctl restore asks for it; must be "
      "the same on every node; default: derived from the clock"},

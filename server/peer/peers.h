@@ -69,6 +69,8 @@ bool peers_have_own_ids(const struct node *n);
 bool peers_have_fixed_replicas(const struct node *n);
 /* Closes all links soon, and ignores their frames from now on. */
 void peers_cut_all(struct node *n);
+/* Sends the report of a held node again, to the held nodes that have compared it. */
+void peers_report_changed(struct node *n);
 /* The identity job that holds `incarnation` of `node` is durable (bootstrap.c). */
 void peers_identity_stored(struct node *n);
 

@@ -27,7 +27,8 @@ static void report_send(struct node *n, const struct link *l, uint32_t to,
     head.flags = flags;
     buf_init(&b, PEERS_MAP_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
-    generation_encode(n, to, &b);
+    generation_encode(n, to, l->takes_extended && n->config.level_max >= LEVEL_COALESCE,
+                      &b);
     (void)link_frame_send(n, l, &b, mark);
 }
 
@@ -64,6 +65,7 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
         return false;
     }
     l->awaits_report = true;
+    l->takes_extended = hello->level_max >= LEVEL_COALESCE;
     if (n->identity.cluster == 0 ||
         (!is_blank && (l->state == LINK_UP || h->cluster != n->identity.cluster))) {
         return false;
@@ -118,6 +120,8 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
         link_broken(n, l, rc, "invalid report of a generation");
         return false;
     }
+    l->reporter = f->head.from;
+    l->takes_extended = report->is_extended != 0;
     if (is_asked) {
         report_send(n, l, f->head.from, 0);
     }
@@ -135,6 +139,19 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
         link_refuse(n, l);
     }
     return true;
+}
+
+void peers_report_changed(struct node *n)
+{
+    uint32_t cursor = 0;
+    struct link *l;
+
+    while ((l = idmap_next(&n->peers->links, &cursor)) != NULL) {
+        if (l->is_compared && l->takes_extended && !l->is_cut &&
+            l->state != LINK_REFUSED) {
+            report_send(n, l, l->reporter, 0);
+        }
+    }
 }
 
 /* A link's frames may be on the stack, so links_look() closes it. */

@@ -18,8 +18,8 @@ static struct fanout_part *part_at(const struct fanout *f, uint32_t index)
 bool fanout_refuse_without_map(const struct node *n, struct request *req)
 {
     if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                    node_waiting_brief(n), n->waiting_for);
     }
     return !n->map_known;
 }

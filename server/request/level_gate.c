@@ -7,8 +7,8 @@
 bool level_gate_defers(const struct node *n, struct request *req)
 {
     if (!n->map_known) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                    node_waiting_brief(n), n->waiting_for);
     } else if (req->origin == REQ_FROM_PEER) {
         reply_error(req, KV_ENOLEADER,
                     "this node has not learned the cluster's feature level yet");

@@ -413,8 +413,8 @@ void quorum_submit(struct node *n, struct request *req)
     req->group = n->map_known ? n->map.slots[req->slot] : RING_NO_GROUP;
     mg = n->map_known ? map_group_find(&n->map, (uint16_t)req->group) : NULL;
     if (mg == NULL) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                    node_waiting_brief(n), n->waiting_for);
         return;
     }
     if (qs->held_bytes < QUORUM_HELD_BYTES_MAX && reply_has_room(req) &&

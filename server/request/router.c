@@ -213,8 +213,8 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
     if (req->may_be_held) {
         answer_may_be_held(req);
     } else if (list == ROUTER_NO_GROUP) {
-        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %s",
-                    n->waiting_for);
+        reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
+                    node_waiting_brief(n), n->waiting_for);
     } else if (rpc_method_changes_map(req->rpc.method) &&
                change_fail_without_quorum(n, req)) {
         return;

@@ -780,7 +780,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
         WITH_FAKE_UV(an_arriving_response_is_not_left_for_a_new_leader),
-WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
+        WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
         WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),
         WITH_FAKE_UV(a_node_is_asked_at_the_endpoint_that_leads_to_it),
         WITH_FAKE_UV(follows_leader_hints),

@@ -19,7 +19,7 @@ configure() {
   printf '%s\n' "data-dir = $work/n$1" 'journal-bytes = 8M' 'reserve-bytes = 1M' "${@:2}" > "$work/$1.conf"
 }
 initial() { configure "$1" "id = $1" "initial-cluster = $members" "groups = ${2:-2}" "${@:3}"; }
-joining() { configure "$1" "listen = $(at "$1")" "join = $2"; }
+joining() { configure "$1" "listen = $(at "$1")" "join = $2" "${@:3}"; }
 start() {
   "$BIN/kvd" --config "$work/$1.conf" > "$work/$1.log" 2>&1 &
   pids[$1]=$!
@@ -41,7 +41,7 @@ signals() {
   [ "$(http "$1" /readyz -o /dev/null -w '%{http_code}')" = "${ready/none/000}" ] || return
   [ "$finding" != none ] || return 0
   cat "$work/check"
-  ! grep -E 'firewalls|help rescue' "$work/check" || return
+  ! grep -E 'firewalls|quorum loss' "$work/check" || return
   advice=$("$python" -c '
 import json, sys
 print(next(f["command"] for f in json.load(sys.stdin)["findings"]
@@ -99,7 +99,8 @@ ends 3
 
 must within 20 on 1 node add 4 --listen "$(at 4)"
 join=$(ticket)
-joining 4 "${join%@*}@127.0.0.1:$(peer_port 9)"
+# With another peer port, the members cannot reach it either.
+joining 4 "${join%@*}@127.0.0.1:$(peer_port 9)" "peer = 127.0.0.1:$(peer_port 8)" "http = 127.0.0.1:$(http_port 4)"
 start 4
 state 4 "Joining, but reaches no node" "--join lists their peer ports"
 must stop 4
@@ -181,9 +182,10 @@ must within 30 serves 1
 must snapshot
 for i in 1 2; do must restore $i; done
 start 3
-state 1 "Restored, but another node was not" "stop node 3, restore its volume, run kvd --restored"
+state 1 "Restored, but another node was not" "stop node 3, run kvd --restored on its present directory"
 must stop 3
-must restore 3
+must offline 3 --restored
+start 3
 ends 1
 
 must snapshot

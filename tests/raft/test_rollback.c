@@ -524,6 +524,21 @@ static void a_learner_that_must_lead_has_no_vote(void **state)
     raft_cluster_free(c);
 }
 
+static void a_discarded_replica_votes_only_if_nobody_is_elected(void **state)
+{
+    (void)state;
+    solo_start();
+    FEED(RAFT_EV_FLOOR, .u.floor.value = {.last = {12, 4}, .was_discarded = true});
+    solo_tick_at(2000);
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 6, .last = {12, 4});
+    assert_int_equal(solo.up.vote, 0);
+    solo_tick_at(60000);
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 7, .last = {11, 4});
+    assert_int_equal(solo.up.vote, 0);
+    RECV(RAFT_MSG_VOTE, .from = 9, .term = 8, .last = {12, 4});
+    assert_int_equal(solo.up.vote, 9);
+}
+
 static void a_log_below_the_floor_gets_no_vote(void **state)
 {
     static const struct {
@@ -582,6 +597,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(rollback_ends_with_a_commit_of_the_leaders_term),
         cmocka_unit_test(the_newest_copy_is_elected_first),
         cmocka_unit_test(a_learner_that_must_lead_has_no_vote),
+        cmocka_unit_test(a_discarded_replica_votes_only_if_nobody_is_elected),
         cmocka_unit_test(a_log_below_the_floor_gets_no_vote),
         cmocka_unit_test(a_voter_after_ten_reporters_withholds_the_vote),
     };

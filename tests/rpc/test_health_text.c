@@ -325,11 +325,11 @@ static void lists_unhealthy_replicas_by_node(void **state)
                      "replicas repair it; check the node's log and test its disk\n");
     FINDS("doubtful",
           "warn 3 node 3: suspected rollback: its data directory was copied or "
-          "restored, or changed by chmod or chown without a clean stop; it cannot vote"
-          " until it has reached all other nodes -> start all other nodes; if one is "
-          "lost, then for each node whose data directory is certainly not an older "
-          "copy: stop the node, run its kvd command line once with --trusted, start "
-          "it\n");
+          "restored, or changed by chmod, chown or relabeling without a clean stop; "
+          "it cannot vote"
+          " until it has reached all other nodes -> start all other nodes. To "
+          "continue without a lost node and the writes that only it has, stop this "
+          "node, run kvd --trusted on it, and start it\n");
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */

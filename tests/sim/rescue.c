@@ -421,9 +421,23 @@ struct restore {
     uint32_t nodes;      /* A bit for each restored node. */
     bool is_block_level; /* Nodes cannot detect that, so the operator declares it. */
     bool is_staggered;   /* The copies are of different moments. */
-    uint32_t outsider;   /* It first starts with the abandoned history; 0: none. */
+    uint32_t outsider;   /* It starts late, with the abandoned history; 0: none. */
     int64_t counts[SIM_GROUPS_MAX]; /* By key: acknowledged before the first copy. */
 };
+
+static uint32_t voters_min(const struct sim *s)
+{
+    uint32_t least = s->swarm.nodes;
+
+    for (uint32_t group = 0; group <= s->last_group; group++) {
+        const struct node *n = s->nodes[operator_leader(s, group)].node;
+
+        least = n == NULL
+                    ? 0
+                    : KV_MIN(least, group_config(node_group(n, group))->voters_count);
+    }
+    return least;
+}
 
 /* A move would be torn unless all volumes are restored, and to one moment. Only a new
  * generation combines different moments, and it needs all nodes. */
@@ -437,7 +451,7 @@ static struct restore restore_draw(struct sim *s)
     plan.is_staggered = faults_draw_between(s, 0, 3) != 0;
     if (!plan.is_staggered) {
         plan.nodes = faults_majority_draw(s);
-    } else if (plan.is_block_level && s->swarm.nodes >= 3) {
+    } else if (plan.is_block_level && voters_min(s) >= 3) {
         plan.outsider = faults_draw_between(s, 0, s->swarm.nodes);
     }
     return plan;
@@ -496,6 +510,8 @@ static void volumes_restore(struct sim *s, const struct restore *plan)
     for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
         if (i != plan->outsider) {
             volume_restore(s, plan, i);
+        } else {
+            s->nodes[i].is_gone = true;
         }
     }
     for (uint32_t key = 1; key <= keys_count(s); key++) {
@@ -525,10 +541,24 @@ bool rescue_excuse_halt(struct sim *s, uint32_t node)
     return true;
 }
 
+static bool none_is_held(struct sim *s)
+{
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        if (s->nodes[i].node != NULL && s->nodes[i].node->is_held) {
+            snprintf(s->rescue->why, sizeof s->rescue->why, "node %u is held", i);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* After the refusal, the operator restores that volume too. */
 static void outsider_await(struct sim *s, const struct restore *plan)
 {
+    await(s, none_is_held);
     s->rescue->outsider = plan->outsider;
+    s->nodes[plan->outsider].is_gone = false;
+    faults_heal(s);
     await(s, outsider_is_judged);
     s->rescue->outsider = 0;
     if (!sim_failed(s) && !world_is_up(s, plan->outsider)) {

@@ -27,6 +27,7 @@ enum {
 struct store_lmdb {
     char dir[LMDB_DIR_BYTES];
     struct store *store; /* NULL: the power is off. */
+    struct store_ops ops;
     struct fault_disk *disk;
     struct prng prng;
     uint64_t incarnation;
@@ -149,6 +150,13 @@ static void text_strip(const struct store_lmdb *l, char *text)
     }
 }
 
+/* What a crash leaves of the store lies in other files, but is no copy. */
+static uint64_t same_place(struct store *s)
+{
+    (void)s;
+    return 1;
+}
+
 /* Opens the store, in one piece or up to a cut. */
 static int open_once(struct store_lmdb *l, bool may_cut, bool *out_was_cut, char *text,
                      size_t text_bytes)
@@ -170,6 +178,11 @@ static int open_once(struct store_lmdb *l, bool may_cut, bool *out_was_cut, char
     record_begin(l, &r);
     rc = store_dir_open_as(&o, &l->store, text, text_bytes);
     record_end(l);
+    if (rc == 0) {
+        l->ops = *l->store->ops;
+        l->ops.place = same_place;
+        l->store->ops = &l->ops;
+    }
     text_strip(l, text);
     *out_was_cut = rc == 0 && may_cut && prng_below(&l->prng, LMDB_OPEN_CUT_ODDS) == 0;
     cut = *out_was_cut ? prng_below(&l->prng, r.count + 1) : r.count;

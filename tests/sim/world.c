@@ -398,8 +398,6 @@ static void world_config(const struct sim *s, uint32_t id, struct node_config *c
     c->vnodes = 32;
     c->scrub_bytes_per_s = 128 * 1024;
     c->scrub_pause_s = 0;
-    /* What a crash leaves of a real store lies in other files, but nothing is older. */
-    c->trust_data = s->nodes[id].lmdb != NULL;
     /* In half of the seeds, the first two to four nodes share a zone, so that `meta`
      * replaces founding voters. */
     if (s->seed / 2 % 2 == 1) {

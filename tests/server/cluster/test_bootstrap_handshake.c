@@ -26,7 +26,9 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "0 ms, notes folder\n"
         "0 ms, stores node=2 formed=0\n"
         "waits: to bootstrap the cluster: node 1 (h1:101) node 3 (h3:301); start them "
-        "with the same --initial-cluster, and open their peer ports\n");
+        "with the same --initial-cluster, and open their peer ports. If one will "
+        "never start, list only the others; to rebuild lost data, see: kvctl help "
+        "restore\n");
     hello(complete_dial(), .from = 1, .flags = FLAG(OWN_ID));
     assert_trace("link 101 to 1: HELLO epoch=0 ask\n"
                  "info: peer=1 node=2 link=up host=h1 port=101\n"
@@ -41,7 +43,8 @@ static void bootstrap_waits_until_all_nodes_store_and_confirm(void **state)
         "stores node=2 formed=0 1:d1 3:d3\n"
         "link 1 to 3: HELLO epoch=0 stored\n"
         "waits: to bootstrap the cluster: node 3 (h3:301); start them with the same "
-        "--initial-cluster, and open their peer ports\n");
+        "--initial-cluster, and open their peer ports. If one will never start, list "
+        "only the others; to rebuild lost data, see: kvctl help restore\n");
     assert_int_equal(bootstrap_cluster_for_clients(self), 0);
     hello(1, .from = 3, .flags = FLAG(OWN_ID) | FLAG(STORED));
     trace_waiting();

@@ -7,6 +7,8 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/generation_rule.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
+#include "tests/lib/fault_sample.h"
 #include "tests/lib/node_admin_fixture.h"
 
 enum {
@@ -266,7 +268,22 @@ static void copies_that_would_mix_two_maps_do_not_start(void **state)
     cluster_free();
 }
 
-static void a_member_that_was_not_restored_is_named(void **state)
+static void trust(const char *nodes)
+{
+    stop(nodes);
+    EACH(id, nodes)
+    {
+        assert_int_equal(rollback_detect_trust(offline(id)), 0);
+    }
+}
+
+static uint64_t rev_of(uint32_t id)
+{
+    return group_rev(
+        node_group(net->nodes[id].node, net->nodes[id].node->groups_end - 1));
+}
+
+static void a_member_with_later_data_is_named(void **state)
 {
     (void)state;
     cluster_begin(3, 3);
@@ -274,37 +291,122 @@ static void a_member_that_was_not_restored_is_named(void **state)
     marks(true, "new");
     restore("12", true);
     start("12");
-    assert_waits(1, "stop node 3, restore its volume, run kvd --restored");
+    assert_waits(1, "node 3 was not restored, and has later data; to keep that");
     restore("3", true);
     start("3");
     assert_serves("123", "old");
     cluster_free();
 }
 
-static void trusted_nodes_continue_without_a_member(void **state)
+static void trust_begins_a_generation_only_if_it_is_needed(void **state)
+{
+    static const struct {
+        const char *all, *copied, *absent, *running;
+        bool begins;
+    } rows[] = {
+        {"123", "123", "", "123", false},  {"123", "1", "", "123", false},
+        {"123", "1", "3", "12", true},     {"12345", "1", "5", "1234", false},
+        {"12345", "3", "45", "123", true}, {"12345", "12", "5", "1234", true},
+        {"123", "", "3", "12", false},
+    };
+
+    (void)state;
+    for (size_t k = 0, i = 0; i < KV_ARRAY_COUNT(rows); i = ++k / 2) {
+        uint32_t count = (uint32_t)strlen(rows[i].all);
+        uint64_t rev;
+
+        net = cluster_new(count, count, count);
+        marks(true, "old");
+        snapshot(rows[i].copied);
+        rev = rev_of(1);
+        stop(rows[i].all);
+        restore(rows[i].copied, false);
+        trust(k % 2 == 0 ? rows[i].copied : "");
+        EACH(id, rows[i].all)
+        {
+            net->nodes[id].config.trust_data = k % 2 == 1;
+        }
+        start(rows[i].running);
+        net_run_ms(net, 4000);
+        assert_serves(rows[i].running, "old");
+        assert_int_equal(generation_is_in_use(net->nodes[1].node), rows[i].begins);
+        assert_int_equal(rev_of(1) - rev > 100000, rows[i].begins);
+        start(rows[i].absent);
+        assert_serves(rows[i].all, "again");
+        cluster_free();
+    }
+}
+
+static void a_voter_that_another_node_reaches_is_not_absent(void **state)
 {
     (void)state;
     cluster_begin(3, 3);
     snapshot("12");
     marks(true, "new");
-    stop("3");
     restore("12", true);
+    trust("12");
+    net_cut(net, 1, 3, true);
     start("12");
-    assert_waits(1, "run kvd --trusted");
-    stop("12");
-    EACH(id, "12")
-    {
-        assert_int_equal(rollback_detect_trust(offline(id)), 0);
-    }
-    start("123");
-    assert_serves("12", "old");
-    assert_abandoned("3", "kvctl node replace 3");
-    net_wipe(net, 3);
-    start("3");
-    net_run_ms(net, 5000);
-    assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
-    assert_serves("123", "again");
+    assert_waits(1, "only other nodes reach node 3");
+    assert_waits(2, "has later data");
     cluster_free();
+}
+
+static void trust_needs_voters_of_every_group(void **state)
+{
+    char absent[3] = "", present[6] = "";
+
+    (void)state;
+    cluster_begin(5, 5);
+    for (uint32_t id = 1; id <= 5; id++) {
+        char *set = absent[1] == '\0' && node_group(net->nodes[id].node, 1) != NULL
+                        ? absent
+                        : present;
+
+        set[strlen(set)] = (char)('0' + id);
+    }
+    stop(absent);
+    trust(present);
+    start(present);
+    assert_waits((uint32_t)(present[0] - '0'), "kvctl help rescue");
+    start(absent);
+    assert_serves("12345", "old");
+    cluster_free();
+}
+
+static void a_crash_during_a_call_loses_neither_a_write_nor_the_jump(void **state)
+{
+    static const char *const victims[] = {"1", "2", "12"};
+
+    (void)state;
+    for (uint32_t row = 0; row < 36; row++) {
+        uint64_t rev;
+
+        if (!fault_sample_has(row)) {
+            continue;
+        }
+        cluster_begin(3, 3);
+        snapshot("1");
+        marks(true, "new");
+        net_run_ms(net, 100);
+        rev = rev_of(2);
+        stop("3");
+        restore("1", false);
+        trust("1");
+        start("1");
+        while (!net->nodes[2].node->is_held) {
+            net_run_ms(net, 10);
+            assert_true(net->nodes[1].node->now_ms <
+                        net->nodes[1].node->start_ms + 20000);
+        }
+        net_run_ms(net, (uint64_t)row * row);
+        stop(victims[row % 3]);
+        start(victims[row % 3]);
+        net_run_ms(net, 5000);
+        assert_serves("12", "new");
+        assert_true(rev_of(2) - rev > 100000);
+        cluster_free();
+    }
 }
 
 static void an_empty_member_learns_why_it_waits(void **state)
@@ -316,7 +418,7 @@ static void an_empty_member_learns_why_it_waits(void **state)
     net_wipe(net, 3);
     restore("12", true);
     start("123");
-    assert_waits(1, "waits for node 3");
+    assert_waits(1, "waits for node 3, whose disk is empty");
     assert_waits(3, "kvctl node replace 3");
     cluster_free();
 }
@@ -411,7 +513,10 @@ static void releases_without_generations_are_judged_by_the_map(void **state)
     assert_int_equal(net->nodes[3].node->map.nodes_count, 3);
     net_wipe(net, 4);
     add("4");
-    restart_at_level("34", LEVEL_PROGRESS);
+    restore("2", false); /* It rejoins without learning of the generation. */
+    restart_at_level("2", LEVEL_PROGRESS - 1);
+    restart_at_level("234", LEVEL_PROGRESS);
+    assert_true(net->nodes[2].up && generation_is_in_use(net->nodes[2].node));
     stop("2");
     net_run_ms(net, 3000);
     marks(true, "again");
@@ -548,6 +653,136 @@ static bool check_says(const char *words)
     return says;
 }
 
+/* Reverts machines to their snapshots, starts them undeclared, and writes. */
+static void boot_reverted(const char *nodes, const char *value)
+{
+    stop("123");
+    EACH(id, nodes)
+    {
+        mem_store_put_back(net->nodes[id].store, images[id], true);
+    }
+    start(nodes);
+    net_run_ms(net, 2000);
+    marks(true, value);
+    marks(true, value);
+}
+
+static void all_declare(void)
+{
+    stop("123");
+    declare("123");
+    start("123");
+}
+
+/* Every replica has the leader's log, also after a restart. */
+static void assert_one_history(const char *value)
+{
+    net_run_ms(net, 15000);
+    assert_false(check_says("\"conflict\""));
+    net->lines_count = 0;
+    assert_serves("123", value);
+    stop("123");
+    start("13");
+    assert_serves("13", "again");
+}
+
+/* Node 3 has a shorter or longer log, with an older, equal or newer term. */
+static void a_declared_restore_continues_the_log_of_the_majority(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 18; row++) {
+        if (!fault_sample_has(row)) {
+            continue;
+        }
+        cluster_begin(3, 3);
+        snapshot("12");
+        for (uint32_t i = 0; i < row % 3; i++) {
+            stop("123");
+            net_start_ready(net);
+        }
+        assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 3600000);
+        for (uint32_t i = 0; i <= row / 3 % 3; i++) {
+            marks(true, "lost");
+        }
+        boot_reverted("12", "boot");
+        all_declare();
+        if (row >= 9) {
+            net_run_ms(net, 100 * (uint64_t)(row - 8));
+            stop("3");
+            start("3");
+        }
+        net_run_ms(net, 5000);
+        assert_true(net_lines(net, "node=3 group=1 replica=discarded") > 0);
+        assert_one_history("boot");
+        cluster_free();
+    }
+}
+
+static void a_compacted_log_of_another_history_is_not_chosen(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    net->nodes[3].config.log_window = 8;
+    for (uint32_t i = 0; i < 6; i++) {
+        stop("123");
+        net_start_ready(net);
+        marks(true, "lost");
+        net_run_ms(net, 3000);
+    }
+    boot_reverted("12", "boot");
+    all_declare();
+    net_run_ms(net, 5000);
+    assert_int_equal(net_lines(net, "node=3 group=0 replica=discarded"), 1);
+    assert_int_equal(net_lines(net, "state=differs"), 0);
+    assert_one_history("boot");
+    cluster_free();
+}
+
+static void three_conflicting_copies_become_one(void **state)
+{
+    struct mem_image *third;
+
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("123");
+    boot_reverted("13", "any");
+    boot_reverted("12", "other");
+    marks(true, "any");
+    third = mem_store_image(net->nodes[3].store);
+
+    boot_reverted("13", "further");
+    marks(true, "any");
+    stop("3");
+    mem_store_put_back(net->nodes[3].store, third, true);
+    mem_image_free(third);
+    all_declare();
+    assert_one_history("any");
+    cluster_free();
+}
+
+static void a_conflict_in_later_entries_still_halts(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("3");
+    marks(true, "new");
+    restore("3", true);
+    all_declare();
+    assert_serves("123", "new");
+    snapshot("12");
+    marks(true, "lost");
+    boot_reverted("12", "boot");
+    start("3");
+    net_run_ms(net, 10000);
+    assert_true(check_says("node 3 has a log that conflicts"));
+    assert_true(check_says("run kvd --restored on each node"));
+    assert_int_equal(net_lines(net, "replica=discarded"), 0);
+    all_declare();
+    assert_one_history("boot");
+    cluster_free();
+}
+
 enum loss {
     LOSS_DOWN,
     LOSS_NEW_DISK,
@@ -610,10 +845,7 @@ static void a_lost_newest_copy_is_reported_with_a_remedy_that_works(void **state
         net->lines_count = 0; /* Node 3 may have logged its damage. */
         net_wipe(net, 3);
         declare("12");
-        EACH(id, "12")
-        {
-            assert_int_equal(rollback_detect_trust(offline(id)), 0);
-        }
+        trust("12");
         start("123");
         net_run_ms(net, 10000);
         assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
@@ -718,8 +950,15 @@ int main(int argc, char **argv)
         cmocka_unit_test(copies_across_a_membership_change_continue_from_the_newest),
         cmocka_unit_test(a_learner_with_the_newest_copy_passes_it_on),
         cmocka_unit_test(copies_that_would_mix_two_maps_do_not_start),
-        cmocka_unit_test(a_member_that_was_not_restored_is_named),
-        cmocka_unit_test(trusted_nodes_continue_without_a_member),
+        cmocka_unit_test(a_member_with_later_data_is_named),
+        cmocka_unit_test(trust_begins_a_generation_only_if_it_is_needed),
+        cmocka_unit_test(a_voter_that_another_node_reaches_is_not_absent),
+        cmocka_unit_test(trust_needs_voters_of_every_group),
+        cmocka_unit_test(a_crash_during_a_call_loses_neither_a_write_nor_the_jump),
+        cmocka_unit_test(a_declared_restore_continues_the_log_of_the_majority),
+        cmocka_unit_test(a_compacted_log_of_another_history_is_not_chosen),
+        cmocka_unit_test(three_conflicting_copies_become_one),
+        cmocka_unit_test(a_conflict_in_later_entries_still_halts),
         cmocka_unit_test(an_empty_member_learns_why_it_waits),
         cmocka_unit_test(one_restored_node_catches_up),
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),

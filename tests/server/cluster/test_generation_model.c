@@ -7,9 +7,11 @@
  * subset of the reports, and of restarts and writes. There is one group.
  *
  * A history is the log up to one of the three moments, or the log after the one write
- * of a generation.
+ * of a generation. Reverted machines that were started may have made such a write on an
+ * older moment, so that the copies conflict.
  * Tier: ci */
 #include "server/cluster/generation_rule.h"
+#include "tests/lib/fault_sample.h"
 #include "tests/server/model_search.h"
 
 enum {
@@ -31,6 +33,8 @@ enum bug {
     BUG_ANY_COPY,      /* Any directory of the parent generation may enter. */
     BUG_NEWEST_FOUNDS, /* Node 1 assumes that the others wait for it. */
     BUG_NO_TICKET,
+    BUG_TRUST_VOTES, /* A trusted copy runs and votes, without a generation. */
+    BUG_NO_DISCARD,  /* A founder keeps a log that conflicts with the chosen one. */
     BUGS_COUNT,
 };
 
@@ -129,6 +133,9 @@ static void report_fill(struct model *m, const struct world *w, uint32_t from,
     r->state = n->state;
     r->ticket = m->bug == BUG_NO_TICKET ? 0 : n->ticket;
     r->is_trusted = n->is_trusted;
+    r->is_suspected = n->is_suspected;
+    /* A call may be based on other reports than those that the receiver has. */
+    r->is_calling = n->is_trusted && generation_report_is_held(r) && !n->is_rescued;
     r->known_incarnation = (members >> to & 1) != 0 ? to + 1 : 0;
     r->epoch =
         1u + is_prefix(w, LATEST, n->history) + (n->is_rescued ? RESCUE_EPOCHS : 0);
@@ -182,8 +189,7 @@ static uint8_t found(struct model *m, struct world *w,
 
         g->founders |= (uint8_t)(1u << at);
         g->tickets[at] = (uint8_t)made->founders[i].ticket;
-        if (!g->is_rescue &&
-            m->reports[at].logs[0].last.index == made->starts[0].last.index) {
+        if (!g->is_rescue && at + 1 == made->starts[0].node) {
             g->start = w->nodes[at].history;
         }
     }
@@ -212,11 +218,21 @@ static bool decide(struct model *m, struct world w, uint32_t self, uint32_t seen
         n->generation = found(m, &w, &view);
     } else if (d.step == GENERATION_ENTER || d.step == GENERATION_ADVANCE) {
         n->generation = (uint8_t)d.report->generation.id;
+    } else if (d.step == GENERATION_HOLD) {
+        n->state = GENERATION_COPIED;
     } else {
         return false;
     }
     if (d.step == GENERATION_FOUND || d.step == GENERATION_ENTER) {
+        const struct model_generation *g = &w.generations[n->generation];
+
+        if (n->state == GENERATION_RESTORED && n->ticket == g->tickets[self] &&
+            !g->is_rescue && !is_prefix(&w, n->history, g->start) &&
+            m->bug != BUG_NO_DISCARD) {
+            n->history = 0;
+        }
         n->state = GENERATION_RUNNING;
+        n->is_suspected = n->is_suspected && !d.ends_suspicion;
         n->ticket = n->is_trusted = 0;
     }
     search_add(&m->search, &w);
@@ -224,7 +240,8 @@ static bool decide(struct model *m, struct world w, uint32_t self, uint32_t seen
 }
 
 /* The node is elected by `voters` and commits a write. Rollbacks within one generation
- * are the subject of raft/rollback.h, so the first generation writes nothing more. */
+ * are the subject of raft/rollback.h, so in the first one only unsuspected nodes
+ * vote. */
 static void commit_write(struct model *m, struct world w, uint32_t self,
                          uint32_t voters)
 {
@@ -232,7 +249,7 @@ static void commit_write(struct model *m, struct world w, uint32_t self,
     struct model_generation *g = &w.generations[leader.generation];
     uint32_t members = members_of(&w, &leader);
 
-    if (leader.generation == 0 || g->has_written || (voters & ~members) != 0 ||
+    if (g->has_written || (voters & ~members) != 0 ||
         __builtin_popcount(voters) <= __builtin_popcount(members) / 2 ||
         (m->bug != BUG_NO_FLOOR && !is_prefix(&w, g->start, leader.history))) {
         return;
@@ -242,6 +259,7 @@ static void commit_write(struct model *m, struct world w, uint32_t self,
             continue;
         }
         if (!runs_with(m, &w, self, i) ||
+            (leader.generation == 0 && w.nodes[i].is_suspected) ||
             !is_prefix(&w, w.nodes[i].history, leader.history)) {
             return;
         }
@@ -282,6 +300,7 @@ static void attempts_add(struct model *m, struct world w)
         for (uint32_t i = ADDED + 1; i < NODES; i++) {
             w.nodes[i] = (struct model_node){.state = GENERATION_RESTORED,
                                              .ticket = w.attempt,
+                                             .is_suspected = 1,
                                              .is_clone = is_clone};
         }
         w.is_complete = true;
@@ -339,7 +358,12 @@ static void starts_add(struct model *m)
          .history = LATEST,
          .ticket = 1,
          .is_suspected = 1},
-        {.state = GENERATION_RESTORED, .history = 0, .ticket = 1, .is_trusted = 1},
+        {.state = GENERATION_RESTORED,
+         .history = 0,
+         .ticket = 1,
+         .is_trusted = 1,
+         .is_suspected = 1},
+        {.state = GENERATION_COPIED, .history = 0, .is_trusted = 1, .is_suspected = 1},
         {.state = GENERATION_RESTORED, .history = 0, .ticket = 1, .is_suspected = 1},
         {.state = GENERATION_RESTORED, .history = 1, .ticket = 1, .is_suspected = 1},
         {.state = GENERATION_COPIED, .history = 0, .is_suspected = 1},
@@ -349,10 +373,28 @@ static void starts_add(struct model *m)
     for (uint32_t all = 0; all < 2 * count * count * count; all++) {
         struct world w = {.generations_count = 1, .attempt = 1, .is_complete = true};
 
+        if (m->bug == BUG_NONE && !fault_sample_has(all)) {
+            continue;
+        }
         w.nodes[ADDED] = choices[all % 2];
         for (uint32_t i = ADDED + 1, rest = all / 2; i < NODES; i++, rest /= count) {
             w.nodes[i] = choices[rest % count];
             w.is_complete &= w.nodes[i].history != LATEST && !w.nodes[i].is_trusted;
+            if (m->bug == BUG_TRUST_VOTES && w.nodes[i].is_trusted &&
+                w.nodes[i].ticket == 0) {
+                w.nodes[i] = (struct model_node){.state = GENERATION_RUNNING};
+            }
+        }
+        search_add(&m->search, &w);
+    }
+    for (uint32_t all = 0; all < 27; all++) { /* Conflicting copies, all declared. */
+        struct world w = {.generations_count = 1, .attempt = 2, .is_complete = true};
+
+        w.generations[0].has_written = true;
+        w.nodes[ADDED].state = STOPPED;
+        for (uint32_t i = ADDED + 1, rest = all; i < NODES; i++, rest /= 3) {
+            w.nodes[i] = choices[1];
+            w.nodes[i].history = (uint8_t)(rest % 3 == 2 ? WRITTEN : rest % 3);
         }
         search_add(&m->search, &w);
     }
@@ -393,8 +435,10 @@ static void the_rules_hold_in_every_state(void **state)
 static void each_rule_is_needed(void **state)
 {
     static const char *const violations[BUGS_COUNT] = {
-        [BUG_NO_CHECK] = MIXED, [BUG_COUNTER] = MIXED,        [BUG_NO_FLOOR] = MIXED,
-        [BUG_ANY_COPY] = MIXED, [BUG_NEWEST_FOUNDS] = RIVALS, [BUG_NO_TICKET] = STUCK,
+        [BUG_NO_CHECK] = MIXED,       [BUG_COUNTER] = MIXED,
+        [BUG_NO_FLOOR] = MIXED,       [BUG_ANY_COPY] = MIXED,
+        [BUG_NEWEST_FOUNDS] = RIVALS, [BUG_NO_TICKET] = STUCK,
+        [BUG_TRUST_VOTES] = MIXED,    [BUG_NO_DISCARD] = MIXED,
     };
     uint32_t states;
 

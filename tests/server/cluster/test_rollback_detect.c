@@ -141,11 +141,11 @@ static void an_operator_can_clear_the_suspicion(void **state)
     net->nodes[3].config.trust_data = true;
     assert_int_equal(net_start(net, 3), 0);
     assert_int_equal(net_start(net, 2), 0);
-    assert_true(net_run_until(net, net_is_ready, NULL, 10000));
+    assert_true(net_run_until(net, net_is_ready, NULL, 15000));
     expect_all(net, 2, "old"); /* Hence this is never automatic. */
     net_kill(net, 3);
     assert_int_equal(net_start(net, 3), 0);
-    assert_int_equal(net_lines(net, "rollback detection is off"), 2);
+    assert_int_equal(net_lines(net, "data=trusted"), 2);
     net_free(net);
 }
 
@@ -163,7 +163,7 @@ static void trust_applies_to_one_state_of_the_directory(void **state)
         assert_int_equal(net_start(net, 2), 0);
         for (int start = 0; start < 2; start++) {
             assert_int_equal(net_start(net, 3), 0);
-            net_run_ms(net, 3000);
+            net_run_ms(net, start == 0 ? 13000 : 3000);
             put_all(net, 2, "newer");
             net_kill(net, 3);
         }
