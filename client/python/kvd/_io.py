@@ -71,8 +71,8 @@ class Wait(NamedTuple):
     flags: list[Flag]
     until: float
 
-    def __await__(self) -> Generator["Wait", Ready, Ready]:
-        return (yield self)
+    def __await__(self) -> Generator["Wait", Any, Ready]:
+        return cast(Ready, (yield self))
 
 
 @dataclasses.dataclass(frozen=True)
