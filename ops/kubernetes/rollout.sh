@@ -31,6 +31,15 @@ list_pods() {
   "${kubectl[@]}" get pods -l app=kvd,statefulset.kubernetes.io/pod-name -o "jsonpath={range .items[*]}$pod $state{'\\n'}{end}"
 }
 
+# Prints a line for each pod that the scheduler or the kubelet says it cannot start.
+pending_reasons() {
+  local why='{.status.conditions[?(@.type=="PodScheduled")].message}{.status.containerStatuses[*].state.waiting.message}'
+  why=$("${kubectl[@]}" get pods -l app=kvd -o "jsonpath={range .items[*]}  {.metadata.name}: $why{'\\n'}{end}" | grep -v ': $')
+  [ -z "$why" ] || printf '\n%s' "$why"
+  [[ $why != *anti-affinity* ]] ||
+    printf '\n  Each node needs its own host. For a trial, apply the component one-host, and run: kubectl delete pods -l app=kvd'
+}
+
 # check_without POD: an added node's ID is the start of its --join value.
 check_without() {
   "${kubectl[@]}" exec "$1" -c kvd -- sh -c \
@@ -69,7 +78,7 @@ step() {
     echo "all $replicas pods are up to date and ready"
     exit 0
   fi
-  reason="not ready:$unready"
+  reason="not ready:$unready$(pending_reasons)"
   [[ -z $unready || $unready == " $next" ]] || return 1
   if [ -z "$unready" ] && $checks; then
     reason="kvctl check fails in $next: $(check_without "$next" 2>&1)" || return 1

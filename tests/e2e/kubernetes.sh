@@ -5,11 +5,11 @@
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
 . "$(dirname "$0")/lib.sh"
-tests=33
+tests=37
 plan $tests
 
 PATH=$tools/kubernetes/bin:$PATH
-if ! { hash etcd kube-apiserver kube-controller-manager kubectl jq openssl && "$python" -c 'import yaml'; } 2> /dev/null; then
+if ! { hash etcd kube-{apiserver,controller-manager,scheduler} kubectl jq openssl && "$python" -c 'import yaml'; } 2> /dev/null; then
   skip_all $tests kubernetes "needs etcd, the Kubernetes servers, kubectl, jq, openssl and python3-yaml"
   done_testing
 fi
@@ -215,11 +215,40 @@ ok "the manual's rebuild replaces the nodes' claims and keeps that of the contin
 enable_follow() {
   sed -i 's/^# components/components/; s/newName: kvd/newName: registry.test\/kvd/' "$work/kvd/kustomization.yaml" &&
     k create -k "$work/kvd" --dry-run=client -o json | jq -se '.[] | select(.metadata.name == "kvd-backup-follow").spec |
-      .replicas == 1 and all(.template.spec.containers[]; .image == "registry.test/kvd:latest")'
+      .replicas == 1 and all(.template.spec.containers[]; (.image | test("^registry.test/kvd:[0-9]")) and .imagePullPolicy == "IfNotPresent")'
 }
 ok "the kustomization gives the continuous backup its image, but not the number of nodes" enable_follow
 use_namespace server-side baseline
 must k apply --server-side -f $released
 must bash -e <(block sh OnDelete)
 ok "after the manual's patch, server-side apply updates the manifest of 0.4.0" k apply --server-side -k "$manifests"
+
+# ---- one host, with a real scheduler ----
+
+must kubectl delete statefulsets,jobs,pods --all --all-namespaces --wait=false
+use_namespace laptop restricted
+serve kube-scheduler --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false
+must kubectl create -f - << END
+{apiVersion: v1, kind: Node, metadata: {name: laptop, labels: {kubernetes.io/hostname: laptop}},
+ status: {capacity: {pods: "9", memory: 4Gi}}}
+END
+must kubectl taint node laptop node.kubernetes.io/not-ready-
+must cp -r "$manifests" "$work/laptop"
+cat >> "$work/laptop/kustomization.yaml" << END # There is no storage driver.
+patches:
+- target: {kind: StatefulSet}
+  patch: |
+    - {op: remove, path: /spec/volumeClaimTemplates}
+    - {op: add, path: /spec/template/spec/volumes/-, value: {name: data, emptyDir: {}}}
+END
+rollout_says() { ready_after_rollout --no-check && grep "$1" "$work/rollout.log"; }
+scheduled() { [ "$(k get pods --field-selector spec.nodeName=laptop -o name | wc -l)" -eq "$1" ]; }
+must k apply -k "$work/laptop"
+ok "on one host, rollout.sh prints why a pod is pending" within 30 rollout_says 'kvd-.: .*anti-affinity'
+ok "and names the component one-host" rollout_says one-host
+echo 'components: [one-host]' >> "$work/laptop/kustomization.yaml"
+ok "that component applies without a warning" k apply --warnings-as-errors -k "$work/laptop"
+must within 30 has statefulset '.status.observedGeneration == .metadata.generation'
+must k delete pods -l app=kvd --force # No kubelet confirms the deletion.
+ok "all three pods are then scheduled" within 30 scheduled 3
 done_testing

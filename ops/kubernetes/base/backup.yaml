@@ -29,6 +29,7 @@ spec:
           containers:
           - name: backup
             image: kvd
+            imagePullPolicy: IfNotPresent
             env:
             - {name: KVCTL_ENDPOINTS, value: "kvd-0.kvd:7410,kvd-1.kvd:7410,kvd-2.kvd:7410"}
             command: [kvctl, backup, /backup/kvd/, --keep, "7", --timeout, 1m]

@@ -44,9 +44,15 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
           - {labelSelector: {matchLabels: {app: kvd}}, topologyKey: kubernetes.io/hostname}
+      topologySpreadConstraints:
+      - labelSelector: {matchLabels: {app: kvd}}
+        topologyKey: topology.kubernetes.io/zone
+        maxSkew: 1
+        whenUnsatisfiable: ScheduleAnyway
       containers:
       - name: kvd
         image: kvd
+        imagePullPolicy: IfNotPresent
         env:
         - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}

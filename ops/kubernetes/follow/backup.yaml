@@ -25,6 +25,7 @@ spec:
       containers:
       - name: backup
         image: kvd
+        imagePullPolicy: IfNotPresent
         env: [] # from kustomization.yaml
         command: [kvctl, backup, /backup/kvd/, --follow]
         args: [--keep-for, 7d]
@@ -41,6 +42,7 @@ spec:
       # replaced, which is when the files are needed.
       - name: shell
         image: kvd
+        imagePullPolicy: IfNotPresent
         env: [] # from kustomization.yaml
         command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
         securityContext:
