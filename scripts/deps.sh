@@ -7,8 +7,10 @@
 #   up         build without kvjepsen's hiredis; for root also redis-cli and curl, for the README
 #   test       build, and what `make test` needs
 #   ci         test, and what the longer stages need: clang, linters, shells, clients, a browser
-#   old        what kvd 0.1.0 needs, for the mixed-version tests
+#   old        what earlier releases need, for the mixed-version tests
 #   deb        what `make deb` needs
+#   static     what `make static` needs
+#   container-test   what `make container-test` needs
 #   wheel      what `make wheel` needs
 #   deb-test   what tests in empty Debian roots need
 #   arm64      clang and qemu-user, and the libraries for arm64, unpacked into $BUILD/tools
@@ -28,13 +30,13 @@ set -u
 # A|B: the first of these that the Debian release has.
 build_packages="gcc libc6-dev make pkg-config libuv1-dev libmsgpack-dev liblmdb-dev
   libxxhash-dev libllhttp-dev|node-llhttp libjansson-dev liblua5.1-0-dev lua-cjson-dev
-  libisal-dev libmd-dev libssl-dev liburing-dev"
+  libisal-dev libssl-dev liburing-dev"
 jepsen_packages="libhiredis-dev"
 test_packages="$jepsen_packages libcmocka-dev python3 python3-msgpack lmdb-utils procps"
 wheel_packages="python3-pip python3-setuptools python3-wheel"
 ci_packages="clang libclang-rt-dev clang-format-14|clang-format clang-tidy lld shellcheck curl
   python3-pynvim python3-yaml ca-certificates iproute2 nftables openssl redis-tools python3-redis
-  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 gunicorn libnghttp2-dev
+  jq zstd rsync btrfs-progs e2fsprogs mandoc zsh fish systemd mypy pyflakes3 gunicorn libnghttp2-dev libmd-dev
   golang-go $wheel_packages python3-venv git valgrind chromium-headless-shell|chromium"
 npm_packages="msgpack5rpc@1.1.0 ioredis@6.2.0 redis@6.4.0 axe-core@4.14.1
   eslint@9.39.5 @eslint/js@9.39.5 globals@17.15.1"
@@ -58,8 +60,13 @@ for kind in "${@:-build}"; do
       # npm conflicts with a Node.js that came from elsewhere.
       command -v npm > /dev/null || want="$want nodejs npm"
       ;;
-    old) want="$want $build_packages libinih-dev" ;;
+    old) want="$want $build_packages libinih-dev libmd-dev" ;;
     deb) want="$want $build_packages build-essential debhelper dh-python python3" ;;
+    static)
+      want="$want $build_packages zlib1g-dev libzstd-dev" # For the static OpenSSL of Debian 13.
+      command -v dpkg-query > /dev/null || { echo "The static programs can be built only on Debian." >&2 && exit 2; }
+      ;;
+    container-test) want="$want mmdebstrap iproute2 nftables buildah docker-compose python3-yaml jq curl" ;;
     wheel) want="$want $wheel_packages" ;;
     deb-test)
       want="$want lintian mmdebstrap iproute2 e2fsprogs"
@@ -71,7 +78,7 @@ for kind in "${@:-build}"; do
     kubernetes) want_kubernetes=1 && continue ;;
     python) want_pythons='3.9 3.10 3.11 3.12.1 3.13 3.14' && continue ;;
     tools) want_tools=1 && continue ;;
-    *) echo "usage: deps.sh build|up|test|ci|old|deb|wheel|deb-test|arm64|bench|etcd|kubernetes|python|tools ..." >&2; exit 2 ;;
+    *) echo "usage: deps.sh build|up|test|ci|old|deb|static|container-test|wheel|deb-test|arm64|bench|etcd|kubernetes|python|tools ..." >&2; exit 2 ;;
   esac
   kinds="$kinds $kind"
 done
@@ -90,8 +97,9 @@ conda_install() {
 [ -z "$want_kubernetes" ] || conda_install kubernetes kube-apiserver kubernetes-server kubernetes-client etcd
 for version in $want_pythons; do conda_install "python$version" python "python=$version"; done
 
-# On other systems the Makefile names a library that pkg-config does not find.
+# On other systems the build itself says what is missing.
 command -v dpkg-query > /dev/null || exit 0
+[ "$("$(dirname "$0")/missing.sh" --manager)" = apt-get ] || exit 0
 
 is_installed() {
   local package
@@ -132,7 +140,8 @@ done
 if [ -n "$missing" ]; then
   if [ "$(id -u)" -ne 0 ]; then
     echo "kvd needs packages that are not installed:${missing//|/ or }" >&2
-    echo "Install them with this command (as root, without sudo), then try again:" >&2
+    echo "To build without root, see docs/install.md#other-systems." >&2
+    echo "Otherwise install them with this command (as root, without sudo), then try again:" >&2
     printf 'sudo %q%s\n' "$(realpath "$0")" "$kinds"
     exit 2
   fi

@@ -82,6 +82,22 @@ static void on_sigbus(int number)
     _exit(UV_ENV_EXIT_DATA);
 }
 
+static void on_early_signal(int number)
+{
+    _exit(128 + number);
+}
+
+/* The kernel discards a signal for which process 1 has no handler. */
+static void signals_prepare_early(void)
+{
+    struct sigaction end = {.sa_handler = on_early_signal};
+
+    if (getpid() == 1) {
+        sigaction(SIGTERM, &end, NULL);
+        sigaction(SIGINT, &end, NULL);
+    }
+}
+
 static void signals_prepare(void)
 {
     struct sigaction ignore = {.sa_handler = SIG_IGN};
@@ -554,6 +570,9 @@ static int kvd_open(struct kvd *k)
     }
     k->level = preflight_level_read(k->config.data_dir);
     local_names_set(&k->config);
+#ifdef KV_WITHOUT_LUA
+    k->config.node.disable_scripts = true;
+#endif
     rc =
         node_new(&k->config.node, &k->env.env, k->store, &k->node, error, sizeof error);
     if (rc == KV_EDENIED) {
@@ -807,6 +826,20 @@ static bool streams_hold(void)
     return fd >= 0 && close(fd) == 0;
 }
 
+static void version_print(void)
+{
+    puts("kvd " KV_VERSION_STRING);
+#ifdef KV_WITHOUT_LUA
+    puts("built without Lua: Redis scripts are refused");
+#endif
+#ifdef KV_WITHOUT_URING
+    puts("built without liburing");
+#endif
+#ifdef KV_WITHOUT_ISAL
+    puts("built without ISA-L");
+#endif
+}
+
 int main(int argc, char **argv)
 {
     char error[CONFIG_ERROR_BYTES];
@@ -818,6 +851,7 @@ int main(int argc, char **argv)
         kv_mem_free(k);
         return status;
     }
+    signals_prepare_early();
     if (!streams_hold() || k == NULL) {
         complain("out of memory, or /dev/null is missing");
         return UV_ENV_EXIT_BROKEN;
@@ -835,7 +869,7 @@ int main(int argc, char **argv)
         (action == CONFIG_MAN ? config_man : config_man_file)(stdout);
         status = fflush(stdout) == 0 ? 0 : UV_ENV_EXIT_DATA;
     } else if (action == CONFIG_VERSION) {
-        puts("kvd " KV_VERSION_STRING);
+        version_print();
         status = 0;
     } else {
         memory_fit(&k->config);

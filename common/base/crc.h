@@ -1,7 +1,7 @@
 /* common/base/crc.h - CRC32C for records and frames, CRC16 for slots.
  *
  * CRC32C (Castagnoli, RFC 3720 appendix B.4) guards every stored record and every
- * peer frame; it needs ISA-L, so code that is part of libkv cannot use it. CRC16 is
+ * peer frame; it may need ISA-L, so code that is part of libkv cannot use it. CRC16 is
  * XMODEM's (polynomial 0x1021, start 0), which Redis Cluster uses for slots.
  */
 #ifndef KV_COMMON_BASE_CRC_H

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-/* The deprecated SHA256_*() functions do not allocate, so they cannot fail. */
+/* The deprecated SHA*_*() functions do not allocate, so they cannot fail. */
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -59,6 +59,21 @@ void secret_hash(struct kv_bytes first, struct kv_bytes second,
     (void)SHA256_Update(&sha, second.data, second.len);
     (void)SHA256_Final(out, &sha);
     secret_wipe(&sha, sizeof sha);
+}
+
+void secret_sha1_text(struct kv_bytes data, char out[41])
+{
+    uint8_t hash[SHA_DIGEST_LENGTH];
+    SHA_CTX sha;
+
+    (void)SHA1_Init(&sha);
+    (void)SHA1_Update(&sha, data.data, data.len);
+    (void)SHA1_Final(hash, &sha);
+    for (size_t i = 0; i < sizeof hash; i++) {
+        *out++ = "0123456789abcdef"[hash[i] >> 4];
+        *out++ = "0123456789abcdef"[hash[i] & 15];
+    }
+    *out = '\0';
 }
 
 bool secret_hash_password(const uint8_t salt[SECRET_SALT_BYTES],

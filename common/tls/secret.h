@@ -27,6 +27,8 @@ bool secret_is_generated(struct kv_bytes text);
 /* Computes the SHA-256 of `first` followed by `second`, such as a salt and a secret. */
 void secret_hash(struct kv_bytes first, struct kv_bytes second,
                  uint8_t out[SECRET_HASH_BYTES]);
+/* Writes the SHA-1 in hex. It names Redis scripts, and must protect nothing. */
+void secret_sha1_text(struct kv_bytes data, char out[41]);
 /* Runs scrypt (N=2^14, r=8, p=1): about 70 ms and 16 MiB. False if out of memory. */
 KV_MUST_CHECK bool secret_hash_password(const uint8_t salt[SECRET_SALT_BYTES],
                                         struct kv_bytes password,

@@ -61,6 +61,7 @@ struct shape {
 };
 
 enum {
+    FIELDS_MAX = 96,
     COLUMNS_MAX = 255, /* Per list, including columns added by later versions. */
     ITEMS_MAX = 1024 * 1024,
 };
@@ -88,10 +89,10 @@ enum {
         FIELD(type, field, LIST), .shape = &(of), .most = (count),                 \
                                   .count_at = offsetof(struct type, field##_count) \
     }
-#define SHAPE(name, type, is_sorted, ...)                                        \
-    static const struct field name##_fields[] = {__VA_ARGS__};                   \
-    _Static_assert(KV_ARRAY_COUNT(name##_fields) <= 64, "each field has a bit"); \
-    static const struct shape name = {name##_fields, sizeof(struct type),        \
+#define SHAPE(name, type, is_sorted, ...)                                           \
+    static const struct field name##_fields[] = {__VA_ARGS__};                      \
+    _Static_assert(KV_ARRAY_COUNT(name##_fields) <= FIELDS_MAX, "too many fields"); \
+    static const struct shape name = {name##_fields, sizeof(struct type),           \
                                       KV_ARRAY_COUNT(name##_fields), is_sorted}
 
 /* clang-format off */
@@ -154,6 +155,7 @@ SHAPE(diag_shape, diag, false,
       PLAIN(diag, uptime_ms, NUMBER),
       PLAIN(diag, waiting, TEXT),
       PLAIN(diag, trusts_data, FLAG),
+      PLAIN(diag, refuses_scripts, FLAG),
       PLAIN(diag, is_stopping, FLAG),
       PLAIN(diag, wants_to_lead, FLAG),
       PLAIN(diag, wall_at_ms, NUMBER),
@@ -424,7 +426,7 @@ static void texts_empty(const struct shape *s, void *base)
 /* Sets *out to the field, or to NULL if the name is unknown. Returns false if the name
  * is not a string or is a duplicate. */
 static bool field_find(const struct shape *s, const msgpack_object *name,
-                       uint64_t *io_seen, const struct field **out)
+                       bool io_seen[FIELDS_MAX], const struct field **out)
 {
     struct kv_bytes text;
 
@@ -435,9 +437,9 @@ static bool field_find(const struct shape *s, const msgpack_object *name,
     for (uint32_t k = 0; k < s->count; k++) {
         if (strlen(s->fields[k].name) == text.len &&
             memcmp(s->fields[k].name, text.data, text.len) == 0) {
-            bool is_new = (*io_seen >> k & 1) == 0;
+            bool is_new = !io_seen[k];
 
-            *io_seen |= 1ull << k;
+            io_seen[k] = true;
             *out = &s->fields[k];
             return is_new;
         }
@@ -516,11 +518,12 @@ static int rows_read(const struct shape *s, const msgpack_object *list, uint32_t
 {
     const struct field *columns[COLUMNS_MAX];
     uint32_t width = list[0].via.array.size;
-    uint64_t seen = 0, before = 0;
+    bool seen[FIELDS_MAX] = {false};
+    uint64_t before = 0;
     int rc = 0;
 
     for (uint32_t k = 0; k < width; k++) {
-        if (!field_find(s, &list[0].via.array.ptr[k], &seen, &columns[k])) {
+        if (!field_find(s, &list[0].via.array.ptr[k], seen, &columns[k])) {
             return KV_EPROTO;
         }
     }
@@ -598,13 +601,13 @@ static int value_read(const struct field *f, const msgpack_object *o,
 static int struct_read(const struct shape *s, const msgpack_object *o,
                        struct arena *arena, void *base)
 {
-    uint64_t seen = 0;
+    bool seen[FIELDS_MAX] = {false};
     int rc = o->type == MSGPACK_OBJECT_MAP ? 0 : KV_EPROTO;
 
     for (uint32_t i = 0; rc == 0 && i < o->via.map.size; i++) {
         const struct field *f;
 
-        if (!field_find(s, &o->via.map.ptr[i].key, &seen, &f)) {
+        if (!field_find(s, &o->via.map.ptr[i].key, seen, &f)) {
             return KV_EPROTO;
         }
         rc = f != NULL ? value_read(f, &o->via.map.ptr[i].val, arena, base) : 0;

@@ -130,6 +130,7 @@ struct diag {
     uint64_t uptime_ms;
     const char *waiting; /* Why the node does not serve: "CONDITION; REMEDY". */
     bool trusts_data;    /* --trust-data */
+    bool refuses_scripts;
     bool is_stopping;
     bool wants_to_lead; /* --lead */
     uint64_t wall_at_ms;

@@ -1,5 +1,6 @@
 /* rpc/admin/health_node.c - health checks of disks, limits, clocks and TLS. */
 #include "rpc/admin/health_internal.h"
+#include "rpc/feature_level.h"
 #include "rpc/user.h"
 
 enum {
@@ -458,6 +459,29 @@ static void of_auth(struct checker *j)
     }
 }
 
+static bool refuses_scripts(const struct diag *f)
+{
+    return f->refuses_scripts;
+}
+
+/* Older nodes do not report it. */
+static bool runs_scripts(const struct diag *f)
+{
+    return !f->refuses_scripts && f->level_max >= LEVEL_COALESCE;
+}
+
+static void of_scripts(struct checker *j)
+{
+    if (nodes_that(j, runs_scripts).count > 0) {
+        add_for_nodes(j, (struct topic){HEALTH_WARN, "scripts-differ", 0},
+                      refuses_scripts,
+                      "Redis scripts are refused, unlike on other nodes, so they fail "
+                      "for some keys",
+                      "set --disable-scripts on all nodes, or on none and use builds "
+                      "with Lua (kvd --version)");
+    }
+}
+
 void health_of_machines(struct checker *j)
 {
     uint32_t full = 0, given = 0;
@@ -484,6 +508,7 @@ void health_of_machines(struct checker *j)
         of_clocks(j);
     }
     of_spare_connections(j);
+    of_scripts(j);
     add_for_nodes(
         j, (struct topic){HEALTH_WARN, "trust-data", 0}, trusts_data,
         "--trust-data is set, so an older copy of the data directory would give up "

@@ -47,6 +47,7 @@ static void running_find(const struct diag_report *r, struct reach *out)
         }
     }
     has_majority = is_majority(out->running & voting, voters);
+    KV_ASSERT(out->count <= KV_NODES_MAX);
     for (uint32_t i = 0; i < out->count; i++) {
         const struct diag_node *n = &r->nodes[i];
         bool is_down = n->is_port_closed || diag_is_waiting(&n->diag) ||

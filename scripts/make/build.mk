@@ -12,7 +12,8 @@ TLS_SRC     := $(wildcard common/tls/*.c)
 RAFT_SRC    := $(wildcard raft/*.c)
 RPC_SRC     := $(wildcard rpc/*.c rpc/*/*.c)
 STORAGE_SRC := $(wildcard storage/*.c)
-SERVER_SRC  := $(filter-out server/main.c,$(wildcard server/*.c server/*/*.c server/*/*/*.c))
+UNUSED_SRC  := server/redis/eval/$(if $(filter LUA,$(LACKS)),script%,without_lua.c)
+SERVER_SRC  := $(filter-out server/main.c $(UNUSED_SRC),$(wildcard server/*.c server/*/*.c server/*/*/*.c))
 KVCTL_SRC   := $(wildcard client/kvctl/*.c client/kvctl/*/*.c)
 CLIENT_SRC  := $(wildcard client/*.c)
 JEPSEN_SRC  := $(filter-out jepsen/main.c jepsen/layer/%,$(wildcard jepsen/*.c jepsen/*/*.c))
@@ -71,11 +72,10 @@ define keep_text
 endef
 
 # -Werror does not change an object, so it is not among the flags that cause a rebuild.
-$(O)/flags: FORCE | need-uv need-uring need-msgpack need-xxhash need-tls
+$(O)/flags: FORCE | need-uv need-msgpack need-xxhash need-tls
 	$(call keep_text,$(CC) $(ALL_CFLAGS) | $(ALL_LDFLAGS))
-$(call obj,common/base/crc32c.c): | need-isal
 $(call obj,$(STORAGE_SRC)): | need-lmdb
-$(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
+$(call obj,$(SERVER_SRC) server/main.c): | need-lmdb need-llhttp need-jansson
 $(call obj,$(KVCTL_SRC) $(JEPSEN_SRC)): | need-jansson
 $(O)/jepsen/redis.o: private ALL_CPPFLAGS += $(CFLAGS_hiredis)
 $(O)/jepsen/redis.o: | need-hiredis
@@ -207,12 +207,13 @@ LTO_SRC := $(if $(strip $(LTO)),$(filter $(KVD_SRC),$(wildcard $(addsuffix .c,co
   $(addprefix server/lock/,group_fence*) \
   $(addprefix server/request/,admission conn* lane level_gate range reply request* resolve router)))))
 LTO_OBJ := $(LTO_SRC:%.c=$(O)/lto/%.o)
-$(O)/lto/flags: FORCE | need-isal need-lmdb need-lua51 need-cjson need-md need-llhttp need-jansson
+$(O)/lto/flags: FORCE | need-lmdb need-llhttp need-jansson
 	$(call keep_text,$(LTO))
 $(eval $(call archive,$(O)/libkvd.a,$(call obj,$(filter-out server/main.c $(LTO_SRC),$(KVD_SRC))) $(LLHTTP_OBJ)))
 
 $(O)/kvd: $(call obj,server/main.c) $(if $(LTO_OBJ),$(LTO_OBJ) $(O)/libkvd.a,$(PRODUCT))
 	$(call link,$(if $(LTO_OBJ),$(CFLAGS_release) -fPIE $(CFLAGS) $(LTO)) $(PRODUCT_LIBS))
+	$(if $(LACKS),@printf 'kvd is built without %s.\n' $(foreach l,$(LACKS),'$(LACKS_$(l))'))
 
 $(O)/kvctl: $(call obj,$(KVCTL_SRC) $(wildcard rpc/admin/*.c)) $(LIBCLIENT)
 	$(call link,$(LIBS_msgpack) $(LIBS_uv) $(LIBS_uring) $(LIBS_tls) $(LIBS_jansson) -lm)

@@ -47,45 +47,73 @@ export TSAN_OPTIONS ?= suppressions='$(CURDIR)/tests/tsan.supp'
 
 # ---- libraries ------------------------------------------------------------------
 
-# $(1) our name, $(2) its pkg-config modules (the first that exists counts), $(3) its Debian
-# package. Sets LIBS_name and CFLAGS_name; both can be given on the command line instead.
-# What is compiled against a library has need-NAME as an order-only prerequisite.
+# $(1) our name, $(2) its pkg-config modules (the first that fits counts), $(3) its lowest
+# version, $(4) the first version that is too new. Sets LIBS_name and CFLAGS_name; both can be
+# given on the command line instead. What is compiled against a required library has need-NAME
+# as an order-only prerequisite.
 define library
-MODULE_$(1) := $$(shell for m in $(2); do $$(PKG_CONFIG) --exists $$$$m 2>/dev/null && echo $$$$m && break; done)
-LIBS_$(1)   := $$(if $$(MODULE_$(1)),$$(shell $$(PKG_CONFIG) --libs $$(MODULE_$(1))))
+ABOUT_$(1)  := $(1):$(lastword $(2)):$(3)
+MODULE_$(1) := $$(shell for m in $(if $(filter $(1),$(WITHOUT:lua=cjson)),,$(2)); do $$(PKG_CONFIG) --exists $$$$m \
+  $(if $(3),'>=' $(3)) $(if $(4),$$$$m '<' $(4)) 2>/dev/null && echo $$$$m && break; done)
+LIBS_$(1)   := $$(if $$(MODULE_$(1)),$$(call libs_of,$$(MODULE_$(1))))
 CFLAGS_$(1) := $$(if $$(MODULE_$(1)),$$(patsubst -I%,-isystem%,$$(shell $$(PKG_CONFIG) --cflags $$(MODULE_$(1)))))
 LIBRARY_CFLAGS += $$(CFLAGS_$(1))
 .PHONY: need-$(1)
 need-$(1):
-	$$(if $$(LIBS_$(1))$$(CFLAGS_$(1)),,$$(error $$(PKG_CONFIG) does not find the library $(firstword $(2)); \
-	  install its development files (Debian: $(3)) or set PKG_CONFIG_PATH))
+	$$(if $$(call lacking,$(1))$$(TOOLS_MISSING),$$(call missing_report,$(1)))
 endef
-$(eval $(call library,uv,libuv,libuv1-dev))
-$(eval $(call library,uring,liburing,liburing-dev))
-$(eval $(call library,msgpack,msgpack-c msgpack,libmsgpack-dev))
-$(eval $(call library,lmdb,lmdb,liblmdb-dev))
-$(eval $(call library,xxhash,libxxhash,libxxhash-dev))
-$(eval $(call library,isal,libisal,libisal-dev))
-$(eval $(call library,jansson,jansson,libjansson-dev))
-$(eval $(call library,tls,openssl,libssl-dev))
-$(eval $(call library,lua51,lua5.1 lua-5.1 lua51,liblua5.1-0-dev))
-$(eval $(call library,cjson,lua5.1-cjson,lua-cjson-dev))
-$(eval $(call library,md,libmd,libmd-dev))
-$(eval $(call library,llhttp,libllhttp,libllhttp-dev; on Debian 12 node-llhttp))
-$(eval $(call library,cmocka,cmocka,libcmocka-dev))
-$(eval $(call library,nghttp2,libnghttp2,libnghttp2-dev))
-LIBS_lua := $(LIBS_cjson) $(LIBS_lua51) $(LIBS_md) -lm
+lacking = $(strip $(foreach l,$(1),$(if $(LIBS_$(l))$(CFLAGS_$(l)),,$(l))))
+REQUIRED := uv msgpack lmdb xxhash jansson tls llhttp $(if $(filter all,$(or $(MAKECMDGOALS),all)),hiredis cmocka)
+TOOLS_MISSING := $(if $(shell command -v $(firstword $(CC))),,cc:$(firstword $(CC)))
+missing_report = $(shell PKG_CONFIG='$(PKG_CONFIG)' scripts/missing.sh $(TOOLS_MISSING) \
+  $(if $(shell command -v $(firstword $(PKG_CONFIG))),,pkgconf:pkg-config) \
+  $(foreach l,$(call lacking,$(sort $(REQUIRED) $(1))),$(ABOUT_$(l))) >&2)$(error install what is named above, and try again)
 
-# Debian 12 has llhttp only as C sources, in the package node-llhttp.
-LLHTTP_DIR ?= /usr/share/llhttp
-LLHTTP_SRC := $(if $(LIBS_llhttp),,$(wildcard $(addprefix $(LLHTTP_DIR)/,llhttp.c api.c http.c)))
-ifneq ($(LLHTTP_SRC),)
-  CFLAGS_llhttp := -isystem/usr/share/include/llhttp
+# For `make static`: all libraries but glibc come from their archives.
+ifdef KV_STATIC
+  libs_of = $(foreach w,$(shell $(PKG_CONFIG) --static --libs $(1)),\
+    $(or $(filter -lm -ldl -lrt -lpthread -l:%,$(w)),$(w:-l%=-l:lib%.a)))
+else
+  libs_of = $(shell $(PKG_CONFIG) --libs $(1))
 endif
 
+$(eval $(call library,uv,$(if $(KV_STATIC),libuv-static) libuv,1.34))
+$(eval $(call library,uring,liburing,2.2))
+$(eval $(call library,msgpack,msgpack-c msgpack,3.0))
+$(eval $(call library,lmdb,lmdb,0.9,1.0))
+$(eval $(call library,xxhash,libxxhash,0.8))
+$(eval $(call library,isal,libisal))
+$(eval $(call library,jansson,jansson,2.14))
+$(eval $(call library,tls,openssl,3.0))
+$(eval $(call library,lua51,lua5.1 lua-5.1 lua51))
+$(eval $(call library,cjson,lua5.1-cjson))
+$(eval $(call library,llhttp,libllhttp,8.0))
+$(eval $(call library,cmocka,cmocka))
+$(eval $(call library,nghttp2,libnghttp2))
+
+# LMDB itself installs no pkg-config file.
+ifneq ($(call lacking,lmdb),)
+  LIBS_lmdb := $(shell $(CC) $(CPPFLAGS) $(CFLAGS) $(LIBRARY_CFLAGS) -include lmdb.h -fsyntax-only -x c - \
+    <<< '_Static_assert(MDB_VERSION_MAJOR == 0, "");' 2> /dev/null && echo -llmdb)
+endif
+
+# llhttp can be compiled from its sources: those of a release, or of Debian 12's node-llhttp.
+LLHTTP_DIR ?= $(or $(wildcard llhttp),/usr/share/llhttp)
+LLHTTP_SRC := $(if $(LIBS_llhttp),,$(wildcard $(foreach d,/ /src/,$(addprefix $(LLHTTP_DIR)$(d),llhttp.c api.c http.c))))
+ifneq ($(LLHTTP_SRC),)
+  CFLAGS_llhttp := -isystem$(or $(wildcard $(LLHTTP_DIR)/include),/usr/share/include/llhttp)
+endif
+
+# The optional libraries that are missing, or named as in WITHOUT='lua uring isal'.
+LACKS := $(strip $(if $(call lacking,lua51 cjson),LUA) $(if $(call lacking,uring),URING) $(if $(call lacking,isal),ISAL))
+LACKS_LUA   := Lua 5.1 and lua-cjson: Redis scripts are refused
+LACKS_URING := liburing: many connections take more system calls
+LACKS_ISAL  := ISA-L: checksums of large values take longer
+LIBS_lua := $(if $(filter LUA,$(LACKS)),,$(LIBS_cjson) $(LIBS_lua51)) -lm
+
 ALL_CPPFLAGS := -std=gnu11 -D_GNU_SOURCE -I. -DKV_VERSION_STRING='"$(VERSION)"' \
-  $(sort $(LIBRARY_CFLAGS) $(CFLAGS_llhttp)) $(CPPFLAGS)
+  $(sort $(LIBRARY_CFLAGS) $(CFLAGS_llhttp) $(LACKS:%=-DKV_WITHOUT_%)) $(CPPFLAGS)
 # Only kvjepsen uses hiredis, so its flags are not among those of every object.
-$(eval $(call library,hiredis,hiredis,libhiredis-dev))
+$(eval $(call library,hiredis,hiredis))
 ALL_CFLAGS  = $(ALL_CPPFLAGS) $(WARN) $(CFLAGS_$(MODE)) -fPIE $(CFLAGS)
 ALL_LDFLAGS = $(LDFLAGS_$(MODE)) $(LDFLAGS)

@@ -5,6 +5,10 @@
 TEST_SRC := $(wildcard tests/*/test_*.c tests/*/*/test_*.c tests/*/*/*/test_*.c)
 TEST_BIN := $(patsubst %.c,$(O)/%,$(TEST_SRC))
 $(call obj,$(TEST_SRC) $(TESTLIB_SRC) $(FIXTURE_SRC)): | need-cmocka need-lmdb need-jansson
+.PHONY: need-optional
+$(call obj,$(TEST_SRC)): | need-optional
+need-optional:
+	$(if $(filter LUA URING,$(LACKS)),$(error the unit tests need Lua 5.1, lua-cjson and liburing; run them on Debian))
 # Most tests take longer to optimize than to run. These spend their time in their own code.
 TEST_OPTIMIZED := %/test_random.c %/test_coordinator_model.c %/test_journal.c %/test_linear_search.c \
   %/test_quorum_rule.c tests/sim/%

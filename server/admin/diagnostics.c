@@ -271,6 +271,7 @@ static void own_fill(struct builder *m, struct diag *f)
                        .uptime_ms = n->now_ms - n->start_ms,
                        .waiting = n->waiting_for,
                        .trusts_data = n->config.trust_data,
+                       .refuses_scripts = n->config.disable_scripts,
                        .is_stopping = n->phase == NODE_STOPPING,
                        .wants_to_lead = n->config.wants_to_lead,
                        .wall_at_ms = n->env->ops->wall_ms(n->env),

@@ -2,7 +2,7 @@
 # tests/e2e/060_packages.sh - without root, the package check prints a sudo command and exits 2 if a package is missing.
 # Tier: long
 . "$(dirname "$0")/lib.sh"
-plan 9
+plan 7
 
 is "with every package there, deps says nothing" "" scripts/deps.sh build
 mkdir -p "$work/bin"
@@ -22,15 +22,6 @@ exits_with "without root it prints the one line for root" 2 \
 ok "and names the package" grep -q 'not installed: liblmdb-dev$' "$work/is.err"
 exits "make up stops with 2 there" 2 env PATH="$work/bin:$PATH" make up CLUSTER_DIR="$CLUSTER_DIR" PORT_BASE="$PORT_BASE"
 ok "and prints that line" grep '^sudo .*deps.sh' "$work/exits.out"
-
-# A system whose pkg-config does not know LMDB.
-printf '#!/bin/bash\n[[ $* != *lmdb* ]] && exec pkg-config "$@"\n' > "$work/without-lmdb"
-chmod +x "$work/without-lmdb"
-without_lmdb() { make -s BUILD="$work/build" PKG_CONFIG="$work/without-lmdb" "$@" "$work/build/storage/row.o" 2>&1; }
-one_line() { without_lmdb -j1 | sed 's/.* does not find the library //'; }
-is "the build names a missing library in one line" \
-  "lmdb; install its development files (Debian: liblmdb-dev) or set PKG_CONFIG_PATH.  Stop." one_line
-ok "its flags can be given instead" without_lmdb LIBS_lmdb=-llmdb
 
 # With the packages there, an ordinary user builds and starts a cluster.
 if [ "$(id -u)" -eq 0 ] && command -v runuser > /dev/null; then

@@ -8,6 +8,13 @@
 #include "common/base/crc.h"
 #include "common/base/prng.h"
 
+/* The code of a build without ISA-L. */
+uint32_t fallback_crc32c(uint32_t crc, const void *data, size_t len);
+#define KV_WITHOUT_ISAL 1
+#define kv_crc32c       fallback_crc32c
+#include "common/base/crc32c.c" /* NOLINT(bugprone-suspicious-include) */
+#undef kv_crc32c
+
 enum {
     BYTES_MAX = 2300, /* Long enough for ISA-L's block loops and their remainders. */
     SHIFTS = 8,
@@ -96,6 +103,24 @@ static void any_place_in_memory_will_do(void **state)
     }
 }
 
+static void the_fallbacks_agree_with_the_library(void **state)
+{
+    uint8_t bytes[BYTES_MAX + SHIFTS];
+    uint32_t crc = 0;
+
+    (void)state;
+    fill(bytes, sizeof bytes, 10);
+    for (size_t shift = 0; shift < SHIFTS; shift++) {
+        for (size_t len = 0; len <= BYTES_MAX; len++) {
+            uint32_t want = kv_crc32c(crc, bytes + shift, len);
+
+            assert_int_equal(fallback_crc32c(crc, bytes + shift, len), want);
+            assert_int_equal(~crc_by_table(~crc, bytes + shift, len), want);
+            crc = want;
+        }
+    }
+}
+
 static void continues_from_any_sum(void **state)
 {
     uint8_t bytes[BYTES_MAX];
@@ -118,6 +143,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(every_length_is_that_of_the_definition),
         cmocka_unit_test(crc16_is_that_of_the_definition),
         cmocka_unit_test(any_place_in_memory_will_do),
+        cmocka_unit_test(the_fallbacks_agree_with_the_library),
         cmocka_unit_test(continues_from_any_sum),
     };
 

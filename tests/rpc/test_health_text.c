@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/admin/health_internal.h"
+#include "rpc/feature_level.h"
 #include "rpc/map.h"
 
 static struct arena arena;
@@ -529,6 +530,15 @@ static void describes_damage_and_scrubber_findings(void **state)
     f->differing = 1;
     FINDS("differing", "bad 2 node 2: replicas of a group hold different data -> "
                        "search the logs for state=differs\n");
+    f->refuses_scripts = true;
+    FINDS("scripts-differ", ""); /* The others are too old to report it. */
+    world_diag(1)->level_max = LEVEL_COALESCE;
+    FINDS("scripts-differ",
+          "warn 2 node 2: Redis scripts are refused, unlike on other nodes, so they "
+          "fail for some keys -> set --disable-scripts on all nodes, or on none and "
+          "use builds with Lua (kvd --version)\n");
+    world_diag(1)->refuses_scripts = true;
+    FINDS("scripts-differ", "");
     f->is_uring_off = true;
     FINDS("io-uring",
           "note 2 node 2: io_uring is off, so writes are slightly slower\n");

@@ -25,7 +25,7 @@ BEGIN {
                     "storage/failpoint.h " raft_public
     may["server/apply"] = util " server/apply/ rpc/ storage/store.h storage/state.h " \
                           raft_public
-    may["server/redis/eval"] = util " server/redis/eval/ server/apply/ rpc/ storage/store.h"
+    may["server/redis/eval"] = util " server/redis/eval/ server/apply/ rpc/ storage/store.h common/tls/secret.h"
     may["client"] = "common/ client/ rpc/"
     may["jepsen"] = "common/ jepsen/ rpc/ client/kv.h client/url.h"
     may["jepsen/remote"] = may["jepsen"] " client/kvctl/core/"

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "common/tls/secret.h"
 #include "common/base/step_size.h"
 #include "server/apply/effect.h"
 #include "server/apply/fields.h"
@@ -552,4 +553,9 @@ void eval_keys_each(struct kv_bytes body, struct arena *arena,
             }
         }
     }
+}
+
+void eval_script_name(struct kv_bytes text, char out[41])
+{
+    secret_sha1_text(text, out);
 }

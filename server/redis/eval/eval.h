@@ -52,8 +52,14 @@ enum {
 /* The error of an EVAL_LOOSE batch in the wrong slot, followed by the correct slot. */
 #define EVAL_ELSEWHERE "KVDSLOT "
 
+#ifdef KV_WITHOUT_LUA
+#define EVAL_SCRIPTS_DISABLED                                          \
+    "ERR scripts are disabled, because a node was built without Lua; " \
+    "see kvd --version on each node"
+#else
 #define EVAL_SCRIPTS_DISABLED \
     "ERR scripts are disabled; to run them, start every node without --disable-scripts"
+#endif
 
 struct eval_head {
     uint8_t db;

@@ -1,8 +1,6 @@
 /* server/redis/eval/script.c - EVAL: compiles a script and runs it within limits. */
 #include "server/redis/eval/script.h"
 
-#include <sha1.h>
-
 #include "common/base/err.h"
 #include "server/apply/fields.h"
 
@@ -542,9 +540,4 @@ bool eval_script_check(struct eval *r, const struct eval_world *w, struct kv_byt
                    r->error != 0 ? "TRYAGAIN no memory for the script" : r->failure);
     }
     return !eval_has_failed(r);
-}
-
-void eval_script_name(struct kv_bytes text, char out[41])
-{
-    (void)SHA1Data(text.data, text.len, out);
 }

@@ -3,7 +3,6 @@
  * functions charge their work first. */
 #include "server/redis/eval/script.h"
 
-#include <lua-cjson.h>
 #include <lualib.h>
 #include <math.h>
 
@@ -212,6 +211,9 @@ static int math_randomseed(lua_State *lua)
 }
 
 /* ---- cjson ---- */
+
+/* Only Debian has a header for lua-cjson. */
+int luaopen_cjson(lua_State *lua);
 
 static int json_encode(lua_State *lua)
 {
