@@ -91,6 +91,12 @@ tier_long() {
   if part packages; then
     stage deb - deb-test
   fi
+  if part container; then
+    stage container - container-test
+  fi
+  if part conda; then
+    stage conda - conda-test
+  fi
   if part kubernetes; then
     stage kubernetes - kubernetes-test
   fi

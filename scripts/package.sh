@@ -4,13 +4,15 @@
 #   package.sh dist VERSION    $BUILD/kvd-VERSION.tar.gz
 #   package.sh deb VERSION     the same, then $BUILD/deb/*.deb; symbols in $BUILD/deb/debug/
 #   package.sh wheel VERSION   $BUILD/wheel/*.whl, the Python client
+#   package.sh static VERSION FILE...   $BUILD/kvd-VERSION-linux-ARCH.tar.gz, from the programs in
+#                              $BUILD/static/build and the notices of the packages that own the FILEs
 #
 # It packs the files that git knows, as they are now; without git, those that the tar file
 # had. Nothing is written outside $BUILD.
 # Env: BUILD (build), JOBS (1).
 set -euo pipefail
 umask 022
-name=kvd-${2:?usage: package.sh dist|deb|wheel VERSION}
+name=kvd-${2:?usage: package.sh dist|deb|wheel|static VERSION}
 mkdir -p "${BUILD:-build}"
 build=$(cd "${BUILD:-build}" && pwd)
 
@@ -58,6 +60,26 @@ deb() {
   echo "Install them: sudo apt install $(printf %q "$out")/*.deb"
 }
 
+static() {
+  local file package license out
+  out=$name-linux-$(uname -m)
+  rm -rf "$build/static/$out"
+  mkdir -p "$build/static/$out/notices"
+  for file; do
+    package=$(dpkg-query -S "$(realpath "$file")") || die "no package owns $file, so its notice is unknown"
+    package=${package%%:*}
+    { dpkg-query -W "$package" && cat "/usr/share/doc/$package/copyright"; } > "$build/static/$out/notices/$package"
+  done
+  cd "$build/static"
+  for license in /usr/share/common-licenses/*; do
+    ! grep -rqwF "$license" "$out/notices" || cp "$license" "$out/notices/"
+  done
+  install -s build/kvd build/kvctl "$out/"
+  tar -c --owner=0 --group=0 --numeric-owner --sort=name "$out" | gzip -9n > "$out.tar.gz"
+  mv "$out.tar.gz" "$build/"
+  echo "$build/$out.tar.gz needs $(objdump -T "$out"/kv* | grep -o 'GLIBC_[0-9.]*' | sort -V | sed -n '$s/GLIBC_/glibc /p')"
+}
+
 # setuptools writes into the source directory, so it gets a copy.
 wheel() {
   local out=$build/wheel
@@ -75,5 +97,6 @@ case $1 in
   dist) dist; echo "$build/$name.tar.gz" ;;
   deb) dist; deb ;;
   wheel) wheel ;;
-  *) die "usage: package.sh dist|deb|wheel VERSION" ;;
+  static) static "${@:3}" ;;
+  *) die "usage: package.sh dist|deb|wheel|static VERSION" ;;
 esac

@@ -22,7 +22,7 @@ part = $(word $(1),$(subst :, ,$(2)))
 place = '$(DESTDIR)$($(call part,3,$(1)))/$(call part,4,$(1))'
 put = $(foreach f,$(1),install -D -m $(call part,1,$(f)) $(call part,2,$(f)) $(call place,$(f)) &&) true
 
-.PHONY: install install-service uninstall dist wheel deb deb-test debian-test kubernetes-test python-test
+.PHONY: install install-service uninstall dist static static-pack wheel deb deb-test debian-test conda-test container-test kubernetes-test python-test
 install: server client $(MADE) ## install programs, libkv, manual pages, completion (DESTDIR= PREFIX= LIBDIR= MANDIR=)
 	$(Q)install -d '$(DESTDIR)$(BINDIR)' '$(DESTDIR)$(LIBDIR)/pkgconfig' '$(DESTDIR)$(INCDIR)'
 	$(Q)install -m 755 $(O)/kvd $(O)/kvctl '$(DESTDIR)$(BINDIR)/'
@@ -49,14 +49,25 @@ install-service: install ## install, and add the systemd units, the user kvd and
 uninstall: ## remove the installed files, except the configuration and the data
 	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
 	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
-	$(Q)rmdir $(foreach d,$(addprefix kvd/kubernetes/,base follow tls) kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
+	$(Q)rmdir $(foreach d,$(addprefix kvd/kubernetes/,base follow one-host tls) kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
 	  '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
 	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \
 	  '$(DESTDIR)$(LIBDIR)/pkgconfig/libkv.pc'
 
-dist: ## create the source archive $(BUILD)/kvd-VERSION.tar.gz
+# Only the source archive is named on standard output, and it needs no packages.
+dist: ## create the source archive $(BUILD)/kvd-VERSION.tar.gz and, on Debian, the archive of `make static`
 	@BUILD='$(BUILD)' scripts/package.sh dist '$(VERSION)'
+	@if scripts/deps.sh static; then $(SUB) static; else echo 'Only the source archive was created.'; fi >&2
+
+# Debian has no static ISA-L.
+static: ## create $(BUILD)/kvd-VERSION-linux-ARCH.tar.gz, whose kvd and kvctl need only glibc
+	@scripts/deps.sh static
+	+@$(MAKE) $(PARALLEL) MODE=release BUILD='$(BUILD)/static/build' KV_STATIC=1 WITHOUT=isal static-pack
+
+static-pack: $(O)/kvd $(O)/kvctl
+	@BUILD='$(O)/../..' scripts/package.sh static '$(VERSION)' /usr/include/xxhash.h $(firstword $(LLHTTP_SRC)) \
+	  $(foreach l,$(sort $(filter -l:%,$(PRODUCT_LIBS))),$(shell $(CC) -print-file-name=$(l:-l:%=%)))
 
 wheel: ## build the Python client's wheel in $(BUILD)/wheel
 	@scripts/deps.sh wheel
@@ -75,6 +86,13 @@ deb-test: ## install, upgrade, remove and purge the Debian packages in an empty 
 kubernetes-test: ## apply ops/kubernetes to a real API server and controller manager; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh kubernetes
 	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/e2e/kubernetes.sh
+
+conda-test: all ## build as an ordinary user with only conda-forge's packages, and test a mixed cluster; needs micromamba
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n conda -t 3600 -j 1 tests/e2e/conda.sh
+
+container-test: server client static ## test the archive of `make static`, the image and compose.yaml, without a container engine
+	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh container-test
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n container -t 3600 tests/e2e/archive.sh tests/e2e/compose.sh
 
 python-test: server client ## test the Python client on Python 3.10 to 3.14; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh python

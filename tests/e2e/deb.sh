@@ -64,19 +64,19 @@ image_build() {
   local verb rest
   while read -r verb rest; do
     case $verb in
-      COPY) (cd "$debs" && eval "cp ${rest% *} '$root${rest##* }'") ;;
+      COPY) cp "$debs"/{kvd,kvctl}_*.deb "$root${rest##* }" ;;
       RUN) inside "$rest" ;;
       USER) image_user=$rest ;;
       ENTRYPOINT | CMD) image_command="$image_command ${rest//[][,]/}" ;;
       ARG | FROM | VOLUME | EXPOSE | '#') ;;
       *) echo "$verb is not known here"; false ;;
     esac || return
-  done < ops/Containerfile
+  done < <(sed '1,/^$/d' ops/Containerfile)
 }
 image_user='' image_command=''
 cp -a "$root" "$work/image"
 root=$work/image
-ok "the lines of the Containerfile work" image_build
+ok "the last stage of the Containerfile works" image_build
 is "its command serves, as user 10001" "hello 10001" serving \
   "setpriv --reuid ${image_user%:*} --regid ${image_user#*:} --clear-groups $image_command" \
   'kvctl put greeting hello > /dev/null; echo $(kvctl get greeting) $(stat -c %u /data/kvd)'

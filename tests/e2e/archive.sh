@@ -1,0 +1,41 @@
+#!/bin/bash
+# tests/e2e/archive.sh - the programs of `make static` serve with TLS and restore a backup, in a root that has only glibc.
+. "$(dirname "$0")/lib.sh"
+plan 6
+if ! unshare -m true 2> /dev/null; then
+  skip_all 6 archive "needs root"
+  done_testing
+fi
+
+root=$work/root
+archive=$BUILD/$("$BIN/kvd" --version | sed -n '1s/ /-/p')-linux-$(uname -m).tar.gz
+mkdir -p "$root"/{dev,proc,tmp}
+must tar -xf "$archive" -C "$root" --strip-components 1
+ldd "$root/kvd" | grep -oE '/[^ ]*/(libc|libm|ld-[^ ]*)\.so[.0-9]*' | xargs cp --parents -t "$root"
+echo "# $(du -h "$archive")"
+inside=(unshare -m --mount-proc="$root/proc" sh -c 'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$root")
+kvctl() { KVCTL_CONTEXT=/tls/root "${inside[@]}" /kvctl --timeout 60s "$@"; }
+
+pids=()
+nodes_start() {
+  local i members
+  members=$(for i in 1 2 3; do echo "$i=127.0.0.1:$(client_port "$i"):$(peer_port "$i")"; done | paste -sd ,)
+  for i in 1 2 3; do
+    "${inside[@]}" /kvd --id "$i" --data-dir "/$1$i" --tls "/tls/node$i" --initial-cluster "$members" >> "$work/$i.log" 2>&1 &
+    pids[i]=$!
+  done
+  within 30 kvctl check --without 1
+}
+nodes_stop() { kill "${pids[@]}" && wait "${pids[@]}"; }
+at_exit nodes_stop
+
+ok "each library has its notice" ls "$root"/notices/{*{uv1,msgpack,lmdb,xxhash,jansson,ssl,llhttp,lua5,cjson,uring}*,Apache-2.0}
+must "${inside[@]}" /kvctl cert create tls 127.0.0.1:{"$(client_port 1)","$(client_port 2)","$(client_port 3)"}
+ok "three nodes start with TLS" nodes_start first
+ok "they accept a write" kvctl put greeting hello
+ok "a backup is taken" kvctl backup /backup.jsonl
+must nodes_stop
+must nodes_start second
+ok "a new cluster restores it" kvctl restore /backup.jsonl
+is "and has the key" hello kvctl get greeting
+done_testing
