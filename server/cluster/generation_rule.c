@@ -118,8 +118,8 @@ static bool is_founder(const struct generation_report *own,
            is_member(own, r);
 }
 
-/* Returns true if most voters stored this last entry in its own term, which commits it
- * although none of them may have stored that fact. */
+/* A stored commit index lags. A last entry is also committed if another founder knows
+ * that, or if most voters have stored it in its own term. */
 static bool is_last_committed(const struct generation_view *view,
                               const struct generation_report *of, uint32_t group)
 {
@@ -129,9 +129,14 @@ static bool is_last_committed(const struct generation_view *view,
     for (uint32_t i = 0; i < view->count; i++) {
         const struct generation_log *log = log_find(view->others[i], group);
 
-        count += log != NULL && is_founder(view->own, view->others[i]) &&
-                 (log->flags & needed) == needed &&
-                 ((log->flags ^ of->logs[group].flags) & GENERATION_HASH) == 0;
+        if (log == NULL || !is_founder(view->own, view->others[i]) ||
+            ((log->flags ^ of->logs[group].flags) & GENERATION_HASH) != 0) {
+            continue;
+        }
+        if (log->commit == of->logs[group].last.index) {
+            return true;
+        }
+        count += (log->flags & needed) == needed;
     }
     return voters > 0 && count > voters / 2;
 }
