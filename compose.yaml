@@ -9,6 +9,7 @@ x-node: &node
   - --listen=0.0.0.0:7410
   - --peer=0.0.0.0:7411
   - --http=0.0.0.0:7412
+  - --allowed-hosts=host.docker.internal
   - --insecure
   stop_grace_period: 2m
   healthcheck:

@@ -34,7 +34,7 @@ int kv_conn_tls_begin(struct kv_conn *conn)
 void kv_conn_tls_end(struct kv_conn *conn)
 {
     if (conn->tls != NULL) {
-        tls_free(conn->tls);
+        tls_destroy(conn->tls);
     }
     conn->tls = NULL;
     conn->is_handshaking = false;

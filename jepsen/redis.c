@@ -91,7 +91,7 @@ static void conn_drop(struct redis_client *c)
             c->address =
                 c->address->ai_next != NULL ? c->address->ai_next : c->addresses;
         }
-        tls_free(c->conn->tls);
+        tls_destroy(c->conn->tls);
         redisReaderFree(c->conn->reader);
         uv_close((uv_handle_t *)&c->conn->tcp, on_closed);
         c->conn = NULL;

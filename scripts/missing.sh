@@ -51,6 +51,7 @@ names='' install=''
 for item; do
   IFS=: read -r name module version <<< "$item"
   found=$(${PKG_CONFIG:-pkg-config} --modversion "$module" 2> /dev/null)
+  [ -z "$version" ] || { [ "$name" = lmdb ] && version+=.x; } || version=">= $version"
   names+=", $module${version:+ $version}${found:+ (found $found)}"
   [[ -n $found && $manager != conda ]] || install+=$(package_of "$name")
 done

@@ -311,14 +311,14 @@ int tls_new(struct tls_context *c, enum tls_role role, const char *host,
     }
     if (bio == NULL || SSL_set_app_data(t->ssl, t) != 1 || !take_role(t)) {
         ERR_clear_error();
-        tls_free(t);
+        tls_destroy(t);
         return KV_ENOMEM;
     }
     *out = t;
     return 0;
 }
 
-void tls_free(struct tls *t)
+void tls_destroy(struct tls *t)
 {
     if (t == NULL) {
         return;

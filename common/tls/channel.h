@@ -1,6 +1,7 @@
 /* common/tls/channel.h - one TLS connection over byte buffers, without a socket.
  *
- *   tls_new ──► tls_handshake until it is done ──► tls_open and tls_seal ──► tls_free
+ *   tls_new ──► tls_handshake until it is done ──► tls_open and tls_seal ──►
+ * tls_destroy
  *
  * Functions append the bytes to send to `out`. Send them after an error too: they
  * contain the alert. A write never returns KV_EAGAIN.
@@ -34,7 +35,7 @@ struct tls;
  * address for TLS_IS_CLIENT, otherwise NULL. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int tls_new(struct tls_context *c, enum tls_role role, const char *host,
                           struct tls **out);
-void tls_free(struct tls *t);
+void tls_destroy(struct tls *t);
 
 /* Advances the handshake, consuming bytes from *io_in. The connecting side starts with
  * empty input. Returns 0 when done (pass the remaining input to tls_open()), KV_EAGAIN

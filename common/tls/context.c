@@ -542,6 +542,10 @@ static int load(struct load *l)
                         "system_default in openssl.cnf");
     }
 #endif
+    if (l->context->ssl == NULL && ERR_GET_LIB(ERR_peek_last_error()) == ERR_LIB_CONF) {
+        return wrong(l, "OpenSSL rejects its configuration file; correct openssl.cnf, "
+                        "or unset OPENSSL_CONF");
+    }
     if (l->context->ssl == NULL || !settings_make(l->context->ssl)) {
         return KV_ENOMEM;
     }

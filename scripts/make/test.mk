@@ -51,7 +51,7 @@ endef
 $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 # A test that includes tests/lib/NAME_fixture.h links all of tests/lib/NAME_fixture*.c.
 define fixture_rule
-$(patsubst %.c,$(O)/%,$(shell grep -l '^\#include "$(1).h"' $(TEST_SRC))): $(call obj,$(wildcard $(1)*.c))
+$(patsubst %.c,$(O)/%,$(shell grep -lF 'include "$(1).h"' $(TEST_SRC))): $(call obj,$(wildcard $(1)*.c))
 endef
 $(foreach f,$(basename $(wildcard tests/lib/*_fixture.h)),$(eval $(call fixture_rule,$(f))))
 # What these tests put something in front of.

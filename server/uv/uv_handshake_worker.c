@@ -46,7 +46,7 @@ static void batch_finish(struct uv_handshake_worker_batch *b, bool is_wanted)
         if (is_wanted && step->owner != NULL) {
             step->finish(step);
         } else {
-            tls_free(step->tls);
+            tls_destroy(step->tls);
         }
         buf_close(&step->came);
         buf_close(&step->out);

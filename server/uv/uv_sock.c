@@ -204,8 +204,8 @@ void uv_sock_free(struct uv_sock *s)
     } else {
         net->unplaced--;
     }
-    tls_free(s->tls);
-    tls_free(s->outer);
+    tls_destroy(s->tls);
+    tls_destroy(s->outer);
     s->magic = 0;
     kv_mem_free(s);
 }
@@ -216,7 +216,7 @@ static bool sock_redial(struct uv_sock *s)
     if (stream_init(&s->stream, &s->net->streams, &s->net->e->loop, s) != 0) {
         return false;
     }
-    tls_free(s->tls);
+    tls_destroy(s->tls);
     s->tls = NULL;
     queued_sub(s, s->queued);
     buf_return(s->net, &s->out);

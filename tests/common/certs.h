@@ -220,7 +220,7 @@ static inline void end_init(struct end *e, struct tls_context *c, enum tls_role 
 
 static inline void end_close(struct end *e)
 {
-    tls_free(e->tls);
+    tls_destroy(e->tls);
     buf_close(&e->out);
 }
 

@@ -3,7 +3,7 @@
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 13
+plan 14
 unset MAKEFLAGS CONDA_PREFIX
 
 # build HIDDEN-MODULES MAKE-ARGUMENT...
@@ -17,7 +17,7 @@ says "one run names all missing libraries, and the sources of llhttp" 2 '*jansso
 says "it names a missing compiler" 2 '*needs no-cc.*' build none -n server CC=no-cc
 printf 'Name: j\nDescription: j\nVersion: 2.13.1\nLibs: -ljansson\n' > "$work/jansson.pc"
 PKG_CONFIG_PATH=$work says "an old version is named, without a useless command" 2 \
-  '*jansson 2.14 (found 2.13.1).?Without root*' build none -n server
+  '*jansson >= 2.14 (found 2.13.1).?Without root*' build none -n server
 ok "LMDB needs no pkg-config file" grep -c -e -llmdb <(build lmdb -n server)
 ok "flags can replace such a file" build jansson -n server LIBS_jansson=-ljansson
 ok "a build says which optional libraries it lacks" grep 'built without.*Lua.*liburing.*ISA-L' \
@@ -41,6 +41,10 @@ if git -C "$checkout" rev-parse HEAD > /dev/null 2>&1; then
 else
   skip "core.autocrlf changes no script" "not a checkout"
 fi
+
+printf '%s\n' 'openssl_conf = a' 'config_diagnostics = 1' '[a]' 'alg_section = b' '[b]' 'foreign = yes' > "$work/openssl.cnf"
+says "the OpenSSL configuration of another system is named" 2 '*unset OPENSSL_CONF*' \
+  env OPENSSL_CONF="$work/openssl.cnf" "$BIN/kvd" --id 1 --data-dir "$work/data" --tls "$work" --check
 
 # Opening the pipe returns when kvd reads its settings.
 terminated_early() {

@@ -22,7 +22,7 @@ if [ "$3" = smoke ]; then
   settings="$settings WERROR=1"
 fi
 
-tests=$(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 2))
+tests=$(($("$e2e/readme.sh" list "$leave_out" | wc -l) + 3))
 plan $tests
 if why=$(root_impossible); then
   skip_all $tests "Debian $1" "$why"
@@ -52,4 +52,6 @@ checkout_make() {
 }
 ok "the sources are copied there, for $user" checkout_make || done_testing
 run_clients inside "cd /srv/kvd; runuser -u $user -- env $settings tests/e2e/readme.sh run '$leave_out'"
+# The names in static libraries differ between releases, and can clash with kvd's.
+ok "the static programs link" inside "cd /srv/kvd; make static CFLAGS=-O0 DEBUG_INFO= LTO="
 done_testing

@@ -24,7 +24,7 @@ void fake_auth_open(struct fake_auth *d, const struct fake_lock *lock, uint32_t 
 void fake_auth_close(struct fake_auth *d)
 {
     if (d->tls != NULL) {
-        tls_free(d->tls);
+        tls_destroy(d->tls);
     }
     d->tls = NULL;
 }

@@ -34,6 +34,7 @@ done | awk '
     return from == "top" || from == to || to == "core" || (from == "coord" && to == "kv")
   }
 
+  $1 ~ /without_lua/ { next } # A full build does not have it.
   $3 == "unbuilt" { print $1 ":1: has no object file; build it first"; next }
   { program = substr($1, 1, index($1, "/")) }
   $3 == "U" { caller[++count] = $1; symbol[count] = $2; key[count] = program $2; next }
