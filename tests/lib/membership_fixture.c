@@ -1,6 +1,7 @@
 /* tests/lib/membership_fixture.c - stubs of the node, its peers and its groups. */
 #include "tests/lib/membership_fixture.h"
 
+#include "server/cluster/generation.h"
 #include "server/cluster/cluster_map.h"
 
 struct membership_fixture fixture;
@@ -120,6 +121,13 @@ int node_group_open(struct node *n, group_id id)
     (void)n;
     trace_add("open group %u\n", id);
     return fixture.result;
+}
+
+struct raft_floor generation_floor(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return (struct raft_floor){0};
 }
 
 void handover_begin(struct node *n, struct group *g)
