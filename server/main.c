@@ -59,7 +59,6 @@ struct kvd {
     uv_timer_t status;
     struct banner_state shown; /* What the last status line said. */
     bool shown_once;
-    uint32_t level; /* As preflight_level_read() finds it. */
     struct reach_log reach;
     struct service service;
     uint64_t files_short; /* The limit of open files, if it is too low; else 0. */
@@ -221,9 +220,8 @@ static void on_status(uv_timer_t *timer)
     if (k->env.stopping) {
         return;
     }
-    if (k->node->map_known && k->node->map.level != k->level) {
-        k->level = k->node->map.level;
-        preflight_level_write(k->config.data_dir, k->level);
+    if (k->node->map_known) {
+        uv_monitor_level_set(k->env.monitor, k->node->map.level);
     }
     reach_log_update(&k->reach, k->node);
     status_tell(k, &now, line, sizeof line);
@@ -568,7 +566,6 @@ static int kvd_open(struct kvd *k)
     if (rc != 0) {
         return rc;
     }
-    k->level = preflight_level_read(k->config.data_dir);
     local_names_set(&k->config);
 #ifdef KV_WITHOUT_LUA
     k->config.node.disable_scripts = true;

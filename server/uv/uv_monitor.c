@@ -3,6 +3,7 @@
 
 #include "common/base/arena.h"
 #include "common/base/err.h"
+#include "server/admin/preflight.h"
 #include "server/uv/uv_env.h"
 #include "server/uv/uv_machine.h"
 #include "storage/store.h"
@@ -20,6 +21,7 @@ struct uv_monitor {
     uv_mutex_t mutex; /* Guards the rest. Never held during a check. */
     uv_cond_t cond;   /* Signaled when `stop` is set. */
     bool stop;
+    uint32_t level;
     int result;            /* From store_check_files(). KV_ELOST is final. */
     char text[TEXT_BYTES]; /* Constant once `result` is KV_ELOST. */
     struct diag disk;
@@ -28,6 +30,7 @@ struct uv_monitor {
 static void monitor_main(void *arg)
 {
     struct uv_monitor *m = arg;
+    uint32_t level, recorded = preflight_level_read(m->env->data_dir);
     bool is_last = false;
 
     while (!is_last) {
@@ -39,6 +42,7 @@ static void monitor_main(void *arg)
             (void)uv_cond_timedwait(&m->cond, &m->mutex, CHECK_INTERVAL_NS);
         }
         is_last = m->stop;
+        level = m->level;
         uv_mutex_unlock(&m->mutex);
 
         result = store_check_files(m->store, m->env->data_dir, m->text, sizeof m->text);
@@ -51,6 +55,10 @@ static void monitor_main(void *arg)
         m->result = result;
         m->disk = disk;
         uv_mutex_unlock(&m->mutex);
+        if (result == 0 && level != 0 && level != recorded) {
+            preflight_level_write(m->env->data_dir, level);
+            recorded = level;
+        }
         is_last = is_last || result == KV_ELOST;
     }
 }
@@ -139,6 +147,13 @@ void uv_monitor_stop(struct uv_env *e)
     }
     e->monitor = NULL;
     uv_close((uv_handle_t *)&m->async, on_closed);
+}
+
+void uv_monitor_level_set(struct uv_monitor *m, uint32_t level)
+{
+    uv_mutex_lock(&m->mutex);
+    m->level = level;
+    uv_mutex_unlock(&m->mutex);
 }
 
 void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out)

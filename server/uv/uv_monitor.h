@@ -8,6 +8,8 @@
 #ifndef KV_SERVER_UV_UV_MONITOR_H
 #define KV_SERVER_UV_UV_MONITOR_H
 
+#include <stdint.h>
+
 #include "common/base/check.h"
 
 struct diag;
@@ -22,6 +24,9 @@ KV_MUST_CHECK int uv_monitor_start(struct uv_env *e, struct store *store);
 /* Runs a last check, which may halt `e`, and joins the thread. The loop must run once
  * more to free the monitor. */
 void uv_monitor_stop(struct uv_env *e);
+
+/* Has the thread record the feature level for `kvd --check`, which may block. */
+void uv_monitor_level_set(struct uv_monitor *m, uint32_t level);
 
 /* Copies the file system statistics of the last check into `out`. */
 void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out);
