@@ -1,7 +1,6 @@
 /* common/tls/channel.h - one TLS connection over byte buffers, without a socket.
  *
- *   tls_new ──► tls_handshake until it is done ──► tls_open and tls_seal ──►
- * tls_destroy
+ *   tls_new ──► tls_handshake until done ──► tls_open and tls_seal ──► tls_destroy
  *
  * Functions append the bytes to send to `out`. Send them after an error too: they
  * contain the alert. A write never returns KV_EAGAIN.
