@@ -28,7 +28,7 @@ $(foreach v,BUILD PREFIX LIBDIR BINDIR INCDIR DATADIR MANDIR DESTDIR CLUSTER_DIR
 # ---- mode and directories -------------------------------------------------------
 
 BUILD ?= build
-DEBUG_GOALS := unit scenario sim tests
+DEBUG_GOALS := unit scenario sim tests rewrite
 ifeq ($(origin MODE),undefined)
   ifeq ($(and $(MAKECMDGOALS),$(if $(filter-out $(DEBUG_GOALS),$(MAKECMDGOALS)),,1)),1)
     MODE := debug
@@ -76,6 +76,10 @@ comma := ,
 SUB = $(MAKE) BUILD='$(BUILD)' V='$(V)' T='$(T)' C='$(C)' SIM_SEEDS='$(SIM_SEEDS)'
 # For a sub-make that builds: all processors, unless the caller gave -j.
 PARALLEL = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
+# A single test goal builds on all processors too. A -j on the command line takes precedence.
+ifeq ($(MAKELEVEL)/$(words $(MAKECMDGOALS))/$(filter-out $(DEBUG_GOALS) e2e,$(MAKECMDGOALS)),0/1/)
+  MAKEFLAGS += -j$(JOBS)
+endif
 
 include $(patsubst %,scripts/make/%.mk,flags build cluster install check test bench)
 

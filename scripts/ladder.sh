@@ -1,7 +1,7 @@
 #!/bin/bash
 # scripts/ladder.sh - runs one tier of the tests, stage by stage, and adds up the results.
 #
-#   ladder.sh check            before each commit: format, build, tidy, unit tests
+#   ladder.sh check            before each commit: format, source rules, the unit tests of `make test`
 #   ladder.sh test             `make test`: the debug build and a sample of each kind of test
 #   ladder.sh ci [STAGE...]    .ci/run, or only these of its stages
 #   ladder.sh long [PART...]   `make test-long`, or only these of its parts
@@ -24,10 +24,10 @@ unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C
 # the line "Tier:" in their headers (tests/README.md).
 
 tier_check() {
-  stage format - fmt-check
-  stage build - all
-  stage tidy - tidy
-  stage unit - unit
+  stage format 20 fmt-check
+  stage tidy-source 10 tidy-source
+  stage build 160 MODE=debug unit-programs UNITS=quick
+  stage unit 110 unit UNITS=quick KV_TEST_SAMPLE=10
 }
 
 tier_test() {

@@ -23,7 +23,7 @@ lint: ## run the linters on all files; LINT=changed: on those changed since the 
 	@BUILD='$(BUILD)' LINT_SINCE='$(if $(filter changed,$(LINT)),$(shell tests/e2e/released.sh commit))' \
 	  LINT_FLAGS='$(subst ','\'',-Itests/tidy/include $(ALL_CPPFLAGS) -Iclient -DKV_COMMIT_STRING='"lint"')' $(RUNG) -n lint -t 3600 -j 1 tests/tidy/lint.sh
 
-check: ## run the checks for each commit: format, tidy, build and unit tests
+check: ## run the checks for each commit: format, source rules and the quick unit tests
 	@BUILD='$(BUILD)' scripts/ladder.sh check
 
 test: ## install missing packages and run the quick tests (about 6 minutes on two cores)
