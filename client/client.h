@@ -272,6 +272,8 @@ struct kv_conn {
     uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
     uint64_t asked_at;   /* For a sign of life, for its watches. */
     uint64_t retry_at;   /* No connecting before that. */
+    uint64_t started_at; /* When the current attempt to connect began. */
+    bool is_slow;        /* That attempt continues although a step has timed out. */
     uint32_t waits_ms;   /* For the connection, and then for the login. */
     uint32_t failures;   /* In a row. */
     int error;           /* is_failing: KV_E*. */
@@ -397,6 +399,7 @@ struct kv_client {
     struct kv_client *next_writer;
     uint64_t share_set; /* Equal in clients that may share connections; 0: none. */
     bool is_separate;   /* kv_separate_connections() was called. */
+    bool keeps_slow;    /* See kv_keep_slow_connections(). */
 
     uv_timer_t timer;      /* For the earliest wake_at. */
     uint64_t timer_at;     /* Armed for, at the latest wake_at of all; 0: not. */
@@ -609,6 +612,8 @@ void kv_conn_abandon(struct kv_conn *conn);
 
 /* Its node fell silent: what was not sent yet goes to another one. */
 void kv_conn_empty(struct kv_conn *conn);
+/* Records whether the connection opened in time, for kv_keep_slow_connections(). */
+void kv_conn_opened(struct kv_conn *conn);
 
 /* Closes its handles for good, without a word to its calls (there are none). */
 void kv_conn_end(struct kv_conn *conn);

@@ -25,6 +25,7 @@ enum {
 };
 
 static void conn_connect(struct kv_conn *conn);
+static void conn_step_timeout(struct kv_conn *conn);
 
 /* ---- rings of calls ---- */
 
@@ -118,6 +119,7 @@ static void on_tcp_closed(struct stream *stream)
 static void tcp_close(struct kv_conn *conn)
 {
     conn->is_left = false;
+    conn->is_slow = false;
     conn->lacks_under = false;
     conn->health.failing_at = 0;
     if (conn->via != NULL) {
@@ -167,10 +169,14 @@ void kv_conn_settle(struct kv_conn *conn)
 
 /* ---- failing ---- */
 
+static bool is_opening(const struct kv_conn *conn)
+{
+    return conn->state == CONN_CONNECTING || conn->state == CONN_GREETING;
+}
+
 static void on_timer(uv_timer_t *timer)
 {
     struct kv_conn *conn = timer->data;
-    char cause[CLIENT_CAUSE_MAX];
 
     if (conn->is_failing) {
         kv_conn_break(conn, conn->error, conn->cause);
@@ -178,13 +184,8 @@ static void on_timer(uv_timer_t *timer)
         kv_conn_open_member(conn);
     } else if (conn->state == CONN_RESOLVING) {
         kv_conn_break(conn, KV_ECONNECT, "the name server has not answered");
-    } else if (conn->state == CONN_CONNECTING || conn->state == CONN_GREETING) {
-        (void)snprintf(cause, sizeof cause, "no %s within %u ms",
-                       conn->is_handshaking           ? "TLS handshake"
-                       : conn->state == CONN_GREETING ? "response to hello"
-                                                      : "connection",
-                       conn->waits_ms);
-        kv_conn_break(conn, KV_ECONNECT, cause);
+    } else if (is_opening(conn)) {
+        conn_step_timeout(conn);
     } else if (conn->state == CONN_IDLE && ring_first(&conn->queued) != NULL) {
         conn_connect(conn);
     }
@@ -311,6 +312,54 @@ void kv_conn_break_tls(struct kv_conn *conn, int error)
 }
 
 /* ---- connecting ---- */
+
+void kv_keep_slow_connections(struct kv_client *c)
+{
+    c->keeps_slow = true;
+}
+
+/* A step of connecting has taken `waits_ms`, so the queued calls try another node. The
+ * attempt ends too, unless the client keeps slow connections. */
+static void conn_step_timeout(struct kv_conn *conn)
+{
+    struct kv_client *c = conn->client;
+    const char *step = conn->is_handshaking           ? "TLS handshake"
+                       : conn->state == CONN_GREETING ? "response to hello"
+                                                      : "connection";
+    bool is_kept = c->keeps_slow && conn->share == NULL && !kv_conn_has_untried(conn) &&
+                   kv_client_now(c) < conn->started_at + c->options.deadline_ms;
+    char cause[CLIENT_CAUSE_MAX];
+    struct call_link queued;
+
+    if (is_kept || conn->is_slow) {
+        (void)snprintf(cause, sizeof cause, "no %s in time", step);
+    } else {
+        (void)snprintf(cause, sizeof cause, "no %s within %u ms", step, conn->waits_ms);
+    }
+    if (!is_kept) {
+        kv_conn_break(conn, KV_ECONNECT, cause);
+        return;
+    }
+    conn->is_slow = true;
+    conn->failures++;
+    timer_start(conn, conn->waits_ms);
+    kv_client_log(c, KV_LOG_WARN, "%s: %s", conn->name, cause);
+    ring_move(&conn->queued, &queued);
+    calls_fail(&queued, KV_ECONNECT, KV_OUTCOME_NOT_DONE, cause);
+}
+
+void kv_conn_opened(struct kv_conn *conn)
+{
+    struct kv_client *c = conn->client;
+
+    c->keeps_slow = c->keeps_slow && conn->is_slow;
+    for (uint32_t i = 0; c->keeps_slow && i < c->conns_count; i++) {
+        if (is_opening(c->conns[i]) && c->conns[i]->via == NULL) {
+            timer_start(c->conns[i], 0); /* Its calls return to this connection. */
+        }
+    }
+    conn->is_slow = false;
+}
 
 static void on_connect(uv_connect_t *request, int status)
 {
@@ -456,6 +505,7 @@ bool kv_conn_has_untried(const struct kv_conn *conn)
 
 void kv_conn_start(struct kv_conn *conn)
 {
+    conn->started_at = kv_client_now(conn->client);
     conn->waits_ms = conn->client->options.connect_ms;
     timer_start(conn, conn->waits_ms);
     if (conn->gai_busy) { /* One that was given up may be in time for this try. */

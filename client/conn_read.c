@@ -55,6 +55,7 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
     conn->failures = 0;
     conn->addr_after = conn->addr_next;
     conn->addr_next = 0; /* A reconnect starts with the first address. */
+    kv_conn_opened(conn);
     kv_client_log(c, KV_LOG_INFO, "connected to %s", conn->name);
     kv_health_changed(conn);
     return true;

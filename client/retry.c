@@ -11,7 +11,7 @@ enum {
 static bool has_untried(const struct kv_client *c)
 {
     for (uint32_t i = 0; i < c->endpoints_count; i++) {
-        if (kv_conn_has_untried(c->conns[i])) {
+        if (kv_conn_has_untried(c->conns[i]) || c->conns[i]->is_slow) {
             return true;
         }
     }

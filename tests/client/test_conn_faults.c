@@ -112,6 +112,57 @@ static void connect_and_hello_each_have_the_timeout(void **state)
     EXPECT("");
 }
 
+/* Starts a get with kvctl's options, at two nodes that do not respond to hello. */
+static void slow_nodes_get(void)
+{
+    struct kv_options options = fx_options(NODE1 "," NODE2);
+
+    options.connect_rounds = 1;
+    fx_new_client(&options);
+    kv_keep_slow_connections(fx.client);
+    fx.nodes[1].has_manual_hello = fx.nodes[2].has_manual_hello = true;
+    get();
+    EXPECT("1< hello\n");
+    AFTER(700, "2< hello\n");
+}
+
+static void uses_the_first_slow_connection_that_opens(void **state)
+{
+    (void)state;
+    slow_nodes_get();
+    fx_advance(3000);
+    fx_reply_hello(1);
+    fx_advance(1);
+    EXPECT("1< kv.get k\n");
+    fx_reply_get(1, NULL, 0);
+    EXPECT("get: OK\n");
+}
+
+static void keeps_slow_connections_until_the_deadline(void **state)
+{
+    (void)state;
+    slow_nodes_get();
+    fx_advance(FX_DEADLINE_MS - 701);
+    EXPECT("");
+    fx_advance(1);
+    assert_non_null(strstr(fx.trace.text, "CONNECT: no response to hello in time"));
+    fx_advance(1400);
+    assert_null(fx.nodes[1].tcp);
+    assert_null(fx.nodes[2].tcp);
+    fx_clear_trace();
+}
+
+static void closes_slow_connections_after_a_quick_one(void **state)
+{
+    (void)state;
+    slow_nodes_get();
+    fx_reply_hello(2);
+    fx_reply_get(2, NULL, 0);
+    EXPECT("2< kv.get k\nget: OK\n");
+    fx.traces_sockets = true;
+    AFTER(700, "1 closed\n");
+}
+
 static void backoff_doubles_up_to_a_second_and_resets(void **state)
 {
     static const uint64_t tops[] = {20, 40, 80, 160, 320, 640, 1000, 1000, 1000};
@@ -555,6 +606,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         WITH_FAKE_UV(each_step_of_connecting_may_fail_again_and_again),
         WITH_FAKE_UV(connect_and_hello_each_have_the_timeout),
+        WITH_FAKE_UV(uses_the_first_slow_connection_that_opens),
+        WITH_FAKE_UV(keeps_slow_connections_until_the_deadline),
+        WITH_FAKE_UV(closes_slow_connections_after_a_quick_one),
         WITH_FAKE_UV(backoff_doubles_up_to_a_second_and_resets),
         WITH_FAKE_UV(waits_a_second_after_a_denial),
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),

@@ -11,9 +11,9 @@ kill -STOP "$first"
 is "a first endpoint that stands still does not keep a read from the others" 1 ctl --timeout 1m get k
 is "nor a quorum read" 1 ctl --timeout 1m get --level quorum k
 ok "nor a write" ctl --timeout 1m put k 2
-waits_longer() { ctl_at 1 --timeout 40s get k 2>&1 | grep 'within 2000 ms'; }
-ok "a long timeout also allows more time to connect" waits_longer
-kill -CONT "$first"
+(sleep 3 && kill -CONT "$first") &
+is "the only endpoint has the whole timeout to respond" 2 ctl_at 1 --timeout 30s get k
+wait $!
 must cluster kill 1 2
 # timed STATUSES COMMAND...: one of these exit statuses, and not before the deadline of 2 s:
 # a node is there and says that there is no leader.

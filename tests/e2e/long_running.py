@@ -215,13 +215,7 @@ class Site:
                 out.write(data)
 
     def has_started(self, name):
-        # With its default timeout, kvctl allows an overloaded node 1 s to connect.
-        if not self.runs(name):
-            errors = self.read(f"{name}.err")
-            assert "within 1000 ms). Start kvd" in errors, f"{name} has exited"
-            (self.dir / f"{name}.err").unlink()
-            self.start_command(name)
-            return False
+        assert self.runs(name), f"{name} has exited"
         if name == "watch-command" and "pos " in self.read(f"{name}.err"):
             self.kvctl("put trigger 1")
         if name == "service-join":

@@ -409,9 +409,12 @@ static int import_open(struct import *im)
     options.connect_rounds = 1;
     options.loop = im->loop;
     rc = kv_new(&options, &im->client);
-    return rc == 0                ? CTL_OK
-           : rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
-                                  : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
+    if (rc == 0) {
+        kv_keep_slow_connections(im->client);
+        return CTL_OK;
+    }
+    return rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
+                                : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
 }
 
 /* Opens the file or stdin. Returns CTL_OK, or prints an error and returns an exit

@@ -181,7 +181,7 @@ static void ask(struct top *t)
 
         options.endpoints = t->urls[t->current];
         options.loop = ctl_loop_uv(t->ctl);
-        options.deadline_ms = ASK_MS;
+        options.deadline_ms = options.connect_ms = ASK_MS;
         options.connect_rounds = 1;
         options.routing = KV_ROUTE_ENDPOINTS;
         if (kv_new(&options, &t->client) != 0) {

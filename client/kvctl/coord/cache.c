@@ -243,7 +243,11 @@ static int refresh(struct cache *c)
     }
     ctl_close_from(STDERR_FILENO + 1);
     ctl_options(ctl, ctl->endpoints, &options);
-    _exit(kv_new(&options, &ctl->client) == 0 ? fill(c) : CTL_DATA);
+    if (kv_new(&options, &ctl->client) != 0) {
+        _exit(CTL_DATA);
+    }
+    kv_keep_slow_connections(ctl->client);
+    _exit(fill(c));
 }
 
 /* ---- reading the key ---- */

@@ -83,6 +83,7 @@ int ctl_open(struct ctl *ctl)
     if (rc != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
     }
+    kv_keep_slow_connections(ctl->client);
     if (is_long_running) {
         kv_report_other_cluster(ctl->client);
     }

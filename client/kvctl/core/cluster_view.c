@@ -183,7 +183,7 @@ const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alon
     struct kv_client *client;
 
     ctl_options(v->ctl, v->reached_at, &options);
-    options.deadline_ms = NODE_MS_MAX;
+    options.deadline_ms = options.connect_ms = NODE_MS_MAX;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
     if (kv_new(&options, &client) != 0) {
@@ -544,7 +544,7 @@ const struct kv_result *view_moves(struct status *s)
         return NULL;
     }
     ctl_options(asked->ctl, asked->reached_at, &options);
-    options.deadline_ms = NODE_MS_MAX;
+    options.deadline_ms = options.connect_ms = NODE_MS_MAX;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
     if (kv_new(&options, &client) != 0) {
