@@ -66,6 +66,10 @@ static() {
   rm -rf "$build/static/$out"
   mkdir -p "$build/static/$out/notices"
   for file; do
+    if [[ $file == */src/llhttp.c ]]; then # A release of llhttp, which no package owns.
+      cat "${file%/src/llhttp.c}"/LICENSE* > "$build/static/$out/notices/llhttp"
+      continue
+    fi
     package=$(dpkg-query -S "$(realpath "$file")") || die "no package owns $file, so its notice is unknown"
     package=${package%%:*}
     { dpkg-query -W "$package" && cat "/usr/share/doc/$package/copyright"; } > "$build/static/$out/notices/$package"
