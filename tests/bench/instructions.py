@@ -1,19 +1,23 @@
 """tests/bench/instructions.py KVD PORT DIRECTORY - run by tests/e2e/175_instructions.sh.
 
-Runs one node under callgrind, and prints "operation instructions busy" for each load: the user-space
+Runs one node under callgrind, and prints "operation instructions" for each load: the user-space
 instructions of all threads per request, including the background work that follows the requests.
-What an idle node executes in the same time is subtracted, so a slow machine gets the same count.
-`busy` is 1 if the node often had to wait for a processor, and otherwise 0.
+The node runs on DIRECTORY/manual_clock.so, so a slow or busy machine gets the same count.
 The node's data and the profiles, DIRECTORY/OPERATION.callgrind, stay in DIRECTORY.
 
 With three more arguments, GROUPS LIMIT VALUE_BYTES, it runs three nodes on the 30 ports from PORT on. It then
 prints the instructions of all nodes per range of LIMIT keys, with 1 and with 16 ranges in flight.
 """
 import contextlib
+import fcntl
 import functools
+import os
 import re
+import select
+import socket
 import subprocess
 import sys
+import termios
 import time
 from pathlib import Path
 
@@ -22,16 +26,12 @@ from rpc import Conn, RpcError
 
 KEYS, VALUE, SCAN_KEYS = 2000, b"v" * 256, 100
 IN_FLIGHT = 128
-# By default a pause of 1 s, or 30 s of load, starts a checkpoint, and each adds 3 % to the count of a put. With this
-# interval a busy machine also has only the one that follows the load.
-CHECKPOINT_S = 150
-# An idle node starts its checkpoints after 1/30 of that interval, and flushes its journal within four seconds.
-QUIET_S = CHECKPOINT_S / 30 + 2
+# An idle node starts its checkpoints after one second, and flushes its journal within four.
+QUIET_S = 7
 # With QUIET_S, longer than the 10 s after its start for which a node retains previous values for watches.
 IDLE_S = 4
 HANG_S = 300
-# A machine is busy if the event loop waits for a processor for this fraction of the time that it runs.
-BUSY_WAIT = 0.25
+TICK_MS = 100
 CLUSTER_KEYS, CLUSTER_RANGES = 2048, 48
 
 
@@ -65,7 +65,7 @@ def run(conn, load, count, in_flight=IN_FLIGHT):
                 raise RpcError(f"{batch[i][0]}: {error or result}")
 
 
-def connect(node, port, load=put, keys=KEYS):
+def connect(node, port, load, keys):
     """Returns a connection to the node, which has all keys."""
     end = time.monotonic() + HANG_S
     while node.poll() is None and time.monotonic() < end:
@@ -94,12 +94,10 @@ def control(node, directory, *command):
                    capture_output=True, check=True, timeout=HANG_S)
 
 
-def is_busy(node):
-    """Without the kernel's statistics, the machine counts as idle."""
-    with contextlib.suppress(FileNotFoundError):
-        running, waiting, _ = map(int, Path(f"/proc/{node.pid}/schedstat").read_text().split())
-        return waiting > BUSY_WAIT * running
-    return False
+def take_profile(directory, name):
+    """Renames the dump, and returns its instructions."""
+    profile = next(directory.glob("dump.*")).rename(directory / f"{name}.callgrind")
+    return int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1])
 
 
 def measure(nodes, name, work):
@@ -111,19 +109,17 @@ def measure(nodes, name, work):
     work()
     for directory, node in nodes.items():
         control(node, directory, "dump")
-        profile = next(directory.glob("dump.*")).rename(directory / f"{name}.callgrind")
-        used += int(re.search(r"^totals: (\d+)", profile.read_text(), re.M)[1])
+        used += take_profile(directory, name)
     return used, time.monotonic() - began
 
 
 @contextlib.contextmanager
-def start(kvd, directory, *flags):
+def start(kvd, directory, *flags, **options):
     """Runs a node whose instructions are not counted yet."""
     directory.mkdir(parents=True, exist_ok=True)
     node = subprocess.Popen(["valgrind", "-q", "--tool=callgrind", "--instr-atstart=no",
                              f"--callgrind-out-file={directory}/dump", f"--vgdb-prefix={directory}/vgdb", kvd,
-                             "--data-dir", directory / "data", "--scrub-bytes-per-s", "0",
-                             "--checkpoint-ms", str(CHECKPOINT_S * 1000), *flags])
+                             "--data-dir", directory / "data", "--scrub-bytes-per-s", "0", *flags], **options)
     try:
         yield node
     finally:
@@ -141,14 +137,69 @@ def measure_idle(nodes):
     return used / seconds
 
 
+class ManualNode:
+    """A node on the manual clock, and a connection to it. Time passes only while all its threads sleep."""
+
+    def __init__(self, node, port, directory):
+        self.node, self.directory = node, directory
+        self.advance(1)
+        self.sock = socket.create_connection(("127.0.0.1", port), HANG_S)
+        self.unpacker = msgpack.Unpacker(raw=True)
+
+    def settle(self):
+        before, end = None, time.monotonic() + HANG_S
+        while self.node.poll() is None and time.monotonic() < end:
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                threads = [re.findall(r"(?:State|ctxt_switches):\s+(\w+)", status.read_text())
+                           for status in Path(f"/proc/{self.node.pid}/task").glob("*/status")]
+                unread = fcntl.ioctl(self.node.stdin, termios.FIONREAD, bytes(4))
+                if any(thread[0] != "S" for thread in threads) or any(unread):
+                    time.sleep(0.002)
+                elif threads == before:
+                    return
+                before = threads
+        sys.exit("instructions: the node has exited, or does not become idle")
+
+    def command(self, byte):
+        self.settle()
+        os.write(self.node.stdin.fileno(), bytes([byte]))
+        self.settle()
+
+    def advance(self, seconds):
+        for _ in range(seconds * 1000 // TICK_MS):
+            self.command(TICK_MS)
+
+    def dump(self, name):
+        self.command(0)
+        return take_profile(self.directory, name)
+
+    def send_raw(self, data):
+        self.command(1)
+        self.sock.sendall(data)
+
+    def receive(self):
+        while (message := next(self.unpacker, None)) is None:
+            self.settle()
+            if select.select([self.sock], [], [], 0)[0]:
+                self.unpacker.feed(self.sock.recv(1 << 22) or sys.exit("instructions: the connection was closed"))
+            else:
+                self.command(1)
+        return message
+
+
 def count_node(kvd, port, directory):
-    with start(kvd, directory, "--id", "1", "--listen", f"127.0.0.1:{port}") as node:
-        conn = connect(node, port)
-        idle = measure_idle({directory: node})
-        for load, count in [(put, 25600), (get, 25600), (scan, 256)]:
-            used, seconds = measure({directory: node}, load.__name__,
-                                    lambda: (run(conn, load, count), wait_until_quiet(directory / "data")))
-            print(load.__name__, round((used - idle * seconds) / count), int(is_busy(node)), flush=True)
+    with start(kvd, directory, "--id", "1", "--listen", f"127.0.0.1:{port}", stdin=subprocess.PIPE,
+               env={**os.environ, "LD_PRELOAD": str(directory.resolve() / "manual_clock.so")}) as process:
+        node = ManualNode(process, port, directory)
+        run(node, put, KEYS)
+        node.advance(QUIET_S + IDLE_S)
+        node.dump("idle")
+        node.advance(QUIET_S)
+        idle = node.dump("idle")
+        for load, count in [(put, 25600), (get, 6400), (scan, 128)]:
+            run(node, load, count)
+            node.advance(QUIET_S)
+            print(load.__name__, round((node.dump(load.__name__) - idle) / count), flush=True)
 
 
 def count_cluster(kvd, port, directory, groups, limit, value_bytes):

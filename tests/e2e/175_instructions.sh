@@ -18,13 +18,13 @@ fi
 read -r -a compiler < <(sed 's/ -std=.*//' "$BIN/flags")
 platform=$(uname -m)$(grep -qw avx2 /proc/cpuinfo && echo -avx2)-cc$("${compiler[@]}" -dumpversion)
 
-# count DIRECTORY: writes lines of "load instructions budget" to $work/counts. On a busy
-# machine the counts vary by up to 12 % between runs, so the budgets are 15 % higher there.
+# count DIRECTORY: writes lines of "load instructions budget" to $work/counts.
 count() {
-  mkdir "$1" && PYTHONPATH=$e2e "$python" -B tests/bench/instructions.py "$BIN/kvd" "$(client_port 1)" "$1" > "$1/used" &&
+  mkdir "$1" && "${compiler[@]}" -O2 -shared -fPIC -o "$1/manual_clock.so" tests/bench/manual_clock.c &&
+    PYTHONPATH=$e2e "$python" -B tests/bench/instructions.py "$BIN/kvd" "$(client_port 1)" "$1" > "$1/used" &&
     awk -v platform="$platform" '
       NR == FNR { if ($1 == platform) budget[$2] = $3; next }
-      { print $1, $2, $3 && budget[$1] ? int(budget[$1] * 1.15) : budget[$1] }' tests/bench/instructions.tsv "$1/used" > "$work/counts"
+      { print $1, $2, budget[$1] }' tests/bench/instructions.tsv "$1/used" > "$work/counts"
 }
 
 must count "$work/run"
