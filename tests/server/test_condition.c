@@ -1,5 +1,5 @@
 /* tests/server/test_condition.c - sick nodes, and the table "States and signals" of
- * docs/monitoring.md, which supplies the expected values. Its life-cycle states are
+ * server/admin/README.md, which supplies the expected values. Its life-cycle states are
  * tested in tests/e2e/356_life_cycle.sh.
  * Tier: ci */
 #include <jansson.h>
@@ -386,7 +386,7 @@ static void signals_check(const struct state_row *row)
     int status;
 
     snprintf(head, sizeof head, "| %s |", row->name);
-    assert_int_equal(sscanf(text_from("docs/monitoring.md", head) + strlen(head),
+    assert_int_equal(sscanf(text_from("server/admin/README.md", head) + strlen(head),
                             "%15s | %7s | `%31[^`]` | `%47[^`]` %7s | %47s", writes,
                             ready, finding, metric, value, alert),
                      6);
@@ -427,7 +427,7 @@ static void signals_check(const struct state_row *row)
 
 static void each_state_shows_in_its_signals(void **state)
 {
-    const char *line = text_from("docs/monitoring.md", "| State | Writes |");
+    const char *line = text_from("server/admin/README.md", "| State | Writes |");
     size_t lines = 0;
 
     (void)state;
