@@ -17,7 +17,7 @@
 #   bound     kvctl's peak memory if 32 MB and 320 MB of keys change between two points. Fails if it doubles.
 #   undo      CPU time of `backup log`, and of importing ten keys, on 1 GB. Fails from 15 s on.
 #
-# docs/benchmarks.md describes all but the first.
+# README.md describes the rows of the continuous backup.
 #
 # Env: ROWS (all), ROUNDS (3), VALUE_BYTES (256), POINTS (300); for `single`: SECONDS_EACH (3), KEYS (300000),
 #      CLIENTS (64), LEAST (0.85); for `hot`: OLD_BIN, the directory of another kvctl to compare with.

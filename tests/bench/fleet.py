@@ -1,6 +1,6 @@
 """tests/bench/fleet.py ROW DIRECTORY FIRST_PORT - measures one row for fleet.sh.
 
-fleet.sh documents the environment and the exit status, and docs/benchmarks.md the rows.
+fleet.sh documents the environment and the exit status, and README.md the rows.
 """
 
 import asyncio

@@ -3,7 +3,7 @@
 #
 #   fleet.sh            `make bench-fleet`; the row disk needs `make deps-bench`
 #
-# docs/benchmarks.md describes the rows. Each starts its own clusters, and prints lines of a
+# README.md describes the rows. Each starts its own clusters, and prints lines of a
 # Markdown table. The slow rows mostly sleep, and run in the background beside the others.
 # Exits with status 1 if a target is missed, and with 2 if a row could not be measured.
 #

@@ -3,7 +3,7 @@
 #
 #   versus.sh            `make bench-versus`; needs `make deps-bench`
 #
-# docs/benchmarks.md describes the systems and the loads. A row is one load. Rows belong to
+# README.md describes the loads. A row is one load. Rows belong to
 # a stage, which starts and fills its clusters once, and runs all its rounds. In a round,
 # the systems take turns with each batch of rows, and ratios are computed within the round.
 # A run begins with a warm-up of 30 % of its length, 1 s at most, which does not count.
