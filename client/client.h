@@ -399,7 +399,8 @@ struct kv_client {
     struct kv_client *next_writer;
     uint64_t share_set; /* Equal in clients that may share connections; 0: none. */
     bool is_separate;   /* kv_separate_connections() was called. */
-    bool keeps_slow;    /* See kv_keep_slow_connections(). */
+
+    uint32_t slow_connect_ms; /* The limit of kv_keep_slow_connections(), or 0. */
 
     uv_timer_t timer;      /* For the earliest wake_at. */
     uint64_t timer_at;     /* Armed for, at the latest wake_at of all; 0: not. */

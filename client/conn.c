@@ -313,9 +313,9 @@ void kv_conn_break_tls(struct kv_conn *conn, int error)
 
 /* ---- connecting ---- */
 
-void kv_keep_slow_connections(struct kv_client *c)
+void kv_keep_slow_connections(struct kv_client *c, uint32_t limit_ms)
 {
-    c->keeps_slow = true;
+    c->slow_connect_ms = limit_ms;
 }
 
 /* A step of connecting has taken `waits_ms`, so the queued calls try another node. The
@@ -326,8 +326,8 @@ static void conn_step_timeout(struct kv_conn *conn)
     const char *step = conn->is_handshaking           ? "TLS handshake"
                        : conn->state == CONN_GREETING ? "response to hello"
                                                       : "connection";
-    bool is_kept = c->keeps_slow && conn->share == NULL && !kv_conn_has_untried(conn) &&
-                   kv_client_now(c) < conn->started_at + c->options.deadline_ms;
+    bool is_kept = conn->share == NULL && !kv_conn_has_untried(conn) &&
+                   kv_client_now(c) < conn->started_at + c->slow_connect_ms;
     char cause[CLIENT_CAUSE_MAX];
     struct call_link queued;
 
@@ -352,8 +352,8 @@ void kv_conn_opened(struct kv_conn *conn)
 {
     struct kv_client *c = conn->client;
 
-    c->keeps_slow = c->keeps_slow && conn->is_slow;
-    for (uint32_t i = 0; c->keeps_slow && i < c->conns_count; i++) {
+    c->slow_connect_ms = conn->is_slow ? c->slow_connect_ms : 0;
+    for (uint32_t i = 0; c->slow_connect_ms != 0 && i < c->conns_count; i++) {
         if (is_opening(c->conns[i]) && c->conns[i]->via == NULL) {
             timer_start(c->conns[i], 0); /* Its calls return to this connection. */
         }

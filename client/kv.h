@@ -1351,10 +1351,10 @@ KV_API int kv_open(const char *endpoints, struct kv_client **out_client);
 KV_API void kv_report_other_cluster(struct kv_client *client);
 
 /* For a network of unknown speed. When `connect_ms` has passed, calls try the next
- * node, but the attempt continues for up to `deadline_ms`, and the first connection
+ * node, but the attempt continues for up to `limit_ms`, and the first connection
  * that opens is used. This ends once a connection has opened in time, and does not
  * apply to shared connections. */
-KV_API void kv_keep_slow_connections(struct kv_client *client);
+KV_API void kv_keep_slow_connections(struct kv_client *client, uint32_t limit_ms);
 
 /* By default, a client shares its connections with the client in options.beside, and
  * with all that share with that one, so that their requests leave in one write. Both

@@ -119,7 +119,7 @@ static void slow_nodes_get(void)
 
     options.connect_rounds = 1;
     fx_new_client(&options);
-    kv_keep_slow_connections(fx.client);
+    kv_keep_slow_connections(fx.client, FX_DEADLINE_MS);
     fx.nodes[1].has_manual_hello = fx.nodes[2].has_manual_hello = true;
     get();
     EXPECT("1< hello\n");
@@ -161,6 +161,26 @@ static void closes_slow_connections_after_a_quick_one(void **state)
     EXPECT("2< kv.get k\nget: OK\n");
     fx.traces_sockets = true;
     AFTER(700, "1 closed\n");
+}
+
+static void leaves_a_node_that_may_join_another_cluster(void **state)
+{
+    struct rpc_hello hello = fx_hello(1);
+    const struct rpc_at at = fx_at(1);
+
+    (void)state;
+    client_make(NODE1, 0);
+    expect_works();
+    fx_disconnect(1);
+    node->has_manual_hello = true;
+    get();
+    fx_clear_trace();
+    hello.cluster = 0;
+    rpc_reply_hello(&fx.out, fx_pop_request(1), &at, &hello);
+    fx_send(1);
+    EXPECT("1 closed\n" FAILED(NODE1, "CONNECT", "this node has no cluster yet"));
+    node->has_manual_hello = false;
+    expect_works();
 }
 
 static void backoff_doubles_up_to_a_second_and_resets(void **state)
@@ -609,6 +629,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(uses_the_first_slow_connection_that_opens),
         WITH_FAKE_UV(keeps_slow_connections_until_the_deadline),
         WITH_FAKE_UV(closes_slow_connections_after_a_quick_one),
+        WITH_FAKE_UV(leaves_a_node_that_may_join_another_cluster),
         WITH_FAKE_UV(backoff_doubles_up_to_a_second_and_resets),
         WITH_FAKE_UV(waits_a_second_after_a_denial),
         WITH_FAKE_UV(a_client_that_routes_asks_who_leads),

@@ -11,7 +11,7 @@ kill -STOP "$first"
 is "a first endpoint that stands still does not keep a read from the others" 1 ctl --timeout 1m get k
 is "nor a quorum read" 1 ctl --timeout 1m get --level quorum k
 ok "nor a write" ctl --timeout 1m put k 2
-(sleep 3 && kill -CONT "$first") &
+(sleep 7 && kill -CONT "$first") &
 is "the only endpoint has the whole timeout to respond" 2 ctl_at 1 --timeout 30s get k
 wait $!
 must cluster kill 1 2

@@ -410,7 +410,7 @@ static int import_open(struct import *im)
     options.loop = im->loop;
     rc = kv_new(&options, &im->client);
     if (rc == 0) {
-        kv_keep_slow_connections(im->client);
+        kv_keep_slow_connections(im->client, ctl->timeout_ms);
         return CTL_OK;
     }
     return rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)

@@ -246,7 +246,7 @@ static int refresh(struct cache *c)
     if (kv_new(&options, &ctl->client) != 0) {
         _exit(CTL_DATA);
     }
-    kv_keep_slow_connections(ctl->client);
+    kv_keep_slow_connections(ctl->client, ctl->timeout_ms);
     _exit(fill(c));
 }
 

@@ -83,7 +83,7 @@ int ctl_open(struct ctl *ctl)
     if (rc != 0) {
         return ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
     }
-    kv_keep_slow_connections(ctl->client);
+    kv_keep_slow_connections(ctl->client, ctl->timeout_ms);
     if (is_long_running) {
         kv_report_other_cluster(ctl->client);
     }

@@ -326,7 +326,7 @@ static int watch_run(struct run *r, const struct kv_watch_options *o)
     }
     rc = kv_new(&options, &r->client);
     if (rc == 0) {
-        kv_keep_slow_connections(r->client);
+        kv_keep_slow_connections(r->client, r->ctl->timeout_ms);
         kv_report_other_cluster(r->client);
         /* The position of --from may not be a mark, so a first mark is requested. */
         rc = r->is_consistent
