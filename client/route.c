@@ -299,7 +299,7 @@ bool kv_route_meet(struct kv_client *c, struct kv_conn *conn,
     uint32_t place = node_place(r, node);
 
     /* The node could join another cluster while the connection is open. */
-    if (cluster == 0 && hello->error == 0 && c->cluster != 0) {
+    if (cluster == 0 && node != 0 && c->cluster != 0) {
         (void)snprintf(why, CLIENT_CAUSE_MAX, "this node has no cluster yet");
         return false;
     }
