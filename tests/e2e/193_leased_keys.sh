@@ -86,7 +86,8 @@ must cluster kill 2 3
 sleep 4 # More than the TTL.
 must up 3
 is "an instance with a lease survives a loss of quorum" "$rev" jq .rev <(kvctl get -o json '{svc/web}/a')
-must kvctl locks release "$(post lock.list '{"prefix":"{svc/web}/"}' | jq -r '.items[0].key')"
+revoke() { kvctl locks release "$(post lock.list '{"prefix":"{svc/web}/"}' | jq -r '.items[0].key')"; }
+must within 20 revoke # A leader change makes its outcome unknown.
 must within 20 is_bound a true
 kill $first $second
 wait $first $second

@@ -131,11 +131,12 @@ import sys
 for i in range(*map(int, sys.argv[1:])):
     print("{\"key\": \"{big}%d\", \"value\": \"%s\"}" % (i, "x" * (1 << 20)))' "$@"; }
 must nodes_end
-NGROUPS=1 must up 3
+# On a busy machine, a node needs longer for such values than the default election timeout.
+KVD_ARGS="${KVD_ARGS:-} --election-timeout-ms 2000" NGROUPS=1 must up 3
 import_pipe
 big 0 2 >&3
-must within 20 ctl get --explain '{big}0'
-leader=$(ctl --timeout 1m get --explain '{big}0' 2>&1 > /dev/null | sed -n 's/.*node=\([0-9]*\).*/\1/p')
+must within 20 ctl get '{big}0'
+leader=$(ctl put -o json probe 1 | jq .at.node) # A follower may answer a read.
 must kill -STOP "$(< "$CLUSTER_DIR/n$leader/pid")"
 big 2 70 >&3
 exec 3>&-
