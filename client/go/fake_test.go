@@ -243,6 +243,16 @@ func TestOnlyATransferThatEndsInTimeExtendsTheShare(t *testing.T) {
 	}
 }
 
+func TestAnEarlierTransferDelaysTheNextAttempt(t *testing.T) {
+	now := time.Now()
+	began := now.Add(-2 * time.Hour)
+	first, second := &attempt{began: began, share: time.Hour}, &attempt{began: began}
+	first.sentAt.Store(&began)
+	first.progress.Store(&transfer{began: began, moved: now, count: 90, size: 100})
+	r := &retry{ctx: context.Background(), deadline: now.Add(time.Hour), open: []*attempt{first, second}, latest: second}
+	want(t, r.untilNextStart() > 0, true)
+}
+
 func TestNameFollowsItsAddresses(t *testing.T) {
 	p := newPool(&Config{Ordered: true}, []string{"db:1"})
 	want(t, p.resolved(p.addresses[0], []string{"a", "b"}), "a")

@@ -164,7 +164,11 @@ func (r *retry) untilNextStart() time.Duration {
 	} else if r.isStream {
 		end = end.Add(never)
 	}
-	return longer(time.Until(r.pauseUntil), time.Until(r.latest.overdueAt(end)))
+	wait := time.Until(r.pauseUntil)
+	for _, a := range r.open {
+		wait = longer(wait, time.Until(a.overdueAt(end)))
+	}
+	return wait
 }
 
 // advance starts the next attempt, or ends the round.

@@ -291,6 +291,11 @@ class Attempts(unittest.TestCase):
                 transfer.add(percent)
             self.assertEqual(transfer.overdue_at(3, 10), overdue)
 
+    def test_an_earlier_transfer_delays_the_next_attempt(self):
+        call = kvd._call.Call(mock.Mock(addresses=list), mock.Mock(clock=lambda: 0), "kv.get", {}, 60)
+        call._open = call._round = [mock.Mock(overdue_at=lambda _: 9), mock.Mock(overdue_at=lambda _: 2)]
+        self.assertEqual(call._next_start(), 9)
+
     def test_a_watch_returns_to_a_rested_address(self):
         def node(name):
             return 200, {"pos": "p", "events": [{"type": "del", "key": name, "value": None, "rev": 1}]}

@@ -157,9 +157,10 @@ class Link:
                 if request and self.fault == "slow":
                     spawn(client.sendall, data, after=4)
                 elif request and self.fault == "narrow":
+                    began = time.monotonic()
                     for at in range(0, len(data), 25):
+                        time.sleep(max(began + at / 100 - time.monotonic(), 0))
                         client.sendall(data[at:at + 25])
-                        time.sleep(0.25)
                 elif self.fault not in ("silent", "mute"):
                     client.sendall(data)
         finally:

@@ -125,7 +125,8 @@ class Call:
         if self._result or is_late or len(self._open) >= max(len(self._transport.addresses()), 3):
             return math.inf
         if self._round and self._round[-1] in self._open:
-            return max(self._pause_until, self._round[-1].overdue_at(now() + (1e6 if self._is_stream else self._left())))
+            end = now() + (1e6 if self._is_stream else self._left())
+            return max(self._pause_until, *(attempt.overdue_at(end) for attempt in self._open))
         return self._pause_until
 
     def _advance(self) -> None:
