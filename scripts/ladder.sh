@@ -26,7 +26,7 @@ unset MAKEFLAGS MFLAGS MAKELEVEL MODE T C
 tier_check() {
   stage format 20 fmt-check
   stage tidy-source 10 tidy-source
-  stage build 160 MODE=debug unit-programs UNITS=quick
+  stage build 160 MODE=debug server client unit-programs UNITS=quick
   stage unit 110 unit UNITS=quick KV_TEST_SAMPLE=10
 }
 
