@@ -5,9 +5,8 @@
 plan 16
 
 ok "three nodes start" up 3
-# A leader change makes the outcome of set-w unknown.
-set_all() { ctl --timeout 1m cluster set-w 3 > "$work/set.out" 2> "$work/set.err" || ! cat "$work/set.err"; }
-ok "W of all groups is 3" within 20 set_all
+set_all() { until_known ctl cluster set-w 3 > "$work/set.out" 2> "$work/set.err" || ! cat "$work/set.err"; }
+ok "W of all groups is 3" set_all
 ok "which says so" grep "group 1: W 3 of 3" "$work/set.out"
 ok "and warns" grep "one failed node blocks the group's writes" "$work/set.err"
 shows() { ctl status | grep -q "3 of 3"; }
@@ -20,7 +19,7 @@ must cluster kill 2
 unacknowledged() { ctl --timeout 2s put "$@"; [[ $? == [45] ]]; }
 ok "with a node down nothing is acknowledged" unacknowledged k 2
 ok "the node comes back" up 3
-ok "W goes down again" within 20 ctl cluster set-w majority
+ok "W goes down again" until_known ctl cluster set-w majority
 ok "a write can ask for all three" ctl --timeout 1m put --w 3 k 3
 must cluster kill 2
 must ctl --timeout 1m put k 3

@@ -4,6 +4,8 @@
 . "$(dirname "$0")/lib.sh"
 set -o pipefail
 plan 24
+# The recorded writes cannot be repeated, so a busy machine must not cause a leader change.
+export KVD_ARGS="--election-timeout-ms 3000 --request-deadline-ms 60000 --redis-deadline-ms 60000"
 
 unpack() {
   tar xzf tests/data/0.1.0/three.tar.gz -C "$work" --no-same-owner || return

@@ -20,6 +20,8 @@ mkdir "$data"
 must tar xzf "tests/data/$release/three.tar.gz" -C "$data" --no-same-owner
 gzip -dc "tests/data/$release/backup.jsonl.gz" > "$data/backup.jsonl"
 export SECURE=1
+# The recorded writes cannot be repeated, so a busy machine must not cause a leader change.
+export KVD_ARGS="--election-timeout-ms 3000 --request-deadline-ms 60000 --redis-deadline-ms 60000"
 
 root() { ctl --timeout 60s "$@"; }
 requests() { "$python" "$e2e/old_data.py" "$(client_port 1)" "$data/$1.jsonl"; }
@@ -59,7 +61,7 @@ for i in 1 2 3; do
 done
 echo "3 3 $PORT_BASE" > "$CLUSTER_DIR/params"
 # Unpacked directories are copies, after which watches resume only with --trust-data.
-KVD_ARGS=$([ "$release" = 0.2.0 ] || echo --trust-data) ok "three nodes start on the data directories" up 3
+KVD_ARGS+=$([ "$release" = 0.2.0 ] || echo " --trust-data") ok "three nodes start on the data directories" up 3
 ok "one prepared transaction commits and one aborts, each atomically" requests pending
 ok "keys, locks, fencing tokens and sessions are as they were" requests requests
 slot_counts() { grep -oE '"id":[0-9]+,"slots":[0-9]+'; }
@@ -89,7 +91,7 @@ ok "and leave no stray files" nodes_end
 ok "the backup verifies" "$BIN/kvctl" backup verify "$data/backup.jsonl"
 # Revisions start from the wall clock, which may be behind the backup's.
 first_rev=$(sed -n '$s/.*"rev":\([0-9]*\).*/\1/p' "$data/backup.jsonl")
-start_empty() { NGROUPS=2 KVD_ARGS="--first-rev $first_rev" up 1; }
+start_empty() { NGROUPS=2 KVD_ARGS+=" --first-rev $first_rev" up 1; }
 ok "an empty node starts" start_empty
 ok "the backup is restored" root restore "$data/backup.jsonl"
 ok "with every key" same_keys without_revs root export

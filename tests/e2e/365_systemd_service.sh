@@ -161,9 +161,9 @@ is "a second run restarts nothing" "0 " turns together
 is "reads come from the disk afterwards" hello root get greeting
 must root range --prefix bench/
 
-must within 20 root cluster set-w 3
+must until_known root cluster set-w 3
 KVD_WHOLE_S=1 is "a node that each write needs is not restarted" "1 " turns restart n1 --always
-must within 20 root cluster set-w majority
+must until_known root cluster set-w majority
 
 # With the permissions that docs/install.md names.
 backup() {

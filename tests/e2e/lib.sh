@@ -328,6 +328,17 @@ within() {
   done
 }
 
+# until_known COMMAND...: repeats a kvctl command whose outcome a leader change left unknown.
+until_known() {
+  local status
+  for _ in {1..20}; do
+    "$@"
+    status=$?
+    [ $status -eq 5 ] || break
+  done
+  return $status
+}
+
 # must COMMAND...: a step that the following checks depend on. It counts as no test, but its
 # failure fails and ends the script. Not for subshells or the commands of ok, is and exits.
 must() {
