@@ -138,8 +138,10 @@ func (t *transport) exchange(ctx context.Context, a *attempt, method string, bod
 		_ = request.Write(c.stream) // If this fails, a response or an alert may say why.
 		var response *http.Response
 		if response, err = http.ReadResponse(c.reader, request); err == nil {
-			a.status = response.StatusCode
-			a.response, err = io.ReadAll(&transfer{ReadCloser: response.Body, attempt: a, began: time.Now(), size: response.ContentLength})
+			if a.status = response.StatusCode; a.status == http.StatusOK { // Repeated errors must not extend a deadline.
+				response.Body = &transfer{ReadCloser: response.Body, attempt: a, began: time.Now(), size: response.ContentLength}
+			}
+			a.response, err = io.ReadAll(response.Body)
 		}
 		isReusable <- err == nil && !response.Close && a.status >= 200 && c.reader.Buffered() == 0
 	}()

@@ -357,6 +357,18 @@ func TestFollowLogsAnOutageAndItsEnd(t *testing.T) {
 	awaitLog(t, c, "available again")
 }
 
+func TestSlowErrorsDoNotExtendTheTimeoutOfAStream(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		node(func(string, params) (int, string) { return refuse(503, "NO_LEADER", "") }).ServeHTTP(w, r)
+		w.(http.Flusher).Flush()
+		time.Sleep(500 * time.Millisecond) // The last chunk arrives after the attempt's share.
+	}))
+	defer server.Close()
+	c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)}))
+	_, err := c.Watch(within(t, 20*time.Second), "k", "")
+	want(t, err, ErrUnavailable)
+}
+
 func TestPartialDeletePrefixIsUnknown(t *testing.T) {
 	var steps atomic.Int64
 	deleted, err := fake(t, func(string, params) (int, string) {

@@ -65,7 +65,7 @@ def fake_node(response=None):
 
 
 @contextlib.contextmanager
-def scripted(*nodes, timeout=60):
+def scripted(*nodes, timeout=60, body_seconds=0):
     """A client of functions that take a request's parameters, and return a status and the response's fields."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
@@ -73,6 +73,7 @@ def scripted(*nodes, timeout=60):
             body = json.dumps({"at": {}, "message": "", "outcome": "not_done", **fields})
             with contextlib.suppress(OSError):
                 self.wfile.write(f"HTTP/1.0 {status} -\r\n\r\n{body}".encode())
+            time.sleep(body_seconds)  # The body ends with the connection.
 
     with contextlib.ExitStack() as stack:
         servers = [stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)) for _ in nodes]
@@ -295,6 +296,10 @@ class Attempts(unittest.TestCase):
         call = kvd._call.Call(mock.Mock(addresses=list), mock.Mock(clock=lambda: 0), "kv.get", {}, 60)
         call._open = call._round = [mock.Mock(overdue_at=lambda _: 9), mock.Mock(overdue_at=lambda _: 2)]
         self.assertEqual(call._next_start(), 9)
+
+    def test_errors_that_arrive_slowly_do_not_extend_the_timeout_of_a_stream(self):
+        with scripted(lambda _: (503, {"error": "NO_LEADER"}), timeout=1, body_seconds=0.1) as client:
+            self.assertRaises(kvd.Unavailable, lambda: client.follow("").next(20))
 
     def test_a_watch_returns_to_a_rested_address(self):
         def node(name):

@@ -37,7 +37,7 @@ class Connection:
         self.sock = sock
         self.opened_at = self.used_at = now()
         self.is_reusable = False  # True only after a whole response.
-        self.transfer: Transfer | None = None  # Of a large request, or of a response.
+        self.transfer: Transfer | None = None  # Of a large request, or of a result.
         self._input = bytearray()
 
     def close(self) -> None:
@@ -66,14 +66,15 @@ class Connection:
         status = re.match(rb"http/1\.([01]) (\d{3})", head)
         if not status:
             raise ValueError("the response is not HTTP; use a node's client port")
-        body = await self._body(io, head)
+        body = await self._body(io, head, is_result=status[2] == b"200")
         self.is_reusable = status[1] == b"1" and not (rest or self._input or re.search(rb"\nconnection:.*close", head))
         self.used_at = now()
         return int(status[2]), body
 
-    async def _body(self, io: IO, head: bytes) -> bytes:
+    async def _body(self, io: IO, head: bytes, is_result: bool) -> bytes:
         length = re.search(rb"\ncontent-length:\s*(\d+)", head)
-        self.transfer = Transfer(int(length[1]) if length else 0, len(self._input))
+        # Repeated errors must not extend a deadline.
+        self.transfer = Transfer(int(length[1]) if length else 0, len(self._input)) if is_result else None
         if re.search(rb"\ntransfer-encoding:.*chunked", head):  # Only proxies send chunks.
             body = bytearray()
             while (size := int((await self._through(io, b"\r\n")).split(b";")[0], 16)) > 0:
