@@ -67,6 +67,7 @@ mkdir "$out"
 extract direct "$(client_port 1)" "$(client_port 2)" "$(client_port 3)"
 extract lossy "$(client_port 7)" "$(client_port 7)" "$(client_port 7)"
 is "no program has more than 20 lines" "" too_long
+KVD_ARGS+=" --checkpoint-ms 1000"
 ok "three nodes start" up 3 || done_testing
 
 # ---- node 1 is killed under the elections, the watches and the CAS loops ----
@@ -191,9 +192,14 @@ done
 # ---- nodes that restart without history answer the paused watches with 410 ----
 
 reread() { printed 1 blue "watch.$1" && grep -e snapshot -e blue "$out/watch.$1" | tail -n +2; }
-both_applied() { for i in 2 3; do ctl_at "$i" get --level stale cfg/color | grep blue || return 1; done; }
+# A node would replay a later change from its log, and deliver it as an event.
+is_checkpointed() {
+  ctl_at "$1" get --level stale cfg/color | grep blue &&
+    curl -fsS --max-time 60 "http://127.0.0.1:$(http_port "$1")/metrics" |
+    awk '/^kvd_group_delta_bytes/ { groups++; bytes += $2 } END { exit !groups || bytes }'
+}
 restart() {
-  ctl put cfg/color blue && within 10 both_applied && cluster down || return 1
+  ctl put cfg/color blue && within 30 is_checkpointed 2 && within 30 is_checkpointed 3 && cluster down || return 1
   for i in 2 3; do KVD_ARGS+=" --watch-history-bytes 0" cluster start "$i" || return 1; done
 }
 ok "nodes 2 and 3 restart" restart
