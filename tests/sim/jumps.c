@@ -6,11 +6,13 @@
 void jumps_note(struct sim *s, uint32_t group, raft_index index, uint64_t rev)
 {
     uint64_t known = jumps_rev(s, group, index);
+    uint64_t copies = s->counts.older_copies + s->counts.majorities_copied;
 
     if (rev == known) {
         return;
     }
-    if (rev < known || s->counts.older_copies + s->counts.majorities_copied == 0) {
+    /* Peers cannot tell a start that a full disk did not count from a rollback. */
+    if (rev < known || (copies == 0 && s->counts.disk_uncounted_starts == 0)) {
         judge_fail(&s->judge, JUDGE_NUMBERS,
                    "group %u jumps from revision %" PRIu64 " to %" PRIu64 "%s", group,
                    known, rev, rev < known ? "" : ", although no node was restored");

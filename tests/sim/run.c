@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/step_size.h"
 #include "rpc/feature_level.h"
+#include "server/cluster/revision_jump.h"
 #include "server/request/conn.h"
 #include "server/request/request.h"
 #include "server/watch/watch.h"
@@ -254,6 +255,20 @@ static void run_to_pause_of_auth(struct sim *s, const struct sim_node *n)
     }
 }
 
+/* A restored node asks its groups whether they have jumped, even a dead group. */
+static bool may_await_jump(struct sim *s, const struct peace *p, const struct node *n)
+{
+    if (n == NULL || revision_jump_own(n) != ROLLBACK_CERTAIN) {
+        return false;
+    }
+    for (group_id id = 1; id < n->groups_end; id++) {
+        if (n->groups[id] != NULL && !peace_lives(s, p, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* All clients go: then no node has anything left of them. */
 static void run_to_quiet(struct sim *s, const struct peace *p)
 {
@@ -276,7 +291,8 @@ static void run_to_quiet(struct sim *s, const struct peace *p)
          * a part asks for ever what a dead group has decided; a job that lacks a
          * node repeats its step. */
         bool may_rest = (s->tables == NULL || peace_lives(s, p, NODE_META_GROUP)) &&
-                        tries_can_all_end(s, p) && !shards_have_job(s);
+                        tries_can_all_end(s, p) && !shards_have_job(s) &&
+                        !may_await_jump(s, p, s->nodes[i].node);
 
         if (may_rest) {
             run_to_pause_of_auth(s, &s->nodes[i]);

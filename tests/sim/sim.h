@@ -288,6 +288,7 @@ struct sim_swarm {
     X(disk_lost)             \
     X(disk_torn)             \
     X(disk_errors)           \
+    X(disk_uncounted_starts) \
     X(disk_no_space)         \
     SIM_FAULT_COUNT_MAP(X)
 

@@ -31,6 +31,7 @@ struct store_lmdb {
     struct fault_disk *disk;
     struct prng prng;
     uint64_t incarnation;
+    uint64_t boots;   /* Of the last start. */
     int64_t space;    /* Left on the disk. */
     uint64_t fail_at; /* The call that fails, counted from now; 0: none. */
     struct sim_counts *counts;
@@ -190,6 +191,17 @@ static int open_once(struct store_lmdb *l, bool may_cut, bool *out_was_cut, char
     return rc;
 }
 
+static void start_count(struct store_lmdb *l)
+{
+    struct store_identity id;
+
+    if (l->ops.identity_load(l->store, &id) == 0) {
+        l->counts->disk_uncounted_starts +=
+            id.boots == l->boots && l->space < LMDB_RESERVE_BYTES;
+        l->boots = id.boots;
+    }
+}
+
 int store_lmdb_start(struct store_lmdb *l, char *text, size_t text_bytes)
 {
     l->fail_at = 0;
@@ -204,6 +216,9 @@ int store_lmdb_start(struct store_lmdb *l, char *text, size_t text_bytes)
         fault_disk_put(l->disk, l->dir);
         rc = open_once(l, cuts < LMDB_OPEN_CUTS_MAX, &was_cut, text, text_bytes);
         if (!was_cut) {
+            if (rc == 0) {
+                start_count(l);
+            }
             return rc;
         }
         l->counts->disk_open_cuts++;
