@@ -46,7 +46,7 @@ says "kvd --version says what it lacks" 0 '*without Lua*without liburing*without
 # ---- a mixed cluster ----
 
 restart() { cluster stop "$1" && BIN=$2 cluster start "$1" && cluster wait; }
-has_finding() { ctl check -o json | grep -F "$1"; }
+has_finding() { ctl check --all -o json | grep -F "$1"; }
 is_refused() { redis_at "$1" "${@:2}" | grep 'built without Lua'; }
 some_key_is_refused() { is_refused 2 eval 'return 1' 1 "key$RANDOM"; }
 must up 3
