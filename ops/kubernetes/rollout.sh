@@ -36,8 +36,10 @@ pending_reasons() {
   local why='{.status.conditions[?(@.type=="PodScheduled")].message}{.status.containerStatuses[*].state.waiting.message}'
   why=$("${kubectl[@]}" get pods -l app=kvd -o "jsonpath={range .items[*]}  {.metadata.name}: $why{'\\n'}{end}" | grep -v ': $')
   [ -z "$why" ] || printf '\n%s' "$why"
+  # If an old pod's anti-affinity rejects a new pod, some schedulers retry only after five minutes.
   [[ $why != *anti-affinity* ]] ||
-    printf '\n  Each node needs its own host. For a trial, apply the component one-host, and run: kubectl delete pods -l app=kvd'
+    printf '\n  %s' 'Each node needs its own host. For a trial, stop all pods, and then apply the component one-host:' \
+      'kubectl scale statefulset kvd --replicas 0 && kubectl delete pods -l app=kvd --ignore-not-found'
 }
 
 # check_without POD: an added node's ID is the start of its --join value.
