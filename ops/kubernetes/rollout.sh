@@ -39,7 +39,7 @@ pending_reasons() {
   # If an old pod's anti-affinity rejects a new pod, some schedulers retry only after five minutes.
   [[ $why != *anti-affinity* ]] ||
     printf '\n  %s' 'Each node needs its own host. For a trial, stop all pods, and then apply the component one-host:' \
-      'kubectl scale statefulset kvd --replicas 0 && kubectl delete pods -l app=kvd --ignore-not-found'
+      "$(printf '%q ' "${kubectl[@]}")"{'scale statefulset kvd --replicas 0','delete pods -l app=kvd --ignore-not-found'}
 }
 
 # check_without POD: an added node's ID is the start of its --join value.

@@ -246,9 +246,8 @@ scheduled() { [ "$(k get pods --field-selector spec.nodeName=laptop -o name | wc
 must k apply -k "$work/laptop"
 ok "on one host, rollout.sh prints why a pod is pending" within 30 rollout_says 'kvd-.: .*anti-affinity'
 ok "and names the component one-host" rollout_says one-host
-must kubectl config set-context --current --namespace laptop
 # Without --force, the deletion would wait for a kubelet.
-stop_as_advised() { bash -c "$(grep -m 1 'kubectl scale' "$work/rollout.log") --force" && has_pods 0; }
+stop_as_advised() { bash -ec "$(grep -m 2 '^  kubectl ' "$work/rollout.log") --force" && has_pods 0; }
 must within 30 stop_as_advised
 echo 'components: [one-host]' >> "$work/laptop/kustomization.yaml"
 ok "that component applies without a warning" k apply --warnings-as-errors -k "$work/laptop"
