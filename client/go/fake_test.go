@@ -357,16 +357,19 @@ func TestFollowLogsAnOutageAndItsEnd(t *testing.T) {
 	awaitLog(t, c, "available again")
 }
 
-func TestSlowErrorsDoNotExtendTheTimeoutOfAStream(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		node(func(string, params) (int, string) { return refuse(503, "NO_LEADER", "") }).ServeHTTP(w, r)
-		w.(http.Flusher).Flush()
-		time.Sleep(500 * time.Millisecond) // The last chunk arrives after the attempt's share.
-	}))
-	defer server.Close()
-	c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)}))
-	_, err := c.Watch(within(t, 20*time.Second), "k", "")
-	want(t, err, ErrUnavailable)
+func TestAStreamTimesOutOnSlowErrorsAndTruncatedResults(t *testing.T) {
+	for status, body := range map[int]string{503: `{"error":"NO_LEADER"}`, 200: `{"events":`} {
+		status, body := status, body
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			node(func(string, params) (int, string) { return status, body }).ServeHTTP(w, r)
+			w.(http.Flusher).Flush()
+			time.Sleep(500 * time.Millisecond) // The last chunk arrives after the attempt's share.
+		}))
+		defer server.Close()
+		c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)}))
+		_, err := c.Watch(within(t, 20*time.Second), "k", "")
+		want(t, err, ErrUnavailable)
+	}
 }
 
 func TestPartialDeletePrefixIsUnknown(t *testing.T) {

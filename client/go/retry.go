@@ -14,6 +14,7 @@ const (
 	probeShare     = 200 * time.Millisecond
 	maxPause       = 500 * time.Millisecond
 	maxCorrections = 8
+	maxTruncations = 3 // Later responses do not extend the timeout of a stream.
 	never          = 1e6 * time.Hour
 )
 
@@ -60,6 +61,7 @@ type retry struct {
 	tried, refused map[*address]bool // tried is per round, and includes refused.
 	started        int
 	corrections    int
+	truncations    int
 	number         int64 // The option attempt.
 
 	// After a success or a final error no attempt starts, but an open one can replace it.
@@ -107,8 +109,9 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 }
 
 func (r *retry) left() time.Duration {
+	mayExtend := r.isStream && r.truncations < maxTruncations
 	for _, a := range r.open { // A stream has no deadline while a response arrives.
-		if t := a.progress.Load(); r.isStream && t != nil && t.moved.Add(r.timeout).After(r.deadline) {
+		if t := a.progress.Load(); mayExtend && t != nil && t.moved.Add(r.timeout).After(r.deadline) {
 			r.deadline = t.moved.Add(r.timeout)
 		}
 	}
@@ -317,6 +320,9 @@ func (r *retry) record(a *attempt) bool {
 // judge decides how the request continues after a failed attempt.
 func (r *retry) judge(a *attempt) {
 	code := a.failure.Code
+	if a.progress.Load() != nil {
+		r.truncations++
+	}
 	if nodeFailures[a.status] && r.ctx.Err() == nil {
 		r.pool.blame(a.address, code+": "+a.failure.Message)
 	}

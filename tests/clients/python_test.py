@@ -65,14 +65,14 @@ def fake_node(response=None):
 
 
 @contextlib.contextmanager
-def scripted(*nodes, timeout=60, body_seconds=0):
+def scripted(*nodes, timeout=60, body_seconds=0, headers=""):
     """A client of functions that take a request's parameters, and return a status and the response's fields."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             status, fields = self.server.node(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
             body = json.dumps({"at": {}, "message": "", "outcome": "not_done", **fields})
             with contextlib.suppress(OSError):
-                self.wfile.write(f"HTTP/1.0 {status} -\r\n\r\n{body}".encode())
+                self.wfile.write(f"HTTP/1.0 {status} -\r\n{headers}\r\n{body}".encode())
             time.sleep(body_seconds)  # The body ends with the connection.
 
     with contextlib.ExitStack() as stack:
@@ -299,6 +299,10 @@ class Attempts(unittest.TestCase):
 
     def test_errors_that_arrive_slowly_do_not_extend_the_timeout_of_a_stream(self):
         with scripted(lambda _: (503, {"error": "NO_LEADER"}), timeout=1, body_seconds=0.1) as client:
+            self.assertRaises(kvd.Unavailable, lambda: client.follow("").next(20))
+
+    def test_a_stream_times_out_if_all_its_results_are_truncated(self):
+        with scripted(lambda _: (200, {}), timeout=1, body_seconds=0.1, headers="Content-Length: 1000\r\n") as client:
             self.assertRaises(kvd.Unavailable, lambda: client.follow("").next(20))
 
     def test_a_watch_returns_to_a_rested_address(self):

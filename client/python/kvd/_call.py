@@ -15,6 +15,7 @@ PROBE_SECONDS = 0.2
 SILENCE_SECONDS = 0.05  # An attempt that is cancelled after this time counts against its address.
 BURST_CALLERS = 4
 CORRECTIONS_MAX = 8
+TRUNCATIONS_MAX = 3  # Later responses do not extend the timeout of a stream.
 # These errors are the outcome of every attempt of a write, not only of the last one.
 FINAL_CODES = {"BAD_REQUEST", "OVERFLOW", "TOO_LARGE", "CROSS_SLOT"}
 # These count against the address. BUSY (429) does not: a group's leader returns it through any node.
@@ -57,7 +58,7 @@ class Call:
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
         self._open: list[Attempt] = []  # Oldest first.
         self._round: list[Attempt] = []
-        self._rounds = self._corrections = self._number = 0
+        self._rounds = self._corrections = self._truncations = self._number = 0
         self._pause_until = 0.0
         self._refusals: dict[Address, Error] = {}  # Errors that another node may not have.
         self._failure = Unavailable("CONNECT", f"{method} was not sent")
@@ -106,7 +107,8 @@ class Call:
         raise error
 
     def _left(self) -> float:
-        if self._is_stream and (moved := max((a.received_at() for a in self._open), default=0)):
+        may_extend = self._is_stream and self._truncations < TRUNCATIONS_MAX
+        if may_extend and (moved := max((a.received_at() for a in self._open), default=0)):
             self._deadline = max(self._deadline, moved - now() + self._io.clock() + self._timeout)
         return self._deadline + (self._hold if self._was_sent else 0) - self._io.clock()
 
@@ -196,6 +198,7 @@ class Call:
         reply, index = attempt.task.result, self._open.index(attempt)
         del self._open[index]
         if reply.status != 200:
+            self._truncations += attempt.received_at() > 0
             self._record(attempt, reply)
             self._judge(attempt, reply)
             return None
