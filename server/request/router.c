@@ -666,6 +666,21 @@ void router_link_lost(struct node *n, uint32_t node)
 
 /* ---- time ---- */
 
+/* True for a write that waits for a silent former leader, although its client could
+ * safely send it to the new one. */
+static bool is_due_for_client_retry(const struct node *n, const struct request *req)
+{
+    const struct rpc_options *o = &req->rpc.options;
+    bool is_deduplicated = o->session != 0 || (o->has & RPC_OPT_BIT(RPC_OPT_idem)) != 0;
+    uint32_t leader;
+
+    if (!is_deduplicated || may_repeat(req) || peers_is_responsive(n, req->sent_to)) {
+        return false;
+    }
+    leader = leader_cache_find(n, req->group);
+    return leader != 0 && leader != req->sent_to;
+}
+
 static void forwarded_sweep(struct node *n)
 {
     struct router *r = n->router;
@@ -676,13 +691,17 @@ static void forwarded_sweep(struct node *n)
 
         while (req != NULL) {
             struct request *next = req->next;
+            bool is_late = n->now_ms >= req->deadline_ms;
 
-            if (n->now_ms >= req->deadline_ms) {
+            if (is_late || is_due_for_client_retry(n, req)) {
                 forward_remove(n, req);
                 r->stats.forwards_unknown += req->is_write ? 1 : 0;
-                reply_error(req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
-                            "group %u: no reply from node %u before the deadline",
-                            req->group, req->sent_to);
+                reply_error(
+                    req, req->is_write ? KV_EUNKNOWN : KV_ETIMEOUT,
+                    "group %u: no reply from node %u before %s", req->group,
+                    req->sent_to,
+                    is_late ? "the deadline"
+                            : "it lost its leadership; send the same request again");
             }
             req = next;
         }

@@ -137,6 +137,30 @@ static void a_write_sent_to_a_removed_node_is_unknown(void **state)
         "read the key to see whether the write was applied\n");
 }
 
+static void a_deduplicated_write_ends_when_its_former_leader_is_silent(void **state)
+{
+    (void)state;
+    start_led();
+    ask("kv.put [@2 v {session 4, seq 6, stamp 8}]");
+    ask("kv.put [@2 v {idem once}]");
+    ask("kv.put [@2 v]");              /* Its client could not send it again. */
+    ask("kv.put [@1 v {idem other}]"); /* Group 1 keeps its leader. */
+    trace_restart();
+    receive_state(1, 2, 3, 8);
+    advance(PEERS_QUIET_MS_MAX - 1);
+    assert_trace("");
+    advance(100);
+    trace_router();
+    assert_trace(
+        "1500 ms, warn: request=slow method=kv.put group=2 outcome=UNKNOWN ms=1500 "
+        "queue=0 disk=0 peers=1500 apply=0 answer=0 others=0 passed_to=1\n"
+        "1500 ms, #1 UNKNOWN group 2: no reply from node 1 before it lost its "
+        "leadership; send the same request again\n"
+        "1500 ms, #2 UNKNOWN group 2: no reply from node 1 before it lost its "
+        "leadership; send the same request again\n"
+        "waiting=0 forwarded=2 forwards=4 retries=0 unknown=2 stale=0\n");
+}
+
 static void a_full_link_is_tried_again(void **state)
 {
     (void)state;
@@ -519,6 +543,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(retries_back_off_exponentially),
         CLIENT_TEST(an_unsent_request_is_retried),
         CLIENT_TEST(a_write_sent_to_a_removed_node_is_unknown),
+        CLIENT_TEST(a_deduplicated_write_ends_when_its_former_leader_is_silent),
         CLIENT_TEST(a_full_link_is_tried_again),
         CLIENT_TEST(an_acquire_that_may_be_held_is_never_called_undone),
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
