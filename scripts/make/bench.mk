@@ -31,6 +31,7 @@ $(O)/kvvolume: $(call obj,tests/bench/volume.c)
 
 .PHONY: bench-tail
 bench-tail: deps-bench all $(O)/kvrival $(O)/kvvolume ## compare the tail latency of kvd and etcd, on the local disk and on a simulated cloud volume (ROUNDS=3 ROWS="local:200 volume:1000 volume:max")
+	@sync
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/tail.sh
 
 all: $(O)/kvbank # For tests/e2e/171_bench_fleet.sh.
@@ -39,6 +40,7 @@ $(O)/kvbank: $(call obj,tests/bench/bank.c client/kvctl/bench/hist.c) $(LIBCLIEN
 
 .PHONY: bench-fleet
 bench-fleet: deps-bench all ## measure the cost of many caches, watchers and waiters, and check its targets (ROWS=all)
+	@sync
 	@BUILD='$(BUILD)' BIN='$(O)' tests/bench/fleet.sh
 
 bench-redis: deps-bench all $(O)/kvrival ## compare kvd's Redis protocol with its native protocol and with Redis (ROUNDS=41 SECONDS_EACH=0.25)
