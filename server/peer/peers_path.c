@@ -31,6 +31,7 @@ enum {
     NEEDED_MS = 3000,
     BRIEF_MS = 8000, /* A link that is replaced sooner was brief. */
     BRIEF_LINKS_MAX = 3,
+    BURST_MS = 250, /* Links that come up within this time count as one. */
 };
 
 bool paths_are_enabled(const struct node *n)
@@ -229,14 +230,15 @@ void path_link_up(struct node *n, struct peer *p, bool has_restarted)
     bool was_brief = !path->was_indirect && !p->link->is_indirect && !has_restarted &&
                      path->link_ms != 0 && n->now_ms < path->link_ms + BRIEF_MS &&
                      n->now_ms < path->heard_ms + SILENT_MS + GAP_MS;
+    bool is_burst = was_brief && n->now_ms < path->link_ms + BURST_MS;
 
     if (path->attempt != NULL && path->attempt != p->link) {
         link_drop(n, path->attempt);
     }
     *path = (struct peer_path){
         .was_indirect = p->link->is_indirect,
-        .link_ms = n->now_ms,
-        .brief_links = was_brief ? path->brief_links + 1 : 0,
+        .link_ms = is_burst ? path->link_ms : n->now_ms,
+        .brief_links = was_brief ? path->brief_links + !is_burst : 0,
         .gap_ms = path->gap_ms,
         .heard_ms = n->now_ms,
         .return_ms = has_returned ? n->now_ms + RETURN_MS : path->return_ms,

@@ -151,6 +151,20 @@ static void a_path_whose_links_keep_ending_is_replaced(void **state)
     assert_string_equal(path(1, 2), "indirect");
 }
 
+/* A node that resumes accepts all the dials that its peer has abandoned. */
+static void a_burst_of_links_opens_no_tunnel(void **state)
+{
+    (void)state;
+    cluster_new(3);
+    cluster_start();
+    for (uint32_t i = 0; i < 5; i++) {
+        path_link_up(node(1), peers_find(node(1)->peers, 2), false);
+        net_run_ms(net, 10);
+    }
+    net_run_ms(net, 10000);
+    assert_int_equal(stats(1).indirect_total, 0);
+}
+
 static void a_healed_link_is_used_at_once_if_a_tunnel_needs_it(void **state)
 {
     (void)state;
@@ -369,6 +383,7 @@ int main(int argc, char **argv)
         T(restarts_and_isolation_open_no_tunnel),
         T(a_flapping_link_changes_twice_a_minute),
         T(a_path_whose_links_keep_ending_is_replaced),
+        T(a_burst_of_links_opens_no_tunnel),
         T(a_healed_link_is_used_at_once_if_a_tunnel_needs_it),
         T(the_death_of_the_third_node_is_not_blamed_on_the_far_end),
         T(a_tunnel_ends_with_the_direct_link_of_its_leg),
