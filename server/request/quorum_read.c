@@ -33,6 +33,7 @@ struct quorum {
     raft_index goal;  /* 0: enough answers did not come yet, or P <= X. */
     bool is_hedged;   /* All were asked. */
     bool is_parked;   /* Our own replica reads the row from its disk. */
+    bool is_deferred; /* The same, but without room to park: it waits for next_ms. */
     uint64_t next_ms; /* When to ask others, or again. */
     uint32_t targets_count;
     struct quorum_target targets[KV_REPLICAS_MAX];
@@ -255,9 +256,11 @@ static void own_ask(struct node *n, struct quorum *q, struct group *g,
     arena_init(&arena, 4096, 0);
     if (group_quorum_answer(g, ask->key, &warm, &arena, &own)) {
         answer_take(n->quorums, q, &own);
+        q->is_deferred = false;
     } else {
         parked.goal = 0;
         q->is_parked = park(n, n->config.id, 0, &parked, warm);
+        q->is_deferred = !q->is_parked;
     }
     arena_close(&arena);
 }
@@ -559,7 +562,8 @@ void quorum_flush(struct node *n)
         struct quorum *next = q->next;
         struct quorum_target *own = target_of(q, node_own_replica(n, q->req->group));
 
-        if (q->goal != 0 && own != NULL && node_group(n, q->req->group) != NULL &&
+        if (q->goal != 0 && !q->is_deferred && own != NULL &&
+            node_group(n, q->req->group) != NULL &&
             has_applied(n, q->req->group, q->goal)) {
             target_ask(n, q, own);
             look(n, q);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/base/step_size.h"
 #include "server/node_parts.h"
 #include "server/request/quorum_read.h"
 #include "tests/lib/node_net.h"
@@ -160,6 +161,49 @@ static void many_at_a_time_are_kept_apart(void **state)
     }
     assert_int_equal(net_get(net, 3, "k", &found, value), 0);
     rpc_decoder_close(&d);
+    net_free(net);
+}
+
+/* Both reads wait for a write and then for their row, but only one can be parked. */
+static void a_read_that_cannot_be_parked_does_not_poll_the_disk(void **state)
+{
+    struct net_options o = {.nodes = 1, .groups = 1, .replicas = 1};
+    struct net *net = net_new(&o);
+    struct net_client *reader;
+    struct rpc_request q;
+    struct kv_bytes reply;
+
+    (void)state;
+    net->nodes[1].config.cold_bytes_min = 0;
+    net_start_ready(net);
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    net_run_ms(net, 3000); /* Until a checkpoint has it. */
+    mem_store_cool(net->nodes[1].store, 1);
+    net_hang(net, 1, true);
+    rpc_request_init(&q, RPC_KV_DELRANGE, 0);
+    q.begin = kv_bytes_str("x");
+    q.end = kv_bytes_str("y");
+    (void)net_ask(net, net_connect(net, 1), &q);
+    net_run_ms(net, 10);
+    reader = net_connect(net, 1);
+    rpc_request_init(&q, RPC_KV_GET, 0);
+    q.key = kv_bytes_str("k");
+    q.options.level = RPC_QUORUM;
+    q.options.has = RPC_OPT_BIT(RPC_OPT_level);
+    (void)net_ask(net, reader, &q);
+    (void)net_ask(net, reader, &q);
+    net_run_ms(net, 120);
+    assert_false(net_take(reader, &reply));
+
+    step_size_set(1);
+    mem_store_cool(net->nodes[1].store, 1);
+    net_hang(net, 1, false);
+    net->events = 0;
+    net_run_ms(net, 3000);
+    step_size_set(0);
+    assert_in_range(net->events, 1, 1000);
+    assert_true(net_take(reader, &reply));
+    assert_true(net_take(reader, &reply));
     net_free(net);
 }
 
@@ -330,6 +374,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(any_node_reads_what_was_written),
         cmocka_unit_test(replicas_read_their_disks_first),
         cmocka_unit_test(many_at_a_time_are_kept_apart),
+        cmocka_unit_test(a_read_that_cannot_be_parked_does_not_poll_the_disk),
         cmocka_unit_test(the_leader_need_not_live),
         cmocka_unit_test(a_minority_gives_a_clear_error),
         cmocka_unit_test(a_pending_write_is_waited_for),
