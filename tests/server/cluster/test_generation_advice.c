@@ -244,7 +244,9 @@ static void the_advice_leads_out_of_every_combination(void **state)
         if (count_of(ABSENT) == 3 || count_of(EMPTY) == 3 || !fault_sample_has(all)) {
             continue;
         }
-        count++;
+        if (++count % 100 == 0) { /* A silent test is stopped as hung. */
+            print_message("%u combinations so far\n", count);
+        }
         failure = recover();
         if (failure != NULL) {
             print_message("choices %u %u %u: %s\n", all % CHOICES,

@@ -151,10 +151,14 @@ static void costly_entries_take_turns_among_the_groups(void **state)
     struct net *net = *state;
     struct node *n = net->nodes[1].node;
     struct net_client *c = net_connect(net, 1);
-    struct backlog b = {{group_rev(node_group(n, 1)), group_rev(node_group(n, 2))}, 0};
+    struct backlog b = {0};
     struct rpc_request q;
 
-    step_size_set(UINT32_MAX); /* Both groups get their whole backlog at once. */
+    /* Both groups get their whole backlog at once. A commit sets the next one's size. */
+    step_size_set(UINT32_MAX);
+    assert_int_equal(net_put(net, 1, "k", "v"), 0);
+    b.revs[0] = group_rev(node_group(n, 1));
+    b.revs[1] = group_rev(node_group(n, 2));
     rpc_request_init(&q, RPC_KV_DELRANGE, 0);
     q.options.deadline_ms = NODE_DEADLINE_MS_MAX;
     q.options.has = RPC_OPT_BIT(RPC_OPT_deadline_ms);
