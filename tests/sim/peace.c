@@ -410,6 +410,16 @@ static bool members_are_right(const struct sim *s, struct peace *p, uint32_t gro
     return false;
 }
 
+/* Each decision for a dead group keeps one request in flight. A group has at most
+ * TXN_LOCKS_PARTS_MAX of them, which can exceed a reduced limit. */
+static bool is_full_of_decisions(struct sim *s, struct peace *p, uint32_t group)
+{
+    uint32_t leader = operator_leader(s, group), limit = s->swarm.f.limit_requests;
+
+    return limit != 0 && leader != 0 && s->tries != NULL && !tries_can_all_end(s, p) &&
+           request_pool_count(s->nodes[leader].node->requests) >= limit;
+}
+
 bool peace_reached(struct sim *s, struct peace *p)
 {
     bool all = true;
@@ -442,7 +452,7 @@ bool peace_reached(struct sim *s, struct peace *p)
          * replies. */
         if (!p->probed[group] && peace_lives(s, p, group) &&
             (s->tables == NULL || peace_lives(s, p, 0)) &&
-            workload_can_probe(s, group)) {
+            workload_can_probe(s, group) && !is_full_of_decisions(s, p, group)) {
             snprintf(p->why, sizeof p->why, "group %u accepts no new write", group);
             client_probe(s, p, group);
             all = false;
