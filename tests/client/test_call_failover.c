@@ -161,6 +161,21 @@ static void a_get_reaches_the_third_node(void **state)
     AFTER(300, SILENT(900, NODE3));
 }
 
+static void the_next_call_avoids_two_silent_nodes(void **state)
+{
+    (void)state;
+    client_make(ALL, 900);
+    fx_start("count", kv_count(kv_str("a"), kv_str("b")));
+    fx_advance(2000);
+    EXPECT(
+        "1< kv.count to b\n"
+        "2< kv.count to b\n"
+        "count: TIMEOUT \"kv.count \"a\": TIMEOUT: no response within the deadline of 900 ms (" NODE2
+        ")\"\n");
+    get();
+    EXPECT(GET(3));
+}
+
 static void on_outcome(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
@@ -764,6 +779,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
         WITH_FAKE_UV(read_fails_over_once_after_a_third_of_its_deadline),
         WITH_FAKE_UV(a_get_reaches_the_third_node),
+        WITH_FAKE_UV(the_next_call_avoids_two_silent_nodes),
         WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
         WITH_FAKE_UV(a_grant_as_old_as_its_ttl_is_requested_again),
         WITH_FAKE_UV(a_write_reaches_each_of_five_endpoints),

@@ -197,6 +197,8 @@ static void peers_accept_a_trusted_copy_from_several_starts_ago(void **state)
     assert_int_equal(mem_store_reopen(disk), 0);
     assert_int_equal(rollback_detect_trust(mem_store_base(disk)), 0);
     assert_int_equal(net_start(net, 3), 0);
+    assert_true(rollback_detect_start_seen(net->nodes[1].node, 3,
+                                           net->nodes[3].node->boot_nonce));
     net_run_ms(net, 3000);
     assert_int_equal(net_lines(net, "data=older"), 0);
     assert_true(no_rollback_suspected(net, NULL));
