@@ -167,11 +167,10 @@ static void the_next_call_avoids_two_silent_nodes(void **state)
     client_make(ALL, 900);
     fx_start("count", kv_count(kv_str("a"), kv_str("b")));
     fx_advance(2000);
-    EXPECT(
-        "1< kv.count to b\n"
-        "2< kv.count to b\n"
-        "count: TIMEOUT \"kv.count \"a\": TIMEOUT: no response within the deadline of 900 ms (" NODE2
-        ")\"\n");
+    EXPECT("1< kv.count to b\n"
+           "2< kv.count to b\n"
+           "count: TIMEOUT \"kv.count \"a\": TIMEOUT: no response within the "
+           "deadline of 900 ms (" NODE2 ")\"\n");
     get();
     EXPECT(GET(3));
 }

@@ -154,7 +154,8 @@ static void costly_entries_take_turns_among_the_groups(void **state)
     struct backlog b = {0};
     struct rpc_request q;
 
-    /* Both groups get their whole backlog at once. A commit sets the next one's size. */
+    /* Both groups get their whole backlog at once. A commit sets the size of the
+     * next one. */
     step_size_set(UINT32_MAX);
     assert_int_equal(net_put(net, 1, "k", "v"), 0);
     b.revs[0] = group_rev(node_group(n, 1));
