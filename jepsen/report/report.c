@@ -380,6 +380,9 @@ static void anomaly_write(FILE *f, const struct run *r, const struct verdict *v,
 /* Writes the anomaly that the top of the page explains. */
 static void explained_write(FILE *f, const struct run *r)
 {
+    if (r->explanation.anomaly == NULL) {
+        return;
+    }
     for (const struct verdict *v = r->verdicts; v < r->verdicts + r->verdicts_count;
          v++) {
         for (uint32_t i = 0; i < v->anomalies_count; i++) {

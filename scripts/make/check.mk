@@ -10,7 +10,7 @@ tidy-source: ## run the checks of tidy that need no release build
 	@$(RUNG) -n tidy 'tests/tidy/tidy.sh includes features text size head readmes paths' \
 	  'tests/tidy/tidy.sh memory banned mirror scripts tiers waits steps mutants'
 
-selftest: $(LIBRAFT) ## plant one violation of each rule and check that tidy finds it
+selftest: $(LIBBASE) $(LIBRAFT) ## plant one violation of each rule and check that tidy finds it
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n selftest -t 3600 -j 1 tests/tidy/selftest.sh
 
 fmt: ## format all C files in place
