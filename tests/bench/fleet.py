@@ -68,8 +68,8 @@ async def paced(per_s: int, seconds: int) -> AsyncIterator[int]:
     for n in range(per_s * seconds):
         yield n
         await asyncio.sleep(begin + (n + 1) / per_s - time.monotonic())
-    if time.monotonic() - begin > 1.1 * seconds + 5:
-        raise Unmeasured(f"the load did not reach {per_s} puts per second")
+    if (took_s := time.monotonic() - begin) > 1.1 * seconds + 5:
+        report("Puts per second of the load", f"{per_s * seconds / took_s:.1f}", f"{per_s}", False)
 
 
 # ---- caches ----

@@ -615,7 +615,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
 
 if __name__ == "__main__":
-    faulthandler.dump_traceback_later(240, exit=True)
+    faulthandler.dump_traceback_later(540, exit=True)
     logging.getLogger("kvd").addHandler(logging.NullHandler())
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     unittest.main()

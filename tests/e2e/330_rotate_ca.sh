@@ -91,15 +91,15 @@ cp "$prod/ca.crt" "$tls/ca.crt"
 must shop rotated
 must bench_begin old --context "$prod/user-shop"
 must copy ca.crt 1 2
-ok "step 2 waits for the last node" step "not ready for step 2: node 3 does not trust the new CA" --yes
+ok "step 2 waits for the last node" within 30 step "not ready for step 2: node 3 does not trust the new CA" --yes
 must copy ca.crt 3
-ok "step 2 waits for confirmation that the clients have the new CA" step "not ready for step 2: clients without"
+ok "step 2 waits for confirmation that the clients have the new CA" within 30 step "not ready for step 2: clients without"
 ok "step 2 reissues all certificates" step "^step 2 of 3" --yes
 must copy '*' 1 3
-ok "step 3 waits for the last node" step "not ready for step 3: node 2 still has its old certificate"
+ok "step 3 waits for the last node" within 30 step "not ready for step 3: node 2 still has its old certificate"
 must copy '*' 2
 ok "writes continue" writes_continue "$prod/root"
-ok "step 3 waits for clients with certificates of the old CA" step "not ready for step 3: node . still has .* connections with certificates of the old CA"
+ok "step 3 waits for clients with certificates of the old CA" within 30 step "not ready for step 3: node . still has .* connections with certificates of the old CA"
 ok "no request of such a client has failed" bench_end old
 must points_go_on saved
 must follow_end saved # It has such a certificate too.

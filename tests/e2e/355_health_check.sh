@@ -24,6 +24,8 @@ spare_is() { [ "$(json 'j["spare"]["nodes"]' ctl status)" = "$1" ]; }
 # The first report that arrives counts.
 spare_at_most() { within 60 json 'j["spare"]["nodes"]' ctl status && [ "$(< "$work/within.out")" -le "$1" ]; }
 pid_of() { cat "$CLUSTER_DIR/n$1/pid"; }
+# An attempt that failed may have added the user.
+shop_add() { ctl user add shop all:shop/ || ctl user allow shop all:shop/; }
 as_shop() { "$BIN/kvctl" --context "$CLUSTER_DIR/tls/user-shop" --endpoints "$(endpoints)" "$@"; }
 
 # ---- five secured nodes, each with all groups ----
@@ -41,7 +43,7 @@ ok "a node may be stopped" within 60 prints 0 "The cluster is healthy and stays 
 ok "the missing backup is a note" within 60 prints 0 "*-  there has been no backup yet * kvctl backup FILE*" ctl check
 must within 60 ctl backup "$work/kvd.jsonl"
 ok "a backup clears the note" within 60 prints 0 "*ok the last backup is * old*" ctl check --all
-must within 60 ctl user add shop all:shop/
+must within 60 shop_add
 must "$BIN/kvctl" cert user "$CLUSTER_DIR/tls" shop
 ok "any user can run check" within 60 prints 0 "*can lose 2 more nodes." as_shop check
 

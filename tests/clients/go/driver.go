@@ -449,7 +449,7 @@ func count(key string) {
 
 func counters(command string, a []string) (any, error) {
 	if command == "start-counting" {
-		counted.stop, counted.sums = make(chan struct{}), nil
+		counted.stop, counted.sums, counted.err = make(chan struct{}), nil, nil
 		for i := number(a[1]); i > 0; i-- {
 			counted.group.Add(1)
 			go count(a[0])
@@ -461,6 +461,9 @@ func counters(command string, a []string) (any, error) {
 	}
 	close(counted.stop)
 	counted.group.Wait()
+	if counted.err != nil {
+		return nil, counted.err
+	}
 	distinct := map[int64]bool{}
 	for _, sum := range counted.sums {
 		distinct[sum] = true
@@ -469,7 +472,7 @@ func counters(command string, a []string) (any, error) {
 	if len(distinct) != len(counted.sums) || number(item.Value) != int64(len(distinct)) {
 		return "wrong", err
 	}
-	return "exact", counted.err
+	return "exact", nil
 }
 
 func connect(a []string) string {
