@@ -39,7 +39,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -157,7 +157,13 @@ def run_table(scenarios, commands, options):
                 names = []
             elif options.sample and names:
                 names = [names[number % len(names)]]
+            # All proxies share this process, so several bursts would delay other scenarios past their deadlines.
+            runs_alone = len(names) > 1 and "start burst" in "".join(lines)
+            if runs_alone:
+                wait([future for futures in runs.values() for future in futures.values()])
             runs[row] = {name: pool.submit(run_pair, lines, name, commands[name], f"{name}/{number}/") for name in names}
+            if runs_alone:
+                wait(runs[row].values())
         for row, futures in runs.items():
             for name, future in futures.items():
                 if failure := future.result():
