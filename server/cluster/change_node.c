@@ -7,6 +7,7 @@
 #include "common/util/text.h"
 #include "server/cluster/change_internal.h"
 #include "server/cluster/moves.h"
+#include "server/cluster/nodes.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/peer/peers.h"
 #include "server/cluster/rescue.h"
@@ -142,15 +143,26 @@ static const struct map_node *port_owner_find(const struct map *map,
     return NULL;
 }
 
+/* An admitted node must store its identity and connect again. Until then it looks like a
+ * lost node, and a repeated request would replace it. */
+static bool was_just_admitted(const struct node *n, uint32_t node)
+{
+    uint32_t at = node_position(n, node);
+
+    return at != UINT32_MAX && n->routes[at].admitted_ms != 0 &&
+           n->now_ms < n->routes[at].admitted_ms + node_timeout_ms(n, 10000, 10);
+}
+
 /* Returns true if the request is a repetition: the node at this address is expected to
- * join, or has joined and is up. */
+ * join, has just joined, or is up. */
 static bool is_repeated(const struct asked *a, const struct map_node *there,
                         const struct map_node *node)
 {
     return there->client_port == node->client_port &&
            (node->id == 0 || node->id == there->id) &&
            (there->state == MAP_JOINING ||
-            (there->state == MAP_HERE && change_is_here(a->n, there->id)));
+            (there->state == MAP_HERE &&
+             (change_is_here(a->n, there->id) || was_just_admitted(a->n, there->id))));
 }
 
 /* Responds with NODE.SECRET, the start of --join, or with only NODE if it has

@@ -151,6 +151,54 @@ static void a_repeated_change_affects_no_other_node(void **state)
     net_free(net);
 }
 
+/* An admitted node needs some time to connect, during which it looks like a lost one. */
+static void repeating_a_change_while_the_node_joins_changes_nothing(void **state)
+{
+    static const struct {
+        enum rpc_method method;
+        uint32_t node, disk_ms;
+    } rows[] = {{RPC_CLUSTER_REPLACE_WITH, 3, 1},
+                {RPC_CLUSTER_REPLACE_WITH, 3, 250},
+                {RPC_CLUSTER_REPLACE_WITH, 3, 2000},
+                {RPC_CLUSTER_ADD, 4, 1}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        uint32_t id = rows[i].node;
+        struct net *net = cluster_new(id, 3, 3);
+        struct rpc_request q = admin_request(rows[i].method, id, 0);
+
+        if (rows[i].method == RPC_CLUSTER_REPLACE_WITH) {
+            net_kill(net, id);
+            net_wipe(net, id);
+            net_run_ms(net, 3000);
+        }
+        assert_reply(net, q, 0, ".");
+        net->disk_us = 1000 * rows[i].disk_ms;
+        start_joining(net, id, q.token++, 2);
+        for (int round = 0; round < 300; round++) {
+            struct net_answer a;
+
+            if (admin_send(net, q, &a) != 0) {
+                fail_msg("row %zu: %s", i, a.text);
+            }
+            assert_int_not_equal(
+                map_node_find(&net->nodes[1].node->map, id)->incarnation, q.token);
+            net_run_ms(net, 10 + rows[i].disk_ms / 20);
+        }
+        net->disk_us = 1000;
+        settle(net);
+        assert_true(net->nodes[id].up);
+        assert_keys(net);
+
+        /* If it is lost later, another disk can still replace it at that address. */
+        net_kill(net, id);
+        net_run_ms(net, 10000);
+        assert_reply(net, admin_request(RPC_CLUSTER_REPLACE_WITH, id, 0), 0, ".");
+        net_free(net);
+    }
+}
+
 static void a_removed_node_exits(void **state)
 {
     struct net *net = cluster_new(4, 4, 3);
@@ -787,6 +835,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(bootstrap_nodes_and_newcomers_replace_each_other),
         cmocka_unit_test(an_empty_bootstrap_node_forms_no_second_cluster),
         cmocka_unit_test(a_repeated_change_affects_no_other_node),
+        cmocka_unit_test(repeating_a_change_while_the_node_joins_changes_nothing),
         cmocka_unit_test(a_removed_node_exits),
         cmocka_unit_test(a_node_removed_while_down_exits),
         cmocka_unit_test(groups_get_more_and_fewer_replicas),
