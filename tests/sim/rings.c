@@ -164,8 +164,9 @@ void rings_victim(struct sim *s, const struct rings *r, const struct rings_claim
 
 /* ---- resolution ---- */
 
-/* Returns whether the lock's leader has a request for this wait. It may not, if the
- * client's node is partitioned or the group is unavailable. */
+/* Returns whether the leader of `meta` can learn of a request for this wait. It cannot
+ * if the client's node is partitioned or the group is unavailable. A group's only
+ * replica stays its leader even when it is cut off. */
 static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64_t id)
 {
     uint32_t group = r->locks[lock].group, leader = operator_leader(s, group);
@@ -176,7 +177,7 @@ static bool is_asked(struct sim *s, const struct rings *r, uint32_t lock, uint64
         g == NULL ? NULL
                   : leases_find(&g->lock_state->leases, rings_name(lock, name), id);
 
-    return l != NULL && l->req != NULL;
+    return l != NULL && l->req != NULL && !s->cut[leader][operator_leader(s, 0)];
 }
 
 /* Times one deadlocked waiter for as long as nothing prevents the resolution. */
