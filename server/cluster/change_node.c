@@ -143,8 +143,8 @@ static const struct map_node *port_owner_find(const struct map *map,
     return NULL;
 }
 
-/* An admitted node must store its identity and connect again. Until then it looks like a
- * lost node, and a repeated request would replace it. */
+/* An admitted node must store its identity and connect again. Until then it looks like
+ * a lost node, and a repeated request would replace it. */
 static bool was_just_admitted(const struct node *n, uint32_t node)
 {
     uint32_t at = node_position(n, node);

@@ -151,7 +151,7 @@ static void a_repeated_change_affects_no_other_node(void **state)
     net_free(net);
 }
 
-/* An admitted node needs some time to connect, during which it looks like a lost one. */
+/* An admitted node needs time to connect, during which it looks like a lost one. */
 static void repeating_a_change_while_the_node_joins_changes_nothing(void **state)
 {
     static const struct {
