@@ -4,6 +4,7 @@
 #include "client/kvctl/cluster/rescue.h"
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
+#include "server/apply/initial_rev.h"
 #include "server/cluster/rescue_report.h"
 #include "server/cluster/rescue.h"
 #include "tests/sim/rescue.h"
@@ -319,6 +320,13 @@ static int plan_job_run(struct store *store, void *ctx)
     return rescue_apply(store, e->plan, e->wall_ms, e->text);
 }
 
+/* The operator corrects the clock before --rescue, as docs/recovery.md requires. The
+ * nodes' own clocks are before 2026, so all their jumps lead to the same revision. */
+static uint64_t corrected_wall_ms(const struct sim *s)
+{
+    return initial_rev_ms(initial_rev_at(0)) + s->now_us / 1000;
+}
+
 bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)
 {
     struct planner *d = kv_mem_zalloc(sizeof *d);
@@ -329,7 +337,7 @@ bool rescue_simulate(struct sim *s, bool *io_left, bool *out_whole)
     is_planned = d->count > 0 && plan_make(s, d, io_left, out_whole);
     for (uint32_t i = 0; is_planned && i < d->count; i++) {
         struct sim_node *n = &s->nodes[d->reports[i].self.id];
-        struct plan_job e = {.plan = &d->plan, .wall_ms = n->env.ops->wall_ms(&n->env)};
+        struct plan_job e = {.plan = &d->plan, .wall_ms = corrected_wall_ms(s)};
         int rc = store_call(n, plan_job_run, &e);
 
         sim_note(s, n->id, e.text);
