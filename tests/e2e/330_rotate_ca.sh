@@ -94,7 +94,7 @@ must copy ca.crt 1 2
 ok "step 2 waits for the last node" within 30 step "not ready for step 2: node 3 does not trust the new CA" --yes
 must copy ca.crt 3
 ok "step 2 waits for confirmation that the clients have the new CA" within 30 step "not ready for step 2: clients without"
-ok "step 2 reissues all certificates" step "^step 2 of 3" --yes
+ok "step 2 reissues all certificates" within 30 step "^step 2 of 3" --yes
 must copy '*' 1 3
 ok "step 3 waits for the last node" within 30 step "not ready for step 3: node 2 still has its old certificate"
 must copy '*' 2

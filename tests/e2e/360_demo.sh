@@ -59,6 +59,9 @@ is "no directory is left" "" ls "$TMPDIR"
 
 must begin 'c2 1h'
 ok "node 2 is cut off" within 60 grep -q 'node 2 cut off' "$work/err"
+# The nodes poll the partition file, so the cut begins after the demo's message.
+is_cut_off() { [[ $(at 2 status 2>&1) == *"cut off from"* ]]; }
+must within 60 is_cut_off
 ok "another kvctl writes" at 1 --timeout 60s put greeting hello
 ok "node 3 learns it" within 60 at 3 get greeting --level stale
 exits "node 2 serves stale reads and lacks the write" 1 at 2 --timeout 60s get greeting --level stale

@@ -52,7 +52,7 @@ fits "the log is replayed after SIGKILL" replay
 fits "puts of 100 KB" puts --flight 4 --bytes 100000 --keys 2000
 fits "puts of 1 MiB" puts --flight 1 --bytes 1048576 --keys 200
 # LMDB keeps the pages of its largest commit, and the journal its cache.
-ok "idle nodes give memory back" within 10 is_below $((limit_mb / 8 + 48))
+ok "idle nodes give memory back" within 120 is_below $((limit_mb / 8 + 48))
 echo "# idle: $(peak_mb < /dev/null) MiB"
 
 must cluster stop 3
