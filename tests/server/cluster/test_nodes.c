@@ -191,9 +191,10 @@ static void repeating_a_change_while_the_node_joins_changes_nothing(void **state
         assert_true(net->nodes[id].up);
         assert_keys(net);
 
-        /* If it is lost later, another disk can still replace it at that address. */
+        /* If it is lost later, another disk can still replace it at that address. The
+         * server waits 10 s and ten commit latencies, each of at most 2 s. */
         net_kill(net, id);
-        net_run_ms(net, 10000);
+        net_run_ms(net, rows[i].disk_ms > 1 ? 30000 : 10000);
         assert_reply(net, admin_request(RPC_CLUSTER_REPLACE_WITH, id, 0), 0, ".");
         net_free(net);
     }
