@@ -30,13 +30,14 @@
     X(LEVEL_API, 14, "TTL options of incr and cas; effects with moves and events")    \
     X(LEVEL_ATTEMPTS, 15, "watch polls, attempts, leased keys, snapshot ranges")      \
     X(LEVEL_PROGRESS, 16, "read claims, consistent watches; meta's voters in zones")  \
-    X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")
+    X(LEVEL_COALESCE, 17, "watch options coalesce, skip; TUNNEL; checkpoint turns")   \
+    X(LEVEL_AGE, 18, "fences that the lock's group has confirmed")
 
 enum level {
 #define LEVEL_ENUM(name, number, what) name = (number),
     LEVEL_MAP(LEVEL_ENUM)
 #undef LEVEL_ENUM
-    LEVEL_NEWEST = LEVEL_COALESCE,
+    LEVEL_NEWEST = LEVEL_AGE,
 };
 
 #endif

@@ -50,6 +50,7 @@ static uint32_t level_supported(struct node *n, struct request *req)
                 : supported == LEVEL_API      ? "0.3.0"
                 : supported == LEVEL_ATTEMPTS ? "0.4.0"
                 : supported == LEVEL_PROGRESS ? "0.5.0"
+                : supported == LEVEL_COALESCE ? "0.6.0"
                                               : "an older kvd",
                 supported, id);
             return 0;
