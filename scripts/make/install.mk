@@ -81,24 +81,24 @@ deb: ## build the Debian packages kvd, kvctl, libkv0, libkv-dev and python3-kvd 
 
 deb-test: ## install, upgrade, remove and purge the Debian packages in an empty root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb deb-test
-	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/e2e/deb.sh
+	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n deb -t 1800 -j 1 tests/system/deb.sh
 
 kubernetes-test: ## apply ops/kubernetes to a real API server and controller manager; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh kubernetes
-	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/e2e/kubernetes.sh
+	@BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n kubernetes -j 1 tests/system/kubernetes.sh
 
 conda-test: all ## build as an ordinary user with only conda-forge's packages, and test a mixed cluster; needs micromamba
-	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n conda -t 3600 -j 1 tests/e2e/conda.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n conda -t 3600 -j 1 tests/system/conda.sh
 
 container-test: server client static ## test the archive of `make static`, the image and compose.yaml, without a container engine
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh container-test
-	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n container -t 3600 tests/e2e/archive.sh tests/e2e/compose.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n container -t 3600 tests/system/archive.sh tests/system/compose.sh
 
 python-test: server client ## test the Python client on Python 3.10 to 3.14; needs micromamba
 	@BUILD='$(BUILD)' scripts/deps.sh python
-	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n python -j 1 tests/e2e/python_versions.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n python -j 1 tests/system/python_versions.sh
 
 debian-test: ## run README's commands in an empty Debian root (DEBIAN=13); FULL=1 adds make test and make deb; README_USER=root
 	@[ "$$(id -u)" -ne 0 ] || scripts/deps.sh deb-test
 	@mkdir -p '$(BUILD)' && BUILD='$(BUILD)' BIN='$(BUILD)' $(RUNG) -n debian-$(or $(DEBIAN),13) -t 3600 -j 1 \
-	  'tests/e2e/debian.sh $(or $(DEBIAN),13) $(or $(README_USER),sudo) $(if $(FULL),full,smoke)'
+	  'tests/system/debian.sh $(or $(DEBIAN),13) $(or $(README_USER),sudo) $(if $(FULL),full,smoke)'

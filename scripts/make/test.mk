@@ -205,7 +205,7 @@ e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number, 
 
 .PHONY: arm64-test
 arm64-test: $(addprefix $(O)/,kvd kvctl kvload) ## cross-build for arm64, and run a mixed cluster under qemu-user
-	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n arm64 -t 3600 -j 1 tests/e2e/arm64.sh
+	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -n arm64 -t 3600 -j 1 tests/system/arm64.sh
 
 released: ## build the latest release, or those in KV_TEST_RELEASES, for the mixed-version tests
 	@for v in $(or $(KV_TEST_RELEASES),$$(tests/e2e/released.sh list | tail -n 1)); do \

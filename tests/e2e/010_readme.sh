@@ -3,7 +3,7 @@
 # Tier: ci
 #
 # Runs in a copy of the tree, so that cluster/ and build/ are those of the copy. `make test`
-# and `make deb` are left to debian.sh, which runs them in an empty root.
+# and `make deb` are left to ../system/debian.sh, which runs them in an empty root.
 . "$(dirname "$0")/lib.sh"
 
 leave_out='^make (test|deb)'

@@ -4,7 +4,7 @@
 #
 # Each pod is a network namespace on one bridge, all inside the namespace of this script.
 # A hosts file has the names that the headless service would provide, and pod.py mounts
-# the volumes. kubernetes.sh tests the manifests against an API server.
+# the volumes. ../system/kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
 tests=$((${KV_TEST_LONG:-0} ? 29 : 15))

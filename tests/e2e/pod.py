@@ -29,7 +29,7 @@ def locate(objects, selector, path):
 
 
 def render(directory, inherited=()):
-    """Implements the part of kustomize that the variants use; kubernetes.sh compares the two."""
+    """Implements the part of kustomize that the variants use; ../system/kubernetes.sh compares the two."""
     kustomization = yaml.safe_load((directory / "kustomization.yaml").read_text())
     objects = list(inherited)
     for name in kustomization["resources"]:

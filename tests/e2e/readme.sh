@@ -15,7 +15,7 @@
 set -u
 : "${PORT_BASE:?}"
 mapfile -t lines < <(awk '/^```sh/ { inside = 1; next } /^```/ { inside = 0 } inside && NF' "${3:-README.md}" |
-  grep -vE -e "$2" -e '^docker ') # compose.sh runs those.
+  grep -vE -e "$2" -e '^docker ') # ../system/compose.sh runs those.
 if [ "$1" = list ]; then
   printf '%s\n' "${lines[@]}"
   exit

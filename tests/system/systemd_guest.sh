@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/systemd_guest.sh - checks the units inside the virtual machine of systemd.sh.
+# tests/system/systemd_guest.sh - checks the units inside the virtual machine of systemd.sh.
 #
 # Prints "passed: NAME" or "failed: NAME" for each check on the console, then powers off.
 # Software emulation is slow, so all waits are for states, with long limits.

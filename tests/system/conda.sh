@@ -1,10 +1,10 @@
 #!/bin/bash
-# tests/e2e/conda.sh - an ordinary user builds with conda-forge's packages, by following only what the build prints.
+# tests/system/conda.sh - an ordinary user builds with conda-forge's packages, by following only what the build prints.
 #
 # For `make conda-test`; needs root, to hide Debian's development files. A local repository with
 # the sources of Debian's node-llhttp takes the place of llhttp's own. The result has no optional
 # library, and then shares a cluster with full builds.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
 . "$e2e/patient.sh"
 tests=16
 plan $tests

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/compose.sh - builds the image of compose.yaml with buildah, and runs its services in Linux namespaces.
+# tests/system/compose.sh - builds the image of compose.yaml with buildah, and runs its services in Linux namespaces.
 #
 # For `make container-test`; needs root. The script has its own network, and keeps the machine's
 # in descriptor 8, for apt.
@@ -7,8 +7,8 @@ if [ "${KV_TEST_NETNS:-}" != entered ] && unshare -n true 2> /dev/null; then
   exec 8< /proc/self/ns/net
   KV_TEST_NETNS=entered exec unshare -n bash -c 'ip link set lo up && exec "$0"' "$0"
 fi
-. "$(dirname "$0")/lib.sh"
-. "$e2e/debian_root.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
+. "$checkout/tests/system/debian_root.sh"
 . "$e2e/hosts_lib.sh"
 tests=11
 plan $tests

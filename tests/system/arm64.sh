@@ -1,9 +1,9 @@
 #!/bin/bash
-# tests/e2e/arm64.sh - cross-builds kvd and kvctl for arm64, and runs them under qemu-user beside x86-64 nodes.
+# tests/system/arm64.sh - cross-builds kvd and kvctl for arm64, and runs them under qemu-user beside x86-64 nodes.
 #
 # Emulation covers the wire and disk formats and arm64's unsigned char, but neither its memory
 # ordering nor pages above 4 KiB.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
 checks=17
 plan $checks
 if [ "$(uname -m)" != x86_64 ] || ! scripts/deps.sh arm64 >&2 || [ ! -d "$tools/arm64" ]; then

@@ -1,8 +1,8 @@
 #!/bin/bash
-# tests/e2e/python_versions.sh - the Python client works on each supported version, and refuses an older one.
+# tests/system/python_versions.sh - the Python client works on each supported version, and refuses an older one.
 #
 # The interpreters come from `scripts/deps.sh python`.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
 . "$e2e/patient.sh"
 
 plan 6

@@ -1,10 +1,10 @@
 #!/bin/bash
-# tests/e2e/kubernetes.sh - applies ops/kubernetes/ to a real API server and controller manager.
+# tests/system/kubernetes.sh - applies ops/kubernetes/ to a real API server and controller manager.
 #
 # There is no kubelet, so no container runs: this script sets the pods' readiness, and
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
 tests=37
 plan $tests
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/debian_root.sh - creates empty Debian roots; sourced by deb.sh and debian.sh.
+# tests/system/debian_root.sh - creates empty Debian roots; sourced by deb.sh and debian.sh.
 # shellcheck disable=SC2154  # lib.sh sets $work
 
 # Succeeds and prints the reason if no root can be created here.

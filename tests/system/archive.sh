@@ -1,6 +1,6 @@
 #!/bin/bash
-# tests/e2e/archive.sh - the programs of `make static` serve with TLS and restore a backup, in a root that has only glibc.
-. "$(dirname "$0")/lib.sh"
+# tests/system/archive.sh - the programs of `make static` serve with TLS and restore a backup, in a root that has only glibc.
+. "$(dirname "$0")/../e2e/lib.sh"
 plan 6
 if ! unshare -m true 2> /dev/null; then
   skip_all 6 archive "needs root"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# tests/e2e/systemd.sh - runs the units under a real systemd in qemu; sourced by deb.sh.
+# tests/system/systemd.sh - runs the units under a real systemd in qemu; sourced by deb.sh.
 #
 # The machine has no network. It boots Debian's cloud kernel, which needs no initrd for an
 # NVMe disk with ext4, and runs systemd_guest.sh. It uses software emulation,
@@ -7,7 +7,7 @@
 # shellcheck disable=SC2154  # lib.sh sets $work and $e2e, deb.sh sets $root
 
 systemd_checks() {
-  sed -n 's/^check "\([^"]*\)".*/\1/p' "$e2e/systemd_guest.sh"
+  sed -n 's/^check "\([^"]*\)".*/\1/p' "$checkout/tests/system/systemd_guest.sh"
 }
 
 # Succeeds and prints the reason if the machine cannot be started here.
@@ -30,7 +30,7 @@ systemd_boot() {
     systemctl mask systemd-update-done.service ldconfig.service systemd-journal-catalog-update.service' || return
   mv "$root"/tmp/boot/vmlinuz-* "$work/vmlinuz" || return
   rm -rf "${root:?}"/tmp/* "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/*
-  cp "$e2e/systemd_guest.sh" "$root/guest.sh"
+  cp "$checkout/tests/system/systemd_guest.sh" "$root/guest.sh"
   cat > "$root/etc/systemd/system/guest.service" << 'UNIT'
 [Unit]
 Wants=dbus.service

@@ -1,14 +1,14 @@
 #!/bin/bash
-# tests/e2e/deb.sh - the packages of make deb install, upgrade, remove and purge in a fresh Debian root.
+# tests/system/deb.sh - the packages of make deb install, upgrade, remove and purge in a fresh Debian root.
 #
 # For `make deb-test`; needs root. The root is made by mmdebstrap from the Debian mirror that
 # this machine's apt has. No systemd runs there: a stand-in for systemctl records what the
 # packages start and stop. kvd runs in a network of its own. A copy of the root boots in qemu
 # meanwhile, for the checks that need a real systemd (systemd.sh).
 # Env: DEBS, a directory with prebuilt packages.
-. "$(dirname "$0")/lib.sh"
-. "$e2e/debian_root.sh"
-. "$e2e/systemd.sh"
+. "$(dirname "$0")/../e2e/lib.sh"
+. "$checkout/tests/system/debian_root.sh"
+. "$checkout/tests/system/systemd.sh"
 cd "$checkout" || exit 1 # The sources are packed as files, not as links.
 machine_tests=$(($(systemd_checks | wc -l) + 1))
 tests=$((27 + machine_tests))
