@@ -84,7 +84,10 @@ endif
 include $(patsubst %,scripts/make/%.mk,flags build cluster install check test bench)
 
 .PHONY: clean help
+# BUILD may come from the environment, where it can mean something else.
+is_in_build = $(and $(realpath $(BUILD)),$(realpath $(1)),$(findstring :$(subst //,/,$(realpath $(BUILD))/),:$(realpath $(1))/))
 clean: ## delete $(BUILD)
+	$(if $(call is_in_build,.)$(call is_in_build,$(HOME)),$(error BUILD=$(BUILD) contains the sources or your home directory; name a build directory))
 	rm -rf '$(BUILD)'
 
 help: ## list the targets

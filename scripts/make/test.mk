@@ -193,13 +193,24 @@ fuzz fuzzers:
 	+@$(SUB) MODE=fuzz FUZZ_SECONDS='$(FUZZ_SECONDS)' $@
 endif
 
-E2E_SRC  := $(sort $(wildcard $(patsubst %,tests/e2e/%*.sh,$(or $(T),[0-9]))))
+# Each word of T is the start of a test's name (030, 29, 200_w), or else of a word in it (lock).
+# Only the numbered scripts are tests.
+E2E_ALL := $(wildcard tests/e2e/[0-9]*.sh)
+e2e_matching = $(filter $(E2E_ALL),$(wildcard tests/e2e/$(1)*.sh))
+e2e_named = $(or $(call e2e_matching,$(1)),$(call e2e_matching,*_$(1)))
+E2E_WORDS := $(patsubst %.sh,%,$(T:tests/e2e/%=%))
+E2E_SRC := $(sort $(if $(E2E_WORDS),$(foreach t,$(E2E_WORDS),$(call e2e_named,$(t))),$(E2E_ALL)))
+E2E_UNKNOWN := $(strip $(foreach t,$(E2E_WORDS),$(if $(call e2e_named,$(t)),,$(t))))
+ifneq ($(and $(filter e2e,$(MAKECMDGOALS)),$(E2E_UNKNOWN)),)
+  E2E_PROBLEM := T=$(E2E_UNKNOWN) matches no end-to-end test; use a number or a word from: ls tests/e2e/[0-9]*
+  $(if $(E2E_SRC),$(warning $(E2E_PROBLEM)),$(error $(E2E_PROBLEM)))
+endif
 # E2E=WORD selects the scripts with that word in their line "Tier:". quick is an alias of ci.
 ifneq ($(filter quick test ci long asan-%,$(E2E)),)
   E2E_SRC := $(call tier_has,$(E2E:quick=ci),$(E2E_SRC))
 endif
 .PHONY: e2e released canary-start canary-check
-e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number, E2E=ci by tier)
+e2e: all ## run the end-to-end tests on loopback (T='020 03' selects by number, T=lock by word, E2E=ci by tier)
 	@BUILD='$(BUILD)' BIN='$(O)' $(RUNG) -j $(JOBS_E2E) \
 	  -n $(call in_mode,$(if $(filter 150,$(T)),failpoints,e2e)) $(E2E_SRC)
 

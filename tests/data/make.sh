@@ -16,8 +16,8 @@ set -eu -o pipefail
 # TTLs keep running while a node is down unless the boot id changes (server/times.h). A
 # random boot id in a private mount namespace stops them for every later reader. The wall
 # clock is set back because a restore refuses users who were created in the future.
-[ -n "${IN_NAMESPACE:-}" ] ||
-  IN_NAMESPACE=1 exec unshare --map-root-user --mount sh -c \
+[ "${KV_TEST_MOUNTNS:-}" = entered ] ||
+  KV_TEST_MOUNTNS=entered exec unshare --map-root-user --mount sh -c \
     'mount -t tmpfs tmpfs /dev/shm && exec faketime -m --exclude-monotonic 2020-01-01 "$@"' - "$0" "$@"
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)

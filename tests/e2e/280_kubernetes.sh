@@ -8,13 +8,13 @@
 . "$(dirname "$0")/lib.sh"
 
 tests=$((${KV_TEST_LONG:-0} ? 29 : 15))
-if [ -z "${KVD_PODS:-}" ]; then
+if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
   plan $tests
   if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
     skip_all $tests kubernetes "needs network namespaces and python3-yaml"
     done_testing
   fi
-  KVD_PODS=1 unshare -mn "$BASH" "$0"
+  KV_TEST_MOUNTNS=entered unshare -mn "$BASH" "$0"
   exit
 fi
 

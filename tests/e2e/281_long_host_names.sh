@@ -3,13 +3,13 @@
 # Tier: ci
 . "$(dirname "$0")/lib.sh"
 
-if [ -z "${KVD_HOSTS:-}" ]; then
+if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
   if ! unshare -m true 2> /dev/null; then
     plan 1
     skip "long names" "no mount namespaces here"
     exit 0
   fi
-  KVD_HOSTS=1 unshare -m "$BASH" "$0"
+  KV_TEST_MOUNTNS=entered unshare -m "$BASH" "$0"
   exit
 fi
 plan 5

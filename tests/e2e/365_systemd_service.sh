@@ -18,6 +18,7 @@ chmod 755 "$work"
 mkdir "$work/bin"
 cp "$BIN/kvd" "$BIN/kvctl" "$work/bin/"
 ln -s "$e2e/service.py" "$work/bin/systemctl"
+must test -x "$work/bin/systemctl" # Otherwise PATH would lead to this machine's systemd.
 cd "$work" || exit 1
 
 # at NODE COMMAND...: on that machine.

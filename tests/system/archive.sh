@@ -1,6 +1,6 @@
 #!/bin/bash
 # tests/system/archive.sh - the programs of `make static` serve with TLS and restore a backup, in a root that has only glibc.
-. "$(dirname "$0")/../e2e/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
 plan 6
 if ! unshare -m true 2> /dev/null; then
   skip_all 6 archive "needs root"

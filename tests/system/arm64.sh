@@ -3,7 +3,7 @@
 #
 # Emulation covers the wire and disk formats and arm64's unsigned char, but neither its memory
 # ordering nor pages above 4 KiB.
-. "$(dirname "$0")/../e2e/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
 checks=17
 plan $checks
 if [ "$(uname -m)" != x86_64 ] || ! scripts/deps.sh arm64 >&2 || [ ! -d "$tools/arm64" ]; then

@@ -7,8 +7,8 @@ if [ "${KV_TEST_NETNS:-}" != entered ] && unshare -n true 2> /dev/null; then
   exec 8< /proc/self/ns/net
   KV_TEST_NETNS=entered exec unshare -n bash -c 'ip link set lo up && exec "$0"' "$0"
 fi
-. "$(dirname "$0")/../e2e/lib.sh"
-. "$checkout/tests/system/debian_root.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
+. "$checkout/tests/system/debian_root.sh" || exit 1
 . "$e2e/hosts_lib.sh"
 tests=11
 plan $tests
@@ -41,6 +41,8 @@ ok "the image is built from the sources" buildah build --pull-never --isolation 
   -f "$work/context/$(setting .services.kvd1.build.dockerfile)" "$work/context" || done_testing
 buildah images --format '# {{.Name}} {{.Size}}'
 root=$(buildah mount "$(buildah from --pull-never kvd)")
+# With an empty $root, the functions below would overwrite this machine's /etc/hosts.
+must test -d "$root"
 user=$(buildah inspect --type image kvd | jq -r .OCIv1.config.User)
 
 # ---- the containers; the last digit of an address is also the number of its host ----

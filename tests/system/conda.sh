@@ -4,7 +4,7 @@
 # For `make conda-test`; needs root, to hide Debian's development files. A local repository with
 # the sources of Debian's node-llhttp takes the place of llhttp's own. The result has no optional
 # library, and then shares a cluster with full builds.
-. "$(dirname "$0")/../e2e/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
 . "$e2e/patient.sh"
 tests=16
 plan $tests

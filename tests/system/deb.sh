@@ -6,9 +6,9 @@
 # packages start and stop. kvd runs in a network of its own. A copy of the root boots in qemu
 # meanwhile, for the checks that need a real systemd (systemd.sh).
 # Env: DEBS, a directory with prebuilt packages.
-. "$(dirname "$0")/../e2e/lib.sh"
-. "$checkout/tests/system/debian_root.sh"
-. "$checkout/tests/system/systemd.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
+. "$checkout/tests/system/debian_root.sh" || exit 1
+. "$checkout/tests/system/systemd.sh" || exit 1
 cd "$checkout" || exit 1 # The sources are packed as files, not as links.
 machine_tests=$(($(systemd_checks | wc -l) + 1))
 tests=$((27 + machine_tests))

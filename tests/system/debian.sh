@@ -7,8 +7,8 @@
 # `sudo` an ordinary user runs the commands, and each sudo line that they print. `smoke`
 # leaves out the test and packaging commands, and treats compiler warnings as errors.
 # The output is a transcript. Env: README_PORT_BASE (free ports), for the cluster.
-. "$(dirname "$0")/../e2e/lib.sh"
-. "$checkout/tests/system/debian_root.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
+. "$checkout/tests/system/debian_root.sh" || exit 1
 
 case ${1:-}/${2:-}/${3:-} in
   1[23]/root/smoke | 1[23]/root/full | 1[23]/sudo/smoke | 1[23]/sudo/full) ;;

@@ -4,7 +4,7 @@
 # There is no kubelet, so no container runs: this script sets the pods' readiness, and
 # answers `kubectl exec`. 280_kubernetes.sh runs the pods' commands. The servers listen
 # on loopback, and come from `scripts/deps.sh kubernetes` or from PATH.
-. "$(dirname "$0")/../e2e/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
 tests=37
 plan $tests
 

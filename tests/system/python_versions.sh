@@ -2,7 +2,7 @@
 # tests/system/python_versions.sh - the Python client works on each supported version, and refuses an older one.
 #
 # The interpreters come from `scripts/deps.sh python`.
-. "$(dirname "$0")/../e2e/lib.sh"
+. "$(dirname "$0")/../e2e/lib.sh" || exit 1
 . "$e2e/patient.sh"
 
 plan 6

@@ -44,7 +44,7 @@ UNIT
   timeout --foreground 1500 qemu-system-x86_64 -machine accel=tcg -cpu max -m 1G -nic none -display none -no-reboot \
     -serial "file:$work/console" -kernel "$work/vmlinuz" \
     -drive "file=$work/disk,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=kvd \
-    -append "root=/dev/nvme0n1 rw console=ttyS0 quiet panic=-1 mitigations=off systemd.unit=guest.service" < /dev/null
+    -append "root=/dev/nvme0n1 rw console=ttyS0 quiet panic=-1 mitigations=off systemd.unit=guest.service kvd.disposable_guest=1" < /dev/null
 }
 
 # systemd_report: one test for each check of the guest.

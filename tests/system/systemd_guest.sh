@@ -3,6 +3,10 @@
 #
 # Prints "passed: NAME" or "failed: NAME" for each check on the console, then powers off.
 # Software emulation is slow, so all waits are for states, with long limits.
+#
+# It deletes the installed node's data, so it acts only if the kernel has the parameter
+# that systemd.sh gives to its machine.
+grep -qwF kvd.disposable_guest=1 /proc/cmdline || { echo "this script runs only in the virtual machine of: make deb-test" >&2; exit 2; }
 
 check() {
   if "${@:2}" > /tmp/output 2>&1; then

@@ -164,6 +164,9 @@ grep -q '^tests/server/zz:1: has more than 40 files' "$work/out"
 say $? "mirror: a directory of 41 files"
 rm -r "$work/tree/tests/server/zz"
 plant scripts scripts/zz.sh '#!/bin/bash\n# something\nif\n' '(executable|parse|say)' 'a script without its name'
+plant guards tests/e2e/999_zz.sh 'reboot\n' 'stops the machine' 'an end-to-end script that reboots'
+plant guards tests/system/zz_guest.sh '# zz\ntrue\n' 'has no guard' 'a script for a virtual machine without the guard'
+plant guards tests/system/zz.sh '. "../e2e/lib.sh"\n' 'without lib.sh' 'a system test that continues without lib.sh'
 plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# zz\nplan 1\n' 'states no tier' 'a script without a tier'
 plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# Tier: nightly\n' 'unknown tier' 'a script with an unknown tier'
 plant tiers tests/e2e/999_zz.sh '#!/bin/bash\n# Tier: ci, no-tsan\n' 'unknown tier' 'a script with a word for unit tests'

@@ -242,9 +242,25 @@ check_mirror() { # each source has a test of the same name or a row in tests/tes
 check_scripts() { # scripts are executable, say what they are, and pass bash -n
   local f
   find scripts tests .ci ops -type f \( -name '*.sh' -o -path '.ci/run' \) 2> /dev/null | sort | while read -r f; do
-    [ -x "$f" ] || [[ $f == tests/lib/* || $f == tests/e2e/lib.sh ]] || echo "$f:1: is not executable"
+    [ -x "$f" ] || [[ $f == tests/lib/* || $f == tests/e2e/lib.sh || $f == *_guest.sh ]] || echo "$f:1: is not executable"
     sed -n 2p "$f" | grep -qF "# $f - " || echo "$f:2: say \"# $f - what it is\""
     bash -n "$f" || echo "$f:1: does not parse"
+  done
+}
+
+check_guards() { # scripts that change a system stop unless they are where they belong
+  local f
+  grep -rlE --include '*.sh' '^ *(systemctl +)?(poweroff|reboot|halt|shutdown)( |$)' scripts tests |
+    grep -v '^tests/system/.*_guest\.sh$' | sed 's|$|:1: stops the machine, move that to a tests/system/NAME_guest.sh|'
+  find tests/system -name '*.sh' | sort | while read -r f; do
+    if [[ $f != *_guest.sh ]]; then
+      # Without lib.sh, $work is empty, and a path such as $work/root is the machine's own.
+      grep -nH '^\. .*/lib\.sh"$' "$f" | sed 's/: *\. .*/: continues without lib.sh, append "|| exit 1"/'
+      continue
+    fi
+    [ ! -x "$f" ] || echo "$f:1: is executable, remove that permission"
+    grep -m 1 '^[^#]' "$f" | grep -qx 'grep -qwF kvd\.disposable_guest=1 /proc/cmdline || { echo "[^"]*" >&2; exit 2; }' ||
+      echo "$f:1: has no guard, begin with the first command of systemd_guest.sh"
   done
 }
 
@@ -288,7 +304,7 @@ check_mutants() { # each edit of tests/bugs/ and tests/mutants.tsv still applies
   done
 }
 
-all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts tiers waits steps mutants"
+all="includes layers features purity base memory banned text size head globals release bugs readmes paths mirror scripts guards tiers waits steps mutants"
 if [ "${1:-}" = -l ]; then
   echo "$all"
   exit 0
