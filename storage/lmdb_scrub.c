@@ -1,7 +1,9 @@
 /* storage/lmdb_scrub.c - reads everything in the background and checks it.
  *
  * One round walks the entries of all groups, then all rows that are in use. Each call
- * reads a bounded number of bytes from where the last one stopped.
+ * reads a bounded number of bytes from where the last one stopped. Entries that are
+ * appended after the walk of their log has begun are left to the next round, or a log
+ * that grows faster than it is read would keep the round from reaching the rows.
  *
  * A row that the disk did not write keeps its old bytes and a valid checksum. The rows
  * of each group are therefore summed and compared with the sums in its meta, which
@@ -49,8 +51,13 @@ static bool entries_walk(struct scrub_run *r, struct scrub_place *p)
 {
     for (uint32_t i = 0; i < step_size(SCRUB_ENTRIES) && r->bytes_left > 0; i++) {
         size_t bytes;
-        int rc = disklog_check(&r->ls->log, p->group, ++p->index, &bytes);
+        int rc;
 
+        if (p->index >= p->index_last) {
+            return false;
+        }
+        p->index++;
+        rc = disklog_check(&r->ls->log, p->group, p->index, &bytes);
         if (rc == KV_ENOTFOUND) {
             return false;
         }
@@ -71,6 +78,9 @@ static void entries_part(struct scrub_run *r, struct scrub_place *p)
     struct log_state head;
 
     (void)log_index_head(&ls->log.index, p->group, &head);
+    if (p->index == 0) {
+        p->index_last = head.last.pos.index;
+    }
     p->index = KV_MAX(p->index, head.base.pos.index);
     if (entries_walk(r, p)) {
         return;

@@ -62,7 +62,8 @@ struct lmdb_reclaim {
 struct scrub_place {
     bool in_rows; /* Else in the entries. */
     group_id group;
-    raft_index index;                 /* Entries: behind this one. */
+    raft_index index;                 /* Entries: behind this one, */
+    raft_index index_last;            /* and up to this one. */
     uint32_t generation;              /* Rows: of this generation; 0: none was begun. */
     uint8_t key[STATE_KEY_BYTES_MAX]; /* They go on behind this LMDB key. */
     size_t key_len;

@@ -217,6 +217,24 @@ static void a_round_reads_each_byte_once(void **state)
     }
 }
 
+/* Two entries are appended for each one that the scrubber reads. */
+static void a_pass_reaches_the_rows_while_a_log_grows_faster(void **state)
+{
+    struct fixture *b = *state;
+    struct store_scrub done = {0};
+    struct history h = {0};
+
+    (void)fixture_fill(b, GROUP, 4, 5);
+    row_flip(b, GROUP, 6);
+    history_make(&h, &b->arena, 1, 1, HISTORY_ENTRIES, 10);
+    for (raft_index next = 4; next < HISTORY_ENTRIES && !done.found; next += 2) {
+        assert_int_equal(b->s->ops->scrub(b->s, ENTRY_BYTES, &done), 0);
+        history_store(&h, b->s, GROUP, next, next + 1);
+    }
+    assert_true(done.found && done.damage.in_state);
+    assert_int_equal(done.damage.group, GROUP);
+}
+
 /* Each damaged entry, and each damaged state once. */
 static void a_round_finds_all_damage_whatever_its_steps(void **state)
 {
@@ -576,6 +594,7 @@ int main(int argc, char **argv)
         ON_LMDB(a_row_of_a_later_version_is_no_damage_but_to_its_neighbours),
         ON_LMDB(a_range_without_memory_says_so),
         ON_LMDB(a_round_reads_each_byte_once),
+        ON_LMDB(a_pass_reaches_the_rows_while_a_log_grows_faster),
         ON_LMDB(a_round_finds_all_damage_whatever_its_steps),
         ON_LMDB(checkpoints_during_a_pass_raise_no_alarm),
         ON_LMDB(a_read_ignores_a_damaged_row_of_another_group),
