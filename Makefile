@@ -73,7 +73,7 @@ JOBS ?= $(shell nproc 2>/dev/null || echo 2)
 Q := $(if $(V),,@)
 comma := ,
 
-SUB = $(MAKE) BUILD='$(BUILD)' V='$(V)' T='$(T)' C='$(C)' SIM_SEEDS='$(SIM_SEEDS)'
+SUB = $(MAKE) BUILD='$(BUILD)' V='$(V)' T='$(T)' C='$(C)' SIM_SEEDS='$(SIM_SEEDS)' VARIABLES_CHECKED=1
 # For a sub-make that builds: all processors, unless the caller gave -j.
 PARALLEL = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
 # A single test goal builds on all processors too. A -j on the command line takes precedence.
@@ -81,7 +81,7 @@ ifeq ($(MAKELEVEL)/$(words $(MAKECMDGOALS))/$(filter-out $(DEBUG_GOALS) e2e,$(MA
   MAKEFLAGS += -j$(JOBS)
 endif
 
-include $(patsubst %,scripts/make/%.mk,flags build cluster install check test bench)
+include $(patsubst %,scripts/make/%.mk,variables flags build cluster install check test bench)
 
 .PHONY: clean help
 # BUILD may come from the environment, where it can mean something else.

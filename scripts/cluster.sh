@@ -5,13 +5,13 @@
 #                         with more NODES than there are, add them; after that, or with
 #                         REPLICAS, also wait until all replicas are in place; with
 #                         other NGROUPS than there are, add or remove groups and wait
-#   cluster.sh down       stop all nodes, keep their data
+#   cluster.sh down       stop all nodes, or those in make's NODE; keep their data
 #   cluster.sh wipe       stop all nodes and delete their data
 #   cluster.sh start I    start one node, do not wait
 #   cluster.sh stop I     end one node cleanly
 #   cluster.sh kill I...  end nodes with SIGKILL, and wait until they are gone
 #   cluster.sh partition  cut the nodes in NODE off, or the link between the two in LINK
-#   cluster.sh heal       end all cuts, as `down` does too
+#   cluster.sh heal       end all cuts, as `down` does too, or that of make's NODE or LINK
 #   cluster.sh wait       wait until every group has a leader
 #   cluster.sh table      print the nodes
 #
@@ -29,7 +29,7 @@
 #      SECURE (1: with TLS and authentication), KVD_ARGS (more flags for kvd),
 #      LEAD (the node that is started with --lead),
 #      REPLICAS (5 from five nodes on, otherwise 3, or 1 on one node).
-#      X_ORIGIN=file says that X is make's default.
+#      X_ORIGIN=file says that X is make's default; see cluster_variables.sh.
 set -u
 
 BIN=${BIN:-build}
@@ -544,8 +544,24 @@ groups_ask() {
   fi
 }
 
+# is_change_asked WANTED-NODES: would `up` do more than start nodes?
+is_change_asked() {
+  [ -n "$1$asked_groups$asked_replicas" ] || { [ "$asked_secure" = 1 ] && [ "$(auth_mode)" != locked ]; }
+}
+
+# Waits until these nodes answer. Without a majority, they never become ready.
+wait_answering() {
+  local i
+  for i; do
+    until [ -n "$( (http_get "$i" /readyz) 2> /dev/null)" ]; do
+      pid_of "$i" > /dev/null || die "node $i exited during startup; see $CLUSTER_DIR/n$i/log"
+      sleep 0.1
+    done
+  done
+}
+
 up() {
-  local i to_start='' wanted='' running=() is_new='' placed='' groups_now
+  local i to_start='' wanted='' running=() is_new='' placed='' groups_now left_stopped=''
   case ${asked_secure,,} in
     '') ;;
     1 | yes | true | on) asked_secure=1 ;;
@@ -570,10 +586,17 @@ up() {
     lead_check "${wanted:-$nodes}"
     replicas_check "${wanted:-$nodes}"
     partition_refuse_change "$wanted"
+    selection_drop_foreign
+    selection_for_up "$wanted"
     if [ -n "$LEAD" ] && i=$(pid_of "$LEAD") && ! grep -qzx -- --lead "/proc/$i/cmdline"; then
       die "node $LEAD runs without --lead. Stop the cluster (make down$here), and then: make up LEAD=$LEAD$here" 2
     fi
   else
+    nodes=0
+    selection_drop_foreign
+    if [ -n "${NODE:-}" ]; then
+      die "NODE=$NODE restarts a node, but there is no cluster in $CLUSTER_DIR/; for the number of nodes, use NODES" 2
+    fi
     nodes=${asked_nodes:-3}
     groups=${asked_groups:-8}
     base=${asked_base:-7400}
@@ -613,6 +636,7 @@ up() {
     pid_of $i > /dev/null && running+=("$i") && continue
     outlive $i # It may have ended by itself just now.
     removed $i && continue
+    [[ "$left_stopped " != *" $i "* ]] || continue
     ports_free $i
     to_start="$to_start $i"
   done
@@ -624,9 +648,13 @@ up() {
       start "$i"
     done
   fi
-  if is_partitioned; then
+  if is_partitioned || [ -n "$left_stopped" ]; then
     # shellcheck disable=SC2086  # numbers
-    partition_up $to_start
+    wait_answering $to_start
+    table
+    echo
+    [ -z "$left_stopped" ] || echo "Start the other nodes with: make up$here"
+    ! is_partitioned || partition_say
     return
   fi
   wait_ready "${running[@]}" || exit 1
@@ -712,24 +740,41 @@ end() {
   done
 }
 
+down() {
+  local selected
+  identity_check
+  selection_drop_foreign
+  selected=$(node_list NODE) || exit
+  if [ -n "$selected" ]; then
+    # shellcheck disable=SC2086  # numbers
+    end TERM $selected
+    echo "stopped node $selected; start again with: make up$here"
+    return
+  fi
+  # shellcheck disable=SC2046
+  end TERM $(seq "$nodes")
+  ! is_partitioned || { rm "$dir/partition" && echo "the partition has ended"; }
+  echo "stopped; the data is in $CLUSTER_DIR/, start again with: make up$here"
+}
+
 # shellcheck source=scripts/cluster_partition.sh
 . "$(dirname "$0")/cluster_partition.sh"
+# shellcheck source=scripts/cluster_variables.sh
+. "$(dirname "$0")/cluster_variables.sh"
 kvd=$(cd "$BIN" 2> /dev/null && pwd)/kvd
+# Without make, only `partition` reads NODE and LINK, and only three commands take nodes.
+[ -n "${NODE_ORIGIN:-}" ] || [ "${1:-}" = partition ] || unset NODE LINK
+[[ $# -le 1 || $1 == @(start|stop|kill) ]] || die "cluster.sh $1 acts on all nodes; for one node, use start, stop or kill" 2
 case ${1:-} in
   up) up ;;
-  down)
-    need
-    # shellcheck disable=SC2046
-    end TERM $(seq "$nodes")
-    ! is_partitioned || { rm "$dir/partition" && echo "the partition has ended"; }
-    echo "stopped; the data is in $CLUSTER_DIR/, start again with: make up$here"
-    ;;
+  down) need && down ;;
   wipe)
     if ! load; then
       strays_say
       echo "there is no cluster in $CLUSTER_DIR/"
       exit 0
     fi
+    identity_check
     # shellcheck disable=SC2046
     end TERM $(seq "$nodes")
     for ((i = 1; i <= nodes; i++)); do

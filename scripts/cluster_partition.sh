@@ -64,27 +64,22 @@ links_wait() {
   done
 }
 
-# Prints the cut that NODE or LINK asks for.
+# partition_cut TARGET: prints the cut that NODE or LINK asks for.
 partition_cut() {
-  local text=${NODE:-}${LINK:-} name=${NODE:+NODE}${LINK:+LINK} ids i left='' right=''
-  read -ra ids <<< "${text//[,[:space:]]/ }"
-  if [ "$name" = NODELINK ] || [ ${#ids[@]} -eq 0 ]; then
-    die "give either the nodes to cut off, or a link: make partition NODE=1$here, or NODE=\"1 2\", or LINK=\"1 2\"" 2
+  local name=${NODE:+NODE}${LINK:+LINK} ids i left='' right=''
+  if [[ $name != NODE && $name != LINK ]]; then
+    die "give either nodes or a link: make $1 NODE=1$here, or NODE=\"1 2\", or LINK=\"1 2\"" 2
   fi
-  for i in "${ids[@]}"; do
-    if [[ ! $i =~ ^[1-9][0-9]?$ ]] || [ "$i" -gt "$nodes" ] || removed "$i"; then
-      die "$name: there is no node ${i@Q}; use numbers from: $(ctl_command) status" 2
-    fi
-  done
+  ids=$(node_list "$name") || exit
   for ((i = 1; i <= nodes; i++)); do
-    if [[ " ${ids[*]} " == *" $i "* ]]; then
+    if [[ " $ids " == *" $i "* ]]; then
       left+="$i "
     elif ! removed $i; then
       right+=" $i"
     fi
   done
   if [ "$name" = LINK ]; then
-    [[ $left =~ ^([0-9]+)\ ([0-9]+)\ $ ]] || die "LINK needs two different nodes, as in: make partition LINK=\"1 2\"$here" 2
+    [[ $left =~ ^([0-9]+)\ ([0-9]+)\ $ ]] || die "LINK needs two different nodes, as in: make $1 LINK=\"1 2\"$here" 2
     left="${BASH_REMATCH[1]} " right=" ${BASH_REMATCH[2]}"
   fi
   [ -n "$right" ] || die "NODE names every node of the cluster; leave at least one on the other side" 2
@@ -93,7 +88,9 @@ partition_cut() {
 
 partition() {
   local cut i
-  cut=$(partition_cut) || exit
+  identity_check
+  selection_drop_foreign
+  cut=$(partition_cut partition) || exit
   [ -n "$(running_nodes)" ] || die "the cluster is stopped; start it with: make up$here"
   for i in $(running_nodes); do
     grep -qzx -- --partition-file "/proc/$(pid_of "$i")/cmdline" ||
@@ -104,8 +101,31 @@ partition() {
   links_wait "the partition is in place"
 }
 
+# Prints the cuts that remain without that of NODE or LINK, which either side may name.
+cuts_remaining() {
+  local cut mirrored
+  cut=$(partition_cut heal) || exit
+  mirrored="${cut#* | } | ${cut% | *}"
+  grep -qxF -e "$cut" -e "$mirrored" "$dir/partition" ||
+    die "there is no cut $cut, only $(paste -sd , "$dir/partition" | sed 's/,/ and /g'); end all cuts with: make heal$here" 2
+  grep -vxF -e "$cut" -e "$mirrored" "$dir/partition" || true
+}
+
 heal() {
+  local remaining=''
+  identity_check
+  selection_drop_foreign
   is_partitioned || { echo "the cluster is not partitioned" && return; }
+  if [ -n "${NODE:-}${LINK:-}" ]; then
+    remaining=$(cuts_remaining) || exit
+  fi
+  if [ -n "$remaining" ]; then
+    # The nodes poll the file, and must never read it empty.
+    echo "$remaining" > "$dir/partition.new" && mv "$dir/partition.new" "$dir/partition" || exit 1
+    partition_say
+    links_wait "the cut has ended"
+    return
+  fi
   rm "$dir/partition" || exit 1
   links_wait "the partition has ended"
   if [[ $(table) == *' stopped'* ]]; then
@@ -120,21 +140,7 @@ heal() {
 # A change could not complete during a partition, and a new node would bridge it.
 partition_refuse_change() {
   is_partitioned || return 0
-  if [ -n "$1$asked_groups$asked_replicas" ] || { [ "$asked_secure" = 1 ] && [ "$(auth_mode)" != locked ]; }; then
+  if is_change_asked "$1"; then
     die "the cluster is partitioned, and cannot be changed now; first run: make heal$here"
   fi
-}
-
-# Ends `make up`. Nodes in a minority never become ready, so it only waits until they answer.
-partition_up() {
-  local i
-  for i; do
-    until [ -n "$( (http_get "$i" /readyz) 2> /dev/null)" ]; do
-      pid_of "$i" > /dev/null || die "node $i exited during startup; see $CLUSTER_DIR/n$i/log"
-      sleep 0.1
-    done
-  done
-  table
-  echo
-  partition_say
 }

@@ -229,12 +229,21 @@ canary-check:
 	@BUILD='$(BUILD)' $(RUNG) -n hermetic 'tests/e2e/canary.sh check'
 
 PARTITION_SECONDS ?= 60
+SECURE_ON := 1 yes true on
+SECURE_OFF := 0 no false off
+SECURE_WORD = $(shell echo $(call quoted,$(strip $(SECURE))) | tr A-Z a-z)
+cluster_option = $(if $(call given,$(1)),$(2) $(call quoted,$(call given,$(1))))
+PARTITION_CLUSTER = $(call cluster_option,NODES,--nodes) $(call cluster_option,NGROUPS,--groups) \
+  $(call cluster_option,REPLICAS,--replicas) $(call cluster_option,LEAD,--lead) \
+  $(if $(filter $(SECURE_ON),$(SECURE_WORD)),--secure)
 .PHONY: partition-test
-partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED= PARTITION_ARGS=)
+partition-test: ## build kvjepsen and run a one-minute partition test on five nodes (PARTITION_SECONDS= PARTITION_SEED= PARTITION_ARGS=; NODES= NGROUPS= REPLICAS= LEAD= SECURE=1)
+	$(if $(filter-out $(SECURE_ON) $(SECURE_OFF),$(SECURE_WORD)),$(error SECURE=$(SECURE): use SECURE=1 for TLS and authentication, or omit it))
 	@scripts/deps.sh build
 	+@$(SUB) $(PARALLEL) $(O)/kvd $(O)/kvjepsen $(LIBLAYER)
 	@exec $(O)/kvjepsen --workload register --nemesis partition --time $(PARTITION_SECONDS) \
-	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress $(PARTITION_ARGS)
+	  --clean $$(($(PARTITION_SECONDS) / 6)) $(PARTITION_SEED:%=--seed %) --rate-min 1 --no-progress \
+	  $(PARTITION_CLUSTER) $(PARTITION_ARGS)
 
 .PHONY: jepsen jepsen-long jepsen-panic jepsen-bugs
 jepsen: all ## run the matrix of short fault tests on real processes (T=name selects one)
