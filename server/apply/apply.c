@@ -12,7 +12,6 @@
 
 enum {
     APPLY_SCRATCH_BLOCK_BYTES = 4096,
-    APPLY_MARKS_MAX = 10000,
 };
 
 static const char apply_slots_key[] = "slots"; /* ROW_OWNED: offset u64, bitmap. */
@@ -340,9 +339,10 @@ static int do_getset(struct apply *a, const struct command *c, struct arena *kee
 static int do_fence_mark(struct apply *a, const struct command *c,
                          struct apply_result *out)
 {
-    struct command_fence fence = {
-        .lock = c->key, .token = c->token, .oldest = c->fence.oldest};
+    struct command_fence fence = c->fence;
 
+    fence.lock = c->key;
+    fence.token = c->token;
     return apply_fence(a, &fence, out);
 }
 
@@ -449,6 +449,19 @@ static int do_in_slot(struct apply *a, const struct command *c, raft_term term,
     if (!apply_owns(a, c->slot) && needs_slot(a, c)) {
         out->code = KV_ENOTFOUND;
         return 0;
+    }
+    if (c->fence.is_exact) {
+        enum fence_verdict verdict;
+
+        rc = apply_fence_verdict(a, &c->fence, &verdict);
+        if (rc != 0) {
+            return rc;
+        }
+        if (verdict == FENCE_FORGOTTEN) {
+            /* No receipt is stored: the leader asks the lock, and proposes it again. */
+            out->code = KV_ENOTFOUND;
+            return 0;
+        }
     }
     if (a->locks.count > 0 || (c->txn.len > 0 && c->kind != COMMAND_KV_TXN)) {
         rc = apply_cross_admit(a, c, term, out);

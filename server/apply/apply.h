@@ -24,6 +24,7 @@
 #include "storage/state.h"
 
 enum {
+    APPLY_MARKS_MAX = 10000,
     APPLY_TXN_REPLACED_BYTES_MAX = 16 * 1024 * 1024, /* Values, by a txn in a group. */
     APPLY_CHANGED_CELLS = 1024,
     APPLY_DECISION = 'd', /* The keys of ROW_TXN that are decisions begin with it. */
@@ -166,7 +167,8 @@ KV_MUST_CHECK int apply_lock(struct apply *a, const struct command *c,
 /* apply_fence.c: counts the marks of a state. 0, KV_EDAMAGED, KV_ENOMEM. */
 KV_MUST_CHECK int apply_fence_load(struct apply *a);
 /* Lets an access with this token pass, and notes the token if it is the highest; or
- * sets out->code to KV_EFENCED. Errors as apply_entry() for rows. */
+ * sets out->code to KV_EFENCED, or for FENCE_FORGOTTEN to KV_ENOTFOUND.
+ * Errors as apply_entry() for rows. */
 KV_MUST_CHECK int apply_fence(struct apply *a, const struct command_fence *fence,
                               struct apply_result *out);
 
@@ -228,6 +230,8 @@ enum fence_verdict {
     FENCE_PASSES,
     FENCE_STALE, /* A higher token was seen, or it is not held any more. */
     FENCE_MARK,  /* It is higher than all that was seen: to be noted by an entry. */
+    /* Only of an exact fence: the lock has no mark, and may have had a higher one. */
+    FENCE_FORGOTTEN,
 };
 
 /* What an access with this token would meet. 0, KV_EDAMAGED, KV_ENOMEM, KV_EFORMAT. */

@@ -13,12 +13,14 @@
  *
  * There are at most `marks_max` marks. When there are more, an eighth of them goes:
  * those that were not raised for the longest time. The highest token of each slot among
- * those becomes the slot's floor. A lock without a mark is refused below the floor of
- * its slot. Tokens of one slot come from one log at any time, so they compare: a former
- * holder of a forgotten lock is refused, and a client that takes any lock of the slot
- * from then on passes. The price: a holder of another lock of that slot, with a
- * forgotten mark and an older token, is refused although it still holds, and has to
- * take its lock again.
+ * those becomes the slot's floor. Tokens of one slot come from one log at any time, so
+ * they compare: a lock without a mark never had one above the floor of its slot.
+ *
+ * Below the floor, this group cannot tell a former holder from a holder whose lock only
+ * shares the slot. An exact fence gets the verdict FENCE_FORGOTTEN there, and its entry
+ * has no effect. The leader asks the lock's group (server/lock/group_fence.c), and
+ * proposes the oldest holder's token as a confirmed mark, which may be below the floor.
+ * Entries from before LEVEL_AGE have no exact fences: for them, the floor is the mark.
  *
  * Marks and floors stay in their group when slots move. A mark from before the group's
  * latest handoff still refuses lower tokens, but it may be too low for the keys that
@@ -33,6 +35,7 @@
 enum {
     FENCE_KEY_BYTES = 1 + KV_LOCK_NAME_BYTES_MAX,
     FENCE_PAGE_ROWS = 512,
+    FENCE_SEARCH_ROWS = 16, /* For a search that nearly always ends at the first row. */
     FENCE_PAGE_BYTES = 256 * 1024,
     FENCE_DROP_PART = 8,
 };
@@ -106,12 +109,14 @@ struct marks_walk {
     size_t from_len;
     struct row *rows;
     uint32_t count;
+    uint32_t page_rows;
     bool more;
 };
 
 static void marks_begin(struct marks_walk *w)
 {
-    *w = (struct marks_walk){.from_len = 1, .more = true};
+    *w = (struct marks_walk){
+        .from_len = 1, .page_rows = step_size(FENCE_PAGE_ROWS), .more = true};
     w->from[0] = 'm';
 }
 
@@ -120,8 +125,8 @@ static int marks_next(struct apply *a, struct marks_walk *w, struct arena *arena
 {
     static const uint8_t end[] = {'m' + 1};
     int rc = state_range(a->st, ROW_FENCE, kv_bytes(w->from, w->from_len),
-                         kv_bytes(end, sizeof end), step_size(FENCE_PAGE_ROWS),
-                         FENCE_PAGE_BYTES, arena, &w->rows, &w->count, &w->more);
+                         kv_bytes(end, sizeof end), w->page_rows, FENCE_PAGE_BYTES,
+                         arena, &w->rows, &w->count, &w->more);
 
     if (rc == 0 && w->more) {
         struct kv_bytes last = w->rows[w->count - 1].key;
@@ -154,8 +159,7 @@ int apply_fence_load(struct apply *a)
 
 /* ---- forgetting ---- */
 
-/* The revision up to which `wanted` of the revisions lie. Each mark has one of its own:
- * an entry writes one mark at most. */
+/* Returns the lowest revision up to which at least `wanted` of the revisions lie. */
 static uint64_t rev_below(const uint64_t *revs, uint32_t count, uint32_t wanted)
 {
     uint64_t low = 0;
@@ -202,9 +206,11 @@ static int mark_drop(struct apply *a, const struct row *mark, uint64_t rev)
     return rc;
 }
 
+/* Drops the oldest marks, but none that the entry `rev` has written. */
 static int marks_forget(struct apply *a, uint64_t rev)
 {
-    uint32_t wanted = KV_MAX(a->marks_max / FENCE_DROP_PART, 1u);
+    uint32_t excess = a->marks_count - a->marks_max;
+    uint32_t wanted = KV_MAX(KV_MAX(a->marks_max / FENCE_DROP_PART, excess), 1u);
     uint64_t *revs =
         arena_alloc(&a->scratch, ((size_t)a->marks_count + 1) * sizeof *revs);
     struct marks_walk w;
@@ -222,7 +228,7 @@ static int marks_forget(struct apply *a, uint64_t rev)
     if (rc != 0) {
         return rc;
     }
-    last = rev_below(revs, count, KV_MIN(wanted, count));
+    last = KV_MIN(rev_below(revs, count, KV_MIN(wanted, count)), rev - 1);
     marks_begin(&w);
     while (rc == 0 && w.more) {
         rc = marks_next(a, &w, &a->scratch);
@@ -231,6 +237,31 @@ static int marks_forget(struct apply *a, uint64_t rev)
         }
     }
     return rc;
+}
+
+/* Sets *out_kept if every mark that was written after the revision `rev` still exists.
+ * Marks are forgotten in the order of their revisions, so an older mark proves it. */
+static int marks_kept_after(struct apply *a, uint64_t rev, bool *out_kept)
+{
+    struct marks_walk w;
+
+    marks_begin(&w);
+    w.page_rows = KV_MIN(w.page_rows, (uint32_t)FENCE_SEARCH_ROWS);
+    while (w.more) {
+        int rc = marks_next(a, &w, &a->scratch);
+
+        if (rc != 0) {
+            return rc;
+        }
+        for (uint32_t i = 0; i < w.count; i++) {
+            if (w.rows[i].rev <= rev) {
+                *out_kept = true;
+                return 0;
+            }
+        }
+    }
+    *out_kept = false;
+    return 0;
 }
 
 /* ---- looking and noting ---- */
@@ -246,6 +277,26 @@ static int look_at_lock(struct apply *a, const struct command_fence *fence,
         *out = lock_holder(&lock, fence->token) != NULL ? FENCE_PASSES : FENCE_STALE;
     }
     return rc;
+}
+
+/* For an exact fence that would write a lock's first mark below the floor. A confirmed
+ * mark is at least as high as every mark from before its query. A later mark may be
+ * higher, so none of those must have been forgotten. */
+static int look_below_floor(struct apply *a, const struct command_fence *fence,
+                            enum fence_verdict *out, struct fence_mark *out_mark)
+{
+    bool is_confirmed = false;
+
+    if (fence->confirmed_rev != 0) {
+        int rc = marks_kept_after(a, fence->confirmed_rev, &is_confirmed);
+
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    out_mark->token = fence->token;
+    *out = is_confirmed ? FENCE_MARK : FENCE_FORGOTTEN;
+    return 0;
 }
 
 /* Any other group: *out_mark is what the lock's mark is to be, if it has to grow. */
@@ -265,6 +316,8 @@ static int look_at_marks(struct apply *a, const struct command_fence *fence,
     }
     if (rc == 0 && fence->oldest == COMMAND_FENCE_NOT_HELD) {
         *out = FENCE_STALE;
+    } else if (rc == 0 && fence->is_exact && mark == 0 && oldest < floor) {
+        rc = look_below_floor(a, fence, out, out_mark);
     } else if (rc == 0) {
         out_mark->exists = mark != 0;
         out_mark->token = KV_MAX(oldest, floor);
@@ -291,9 +344,11 @@ int apply_fence_verdict(struct apply *a, const struct command_fence *fence,
     struct fence_mark mark;
     int rc = fence_look(a, fence, out, &mark);
 
-    while (rc == 0 && *out != FENCE_STALE && command_outer_fence_next(&rest, &outer)) {
+    while (rc == 0 && (*out == FENCE_PASSES || *out == FENCE_MARK) &&
+           command_outer_fence_next(&rest, &outer)) {
         enum fence_verdict verdict = FENCE_PASSES;
 
+        outer.is_exact = fence->is_exact;
         rc = fence_look(a, &outer, &verdict, &mark);
         *out = verdict == FENCE_PASSES ? *out : verdict;
     }
@@ -322,7 +377,11 @@ static int fence_apply_one(struct apply *a, const struct command_fence *fence,
         out->code = KV_EFENCED;
         return 0;
     }
-    if (!mark.exists && a->marks_count >= a->marks_max) {
+    if (verdict == FENCE_FORGOTTEN) {
+        out->code = KV_ENOTFOUND;
+        return 0;
+    }
+    if (!fence->is_exact && !mark.exists && a->marks_count >= a->marks_max) {
         rc = marks_forget(a, out->rev);
     }
     if (rc == 0) {
@@ -343,7 +402,12 @@ int apply_fence(struct apply *a, const struct command_fence *fence,
     int rc = fence_apply_one(a, fence, out);
 
     while (rc == 0 && out->code == 0 && command_outer_fence_next(&rest, &outer)) {
+        outer.is_exact = fence->is_exact;
         rc = fence_apply_one(a, &outer, out);
+    }
+    /* Only now, or the mark of one fence could displace that of the next. */
+    if (rc == 0 && a->marks_count > a->marks_max) {
+        rc = marks_forget(a, out->rev);
     }
     return rc;
 }

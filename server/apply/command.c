@@ -26,7 +26,9 @@ enum {
     COMMAND_PREFIX_ATTEMPT = 256,
     COMMAND_PREFIX_WIDE_IDEM = 512,
     COMMAND_PREFIX_LEASE = 1024,
-    COMMAND_PREFIXES_KNOWN = 2047,
+    COMMAND_PREFIX_EXACT = 2048,
+    COMMAND_PREFIX_CONFIRMED = 4096,
+    COMMAND_PREFIXES_KNOWN = 8191,
     COMMAND_SESSION_BYTES = 4 * 8,
     COMMAND_IDEM_BYTES = 8 + 4 + 2,
     COMMAND_FENCE_BYTES = 8 + 2,
@@ -36,6 +38,7 @@ enum {
     COMMAND_LONG_TTL_BYTES = 8,
     COMMAND_OUTER_BYTES = 2,
     COMMAND_ATTEMPT_BYTES = 8 + 1,
+    COMMAND_CONFIRMED_BYTES = 8,
 
     COMMAND_LOCK_WAIT = 1,
     COMMAND_LOCK_GIVE_BACK = 1,
@@ -65,6 +68,8 @@ static uint32_t prefix_mask(const struct command *c)
                       (c->session.session != 0 ? COMMAND_PREFIX_SESSION : 0) |
                       (c->fence.oldest != 0 ? COMMAND_PREFIX_OLDEST : 0) |
                       (c->fence.outer.len > 0 ? COMMAND_PREFIX_OUTER : 0) |
+                      (c->fence.is_exact ? COMMAND_PREFIX_EXACT : 0) |
+                      (c->fence.confirmed_rev != 0 ? COMMAND_PREFIX_CONFIRMED : 0) |
                       (c->idem.key.len > 0 ? COMMAND_PREFIX_IDEM : 0) |
                       (c->fence.lock.len > 0 ? COMMAND_PREFIX_FENCE : 0) |
                       (c->has_if_rev ? COMMAND_PREFIX_IF_REV : 0) |
@@ -86,9 +91,12 @@ static uint8_t version_of(uint32_t mask)
 static bool prefixes_fit(enum command_kind kind, uint32_t mask)
 {
     if (kind == COMMAND_FENCE_MARK) {
-        return mask == COMMAND_PREFIX_OLDEST;
+        uint32_t either = COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_EXACT;
+
+        return (mask & ~either) == 0 ||
+               mask == (COMMAND_PREFIX_EXACT | COMMAND_PREFIX_CONFIRMED);
     }
-    return command_is(kind, COMMAND_SLOT) &&
+    return command_is(kind, COMMAND_SLOT) && (mask & COMMAND_PREFIX_CONFIRMED) == 0 &&
            ((mask & COMMAND_PREFIX_ATTEMPT) == 0 ||
             command_is(kind, COMMAND_ATTEMPT)) &&
            ((mask & COMMAND_PREFIX_LEASE) == 0 ||
@@ -96,7 +104,8 @@ static bool prefixes_fit(enum command_kind kind, uint32_t mask)
              (mask & (COMMAND_PREFIX_TTL | COMMAND_PREFIX_LONG_TTL)) == 0)) &&
            ((mask & COMMAND_PREFIX_WIDE_IDEM) == 0 ||
             (mask & COMMAND_PREFIX_IDEM) != 0) &&
-           ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER)) == 0 ||
+           ((mask & (COMMAND_PREFIX_OLDEST | COMMAND_PREFIX_OUTER |
+                     COMMAND_PREFIX_EXACT)) == 0 ||
             (mask & COMMAND_PREFIX_FENCE) != 0);
 }
 
@@ -136,6 +145,9 @@ static size_t prefix_bytes(const struct command *c, uint32_t mask)
     }
     if ((mask & COMMAND_PREFIX_LEASE) != 0) {
         bytes += COMMAND_FENCE_BYTES + c->lease_lock.len;
+    }
+    if ((mask & COMMAND_PREFIX_CONFIRMED) != 0) {
+        bytes += COMMAND_CONFIRMED_BYTES;
     }
     return bytes;
 }
@@ -420,6 +432,9 @@ static uint8_t *write_prefixes(uint8_t *p, const struct command *c, uint32_t mas
     if ((mask & COMMAND_PREFIX_LEASE) != 0) {
         p = fields_put_u16(fields_put_u64(p, c->token), c->lease_lock.len);
         p = fields_put_bytes(p, c->lease_lock);
+    }
+    if ((mask & COMMAND_PREFIX_CONFIRMED) != 0) {
+        p = fields_put_u64(p, c->fence.confirmed_rev);
     }
     return p;
 }
@@ -806,6 +821,11 @@ static int read_prefixes(struct fields *r, uint8_t version, struct command *c)
         c->lease_lock = read_name(r, fields_u16(r));
         r->bad = r->bad || c->token == 0;
     }
+    if ((mask & COMMAND_PREFIX_CONFIRMED) != 0) {
+        c->fence.confirmed_rev = fields_u64(r);
+        r->bad = r->bad || c->fence.confirmed_rev == 0;
+    }
+    c->fence.is_exact = (mask & COMMAND_PREFIX_EXACT) != 0;
     c->idem.is_wide = (mask & COMMAND_PREFIX_WIDE_IDEM) != 0;
     r->bad = r->bad || version != version_of(mask) || !prefixes_fit(c->kind, mask) ||
              (mask & (COMMAND_PREFIX_SESSION | COMMAND_PREFIX_IDEM)) ==

@@ -9,7 +9,7 @@
  *
  * A mask of prefixes comes next: a u8 that is not 0 in version 2, and a u32 above 255
  * in version 3. Each prefix whose bit is set follows, in the order of the bits. Only
- * kinds with a slot have prefixes, and FENCE_MARK has OLDEST:
+ * kinds with a slot have prefixes, and FENCE_MARK has OLDEST, EXACT and CONFIRMED:
  *
  *   1  SESSION  u64 session, u64 seq, u64 ack, u64 stamp ms: exactly once by a session
  *   2  IDEM     u64 stamp ms, u32 ttl ms, u16 key bytes, key: exactly once by a key of
@@ -27,6 +27,9 @@
  *   512 WIDE_IDEM  no bytes: command_idem.is_wide; only with IDEM
  *   1024 LEASE  as FENCE: a KV_PUT without a TTL binds its key (binding_rule.h). From
  *               LEVEL_ATTEMPTS on
+ *   2048 EXACT  no bytes: command_fence.is_exact; of FENCE or FENCE_MARK. From
+ *               LEVEL_AGE on
+ *   4096 CONFIRMED  u64 command_fence.confirmed_rev; only of FENCE_MARK, with EXACT
  *
  * A command without prefixes is written as version 1, so that logs stay small. Then, by
  * kind, the body:
@@ -215,6 +218,11 @@ struct command_fence {
     uint64_t oldest;      /* 1..token: the oldest that is held beside it; 0: token. */
     struct kv_bytes
         outer; /* Further fences, encoded as in the prefix OUTER; or empty. */
+    /* A floor refuses neither this fence nor the further ones (apply_fence.c). */
+    bool is_exact;
+    /* If not 0, the lock's leader has named `token` as the oldest holder, in response
+     * to a query that was sent after this group had applied this revision. */
+    uint64_t confirmed_rev;
 };
 
 enum {

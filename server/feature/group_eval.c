@@ -388,7 +388,8 @@ static bool may_start_costly(struct group *g)
 }
 
 /* Checks the batch's fencing token. must_wait() has ensured that all preceding entries
- * are applied, so apply will reach the same verdict. */
+ * are applied, so apply will reach the same verdict. Returns KV_ELOST if the group has
+ * forgotten the lock's mark since the batch was queued. */
 static int fence_check(struct group *g, const struct request *req, struct command *c,
                        struct eval_world *w)
 {
@@ -401,7 +402,7 @@ static int fence_check(struct group *g, const struct request *req, struct comman
     if (w->is_fenced) {
         c->fence = (struct command_fence){0};
     }
-    return rc;
+    return verdict == FENCE_FORGOTTEN ? KV_ELOST : rc;
 }
 
 /* Copies the replies and effects out of the evaluator, and adds the changed rows to the
@@ -490,7 +491,7 @@ int group_eval_command(struct group *g, struct request *req, raft_index before,
         request_list_remove(&g->queued, req);
         if (rc == KV_ENOTFOUND && req->is_part && g->apply.has_slots) {
             reply_without_slots(g, req);
-        } else if (rc == KV_ENOTFOUND) {
+        } else if (rc == KV_ENOTFOUND || rc == KV_ELOST) {
             group_reroute(g, req, true);
         } else {
             refuse(g, req, rc);

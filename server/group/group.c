@@ -121,6 +121,7 @@ void group_limits_init(struct group_limits *l)
         .quiet_bytes_min = 64 * 1024,
         .retention_ms = KV_RETENTION_MS,
         .results_max = RECEIPT_RESULTS_MAX,
+        .marks_max = APPLY_MARKS_MAX,
     };
     raft_options_init(&l->raft, 1, 0);
 }
@@ -137,6 +138,7 @@ static void options_check(const struct group_options *o)
     KV_ASSERT(l->apply_flush_max > 0 && l->read_ahead_count > 0);
     KV_ASSERT(l->read_ahead_bytes > 0 && l->chunks_max >= l->raft.snapshot_flight_max);
     KV_ASSERT(l->retention_ms > 0);
+    KV_ASSERT(l->marks_max > 0);
     KV_ASSERT(l->results_max > 0 && l->results_max <= RECEIPT_RESULTS_MAX);
     KV_ASSERT(o->self != 0);
     KV_ASSERT(o->delta_bytes_max > 0 && o->tail_bytes_max > 0);
@@ -231,6 +233,7 @@ static int open_parts(struct group *g)
         }
         g->apply.retention_ms = g->options.limits.retention_ms;
         g->apply.results_max = g->options.limits.results_max;
+        g->apply.marks_max = g->options.limits.marks_max;
         history_begin_at(g);
         group_cold_open(g);
     }

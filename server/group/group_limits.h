@@ -22,6 +22,7 @@ struct group_limits {
     size_t read_ahead_bytes;    /* Bytes per such read; one entry always fits. */
     uint32_t retention_ms;      /* See struct apply; must be equal on all nodes. */
     uint32_t results_max;       /* See struct apply; must be equal on all nodes. */
+    uint32_t marks_max;         /* See struct apply; must be equal on all nodes. */
     /* Received snapshot chunks that await the disk. Must be at least what one leader
      * keeps in flight (raft.snapshot_flight_max); only two leaders at once can send
      * more. */

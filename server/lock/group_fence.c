@@ -37,10 +37,20 @@
  * A refused write still goes through the log, where a retry finds its receipt. The
  * validation is repeated if the group's version changes before the request is proposed
  * or answered.
+ *
+ * A group forgets old marks. If a fence gets the verdict FENCE_FORGOTTEN, the lock's
+ * leader decides:
+ *
+ *   5. A read notes the group's revision, and then queries the lock. It proposes the
+ *      oldest holder as a confirmed mark, and starts again once that is applied.
+ *   6. A write sends such a read, without keys, and starts again after it.
+ *
+ * tests/server/reshard/test_move_model_fence.c checks these rules.
  */
 #include "server/lock/group_fence.h"
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "server/group/group_internal.h"
 #include "server/lock/group_fence_outer.h"
@@ -62,7 +72,21 @@ static struct command_fence fence_of(const struct request *req)
                                   .oldest = req->fence.not_held_oldest != 0
                                                 ? COMMAND_FENCE_NOT_HELD
                                                 : req->rpc.options.fence_oldest,
-                                  .outer = req->outer_fences};
+                                  .outer = req->outer_fences,
+                                  .is_exact = req->fence.is_exact};
+}
+
+/* The fence that a read records. If its token is not held, the read still raises the
+ * mark to the oldest holder before it is refused; lock.revoke relies on that. */
+static struct command_fence mark_of(const struct request *req)
+{
+    struct command_fence fence = fence_of(req);
+
+    if (req->fence.not_held_oldest != 0) {
+        fence.token = req->fence.not_held_oldest;
+        fence.oldest = 0;
+    }
+    return fence;
 }
 
 static struct command_fence fence_unverified(const struct request *req)
@@ -173,13 +197,15 @@ static bool marks_are_cold(struct group *g, struct request *req)
     return true;
 }
 
-/* Is the token the group's mark, or below it? That stays so: marks only grow. */
+/* Is the token the group's mark, or below it? Then it cannot raise the mark later. */
 static bool mark_decides(struct group *g, const struct command_fence *fence)
 {
-    struct command_fence alone = {.lock = fence->lock, .token = fence->token};
+    struct command_fence alone = {
+        .lock = fence->lock, .token = fence->token, .is_exact = fence->is_exact};
     enum fence_verdict verdict;
 
-    return mark_look(g, &alone, &verdict) == 0 && verdict != FENCE_MARK;
+    return mark_look(g, &alone, &verdict) == 0 &&
+           (verdict == FENCE_PASSES || verdict == FENCE_STALE);
 }
 
 /* Rules 3 and 4. Returns false unless a recent view covers the token. */
@@ -290,6 +316,7 @@ static bool outer_validate(struct group *g, struct request *req)
         uint8_t *at = (uint8_t *)(uintptr_t)req->outer_fences.data +
                       req->outer_fences_valid_bytes;
 
+        outer.is_exact = req->fence.is_exact;
         if (!validate_or_take(g, req, &outer)) {
             return false;
         }
@@ -299,8 +326,60 @@ static bool outer_validate(struct group *g, struct request *req)
     return true;
 }
 
+/* ---- forgotten marks ---- */
+
+static bool mark_is_forgotten(struct group *g, struct command_fence fence)
+{
+    enum fence_verdict verdict;
+
+    fence.outer = kv_bytes(NULL, 0);
+    return mark_look(g, &fence, &verdict) == 0 && verdict == FENCE_FORGOTTEN;
+}
+
+/* Rule 5. `earlier` is the read's previous validation. Returns true if it has taken the
+ * read; otherwise the read needs no confirmation, or has one to propose. */
+static bool read_confirm(struct group *g, struct request *req,
+                         const struct request_fence *earlier)
+{
+    if (!mark_is_forgotten(g, mark_of(req))) {
+        return false;
+    }
+    /* A response from before a handoff says nothing about the keys that came since. */
+    if (earlier->confirmed_oldest != 0 && earlier->group == req->fence.group &&
+        earlier->version == req->fence.version) {
+        req->fence.asked_rev = earlier->asked_rev;
+        req->fence.confirmed_oldest = earlier->confirmed_oldest;
+        return false;
+    }
+    req->fence.asked_rev = group_rev(g);
+    lock_view_query(g->node, req);
+    return true;
+}
+
+/* Rule 6. Returns true if it has taken the write. */
+static bool write_confirm(struct group *g, struct request *req)
+{
+    struct command_fence fence = fence_of(req);
+    struct kv_bytes rest = fence.outer;
+
+    while (!mark_is_forgotten(g, fence)) {
+        if (!command_outer_fence_next(&rest, &fence)) {
+            return false;
+        }
+        fence.is_exact = true;
+    }
+    /* The forgotten mark may have validated an outer fence. */
+    req->outer_fences_valid_bytes = 0;
+    lock_revoke_send_fence(g->node, g->id, fence.lock, fence.token, req->deadline_ms,
+                           mark_raised, req);
+    return true;
+}
+
+/* ---- validating a request ---- */
+
 bool group_fence_is_unverified(struct group *g, struct request *req)
 {
+    struct request_fence earlier;
     struct command_fence fence;
     struct node *n = g->node;
 
@@ -310,8 +389,10 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
     if (group_fence_is_outdated(g, req)) {
         req->outer_fences_valid_bytes = 0;
     }
-    req->fence =
-        (struct request_fence){.group = g->id, .version = g->apply.move.rule.version};
+    earlier = req->fence;
+    req->fence = (struct request_fence){.group = g->id,
+                                        .version = g->apply.move.rule.version,
+                                        .is_exact = n->map.level >= LEVEL_AGE};
     if (marks_are_cold(g, req)) {
         return true;
     }
@@ -325,7 +406,13 @@ bool group_fence_is_unverified(struct group *g, struct request *req)
     } else {
         req->rpc.options.fence_oldest = fence.oldest;
     }
-    return false;
+    if (!req->fence.is_exact) {
+        return false;
+    }
+    if (req->is_write) {
+        return write_confirm(g, req);
+    }
+    return read_confirm(g, req, &earlier);
 }
 
 bool group_fence_is_outdated(const struct group *g, const struct request *req)
@@ -353,6 +440,9 @@ void group_fence_heard(struct node *n, struct request *req,
             "cluster; acquire the lock again",
             (unsigned long long)token, home, (unsigned long long)view->newest);
     } else if (view != NULL && g != NULL && group_is_leader(g)) {
+        if (req->fence.asked_rev != 0) {
+            req->fence.confirmed_oldest = view->oldest;
+        }
         node_group_touch(n, req->group);
         group_submit(g, req);
     } else if (view == NULL && req->deadline_ms <= n->now_ms + FENCE_ASK_MS_MIN) {
@@ -369,19 +459,6 @@ void group_fence_heard(struct node *n, struct request *req,
 
 /* ---- marks ---- */
 
-/* The fence that a read records. If its token is not held, the read still raises the
- * mark to the oldest holder before it is refused; lock.revoke relies on that. */
-static struct command_fence mark_of(const struct request *req)
-{
-    struct command_fence fence = fence_of(req);
-
-    if (req->fence.not_held_oldest != 0) {
-        fence.token = req->fence.not_held_oldest;
-        fence.oldest = 0;
-    }
-    return fence;
-}
-
 void group_fence_command(const struct request *req, struct command *out)
 {
     if (req->rpc.options.fence_lock.len == 0) {
@@ -393,9 +470,15 @@ void group_fence_command(const struct request *req, struct command *out)
     }
     out->kind = COMMAND_FENCE_MARK;
     out->key = req->rpc.options.fence_lock;
-    out->token = mark_of(req).token;
-    out->fence.oldest = mark_of(req).oldest;
     out->slot = slot_of(out->key);
+    out->fence.is_exact = req->fence.is_exact;
+    if (req->fence.confirmed_oldest != 0) {
+        out->token = req->fence.confirmed_oldest;
+        out->fence.confirmed_rev = req->fence.asked_rev;
+    } else {
+        out->token = mark_of(req).token;
+        out->fence.oldest = mark_of(req).oldest;
+    }
 }
 
 bool group_fence_wants_mark(struct group *g, const struct request *req)
@@ -404,7 +487,7 @@ bool group_fence_wants_mark(struct group *g, const struct request *req)
     enum fence_verdict verdict;
 
     return fence.lock.len > 0 && mark_look(g, &fence, &verdict) == 0 &&
-           verdict == FENCE_MARK;
+           (verdict == FENCE_MARK || verdict == FENCE_FORGOTTEN);
 }
 
 bool group_fence_pass(struct group *g, struct request *req)
@@ -439,7 +522,14 @@ void group_fence_marked(struct group *g, struct request *req, int code)
     enum fence_verdict verdict = FENCE_STALE;
     int rc = 0;
 
-    KV_ASSERT((code == 0 || code == KV_EFENCED) && !req->is_write);
+    KV_ASSERT(!req->is_write);
+    if (req->fence.confirmed_oldest != 0 || code == KV_ENOTFOUND) {
+        /* The entry has not judged the read's own token. A confirmation counts once. */
+        req->fence.asked_rev = req->fence.confirmed_oldest = 0;
+        group_reroute(g, req, false);
+        return;
+    }
+    KV_ASSERT(code == 0 || code == KV_EFENCED);
     if (group_fence_is_outdated(g, req)) {
         group_reroute(g, req, false); /* A handoff was applied in the same batch. */
         return;
@@ -451,6 +541,8 @@ void group_fence_marked(struct group *g, struct request *req, int code)
         group_read_fail(g, req, RPC_CLAIMS_LOCK, rc);
     } else if (verdict == FENCE_STALE) {
         group_fence_refused(g, req);
+    } else if (verdict == FENCE_FORGOTTEN) {
+        group_reroute(g, req, false);
     } else {
         group_read_answer(g, req);
     }

@@ -23,7 +23,7 @@ bool group_fence_wants_mark(struct group *g, const struct request *req);
 bool group_fence_pass(struct group *g, struct request *req);
 /* Ends a request whose token is too old. */
 void group_fence_refused(struct group *g, struct request *req);
-/* Its mark was applied (code 0), or it is fenced. Ends it. */
+/* The mark of a read was applied with this code. Completes the read or reroutes it. */
 void group_fence_marked(struct group *g, struct request *req, int code);
 
 /* The lock in a request's fence was like `view` after the request came; NULL: its group

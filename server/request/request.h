@@ -86,6 +86,10 @@ struct request_fence {
     uint64_t version; /* and only at this version of the group. */
     /* If the token is known not to be held: the lock's oldest token. Otherwise 0. */
     uint64_t not_held_oldest;
+    /* Of a read whose mark was forgotten, or else 0: the group's revision when it asked
+     * the lock's leader, and the oldest holder in the response. */
+    uint64_t asked_rev, confirmed_oldest;
+    bool is_exact; /* As in struct command_fence. */
 };
 
 /* Where its time on this node went so far (server/stages.h). */

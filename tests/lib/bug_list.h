@@ -317,6 +317,9 @@
       "")                                                                              \
     X(FENCE_TRUSTS_HIGH_TOKEN, "K90", "a fence trusts any token above its barrier",    \
       "")                                                                              \
+    X(FLOOR_REFUSES_HOLDER, "", "the floor of forgotten marks refuses a token",        \
+      "kvd 0.6.0")                                                                     \
+    X(CONFIRMATION_NEVER_ENDS, "", "a late confirmation lowers a forgotten mark", "")  \
     X(MOVE_KEEPS_SOURCE_TIME, "K175", "expiry times are copied untranslated", "")      \
     X(MOVE_WITHOUT_STAMP_FLOOR, "K176", "ACQUIRE sets no stamp floor", "")             \
     X(IMPORTED_KEY_EXPIRES, "K177", "the destination expires imported keys", "")       \

@@ -266,7 +266,7 @@ static void an_old_token_deletes_nothing(void **state)
     put(m, "a");
     memset(m->apply.slots, 0, sizeof m->apply.slots); /* The lock is another group's. */
     command_slot_set(m->apply.slots, c.slot);
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 9, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 9};
     c.begin = kv_bytes_str("x");
     assert_int_equal(run(m, &c).code, 0);
     c.begin = kv_bytes_str("");

@@ -92,10 +92,10 @@ static void what_a_fence_refused_stays_refused(void **state)
 
     memset(m->apply.slots, 0, sizeof m->apply.slots); /* The lock is another group's. */
     command_slot_set(m->apply.slots, c.slot);
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 9, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 9};
     assert_int_equal(machine_run(m, &c).code, 0);
     c = incr(2, 2, 5);
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 8, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 8};
     assert_int_equal(machine_run(m, &c).code, KV_EFENCED);
     again = machine_run(m, &c);
     assert_int_equal(again.code, KV_EFENCED);
@@ -113,7 +113,7 @@ static void a_fence_does_not_use_an_idempotency_key_up(void **state)
     command_slot_set(m->apply.slots, c.slot);
     c.session.session = 0;
     c.idem = (struct command_idem){kv_bytes_str("job-1"), T0, RETENTION, false};
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 9, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 9};
     assert_int_equal(machine_run(m, &c).code, 0);
     c.idem.key = kv_bytes_str("job-2");
     c.fence.token = 8;
@@ -139,13 +139,13 @@ static void a_repeated_range_shows_a_former_holder_no_new_keys(void **state)
     c.rows_max = 10;
     c.begin = kv_bytes_str("{c}a");
     c.end = kv_bytes_str("{c}z");
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 9, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 9};
     r = machine_run(m, &c);
     assert_true(r.code == 0 && !r.more);
     put.kind = COMMAND_KV_PUT;
     put.session.session = 0;
     put.key = kv_bytes_str("{c}secret");
-    put.fence = (struct command_fence){kv_bytes_str("lock"), 10, 0, {0}};
+    put.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 10};
     assert_int_equal(machine_run(m, &put).code, 0);
     r = machine_run(m, &c);
     assert_true(r.code == 0 && r.is_repeated && r.more);

@@ -48,7 +48,7 @@ static const struct command *examples(size_t *out_count)
     c[8] = c[1];
     c[8].idem = (struct command_idem){kv_bytes_str("order-1"), 77, 60000, false};
     c[9] = c[4];
-    c[9].fence = (struct command_fence){kv_bytes_str("lock"), 3, 0, {0}};
+    c[9].fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 3};
     c[10] = c[2];
     c[10].session = (struct command_session){1, 2, 0, 0};
     c[10].fence = c[9].fence;
@@ -220,7 +220,7 @@ static void the_body_is_the_same_whatever_the_prefix_says(void **state)
     command_encode(&c, plain);
     assert_int_equal(command_decode(kv_bytes(plain, len), &back[0]), 0);
     c.session = (struct command_session){1, 2, 1, 4};
-    c.fence = (struct command_fence){kv_bytes_str("lock"), 3, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str("lock"), .token = 3};
     len = command_bytes(&c);
     command_encode(&c, prefixed);
     assert_int_equal(command_decode(kv_bytes(prefixed, len), &back[1]), 0);

@@ -33,13 +33,13 @@ static int put(struct machine *m, const char *lock, uint64_t token)
     struct command c = machine_command(COMMAND_KV_PUT, "key");
 
     c.value = kv_bytes_str("v");
-    c.fence = (struct command_fence){kv_bytes_str(lock), token, 0, {0}};
+    c.fence = (struct command_fence){.lock = kv_bytes_str(lock), .token = token};
     return machine_run(m, &c).code;
 }
 
 static enum fence_verdict look(struct machine *m, const char *lock, uint64_t token)
 {
-    struct command_fence fence = {kv_bytes_str(lock), token, 0, {0}};
+    struct command_fence fence = {.lock = kv_bytes_str(lock), .token = token};
     enum fence_verdict verdict;
 
     assert_int_equal(apply_fence_look(&m->apply, &fence, &verdict), 0);
@@ -67,7 +67,8 @@ static int put_beside(struct machine *m, uint64_t token, uint64_t oldest)
     struct command c = machine_command(COMMAND_KV_PUT, "key");
 
     c.value = kv_bytes_str("v");
-    c.fence = (struct command_fence){kv_bytes_str("s"), token, oldest, {0}};
+    c.fence = (struct command_fence){
+        .lock = kv_bytes_str("s"), .token = token, .oldest = oldest};
     return machine_run(m, &c).code;
 }
 
@@ -159,7 +160,7 @@ static void a_fenced_write_changes_nothing(void **state)
     {
         struct command c = machine_command(COMMAND_KV_DEL, "key");
 
-        c.fence = (struct command_fence){kv_bytes_str("l"), 4, 0, {0}};
+        c.fence = (struct command_fence){.lock = kv_bytes_str("l"), .token = 4};
         assert_int_equal(machine_run(m, &c).code, KV_EFENCED);
     }
     assert_int_equal(state_get(m->st, ROW_KV, kv_bytes_str("key"), &m->keep, &row), 0);
@@ -268,6 +269,144 @@ static void the_oldest_eighth_of_the_marks_is_forgotten(void **state)
     }
 }
 
+/* ---- exact fences ---- */
+
+static struct command exact_put_of(const char *lock, uint64_t token, uint64_t oldest)
+{
+    struct command c = machine_command(COMMAND_KV_PUT, "key");
+
+    c.value = kv_bytes_str("v");
+    c.fence = (struct command_fence){
+        .lock = kv_bytes_str(lock), .token = token, .oldest = oldest, .is_exact = true};
+    return c;
+}
+
+static int exact_put(struct machine *m, const char *lock, uint64_t token,
+                     uint64_t oldest)
+{
+    struct command c = exact_put_of(lock, token, oldest);
+
+    return machine_run(m, &c).code;
+}
+
+static int confirm(struct machine *m, const char *lock, uint64_t oldest, uint64_t rev)
+{
+    struct command c = machine_command(COMMAND_FENCE_MARK, lock);
+
+    c.token = oldest;
+    c.fence = (struct command_fence){.is_exact = true, .confirmed_rev = rev};
+    return machine_run(m, &c).code;
+}
+
+/* Uses `count` new locks of the slot of "{l}", all with the token 1000. */
+static void others_use(struct machine *m, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        char lock[32];
+
+        (void)snprintf(lock, sizeof lock, "{l}%llu",
+                       (unsigned long long)m->apply.entry_rev);
+        assert_int_equal(exact_put(m, lock, 1000, 0), 0);
+        assert_true(m->apply.marks_count <= m->apply.marks_max);
+    }
+}
+
+/* The slot of "{l}" has the floor 1000. */
+static struct machine *ready_with_floor(uint32_t marks_max)
+{
+    struct machine *m = ready();
+
+    m->apply.marks_max = marks_max;
+    disown(m, "{l}");
+    others_use(m, marks_max + 1);
+    return m;
+}
+
+static void below_the_floor_only_a_confirmed_mark_decides(void **state)
+{
+    struct machine *m = ready_with_floor(16);
+    struct command c = exact_put_of("{l}", 70, 0);
+    struct apply_result result;
+
+    (void)state;
+    c.session = (struct command_session){1, 1, 1, m->apply.time_ms};
+    assert_int_equal(machine_run(m, &c).code, KV_ENOTFOUND);
+    assert_int_equal(exact_put(m, "{l}", 69, 0), KV_ENOTFOUND);
+    assert_int_equal(confirm(m, "{l}", 70, m->apply.entry_rev), 0);
+    result = machine_run(m, &c);
+    assert_int_equal(result.code, 0);
+    assert_false(result.is_repeated); /* The first entry has left no receipt. */
+    assert_int_equal(exact_put(m, "{l}", 69, 0), KV_EFENCED);
+    machine_free(m);
+}
+
+/* The floor would become the mark, and refuse the semaphore's older holder. */
+static void a_newer_holder_does_not_inherit_the_floor(void **state)
+{
+    struct machine *m = ready_with_floor(16);
+
+    (void)state;
+    assert_int_equal(exact_put(m, "{l}", 1001, 70), KV_ENOTFOUND);
+    assert_int_equal(confirm(m, "{l}", 70, m->apply.entry_rev), 0);
+    assert_int_equal(exact_put(m, "{l}", 1001, 70), 0);
+    assert_int_equal(exact_put(m, "{l}", 70, 0), 0);
+    machine_free(m);
+}
+
+/* While the confirmation of 70 is in flight, 71 supersedes it. 71 is below the floor,
+ * so the floor does not change when that mark is forgotten. */
+static void a_late_confirmation_lowers_no_mark(void **state)
+{
+    static const uint32_t sizes[] = {1, 2, 16, 40};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(sizes); i++) {
+        struct machine *m = ready_with_floor(sizes[i]);
+        uint64_t asked_rev = m->apply.entry_rev;
+
+        assert_int_equal(confirm(m, "{l}", 71, asked_rev), 0);
+        assert_int_equal(confirm(m, "{l}", 70, asked_rev), KV_EFENCED);
+        others_use(m, sizes[i]);
+        assert_int_equal(confirm(m, "{l}", 70, asked_rev), KV_ENOTFOUND);
+        assert_int_equal(exact_put(m, "{l}", 70, 0), KV_ENOTFOUND);
+        machine_free(m);
+    }
+}
+
+/* The one mark that is older than the query is the last in the order of the keys. */
+static void a_confirmation_counts_while_only_older_marks_are_forgotten(void **state)
+{
+    struct machine *m = ready_with_floor(7);
+    uint64_t asked_rev;
+
+    (void)state;
+    m->apply.marks_max = 40;
+    assert_int_equal(exact_put(m, "{l}~", 1000, 0), 0);
+    asked_rev = m->apply.entry_rev;
+    others_use(m, 32);
+    m->apply.marks_max = 34;
+    others_use(m, 1);
+    assert_int_equal(m->apply.marks_count, 34);
+    assert_int_equal(confirm(m, "{l}", 70, asked_rev), 0);
+    machine_free(m);
+}
+
+static void an_entry_does_not_forget_the_mark_of_its_own_outer_fence(void **state)
+{
+    struct machine *m = ready_with_floor(1);
+    struct command c = exact_put_of("{l}inner", 1000, 0);
+    struct command_fence outer = {.lock = kv_bytes_str("{l}"), .token = 70};
+    uint8_t bytes[32];
+
+    (void)state;
+    c.fence.outer =
+        kv_bytes(bytes, (size_t)(command_outer_fence_put(bytes, &outer) - bytes));
+    assert_int_equal(machine_run(m, &c).code, KV_ENOTFOUND);
+    assert_int_equal(confirm(m, "{l}", 70, m->apply.entry_rev), 0);
+    assert_int_equal(machine_run(m, &c).code, 0);
+    machine_free(m);
+}
+
 static void marks_are_counted_when_a_state_is_opened(void **state)
 {
     struct machine *m = ready();
@@ -298,6 +437,11 @@ int main(int argc, char **argv)
         cmocka_unit_test(where_the_lock_lives_it_must_be_held),
         cmocka_unit_test(forgotten_marks_leave_floors),
         cmocka_unit_test(the_oldest_eighth_of_the_marks_is_forgotten),
+        cmocka_unit_test(below_the_floor_only_a_confirmed_mark_decides),
+        cmocka_unit_test(a_newer_holder_does_not_inherit_the_floor),
+        cmocka_unit_test(a_late_confirmation_lowers_no_mark),
+        cmocka_unit_test(a_confirmation_counts_while_only_older_marks_are_forgotten),
+        cmocka_unit_test(an_entry_does_not_forget_the_mark_of_its_own_outer_fence),
         cmocka_unit_test(marks_are_counted_when_a_state_is_opened),
     };
 

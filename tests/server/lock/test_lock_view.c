@@ -2,6 +2,7 @@
  * group. */
 #include "rpc/feature_level.h"
 #include "rpc/waits.h"
+#include "server/group/group_internal.h"
 #include "tests/lib/node_lock_fixture.h"
 
 /* A forged high token would fence out all real holders. */
@@ -380,6 +381,138 @@ static void a_node_ends_while_it_asks_about_a_lock(void **state)
     f->net->lose = NULL;
 }
 
+/* ---- forgotten marks ---- */
+
+enum {
+    MARKS_MAX = 4
+};
+
+/* Uses new locks of the slot of `lock` at `key`, until its group has forgotten all
+ * earlier marks. Their tokens are above all earlier ones. */
+static void marks_displace(struct fixture *f, const char *lock, const char *key)
+{
+    for (uint32_t i = 1; i <= 5; i++) {
+        struct node *n = f->net->nodes[i].node;
+        struct group *g = n == NULL ? NULL : node_group(n, (group_id)group_of(f, key));
+
+        if (g != NULL) {
+            g->apply.marks_max = MARKS_MAX;
+        }
+    }
+    for (uint32_t i = 0; i <= MARKS_MAX; i++) {
+        char name[48];
+
+        (void)snprintf(name, sizeof name, "{%s}%llu", lock,
+                       (unsigned long long)rev_unused(f, lock));
+        assert_int_equal(fenced_put(f, key, name, acquire(f, name, "other")), 0);
+    }
+}
+
+static void a_forgotten_holder_passes_with_every_method(void **state)
+{
+    static const enum rpc_method methods[] = {
+        RPC_KV_PUT, RPC_KV_GET,   RPC_KV_DEL,   RPC_KV_GETSET,   RPC_KV_INCR,
+        RPC_KV_CAS, RPC_KV_RANGE, RPC_KV_COUNT, RPC_KV_DELRANGE, RPC_KV_TXN};
+    struct fixture *f = *state;
+    uint64_t former = acquire(f, "l", "ann");
+    uint64_t token;
+    char key[16];
+
+    assert_true(release(f, "l", former));
+    token = acquire(f, "l", "bob");
+    (void)key_led_elsewhere(f, "l", key);
+    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
+        struct rpc_request q = request_of(RPC_KV_DEL, key);
+
+        assert_int_equal(keepalive(f, "l", token), 0);
+        marks_displace(f, "l", key);
+        assert_int_equal(call(f, &q), 0); /* An increment needs a number or no key. */
+        net_request_of(&q, methods[i]);
+        q.key = kv_bytes_str(key);
+        fence(&q, "l", token);
+        assert_int_equal(call(f, &q), 0);
+
+        marks_displace(f, "l", key);
+        assert_int_equal(i % 2 == 0 ? fenced_put(f, key, "l", former)
+                                    : fenced_get(f, key, "l", former),
+                         KV_EFENCED);
+    }
+}
+
+static void forgotten_holders_of_a_semaphore_pass_in_any_order(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = permit(f, "ann");
+    uint64_t second;
+    char key[16];
+
+    (void)key_led_elsewhere(f, "s", key);
+    marks_displace(f, "s", key);
+    second = permit(f, "bob"); /* It is above the floor. */
+    assert_int_equal(fenced_put_beside(f, key, second, first), 0);
+    assert_int_equal(fenced_put_beside(f, key, first, 0), 0);
+    marks_displace(f, "s", key);
+    assert_int_equal(fenced_get(f, key, "s", second), 0);
+    assert_int_equal(fenced_get(f, key, "s", first), 0);
+}
+
+static void forgotten_outer_fences_are_confirmed(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t former = acquire(f, "outer", "ann");
+    uint64_t inner = acquire(f, "inner", "bob");
+    uint64_t outer;
+    char key[16];
+
+    assert_true(release(f, "outer", former));
+    outer = acquire(f, "outer", "bob");
+    for (uint32_t k = 0; k < 8; k++) {
+        (void)snprintf(key, sizeof key, "key%u", k);
+        assert_int_equal(keepalive(f, "inner", inner), 0);
+        assert_int_equal(keepalive(f, "outer", outer), 0);
+        marks_displace(f, "inner", key);
+        marks_displace(f, "outer", key);
+        assert_int_equal(nested_put(f, key, inner, outer), 0);
+        marks_displace(f, "outer", key);
+        assert_int_equal(nested_put(f, key, inner, former), KV_EFENCED);
+    }
+}
+
+/* Neither a cached view nor the local replica may replace the lock's leader. */
+static void a_forgotten_token_waits_for_the_locks_group(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    char key[16];
+    uint32_t home = key_led_elsewhere(f, "l", key);
+
+    assert_int_equal(fenced_put(f, key, "l", token), 0);
+    marks_displace(f, "l", key);
+    cut_questions(f, key, &home);
+    assert_int_equal(fenced_put(f, key, "l", token), KV_EBUSY);
+    assert_int_equal(fenced_get(f, key, "l", token), KV_EBUSY);
+    f->net->lose = NULL;
+}
+
+/* Older nodes cannot apply an exact fence or a confirmed mark. */
+static void the_floor_refuses_until_the_feature_level_is_raised(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t token = acquire(f, "l", "ann");
+    char key[16];
+
+    (void)key_led_elsewhere(f, "l", key);
+    for (uint32_t i = 1; i <= 3; i++) {
+        f->net->nodes[i].node->map.level = LEVEL_AGE - 1;
+    }
+    marks_displace(f, "l", key);
+    assert_int_equal(fenced_put(f, key, "l", token), KV_EFENCED);
+    for (uint32_t i = 1; i <= 3; i++) {
+        f->net->nodes[i].node->map.level = LEVEL_NEWEST;
+    }
+    assert_int_equal(fenced_put(f, key, "l", token), 0);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -402,6 +535,12 @@ int main(int argc, char **argv)
         SPREAD(a_repeated_write_needs_no_token_validation),
         SPREAD(many_locks_are_asked_about_at_once),
         SPREAD(a_node_ends_while_it_asks_about_a_lock),
+        CASE(a_forgotten_holder_passes_with_every_method),
+        SPREAD(a_forgotten_holder_passes_with_every_method),
+        CASE(forgotten_holders_of_a_semaphore_pass_in_any_order),
+        CASE(forgotten_outer_fences_are_confirmed),
+        CASE(a_forgotten_token_waits_for_the_locks_group),
+        CASE(the_floor_refuses_until_the_feature_level_is_raised),
     };
 
     if (argc > 1) {
