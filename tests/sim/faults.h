@@ -91,6 +91,7 @@ enum sim_chance {
     X(limit_deadline)     \
     X(limit_retention)    \
     X(limit_results)      \
+    X(limit_marks)        \
     X(limit_history)      \
     X(limit_history_disk) \
     X(limit_portion)      \

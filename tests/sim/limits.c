@@ -49,6 +49,9 @@ void limits_draw(struct sim *s)
     if (s->seed % 4 == 3) { /* Each kind of read must often meet a missing page. */
         f->limit_cold = 1 + (uint32_t)(s->seed / 4 % 4);
     }
+    if (s->seed % 3 == 1) { /* Lock clients then displace each other's marks. */
+        f->limit_marks = 1 + (uint32_t)(s->seed / 3 % 3);
+    }
 #define COUNT_LIMIT(name) s->counts.name += f->name != 0;
     SIM_LIMIT_MAP(COUNT_LIMIT)
 #undef COUNT_LIMIT
@@ -94,6 +97,7 @@ void limits_apply(const struct sim *s, struct node_config *c)
     SET(c->election_timeout_ms, limit_election);
     SET(l->retention_ms, limit_retention);
     SET(l->results_max, limit_results);
+    SET(l->marks_max, limit_marks);
     SET(c->history_bytes_max, limit_history);
 #undef SET
     if (s->seed % 3 != 0) { /* Few readers would meet writers three times. */

@@ -11,12 +11,15 @@
  * A waiter mostly repeats its attempt, which needs no log entry.
  * Attempts come from the wall clock of the client's host, which also runs a node, and
  * are corrected after a refusal as in libkv.
+ * With limit_marks, the clients also use unrelated locks of the same
+ * slots, so that groups forget the marks of the holders, and raise floors above them.
  * In one seed of four all of them take pairs of locks instead (pairs.c).
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "common/base/arena.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/chain.h"
@@ -43,6 +46,8 @@ enum locker_wish {
     LOCKER_READ,
     LOCKER_WRITE,
     LOCKER_PROBE, /* A fenced read of a key that nobody writes. */
+    LOCKER_UNRELATED_ACQUIRE,
+    LOCKER_UNRELATED_READ,
 };
 
 enum locker_stage {
@@ -84,6 +89,11 @@ struct locker {
     /* A token that it had before. */
     uint32_t old_lock;
     uint64_t old_token;
+    /* An unrelated lock. It is used for one read, and left to expire. */
+    char unrelated[ASK_NAME_BYTES];
+    uint32_t unrelated_lock;  /* The lock with which it shares a slot. */
+    uint64_t unrelated_token; /* 0: not acquired. */
+    bool has_level;           /* All nodes have had LEVEL_AGE. */
 };
 
 /* ---- rounds ---- */
@@ -105,14 +115,21 @@ static void forget(struct locker *l)
     l->at_edge = false;
 }
 
+static uint32_t lock_choose(const struct sim *s, struct sim_client *c)
+{
+    uint32_t lock = (uint32_t)prng_below(&c->prng, HOLDERS_LOCKS);
+
+    if (ask_chance(c, 2)) {
+        lock = (uint32_t)(s->seed % HOLDERS_LOCKS); /* Where the others are, too. */
+    }
+    return lock;
+}
+
 static void round_begin(struct sim *s, struct sim_client *c, struct locker *l)
 {
     uint64_t dice = prng_below(&c->prng, 10);
 
-    l->lock = (uint32_t)prng_below(&c->prng, HOLDERS_LOCKS);
-    if (ask_chance(c, 2)) {
-        l->lock = (uint32_t)(s->seed % HOLDERS_LOCKS); /* Where the others are, too. */
-    }
+    l->lock = lock_choose(s, c);
     l->ttl_ms = (uint32_t)prng_between(&c->prng, KV_LOCK_TTL_MS_MIN,
                                        dice < 5 ? 500 : LOCKER_TTL_MS_MAX);
     l->wait_ms = dice % 2 == 0 ? 0 : (uint32_t)prng_between(&c->prng, 1, 3000);
@@ -345,10 +362,68 @@ static void ask_probe(struct sim *s, struct sim_client *c, struct locker *l,
     ask_send(s, c, &q, b);
 }
 
+static void ask_unrelated(struct sim *s, struct sim_client *c, struct locker *l,
+                          struct buf *b)
+{
+    struct rpc_request q;
+
+    if (l->unrelated_token == 0) {
+        l->wish = LOCKER_UNRELATED_ACQUIRE;
+        l->unrelated_lock = l->token != 0 ? l->lock : lock_choose(s, c);
+        snprintf(l->unrelated, sizeof l->unrelated, "{lock%u}c%u-%u", l->unrelated_lock,
+                 c->number, ++l->owners);
+        ask_begin(s, c, &q, RPC_LOCK_ACQUIRE, LINEAR_ADD);
+        q.key = q.options.owner = kv_bytes_str(l->unrelated);
+        q.options.ttl_ms = KV_LOCK_TTL_MS_MIN;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_owner) | RPC_OPT_BIT(RPC_OPT_ttl_ms);
+    } else {
+        l->wish = LOCKER_UNRELATED_READ;
+        ask_begin(s, c, &q, RPC_KV_COUNT, LINEAR_ADD); /* Every group gets the token. */
+        q.begin = kv_bytes_str("unrelated");
+        q.end = kv_bytes_str("unrelated0");
+        q.options.fence_lock = kv_bytes_str(l->unrelated);
+        q.options.fence_token = l->unrelated_token;
+        q.options.has |= RPC_OPT_BIT(RPC_OPT_fence);
+        l->unrelated_token = 0;
+    }
+    c->op.key = ASK_OTHER_KEYS + l->unrelated_lock;
+    ask_send(s, c, &q, b);
+}
+
+static bool all_nodes_know_level(const struct sim *s, uint32_t level)
+{
+    for (uint32_t i = 1; i <= s->swarm.nodes; i++) {
+        const struct node *n = s->nodes[i].node;
+
+        if (n == NULL || !n->map_known || n->map.level < level) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool uses_unrelated(struct sim *s, struct sim_client *c, struct locker *l)
+{
+    if (s->swarm.f.limit_marks == 0) {
+        return false;
+    }
+    /* Below LEVEL_AGE, unrelated locks do get a holder refused (docs/locks.md). */
+    l->has_level = l->has_level || all_nodes_know_level(s, LEVEL_AGE);
+    if (!l->has_level) {
+        return false;
+    }
+    return l->unrelated_token != 0 ||
+           (l->stage != LOCKER_HAS_READ && !l->at_edge && ask_chance(c, 3));
+}
+
 static bool locker_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct locker *l = c->own;
 
+    if (uses_unrelated(s, c, l)) {
+        ask_unrelated(s, c, l, b);
+        return true;
+    }
     if (s->shards != NULL && (l->token != 0 || l->old_token != 0) &&
         s->now_us >= l->asleep_until_us && !l->at_edge && ask_chance(c, 3)) {
         ask_probe(s, c, l, b);
@@ -545,6 +620,12 @@ static void success(struct sim *s, struct locker *l, const struct rpc_reply *r)
     case LOCKER_PROBE:
         let_in(s, l, r);
         break;
+    case LOCKER_UNRELATED_ACQUIRE:
+        l->unrelated_token = r->acquired ? r->lock_token : 0;
+        break;
+    case LOCKER_UNRELATED_READ:
+        s->counts.locks_unrelated++;
+        break;
     }
 }
 
@@ -603,7 +684,11 @@ static void locker_answer(struct sim *s, struct sim_client *c,
     struct locker *l = c->own;
     enum linear_outcome outcome = r->error == 0 ? LINEAR_OK : ask_outcome(r->error);
 
-    if (l->is_typo) { /* It passes if the lease has ended meanwhile. */
+    if (l->wish == LOCKER_UNRELATED_ACQUIRE || l->wish == LOCKER_UNRELATED_READ) {
+        if (r->error == 0) { /* Its lease is too short to promise anything. */
+            success(s, l, r);
+        }
+    } else if (l->is_typo) { /* It passes if the lease has ended meanwhile. */
         s->counts.locks_made_up += r->error == KV_EFENCED;
     } else if (r->error == 0) {
         success(s, l, r);

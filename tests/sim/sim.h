@@ -149,6 +149,7 @@ struct sim_swarm {
     X(locks_fenced)          \
     X(locks_fenced_far)      \
     X(locks_made_up)         \
+    X(locks_unrelated)       \
     X(locks_victims)         \
     X(locks_followed)        \
     X(locks_too_old)         \
