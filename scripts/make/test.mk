@@ -50,8 +50,10 @@ $(O)/$(1:.c=): $(O)/$(1:.c=.o) $(call obj,tests/lib/held.c) $(if $(findstring kv
 endef
 $(foreach t,$(TEST_SRC),$(eval $(call test_rule,$(t))))
 # A test that includes tests/lib/NAME_fixture.h links all of tests/lib/NAME_fixture*.c.
+# Every run of make reads the tests for this, so one grep finds all pairs TEST:FIXTURE.
+FIXTURE_USES := $(shell LC_ALL=C grep -o 'include "tests/lib/[^"]*_fixture\.h' /dev/null $(TEST_SRC) | sed 's/include "//')
 define fixture_rule
-$(patsubst %.c,$(O)/%,$(shell grep -lF 'include "$(1).h"' $(TEST_SRC))): $(call obj,$(wildcard $(1)*.c))
+$(patsubst %.c:$(1).h,$(O)/%,$(filter %:$(1).h,$(FIXTURE_USES))): $(call obj,$(wildcard $(1)*.c))
 endef
 $(foreach f,$(basename $(wildcard tests/lib/*_fixture.h)),$(eval $(call fixture_rule,$(f))))
 # What these tests put something in front of.
