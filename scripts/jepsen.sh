@@ -110,6 +110,7 @@ tunnel-pause register tunnel:pause 4 $one --time 16 --env proxy
 tunnel-remove append tunnel:remove 4 $one --time 16 --replicas 3
 tunnel-flap txn-groups tunnel:flap 4 $one --time 20 --env proxy --secure --deadline 4000
 tunnel-old bank-groups tunnel:kill 4 $one --time 16 --kvd-old latest
+tunnel-0.5 bank-groups tunnel:kill 4 $one --time 16 --kvd-old 0.5.0
 END
 }
 

@@ -144,7 +144,7 @@ tier_long() {
     stage e2e - e2e KV_TEST_LONG=1 KV_TEST_RELEASES="$releases"
   fi
   if part jepsen; then
-    stage build-released - released KV_TEST_RELEASES="0.1.0 ${releases##* }"
+    stage build-released - released KV_TEST_RELEASES="0.1.0 0.5.0 ${releases##* }"
     stage jepsen - jepsen
   fi
 }
