@@ -9,6 +9,7 @@
     fill.py leases PORT           leased keys, lock attempts and snapshots of kvd 0.4.0; prints what clients must see
     fill.py forget PORT           waits five minutes, until an attempt is forgotten; prints the same
     fill.py results PORT          the stored results of transactions of kvd 0.5.0; prints the same
+    fill.py fences PORT FILE      makes a group forget fencing marks; prints the same, and writes that of level 18 to FILE
     fill.py reshard PORT          adds group 4; prints what clients must see afterwards
     fill.py cancel PORT PID       cancels a job during a move, which waits while node 3 (PID) is paused
     fill.py prepare PORT PID...   opens two cross-group transactions, then kills the nodes
@@ -326,6 +327,53 @@ def results(c):
                               {"repeated": True, "results": c.call(*request)["results"]}]))
 
 
+def fences(c, path):
+    """All locks share a slot, so the floor that the forgotten marks leave is above the first tokens."""
+    key, week = "{b}fenced", {"ttl_ms": 7 * DAY}
+
+    def use(lock, owner):
+        fence = [lock, c.call("lock.acquire", lock, {"owner": owner, **week})["token"]]
+        c.call("kv.put", key, "x", {"fence": fence})
+        return fence
+
+    def pass_on(lock):
+        former = use(lock, "first")
+        c.call("lock.release", *former)
+        return former, use(lock, "second")
+
+    def pipelined(method, all_params):
+        ids = [c.conn.conn.send(method, params) for params in all_params]
+        replies = {reply[1]: reply for reply in (c.conn.conn.receive() for _ in ids)}
+        assert all(reply[2] is None for reply in replies.values()), replies
+        return [rpc.text(replies[i][3]) for i in ids]
+
+    def put(fence):
+        return ["kv.put", key, "x", {"fence": fence}]
+
+    held = use("{a}held", "first")
+    former, successor = pass_on("{a}forgotten")
+    for first in range(0, 10000, 200):  # A group keeps 10,000 marks.
+        names = ["{a}%d" % i for i in range(first, first + 200)]
+        grants = pipelined("lock.acquire", [[name, {"owner": "o", **week}] for name in names])
+        tokens = [[name, grant["token"]] for name, grant in zip(names, grants)]
+        pipelined("kv.get", [[key, {"fence": fence}] for fence in tokens])
+        pipelined("lock.release", tokens)
+    assert old_data.ask(c.conn, put(held)) == "FENCED", "no floor was written"
+    recent_former, recent = pass_on("{a}recent")
+
+    always = [("a floor refuses a former holder", put(former), "FENCED"),
+              ("a mark refuses a former holder", put(recent_former), "FENCED"),
+              ("and accepts the current one", put(recent), {})]
+    upgraded = [("a holder below the floor is accepted", put(held), {}),
+                ("a former holder below the floor is refused", put(former), "FENCED"),
+                ("its successor is accepted", put(successor), {}),
+                *always]
+    for line in always:
+        print(json.dumps(line))
+    with open(path, "w", encoding="utf-8") as file:
+        file.writelines(json.dumps(line) + "\n" for line in upgraded)
+
+
 def hot_key(c):
     """Transactions contend for their second key, so that its group decides most of them."""
     requests = [["kv.txn", [], [["incr", f"{{a}}cold/{i}", 1], ["incr", "{b}hot", 1]], [],
@@ -460,5 +508,6 @@ def prepare(c, *pids):
 
 if __name__ == "__main__":
     steps = {"begin": begin, "many": many, "all": everything, "more": more, "options": options, "results": results,
-             "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel, "prepare": prepare}
+             "fences": fences, "leases": leases, "forget": forget, "reshard": reshard, "cancel": cancel,
+             "prepare": prepare}
     steps[sys.argv[1]](Cluster(int(sys.argv[2])), *sys.argv[3:])

@@ -42,6 +42,8 @@ follow_kill() {
 bases_reach() {
   for _ in {1..5}; do head -c 1000000 /dev/zero | tr '\0' x | ctl put large -; done
   ctl del large
+  # From 0.6.0 on, a point has only the last change of each key, so these writes do not suffice.
+  ! since 0.6.0 || touch "$work/backups/new-base"
   until [ "$(find "$work/backups" -name '*-base.jsonl' | wc -l)" = "$1" ]; do point; done
   follow_kill
 }

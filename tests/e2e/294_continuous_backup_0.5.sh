@@ -2,6 +2,8 @@
 # tests/e2e/294_continuous_backup_0.5.sh - the continuous backup of kvd 0.5.0 is resumed, and restored at each point.
 # Tier: long
 #
+#   294_continuous_backup_0.5.sh [RELEASE]    the same for a later release
+#
 # tests/data/README.md describes the data.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
@@ -10,7 +12,7 @@
 set -o pipefail
 export SECURE=1 NGROUPS=3
 
-tar xzf tests/data/0.5.0/continuous.tar.gz -C "$work" --no-same-owner || exit 1
+tar xzf "tests/data/${1:-0.5.0}/continuous.tar.gz" -C "$work" --no-same-owner || exit 1
 mapfile -t points < <(ls "$work/contents")
 plan $((8 + ${#points[@]}))
 cp -a "$work/backups" "$work/resumed"

@@ -367,6 +367,7 @@ static struct found releases[] = {
     {.version = "0.3.0", .level = LEVEL_API, .groups = 5},
     {.version = "0.4.0", .level = LEVEL_ATTEMPTS, .groups = 5},
     {.version = "0.5.0", .level = LEVEL_PROGRESS, .groups = 5},
+    {.version = "0.6.0", .level = LEVEL_COALESCE, .groups = 5},
 };
 static struct found *release; /* Of the running group of tests. */
 
