@@ -176,6 +176,14 @@ void http_refuse(struct http_session *s, int status, int code, const char *forma
     http_respond_json(s, status != 0 ? status : usual);
 }
 
+/* Refuses a request that has not arrived in time, and closes the connection. The code
+ * is not BAD_REQUEST, which clients take for the outcome of earlier attempts too. */
+static void timeout_refuse(struct http_session *s, const char *why)
+{
+    s->request.keeps_alive = false;
+    http_refuse(s, 408, KV_ETIMEOUT, "%s", why);
+}
+
 /* Refuses a request whose end cannot be found, and closes the connection. */
 static int framing_error(struct http_session *s, int status, const char *why)
 {
@@ -301,9 +309,12 @@ static void session_refuse(void *session, int code, const char *why)
 {
     struct http_session *s = session;
 
+    if (code == KV_ETIMEOUT) {
+        timeout_refuse(s, why);
+        return;
+    }
     s->request.keeps_alive = false;
-    http_refuse(s, code == KV_ETIMEOUT ? 408 : 0,
-                code == KV_ETIMEOUT ? KV_EBADREQUEST : code, "%s", why);
+    http_refuse(s, 0, code, "%s", why);
 }
 
 /* Keeps `bytes` for `state`. Returns false after it has refused the request. */
@@ -504,7 +515,7 @@ static void session_step(struct http_session *s)
         http_poll_step(s);
     } else if (s->state == HTTP_STATE_BODY &&
                s->request.deadline_ms <= s->frontend->node->now_ms) {
-        (void)framing_error(s, 408, "the body did not arrive within 30 s");
+        timeout_refuse(s, "the body did not arrive within 30 s");
     }
 }
 

@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+#include "rpc/error_detail.h"
+#include "rpc/feature_level.h"
 #include "server/group/group.h"
 #include "server/http/openapi.h"
 #include "server/lock/lock_wait.h"
@@ -193,6 +195,22 @@ static void prepare_and_submit(struct http_session *s, struct rpc_request *q)
     submit(s, &frontend->message, is_deduplicated || s->request.once.session != 0);
 }
 
+/* Submits frontend->message. */
+static void decode_and_submit(struct http_session *s)
+{
+    struct buf *message = &s->frontend->message;
+    struct rpc_request q;
+    struct rpc_error error;
+    int rc = rpc_request_decode(&s->frontend->decoder, buf_bytes(message), &q, &error);
+
+    if (rc == 0) {
+        prepare_and_submit(s, &q);
+    } else {
+        message->error = rc == KV_ENOMEM ? rc : 0;
+        submit(s, message, false); /* The node refuses and counts it. */
+    }
+}
+
 static void respond_openapi(struct http_session *s)
 {
     struct buf *document = &s->frontend->openapi;
@@ -217,12 +235,15 @@ void http_call_begin(struct http_session *s, struct kv_bytes idem,
     const uint8_t *mark = target.len > 0 ? memchr(target.data, '?', target.len) : NULL;
     size_t key_len = mark != NULL ? (size_t)(mark - target.data) : target.len;
     struct kv_bytes query = {0};
-    struct rpc_request q;
     struct rpc_error error;
     int rc;
 
     if (call.method == RPC_UNKNOWN) {
         respond_openapi(s);
+        return;
+    }
+    if (call.method == RPC_HELLO) {
+        http_cluster_hello(s);
         return;
     }
     if (mark != NULL) {
@@ -237,12 +258,8 @@ void http_call_begin(struct http_session *s, struct kv_bytes idem,
         frontend->node->now_ms + (call.has_wait ? call.wait_ms : CALL_WATCH_WAIT_MS);
     if (rc != 0) {
         http_refuse(s, 0, rc, "%s", error.text);
-    } else if ((rc = rpc_request_decode(&frontend->decoder, buf_bytes(message), &q,
-                                        &error)) == 0) {
-        prepare_and_submit(s, &q);
-    } else {
-        message->error = rc == KV_ENOMEM ? rc : 0;
-        submit(s, message, false); /* The node refuses and counts it. */
+    } else if (call.cluster == 0 || http_cluster_admit(s, call.cluster)) {
+        decode_and_submit(s);
     }
     http_buf_reset(message);
 }
@@ -333,6 +350,38 @@ static bool result_handle(struct http_session *s, struct kv_bytes tail,
     return true;
 }
 
+/* Returns true if every node gives this error to every copy of the request. Below the
+ * newest feature level, another node may know an option that is refused here. */
+static bool error_is_final(const struct node *n, int code)
+{
+    bool is_about_request = code == KV_EBADREQUEST || code == KV_ETOOLARGE ||
+                            code == KV_ECROSSSLOT || code == KV_EOVERFLOW;
+
+    return is_about_request && n->map_known && n->map.level == LEVEL_NEWEST;
+}
+
+static void respond_error(struct http_session *s, const struct request *req, int code,
+                          struct kv_bytes text)
+{
+    const struct node *n = req->node;
+    struct buf *body = &s->frontend->body;
+    struct rpc_error_detail detail = rpc_error_detail_parse(code, text);
+    int status = http_json_error(code, text, body);
+    uint8_t slots[KV_SLOTS / 8];
+
+    if (rpc_method_is_write(s->request.method) && error_is_final(n, code)) {
+        http_json_error_add_true("final", body);
+    }
+    /* A client has no map, so it cannot tell which other keys have this group's time.
+     * A range delete can be refused by any group. */
+    if (rpc_cause_is_stamp(detail.cause) && n->map_known &&
+        s->request.method != RPC_KV_DELRANGE) {
+        http_cluster_slots(n, req->slot, slots);
+        http_json_error_add_hex("slots", kv_bytes(slots, sizeof slots), body);
+    }
+    http_respond_json(s, status);
+}
+
 /* A large result is converted in http_flush(), within the work budget. */
 static void respond_converted(struct http_session *s, struct kv_bytes tail)
 {
@@ -386,7 +435,9 @@ void http_call_reply(void *session, const struct request *req, struct kv_bytes r
     } else if (code == KV_ENOMEM) {
         http_refuse(s, 0, req->is_write ? KV_EUNKNOWN : KV_EBUSY,
                     "no memory for the response");
-    } else if (code != 0 || !result_handle(s, tail, is_numbered)) {
+    } else if (code != 0) {
+        respond_error(s, req, code, text);
+    } else if (!result_handle(s, tail, is_numbered)) {
         respond_converted(s, tail);
     }
 }

@@ -410,6 +410,9 @@ static int route(struct http_session *s, const struct http_head *h,
         *out_target = path;
     } else if (is_api && (r->method = http_json_method(path)) != RPC_UNKNOWN) {
         is_allowed = h->verb == HTTP_POST;
+    } else if (is_api && kv_bytes_equal(path, kv_bytes_str("hello"))) {
+        r->method = RPC_HELLO;
+        is_allowed = h->verb == HTTP_POST;
     } else if (is_api && http_json_method(text_before(path, '?')) != RPC_UNKNOWN) {
         http_refuse(s, 0, KV_EBADREQUEST,
                     "%s has a query; POST the parameters and options as JSON instead",

@@ -184,6 +184,17 @@ void http_call_resend(struct http_session *s);
 /* Releases what the request of a disconnected client holds. */
 void http_call_cancel(struct http_session *s);
 
+/* ---- http_cluster.c ---- */
+
+/* Completes POST /v1/hello. */
+void http_cluster_hello(struct http_session *s);
+/* Returns true if the node belongs to the cluster `expected`, and otherwise completes
+ * the request. */
+KV_MUST_CHECK bool http_cluster_admit(struct http_session *s, uint64_t expected);
+/* Sets a bit for each slot of the group that has `slot`. The node must have a map. */
+void http_cluster_slots(const struct node *n, uint16_t slot,
+                        uint8_t out_bitmap[KV_SLOTS / 8]);
+
 /* ---- http_monitoring.c ---- */
 
 /* Retries the request of a monitoring session, or ends the session at its deadline. */

@@ -27,6 +27,7 @@ struct http_json_call {
     /* Set by the conversion. */
     bool has_wait;    /* The request has the field wait_ms. */
     uint32_t wait_ms; /* For kv.watch, it is not part of the converted request. */
+    uint64_t cluster; /* The field `cluster`, or 0. It is never part of that request. */
 };
 
 /* ---- requests ---- */
@@ -58,6 +59,10 @@ int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *ou
 /* Appends {"error", "message", "outcome"} and returns the HTTP status of `code`.
  * Status 503 always means that the request was not applied. */
 int http_json_error(int code, struct kv_bytes message, struct buf *out);
+
+/* These add a field to the error that http_json_error() has just appended. */
+void http_json_error_add_true(const char *name, struct buf *out);
+void http_json_error_add_hex(const char *name, struct kv_bytes bytes, struct buf *out);
 
 /* The body of a watch's long poll, {"events": [...], "pos": "..."}, is written in
  * three steps. `count` holds the number of events so far and starts at 0. */

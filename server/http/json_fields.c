@@ -102,5 +102,6 @@ uint32_t http_json_fields(enum rpc_method method,
             .is_option = true,
         };
     }
+    out[count++] = (struct http_json_field){.name = "cluster", .type = FIELD_WORD};
     return count;
 }

@@ -36,8 +36,9 @@ struct http_json_field {
 };
 
 enum {
-    /* A watch adds prefix, begin, end and wait_ms to its parameters. */
-    HTTP_JSON_FIELDS_MAX = METHOD_PARAMS_MAX + 4 + RPC_OPTIONS_COUNT,
+    /* A watch adds prefix, begin, end and wait_ms to its parameters, and every method
+     * has the field `cluster`. */
+    HTTP_JSON_FIELDS_MAX = METHOD_PARAMS_MAX + 5 + RPC_OPTIONS_COUNT,
 };
 
 /* Returns true if HTTP offers the method. */

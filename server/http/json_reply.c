@@ -256,6 +256,30 @@ int http_json_error(int code, struct kv_bytes message, struct buf *out)
     return http_json_status(code);
 }
 
+/* Removes the end of an error, and begins another field. */
+static void error_reopen(const char *name, struct buf *out)
+{
+    if (out->error == 0) {
+        buf_rewind(out, out->len - strlen("}\n"));
+    }
+    put(out, ",");
+    put_string(out, kv_bytes_str(name));
+    put(out, ":");
+}
+
+void http_json_error_add_true(const char *name, struct buf *out)
+{
+    error_reopen(name, out);
+    put(out, "true}\n");
+}
+
+void http_json_error_add_hex(const char *name, struct kv_bytes bytes, struct buf *out)
+{
+    error_reopen(name, out);
+    put_hex(out, bytes);
+    put(out, "}\n");
+}
+
 /* ---- results ---- */
 
 int http_json_reply(enum rpc_method method, struct kv_bytes tail, struct buf *out)

@@ -189,8 +189,8 @@ static int refuse_type(const struct convert *c, const struct http_json_field *fi
  * the write unconditional. */
 static bool is_condition(const struct http_json_field *field)
 {
-    static const char *const names[] = {"if_rev", "fence", "under",
-                                        "fill",   "lease", "compare"};
+    static const char *const names[] = {"if_rev", "fence",   "under",  "fill",
+                                        "lease",  "compare", "cluster"};
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(names); i++) {
         if (strcmp(field->name, names[i]) == 0) {
@@ -450,6 +450,31 @@ static int idem_set(struct convert *c)
                         "Idempotency-Key");
 }
 
+/* Sets call->cluster from the field `cluster`. */
+static int cluster_set(struct convert *c)
+{
+    const json_t *value = field_get(c, "cluster");
+    struct kv_bytes text = string_bytes(value);
+    bool is_valid = text.len == 2 * sizeof c->call->cluster;
+    uint64_t cluster = 0;
+
+    if (value == NULL) {
+        return 0;
+    }
+    for (size_t at = 0; is_valid && at < text.len; at += 2) {
+        int byte = encoding_hex_byte(text.data + at);
+
+        is_valid = byte >= 0;
+        cluster = cluster << 8 | (uint8_t)byte;
+    }
+    if (!is_valid || cluster == 0) {
+        return REFUSE(c, "field %s must be the 16 hex digits that /v1/hello returns",
+                      "cluster");
+    }
+    c->call->cluster = cluster;
+    return 0;
+}
+
 static int pack_request(struct convert *c)
 {
     uint32_t params_count = method_params_count(c->call->method);
@@ -487,6 +512,7 @@ static void convert_begin(struct convert *c, struct http_json_call *call,
     buf_init(&c->scratch, SIZE_MAX / 2); /* It needs at most the input's size. */
     call->has_wait = false;
     call->wait_ms = 0;
+    call->cluster = 0;
 }
 
 /* Packs the request unless `rc` is an error, and frees the fields. */
@@ -495,6 +521,9 @@ static int convert_end(struct convert *c, int rc)
     struct buf *out = c->out;
     size_t mark = buf_mark(out);
 
+    if (rc == 0) {
+        rc = cluster_set(c);
+    }
     rc = rc != 0 ? rc : idem_set(c);
     rc = rc != 0 ? rc : pack_request(c);
     if (rc == 0 && out->error != 0 && out->is_starved) {

@@ -47,6 +47,7 @@ static const char *const type_schemas[] = {
     [FIELD_INT] = INT,  [FIELD_BOOL] = BOOL,   [FIELD_LIST] = LIST("{}"),
 };
 
+#define CLUSTER "{'type':'string','pattern':'^[0-9a-fA-F]{16}$'}"
 #define TTL "{'type':['integer','null'],'minimum':1}"
 #define POSITIVE "{'type':'integer','minimum':1}"
 #define LEASE TUPLE(2, BYTES "," UINT)
@@ -72,6 +73,7 @@ static const char *const type_schemas[] = {
 /* The fields about which more is known than their type. */
 static const char *const field_schemas[][2] = {
     {"level", "{'type':'string','enum':['linearizable','quorum','session','stale']}"},
+    {"cluster", CLUSTER},
     {"only", "{'type':'string','enum':['put','del']}"},
     {"trace", "{'type':['boolean','string']}"},
     {"delta", "{'type':'integer','format':'int64','default':1}"},
@@ -101,6 +103,16 @@ static const char poll_schema[] = OBJECT("'pos','events'",
     ",'events':" LIST(OBJECT("'type','key','value','rev','prev'",
         "'type':" WORDS("'put','del','delrange','expire'") ",'key':" BYTES
         ",'rev':" UINT ",'ttl_ms':" UINT ",'value':" NULLABLE ",'prev':" NULLABLE)));
+
+static const char hello_schema[] = OBJECT(
+    "'server','cluster','token','time','stamp_min'",
+    "'server':{'const':'kvd'},'cluster':" CLUSTER ",'token':" HEX ",'time':" UINT
+    ",'stamp_min':" UINT);
+
+static const char error_schema[] = OBJECT("'error','message','outcome'",
+    "'error':" STRING ",'message':" STRING ",'outcome':" WORDS("'not_done','unknown'")
+    ",'retry_after_ms':{'type':'integer'},'attempt':{'type':'integer'}"
+    ",'stamp':{'type':'integer'},'slots':" HEX ",'final':" BOOL);
 /* clang-format on */
 
 /* Parses one of the texts above. */
@@ -196,7 +208,11 @@ static json_t *error_responses(void)
 #define ERROR_CODE(name, ...) name,
     static const int codes[] = {KV_ERR_WIRE_MAP(ERROR_CODE)};
 #undef ERROR_CODE
-    char text[1024] = "An error. A missing or failed login has status 401. Otherwise:";
+    char text[1024] = "An error. A missing or failed login has status 401, a request "
+                      "that arrives too slowly 408, and one for another cluster 421. "
+                      "Otherwise:";
+    json_t *schema = parse(error_schema);
+    json_t *code = json_object_get(json_object_get(schema, "properties"), "error");
     json_t *words = json_array();
 
     for (size_t i = 0; i < KV_ARRAY_COUNT(codes); i++) {
@@ -206,15 +222,12 @@ static json_t *error_responses(void)
         (void)snprintf(text + len, sizeof text - len, "%s %s %d", i > 0 ? "," : "",
                        kv_err_word(codes[i]), http_json_status(codes[i]));
     }
-    return json_pack(
-        "{s{ssso}}", "Error", "description", text, "content",
-        json_content(json_pack("{sss[sss]s{s{ssso}sosos{ss}s{ss}s{ss}}}", "type",
-                               "object", "required", "error", "message", "outcome",
-                               "properties", "error", "type", "string", "examples",
-                               words, "message", parse(STRING), "outcome",
-                               parse("{'type':'string','enum':['not_done','unknown']}"),
-                               "retry_after_ms", "type", "integer", "attempt", "type",
-                               "integer", "stamp", "type", "integer")));
+    if (json_object_set_new(code, "examples", words) != 0) {
+        json_decref(schema);
+        return NULL;
+    }
+    return json_pack("{s{ssso}}", "Error", "description", text, "content",
+                     json_content(schema));
 }
 
 /* POST /v1/METHOD */
@@ -244,6 +257,14 @@ static json_t *method_path(enum rpc_method method)
     return json_pack("{s{sss{sbso}so}}", "post", "operationId", rpc_method_name(method),
                      "requestBody", "required", true, "content", json_content(schema),
                      "responses", responses(result_content(method)));
+}
+
+/* POST /v1/hello */
+static json_t *hello_path(void)
+{
+    return json_pack("{s{sss{so}so}}", "post", "operationId", "hello", "requestBody",
+                     "content", json_content(parse("{'type':'object'}")), "responses",
+                     responses(json_content(parse(hello_schema))));
 }
 
 /* GET, PUT or DELETE /v1/kv/{key} */
@@ -295,6 +316,7 @@ void openapi_write(struct buf *out)
             tojson_set(&paths, path, method_path(i));
         }
     }
+    tojson_set(&paths, "/v1/hello", hello_path());
     tojson_set(&paths, "/v1/kv/{key}",
                json_pack("{sososo}", "get", raw_operation(RPC_KV_GET, "raw.get"), "put",
                          raw_operation(RPC_KV_PUT, "raw.put"), "delete",

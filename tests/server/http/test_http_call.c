@@ -78,6 +78,7 @@ static void methods_work_on_every_node_as_openapi_describes(void **state)
         int status;
         const char *part;
     } rows[] = {
+        {"hello", "{}", 200, "'server':'kvd'"},
         {"kv.put", "{'key':'p/a','value':{'b64':'/w=='}}", 200, "'rev':"},
         {"kv.get", "{'key':'p/a','level':'quorum'}", 200, "'value':{'b64':'/w=='}"},
         {"kv.cas", "{'key':'p/a','expected':null,'new':'1'}", 200, "'swapped':false"},
@@ -134,6 +135,24 @@ static void methods_work_on_every_node_as_openapi_describes(void **state)
                         "'value':1,");
     }
     json_decref(api);
+}
+
+static void only_an_error_that_every_copy_gets_is_final(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, follower_of(net, "k"));
+    struct map *map = &net->nodes[follower_of(net, "k")].node->map;
+
+    assert_response(web_call(net, c, "kv.put", "{'key':'k','value':'v'}"), 200, "");
+    assert_response(web_call(net, c, "kv.incr", "{'key':'k'}"), 400, "'final':true}");
+    assert_response(web_call(net, c, "kv.incr", "{'key':'k','of_a_newer_node':1}"), 400,
+                    "'not_done'}");
+    assert_response(
+        web_call(net, c, "kv.del", "{'key':'k','fence':['l',4000000000000000]}"), 409,
+        "'not_done'}");
+    map->level--;
+    assert_response(web_call(net, c, "kv.incr", "{'key':''}"), 400, "'not_done'}");
+    map->level++;
 }
 
 static void the_header_idempotency_key_is_the_option_idem(void **state)
@@ -320,6 +339,7 @@ static void a_lock_waiter_that_disconnects_leaves_the_queue(void **state)
 
 REDIS_TESTS_MAIN(
     REDIS_TEST(methods_work_on_every_node_as_openapi_describes),
+    REDIS_TEST(only_an_error_that_every_copy_gets_is_final),
     REDIS_TEST(the_header_idempotency_key_is_the_option_idem),
     REDIS_TEST(a_write_survives_its_leader_and_is_applied_once),
     REDIS_TEST(a_resent_transaction_has_its_results),

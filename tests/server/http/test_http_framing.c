@@ -263,7 +263,7 @@ static void slow_senders_are_disconnected(void **state)
     net_run_ms(net, 200);
     assert_int_equal(stats_of(net).open, 0);
     for (size_t i = 1; i < KV_ARRAY_COUNT(texts); i++) {
-        assert_response(web_hear(net, c[i]), 408, "30 s");
+        assert_response(web_hear(net, c[i]), 408, "'TIMEOUT','message':'the ");
     }
     assert_null(net->nodes[1].node->http->sessions);
 }

@@ -248,6 +248,10 @@ static void a_refusal_names_the_cause(void **state)
         {"kv.get", "{'key':null}", "field key must be a string or"},
         {"kv.del", "{'key':'k','if_rev':null}", "field if_rev must be"},
         {"kv.del", "{'key':'k','fence':null}", "field fence must be an array"},
+        {"kv.get", "{'key':'k','cluster':null}", "field cluster must be a string"},
+        {"kv.get", "{'key':'k','cluster':'7'}", "field cluster must be the 16 hex"},
+        {"kv.get", "{'key':'k','cluster':'0123456789abcdeg'}", "the 16 hex digits"},
+        {"kv.get", "{'key':'k','cluster':'0000000000000000'}", "the 16 hex digits"},
         {"kv.watch", "{'key':'k','pos':''}", "field pos must be a string of hex"},
         {"kv.txn", "{'compare':null}", "field compare must be an array"},
         {"kv.get", "{'key':{'b64':'aw==','x':1}}", "field key must be a string or"},
@@ -545,7 +549,8 @@ static void assert_schema(const char *method, json_t *path)
                                         "then",
                                         "else",
                                         "name",
-                                        "permits"};
+                                        "permits",
+                                        "cluster"};
 #undef OPTION_NAME
     json_t *properties;
     json_t *result;
@@ -589,7 +594,7 @@ static void openapi_lists_exactly_the_accepted_methods_and_fields(void **state)
         }
     }
     assert_int_equal(json_object_size(json_object_get(paths, "/v1/kv/{key}")), 3);
-    assert_int_equal(json_object_size(paths), count + 1);
+    assert_int_equal(json_object_size(paths), count + 2); /* With /v1/hello. */
     json_decref(document);
 }
 
