@@ -179,6 +179,7 @@ static void call_finish(struct kv_call *call, const struct kv_result *result,
         call->callback(c, result, call->ctx);
         kv_client_settle(c);
     }
+    kv_result_free(call->fallback);
     kv_mem_free(call);
     timer_arm(c);
 }
@@ -220,6 +221,11 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     char text[CLIENT_TEXT_MAX];
     struct kv_result result;
 
+    if (call->fallback != NULL) {
+        kv_overlap_end(call, try_ms(call));
+        call_finish(call, call->fallback, NULL);
+        return;
+    }
     if (error == KV_ECONNECT) {
         error = kv_route_unreachable(call);
     }
@@ -376,6 +382,46 @@ static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
     }
 }
 
+/* True if the reply is a duplicate's, without values that the original's reply has. */
+static bool lacks_values(const struct kv_call *call, const struct rpc_reply *reply)
+{
+    if (reply->error != 0 || !reply->repeated) {
+        return false;
+    }
+    if (call->op == KV_OP_TXN) {
+        return call->has_ops[reply->succeeded] && reply->results.count == 0;
+    }
+    if (call->op == KV_OP_CAS) {
+        return !reply->swapped && !reply->has_value && reply->rev != 0;
+    }
+    return call->op == KV_OP_GETSET;
+}
+
+/* Keeps the reply as the call's fallback if it lacks values. Returns false if the call
+ * should end with it instead, which includes a lack of memory. */
+static bool fallback_keep(struct kv_call *call, const struct rpc_reply *reply)
+{
+    const struct kv_result *copy;
+    struct kv_result result;
+
+    if (!lacks_values(call, reply)) {
+        return false;
+    }
+    if (kv_result_build(call->client, call, reply, &result) != 0) {
+        return false;
+    }
+    copy = kv_result_copy(&result);
+    if (copy->error != 0) {
+        kv_result_free(copy);
+        return false;
+    }
+    kv_session_saw(call->client, reply);
+    kv_result_free(call->fallback);
+    call->fallback = copy;
+    call->is_unknown = true; /* So that its stamp is never replaced. */
+    return true;
+}
+
 /* Returns the call, off its connection, if it takes the reply as its own, or NULL. */
 static struct kv_call *earlier_answered(struct kv_call *earlier,
                                         const struct rpc_reply *reply)
@@ -391,6 +437,11 @@ static struct kv_call *earlier_answered(struct kv_call *earlier,
             wake_set(call, call->deadline_at); /* A further node would refuse it too. */
         }
         earlier_failed(earlier, kv_err_outcome(reply->error));
+        return NULL;
+    }
+    /* The latest sending may have overtaken this one, and then has the values. */
+    if (call->phase == CALL_SENT && fallback_keep(call, reply)) {
+        (void)kv_overlap_free(earlier);
         return NULL;
     }
     kv_call_detach(call);
@@ -500,6 +551,11 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     }
     if (call->hook != NULL) {
         call_finish(call, NULL, reply);
+        return;
+    }
+    if (call->earlier != NULL && fallback_keep(call, reply)) {
+        call->has_given_up = true;
+        wake_set(call, call->deadline_at);
         return;
     }
     kv_call_done(call, reply);
@@ -798,6 +854,10 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     /* Asking for a lock again, as the same owner, does no harm. */
     call->is_write = rpc_method_is_write(spec->method) &&
                      spec->method != RPC_LOCK_ACQUIRE && !spec->only_reads;
+    if (from->op == KV_OP_TXN && from->txn != NULL) {
+        call->has_ops[false] = from->txn->otherwise_count > 0;
+        call->has_ops[true] = from->txn->then_count > 0;
+    }
     call->callback = spec->callback;
     call->hook = spec->hook;
     call->ctx = spec->ctx;

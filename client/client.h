@@ -133,9 +133,13 @@ struct kv_call {
     uint64_t sent_us;              /* The same, for latencies. */
     uint64_t move_at;              /* When this sending has waited long enough. */
     uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
-    struct kv_call *twin;      /* Of a read its hedge, and the other way round; NULL. */
-    struct kv_call *earlier;   /* The list of its earlier sendings, latest first. */
-    struct kv_call *parent;    /* Of an earlier sending; otherwise NULL. */
+    struct kv_call *twin;    /* Of a read its hedge, and the other way round; NULL. */
+    struct kv_call *earlier; /* The list of its earlier sendings, latest first. */
+    struct kv_call *parent;  /* Of an earlier sending; otherwise NULL. */
+    /* A duplicate's result that lacks values, while another sending may still bring
+     * them; or NULL. It ends the call in place of any error. */
+    const struct kv_result *fallback;
+    bool has_ops[2];           /* Of a transaction, indexed by `succeeded`. */
     uint32_t pause_ms;         /* The last one between two tries. */
     uint32_t heap_at;          /* Its place in client->heap. */
     uint32_t msgid;            /* Of this sending; the low bits are the slot. */

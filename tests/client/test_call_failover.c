@@ -233,6 +233,56 @@ static void the_outcome_is_that_of_all_overlapping_sendings(void **state)
     }
 }
 
+static void on_getset(struct kv_client *c, const struct kv_result *r, void *ctx)
+{
+    (void)c;
+    assert_int_equal(r->error, 0);
+    *(const char **)ctx = r->repeated ? "duplicate" : "original";
+}
+
+static void reply_getset(uint32_t node, bool is_repeated)
+{
+    struct rpc_at at = fx_at(node);
+
+    at.repeated = is_repeated;
+    rpc_reply_getset(&fx.out, fx_pop_request(node), &at, NULL, 7);
+    fx_send(node);
+}
+
+static void a_duplicate_without_values_waits_for_the_original(void **state)
+{
+    enum {
+        ANSWERS,
+        BREAKS,
+        STAYS_SILENT
+    };
+
+    (void)state;
+    for (uint32_t i = 0; i < 6; i++) {
+        uint32_t original = 1 + i % 2, fate = i / 2;
+        const char *got = NULL;
+
+        client_make(TWO, 900);
+        assert_int_equal(
+            kv_start(fx.client, kv_getset(kv_str("k"), kv_str("v")), on_getset, &got),
+            0);
+        fx_advance(1);
+        fx_advance(300);
+        fx_advance(1);
+        reply_getset(3 - original, true);
+        assert_null(got);
+        if (fate == ANSWERS) {
+            reply_getset(original, false);
+        } else if (fate == BREAKS) {
+            fx_disconnect(original);
+        }
+        fx_advance(600);
+        fx_clear_trace();
+        assert_non_null(got);
+        assert_string_equal(got, fate == ANSWERS ? "original" : "duplicate");
+    }
+}
+
 static void a_grant_as_old_as_its_ttl_is_requested_again(void **state)
 {
     const struct rpc_lock_result grant = {.acquired = true, .token = 7, .ttl_ms = 500};
@@ -780,6 +830,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_get_reaches_the_third_node),
         WITH_FAKE_UV(the_next_call_avoids_two_silent_nodes),
         WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
+        WITH_FAKE_UV(a_duplicate_without_values_waits_for_the_original),
         WITH_FAKE_UV(a_grant_as_old_as_its_ttl_is_requested_again),
         WITH_FAKE_UV(a_write_reaches_each_of_five_endpoints),
         WITH_FAKE_UV(a_short_call_takes_the_first_connection),
