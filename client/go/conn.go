@@ -38,18 +38,19 @@ type attempt struct {
 	wait, share time.Duration // A node may hold it for wait.
 	isProbe     bool
 	sentAt      atomic.Pointer[time.Time]
+	stamp       atomic.Int64 // 0 unless the client has added one.
 	progress    atomic.Pointer[transfer]
 
 	// These are valid once it has ended.
 	isReused bool
-	status   int // 0 without a response of a node.
-	response []byte
-	failure  *Error
-	detail   errorDetail
+	answer
 }
 
 // sent returns the zero time until the attempt is sent.
 func (a *attempt) sent() time.Time { return *firstOf(a.sentAt.Load(), &time.Time{}) }
+
+// mayApply reports whether a node can have received a request that it may accept.
+func (a *attempt) mayApply() bool { return !a.sent().IsZero() && a.stamp.Load() != noTime }
 
 // overdueAt returns the end of the attempt's share. A transfer extends it, unless that
 // pauses for as long, or is too slow to end before the deadline.
@@ -83,80 +84,136 @@ func (t *transfer) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// send makes the attempt. It has no timeout, and returns promptly when ctx ends.
-func (t *transport) send(ctx context.Context, a *attempt, method string, body []byte) {
-	err := t.exchange(ctx, a, method, body)
-	switch {
-	case err == nil && a.status == http.StatusOK:
-	case err == nil && json.Unmarshal(a.response, &a.detail) == nil && a.detail.Outcome != "":
-		a.detail.complete()
-		message := strings.ReplaceAll(a.detail.Message, "https://", "kvds://")
-		a.failure = &Error{Code: a.detail.Error, Message: message, unknown: a.detail.Outcome != "not_done"}
-	case err == nil:
-		a.fail(fmt.Errorf("status %d is not a response of a node's client port", a.status))
-	case a.status == 0 && !a.isReused && isTLSRefusal(err):
-		a.failure = &Error{Code: "TLS", Message: err.Error()}
-	case ctx.Err() != nil && !a.sent().IsZero():
-		a.fail(errors.New("no response in time"))
-	default:
-		a.fail(err)
+// line is the connection of one attempt, over which it identifies the node and then sends
+// its request. It reconnects if a response closes the connection.
+type line struct {
+	*transport
+	attempt *attempt
+	conn    *conn
+}
+
+// send makes the attempt. It has no timeout, and returns promptly when ctx ends. body
+// completes the request once the node is known to be of the client's cluster.
+func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(cluster string) []byte) {
+	l := &line{transport: t, attempt: a}
+	got, cluster := l.deliver(ctx, q, body)
+	if cluster != "" && got.status == http.StatusBadRequest && strings.Contains(got.detail.Message, oldUnknownField) {
+		// The address now leads to an older node, as a load balancer does during an upgrade.
+		a.sentAt.Store(nil)
+		t.pool.identify(a.address, identity{isOlder: true})
+		got, _ = l.deliver(ctx, q, body)
 	}
+	if l.conn != nil {
+		t.pool.put(a.address, l.conn)
+	}
+	a.answer = *got
 }
 
-func (a *attempt) fail(err error) {
-	a.failure = &Error{Code: "CONNECT", Message: err.Error(), unknown: !a.sent().IsZero() && a.status/100 != 4}
-	a.status = 0
+func (l *line) deliver(ctx context.Context, q *request, body func(cluster string) []byte) (got *answer, cluster string) {
+	if got = l.connect(ctx); got != nil {
+		return got, ""
+	}
+	if cluster, got = l.identify(ctx, q.params); got != nil {
+		return got, ""
+	}
+	if got = l.connect(ctx); got != nil {
+		return got, ""
+	}
+	if ctx.Err() != nil || until(l.attempt.end) <= 0 { // After a suspend, the caller's time is over.
+		return noAnswer(errors.New("no connection in time")), ""
+	}
+	text, now := body(cluster), time.Now()
+	l.attempt.sentAt.Store(&now)
+	return l.exchange(ctx, q.method, text, l.attempt), cluster
 }
 
-func (t *transport) exchange(ctx context.Context, a *attempt, method string, body []byte) error {
-	request, err := http.NewRequest(http.MethodPost, "http://"+a.address.endpoint+"/v1/"+method, bytes.NewReader(body))
+// connect returns nil once the line has a connection.
+func (l *line) connect(ctx context.Context) (failed *answer) {
+	if l.conn != nil {
+		return nil
+	}
+	l.conn = l.pool.take(l.attempt.address)
+	l.attempt.isReused = l.conn != nil
+	if l.conn != nil {
+		return nil
+	}
+	var err error
+	if l.conn, err = l.dial(ctx, l.attempt.address, false); err != nil {
+		return l.broken(err)
+	}
+	return nil
+}
+
+func (l *line) broken(err error) *answer {
+	if !l.attempt.isReused && isTLSRefusal(err) {
+		return &answer{failure: &Error{Code: "TLS", Message: err.Error()}}
+	}
+	return noAnswer(err)
+}
+
+// ask makes a request of the client's own. Without parameters it has no body, so that a node
+// that lacks the path keeps the connection open.
+func (l *line) ask(ctx context.Context, method string, p params) *answer {
+	if failed := l.connect(ctx); failed != nil {
+		return failed
+	}
+	var body []byte
+	if p != nil {
+		body, _ = json.Marshal(p) // It has only strings and numbers.
+	}
+	return l.exchange(ctx, method, body, &attempt{}) // This is no progress of the caller's request.
+}
+
+// exchange sends a request and reads its response. It reports their progress to a.
+func (l *line) exchange(ctx context.Context, method string, body []byte, a *attempt) *answer {
+	c, askedAt := l.conn, time.Now()
+	request, err := http.NewRequest(http.MethodPost, "http://"+l.attempt.address.endpoint+"/v1/"+method, bytes.NewReader(body))
 	if err != nil {
-		return err
-	}
-	c := t.pool.take(a.address)
-	a.isReused = c != nil
-	if c == nil {
-		if c, err = t.dial(ctx, a.address, false); err != nil {
-			return err
-		}
-	}
-	if ctx.Err() != nil || until(a.end) <= 0 { // After a suspend, a write could be applied twice.
-		t.pool.put(a.address, c)
-		return errors.New("no connection in time")
+		return &answer{failure: &Error{Code: "CONNECT", Message: err.Error()}}
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if c.secret != "" {
-		request.SetBasicAuth(t.login.user, c.secret)
+		request.SetBasicAuth(l.login.user, c.secret)
 	}
-	now := time.Now()
-	a.sentAt.Store(&now)
 	if len(body) > largeBody {
-		request.Body = &transfer{ReadCloser: request.Body, attempt: a, began: now, size: request.ContentLength}
+		request.Body = &transfer{ReadCloser: request.Body, attempt: a, began: askedAt, size: request.ContentLength}
 	}
-	isReusable := make(chan bool, 1)
+	var status int
+	var text []byte
+	done := make(chan bool, 1)
 	go func() {
 		_ = request.Write(c.stream) // If this fails, a response or an alert may say why.
 		var response *http.Response
 		if response, err = http.ReadResponse(c.reader, request); err == nil {
-			if a.status = response.StatusCode; a.status == http.StatusOK { // Repeated errors must not extend a deadline.
+			if status = response.StatusCode; status == http.StatusOK { // Repeated errors must not extend a deadline.
 				response.Body = &transfer{ReadCloser: response.Body, attempt: a, began: time.Now(), size: response.ContentLength}
 			}
-			a.response, err = io.ReadAll(response.Body)
+			text, err = io.ReadAll(response.Body)
 		}
-		isReusable <- err == nil && !response.Close && a.status >= 200 && c.reader.Buffered() == 0
+		done <- err == nil && !response.Close && status >= 200 && c.reader.Buffered() == 0
 	}()
+	isReusable := false
 	select {
 	case <-ctx.Done():
 		c.close()
-		<-isReusable
-	case ok := <-isReusable:
-		if ok && !nodeFailures[a.status] {
-			t.pool.put(a.address, c)
-		} else {
-			c.close()
-		}
+		<-done
+	case isReusable = <-done:
 	}
-	return err
+	if !isReusable || nodeFailures[status] {
+		c.close()
+		l.conn = nil
+	}
+	switch {
+	case err == nil:
+		got := answerOf(method, status, text)
+		got.askedAt = askedAt
+		return got
+	case status == 0 && isTLSRefusal(err):
+		return l.broken(err)
+	case ctx.Err() != nil:
+		return noAnswer(errors.New("no response in time"))
+	}
+	return noAnswer(err)
 }
 
 func (t *transport) dial(ctx context.Context, a *address, wantsNodeCert bool) (*conn, error) {

@@ -24,6 +24,8 @@ var (
 	ErrCompacted   = errors.New("kvd: the changes after the position were discarded")
 	ErrTooLarge    = errors.New("kvd: a limit is exceeded")
 	ErrDenied      = errors.New("kvd: the login, a certificate or a permission was refused")
+	// ErrOtherCluster means that all endpoints belong to another cluster than the one that the client first reached.
+	ErrOtherCluster = errors.New("kvd: the endpoints belong to another cluster")
 )
 
 // These are results of a lock's Reason, besides the error with which a node refused it.
@@ -35,6 +37,7 @@ var (
 var reasons = map[string]error{
 	"NOT_FOUND": ErrNotFound, "CONFLICT": ErrConflict, "LOCKED": ErrLocked, "FENCED": ErrFenced,
 	"COMPACTED": ErrCompacted, "TOO_LARGE": ErrTooLarge, "DENIED": ErrDenied, "TLS": ErrDenied,
+	"OTHER_CLUSTER": ErrOtherCluster,
 }
 
 // Error is the error of a request. If the request's context ended it, it also matches
@@ -64,16 +67,19 @@ func (e *Error) Is(target error) bool {
 // errorDetail is the body of an error response.
 type errorDetail struct {
 	Error, Message, Outcome string
-	Attempt                 int64
+	Attempt, Stamp          int64
+	Slots                   string
+	Final                   bool
 	RetryAfter              int64 `json:"retry_after_ms"`
 }
 
-var oldPhrases = regexp.MustCompile(`^(?:(\d+) ms:|(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt))`)
+var oldPhrases = regexp.MustCompile(`^(?:(\d+) ms:|(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt)|(\d+) is the group's time)`)
 
 // complete adds the fields that nodes before 0.6.0 have only at the start of the message.
 func (d *errorDetail) complete() {
-	if found := oldPhrases.FindStringSubmatch(d.Message); found != nil && d.Attempt == 0 && d.RetryAfter == 0 {
+	if found := oldPhrases.FindStringSubmatch(d.Message); found != nil && d.Attempt == 0 && d.RetryAfter == 0 && d.Stamp == 0 {
 		d.RetryAfter, _ = strconv.ParseInt(found[1], 10, 64)
 		d.Attempt, _ = strconv.ParseInt(found[2], 10, 64)
+		d.Stamp, _ = strconv.ParseInt(found[4], 10, 64)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -19,14 +20,20 @@ import (
 
 // These tests use fake nodes, for what the conformance test cannot arrange.
 
-const granted = `{"acquired":true,"token":7}`
+const (
+	granted  = `{"acquired":true,"token":7}`
+	fakeTime = 1e12 // The time in hello.
+)
 
 var (
 	ctx       = context.Background()
 	suspended atomic.Int64 // The wall clock is this far ahead of the monotonic one.
 )
 
-func init() { wallClock = func() time.Time { return time.Now().Add(time.Duration(suspended.Load())) } }
+func init() {
+	wallClock = func() time.Time { return time.Now().Add(time.Duration(suspended.Load())) }
+	greetingTime = time.Minute
+}
 
 func suspend(t *testing.T, d time.Duration) {
 	suspended.Store(int64(d))
@@ -102,11 +109,25 @@ func refuse(status int, code, message string) (int, string) {
 	return status, fmt.Sprintf(`{"error":%q,"message":%q,"outcome":"not_done"}`, code, message)
 }
 
+// asResult adds the fields that every result of a node has, unless the body is no JSON object.
+func asResult(body string) string {
+	fields := map[string]json.RawMessage{"at": []byte("{}"), "pos": []byte(`""`), "events": []byte("[]")}
+	if json.Unmarshal([]byte(body), &fields) != nil {
+		return body
+	}
+	return string(must(json.Marshal(fields)))
+}
+
 func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p := params{"peer": r.RemoteAddr}
 	_, p["secret"], _ = r.BasicAuth()
 	_ = json.NewDecoder(r.Body).Decode(&p)
-	if status, body := n(strings.TrimPrefix(r.URL.Path, "/v1/"), p); status != 0 {
+	if r.URL.Path == "/v1/hello" {
+		fmt.Fprintf(w, `{"server":"kvd","cluster":"1","token":"t","time":%d,"stamp_min":0}`, int64(fakeTime))
+	} else if status, body := n(strings.TrimPrefix(r.URL.Path, "/v1/"), p); status != 0 {
+		if status == 200 {
+			body = asResult(body)
+		}
 		w.WriteHeader(status)
 		fmt.Fprint(w, body)
 	} else {
@@ -149,6 +170,108 @@ func TestRefusalBesideAnOpenAttemptIsUnknown(t *testing.T) {
 	t.Parallel()
 	c := fake(t, silent, func(string, params) (int, string) { return refuse(409, "FENCED", "") })
 	want(t, put(within(t, 3*time.Second), c), ErrUnknown)
+}
+
+func TestOnlyAFinalErrorIsTheOutcomeOfAnEarlierAttempt(t *testing.T) {
+	for final, outcome := range map[bool]error{true: ErrNotApplied, false: ErrUnknown} {
+		body := fmt.Sprintf(`{"error":"BAD_REQUEST","message":"","outcome":"not_done","final":%t}`, final)
+		truncated := func(string, params) (int, string) { return 200, "{" }
+		want(t, put(ctx, fake(t, truncated, func(string, params) (int, string) { return 400, body })), outcome)
+	}
+}
+
+// The keys a and c are in one group, and b is in another one whose time is a day earlier.
+func TestEachGroupRefusesOneStamp(t *testing.T) {
+	refused := make(chan string, 100)
+	c := fake(t, func(_ string, p params) (int, string) {
+		key, timeMS, slots, bitmap := p.firstKey(), int64(fakeTime), []int{15495, 7365}, make([]byte, slotCount/8)
+		if key == "b" {
+			timeMS, slots = timeMS-86400e3, []int{3300}
+		}
+		if math.Abs(p["stamp"].(float64)-float64(timeMS)) < 300e3 {
+			return 200, "{}"
+		}
+		for _, slot := range slots {
+			bitmap[slot/8] |= 1 << (slot % 8)
+		}
+		refused <- key
+		return 422, fmt.Sprintf(`{"error":"SESSION_EXPIRED","outcome":"not_done","stamp":%d,"slots":"%x"}`, timeMS, bitmap)
+	})
+	for _, key := range "ababcbc" {
+		must(c.Put(ctx, string(key), ""))
+	}
+	want(t, len(refused), 2)
+	want(t, slotOf("x{b}y"), 3300)
+}
+
+func TestCopyWithALongIdemTTLIsAcceptedForFiveMinutes(t *testing.T) {
+	c := fake(t, func(_ string, p params) (int, string) {
+		want(t, math.Round((fakeTime-p["stamp"].(float64))/300e3), 24*12-1.0)
+		return 200, "{}"
+	})
+	must(c.Put(ctx, "k", "v", Idem("i")))
+}
+
+// olderNode answers like a node before 0.6.0 whose cluster has this session token.
+func olderNode(token string, writes *atomic.Int64) http.HandlerFunc {
+	n := node(func(method string, p params) (int, string) {
+		switch {
+		case p["cluster"] != nil:
+			return refuse(400, "BAD_REQUEST", `unknown field "cluster"`)
+		case method == "kv.get":
+			return 200, fmt.Sprintf(`{"token":%q}`, token)
+		case method == "kv.txn" && p["token"] != token:
+			return refuse(400, "BAD_REQUEST", "option token belongs to another cluster or is corrupted")
+		case method == "kv.txn":
+			return refuse(400, "BAD_REQUEST", "the transaction has no compare and no operation")
+		case p["stamp"].(float64) < fakeTime:
+			return refuse(422, "SESSION_EXPIRED", fmt.Sprint(int64(fakeTime), " is the group's time in ms"))
+		}
+		writes.Add(1)
+		return 200, "{}"
+	})
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/hello" {
+			http.NotFound(w, r)
+		} else {
+			n.ServeHTTP(w, r)
+		}
+	}
+}
+
+func TestOlderNodesAreCheckedByAToken(t *testing.T) {
+	var own, other atomic.Int64
+	var current atomic.Value
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		current.Load().(http.HandlerFunc)(w, r)
+	}))
+	defer server.Close()
+	for _, first := range []http.HandlerFunc{node(serving).ServeHTTP, olderNode("t", &own)} {
+		c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Minute}))
+		current.Store(first)
+		want(t, put(ctx, c), nil)
+		current.Store(olderNode("t", &own))
+		want(t, put(ctx, c), nil)
+		current.Store(olderNode("other", &other))
+		c.Close()
+		want(t, put(within(t, time.Second), c), ErrOtherCluster)
+	}
+	want(t, [2]int64{own.Load(), other.Load()}, [2]int64{3, 0})
+}
+
+func TestCallersThatStartTogetherShareOneHello(t *testing.T) {
+	var hellos atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/hello" {
+			hellos.Add(1)
+			time.Sleep(10 * time.Millisecond)
+		}
+		node(serving).ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	c := must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Minute}))
+	parallel(10, func(int) { want(t, put(ctx, c), nil) })
+	want(t, hellos.Load(), int64(1))
 }
 
 func TestLockWaitDividesItsContext(t *testing.T) {

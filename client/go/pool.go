@@ -11,13 +11,19 @@ const (
 	surplusTime = 3 * time.Second
 )
 
-// address is one IP address of an endpoint. The pool's mutex guards all but endpoint.
+// address is one IP address of an endpoint. The pool's mutex guards all but endpoint and greeting.
 type address struct {
 	endpoint   string    // HOST:PORT as listed.
 	ip         string    // "" until the first lookup.
 	failed     time.Time // The last failure or probe; zero while it is healthy.
 	idle       []*conn   // The most recently used one is last.
 	isTrimming bool      // A timer will call trim.
+	node       identity
+	greeting   chan struct{} // Is full while an attempt identifies the node.
+}
+
+func newAddress(endpoint, ip string) *address {
+	return &address{endpoint: endpoint, ip: ip, greeting: make(chan struct{}, 1)}
 }
 
 // pool has the health and the idle connections of all addresses.
@@ -30,7 +36,7 @@ type pool struct {
 func newPool(config *Config, endpoints []string) *pool {
 	p := &pool{config: config}
 	for _, endpoint := range p.arrange(endpoints) {
-		p.addresses = append(p.addresses, &address{endpoint: endpoint})
+		p.addresses = append(p.addresses, newAddress(endpoint, ""))
 	}
 	return p
 }
@@ -100,13 +106,13 @@ func (p *pool) resolved(a *address, ips []string) string {
 			continue
 		}
 		if !contains(ips, a.ip) && len(added) > 0 {
-			a.ip, added = added[0], added[1:]
+			a.ip, a.node.at, added = added[0], time.Time{}, added[1:]
 		}
 		if contains(ips, a.ip) {
 			list = append(list, a)
 		}
 		for _, ip := range added {
-			list = append(list, &address{endpoint: a.endpoint, ip: ip})
+			list = append(list, newAddress(a.endpoint, ip))
 		}
 	}
 	p.addresses = list
@@ -114,6 +120,18 @@ func (p *pool) resolved(a *address, ips []string) string {
 		return ips[0] // The name has lost this address.
 	}
 	return a.ip
+}
+
+func (p *pool) identity(a *address) identity {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return a.node
+}
+
+func (p *pool) identify(a *address, node identity) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	a.node = node
 }
 
 // blame passes over an address. It also closes the idle connections, because behind a
@@ -152,6 +170,7 @@ func (p *pool) take(a *address) *conn {
 		if until(c.idleSince.Add(idleTimeout)) > 0 && !c.isReadable() {
 			return c
 		}
+		a.node.at = time.Time{}
 		c.close()
 	}
 	return nil
@@ -195,7 +214,7 @@ func (p *pool) closeIdle(only *address) {
 			for _, c := range a.idle {
 				c.close()
 			}
-			a.idle = nil
+			a.idle, a.node.at = nil, time.Time{}
 		}
 	}
 }

@@ -18,12 +18,8 @@ const (
 	never          = 1e6 * time.Hour
 )
 
-var (
-	// These errors are the outcome of every attempt of a write, not only of the last one.
-	finalCodes = map[string]bool{"BAD_REQUEST": true, "OVERFLOW": true, "TOO_LARGE": true, "CROSS_SLOT": true}
-	// These statuses count against an address. BUSY does not: a leader returns it through any node.
-	nodeFailures = map[int]bool{0: true, 401: true, 408: true, 500: true, 502: true, 503: true, 504: true}
-)
+// These statuses count against an address. BUSY does not: a leader returns it through any node.
+var nodeFailures = map[int]bool{0: true, 401: true, 408: true, 500: true, 502: true, 503: true, 504: true}
 
 type request struct {
 	method   string
@@ -62,12 +58,17 @@ type retry struct {
 	started        int
 	corrections    int
 	truncations    int
-	number         int64 // The option attempt.
+	number         int64           // The option attempt.
+	stamp          *stamp          // nil unless the client stamps this write.
+	foreign        map[string]bool // The endpoints that belong to another cluster.
 
 	// After a success or a final error no attempt starts, but an open one can replace it.
 	success                 *attempt
 	final, failure, refusal *Error
-	isAdmitted              bool // Some node has responded without a refusal.
+	otherCluster            *Error
+	stampRefusal            *Error // While it is final, the write waits to get a new stamp.
+	isFinalForAll           bool   // final is the outcome of every attempt.
+	isAdmitted              bool   // Some node has responded without a refusal.
 	wasSent, mayBeApplied   bool
 }
 
@@ -77,7 +78,8 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	if end, ok := ctx.Deadline(); ok && q.wait == 0 { // A poll stays open until its context ends.
 		q.timeout = shorter(q.timeout, time.Until(end))
 	}
-	if q.write && idemMethods[q.method] && q.params["idem"] == nil && q.params["session"] == nil {
+	usesIdem := q.write && idemMethods[q.method] && q.params["session"] == nil
+	if usesIdem && q.params["idem"] == nil {
 		q.params["idem"] = randomID()
 	}
 	attemptCtx, cancel := context.WithCancel(ctx)
@@ -86,6 +88,9 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait),
 		grace:   shorter(100*time.Millisecond+q.timeout/100, q.timeout/10),
 		results: make(chan *attempt), pause: 20 * time.Millisecond, tried: map[*address]bool{}, refused: map[*address]bool{}}
+	if usesIdem && q.params["stamp"] == nil {
+		r.stamp = newStamp(&t.times, q.params)
+	}
 	if q.wait > 0 || q.method == "lock.keepalive" {
 		r.run()
 	} else if enter(ctx, t.inFlight, q.timeout*4/5) {
@@ -123,7 +128,7 @@ func (r *retry) left() time.Duration {
 
 func (r *retry) hasUnanswered() bool {
 	for _, a := range r.open {
-		if !a.sent().IsZero() {
+		if a.mayApply() || a.stamp.Load() > noTime { // One that has its stamp is about to be sent.
 			return true
 		}
 	}
@@ -131,7 +136,7 @@ func (r *retry) hasUnanswered() bool {
 }
 
 func (r *retry) isDecided() bool {
-	if r.final != nil && (!r.write || finalCodes[r.final.Code]) {
+	if r.final != nil && (!r.write || r.isFinalForAll) {
 		return true
 	}
 	return (r.final != nil || r.success != nil) && !r.hasUnanswered()
@@ -150,6 +155,7 @@ func (r *retry) run() {
 		case <-timer.C:
 		case a := <-r.results:
 			isDone = r.finish(a)
+			r.replaceRefusedStamp()
 		}
 		timer.Stop()
 	}
@@ -231,7 +237,7 @@ func (r *retry) start(a *attempt) {
 		r.hold = shorter(r.hold+a.wait, r.wait)
 	}
 	a.end = r.deadline.Add(r.hold)
-	body, err := r.body(a)
+	body, err := r.body()
 	if err != nil {
 		r.final = &Error{Code: "BAD_REQUEST", Message: err.Error()}
 		return
@@ -243,18 +249,23 @@ func (r *retry) start(a *attempt) {
 	}
 	r.open, r.latest, r.tried[a.address] = append(r.open, a), a, true
 	r.started++
+	q := r.request // judge changes the original.
 	go func() {
-		r.send(r.ctx, a, r.method, body)
+		r.send(r.ctx, a, &q, func(cluster string) []byte { return q.complete(body, a, cluster, r.grace, r.stamp) })
 		r.results <- a
 	}()
 }
 
-func (r *retry) body(a *attempt) ([]byte, error) {
+// body returns the fields that are known before an attempt has identified its node.
+func (r *retry) body() ([]byte, error) {
 	p := params{}
 	for name, value := range r.params {
 		p[name] = value
 	}
-	p["deadline_ms"] = milliseconds(longer(shorter(shorter(until(a.end)-r.grace, r.nodeTime), time.Hour), 1))
+	delete(p, "deadline_ms")
+	if r.stamp != nil {
+		delete(p, "stamp")
+	}
 	if r.wait > 0 {
 		p["wait_ms"] = milliseconds(longer(time.Until(r.waitUntil), 1))
 	}
@@ -265,6 +276,22 @@ func (r *retry) body(a *attempt) ([]byte, error) {
 		p["attempt"] = r.number
 	}
 	return json.Marshal(p)
+}
+
+// complete adds the other fields to the result of body, at the time of sending.
+func (q *request) complete(body []byte, a *attempt, cluster string, grace time.Duration, s *stamp) []byte {
+	limit := shorter(shorter(until(a.end)-grace, q.nodeTime), time.Hour)
+	text := append(make([]byte, 0, len(body)+100), body[:len(body)-1]...)
+	if len(text) > 1 {
+		text = append(text, ',')
+	}
+	if s != nil {
+		text = fmt.Appendf(text, `"stamp":%d,`, s.assign(a))
+	}
+	if _, isGiven := q.params["cluster"]; cluster != "" && !isGiven {
+		text = fmt.Appendf(text, `"cluster":%q,`, cluster)
+	}
+	return fmt.Appendf(text, `"deadline_ms":%d}`, milliseconds(longer(limit, 1)))
 }
 
 // finish handles the end of an attempt, and reports whether its success ends the request.
@@ -294,6 +321,9 @@ func (r *retry) finish(a *attempt) bool {
 		r.latency.Store(int64(time.Since(a.began)))
 	}
 	r.hasReached.Store(true)
+	if r.hasUnanswered() && a.lacksResults(r.method, r.params) {
+		return false
+	}
 	// A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
 	var lock struct{ Place int }
 	return index == len(r.open) || json.Unmarshal(a.response, &lock) != nil || lock.Place == 0
@@ -307,13 +337,13 @@ func (r *retry) record(a *attempt) bool {
 			r.success = a
 			return true
 		}
-		a.fail(err)
+		a.answer = *noAnswer(err)
 	}
 	a.failure.Message += fmt.Sprintf(" (%s at %s)", r.method, a.address.endpoint)
 	if a.status != 0 || !r.isAdmitted { // A node's error says more than a missing response.
 		r.failure = a.failure
 	}
-	r.mayBeApplied = r.mayBeApplied || r.write && a.failure.unknown
+	r.mayBeApplied = r.mayBeApplied || r.write && a.mayApply() && a.failure.unknown
 	return false
 }
 
@@ -337,6 +367,13 @@ func (r *retry) judge(a *attempt) {
 		if r.corrections == maxCorrections {
 			r.attempts = nil // The nodes' clocks disagree. Mutual exclusion needs none of them.
 		}
+	case r.stamp != nil && a.detail.Stamp != 0:
+		r.judgeStamp(a)
+	case code == "OTHER_CLUSTER": // A load balancer may choose a node of the right cluster next time.
+		if r.foreign == nil {
+			r.foreign = map[string]bool{}
+		}
+		r.foreign[a.address.endpoint], r.otherCluster = true, a.failure
 	case a.status == http.StatusUnauthorized && a.isReused: // A new connection reloads the credentials.
 		delete(r.tried, a.address)
 	case a.status == http.StatusUnauthorized || code == "TLS" || code == "COMPACTED":
@@ -347,8 +384,30 @@ func (r *retry) judge(a *attempt) {
 	case a.status == http.StatusTooManyRequests || nodeFailures[a.status]:
 		r.isAdmitted = r.isAdmitted || a.status != 0
 		r.pauseFor(2 * time.Duration(a.detail.RetryAfter) * time.Millisecond)
-	default:
-		r.final = a.failure
+	case !r.isFinalForAll:
+		r.final, r.isFinalForAll = a.failure, a.isFinal()
+	}
+}
+
+func (r *retry) judgeStamp(a *attempt) {
+	r.stamp.noteRefusal(a)
+	r.isAdmitted, r.corrections = true, r.corrections+1
+	if r.corrections <= maxCorrections { // Later ones wait for the next round.
+		delete(r.tried, a.address)
+	}
+	if a.stamp.Load() != noTime && r.final == nil {
+		r.final, r.stampRefusal = a.failure, a.failure
+	}
+}
+
+// replaceRefusedStamp continues a write whose attempts were all refused. One that may have been
+// applied could be applied again with a new stamp, once its result has expired.
+func (r *retry) replaceRefusedStamp() {
+	if r.final == nil || r.final != r.stampRefusal || r.success != nil || r.mayBeApplied {
+		return
+	}
+	if r.stamp.replace(r.open) {
+		r.final = nil
 	}
 }
 
@@ -357,6 +416,13 @@ func (r *retry) outcome(cause error) *Error {
 	failure := r.final
 	if failure == nil && !r.isAdmitted && cause != context.Canceled {
 		failure = r.refusal
+	}
+	if failure == nil && !r.isAdmitted && cause != context.Canceled {
+		r.failure = firstOf(r.otherCluster, r.failure)
+		// While an endpoint is merely down, the client's cluster may return there.
+		if len(r.foreign) == len(r.login.endpoints) {
+			failure = r.failure
+		}
 	}
 	if failure == nil {
 		failure = firstOf(r.failure, &Error{Code: "CONNECT", Message: r.method + " was not sent"})
@@ -368,7 +434,7 @@ func (r *retry) outcome(cause error) *Error {
 			failure.Code, failure.Message = "CANCELED", cause.Error()+": "+failure.Message
 		}
 	}
-	failure.cause, failure.unknown = cause, r.mayBeApplied && !finalCodes[failure.Code]
+	failure.cause, failure.unknown = cause, r.mayBeApplied && !r.isFinalForAll
 	if failure.unknown {
 		failure.Message = "the write may have been applied; its last attempt got " + failure.Code + ": " + failure.Message
 		failure.Code = "UNKNOWN"

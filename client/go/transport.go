@@ -41,6 +41,8 @@ type transport struct {
 	latency    atomic.Int64  // Of the last successful attempt that was no long poll.
 	hotKeys    sync.Map      // A semaphore for each list of keys whose updates take turns after a conflict.
 	hasOutage  atomic.Bool
+	token      atomic.Pointer[string] // The first session token from a node. It identifies the cluster.
+	times      groupTimes
 	clockSkew  atomic.Int64 // The cluster's clock less this machine's, in microseconds.
 }
 
@@ -89,6 +91,9 @@ func (c *Client) Call(ctx context.Context, method string, parameters map[string]
 	q := request{method: url.PathEscape(method), params: params{}, write: !readMethods[method]}
 	for name, value := range parameters {
 		q.params[name] = withData(value)
+	}
+	if method == "kv.txn" {
+		q.write = q.params.hasWrites()
 	}
 	q.wait, q.nodeTime = durationOf(parameters["wait_ms"]), durationOf(parameters["deadline_ms"])
 	if method == "kv.watch" && parameters["wait_ms"] == nil {

@@ -103,6 +103,9 @@ static const char *finish(const struct call *call)
         if (r->results_count == 0) {
             return "lost";
         }
+        if (r->results[0].found && r->succeeded) { /* Of `pop`. */
+            return ANSWER("%zu", r->results[0].value.len);
+        }
         return r->succeeded ? ANSWER("true %lld %lld", (long long)r->results[0].number,
                                      (long long)r->results[1].number)
                             : ANSWER("false %.*s", VIEW(r->results[0].value));
@@ -185,6 +188,15 @@ static const char *transfer(const char **a)
         {.op = KV_OP_GET, .key = kv_str(a[0])},
     };
     struct kv_txn txn = {&compare, ops, ops + 2, 1, 2, 1};
+
+    return submit(kv_transact(&txn), NULL);
+}
+
+static const char *pop(const char *key)
+{
+    struct kv_txn_op ops[] = {{.op = KV_OP_GET, .key = kv_str(key)},
+                              {.op = KV_OP_DEL, .key = kv_str(key)}};
+    struct kv_txn txn = {NULL, ops, NULL, 0, 2, 0};
 
     return submit(kv_transact(&txn), NULL);
 }
@@ -341,6 +353,9 @@ static const char *execute(const char *command, const char **a)
     }
     if (is(command, "transfer")) {
         return transfer(a);
+    }
+    if (is(command, "pop")) {
+        return pop(a[0]);
     }
     if (is(command, "watch")) {
         return watch_begin(a[0]);

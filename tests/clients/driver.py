@@ -176,6 +176,10 @@ class Driver:
             return words(result.succeeded, "lost")
         return words(result.succeeded, *(result.results if result else [result.results[0].value]))
 
+    def pop(self, key):
+        results = self.kv.txn(then=[op.get(key), op.delete(key)]).results
+        return words(len(results[0].value)) if results else "lost"
+
     def fill(self, prefix, count):
         for first in range(0, int(count), 100):
             self.kv.txn(then=[op.put(f"{prefix}{i:05}", "1") for i in range(first, min(first + 100, int(count)))])

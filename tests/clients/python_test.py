@@ -29,6 +29,8 @@ import kvd.aio
 
 NODE = os.environ["KVCTL_ENDPOINTS"]
 HOUR = 3600  # Nothing that a test leaves behind expires.
+NO_PATH = 404, {"error": "BAD_REQUEST"}
+HELLO = {"server": "kvd", "cluster": "1", "token": "t", "time": 10**12, "stamp_min": 0}
 kv = kvd.Client(NODE, timeout=60)
 
 
@@ -51,9 +53,12 @@ def revoke(lock):
 
 @contextlib.contextmanager
 def fake_node(response=None):
-    """An address that sends one response in pieces, or else is silent."""
+    """An address that passes hello on to the node and then sends one response in pieces, or else is silent."""
     def serve():
         with listener.accept()[0] as connection, contextlib.suppress(OSError):
+            with socket.create_connection(NODE.split(":")) as node:
+                node.sendall(connection.recv(65536))
+                connection.sendall(node.recv(65536))
             connection.recv(65536)
             for i in range(0, len(response), 7):
                 connection.sendall(response[i:i + 7])
@@ -65,15 +70,16 @@ def fake_node(response=None):
 
 
 @contextlib.contextmanager
-def scripted(*nodes, timeout=60, body_seconds=0, headers=""):
+def scripted(*nodes, timeout=60, body_seconds=0, headers="", hello=lambda: (200, HELLO)):
     """A client of functions that take a request's parameters, and return a status and the response's fields."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
-            status, fields = self.server.node(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            text = self.rfile.read(int(self.headers["Content-Length"]))
+            status, fields = hello() if self.path == "/v1/hello" else self.server.node(json.loads(text))
             body = json.dumps({"at": {}, "message": "", "outcome": "not_done", **fields})
             with contextlib.suppress(OSError):
-                self.wfile.write(f"HTTP/1.0 {status} -\r\n{headers}\r\n{body}".encode())
-            time.sleep(body_seconds)  # The body ends with the connection.
+                self.wfile.write(f"HTTP/1.0 {status} -\r\n{headers if text else ''}\r\n{body}".encode())
+            time.sleep(body_seconds if text else 0)  # The body ends with the connection.
 
     with contextlib.ExitStack() as stack:
         servers = [stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)) for _ in nodes]
@@ -177,6 +183,30 @@ class Blocking(unittest.TestCase):
                 with take("late", ttl=HOUR, raise_if_lost=raises) as lock:
                     revoke(lock)
             self.assertEqual(lock.lost_reason, "fenced")
+
+    def test_a_hold_that_has_ended_or_is_in_use_cannot_be_entered(self):
+        async def enter_twice(take):
+            async with take(kvd.aio.Client(NODE, timeout=60)) as hold:
+                with self.assertRaises(RuntimeError):
+                    await hold.__aenter__()
+            with self.assertRaises(kvd.Fenced):
+                await hold.__aenter__()
+
+        for take in (lambda c: c.lock("again", ttl=HOUR), lambda c: c.semaphore("again/s", 2, ttl=HOUR),
+                     lambda c: c.election("again", "me", ttl=HOUR), lambda c: c.lease("again", ttl=HOUR)):
+            with take(kv) as hold:
+                self.assertRaises(RuntimeError, hold.__enter__)
+            self.assertRaises(kvd.Fenced, hold.__enter__)
+            asyncio.run(enter_twice(take))
+        lock = kv.lock("again", ttl=HOUR)
+        with self.assertLogs("kvd"), suspended(HOUR):
+            self.assertRaises(kvd.Fenced, lock.__enter__)
+        self.assertEqual(state("again"), (0, 0))
+
+    def test_a_callers_idem_is_recognized_with_a_later_stamp(self):
+        for client, seconds in (kv, 0), (kv, 600), (kvd.Client(NODE, timeout=60), 0):
+            with suspended(seconds):
+                self.assertEqual(client.txn(then=[kvd.op.incr("once/a"), kvd.op.incr("once/b")], idem="once").results, [1, 1])
 
     def test_a_loss_does_not_hide_another_exception(self):
         with self.assertRaises(KeyError), kv.lock("hide", ttl=HOUR, raise_if_lost=True) as lock:
@@ -345,6 +375,78 @@ class Attempts(unittest.TestCase):
                 with listener.accept()[0] as connection, connection.makefile("rb") as file:
                     connection.settimeout(30)
                     self.assertIn(file.read()[:4], (b"POST", b""))
+
+
+class Stamps(unittest.TestCase):
+    """The keys a and c are in one group, and b is in another one whose time is a day earlier."""
+
+    def write(self, keys, refusal, **options):
+        """Returns the key of each request that was refused."""
+        def node(params):
+            key = kvd._data.decode(params["key"])
+            time_ms = HELLO["time"] - 86_400_000 * (key == "b")
+            if abs(params["stamp"] - time_ms) < 300_000:
+                return 200, {"rev": 1}
+            refused.append(key)
+            return 422, {"error": "SESSION_EXPIRED", **refusal(key, time_ms)}
+
+        refused = []
+        with scripted(node, **options) as client:
+            for key in keys:
+                client.put(key, "")
+        return "".join(refused)
+
+    def test_each_group_refuses_one_stamp(self):
+        def refusal(key, time_ms):
+            slots = [3300] if key == "b" else [15495, 7365]  # Of b, a and c.
+            return {"stamp": time_ms, "slots": sum(1 << slot for slot in slots).to_bytes(2048, "little").hex()}
+
+        self.assertEqual(self.write("ababcbc", refusal), "ba")
+
+    def test_an_older_node_states_the_time_in_its_message(self):
+        def refusal(_, time_ms):
+            return {"message": f"{time_ms} is the group's time in ms"}
+
+        with mock.patch("kvd._cluster.Cluster._bind_older", mock.AsyncMock(return_value="")):
+            self.assertEqual(self.write("abab", refusal, hello=lambda: NO_PATH), "ab")
+
+    def test_a_copy_with_a_long_idem_ttl_is_accepted_for_five_minutes(self):
+        for age_ms, expected_ms in (10**9, 86_100_000), (HOUR * 1000, HOUR * 1000):  # Of the cluster and the stamp.
+            with scripted(lambda p: (200, p), hello=lambda: (200, {**HELLO, "stamp_min": HELLO["time"] - age_ms})) as client:
+                stamp = client.call("kv.put", {"key": "k", "idem": "i", "idem_ttl_ms": 86_400_000})["stamp"]
+                self.assertAlmostEqual(HELLO["time"] - stamp, expected_ms, delta=60_000)
+
+    def test_a_callers_stamp_is_not_replaced(self):
+        with self.assertRaisesRegex(kvd.NotApplied, "SESSION_EXPIRED"):
+            kv.call("kv.put", {"key": "own stamp", "value": "", "stamp": 1})
+
+
+class Binding(unittest.TestCase):
+    def test_callers_that_start_together_share_one_hello(self):
+        def hello():
+            hellos.append(1)
+            time.sleep(0.1)
+            return 200, HELLO
+
+        hellos = []
+        with scripted(lambda _: (200, {"found": False}), hello=hello) as client, ThreadPoolExecutor(4) as pool:
+            with mock.patch("kvd._transport.GREETING_SECONDS", 60):
+                self.assertEqual((list(pool.map(client.get, "abcd")), hellos), ([None] * 4, [1]))
+
+    def test_an_older_node_is_checked_by_a_token_and_gets_no_field_cluster(self):
+        def older(params):
+            if "cluster" in params:
+                return 400, {"error": "BAD_REQUEST", "message": 'kv.get: unknown field "cluster"; the fields are:'}
+            if params == {"token": HELLO["token"]}:
+                return 400, {"error": "BAD_REQUEST", "message": message}
+            return 200, {"found": False}
+
+        message = "kv.txn: the transaction has no compare and no operation"
+        with scripted(older) as client:  # A load balancer has passed hello to a newer node.
+            self.assertIsNone(client.get("k"))
+        message, hellos = "option token belongs to another cluster or is corrupted", iter([(200, HELLO)])
+        with scripted(older, timeout=2, hello=lambda: next(hellos, NO_PATH)) as client:
+            self.assertRaises(kvd.OtherCluster, client.get, "k")
 
 
 class Follow(unittest.TestCase):

@@ -21,6 +21,11 @@ It understands HTTP and MessagePack-RPC. With TLS, only the first four faults wo
     slow         delays each response by 4 s
     narrow       sends each response at 100 bytes per second
     stalled      holds requests for keys until the fault ends
+    withheld     keeps requests for Proxy.deliver_late()
+    aged         makes the first stamp that the proxy sees an hour older, in all requests that have it
+    refusing     answers BAD_REQUEST, like a node before 0.7.0 that has not received the whole body
+    gateway      forwards requests, and replaces each response by a page with status 403
+    maintenance  answers with status 200 and JSON of its own
 
 Those after `mute` affect only requests for keys and locks.
 """
@@ -36,8 +41,11 @@ import time
 
 import msgpack
 
-REFUSALS = {"busy": (429, "BUSY"), "unavailable": (503, "NO_LEADER"), "partitioned": (503, "NO_LEADER")}
-FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", "slow", "narrow", "stalled", *REFUSALS}
+REFUSALS = {"busy": (429, "BUSY"), "unavailable": (503, "NO_LEADER"), "partitioned": (503, "NO_LEADER"),
+            "refusing": (408, "BAD_REQUEST")}
+FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", "slow", "narrow", "stalled", "withheld", "aged", "gateway",
+          "maintenance", *REFUSALS}
+HOUR_MS = 3_600_000
 VARYING = {"attempt", "deadline_ms", "wait_ms", "ack"}  # Between the attempts of one request.
 
 
@@ -83,6 +91,23 @@ def http_messages(sock):
             body = file.read(int(length[1]) if length else 0)
             method = re.match(rb"POST /v1/(\S+)", head) if body.rstrip().endswith(b"}") else None
             yield head + line + body, None, method[1].decode() if method else "", [], json.loads(body) if method else {}
+
+
+def with_options(data, **changes):
+    """Returns a request in which each of these options, if it has it, is replaced by change(value)."""
+    head, _, body = data.partition(b"\r\n\r\n")
+    is_http = data.startswith(b"POST")
+    message = json.loads(body) if is_http else msgpack.unpackb(data)
+    options = message if is_http else message[3][-1]
+    options.update({name: change(options[name]) for name, change in changes.items() if name in options})
+    if not is_http:
+        return msgpack.packb(message)
+    body = json.dumps(message).encode()
+    return re.sub(rb"(?i)(?<=content-length: )\d+", b"%d" % len(body), head) + b"\r\n\r\n" + body
+
+
+def page(status):
+    return b'HTTP/1.1 %d Page\r\nContent-Length: 18\r\n\r\n{"at":"lunchtime"}' % status
 
 
 def refusal(msgid, status, code):
@@ -141,6 +166,14 @@ class Link:
                     delay = options.get("deadline_ms", 5000) / 1000 if fault == "partitioned" else 0
                     spawn(client.sendall, refusal(msgid, *REFUSALS[fault]), after=delay)
                     continue
+                if fault == "maintenance":
+                    client.sendall(page(200))
+                    continue
+                if fault == "withheld":
+                    self.proxy.withheld.append((self.node_port, data))
+                    continue
+                if fault == "aged":
+                    data = with_options(data, stamp=self.proxy.age)
                 while self.fault == "stalled" and method.startswith("kv."):
                     time.sleep(0.1)
                 pending[msgid] = method, repr([params, sorted(o for o in options.items() if o[0] not in VARYING)])
@@ -156,6 +189,8 @@ class Link:
                     return
                 if request and self.fault == "slow":
                     spawn(client.sendall, data, after=4)
+                elif request and self.fault == "gateway":
+                    client.sendall(page(403))
                 elif request and self.fault == "narrow":
                     began = time.monotonic()
                     for at in range(0, len(data), 25):
@@ -175,6 +210,7 @@ class Proxy:
     def __init__(self):
         self.links, self.unanswered, self.mutex = [], set(), threading.Lock()
         self.planned = {"connection": [], "request": []}
+        self.withheld, self.first_stamp = [], None
 
     def open(self, node_ports):
         self.balancer = listen((self.BALANCER, 0), lambda c: min(self.links, key=lambda x: x.fault != "none").serve(c))
@@ -194,7 +230,18 @@ class Proxy:
         self.unanswered ^= {request}
         return request not in self.unanswered
 
+    def age(self, stamp):
+        self.first_stamp = self.first_stamp or stamp
+        return stamp - HOUR_MS if stamp == self.first_stamp else stamp
+
     # ---- the commands of scenarios ----
+
+    def deliver_late(self):
+        """Sends the withheld write as if an hour had passed: its stamp is older, and its result is not found."""
+        port, data = self.withheld.pop()
+        with socket.create_connection(("127.0.0.1", port)) as node:
+            node.sendall(with_options(data, stamp=lambda ms: ms - HOUR_MS, idem=lambda key: key[::-1], session=lambda n: n ^ 1))
+            return "refused" if b"SESSION_EXPIRED" in node.recv(65536) else "accepted"
 
     def fault(self, fault, *numbers):
         """Sets the fault of these links, or of all."""

@@ -17,6 +17,7 @@ from ._errors import (
     Fenced,
     LockTimeout,
     NotApplied,
+    OtherCluster,
     OutcomeUnknown,
     TooLarge,
     Unavailable,
@@ -29,5 +30,5 @@ __all__ = [
     "Client", "Session", "Lock", "Lease", "Fence", "Stream", "Cache", "Watch", "compare", "op",
     "Event", "Item", "Page", "Snapshot", "TxnResult", "Level", "Reason",
     "Error", "NotApplied", "OutcomeUnknown", "Cancelled", "Compacted", "Conflict", "Denied",
-    "Fenced", "LockTimeout", "TooLarge", "Unavailable",
+    "Fenced", "LockTimeout", "OtherCluster", "TooLarge", "Unavailable",
 ]

@@ -1,4 +1,4 @@
-"""The addresses of an endpoint: name lookups, health and idle connections.
+"""The addresses of an endpoint: name lookups, identity, health and idle connections.
 
 Threads share these objects without a mutex. A race costs at most an attempt or a connection.
 """
@@ -16,6 +16,7 @@ from ._io import IO, Flag, Gate, chance, log, now
 
 HANDSHAKES = 64  # Of long polls, at a time. Thousands at once would delay the client's other requests.
 IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections without notice.
+OLDER_SECONDS = 60.0  # How long the identity of a node before 0.7.0 is trusted. It does not check requests.
 IDLE_KEPT, SURPLUS_SECONDS = 8, 3.0  # Further idle connections close after this time.
 
 
@@ -24,10 +25,24 @@ class Address:
         self.endpoint = endpoint
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
         self.openings = Gate(HANDSHAKES)
+        self.greetings = Gate(1)
+        self.is_older = False  # It has refused the field `cluster`, and was not identified since.
+        self._cluster, self._identified_at = "", -math.inf
         self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
         self._idle: deque[Connection] = deque()  # The most recently used one is last.
         self._closed_at = -math.inf
         self._is_trimming = False
+
+    def cluster(self) -> str | None:
+        """The field `cluster` for its requests, "" if it takes none, or None if the node must be identified first."""
+        return self._cluster or ("" if now() - self._identified_at < OLDER_SECONDS else None)
+
+    def identify(self, cluster: str) -> str:
+        self._cluster, self._identified_at, self.is_older = cluster, now(), False
+        return cluster
+
+    def expect_older(self) -> None:
+        self._identified_at, self.is_older, self._cluster = -math.inf, True, ""
 
     def succeed(self, sent: float) -> None:
         if -math.inf < self.failed_at <= sent:
@@ -38,13 +53,14 @@ class Address:
         """Also drops the connections, so that a load balancer can choose another node."""
         if self.failed_at == -math.inf:
             log.info("avoiding %s: %s", self.endpoint.name, why)
-        self.failed_at = now()
+        self.failed_at, self._identified_at = now(), -math.inf
         self.close_idle()
 
     def take(self) -> Connection | None:
         self.close_idle(IDLE_SECONDS)
         with contextlib.suppress(IndexError):
             while not (connection := self._idle.pop()).is_alive():
+                self._identified_at = -math.inf  # Another process may have the address now.
                 connection.close()
             return connection
         return None
@@ -75,7 +91,7 @@ class Address:
 
     def close(self) -> None:
         """Closes the idle connections now, and the others after their response."""
-        self._closed_at = now()
+        self._closed_at, self._identified_at = now(), -math.inf
         self.close_idle()
 
 

@@ -6,9 +6,11 @@ import time
 
 from ._addresses import Address
 from ._data import Json, encode
-from ._errors import BY_CODE, Error, NotApplied, OutcomeUnknown, Unavailable
+from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
 from ._io import IO, Nested, Stopped, chance, now
-from ._transport import REQUESTS_MAX, Attempt, Reply, Transport
+from ._reply import Reply
+from ._stamp import NO_TIME, Stamp
+from ._transport import REQUESTS_MAX, Attempt, Transport
 
 REST_SECONDS = 5.0  # From the failure of an address until a read probes it.
 PROBE_SECONDS = 0.2
@@ -16,10 +18,24 @@ SILENCE_SECONDS = 0.05  # An attempt that is cancelled after this time counts ag
 BURST_CALLERS = 4
 CORRECTIONS_MAX = 8
 TRUNCATIONS_MAX = 3  # Later responses do not extend the timeout of a stream.
-# These errors are the outcome of every attempt of a write, not only of the last one.
-FINAL_CODES = {"BAD_REQUEST", "OVERFLOW", "TOO_LARGE", "CROSS_SLOT"}
 # These count against the address. BUSY (429) does not: a group's leader returns it through any node.
 FAILURE_STATUSES = {0, 401, 408, 500, 502, 503, 504}
+
+
+def _is_final(reply: Reply) -> bool:
+    """Whether an error is the outcome of every attempt of a write. Proxies and older nodes refuse what others accept."""
+    return reply.get("final") is True or reply["error"] == "OVERFLOW"
+
+
+def _lacks_results(method: str, params: Json, reply: Reply) -> bool:
+    """Whether this is a duplicate without values that the response to the original has."""
+    if not reply.get("repeated"):
+        return False
+    if method == "kv.txn":
+        return bool(params.get("then" if reply["succeeded"] else "else")) and not reply["results"]
+    if method == "kv.cas":
+        return not reply["swapped"] and reply.get("value") is None and bool(reply.get("rev"))
+    return method == "kv.getset"
 
 
 class Attempts:
@@ -44,9 +60,9 @@ class Call:
     """A request that is safe to repeat. The time for which a node may hold it does not count toward `timeout`."""
 
     def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
-                 write: bool = False, attempts: Attempts | None = None) -> None:
+                 write: bool = False, attempts: Attempts | None = None, stamp: Stamp | None = None) -> None:
         self._transport, self._io, self._method, self._params = transport, io, method, params
-        self._timeout, self._is_write, self._attempts = timeout, write, attempts
+        self._timeout, self._is_write, self._attempts, self._stamp = timeout, write, attempts, stamp
         self._node_seconds: float = (params.get("deadline_ms") or math.inf) / 1000
         self._wait: float = (params.get("wait_ms") or 0) / 1000
         self._hold, self._wait_until = 0.0, now() + self._wait
@@ -63,7 +79,9 @@ class Call:
         self._refusals: dict[Address, Error] = {}  # Errors that another node may not have.
         self._failure = Unavailable("CONNECT", f"{method} was not sent")
         self._result: Reply | Error | None = None  # No further attempt starts, but an open one can replace it.
-        self._was_sent = self._is_admitted = self._may_be_applied = False
+        self._stamp_refusal: Error | None = None
+        self._foreign: dict[str, str] = {}  # The message for each endpoint that belongs to another cluster.
+        self._was_sent = self._is_admitted = self._may_be_applied = self._is_final = False
 
     async def run(self) -> Reply:
         if self._is_poll or self._method == "lock.keepalive":
@@ -85,6 +103,7 @@ class Call:
                         attempt.task.step(ready)
                     if attempt.task.is_done and (reply := self._finish(attempt)):
                         return reply
+                self._replace_refused_stamp()
             for attempt in self._open:
                 self._record(attempt, attempt.unanswered())
                 if now() >= attempt.overdue_at(now()):
@@ -101,10 +120,22 @@ class Call:
                 attempt.task.close()
         if isinstance(self._result, Reply):
             return self._result
-        error = self._result or (self._refusals.popitem()[1] if self._refusals and not self._is_admitted else self._failure)
-        if self._is_write and self._may_be_applied and error.code not in FINAL_CODES:
+        error = self._result or self._error_at_timeout()
+        if self._is_write and self._may_be_applied and not self._is_final:
             raise OutcomeUnknown("UNKNOWN", f"the write may have been applied; its last attempt got {error}")
         raise error
+
+    def _error_at_timeout(self) -> Error:
+        if self._is_admitted:
+            return self._failure
+        if self._refusals:
+            return self._refusals.popitem()[1]
+        if not self._foreign:
+            return self._failure
+        # While an endpoint is merely down, the client's cluster may return there.
+        is_replaced = self._foreign.keys() == set(self._transport.config.nodes)
+        message = self._foreign.popitem()[1]
+        return OtherCluster("OTHER_CLUSTER", message) if is_replaced else Unavailable("CONNECT", message)
 
     def _left(self) -> float:
         may_extend = self._is_stream and self._truncations < TRUNCATIONS_MAX
@@ -113,10 +144,10 @@ class Call:
         return self._deadline + (self._hold if self._was_sent else 0) - self._io.clock()
 
     def _has_unanswered(self) -> bool:
-        return any(attempt.is_sent for attempt in self._open)
+        return any(attempt.may_apply for attempt in self._open)
 
     def _is_decided(self) -> bool:
-        if isinstance(self._result, Error) and (not self._is_write or self._result.code in FINAL_CODES):
+        if isinstance(self._result, Error) and (not self._is_write or self._is_final):
             return True
         return self._result is not None and not self._has_unanswered()
 
@@ -160,7 +191,7 @@ class Call:
         wait = min(max(self._wait_until - now(), 0), self._node_seconds)
         if not self._rounds:
             self._hold = min(self._hold + wait, self._wait)
-        self._open.append(Attempt(self._transport.config, address, self._method, self._body,
+        self._open.append(Attempt(self._transport, address, self._method, self._params, self._body,
                                   wait=wait, share=share, is_poll=self._is_poll, is_probe=bool(rested)))
         self._round.append(self._open[-1])
 
@@ -178,7 +209,7 @@ class Call:
             share = least  # The deadline of an enclosing asyncio.timeout() is unknown.
         return max(share, least, min(1.5 * self._transport.latency, left / 2))
 
-    def _body(self) -> bytes:
+    def _body(self, attempt: Attempt) -> bytes:
         if self._left() <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
             raise TimeoutError("no connection in time")
         self._was_sent, params = True, dict(self._params)
@@ -189,6 +220,10 @@ class Call:
             if not self._number or not self._has_unanswered():  # Of overlapping attempts, only one takes effect.
                 self._number = self._attempts.next()
             params["attempt"] = self._number
+        if self._stamp:
+            params["stamp"] = attempt.stamp = self._stamp.take()
+        if attempt.cluster:
+            params.setdefault("cluster", attempt.cluster)
         return json.dumps(params, default=encode).encode()
 
     # Responses
@@ -211,11 +246,13 @@ class Call:
             self._transport.latency = min(now() - attempt.began, self._timeout - self._left())
         self._transport.has_reached, reply.is_repeated = True, self._may_be_applied or self._has_unanswered()
         self._result = reply
+        if _lacks_results(self._method, self._params, reply) and self._has_unanswered():
+            return None
         # A later attempt may have taken over the wait for a lock. Closing its connection would leave the queue.
         return None if reply.get("place") and self._open[index:] else reply
 
     def _record(self, attempt: Attempt, reply: Reply) -> None:
-        self._may_be_applied |= reply["outcome"] != "not_done"
+        self._may_be_applied |= attempt.may_apply and reply["outcome"] != "not_done"
         if reply.status or not self._is_admitted:  # A node's error says more than a missing response.
             self._failure = Unavailable(reply["error"], self._describe(attempt, reply))
 
@@ -227,6 +264,8 @@ class Call:
         error = BY_CODE.get(code, NotApplied)(code, self._describe(attempt, reply))
         if reply.status in FAILURE_STATUSES:
             attempt.address.fail(reply["message"])
+        if isinstance(self._result, Reply):  # No error of another attempt changes that.
+            return
         if self._wait and code in ("TIMEOUT", "UNKNOWN"):
             self._node_seconds *= 2  # A commit takes longer than the poll.
         if self._attempts and "attempt" in reply:
@@ -235,6 +274,11 @@ class Call:
             self._round = [a for a in self._round if a is not attempt]
             if self._corrections == CORRECTIONS_MAX:
                 self._attempts = None  # The nodes' clocks disagree. Mutual exclusion needs none of them.
+        elif self._stamp and attempt.is_sent and "stamp" in reply:
+            self._stamp.note_refusal(attempt.stamp, reply["stamp"], bytes.fromhex(reply.get("slots", "")), reply.sent)
+            self._judge_stamp(attempt, error)
+        elif code == "OTHER_CLUSTER":  # A load balancer may choose a node of the right cluster next time.
+            self._foreign[attempt.address.endpoint.name] = error.message
         elif reply.status == 401 and attempt.is_reused:  # A new connection reloads the credentials.
             self._round = [a for a in self._round if a is not attempt]
         elif reply.status == 401 or code in ("COMPACTED", "TLS"):
@@ -242,5 +286,19 @@ class Call:
         elif reply.status == 429 or reply.status in FAILURE_STATUSES:
             self._is_admitted |= reply.status != 0
             self._pause(2 * reply.get("retry_after_ms", 0) / 1000)
-        else:
-            self._result = error
+        elif not self._is_final:
+            self._result, self._is_final = error, _is_final(reply)
+
+    def _judge_stamp(self, attempt: Attempt, error: Error) -> None:
+        self._is_admitted, self._corrections = True, self._corrections + 1
+        if self._corrections <= CORRECTIONS_MAX:  # Later ones wait for the next round.
+            self._round = [a for a in self._round if a is not attempt]
+        if attempt.stamp != NO_TIME and self._result is None:
+            self._result = self._stamp_refusal = error
+
+    def _replace_refused_stamp(self) -> None:
+        """An attempt that may have been applied could be applied again with a new stamp, once its result has expired."""
+        is_refused = self._result is not None and self._result is self._stamp_refusal
+        if self._stamp and is_refused and not self._may_be_applied and not self._has_unanswered():
+            self._stamp.replace()
+            self._result = None

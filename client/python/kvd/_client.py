@@ -128,6 +128,7 @@ class _Holder:
         run(self._hold.release())
 
     def __enter__(self) -> Self:
+        run(self._hold.enter())
         return self
 
     def __exit__(self, _kind: object = None, error: BaseException | None = None, _trace: object = None, /) -> None:

@@ -112,3 +112,14 @@ class TxnResult(NamedTuple):
 
     def __bool__(self) -> bool:
         return self.succeeded
+
+
+def first_key(params: Json) -> bytes:
+    """The first key, prefix or lock name of a request, or b"" if it has none or is malformed."""
+    try:
+        entries = params.get("compare") or params.get("then") or params.get("else")
+        names = (params.get(name) for name in ("key", "prefix", "name", "begin"))
+        key = entries[0][1] if entries else next(filter(None, names), "")
+        return base64.b64decode((key if isinstance(key, dict) else encode(key))["b64"])
+    except (LookupError, TypeError, ValueError):
+        return b""

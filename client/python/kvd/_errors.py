@@ -25,6 +25,10 @@ class Unavailable(NotApplied):
     """No node could serve the request before its timeout."""
 
 
+class OtherCluster(NotApplied):
+    """All endpoints belong to another cluster than the one that the client first reached."""
+
+
 class Fenced(NotApplied):
     """The lock or lease is no longer held."""
 

@@ -15,8 +15,8 @@ from ._call import Attempts, Call
 from ._data import Data, Json, TxnResult, encode, milliseconds, present
 from ._errors import Cancelled, Denied, Error, Fenced, LockTimeout, Unavailable
 from ._io import CLOCK_CHECK_SECONDS, IO, Flag, Stopped, after, log, now
+from ._reply import Reply
 from ._requests import Change, Changes, Requests
-from ._transport import Reply
 from .compare import Compare
 
 Reason = Literal["released", "expired", "fenced", "denied", "abandoned"]
@@ -79,7 +79,7 @@ class Hold:
         self._stops = client._stops()
         self._owner = {"name": encode(name), "owner": uuid.uuid4().hex}
         self._attempts = Attempts()
-        self._is_released = False
+        self._is_entered = self._is_released = False
 
     @property
     def is_own(self) -> bool:
@@ -180,6 +180,19 @@ class Hold:
             raise
         if was_held and reply and not reply["released"] and not reply.is_repeated:
             self.lost.end("fenced", "it had expired or was revoked before its release", overrule=True)
+
+    async def enter(self) -> None:
+        """Raises Fenced instead of letting a `with` block begin without the lock."""
+        if self._is_released:
+            raise Fenced("FENCED", f"{self.name!r} was released; acquire it again for each with block")
+        # A forked child does not see its parent's renewals.
+        if self.is_own and self.lost.is_set():
+            await self.release()  # No __exit__ follows, and the cluster may still count the lock as held.
+            raise self.lost.error()
+        # The end of an inner block would release the lock under the outer one.
+        if self.is_own and self._is_entered:
+            raise RuntimeError(f"{self.name!r} is already in use by a with block; acquire it again for each block")
+        self._is_entered = True
 
     async def exit(self, cause: BaseException | None) -> None:
         await self.release(cause)

@@ -13,6 +13,7 @@ from ._call import Attempts, Call
 from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds, present
 from ._errors import Conflict, NotApplied, OutcomeUnknown
 from ._io import IO, Flag, Gate, Self, chance, now
+from ._stamp import Stamp
 from ._transport import Transport
 from .compare import Compare, rev
 
@@ -96,12 +97,16 @@ class Requests:
         if params.get("level") == "session" and "token" not in params:
             raise ValueError("a session read needs a session; use Client.session()")
         writes_keys = _writes_keys(method, params)
-        if writes_keys and params.get("idem") is None and params.get("session") is None:
-            params["idem"] = uuid.uuid4().hex
+        stamp = None
+        if writes_keys and params.get("session") is None:
+            if params.get("idem") is None:
+                params["idem"] = uuid.uuid4().hex
+            if params.get("stamp") is None:
+                stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
         return await Call(self._transport, self._io, method, params, self._timeout,
-                          write=writes_keys or method.endswith(LOCK_WRITES),
+                          write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp,
                           attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 
     async def _call(self, method: str, params: Json) -> Json:

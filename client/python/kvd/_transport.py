@@ -5,46 +5,23 @@ import os
 import re
 import weakref
 from collections.abc import Callable
-from typing import Any
 
 from ._addresses import Address, Endpoint
+from ._cluster import OLD_UNKNOWN_FIELD, Cluster
 from ._config import Config
+from ._data import Json
 from ._errors import Error
 from ._http import Connection
 from ._io import Gate, Nested, Task, chance, log, now
+from ._reply import Reply, reply_of
+from ._stamp import NO_TIME
 from ._tls import is_refusal
 
 REQUESTS_MAX = 128  # In flight, besides long polls and renewals.
 LOOKUP_SECONDS = 0.1  # How long an attempt waits for the name server if it has an earlier answer.
 WARNING_SECONDS = 30.0
-# Nodes before 0.6.0 have these fields only as a number at the start of the message.
-OLD_PHRASES = {"retry_after_ms": " ms:",
-               "attempt": " is (the node's time in micro|a later attempt|the latest forgotten attempt)"}
+GREETING_SECONDS = 1.0  # How long an attempt waits while another one identifies its address.
 NESTED = Nested()
-
-
-class Reply(dict[str, Any]):
-    status = 0  # 0 without a valid response.
-    sent = 0.0  # When the attempt that got this reply was sent.
-    is_repeated = False  # Another attempt may have been applied.
-
-
-def _reply_of(status: int, text: bytes) -> Reply:
-    reply = Reply(json.loads(text) if text.startswith(b"{") else {})
-    if status == 200:
-        is_valid = "at" in reply or "pos" in reply
-    else:
-        is_valid = all(isinstance(reply.get(field), str) for field in ("error", "message", "outcome"))
-    if not is_valid:
-        return Reply(error="CONNECT", message=f"status {status} is not a response of a node's client port",
-                     outcome="not_done" if 400 <= status < 500 else "unknown")
-    if status != 200:
-        reply["message"] = reply["message"].replace("https://", "kvds://")
-        for field, phrase in OLD_PHRASES.items():
-            if found := re.match(r"(\d{1,20})" + phrase, reply["message"]):
-                reply.setdefault(field, int(found[1]))
-    reply.status = status
-    return reply
 
 
 def _close(by_process: dict[int, list[Endpoint]]) -> None:
@@ -59,6 +36,7 @@ class Transport:
 
     def __init__(self, config: Config, ordered: bool) -> None:
         self.config = config
+        self.cluster = Cluster()
         self.gate = Gate(REQUESTS_MAX)
         self.hot_keys = weakref.WeakValueDictionary[str, Gate]()  # After a conflict, their updates take turns.
         self.latency = 0.0  # Of the last successful attempt that was no long poll.
@@ -86,16 +64,22 @@ class Transport:
 class Attempt:
     """One sending of a request to one address. It has no timeout: its Call closes the task.
 
-    A node may hold it for `wait`. `body` is called once the connection is open.
+    A node may hold it for `wait`. `body` is called once the node is known to be of the client's cluster.
     """
 
-    def __init__(self, config: Config, address: Address, method: str, body: Callable[[], bytes], *,
-                 wait: float, share: float, is_poll: bool, is_probe: bool) -> None:
+    def __init__(self, transport: Transport, address: Address, method: str, params: Json,
+                 body: Callable[["Attempt"], bytes], *, wait: float, share: float, is_poll: bool, is_probe: bool) -> None:
         self.address, self.began, self.wait, self.is_probe = address, now(), wait, is_probe
-        self._config, self._share, self._is_poll = config, share, is_poll
+        self._config, self._cluster, self._share, self._is_poll = transport.config, transport.cluster, share, is_poll
         self._connection = address.take()
         self.is_reused, self.is_sent = self._connection is not None, False
-        self.task = Task(self._run(method, body))
+        self.cluster, self.stamp = "", 0  # The fields that the client has added to the request.
+        self._is_spent = False  # The connection takes no further request.
+        self.task = Task(self._run(method, params, body))
+
+    @property
+    def may_apply(self) -> bool:
+        return self.is_sent and self.stamp != NO_TIME
 
     def overdue_at(self, deadline: float) -> float:
         transfer = self._connection.transfer if self._connection else None
@@ -112,13 +96,14 @@ class Attempt:
         why = "no connection in time" if self.address.target else f"cannot resolve {endpoint.host}: {endpoint.lookup_error}"
         return Reply(error="CONNECT", message=why, outcome="not_done")
 
-    async def _run(self, method: str, body: Callable[[], bytes]) -> Reply:
+    async def _run(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
         try:
-            self._connection = self._connection or await self._open()
-            request = self._request(method, body())
-            self.is_sent, sent = True, now()
-            reply = _reply_of(*await self._connection.exchange(NESTED, request))
-            reply.sent = sent
+            reply = await self._send(method, params, body)
+            if self.cluster and reply.status == 400 and OLD_UNKNOWN_FIELD in reply["message"]:
+                # The address now leads to an older node, as a load balancer does during an upgrade.
+                self.is_sent = False
+                self.address.expect_older()
+                reply = await self._send(method, params, body)
             return reply
         except (OSError, ValueError) as error:
             return Reply(error="TLS" if is_refusal(error) else "CONNECT", message=str(error) or type(error).__name__,
@@ -126,6 +111,46 @@ class Attempt:
         finally:
             if self._connection is not None:
                 self.address.give(self._connection)
+
+    async def _send(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
+        await self._connect()
+        cluster = await self._identify(params)
+        if isinstance(cluster, Reply):
+            return cluster
+        self.cluster = cluster
+        connection = await self._connect()
+        request = self._request(method, body(self))
+        self.is_sent = True
+        return await self._exchange(connection, method, request)
+
+    async def _identify(self, params: Json) -> str | Reply:
+        if (cluster := self.address.cluster()) is not None:
+            return cluster
+        with self.address.greetings.place() as turn:  # Callers that start together share one hello.
+            await NESTED.sleep(now() + min(self._share / 2, GREETING_SECONDS), turn)
+            if (cluster := self.address.cluster()) is not None:
+                return cluster
+            return await self._cluster.identify(self.address, self._ask, params, self._share / 2)
+
+    async def _ask(self, method: str, params: Json) -> Reply:
+        connection = await self._connect()
+        # Without a body, a node that lacks the path keeps the connection open.
+        reply = await self._exchange(connection, method, self._request(method, json.dumps(params).encode() if params else b""))
+        connection.transfer = None  # This was no progress of the request itself.
+        return reply
+
+    async def _exchange(self, connection: Connection, method: str, request: bytes) -> Reply:
+        sent = now()
+        reply = reply_of(method, *await connection.exchange(NESTED, request))
+        reply.sent, self._is_spent = sent, not connection.is_reusable
+        return reply
+
+    async def _connect(self) -> Connection:
+        if self._connection and self._is_spent:
+            self._connection.close()
+            self._connection, self._is_spent = None, False
+        self._connection = self._connection or await self._open()
+        return self._connection
 
     async def _open(self) -> Connection:
         endpoint = self.address.endpoint

@@ -188,6 +188,7 @@ class _Holder:
         await self._hold.release()
 
     async def __aenter__(self) -> Self:
+        await self._hold.enter()
         return self
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
@@ -235,7 +236,7 @@ class Acquisition(Coroutine[Any, Any, H]):
 
     async def __aenter__(self) -> H:
         self._holder = await self._coroutine
-        return self._holder
+        return await self._holder.__aenter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         await self._holder.__aexit__(kind, error, trace)

@@ -154,6 +154,12 @@ func keys(ctx context.Context, command string, a []string) (any, error) {
 		}
 		item, err := kv.Session(session.Token()).Get(ctx, a[0])
 		return item.Value, err
+	case "pop":
+		r, err := kv.Txn(ctx, kvd.Txn{Then: []kvd.Op{kvd.OpGet(a[0]), kvd.OpDelete(a[0])}})
+		if r.Results == nil {
+			return "lost", err
+		}
+		return len(r.Results[0].Value), err
 	case "transfer":
 		n := number(a[2])
 		r, err := kv.Txn(ctx, kvd.Txn{If: []kvd.Compare{kvd.Number(a[0], ">=", n)},
