@@ -1,6 +1,7 @@
 /* server/lock/deadlock.c - polls groups for lock waits and cancels deadlock victims. */
 #include "server/lock/deadlock.h"
 
+#include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/apply/fields.h"
 #include "server/group/group.h"
@@ -17,10 +18,13 @@ enum {
 /* Exists from the first notification until no group has waits with `under`. */
 struct deadlock {
     uint64_t groups[NODE_GROUP_WORDS]; /* The groups to poll in the next round. */
-    struct buf before, now;            /* The replies of the last two rounds. */
-    uint32_t in_flight;                /* Polls and cancellations in flight. */
-    bool is_round;                     /* `now` has not been analyzed yet. */
-    uint64_t next_ms;                  /* When the next round is due. */
+    uint64_t
+        unpolled[NODE_GROUP_WORDS]; /* The groups that this round has yet to poll. */
+    bool was_busy;                  /* The latest reply was BUSY. */
+    struct buf before, now;         /* The replies of the last two rounds. */
+    uint32_t in_flight;             /* Polls and cancellations in flight. */
+    bool is_round;                  /* `now` has not been analyzed yet. */
+    uint64_t next_ms;               /* When the next round is due. */
 };
 
 /* Sends `lock.waits` to a group, as subrequest_group() does. */
@@ -86,6 +90,7 @@ static void on_reply(struct node *n, void *owner, const struct rpc_reply *reply)
 
     KV_ASSERT(d->in_flight > 0);
     d->in_flight--;
+    d->was_busy = reply->error == KV_EBUSY;
     if (reply->error == 0 && reply->value.len > 0) {
         deadlock_on_notify(n, reply->at.group);
         buf_append_bytes(&d->now, reply->value);
@@ -95,24 +100,39 @@ static void on_reply(struct node *n, void *owner, const struct rpc_reply *reply)
     }
 }
 
-static void round_begin(struct node *n, struct deadlock *d)
+/* Polls the remaining groups of the round. Returns false if there was none. */
+static bool round_poll(struct node *n, struct deadlock *d)
 {
     static const uint8_t body[] = {DEADLOCK_LIST};
-    uint64_t groups[NODE_GROUP_WORDS];
-    struct buf oldest = d->before;
+    bool has_polled = false;
     uint32_t cursor = 0;
     group_id group;
+
+    while (node_bits_next(d->unpolled, &cursor, &group)) {
+        has_polled = true;
+        d->was_busy = false;
+        d->in_flight++;
+        deadlock_send(n, group, kv_bytes(body, sizeof body), on_reply, d);
+        /* Waiters may fill the node's request pool. The other polls then go first, or
+         * the same groups would be missing from every round. */
+        if (d->was_busy && d->in_flight > 0) {
+            break;
+        }
+        d->unpolled[group / 64] &= ~((uint64_t)1 << (group % 64));
+    }
+    return has_polled;
+}
+
+static void round_begin(struct node *n, struct deadlock *d)
+{
+    struct buf oldest = d->before;
 
     d->before = d->now;
     d->now = oldest;
     buf_reset(&d->now);
-    memcpy(groups, d->groups, sizeof groups);
-    memset(d->groups, 0, sizeof groups);
-    while (node_bits_next(groups, &cursor, &group)) {
-        d->is_round = true;
-        d->in_flight++;
-        deadlock_send(n, group, kv_bytes(body, sizeof body), on_reply, d);
-    }
+    memcpy(d->unpolled, d->groups, sizeof d->groups);
+    memset(d->groups, 0, sizeof d->groups);
+    d->is_round = round_poll(n, d);
 }
 
 static void victim_cancel(struct node *n, struct deadlock *d,
@@ -162,7 +182,11 @@ void deadlock_tick(struct node *n)
     if (meta == NULL || !group_is_leader(meta)) {
         deadlock_free(n);
     } else if (d->is_round) {
-        round_analyze(n, d);
+        bool has_polled = round_poll(n, d);
+
+        if (!has_polled) {
+            round_analyze(n, d);
+        }
     } else {
         round_begin(n, d);
         if (!d->is_round) {

@@ -220,6 +220,43 @@ static void a_deadlock_outside_a_full_round_is_found_later(void **state)
     assert_true(heard(f, second, RPC_LOCK_ACQUIRE) && !f->reply.acquired);
 }
 
+/* The cycle has a lock in each group. Its waiters leave room for one more request at the
+ * leader of meta, which therefore cannot poll two groups at once. */
+static void a_node_with_room_for_one_poll_finds_a_deadlock(void **state)
+{
+    enum {
+        GROUPS = 4
+    };
+    struct fixture *f = *state;
+    struct net_client *waiters[GROUPS];
+    char names[GROUPS][16];
+    uint64_t tokens[GROUPS];
+    uint32_t leader, victims = 0;
+
+    for (uint32_t i = 1; i <= 3; i++) {
+        net_kill(f->net, i);
+        f->net->nodes[i].config.requests_max = GROUPS + 1;
+        assert_int_equal(net_start(f->net, i), 0);
+    }
+    assert_true(net_run_until(f->net, net_is_ready, NULL, 20000));
+    f->client = net_connect(f->net, 1);
+    for (uint32_t i = 0, k = 0; i < GROUPS; i++) {
+        do {
+            (void)snprintf(names[i], sizeof names[i], "l%u", k++);
+        } while (group_of(f, names[i]) != i + 1);
+        tokens[i] = hold(f, names[i], names[i]);
+    }
+    leader = net_leader(f->net, 0);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        waiters[i] = want(f, leader, names[(i + 1) % GROUPS], names[i], tokens[i]);
+    }
+    net_run_ms(f->net, 5000);
+    for (uint32_t i = 0; i < GROUPS; i++) {
+        victims += heard(f, waiters[i], RPC_LOCK_ACQUIRE);
+    }
+    assert_int_equal(victims, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -229,6 +266,7 @@ int main(void)
         CASE(a_deadlock_ends_though_any_node_dies),
         CASE(followers_hear_of_the_next_holder_and_of_none),
         CASE(a_follower_goes_to_the_next_leader_of_the_group),
+        CASE(a_node_with_room_for_one_poll_finds_a_deadlock),
         ALONE(a_deadlock_outside_a_full_round_is_found_later),
     };
 
