@@ -1,9 +1,8 @@
-/* server/clock.h - extrapolates a group's time from its last log entry.
+/* server/clock.h - extrapolates a group's time with the machine's monotonic clock.
  *
- * Log entries carry the group's time. The leader continues from the last entry's time,
- * adding the monotonic time since it received that entry. Group time therefore never
- * advances faster than real time, whichever replica leads. It lags by the time that the
- * entry spent in transit.
+ * Log entries carry the time of their leader's clock. Every replica keeps such a clock,
+ * and a new leader continues with its own. server/feature/README.md describes how the
+ * replicas set their clocks.
  *
  * Threads:  any; pure. */
 #ifndef KV_SERVER_CLOCK_H
@@ -14,6 +13,9 @@
 struct clock {
     uint64_t time_ms;   /* The group's time; 0 if it is unknown. */
     uint64_t steady_ms; /* The monotonic clock's reading at `time_ms`. */
+    /* A Raft term since which no time is missing. 0: the time is that of an entry of
+     * unknown age. */
+    uint64_t origin;
 };
 
 /* Returns the group's time at the monotonic time `steady_ms`, or 0 if it is unknown. */

@@ -1,7 +1,10 @@
 /* server/times.c - saves the groups' clocks in the store's note "group-times".
  *
  *   u8 version, u64 id of the monotonic clock
- *   per group: u16 id, u64 term, u64 group time in ms, u64 monotonic time in ms */
+ *   per group: u16 id, u64 term, u64 group time in ms, u64 monotonic time in ms
+ *
+ * The id has the bit TIMES_NO_ORIGIN if the clock has no origin. kvd 0.6.0 skips such a
+ * group. */
 #include "server/times.h"
 
 #include "common/base/err.h"
@@ -10,6 +13,7 @@
 
 enum {
     TIMES_VERSION = 1,
+    TIMES_NO_ORIGIN = 0x8000,
     TIMES_HEAD_BYTES = 1 + 8,
     TIMES_GROUP_BYTES = 2 + 8 + 8 + 8,
     TIMES_BYTES_MAX = TIMES_HEAD_BYTES + KV_GROUPS_MAX * TIMES_GROUP_BYTES,
@@ -21,7 +25,7 @@ _Static_assert((int)TIMES_BYTES_MAX <= (int)STORE_NOTE_BYTES_MAX,
 static const char times_name[] = "group-times";
 
 struct saved {
-    raft_term term; /* Term of the entry that the time came from. */
+    raft_term term; /* Of the leader whose clock it follows. */
     struct clock clock;
 };
 
@@ -52,11 +56,14 @@ static void clocks_load(struct node *n, struct times *t)
         return;
     }
     while (f.left >= TIMES_GROUP_BYTES) {
-        group_id group = fields_u16(&f);
+        uint16_t id = fields_u16(&f);
+        group_id group = id % TIMES_NO_ORIGIN;
         struct saved at = {.term = fields_u64(&f)};
 
         at.clock.time_ms = fields_u64(&f);
         at.clock.steady_ms = fields_u64(&f);
+        /* The true origin may be earlier, but is never later. */
+        at.clock.origin = (id & TIMES_NO_ORIGIN) != 0 ? 0 : at.term;
         if (group < KV_GROUPS_MAX && at.clock.steady_ms <= n->now_ms) {
             t->saved[group] = at;
         }
@@ -75,7 +82,7 @@ static struct kv_bytes clocks_encode(const struct node *n, struct times *t)
             struct saved *at = &t->saved[id];
 
             at->clock = *group_clock(g, &at->term);
-            p = fields_put_u16(p, id);
+            p = fields_put_u16(p, at->clock.origin != 0 ? id : id | TIMES_NO_ORIGIN);
             p = fields_put_u64(p, at->term);
             p = fields_put_u64(p, at->clock.time_ms);
             p = fields_put_u64(p, at->clock.steady_ms);
@@ -150,6 +157,7 @@ void times_check(struct node *n, group_id group, raft_term term,
     uint64_t saved_ms = clock_at(&at->clock, n->now_ms);
 
     t->is_due = t->is_due || at->term != term ||
+                (at->clock.origin == 0) != (clock->origin == 0) ||
                 time_ms > saved_ms + TIMES_DRIFT_MS_MAX ||
                 saved_ms > time_ms + TIMES_DRIFT_MS_MAX;
 }

@@ -3,8 +3,8 @@
  * Each group's clock (server/clock.h) is saved on disk with an id of the monotonic
  * clock that it refers to. If that monotonic clock is still running when the process
  * restarts, the group's time continues without a gap. After a reboot the elapsed time
- * is unknown, so groups continue from their last log entry. Keys then expire late, by
- * the time for which all replicas were down, but never early.
+ * is unknown, so a replica continues from its last log entry until another replica
+ * tells it the time (server/feature/README.md).
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_TIMES_H

@@ -40,6 +40,7 @@
  *   READ_INDEX and READ_INDEX_REPLY
  *                      peer_read_index.h; to nodes that support LEVEL_PROGRESS
  *   TUNNEL             peer_tunnel.h
+ *   TIME               peer_time.h; to nodes that support LEVEL_AGE
  *
  * Entries travel as the records of raft/record.h, the same bytes as on disk.
  *
@@ -85,6 +86,7 @@ enum peer_kind {
     PEER_READ_INDEX,
     PEER_READ_INDEX_REPLY,
     PEER_TUNNEL,
+    PEER_TIME,
     PEER_KINDS_END,
 };
 

@@ -11,10 +11,10 @@
  *     they give a TTL, the leader therefore proposes one more at once.
  *
  * While keys wait for their end and nobody writes, an EXPIRE of none says what time it
- * is, once a minute: a replica that has started since knows the group's time only from
- * entries, and keys would stay for longer when it leads. Idempotency keys count as such
- * keys, because they also keep the group from catching up (group_time_flush()).
- */
+ * is, once a minute: after a reboot of all machines, the replicas know the group's time
+ * only from entries, and keys stay for longer by the age of the last. Idempotency keys
+ * count as such keys, because they also keep the group from catching up
+ * (group_time_flush()). */
 #include "server/feature/group_ttl.h"
 
 #include "server/feature/group_barrier.h"
@@ -36,6 +36,7 @@ enum {
 struct group_ttl {
     raft_term term;       /* It plans in; another one: anew. */
     uint64_t due_ms;      /* What apply.due_ms was when it did. */
+    raft_term origin;     /* That of the clock; it changes when the time jumps. */
     uint64_t look_ms;     /* Not before. */
     raft_index wait_for;  /* The last entry of the round in flight; 0: none. */
     uint32_t steps;       /* Entries of the last round; 0 if no key was due after it. */
@@ -79,15 +80,29 @@ uint64_t group_ttl_overdue_ms(const struct group *g)
     return time_ms - KV_MIN(time_ms, g->apply.overdue_from_ms);
 }
 
-uint64_t group_ttl_deadline_ms(const struct group *g)
+static raft_term clock_origin(const struct group *g)
+{
+    raft_term term;
+
+    return group_clock(g, &term)->origin;
+}
+
+/* False for another leader's plan, after a jump of the time, or if a key now expires
+ * before the first one of the plan. */
+static bool is_planned(const struct group *g)
 {
     const struct group_ttl *t = g->ttl_state;
 
+    return t->term == g->term && t->origin == clock_origin(g) &&
+           t->due_ms == g->apply.due_ms;
+}
+
+uint64_t group_ttl_deadline_ms(const struct group *g)
+{
     if (!is_due_here(g)) {
         return UINT64_MAX;
     }
-    /* Another leader's plan, or a key that ends before the first one that was. */
-    return t->term == g->term && t->due_ms == g->apply.due_ms ? t->look_ms : 0;
+    return is_planned(g) ? g->ttl_state->look_ms : 0;
 }
 
 /* When the next EXPIRE is due, in the group's time. */
@@ -207,8 +222,9 @@ void group_ttl_flush(struct group *g)
         return;
     }
     time_ms = group_time_ms(g);
-    if (t->term != g->term || t->due_ms != g->apply.due_ms) {
+    if (!is_planned(g)) {
         t->term = g->term;
+        t->origin = clock_origin(g);
         sleep_on(g, time_ms, 0);
     }
     if (t->look_ms > g->now_ms || !group_cold_begin(g, &t->warm, GROUP_COLD_REQUEST)) {

@@ -52,7 +52,7 @@
     X(set_w,        BEFORE, NO,    YES,      NO,    NO)      \
     X(replica_wait, BEFORE, NO,    YES,      NO,    NO)      \
     X(receipt,      BEFORE, YES,   NO,       YES,   NO)      \
-    X(time,         BEFORE, NO,    NO,       NO,    NO)      \
+    X(time,         BEFORE, YES,   NO,       NO,    NO)      \
     X(ttl,          BEFORE, YES,   NO,       NO,    NO)      \
     X(read_claim,   BEFORE, NO,    YES,      NO,    NO)      \
     X(eval,         BEFORE, NO,    NO,       YES,   YES)     \

@@ -60,6 +60,7 @@ static bool note_entry(struct group *g, const struct raft_entry *e)
 
     pending_put(&g->pending, e, is_known ? &c : NULL, group_applied(g));
     group_move_appended(g, is_known ? &c : NULL, e->pos.index);
+    group_time_appended(g, e, is_known ? &c : NULL);
     if (!is_known) {
         return e->type != RAFT_ENTRY_COMMAND;
     }

@@ -696,7 +696,7 @@ void group_write_flush(struct group *g)
     if (g->queued.head != NULL) {
         space_check_queued(g);
     }
-    if (!group_move_holds(g)) {
+    if (!group_move_holds(g) && !group_time_holds(g)) {
         propose_queued(g);
     }
 }

@@ -226,6 +226,7 @@ void peers_tick(struct node *n)
         }
         links_look(n);
         pings_look(n);
+        time_look(n);
         silent_dial(n);
         paths_look(n);
     }
@@ -339,6 +340,7 @@ void peers_cut(struct node *n, struct peer *p)
     peer_reset_out(p);
     p->trips.sent_us = p->trips.next_ms = 0; /* The measured round trips stay. */
     p->trips.has_answered = false;
+    p->time_ask_ms = 0;
     if (p->control != NULL) {
         link_drop(n, p->control);
     }

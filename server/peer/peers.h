@@ -128,6 +128,12 @@ void peers_quorum_answer(struct node *n, uint32_t node, uint64_t nonce,
 /* Sends a CHANNELS frame. False: there is no link, or too much in it. */
 bool peers_channels(struct node *n, uint32_t node, struct kv_bytes body);
 
+/* Asks all nodes for their group times within 100 ms, not only at the next second. */
+void peers_time_ask(struct node *n);
+/* Returns false if no answer to that can be expected from this node: it is the own one,
+ * or too old. */
+bool peers_may_tell_time(const struct node *n, uint32_t node);
+
 /* All nodes hear at once what else a STATE says. */
 void peers_tell_state(struct node *n);
 /* This node leads a group now, or no longer, or its leader waits for the applied index:

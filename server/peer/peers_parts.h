@@ -219,6 +219,7 @@ struct peer {
         uint32_t us[PEERS_TRIPS], count;
         bool has_answered; /* Since the main link came up. */
     } trips;
+    uint64_t time_ask_ms; /* When the next TIME request is due. */
 
     /* Out, this turn. */
     struct peer_output out, control_out;
@@ -384,6 +385,9 @@ void ping_control_open(struct node *n, struct link *l);
 /* The shortest recent round trip; UINT32_MAX if none was measured. */
 uint32_t ping_trip_us(const struct peer *p);
 
+/* Sends the TIME requests that are due (peers_time.c). */
+void time_look(struct node *n);
+
 /* Appends the Raft messages in `out` to its frames (peers_raft.c). */
 void raft_frame_close(struct node *n, const struct peer *p, struct peer_output *out);
 /* Appends a STATE frame: all groups led here, or those that changed (peers_state.c). */
@@ -406,6 +410,7 @@ KV_MUST_CHECK int read_index_reply_take(struct node *n, struct peer *p,
 KV_MUST_CHECK int quorum_ask_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int quorum_answer_take(struct node *n, struct peer *p,
                                      struct kv_bytes body);
+KV_MUST_CHECK int time_take(struct node *n, struct peer *p, struct kv_bytes body);
 KV_MUST_CHECK int state_take(struct node *n, struct peer *p,
                              const struct peer_frame *f);
 

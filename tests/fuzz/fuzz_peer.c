@@ -10,6 +10,7 @@
 #include "raft/record.h"
 #include "rpc/peer/peer_generation.h"
 #include "rpc/peer/peer_read_index.h"
+#include "rpc/peer/peer_time.h"
 #include "rpc/peer/peer_tunnel.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
@@ -121,6 +122,9 @@ static void try_body(struct rpc_decoder *d, struct arena *arena,
         break;
     case PEER_TUNNEL:
         (void)!peer_tunnel_decode(d, frame->body, &(struct peer_tunnel){0});
+        break;
+    case PEER_TIME:
+        (void)!peer_time_decode(d, frame->body, arena, &(struct peer_time){0});
         break;
     case PEER_PING:
         (void)!peer_ping_decode(d, frame->body, &(struct peer_ping){0});

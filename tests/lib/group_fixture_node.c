@@ -547,6 +547,18 @@ bool peers_is_responsive(const struct node *n, uint32_t node)
     return false;
 }
 
+void peers_time_ask(struct node *n)
+{
+    (void)n;
+}
+
+bool peers_may_tell_time(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
 void peers_state_changed(struct node *n, group_id group)
 {
     (void)n;

@@ -129,6 +129,7 @@ static void trace_frame(const struct peer_frame *f)
         trace("%s", f->head.kind == PEER_STATUS     ? "STATUS"
                     : f->head.kind == PEER_CHANNELS ? "CHANNELS"
                     : f->head.kind == PEER_PING     ? "PING"
+                    : f->head.kind == PEER_TIME     ? "TIME"
                                                     : "HASHES");
     }
     arena_reset(&fx.arena);
@@ -519,7 +520,8 @@ int peer_setup(void **state)
     fx.env.ops = &fx.ops;
     fx.now_ms = 100000;
     fx.dials = 100;
-    fx.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(STATUS) | KIND(HASHES) | KIND(PING));
+    fx.shown = ~(KIND(RAFT) | KIND(STATE) | KIND(STATUS) | KIND(HASHES) | KIND(PING) |
+                 KIND(TIME));
     node_config_init(c);
     c->id = SELF;
     c->nodes_count = 3;

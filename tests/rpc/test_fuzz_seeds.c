@@ -12,6 +12,7 @@
 #include "rpc/msg.h"
 #include "rpc/pack.h"
 #include "rpc/peer/peer_read_index.h"
+#include "rpc/peer/peer_time.h"
 #include "rpc/scan.h"
 #include "tests/lib/replies.h"
 
@@ -395,6 +396,10 @@ static void peer_seeds(void **state)
     peer_seed("read_index", PEER_READ_INDEX, &b);
     peer_read_index_reply_encode(&b, &(struct peer_read_index_reply){1, 2, {7, 0}});
     peer_seed("read_index_reply", PEER_READ_INDEX_REPLY, &b);
+    peer_time_encode(
+        &b, &(struct peer_time){1, 2, true, 1,
+                                &(struct peer_time_group){1, 9, 2, {7, 3}, true}});
+    peer_seed("time", PEER_TIME, &b);
     raft_seeds(&b);
     mark = peer_frame_begin(&b, &head);
     peer_state_encode(&b, &state_of, 1);

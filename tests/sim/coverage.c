@@ -163,6 +163,7 @@ static const char *frame_name(uint32_t kind)
         [PEER_READ_INDEX] = "read_index",
         [PEER_READ_INDEX_REPLY] = "read_index_reply",
         [PEER_TUNNEL] = "tunnel",
+        [PEER_TIME] = "time",
     };
 
     return names[kind] == NULL ? "?" : names[kind];

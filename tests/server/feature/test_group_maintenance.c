@@ -48,7 +48,7 @@ static void the_time_is_saved_for_a_restart_while_keys_have_a_ttl(void **state)
     advance(300);
     assert_int_equal(stubs.seen_term, 2);
     assert_int_equal(clock_at(&stubs.seen, world->now_ms), begin_ms + 300);
-    stubs.noted = (struct clock){begin_ms - 1, world->now_ms};
+    stubs.noted = (struct clock){begin_ms - 1, world->now_ms, 2};
     fake_crash(&world->nodes[1]);
     restart(1); /* Its last entry has a later time. */
     assert_int_equal(time_of(1), begin_ms);

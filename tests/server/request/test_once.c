@@ -129,7 +129,7 @@ static void writes_that_span_groups_are_restamped(void **state)
              "{'then':[['incr','a',1],['incr','b',1]],'idem':'2','idem_ttl_ms':1000}");
     net_run_us(net, net->delay_us);
     node_group(net->nodes[c->node].node, (group_id)group_of(net, "a"))
-        ->time_state->clock.time_ms += 2 * (uint64_t)RETENTION_MS;
+        ->time_state->own.clock.time_ms += 2 * (uint64_t)RETENTION_MS;
     assert_response(web_hear(net, c), 200, "'succeeded':true");
     assert_string_equal(ask(net, net_connect(net, 1), "get b"), "1");
 }

@@ -181,7 +181,7 @@ static void the_stamp_suits_a_group_whose_time_lags(void **state)
 
     assert_int_not_equal(group_of(net, "a"), group_of(net, "b"));
     node_group(net->nodes[leader_of(net, "b")].node, group_of(net, "b"))
-        ->time_state->clock.time_ms += 3 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
+        ->time_state->own.clock.time_ms += 3 * (uint64_t)KV_STAMP_AHEAD_MS_MAX;
     assert_int_equal(call_at(net, leader_of(net, "b"),
                              with_idem(request_of(RPC_KV_INCR, "a"), "one"))
                          .error,
