@@ -395,6 +395,11 @@
     X(TUNNEL_WITHOUT_TLS, "", "the far end of a tunnel shows no certificate", "")      \
     X(EXPIRY_AWAITS_IDLE, "", "keys expire only if all entries are applied",           \
       "kvd 0.4.0")                                                                     \
+    X(TIME_FROM_ENTRIES, "", "a replica takes an old entry's time as the present",     \
+      "kvd 0.6.0")                                                                     \
+    X(TIME_PASSES_GRANT, "", "a group catches up although a TTL has begun since", "")  \
+    X(TIME_NOT_AWAITED, "", "a rebooted leader does not wait for the others' time",    \
+      "")                                                                              \
     X(VOTER_CAMPAIGNS, "", "a voter campaigns before its vote is durable", "kvd 0.4.0")
 
 #endif

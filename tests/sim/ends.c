@@ -2,7 +2,8 @@
  *
  * Each key is written once and read until it is gone, which must not happen before its
  * TTL has passed in simulated time, whatever the nodes' clocks show. Half of the keys
- * outlive the seed. The others must have expired after the liveness phase. */
+ * outlive the faults, and their remaining TTL must not fall faster than time passes.
+ * The others must have expired after the liveness phase. */
 #include <stdio.h>
 
 #include "common/base/arena.h"
@@ -11,8 +12,10 @@
 
 enum {
     ENDS_KEYS = 6,
-    ENDS_TTL_MS = 3000,         /* Longest short TTL. */
-    ENDS_LONG_MS = 3600 * 1000, /* The long TTL. */
+    ENDS_TTL_MS = 3000,                /* Longest short TTL. */
+    ENDS_LONG_MS = 3600 * 1000,        /* The long TTL. */
+    ENDS_AGED_MS = 100 * ENDS_LONG_MS, /* In aged seeds, it is drawn up to this. */
+    ENDS_AGED_READS = 8,               /* There, a key is read about so often. */
 };
 _Static_assert(ENDS_TTL_MS * 11 / 10 < (int)KINDS_OVER_MS, "by clocks 5 % slow");
 
@@ -35,6 +38,15 @@ static struct kv_bytes name_of(const struct sim_client *c, const struct ends_key
     return kv_bytes_str(out);
 }
 
+static uint32_t ttl_draw(const struct sim *s, struct sim_client *c)
+{
+    if (!ask_chance(c, 2)) {
+        return 1 + (uint32_t)prng_below(&c->prng, ENDS_TTL_MS);
+    }
+    return s->swarm.is_aged ? (uint32_t)ENDS_AGED_MS >> prng_below(&c->prng, 12)
+                            : ENDS_LONG_MS;
+}
+
 static bool ends_choose(struct sim *s, struct sim_client *c, struct buf *b)
 {
     struct ends *e = c->own;
@@ -50,8 +62,7 @@ static bool ends_choose(struct sim *s, struct sim_client *c, struct buf *b)
         ask_begin(s, c, &q, RPC_KV_PUT, LINEAR_WRITE);
         k->number = ++e->count;
         k->put_us = s->now_us;
-        k->ttl_ms = ask_chance(c, 2) ? ENDS_LONG_MS
-                                     : 1 + (uint32_t)prng_below(&c->prng, ENDS_TTL_MS);
+        k->ttl_ms = ttl_draw(s, c);
         q.value = kv_bytes_str("v");
         q.options.ttl_ms = k->ttl_ms;
         q.options.has |= RPC_OPT_BIT(RPC_OPT_ttl_ms);
@@ -84,7 +95,17 @@ static void ends_answer(struct sim *s, struct sim_client *c, const struct rpc_re
                    c->number, k->number, k->ttl_ms,
                    (unsigned long long)(s->now_us - k->put_us) / 1000);
     }
-    k->number = r->found ? k->number : 0;
+    if (r->found && r->ttl_ms < k->ttl_ms &&
+        s->now_us < vanish_end_us(s, k->put_us, k->ttl_ms - (uint32_t)r->ttl_ms)) {
+        judge_fail(&s->judge, JUDGE_TIME,
+                   "client %u: key %u was put for %u ms, and has %llu left after %llu",
+                   c->number, k->number, k->ttl_ms, (unsigned long long)r->ttl_ms,
+                   (unsigned long long)(s->now_us - k->put_us) / 1000);
+    }
+    /* In an aged seed, new TTLs begin after each episode. */
+    if (!r->found || (s->swarm.is_aged && ask_chance(c, ENDS_AGED_READS))) {
+        k->number = 0;
+    }
 }
 
 static void ends_silence(struct sim *s, struct sim_client *c)

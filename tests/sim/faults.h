@@ -282,6 +282,9 @@ uint64_t faults_job_stall_us(struct sim *s, uint32_t node, const struct disk_job
 /* ---- operator.c: configurations and leaders ---- */
 void operator_change(struct sim *s, uint32_t node);
 void operator_transfer(struct sim *s, uint32_t node);
+/* Asks the group's leader to hand over to replica `to`; 0: to any. Returns the
+ * leader's node if the transfer has begun, and else 0. */
+uint32_t operator_transfer_to(struct sim *s, uint32_t group, uint32_t to);
 /* The group's leader that can be told now; 0: none. */
 uint32_t operator_leader(const struct sim *s, uint32_t group);
 

@@ -9,6 +9,7 @@
 #include "tests/lib/mem_store.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/disks.h"
+#include "tests/sim/options.h"
 #include "tests/sim/partition.h"
 #include "tests/sim/shards.h"
 #include "tests/sim/wan.h"
@@ -103,6 +104,7 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
     uint32_t but_large = but_cross & ~(1u << KINDS_large);
     uint32_t but_fill = but_large & ~(1u << KINDS_fill);
     uint32_t drawn = but_fill & ~(1u << KINDS_flood), clients = s->swarm.clients;
+    const struct client_kind *kind;
 
     if (s->swarm.is_partition) {
         return &kind_partition;
@@ -134,7 +136,14 @@ const struct client_kind *kinds_of(struct sim *s, struct sim_client *c)
     if (c->number >= clients) {
         return c->number % 2 == 0 ? &kind_flood : &kind_lock;
     }
-    return kind_among(c, clients, drawn);
+    kind = kind_among(c, clients, drawn);
+    /* The groups of an aged seed need keys with a TTL. */
+    if (s->swarm.is_aged && s->options->fixed.kinds == 0 &&
+        c->number ==
+            ((drawn & 1u << KINDS_principals) != 0 ? KINDS_PRINCIPALS_MIN : 0)) {
+        return &kind_ends;
+    }
+    return kind;
 }
 
 /* ---- at peace ---- */

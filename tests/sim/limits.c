@@ -128,6 +128,9 @@ void limits_apply(const struct sim *s, struct node_config *c)
         c->election_timeout_ms = KV_MAX(c->election_timeout_ms, 3 * f->wan_ms);
     }
     l->chunks_max = KV_MAX(l->chunks_max, l->raft.snapshot_flight_max);
+    if (s->swarm.is_aged) { /* Heartbeats are the main cost of a quiet time. */
+        c->heartbeat_ms = c->election_timeout_ms;
+    }
     c->heartbeat_ms = KV_MIN(c->heartbeat_ms, c->election_timeout_ms / 3);
     if (f->limit_window_bits != 0) {
         l->raft.window = 1u << f->limit_window_bits;

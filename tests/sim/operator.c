@@ -95,28 +95,34 @@ void operator_change(struct sim *s, uint32_t node)
     world_turn_end(s, node);
 }
 
+uint32_t operator_transfer_to(struct sim *s, uint32_t group, uint32_t to)
+{
+    uint32_t node = operator_leader(s, group);
+    struct node *n;
+    int rc;
+
+    if (node == 0) {
+        return 0;
+    }
+    n = s->nodes[node].node;
+    node_tick(n);
+    rc = group_transfer(node_group(n, group), to);
+    s->counts.transfers_begun += rc == 0;
+    s->counts.transfers_refused += rc != 0;
+    node_group_touch(n, group);
+    world_turn_end(s, node);
+    return rc == 0 ? node : 0;
+}
+
 /* A restart is prepared, or leaders are spread anew; or it is done because the leader's
  * network is in trouble: then it hears late that it was deposed. */
 void operator_transfer(struct sim *s, uint32_t node)
 {
     uint32_t group = faults_draw_between(s, 0, s->last_group);
     uint32_t to = faults_draw_between(s, 0, s->swarm.nodes);
-    struct node *n;
 
-    node = operator_leader(s, group);
-    if (node == 0) {
-        return;
+    node = operator_transfer_to(s, group, to);
+    if (node != 0 && faults_coin(s)) {
+        faults_clog_node(s, node, true, faults_until_us(s, DEAF_MS));
     }
-    n = s->nodes[node].node;
-    node_tick(n);
-    if (group_transfer(node_group(n, group), to) == 0) {
-        s->counts.transfers_begun++;
-        if (faults_coin(s)) {
-            faults_clog_node(s, node, true, faults_until_us(s, DEAF_MS));
-        }
-    } else {
-        s->counts.transfers_refused++;
-    }
-    node_group_touch(n, group);
-    world_turn_end(s, node);
 }

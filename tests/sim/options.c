@@ -137,7 +137,7 @@ bool options_is_without(const struct sim_options *o, const char *name)
 
 bool options_are_restricted(const struct sim_options *o)
 {
-    return o->without != 0 || o->reshards || o->wan || o->fixed.lmdb ||
+    return o->without != 0 || o->reshards || o->wan || o->aged || o->fixed.lmdb ||
            o->fixed.kinds != 0 || o->fixed.clients != 0;
 }
 
@@ -277,6 +277,7 @@ static void usage(FILE *out)
         "  --wan               give every seed long round trips and limited bandwidth\n"
         "  --steady            check latency, traffic and elections on such a network\n"
         "  --partitions        check that requests succeed during tolerated faults\n"
+        "  --aged              add long pauses, quiet times and reboots to every seed\n"
         "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"
         "  --probes            send health checks to the monitoring port of each node\n"
@@ -330,6 +331,7 @@ enum option_code {
     OPT_WAN,
     OPT_STEADY,
     OPT_PARTITIONS,
+    OPT_AGED,
     OPT_INDIRECT,
     OPT_STRAIN,
     OPT_PROBES,
@@ -361,6 +363,8 @@ static bool option_switch(int code, struct sim_command *c)
         return c->run.steady = true;
     case OPT_PARTITIONS:
         return c->run.partitions = true;
+    case OPT_AGED:
+        return c->run.aged = true;
     case OPT_INDIRECT:
         return c->run.indirect = true;
     case OPT_STRAIN:
@@ -452,6 +456,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"wan", no_argument, NULL, OPT_WAN},
         {"steady", no_argument, NULL, OPT_STEADY},
         {"partitions", no_argument, NULL, OPT_PARTITIONS},
+        {"aged", no_argument, NULL, OPT_AGED},
         {"indirect", no_argument, NULL, OPT_INDIRECT},
         {"strain", no_argument, NULL, OPT_STRAIN},
         {"probes", no_argument, NULL, OPT_PROBES},
@@ -565,6 +570,7 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->wan ? " --wan" : "", out);
     fputs(o->steady ? " --steady" : "", out);
     fputs(o->partitions ? " --partitions" : "", out);
+    fputs(o->aged ? " --aged" : "", out);
     fputs(o->indirect ? " --indirect" : "", out);
     fputs(o->strains ? " --strain" : "", out);
     fputs(o->probes ? " --probes" : "", out);

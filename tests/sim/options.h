@@ -29,6 +29,7 @@ struct sim_options {
     bool wan;                           /* Every seed has the fault `wan`. */
     bool steady;                        /* Every seed is a steady seed (wan.h). */
     bool partitions;                    /* Every seed is one of partition.h. */
+    bool aged;                          /* Every seed is one of age.h. */
     bool indirect;                      /* No seed disables indirect links. */
     bool strains;                       /* Every seed has the faults of strain.h. */
     bool probes;                        /* Nodes get health checks (probes.h). */

@@ -19,10 +19,10 @@ enum {
     REDIS_STEPS_MAX = 5,                      /* Per pipeline. */
     REDIS_COMMANDS_MAX = 3 * REDIS_STEPS_MAX, /* A step has up to three commands. */
     REDIS_WORDS_MAX = 6,
-    REDIS_TTL_MS = 3000,         /* Longest TTL of a shared key. */
-    REDIS_LONG_MS = 3600 * 1000, /* TTL of a ledger page; outlives the seed. */
-    REDIS_ITEMS = 8,             /* Filter items remembered. */
-    REDIS_TEXT_BYTES = 1024,     /* Enough for splices in the log and in the history. */
+    REDIS_TTL_MS = 3000,     /* Longest TTL of a shared key. */
+    REDIS_LONG_MS = 1 << 30, /* TTL of a ledger page; outlives an aged seed. */
+    REDIS_ITEMS = 8,         /* Filter items remembered. */
+    REDIS_TEXT_BYTES = 1024, /* Enough for splices in the log and in the history. */
 };
 
 /* Equivalent to SET .. IFEQ .. GET; the empty string means a missing key. */

@@ -11,6 +11,7 @@
 #include "server/request/request.h"
 #include "server/watch/watch.h"
 #include "tests/lib/bug.h"
+#include "tests/sim/age.h"
 #include "tests/sim/chain.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/auth_sim.h"
@@ -162,6 +163,10 @@ static bool step(struct sim *s, uint64_t until_us)
         heap_push(s, ev);
         return true;
     }
+    if (age_defers(s, &ev)) {
+        heap_push(s, ev);
+        return true;
+    }
     dispatch(s, &ev);
     if (s->options->probes) {
         probes_step(s);
@@ -209,6 +214,9 @@ static void run_faults(struct sim *s)
         s->end_us = s->now_us;
     } else if (s->swarm.is_partition) {
         partition_run(s);
+        s->end_us = s->now_us;
+    } else if (s->swarm.is_aged) {
+        age_run(s);
         s->end_us = s->now_us;
     } else {
         while (step(s, s->end_us)) {
@@ -508,7 +516,7 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     s->counts.leaders = s->judge.leaders;
     s->counts.commits = s->judge.commits;
     *out = (struct sim_result){.violated = s->judge.violated,
-                               .sim_us = s->now_us,
+                               .sim_us = s->now_us - s->age.episodes_us,
                                .failed_us = s->now_us,
                                .peace_us = peace_us,
                                .digest = s->trace.digest,

@@ -54,6 +54,7 @@ struct sim_swarm {
     bool is_steady;        /* steady.c runs instead of faults. */
     bool is_partition;     /* partition.c does, */
     bool is_contended;     /* with steady transactions in place of faults. */
+    bool is_aged;          /* Episodes of age.c interrupt the faults. */
     uint32_t direct_nodes; /* Bits by id: they have --disable-indirect-links. */
     uint32_t old_nodes;    /* Bits by id: they run kvd 0.5.0. */
     bool lmdb;             /* The real store on a simulated disk. */
@@ -246,6 +247,13 @@ struct sim_swarm {
     X(partition_flaps)       \
     X(partition_via_crashes) \
     X(partition_via_pauses)  \
+    X(age_pauses)            \
+    X(age_isolations)        \
+    X(age_outages)           \
+    X(age_rolling)           \
+    X(age_survivors)         \
+    X(age_late_survivors)    \
+    X(age_times_judged)      \
     X(tunnels)               \
     X(tunnels_in_swarm)      \
     X(tunnels_to_old)        \
@@ -546,6 +554,14 @@ struct sim_strain {
     uint32_t in_flight; /* Requests of the batch job. */
 };
 
+/* The state of age.h. */
+struct sim_age {
+    bool is_in_episode;   /* No random fault begins, */
+    bool is_quiet;        /* and no client sends a request, */
+    uint64_t until_us;    /* at least until then. */
+    uint64_t episodes_us; /* The length of all episodes so far. */
+};
+
 /* An entry at which a group's revisions jump (jumps.h). */
 struct sim_jump {
     uint32_t group;
@@ -578,6 +594,7 @@ struct sim {
         uint64_t replace_us; /* Of the next `node replace`. */
     } newest_copy;
     struct sim_strain strain;
+    struct sim_age age;
     struct sim_jump *jumps; /* In the order in which they were applied. */
     uint32_t jumps_count;
     struct shards *shards; /* NULL: the seed has no fault `groups`. */
@@ -735,7 +752,7 @@ static inline bool sim_failed(const struct sim *s)
 struct sim_result {
     enum judge_number violated; /* JUDGE_NOTHING: all is well. */
     int death; /* The signal that its process died of; 0: it did not. */
-    uint64_t sim_us, failed_us; /* Simulated; when it failed. */
+    uint64_t sim_us, failed_us; /* Simulated, without episodes; when it failed. */
     uint64_t peace_us;          /* From the last fault until all was well. */
     uint64_t digest;
     uint64_t faults; /* Their highest number. */

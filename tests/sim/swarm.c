@@ -3,6 +3,7 @@
  * Swarm testing (Groce et al. 2012): a seed with everything on would hide what only a
  * quiet or a one-sided run shows. About half of the seeds have a given fault.
  */
+#include "tests/sim/age.h"
 #include "tests/sim/cross.h"
 #include "tests/sim/flood.h"
 #include "tests/sim/groups.h"
@@ -242,6 +243,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
     groups_swarm_end(s);
     steady_swarm(s, fixed);
     partition_swarm(s, fixed);
+    age_swarm(s, fixed);
     tunnel_swarm(s);
     s->counts.loss_above_10_percent += w->f.loss_ppm > 100000;
     s->counts.loss_above_25_percent += w->f.loss_ppm > 250000;
