@@ -169,6 +169,16 @@ struct env_ops {
      * of the node's budget. A buffer counts until it is fully written. The monitoring
      * port's output is not included. May be NULL. */
     uint64_t (*conns_held)(struct env *e);
+
+    /* For server/pause.h. Without these three, the node notices no pause. */
+
+    /* Marks the client connections that exist now, including those in the listen
+     * backlog or in a TLS handshake, of which the node has not been told. */
+    void (*conns_mark)(struct env *e);
+    /* Returns true if the connection is marked, and could send a request by then. */
+    bool (*conn_is_marked)(struct env *e, uint64_t conn);
+    /* Returns true if no input of the client waits to be read. */
+    bool (*conn_is_drained)(struct env *e, uint64_t conn);
 };
 
 /* First member of every implementation. */

@@ -288,6 +288,7 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
     nodes_init(n);
     n->now_ms = env->ops->now_ms(env);
     n->start_ms = n->now_ms;
+    pause_init(n);
     rc = identity_take(n, error_text, error_bytes);
     n->boot_nonce = rollback_detect_nonce(n, env->ops->random(env));
     if (rc == 0) {
@@ -383,7 +384,14 @@ static bool node_event_begin(struct node *n)
     KV_ASSERT(n->magic == NODE_MAGIC && !n->in_turn_end);
     n->now_ms = KV_MAX(n->now_ms, now);
     n->now_us = 0;
-    return n->phase != NODE_HALTED;
+    if (n->phase == NODE_HALTED) {
+        return false;
+    }
+    if (n->now_ms > n->pause.limit_ms) {
+        pause_notice(n);
+        redis_on_pause(n);
+    }
+    return true;
 }
 
 void node_link_open(struct node *n, uint64_t link, bool dialed,

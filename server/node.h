@@ -19,6 +19,7 @@
 #include "server/disk.h"
 #include "server/env.h"
 #include "server/node_services.h"
+#include "server/pause.h"
 #include "server/work_budget.h"
 #include "server/group/group_limits.h"
 #include "storage/store.h"
@@ -239,6 +240,7 @@ struct node {
     uint64_t boot_nonce; /* Random per process. */
     uint64_t now_ms;     /* Of this turn. */
     uint64_t now_us;     /* The last reading of that clock in this event; 0: none. */
+    struct pause pause;
 
     struct node_address nodes[STORE_NODES_MAX]; /* Who is there (cluster/nodes.h). */
     struct node_route routes[STORE_NODES_MAX];  /* By the same places. */

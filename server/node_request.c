@@ -317,6 +317,10 @@ void node_request(struct node *n, struct request *req)
     if (!permissions_check(n, req)) {
         return;
     }
+    if ((n->pause.late_conns > 0 || pause_is_unnoticed(&n->pause, req->begin_us)) &&
+        pause_refuses(n, req)) {
+        return;
+    }
     if (handler_is(method, HANDLER_ADDS_BY) && request_rewrite(req) != 0) {
         reply_error(req, KV_EBUSY, "out of memory for the request; try again");
         return;

@@ -26,6 +26,7 @@
 /* clang-format off */
 #define NODE_SERVICES(X)                          \
     /* name             tick  deadline  state */  \
+    X(pause,            YES,  YES,      NO)       \
     X(peers,            YES,  YES,      NO)       \
     X(router,           YES,  YES,      NO)       \
     X(coordinator,      YES,  YES,      NO)       \

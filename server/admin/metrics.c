@@ -449,6 +449,10 @@ static void write_network(struct node *n, struct buf *b)
             "Client connections rejected at the connection limit.");
     counter(b, "connections_slow_total", c.closed_slow,
             "Client connections closed for reading or sending too slowly.");
+    counter(b, "pauses_total", n->pause.count,
+            "Times that the node did not run for more than 60 s.");
+    counter(b, "pause_refusals_total", n->pause.refusals,
+            "Writes refused because they waited while the node was paused.");
     counter(b, "client_protocol_errors_total", c.closed_protocol,
             "Client connections closed because of malformed input.");
     family(b, "client_bytes_total", "counter",

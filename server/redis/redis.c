@@ -77,6 +77,7 @@ static void *redis_open(struct node *n, uint64_t conn, struct principal *princip
     s->conn = conn;
     s->principal = principal_keep(principal);
     s->begin_ms = s->last_ms = n->now_ms;
+    s->is_late = conn_is_late(n, conn);
     s->subscriptions.seed = frontend->seed;
     buf_init(&s->in, 3 * (size_t)REDIS_INPUT_BYTES_MAX);
     buf_init(&s->joined, REDIS_ANSWER_BYTES_MAX);
@@ -348,6 +349,30 @@ static void redis_drained(void *session)
     }
 }
 
+static bool redis_has_input(const void *session)
+{
+    const struct redis_session *s = session;
+
+    return waiting_bytes(s) > 0 || s->parked > 0;
+}
+
+static void redis_late_end(void *session)
+{
+    struct redis_session *s = session;
+
+    s->is_late = false;
+}
+
+void redis_on_pause(struct node *n)
+{
+    if (n->redis == NULL) {
+        return;
+    }
+    for (struct redis_session *s = n->redis->sessions; s != NULL; s = s->next) {
+        s->is_late = true;
+    }
+}
+
 const struct conn_protocol redis_protocol = {
     .open = redis_open,
     .close = redis_closed,
@@ -362,6 +387,8 @@ const struct conn_protocol redis_protocol = {
     .queues_input = true,
     .drained = redis_drained,
     .reauthorize = redis_reauthorize,
+    .has_input = redis_has_input,
+    .late_end = redis_late_end,
 };
 
 /* ---- one command ---- */

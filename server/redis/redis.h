@@ -28,6 +28,9 @@ extern const struct conn_protocol redis_protocol;
 void redis_flush(struct node *n);
 /* Sends Pub/Sub messages and subscriber counts. Call once before peers_flush(). */
 void redis_flush_peers(struct node *n);
+/* The node was paused: refuses the writes that are queued, or arrive while a session's
+ * connection is late (server/pause.h). */
+void redis_on_pause(struct node *n);
 /* Part of node_check(). */
 void redis_check(const struct node *n, bool is_quiet);
 

@@ -45,6 +45,9 @@ static bool is_quorum_read(const struct redis_call *c)
 static bool may_join(const struct redis_call *c, const struct redis_part *p,
                      struct eval_head head)
 {
+    if (c->s->is_late && p->is_write != c->is_write) {
+        return false; /* The writes will be refused, but the reads are served. */
+    }
     return p->state == PART_OPEN && !p->is_alone && p->head.db == head.db &&
            ((p->head.flags ^ head.flags) & EVAL_RESP3) == 0 &&
            p->is_quorum == is_quorum_read(c) && p->max_age_ms == c->s->max_age_ms &&

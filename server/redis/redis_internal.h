@@ -129,6 +129,7 @@ struct redis_session {
     bool is_closed;  /* The connection has been freed. */
     bool ignores_input;
     bool is_ready, is_stalled;
+    bool is_late; /* As conn_is_late(), but it outlasts the connection. */
 
     /* The client's settings. */
     bool is_3;
@@ -257,6 +258,18 @@ void redis_buf_reset(struct buf *b);
 /* Stops executing commands and closes the connection: after the buffered replies, or
  * immediately if `is_slow`. */
 void redis_finish(struct redis_session *s, bool is_slow);
+/* Returns true, and counts a refusal, if the session must not start a write because the
+ * command may have waited during a pause of the node (server/pause.h). */
+static inline bool redis_refuses_late(const struct redis_session *s)
+{
+    struct node *n = s->frontend->node;
+
+    if (!s->is_late && !pause_is_unnoticed(&n->pause, node_recent_us(n))) {
+        return false;
+    }
+    n->pause.refusals++;
+    return true;
+}
 void redis_refuse_subcommand(struct redis_call *c);
 /* Returns true if argument 1 is `word` and there are `count` arguments, or at least
  * -count if `count` is negative. */

@@ -83,6 +83,12 @@ static void request_send(struct redis_call *c)
     if (call->request.method == RPC_LOCK_INFO) {
         subrequest_key(c->n, &call->request, c->n->now_ms + o->deadline_ms,
                        request_on_done, c->s);
+    } else if (rpc_method_is_write(call->request.method) && o->attempt == 0 &&
+               redis_refuses_late(c->s)) {
+        request_on_done(
+            c->n, c->s,
+            &(struct rpc_reply){.error = KV_EBUSY,
+                                .error_detail = kv_bytes_str(PAUSE_REFUSAL_TEXT)});
     } else {
         subrequest_as_user(c->n, c->s->principal, &call->request, request_on_done, c->s,
                            &call->in_flight);

@@ -459,6 +459,11 @@ static void part_send(struct redis_part *p)
     bool is_whole = p->body.error == 0 && p->lock.error == 0;
 
     p->state = PART_SENT;
+    if (p->is_write && redis_refuses_late(s)) {
+        part_refuse(p, p->count, KV_EBUSY, kv_bytes_str(PAUSE_REFUSAL_TEXT));
+        part_end(p);
+        return;
+    }
     buf_rewind(&p->body, 0);
     eval_head_encode(&p->body, &p->head);
     p->body.len = len;

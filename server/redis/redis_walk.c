@@ -626,6 +626,8 @@ void redis_cmd_flush(struct redis_call *c)
                (c->a.count > first && !resp_is(c->a.v[first], "sync") &&
                 !resp_is(c->a.v[first], "async"))) {
         resp_error(c->out, "ERR syntax error");
+    } else if (redis_refuses_late(c->s)) {
+        resp_error(c->out, "TRYAGAIN " PAUSE_REFUSAL_TEXT);
     } else {
         w = walk_new(c, WALK_DELETE,
                      is_script                        ? 1u << WALK_OWN

@@ -137,6 +137,7 @@ static void conn_forget(struct conns *cs, struct conn *c)
     deferred_end(cs, c);
     slow_set(cs, c, 0, 0);
     cs->stats.paused -= c->is_paused ? 1 : 0;
+    c->node->pause.late_conns -= c->is_late;
     if (c->is_excess) {
         excess_end(cs, c);
     } else {
@@ -543,6 +544,7 @@ bool conn_open(struct node *n, uint64_t id, const struct env_from *from)
     conn_init(n, cs, c, id);
     c->protocol = &rpc_protocol;
     c->session = c;
+    conn_late_open(n, c);
     if (is_excess) {
         c->is_excess = true;
         c->partial_ms = n->now_ms;
@@ -604,6 +606,9 @@ static bool conn_send(struct node *n, struct conn *c)
     }
     if (c->protocol->drained != NULL) {
         c->protocol->drained(c->session);
+    }
+    if (c->is_late) { /* Before the client can react to these replies. */
+        conn_late_look(n, c);
     }
     /* A watch that is behind refills the output in the turn in which the conn resumes.
      * Pausing before input arrives would then keep its requests unread for ever. */
@@ -710,6 +715,7 @@ void conns_tick(struct node *n)
     for (struct conns *cs = n->conns; cs != NULL; cs = cs->next) {
         port_tick(n, cs);
     }
+    conns_late_tick(n);
 }
 
 static uint64_t port_deadline_ms(const struct conns *cs)
@@ -734,6 +740,9 @@ uint64_t conns_deadline_ms(const struct node *n)
     const struct conns *cs = n->conns;
     uint64_t first = port_deadline_ms(cs);
 
+    if (n->pause.late_conns > 0) {
+        first = KV_MIN(first, cs->late_look_ms);
+    }
     return cs->next != NULL ? KV_MIN(first, port_deadline_ms(cs->next)) : first;
 }
 
@@ -777,7 +786,7 @@ static void port_check(const struct node *n, const struct conns *cs, uint64_t no
 {
     struct inflight_sum under_way = {.cs = cs};
     struct conns_stats sum = {0};
-    uint32_t slow = 0, partial = 0, inflight = 0, cursor = 0;
+    uint32_t slow = 0, partial = 0, late = 0, inflight = 0, cursor = 0;
     const struct conn *c;
 
     while ((c = idmap_next(&cs->table, &cursor)) != NULL) {
@@ -787,6 +796,7 @@ static void port_check(const struct node *n, const struct conns *cs, uint64_t no
         sum.output_bytes += c->queued;
         slow += c->is_slow;
         partial += c->is_partial;
+        late += c->is_late;
         KV_ASSERT(!c->is_dirty && c->out.len == 0); /* All answers have gone out. */
         KV_ASSERT_IMPLIES(c->is_paused && conn_has_room(c),
                           c->is_deferred || cs->resumable > 0);
@@ -799,6 +809,7 @@ static void port_check(const struct node *n, const struct conns *cs, uint64_t no
     KV_ASSERT(sum.input_bytes == cs->stats.input_bytes);
     KV_ASSERT(sum.output_bytes == cs->stats.output_bytes);
     KV_ASSERT(slow == cs->slow_count);
+    KV_ASSERT(late == (cs->is_monitoring ? 0 : n->pause.late_conns));
     KV_ASSERT(partial == partial_check(cs, now_ms));
     KV_ASSERT(inflight == under_way.count);
     KV_ASSERT_IMPLIES(is_quiet, sum.open == 0 && cs->held_bytes == 0);

@@ -92,6 +92,11 @@ struct conn_protocol {
     /* The client's permissions may have changed, or its login may have completed. May
      * be NULL. */
     void (*reauthorize)(void *session);
+    /* For a protocol that queues input; otherwise NULL. has_input() returns true while
+     * a queued message has not been submitted. late_end() is called when the connection
+     * stops being late (conn_is_late()). */
+    bool (*has_input)(const void *session);
+    void (*late_end)(void *session);
 
     /* For a protocol that translates MessagePack-RPC; otherwise NULL. reply() gets the
      * response to conn_submit(), which is empty if memory ran out; it must not submit a
@@ -123,6 +128,13 @@ void conn_closed(struct node *n, uint64_t id);
 void conns_resume(struct node *n);
 /* Turn end, last: sends what was answered. */
 void conns_flush(struct node *n);
+
+/* ---- after a pause of the node (conn_late.c) ---- */
+
+/* Makes all connections of the client port late. */
+void conns_late_begin(struct node *n);
+/* Returns true while the connection's input may be from before the end of a pause. */
+bool conn_is_late(const struct node *n, uint64_t conn);
 
 /* ---- replies (reply.c only) ---- */
 

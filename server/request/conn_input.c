@@ -271,6 +271,7 @@ void conn_data(struct node *n, uint64_t id, const uint8_t *data, size_t len)
     principal_prefetch(c->principal);
     kv_prefetch(c->session, c->protocol->prefetch_bytes);
     c->conns->stats.bytes_in += len;
+    c->late_bytes += len;
     if (!c->has_spoken && len > 0) {
         conn_first_data(n, c, kv_bytes(data, len));
         return;

@@ -1,5 +1,5 @@
-/* server/request/conn_internal.h - the state of client connections. Private to conn.c
- * and conn_input.c.
+/* server/request/conn_internal.h - the state of client connections. Private to conn.c,
+ * conn_input.c and conn_late.c.
  *
  * Threads:  loop thread. */
 #ifndef KV_SERVER_REQUEST_CONN_INTERNAL_H
@@ -52,12 +52,15 @@ struct conn {
     bool is_deferred; /* Paused because the work budget was spent. */
     bool is_excess;   /* Above the connection limit; executes nothing. */
     bool is_closing;  /* Reads nothing more; closed after this iteration. */
+    bool is_late;     /* See conn_late.c. */
     uint32_t inflight;
     struct read_defaults reads;
     size_t queued;       /* Unread output bytes at the last check. */
     uint64_t partial_ms; /* When the current message began to arrive. */
     uint64_t read_ms;    /* If is_slow: when the client last read output. */
     uint64_t used_at;    /* conns.uses when it was accepted or last got a response. */
+    uint64_t late_bytes; /* If is_late: the input since it became late, */
+    uint64_t settled_ms; /* and the time until which it stays late; or 0. */
 };
 
 /* The connections of one port. node.conns is the client port. */
@@ -80,7 +83,8 @@ struct conns {
     size_t input_bytes_max, output_bytes_max;
     uint64_t look_ms;   /* Time of the next check of slow readers. */
     uint64_t broken_ms; /* Earliest time of the next warning about malformed input. */
-    uint32_t resumable; /* Nonzero if a paused connection may be able to resume. */
+    uint64_t late_look_ms; /* Time of the next check of late connections. */
+    uint32_t resumable;    /* Nonzero if a paused connection may be able to resume. */
     struct buf spare[CONN_SPARE_BUFS];
     uint32_t spare_count;
     struct conns_stats stats;
@@ -94,6 +98,15 @@ static inline struct conn *conn_find(const struct node *n, uint64_t id)
 
     return c != NULL || cs->next == NULL ? c : idmap_find(&cs->next->table, id);
 }
+
+/* ---- conn_late.c ---- */
+
+/* Makes a new connection late if it has waited to be accepted during a pause. */
+void conn_late_open(struct node *n, struct conn *c);
+/* Ends the lateness of `c` if it is drained. Call it only when all input that was read
+ * has been delivered: in a tick, or at the end of an event loop iteration. */
+void conn_late_look(struct node *n, struct conn *c);
+void conns_late_tick(struct node *n);
 
 /* ---- lists ---- */
 

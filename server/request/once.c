@@ -226,3 +226,11 @@ uint32_t once_in_flight(const struct node *n)
 {
     return n->once->in_flight;
 }
+
+bool once_owns_session(const struct node *n, uint64_t session)
+{
+    uint64_t first = n->once->session;
+
+    return first != 0 && session >= first &&
+           session - first < (uint64_t)KV_GROUPS_MAX << 32;
+}

@@ -53,6 +53,8 @@ bool once_begin(struct node *n, enum once_scope scope, uint16_t slot,
 enum once_next once_end(struct node *n, struct once_ticket *io_ticket, int code,
                         struct kv_bytes text);
 uint32_t once_in_flight(const struct node *n);
+/* Returns true if once_begin() may have given out this session. */
+bool once_owns_session(const struct node *n, uint64_t session);
 
 /* Returns a stamp that the group of `slot` is expected to accept. */
 uint64_t once_stamp(const struct node *n, uint16_t slot);

@@ -283,6 +283,21 @@ static uint64_t op_conn_abandoned_ms(struct env *env, uint64_t conn)
     return uv_sock_abandoned_ms(&env_of(env)->net, conn);
 }
 
+static void op_conns_mark(struct env *env)
+{
+    uv_net_mark_clients(&env_of(env)->net);
+}
+
+static bool op_conn_is_marked(struct env *env, uint64_t conn)
+{
+    return uv_sock_is_marked(&env_of(env)->net, conn);
+}
+
+static bool op_conn_is_drained(struct env *env, uint64_t conn)
+{
+    return uv_sock_is_drained(&env_of(env)->net, conn);
+}
+
 static void op_certificates(struct env *env, struct rpc_auth *out)
 {
     uv_tls_auth(&env_of(env)->tls, out);
@@ -328,6 +343,9 @@ static const struct env_ops uv_env_ops = {
     .conn_read = op_conn_read,
     .conn_abandoned_ms = op_conn_abandoned_ms,
     .conns_held = op_conns_held,
+    .conns_mark = op_conns_mark,
+    .conn_is_marked = op_conn_is_marked,
+    .conn_is_drained = op_conn_is_drained,
     .certificates = op_certificates,
     .tls = op_tls,
     .machine = op_machine,

@@ -348,6 +348,7 @@ static void handshake_begin(struct uv_sock *s, struct kv_bytes bytes)
         uv_sock_deadline(
             s, KV_MIN(s->deadline_ms, uv_env_now_ms(s->net->e) + UV_HANDSHAKE_MS));
     }
+    s->is_marked = false; /* The client sends no request before our reply. */
     uv_sock_move(s, UV_SOCK_SHAKING);
     if (tls_new(s->net->e->tls.context, roles[s->kind], NULL, &s->tls) != 0) {
         uv_sock_close(s);

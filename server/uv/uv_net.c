@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -241,6 +243,7 @@ static bool sock_take(struct uv_listener *l, int fd)
         net->counts[l->kind] >= max) {
         away_log(l, max, has_files);
         net->stats.turned_away++;
+        l->marked -= l->marked > 0;
         close(fd);
         return true;
     }
@@ -255,6 +258,8 @@ static bool sock_take(struct uv_listener *l, int fd)
     }
     s->phase = has_tls ? UV_SOCK_LISTENING : UV_SOCK_OPEN;
     s->is_wary = true;
+    s->is_marked = l->marked > 0;
+    l->marked -= s->is_marked;
     if (uv_tcp_open(&s->stream.tcp, fd) != 0) {
         close(fd);
         uv_sock_close(s);
@@ -269,6 +274,28 @@ static bool sock_take(struct uv_listener *l, int fd)
         uv_sock_open(s);
     }
     return true;
+}
+
+void uv_net_mark_clients(struct uv_net *net)
+{
+    struct uv_listener *l = &net->clients;
+    struct tcp_info info;
+    socklen_t len = sizeof info;
+
+    for (uint32_t i = 0; i < net->slots_cap; i++) {
+        if (net->slots[i] != NULL) {
+            net->slots[i]->is_marked = true;
+        }
+    }
+    if (!l->open) {
+        return;
+    }
+    /* For a listening socket, tcpi_unacked is the length of the backlog, which is
+     * accepted in order. */
+    if (getsockopt(l->fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        info.tcpi_unacked = UV_NET_BACKLOG;
+    }
+    l->marked = info.tcpi_unacked + (l->waiting_fd >= 0);
 }
 
 void uv_net_accept_again(struct uv_net *net)
@@ -367,6 +394,8 @@ static int listener_open(struct uv_listener *l, const char *flag,
         rc = uv_tcp_bind(tcp, (const struct sockaddr *)&address, 0);
     }
     if (rc == 0) {
+        /* Connections in the backlog inherit this; see uv_sock_is_drained(). */
+        (void)uv_tcp_keepalive(tcp, 1, UV_SOCK_KEEPALIVE_S);
         rc = uv_listen((uv_stream_t *)tcp, UV_NET_BACKLOG, NULL);
     }
     if (rc == 0) {

@@ -65,6 +65,7 @@ struct uv_listener {
     bool blocked;     /* Accepts nothing until uv_net_accept_again(). */
     uint32_t accepts; /* In the iteration `round` of uv_pace. */
     uint64_t round;
+    uint32_t marked;  /* So many of the next connections get uv_sock.is_marked. */
     uint64_t away_ms; /* When a line may tell of connections turned away; */
     uint32_t away;    /* so many since the last one. */
 };
@@ -143,6 +144,8 @@ uint64_t uv_net_dial_plain(struct uv_net *net, const char *host, uint16_t port);
 uint64_t uv_net_slow_lookup_ms(const struct uv_net *net, uint64_t now_ms);
 /* Connects a DIALING socket to dial.connect.address. */
 void uv_net_connect(struct uv_sock *s);
+/* Implements env_ops.conns_mark. */
+void uv_net_mark_clients(struct uv_net *net);
 /* Tries again what had to wait at the listeners. */
 void uv_net_accept_again(struct uv_net *net);
 /* Looks after deadlines; to be called every UV_ENV_SWEEP_MS. */

@@ -3,6 +3,7 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 #include <string.h>
@@ -16,7 +17,6 @@
 #include "server/uv/uv_tunnel.h"
 
 enum {
-    KEEPALIVE_S = 30,
     LOOK_MS = 50,    /* How often links are looked at. */
     REPEATS_MIN = 2, /* The first one comes after 200 ms, the second after 600. */
     /* Copying this much costs more than a system call outside the turn's batch. */
@@ -380,7 +380,7 @@ void uv_sock_look_all(struct uv_net *net, uint64_t now_ms)
 
 int uv_sock_connected(struct uv_sock *s)
 {
-    (void)uv_tcp_keepalive(&s->stream.tcp, 1, KEEPALIVE_S);
+    (void)uv_tcp_keepalive(&s->stream.tcp, 1, UV_SOCK_KEEPALIVE_S);
     return stream_open(&s->stream);
 }
 
@@ -695,6 +695,32 @@ uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id)
                    info.tcpi_state != TCP_ESTABLISHED
                ? info.tcpi_last_data_recv
                : 0;
+}
+
+bool uv_sock_is_marked(const struct uv_net *net, uint64_t id)
+{
+    const struct uv_sock *s = sock_find(net, id, true);
+
+    return s != NULL && s->is_marked;
+}
+
+bool uv_sock_is_drained(const struct uv_net *net, uint64_t id)
+{
+    const struct uv_sock *s = sock_find(net, id, true);
+    struct tcp_info info;
+    socklen_t len = sizeof info;
+    int unread;
+
+    if (s == NULL || s->phase != UV_SOCK_OPEN) {
+        return false;
+    }
+    /* A running kernel gets a reply to a keepalive in each interval. Without one, the
+     * whole machine was frozen, and input may still wait outside it. */
+    if (getsockopt(s->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+        info.tcpi_last_ack_recv >= 2 * UV_SOCK_KEEPALIVE_S * 1000) {
+        return false;
+    }
+    return ioctl(s->stream.fd, FIONREAD, &unread) == 0 && unread == 0;
 }
 
 bool uv_sock_is_preparing(const struct uv_net *net, uint64_t id)

@@ -31,6 +31,7 @@ enum {
         1000, /* After the last byte out, for the other side to close. */
     /* On the monitoring port, for a write and for the first byte with --tls. */
     UV_SOCK_MONITORING_MS = 10000,
+    UV_SOCK_KEEPALIVE_S = 30,
     UV_SOCK_SLOT_BITS = 20, /* An id is a counter above and the slot below. */
     UV_SOCK_MAGIC = 0x534f434b,
 };
@@ -78,6 +79,7 @@ struct uv_sock {
     bool is_wary;    /* What it receives goes to uv_handshake_received(). */
     bool may_redial; /* If it closes now, it is dialled again without TLS. */
     bool is_plain;   /* It is dialed without TLS. */
+    bool is_marked;  /* See env_ops.conns_mark. */
     /* The monitoring port only. */
     bool is_unanswered; /* Input has arrived since the last output, */
     bool is_head;       /* and it began with the method HEAD. */
@@ -177,7 +179,9 @@ void uv_sock_flush_all(struct uv_net *net);
 /* Sends status 503 for the monitoring requests that a halted node left unanswered. */
 void uv_sock_answer_halted(struct uv_net *net);
 
-/* Implements env_ops.conn_abandoned_ms. */
+/* These implement env_ops.conn_abandoned_ms, conn_is_marked and conn_is_drained. */
 uint64_t uv_sock_abandoned_ms(const struct uv_net *net, uint64_t id);
+bool uv_sock_is_marked(const struct uv_net *net, uint64_t id);
+bool uv_sock_is_drained(const struct uv_net *net, uint64_t id);
 
 #endif

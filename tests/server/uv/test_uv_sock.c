@@ -268,11 +268,50 @@ static void a_crowd_that_never_stops_does_not_hold_the_turn(void **state)
     crowd_go();
 }
 
+static void a_mark_covers_the_backlog_but_no_later_connection(void **state)
+{
+    const struct env_ops *ops;
+    uint64_t ids[3];
+    int fds[3];
+
+    (void)state;
+    edge_open(&edge, 8, FIXTURE_SLOW_MS, -1);
+    ops = edge.e.env.ops;
+    fds[0] = fd_dial(edge.client_port);
+    EDGE_UNTIL(&edge, stub.conns_open == 1);
+    ids[0] = stub.last_conn;
+    assert_false(ops->conn_is_marked(stub.env, ids[0]));
+    fds[1] = fd_dial(edge.client_port);
+    assert_int_equal(poll(&(struct pollfd){edge.e.net.clients.fd, POLLIN, 0}, 1, -1),
+                     1);
+    ops->conns_mark(stub.env);
+    EDGE_UNTIL(&edge, stub.conns_open == 2);
+    ids[1] = stub.last_conn;
+    fds[2] = fd_dial(edge.client_port);
+    EDGE_UNTIL(&edge, stub.conns_open == 3);
+    ids[2] = stub.last_conn;
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(ops->conn_is_marked(stub.env, ids[i]), i < 2);
+    }
+
+    assert_true(ops->conn_is_drained(stub.env, ids[0]));
+    ops->conn_read(stub.env, ids[0], false);
+    fd_write(fds[0], "x");
+    EDGE_UNTIL(&edge, !ops->conn_is_drained(stub.env, ids[0]));
+    ops->conn_read(stub.env, ids[0], true);
+    EDGE_UNTIL(&edge, ops->conn_is_drained(stub.env, ids[0]));
+    edge_close(&edge);
+    for (size_t i = 0; i < 3; i++) {
+        close(fds[i]);
+    }
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_link_is_given_up_when_nobody_acknowledges),
         cmocka_unit_test(slow_clients_end_in_any_order),
+        cmocka_unit_test(a_mark_covers_the_backlog_but_no_later_connection),
         cmocka_unit_test(cancelling_a_dial_does_not_wait_for_dns),
         cmocka_unit_test(each_time_namespace_gives_the_steady_clock_another_name),
         cmocka_unit_test(a_crowd_that_never_stops_does_not_hold_the_turn),
