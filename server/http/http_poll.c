@@ -16,6 +16,7 @@
 #include "rpc/event.h"
 #include "rpc/scan.h"
 #include "rpc/token.h"
+#include "server/http/http_poll_large.h"
 #include "server/watch/watch.h"
 
 enum {
@@ -50,22 +51,61 @@ struct buf *http_poll_notify(void *session)
     return s->held.len < step_size(WATCH_NOTE_BYTES) ? &s->held : NULL;
 }
 
-/* Appends the changes in s->held to frontend->body. Returns 0 or KV_ENOMEM. */
+/* Decodes the first notification of *io_rest and removes it. Returns its bytes, which
+ * are empty if memory runs out. */
+static struct kv_bytes notification_take(struct http *frontend,
+                                         struct kv_bytes *io_rest,
+                                         struct rpc_events *out)
+{
+    struct kv_bytes one = *io_rest;
+    struct scan scan;
+
+    scan_init(&scan, &scan_limits_response);
+    if (scan_feed(&scan, io_rest->data, io_rest->len, &one.len) != 0 ||
+        rpc_events_decode(&frontend->decoder, one, out) != 0) {
+        return kv_bytes(NULL, 0);
+    }
+    *io_rest = kv_bytes(io_rest->data + one.len, io_rest->len - one.len);
+    return one;
+}
+
+/* Decides whether the changes in s->held need base64 to fit into a response. Returns 0,
+ * KV_ENOMEM, or KV_ETOOLARGE if they fit in neither form. */
+static int notifications_measure(struct http_session *s, bool *out_needs_base64)
+{
+    struct kv_bytes rest = buf_bytes(&s->held);
+    struct http_poll_sizes sizes = {0};
+
+    while (s->held.len > CONN_REPLY_BYTES_MAX / HTTP_POLL_GROWTH_MAX && rest.len > 0) {
+        struct rpc_events events;
+
+        if (notification_take(s->frontend, &rest, &events).len == 0) {
+            return KV_ENOMEM;
+        }
+        http_poll_large_measure(&events, &sizes);
+    }
+    if (KV_MIN(sizes.usual_bytes, sizes.base64_bytes) > CONN_REPLY_BYTES_MAX) {
+        return KV_ETOOLARGE;
+    }
+    *out_needs_base64 = sizes.usual_bytes > CONN_REPLY_BYTES_MAX;
+    return 0;
+}
+
+/* Appends the changes in s->held to frontend->body. Returns as
+ * notifications_measure(). */
 static int notifications_convert(struct http_session *s, struct poll_result *out)
 {
     struct http *frontend = s->frontend;
     struct kv_bytes rest = buf_bytes(&s->held);
-    struct scan scan;
-    int rc = 0;
+    bool needs_base64 = false;
+    int rc = notifications_measure(s, &needs_base64);
 
-    scan_init(&scan, &scan_limits_response);
     while (rc == 0 && rest.len > 0 && !out->has_mark) {
-        struct kv_bytes one = rest;
         struct rpc_events events;
+        struct kv_bytes one = notification_take(frontend, &rest, &events);
         struct rpc_event first;
 
-        if (scan_feed(&scan, rest.data, rest.len, &one.len) != 0 ||
-            rpc_events_decode(&frontend->decoder, one, &events) != 0) {
+        if (one.len == 0) {
             return KV_ENOMEM;
         }
         rpc_event_get(&events, 0, &first);
@@ -75,10 +115,11 @@ static int notifications_convert(struct http_session *s, struct poll_result *out
         } else if (first.type == RPC_EVENT_MARK) {
             out->has_mark = true;
             out->pos = events.pos;
+        } else if (first.type != RPC_EVENT_PROGRESS && needs_base64) {
+            http_poll_large_add(&events, &out->events_count, &frontend->body);
         } else if (first.type != RPC_EVENT_PROGRESS) {
             rc = http_json_events_add(one, &out->events_count, &frontend->body);
         }
-        rest = kv_bytes(rest.data + one.len, rest.len - one.len);
     }
     return rc;
 }
@@ -123,7 +164,8 @@ void http_poll_step(struct http_session *s)
     struct poll_result result = {.pos = state.pos};
     int rc;
 
-    if (s->held.len > conn_output_room(n)) {
+    /* conn_output_room() also counts what this poll's relay holds until it ends. */
+    if (s->held.len > CONN_OUTPUT_SMALL_BYTES && conn_output_is_exceeded(n)) {
         http_wake_at(s, n->now_ms + HTTP_ROOM_MS);
         return;
     }
@@ -140,6 +182,13 @@ void http_poll_step(struct http_session *s)
     body_end(s, &result, state.awaits_mark);
     conn_output_add(n, body->len);
     watches_conn_closed(n, s->conn);
+    if (rc == KV_ETOOLARGE) { /* No retry would get past this revision. */
+        http_refuse(s, 0, KV_ECOMPACTED,
+                    "the changes of one revision exceed %d MiB of JSON; read the keys "
+                    "again, and watch from that read's token",
+                    CONN_REPLY_BYTES_MAX / (1024 * 1024));
+        return;
+    }
     /* A watch that has ended may have advanced, for example up to a handoff of slots.
      * The client then gets the new position, and its next poll any error that
      * remains. */

@@ -27,9 +27,9 @@ enum {
      * more, above the second it is closed. */
     CONN_OUTPUT_PAUSE_BYTES = 1024 * 1024,
     CONN_OUTPUT_BYTES_MAX = 32 * 1024 * 1024,
-    /* The largest reply of any protocol: 3 MiB of events, with six bytes of JSON for
-     * each. One such reply may exceed the node's memory for output. */
-    CONN_REPLY_BYTES_MAX = 20 * 1024 * 1024,
+    /* The largest reply of any protocol: a revision of 16 MiB in base64, for an HTTP
+     * poll. One such reply may exceed the node's memory for output. */
+    CONN_REPLY_BYTES_MAX = 22 * 1024 * 1024,
     /* A message that was begun must be whole after this. */
     CONN_PARTIAL_MS_MAX = 30 * 1000,
     /* Output up to this size fits into an empty socket buffer, and never waits. */

@@ -206,7 +206,8 @@ static void part_on_reply(struct node *n, void *owner, const struct rpc_reply *r
         return;
     }
     p->is_behind = reply->more;
-    if (held_bytes == 0 && notes.len > conn_output_room(n)) {
+    /* The local replica has checked the room, and its notes have just taken it. */
+    if (held_bytes == 0 && p->node != n->config.id && notes.len > conn_output_room(n)) {
         p->is_behind = true; /* They are fetched again when there is memory. */
         p->notes_bytes = 0;
         return;

@@ -218,7 +218,7 @@ static void the_slowest_reader_is_closed_when_all_hold_too_much(void **state)
     clients.unread[3]++;
     advance_linked(40);
     assert_trace(
-        "20 ms, warn: conn=2 node=2 closed=slow_reader queued=20971520 all=29360129\n"
+        "20 ms, warn: conn=2 node=2 closed=slow_reader queued=23068672 all=31457281\n"
         "20 ms, conn 2 closed at once\n");
     leaves_unread(4, CONN_OUTPUT_BYTES_MAX + 1);
     assert_true(node_conn_open(self, 5, NULL));
