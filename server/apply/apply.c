@@ -384,6 +384,7 @@ static int do_kind(struct apply *a, const struct command *c, struct arena *keep,
     case COMMAND_LOCK_ACQUIRE:
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
+    case COMMAND_LOCK_REMAINDER:
     case COMMAND_LOCK_CANCEL:
         return apply_lock(a, c, out);
     case COMMAND_FENCE_MARK:

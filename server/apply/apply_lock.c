@@ -54,6 +54,9 @@ static void lock_do(struct lock *l, const struct command *c, uint64_t rev,
     case COMMAND_LOCK_EXPIRE:
         lock_release(l, c->token, rev, out);
         return;
+    case COMMAND_LOCK_REMAINDER:
+        lock_remainder_set(l, c->token, c->remainder_ms, out);
+        return;
     default:
         KV_ASSERT(c->kind == COMMAND_LOCK_CANCEL);
         lock_cancel(l, c->owner, c->give_back, rev, out);

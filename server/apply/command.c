@@ -173,6 +173,8 @@ static size_t body_bytes(const struct command *c)
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_FENCE_MARK:
         return 8 + 2 + c->key.len;
+    case COMMAND_LOCK_REMAINDER:
+        return 4 + 8 + 2 + c->key.len;
     case COMMAND_LOCK_CANCEL:
         return 1 + 2 + 1 + c->key.len + c->owner.len;
     case COMMAND_KV_TXN:
@@ -337,6 +339,9 @@ static uint8_t *write_body(uint8_t *p, const struct command *c)
     case COMMAND_LOCK_EXPIRE:
     case COMMAND_LOCK_CANCEL:
     case COMMAND_FENCE_MARK:
+        return write_lock(p, c);
+    case COMMAND_LOCK_REMAINDER:
+        p = fields_put_u32(p, c->remainder_ms);
         return write_lock(p, c);
     case COMMAND_KV_TXN:
     case COMMAND_TXN_WIDE:
@@ -539,6 +544,9 @@ static void read_attempt(struct fields *r, struct command *c)
 
 static void read_token(struct fields *r, struct command *c)
 {
+    if (c->kind == COMMAND_LOCK_REMAINDER) {
+        c->remainder_ms = fields_u32(r);
+    }
     c->token = fields_u64(r);
     c->key = read_name(r, fields_u16(r));
     r->bad = r->bad || c->token == 0;
@@ -674,6 +682,7 @@ static int read_body(struct fields *r, struct command *c)
         return 0;
     case COMMAND_LOCK_RELEASE:
     case COMMAND_LOCK_EXPIRE:
+    case COMMAND_LOCK_REMAINDER:
     case COMMAND_FENCE_MARK:
         read_token(r, c);
         return 0;

@@ -47,6 +47,7 @@
  *                 u8 owner bytes, u16 value bytes, key, owner, value
  *   LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK
  *                 u64 token, u16 key bytes, key
+ *   LOCK_REMAINDER  u32 remainder ms (0: none), u64 claim's id, u16 key bytes, key
  *   LOCK_CANCEL   u8 flags (1: give back what is held), u16 key bytes, u8 owner bytes,
  *                 key, owner
  *   KV_TXN, TXN_WIDE  the body of server/apply/txn.h. From LEVEL_PROGRESS on, the byte
@@ -134,6 +135,9 @@ enum {
       COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
     /* By the leader: the lease has run out. */                                        \
     X(COMMAND_LOCK_EXPIRE, 10, 1, COMMAND_KEYS_NONE, COMMAND_SLOT | COMMAND_URGENT)    \
+    /* By the leader: what a new leader gives a long lease (lease_rule.h). */          \
+    X(COMMAND_LOCK_REMAINDER, 54, LEVEL_AGE, COMMAND_KEYS_NONE,                        \
+      COMMAND_SLOT | COMMAND_URGENT)                                                   \
     /* A waiter gives up, or is gone. */                                               \
     X(COMMAND_LOCK_CANCEL, 11, 1, COMMAND_KEYS_NONE,                                   \
       COMMAND_SLOT | COMMAND_ATTEMPT | COMMAND_URGENT)                                 \
@@ -253,6 +257,7 @@ struct command {
     bool give_back;              /* LOCK_CANCEL */
     bool keeps_results;          /* KV_TXN, TXN_WIDE: see txn_record.h. */
     uint32_t permits;            /* LOCK_ACQUIRE: 1..KV_LOCK_PERMITS_MAX. */
+    uint32_t remainder_ms;       /* LOCK_REMAINDER, whose `token` is a claim's id. */
     uint64_t ttl_ms;             /* LOCK_ACQUIRE: at least KV_LOCK_TTL_MS_MIN; PUT,
                                   * GETSET: the prefix; 0: the key does not end. */
     uint64_t token;              /* LOCK_RELEASE, LOCK_EXPIRE, FENCE_MARK; > 0. */

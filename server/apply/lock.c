@@ -6,8 +6,10 @@
 
 enum {
     LOCK_VERSION = 1,
+    LOCK_VERSION_REMAINDERS = 2, /* From LEVEL_AGE on. */
     LOCK_HEAD_BYTES = 15,
     LOCK_CLAIM_HEAD_BYTES = 15,
+    LOCK_REMAINDER_BYTES = 4,
 };
 
 #define LOCK_NOWHERE UINT32_MAX
@@ -19,10 +21,23 @@ static uint32_t claims_count(const struct lock *l)
 
 /* ---- bytes ---- */
 
+static bool has_remainders(const struct lock *l)
+{
+    for (uint32_t i = 0; i < claims_count(l); i++) {
+        if (l->claims[i].remainder_ms != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 size_t lock_bytes(const struct lock *l)
 {
     size_t bytes = LOCK_HEAD_BYTES;
 
+    if (has_remainders(l)) {
+        bytes += (size_t)claims_count(l) * LOCK_REMAINDER_BYTES;
+    }
     for (uint32_t i = 0; i < claims_count(l); i++) {
         bytes +=
             LOCK_CLAIM_HEAD_BYTES + l->claims[i].owner.len + l->claims[i].value.len;
@@ -32,7 +47,8 @@ size_t lock_bytes(const struct lock *l)
 
 void lock_encode(const struct lock *l, uint8_t *out)
 {
-    uint8_t *p = fields_put_u8(out, LOCK_VERSION);
+    uint8_t version = has_remainders(l) ? LOCK_VERSION_REMAINDERS : LOCK_VERSION;
+    uint8_t *p = fields_put_u8(out, version);
 
     KV_ASSERT(claims_count(l) > 0 && claims_count(l) <= KV_LOCK_CLAIMS_MAX);
     p = fields_put_u16(p, l->permits);
@@ -48,11 +64,14 @@ void lock_encode(const struct lock *l, uint8_t *out)
         p = fields_put_u16(p, c->value.len);
         p = fields_put_bytes(p, c->owner);
         p = fields_put_bytes(p, c->value);
+        if (version == LOCK_VERSION_REMAINDERS) {
+            p = fields_put_u32(p, c->remainder_ms);
+        }
     }
     KV_ASSERT((size_t)(p - out) == lock_bytes(l));
 }
 
-static void claim_decode(struct fields *f, struct lock_claim *out)
+static void claim_decode(struct fields *f, uint8_t version, struct lock_claim *out)
 {
     size_t owner_len;
     size_t value_len;
@@ -63,6 +82,10 @@ static void claim_decode(struct fields *f, struct lock_claim *out)
     value_len = fields_u16(f);
     out->owner = fields_bytes(f, owner_len, 1, KV_LOCK_OWNER_BYTES_MAX);
     out->value = fields_bytes(f, value_len, 0, KV_LOCK_VALUE_BYTES_MAX);
+    out->remainder_ms = 0;
+    if (version == LOCK_VERSION_REMAINDERS) {
+        out->remainder_ms = fields_u32(f);
+    }
     f->bad = f->bad || out->id == 0;
 }
 
@@ -77,10 +100,12 @@ static bool head_is_sound(const struct lock *l)
 int lock_decode(struct kv_bytes value, struct arena *arena, struct lock *out)
 {
     struct fields f = fields_of(value);
+    uint8_t version = LOCK_VERSION;
     struct lock l = {0};
 
     if (value.len > 0) {
-        if (fields_u8(&f) != LOCK_VERSION) {
+        version = fields_u8(&f);
+        if (version != LOCK_VERSION && version != LOCK_VERSION_REMAINDERS) {
             return KV_EFORMAT;
         }
         l.permits = fields_u16(&f);
@@ -96,7 +121,7 @@ int lock_decode(struct kv_bytes value, struct arena *arena, struct lock *out)
         return KV_ENOMEM;
     }
     for (uint32_t i = 0; i < claims_count(&l); i++) {
-        claim_decode(&f, &l.claims[i]);
+        claim_decode(&f, version, &l.claims[i]);
     }
     if (f.bad || f.left > 0) {
         return KV_EFORMAT;
@@ -186,6 +211,7 @@ static void grant_next(struct lock *l, uint64_t rev, struct lock_change *out)
     out->waited = c->id;
     out->granted = rev;
     c->id = rev;
+    c->remainder_ms = 0; /* A holder's lease begins with the grant. */
     out->next = *c;
     out->oldest = l->claims[0].id;
     l->last_token = rev;
@@ -266,4 +292,18 @@ void lock_cancel(struct lock *l, struct kv_bytes owner, bool give_back, uint64_t
         tell_claim(l, i, out);
     }
     out->gave_back = give_back && out->ended != 0;
+}
+
+void lock_remainder_set(struct lock *l, uint64_t id, uint32_t remainder_ms,
+                        struct lock_change *out)
+{
+    *out = (struct lock_change){0};
+    for (uint32_t i = 0; i < claims_count(l); i++) {
+        if (l->claims[i].id == id) {
+            l->claims[i].remainder_ms = remainder_ms;
+            out->changed = true;
+            out->renewed = remainder_ms == 0 ? id : 0;
+            return;
+        }
+    }
 }

@@ -12,13 +12,13 @@
  *
  * A row holds (little-endian)
  *
- *   0  u8   format version (1)
+ *   0  u8   format version: 1, or 2 while a claim has a remainder
  *   1  u16  permits
  *   3  u16  number of holders
  *   5  u16  number of waiters
  *   7  u64  the last token
  *  15  ...  claims, holders first, each: u64 id, u32 ttl_ms, u8 owner bytes,
- *           u16 value bytes, owner, value
+ *           u16 value bytes, owner, value; in version 2 also u32 remainder ms
  *
  * and is deleted with the last claim.
  *
@@ -39,6 +39,7 @@
 struct lock_claim {
     uint64_t id;           /* Holder: its token. Waiter: revision of its arrival. */
     uint32_t ttl_ms;       /* The holder's lease; a waiter's, while no request waits. */
+    uint32_t remainder_ms; /* Of that lease, for a new leader; 0: all of it. */
     struct kv_bytes owner; /* 1..KV_LOCK_OWNER_BYTES_MAX bytes, unique in the lock. */
     struct kv_bytes value; /* What lock.info shows. */
 };
@@ -69,6 +70,7 @@ struct lock_change {
     bool gave_back;         /* ended > 0: its owner wanted that, and waits no more. */
     uint64_t waited;        /* Claim of a waiter that became a holder; 0: none, */
     uint64_t granted;       /* its token, */
+    uint64_t renewed;       /* Claim whose remainder was deleted; 0: none. */
     struct lock_claim own;  /* held or place > 0: the claim that stands there. */
     struct lock_claim next; /* granted > 0: the new holder. */
 };
@@ -99,6 +101,11 @@ void lock_release(struct lock *l, uint64_t token, uint64_t rev,
  * (give_back: the owner asked for it). */
 void lock_cancel(struct lock *l, struct kv_bytes owner, bool give_back, uint64_t rev,
                  struct lock_change *out);
+
+/* Stores the remainder of a claim's lease, or deletes it if `remainder_ms` is 0.
+ * Changes nothing if the claim has ended, or has become a holder with another id. */
+void lock_remainder_set(struct lock *l, uint64_t id, uint32_t remainder_ms,
+                        struct lock_change *out);
 
 /* ---- looking in ---- */
 

@@ -113,6 +113,7 @@ void group_limits_init(struct group_limits *l)
         .read_count_max = 4096,
         .serve_bytes_max = (size_t)1024 * 1024,
         .unclaimed_tries = 3,
+        .lease_step_ms = 60 * 60 * 1000,
         .count_max = step_size(GROUP_COUNT_KEYS),
         .apply_flush_max = 2048,
         .read_ahead_count = 256,
@@ -134,6 +135,7 @@ static void options_check(const struct group_options *o)
     KV_ASSERT(l->batch_max > 0 && l->batch_max <= RAFT_PROPOSALS_MAX);
     KV_ASSERT(l->ring_max > 0 && l->ring_max <= GROUP_RING_CAP);
     KV_ASSERT(l->read_batches_max > 0 && l->read_batches_max <= GROUP_READ_BATCHES);
+    KV_ASSERT(l->lease_step_ms > 0);
     KV_ASSERT(l->read_count_max > 0 && l->serve_bytes_max > 0);
     KV_ASSERT(l->apply_flush_max > 0 && l->read_ahead_count > 0);
     KV_ASSERT(l->read_ahead_bytes > 0 && l->chunks_max >= l->raft.snapshot_flight_max);

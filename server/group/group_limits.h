@@ -17,6 +17,7 @@ struct group_limits {
     size_t serve_bytes_max;     /* Bytes read per event loop iteration of the node. */
     uint32_t count_max;         /* Keys per step of kv.count. */
     uint32_t unclaimed_tries;   /* Attempts of a reader before it claims its keys. */
+    uint32_t lease_step_ms;     /* Between stored remainders (lease_rule.h). */
     uint32_t apply_flush_max;   /* Entries applied per flush. */
     uint32_t read_ahead_count;  /* Entries per log read when apply lags. */
     size_t read_ahead_bytes;    /* Bytes per such read; one entry always fits. */

@@ -10,16 +10,17 @@
  * The state says who holds and who waits; the leader only decides when to propose
  * that a claim ends. It begins with the no-op of its term, and gives each claim its
  * full time then: the leader before it may have acknowledged a keepalive in its last
- * moment. A claim that it has proposed to end gets no acknowledgement any more until
- * that is applied. A lease is extended if the loop did not run, because its keepalive
- * may be unread, but only LOCK_GRACES_MAX times: an overloaded loop is always late.
+ * moment. Only a stored remainder (lease_rule.h) proves that it has not. A claim that
+ * the leader has proposed to end gets no acknowledgement any more until that is
+ * applied. A lease is extended if the loop did not run, because its keepalive may be
+ * unread, but only LOCK_GRACES_MAX times: an overloaded loop is always late.
  *
  * A waiter that repeats its acquire, with the same option attempt or with none, starts
  * at "waits" after a ReadIndex, and writes no entry. All that such a request leaves in
  * the leader's memory is restored by the next repetition after a failover.
  *
  * A handoff of slots is like a change of leader for the locks in them. The source drops
- * their leases, and the destination gives each claim its full time. The source can only
+ * their leases, and the destination begins them like a new leader. The source can only
  * acknowledge keepalives that were sent before the handoff, so no lease is cut short.
  */
 
@@ -30,6 +31,7 @@
 #include "server/feature/group_time.h"
 #include "server/lock/deadlock.h"
 #include "server/lock/group_binding.h"
+#include "server/lock/lease_remainder.h"
 #include "server/times.h"
 
 enum {
@@ -127,19 +129,24 @@ static void lease_begin(struct group *g, struct kv_bytes name, uint16_t slot,
                             .owner = c->owner,
                             .id = c->id,
                             .since_ms = g->now_ms,
-                            .deadline_ms = g->now_ms + c->ttl_ms,
                             .ttl_ms = c->ttl_ms,
                             .slot = slot,
                             .is_holder = is_holder};
+    struct lease *l;
 
     if (g->lock_state->leases.count == 0) {
         g->lock_state->seen_ms = g->now_ms; /* Without a lease no flush was due. */
     }
-    if (leases_find(&g->lock_state->leases, name, c->id) == NULL &&
-        leases_add(&g->lock_state->leases, &ask) == NULL) {
+    if (leases_find(&g->lock_state->leases, name, c->id) != NULL) {
+        return;
+    }
+    l = leases_add(&g->lock_state->leases, &ask);
+    if (l == NULL) {
         g->lock_state->is_scanning = true;
         g->lock_state->scan_len = 0;
+        return;
     }
+    lease_remainder_begin(g, &g->lock_state->leases, l, c);
 }
 
 static struct request *lease_take_request(struct lease *l)
@@ -195,9 +202,10 @@ static void lease_granted(struct group *g, const struct apply_result *r, uint16_
 static void lease_renew(struct group *g, struct lease *l)
 {
     l->graces = 0;
-    if (!l->deciding) {
-        leases_set(&g->lock_state->leases, l,
-                   KV_MAX(l->deadline_ms, g->now_ms + l->ttl_ms));
+    /* An extension for a late loop may last longer than the TTL. */
+    if (!l->deciding &&
+        (l->deadline_ms <= g->now_ms + l->ttl_ms || l->remainder != REMAINDER_NONE)) {
+        lease_remainder_restart(g, &g->lock_state->leases, l);
     }
 }
 
@@ -323,7 +331,12 @@ static void acquire_applied(struct group *g, const struct apply_result *r,
         if (l != NULL) {
             lease_renew(g, l);
         }
-        answer_held(g, req, r, &c->own);
+        if (lease_remainder_is_absent(l, &c->own)) {
+            answer_held(g, req, r, &c->own);
+        } else {
+            req->may_be_held = true;
+            group_reroute(g, req, true); /* It asks again after the deletion. */
+        }
     } else if (c->place == 0) {
         answer_not_held(g, req, 0);
     } else if (l != NULL) {
@@ -454,6 +467,9 @@ void group_lock_applied(struct group *g, const struct raft_entry *entry,
         }
         if (c->changed && (c->held || c->place > 0)) {
             lease_begin(g, r->lock_name, slot, &c->own, c->held);
+        }
+        if (c->renewed != 0) {
+            lease_remainder_deleted(&g->lock_state->leases, r->lock_name, c->renewed);
         }
         queue_applied(g, r, slot);
         if (c->released || (c->changed && c->held)) {
@@ -588,7 +604,7 @@ static void wait_pause(struct group *g, struct lease *l)
     (void)lease_take_request(l);
     (void)lease_text_set(&l->deadlock, kv_bytes(NULL, 0));
     answer_not_held(g, req, l->place);
-    leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
+    lease_remainder_restart(g, &g->lock_state->leases, l);
 }
 
 static void lease_due(struct group *g, struct lease *l)
@@ -616,6 +632,10 @@ static void lease_due(struct group *g, struct lease *l)
         wait_pause(g, l);
         return;
     }
+    if (l->later_ms > 0) {
+        lease_remainder_step(g, &g->lock_state->leases, l);
+        return;
+    }
     if (req == NULL && g->now_ms < g->lock_state->quiet_ms &&
         l->graces < LOCK_GRACES_MAX) {
         l->graces++;
@@ -624,7 +644,7 @@ static void lease_due(struct group *g, struct lease *l)
     }
     if (req == NULL && map_group_is_unsettled(&g->node->map, g->id)) {
         /* The group serves no keepalives until its move is settled. */
-        leases_set(&g->lock_state->leases, l, g->now_ms + l->ttl_ms);
+        lease_remainder_restart(g, &g->lock_state->leases, l);
         return;
     }
     if (propose_end(g, l) != 0) { /* For example during the pause of a move. */
@@ -805,6 +825,10 @@ static void serve_keepalive(struct group *g, struct request *req,
     if (l != NULL) {
         lease_renew(g, l);
     }
+    if (!lease_remainder_is_absent(l, c)) {
+        group_reroute(g, req, true); /* It is read again after the deletion. */
+        return;
+    }
     reply->lock.ttl_ms = c->ttl_ms;
     reply_result(req, reply);
 }
@@ -825,7 +849,7 @@ static void serve_info(struct group *g, struct request *req, const struct lock *
             leases_find(&g->lock_state->leases, req->rpc.key, c->id);
         uint64_t left = l == NULL || l->deciding || l->deadline_ms < g->now_ms
                             ? 0
-                            : l->deadline_ms - g->now_ms;
+                            : l->deadline_ms - g->now_ms + l->later_ms;
 
         holders[i] = (struct rpc_lock_holder){
             c->id, c->owner, c->value, (uint32_t)KV_MIN(left, (uint64_t)UINT32_MAX)};

@@ -231,6 +231,7 @@ struct lease *leases_first(const struct leases *t)
 void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms)
 {
     l->deadline_ms = deadline_ms;
+    l->later_ms = 0;
     heap_up(t, l->heap_at);
     heap_down(t, l->heap_at);
 }

@@ -15,6 +15,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "server/lock/lease_rule.h"
 
 struct request;
 
@@ -40,6 +41,8 @@ struct lease {
     uint64_t place_version;
     uint32_t place;
     uint32_t ttl_ms;
+    uint32_t later_ms; /* The part of a long lease that follows deadline_ms. */
+    enum lease_remainder remainder;
     uint16_t slot;  /* Of the lock. */
     bool is_holder; /* Else it waits. */
     bool deciding;  /* Its end was proposed; nothing is said until it is applied. */
@@ -91,6 +94,7 @@ struct lease *leases_find_waiter(const struct leases *t, struct kv_bytes name,
 void leases_remove(struct leases *t, struct lease *l);
 /* What is due first; NULL: there is none. */
 struct lease *leases_first(const struct leases *t);
+/* Also sets later_ms to 0. */
 void leases_set(struct leases *t, struct lease *l, uint64_t deadline_ms);
 /* Makes `under` or `deadlock` a copy of `to`. False: no memory, it is empty. */
 bool lease_text_set(struct kv_bytes *text, struct kv_bytes to);

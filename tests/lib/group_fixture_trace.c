@@ -342,6 +342,7 @@ static void traced_applied(struct env *e, struct group *g,
         }
         trace_bytes("", c.owner);
         trace_number("", c.token);
+        trace_number("left=", c.remainder_ms);
     }
 }
 

@@ -119,6 +119,8 @@ static const struct {
     {"b3 b9 h8 w256 q5 b0 q77 h4 'lock",
      {COMMAND_LOCK_RELEASE, 8, .key = B("lock"), .token = 77, .attempt = 5}},
     {"b1 b10 h8 q77 h4 'lock", {COMMAND_LOCK_EXPIRE, 8, .key = B("lock"), .token = 77}},
+    {"b1 b54 h8 w900 q77 h4 'lock",
+     {COMMAND_LOCK_REMAINDER, 8, .key = B("lock"), .token = 77, .remainder_ms = 900}},
     {"b1 b11 h9 b1 h4 b2 'lock 'me",
      {COMMAND_LOCK_CANCEL, 9, .key = B("lock"), .give_back = true, .owner = B("me")}},
     {"b1 b11 h9 b0 h4 b2 'lock 'me",
@@ -484,9 +486,9 @@ static void an_add_is_a_transaction_of_one_operation(void **state)
 
 static void a_lock_has_the_bytes_that_rows_hold(void **state)
 {
-    static const struct lock_ask asks[] = {{{0, 200, B("a"), B("one")}, 2, true},
-                                           {{0, 300, B("bb"), B("")}, 2, true},
-                                           {{0, 400, B("ccc"), B("v")}, 2, true}};
+    static const struct lock_ask asks[] = {{{0, 200, 0, B("a"), B("one")}, 2, true},
+                                           {{0, 300, 0, B("bb"), B("")}, 2, true},
+                                           {{0, 400, 0, B("ccc"), B("v")}, 2, true}};
     struct lock_change change;
     struct arena arena;
     struct lock l;
@@ -509,6 +511,11 @@ static void a_lock_has_the_bytes_that_rows_hold(void **state)
     expect_spelt(kv_bytes(written + 2000, lock_bytes(&l)),
                  "b1 h2 h2 h1 q12 q11 w200 b1 h3 'a 'one q12 w300 b2 h0 'bb "
                  "q13 w400 b3 h1 'ccc 'v");
+    lock_remainder_set(&l, 13, 150, &change);
+    lock_encode(&l, written);
+    expect_spelt(kv_bytes(written, lock_bytes(&l)),
+                 "b2 h2 h2 h1 q12 q11 w200 b1 h3 'a 'one w0 q12 w300 b2 h0 'bb w0 "
+                 "q13 w400 b3 h1 'ccc 'v w150");
     lock_cancel(&l, asks[0].claim.owner, true, 14, &change);
     assert_true(change.changed && change.released && change.gave_back && !change.held);
     assert_true(change.ended == 11 && change.oldest == 12 && change.waited == 13);

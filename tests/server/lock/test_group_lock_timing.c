@@ -273,6 +273,135 @@ static void a_leader_that_hands_over_tries_the_end_again(void **state)
     expect("+30010 1005 LOCK_EXPIRE L 1004");
 }
 
+/* ---- long leases ---- */
+
+/* Lets each second stand for an hour. */
+static void steps_shorten(void)
+{
+    for (uint32_t id = 1; id <= 3; id++) {
+        world->nodes[id].group->options.limits.lease_step_ms = 1000;
+    }
+}
+
+static void lead_at(uint32_t id)
+{
+    hand_over(id);
+    observe(id);
+}
+
+static void a_lease_ends_although_no_leader_lasts_as_long(void **state)
+{
+    (void)state;
+    steps_shorten();
+    hold(3500);
+    advance(1200);
+    submit(info(0, 0));
+    expect("+1000 1005 LOCK_REMAINDER L 1004 left=2500\n"
+           "+1200 #2 at 1005 permits=1 last=1004 [ann v 1004 left=2300]\n"
+           "= reads+1");
+    lead_at(2);
+    advance(2200);
+    expect("+1000 1007 LOCK_REMAINDER L 1004 left=1500\n"
+           "+2000 1008 LOCK_REMAINDER L 1004 left=500");
+    lead_at(1);
+    advance(1000);
+    expect("+500 1010 LOCK_EXPIRE L 1004");
+}
+
+static void a_silent_waiter_leaves_although_no_leader_lasts_as_long(void **state)
+{
+    (void)state;
+    steps_shorten();
+    hold(1000);
+    submit(within(100, acquire("L", "bob", 1300, 5000)));
+    advance(900);
+    submit(keepalive(1004));
+    trace_clear();
+    advance(400);
+    expect("+175 1006 LOCK_REMAINDER L 1005 left=300");
+    lead_at(2);
+    advance(400);
+    expect("+300 1008 LOCK_CANCEL L bob");
+}
+
+static void a_grant_begins_a_whole_lease(void **state)
+{
+    (void)state;
+    steps_shorten();
+    hold(1000);
+    submit(within(100, acquire("L", "bob", 1300, 5000)));
+    advance(200);
+    submit(keepalive(1004));
+    trace_clear();
+    advance(1000);
+    expect("+875 1006 LOCK_REMAINDER L 1005 left=300\n"
+           "+1000 1007 LOCK_EXPIRE L 1004");
+    lead_at(2);
+    advance(1400);
+    expect("+1000 1009 LOCK_REMAINDER L 1007 left=300\n"
+           "+1300 1010 LOCK_EXPIRE L 1007");
+}
+
+static void a_renewal_is_acknowledged_after_the_remainder_is_deleted(void **state)
+{
+    (void)state;
+    steps_shorten();
+    hold(1500);
+    advance(1100);
+    lead_at(2);
+    submit(keepalive(1004));
+    submit(keepalive(1004));
+    expect("#2 back in 10\n"
+           "1007 LOCK_REMAINDER L 1004\n"
+           "#3 at 1007 ttl=1500\n"
+           "= reads+2");
+    advance(1100);
+    submit(acquire("L", "ann", 1500, 0));
+    submit(acquire("L", "ann", 1500, 0));
+    expect("+1000 1008 LOCK_REMAINDER L 1004 left=500\n"
+           "+1100 1009 LOCK_ACQUIRE L ann\n"
+           "+1100 #4 back in 10 may_be_held\n"
+           "+1100 1010 LOCK_REMAINDER L 1004\n"
+           "+1100 1011 LOCK_ACQUIRE L ann\n"
+           "+1100 #5 at 1011 acquired token=1004 ttl=1500\n"
+           "= proposals+2");
+    lead_at(1);
+    submit(info(0, 0));
+    expect("#6 at 1012 permits=1 last=1004 [ann v 1004 left=1500]\n"
+           "= reads+1");
+}
+
+static void no_renewal_is_acknowledged_behind_a_proposed_remainder(void **state)
+{
+    (void)state;
+    steps_shorten();
+    hold(1500);
+    advance(999);
+    trace_clear();
+    stubs.net_paused = true;
+    advance(1);
+    mem_store_full_to_the_brim(world->nodes[1].mem);
+    mem_store_full_to_the_brim(world->nodes[2].mem);
+    submit(keepalive(1004));
+    resume_network();
+    expect("+1 #2 back in 10\n"
+           "= reads+1");
+}
+
+static void no_remainder_is_stored_below_its_feature_level(void **state)
+{
+    (void)state;
+    steps_shorten();
+    me->node->map.level = LEVEL_AGE - 1;
+    hold(2500);
+    advance(1200);
+    submit(keepalive(1004));
+    advance(3000);
+    expect("+1200 #2 at 1004 ttl=2500\n"
+           "+3700 1005 LOCK_EXPIRE L 1004\n"
+           "= reads+1");
+}
+
 /* ---- waiting ---- */
 
 static void a_wait_ends_in_time_or_keeps_its_place(void **state)
@@ -753,6 +882,12 @@ GROUP_TESTS_MAIN(
     TRACE_TEST(a_new_leader_gives_all_claims_their_full_time),
     TRACE_TEST(locks_that_cannot_be_read_are_read_again),
     TRACE_TEST(a_leader_that_hands_over_tries_the_end_again),
+    TRACE_TEST(a_lease_ends_although_no_leader_lasts_as_long),
+    TRACE_TEST(a_silent_waiter_leaves_although_no_leader_lasts_as_long),
+    TRACE_TEST(a_grant_begins_a_whole_lease),
+    TRACE_TEST(a_renewal_is_acknowledged_after_the_remainder_is_deleted),
+    TRACE_TEST(no_renewal_is_acknowledged_behind_a_proposed_remainder),
+    TRACE_TEST(no_remainder_is_stored_below_its_feature_level),
     TRACE_TEST(a_wait_ends_in_time_or_keeps_its_place),
     TRACE_TEST(a_repeated_acquire_replaces_the_waiting_request),
     TRACE_TEST(a_wait_whose_end_is_undecided_is_unknown),
