@@ -220,8 +220,8 @@ static void a_deadlock_outside_a_full_round_is_found_later(void **state)
     assert_true(heard(f, second, RPC_LOCK_ACQUIRE) && !f->reply.acquired);
 }
 
-/* The cycle has a lock in each group. Its waiters leave room for one more request at the
- * leader of meta, which therefore cannot poll two groups at once. */
+/* The cycle has a lock in each group. Its waiters leave room for one more request at
+ * the leader of meta, which therefore cannot poll two groups at once. */
 static void a_node_with_room_for_one_poll_finds_a_deadlock(void **state)
 {
     enum {
