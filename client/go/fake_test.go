@@ -446,6 +446,13 @@ func TestReleaseCanBeBounded(t *testing.T) {
 	awaitLog(t, c, "cannot release")
 }
 
+func TestRefusedReleaseIsUnknownAfterALostResponse(t *testing.T) {
+	c := fake(t, func(method string, _ params) (int, string) {
+		return 200, map[string]string{"lock.acquire": granted, "lock.release": "{"}[method]
+	}, func(string, params) (int, string) { return refuse(403, "DENIED", "") })
+	want(t, must(c.Lock(ctx, "l", time.Hour)).Release(), ErrUnknown)
+}
+
 func TestAttemptsAdoptTheNodesNumbers(t *testing.T) {
 	// The lowest and highest acceptable attempt, in minutes from now. The last pair allows none.
 	for _, minutes := range [][2]int64{{-13, -8}, {7, 12}, {9, 2}} {

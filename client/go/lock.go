@@ -159,9 +159,9 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 // abandon gives up the place in the queue, or a grant whose response was lost. After a
 // second, it continues in the background.
 func (h *holder) abandon() {
-	err := h.release(context.Background(), shorter(h.client.config.Timeout, time.Second))
+	err := h.release(context.Background(), request{timeout: shorter(h.client.config.Timeout, time.Second)})
 	if errors.Is(err, ErrUnavailable) && h.client.hasReached.Load() {
-		go h.release(context.Background(), 0)
+		go h.release(context.Background(), request{})
 	}
 }
 
@@ -203,9 +203,9 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 	}
 }
 
-func (h *holder) release(ctx context.Context, timeout time.Duration) error {
-	p := params{"name": data(h.name), "owner": h.owner}
-	q := request{method: "lock.release", params: p, timeout: timeout, attempts: &h.attempts}
+// release sends a release with the settings in q.
+func (h *holder) release(ctx context.Context, q request) error {
+	q.method, q.params, q.attempts = "lock.release", params{"name": data(h.name), "owner": h.owner}, &h.attempts
 	_, err := h.client.call(ctx, q, &struct{}{})
 	return err
 }
@@ -313,9 +313,9 @@ func (h *holder) ReleaseContext(ctx context.Context) error {
 	h.checkExpiry()
 	h.end(ErrReleased)
 	var failure *Error
-	err := h.release(ctx, 0)
+	err := h.release(ctx, request{write: true})
 	if errors.As(err, &failure) {
-		failure.unknown = failure.unavailable || failure.cause != nil
+		failure.unknown = failure.unknown || failure.unavailable || failure.cause != nil
 		h.client.config.warn("cannot release the lock %q, so it expires after its TTL: %v", h.name, err)
 	}
 	select {
