@@ -31,7 +31,8 @@ static int decode(const struct buf *b)
     rc = peer_time_decode(&d, buf_bytes(b), &arena, &t);
     if (rc == 0) {
         peer_time_encode(&again, &t);
-        assert_true(kv_bytes_equal(buf_bytes(&again), buf_bytes(b)));
+        assert_int_equal(again.len, b->len);
+        assert_memory_equal(again.data, b->data, b->len);
     }
     buf_close(&again);
     arena_close(&arena);

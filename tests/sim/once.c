@@ -457,7 +457,8 @@ static void write_done(struct sim *s, struct sim_client *c, struct once *o,
 {
     struct once_write *w = o->write;
 
-    if (w->is_ahead) {
+    /* In an episode of an aged seed, a group's time can reach the stamp. */
+    if (w->is_ahead && s->age.until_us == 0) {
         judge_fail(&s->judge, JUDGE_ONCE, "client %u: a stamp far ahead was taken",
                    c->number);
     }

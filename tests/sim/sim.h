@@ -558,7 +558,7 @@ struct sim_strain {
 struct sim_age {
     bool is_in_episode;   /* No random fault begins, */
     bool is_quiet;        /* and no client sends a request, */
-    uint64_t until_us;    /* at least until then. */
+    uint64_t until_us;    /* at least until then; 0 before the first. */
     uint64_t episodes_us; /* The length of all episodes so far. */
 };
 
