@@ -397,6 +397,8 @@
       "kvd 0.4.0")                                                                     \
     X(TIME_FROM_ENTRIES, "", "a replica takes an old entry's time as the present",     \
       "kvd 0.6.0")                                                                     \
+    X(PAUSE_APPLIES_WRITES, "",                                                        \
+      "a node applies writes that waited during a long pause", "kvd 0.6.0")            \
     X(TIME_PASSES_GRANT, "", "a group catches up although a TTL has begun since", "")  \
     X(TIME_NOT_AWAITED, "", "a rebooted leader does not wait for the others' time",    \
       "")                                                                              \

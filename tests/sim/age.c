@@ -132,6 +132,15 @@ bool age_defers(struct sim *s, struct sim_event *io_ev)
     return true;
 }
 
+bool age_strands(const struct sim *s, const struct sim_client *c)
+{
+    const struct sim_node *n = &s->nodes[c->node];
+    uint64_t gap_us = (uint64_t)PAUSE_GAP_MS * 1100; /* By a slow clock. */
+
+    return c->op.call_us >= n->paused_since_us &&
+           c->op.call_us + gap_us < n->paused_until_us;
+}
+
 /* ---- time passes ---- */
 
 static void pass(struct sim *s, uint32_t ms, bool is_quiet)
@@ -279,6 +288,7 @@ static void pause_run(struct episode *e)
 
     for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
         if ((nodes >> id & 1) != 0) {
+            s->nodes[id].paused_since_us = s->now_us;
             s->nodes[id].paused_until_us = s->now_us + (uint64_t)ms * 1000;
         }
     }

@@ -64,6 +64,7 @@ static const struct exception {
     {"count", "watch_splits", "only with small step sizes, which the debug build has"},
     {"count", "contended_rounds", "rare without --strain or --wan"},
     {"count", "age_isolations", "rare without --aged"},
+    {"count", "age_stranded_writes", "rare without --aged"},
     {"count", "age_rolling", "rare without --aged"},
     {"count", "age_survivors", "rare without --aged"},
     {"count", "age_late_survivors", "rare without --aged"},

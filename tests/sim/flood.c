@@ -40,14 +40,24 @@ void flood_swarm(struct sim_swarm *w)
     f->limit_waiting = f->limit_waiting != 0 ? f->limit_waiting : FLOOD_WAITING_MAX;
 }
 
+static bool is_refused_after_pause(const struct sim *s, const struct rpc_reply *r)
+{
+    struct kv_bytes text;
+
+    return s->counts.age_pauses != 0 &&
+           rpc_error_read(r->error_text, &text) == KV_EBUSY &&
+           kv_bytes_equal(text, kv_bytes_str(PAUSE_REFUSAL_TEXT));
+}
+
 void flood_judge(struct sim *s, const struct sim_client *c, const struct rpc_reply *r)
 {
     if (!lane_is_of_lease(c->method)) {
         return;
     }
     s->counts.flood_leases += (s->swarm.kinds >> KINDS_flood & 1) != 0 && r->error == 0;
-    /* A failed allocation and a wrong clock also cause BUSY. */
+    /* A failed allocation, a wrong clock and a long pause also cause BUSY. */
     if (r->error == KV_EBUSY && s->swarm.f.memory_every_ms == 0 &&
+        !is_refused_after_pause(s, r) &&
         ask_detail(r).cause != RPC_CAUSE_ATTEMPT_AHEAD) {
         judge_fail(&s->judge, JUDGE_FLOOD, "node %u answers %s with %.*s", c->node,
                    rpc_method_name(c->method), (int)r->error_text.len,

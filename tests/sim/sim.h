@@ -248,6 +248,8 @@ struct sim_swarm {
     X(partition_via_crashes) \
     X(partition_via_pauses)  \
     X(age_pauses)            \
+    X(age_pauses_noticed)    \
+    X(age_stranded_writes)   \
     X(age_isolations)        \
     X(age_outages)           \
     X(age_rolling)           \
@@ -342,7 +344,9 @@ struct sim_node {
     bool doom_job_after; /* The job is done when it dies. */
     int halt_code;
     char halt_why[256];
-    uint64_t paused_until_us;
+    uint64_t paused_since_us,
+        paused_until_us;    /* The first only in an episode (age.h). */
+    uint64_t marked_conn;   /* The last connection from before the end of a pause. */
     uint64_t busy_until_us; /* The end of the CPU time that it has used (strain.h). */
     bool is_in_turn;        /* It has had events since its last node_turn_end(). */
     uint64_t spin_us;       /* The latest instant at which it did not sleep, */

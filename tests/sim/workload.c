@@ -5,6 +5,7 @@
 
 #include "rpc/map.h"
 #include "rpc/slot.h"
+#include "tests/sim/age.h"
 #include "tests/sim/ask.h"
 #include "tests/sim/disks.h"
 #include "tests/sim/levels.h"
@@ -285,6 +286,9 @@ static void plain_silence(struct sim *s, struct sim_client *c)
 {
     if (c->method == RPC_KV_DELRANGE) {
         vanish_silence(s, c);
+    } else if (c->op.kind != LINEAR_READ && age_strands(s, c)) {
+        s->counts.age_stranded_writes++;
+        ask_finish(s, c, LINEAR_FAIL, 0); /* Nobody may ever see it (17). */
     } else {
         ask_finish(s, c, LINEAR_UNKNOWN, 0);
         vanish_after(s, c);

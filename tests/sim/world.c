@@ -258,6 +258,32 @@ static void env_conn_read(struct env *e, uint64_t conn, bool on)
     (void)on;
 }
 
+static void env_conns_mark(struct env *e)
+{
+    of_env(e)->marked_conn = of_env(e)->sim->next_id;
+    of_env(e)->sim->counts.age_pauses_noticed++;
+}
+
+static bool env_conn_is_marked(struct env *e, uint64_t conn)
+{
+    return conn <= of_env(e)->marked_conn;
+}
+
+/* Input is in the socket once its event is due. */
+static bool env_conn_is_drained(struct env *e, uint64_t conn)
+{
+    const struct sim *s = of_env(e)->sim;
+
+    for (size_t i = 0; i < s->heap_count; i++) {
+        const struct sim_event *ev = &s->heap[i];
+
+        if (ev->kind == EV_CONN_DATA && ev->id == conn && ev->at_us <= s->now_us) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* A replica that stops is seen by what it says: its node may restart before the end. */
 static void look_for_halt(struct sim_node *n, const char *line)
 {
@@ -332,6 +358,9 @@ const struct env_ops world_env_ops = {
     .conn_queued = env_conn_queued,
     .conn_close = env_conn_close,
     .conn_read = env_conn_read,
+    .conns_mark = env_conns_mark,
+    .conn_is_marked = env_conn_is_marked,
+    .conn_is_drained = env_conn_is_drained,
     .log = env_log,
     .halt = env_halt,
     .stepped = watch_stepped,
