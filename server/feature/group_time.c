@@ -167,6 +167,11 @@ bool group_time_holds(const struct group *g)
     return false;
 }
 
+bool group_time_holds_command(const struct group *g, const struct command *c)
+{
+    return is_grant(c) && group_time_holds(g);
+}
+
 uint64_t group_time_deadline_ms(const struct group *g)
 {
     uint64_t until_ms = g->time_state->wait_until_ms;

@@ -37,6 +37,8 @@ void group_time_on_reading(struct group *g, raft_id from, const struct time_read
 /* True while a new leader must propose no writes, because another replica may still
  * know a later time. */
 bool group_time_holds(const struct group *g);
+/* The same for an entry of the leader's own, which waits only if it is a grant. */
+bool group_time_holds_command(const struct group *g, const struct command *c);
 /* True while an idempotency key, or a name of KVD ONCE, has not expired. */
 bool group_time_keeps_idem(const struct group *g);
 

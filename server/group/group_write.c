@@ -610,6 +610,9 @@ int group_propose_now(struct group *g, const struct command *c)
     if (!group_is_leader(g)) {
         return KV_ENOTLEADER;
     }
+    if (group_time_holds_command(g, c)) {
+        return KV_EBUSY;
+    }
     arena_reset(&g->batch);
     item.payload = command_payload(g, c, command_bytes(c));
     if (item.payload.data == NULL) {
