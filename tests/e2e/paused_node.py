@@ -11,6 +11,7 @@ yields what it got and what it wants.
 import contextlib
 import http.client
 import os
+import pathlib
 import select
 import signal
 import socket
@@ -254,12 +255,15 @@ def package(name, command):
     yield {key: get(f"{name}/{key}") for key in ("count", *later)}, {"count": "1", **later}
 
 
+def are_stopped():
+    return all(") T " in pathlib.Path(f"/proc/{pid}/stat").read_text(encoding="ascii") for pid in PIDS)
+
+
 def pause(cases):
     for pid in PIDS:
         os.kill(pid, signal.SIGSTOP)
     try:
-        for pid in PIDS:
-            until(lambda pid=pid: ") T " in open(f"/proc/{pid}/stat", encoding="ascii").read())
+        until(are_stopped)
         for case in cases.values():
             next(case)
         if "KV_SHIFT_FILE" in os.environ:
@@ -267,6 +271,7 @@ def pause(cases):
                 file.truncate(SECONDS)
         else:
             time.sleep(SECONDS)
+        assert are_stopped(), "a node got SIGCONT, as it does when this script's process group is orphaned"
     finally:
         for pid in PIDS:
             os.kill(pid, signal.SIGCONT)
