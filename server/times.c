@@ -32,9 +32,11 @@ struct saved {
 struct times {
     struct disk_job job;
     bool is_writing;
-    bool is_due;      /* A group's clock differs from the saved one. */
-    bool no_space;    /* The last write failed on a full disk. */
-    uint64_t next_ms; /* Earliest time of the next write. */
+    bool is_due;           /* A group's clock differs from the saved one. */
+    bool has_new_term;     /* So does its term. */
+    bool no_space;         /* The last write failed on a full disk. */
+    uint64_t next_ms;      /* Earliest time of the next write. */
+    uint64_t term_next_ms; /* The same, if a term has changed. */
     struct saved saved[KV_GROUPS_MAX];
     uint8_t bytes[TIMES_BYTES_MAX]; /* Owned by the job while is_writing. */
 };
@@ -99,6 +101,7 @@ static void on_saved(struct node *n, struct disk_job *job)
     t->no_space = job->result == KV_ENOSPACE;
     t->is_due = t->is_due || t->no_space;
     t->next_ms = n->now_ms + (t->no_space ? TIMES_FULL_MS : TIMES_PAUSE_MS);
+    t->term_next_ms = t->no_space ? t->next_ms : n->now_ms + TIMES_TERM_PAUSE_MS;
     if (job->result != 0 && !t->no_space) {
         node_halt(n, job->result, "%s failed: %s", disk_kind_text(job->kind),
                   kv_err_text(job->result));
@@ -156,10 +159,16 @@ void times_check(struct node *n, group_id group, raft_term term,
     uint64_t time_ms = clock_at(clock, n->now_ms);
     uint64_t saved_ms = clock_at(&at->clock, n->now_ms);
 
-    t->is_due = t->is_due || at->term != term ||
+    t->has_new_term = t->has_new_term || at->term != term;
+    t->is_due = t->is_due || t->has_new_term ||
                 (at->clock.origin == 0) != (clock->origin == 0) ||
                 time_ms > saved_ms + TIMES_DRIFT_MS_MAX ||
                 saved_ms > time_ms + TIMES_DRIFT_MS_MAX;
+}
+
+static uint64_t write_ms(const struct times *t)
+{
+    return t->has_new_term ? t->term_next_ms : t->next_ms;
 }
 
 void times_flush(struct node *n)
@@ -167,11 +176,12 @@ void times_flush(struct node *n)
     struct times *t = n->times;
     bool is_last = n->phase == NODE_STOPPING && !t->no_space;
 
-    if (!t->is_due || t->is_writing || (n->now_ms < t->next_ms && !is_last)) {
+    if (!t->is_due || t->is_writing || (n->now_ms < write_ms(t) && !is_last)) {
         return;
     }
     t->is_writing = true;
     t->is_due = false;
+    t->has_new_term = false;
     t->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
     t->job.u.note.name = times_name;
     t->job.u.note.value = clocks_encode(n, t);
@@ -183,7 +193,7 @@ uint64_t times_deadline_ms(const struct node *n)
 {
     const struct times *t = n->times;
 
-    return t->is_due && !t->is_writing ? t->next_ms : UINT64_MAX;
+    return t->is_due && !t->is_writing ? write_ms(t) : UINT64_MAX;
 }
 
 bool times_are_saved(const struct node *n)

@@ -15,7 +15,8 @@
 
 enum {
     TIMES_DRIFT_MS_MAX = 500,  /* A saved clock that is further off is rewritten. */
-    TIMES_PAUSE_MS = 1000,     /* Minimum interval between writes. */
+    TIMES_PAUSE_MS = 1000,     /* Minimum interval between writes, */
+    TIMES_TERM_PAUSE_MS = 50,  /* unless an election has made a saved clock useless. */
     TIMES_FULL_MS = 30 * 1000, /* Retry interval on a full disk. */
 };
 

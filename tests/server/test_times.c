@@ -260,7 +260,7 @@ static void a_note_may_be_half_a_second_wrong_and_is_written_each_second(void **
 
         assert_false(times_are_saved(n));
         assert_true(net_run_until(net, is_noted, NULL, 100));
-        due_ms = n->now_ms + 1000;
+        due_ms = n->now_ms + (wrong[i][1] != 0 ? 50 : 1000); /* Sooner in a new term. */
         clock_report(n, 500, 0);
         clock_report(n, -500, 0);
         assert_int_equal(times_deadline_ms(n), UINT64_MAX);
