@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "server/feature/group_time.h"
+#include "server/times.h"
 #include "tests/sim/kinds.h"
 #include "tests/sim/options.h"
 
@@ -210,6 +211,16 @@ static void settle(struct episode *e)
     pass(e->s, SETTLE_MS, !e->is_busy);
 }
 
+static bool are_clocks_saved(const struct sim *s)
+{
+    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
+        if (world_is_up(s, id) && !times_are_saved(s->nodes[id].node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* ---- nodes and machines ---- */
 
 static uint32_t all_nodes(const struct sim *s)
@@ -356,6 +367,7 @@ static void survivor_run(struct episode *e)
     uint32_t others = all_nodes(s) & ~survivor;
     bool is_stopped = faults_coin(s);
     uint32_t ms = is_stopped ? hours_draw(s) : faults_draw_between(s, 5000, MINUTE_MS);
+    uint64_t snapshots = s->counts.snapshots;
 
     e->affected = survivor;
     s->counts.age_survivors++;
@@ -370,6 +382,11 @@ static void survivor_run(struct episode *e)
     pass(s, faults_draw_between(s, 0, GROUP_TIME_WAIT_MS / 3), !e->is_busy);
     faults_cut_end(s);
     nodes_start(s, survivor);
+    settle(e);
+    /* A snapshot may contain TTLs that began without the survivor. */
+    if (s->counts.snapshots != snapshots) {
+        reboot_excuse(e, all_nodes(s), ms);
+    }
 }
 
 /* The same, but the survivor's process starts after the others have begun to serve. */
@@ -401,6 +418,7 @@ static void late_survivor_run(struct episode *e)
 static void times_note(struct episode *e)
 {
     e->begin_us = e->s->now_us;
+    memset(e->s->age.had_no_ttls, 0, sizeof e->s->age.had_no_ttls);
     for (uint32_t group = 1; group <= e->s->last_group; group++) {
         const struct group *g = leader_of(e->s, group);
 
@@ -408,6 +426,18 @@ static void times_note(struct episode *e)
             e->groups[group] = (struct episode_group){.is_measured = true,
                                                       .time_ms = group_time_ms(g)};
         }
+    }
+}
+
+void age_turn(struct sim *s, uint32_t node)
+{
+    const struct node *n = s->nodes[node].node;
+
+    for (group_id id = 1; s->age.is_in_episode && id < n->groups_end; id++) {
+        const struct group *g = node_group(n, id);
+
+        s->age.had_no_ttls[id] |= g != NULL && group_leads(g) &&
+                                  group_has_applied_term(g) && !g->apply.has_ttls;
     }
 }
 
@@ -423,7 +453,7 @@ static void times_judge(struct episode *e)
         const struct group *g = leader_of(s, group);
         uint64_t due_ms = before->time_ms + passed_ms;
 
-        if (!before->is_measured || g == NULL || !g->apply.has_ttls) {
+        if (!before->is_measured || g == NULL || s->age.had_no_ttls[group]) {
             continue;
         }
         s->counts.age_times_judged++;
@@ -478,6 +508,10 @@ static void episode_run(struct sim *s)
     /* The newest entry of a quiet group is up to a minute old. */
     if (!e.is_busy) {
         pass(s, faults_draw_between(s, 10000, MINUTE_MS + 10000), true);
+    }
+    /* Leader balancing may just have caused an election. */
+    for (uint32_t ms = 0; ms < SETTLE_MS && !are_clocks_saved(s); ms += 10) {
+        pass(s, 10, !e.is_busy);
     }
     if (sim_failed(s)) {
         return;

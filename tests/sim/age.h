@@ -18,6 +18,8 @@ void age_run(struct sim *s);
 /* Returns true if the event is a fault or a new request that must wait, and then moves
  * it to a later time. */
 bool age_defers(struct sim *s, struct sim_event *io_ev);
+/* A turn of the node has ended. Notes the groups in which no key can be late. */
+void age_turn(struct sim *s, uint32_t node);
 /* Returns true if the client's request waits in the socket of a paused node for so long
  * that the node must refuse a write without a stamp (server/pause.h). */
 bool age_strands(const struct sim *s, const struct sim_client *c);

@@ -560,10 +560,11 @@ struct sim_strain {
 
 /* The state of age.h. */
 struct sim_age {
-    bool is_in_episode;   /* No random fault begins, */
-    bool is_quiet;        /* and no client sends a request, */
-    uint64_t until_us;    /* at least until then; 0 before the first. */
-    uint64_t episodes_us; /* The length of all episodes so far. */
+    bool is_in_episode;               /* No random fault begins, */
+    bool is_quiet;                    /* and no client sends a request, */
+    uint64_t until_us;                /* at least until then; 0 before the first. */
+    bool had_no_ttls[SIM_GROUPS_MAX]; /* At some time in this episode. */
+    uint64_t episodes_us;             /* The length of all episodes so far. */
 };
 
 /* An entry at which a group's revisions jump (jumps.h). */

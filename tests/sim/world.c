@@ -5,6 +5,7 @@
 #include "server/apply/apply.h"
 #include "server/group/group.h"
 #include "tests/lib/mem_store.h"
+#include "tests/sim/age.h"
 #include "tests/sim/auth_sim.h"
 #include "tests/sim/jumps.h"
 #include "tests/sim/probes.h"
@@ -586,6 +587,7 @@ void world_turn_end(struct sim *s, uint32_t id)
                                         .arg = deadline_us});
     }
     watch_turn(s, id);
+    age_turn(s, id);
     tries_turn(s, id);
     truth_look(s, id);
     tables_check(s, id);
