@@ -73,7 +73,7 @@ static bool txn_changes_keys(const struct rpc_request *q)
     return false;
 }
 
-/* Returns true if the group can tell from the request how old it is. A stamp that this
+/* Returns true if the group can tell from the request how old it is. A session that this
  * node has just added says nothing about that. */
 static bool shows_its_age(const struct node *n, const struct request *req)
 {
@@ -82,8 +82,9 @@ static bool shows_its_age(const struct node *n, const struct request *req)
     if (o->attempt != 0) {
         return true;
     }
-    return (o->has & RPC_OPT_BIT(RPC_OPT_stamp)) != 0 && req->restamps_left == 0 &&
-           !once_owns_session(n, o->session);
+    /* An idempotency key may be from an earlier call, whose result expires before this
+     * call's stamp does. A sequence number belongs to one call. */
+    return o->session != 0 && !once_owns_session(n, o->session);
 }
 
 static bool may_have_waited(const struct node *n, const struct request *req)

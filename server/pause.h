@@ -2,8 +2,8 @@
  * writes that waited meanwhile.
  *
  * The client of such a write has probably given up and sent it to another node, and the
- * stored result that identifies a duplicate may have expired. A write that carries its
- * client's stamp or lock attempt is left to the group, which refuses it if it is old.
+ * stored result that identifies a duplicate may have expired. A write with its
+ * client's session or lock attempt is left to the group, which refuses old ones.
  *
  * The node asks for a tick every second, so a longer gap between two events is never
  * idleness. The cause does not matter: SIGSTOP, a cgroup freezer, a suspended machine

@@ -79,7 +79,7 @@ static void a_write_without_a_stamp_is_refused(void **state)
     assert_int_equal(p->refusals, 2);
 }
 
-static void the_group_judges_a_write_with_a_stamp(void **state)
+static void the_group_judges_a_write_of_a_session(void **state)
 {
     struct net *net = *state;
     struct rpc_request q = put_of("k");
@@ -89,9 +89,25 @@ static void the_group_judges_a_write_with_a_stamp(void **state)
     q.options.stamp = once_stamp(net->nodes[1].node, slot_of(q.key));
     q.options.has = RPC_OPT(session) | RPC_OPT(seq) | RPC_OPT(stamp);
     assert_int_equal(error_after_pause(net, q), 0);
+}
+
+/* The copy belongs to a call that repeats an earlier one. During the pause, the result
+ * of the earlier call expires, but the stamp of the copy stays valid. */
+static void a_repeated_idempotency_key_is_refused_despite_its_stamp(void **state)
+{
+    struct net *net = *state;
+    struct net_client *c = net_connect(net, 1);
+    struct rpc_request q = put_of("k");
+
+    assert_int_equal(net_put(net, 1, "k", "first"), 0);
     q.options.idem = kv_bytes_str("id");
+    q.options.has = RPC_OPT(idem);
+    (void)net_ask(net, c, &q);
+    assert_int_equal(error_of(net, c), 0);
+    net_run_ms(net, KV_RETENTION_MS - PAUSE_GAP_MS / 2);
+    q.options.stamp = once_stamp(net->nodes[1].node, slot_of(q.key));
     q.options.has = RPC_OPT(idem) | RPC_OPT(stamp);
-    assert_int_equal(error_after_pause(net, q), 0);
+    assert_int_equal(error_after_pause(net, q), KV_EBUSY);
 }
 
 /* Every node gets each request, so some are numbered for another node. */
@@ -180,11 +196,13 @@ static void a_pause_within_an_iteration_is_noticed(void **state)
     assert_int_equal(net_lines(net, "paused_s="), 1);
 }
 
-REDIS_TESTS_MAIN(PAUSE_ALONE_TEST(an_idle_node_is_not_paused),
-                 PAUSE_ALONE_TEST(a_shorter_pause_refuses_nothing),
-                 PAUSE_ALONE_TEST(a_write_without_a_stamp_is_refused),
-                 PAUSE_ALONE_TEST(the_group_judges_a_write_with_a_stamp),
-                 PAUSE_TEST(http_writes_are_refused_and_reads_are_served),
-                 PAUSE_ALONE_TEST(redis_writes_are_refused_and_reads_are_served),
-                 PAUSE_TEST(a_forwarded_write_that_waited_is_not_applied),
-                 PAUSE_ALONE_TEST(a_pause_within_an_iteration_is_noticed))
+REDIS_TESTS_MAIN(
+    PAUSE_ALONE_TEST(an_idle_node_is_not_paused),
+    PAUSE_ALONE_TEST(a_shorter_pause_refuses_nothing),
+    PAUSE_ALONE_TEST(a_write_without_a_stamp_is_refused),
+    PAUSE_ALONE_TEST(the_group_judges_a_write_of_a_session),
+    PAUSE_ALONE_TEST(a_repeated_idempotency_key_is_refused_despite_its_stamp),
+    PAUSE_TEST(http_writes_are_refused_and_reads_are_served),
+    PAUSE_ALONE_TEST(redis_writes_are_refused_and_reads_are_served),
+    PAUSE_TEST(a_forwarded_write_that_waited_is_not_applied),
+    PAUSE_ALONE_TEST(a_pause_within_an_iteration_is_noticed))
