@@ -109,6 +109,9 @@ void limits_apply(const struct sim *s, struct node_config *c)
     if (s->seed % 5 == 2) { /* The log is compacted by its bytes, too. */
         c->log_bytes_max = 100 * (uint64_t)s->swarm.log_window;
     }
+    if (s->swarm.is_aged) { /* Most leases are longer than one step. */
+        l->lease_step_ms = 50 + (uint32_t)(s->seed % 400);
+    }
     if (f->limit_history_disk != 0) {
         c->history_disk_bytes = f->limit_history_disk - 1; /* 0: no history on disk. */
     }
