@@ -78,6 +78,22 @@ func (o *opening) UnmarshalJSON(text []byte) error {
 // older nodes refuse what others accept.
 func (a *answer) isFinal() bool { return a.detail.Final || a.detail.Error == "OVERFLOW" }
 
+// lacksAGroup reports whether this step of a range delete continues where it began, as it does if one
+// group has refused it.
+func (a *answer) lacksAGroup(method string, p params) bool {
+	var r struct {
+		More bool
+		Next data
+	}
+	if method != "kv.delrange" || json.Unmarshal(a.response, &r) != nil || !r.More {
+		return false
+	}
+	var prefix, begin data
+	p.decode("prefix", &prefix)
+	p.decode("begin", &begin)
+	return r.Next <= prefix || r.Next <= begin || r.Next == "\x00"
+}
+
 // lacksResults reports whether this is a duplicate without values that the response to the original has.
 func (a *answer) lacksResults(method string, p params) bool {
 	var r struct {

@@ -514,6 +514,24 @@ func TestPartialDeletePrefixIsUnknown(t *testing.T) {
 	want(t, err, ErrUnknown)
 }
 
+func TestDeletePrefixIsUnknownIfALostCopyMayReachTheGroupThatRefusedIt(t *testing.T) {
+	for _, row := range []struct {
+		steps []string // "lost" has an unknown outcome; other words are the field next.
+		err   error
+	}{{[]string{"p", ""}, nil}, {[]string{"lost", "p5", ""}, nil}, {[]string{"lost", "p", ""}, ErrUnknown}} {
+		row := row
+		var count atomic.Int64
+		_, err := fake(t, func(string, params) (int, string) {
+			step := row.steps[count.Add(1)-1]
+			if step == "lost" {
+				return 503, `{"error":"UNKNOWN","outcome":"unknown"}`
+			}
+			return 200, fmt.Sprintf(`{"deleted":5,"more":%t,"next":%q}`, step != "", step)
+		}).DeletePrefix(ctx, "p")
+		want(t, err, row.err)
+	}
+}
+
 func write(t *testing.T, directory, name, text string) {
 	want(t, os.MkdirAll(directory, 0o700), nil)
 	want(t, os.WriteFile(filepath.Join(directory, name), []byte(text+"\n"), 0o600), nil)

@@ -331,6 +331,10 @@ func (r *retry) finish(a *attempt) bool {
 
 // record decodes the result of an attempt, or notes its failure and returns false.
 func (r *retry) record(a *attempt) bool {
+	if a.failure == nil && a.lacksAGroup(r.method, r.params) && (r.mayBeApplied || r.hasUnanswered()) {
+		// That group has stored no result, so another copy could delete keys there after the caller has gone on.
+		a.failure = &Error{Code: "UNKNOWN", Message: "a group has refused its step; repeat the call", unknown: true}
+	}
 	if a.failure == nil {
 		err := json.Unmarshal(a.response, r.out)
 		if err == nil {

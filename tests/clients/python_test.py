@@ -309,6 +309,16 @@ class Attempts(unittest.TestCase):
         with scripted(lambda p: node(p, 1), lambda p: node(p, 0), timeout=5) as client:
             self.assertEqual((client.call("lock.acquire", {"name": "l", "owner": "me"})["place"], len(numbers)), (0, 1))
 
+    def test_a_range_delete_is_unknown_if_a_lost_copy_may_reach_the_group_that_refused_it(self):
+        lost, last = (503, {"error": "UNKNOWN", "outcome": "unknown"}), (200, {"deleted": 1, "more": False, "next": None})
+        refused, whole = ((200, {"deleted": 5, "more": True, "next": key}) for key in ("p", "p5"))
+        for responses in [refused, last], [lost, whole, last]:
+            with scripted(lambda _: responses.pop(0)) as client:
+                self.assertEqual(client.delete_prefix("p"), 6)
+        responses = [lost, refused, last]
+        with scripted(lambda _: responses.pop(0)) as client:
+            self.assertRaises(kvd.OutcomeUnknown, client.delete_prefix, "p")
+
     def test_a_lock_poll_grows_until_a_commit_fits(self):
         granted = {"acquired": True, "token": 7, "released": True}
         with scripted(lambda p: (503, {"error": "TIMEOUT"}) if p["deadline_ms"] < 15000 else (200, granted)) as client:

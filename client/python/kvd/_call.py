@@ -5,7 +5,7 @@ import math
 import time
 
 from ._addresses import Address
-from ._data import Json, encode
+from ._data import Json, encode, first_key
 from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
 from ._io import IO, Nested, Stopped, chance, now
 from ._reply import Reply
@@ -36,6 +36,14 @@ def _lacks_results(method: str, params: Json, reply: Reply) -> bool:
     if method == "kv.cas":
         return not reply["swapped"] and reply.get("value") is None and bool(reply.get("rev"))
     return method == "kv.getset"
+
+
+def _lacks_a_group(method: str, params: Json, reply: Reply) -> bool:
+    """Whether this step of a range delete continues where it began, as it does if one group has refused it."""
+    if method != "kv.delrange" or not reply.get("more"):
+        return False
+    begin = max(first_key({"key": params.get(bound)}) for bound in ("prefix", "begin"))
+    return first_key({"key": reply["next"]}) <= (begin or b"\0")
 
 
 class Attempts:
@@ -146,6 +154,9 @@ class Call:
     def _has_unanswered(self) -> bool:
         return any(attempt.may_apply for attempt in self._open)
 
+    def _has_other_copy(self) -> bool:
+        return self._may_be_applied or self._has_unanswered()
+
     def _is_decided(self) -> bool:
         if isinstance(self._result, Error) and (not self._is_write or self._is_final):
             return True
@@ -232,7 +243,11 @@ class Call:
         """Returns the attempt's reply if that ends the request."""
         reply, index = attempt.task.result, self._open.index(attempt)
         del self._open[index]
-        if reply.status != 200:
+        if reply.status == 200 and _lacks_a_group(self._method, self._params, reply) and self._has_other_copy():
+            # That group has stored no result, so the copy could delete keys there after the caller has gone on.
+            reply = Reply(error="UNKNOWN", outcome="unknown", message="a group has refused its step; repeat the call")
+            reply.status = 200
+        if reply.status != 200 or "error" in reply:
             self._truncations += attempt.received_at() > 0
             self._record(attempt, reply)
             self._judge(attempt, reply)
@@ -244,7 +259,7 @@ class Call:
             attempt.address.succeed(reply.sent)
         if not self._wait:
             self._transport.latency = min(now() - attempt.began, self._timeout - self._left())
-        self._transport.has_reached, reply.is_repeated = True, self._may_be_applied or self._has_unanswered()
+        self._transport.has_reached, reply.is_repeated = True, self._has_other_copy()
         self._result = reply
         if _lacks_results(self._method, self._params, reply) and self._has_unanswered():
             return None
