@@ -73,8 +73,8 @@ static bool txn_changes_keys(const struct rpc_request *q)
     return false;
 }
 
-/* Returns true if the group can tell from the request how old it is. A session that this
- * node has just added says nothing about that. */
+/* Returns true if the group can tell from the request how old it is. A session that
+ * this node has just added says nothing about that. */
 static bool shows_its_age(const struct node *n, const struct request *req)
 {
     const struct rpc_options *o = &req->rpc.options;
