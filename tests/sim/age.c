@@ -359,6 +359,27 @@ static void rolling_run(struct episode *e)
     }
 }
 
+/* Returns true if some replica has installed a snapshot since the count was `before`,
+ * or is still receiving one. */
+static bool has_needed_snapshot(const struct sim *s, uint64_t before)
+{
+    for (uint32_t group = 1; group <= s->last_group; group++) {
+        const struct group *leader = leader_of(s, group);
+        struct raft_status status;
+
+        if (leader == NULL) {
+            continue;
+        }
+        group_raft_status(leader, &status);
+        for (uint32_t i = 0; i < status.peers_count; i++) {
+            if (status.peers[i].in_snapshot) {
+                return true;
+            }
+        }
+    }
+    return s->counts.snapshots != before;
+}
+
 /* All machines but one reboot, and may elect leaders before that one answers. */
 static void survivor_run(struct episode *e)
 {
@@ -384,7 +405,7 @@ static void survivor_run(struct episode *e)
     nodes_start(s, survivor);
     settle(e);
     /* A snapshot may contain TTLs that began without the survivor. */
-    if (s->counts.snapshots != snapshots) {
+    if (has_needed_snapshot(s, snapshots)) {
         reboot_excuse(e, all_nodes(s), ms);
     }
 }
@@ -408,7 +429,7 @@ static void late_survivor_run(struct episode *e)
     nodes_start(s, survivor);
     settle(e);
     /* A key whose TTL began meanwhile would expire early if the group caught up. */
-    if (e->is_busy || s->shards != NULL || s->counts.snapshots != snapshots) {
+    if (e->is_busy || s->shards != NULL || has_needed_snapshot(s, snapshots)) {
         reboot_excuse(e, all_nodes(s), ms);
     }
 }
