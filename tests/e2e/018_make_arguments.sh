@@ -28,7 +28,8 @@ END
 plan $((${#refusals[@]} + 8))
 
 # Even with -n, make runs the recipes that start a sub-make. These settings empty them.
-dry() { make -n -o all SUB=true O="$work/none" "$@"; }
+# E2E is exported by the make that runs this script, and would select a tier.
+dry() { make -n -o all SUB=true E2E= O="$work/none" "$@"; }
 for refusal in "${refusals[@]}"; do
   read -r pattern arguments <<< "$refusal"
   # shellcheck disable=SC2086  # words
