@@ -12,6 +12,7 @@ static const struct {
     const char *rest;
 } rows[RPC_CAUSES_COUNT] = {
     [RPC_CAUSE_OVERLOAD] = {KV_EBUSY, " ms:", NULL, ""},
+    [RPC_CAUSE_CUT_OFF] = {KV_ENOLEADER, " ms without a quorum:", NULL, ""},
     [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
         {KV_ESESSION, " is the group's time in ms: the request predates", NULL,
          " the cluster's bootstrap; this attempt changed nothing"},
@@ -57,6 +58,13 @@ void rpc_error_overload_format(uint32_t retry_ms, const char *why,
                         rows[RPC_CAUSE_OVERLOAD].phrase, why);
 }
 
+void rpc_error_cut_off_format(uint64_t cut_off_ms, const char *view,
+                              struct rpc_error *out)
+{
+    (void)rpc_error_set(out, KV_ENOLEADER, "%llu%s %s", (unsigned long long)cut_off_ms,
+                        rows[RPC_CAUSE_CUT_OFF].phrase, view);
+}
+
 struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text)
 {
     uint64_t number = 0;
@@ -80,6 +88,7 @@ const char *rpc_cause_field(enum rpc_cause cause)
 {
     return cause == RPC_CAUSE_OTHER      ? NULL
            : cause == RPC_CAUSE_OVERLOAD ? "retry_after_ms"
+           : cause == RPC_CAUSE_CUT_OFF  ? "cut_off_ms"
            : rpc_cause_is_stamp(cause)   ? "stamp"
                                          : "attempt";
 }

@@ -12,6 +12,8 @@
 enum rpc_cause {
     RPC_CAUSE_OTHER,
     RPC_CAUSE_OVERLOAD, /* The number is the time in ms to wait before a retry. */
+    /* Option fail_fast. The number is how long the node has lacked a quorum, in ms. */
+    RPC_CAUSE_CUT_OFF,
     /* Option stamp. The number is the group's time in ms. */
     RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP,
     RPC_CAUSE_STAMP_OLD,
@@ -40,6 +42,9 @@ void rpc_error_detail_format(struct rpc_error_detail detail, uint64_t ahead_s,
                              struct rpc_error *out);
 void rpc_error_overload_format(uint32_t retry_ms, const char *why,
                                struct rpc_error *out);
+/* `view` says what the node reaches, and what to do. */
+void rpc_error_cut_off_format(uint64_t cut_off_ms, const char *view,
+                              struct rpc_error *out);
 struct rpc_error_detail rpc_error_detail_parse(int code, struct kv_bytes text);
 /* Returns the JSON field for the number of a cause, or NULL for RPC_CAUSE_OTHER. */
 const char *rpc_cause_field(enum rpc_cause cause);

@@ -176,7 +176,10 @@
       "Lets a watch [omit a change](watches.md#coalescing) if the same notification "  \
       "has a later change of that key.")                                               \
     X(skip, U32, 0, UINT32_MAX, LEVEL_COALESCE,                                        \
-      "The number of changes after `pos` that a node's poll has already fetched.")
+      "The number of changes after `pos` that a node's poll has already fetched.")     \
+    X(fail_fast, BOOL, 0, 0, 0,                                                        \
+      "A node that is [cut off](#cut-off-nodes) from the quorum fails with "           \
+      "`NO_LEADER` at once, instead of waiting for a leader.")
 
 #define RPC_OPT_BIT(option) (UINT64_C(1) << (option))
 #define RPC_OPT(name)       RPC_OPT_BIT(RPC_OPT_##name)
@@ -187,7 +190,7 @@
      RPC_OPT(skip))
 
 /* The sets of options that methods take. */
-#define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward))
+#define RPC_TAKES_ANY  (RPC_OPT(deadline_ms) | RPC_OPT(forward) | RPC_OPT(fail_fast))
 #define RPC_TAKES_NODE (RPC_TAKES_ANY | RPC_OPT(level))
 #define RPC_TAKES_READ                                                                 \
     (RPC_TAKES_NODE | RPC_OPT(r) | RPC_OPT(token) | RPC_OPT(max_age_ms) |              \

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "common/util/encoding.h"
+#include "rpc/feature_level.h"
 #include "rpc/token.h"
 #include "server/cluster/bootstrap.h"
 #include "server/group/group.h"
@@ -50,6 +51,8 @@ void http_cluster_hello(struct http_session *s)
     uint8_t token[TOKEN_ONE_BYTES_MAX];
     char token_hex[2 * sizeof token + 1];
     char body[256];
+    /* A load balancer may pass the client's next request to any other node. */
+    bool all_take_fail_fast = n->map_known && n->map.level >= LEVEL_AGE;
     size_t token_bytes;
 
     if (cluster == 0) {
@@ -60,10 +63,11 @@ void http_cluster_hello(struct http_session *s)
     *encoding_hex(kv_bytes(token, token_bytes), token_hex) = '\0';
     (void)snprintf(body, sizeof body,
                    "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-                   "\"time\":%llu,\"stamp_min\":%llu}\n",
+                   "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s}\n",
                    (unsigned long long)cluster, token_hex,
                    (unsigned long long)times_latest_ms(n),
-                   (unsigned long long)stamp_min_ms(n));
+                   (unsigned long long)stamp_min_ms(n),
+                   all_take_fail_fast ? "true" : "false");
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 

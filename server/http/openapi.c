@@ -107,10 +107,11 @@ static const char poll_schema[] = OBJECT("'pos','events'",
 static const char hello_schema[] = OBJECT(
     "'server','cluster','token','time','stamp_min'",
     "'server':{'const':'kvd'},'cluster':" CLUSTER ",'token':" HEX ",'time':" UINT
-    ",'stamp_min':" UINT);
+    ",'stamp_min':" UINT ",'fail_fast':{'type':'boolean'}");
 
 static const char error_schema[] = OBJECT("'error','message','outcome'",
     "'error':" STRING ",'message':" STRING ",'outcome':" WORDS("'not_done','unknown'")
+    ",'cut_off_ms':{'type':'integer'}"
     ",'retry_after_ms':{'type':'integer'},'attempt':{'type':'integer'}"
     ",'stamp':{'type':'integer'},'slots':" HEX ",'final':" BOOL);
 /* clang-format on */

@@ -409,6 +409,7 @@ static void errors_have_fields_and_the_wording_that_clients_match(void **state)
 {
     static const char *const rows[RPC_CAUSES_COUNT][3] = {
         [RPC_CAUSE_OVERLOAD] = {"BUSY", "retry_after_ms", "70 ms: "},
+        [RPC_CAUSE_CUT_OFF] = {"NO_LEADER", "cut_off_ms", "70 ms without a quorum:"},
         [RPC_CAUSE_STAMP_BEFORE_BOOTSTRAP] =
             {"SESSION_EXPIRED", "stamp",
              "70 is the group's time in ms: the request predates"},
@@ -436,7 +437,7 @@ static void errors_have_fields_and_the_wording_that_clients_match(void **state)
         buf_reset(&wire);
         buf_reset(&out);
         rpc_reply_error(&wire, 1, &error);
-        assert_in_range(reply(RPC_KV_PUT), 422, 429);
+        assert_in_range(reply(RPC_KV_PUT), 422, 503);
         body = json_loadb((const char *)out.data, out.len, 0, NULL);
         assert_int_equal(json_unpack(body, "{sssssssi!}", "error", &code, "message",
                                      &message, "outcome", &outcome, rows[i][1],
