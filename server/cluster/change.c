@@ -274,11 +274,6 @@ static enum answer change_by_method(const struct asked *a)
     }
 }
 
-bool change_fail_without_quorum(struct node *n, struct request *req)
-{
-    return !change_has_majorities(&(struct asked){.n = n, .req = req}, 0);
-}
-
 /* Encodes the map into the request's arena. Returns false if out of memory. */
 static bool change_encode(struct request *req, const struct map *m, struct change *out)
 {

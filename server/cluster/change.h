@@ -24,9 +24,9 @@ struct change {
  * be proposed, or false if the request has been completed, with or without an error. */
 KV_MUST_CHECK bool change_request(struct node *n, struct request *req);
 
-/* For any node that found no leader in time. If `meta` appears to have lost its quorum,
- * completes the request with that error and returns true. */
-KV_MUST_CHECK bool change_fail_without_quorum(struct node *n, struct request *req);
+/* For any node that finds no leader. If `meta` appears to have lost its quorum, writes
+ * this node's view as a KV_ENOLEADER error and returns true. */
+KV_MUST_CHECK bool change_lacks_quorum(const struct node *n, struct rpc_error *out);
 
 /* Returns true if this node's map is the one applied by its replica of `meta`, and not
  * a newer one received from a peer. Only then may the leader derive the next map. */

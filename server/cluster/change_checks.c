@@ -125,18 +125,12 @@ uint32_t change_groups_name(const uint64_t *groups, char *out)
     return count + has_meta;
 }
 
-/* Gets the status of the i-th group, `meta` first. If its voters are unknown, assumes
- * those of the map. */
+/* Gets the status of the i-th group, `meta` first. */
 static void group_at(const struct node *n, uint32_t i, struct peer_status_group *out)
 {
-    const struct map_group *g = i == 0 ? NULL : &n->map.groups[i - 1];
+    group_id group = i == 0 ? NODE_META_GROUP : n->map.groups[i - 1].id;
 
-    (void)status_broadcast_of_group(n, g == NULL ? NODE_META_GROUP : g->id, out);
-    if (out->voters_count == 0 && g != NULL) {
-        for (; out->voters_count < g->replicas_count; out->voters_count++) {
-            out->voters[out->voters_count] = g->replicas[out->voters_count].replica;
-        }
-    }
+    status_broadcast_or_map_of_group(n, group, out);
 }
 
 static bool votes(const struct node *n, const struct peer_status_group *g,
@@ -168,15 +162,18 @@ static uint32_t voters_available(const struct node *n,
     return there;
 }
 
-/* Rejects the request, naming the unavailable voters of `g`, the first of `groups`. */
-static void refuse_no_quorum(const struct asked *a, const uint64_t *groups,
-                             const struct peer_status_group *g, uint32_t without)
+/* The voters of a group that this node does not reach. */
+struct missing {
+    char nodes[CHANGE_LIST_BYTES]; /* Such as "1 or 4". */
+    char late[32];                 /* Names a learner that is about to vote, or "". */
+    uint32_t count;
+    uint32_t silent_count; /* Of them, those that may be running behind a partition. */
+};
+
+static struct missing missing_find(const struct node *n,
+                                   const struct peer_status_group *g, uint32_t without)
 {
-    const struct node *n = a->n;
-    char names[CHANGE_NAMES_BYTES], down[CHANGE_LIST_BYTES] = "", late[32] = "";
-    uint32_t count = change_groups_name(groups, names), down_count = 0;
-    /* KV_ENOLEADER makes the client try another node, which may reach more voters. */
-    int code = without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
+    struct missing missing = {0};
     struct desired_config desired;
 
     (void)desired_config_of(&n->map, g->group, g->voters, g->voters_count, &desired);
@@ -184,51 +181,91 @@ static void refuse_no_quorum(const struct asked *a, const uint64_t *groups,
         const struct map_node *m = &n->map.nodes[i];
 
         if (votes(n, g, m->id) && !is_available(n, m->id, without)) {
-            change_list_add(down, " or ", m->id);
-            down_count++;
+            bool is_down = peers_is_port_closed(n, m->id) || peers_blank(n, m->id) != 0;
+
+            change_list_add(missing.nodes, " or ", m->id);
+            missing.count++;
+            missing.silent_count += !is_down && !change_is_here(n, m->id);
         } else if (!votes(n, g, m->id) &&
                    members_list_has(desired.voters, desired.voters_count, m->meta)) {
-            (void)snprintf(late, sizeof late, " (node %u is catching up)", m->id);
+            (void)snprintf(missing.late, sizeof missing.late,
+                           " (node %u is catching up)", m->id);
         }
     }
-    if (down_count == 0) {
-        reply_error(
-            a->req, code,
-            "%s %s only %u of %u voters, and the disks of the others were replaced; "
-            "see: kvctl help rescue",
-            names, count == 1 ? "has" : "have", voters_available(n, g, without),
-            g->voters_count);
-        return;
-    }
-    reply_error(
-        a->req, code,
-        "%s %s only %u of %u voters%s; check the network, and start node %s with "
-        "its old disk or, if %s lost, see: kvctl help rescue",
-        names, count == 1 ? "has" : "have", voters_available(n, g, without),
-        g->voters_count, late, down,
-        down_count == 1   ? "it is"
-        : down_count == 2 ? "both are"
-                          : "all are");
+    return missing;
 }
 
-bool change_has_majorities(const struct asked *a, uint32_t without)
+/* Writes this node's view of `g`, the first of `groups`, and the remedy. */
+static void no_quorum_explain(const struct node *n, const uint64_t *groups,
+                              const struct peer_status_group *g, uint32_t without,
+                              struct rpc_error *out)
+{
+    static const char *const pronouns[] = {"", "it is", "both are", "all are"};
+    struct missing missing = missing_find(n, g, without);
+    /* KV_ENOLEADER makes the client try another node, which may reach more voters. */
+    int code = without == 0 ? KV_ENOLEADER : KV_EBADREQUEST;
+    char names[CHANGE_NAMES_BYTES], view[CHANGE_NAMES_BYTES + 64];
+
+    (void)change_groups_name(groups, names);
+    (void)snprintf(view, sizeof view, "node %u reaches only %u of %u voters of %s",
+                   n->config.id, voters_available(n, g, without), g->voters_count,
+                   names);
+    if (missing.count == 0) {
+        (void)rpc_error_set(out, code,
+                            "%s, and the disks of the others were replaced; see: kvctl "
+                            "help rescue",
+                            view);
+    } else if (missing.silent_count > g->voters_count / 2) {
+        /* A rescue beside a majority that serves would give up its writes. */
+        (void)rpc_error_set(out, code,
+                            "%s, and the others may be serving; check the network, "
+                            "and ask node %s: kvctl check",
+                            view, missing.nodes);
+    } else {
+        (void)rpc_error_set(out, code,
+                            "%s%s; check the network, and start node %s with its old "
+                            "disk or, if %s lost, see: kvctl help rescue",
+                            view, missing.late, missing.nodes,
+                            pronouns[KV_MIN(missing.count, 3u)]);
+    }
+}
+
+/* If `without` is 0, only `meta` needs a majority. */
+static bool lacks_majority(const struct node *n, uint32_t without,
+                           struct rpc_error *out)
 {
     uint64_t groups[NODE_GROUP_WORDS] = {0};
     struct peer_status_group g, first = {0};
 
-    for (uint32_t i = 0; i <= a->n->map.groups_count; i++) {
-        group_at(a->n, i, &g);
-        if (g.voters_count > 0 && (without == 0 || votes(a->n, &g, without)) &&
-            voters_available(a->n, &g, without) <= g.voters_count / 2) {
+    for (uint32_t i = 0; i <= n->map.groups_count; i++) {
+        group_at(n, i, &g);
+        if (g.voters_count > 0 && (without == 0 || votes(n, &g, without)) &&
+            voters_available(n, &g, without) <= g.voters_count / 2) {
             groups[g.group / 64] |= (uint64_t)1 << (g.group % 64);
             first = first.voters_count == 0 ? g : first;
         }
     }
     if (first.voters_count == 0 || (without == 0 && first.group != NODE_META_GROUP)) {
-        return true;
+        return false;
     }
-    refuse_no_quorum(a, groups, &first, without);
-    return false;
+    no_quorum_explain(n, groups, &first, without, out);
+    return true;
+}
+
+bool change_has_majorities(const struct asked *a, uint32_t without)
+{
+    struct rpc_error error;
+
+    if (lacks_majority(a->n, without, &error)) {
+        reply_error(a->req, error.code, "%s", error.text);
+        return false;
+    }
+    return true;
+}
+
+bool change_lacks_quorum(const struct node *n, struct rpc_error *out)
+{
+    return lacks_majority(n, 0, out);
 }
 
 uint32_t change_explicit_w(const struct node *n, uint32_t node, uint32_t *out_voters,

@@ -81,8 +81,7 @@ bool change_is_here(const struct node *n, uint32_t node);
 uint64_t change_down(const struct asked *a);
 
 /* Refuses the request and returns false if a group that has node `without` as a voter
- * would lack a majority without it. If `without` is 0, does so only if `meta` lacks one
- * now. */
+ * would lack a majority without it. */
 bool change_has_majorities(const struct asked *a, uint32_t without);
 /* Finds the groups whose W exceeds the majority; if `node` is not 0, only those whose
  * writes need that node. Names them in `out_names`, as in "groups 1 to 8". Returns the

@@ -90,6 +90,20 @@ bool status_broadcast_of_group(const struct node *n, group_id group,
     return is_fresh;
 }
 
+void status_broadcast_or_map_of_group(const struct node *n, group_id group,
+                                      struct peer_status_group *out)
+{
+    const struct map_group *g = map_group_find(&n->map, (uint16_t)group);
+
+    (void)status_broadcast_of_group(n, group, out);
+    if (out->voters_count > 0 || g == NULL || group == NODE_META_GROUP) {
+        return;
+    }
+    for (; out->voters_count < g->replicas_count; out->voters_count++) {
+        out->voters[out->voters_count] = g->replicas[out->voters_count].replica;
+    }
+}
+
 /* ---- nodes ---- */
 
 static struct status_node of_node(const struct node *n, uint32_t node)

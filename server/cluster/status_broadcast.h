@@ -32,6 +32,10 @@ KV_MUST_CHECK int status_broadcast_take(struct node *n, uint32_t from,
  * exists. */
 bool status_broadcast_of_group(const struct node *n, group_id group,
                                struct peer_status_group *out);
+/* As status_broadcast_of_group(), but assumes the replicas of the map for a data group
+ * whose voters are unknown. */
+void status_broadcast_or_map_of_group(const struct node *n, group_id group,
+                                      struct peer_status_group *out);
 /* Returns the time since a leader of the group last reported. */
 uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 

@@ -61,13 +61,12 @@ void http_cluster_hello(struct http_session *s)
     /* Nodes before 0.7.0 do not take the field `cluster`, but they check a token. */
     token_bytes = token_make(cluster, 0, 1, token);
     *encoding_hex(kv_bytes(token, token_bytes), token_hex) = '\0';
-    (void)snprintf(body, sizeof body,
-                   "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
-                   "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s}\n",
-                   (unsigned long long)cluster, token_hex,
-                   (unsigned long long)times_latest_ms(n),
-                   (unsigned long long)stamp_min_ms(n),
-                   all_take_fail_fast ? "true" : "false");
+    (void)snprintf(
+        body, sizeof body,
+        "{\"server\":\"kvd\",\"cluster\":\"%016llx\",\"token\":\"%s\","
+        "\"time\":%llu,\"stamp_min\":%llu,\"fail_fast\":%s}\n",
+        (unsigned long long)cluster, token_hex, (unsigned long long)times_latest_ms(n),
+        (unsigned long long)stamp_min_ms(n), all_take_fail_fast ? "true" : "false");
     http_respond(s, 200, HTTP_JSON_TYPE, kv_bytes_str(body));
 }
 

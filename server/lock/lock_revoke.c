@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "server/node_parts.h"
+#include "server/request/cut_off.h"
 #include "server/request/subrequest.h"
 #include "server/request/reply.h"
 
@@ -101,9 +102,13 @@ static void release_done(struct node *n, void *owner, const struct rpc_reply *re
 
 void lock_revoke_submit(struct node *n, struct request *req)
 {
-    struct revocation *r = arena_zalloc(&req->arena, sizeof *r);
     struct rpc_request release;
+    struct revocation *r;
 
+    if (cut_off_refuses_key(n, req, req->rpc.key)) {
+        return;
+    }
+    r = arena_zalloc(&req->arena, sizeof *r);
     if (r == NULL) {
         reply_error(req, KV_EBUSY, "no memory for the request; try again");
         return;

@@ -7,6 +7,7 @@
 #include "rpc/waits.h"
 #include "server/lock/deadlock.h"
 #include "server/lock/group_lock.h"
+#include "server/request/cut_off.h"
 #include "server/request/fanout.h"
 #include "server/lock/lock_wait.h"
 #include "server/request/level_gate.h"
@@ -72,7 +73,9 @@ void waiting_lock_submit(struct node *n, struct request *req)
     req->slot = slot_of(req->rpc.key);
     if (o->wait_ms > 0 && o->deadline_ms == 0 && req->is_write &&
         req->origin != REQ_FROM_PEER) {
-        lock_wait_begin(n, req);
+        if (!cut_off_refuses_key(n, req, req->rpc.key)) {
+            lock_wait_begin(n, req);
+        }
     } else {
         router_submit(n, req);
     }
@@ -177,7 +180,7 @@ void waiting_list_submit(struct node *n, struct request *req)
 {
     struct waiting *w;
 
-    if (fanout_refuse_without_map(n, req)) {
+    if (fanout_refuses(n, req)) {
         return;
     }
     w = fanout_new(&waiting_ops, req, &req->arena);

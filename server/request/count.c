@@ -172,7 +172,7 @@ void count_submit(struct node *n, struct request *req)
 {
     struct count *c;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
+    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
         return;
     }
     c = fanout_new(&count_ops, req, &req->arena);

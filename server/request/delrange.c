@@ -189,7 +189,7 @@ void delrange_submit(struct node *n, struct request *req)
 {
     struct fanout *f;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
+    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
         return;
     }
     f = fanout_new(&delrange_ops, req, &req->arena);

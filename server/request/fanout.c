@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "rpc/slot.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 
@@ -15,13 +16,38 @@ static struct fanout_part *part_at(const struct fanout *f, uint32_t index)
     return (void *)((char *)f->parts + index * f->ops->part_bytes);
 }
 
-bool fanout_refuse_without_map(const struct node *n, struct request *req)
+/* Returns the group that owns the whole range of the request, or 0. */
+static group_id owner_find(const struct map *map, const struct rpc_request *q)
 {
+    return slot_holds_range(q->begin, q->end) ? map->slots[slot_of(q->begin)] : 0;
+}
+
+static bool is_queried(group_id group, group_id owner)
+{
+    return group != MAP_GROUP_META && (owner == 0 || group == owner);
+}
+
+bool fanout_refuses(struct node *n, struct request *req)
+{
+    group_id owner;
+
     if (!n->map_known) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
                     node_waiting_brief(n), n->waiting_for);
+        return true;
     }
-    return !n->map_known;
+    if (!req->rpc.options.fail_fast) {
+        return false;
+    }
+    owner = owner_find(&n->map, &req->rpc);
+    for (uint32_t i = 0; i < n->map.groups_count; i++) {
+        group_id group = n->map.groups[i].id;
+
+        if (is_queried(group, owner) && cut_off_refuses(n, req, group)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Makes a zeroed part for each data group that can have keys of the request. Returns
@@ -29,9 +55,7 @@ bool fanout_refuse_without_map(const struct node *n, struct request *req)
 static bool plan(struct fanout *f, struct arena *arena)
 {
     const struct map *map = &f->node->map;
-    const struct rpc_request *q = &f->req->rpc;
-    group_id owner =
-        slot_holds_range(q->begin, q->end) ? map->slots[slot_of(q->begin)] : 0;
+    group_id owner = owner_find(map, &f->req->rpc);
     uint32_t count = owner != 0 ? 1 : map->groups_count;
     size_t bytes = count * f->ops->part_bytes;
 
@@ -51,7 +75,7 @@ static bool plan(struct fanout *f, struct arena *arena)
     for (uint32_t i = 0; i < map->groups_count; i++) {
         const struct map_group *mg = &map->groups[i];
 
-        if (mg->id != MAP_GROUP_META && (owner == 0 || mg->id == owner)) {
+        if (is_queried(mg->id, owner)) {
             *part_at(f, f->parts_count++) = (struct fanout_part){
                 .fanout = f, .group = mg->id, .version = mg->version};
         }

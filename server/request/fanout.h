@@ -74,8 +74,9 @@ struct fanout_ops {
     void (*finish)(void *state);
 };
 
-/* If the groups are not known yet, completes `req` with an error and returns true. */
-KV_MUST_CHECK bool fanout_refuse_without_map(const struct node *n, struct request *req);
+/* Completes `req` with an error and returns true if the groups are not known yet, or if
+ * cut_off_refuses() does so for a group that `req` needs. */
+KV_MUST_CHECK bool fanout_refuses(struct node *n, struct request *req);
 
 /* Allocates zeroed state with a part for each data group in `arena`, and moves `req` to
  * REQ_WAITING. Returns the state, or NULL if memory runs out. */

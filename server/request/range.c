@@ -682,7 +682,7 @@ static void range_start(struct node *n, struct request *req, struct fanout_retry
 
 void range_submit(struct node *n, struct request *req)
 {
-    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
+    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
         return;
     }
     if (n->map.groups_count == 1 && n->map.groups[0].id != MAP_GROUP_META &&

@@ -10,6 +10,7 @@
 #include "rpc/feature_level.h"
 #include "common/util/idmap.h"
 #include "server/handlers.h"
+#include "server/request/cut_off.h"
 #include "server/request/index_read.h"
 #include "server/node_parts.h"
 #include "server/cluster/leader_cache.h"
@@ -210,14 +211,19 @@ bool router_refuses_closed(struct node *n, struct request *req)
 /* The deadline passed while it waited: certainly not done. */
 static void answer_late(struct node *n, struct request *req, uint32_t list)
 {
+    struct rpc_error view;
+
     if (req->may_be_held) {
         answer_may_be_held(req);
     } else if (list == ROUTER_NO_GROUP) {
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; waiting: %.*s",
                     node_waiting_brief(n), n->waiting_for);
     } else if (rpc_method_changes_map(req->rpc.method) &&
-               change_fail_without_quorum(n, req)) {
-        return;
+               change_lacks_quorum(n, &view)) {
+        reply_error(req, view.code, "%s", view.text);
+    } else if (leader_cache_find(n, list) == 0 && cut_off_explain(n, list, &view)) {
+        reply_error(req, KV_ENOLEADER, "group %u: no leader before the deadline; %s",
+                    list, view.text);
     } else if (leader_cache_find(n, list) == 0) {
         reply_error(
             req, KV_ENOLEADER,
@@ -240,12 +246,35 @@ static bool knows_trace(const struct node *n, uint32_t node)
     return peers_level(n, node) >= LEVEL_NOTES;
 }
 
+/* Removes the option fail_fast for good, because it has no effect once the request has
+ * been forwarded. Returns false if memory runs out. */
+static bool fail_fast_strip(struct buf *scratch, struct request *req)
+{
+    buf_reset(scratch);
+    rpc_option_strip(scratch, req->message, "fail_fast");
+    if (scratch->error != 0) {
+        return false;
+    }
+    if (arena_copy(&req->arena, buf_bytes(scratch), &req->message) != 0) {
+        return false;
+    }
+    req->rpc.options.has &= ~RPC_OPT(fail_fast);
+    return true;
+}
+
 /* The message that `node` gets for a request. Empty: no memory. */
-static struct kv_bytes forward_message(struct node *n, const struct request *req,
+static struct kv_bytes forward_message(struct node *n, struct request *req,
                                        uint32_t node)
 {
     struct buf *b = &n->router->message;
 
+    /* A node before 0.7.0 would refuse the request. */
+    if ((req->rpc.options.has & RPC_OPT(fail_fast)) != 0 &&
+        peers_level(n, node) < LEVEL_AGE) {
+        if (!fail_fast_strip(b, req)) {
+            return kv_bytes(NULL, 0);
+        }
+    }
     buf_reset(b);
     if (req->origin == REQ_FROM_REDIS) {
         rpc_request_encode(b, &req->rpc);
@@ -394,7 +423,10 @@ static void route(struct node *n, struct request *req)
         router_send_to(n, req, leader == n->config.id ? 0 : leader);
     } else if (leader == 0 || leader == n->config.id || req->retry_ms > n->now_ms ||
                !peers_is_responsive(n, leader)) {
-        wait_push(n, req, req->group);
+        /* Each sweep of the waiting requests comes here again. */
+        if (!cut_off_refuses(n, req, req->group)) {
+            wait_push(n, req, req->group);
+        }
     } else if (!index_read_submit(n, req)) {
         forward(n, req, leader);
     }

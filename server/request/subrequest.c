@@ -17,7 +17,8 @@ static void subrequest_encode(const struct rpc_request *q, struct buf *out)
 {
     struct rpc_request plain = *q;
 
-    plain.options.has &= ~RPC_OPT_BIT(RPC_OPT_trace); /* Only the parent is traced. */
+    /* Only the parent is traced, and only it knows whether anything was applied. */
+    plain.options.has &= ~(RPC_OPT(trace) | RPC_OPT(fail_fast));
     buf_init(out, KV_REQUEST_BYTES_MAX);
     rpc_request_encode(out, &plain);
 }

@@ -116,7 +116,7 @@ void snapshot_range_submit(struct node *n, struct request *req)
     struct range_bounds bounds;
     struct rpc_txn_op op;
 
-    if (admission_refuses_bulk(n, req) || fanout_refuse_without_map(n, req)) {
+    if (admission_refuses_bulk(n, req) || fanout_refuses(n, req)) {
         return;
     }
     op = op_of(&(struct snapshot_keys){req->rpc.begin, req->rpc.end, false}, &bounds);

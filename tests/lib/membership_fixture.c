@@ -224,6 +224,11 @@ uint64_t peers_silent_ms(const struct node *n, uint32_t node)
     return fake_peer(n, node)->silent_ms;
 }
 
+bool peers_is_port_closed(const struct node *n, uint32_t node)
+{
+    return fake_peer(n, node)->is_port_closed;
+}
+
 bool peers_is_responsive(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node) && peers_silent_ms(n, node) < PEERS_QUIET_MS_MAX;
@@ -554,10 +559,17 @@ void receive_group_status(const char *voters, struct peer_status_group g)
                           .epoch = self->map.epoch, .groups_count = 1, .groups = &g});
 }
 
-void is_down(uint32_t node, uint64_t silent_ms)
+void is_cut_off(uint32_t node, uint64_t silent_ms)
 {
     fixture.peers[node].up_since_ms = 0;
     fixture.peers[node].silent_ms = silent_ms;
+    fixture.peers[node].is_port_closed = false;
+}
+
+void is_down(uint32_t node, uint64_t silent_ms)
+{
+    is_cut_off(node, silent_ms);
+    fixture.peers[node].is_port_closed = true;
 }
 
 void is_up(uint32_t node)

@@ -64,6 +64,7 @@ struct group {
 
 struct fake_peer {
     uint64_t up_since_ms, silent_ms, blank, secret;
+    bool is_port_closed;
     struct peer_hello hello;
 };
 
@@ -138,6 +139,8 @@ void receive_status(uint32_t from, struct peer_status status);
 void receive_group_status(const char *voters, struct peer_status_group g);
 
 void is_down(uint32_t node, uint64_t silent_ms);
+/* As is_down(), but the node's port does not refuse connections. */
+void is_cut_off(uint32_t node, uint64_t silent_ms);
 void is_up(uint32_t node);
 
 /* Makes the cluster consist of nodes 1 to `count`, all of them up. */

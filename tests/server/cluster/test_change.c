@@ -410,10 +410,10 @@ static void replace_detects_quorum_loss_in_a_remote_group(void **state)
     net_run_ms(net, 3000);
     assert_int_equal(change(net, leader, RPC_CLUSTER_REPLACE, lost, &a),
                      KV_EBADREQUEST);
-    (void)snprintf(id, sizeof id, " %u ", g->id);
+    (void)snprintf(id, sizeof id, " %u", g->id);
     assert_non_null(strstr(a.text, id));
-    assert_non_null(
-        strstr(a.text, " 1 of 3 voters; check the network, and start node "));
+    assert_non_null(strstr(a.text, " 1 of 3 voters of "));
+    assert_non_null(strstr(a.text, "; check the network, and start node "));
     net_free(net);
 }
 

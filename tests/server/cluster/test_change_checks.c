@@ -584,33 +584,37 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     is_down(1, 0);
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST groups 3 70 have only 1 of 3 voters; check the network, and "
-           "start node 1 or 4 with "
-           "its old disk or, if both are lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of groups 3 70; check the "
+           "network, and start node 1 or 4 with its old disk or, if both are lost, "
+           "see: kvctl help rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    expect(
-        "KV_EBADREQUEST group 70 has only 1 of 3 voters; check the network, and start "
-        "node 1 or 4 with its "
-        "old disk or, if both are lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of group 70; check the "
+           "network, and start node 1 or 4 with its old disk or, if both are lost, "
+           "see: kvctl help rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST group 70 has only 1 of 3 voters (node 3 is catching up); "
-           "check the network, and start node 1 or 4 with its old disk or, if both are "
-           "lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of group 70 (node 3 is "
+           "catching up); check the network, and start node 1 or 4 with its old disk "
+           "or, if both are lost, see: kvctl help rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST meta and groups 2 3 70 have only 1 of 4 voters; check the "
-           "network, and start node 1 "
-           "or 3 or 4 with its old disk or, if all are lost, see: kvctl help rescue\n");
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 4 voters of meta and groups 2 3 "
+           "70; check the network, and start node 1 or 3 or 4 with its old disk or, if "
+           "all are lost, see: kvctl help rescue\n");
 }
 
-static void is_hopeless(bool wanted)
+/* `text` is NULL if meta is expected to have a majority. */
+static void assert_lacks_quorum(const char *text)
 {
-    struct request req = {0};
+    struct rpc_error error;
 
-    assert_int_equal(change_fail_without_quorum(self, &req), wanted);
+    assert_int_equal(change_lacks_quorum(self, &error), text != NULL);
+    if (text != NULL) {
+        assert_int_equal(error.code, KV_ENOLEADER);
+        assert_string_equal(error.text, text);
+    }
 }
 
 static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
@@ -621,26 +625,38 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_down(3, STATUS_BROADCAST_FRESH_MS);
     is_down(4, STATUS_BROADCAST_FRESH_MS);
     is_down(1, STATUS_BROADCAST_FRESH_MS - 1);
-    is_hopeless(false);
+    assert_lacks_quorum(NULL);
     is_down(1, STATUS_BROADCAST_FRESH_MS);
-    is_hopeless(true);
-    expect(
-        "KV_ENOLEADER meta and group 1 have only 1 of 3 voters (node 4 is catching "
+    assert_lacks_quorum(
+        "node 2 reaches only 1 of 3 voters of meta and group 1 (node 4 is catching "
         "up); check the network, and start node 1 or 3 with its old disk or, if both "
-        "are lost, see: kvctl "
-        "help rescue\n");
+        "are lost, see: kvctl help rescue");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
-    is_hopeless(true);
-    expect(
-        "KV_ENOLEADER meta has only 1 of 3 voters (node 4 is catching up); check the "
-        "network, and start node "
-        "1 with its old disk or, if it is lost, see: kvctl help rescue\n");
+    assert_lacks_quorum(
+        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); check the "
+        "network, and start node 1 with its old disk or, if it is lost, see: kvctl "
+        "help rescue");
     (void)holds(NODE_META_GROUP, "289");
-    is_hopeless(true);
-    expect("KV_ENOLEADER meta has only 1 of 3 voters, and the disks of the others were "
-           "replaced; see: kvctl help rescue\n");
+    assert_lacks_quorum("node 2 reaches only 1 of 3 voters of meta, and the disks of "
+                        "the others were replaced; see: kvctl help rescue");
+}
+
+static void a_minority_advises_no_rescue(void **state)
+{
+    (void)state;
+    (void)holds(NODE_META_GROUP, "123");
+    is_cut_off(1, STATUS_BROADCAST_FRESH_MS);
+    is_cut_off(3, STATUS_BROADCAST_FRESH_MS);
+    assert_lacks_quorum("node 2 reaches only 1 of 3 voters of meta, and the others may "
+                        "be serving; check the network, and ask node 1 or 3: kvctl "
+                        "check");
+    is_down(3, STATUS_BROADCAST_FRESH_MS); /* Node 1 alone is no majority. */
+    assert_lacks_quorum(
+        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); check the "
+        "network, and start node 1 or 3 with its old disk or, if both are lost, see: "
+        "kvctl help rescue");
 }
 
 static void rejects_invalid_lists_of_nodes_to_remove(void **state)
@@ -774,6 +790,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(an_id_goes_to_another_machine),
         MEMBERSHIP_TEST(groups_without_a_majority_say_who_is_missed),
         MEMBERSHIP_TEST(a_change_is_hopeless_when_meta_has_no_majority),
+        MEMBERSHIP_TEST(a_minority_advises_no_rescue),
         MEMBERSHIP_TEST(rejects_invalid_lists_of_nodes_to_remove),
         MEMBERSHIP_TEST(nodes_are_removed_if_others_can_take_all),
         MEMBERSHIP_TEST(a_dry_run_describes_the_move_of_a_single_replica),

@@ -155,9 +155,9 @@ static void moves_of_meta_and_disk_replacements_cannot_be_canceled(void **state)
     lose_disk(net, 2);
     assert_reply(
         net, admin_request(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
-        "meta and groups 1 to 6 have only 1 of 3 voters (node 3 is catching up); check "
-        "the network, and start node 2 with its old disk or, if it is lost, see: "
-        "kvctl help rescue");
+        "node 1 reaches only 1 of 3 voters of meta and groups 1 to 6 (node 3 is "
+        "catching up); check the network, and start node 2 with its old disk or, if it "
+        "is lost, see: kvctl help rescue");
     net_run_ms(net, MOVES_STUCK_MS);
     look(net, 1, &seen);
     assert_int_equal(seen.by_state[MOVE_STUCK], GROUPS + 1);

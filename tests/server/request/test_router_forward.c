@@ -293,6 +293,21 @@ static void older_nodes_are_not_asked_for_a_trace(void **state)
                  "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
 }
 
+static void older_nodes_do_not_get_the_option_fail_fast(void **state)
+{
+    (void)state;
+    fx.map.level = LEVEL_USERS;
+    start_led();
+    hello(accept_link(), .from = 3, .flags = USUAL, .level_max = LEVEL_NOTES - 1);
+    hello(accept_link(), .from = 1, .flags = USUAL, .level_max = LEVEL_AGE - 1);
+    trace_restart();
+    ask("kv.put [@2 v {fail_fast true, trace true}]");
+    receive_state(2, 2, 3, 8);
+    ask("kv.put [@2 v {fail_fast true, trace true}]");
+    assert_trace("link 3 to 1: FORWARD 1 flags=0 left=4950 kv.put [k7 v {trace true}]\n"
+                 "link 2 to 3: FORWARD 2 flags=0 left=4950 kv.put [k7 v {}]\n");
+}
+
 /* ---- refusals ---- */
 
 static void forward_false_returns_the_leader_instead_of_forwarding(void **state)
@@ -549,6 +564,7 @@ int main(int argc, char **argv)
         CLIENT_TEST(every_refusal_of_a_repeated_acquire_is_unknown),
         CLIENT_TEST(a_read_of_any_replica_tries_them_in_turn),
         CLIENT_TEST(older_nodes_are_not_asked_for_a_trace),
+        CLIENT_TEST(older_nodes_do_not_get_the_option_fail_fast),
         CLIENT_TEST(forward_false_returns_the_leader_instead_of_forwarding),
         CLIENT_TEST(without_a_map_errors_say_what_the_node_waits_for),
         CLIENT_TEST(a_closed_cluster_serves_its_restore_only),

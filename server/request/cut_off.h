@@ -1,0 +1,32 @@
+/* server/request/cut_off.h - tells a client that this node cannot reach a quorum.
+ *
+ * A request that needs a leader waits for one until its deadline. With the option
+ * fail_fast, a node that has been cut off for longer than an election takes refuses
+ * the request instead, so that the client can try another node. The refusal is never
+ * needed for safety, so it may rest on an outdated list of voters.
+ *
+ * Threads:  loop thread. */
+#ifndef KV_SERVER_REQUEST_CUT_OFF_H
+#define KV_SERVER_REQUEST_CUT_OFF_H
+
+#include "server/node.h"
+
+/* Returns for how long no majority of `count` voters has been heard, given the time for
+ * which each one has been silent. `count` is at least 1. */
+uint64_t cut_off_quorum_silence_ms(const uint64_t *silent_ms, uint32_t count);
+
+/* If this node is cut off from the group, writes its view as a KV_ENOLEADER error,
+ * with a remedy, and returns true. */
+KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,
+                                   struct rpc_error *out);
+
+/* Completes the request as not applied, and returns true, if it has the option
+ * fail_fast, needs the leader of `group`, has been neither appended nor forwarded, and
+ * this node is cut off from that group. */
+KV_MUST_CHECK bool cut_off_refuses(struct node *n, struct request *req, group_id group);
+
+/* As cut_off_refuses(), for the group that owns `key`. */
+KV_MUST_CHECK bool cut_off_refuses_key(struct node *n, struct request *req,
+                                       struct kv_bytes key);
+
+#endif
