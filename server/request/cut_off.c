@@ -115,7 +115,7 @@ static bool may_refuse(const struct request *req)
     return o->fail_fast && needs_leader && !has_left;
 }
 
-bool cut_off_refuses(struct node *n, struct request *req, group_id group)
+bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
 {
     struct rpc_error view, error;
     struct cut_off c;
@@ -132,7 +132,7 @@ bool cut_off_refuses(struct node *n, struct request *req, group_id group)
     return true;
 }
 
-bool cut_off_refuses_key(struct node *n, struct request *req, struct kv_bytes key)
+bool cut_off_refuses_key(const struct node *n, struct request *req, struct kv_bytes key)
 {
     return n->map_known && cut_off_refuses(n, req, n->map.slots[slot_of(key)]);
 }

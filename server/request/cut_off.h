@@ -23,10 +23,11 @@ KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,
 /* Completes the request as not applied, and returns true, if it has the option
  * fail_fast, needs the leader of `group`, has been neither appended nor forwarded, and
  * this node is cut off from that group. */
-KV_MUST_CHECK bool cut_off_refuses(struct node *n, struct request *req, group_id group);
+KV_MUST_CHECK bool cut_off_refuses(const struct node *n, struct request *req,
+                                   group_id group);
 
 /* As cut_off_refuses(), for the group that owns `key`. */
-KV_MUST_CHECK bool cut_off_refuses_key(struct node *n, struct request *req,
+KV_MUST_CHECK bool cut_off_refuses_key(const struct node *n, struct request *req,
                                        struct kv_bytes key);
 
 #endif

@@ -27,7 +27,7 @@ static bool is_queried(group_id group, group_id owner)
     return group != MAP_GROUP_META && (owner == 0 || group == owner);
 }
 
-bool fanout_refuses(struct node *n, struct request *req)
+bool fanout_refuses(const struct node *n, struct request *req)
 {
     group_id owner;
 

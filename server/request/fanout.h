@@ -76,7 +76,7 @@ struct fanout_ops {
 
 /* Completes `req` with an error and returns true if the groups are not known yet, or if
  * cut_off_refuses() does so for a group that `req` needs. */
-KV_MUST_CHECK bool fanout_refuses(struct node *n, struct request *req);
+KV_MUST_CHECK bool fanout_refuses(const struct node *n, struct request *req);
 
 /* Allocates zeroed state with a part for each data group in `arena`, and moves `req` to
  * REQ_WAITING. Returns the state, or NULL if memory runs out. */

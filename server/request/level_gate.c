@@ -2,6 +2,7 @@
 #include "server/request/level_gate.h"
 
 #include "server/handlers.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 
 bool level_gate_defers(const struct node *n, struct request *req)
@@ -27,7 +28,11 @@ bool level_gate_check(const struct node *n, struct request *req)
     if (n->map_known && req->origin == REQ_FROM_PEER && !req->is_write) {
         return false;
     }
-    if (!level_gate_defers(n, req)) {
+    if (level_gate_defers(n, req)) {
+        return true;
+    }
+    /* The majority may have raised the level since this node was cut off. */
+    if (!cut_off_refuses(n, req, NODE_META_GROUP)) {
         reply_error(
             req, KV_EBADREQUEST,
             "%s feature level %u, the cluster has %u; run: kvctl cluster upgrade",

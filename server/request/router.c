@@ -468,7 +468,10 @@ static bool group_find(struct node *n, struct request *req)
     if (req->is_part) {
         reply_error(req, KV_ENOLEADER, "group %u is not known to this node",
                     req->group);
-    } else {
+        return false;
+    }
+    /* The majority may have added the group since this node was cut off. */
+    if (!cut_off_refuses(n, req, NODE_META_GROUP)) {
         reply_error(req, KV_EBADREQUEST, "there is no group %u", req->group);
     }
     return false;

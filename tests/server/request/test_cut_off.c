@@ -1,5 +1,6 @@
 /* tests/server/request/test_cut_off.c - the option fail_fast on partitioned nodes. */
 #include "rpc/error_detail.h"
+#include "rpc/feature_level.h"
 #include "rpc/method.h"
 #include "server/request/cut_off.h"
 #include "tests/lib/node_fixture.h"
@@ -121,6 +122,20 @@ static void snapshot_ranges_and_long_waits_are_refused_too(void **state)
     q.options.wait_ms = 100 * 1000;
     q.options.has |= RPC_OPT(wait_ms);
     assert_refused_at_once(call(net, 1, q, true), "a waiting acquire");
+    net_free(net);
+}
+
+static void an_outdated_map_is_no_reason_for_a_final_refusal(void **state)
+{
+    struct net *net = with_node_1_cut_off();
+    struct rpc_request q = request_of(RPC_CLUSTER_SET_W);
+
+    (void)state;
+    q.group = DATA_GROUPS + 1;
+    assert_refused_at_once(call(net, 1, q, true), "an unknown group");
+    assert_int_equal(call(net, 2, q, true).answer.error, KV_EBADREQUEST);
+    net->nodes[1].node->map.level = LEVEL_NUMBERS - 1;
+    assert_refused_at_once(call(net, 1, request_of(RPC_LOCK_LIST), true), "a level");
     net_free(net);
 }
 
@@ -258,6 +273,7 @@ int main(void)
         cmocka_unit_test(the_silence_of_a_quorum_is_that_of_its_last_member),
         cmocka_unit_test(no_method_waits_at_a_cut_off_node),
         cmocka_unit_test(snapshot_ranges_and_long_waits_are_refused_too),
+        cmocka_unit_test(an_outdated_map_is_no_reason_for_a_final_refusal),
         cmocka_unit_test(without_the_option_a_request_waits_and_gets_the_view),
         cmocka_unit_test(other_consistency_levels_are_served_as_without_it),
         cmocka_unit_test(a_waiting_request_is_refused_when_the_node_notices),
