@@ -118,9 +118,16 @@ void ask_tell(struct sim *s, const struct sim_client *c)
 void ask_send(struct sim *s, struct sim_client *c, const struct rpc_request *q,
               struct buf *b)
 {
+    struct rpc_request sent = *q;
+
     ask_tell(s, c);
     shards_asked(c, q);
-    rpc_request_encode(b, q);
+    /* The checkers then hold a cut-off node to its "not applied". */
+    if (q->msgid % 4 == 0) {
+        sent.options.fail_fast = true;
+        sent.options.has |= RPC_OPT(fail_fast);
+    }
+    rpc_request_encode(b, &sent);
     KV_ASSERT(b->error == 0);
 }
 
