@@ -12,14 +12,20 @@ void kv_breaker_success(struct kv_breaker *b)
     b->state = BREAKER_CLOSED;
 }
 
+void kv_breaker_open(struct kv_breaker *b, uint64_t now)
+{
+    b->state = BREAKER_OPEN;
+    b->failed_at = now;
+    b->probe_at = now + BREAKER_REST_MS;
+}
+
 void kv_breaker_failure(struct kv_breaker *b, uint64_t now)
 {
     b->window = (b->window << 1 | 1) & WINDOW_BITS;
     b->failed_at = now;
     if (b->state != BREAKER_CLOSED || (b->window & ROW_BITS) == ROW_BITS ||
         __builtin_popcount(b->window) >= BREAKER_WINDOW / 2) {
-        b->state = BREAKER_OPEN;
-        b->probe_at = now + BREAKER_REST_MS;
+        kv_breaker_open(b, now);
     }
 }
 

@@ -38,6 +38,9 @@ struct kv_breaker {
 void kv_breaker_success(struct kv_breaker *b);
 void kv_breaker_failure(struct kv_breaker *b, uint64_t now);
 
+/* Opens the breaker at once, for a node that says it is cut off. */
+void kv_breaker_open(struct kv_breaker *b, uint64_t now);
+
 /* If a probe is due, makes the breaker half-open and returns true. The caller must then
  * send the probe. */
 bool kv_breaker_probe(struct kv_breaker *b, uint64_t now);

@@ -15,14 +15,13 @@
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
-    TRY_PART = 3,            /* A call waits a third of its deadline for one node, */
-    TRY_PART_MAX = 10,       /* or less with more endpoints, */
-    TRY_MIN_MS = 100,        /* but not less than this. */
-    READ_MOVES_MAX = 1,      /* What is slow everywhere gets the rest of the time. */
-    CONNECTING_POLL_MS = 10, /* While a call waits for any connection to open. */
-    CONN_IDLE_MS = 1000,     /* After that a connection may be dead without knowing. */
-    OUTDATED_MS = 10,        /* The old leader may have answered already. */
-    SERVER_SLACK_PART = 20,  /* The server's deadline comes so much before ours. */
+    TRY_PART = 3,           /* A call waits a third of its deadline for one node, */
+    TRY_PART_MAX = 10,      /* or less with more endpoints, */
+    TRY_MIN_MS = 100,       /* but not less than this. */
+    READ_MOVES_MAX = 1,     /* What is slow everywhere gets the rest of the time. */
+    CONN_IDLE_MS = 1000,    /* After that a connection may be dead without knowing. */
+    OUTDATED_MS = 10,       /* The old leader may have answered already. */
+    SERVER_SLACK_PART = 20, /* The server's deadline comes so much before ours. */
 };
 
 /* How many nodes share the deadline of a call. */
@@ -305,12 +304,37 @@ void kv_call_end_all(struct kv_client *c, bool only_internal)
 
 /* ---- trying ---- */
 
+static uint64_t slack_ms(uint64_t left)
+{
+    return KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX);
+}
+
+static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
+{
+    uint64_t now = kv_client_now(call->client);
+    struct kv_conn *conn;
+
+    if (call->return_at == 0) {
+        conn = kv_route_pick(call->client, call, out_wait_ms);
+    } else if (now + slack_ms(call->deadline_ms) < call->deadline_at) {
+        conn = kv_cut_off_pick(call, out_wait_ms);
+    } else {
+        /* A response might come too late, and "not applied" would become unknown. */
+        *out_wait_ms = call->deadline_ms;
+        return NULL;
+    }
+    if (conn == NULL && call->return_at != 0) {
+        return NULL;
+    }
+    return kv_overlap_route(call, conn);
+}
+
 /* Finds a connection and hands the call over, or waits for one. */
 static void call_dispatch(struct kv_call *call)
 {
     struct kv_client *c = call->client;
     uint64_t wait_ms = 0;
-    struct kv_conn *conn = kv_overlap_route(call, kv_route_pick(c, call, &wait_ms));
+    struct kv_conn *conn = call_pick(call, &wait_ms);
 
     KV_ASSERT(call->phase == CALL_WAITING && call->conn == NULL);
     if (call->hook == NULL) {
@@ -331,6 +355,7 @@ static void call_dispatch(struct kv_call *call)
         return;
     }
     call->hint = NULL;
+    call->return_at = 0;
     call->is_outdated = false;
     wake_set(call, kv_client_now(c) + try_ms(call));
     if (kv_conn_has_room(conn, call->bytes_count)) {
@@ -339,11 +364,6 @@ static void call_dispatch(struct kv_call *call)
         kv_call_failed(call, KV_EBUSY, KV_OUTCOME_NOT_DONE,
                        "too many requests in flight on this connection");
     }
-}
-
-static uint64_t slack_ms(uint64_t left)
-{
-    return KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX);
 }
 
 /* Errors that describe a node or a connection rather than the request. */
@@ -431,6 +451,9 @@ static struct kv_call *earlier_answered(struct kv_call *earlier,
 
     if (reply->error != 0 && !is_final(call, reply->error) &&
         (is_transient(reply->error) || call->phase == CALL_SENT)) {
+        if (kv_cut_off_is_refusal(reply)) {
+            kv_health_reply(earlier, reply);
+        }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
             kv_health_reconnect(earlier, try_ms(call));
         } else if (!is_transient(reply->error)) {
@@ -510,6 +533,19 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     wake_set(call, now + delay);
 }
 
+/* A refusal does not count against `retries`: without the option fail_fast, the attempt
+ * would still be waiting for a leader. */
+static void call_refused(struct kv_call *call, const char *cause)
+{
+    kv_route_refused(call->client, call);
+    kv_cut_off_note(call);
+    call->last_error = KV_ENOLEADER;
+    (void)snprintf(call->last_cause, sizeof call->last_cause, "%s", cause);
+    kv_client_log(call->client, KV_LOG_DEBUG, "%s is cut off, trying another node: %s",
+                  call->last->name, cause);
+    wake_set(call, kv_client_now(call->client));
+}
+
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_client *c = call->client;
@@ -532,6 +568,10 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         }
         (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
                        (const char *)reply->error_detail.data);
+        if (kv_cut_off_is_refusal(reply) && kv_retry_may(call, reply->error)) {
+            call_refused(call, cause);
+            return;
+        }
         /* The text is that of released nodes. With one of them in the cluster, its
          * level is below 11, where outer fences do not count. */
         if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&
@@ -724,7 +764,7 @@ static void call_race_connections(struct kv_call *call, uint64_t now)
 {
     call->hint = kv_route_other(call->client, call);
     if (call->hint == NULL) {
-        wake_set(call, now + CONNECTING_POLL_MS);
+        wake_set(call, now + CALL_CONNECTING_POLL_MS);
         return;
     }
     kv_call_detach(call);

@@ -402,7 +402,7 @@ struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t p
         }
     }
     if (c->conns_count < CLIENT_CONNS_MAX) {
-        conn = kv_conn_new(c, host, port);
+        conn = kv_conn_new(c, c->conns_count, host, port);
         if (conn != NULL) {
             c->conns[c->conns_count++] = conn;
         }

@@ -48,6 +48,7 @@ enum {
     SESSION_BUCKETS = 256,
     CALL_SERVER_MS_MAX = 60000,     /* No server waits longer. */
     CALL_SERVER_SLACK_MS_MAX = 100, /* For its answer to be in time. */
+    CALL_CONNECTING_POLL_MS = 10,   /* While a call waits for any connection to open. */
 };
 
 /* A ring with a sentinel: empty when it points at itself. */
@@ -133,6 +134,9 @@ struct kv_call {
     uint64_t sent_us;              /* The same, for latencies. */
     uint64_t move_at;              /* When this sending has waited long enough. */
     uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
+    uint64_t return_at; /* After a cut-off node's refusal: its backoff ends; else 0. */
+    uint32_t returns;   /* How often a node that it had left has refused it again. */
+    uint64_t left[CLIENT_CONNS_MAX / 64]; /* The conns that it has left, by `place`. */
     struct kv_call *twin;    /* Of a read its hedge, and the other way round; NULL. */
     struct kv_call *earlier; /* The list of its earlier sendings, latest first. */
     struct kv_call *parent;  /* Of an earlier sending; otherwise NULL. */
@@ -224,6 +228,7 @@ struct kv_conn {
 
     struct kv_client *client;
     enum conn_state state;
+    uint32_t place;      /* In client->conns. */
     uint32_t node;       /* The node that answered hello there last; 0: none. */
     bool is_endpoint;    /* The user named it: it stays. */
     bool is_local;       /* It was reached at a loopback address. */
@@ -283,6 +288,17 @@ struct kv_conn {
     int error;           /* is_failing: KV_E*. */
     char cause[CLIENT_CAUSE_MAX];
 };
+
+static inline void kv_call_leave(struct kv_call *call, const struct kv_conn *conn)
+{
+    call->left[conn->place / 64] |= UINT64_C(1) << conn->place % 64;
+}
+
+static inline bool kv_call_has_left(const struct kv_call *call,
+                                    const struct kv_conn *conn)
+{
+    return (call->left[conn->place / 64] >> conn->place % 64 & 1) != 0;
+}
 
 /* ---- when connections are read and written ---- */
 
@@ -349,7 +365,6 @@ struct kv_session {
     uint64_t seq_next;
     bool has_time;     /* A node has told the cluster's time, */
     uint64_t ahead_ms; /* which is the client's clock plus this (it may wrap). */
-    bool has_attempts; /* The cluster knows the options attempt and partial. */
     uint64_t attempt;  /* The highest one that this client has taken from its clock. */
     /* By slot: the highest one used or told since a group refused one as too low, or 0.
      * It may be too far ahead for other slots. NULL before the first refusal. */
@@ -393,10 +408,11 @@ struct kv_client {
     pid_t pid;           /* The process that owns the loop; see fork.c. */
     struct kv_options options;
     struct prng prng;
-    uint32_t handles;     /* uv handles and lookups that must still call back. */
-    uint32_t calls_count; /* Of the user. */
-    uint64_t cluster;     /* The first one that a node named; 0: none yet. */
-    uint64_t restore;     /* The id that it has closed the cluster with; 0: none. */
+    uint32_t handles;       /* uv handles and lookups that must still call back. */
+    uint32_t calls_count;   /* Of the user. */
+    uint64_t cluster;       /* The first one that a node named; 0: none yet. */
+    uint32_t cluster_level; /* The highest feature level that a hello has shown. */
+    uint64_t restore;       /* The id that it has closed the cluster with; 0: none. */
 
     struct kv_io *io;
     bool is_writer; /* In io->writers: calls wait to be written. */
@@ -527,6 +543,19 @@ bool kv_retry_may(const struct kv_call *call, int error);
 /* How long it waits before that; takes the retry out of the budget. */
 uint64_t kv_retry_pause_ms(struct kv_call *call, int error, uint64_t left_ms);
 
+/* ---- cut_off.c ---- */
+
+/* Sets the option fail_fast if all nodes know it, and the call could go elsewhere. */
+void kv_cut_off_ask(struct kv_call *call);
+
+bool kv_cut_off_is_refusal(const struct rpc_reply *reply);
+
+/* Notes that call->last has refused the call, and starts the call's backoff. */
+void kv_cut_off_note(struct kv_call *call);
+
+/* Replaces kv_route_pick() while call->return_at is set. */
+struct kv_conn *kv_cut_off_pick(struct kv_call *call, uint64_t *out_wait_ms);
+
 /* ---- health.c ---- */
 
 /* The node call->last has answered the call; or has not, in time. */
@@ -572,14 +601,19 @@ struct kv_call *kv_overlap_free(struct kv_call *earlier);
 /* Ends the call's earlier sendings, and the connections that they show to be bad. */
 void kv_overlap_end(struct kv_call *call, uint32_t patience_ms);
 
+/* Returns the second connection to the address of `conn`, or NULL if there is no room.
+ * It counts as retired: no other call chooses it, and it closes after its last call. */
+struct kv_conn *kv_overlap_spare(struct kv_conn *conn);
+
 /* Returns `picked`, which may be NULL, unless that has an earlier sending. Then it
  * prefers an endpoint without one, and else a second connection to the same address. */
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked);
 
 /* ---- conn.c ---- */
 
-/* Makes an idle connection. NULL: no memory. */
-struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port);
+/* Makes an idle connection for c->conns[place]. NULL: no memory. */
+struct kv_conn *kv_conn_new(struct kv_client *c, uint32_t place, const char *host,
+                            uint32_t port);
 
 /* Gives one to another host; it must be idle and without calls. */
 void kv_conn_name(struct kv_conn *conn, const char *host, uint32_t port);
@@ -711,6 +745,15 @@ struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
 /* Another node than the call's that is not avoided and takes it now; NULL. */
 struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call);
 
+/* Returns an open connection that the call has not left, preferably to the leader. If
+ * there is none, it starts to connect to all nodes and returns NULL. */
+struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call);
+
+bool kv_route_is_connecting(const struct kv_client *c);
+
+/* How many of c->conns may be asked: all, or only the user's endpoints. */
+uint32_t kv_route_candidates_count(const struct kv_client *c);
+
 /* Is the connection open for calls? If not, it may be next time. */
 bool kv_route_reach(struct kv_conn *conn);
 
@@ -737,6 +780,9 @@ KV_MUST_CHECK int kv_route_leaders(struct kv_client *c, struct kv_bytes message)
 
 /* A leader is gone or not the leader: forget it, fetch the map. */
 void kv_route_suspect(struct kv_client *c, const struct kv_conn *conn);
+
+/* Notes that call->last is cut off from the call's group. It may lead other groups. */
+void kv_route_refused(struct kv_client *c, struct kv_call *call);
 
 /* It could not do what was asked: without a leader's name the call begins elsewhere. */
 void kv_route_turn(struct kv_client *c, const struct kv_conn *conn);

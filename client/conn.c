@@ -62,7 +62,8 @@ void kv_conn_name(struct kv_conn *conn, const char *host, uint32_t port)
     conn->health = (struct kv_health){.changed_at = kv_client_now(conn->client)};
 }
 
-struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port)
+struct kv_conn *kv_conn_new(struct kv_client *c, uint32_t place, const char *host,
+                            uint32_t port)
 {
     struct kv_conn *conn = kv_mem_zalloc(sizeof *conn);
 
@@ -70,6 +71,7 @@ struct kv_conn *kv_conn_new(struct kv_client *c, const char *host, uint32_t port
         return NULL;
     }
     conn->client = c;
+    conn->place = place;
     kv_conn_name(conn, host, port);
     call_link_init(&conn->queued);
     call_link_init(&conn->sent);
@@ -561,6 +563,7 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     q->options.has |= RPC_OPT_BIT(RPC_OPT_deadline_ms);
     kv_session_stamp(call);
     kv_session_token(call);
+    kv_cut_off_ask(call);
     q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;
     rpc_request_encode(out, q);
     q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;

@@ -11,7 +11,6 @@
 #include "client/share.h"
 
 #include <stdio.h>
-#include "rpc/feature_level.h"
 
 enum {
     /* An empty conn->in above this size is freed. */
@@ -46,7 +45,7 @@ static bool conn_open(struct kv_conn *conn, const struct rpc_reply *reply)
         return false;
     }
     kv_session_time(c, reply->time_ms);
-    c->session.has_attempts |= reply->cluster_level >= LEVEL_ATTEMPTS;
+    c->cluster_level = KV_MAX(c->cluster_level, reply->cluster_level);
     if (!conn->is_failing) {
         (void)uv_timer_stop(&conn->timer);
     }
@@ -95,7 +94,7 @@ void kv_conn_open_member(struct kv_conn *conn)
     conn->heard_at = kv_client_now(owner);
     conn->is_suspect = false;
     conn->is_local = socket->is_local;
-    hello.cluster_level = owner->session.has_attempts ? LEVEL_ATTEMPTS : 0;
+    hello.cluster_level = owner->cluster_level;
     if (owner->session.has_time) {
         hello.time_ms = conn->heard_at + owner->session.ahead_ms;
     }

@@ -27,7 +27,7 @@ static bool is_inherited(const struct kv_client *c)
 static int endpoints_copy(struct kv_client *c, struct kv_conn **conns)
 {
     for (uint32_t i = 0; i < c->endpoints_count; i++) {
-        conns[i] = kv_conn_new(c, c->conns[i]->host,
+        conns[i] = kv_conn_new(c, i, c->conns[i]->host,
                                (uint32_t)strtoul(c->conns[i]->port, NULL, 10));
         if (conns[i] == NULL) {
             return KV_ENOMEM;

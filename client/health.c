@@ -14,6 +14,7 @@
 
 enum {
     RECONNECT_AFTER_MIN_MS = 1000, /* A short deadline must not break other calls. */
+    SERVING_MS = 1000, /* A node refuses only after a longer time without a quorum. */
 };
 
 static bool is_sample(const struct kv_call *call)
@@ -124,6 +125,21 @@ void kv_health_silence(const struct kv_call *call)
     }
 }
 
+/* A node that serves other groups is healthy, as on either side of an even split. */
+static void refusal_note(const struct kv_call *call, struct kv_bytes text)
+{
+    struct kv_health *h = &call->last->health;
+    uint64_t now = kv_client_now(call->client);
+
+    if (h->served_at + SERVING_MS > now) {
+        return;
+    }
+    (void)snprintf(h->why, sizeof h->why, "NO_LEADER: %.*s", (int)text.len,
+                   (const char *)text.data);
+    kv_breaker_open(&h->breaker, now);
+    failure_note(call);
+}
+
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_health *h = &call->last->health;
@@ -131,6 +147,10 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
     if (reply->error == 0 && proves_service(call)) {
         h->served_at = KV_MAX(h->served_at, call->sent_at);
         h->failing_at = 0;
+    }
+    if (reply->error != 0 && kv_cut_off_is_refusal(reply)) {
+        refusal_note(call, reply->error_detail);
+        return;
     }
     if (!is_sample(call)) {
         return;

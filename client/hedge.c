@@ -20,7 +20,7 @@ static bool may_copy(const struct kv_call *call)
                            RPC_OPT_BIT(RPC_OPT_level) | RPC_OPT_BIT(RPC_OPT_r) |
                            RPC_OPT_BIT(RPC_OPT_max_age_ms) |
                            RPC_OPT_BIT(RPC_OPT_token) | RPC_OPT_BIT(RPC_OPT_ttl) |
-                           RPC_OPT_BIT(RPC_OPT_limit);
+                           RPC_OPT_BIT(RPC_OPT_limit) | RPC_OPT(fail_fast);
 
     return (call->op == KV_OP_GET || call->op == KV_OP_RANGE) && call->hook == NULL &&
            (call->request.options.has & ~plain) == 0 &&

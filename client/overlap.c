@@ -8,6 +8,8 @@
 
 #include <stdlib.h>
 
+#include "client/share.h"
+
 bool kv_overlap_keep(struct kv_call *call)
 {
     struct kv_call *earlier;
@@ -60,22 +62,29 @@ void kv_overlap_end(struct kv_call *call, uint32_t patience_ms)
     }
 }
 
-/* Returns the second connection to an endpoint, or NULL if there is no room. It counts
- * as retired, so that no other call chooses it and it closes after its last call. */
-static struct kv_conn *spare_of(struct kv_conn *conn)
+struct kv_conn *kv_overlap_spare(struct kv_conn *conn)
 {
+    const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
     struct kv_client *c = conn->client;
+    struct kv_conn *spare = conn->spare;
 
-    if (conn->spare == NULL && c->conns_count < CLIENT_CONNS_MAX) {
-        conn->spare =
-            kv_conn_new(c, conn->host, (uint32_t)strtoul(conn->port, NULL, 10));
-        if (conn->spare != NULL) {
-            conn->spare->is_spare = conn->spare->is_retired = true;
-            conn->spare->is_separate = true;
-            c->conns[c->conns_count++] = conn->spare;
+    if (spare == NULL && c->conns_count < CLIENT_CONNS_MAX) {
+        spare = kv_conn_new(c, c->conns_count, conn->host,
+                            (uint32_t)strtoul(conn->port, NULL, 10));
+        if (spare == NULL) {
+            return NULL;
         }
+        spare->is_spare = spare->is_retired = spare->is_separate = true;
+        c->conns[c->conns_count++] = conn->spare = spare;
     }
-    return conn->spare;
+    /* It tries the name's later addresses first, each once. */
+    if (spare != NULL && spare->state == CONN_IDLE && !kv_conn_has_untried(spare)) {
+        memcpy(spare->addrs, socket->addrs, sizeof spare->addrs);
+        spare->addrs_count = socket->addrs_count;
+        spare->addr_next = KV_MAX(socket->addr_after, spare->addr_after);
+        spare->addr_after = 0;
+    }
+    return spare;
 }
 
 static bool is_asked(const struct kv_call *call, const struct kv_conn *conn)
@@ -101,20 +110,17 @@ struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *pic
         }
     }
     for (const struct kv_call *e = call->earlier; e != NULL; e = e->earlier) {
-        const struct kv_conn *socket = e->socket;
-        struct kv_conn *conn = e->conn, *spare;
+        struct kv_conn *conn = e->conn;
+        struct kv_conn *spare;
 
         if ((picked != NULL && picked != conn) || !conn->is_endpoint ||
-            !(conn->is_suspect || kv_route_is_balanced(conn)) ||
-            (spare = spare_of(conn)) == NULL) {
+            !(conn->is_suspect || kv_route_is_balanced(conn))) {
             continue;
         }
-        if (spare->state == CONN_IDLE && spare != call->last) {
-            memcpy(spare->addrs, socket->addrs, sizeof spare->addrs);
-            spare->addrs_count = socket->addrs_count;
-            spare->addr_next = socket->addr_after;
+        spare = kv_overlap_spare(conn);
+        if (spare != NULL) {
+            return spare;
         }
-        return spare;
     }
     return picked;
 }

@@ -371,8 +371,7 @@ bool kv_route_lacks_leader(struct kv_call *call)
            leader_conn(call->client, call) == NULL;
 }
 
-/* How many connections may be asked: all, or only the user's endpoints. */
-static uint32_t candidates_count(const struct kv_client *c)
+uint32_t kv_route_candidates_count(const struct kv_client *c)
 {
     return c->options.routing == KV_ROUTE_LEADER ? c->conns_count : c->endpoints_count;
 }
@@ -386,8 +385,8 @@ static struct kv_conn *candidate(const struct kv_client *c, uint32_t i)
 
 bool kv_route_has_choice(const struct kv_client *c)
 {
-    return candidates_count(c) > 2 ||
-           (candidates_count(c) == 2 && !c->conns[1]->is_spare);
+    return kv_route_candidates_count(c) > 2 ||
+           (kv_route_candidates_count(c) == 2 && !c->conns[1]->is_spare);
 }
 
 bool kv_route_is_balanced(const struct kv_conn *conn)
@@ -415,7 +414,7 @@ static bool may_queue(const struct kv_conn *conn)
 /* Nothing is open: one of the map's addresses may be, next time. */
 static void others_wake(struct kv_client *c)
 {
-    for (uint32_t i = c->endpoints_count; i < candidates_count(c); i++) {
+    for (uint32_t i = c->endpoints_count; i < kv_route_candidates_count(c); i++) {
         if (!c->conns[i]->is_retired) {
             kv_conn_wake(c->conns[i]);
         }
@@ -442,7 +441,7 @@ static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t 
         }
         kv_conn_wake(conn); /* Meanwhile another node forwards. */
     }
-    for (uint32_t i = 0; i < candidates_count(c); i++) {
+    for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
         conn = candidate(c, i);
         if (conn->is_retired) {
             continue;
@@ -483,7 +482,7 @@ bool kv_route_reach(struct kv_conn *conn)
 static struct kv_conn *steer(struct kv_client *c, const struct kv_call *call,
                              struct kv_conn *best)
 {
-    for (uint32_t i = 0; i < candidates_count(c); i++) {
+    for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
         struct kv_conn *conn = candidate(c, i);
 
         if (conn != call->avoid && conn != call->conn &&
@@ -501,6 +500,40 @@ struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call)
     struct kv_conn *conn = steer(c, call, NULL);
 
     return conn != NULL && conn->health.breaker.state == BREAKER_CLOSED ? conn : NULL;
+}
+
+struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call)
+{
+    struct kv_conn *best = leader_conn(c, call);
+    uint32_t count = kv_route_candidates_count(c);
+
+    if (best != NULL && (kv_call_has_left(call, best) || !kv_route_reach(best))) {
+        best = NULL;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_conn *conn = candidate(c, i);
+
+        if (conn->state == CONN_OPEN && !kv_call_has_left(call, conn) &&
+            (best == NULL ||
+             kv_breaker_is_better(&conn->health.breaker, &best->health.breaker)) &&
+            kv_route_reach(conn) && kv_conn_has_room(conn, call->bytes_count)) {
+            best = conn;
+        }
+    }
+    for (uint32_t i = 0; best == NULL && i < count; i++) {
+        (void)kv_route_reach(c->conns[i]);
+    }
+    return best;
+}
+
+bool kv_route_is_connecting(const struct kv_client *c)
+{
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        if (c->conns[i]->state != CONN_IDLE && c->conns[i]->state != CONN_OPEN) {
+            return true;
+        }
+    }
+    return false;
 }
 
 struct kv_conn *kv_route_pick(struct kv_client *c, struct kv_call *call,
@@ -550,8 +583,10 @@ void kv_route_learn(struct kv_client *c, const struct kv_call *call,
         return;
     }
     group = group_place(r, reply->at.group);
-    /* A read may have been answered by a follower: only writes tell who leads. */
-    if (group != UINT32_MAX && reply->at.term >= r->terms[group] && call->is_write) {
+    /* A read may have been answered by a follower: only writes tell who leads. But a
+     * follower that serves is a better guess than a node that has refused. */
+    if (group != UINT32_MAX && reply->at.term >= r->terms[group] &&
+        (call->is_write || (call->pause_ms != 0 && r->leaders[group] == 0))) {
         r->leaders[group] = reply->at.node;
     }
 }
@@ -639,6 +674,14 @@ struct kv_conn *kv_route_hint(struct kv_client *c, struct kv_bytes detail)
         }
     }
     return NULL;
+}
+
+void kv_route_refused(struct kv_client *c, struct kv_call *call)
+{
+    if (leader_conn(c, call) == call->last) {
+        c->route.leaders[group_place(&c->route, call->group)] = 0;
+        c->route.is_stale = true;
+    }
 }
 
 void kv_route_turn(struct kv_client *c, const struct kv_conn *conn)

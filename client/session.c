@@ -11,6 +11,7 @@
 #include "client/client.h"
 
 #include "rpc/error_detail.h"
+#include "rpc/feature_level.h"
 #include "rpc/slot.h"
 
 #define SESSION_TIME_MS_MAX 999999999999999ull
@@ -148,7 +149,8 @@ static void attempt_stamp(struct kv_call *call)
     struct kv_session *s = &call->client->session;
     uint64_t *of_slot;
 
-    if (!s->has_attempts || call->request.options.attempt != 0 ||
+    if (call->client->cluster_level < LEVEL_ATTEMPTS ||
+        call->request.options.attempt != 0 ||
         (call->op != KV_OP_LOCK && call->op != KV_OP_LOCK_RELEASE)) {
         return;
     }
@@ -196,7 +198,7 @@ void kv_session_stamp(struct kv_call *call)
 
     if (!rpc_method_is_once(call->request.method)) {
         attempt_stamp(call);
-        if (call->may_be_partial && c->session.has_attempts) {
+        if (call->may_be_partial && c->cluster_level >= LEVEL_ATTEMPTS) {
             o->partial = true;
             o->has |= RPC_OPT(partial);
         }

@@ -112,6 +112,7 @@ static void trace_request(uint32_t node, const struct rpc_request *q)
     trace_number("wait_ms", o->wait_ms);
     trace_number("ttl_ms", o->ttl_ms);
     trace_number("leaders", o->leaders);
+    trace_number("fail_fast", o->fail_fast);
     trace_bytes("user=", o->user);
     trace_bytes("secret=", o->secret);
     trace_number("deadline_ms", fx.traces_deadlines ? o->deadline_ms : 0);
@@ -219,6 +220,7 @@ struct rpc_hello fx_hello(uint32_t node)
                               .proto = RPC_PROTO,
                               .node = node,
                               .cluster = FX_CLUSTER,
+                              .level = fx.level,
                               .time_ms = 1};
 }
 
