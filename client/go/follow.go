@@ -120,25 +120,46 @@ func (f *follower) read(ctx context.Context) error {
 	for key := range f.values {
 		f.changes[key] = nil
 	}
-	take := func(item Item) {
-		f.collect(item.Key, item.Value, true)
-		f.readBytes += len(item.Key) + len(item.Value) + itemBytes
-	}
-	items, pos, err := f.client.Snapshot(ctx, f.prefix)
-	for _, item := range items {
-		take(item)
-	}
+	pos, err := f.readSnapshot(ctx)
 	f.isPaged = errors.Is(err, ErrTooLarge)
 	if f.isPaged {
-		pos, err = f.client.pages(ctx, params{"prefix": data(f.prefix), "level": "linearizable"}, func(item Item) error {
-			take(item)
-			f.revs[item.Key] = item.Rev
-			return nil
-		})
+		pos, err = f.readPages(ctx)
 	}
 	f.watch = &Watch{client: f.client, keys: params{"prefix": data(f.prefix)}, nextPos: pos}
 	f.needsMark, f.readAt = f.isPaged, time.Now()
 	return err
+}
+
+func (f *follower) readSnapshot(ctx context.Context) (pos string, err error) {
+	q := snapshotRequest(f.prefix, nil)
+	q.isStream = true // On a narrow link, the response takes longer than the timeout.
+	snapshot, err := f.client.read(ctx, q)
+	for _, item := range snapshot.items() {
+		f.take(item)
+	}
+	return snapshot.Token, err
+}
+
+// readPages continues after an outage, because a slow read that starts again may never end.
+func (f *follower) readPages(ctx context.Context) (pos string, err error) {
+	q := request{method: "kv.range", params: params{"prefix": data(f.prefix), "level": "linearizable"}, isStream: true}
+	for {
+		first, err := f.client.pages(ctx, q, func(item Item) error {
+			f.take(item)
+			f.revs[item.Key] = item.Rev
+			return nil
+		})
+		pos = firstOf(pos, first)
+		if !f.client.outlasts(err) {
+			return pos, err
+		}
+		f.warnIfOverdue()
+	}
+}
+
+func (f *follower) take(item Item) {
+	f.collect(item.Key, item.Value, true)
+	f.readBytes += len(item.Key) + len(item.Value) + itemBytes
 }
 
 // follow publishes versions until the prefix must be read again. It returns the time over

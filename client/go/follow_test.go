@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/http"
+	"net/http/httptest"
 	"sort"
 	"strconv"
 	"strings"
@@ -175,4 +177,73 @@ func TestFollowReturnsTheCallersErrorAndRefusesOtherOptions(t *testing.T) {
 	for _, option := range []Option{Prev(), MinInterval(-1), Track(nil)} {
 		want(t, errors.Is(c.FollowWith(ctx, "", nil, option), ErrNotApplied), true)
 	}
+}
+
+// trickling sends each range over more than a second, as a narrow link does. It calls sending first.
+func trickling(t *testing.T, n node, sending func()) *Client {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		whole := httptest.NewRecorder()
+		n.ServeHTTP(whole, r)
+		w.WriteHeader(whole.Code)
+		if r.URL.Path == "/v1/kv.range" && whole.Code == http.StatusOK {
+			sending()
+			for i := 0; i < 30; i++ {
+				fmt.Fprint(w, " ")
+				w.(http.Flusher).Flush()
+				time.Sleep(50 * time.Millisecond)
+			}
+		}
+		fmt.Fprint(w, whole.Body)
+	}))
+	t.Cleanup(server.Close)
+	return must(New(Config{Endpoints: server.Listener.Addr().String(), Timeout: time.Second, Logger: make(lines)}))
+}
+
+func TestFollowReceivesSnapshotsAndPagesForLongerThanTheTimeout(t *testing.T) {
+	t.Parallel()
+	parallel(2, func(i int) {
+		isPaged, stop := i == 1, errors.New("stop")
+		var session *Client
+		session = trickling(t, func(method string, p params) (int, string) {
+			if isPaged && p["snapshot"] == true {
+				return refuse(413, "TOO_LARGE", "")
+			}
+			return 200, fmt.Sprintf(`{"mark":true,"token":%q}`, method)
+		}, func() { want(t, len(session.session.turn), 0) }).Session("")
+		want(t, session.Follow(within(t, 20*time.Second), "", func(map[string]string) error { return stop }), stop)
+		want(t, session.Token(), "kv.range")
+	})
+}
+
+func TestFollowContinuesItsPagesAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	var hasEnded atomic.Bool
+	c := fake(t, func(method string, p params) (int, string) {
+		switch {
+		case p["snapshot"] == true:
+			return refuse(413, "TOO_LARGE", "")
+		case method == "kv.watch":
+			want(t, p["pos"], "first")
+			return 200, `{"mark":true}`
+		case p["begin"] == nil:
+			want(t, hasEnded.Load(), false)
+			return 200, `{"token":"first","items":[{"key":"a"}],"more":true,"next":"b"}`
+		case !hasEnded.Load():
+			return refuse(503, "NO_LEADER", "")
+		}
+		return 200, `{"token":"second","items":[{"key":"b"}]}`
+	})
+	c.config.Timeout = time.Second
+	done := make(chan error)
+	go func() {
+		done <- c.Follow(within(t, time.Minute), "", func(values map[string]string) error { return fmt.Errorf("%d keys", len(values)) })
+	}()
+	awaitLog(t, c, "the cluster is unavailable")
+	hasEnded.Store(true)
+	want(t, (<-done).Error(), "2 keys")
+}
+
+func TestALimitDoesNotEnlargePages(t *testing.T) {
+	c := fake(t, func(_ string, p params) (int, string) { want(t, p["limit"], 1000.0); return 200, "{}" })
+	want(t, c.Range(ctx, "", nil, Limit(5000)), nil)
 }

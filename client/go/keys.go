@@ -125,29 +125,36 @@ func (c *Client) Token() string {
 
 // do calls a method on keys. token points to the field of out that receives the token.
 func (c *Client) do(ctx context.Context, r request, out any, token *string) error {
-	if c.session != nil {
+	if c.session == nil {
+		_, err := c.call(ctx, r, out)
+		return err
+	}
+	if !r.isStream { // A stream could keep the turn for much longer than the timeout.
 		select {
 		case c.session.turn <- struct{}{}:
 			defer func() { <-c.session.turn }()
 		case <-ctx.Done():
 			return &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
 		}
-		r.params["token"] = c.Token()
-		if readMethods[r.method] && r.params["level"] == nil {
-			r.params["level"] = "session"
-		}
 	}
-	_, err := c.call(ctx, r, out)
-	if c.session != nil && err == nil && *token != "" {
-		c.session.mutex.Lock()
-		defer c.session.mutex.Unlock()
+	sent := c.Token()
+	r.params["token"] = sent
+	if readMethods[r.method] && r.params["level"] == nil {
+		r.params["level"] = "session"
+	}
+	if _, err := c.call(ctx, r, out); err != nil || *token == "" {
+		return err
+	}
+	c.session.mutex.Lock()
+	defer c.session.mutex.Unlock()
+	if !r.isStream || c.session.token == sent { // A stream's token lacks the writes that overtook it.
 		c.session.token = *token
 	}
-	return err
+	return nil
 }
 
-func (c *Client) read(ctx context.Context, method string, p params) (r reply, err error) {
-	err = c.do(ctx, request{method: method, params: p}, &r, &r.Token)
+func (c *Client) read(ctx context.Context, q request) (r reply, err error) {
+	err = c.do(ctx, q, &r, &r.Token)
 	return r, err
 }
 
@@ -162,7 +169,8 @@ func (c *Client) write(ctx context.Context, method, key string, p params) (r rep
 
 // Get reads a key, or fails with ErrNotFound. By default the read is linearizable.
 func (c *Client) Get(ctx context.Context, key string, options ...Option) (Item, error) {
-	r, err := c.read(ctx, "kv.get", params{"key": data(key), "long_ttl": true}.with(options))
+	p := params{"key": data(key), "long_ttl": true}.with(options)
+	r, err := c.read(ctx, request{method: "kv.get", params: p})
 	if err == nil && !r.Found {
 		err = &Error{Code: "NOT_FOUND", Message: fmt.Sprintf("%q does not exist", key)}
 	}
@@ -198,9 +206,11 @@ func (c *Client) Incr(ctx context.Context, key string, delta int64, options ...O
 	return r.Value, err
 }
 
-// pages calls each for the items of a range, and returns the first page's token.
-func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (pos string, err error) {
-	const pageMax = 10000
+// pages calls each for the items of a range, and returns the first page's token, also with an
+// error. After a failed request, the parameters of q begin at the page that is missing.
+func (c *Client) pages(ctx context.Context, q request, each func(Item) error) (pos string, err error) {
+	const pageMax = 1000 // The nodes' default. On a narrow link, a larger page may miss the timeout.
+	p := q.params
 	left, hasLimit := p["limit"].(int)
 	isKeysOnly := p["keys_only"] != nil
 	delete(p, "keys_only")
@@ -210,9 +220,9 @@ func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (po
 		} else if hasLimit {
 			p["limit"] = left
 		}
-		page, err := c.read(ctx, "kv.range", p)
+		page, err := c.read(ctx, q)
 		if err != nil {
-			return "", err
+			return pos, err
 		}
 		if pos == "" {
 			pos = page.Token
@@ -222,7 +232,7 @@ func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (po
 				item.Value = ""
 			}
 			if err := each(item); err != nil {
-				return "", err
+				return pos, err
 			}
 		}
 		left -= len(page.Items)
@@ -236,16 +246,21 @@ func (c *Client) pages(ctx context.Context, p params, each func(Item) error) (po
 // Range calls each for the keys with the prefix, in order, until it returns an error.
 // The keys are read in pages, so they are not a snapshot.
 func (c *Client) Range(ctx context.Context, prefix string, each func(Item) error, options ...Option) error {
-	_, err := c.pages(ctx, params{"prefix": data(prefix), "leased": true, "long_ttl": true}.with(options), each)
+	p := params{"prefix": data(prefix), "leased": true, "long_ttl": true}.with(options)
+	_, err := c.pages(ctx, request{method: "kv.range", params: p}, each)
 	return err
 }
 
 // Snapshot reads the keys with the prefix at one point in time. A watch from pos reports
 // exactly the later changes. It fails with ErrTooLarge above 10,000 keys or 2 MiB.
 func (c *Client) Snapshot(ctx context.Context, prefix string, options ...Option) (items []Item, pos string, err error) {
-	p := params{"prefix": data(prefix), "snapshot": true, "level": "linearizable"}
-	r, err := c.read(ctx, "kv.range", p.with(options))
+	r, err := c.read(ctx, snapshotRequest(prefix, options))
 	return r.items(), r.Token, err
+}
+
+func snapshotRequest(prefix string, options []Option) request {
+	p := params{"prefix": data(prefix), "snapshot": true, "level": "linearizable"}
+	return request{method: "kv.range", params: p.with(options)}
 }
 
 // Count returns the number of keys with the prefix. Keys that are written or deleted
@@ -253,7 +268,7 @@ func (c *Client) Snapshot(ctx context.Context, prefix string, options ...Option)
 func (c *Client) Count(ctx context.Context, prefix string, options ...Option) (count int64, err error) {
 	p := params{"prefix": data(prefix), "partial": true}.with(options)
 	for {
-		page, err := c.read(ctx, "kv.count", p)
+		page, err := c.read(ctx, request{method: "kv.count", params: p})
 		if err != nil {
 			return 0, err
 		}
