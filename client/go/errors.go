@@ -48,6 +48,7 @@ type Error struct {
 
 	unknown     bool
 	unavailable bool
+	locked      bool // The context has ended a wait for a lock that another client held.
 	cause       error
 }
 
@@ -61,7 +62,8 @@ func (e *Error) Is(target error) bool {
 	if e.unknown {
 		return target == ErrUnknown
 	}
-	return target == ErrNotApplied || target == reasons[e.Code] || e.unavailable && target == ErrUnavailable
+	return target == ErrNotApplied || target == reasons[e.Code] ||
+		e.unavailable && target == ErrUnavailable || e.locked && target == ErrLocked
 }
 
 // errorDetail is the body of an error response.

@@ -82,6 +82,9 @@ type Lock struct{ *holder }
 type Lease struct{ *holder }
 
 // Lock waits for a lock until ctx ends. Once it is held, ctx has no effect on it.
+//
+// If ctx ends the wait, the error is that of ctx. It is also ErrLocked if another client held
+// the lock, or ErrUnavailable if no node responded in time. The same applies to the other waits.
 func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (*Lock, error) {
 	return c.lock(ctx, "lock.acquire", name, ttl, params{})
 }
@@ -171,14 +174,18 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 		p["value"] = fmt.Sprintf("%s:%d", host, os.Getpid()) // For kvctl locks.
 	}
 	q := request{method: method, params: p, attempts: &h.attempts}
-	mayWait, share := p["wait_ms"] == nil, never
+	mayWait, slice := p["wait_ms"] == nil, never
 	if end, ok := ctx.Deadline(); ok { // Three nodes get a poll and a share each.
-		share = longer(time.Until(end)/6, minLockPoll)
+		slice = longer(time.Until(end)/6, minLockPoll)
 	}
+	poll := shorter(shorter(h.ttl/3, maxLockPoll), slice)
+	// The place in the queue lasts for one TTL, so another node must be asked before that.
+	share := shorter(shorter(longer(h.ttl/3, minLockPoll), h.client.config.Timeout/3), slice)
+	news := waitNews{dueAt: time.Now().Add(poll + share)}
 	// If ctx ends too soon to tell a wait from a silent node, the first request does not wait.
-	for waits := mayWait && share > minLockPoll; ; waits = mayWait {
+	for waits := mayWait && slice > minLockPoll; ; waits = mayWait {
 		if waits { // A request that ends before its wait_ms keeps the place in the queue.
-			q.wait, q.nodeTime, q.maxShare = 24*time.Hour, shorter(shorter(h.ttl/3, maxLockPoll), share), share
+			q.wait, q.nodeTime, q.maxShare = 24*time.Hour, poll, share
 		}
 		var r struct {
 			Acquired bool
@@ -188,6 +195,9 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 		sent, err := h.client.call(ctx, q, &r)
 		h.attempts.repeat(mayWait && err == nil && !r.Acquired && r.Place > 0)
 		h.token = r.Token
+		if err == nil { // On a slow link, the next response takes as long as this one.
+			news = waitNews{isHeld: !r.Acquired, dueAt: time.Now().Add(longer(time.Since(sent), poll) + share)}
+		}
 		for err == nil && r.Acquired && -until(sent) > h.ttl/2 { // The grant was slow, or the process was paused.
 			sent, err = h.keepAlive(ctx)
 		}
@@ -196,11 +206,34 @@ func (h *holder) acquire(ctx context.Context, method string, p params) (time.Tim
 		case errors.Is(err, ErrFenced):
 			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q expired before its grant arrived; raise its TTL", h.name)}
 		case err != nil || r.Acquired:
+			news.explain(err, h.name)
 			return sent, err
 		case !mayWait:
 			return sent, &Error{Code: "LOCKED", Message: fmt.Sprintf("%q is held by another client", h.name)}
 		}
 	}
+}
+
+// waitNews is what a waiter has last heard about its lock.
+type waitNews struct {
+	isHeld bool      // By another client.
+	dueAt  time.Time // Without another response until then, the cluster counts as unavailable.
+}
+
+// explain adds the reason to the error of a wait that its context has ended.
+func (n waitNews) explain(err error, name string) {
+	var failure *Error
+	if !errors.As(err, &failure) || failure.cause == nil || reasons[failure.Code] != nil {
+		return
+	}
+	isOverdue := until(n.dueAt) <= 0
+	if n.isHeld && !isOverdue {
+		failure.locked = true
+		failure.Code, failure.Message = "CANCELED", fmt.Sprintf("%v: %q is held by another client", failure.cause, name)
+		return
+	}
+	// A cancellation during the first poll shows neither.
+	failure.unavailable = isOverdue || failure.cause == context.DeadlineExceeded
 }
 
 // release sends a release with the settings in q.

@@ -370,11 +370,7 @@ func locks(ctx context.Context, command string, a []string) (any, error) {
 	lease, _ := holder.(*kvd.Lease)
 	switch command {
 	case "lock":
-		lock, err := kv.Lock(ctx, a[1], seconds(a[2]))
-		if errors.Is(err, context.DeadlineExceeded) && errors.Is(err, kvd.ErrNotApplied) {
-			return "not-applied locked", nil
-		}
-		return keep[*kvd.Lock](a)(lock, err)
+		return keep[*kvd.Lock](a)(kv.Lock(ctx, a[1], seconds(a[2])))
 	case "fence":
 		name, _ := names.Load(a[1])
 		holder, _ = held.Load(a[1])
