@@ -16,6 +16,7 @@
 #include "server/condition.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
+#include "server/request/cut_off.h"
 #include "server/txn/coordinator.h"
 #include "server/request/router.h"
 #include "server/times.h"
@@ -342,6 +343,20 @@ void reshard_report_encode(struct buf *b, const struct reshard_report *report)
 }
 
 /* ---- routing and peers ---- */
+
+bool cut_off_refuses(const struct node *n, struct request *req, group_id group)
+{
+    (void)n;
+    (void)group;
+    assert_false(req->rpc.options.fail_fast);
+    return false;
+}
+
+bool cut_off_refuses_key(const struct node *n, struct request *req, struct kv_bytes key)
+{
+    (void)key;
+    return cut_off_refuses(n, req, 0);
+}
 
 void router_submit(struct node *n, struct request *req)
 {
