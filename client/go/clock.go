@@ -38,6 +38,11 @@ func errorOf(ctx context.Context) error {
 
 // enter takes a place in a semaphore, unless ctx or the time ends first.
 func enter(ctx context.Context, semaphore chan struct{}, limit time.Duration) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	default:
+	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -14,28 +15,30 @@ import (
 var greetingTime = time.Second // How long an attempt waits while another one identifies its address.
 
 const (
-	olderTime = time.Minute // How long the identity of a node before 0.7.0 is trusted. It does not check requests.
+	olderTime = time.Minute // How long an address that lacks cluster or fail_fast keeps its identity.
 
-	// Errors of nodes before 0.7.0.
-	oldUnknownField = `unknown field "cluster"`
-	oldOtherCluster = "option token belongs to another cluster"
+	oldOtherCluster = "option token belongs to another cluster" // An error of nodes before 0.7.0.
 )
+
+var oldUnknownField = regexp.MustCompile(`unknown field "(cluster|fail_fast)"`)
 
 // identity is what a client knows about the node at an address.
 type identity struct {
-	cluster string    // The field cluster for its requests, or "" if it takes none.
-	at      time.Time // Zero if another process may have the address now.
-	isOlder bool      // It has refused the field cluster, and was not identified since.
+	cluster       string    // The field cluster for its requests, or "" if it takes none.
+	at            time.Time // Zero if another process may have the address now.
+	isOlder       bool      // It has refused a field of 0.7.0, and was not identified since.
+	takesFailFast bool
 }
 
 func (i identity) isKnown() bool {
-	return i.cluster != "" || !i.at.IsZero() && until(i.at.Add(olderTime)) > 0
+	return i.takesFailFast || !i.at.IsZero() && until(i.at.Add(olderTime)) > 0
 }
 
 type hello struct {
 	Server, Cluster, Token string
 	Time                   int64
 	StampMin               int64 `json:"stamp_min"`
+	FailFast               bool  `json:"fail_fast"`
 }
 
 // clusterOf returns the hex digits of a session token that identify its cluster.
@@ -57,11 +60,11 @@ func otherCluster() *answer {
 		"that this client first reached; correct the endpoints, or create a new client if the cluster was rebuilt"}}
 }
 
-// identify returns the field cluster for a request to the line's address, or "" if that
-// takes none. It returns a refusal if the request must not be sent there.
-func (l *line) identify(ctx context.Context, p params) (cluster string, refusal *answer) {
+// identify returns which fields the line's address takes, or a refusal if the request must
+// not be sent there.
+func (l *line) identify(ctx context.Context, p params) (node identity, refusal *answer) {
 	to := l.attempt.address
-	node := l.pool.identity(to)
+	node = l.pool.identity(to)
 	if !node.isKnown() { // Callers that start together share one hello.
 		if enter(ctx, to.greeting, shorter(l.attempt.share/2, greetingTime)) {
 			defer func() { <-to.greeting }()
@@ -69,33 +72,37 @@ func (l *line) identify(ctx context.Context, p params) (cluster string, refusal 
 		node = l.pool.identity(to)
 	}
 	if node.isKnown() {
-		return node.cluster, nil
+		return node, nil
 	}
 	if !node.isOlder {
 		got := l.ask(ctx, "hello", nil)
+		if !got.askedAt.IsZero() {
+			l.roundTrip.Store(int64(time.Since(got.askedAt)))
+		}
 		if got.failure == nil {
 			return l.acceptHello(got)
 		}
 		// Older nodes lack the path, and so may a gateway that was set up for them.
 		if got.status != http.StatusNotFound && (got.foreignStatus == 0 || got.foreignStatus >= 500) {
-			return "", got
+			return identity{}, got
 		}
 	}
 	if token := l.token.Load(); token != nil {
-		return "", l.checkOlder(ctx, *token)
+		return identity{}, l.checkOlder(ctx, *token)
 	}
-	return "", l.bindOlder(ctx, p)
+	return identity{}, l.bindOlder(ctx, p)
 }
 
-func (l *line) acceptHello(got *answer) (cluster string, refusal *answer) {
+func (l *line) acceptHello(got *answer) (node identity, refusal *answer) {
 	var h hello
 	_ = json.Unmarshal(got.response, &h) // isResult has decoded it before.
 	if !l.bind(h.Token) {
-		return "", otherCluster()
+		return identity{}, otherCluster()
 	}
 	l.times.start(&groupTime{h.Time, got.askedAt}, h.StampMin)
-	l.pool.identify(l.attempt.address, identity{cluster: h.Cluster, at: time.Now()})
-	return h.Cluster, nil
+	node = identity{cluster: h.Cluster, at: time.Now(), takesFailFast: h.FailFast}
+	l.pool.identify(l.attempt.address, node)
+	return node, nil
 }
 
 func (l *line) checkOlder(ctx context.Context, token string) (refusal *answer) {

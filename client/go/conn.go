@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -36,13 +35,18 @@ type attempt struct {
 	address     *address
 	began, end  time.Time
 	wait, share time.Duration // A node may hold it for wait.
+	abandon     context.CancelFunc
 	isProbe     bool
+	reconnects  bool // It takes no idle connection.
+	expiries    int  // Of the request's earlier attempts.
 	sentAt      atomic.Pointer[time.Time]
 	stamp       atomic.Int64 // 0 unless the client has added one.
 	progress    atomic.Pointer[transfer]
 
 	// These are valid once it has ended.
-	isReused bool
+	isReused   bool
+	hold       time.Duration // Its deadline_ms, if that was shortened to free its place; otherwise 0.
+	isDeclined bool          // The node works, but cannot serve this request now.
 	answer
 }
 
@@ -94,37 +98,44 @@ type line struct {
 
 // send makes the attempt. It has no timeout, and returns promptly when ctx ends. body
 // completes the request once the node is known to be of the client's cluster.
-func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(cluster string) []byte) {
+func (t *transport) send(ctx context.Context, a *attempt, q *request, body func(identity) []byte) {
 	l := &line{transport: t, attempt: a}
-	got, cluster := l.deliver(ctx, q, body)
-	if cluster != "" && got.status == http.StatusBadRequest && strings.Contains(got.detail.Message, oldUnknownField) {
+	got, node := l.deliver(ctx, q, body)
+	if node.cluster != "" && got.status == http.StatusBadRequest && oldUnknownField.MatchString(got.detail.Message) {
 		// The address now leads to an older node, as a load balancer does during an upgrade.
 		a.sentAt.Store(nil)
 		t.pool.identify(a.address, identity{isOlder: true})
 		got, _ = l.deliver(ctx, q, body)
 	}
-	if l.conn != nil {
-		t.pool.put(a.address, l.conn)
+	if got.status != 0 {
+		t.pool.noteResponse(a.address)
+	}
+	hasExpired := a.hold > 0 && got.status >= 500 && time.Since(got.askedAt) > a.hold/2
+	a.isDeclined = hasExpired || got.detail.CutOff != nil
+	if l.conn != nil && nodeFailures[got.status] && !a.isDeclined {
+		l.conn.close()
+	} else if l.conn != nil {
+		t.pool.put(a.address, l.conn, a.isDeclined)
 	}
 	a.answer = *got
 }
 
-func (l *line) deliver(ctx context.Context, q *request, body func(cluster string) []byte) (got *answer, cluster string) {
+func (l *line) deliver(ctx context.Context, q *request, body func(identity) []byte) (got *answer, node identity) {
 	if got = l.connect(ctx); got != nil {
-		return got, ""
+		return got, identity{}
 	}
-	if cluster, got = l.identify(ctx, q.params); got != nil {
-		return got, ""
+	if node, got = l.identify(ctx, q.params); got != nil {
+		return got, identity{}
 	}
 	if got = l.connect(ctx); got != nil {
-		return got, ""
+		return got, identity{}
 	}
 	if ctx.Err() != nil || until(l.attempt.end) <= 0 { // After a suspend, the caller's time is over.
-		return noAnswer(errors.New("no connection in time")), ""
+		return noAnswer(errors.New("no connection in time")), identity{}
 	}
-	text, now := body(cluster), time.Now()
+	text, now := body(node), time.Now()
 	l.attempt.sentAt.Store(&now)
-	return l.exchange(ctx, q.method, text, l.attempt), cluster
+	return l.exchange(ctx, q.method, text, l.attempt), node
 }
 
 // connect returns nil once the line has a connection.
@@ -132,7 +143,9 @@ func (l *line) connect(ctx context.Context) (failed *answer) {
 	if l.conn != nil {
 		return nil
 	}
-	l.conn = l.pool.take(l.attempt.address)
+	if !l.attempt.reconnects {
+		l.conn = l.pool.take(l.attempt.address)
+	}
 	l.attempt.isReused = l.conn != nil
 	if l.conn != nil {
 		return nil
@@ -199,7 +212,7 @@ func (l *line) exchange(ctx context.Context, method string, body []byte, a *atte
 		<-done
 	case isReusable = <-done:
 	}
-	if !isReusable || nodeFailures[status] {
+	if !isReusable {
 		c.close()
 		l.conn = nil
 	}
@@ -207,6 +220,9 @@ func (l *line) exchange(ctx context.Context, method string, body []byte, a *atte
 	case err == nil:
 		got := answerOf(method, status, text)
 		got.askedAt = askedAt
+		if got.status != 0 {
+			l.roundTrip.Store(int64(shorter(time.Duration(l.roundTrip.Load()), time.Since(askedAt))))
+		}
 		return got
 	case status == 0 && isTLSRefusal(err):
 		return l.broken(err)

@@ -72,7 +72,8 @@ type errorDetail struct {
 	Attempt, Stamp          int64
 	Slots                   string
 	Final                   bool
-	RetryAfter              int64 `json:"retry_after_ms"`
+	RetryAfter              int64  `json:"retry_after_ms"`
+	CutOff                  *int64 `json:"cut_off_ms"`
 }
 
 var oldPhrases = regexp.MustCompile(`^(?:(\d+) ms:|(\d+) is (the node's time in micro|a later attempt|the latest forgotten attempt)|(\d+) is the group's time)`)

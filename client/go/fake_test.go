@@ -123,7 +123,7 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, p["secret"], _ = r.BasicAuth()
 	_ = json.NewDecoder(r.Body).Decode(&p)
 	if r.URL.Path == "/v1/hello" {
-		fmt.Fprintf(w, `{"server":"kvd","cluster":"1","token":"t","time":%d,"stamp_min":0}`, int64(fakeTime))
+		fmt.Fprintf(w, `{"server":"kvd","cluster":"1","token":"t","time":%d,"stamp_min":0,"fail_fast":true}`, int64(fakeTime))
 	} else if status, body := n(strings.TrimPrefix(r.URL.Path, "/v1/"), p); status != 0 {
 		if status == 200 {
 			body = asResult(body)
@@ -372,7 +372,7 @@ func TestAnEarlierTransferDelaysTheNextAttempt(t *testing.T) {
 	first, second := &attempt{began: began, share: time.Hour}, &attempt{began: began}
 	first.sentAt.Store(&began)
 	first.progress.Store(&transfer{began: began, moved: now, count: 90, size: 100})
-	r := &retry{ctx: context.Background(), deadline: now.Add(time.Hour), open: []*attempt{first, second}, latest: second}
+	r := &retry{transport: &transport{}, ctx: context.Background(), deadline: now.Add(time.Hour), open: []*attempt{first, second}, latest: second}
 	want(t, r.untilNextStart() > 0, true)
 }
 

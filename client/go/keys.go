@@ -130,12 +130,15 @@ func (c *Client) do(ctx context.Context, r request, out any, token *string) erro
 		return err
 	}
 	if !r.isStream { // A stream could keep the turn for much longer than the timeout.
-		select {
-		case c.session.turn <- struct{}{}:
-			defer func() { <-c.session.turn }()
-		case <-ctx.Done():
+		timeout, began := firstOf(r.timeout, c.config.Timeout), time.Now()
+		hasTurn := enter(ctx, c.session.turn, timeout*4/5)
+		if !hasTurn && ctx.Err() != nil {
 			return &Error{Code: "CANCELED", Message: ctx.Err().Error(), cause: ctx.Err()}
+		} else if !hasTurn {
+			return &Error{Code: "BUSY", Message: r.method + " timed out behind other requests of its session", unavailable: true}
 		}
+		defer func() { <-c.session.turn }()
+		r.timeout = longer(timeout-time.Since(began), 1)
 	}
 	sent := c.Token()
 	r.params["token"] = sent

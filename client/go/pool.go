@@ -9,6 +9,10 @@ const (
 	idleTimeout = time.Minute // Firewalls and load balancers drop idle connections without notice.
 	idleKept    = 8           // Per address. Further connections close after surplusTime.
 	surplusTime = 3 * time.Second
+	quietTime   = 2 * time.Second // An address that has not responded for this long may be down.
+	logTime     = 30 * time.Second
+
+	spareBurst, spareTime = 8, time.Second // The rate of new connections for requests that a node has declined.
 )
 
 // address is one IP address of an endpoint. The pool's mutex guards all but endpoint and greeting.
@@ -20,6 +24,9 @@ type address struct {
 	isTrimming bool      // A timer will call trim.
 	node       identity
 	greeting   chan struct{} // Is full while an attempt identifies the node.
+
+	responded, spareAt, logged time.Time
+	isUnlogged                 bool // It is avoided, but the log does not say so.
 }
 
 func newAddress(endpoint, ip string) *address {
@@ -138,25 +145,76 @@ func (p *pool) identify(a *address, node identity) {
 // load balancer only a new connection reaches another node.
 func (p *pool) blame(a *address, why string) {
 	p.mutex.Lock()
-	wasHealthy := a.failed.IsZero()
-	a.failed = time.Now()
+	isNews := a.avoid(true)
 	p.mutex.Unlock()
 	p.closeIdle(a)
-	if wasHealthy {
+	if isNews {
 		p.config.note("avoiding %s: %s", a.endpoint, why)
 	}
 }
 
+// demote prefers the other addresses. This one may serve other groups, so it keeps its connections.
+func (p *pool) demote(a *address, why string) {
+	p.mutex.Lock()
+	isNews := a.avoid(time.Since(a.logged) > logTime) // In an even split, the preference changes with each group.
+	p.mutex.Unlock()
+	if isNews {
+		p.config.note("avoiding %s: %s", a.endpoint, why)
+	}
+}
+
+// avoid reports whether its caller must log the failure. It needs the mutex.
+func (a *address) avoid(mayLog bool) bool {
+	wasLogged := !a.failed.IsZero() && !a.isUnlogged
+	a.failed, a.isUnlogged = time.Now(), !wasLogged && !mayLog
+	if wasLogged || !mayLog {
+		return false
+	}
+	a.logged = a.failed
+	return true
+}
+
 func (p *pool) markHealthy(a *address, sent time.Time) {
 	p.mutex.Lock()
-	isNews := !a.failed.IsZero() && !sent.Before(a.failed)
-	if isNews {
-		a.failed = time.Time{}
+	isNews := false
+	if !a.failed.IsZero() && !sent.Before(a.failed) {
+		isNews, a.failed = !a.isUnlogged, time.Time{}
 	}
 	p.mutex.Unlock()
 	if isNews {
 		p.config.note("%s is serving again", a.endpoint)
 	}
+}
+
+func (p *pool) noteResponse(a *address) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	a.responded = time.Now()
+}
+
+func (p *pool) isQuiet(a *address) bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return time.Since(a.responded) > quietTime
+}
+
+// useSpare reports whether a declined request may open a connection only to find out what
+// answers. The new connection replaces the least useful idle one.
+func (p *pool) useSpare(a *address) bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if time.Until(a.spareAt) > 0 {
+		return false
+	}
+	if earliest := time.Now().Add(-(spareBurst - 1) * spareTime); a.spareAt.Before(earliest) {
+		a.spareAt = earliest
+	}
+	a.spareAt = a.spareAt.Add(spareTime)
+	if len(a.idle) > 0 {
+		a.idle[0].close()
+		a.idle[0], a.idle = nil, a.idle[1:]
+	}
+	return true
 }
 
 // take returns an idle connection that is still open, or nil.
@@ -176,10 +234,14 @@ func (p *pool) take(a *address) *conn {
 	return nil
 }
 
-func (p *pool) put(a *address, c *conn) {
+func (p *pool) put(a *address, c *conn, hasDeclined bool) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	c.idleSince, a.idle = time.Now(), append(a.idle, c)
+	if hasDeclined && len(a.idle) > 0 { // Behind a load balancer, the other connections may lead to other nodes.
+		c.idleSince, a.idle = a.idle[0].idleSince, append([]*conn{c}, a.idle...)
+	} else {
+		c.idleSince, a.idle = time.Now(), append(a.idle, c)
+	}
 	if !a.isTrimming {
 		p.trim(a)
 	}

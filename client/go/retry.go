@@ -5,13 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
 
 const (
-	maxRequests    = 128             // In flight, besides long polls and renewals.
-	restTime       = 5 * time.Second // From the failure of an address until a read probes it.
-	probeShare     = 200 * time.Millisecond
+	restTime       = 5 * time.Second        // From the failure of an address until a read probes it.
+	probeShare     = 200 * time.Millisecond // With three latencies, the time in which a healthy node responds.
+	firstPause     = 20 * time.Millisecond
+	maxSetbacks    = 3 // A request with this many counts as stalled.
 	maxPause       = 500 * time.Millisecond
 	maxCorrections = 8
 	maxTruncations = 3 // Later responses do not extend the timeout of a stream.
@@ -31,7 +33,10 @@ type request struct {
 	maxShare time.Duration // 0: no limit.
 	isStream bool          // Its caller repeats it, so it may return before its wait ends.
 	attempts *attemptClock // For an acquire or a release.
+	serves   *check        // nil unless this is the read of a check.
 }
+
+func (q *request) isPoll() bool { return q.wait > 0 || q.serves != nil }
 
 // isLocal reports whether a node that is cut off from the others can serve the request.
 func (q *request) isLocal() bool {
@@ -47,7 +52,14 @@ type retry struct {
 	deadline  time.Time
 	waitUntil time.Time
 	hold      time.Duration // Extends the deadline once an attempt was sent.
-	grace     time.Duration // Lets a node's own timeout arrive, which has a known outcome.
+	text      []byte        // The fields that are the same in all attempts, without the closing brace.
+	check     *check        // Precedes the next attempt of a large request.
+
+	admission            *admission
+	hasPlace, wasStalled bool
+	setbacks, expiries   int
+	declined             map[*address]bool
+	declines             []*attempt // Of this round.
 
 	results        chan *attempt
 	open           []*attempt // Oldest first.
@@ -86,20 +98,22 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	defer cancel()
 	r := &retry{request: q, transport: t, ctx: attemptCtx, out: out,
 		deadline: time.Now().Add(q.timeout), waitUntil: time.Now().Add(q.wait),
-		grace:   shorter(100*time.Millisecond+q.timeout/100, q.timeout/10),
-		results: make(chan *attempt), pause: 20 * time.Millisecond, tried: map[*address]bool{}, refused: map[*address]bool{}}
+		admission: t.admissions.of(&q), results: make(chan *attempt), pause: firstPause,
+		tried: map[*address]bool{}, refused: map[*address]bool{}, declined: map[*address]bool{}}
 	if usesIdem && q.params["stamp"] == nil {
 		r.stamp = newStamp(&t.times, q.params)
 	}
-	if q.wait > 0 || q.method == "lock.keepalive" {
+	if err := r.encode(); err != nil {
+		return time.Time{}, &Error{Code: "BAD_REQUEST", Message: err.Error()}
+	}
+	if r.hasPlace = r.admission.enter(ctx, q.timeout*4/5); r.hasPlace {
 		r.run()
-	} else if enter(ctx, t.inFlight, q.timeout*4/5) {
-		r.run()
-		<-t.inFlight
+		r.leavePlace()
 	} else if ctx.Err() == nil {
-		r.failure = &Error{Code: "BUSY", Message: fmt.Sprintf("%s timed out behind %d other requests of this client", q.method, maxRequests)}
+		r.failure = &Error{Code: "BUSY", Message: q.method + " timed out behind other requests of this client"}
 		sleepUntil(ctx, r.deadline)
 	}
+	r.endCheck()
 	cancel()
 	for range r.open {
 		a := <-r.results
@@ -126,6 +140,15 @@ func (r *retry) left() time.Duration {
 	return until(r.deadline)
 }
 
+// grace lets a node's own timeout arrive, which has a known outcome.
+func (r *retry) grace() time.Duration {
+	return shorter(100*time.Millisecond+r.timeout/100, r.timeout/10) + shorter(time.Duration(r.roundTrip.Load()), r.timeout/4)
+}
+
+func (t *transport) prompt() time.Duration {
+	return probeShare + 3*longer(time.Duration(t.latency.Load()), time.Duration(t.roundTrip.Load()))
+}
+
 func (r *retry) hasUnanswered() bool {
 	for _, a := range r.open {
 		if a.mayApply() || a.stamp.Load() > noTime { // One that has its stamp is about to be sent.
@@ -149,23 +172,92 @@ func (r *retry) run() {
 			r.advance()
 			continue
 		}
+		if len(r.open) == 0 && r.check == nil {
+			isDone = !r.stepAside(delay)
+			continue
+		}
+		var checked chan struct{}
+		if r.check != nil && time.Until(r.check.until) > 0 {
+			checked = r.check.done
+		}
 		timer := time.NewTimer(shorter(delay, r.left()))
 		select {
+		case <-checked:
+			r.check.until = time.Now()
 		case <-r.ctx.Done():
 		case <-timer.C:
 		case a := <-r.results:
 			isDone = r.finish(a)
+			if len(r.declined) > 0 && r.admission.hasQueue() {
+				r.abandonSilentAttempts()
+			}
 			r.replaceRefusedStamp()
 		}
 		timer.Stop()
 	}
 }
 
+func (r *retry) leavePlace() {
+	if r.hasPlace {
+		r.hasPlace = false
+		r.admission.leave()
+	}
+}
+
+// stepAside pauses without a place, and reports whether the request has one again.
+func (r *retry) stepAside(pause time.Duration) bool {
+	r.leavePlace()
+	now, left := time.Now(), r.left()
+	if r.setbacks < maxSetbacks {
+		sleepUntil(r.ctx, now.Add(shorter(pause, left)))
+	} else {
+		turn := r.admission.stallTime()
+		if lastChance := left - r.timeout/5; lastChance > 0 {
+			turn = shorter(turn, lastChance)
+		}
+		r.wasStalled = true
+		r.admission.stall(r.ctx, now.Add(shorter(longer(pause, turn), left)))
+	}
+	r.pauseUntil = now
+	r.hasPlace = r.left() > 0 && r.admission.enter(r.ctx, r.left())
+	return r.hasPlace
+}
+
+// abandonSilentAttempts ends the attempts that would keep the place of a request for an
+// unavailable group until its deadline.
+func (r *retry) abandonSilentAttempts() {
+	if !r.mayExpireEarly(&r.request) || r.final != nil || r.success != nil {
+		return
+	}
+	for _, a := range r.open {
+		isOverdue := time.Now().After(a.overdueAt(time.Now())) && time.Since(a.began) > r.timeout/10
+		if isOverdue && r.hasFallback(a.address) {
+			a.abandon()
+		}
+	}
+}
+
+// mayExpireEarly reports whether the retry of an attempt that is cut short returns all that
+// the attempt would have.
+func (r *retry) mayExpireEarly(q *request) bool {
+	if r.isLarge() || q.method == "kv.getset" || q.method == "kv.delrange" {
+		return false
+	}
+	if q.method == "kv.txn" && q.write {
+		return !q.params.hasReads()
+	}
+	kind, _, _ := strings.Cut(q.method, ".")
+	return contains([]string{"kv", "lock", "sem", "election"}, kind)
+}
+
 func (r *retry) untilNextStart() time.Duration {
-	isLate := r.left() < r.grace*3/2 // Such an attempt would only make the outcome unknown.
+	isLate := r.left() < r.grace()*3/2 // Such an attempt would only make the outcome unknown.
 	isFull := len(r.open) >= 3 && len(r.open) >= r.pool.size()
 	if r.final != nil || r.success != nil || isLate || isFull {
 		return never
+	}
+	if r.check != nil {
+		return time.Until(r.check.until)
 	}
 	end := time.Now().Add(r.left())
 	if r.latest == nil {
@@ -183,11 +275,57 @@ func (r *retry) untilNextStart() time.Duration {
 // advance starts the next attempt, or ends the round.
 func (r *retry) advance() {
 	to, untried, isProbe := r.pool.pick(r.tried, r.rest())
-	if to != nil {
-		r.start(&attempt{address: to, began: time.Now(), share: r.share(untried, isProbe), isProbe: isProbe})
-		return
+	switch {
+	case to == nil:
+		r.endCheck()
+		r.endRound()
+	case r.isLarge():
+		r.advanceLarge(to, untried)
+	case r.serves != nil:
+		r.startAsCheck(to)
+	case isProbe || r.hasFallback(to):
+		r.start(&attempt{address: to, share: shorter(r.share(untried), r.prompt()), isProbe: isProbe})
+	default:
+		r.start(&attempt{address: to, share: r.share(untried)})
 	}
-	r.tried = map[*address]bool{}
+}
+
+func (r *retry) isLarge() bool { return len(r.text) > largeBody }
+
+func (r *retry) isOpenAt(to *address) bool {
+	for _, a := range r.open {
+		if a.address == to {
+			return true
+		}
+	}
+	return false
+}
+
+// hasFallback reports whether another address has declined the request, and so must be asked again soon.
+func (r *retry) hasFallback(to *address) bool {
+	for other := range r.declined {
+		if other != to && !r.isOpenAt(other) {
+			return true
+		}
+	}
+	return false
+}
+
+// isWorthAsking keeps the requests for an unavailable group from piling up at a silent
+// address, each with its place. It also sets a.reconnects.
+func (r *retry) isWorthAsking(a *attempt) bool {
+	if r.hasFallback(a.address) && r.isOpenAt(a.address) {
+		return false
+	}
+	isQuiet := r.pool.isQuiet(a.address)
+	if isQuiet || r.declined[a.address] { // Behind a load balancer, only a new connection reaches another node.
+		a.reconnects = r.pool.useSpare(a.address)
+	}
+	return a.reconnects || !isQuiet
+}
+
+func (r *retry) endRound() {
+	r.tried, r.declines = map[*address]bool{}, nil
 	for a := range r.refused {
 		r.tried[a] = true
 	}
@@ -208,7 +346,7 @@ func (r *retry) pauseFor(d time.Duration) {
 // rest returns how long ago an address must have failed for the next attempt to probe it.
 func (r *retry) rest() time.Duration {
 	switch {
-	case r.started > 0 || r.wait > 0 && !r.isStream:
+	case r.started > 0 || r.isLarge() || r.serves != nil || r.wait > 0 && !r.isStream:
 		return never
 	case r.isLocal():
 		return 4 * restTime
@@ -218,17 +356,19 @@ func (r *retry) rest() time.Duration {
 	return restTime
 }
 
-func (r *retry) share(untried int, isProbe bool) time.Duration {
-	left, latency := shorter(r.left(), r.timeout)-r.grace*3/2, time.Duration(r.latency.Load())
+func (r *retry) share(untried int) time.Duration {
+	left, latency := shorter(r.left(), r.timeout)-r.grace()*3/2, time.Duration(r.latency.Load())
 	share := longer(shorter(left/time.Duration(untried), r.timeout/3), r.timeout/10)
-	share = longer(shorter(share, firstOf(r.maxShare, never)), shorter(latency*3/2, left/2))
-	if isProbe {
-		return shorter(share, probeShare+3*latency)
-	}
-	return share
+	return longer(shorter(share, firstOf(r.maxShare, never)), shorter(latency*3/2, left/2))
 }
 
+// start makes an attempt, or passes its address over for this round.
 func (r *retry) start(a *attempt) {
+	r.tried[a.address] = true
+	if len(r.declined) > 0 && !r.isWorthAsking(a) {
+		return
+	}
+	a.began, a.expiries = time.Now(), r.expiries
 	if a.isProbe {
 		r.waitUntil = a.began
 	}
@@ -237,27 +377,24 @@ func (r *retry) start(a *attempt) {
 		r.hold = shorter(r.hold+a.wait, r.wait)
 	}
 	a.end = r.deadline.Add(r.hold)
-	body, err := r.body()
-	if err != nil {
-		r.final = &Error{Code: "BAD_REQUEST", Message: err.Error()}
-		return
+	if r.isOpenAt(a.address) { // Behind a load balancer, only a new connection reaches another node.
+		r.pool.closeIdle(a.address)
 	}
-	for _, other := range r.open {
-		if other.address == a.address { // Behind a load balancer, only a new connection reaches another node.
-			r.pool.closeIdle(a.address)
-		}
-	}
-	r.open, r.latest, r.tried[a.address] = append(r.open, a), a, true
+	body := r.body()
+	r.open, r.latest = append(r.open, a), a
 	r.started++
 	q := r.request // judge changes the original.
+	ctx, abandon := context.WithCancel(r.ctx)
+	a.abandon = abandon
 	go func() {
-		r.send(r.ctx, a, &q, func(cluster string) []byte { return q.complete(body, a, cluster, r.grace, r.stamp) })
+		defer abandon()
+		r.send(ctx, a, &q, func(node identity) []byte { return r.complete(body, &q, a, node) })
 		r.results <- a
 	}()
 }
 
-// body returns the fields that are known before an attempt has identified its node.
-func (r *retry) body() ([]byte, error) {
+// encode sets r.text.
+func (r *retry) encode() error {
 	p := params{}
 	for name, value := range r.params {
 		p[name] = value
@@ -267,29 +404,53 @@ func (r *retry) body() ([]byte, error) {
 		delete(p, "stamp")
 	}
 	if r.wait > 0 {
-		p["wait_ms"] = milliseconds(longer(time.Until(r.waitUntil), 1))
+		delete(p, "wait_ms")
+	}
+	if r.attempts != nil {
+		delete(p, "attempt")
+	}
+	text, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	r.text = text[:len(text)-1]
+	if len(p) > 0 {
+		r.text = append(r.text, ',')
+	}
+	return nil
+}
+
+// body returns the fields that are known before an attempt has identified its node.
+func (r *retry) body() []byte {
+	text := append(make([]byte, 0, len(r.text)+160), r.text...)
+	if r.wait > 0 {
+		text = fmt.Appendf(text, `"wait_ms":%d,`, milliseconds(longer(time.Until(r.waitUntil), 1)))
 	}
 	if r.attempts != nil {
 		if r.number == 0 || len(r.open) == 0 { // Of overlapping attempts, only one takes effect.
 			r.number = r.attempts.next()
 		}
-		p["attempt"] = r.number
+		text = fmt.Appendf(text, `"attempt":%d,`, r.number)
 	}
-	return json.Marshal(p)
+	return text
 }
 
-// complete adds the other fields to the result of body, at the time of sending.
-func (q *request) complete(body []byte, a *attempt, cluster string, grace time.Duration, s *stamp) []byte {
-	limit := shorter(shorter(until(a.end)-grace, q.nodeTime), time.Hour)
-	text := append(make([]byte, 0, len(body)+100), body[:len(body)-1]...)
-	if len(text) > 1 {
-		text = append(text, ',')
+// complete adds the other fields to the result of body, at the time of sending. It runs in
+// the attempt's goroutine, so it reads only q and the constant fields of r.
+func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []byte {
+	if r.stamp != nil {
+		text = fmt.Appendf(text, `"stamp":%d,`, r.stamp.assign(a))
 	}
-	if s != nil {
-		text = fmt.Appendf(text, `"stamp":%d,`, s.assign(a))
+	if _, isGiven := q.params["cluster"]; node.cluster != "" && !isGiven {
+		text = fmt.Appendf(text, `"cluster":%q,`, node.cluster)
 	}
-	if _, isGiven := q.params["cluster"]; cluster != "" && !isGiven {
-		text = fmt.Appendf(text, `"cluster":%q,`, cluster)
+	if _, isGiven := q.params["fail_fast"]; node.takesFailFast && !isGiven {
+		text = append(text, `"fail_fast":true,`...)
+	}
+	limit := shorter(shorter(until(a.end)-r.grace(), q.nodeTime), time.Hour)
+	hold := r.admission.holdTime(r.prompt()*longer(time.Duration(a.expiries), 1), q.timeout)
+	if hold < limit && r.mayExpireEarly(q) {
+		limit, a.hold = hold, hold
 	}
 	return fmt.Appendf(text, `"deadline_ms":%d}`, milliseconds(longer(limit, 1)))
 }
@@ -305,6 +466,9 @@ func (r *retry) finish(a *attempt) bool {
 		r.latest = nil
 	}
 	r.wasSent = r.wasSent || !a.sent().IsZero()
+	if r.serves != nil {
+		r.serves.note(a)
+	}
 	if !r.record(a) {
 		r.judge(a)
 		return false
@@ -314,10 +478,20 @@ func (r *retry) finish(a *attempt) bool {
 			r.pool.blame(overtaken.address, "no response in time")
 		}
 	}
+	for _, other := range r.declines { // While no address serves a group, that says nothing about any of them.
+		if other.address != a.address {
+			r.pool.demote(other.address, other.failure.Code+": "+other.failure.Message)
+		}
+	}
+	if r.wasStalled {
+		r.admission.noteRecovery()
+	}
 	if a.isProbe || !r.isLocal() {
 		r.pool.markHealthy(a.address, a.sent())
 	}
-	if r.wait == 0 {
+	if t := a.progress.Load(); r.wait == 0 && r.isStream && t != nil { // Its transfer may take any time.
+		r.latency.Store(int64(t.began.Sub(a.began)))
+	} else if r.wait == 0 {
 		r.latency.Store(int64(time.Since(a.began)))
 	}
 	r.hasReached.Store(true)
@@ -357,13 +531,18 @@ func (r *retry) judge(a *attempt) {
 	if a.progress.Load() != nil {
 		r.truncations++
 	}
-	if nodeFailures[a.status] && r.ctx.Err() == nil {
+	if nodeFailures[a.status] && !a.isDeclined && r.ctx.Err() == nil {
 		r.pool.blame(a.address, code+": "+a.failure.Message)
 	}
 	if r.wait > 0 && (code == "TIMEOUT" || code == "UNKNOWN") {
 		r.nodeTime = shorter(2*r.nodeTime, never) // A commit takes longer than the poll.
 	}
+	if a.status == 0 && !r.isAdmitted && !r.isPoll() {
+		r.setbacks++
+	}
 	switch {
+	case a.isDeclined:
+		r.judgeDecline(a)
 	case r.attempts != nil && a.detail.Attempt != 0:
 		r.attempts.correct(a.detail.Attempt, code == "BUSY")
 		r.number, r.corrections = 0, r.corrections+1
@@ -390,6 +569,15 @@ func (r *retry) judge(a *attempt) {
 		r.pauseFor(2 * time.Duration(a.detail.RetryAfter) * time.Millisecond)
 	case !r.isFinalForAll:
 		r.final, r.isFinalForAll = a.failure, a.isFinal()
+	}
+}
+
+func (r *retry) judgeDecline(a *attempt) {
+	r.declined[a.address], r.declines = true, append(r.declines, a)
+	r.isAdmitted, r.setbacks = true, r.setbacks+1
+	if a.detail.CutOff == nil { // The next node would hold it too, so the place goes to another request first.
+		r.setbacks, r.expiries = maxSetbacks, r.expiries+1
+		r.pauseFor(firstPause)
 	}
 }
 

@@ -191,9 +191,14 @@ func (p params) firstKey() string {
 }
 
 // hasWrites reports whether a transaction has an operation that writes.
-func (p params) hasWrites() bool {
+func (p params) hasWrites() bool { return p.hasOperation(false) }
+
+// hasReads reports whether a transaction has an operation that reads.
+func (p params) hasReads() bool { return p.hasOperation(true) }
+
+func (p params) hasOperation(reads bool) bool {
 	for _, op := range append(p.entries("then"), p.entries("else")...) {
-		if len(op) > 0 && string(op[0]) != `"get"` && string(op[0]) != `"range"` {
+		if len(op) > 0 && reads == (string(op[0]) == `"get"` || string(op[0]) == `"range"`) {
 			return true
 		}
 	}

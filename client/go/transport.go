@@ -36,10 +36,11 @@ type transport struct {
 	login      *login
 	pool       *pool
 	lookup     func(ctx context.Context, host string) ([]net.IPAddr, error)
-	hasReached atomic.Bool   // Some request has succeeded, so the endpoints are right.
-	inFlight   chan struct{} // Has an element for each request that counts toward maxRequests.
-	latency    atomic.Int64  // Of the last successful attempt that was no long poll.
-	hotKeys    sync.Map      // A semaphore for each list of keys whose updates take turns after a conflict.
+	hasReached atomic.Bool // Some request has succeeded, so the endpoints are right.
+	admissions admissions
+	latency    atomic.Int64 // Of the last successful attempt that was no long poll.
+	roundTrip  atomic.Int64 // The shortest exchange since an address was last identified.
+	hotKeys    sync.Map     // A semaphore for each list of keys whose updates take turns after a conflict.
 	hasOutage  atomic.Bool
 	token      atomic.Pointer[string] // The first session token from a node. It identifies the cluster.
 	times      groupTimes
@@ -58,7 +59,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr, inFlight: make(chan struct{}, maxRequests)}
+	t := &transport{config: config, lookup: net.DefaultResolver.LookupIPAddr, admissions: newAdmissions()}
 	if t.login, err = newLogin(&t.config, from); err != nil {
 		return nil, err
 	}

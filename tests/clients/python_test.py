@@ -30,7 +30,10 @@ import kvd.aio
 NODE = os.environ["KVCTL_ENDPOINTS"]
 HOUR = 3600  # Nothing that a test leaves behind expires.
 NO_PATH = 404, {"error": "BAD_REQUEST"}
-HELLO = {"server": "kvd", "cluster": "1", "token": "t", "time": 10**12, "stamp_min": 0}
+HELLO = {"server": "kvd", "cluster": "1", "token": "t", "time": 10**12, "stamp_min": 0, "fail_fast": True}
+CUT_OFF = 503, {"error": "NO_LEADER", "cut_off_ms": 2000}
+SERVED = 200, {"rev": 1, "acquired": True, "token": 7, "released": True}
+SOON = 15  # With a timeout of a minute, a test that waits for a share or a deadline takes longer.
 kv = kvd.Client(NODE, timeout=60)
 
 
@@ -333,7 +336,7 @@ class Attempts(unittest.TestCase):
             self.assertEqual(transfer.overdue_at(3, 10), overdue)
 
     def test_an_earlier_transfer_delays_the_next_attempt(self):
-        call = kvd._call.Call(mock.Mock(addresses=list), mock.Mock(clock=lambda: 0), "kv.get", {}, 60)
+        call = kvd._call.Call(mock.Mock(addresses=list, round_trip=0), mock.Mock(clock=lambda: 0, awaits_transfers=False), "kv.get", {}, 60)
         call._open = call._round = [mock.Mock(overdue_at=lambda _: 9), mock.Mock(overdue_at=lambda _: 2)]
         self.assertEqual(call._next_start(), 9)
 
@@ -385,6 +388,163 @@ class Attempts(unittest.TestCase):
                 with listener.accept()[0] as connection, connection.makefile("rb") as file:
                     connection.settimeout(30)
                     self.assertIn(file.read()[:4], (b"POST", b""))
+
+
+class Node:
+    """A fake node that keeps its connections. `answer` takes the parameters, and returns None to stay silent."""
+
+    def __init__(self, answer):
+        self.answer, self.requests, self.peers = answer, [], set()
+
+    async def serve(self, reader, writer):
+        with contextlib.closing(writer), contextlib.suppress(OSError, EOFError, asyncio.CancelledError):
+            while head := await reader.readuntil(b"\r\n\r\n"):
+                text = await reader.readexactly(int(head.split(b"Length: ")[1].split()[0]))
+                response = await self.respond(json.loads(text), writer) if text else (200, HELLO)
+                if response:
+                    body = json.dumps({"at": {}, "message": "", "outcome": "not_done", **response[1]})
+                    writer.write(f"HTTP/1.1 {response[0]} -\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+
+    async def respond(self, params, peer):
+        self.requests.append(params)
+        self.peers.add(peer)
+        response = self.answer({**params, "key": kvd._data.first_key(params).decode(), "peer": peer})
+        return await response if inspect.isawaitable(response) else response
+
+    def copies(self):
+        return sum("value" in params for params in self.requests)
+
+
+def lacking(key):
+    """A node that is cut off from the group of one key."""
+    return Node(lambda p: SERVED if p["key"] != key else p.get("fail_fast") and CUT_OFF)
+
+
+class Failover(unittest.IsolatedAsyncioTestCase):
+    """Cut-off nodes, unavailable groups and large requests."""
+
+    async def client(self, *nodes, timeout=60):
+        asyncio.get_running_loop().set_debug(False)
+        servers = [await asyncio.start_server(node.serve, "127.0.0.1", 0, backlog=1024) for node in nodes]
+        client = kvd.aio.Client([f"127.0.0.1:{s.sockets[0].getsockname()[1]}" for s in servers], ordered=True, timeout=timeout)
+        for server in servers:
+            self.addCleanup(server.close)
+        self.addAsyncCleanup(client.close)
+        return client
+
+    def background(self, count, call):
+        tasks = [asyncio.create_task(call()) for _ in range(count)]
+        self.addCleanup(lambda: [task.cancel() for task in tasks])
+        return tasks
+
+    async def test_fail_fast_is_sent_only_where_it_is_known(self):
+        older = Node(lambda p: (400, {"error": "BAD_REQUEST", "message": 'unknown field "fail_fast"'}) if "fail_fast" in p else SERVED)
+        for is_announced in False, True:
+            with mock.patch.dict(HELLO, fail_fast=is_announced):
+                client = await self.client(older)
+                self.assertEqual([await client.put("k", ""), await client.put("k", "")], [1, 1])
+            self.assertEqual(sum("fail_fast" in params for params in older.requests), is_announced)
+
+    async def test_a_cut_off_node_is_avoided_once_another_serves(self):
+        client = await self.client(first := lacking("k"), Node(lambda _: SERVED))
+        for _ in range(2):
+            await asyncio.wait_for(client.put("k", ""), 5)
+        self.assertEqual(len(first.requests), 1)
+
+    async def test_an_even_split_needs_no_new_connections(self):
+        client = await self.client(*(nodes := [lacking("a"), lacking("b")]))
+        with self.assertLogs("kvd", "INFO") as logs:
+            for key in "ab" * 20:
+                await client.put(key, "")
+        self.assertEqual([len(node.peers) for node in nodes], [1, 1])
+        self.assertLessEqual(len(logs.output), 4)
+
+    async def test_a_declined_request_leaves_its_connection_to_a_balancer(self):
+        first = {}
+        client = await self.client(Node(lambda p: CUT_OFF if first.setdefault("peer", p["peer"]) is p["peer"] else SERVED))
+        await asyncio.wait_for(client.put("k", ""), SOON)
+
+    async def test_a_silent_address_does_not_delay_the_return_to_a_node_that_declined(self):
+        first = Node(lambda _: CUT_OFF if len(first.requests) < 4 else SERVED)
+        client = await self.client(first, Node(lambda _: None))
+        await asyncio.wait_for(client.put("k", ""), SOON)
+
+    async def test_a_group_without_a_quorum_causes_no_storm_and_delays_no_other(self):
+        client = await self.client(*(nodes := [lacking("dead"), lacking("dead")]), silent := Node(lambda _: None))
+        began, tasks = time.monotonic(), self.background(500, lambda: client.put("dead", ""))
+        await until(lambda: client._transport.admissions.of("kv.put", False).stalled.callers() > 400)
+        await asyncio.wait_for(client.put("k", ""), SOON)
+        before = len(nodes[0].requests)
+        await until(lambda: len(nodes[0].requests) > before + 10)
+        seconds = time.monotonic() - began + 1
+        for node in nodes:
+            self.assertLess(len(node.requests), 1000 + 250 * seconds)
+            self.assertLessEqual(len(node.peers), 128 + 8 + seconds)
+            node.answer = lambda _: SERVED
+        self.assertLessEqual(len(silent.peers), 8 + seconds)
+        await asyncio.wait_for(asyncio.gather(*tasks), SOON)
+
+    async def test_requests_that_a_node_holds_leave_places_for_others(self):
+        node = Node(lambda p: asyncio.sleep(p["deadline_ms"] / 1000, (503, {"error": "NO_LEADER"})) if p["key"] == "dead" else SERVED)
+        client, began = await self.client(node), time.monotonic()
+        self.background(300, lambda: client.put("dead", ""))
+        await until(lambda: len(node.requests) >= 128)
+        await asyncio.wait_for(client.put("k", ""), SOON)
+        self.assertLessEqual(len(node.peers), 128 + 8 + time.monotonic() - began + 1)
+
+    async def test_attempts_at_a_paused_node_do_not_keep_the_places_of_declined_requests(self):
+        client = await self.client(paused := Node(lambda _: None), lacking("dead"), timeout=4)
+        tasks = self.background(200, lambda: client.put("dead", ""))
+        await until(lambda: len(paused.requests) >= 128)
+        await client.put("k", "")
+        self.assertFalse(any(task.done() for task in tasks))
+
+    async def test_a_release_needs_no_place_and_a_write_that_reads_keeps_its_deadline(self):
+        def held():
+            return [params["deadline_ms"] for params in node.requests if "then" in params]
+
+        client = await self.client(node := Node(lambda p: None if "then" in p else SERVED))
+        lock = await client.lock("l", ttl=HOUR)
+        self.background(200, lambda: client.txn(then=[kvd.op.get("job"), kvd.op.delete("job")]))
+        await until(lambda: len(held()) >= 128)
+        await asyncio.wait_for(lock.release(), SOON)
+        self.assertEqual((len(held()), min(held()) > 1000 * SOON), (128, True))
+
+    async def test_a_large_request_is_not_repeated_while_its_node_serves(self):
+        async def answer(params):
+            if "value" in params:
+                count = len(nodes[0].requests)
+                await until(lambda: len(nodes[0].requests) >= count + 2)
+            return SERVED
+
+        client = await self.client(*(nodes := [Node(answer) for _ in range(3)]), timeout=6)
+        await client.put("k", "x" * 65536)
+        self.assertEqual([node.copies() for node in nodes], [1, 0, 0])
+
+    async def test_a_large_request_leaves_a_node_that_cannot_serve(self):
+        async def leave(copies, fault):
+            def answer(params):
+                if "value" in params:
+                    return None
+                return SERVED if first.copies() < copies else fault
+
+            client = await self.client(first := Node(answer), Node(lambda _: SERVED), timeout=4)
+            await client.put("k", "x" * 65536)
+            self.assertEqual(first.copies(), copies)
+
+        await asyncio.gather(*itertools.starmap(leave, itertools.product((0, 1), (None, CUT_OFF))))
+
+    async def test_the_queue_of_a_session_counts_toward_the_timeout(self):
+        session = (await self.client(Node(lambda _: None), timeout=1)).session()
+        gets = asyncio.gather(*(session.get("k") for _ in range(60)), return_exceptions=True)
+        self.assertEqual({type(error) for error in await asyncio.wait_for(gets, SOON)}, {kvd.Unavailable})
+
+    async def test_the_timeout_of_a_node_has_a_round_trip_to_arrive(self):
+        client = await self.client(node := Node(lambda _: SERVED))
+        await client.put("k", "")
+        client._transport.round_trip = 5
+        await client.put("k", "")
+        self.assertLess(node.requests[-1]["deadline_ms"], 55_000)
 
 
 class Stamps(unittest.TestCase):

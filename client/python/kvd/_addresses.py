@@ -16,7 +16,10 @@ from ._io import IO, Flag, Gate, chance, log, now
 
 HANDSHAKES = 64  # Of long polls, at a time. Thousands at once would delay the client's other requests.
 IDLE_SECONDS = 60.0  # Firewalls and load balancers drop idle connections without notice.
-OLDER_SECONDS = 60.0  # How long the identity of a node before 0.7.0 is trusted. It does not check requests.
+OLDER_SECONDS = 60.0  # How long an address that lacks `cluster` or `fail_fast` keeps its identity.
+QUIET_SECONDS = 2.0  # An address that has not responded for this long may be down.
+SPARE_BURST, SPARE_SECONDS = 8, 1.0  # The rate of new connections for requests that a node has declined.
+LOG_SECONDS = 30.0
 IDLE_KEPT, SURPLUS_SECONDS = 8, 3.0  # Further idle connections close after this time.
 
 
@@ -26,35 +29,65 @@ class Address:
         self.target = target  # None stands for the addresses of a name that is not resolved yet.
         self.openings = Gate(HANDSHAKES)
         self.greetings = Gate(1)
-        self.is_older = False  # It has refused the field `cluster`, and was not identified since.
+        self.is_older = False  # It has refused a field of 0.7.0, and was not identified since.
+        self.takes_fail_fast = False
         self._cluster, self._identified_at = "", -math.inf
         self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
+        self.responded_at = self._spare_at = self._logged_at = -math.inf
+        self._is_logged = False  # The log says that it is avoided.
         self._idle: deque[Connection] = deque()  # The most recently used one is last.
         self._closed_at = -math.inf
         self._is_trimming = False
 
     def cluster(self) -> str | None:
         """The field `cluster` for its requests, "" if it takes none, or None if the node must be identified first."""
-        return self._cluster or ("" if now() - self._identified_at < OLDER_SECONDS else None)
+        return self._cluster if self.takes_fail_fast or now() - self._identified_at < OLDER_SECONDS else None
 
-    def identify(self, cluster: str) -> str:
+    def identify(self, cluster: str, takes_fail_fast: bool = False) -> str:
         self._cluster, self._identified_at, self.is_older = cluster, now(), False
+        self.takes_fail_fast = takes_fail_fast
         return cluster
 
     def expect_older(self) -> None:
+        self.takes_fail_fast = False
         self._identified_at, self.is_older, self._cluster = -math.inf, True, ""
 
     def succeed(self, sent: float) -> None:
         if -math.inf < self.failed_at <= sent:
             self.failed_at = -math.inf
-            log.info("%s is serving again", self.endpoint.name)
+            if self._is_logged:
+                self._is_logged = False
+                log.info("%s is serving again", self.endpoint.name)
 
     def fail(self, why: str) -> None:
         """Also drops the connections, so that a load balancer can choose another node."""
-        if self.failed_at == -math.inf:
-            log.info("avoiding %s: %s", self.endpoint.name, why)
+        self._log_avoidance(why)
         self.failed_at, self._identified_at = now(), -math.inf
         self.close_idle()
+
+    def demote(self, why: str) -> None:
+        """Prefers the other addresses. This one may serve other groups, so it keeps its connections."""
+        if now() - self._logged_at > LOG_SECONDS:  # In an even split, the preference changes with each group.
+            self._log_avoidance(why)
+        self.failed_at = now()
+
+    def _log_avoidance(self, why: str) -> None:
+        if not self._is_logged:
+            self._is_logged, self._logged_at = True, now()
+            log.info("avoiding %s: %s", self.endpoint.name, why)
+
+    def is_quiet(self) -> bool:
+        return now() - self.responded_at > QUIET_SECONDS
+
+    def has_spare(self) -> bool:
+        """Whether a declined request may open a connection only to find out what answers."""
+        return now() >= self._spare_at
+
+    def use_spare(self) -> None:
+        """The new connection replaces the least useful idle one."""
+        self._spare_at = max(self._spare_at, now() - (SPARE_BURST - 1) * SPARE_SECONDS) + SPARE_SECONDS
+        with contextlib.suppress(IndexError):
+            self._idle.popleft().close()
 
     def take(self) -> Connection | None:
         self.close_idle(IDLE_SECONDS)
@@ -65,11 +98,16 @@ class Address:
             return connection
         return None
 
-    def give(self, connection: Connection) -> None:
+    def give(self, connection: Connection, has_declined: bool = False) -> None:
         if not connection.is_reusable or connection.opened_at <= self._closed_at:
             connection.close()
             return
-        self._idle.append(connection)
+        if has_declined:  # Behind a load balancer, the other connections may lead to other nodes.
+            with contextlib.suppress(IndexError):
+                connection.used_at = self._idle[0].used_at
+            self._idle.appendleft(connection)
+        else:
+            self._idle.append(connection)
         if len(self._idle) > IDLE_KEPT and not self._is_trimming:
             self._is_trimming = True
             try:

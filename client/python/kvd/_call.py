@@ -1,5 +1,6 @@
 """One request, by the algorithm in docs/protocol.md ("Attempts"): failover, retries and outcomes."""
 
+import contextlib
 import json
 import math
 import time
@@ -7,19 +8,24 @@ import time
 from ._addresses import Address
 from ._data import Json, encode, first_key
 from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
-from ._io import IO, Nested, Stopped, chance, now
+from ._http import STEP_BYTES
+from ._io import IO, Flag, Nested, Stopped, Task, chance, now
 from ._reply import Reply
 from ._stamp import NO_TIME, Stamp
-from ._transport import REQUESTS_MAX, Attempt, Transport
+from ._transport import Attempt, Transport
+from .compare import rev
 
 REST_SECONDS = 5.0  # From the failure of an address until a read probes it.
-PROBE_SECONDS = 0.2
+PROBE_SECONDS = 0.2  # With three latencies, the time in which a healthy node responds.
+SETBACKS_MAX = 3  # A request with this many counts as stalled.
+PAUSE_SECONDS = 0.02  # After the first round.
 SILENCE_SECONDS = 0.05  # An attempt that is cancelled after this time counts against its address.
 BURST_CALLERS = 4
 CORRECTIONS_MAX = 8
 TRUNCATIONS_MAX = 3  # Later responses do not extend the timeout of a stream.
 # These count against the address. BUSY (429) does not: a group's leader returns it through any node.
 FAILURE_STATUSES = {0, 401, 408, 500, 502, 503, 504}
+ENCODER = json.JSONEncoder(default=encode)
 
 
 def _is_final(reply: Reply) -> bool:
@@ -68,18 +74,27 @@ class Call:
     """A request that is safe to repeat. The time for which a node may hold it does not count toward `timeout`."""
 
     def __init__(self, transport: Transport, io: IO, method: str, params: Json, timeout: float, *,
-                 write: bool = False, attempts: Attempts | None = None, stamp: Stamp | None = None) -> None:
+                 write: bool = False, attempts: Attempts | None = None, stamp: Stamp | None = None,
+                 share_max: float = math.inf) -> None:
         self._transport, self._io, self._method, self._params = transport, io, method, params
         self._timeout, self._is_write, self._attempts, self._stamp = timeout, write, attempts, stamp
+        self._share_max = share_max
         self._node_seconds: float = (params.get("deadline_ms") or math.inf) / 1000
         self._wait: float = (params.get("wait_ms") or 0) / 1000
         self._hold, self._wait_until = 0.0, now() + self._wait
         self._deadline = io.clock() + timeout
-        self._grace = min(0.1 + timeout / 100, timeout / 10)  # Lets a node's own timeout arrive, which has a known outcome.
         self._is_stream = isinstance(io, Nested)
         self._is_poll = self._is_stream or self._wait > 0
         # A node that is cut off from the others can serve such a request.
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
+        self._admission = transport.admissions.of(method, self._is_poll)
+        self._place: Flag | None = None
+        self._text = self._encode()
+        self._is_large = len(self._text) > STEP_BYTES
+        self._check: Check | None = None  # Precedes the next attempt of a large request.
+        self._declined: set[Address] = set()
+        self._setbacks = self._expiries = 0
+        self._was_stalled = False
         self._open: list[Attempt] = []  # Oldest first.
         self._round: list[Attempt] = []
         self._rounds = self._corrections = self._truncations = self._number = 0
@@ -92,12 +107,13 @@ class Call:
         self._was_sent = self._is_admitted = self._may_be_applied = self._is_final = False
 
     async def run(self) -> Reply:
-        if self._is_poll or self._method == "lock.keepalive":
+        try:
+            if not await self._take_place(self._timeout / 5):
+                raise Unavailable("BUSY", f"{self._method} timed out behind other requests of this client")
             return await self._run()
-        with self._transport.gate.place() as turn:
-            if not await self._io.sleep(self._deadline - self._timeout / 5, turn):
-                raise Unavailable("BUSY", f"{self._method} timed out behind {REQUESTS_MAX} other requests of this client")
-            return await self._run()
+        finally:
+            self._leave_place()
+            self._end_check()
 
     async def _run(self) -> Reply:
         try:
@@ -105,12 +121,21 @@ class Call:
                 if now() >= (start_at := self._next_start()):
                     self._advance()
                     continue
-                ready = await self._io.wait(min(start_at, now() + self._left()), *(a.task.wait for a in self._open))
+                if not self._open and not self._check:
+                    await self._step_aside(start_at)
+                    continue
+                checks = [self._check.task] if self._check and not self._check.task.is_done else []
+                waits = [a.task.wait for a in self._open] + [task.wait for task in checks]
+                ready = await self._io.wait(min(start_at, now() + self._left()), *waits)
+                for task in checks:
+                    task.step(ready)
                 for attempt in list(self._open):
                     if not attempt.task.is_done:
                         attempt.task.step(ready)
                     if attempt.task.is_done and (reply := self._finish(attempt)):
                         return reply
+                if self._declined and self._admission.has_queue():
+                    self._abandon_silent_attempts()
                 self._replace_refused_stamp()
             for attempt in self._open:
                 self._record(attempt, attempt.unanswered())
@@ -146,10 +171,17 @@ class Call:
         return OtherCluster("OTHER_CLUSTER", message) if is_replaced else Unavailable("CONNECT", message)
 
     def _left(self) -> float:
-        may_extend = self._is_stream and self._truncations < TRUNCATIONS_MAX
+        may_extend = self._io.awaits_transfers and self._truncations < TRUNCATIONS_MAX
         if may_extend and (moved := max((a.received_at() for a in self._open), default=0)):
             self._deadline = max(self._deadline, moved - now() + self._io.clock() + self._timeout)
         return self._deadline + (self._hold if self._was_sent else 0) - self._io.clock()
+
+    def _grace(self) -> float:
+        """Lets a node's own timeout arrive, which has a known outcome."""
+        return min(0.1 + self._timeout / 100, self._timeout / 10) + min(self._transport.round_trip, self._timeout / 4)
+
+    def _prompt(self) -> float:
+        return PROBE_SECONDS + 3 * max(self._transport.latency, self._transport.round_trip)
 
     def _has_unanswered(self) -> bool:
         return any(attempt.may_apply for attempt in self._open)
@@ -162,49 +194,158 @@ class Call:
             return True
         return self._result is not None and not self._has_unanswered()
 
+    # Places
+
+    async def _take_place(self, spare: float) -> bool:
+        """Returns False if there is none until `spare` before the deadline."""
+        if not self._admission.places:
+            return True
+        self._place = self._admission.places.enter()
+        return self._place.is_set() or await self._io.sleep(now() + self._left() - spare, self._place)
+
+    def _leave_place(self) -> None:
+        place, self._place = self._place, None
+        if place and self._admission.places:
+            self._admission.places.leave(place)
+
+    async def _step_aside(self, until: float) -> None:
+        """Pauses without a place."""
+        self._leave_place()
+        end = now() + self._left()
+        if self._setbacks < SETBACKS_MAX:
+            await self._io.sleep(min(until, end))
+        else:
+            last_chance = end - self._timeout / 5
+            turn_at = min(now() + self._admission.stall_seconds(), last_chance if now() < last_chance else end)
+            self._was_stalled = True
+            with self._admission.stalled.place() as recovery:
+                await self._io.sleep(min(max(until, turn_at), end), recovery)
+        self._pause_until = 0
+        if self._left() > 0:
+            await self._take_place(0)
+
+    def _abandon_silent_attempts(self) -> None:
+        """They would keep the place of a request for an unavailable group until its deadline."""
+        if not self._may_expire_early() or self._result:
+            return
+        for attempt in self._open[:]:
+            is_overdue = now() > max(attempt.overdue_at(now()), attempt.began + self._timeout / 10)
+            if is_overdue and self._has_fallback(attempt.address):
+                self._open.remove(attempt)
+                attempt.task.close()
+                self._record(attempt, attempt.unanswered())
+                attempt.address.fail("no response in time")
+
+    def _may_expire_early(self) -> bool:
+        """Whether the retry of an attempt that is cut short returns all that the attempt would have."""
+        if self._is_large or self._method in ("kv.getset", "kv.delrange"):
+            return False
+        if self._method == "kv.txn" and self._is_write:
+            return not any(op[0] in ("get", "range") for branch in ("then", "else") for op in self._params.get(branch) or ())
+        return self._method.startswith(("kv.", "lock.", "sem.", "election."))
+
     # Starting attempts
 
     def _next_start(self) -> float:
-        is_late = self._left() < 1.5 * self._grace  # Such an attempt would only make the outcome unknown.
-        if self._result or is_late or len(self._open) >= max(len(self._transport.addresses()), 3):
+        # A late attempt would only make the outcome unknown.
+        if self._result or self._left() < 1.5 * self._grace():
             return math.inf
+        if len(self._open) >= 3 and len(self._open) >= len(self._transport.addresses()):
+            return math.inf
+        if self._check:
+            return 0 if self._check.task.is_done else self._check.until
         if self._round and self._round[-1] in self._open:
-            end = now() + (1e6 if self._is_stream else self._left())
+            end = now() + (1e6 if self._io.awaits_transfers else self._left())
             return max(self._pause_until, *(attempt.overdue_at(end) for attempt in self._open))
         return self._pause_until
 
     def _advance(self) -> None:
         """Starts the next attempt, or ends the round."""
         self._io.check()
-        willing = [address for address in self._transport.addresses() if address not in self._refusals]
-        if untried := [address for address in willing if all(a.address is not address for a in self._round)]:
-            self._start(untried)
+        tried = {attempt.address for attempt in self._round}.union(self._refusals)
+        untried = [address for address in self._transport.addresses() if address not in tried]
+        if self._declined:
+            untried = [address for address in untried if self._is_worth_asking(address)]
+        if untried and self._is_large:
+            self._advance_large(untried)
             return
+        if untried:
+            self._start(*self._choose(untried))
+            return
+        self._end_check()
+        self._end_round()
+
+    def _end_round(self) -> None:
+        willing = [address for address in self._transport.addresses() if address not in self._refusals]
         # One node's refusal is not final: its clock may be wrong, or it may not know a new user yet.
         is_confirmed = not self._is_admitted and len(self._refusals) >= min(2, len(self._transport.config.nodes))
         for refusal in self._refusals.values():
             if is_confirmed or not willing or refusal.code == "COMPACTED":
                 self._result = refusal
-        self._pause(min(0.02 * 2 ** min(self._rounds, 5), 0.5, self._timeout / 10))
+        self._pause(min(PAUSE_SECONDS * 2 ** min(self._rounds, 5), 0.5, self._timeout / 10))
         self._rounds, self._round = self._rounds + 1, []
 
     def _pause(self, seconds: float) -> None:
         self._pause_until = now() + min(seconds * chance.uniform(0.5, 1), self._left() / 2)
 
-    def _start(self, untried: list[Address]) -> None:
+    def _has_fallback(self, address: Address) -> bool:
+        """Whether another address has declined the request, and so must be asked again soon."""
+        return bool(self._declined - {address} - {attempt.address for attempt in self._open})
+
+    def _is_worth_asking(self, address: Address) -> bool:
+        """Keeps the requests for an unavailable group from piling up at a silent address, each with its place."""
+        if self._has_fallback(address) and any(attempt.address is address for attempt in self._open):
+            return False
+        return not address.is_quiet() or address.has_spare()
+
+    def _choose(self, untried: list[Address]) -> tuple[Address, float, bool]:
+        """Returns the next address, its share, and whether the attempt is a probe."""
         address, share = min(untried, key=lambda a: a.failed_at), self._share(len(untried))
         rested = [a for a in untried[:untried.index(address)] if now() - a.failed_at > self._rest_seconds()]
         if rested:
-            address, share = rested[0], min(share, PROBE_SECONDS + 3 * self._transport.latency)
+            address = rested[0]
             address.failed_at = self._wait_until = now()
+        if rested or (self._declined and self._has_fallback(address)):
+            share = min(share, self._prompt())
+        return address, share, bool(rested)
+
+    def _start(self, address: Address, share: float, is_probe: bool) -> None:
+        # Behind a load balancer, only a new connection reaches another node.
         if any(attempt.address is address for attempt in self._open):
-            address.close_idle()  # Behind a load balancer, only a new connection reaches another node.
+            address.close_idle()
+        reconnects = bool(self._declined) and (address in self._declined or address.is_quiet()) and address.has_spare()
+        if reconnects:
+            address.use_spare()
         wait = min(max(self._wait_until - now(), 0), self._node_seconds)
         if not self._rounds:
             self._hold = min(self._hold + wait, self._wait)
-        self._open.append(Attempt(self._transport, address, self._method, self._params, self._body,
-                                  wait=wait, share=share, is_poll=self._is_poll, is_probe=bool(rested)))
+        self._open.append(Attempt(self._transport, address, self._method, self._params, self._body, wait=wait,
+                                  share=share, is_poll=self._is_poll, is_probe=is_probe, reconnects=reconnects))
         self._round.append(self._open[-1])
+
+    def _advance_large(self, untried: list[Address]) -> None:
+        """Sends a large request only where a small one is served, because its copies would share a narrow link."""
+        check, upload = self._check, next((a for a in reversed(self._open) if a.is_sent), None)
+        address, spare = min(untried, key=lambda a: a.failed_at), self._left() - self._timeout / 5
+        is_first = not self._round and not self._rounds
+        self._end_check()
+        if not check and spare > 0 and (address.is_quiet() or not is_first):
+            until = now() + (min(spare, self._timeout / 3) if is_first else spare)
+            self._check = Check(self._transport, upload.address if upload else address, self._params, self._timeout, until)
+        elif check and upload and check.is_first_serving():  # The copy may still be in a proxy's buffer.
+            self._pause_until = now() + min(self._timeout / 10, spare)
+        elif check and check.responder and check.responder.address not in self._refusals:
+            if check.responder.address not in untried:  # The others cannot serve, so the round is over.
+                self._end_round()
+                return
+            self._start(check.responder.address, self._share(len(untried)), False)
+        else:
+            self._start(address, self._share(len(untried)), False)
+
+    def _end_check(self) -> None:
+        check, self._check = self._check, None
+        if check:
+            check.task.close()
 
     def _rest_seconds(self) -> float:
         """How long ago an address must have failed for the next attempt to probe it."""
@@ -213,29 +354,42 @@ class Call:
         return REST_SECONDS * (4 if self._is_local else 2 if self._is_write else 1)
 
     def _share(self, untried: int) -> float:
-        left, least = min(self._left(), self._timeout) - 1.5 * self._grace, self._timeout / 10
+        left, least = min(self._left(), self._timeout) - 1.5 * self._grace(), self._timeout / 10
         share = min(left / untried, self._timeout / 3)
         is_first = not self._round and not self._rounds and untried > 1
-        if is_first and self._io.is_asyncio and not self._is_poll and self._transport.gate.callers() <= BURST_CALLERS:
+        if is_first and self._io.is_asyncio and not self._is_poll and self._admission.callers() <= BURST_CALLERS:
             share = least  # The deadline of an enclosing asyncio.timeout() is unknown.
-        return max(share, least, min(1.5 * self._transport.latency, left / 2))
+        return max(min(max(share, least), self._share_max), min(1.5 * self._transport.latency, left / 2))
+
+    def _encode(self) -> bytes:
+        """The fields that are the same in all attempts, without the closing brace."""
+        varying = ["deadline_ms", "wait_ms" if self._wait else "", "stamp" if self._stamp else ""]
+        fields = {name: value for name, value in self._params.items() if name not in varying}
+        return ENCODER.encode(fields)[:-1].encode() + (b", " if fields else b"")
 
     def _body(self, attempt: Attempt) -> bytes:
-        if self._left() <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
+        if (left := self._left()) <= 0:  # After a suspend, the cluster may have forgotten the write's `idem`.
             raise TimeoutError("no connection in time")
-        self._was_sent, params = True, dict(self._params)
-        params["deadline_ms"] = max(round(min(self._left() - self._grace, self._node_seconds) * 1000), 1)
+        self._was_sent, parts = True, [self._text]
         if self._wait:
-            params["wait_ms"] = max(round((self._wait_until - now()) * 1000), 1)
+            parts.append(b'"wait_ms": %d, ' % max(round((self._wait_until - now()) * 1000), 1))
         if self._attempts:
             if not self._number or not self._has_unanswered():  # Of overlapping attempts, only one takes effect.
                 self._number = self._attempts.next()
-            params["attempt"] = self._number
+            parts.append(b'"attempt": %d, ' % self._number)
         if self._stamp:
-            params["stamp"] = attempt.stamp = self._stamp.take()
-        if attempt.cluster:
-            params.setdefault("cluster", attempt.cluster)
-        return json.dumps(params, default=encode).encode()
+            attempt.stamp = self._stamp.take()
+            parts.append(b'"stamp": %d, ' % attempt.stamp)
+        if attempt.cluster and "cluster" not in self._params:
+            parts.append(b'"cluster": %s, ' % ENCODER.encode(attempt.cluster).encode())
+        if attempt.cluster and attempt.address.takes_fail_fast and "fail_fast" not in self._params:
+            parts.append(b'"fail_fast": true, ')
+        seconds = min(left - self._grace(), self._node_seconds)
+        hold = self._admission.hold_seconds(self._prompt() * max(self._expiries, 1), self._timeout)
+        if hold < seconds and self._may_expire_early():
+            seconds = attempt.hold = hold
+        parts.append(b'"deadline_ms": %d}' % max(round(seconds * 1000), 1))
+        return b"".join(parts)
 
     # Responses
 
@@ -255,6 +409,11 @@ class Call:
         for overtaken in self._open[:index]:
             if overtaken.address is not attempt.address:
                 overtaken.address.fail("no response in time")
+        for other in self._round:  # While no address serves a group, that says nothing about any of them.
+            if other.is_declined and other.address is not attempt.address:
+                other.address.demote(other.task.result["message"])
+        if self._was_stalled:
+            self._admission.note_recovery()
         if attempt.is_probe or not self._is_local:
             attempt.address.succeed(reply.sent)
         if not self._wait:
@@ -277,13 +436,17 @@ class Call:
     def _judge(self, attempt: Attempt, reply: Reply) -> None:
         code = reply["error"]
         error = BY_CODE.get(code, NotApplied)(code, self._describe(attempt, reply))
-        if reply.status in FAILURE_STATUSES:
+        if reply.status in FAILURE_STATUSES and not attempt.is_declined:
             attempt.address.fail(reply["message"])
         if isinstance(self._result, Reply):  # No error of another attempt changes that.
             return
         if self._wait and code in ("TIMEOUT", "UNKNOWN"):
             self._node_seconds *= 2  # A commit takes longer than the poll.
-        if self._attempts and "attempt" in reply:
+        if not reply.status and not self._is_admitted and not self._is_poll:
+            self._setbacks += 1
+        if attempt.is_declined:
+            self._judge_decline(attempt, reply)
+        elif self._attempts and "attempt" in reply:
             self._attempts.correct(reply["attempt"])
             self._number, self._corrections = 0, self._corrections + 1
             self._round = [a for a in self._round if a is not attempt]
@@ -304,6 +467,13 @@ class Call:
         elif not self._is_final:
             self._result, self._is_final = error, _is_final(reply)
 
+    def _judge_decline(self, attempt: Attempt, reply: Reply) -> None:
+        self._declined.add(attempt.address)
+        self._is_admitted, self._setbacks = True, self._setbacks + 1
+        if "cut_off_ms" not in reply:  # The next node would hold it too, so the place goes to another request first.
+            self._setbacks, self._expiries = SETBACKS_MAX, self._expiries + 1
+            self._pause(PAUSE_SECONDS)
+
     def _judge_stamp(self, attempt: Attempt, error: Error) -> None:
         self._is_admitted, self._corrections = True, self._corrections + 1
         if self._corrections <= CORRECTIONS_MAX:  # Later ones wait for the next round.
@@ -317,3 +487,34 @@ class Call:
         if self._stamp and is_refused and not self._may_be_applied and not self._has_unanswered():
             self._stamp.replace()
             self._result = None
+
+
+class Check(Call):
+    """A small read of a large request's first key. It starts at `address`, and its owner ends it at `until`."""
+
+    def __init__(self, transport: Transport, address: Address, params: Json, timeout: float, until: float) -> None:
+        super().__init__(transport, Nested(), "kv.txn", {"compare": [rev(first_key(params), "=", 0)]}, timeout)
+        self._address, self.until = address, until
+        self._started: list[Attempt] = []
+        self.responder: Attempt | None = None
+        self.task = Task(self._ask())
+
+    def is_first_serving(self) -> bool:
+        return self.responder is not None and self.responder is self._started[0]
+
+    async def _ask(self) -> None:
+        with contextlib.suppress(Error):
+            await self.run()
+
+    def _choose(self, untried: list[Address]) -> tuple[Address, float, bool]:
+        address = min(untried, key=lambda a: a.failed_at) if self._started else self._address
+        return address, min(max(self._prompt(), self._timeout / 10), self._timeout / 3), False
+
+    def _start(self, address: Address, share: float, is_probe: bool) -> None:
+        super()._start(address, share, is_probe)
+        self._started.append(self._open[-1])
+
+    def _finish(self, attempt: Attempt) -> Reply | None:
+        if attempt.task.result.status not in FAILURE_STATUSES:  # A missing permission to read is a response too.
+            self.responder = self.responder or attempt
+        return super()._finish(attempt)

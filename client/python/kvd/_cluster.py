@@ -1,5 +1,6 @@
 """Binds a client to the first cluster that it reaches. See docs/protocol.md ("Cluster binding")."""
 
+import re
 from collections.abc import Awaitable, Callable
 
 from ._addresses import Address
@@ -10,7 +11,7 @@ from ._stamp import GroupTimes
 Ask = Callable[[str, Json], Awaitable[Reply]]
 TOKEN_CLUSTER = slice(10, 18)  # The hex digits of a session token that identify its cluster.
 # Errors of nodes before 0.7.0.
-OLD_UNKNOWN_FIELD = 'unknown field "cluster"'
+OLD_UNKNOWN_FIELD = re.compile('unknown field "(cluster|fail_fast)"')
 OLD_OTHER_CLUSTER = "option token belongs to another cluster"
 
 
@@ -35,7 +36,7 @@ class Cluster:
                 if not self._bind(hello["token"]):
                     return other_cluster()
                 self.times.start(hello["time"], hello["stamp_min"], hello.sent)
-                return address.identify(hello["cluster"])
+                return address.identify(hello["cluster"], hello.get("fail_fast") is True)
             # Older nodes lack the path, and so may a gateway that was set up for them.
             if hello.status != 404 and not 0 < hello.foreign_status < 500:
                 return hello

@@ -8,6 +8,7 @@ a coroutine runs as a Task within another one, which can advance several tasks o
 import abc
 import contextlib
 import dataclasses
+import itertools
 import logging
 import math
 import os
@@ -83,6 +84,7 @@ class IO(abc.ABC):
     stops: tuple[threading.Event, ...] = ()
     deadline: float = math.inf
     pid: int | None = None  # Greenlets and tasks survive fork().
+    awaits_transfers: bool = False  # A request has no timeout while its result arrives.
 
     def limited(self, *stops: threading.Event, deadline: float = math.inf, pid: int | None = None) -> Self:
         return dataclasses.replace(self, stops=self.stops + stops, deadline=min(self.deadline, deadline),
@@ -158,6 +160,7 @@ class Blocking(IO):
 
 @dataclasses.dataclass(frozen=True)
 class Nested(IO):
+    awaits_transfers: bool = True
     pauses: list[float] = dataclasses.field(default_factory=list)  # The seconds for which the task was set aside.
 
     def clock(self) -> float:
@@ -198,23 +201,38 @@ class Gate:
     """Admits `count` callers at a time, in order. It has no mutex that fork() could leave locked."""
 
     def __init__(self, count: int) -> None:
-        self._count = count
+        self.count = count
         self._queues: dict[int, list[Flag]] = {}  # By process.
 
     def callers(self) -> int:
         return len(self._queues.get(os.getpid(), ()))
 
+    def enter(self) -> Flag:
+        """Joins the queue until leave(). The flag is set when it is the caller's turn."""
+        queue, own = self._queues.setdefault(os.getpid(), []), Flag()
+        queue.append(own)
+        if own in queue[:self.count]:
+            own.set()
+        return own
+
+    def leave(self, own: Flag) -> None:
+        queue = self._queues.get(os.getpid(), [])
+        with contextlib.suppress(ValueError):  # The caller has entered before a fork().
+            queue.remove(own)
+        for flag in queue[:self.count]:
+            if not flag.is_set():
+                flag.set()
+
+    def admit(self, count: int) -> None:
+        """Gives their turn to this many further callers."""
+        waiting = (flag for flag in self._queues.get(os.getpid(), []) if not flag.is_set())
+        for flag in itertools.islice(waiting, count):
+            flag.set()
+
     @contextlib.contextmanager
     def place(self) -> Iterator[Flag]:
-        """Holds a place in the queue. The flag is set when it is the caller's turn."""
-        queue, own = self._queues.setdefault(os.getpid(), []), Flag()
+        own = self.enter()
         try:
-            queue.append(own)
-            if own in queue[:self._count]:
-                own.set()
             yield own
         finally:
-            queue.remove(own)
-            for flag in queue[:self._count]:
-                if not flag.is_set():
-                    flag.set()
+            self.leave(own)

@@ -21,6 +21,7 @@ from .compare import Compare
 
 Reason = Literal["released", "expired", "fenced", "denied", "abandoned"]
 
+SHARE_SECONDS_MIN = 0.25  # A waiter leaves a silent node after a third of its TTL, but not before this.
 POLL_SECONDS = 5.0  # The longest time that one node holds a waiting acquire.
 LEAVE_SECONDS = 1.0  # How long a release may delay a cancellation.
 DAY = 86400.0
@@ -118,7 +119,8 @@ class Hold:
             # With an unchanged attempt, the request needs no log entry, but it cannot join the queue.
             self._attempts.repeats = is_queued and left > poll
             try:
-                reply = await Call(transport, io, method, {**params, **timing}, timeout, attempts=self._attempts).run()
+                reply = await Call(transport, io, method, {**params, **timing}, timeout, attempts=self._attempts,
+                                   share_max=max(self._ttl / 3, SHARE_SECONDS_MIN) if left else math.inf).run()
                 is_queued, self.token = bool(reply.get("place")), reply.get("token", 0)
                 if reply["acquired"]:
                     while now() - reply.sent > self._ttl / 2:  # The grant was slow, or the process was paused.

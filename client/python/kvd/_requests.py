@@ -11,7 +11,7 @@ from typing import Any, Literal
 from . import op
 from ._call import Attempts, Call
 from ._data import Data, Item, Json, Snapshot, TxnResult, decode, encode, item_of, key_ttl_ms, milliseconds, present
-from ._errors import Conflict, NotApplied, OutcomeUnknown
+from ._errors import Conflict, NotApplied, OutcomeUnknown, Unavailable
 from ._io import IO, Flag, Gate, Self, chance, now
 from ._stamp import Stamp
 from ._transport import Transport
@@ -87,13 +87,16 @@ class Requests:
             return await self._send(method, fields)
         if method in KEY_READS:
             fields.setdefault("level", "session")
+        deadline = self._io.clock() + self._timeout
         with self._session.gate.place() as turn:
-            await self._io.sleep(math.inf, turn)  # Each request ahead ends within its timeout.
-            reply = await self._send(method, {**fields, "token": self._session.token})
+            has_turn = await self._io.sleep(now() + self._timeout * 4 / 5, turn)
+            if not has_turn or (left := deadline - self._io.clock()) <= 0:
+                raise Unavailable("BUSY", f"{method} timed out behind other requests of its session")
+            reply = await self._send(method, {**fields, "token": self._session.token}, left)
             self._session.token = reply.get("token", self._session.token)
             return reply
 
-    async def _send(self, method: str, params: Json) -> Json:
+    async def _send(self, method: str, params: Json, timeout: float | None = None) -> Json:
         if params.get("level") == "session" and "token" not in params:
             raise ValueError("a session read needs a session; use Client.session()")
         writes_keys = _writes_keys(method, params)
@@ -105,7 +108,7 @@ class Requests:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:
             params["wait_ms"] = 30_000
-        return await Call(self._transport, self._io, method, params, self._timeout,
+        return await Call(self._transport, self._io, method, params, timeout or self._timeout,
                           write=writes_keys or method.endswith(LOCK_WRITES), stamp=stamp,
                           attempts=Attempts() if "owner" in params and "attempt" not in params else None).run()
 

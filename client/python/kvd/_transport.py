@@ -1,12 +1,14 @@
 """What the requests of a client share, and one attempt of a request."""
 
 import json
+import math
 import os
 import re
 import weakref
 from collections.abc import Callable
 
 from ._addresses import Address, Endpoint
+from ._admission import Admissions
 from ._cluster import OLD_UNKNOWN_FIELD, Cluster
 from ._config import Config
 from ._data import Json
@@ -17,7 +19,6 @@ from ._reply import Reply, reply_of
 from ._stamp import NO_TIME
 from ._tls import is_refusal
 
-REQUESTS_MAX = 128  # In flight, besides long polls and renewals.
 LOOKUP_SECONDS = 0.1  # How long an attempt waits for the name server if it has an earlier answer.
 WARNING_SECONDS = 30.0
 GREETING_SECONDS = 1.0  # How long an attempt waits while another one identifies its address.
@@ -37,9 +38,10 @@ class Transport:
     def __init__(self, config: Config, ordered: bool) -> None:
         self.config = config
         self.cluster = Cluster()
-        self.gate = Gate(REQUESTS_MAX)
+        self.admissions = Admissions()
         self.hot_keys = weakref.WeakValueDictionary[str, Gate]()  # After a conflict, their updates take turns.
         self.latency = 0.0  # Of the last successful attempt that was no long poll.
+        self.round_trip = 0.0  # The shortest exchange since an address was last identified.
         self.has_reached = False  # A request has succeeded, so the endpoints are right.
         self._ordered, self._quiet_until = ordered, 0.0
         self._endpoints: dict[int, list[Endpoint]] = {}  # By process, so that forked workers spread too.
@@ -68,12 +70,16 @@ class Attempt:
     """
 
     def __init__(self, transport: Transport, address: Address, method: str, params: Json,
-                 body: Callable[["Attempt"], bytes], *, wait: float, share: float, is_poll: bool, is_probe: bool) -> None:
+                 body: Callable[["Attempt"], bytes], *, wait: float, share: float, is_poll: bool, is_probe: bool,
+                 reconnects: bool) -> None:
         self.address, self.began, self.wait, self.is_probe = address, now(), wait, is_probe
         self._config, self._cluster, self._share, self._is_poll = transport.config, transport.cluster, share, is_poll
-        self._connection = address.take()
+        self._transport, self._reconnects = transport, reconnects
+        self._connection = None if reconnects else address.take()
         self.is_reused, self.is_sent = self._connection is not None, False
         self.cluster, self.stamp = "", 0  # The fields that the client has added to the request.
+        self.hold = math.inf  # Its `deadline_ms` in seconds, if that was shortened to free its place.
+        self.is_declined = False  # The node works, but cannot serve this request now.
         self._is_spent = False  # The connection takes no further request.
         self.task = Task(self._run(method, params, body))
 
@@ -99,18 +105,22 @@ class Attempt:
     async def _run(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
         try:
             reply = await self._send(method, params, body)
-            if self.cluster and reply.status == 400 and OLD_UNKNOWN_FIELD in reply["message"]:
+            if self.cluster and reply.status == 400 and OLD_UNKNOWN_FIELD.search(reply["message"]):
                 # The address now leads to an older node, as a load balancer does during an upgrade.
                 self.is_sent = False
                 self.address.expect_older()
                 reply = await self._send(method, params, body)
+            if reply.status:
+                self.address.responded_at = now()
+            has_expired = reply.status >= 500 and now() - reply.sent > self.hold / 2
+            self.is_declined = has_expired or "cut_off_ms" in reply
             return reply
         except (OSError, ValueError) as error:
             return Reply(error="TLS" if is_refusal(error) else "CONNECT", message=str(error) or type(error).__name__,
                          outcome="unknown" if self.is_sent and not is_refusal(error) else "not_done")
         finally:
             if self._connection is not None:
-                self.address.give(self._connection)
+                self.address.give(self._connection, self.is_declined)
 
     async def _send(self, method: str, params: Json, body: Callable[["Attempt"], bytes]) -> Reply:
         await self._connect()
@@ -137,12 +147,16 @@ class Attempt:
         # Without a body, a node that lacks the path keeps the connection open.
         reply = await self._exchange(connection, method, self._request(method, json.dumps(params).encode() if params else b""))
         connection.transfer = None  # This was no progress of the request itself.
+        if method == "hello":
+            self._transport.round_trip = now() - reply.sent
         return reply
 
     async def _exchange(self, connection: Connection, method: str, request: bytes) -> Reply:
         sent = now()
         reply = reply_of(method, *await connection.exchange(NESTED, request))
         reply.sent, self._is_spent = sent, not connection.is_reusable
+        if reply.status:
+            self._transport.round_trip = min(self._transport.round_trip, now() - sent)
         return reply
 
     async def _connect(self) -> Connection:
@@ -163,7 +177,8 @@ class Attempt:
             return await self._config.connect(NESTED, self.address.target, endpoint.host)
         with self.address.openings.place() as turn:
             await NESTED.sleep(now() + self._share / 2, turn)  # A stream that nobody reads can keep its turn.
-            return self.address.take() or await self._config.connect(NESTED, self.address.target, endpoint.host)
+            idle = None if self._reconnects else self.address.take()
+            return idle or await self._config.connect(NESTED, self.address.target, endpoint.host)
 
     def _request(self, method: str, body: bytes) -> bytes:
         name = self.address.endpoint.name

@@ -7,6 +7,7 @@ is set aside with its connections, and the next wait continues it.
 import abc
 import contextlib
 import copy
+import dataclasses
 from collections import deque
 from typing import Generic
 
@@ -38,7 +39,9 @@ class Source(abc.ABC, Generic[T]):
     async def start(self) -> None:
         if not self._has_started:
             self.end_request()
-            await self._poll(self._client, 0)
+            client = copy.copy(self._client)
+            client._io = dataclasses.replace(client._io, awaits_transfers=True)
+            await self._poll(client, 0)
             self._has_started = True
 
     def end_request(self) -> None:
