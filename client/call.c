@@ -10,34 +10,13 @@
 #include <stdio.h>
 
 #include "client/auth.h"
+#include "client/failover.h"
 #include "client/share.h"
 
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
-    TRY_PART = 3,           /* A call waits a third of its deadline for one node, */
-    TRY_PART_MAX = 10,      /* or less with more endpoints, */
-    TRY_MIN_MS = 100,       /* but not less than this. */
-    READ_MOVES_MAX = 1,     /* What is slow everywhere gets the rest of the time. */
-    CONN_IDLE_MS = 1000,    /* After that a connection may be dead without knowing. */
-    OUTDATED_MS = 10,       /* The old leader may have answered already. */
-    SERVER_SLACK_PART = 20, /* The server's deadline comes so much before ours. */
 };
-
-/* How many nodes share the deadline of a call. */
-static uint32_t tries_count(const struct kv_call *call)
-{
-    uint32_t count =
-        call->request.options.wait_ms == 0 ? call->client->endpoints_count : 0;
-
-    return KV_MIN(KV_MAX(count, (uint32_t)TRY_PART), (uint32_t)TRY_PART_MAX);
-}
-
-/* How long a call waits for one node, before and again after it is sent. */
-static uint32_t try_ms(const struct kv_call *call)
-{
-    return KV_MAX(call->deadline_ms / tries_count(call), TRY_MIN_MS);
-}
 
 /* ---- the heap ---- */
 
@@ -138,7 +117,7 @@ static void timer_arm(struct kv_client *c)
     c->timer_at = wake_at;
 }
 
-static void wake_set(struct kv_call *call, uint64_t wake_at)
+void kv_call_wake(struct kv_call *call, uint64_t wake_at)
 {
     call->wake_at = KV_MIN(wake_at, call->deadline_at);
     heap_up(call->client, call->heap_at);
@@ -154,7 +133,7 @@ static void wake_next(const struct kv_call *call)
     struct kv_call *next = kv_session_next(call);
 
     if (next != NULL) {
-        wake_set(next, kv_client_now(call->client));
+        kv_call_wake(next, kv_client_now(call->client));
     }
 }
 
@@ -191,10 +170,12 @@ static bool is_decisive(int error)
            error == KV_ECROSSSLOT;
 }
 
-/* What a sending leaves behind that got no answer. A lock is asked for again as a read
- * is, as its owner finds it again; but in the end it may be held. */
-static enum kv_outcome silence_outcome(const struct kv_call *call)
+enum kv_outcome kv_call_silence_outcome(const struct kv_call *call)
 {
+    if (call->check != RPC_UNKNOWN) {
+        return KV_OUTCOME_NOT_DONE;
+    }
+    /* A lock is asked for again as a read is, but in the end it may be held. */
     return call->is_write || call->op == KV_OP_LOCK ? KV_OUTCOME_UNKNOWN
                                                     : KV_OUTCOME_NOT_DONE;
 }
@@ -221,7 +202,7 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
     struct kv_result result;
 
     if (call->fallback != NULL) {
-        kv_overlap_end(call, try_ms(call));
+        kv_overlap_end(call, kv_attempt_share_ms(call));
         call_finish(call, call->fallback, NULL);
         return;
     }
@@ -232,8 +213,8 @@ static void call_end_error(struct kv_call *call, int error, enum kv_outcome outc
         error = refusal_take(call, error);
     }
     call->is_unknown |=
-        call->earlier != NULL && silence_outcome(call) == KV_OUTCOME_UNKNOWN;
-    kv_overlap_end(call, try_ms(call));
+        call->earlier != NULL && kv_call_silence_outcome(call) == KV_OUTCOME_UNKNOWN;
+    kv_overlap_end(call, kv_attempt_share_ms(call));
     if (call->is_unknown && outcome == KV_OUTCOME_NOT_DONE && !is_decisive(error)) {
         error = KV_EUNKNOWN;
         outcome = KV_OUTCOME_UNKNOWN;
@@ -281,6 +262,12 @@ void kv_call_detach(struct kv_call *call)
     call->phase = CALL_WAITING;
 }
 
+void kv_call_cancel(struct kv_call *call)
+{
+    call->deadline_at = kv_client_now(call->client);
+    kv_call_wake(call, call->deadline_at);
+}
+
 void kv_call_end_all(struct kv_client *c, bool only_internal)
 {
     uint32_t i = 0;
@@ -297,16 +284,17 @@ void kv_call_end_all(struct kv_client *c, bool only_internal)
         (void)snprintf(call->last_cause, sizeof call->last_cause,
                        "the client was freed while the call was in flight");
         call_end_error(call, KV_ECLOSED,
-                       is_sent ? silence_outcome(call) : KV_OUTCOME_NOT_DONE);
+                       is_sent ? kv_call_silence_outcome(call) : KV_OUTCOME_NOT_DONE);
         i = 0; /* The callback may have changed the heap. */
     }
 }
 
 /* ---- trying ---- */
 
-static uint64_t slack_ms(uint64_t left)
+/* Returns how much of `left_ms` the response of call->last needs to arrive. */
+static uint64_t slack_ms(const struct kv_call *call, uint64_t left_ms)
 {
-    return KV_MIN(left / SERVER_SLACK_PART, CALL_SERVER_SLACK_MS_MAX);
+    return kv_failover_slack_ms(call->deadline_ms, left_ms, call->last->round_trip_ms);
 }
 
 static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
@@ -316,7 +304,7 @@ static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
 
     if (call->return_at == 0) {
         conn = kv_route_pick(call->client, call, out_wait_ms);
-    } else if (now + slack_ms(call->deadline_ms) < call->deadline_at) {
+    } else if (now + slack_ms(call, call->deadline_ms) < call->deadline_at) {
         conn = kv_cut_off_pick(call, out_wait_ms);
     } else {
         /* A response might come too late, and "not applied" would become unknown. */
@@ -341,7 +329,7 @@ static void call_dispatch(struct kv_call *call)
         kv_route_refresh(c);
     }
     if (!kv_session_admit(call)) {
-        wake_set(call, call->deadline_at);
+        kv_call_wake(call, call->deadline_at);
         return;
     }
     wake_next(call);
@@ -351,13 +339,14 @@ static void call_dispatch(struct kv_call *call)
         return;
     }
     if (conn == NULL) {
-        wake_set(call, kv_client_now(c) + wait_ms);
+        kv_call_wake(call, kv_client_now(c) + wait_ms);
         return;
     }
     call->hint = NULL;
     call->return_at = 0;
     call->is_outdated = false;
-    wake_set(call, kv_client_now(c) + try_ms(call));
+    call->checked = NULL;
+    kv_call_wake(call, kv_client_now(c) + kv_attempt_share_ms(call));
     if (kv_conn_has_room(conn, call->bytes_count)) {
         kv_conn_take(conn, call);
     } else {
@@ -377,8 +366,8 @@ static bool is_transient(int error)
 /* True if the error ends the call even while another sending is unanswered. */
 static bool is_final(const struct kv_call *call, int error)
 {
-    return is_decisive(error) ||
-           (!is_transient(error) && silence_outcome(call) == KV_OUTCOME_NOT_DONE);
+    return is_decisive(error) || (!is_transient(error) &&
+                                  kv_call_silence_outcome(call) == KV_OUTCOME_NOT_DONE);
 }
 
 static void call_give_up(struct kv_call *call, int error, enum kv_outcome outcome)
@@ -388,7 +377,7 @@ static void call_give_up(struct kv_call *call, int error, enum kv_outcome outcom
         return;
     }
     call->has_given_up = true;
-    wake_set(call, call->deadline_at);
+    kv_call_wake(call, call->deadline_at);
 }
 
 static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
@@ -396,7 +385,7 @@ static void earlier_failed(struct kv_call *earlier, enum kv_outcome outcome)
     struct kv_call *call = kv_overlap_free(earlier);
 
     call->is_unknown |=
-        outcome == KV_OUTCOME_UNKNOWN && silence_outcome(call) == outcome;
+        outcome == KV_OUTCOME_UNKNOWN && kv_call_silence_outcome(call) == outcome;
     if (call->has_given_up) {
         call_give_up(call, call->last_error, KV_OUTCOME_NOT_DONE);
     }
@@ -455,9 +444,10 @@ static struct kv_call *earlier_answered(struct kv_call *earlier,
             kv_health_reply(earlier, reply);
         }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
-            kv_health_reconnect(earlier, try_ms(call));
+            kv_health_reconnect(earlier, kv_attempt_share_ms(call));
         } else if (!is_transient(reply->error)) {
-            wake_set(call, call->deadline_at); /* A further node would refuse it too. */
+            kv_call_wake(call,
+                         call->deadline_at); /* A further node would refuse it too. */
         }
         earlier_failed(earlier, kv_err_outcome(reply->error));
         return NULL;
@@ -492,8 +482,8 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
         return;
     }
     call->is_unknown = call->is_unknown || (outcome == KV_OUTCOME_UNKNOWN &&
-                                            silence_outcome(call) == outcome);
-    if (!call->is_write) {
+                                            kv_call_silence_outcome(call) == outcome);
+    if (!call->is_write || call->check != RPC_UNKNOWN) {
         outcome = KV_OUTCOME_NOT_DONE;
     }
     call->failures++;
@@ -516,7 +506,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
     if (call->is_unknown) {
         delay = KV_MIN(delay, left / 2); /* The next answer may tell. */
     } else if ((error == KV_ENOLEADER || error == KV_ETIMEOUT) &&
-               left <= slack_ms(call->deadline_ms) + 2) {
+               left <= slack_ms(call, call->deadline_ms) + 2) {
         /* The node has waited until its deadline, give or take the rounding of two
          * clocks. A retry in the time that was kept for this reply would only make the
          * outcome unknown. */
@@ -530,7 +520,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
                   call->failures, (unsigned)delay,
                   rpc_method_name(call->request.method), cause);
     /* Through the timer also when the delay is 0: no recursion, however many fail. */
-    wake_set(call, now + delay);
+    kv_call_wake(call, now + delay);
 }
 
 /* A refusal does not count against `retries`: without the option fail_fast, the attempt
@@ -543,7 +533,18 @@ static void call_refused(struct kv_call *call, const char *cause)
     (void)snprintf(call->last_cause, sizeof call->last_cause, "%s", cause);
     kv_client_log(call->client, KV_LOG_DEBUG, "%s is cut off, trying another node: %s",
                   call->last->name, cause);
-    wake_set(call, kv_client_now(call->client));
+    kv_call_wake(call, kv_client_now(call->client));
+}
+
+static void call_checked(struct kv_call *call, const struct rpc_reply *reply)
+{
+    if (!kv_attempt_has_passed(call, reply)) {
+        call_refused(call, "this node knows no leader");
+        return;
+    }
+    call->checked = call->last;
+    kv_call_wake(call, kv_client_now(call->client) + kv_attempt_share_ms(call));
+    kv_conn_take(call->last, call);
 }
 
 void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
@@ -555,6 +556,10 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     if (call == NULL) {
         return;
     }
+    if (call->check != RPC_UNKNOWN) {
+        call_checked(call, reply);
+        return;
+    }
     kv_route_learn(c, call, reply);
     kv_health_reply(call, reply);
     if (reply->error != 0) {
@@ -564,7 +569,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
         }
         if (reply->error == KV_ENOLEADER || reply->error == KV_ETIMEOUT) {
             kv_route_turn(c, call->last); /* It may be cut off from the others. */
-            kv_health_reconnect(call, try_ms(call));
+            kv_health_reconnect(call, kv_attempt_share_ms(call));
         }
         (void)snprintf(cause, sizeof cause, "%.*s", (int)reply->error_detail.len,
                        (const char *)reply->error_detail.data);
@@ -595,7 +600,7 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
     }
     if (call->earlier != NULL && fallback_keep(call, reply)) {
         call->has_given_up = true;
-        wake_set(call, call->deadline_at);
+        kv_call_wake(call, call->deadline_at);
         return;
     }
     kv_call_done(call, reply);
@@ -607,7 +612,7 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
     struct kv_result result;
     int rc;
 
-    kv_overlap_end(call, try_ms(call));
+    kv_overlap_end(call, kv_attempt_share_ms(call));
     if (call->op == KV_OP_LOCK && reply->acquired && c->options.retries != 0 &&
         reply->ttl_ms != 0 && kv_client_now(c) - call->sent_at >= reply->ttl_ms) {
         /* The same request renews the lease, or finds that it has ended. */
@@ -615,7 +620,7 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
         call->last_error = KV_ETIMEOUT;
         (void)snprintf(call->last_cause, sizeof call->last_cause,
                        "the grant arrived after its TTL, so it may have expired");
-        wake_set(call, kv_client_now(c));
+        kv_call_wake(call, kv_client_now(c));
         return;
     }
     kv_budget_success(&c->budget);
@@ -633,69 +638,12 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply)
     call_finish(call, &result, NULL);
 }
 
-/* Whether the call may leave a node that does not answer. */
-static bool may_move(const struct kv_call *call)
-{
-    if (call->client->options.retries == 0 || call->is_copy) {
-        return false;
-    }
-    if (call->phase == CALL_QUEUED) {
-        return true;
-    }
-    if (call->moves >= READ_MOVES_MAX && call->moves + 1 < tries_count(call) &&
-        call->client->conns_count > 2 && !call->is_write &&
-        call->request.options.wait_ms == 0) {
-        return call->request.method == RPC_KV_GET || call->op == KV_OP_LOCK ||
-               call->request.method == RPC_LOCK_KEEPALIVE;
-    }
-    return call->is_write ? call->is_repeatable && call->moves + 1 < tries_count(call)
-                          : call->moves < READ_MOVES_MAX;
-}
-
-void kv_call_sent(struct kv_call *call)
-{
-    struct kv_client *c = call->client;
-
-    call->phase = CALL_SENT;
-    call->is_outdated = false;
-    call->sent_us = kv_client_now_us();
-    call->sent_at = call->sent_us / 1000;
-    call->sendings++;
-    call->move_at = call->deadline_at;
-    call->hedge_at = kv_hedge_at(call);
-    if (may_move(call) && (kv_route_has_choice(c) ||
-                           call->sent_at - call->conn->heard_at >= CONN_IDLE_MS ||
-                           kv_route_is_balanced(call->conn) || call->conn->is_spare)) {
-        call->move_at = call->sent_at + try_ms(call);
-    }
-    if (call->hedge_at >= call->move_at) {
-        call->hedge_at = 0;
-    }
-    wake_set(call, call->hedge_at != 0 ? call->hedge_at : call->move_at);
-}
-
-/* True if a part of a response, perhaps the call's, has been received. */
-static bool is_arriving(const struct kv_call *call)
-{
-    return call->phase == CALL_SENT && call->socket->in.len > 0;
-}
-
-void kv_call_outdated(struct kv_call *call)
-{
-    uint64_t at = kv_client_now(call->client) + OUTDATED_MS;
-
-    if (!call->is_outdated && may_move(call)) {
-        call->is_outdated = true;
-        wake_set(call, KV_MIN(at, call->wake_at));
-    }
-}
-
 uint32_t kv_call_server_ms(const struct kv_call *call)
 {
     uint64_t now = kv_client_now(call->client);
     uint64_t left = call->deadline_at > now ? call->deadline_at - now : 1;
 
-    return (uint32_t)(left - slack_ms(left));
+    return (uint32_t)(left - slack_ms(call, left));
 }
 
 /* ---- the timer ---- */
@@ -704,7 +652,7 @@ uint32_t kv_call_server_ms(const struct kv_call *call)
 static void call_expire(struct kv_call *call)
 {
     bool was_sent = call->phase == CALL_SENT;
-    bool is_unknown = was_sent && silence_outcome(call) == KV_OUTCOME_UNKNOWN;
+    bool is_unknown = was_sent && kv_call_silence_outcome(call) == KV_OUTCOME_UNKNOWN;
     struct kv_conn *conn = call->conn;
 
     kv_call_detach(call);
@@ -740,98 +688,6 @@ static void call_expire(struct kv_call *call)
     call_end_error(call, call->last_error, KV_OUTCOME_NOT_DONE);
 }
 
-static void call_follow_leader(struct kv_call *call)
-{
-    struct kv_conn *conn = call->conn;
-    bool was_sent = call->phase == CALL_SENT;
-
-    if (is_arriving(call)) {
-        call->is_outdated = false;
-        wake_set(call, call->move_at);
-        return;
-    }
-    call->moves += was_sent;
-    kv_call_detach(call);
-    kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED,
-                   was_sent ? silence_outcome(call) : KV_OUTCOME_NOT_DONE,
-                   "the group has a new leader");
-}
-
-/* The call cannot wait until connect_ms has passed. It connects to the other nodes too,
- * and takes the first connection that opens. */
-static void call_race_connections(struct kv_call *call, uint64_t now)
-{
-    call->hint = kv_route_other(call->client, call);
-    if (call->hint == NULL) {
-        wake_set(call, now + CALL_CONNECTING_POLL_MS);
-        return;
-    }
-    kv_call_detach(call);
-    call_dispatch(call);
-}
-
-/* A call is still unsent. It leaves a node that neither reads nor sends. */
-static void call_check_queue(struct kv_call *call, uint64_t now)
-{
-    struct kv_conn *conn = call->conn;
-    const struct kv_conn *socket = conn->via != NULL ? conn->via->socket : conn;
-    bool may_leave = may_move(call) && kv_route_has_choice(call->client);
-
-    if (may_leave && conn->state != CONN_OPEN && socket->state != CONN_PACED &&
-        call->hook == NULL && try_ms(call) < call->client->options.connect_ms) {
-        call_race_connections(call, now);
-    } else if (!may_leave || conn->state != CONN_OPEN || !socket->is_writing) {
-        wake_set(call, now + try_ms(call));
-    } else if (now < socket->heard_at + try_ms(call)) {
-        wake_set(call, socket->heard_at + try_ms(call));
-    } else {
-        conn->is_suspect = true;
-        kv_health_silence(call);
-        kv_route_suspect(call->client, conn);
-        kv_conn_empty(conn);
-    }
-}
-
-/* A call has waited long enough for a node: another one may answer. A node that talks
- * is only slow, and a read that is asked twice would make it slower; but a write may
- * hang on a leader that is cut off, while another one was elected. */
-static void call_try_elsewhere(struct kv_call *call, uint64_t now)
-{
-    struct kv_conn *conn = call->conn;
-    bool is_silent = conn->heard_at <= call->sent_at;
-    uint64_t quiet_at = call->socket->heard_at + try_ms(call);
-    bool is_unserved, is_kept;
-
-    if (is_arriving(call) && now < quiet_at) {
-        wake_set(call, quiet_at);
-        return;
-    }
-    is_unserved = call->request.options.wait_ms == 0 &&
-                  kv_health_note_unserved(call, try_ms(call));
-    if (!is_silent && !is_unserved &&
-        (!(call->is_write || kv_route_lacks_leader(call)) ||
-         !kv_route_has_choice(call->client))) {
-        wake_set(call, call->deadline_at);
-        return;
-    }
-    call->moves++;
-    is_kept = kv_overlap_keep(call);
-    kv_call_detach(call);
-    kv_health_silence(call);
-    if (is_silent) {
-        conn->is_suspect = true;
-    }
-    kv_route_suspect(call->client, conn);
-    kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED,
-                   is_kept ? KV_OUTCOME_NOT_DONE : silence_outcome(call),
-                   "no response in time");
-    if (is_silent) {
-        kv_conn_empty(conn);
-    }
-}
-
 void kv_call_on_timer(uv_timer_t *timer)
 {
     struct kv_client *c = timer->data;
@@ -844,22 +700,14 @@ void kv_call_on_timer(uv_timer_t *timer)
         if (call->deadline_at <= now && call->is_copy && call->moves == 0) {
             /* A private loop rests between calls: the answer may be here. */
             call->moves++;
-            call->deadline_at = now + OUTDATED_MS;
-            wake_set(call, call->deadline_at);
+            call->deadline_at = now + CALL_OUTDATED_MS;
+            kv_call_wake(call, call->deadline_at);
         } else if (call->deadline_at <= now) {
             call_expire(call);
         } else if (call->phase == CALL_WAITING) {
             call_dispatch(call);
-        } else if (call->is_outdated) {
-            call_follow_leader(call);
-        } else if (call->phase == CALL_QUEUED) {
-            call_check_queue(call, now);
-        } else if (call->hedge_at != 0) {
-            call->hedge_at = 0;
-            wake_set(call, call->move_at);
-            kv_hedge_begin(call);
         } else {
-            call_try_elsewhere(call, now);
+            kv_attempt_on_timer(call, now);
         }
     }
     timer_arm(c);
@@ -891,9 +739,6 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->client = c;
     call->group = RING_NO_GROUP;
     call->op = from->op;
-    /* Asking for a lock again, as the same owner, does no harm. */
-    call->is_write = rpc_method_is_write(spec->method) &&
-                     spec->method != RPC_LOCK_ACQUIRE && !spec->only_reads;
     if (from->op == KV_OP_TXN && from->txn != NULL) {
         call->has_ops[false] = from->txn->otherwise_count > 0;
         call->has_ops[true] = from->txn->then_count > 0;
@@ -904,10 +749,15 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->deadline_ms =
         from->deadline_ms != 0 ? from->deadline_ms : c->options.deadline_ms;
     call->deadline_at = now + call->deadline_ms;
-    call->wake_at = KV_MIN(now + try_ms(call), call->deadline_at);
+    call->wake_at = KV_MIN(now + kv_attempt_share_ms(call), call->deadline_at);
     rpc_request_init(&call->request, from->permits > 1 ? RPC_SEM_ACQUIRE : spec->method,
                      0);
     kv_call_request_fill(call, spec);
+    call->is_write = rpc_method_is_write(spec->method) &&
+                     rpc_method_repeat(spec->method) != RPC_REPEAT_ALWAYS &&
+                     !spec->only_reads && !call->request.options.dry_run;
+    call->is_repeatable =
+        spec->only_reads || kv_failover_may_repeat(&call->request, c->session.id != 0);
     call->hint = spec->conn;
     kv_session_join(call);
     conn = kv_route_pick(c, call, &wait_ms);
@@ -924,7 +774,7 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     if (!kv_session_admit(call)) {
         timer_arm(c);
     } else if (conn == NULL) {
-        wake_set(call, now + (kv_auth_is_denied(c) ? 0 : wait_ms));
+        kv_call_wake(call, now + (kv_auth_is_denied(c) ? 0 : wait_ms));
     } else {
         timer_arm(c);
         kv_conn_take(conn, call);

@@ -158,6 +158,11 @@ static int options_take(struct kv_client *c, const struct kv_options *options)
     if (c->options.connect_ms == 0) {
         c->options.connect_ms = CONNECT_MS_DEFAULT;
     }
+    /* A program that keeps the default has said nothing about the network's speed. A
+     * longer limit would keep a call at a load balancer's silent node. */
+    if (c->options.connect_ms == CONNECT_MS_DEFAULT) {
+        c->slow_connect_ms = c->options.deadline_ms / 3;
+    }
     if (c->options.deadline_ms > KV_OPTION_MS_MAX ||
         c->options.connect_ms > KV_OPTION_MS_MAX ||
         c->options.retries < KV_RETRIES_UNLIMITED ||
@@ -397,7 +402,7 @@ struct kv_conn *kv_client_conn(struct kv_client *c, const char *host, uint32_t p
             return conn;
         }
         if (conn->is_retired && conn->state == CONN_IDLE && conn->calls_count == 0 &&
-            !conn->gai_busy && !conn->is_spare) {
+            !conn->gai_busy && !conn->is_spare && conn->spare == NULL) {
             unused = conn;
         }
     }

@@ -46,9 +46,9 @@ enum {
         CONN_BATCH_BYTES + KV_REQUEST_BYTES_MAX + 4096 + CONN_SEALING_BYTES,
     CONN_ADDRS_MAX = 4, /* Of one host name. */
     SESSION_BUCKETS = 256,
-    CALL_SERVER_MS_MAX = 60000,     /* No server waits longer. */
-    CALL_SERVER_SLACK_MS_MAX = 100, /* For its answer to be in time. */
-    CALL_CONNECTING_POLL_MS = 10,   /* While a call waits for any connection to open. */
+    CALL_SERVER_MS_MAX = 60000,   /* No server waits longer. */
+    CALL_OUTDATED_MS = 10,        /* The response may have arrived already. */
+    CALL_CONNECTING_POLL_MS = 10, /* While a call waits for any connection to open. */
 };
 
 /* A ring with a sentinel: empty when it points at itself. */
@@ -110,13 +110,13 @@ struct kv_call {
     enum kv_op op;          /* What the user asked; 0 for internal calls. */
     uint32_t moves;         /* How often it left a node that did not answer. */
     bool is_write;          /* Its outcome can be unknown. */
-    bool is_repeatable;     /* A write that may be sent again: session or idem. */
+    bool is_repeatable;     /* See kv_failover_may_repeat(). */
     bool is_unknown;        /* A sending of it ended without saying what it did. */
     bool is_outdated;       /* Another node leads than the one that it waits for. */
     uint8_t restamps;       /* How often its stamp was refused and replaced. */
     bool may_be_partial;    /* A count sends the option if the cluster knows it. */
     bool is_turned_away;    /* The error at hand is a node's answer. */
-    bool is_copy;           /* A hedge or a probe: one sending, at one node. */
+    bool is_copy;           /* A hedge, probe or ping: one sending, at one node. */
     bool has_given_up;      /* It is not sent again, but awaits its earlier sendings. */
     uint16_t slot;          /* Of a repeatable write with a number. */
     uint64_t ordinal;       /* Among the numbered ones of the slot. */
@@ -134,6 +134,11 @@ struct kv_call {
     uint64_t sent_us;              /* The same, for latencies. */
     uint64_t move_at;              /* When this sending has waited long enough. */
     uint64_t hedge_at;             /* When it is hedged, before that; 0: not. */
+    uint64_t ping_at;      /* When its node is pinged, before move_at; 0: not. */
+    uint64_t pinged_at;    /* When that last happened for this sending, or 0. */
+    uint64_t delivered_at; /* When a ping showed that the node has read it, or 0. */
+    enum rpc_method check; /* Was sent last in place of the request, or RPC_UNKNOWN. */
+    struct kv_conn *checked; /* Has passed the check of this attempt, or NULL. */
     uint64_t return_at; /* After a cut-off node's refusal: its backoff ends; else 0. */
     uint32_t returns;   /* How often a node that it had left has refused it again. */
     uint64_t left[CLIENT_CONNS_MAX / 64]; /* The conns that it has left, by `place`. */
@@ -214,6 +219,7 @@ struct kv_health {
     /* When the latest successful call was sent, and the first failed call after it (or
      * 0). Only calls that need other nodes count. */
     uint64_t served_at, failing_at;
+    uint64_t slow_sent_at, slow_answered_at; /* Of the latest slow success. */
     uint64_t calls, failures;
     struct kv_latency latency;
     char why[CLIENT_CAUSE_MAX]; /* Of the last failure. */
@@ -245,6 +251,8 @@ struct kv_conn {
     bool is_separate;    /* It has left a share, and joins none again. */
     bool is_spare;       /* The second connection to an endpoint; see overlap.c. */
     uint64_t heard_at;   /* Last byte received, ms. */
+    /* The time of the first response while connecting, or of a faster one since. */
+    uint32_t round_trip_ms;
 
     struct kv_conn *spare;   /* Of an endpoint, or NULL. */
     struct kv_share *via;    /* The share that it is a member of, or NULL. */
@@ -278,6 +286,12 @@ struct kv_conn {
     uint32_t addr_next;  /* The next one to try. */
     uint32_t addr_after; /* The address after the one that is connected. */
 
+    struct scan in_first; /* `scan` after the first part of the message in `in`, */
+    uint64_t in_began_at; /* and when that part arrived. */
+    struct kv_call *ping; /* In flight, or NULL; see attempt.c. */
+    uint64_t ping_sent_at, ping_answered_at; /* Of the latest answered one. */
+
+    uint64_t greeted_at; /* When its first bytes were sent; 0 after a response. */
     uint64_t refused_at; /* When its last try ended in a refusal; 0: it did not. */
     uint64_t asked_at;   /* For a sign of life, for its watches. */
     uint64_t retry_at;   /* No connecting before that. */
@@ -509,15 +523,17 @@ void kv_call_done(struct kv_call *call, const struct rpc_reply *reply);
 void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
                     const char *cause);
 
-/* Its bytes are going to the system: from now on the outcome may become unknown. */
-void kv_call_sent(struct kv_call *call);
+/* Returns the outcome of the call's latest sending if that gets no response. */
+enum kv_outcome kv_call_silence_outcome(const struct kv_call *call);
+
+/* Makes the timer look at the call at this time, or at its deadline. */
+void kv_call_wake(struct kv_call *call, uint64_t wake_at);
+
+/* Lets the call's deadline pass now. The timer then ends the call. */
+void kv_call_cancel(struct kv_call *call);
 
 /* Milliseconds that the server may take, for the option deadline_ms. */
 uint32_t kv_call_server_ms(const struct kv_call *call);
-
-/* Another node leads the call's group than the one that was asked: sends the call
- * there, unless an answer comes at once. */
-void kv_call_outdated(struct kv_call *call);
 
 /* Takes the call off its connection, if it is on one. */
 void kv_call_detach(struct kv_call *call);
@@ -534,6 +550,28 @@ void kv_call_request_fill(struct kv_call *call, const struct kv_call_spec *spec)
 /* errors.c: a line about a failed call into text[CLIENT_TEXT_MAX]. */
 void kv_call_text(const struct kv_call *call, int error, enum kv_outcome outcome,
                   char *text);
+
+/* ---- attempt.c ---- */
+
+/* How long a call waits for one node, before and again after it is sent. */
+uint32_t kv_attempt_share_ms(const struct kv_call *call);
+
+/* For a queued call that is not repeatable: returns the method with which to check its
+ * node first, or RPC_UNKNOWN to send the request. */
+enum rpc_method kv_attempt_check(const struct kv_call *call);
+
+/* Returns true if the request may follow this response to its check. */
+bool kv_attempt_has_passed(const struct kv_call *call, const struct rpc_reply *reply);
+
+/* Its bytes are going to the system: from now on the outcome may become unknown. */
+void kv_attempt_sent(struct kv_call *call);
+
+/* Another node leads the call's group than the one that was asked: sends the call
+ * there, unless an answer comes at once. */
+void kv_attempt_outdated(struct kv_call *call);
+
+/* wake_at has come for a queued or sent call, before its deadline. */
+void kv_attempt_on_timer(struct kv_call *call, uint64_t now);
 
 /* ---- retry.c ---- */
 
@@ -605,8 +643,8 @@ void kv_overlap_end(struct kv_call *call, uint32_t patience_ms);
  * It counts as retired: no other call chooses it, and it closes after its last call. */
 struct kv_conn *kv_overlap_spare(struct kv_conn *conn);
 
-/* Returns `picked`, which may be NULL, unless that has an earlier sending. Then it
- * prefers an endpoint without one, and else a second connection to the same address. */
+/* Returns `picked`, which may be NULL, unless the call has left it. Then it prefers
+ * another node, and else a second connection to the same address. */
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked);
 
 /* ---- conn.c ---- */
@@ -689,7 +727,7 @@ void kv_io_read_soon(struct stream *stream);
 /* Draws the session's number. Returns 0 or KV_EIO. */
 KV_MUST_CHECK int kv_session_init(struct kv_client *c);
 
-/* Sees whether a new call may be sent again; it has its request. */
+/* Finds the slot of a new call, which has its request. */
 void kv_session_join(struct kv_call *call);
 
 /* Gives the call its number if it needs one. False: too many writes of its slot are
@@ -749,16 +787,17 @@ struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call);
  * there is none, it starts to connect to all nodes and returns NULL. */
 struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call);
 
+void kv_route_wake_all(struct kv_client *c);
 bool kv_route_is_connecting(const struct kv_client *c);
 
 /* How many of c->conns may be asked: all, or only the user's endpoints. */
 uint32_t kv_route_candidates_count(const struct kv_client *c);
 
+/* The i-th to be asked: the endpoints from the cursor on, then the others. */
+struct kv_conn *kv_route_candidate(const struct kv_client *c, uint32_t i);
+
 /* Is the connection open for calls? If not, it may be next time. */
 bool kv_route_reach(struct kv_conn *conn);
-
-/* The call needs a leader, and the map names none: its node may be in a minority. */
-bool kv_route_lacks_leader(struct kv_call *call);
 
 /* There is more than one connection to choose from. */
 bool kv_route_has_choice(const struct kv_client *c);

@@ -159,6 +159,11 @@ void kv_conn_end(struct kv_conn *conn)
 
 void kv_conn_settle(struct kv_conn *conn)
 {
+    /* A ping must not keep a silent connection open. */
+    if (conn->is_suspect && conn->calls_count == 1 && conn->ping != NULL &&
+        conn->ping->conn == conn && conn->state == CONN_OPEN) {
+        kv_call_cancel(conn->ping);
+    }
     if ((conn->is_suspect || conn->is_retired) && conn->calls_count == 0 &&
         conn->state == CONN_OPEN) {
         kv_client_log(conn->client, KV_LOG_DEBUG, "closing %s: %s", conn->name,
@@ -380,6 +385,7 @@ static void on_connect(uv_connect_t *request, int status)
         return;
     }
     conn->state = CONN_GREETING;
+    conn->greeted_at = kv_client_now(conn->client);
     timer_start(conn, conn->waits_ms); /* Each round trip has the whole time. */
     rc = kv_conn_listen(conn);
     if (rc != 0) {
@@ -547,14 +553,31 @@ const struct stream_ops kv_conn_stream_ops = {
     .on_closed = on_tcp_closed,
 };
 
+static void request_encode(struct kv_call *call, struct buf *out)
+{
+    struct rpc_request *q = &call->request;
+    uint64_t has = q->options.has;
+
+    if (call->check != RPC_UNKNOWN) {
+        struct rpc_request check;
+
+        rpc_request_init(&check, call->check, q->msgid);
+        rpc_request_encode(out, &check);
+        return;
+    }
+    if (call->conn->lacks_under && call->op != KV_OP_LOCK) {
+        q->options.has &= ~RPC_OPT(under);
+    }
+    rpc_request_encode(out, q);
+    q->options.has = has;
+}
+
 /* Gives the call a slot and appends its request. Returns 0 or the buffer's error. */
 static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *out)
 {
     struct rpc_request *q = &call->request;
     size_t mark = buf_mark(out);
     uint32_t slot;
-    bool omits_under = call->conn->lacks_under && call->op != KV_OP_LOCK &&
-                       (q->options.has & RPC_OPT_BIT(RPC_OPT_under)) != 0;
 
     KV_ASSERT(conn->slots_free_count > 0);
     slot = conn->slots_free[conn->slots_free_count - 1];
@@ -564,9 +587,8 @@ static int conn_encode(struct kv_conn *conn, struct kv_call *call, struct buf *o
     kv_session_stamp(call);
     kv_session_token(call);
     kv_cut_off_ask(call);
-    q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;
-    rpc_request_encode(out, q);
-    q->options.has ^= omits_under ? RPC_OPT_BIT(RPC_OPT_under) : 0;
+    call->check = call->is_repeatable ? RPC_UNKNOWN : kv_attempt_check(call);
+    request_encode(call, out);
     if (out->error != 0) {
         int error = out->error;
 
@@ -656,7 +678,7 @@ bool kv_conn_encode(struct kv_conn *conn)
         }
         call_link_remove(&call->link);
         call_link_append(&call->conn->sent, &call->link);
-        kv_call_sent(call);
+        kv_attempt_sent(call);
     }
     return out->len > 0 && (conn->tls == NULL || conn_seal(conn, buf_bytes(out)));
 }

@@ -94,6 +94,7 @@ void kv_conn_open_member(struct kv_conn *conn)
     conn->heard_at = kv_client_now(owner);
     conn->is_suspect = false;
     conn->is_local = socket->is_local;
+    conn->round_trip_ms = socket->round_trip_ms;
     hello.cluster_level = owner->cluster_level;
     if (owner->session.has_time) {
         hello.time_ms = conn->heard_at + owner->session.ahead_ms;
@@ -124,8 +125,9 @@ static bool conn_respond(struct kv_conn *conn, uint32_t msgid, struct kv_bytes m
     if (call == NULL) {
         return true; /* A late, duplicate or unsolicited response. */
     }
-    rc = rpc_reply_decode(&conn->client->io->decoder, message, call->request.method,
-                          &reply);
+    rc = rpc_reply_decode(
+        &conn->client->io->decoder, message,
+        call->check != RPC_UNKNOWN ? call->check : call->request.method, &reply);
     if (rc != 0) {
         kv_conn_break(conn, KV_EPROTO,
                       rc == KV_ENOMEM ? "out of memory for a response"
@@ -217,6 +219,10 @@ static void conn_parse(struct kv_conn *conn, struct kv_bytes bytes)
         int rc = scan_feed(&conn->scan, bytes.data, bytes.len, &used);
 
         if (rc == KV_EAGAIN) {
+            if (conn->in.len == 0) {
+                conn->in_first = conn->scan;
+                conn->in_began_at = conn->heard_at;
+            }
             (void)conn_keep(conn, bytes);
             return;
         }
@@ -301,6 +307,12 @@ void kv_conn_read(struct stream *stream, const uint8_t *data, ssize_t count)
     }
     conn->heard_at = kv_client_now(conn->client);
     conn->is_suspect = false;
+    /* A proxy nearby may accept the connection, and a login may hash a password. Only
+     * the first response shows the distance to the node. */
+    if (conn->greeted_at != 0) {
+        conn->round_trip_ms = (uint32_t)(conn->heard_at - conn->greeted_at);
+        conn->greeted_at = 0;
+    }
     if (conn->tls != NULL) {
         conn_read_sealed(conn, kv_bytes(data, (size_t)count));
     } else {

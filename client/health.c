@@ -14,6 +14,7 @@
 
 enum {
     RECONNECT_AFTER_MIN_MS = 1000, /* A short deadline must not break other calls. */
+    SLOW_MS = 50,                  /* Half of the shortest share of an attempt. */
     SERVING_MS = 1000, /* A node refuses only after a longer time without a quorum. */
 };
 
@@ -140,6 +141,23 @@ static void refusal_note(const struct kv_call *call, struct kv_bytes text)
     failure_note(call);
 }
 
+static void latency_note(const struct kv_call *call)
+{
+    struct kv_conn *conn = call->last;
+    uint64_t us = kv_client_now_us() - call->sent_us;
+    uint64_t ms = us / 1000;
+
+    if (is_sample(call)) {
+        kv_latency_add(&conn->health.latency, us);
+    }
+    conn->round_trip_ms = (uint32_t)KV_MIN(ms, (uint64_t)conn->round_trip_ms);
+    /* Fast responses must not hide that the node also works through a queue. */
+    if (ms >= SLOW_MS) {
+        conn->health.slow_sent_at = call->sent_at;
+        conn->health.slow_answered_at = call->sent_at + ms;
+    }
+}
+
 void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_health *h = &call->last->health;
@@ -147,6 +165,10 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
     if (reply->error == 0 && proves_service(call)) {
         h->served_at = KV_MAX(h->served_at, call->sent_at);
         h->failing_at = 0;
+    }
+    /* A hedge or probe is not timed, because its response may have waited unread. */
+    if (reply->error == 0 && !call->is_copy && call->request.options.wait_ms == 0) {
+        latency_note(call);
     }
     if (reply->error != 0 && kv_cut_off_is_refusal(reply)) {
         refusal_note(call, reply->error_detail);
@@ -164,15 +186,23 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
         return;
     }
     h->calls++;
-    /* A hedge or probe is not timed, because its response may have waited unread. */
-    if (reply->error == 0 && !call->is_copy) {
-        kv_latency_add(&h->latency, kv_client_now_us() - call->sent_us);
-    }
     if (reply->error == 0 && kv_health_may_clear(call, call->last)) {
         h->lacks_others = false;
         kv_breaker_success(&h->breaker);
     }
     kv_health_changed(call->last);
+}
+
+uint32_t kv_round_trip_ms(const struct kv_client *c)
+{
+    uint32_t ms = 0;
+
+    for (uint32_t i = 0; i < c->conns_count; i++) {
+        if (c->conns[i]->state == CONN_OPEN) {
+            ms = KV_MAX(ms, c->conns[i]->round_trip_ms);
+        }
+    }
+    return ms;
 }
 
 size_t kv_endpoints(const struct kv_client *c, struct kv_endpoint *out, size_t room)

@@ -1714,6 +1714,10 @@ struct kv_endpoint {
 KV_API size_t kv_endpoints(const struct kv_client *client, struct kv_endpoint *out,
                            size_t room);
 
+/* Returns the longest round trip among the open connections, or 0 if there is none.
+ * Each is measured while connecting, and lowered by any faster response. */
+KV_API uint32_t kv_round_trip_ms(const struct kv_client *client);
+
 /* Returns the epoch of the cluster map used for routing, or 0 if there is none yet. */
 KV_API uint64_t kv_map_epoch(const struct kv_client *client);
 

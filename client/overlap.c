@@ -17,7 +17,8 @@ bool kv_overlap_keep(struct kv_call *call)
     KV_ASSERT(call->phase == CALL_SENT);
     /* A node is expected to be silent during a wait, which the next sending ends. */
     if (call->hook != NULL || call->request.options.wait_ms != 0 ||
-        call->conn->is_spare || (earlier = kv_mem_zalloc(sizeof *earlier)) == NULL) {
+        call->check != RPC_UNKNOWN || call->conn->is_spare ||
+        (earlier = kv_mem_zalloc(sizeof *earlier)) == NULL) {
         return false;
     }
     *earlier = *call;
@@ -68,7 +69,7 @@ struct kv_conn *kv_overlap_spare(struct kv_conn *conn)
     struct kv_client *c = conn->client;
     struct kv_conn *spare = conn->spare;
 
-    if (spare == NULL && c->conns_count < CLIENT_CONNS_MAX) {
+    if (spare == NULL && !conn->is_spare && c->conns_count < CLIENT_CONNS_MAX) {
         spare = kv_conn_new(c, c->conns_count, conn->host,
                             (uint32_t)strtoul(conn->port, NULL, 10));
         if (spare == NULL) {
@@ -87,26 +88,30 @@ struct kv_conn *kv_overlap_spare(struct kv_conn *conn)
     return spare;
 }
 
-static bool is_asked(const struct kv_call *call, const struct kv_conn *conn)
+/* Returns a connection that the call has not left and can wait for, or NULL. */
+static struct kv_conn *unasked_find(const struct kv_call *call)
 {
-    const struct kv_call *e = call->earlier;
+    const struct kv_client *c = call->client;
 
-    while (e != NULL && e->conn != conn) {
-        e = e->earlier;
+    for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
+        struct kv_conn *conn = kv_route_candidate(c, i);
+
+        if (!kv_call_has_left(call, conn) && conn != call->avoid &&
+            conn->failures == 0 && !conn->is_suspect && !conn->is_retired &&
+            (conn->is_endpoint || conn->state == CONN_OPEN)) {
+            return conn;
+        }
     }
-    return e != NULL;
+    return NULL;
 }
 
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked)
 {
-    const struct kv_client *c = call->client;
+    if (picked != NULL && call->moves > 0 && kv_call_has_left(call, picked)) {
+        struct kv_conn *other = unasked_find(call);
 
-    for (uint32_t i = 0; i < c->endpoints_count && is_asked(call, picked); i++) {
-        struct kv_conn *conn = c->conns[(c->cursor + i) % c->endpoints_count];
-
-        if (!is_asked(call, conn) && conn != call->avoid && conn->failures == 0 &&
-            !conn->is_suspect) {
-            return conn;
+        if (other != NULL) {
+            return other;
         }
     }
     for (const struct kv_call *e = call->earlier; e != NULL; e = e->earlier) {

@@ -23,8 +23,7 @@ bool kv_retry_may(const struct kv_call *call, int error)
     const struct kv_client *c = call->client;
     const struct kv_options *o = &c->options;
 
-    /* A watch id is valid on one connection only; elsewhere it names another watch. */
-    if (call->request.method == RPC_KV_UNWATCH || call->is_copy) {
+    if (rpc_method_repeat(call->request.method) == RPC_REPEAT_LOCAL || call->is_copy) {
         return false;
     }
     if (o->retries >= 0 && call->failures > (uint32_t)o->retries) {
@@ -47,11 +46,10 @@ bool kv_retry_may(const struct kv_call *call, int error)
     case KV_ECLOSED: /* A write gets here only if unsent or safe to repeat. */
         return true;
     case KV_ETIMEOUT:
-        return call->deadline_ms > CALL_SERVER_MS_MAX &&
-               call->deadline_at > kv_client_now(c) + CALL_SERVER_SLACK_MS_MAX;
+        return call->deadline_ms > CALL_SERVER_MS_MAX;
     case KV_EPROTO:
     case KV_EUNKNOWN:
-        return !call->is_write || call->is_repeatable;
+        return call->is_repeatable || call->check != RPC_UNKNOWN;
     default:
         return false;
     }

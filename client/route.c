@@ -363,21 +363,12 @@ static struct kv_conn *leader_conn(struct kv_client *c, struct kv_call *call)
     return node == UINT32_MAX ? NULL : r->conns[node];
 }
 
-bool kv_route_lacks_leader(struct kv_call *call)
-{
-    return call->client->route.map != NULL && call->client->endpoints_count > 1 &&
-           has_one_key(call) && call->request.options.wait_ms == 0 &&
-           call->request.options.level == RPC_LINEARIZABLE &&
-           leader_conn(call->client, call) == NULL;
-}
-
 uint32_t kv_route_candidates_count(const struct kv_client *c)
 {
     return c->options.routing == KV_ROUTE_LEADER ? c->conns_count : c->endpoints_count;
 }
 
-/* The i-th to be asked: the endpoints from the cursor on, then the others. */
-static struct kv_conn *candidate(const struct kv_client *c, uint32_t i)
+struct kv_conn *kv_route_candidate(const struct kv_client *c, uint32_t i)
 {
     return i < c->endpoints_count ? c->conns[(c->cursor + i) % c->endpoints_count]
                                   : c->conns[i];
@@ -442,7 +433,7 @@ static struct kv_conn *pick(struct kv_client *c, struct kv_call *call, uint64_t 
         kv_conn_wake(conn); /* Meanwhile another node forwards. */
     }
     for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
-        conn = candidate(c, i);
+        conn = kv_route_candidate(c, i);
         if (conn->is_retired) {
             continue;
         }
@@ -483,7 +474,7 @@ static struct kv_conn *steer(struct kv_client *c, const struct kv_call *call,
                              struct kv_conn *best)
 {
     for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
-        struct kv_conn *conn = candidate(c, i);
+        struct kv_conn *conn = kv_route_candidate(c, i);
 
         if (conn != call->avoid && conn != call->conn &&
             (best == NULL ||
@@ -502,6 +493,13 @@ struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call)
     return conn != NULL && conn->health.breaker.state == BREAKER_CLOSED ? conn : NULL;
 }
 
+void kv_route_wake_all(struct kv_client *c)
+{
+    for (uint32_t i = 0; i < kv_route_candidates_count(c); i++) {
+        (void)kv_route_reach(c->conns[i]);
+    }
+}
+
 struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call)
 {
     struct kv_conn *best = leader_conn(c, call);
@@ -511,7 +509,7 @@ struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call)
         best = NULL;
     }
     for (uint32_t i = 0; i < count; i++) {
-        struct kv_conn *conn = candidate(c, i);
+        struct kv_conn *conn = kv_route_candidate(c, i);
 
         if (conn->state == CONN_OPEN && !kv_call_has_left(call, conn) &&
             (best == NULL ||
@@ -520,8 +518,8 @@ struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call)
             best = conn;
         }
     }
-    for (uint32_t i = 0; best == NULL && i < count; i++) {
-        (void)kv_route_reach(c->conns[i]);
+    if (best == NULL) {
+        kv_route_wake_all(c);
     }
     return best;
 }
@@ -599,7 +597,7 @@ static void ring_outdate(struct call_link *ring, const struct map *map, uint32_t
         if (has_one_key(call) && call->request.method != RPC_KV_WATCH &&
             call->request.options.level == RPC_LINEARIZABLE &&
             map_group_for_key(map, call->request.key) == group) {
-            kv_call_outdated(call);
+            kv_attempt_outdated(call);
         }
     }
 }

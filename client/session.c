@@ -10,6 +10,7 @@
  */
 #include "client/client.h"
 
+#include "client/failover.h"
 #include "rpc/error_detail.h"
 #include "rpc/feature_level.h"
 #include "rpc/slot.h"
@@ -69,29 +70,26 @@ int kv_session_init(struct kv_client *c)
 
 /* ---- a write's way ---- */
 
-void kv_session_join(struct kv_call *call)
+/* The server knows the write again by its session or its idempotency key. */
+static bool is_deduplicated(const struct kv_call *call)
 {
-    if (!call->is_write || !rpc_method_is_once(call->request.method)) {
-        /* A token ends once. Other lock requests depend on the owner's later ones. */
-        call->is_repeatable =
-            call->op == KV_OP_LOCK_RELEASE && call->request.token != 0;
-        return;
-    }
-    if ((call->request.options.has & RPC_OPT_BIT(RPC_OPT_idem)) != 0) {
-        call->is_repeatable = true;
-        return;
-    }
-    call->is_repeatable = call->client->session.id != 0;
-    call->slot = call->request.method == RPC_KV_DELRANGE
-                     ? (uint16_t)SESSION_DELRANGES
-                     : (uint16_t)slot_of(call->request.key);
+    return call->is_write && call->is_repeatable &&
+           rpc_method_is_once(call->request.method);
 }
 
 /* Its number comes from the session, not from the user's idempotency key. */
 static bool is_numbered(const struct kv_call *call)
 {
-    return call->is_repeatable && rpc_method_is_once(call->request.method) &&
-           (call->request.options.has & RPC_OPT_BIT(RPC_OPT_idem)) == 0;
+    return is_deduplicated(call) && (call->request.options.has & RPC_OPT(idem)) == 0;
+}
+
+void kv_session_join(struct kv_call *call)
+{
+    if (is_numbered(call)) {
+        call->slot = call->request.method == RPC_KV_DELRANGE
+                         ? (uint16_t)SESSION_DELRANGES
+                         : (uint16_t)slot_of(call->request.key);
+    }
 }
 
 bool kv_session_admit(struct kv_call *call)
@@ -134,7 +132,7 @@ static void attempt_set(struct kv_call *call, uint64_t attempt)
 {
     call->request.options.attempt = attempt;
     call->request.options.has |= RPC_OPT_BIT(RPC_OPT_attempt);
-    call->is_repeatable = call->op == KV_OP_LOCK_RELEASE;
+    call->is_repeatable = kv_failover_may_repeat(&call->request, false);
 }
 
 void kv_session_attempt_set(struct kv_call *call, uint64_t attempt)
@@ -204,7 +202,7 @@ void kv_session_stamp(struct kv_call *call)
         }
         return;
     }
-    if (!call->is_repeatable) {
+    if (!call->is_write || !call->is_repeatable) {
         return;
     }
     if (call->stamp_ms == 0) {
@@ -277,8 +275,8 @@ bool kv_session_restamp(struct kv_call *call, const struct rpc_reply *reply)
     if (detail.cause >= RPC_CAUSE_ATTEMPT_SUPERSEDED) {
         return attempt_restamp(call, detail);
     }
-    if (!rpc_cause_is_stamp(detail.cause) || !call->is_repeatable || call->is_unknown ||
-        call->earlier != NULL || !may_restamp(call, time_ms) ||
+    if (!rpc_cause_is_stamp(detail.cause) || !is_deduplicated(call) ||
+        call->is_unknown || call->earlier != NULL || !may_restamp(call, time_ms) ||
         c->options.retries == 0 || time_ms == 0 || time_ms > SESSION_TIME_MS_MAX) {
         return false;
     }

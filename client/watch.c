@@ -22,9 +22,9 @@
 enum {
     WATCH_RETRY_FIRST_MS = 20, /* Doubles with each failure in a row, */
     WATCH_RETRY_MAX_MS = 1000, /* up to this; then jitter over all of it. */
-    WATCH_ASK_MS = 3000,       /* For one kv.watch. */
+    WATCH_ASK_MS = 3000,       /* For one request, */
+    WATCH_ASK_TRIPS = 4,       /* plus the round trips to connect, log in and ask. */
     WATCH_SILENT_MS = 2000,    /* Then a connection with watches is asked for a sign. */
-    WATCH_PING_MS = 3000,      /* And given up after that. */
     WATCH_QUIET = 2,           /* Failures in a row that the user is not told of. */
     WATCH_QUIET_MOVING = 8,    /* The same for a part that may wait for a handoff. */
 };
@@ -105,6 +105,11 @@ int kv_watch_pos(struct kv_watch *w, struct kv_bytes pos)
 }
 
 /* ---- beginning, again and again ---- */
+
+uint32_t kv_watch_ask_ms(const struct kv_client *c)
+{
+    return WATCH_ASK_MS + WATCH_ASK_TRIPS * kv_round_trip_ms(c);
+}
 
 void kv_watch_wait(struct kv_watch *w)
 {
@@ -212,7 +217,7 @@ static void watch_ask(struct kv_watch *w)
     spec.request.key = w->options.key;
     spec.request.value = w->options.end;
     spec.request.expected = pos_of(is_part_with_layout(w) ? w->joint : w);
-    spec.request.deadline_ms = WATCH_ASK_MS;
+    spec.request.deadline_ms = kv_watch_ask_ms(c);
     spec.conn = w->prefer != NULL ? w->prefer : conn_other(w);
     w->prefer = NULL;
     if (w->refused_count > 0 && kv_watch_keepers(w, &spec.conn, names) == 0) {
@@ -552,7 +557,7 @@ static uint64_t conns_look(struct kv_client *c, uint64_t now)
             continue;
         }
         w->conn->asked_at = now;
-        spec.request.deadline_ms = WATCH_PING_MS;
+        spec.request.deadline_ms = kv_watch_ask_ms(c);
         if (kv_call_begin(c, &spec, &call) != 0) {
             w->conn->asked_at = 0;
         }

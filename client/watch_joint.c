@@ -15,8 +15,7 @@
 #include "rpc/map.h"
 
 enum {
-    JOINT_ASK_MS = 3000, /* For the map. */
-    JOINT_META = 0,      /* The group that holds no keys. */
+    JOINT_META = 0, /* The group that holds no keys. */
 };
 
 /* ---- telling the user ---- */
@@ -264,7 +263,7 @@ void kv_watch_joint_ask(struct kv_watch *w)
     struct kv_call_spec spec = {.method = RPC_CLUSTER_MAP, .hook = on_map, .ctx = w};
     struct kv_call *call;
 
-    spec.request.deadline_ms = JOINT_ASK_MS;
+    spec.request.deadline_ms = kv_watch_ask_ms(w->client);
     spec.conn = w->map_from;
     w->map_from = NULL;
     w->state = WATCH_ASKING;

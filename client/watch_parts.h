@@ -68,6 +68,8 @@ KV_MUST_CHECK int kv_watch_new(struct kv_client *c,
                                struct kv_watch **out);
 void kv_watch_free(struct kv_watch *w);
 void kv_watch_unlink(struct kv_watch *w);
+/* The deadline of each request that a watch makes. */
+uint32_t kv_watch_ask_ms(const struct kv_client *c);
 /* It is asked for, at once or after its failures. */
 void kv_watch_wait(struct kv_watch *w);
 /* It cannot go on: the user is told last of all. */

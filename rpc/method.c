@@ -13,6 +13,8 @@ enum {
     TELLS = 8,                /* rpc_method_tells_values() */
     MAP = 16 | WRITE | FREES, /* rpc_method_changes_map() */
     TTL = 32,                 /* rpc_method_tells_ttl() */
+    IDEMPOTENT = 64 | WRITE,  /* A second copy finds the effect of the first. */
+    LOCAL = 128, /* Its parameters mean something else on another connection. */
 };
 
 /* ---- checks that the columns of a row agree ---- */
@@ -176,6 +178,21 @@ bool rpc_method_reads_keys(enum rpc_method method)
 bool rpc_method_is_once(enum rpc_method method)
 {
     return method_is(method, ONCE);
+}
+
+enum rpc_repeat rpc_method_repeat(enum rpc_method method)
+{
+    if (method_is(method, LOCAL)) {
+        return RPC_REPEAT_LOCAL;
+    }
+    if (!method_is(method, WRITE) || method_is(method, IDEMPOTENT)) {
+        return RPC_REPEAT_ALWAYS;
+    }
+    if (method_is(method, ONCE)) {
+        return RPC_REPEAT_DEDUPLICATED;
+    }
+    return rpc_method_takes(method, RPC_OPT(attempt)) ? RPC_REPEAT_TARGETED
+                                                      : RPC_REPEAT_NEVER;
 }
 
 bool rpc_method_frees_space(enum rpc_method method)

@@ -60,6 +60,15 @@ enum rpc_needs {
     RPC_NEEDS_ADMIN = USER_ADMIN,
 };
 
+/* Whether a request may be sent again although it may have been executed. */
+enum rpc_repeat {
+    RPC_REPEAT_NEVER,        /* Only after "not applied". */
+    RPC_REPEAT_ALWAYS,       /* A read, or an idempotent write. */
+    RPC_REPEAT_DEDUPLICATED, /* With the option session or idem. */
+    RPC_REPEAT_TARGETED,     /* With a token or attempt, so it ends no later claim. */
+    RPC_REPEAT_LOCAL, /* Not even after "not applied": it is for one connection. */
+};
+
 /* Who answers a method. */
 enum rpc_kind {
     RPC_KIND_NODE,  /* Any node, by itself. */
@@ -132,7 +141,8 @@ bool rpc_method_takes(enum rpc_method method, uint64_t options);
 bool rpc_method_tells_ttl(enum rpc_method method);
 /* A read of keys: it has a level, and a follower may answer it. */
 bool rpc_method_reads_keys(enum rpc_method method);
-/* May change state: never sent twice. */
+enum rpc_repeat rpc_method_repeat(enum rpc_method method);
+/* May change state. */
 bool rpc_method_is_write(enum rpc_method method);
 /* A write that is done once, however often it comes, by its session or idem. */
 bool rpc_method_is_once(enum rpc_method method);

@@ -297,7 +297,8 @@
 /* X(id, wire name, kind, flags, claims, levels,
  *   options, needs, since, result, parameters...)
  *   kind        enum rpc_kind: who executes the method
- *   flags       0, or TTL, WRITE, ONCE, FREES, TELLS and MAP (rpc/method.c)
+ *   flags       0, or TTL, WRITE, ONCE, IDEMPOTENT, FREES, TELLS, MAP and LOCAL
+ *               (rpc/method.c)
  *   claims      enum rpc_claims: the keys that it reads or writes
  *   levels      the set RPC_SERVES_* above
  *   options     the set RPC_TAKES_* above
@@ -330,7 +331,7 @@
       APPEND, WRITE, LEVEL_PATTERNS, add, P(KEY, prefix), P(VALUE, value))             \
     X(RPC_KV_WATCH, "kv.watch", WATCH, 0, NONE, NONE,                                  \
       WATCH, WATCH, 0, watch, P(WATCHED, key))                                         \
-    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, 0, NONE, NONE,                               \
+    X(RPC_KV_UNWATCH, "kv.unwatch", NODE, LOCAL, NONE, NONE,                           \
       NODE, LOGIN, 0, unwatch, P(WATCH, watch))                                        \
     X(RPC_SESSION_OPEN, "session.open", NODE, 0, NONE, NONE,                           \
       NODE, LOGIN, 0, open, NONE)                                                      \
@@ -338,7 +339,7 @@
       NODE, LOGIN, 0, session, P(SESSION, session))                                    \
     X(RPC_SESSION_CLOSE, "session.close", NODE, 0, NONE, NONE,                         \
       NODE, LOGIN, 0, close, P(SESSION, session))                                      \
-    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, WRITE, LOCK, NONE,                       \
+    X(RPC_LOCK_ACQUIRE, "lock.acquire", LOCK, IDEMPOTENT, LOCK, NONE,                  \
       ACQUIRE, LOCK, 0, acquire, P(NAME, name))                                        \
     X(RPC_LOCK_KEEPALIVE, "lock.keepalive", LOCK, 0, LOCK, LINEAR,                     \
       ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
@@ -346,7 +347,7 @@
       RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_LOCK_INFO, "lock.info", LOCK, 0, LOCK, LINEAR,                               \
       INFO, LOCK, 0, info, P(NAME, name))                                              \
-    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, WRITE, LOCK, NONE,                         \
+    X(RPC_SEM_ACQUIRE, "sem.acquire", LOCK, IDEMPOTENT, LOCK, NONE,                    \
       ACQUIRE, LOCK, 0, acquire, P(NAME, name), P(PERMITS, permits))                   \
     X(RPC_SEM_KEEPALIVE, "sem.keepalive", LOCK, 0, LOCK, LINEAR,                       \
       ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
@@ -354,7 +355,7 @@
       RELEASE, LOCK, 0, release, P(NAME, name), P(TOKEN, token))                       \
     X(RPC_SEM_INFO, "sem.info", LOCK, 0, LOCK, LINEAR,                                 \
       INFO, LOCK, 0, info, P(NAME, name))                                              \
-    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, WRITE, LOCK, NONE,             \
+    X(RPC_ELECTION_CAMPAIGN, "election.campaign", LOCK, IDEMPOTENT, LOCK, NONE,        \
       CAMPAIGN, LOCK, 0, acquire, P(NAME, name), P(TEXT, value))                       \
     X(RPC_ELECTION_KEEPALIVE, "election.keepalive", LOCK, 0, LOCK, LINEAR,             \
       ANY, LOCK, 0, keepalive, P(NAME, name), P(TOKEN, token))                         \
@@ -436,11 +437,11 @@
       MOMENT, ADMIN, LEVEL_CROSS, get, P(COUNT, hold_ms))                              \
     X(RPC_MOMENT_HOLD, "moment.hold", GROUP, 0, NONE, LINEAR,                          \
       ANY, NODE, 0, get, P(VALUE, body))                                               \
-    X(RPC_TXN_PREPARE, "txn.prepare", PART, WRITE, TXN, NONE,                          \
+    X(RPC_TXN_PREPARE, "txn.prepare", PART, IDEMPOTENT, TXN, NONE,                     \
       PREPARE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                  \
     X(RPC_TXN_DECIDE, "txn.decide", PART, ONCE, TXN, NONE,                             \
       WRITE, NODE, LEVEL_CROSS, vote, P(RUN, body))                                    \
-    X(RPC_TXN_END, "txn.end", PART, WRITE | FREES, TXN, NONE,                          \
+    X(RPC_TXN_END, "txn.end", PART, IDEMPOTENT | FREES, TXN, NONE,                     \
       END, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
     X(RPC_TXN_ASK, "txn.ask", PART, 0, TXN, LINEAR,                                    \
       ANY, NODE, LEVEL_CROSS, vote, P(RUN, body))                                      \
@@ -454,9 +455,9 @@
       CHANGE, ADMIN, 0, change, P(VALUE, ids), P(COUNT, last))                         \
     X(RPC_CLUSTER_CANCEL_GROUPS, "cluster.cancel_groups", GROUP, MAP, NONE, NONE,      \
       CHANGE, ADMIN, 0, change, NONE)                                                  \
-    X(RPC_MOVE_STEP, "move.step", GROUP, WRITE, NONE, NONE,                            \
+    X(RPC_MOVE_STEP, "move.step", GROUP, IDEMPOTENT, NONE, NONE,                       \
       ANY, NODE, 0, get, P(RUN, body))                                                 \
-    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP, NONE, NONE,                          \
+    X(RPC_MOVE_REPORT, "move.report", GROUP, MAP | IDEMPOTENT, NONE, NONE,             \
       ANY, NODE, 0, change, P(RUN, body))                                              \
     X(RPC_CLUSTER_POINT, "cluster.point", NODE, 0, NONE, NONE,                         \
       NODE, ADMIN, LEVEL_PROGRESS, change, P(TOKEN, ms), P(COUNT, every_ms))

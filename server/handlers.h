@@ -34,9 +34,6 @@ enum handler_flag {
     /* Urgent at any size, because queued requests may be waiting for it. At most one is
      * in flight in the cluster. */
     HANDLER_UNBLOCKS = 2,
-    /* A write that the router may resend after an unknown outcome, because a repetition
-     * finds the effect of the first copy. */
-    HANDLER_IDEMPOTENT = 4,
     /* Of RPC_KIND_GROUP, but may be addressed to a data group instead of meta. */
     HANDLER_ANY_GROUP = 8,
     /* It waits in the router for the first cluster map, even if it needs a feature
@@ -76,11 +73,11 @@ enum handler_flag {
     X(RPC_KV_WATCH, 0, watch_submit, NULL, NULL, NULL)                                 \
     X(RPC_KV_UNWATCH, URGENT, watch_end_submit, NULL, NULL, NULL)                      \
     /* Locks, semaphores and elections */                                              \
-    X(RPC_LOCK_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                  \
+    X(RPC_LOCK_ACQUIRE, AWAITS_MAP, waiting_lock_submit,                               \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
-    X(RPC_SEM_ACQUIRE, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,                   \
+    X(RPC_SEM_ACQUIRE, AWAITS_MAP, waiting_lock_submit,                                \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
-    X(RPC_ELECTION_CAMPAIGN, IDEMPOTENT | AWAITS_MAP, waiting_lock_submit,             \
+    X(RPC_ELECTION_CAMPAIGN, AWAITS_MAP, waiting_lock_submit,                          \
       group_lock_request, group_lock_repeat_serve, group_lock_command)                 \
     X(RPC_LOCK_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)   \
     X(RPC_SEM_KEEPALIVE, URGENT, waiting_lock_submit, NULL, group_lock_serve, NULL)    \
@@ -151,9 +148,9 @@ enum handler_flag {
       group_write_map_request, NULL, group_command_map)                                \
     X(RPC_CLUSTER_CANCEL_GROUPS, URGENT, router_submit,                                \
       group_write_map_request, NULL, group_command_map)                                \
-    X(RPC_MOVE_REPORT, URGENT | IDEMPOTENT, router_submit,                             \
+    X(RPC_MOVE_REPORT, URGENT, router_submit,                                          \
       group_write_map_request, NULL, group_command_map)                                \
-    X(RPC_MOVE_STEP, UNBLOCKS | IDEMPOTENT | ANY_GROUP, router_submit,                 \
+    X(RPC_MOVE_STEP, UNBLOCKS | ANY_GROUP, router_submit,                              \
       NULL, NULL, NULL)                                                                \
     /* Users, the audit log and backups */                                             \
     X(RPC_USER_SET, URGENT | AWAITS_MAP | ADDS_BY, router_submit,                      \
@@ -167,10 +164,10 @@ enum handler_flag {
     X(RPC_MOMENT_HOLD, URGENT | ANY_GROUP, router_submit,                              \
       NULL, group_barrier_serve, NULL)                                                 \
     /* Parts of transactions. Others may wait for the keys that an end unlocks. */     \
-    X(RPC_TXN_PREPARE, IDEMPOTENT, router_submit,                                      \
+    X(RPC_TXN_PREPARE, 0, router_submit,                                               \
       group_txn_request, NULL, group_txn_command)                                      \
     X(RPC_TXN_DECIDE, 0, router_submit, group_txn_request, NULL, group_txn_command)    \
-    X(RPC_TXN_END, URGENT | IDEMPOTENT, router_submit,                                 \
+    X(RPC_TXN_END, URGENT, router_submit,                                              \
       group_txn_request, NULL, group_txn_command)                                      \
     X(RPC_TXN_ASK, URGENT, router_submit, group_txn_request, group_txn_serve, NULL)    \
     X(RPC_TXN_READ, 0, router_submit, group_txn_request, group_txn_serve, NULL)

@@ -602,7 +602,7 @@ static void forward_again(struct node *n, struct request *req, uint32_t hint)
  * a part of a transaction its vote or its end; a step of a move its effect. */
 static bool may_repeat(const struct request *req)
 {
-    return !req->is_write || handler_is(req->rpc.method, HANDLER_IDEMPOTENT) ||
+    return !req->is_write || rpc_method_repeat(req->rpc.method) == RPC_REPEAT_ALWAYS ||
            req->may_resend ||
            (req->origin == REQ_FROM_REDIS && req->rpc.options.session != 0);
 }

@@ -128,37 +128,27 @@ static void many_calls_keep_their_own_deadlines(void **state)
 
 /* ---- leaving a node ---- */
 
-static void read_fails_over_once_after_a_third_of_its_deadline(void **state)
+static void read_fails_over_after_each_third_of_its_deadline(void **state)
 {
     static const struct {
         uint32_t deadline_ms, after_ms;
         const char *end;
     } rows[] = {
-        {9000, 3000, SILENT(9000, NODE2)},
-        {303, 101, SILENT(303, NODE2)},
-        {250, 100, SILENT(250, NODE2)},
+        {9000, 3000, SILENT(9000, NODE3)},
+        {303, 101, SILENT(303, NODE3)},
+        {250, 100, SILENT(250, NODE3)},
     };
 
     (void)state;
     for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
-        client_make(TWO, rows[i].deadline_ms);
+        client_make(ALL, rows[i].deadline_ms);
         get();
         EXPECT(GET(1));
         AFTER(rows[i].after_ms, GET(2));
-        AFTER(rows[i].deadline_ms - rows[i].after_ms, rows[i].end);
+        AFTER(rows[i].after_ms, GET(3));
+        AFTER(rows[i].deadline_ms - 2 * rows[i].after_ms, rows[i].end);
         assert_null(fx.nodes[1].tcp);
     }
-}
-
-static void a_get_reaches_the_third_node(void **state)
-{
-    (void)state;
-    client_make(ALL, 900);
-    get();
-    EXPECT(GET(1));
-    AFTER(300, GET(2));
-    AFTER(300, GET(3));
-    AFTER(300, SILENT(900, NODE3));
 }
 
 static void the_next_call_avoids_two_silent_nodes(void **state)
@@ -166,11 +156,10 @@ static void the_next_call_avoids_two_silent_nodes(void **state)
     (void)state;
     client_make(ALL, 900);
     fx_start("count", kv_count(kv_str("a"), kv_str("b")));
-    fx_advance(2000);
-    EXPECT("1< kv.count to b\n"
-           "2< kv.count to b\n"
-           "count: TIMEOUT \"kv.count \"a\": TIMEOUT: no response within the "
-           "deadline of 900 ms (" NODE2 ")\"\n");
+    fx_advance(600);
+    fx_reply_error(3, KV_EBADREQUEST, "no");
+    EXPECT("1< kv.count to b\n2< kv.count to b\n3< kv.count to b\n"
+           "count: BAD_REQUEST \"kv.count \"a\": BAD_REQUEST: no (" NODE3 ")\"\n");
     get();
     EXPECT(GET(3));
 }
@@ -368,10 +357,14 @@ static void keeps_a_balancer_whose_node_serves_other_calls(void **state)
     EXPECT(PUT(3));
     fx_reply_put(3);
     fx_clear_trace();
-    AFTER(5999, SILENT(6000, NODE3));
+    fx.second_node = 4;
+    AFTER(1999, "3< cluster.map\n" GET(4));
+    fx.traces_sockets = true;
+    fx_reply_get(4, NULL, 0);
+    EXPECT("get: OK\n4 closed\n");
 }
 
-static void live_node_keeps_reads_but_not_writes(void **state)
+static void calls_leave_a_node_that_talks_but_does_not_answer(void **state)
 {
     (void)state;
     client_make(TWO, 9002);
@@ -381,10 +374,12 @@ static void live_node_keeps_reads_but_not_writes(void **state)
     EXPECT(GET(1) PUT(1));
     fx_advance(1);
     send_heartbeat(1);
-    AFTER(2999, PUT(2));
+    AFTER(2999, GET(2) PUT(2));
     fx_advance(1);
     send_heartbeat(2);
-    AFTER(2999, PUT(1));
+    fx_advance(2999);
+    assert_int_equal(fx.nodes[1].pending_count, 4);
+    fx_clear_trace();
     fx_advance(3001);
     EXPECT("");
     fx_reply_get(1, NULL, 0);
@@ -826,8 +821,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(server_deadline_is_5_percent_or_100_ms_earlier),
         WITH_FAKE_UV(only_silence_until_the_deadline_closes_a_connection),
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
-        WITH_FAKE_UV(read_fails_over_once_after_a_third_of_its_deadline),
-        WITH_FAKE_UV(a_get_reaches_the_third_node),
+        WITH_FAKE_UV(read_fails_over_after_each_third_of_its_deadline),
         WITH_FAKE_UV(the_next_call_avoids_two_silent_nodes),
         WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
         WITH_FAKE_UV(a_duplicate_without_values_waits_for_the_original),
@@ -836,7 +830,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_short_call_takes_the_first_connection),
         WITH_FAKE_UV(reconnects_to_a_balancer_whose_node_serves_nothing),
         WITH_FAKE_UV(keeps_a_balancer_whose_node_serves_other_calls),
-        WITH_FAKE_UV(live_node_keeps_reads_but_not_writes),
+        WITH_FAKE_UV(calls_leave_a_node_that_talks_but_does_not_answer),
         WITH_FAKE_UV(reconnects_to_the_only_node_after_an_idle_second),
         WITH_FAKE_UV(unsent_requests_fail_over_too),
         WITH_FAKE_UV(unsent_requests_leave_a_silent_node_by_themselves),

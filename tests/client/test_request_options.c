@@ -421,6 +421,10 @@ static void options_have_the_defaults_that_the_header_names(void **state)
     fx.nodes[1].connect_result = FX_HANGS;
     fx_start("get", kv_get(kv_str("k")));
     fx_advance(999);
+    assert_int_equal(fx.client->conns[0]->failures, 0);
+    fx_advance(1);
+    assert_int_equal(fx.client->conns[0]->failures, 1);
+    fx_advance(999); /* The attempt continues, in case the network is slow. */
     assert_non_null(fx.nodes[1].tcp);
     fx_advance(1);
     assert_null(fx.nodes[1].tcp);

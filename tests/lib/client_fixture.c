@@ -494,6 +494,9 @@ void fx_reply_map(uint32_t node, uint32_t nodes_count, const char *groups)
         assert_int_equal(map_derive_slots(map, &scratch), 0);
         arena_close(&scratch);
     }
+    if (fx.is_leaderless) {
+        memset(leaders, 0, sizeof leaders);
+    }
     rpc_reply_map(&fx.out, msgid, &at, map, leaders);
     kv_mem_free(map);
     fx.depth--;
