@@ -97,6 +97,9 @@ static const char *finish(const struct call *call)
     switch (r->op) {
     case KV_OP_GET:
         return r->found ? ANSWER("%.*s", VIEW(r->value)) : "none";
+    case KV_OP_RANGE:
+        return ANSWER("%zu %.*s %.*s", r->items_count, VIEW(r->items[0].key),
+                      VIEW(r->items[r->items_count - 1].key));
     case KV_OP_INCR:
         return ANSWER("%lld", (long long)r->number);
     case KV_OP_TXN:
@@ -199,6 +202,49 @@ static const char *pop(const char *key)
     struct kv_txn txn = {NULL, ops, NULL, 0, 2, 0};
 
     return submit(kv_transact(&txn), NULL);
+}
+
+static const char *put_size(const char **a)
+{
+    size_t size = strtoul(a[1], NULL, 10);
+    char *value = calloc(size + 1, 1);
+
+    memset(value, 'x', size);
+    return submit(kv_put(kv_str(a[0]), kv_str(value)), NULL);
+}
+
+static const char *value_size(const char *key)
+{
+    const struct kv_result *r = kv_wait(g.client, kv_get(kv_str(key)));
+
+    return r->error != 0 ? describe_error(r) : ANSWER("%zu", r->value.len);
+}
+
+/* The prefix must have a key. */
+static const char *range(const char *prefix)
+{
+    char end[LINE_BYTES];
+
+    (void)snprintf(end, sizeof end, "%s\xff", prefix);
+    return submit(kv_range(kv_str(prefix), kv_str(end)), NULL);
+}
+
+static void on_flood(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    (void)client;
+    (void)r;
+    (void)ctx;
+}
+
+/* Starts gets, and ignores their results. */
+static const char *flood(const char **a)
+{
+    for (size_t i = 0; i < strtoul(a[1], NULL, 10); i++) {
+        if (kv_start(g.client, kv_get(kv_str(a[0])), on_flood, NULL) != 0) {
+            return kv_last_error(g.client);
+        }
+    }
+    return "ok";
 }
 
 static void on_burst(struct kv_client *client, const struct kv_result *r, void *ctx)
@@ -347,6 +393,18 @@ static const char *execute(const char *command, const char **a)
     }
     if (is(command, "incr")) {
         return submit(kv_incr(kv_str(a[0]), strtoll(a[1], NULL, 10)), NULL);
+    }
+    if (is(command, "put-size")) {
+        return put_size(a);
+    }
+    if (is(command, "size")) {
+        return value_size(a[0]);
+    }
+    if (is(command, "range")) {
+        return range(a[0]);
+    }
+    if (is(command, "flood")) {
+        return flood(a);
     }
     if (is(command, "burst")) {
         return burst(a);

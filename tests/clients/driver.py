@@ -143,6 +143,12 @@ class Driver:
     def put_big(self, key):
         self.kv.put(key, "x" * (2**20 + 1))
 
+    def put_size(self, key, size):
+        self.kv.put(key, "x" * int(size))
+
+    def size(self, key):
+        return words(len(self.kv.get(key)))
+
     def put_leased(self, lease, key, value):
         self.kv.txn(then=[op.put(key, value, lease=self.held[lease])])
 
@@ -211,6 +217,12 @@ class Driver:
         else:
             for future in [background(lambda: self.kv.incr(key)) for _ in range(int(count))]:
                 future.result()
+
+    def flood(self, key, count):
+        """Starts gets, and ignores their results."""
+        kv = self.kv
+        for _ in range(int(count)):
+            background(lambda: kv.get(key))
 
     def snapshot(self, prefix):
         return words(len(self.kv.snapshot(prefix).items))

@@ -20,9 +20,13 @@ $NODE_PORTS. The pairs run concurrently. These lines are then also possible:
     ! SHELL ~> ok       is repeated until it succeeds
     N* LINE ;; LINE     runs these lines N times
     NAME: LINE          for this client only; -NAME: for the others
+    limit SECONDS       the driver must answer each later command within this time
+    long: LINE          not with --sample
+    long                as the first line: the whole row is not run with --sample
 
 $A, $B and $C are the proxy's links, $ALL lists them, $BALANCER is its load balancer, and $PORT
-their port. $DIR is an empty directory, $PID the driver, and $LOG its standard error.
+their port. After `% nodes` with as many ports, $FIVE and $SIX list five and six links.
+$DIR is an empty directory, $PID the driver, and $LOG its standard error.
 $LONG has 600 characters.
 
 --sample runs each row with one of the clients. --dns serves names on 127.0.0.1:53; without it,
@@ -55,22 +59,26 @@ class Driver:
         self.name, self.prefix, self.proxy = name, prefix, proxy
         self.process = subprocess.Popen(command, shell=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
         self.env = {**os.environ, "PID": str(self.process.pid)}
+        self.limit = HANG_SECONDS
 
     def answer(self, command):
-        """Returns "" if the driver has exited or hangs."""
+        """Returns "" if the driver has exited or exceeds its limit."""
         if command.startswith("!"):
             shell = subprocess.run(command[1:], shell=True, capture_output=True, text=True)
             return "ok" if shell.returncode == 0 else f"status {shell.returncode}: {shell.stdout}{shell.stderr}"
         if command.startswith("%"):
             method, *arguments = command[1:].split()
             return getattr(self.proxy, method)(*arguments) or "ok"
+        if command.startswith("limit "):
+            self.limit = float(command.split()[1])
+            return "ok"
         try:
             self.process.stdin.write(f"{command}\n".encode())
         except BrokenPipeError:
             return ""
         poll = select.poll()
         poll.register(self.process.stdout, select.POLLIN)
-        if not poll.poll(HANG_SECONDS * 1000):
+        if not poll.poll(self.limit * 1000):
             self.process.kill()
             return ""
         return self.process.stdout.readline().decode().rstrip("\n")
@@ -120,7 +128,8 @@ def run_pair(lines, name, command, prefix):
     links = [f"{host}:{proxy.port}" for host in proxy.HOSTS]
     with tempfile.TemporaryDirectory() as directory, tempfile.NamedTemporaryFile() as log:
         driver = Driver(name, command, prefix, proxy, log)
-        driver.env.update(zip("ABC", links), ALL=",".join(links), BALANCER=f"{proxy.BALANCER}:{proxy.port}",
+        driver.env.update(zip("ABC", links), ALL=",".join(links[:3]), FIVE=",".join(links[:5]), SIX=",".join(links),
+                          BALANCER=f"{proxy.BALANCER}:{proxy.port}",
                           PORT=str(proxy.port), DIR=directory, LOG=log.name, LONG="x" * 600)
         try:
             failure = driver.run(*lines)
@@ -140,6 +149,12 @@ def read_table(page):
     return [(row.split("|")[1].strip(" †"), row) for row in rows]
 
 
+def lines_of_tier(lines, is_sample):
+    if not is_sample:
+        return [line.removeprefix("long: ") for line in lines if line != "long"]
+    return [] if lines[0] == "long" else [line for line in lines if not line.startswith("long: ")]
+
+
 def run_table(scenarios, commands, options):
     rows = read_table(options.table)
     if [row for row, _ in rows] != [row for row, lines in scenarios.items() if lines]:
@@ -153,12 +168,13 @@ def run_table(scenarios, commands, options):
     with ThreadPoolExecutor(PAIRS_AT_ONCE) as pool:
         for number, (row, lines) in enumerate(scenarios.items()):
             names = [name for name in commands if cells[row][name] == "-"]
-            if not re.search(options.rows, row) or (not options.dns and ".test:" in "".join(lines)):
+            lines = lines_of_tier(lines, options.sample)
+            if not lines or not re.search(options.rows, row) or (not options.dns and ".test:" in "".join(lines)):
                 names = []
             elif options.sample and names:
                 names = [names[number % len(names)]]
             # All proxies share this process, so several bursts would delay other scenarios past their deadlines.
-            runs_alone = len(names) > 1 and "start burst" in "".join(lines)
+            runs_alone = len(names) > 1 and re.search("start burst|flood", "".join(lines))
             if runs_alone:
                 wait([future for futures in runs.values() for future in futures.values()])
             runs[row] = {name: pool.submit(run_pair, lines, name, commands[name], f"{name}/{number}/") for name in names}

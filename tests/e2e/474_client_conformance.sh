@@ -2,11 +2,13 @@
 # tests/e2e/474_client_conformance.sh - the clients behave as the table in docs/protocol.md requires.
 # Tier: ci
 #
-# Each row runs with one client, or with all if KV_TEST_LONG is set. ROWS is a pattern that selects
-# rows, and CLIENTS selects from "libkv py aio go". Arguments, NAME=DRIVER, add other clients.
+# Each row runs with one client. KV_TEST_LONG selects all clients, the slow rows and a node of release 0.6.0.
+# ROWS is a pattern that selects rows, and CLIENTS selects from "libkv py aio go". Arguments, NAME=DRIVER,
+# add other clients.
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/clients_lib.sh"
+. "$e2e/released.sh"
 
 clients_need_tools
 scenarios=$PWD/tests/clients
@@ -15,6 +17,21 @@ plan $((1 + $(grep -c '^= ' "$scenarios/conformance.txt")))
 sed '/^| Silent node /i | Untested | A fault | A remedy |' docs/protocol.md > "$work/page.md"
 says "a row without a scenario fails the test" 1 'not ok*Untested*' \
   "$python" "$scenarios/run.py" --table "$work/page.md" "$scenarios/conformance.txt" none=true
+
+# ---- two partitioned clusters, on the ports between those of lib.sh; they form during the other preparations ----
+
+five() { CLUSTER_DIR=$work/five PORT_BASE=$((PORT_BASE + 3)) "$@"; }
+six() { CLUSTER_DIR=$work/six PORT_BASE=$((PORT_BASE + 6)) "$@"; }
+client_ports() { for i in $(seq "$1"); do client_port "$i"; done | xargs; }
+up_partitioned() { # NODES CUT
+  up "$1" && echo "$2" > "$CLUSTER_DIR/partition"
+}
+at_exit five nodes_end
+at_exit six nodes_end
+NGROUPS=2 five up_partitioned 5 '1 2 | 3 4 5' > "$work/five.log" 2>&1 &
+five_forms=$!
+NGROUPS=4 REPLICAS=3 six up_partitioned 6 '1 2 3 | 4 5 6' > "$work/six.log" 2>&1 &
+six_forms=$!
 
 drivers=()
 sanitize=()
@@ -95,13 +112,52 @@ ann_logs_in() {
 }
 must within 5 ann_logs_in
 
+# Without the git history, a current node takes the place of the released one.
+RELEASED=$(client_port 1)
+if [ -n "${KV_TEST_LONG:-}" ] && ! released_missing 0.6.0; then
+  must released_build 0.6.0
+  PATH=$(released_build 0.6.0):$PATH node 9
+  must within 5 is_ready 9
+  RELEASED=$(client_port 9)
+fi
+
+has_formed() { wait "$1" || ! cat "$work/$2.log"; }
+must has_formed $five_forms five
+must has_formed $six_forms six
+# answers PATTERN KEY NODE...: each of these nodes gives such a response to a get with fail_fast.
+answers() {
+  local i
+  for i in "${@:3}"; do
+    curl -sS "http://127.0.0.1:$(client_port "$i")/v1/kv.get" --json "{\"key\":\"$2\",\"fail_fast\":true,\"deadline_ms\":200}" |
+      grep "$1" || return
+  done
+}
+# find_tag VARIABLE SIDE OTHER_SIDE: a {tag} whose group has its quorum among the nodes of SIDE.
+find_tag() {
+  local tag
+  for tag in {a..p}; do
+    # shellcheck disable=SC2086  # lists of nodes
+    answers cut_off_ms "{$tag}" $3 && answers found "{$tag}" $2 && export "$1={$tag}" && return
+  done
+}
+must within 10 five find_tag MAJORITY_TAG '3 4 5' '1 2'
+must within 10 six find_tag LEFT_TAG '1 2 3' '4 5 6'
+must within 10 six find_tag RIGHT_TAG '4 5 6' '1 2 3'
+
 # lock-has NAME HOLDERS WAITERS
 cat > "$work/.patient/lock-has" << END
 #!/bin/sh
 curl -sS http://127.0.0.1:$(client_port 1)/v1/lock.info --json "{\"name\":\"\$1\"}" |
   jq -en "input | debug | (.holders | length) == \$2 and .waiting == \$3"
 END
-chmod +x "$work/.patient/lock-has"
+# rival-has-place NAME PLACE: another owner joins the queue or stays in it.
+cat > "$work/.patient/rival-has-place" << END
+#!/bin/sh
+curl -sS http://127.0.0.1:$(client_port 1)/v1/lock.acquire \\
+  --json "{\"name\":\"\$1\",\"owner\":\"rival\",\"ttl_ms\":3600000,\"wait_ms\":3600000,\"deadline_ms\":1000}" |
+  jq -en "input | debug | .place == \$2"
+END
+chmod +x "$work/.patient/"{lock-has,rival-has-place}
 
 # Names need port 53 and /etc/resolv.conf, and thus namespaces of the script's own.
 options=(--table docs/protocol.md --rows "${ROWS:-}")
@@ -117,7 +173,8 @@ else
 fi
 
 run_clients "${with_names[@]}" env TMPDIR="$work" SECRET="$SECRET" PLAIN="$(endpoints)" \
-  NODE_PORTS="$(client_port 1) $(client_port 2) $(client_port 3)" \
+  NODE_PORTS="$(client_ports 3)" RELEASED="$RELEASED" TWO_CUT_OFF="$(five client_ports 5)" SPLIT="$(six client_ports 6)" \
+  FIRST_CUT_OFF="$(five client_ports 5 | cut -d ' ' -f 2-4)" \
   CLOCK_BEHIND="$(client_port 4)" CLOCK_AHEAD="$(client_port 5)" OLD="$(client_port 6)" NEW="$(client_port 7)" \
   HASH="$(openssl pkey -in "$PKI/old/ca.key" -pubout -outform DER | sha256sum | cut -c -64)" \
   "$python" "$scenarios/run.py" "${options[@]}" "$scenarios/conformance.txt" "${drivers[@]}" "$@"

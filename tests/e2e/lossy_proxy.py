@@ -13,13 +13,17 @@ It understands HTTP and MessagePack-RPC. With TLS, only the first four faults wo
     down         closes its connections, and refuses new ones
     silent       accepts connections and forwards nothing, like a paused node
     mute         forwards requests, but no responses
+    distant      delays every response by 800 ms, also that to a hello
     lossy        closes the connection in place of the response, unless the request is a retry
     truncating   the same, after a part of the response
     busy         answers BUSY
     unavailable  answers NO_LEADER
     partitioned  answers NO_LEADER at the request's deadline, like a node without a quorum
+    cut-off      answers NO_LEADER at once if the request has fail_fast, and otherwise holds it
+                 until its deadline or the end of the fault
     slow         delays each response by 4 s
     narrow       sends each response at 100 bytes per second
+    buffering    accepts a large request at once, and passes it on over an uplink of 1 Mbit/s
     stalled      holds requests for keys until the fault ends
     withheld     keeps requests for Proxy.deliver_late()
     aged         makes the first stamp that the proxy sees an hour older, in all requests that have it
@@ -27,10 +31,11 @@ It understands HTTP and MessagePack-RPC. With TLS, only the first four faults wo
     gateway      forwards requests, and replaces each response by a page with status 403
     maintenance  answers with status 200 and JSON of its own
 
-Those after `mute` affect only requests for keys and locks.
+Those after `distant` affect only requests for keys and locks.
 """
 import contextlib
 import http.client
+import itertools
 import json
 import re
 import signal
@@ -43,10 +48,14 @@ import msgpack
 
 REFUSALS = {"busy": (429, "BUSY"), "unavailable": (503, "NO_LEADER"), "partitioned": (503, "NO_LEADER"),
             "refusing": (408, "BAD_REQUEST")}
-FAULTS = {"none", "down", "silent", "mute", "lossy", "truncating", "slow", "narrow", "stalled", "withheld", "aged", "gateway",
-          "maintenance", *REFUSALS}
+FAULTS = {"none", "down", "silent", "mute", "distant", "lossy", "truncating", "cut-off", "slow", "narrow", "buffering",
+          "stalled", "withheld", "aged", "gateway", "maintenance", *REFUSALS}
+CUT_OFF = " ms without a quorum:"
+LARGE_BYTES = 65536
+UPLINK_BYTES_PER_SECOND = 125_000
+OLDER_LEVEL = 17  # Of release 0.6.0.
 HOUR_MS = 3_600_000
-VARYING = {"attempt", "deadline_ms", "wait_ms", "ack"}  # Between the attempts of one request.
+VARYING = {"attempt", "deadline_ms", "wait_ms", "ack", "fail_fast"}  # Between the attempts of one request.
 
 
 def spawn(function, *arguments, after=0):
@@ -106,14 +115,24 @@ def with_options(data, **changes):
     return re.sub(rb"(?i)(?<=content-length: )\d+", b"%d" % len(body), head) + b"\r\n\r\n" + body
 
 
+def as_older(data):
+    """Returns a response without the signs that the cluster takes fail_fast."""
+    if data.startswith(b"HTTP"):
+        return data.replace(b'"fail_fast":', b'"something":')  # The length stays.
+    message = msgpack.unpackb(data, strict_map_key=False)
+    if isinstance(message[-1], dict) and "level" in message[-1]:
+        message[-1]["level"] = OLDER_LEVEL
+    return msgpack.packb(message)
+
+
 def page(status):
     return b'HTTP/1.1 %d Page\r\nContent-Length: 18\r\n\r\n{"at":"lunchtime"}' % status
 
 
-def refusal(msgid, status, code):
+def refusal(msgid, status, code, text="injected by the proxy", **fields):
     if msgid is not None:
-        return msgpack.packb([1, msgid, f"{code} injected by the proxy", None])
-    body = json.dumps({"error": code, "message": "injected by the proxy", "outcome": "not_done"})
+        return msgpack.packb([1, msgid, f"{code} {text}", None])
+    body = json.dumps({"error": code, "message": text, "outcome": "not_done", **fields})
     return f"HTTP/1.1 {status} Error\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
@@ -134,6 +153,7 @@ class Link:
     def __init__(self, proxy, address, node_port):
         self.proxy, self.address, self.node_port = proxy, address, node_port
         self.fault, self.requests, self.connections = "none", 0, set()
+        self.has_said_cut_off = False
         self.listener = listen(address, self.serve)
 
     def set(self, fault):
@@ -159,9 +179,14 @@ class Link:
 
     def forward_requests(self, messages, client, node, pending):
         for data, msgid, method, params, options in messages:
+            self.proxy.fail_fast_count += "fail_fast" in options
             if method.startswith(("kv.", "lock.", "sem.", "election.")):
                 self.requests += 1
+                self.proxy.large_count += len(data) > LARGE_BYTES
                 self.proxy.trigger(self, "request")
+                if self.fault == "cut-off":
+                    self.serve_cut_off(data, msgid, options, client, node)
+                    continue
                 if (fault := self.fault) in REFUSALS:
                     delay = options.get("deadline_ms", 5000) / 1000 if fault == "partitioned" else 0
                     spawn(client.sendall, refusal(msgid, *REFUSALS[fault]), after=delay)
@@ -177,13 +202,32 @@ class Link:
                 while self.fault == "stalled" and method.startswith("kv."):
                     time.sleep(0.1)
                 pending[msgid] = method, repr([params, sorted(o for o in options.items() if o[0] not in VARYING)])
-            if self.fault != "silent":
+            if self.fault == "buffering" and len(data) > LARGE_BYTES:
+                self.proxy.upload(data, node)
+            elif self.fault != "silent":
                 node.sendall(data)
+
+    def serve_cut_off(self, data, msgid, options, client, node):
+        def hold(end):
+            while self.fault == "cut-off":
+                if time.monotonic() >= end:
+                    return client.sendall(refusal(msgid, 503, "NO_LEADER"))
+                time.sleep(0.02)
+            return node.sendall(data)
+
+        if options.get("fail_fast"):
+            self.has_said_cut_off = True
+            client.sendall(refusal(msgid, 503, "NO_LEADER", f"2000{CUT_OFF} injected by the proxy", cut_off_ms=2000))
+        else:
+            spawn(hold, time.monotonic() + options.get("deadline_ms", 5000) / 1000)
 
     def forward_responses(self, messages, client, pending):
         try:
             for data, msgid, *_ in messages:
                 request = pending.pop(msgid, None)
+                self.has_said_cut_off |= CUT_OFF.encode() in data
+                if self.proxy.is_older:
+                    data = as_older(data)
                 if request and self.fault in ("lossy", "truncating") and not self.proxy.is_retry(request):
                     client.sendall(data[:-10] if self.fault == "truncating" else b"")
                     return
@@ -196,6 +240,8 @@ class Link:
                     for at in range(0, len(data), 25):
                         time.sleep(max(began + at / 100 - time.monotonic(), 0))
                         client.sendall(data[at:at + 25])
+                elif self.fault == "distant":
+                    spawn(client.sendall, data, after=0.8)
                 elif self.fault not in ("silent", "mute"):
                     client.sendall(data)
         finally:
@@ -203,19 +249,21 @@ class Link:
 
 
 class Proxy:
-    """Three links, and a load balancer that takes the first link without a fault. All have the same port."""
+    """Up to six links, and a load balancer that takes the first link without a fault. All have the same port."""
 
-    BALANCER, HOSTS = "127.0.0.10", ("127.0.0.11", "127.0.0.12", "127.0.0.13")
+    BALANCER, HOSTS = "127.0.0.10", [f"127.0.0.{n}" for n in range(11, 17)]
 
     def __init__(self):
         self.links, self.unanswered, self.mutex = [], set(), threading.Lock()
         self.planned = {"connection": [], "request": []}
         self.withheld, self.first_stamp = [], None
+        self.is_older, self.uplink_free_at = False, 0
+        self.recount()
 
     def open(self, node_ports):
         self.balancer = listen((self.BALANCER, 0), lambda c: min(self.links, key=lambda x: x.fault != "none").serve(c))
         self.port = self.balancer.getsockname()[1]
-        self.links = [Link(self, (host, self.port), int(port)) for host, port in zip(self.HOSTS, node_ports)]
+        self.nodes(*node_ports)
 
     def close(self):
         self.fault("down")
@@ -233,6 +281,16 @@ class Proxy:
     def age(self, stamp):
         self.first_stamp = self.first_stamp or stamp
         return stamp - HOUR_MS if stamp == self.first_stamp else stamp
+
+    def upload(self, data, node):
+        """All links share the uplink, so a second copy slows down the first."""
+        for at in range(0, len(data), 8192):
+            piece = data[at:at + 8192]
+            with self.mutex:
+                due = max(self.uplink_free_at, time.monotonic()) + len(piece) / UPLINK_BYTES_PER_SECOND
+                self.uplink_free_at = due
+            time.sleep(max(due - time.monotonic(), 0))
+            node.sendall(piece)
 
     # ---- the commands of scenarios ----
 
@@ -257,13 +315,34 @@ class Proxy:
             shut(*link.connections)
 
     def nodes(self, *ports):
-        """Leads new connections to other nodes."""
-        for link, port in zip(self.links, ports * 3):
+        """Leads new connections to other nodes, and adds a link for each further port."""
+        for link, port in zip(self.links, itertools.cycle(ports)):
             link.node_port = int(port)
+        for index in range(len(self.links), len(ports)):
+            self.links.append(Link(self, (self.HOSTS[index], self.port), int(ports[index])))
+
+    def older(self):
+        """Makes the nodes introduce themselves like those of 0.6.0."""
+        self.is_older = True
 
     def recount(self):
+        self.fail_fast_count = self.large_count = 0
         for link in self.links:
-            link.requests = 0
+            link.requests, link.has_said_cut_off = 0, False
+
+    def requested(self, least, most):
+        """Checks the number of requests at all links."""
+        count = sum(link.requests for link in self.links)
+        return "ok" if int(least) <= count <= int(most) else str(count)
+
+    def large_requests(self):
+        return str(self.large_count)
+
+    def fail_fast_requests(self):
+        return str(self.fail_fast_count)
+
+    def said_cut_off(self):
+        return " ".join(str(n) for n, link in enumerate(self.links, 1) if link.has_said_cut_off) or "none"
 
     def reached(self):
         return " ".join(str(n) for n, link in enumerate(self.links, 1) if link.requests) or "none"

@@ -127,6 +127,16 @@ func keys(ctx context.Context, command string, a []string) (any, error) {
 		return "ok", err
 	case "put-big":
 		return ok(kv.Put(ctx, a[0], strings.Repeat("x", 1<<20+1)))
+	case "put-size":
+		return ok(kv.Put(ctx, a[0], strings.Repeat("x", int(number(a[1])))))
+	case "size":
+		item, err := kv.Get(ctx, a[0])
+		return len(item.Value), err
+	case "flood": // It starts gets, and ignores their results.
+		for i := number(a[1]); i > 0; i-- {
+			go kv.Get(ctx, a[0])
+		}
+		return "ok", nil
 	case "cas":
 		return kv.CAS(ctx, a[0], a[1], a[2])
 	case "incr":
