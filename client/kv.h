@@ -1039,6 +1039,9 @@ struct kv_cluster {
     const uint32_t *silent_s; /* status: for how many seconds each has been silent. */
     size_t silent_count;
     uint32_t heal_ms; /* status: the setting of kv_set_heal(). */
+    /* The answering node reaches no quorum of `meta`, so its map may be outdated. Nodes
+     * before 0.7.0 do not report this. */
+    bool is_cut_off;
 };
 
 /* A replica move: a change of one group's voters that is in progress. */

@@ -140,6 +140,7 @@ static int build_status(struct kv_client *c, const struct rpc_reply *reply,
     cluster->id = reply->cluster;
     cluster->epoch = reply->epoch;
     cluster->node = reply->node;
+    cluster->is_cut_off = reply->is_cut_off;
     cluster->level = reply->cluster_level;
     cluster->level_max = reply->level_max;
     cluster->differing = reply->differing;
@@ -370,6 +371,7 @@ static int build_map(struct kv_client *c, const struct rpc_reply *reply,
     cluster->id = map->cluster;
     cluster->epoch = map->epoch;
     cluster->node = reply->node;
+    cluster->is_cut_off = reply->is_cut_off;
     cluster->slots = map->slots;
     rc = build_nodes(c, map, cluster);
     if (rc == 0) {

@@ -548,10 +548,11 @@ void rpc_reply_status(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 }
 
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   const struct map *map, const uint32_t *leaders)
+                   const struct map *map, const uint32_t *leaders, bool is_cut_off)
 {
     struct result_details d = details_of_map(at, map);
 
+    d.cluster.is_cut_off = is_cut_off;
     d.leaders = (struct result_nodes){leaders, leaders == NULL ? 0 : map->groups_count};
     result_encode(b, msgid, &result_map, &d);
 }

@@ -236,6 +236,7 @@ struct rpc_cluster {
     uint32_t silent_count;
     uint32_t silent[KV_NODES_MAX];
     uint32_t silent_s[KV_NODES_MAX];
+    bool is_cut_off; /* From the quorum of `meta`, so its map may be outdated. */
 };
 
 /* One group in cluster.status, as the answering node knows it. */
@@ -288,7 +289,7 @@ void rpc_reply_moves(struct buf *b, uint32_t msgid, const struct rpc_at *at,
 
 /* leaders: one node id (0 unknown) per group of the map, in its order; or NULL. */
 void rpc_reply_map(struct buf *b, uint32_t msgid, const struct rpc_at *at,
-                   const struct map *map, const uint32_t *leaders);
+                   const struct map *map, const uint32_t *leaders, bool is_cut_off);
 
 /* What became of the cluster map. */
 struct rpc_change {
@@ -371,6 +372,7 @@ struct rpc_reply {
     struct rpc_list silent;    /* that are not heard, */
     struct rpc_list silent_s;  /* and for how long. */
     uint32_t heal_ms;          /* status */
+    bool is_cut_off;           /* status, map */
     struct rpc_list moves;     /* moves (rpc_reply_move_get()) */
     struct rpc_list jobs;      /* moves: at most one (rpc_reply_job_get()) */
     uint64_t bytes;            /* What changes the map, */

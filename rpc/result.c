@@ -335,6 +335,7 @@ RESULT(status, HEAD,
     NODES(silent),
     NODES(silent_s),
     FIELD(heal_ms, UINT, map.heal_ms, heal_ms, ALWAYS),
+    FIELD(cut_off, BOOL, cluster.is_cut_off, is_cut_off, IF(cluster.is_cut_off)),
     SKIPPED(nodes, TYPE(MAP_NODES), map.all, ALWAYS),
     SAME(groups, RECORDS(group, rpc_group_status, groups_count), REQUIRED));
 /* Clients read the skipped fields with map_decode_reply(). */
@@ -347,6 +348,7 @@ RESULT(map, HEAD,
     SKIPPED(nodes, TYPE(MAP_NODES), map.all, ALWAYS),
     SKIPPED(groups, TYPE(MAP_GROUPS), map.all, REQUIRED),
     SKIPPED(sharding, TYPE(MAP_SHARDING), map.all, IF(map.last_group)),
+    FIELD(cut_off, BOOL, cluster.is_cut_off, is_cut_off, IF(cluster.is_cut_off)),
     NODES(leaders));
 RESULT(moves, HEAD,
     SAME(jobs, RECORDS(job, rpc_job, jobs_count), IF(jobs_count)),

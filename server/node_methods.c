@@ -15,6 +15,7 @@
 #include "server/auth/auth.h"
 #include "server/auth/principal.h"
 #include "server/node_parts.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/times.h"
@@ -111,7 +112,8 @@ void node_cluster_status(struct node *n, struct request *req)
     struct rpc_cluster cluster = {.level = n->map.level,
                                   .level_max = cluster_map_level_max(n),
                                   .differing = hash_check_disputed(n),
-                                  .moving = reconcile_moving(n)};
+                                  .moving = reconcile_moving(n),
+                                  .is_cut_off = cut_off_is_from(n, NODE_META_GROUP)};
     struct rpc_group_status *groups;
     uint32_t count = 0, i;
     struct buf b;
@@ -181,7 +183,7 @@ void node_cluster_map(struct node *n, struct request *req)
         leaders[i] = leader_cache_find(n, n->map.groups[i].id);
     }
     buf_init(&b, KV_RESPONSE_BYTES_MAX);
-    rpc_reply_map(&b, 0, &at, &n->map, leaders);
+    rpc_reply_map(&b, 0, &at, &n->map, leaders, cut_off_is_from(n, NODE_META_GROUP));
     reply_encoded(req, &b);
     buf_close(&b);
 }

@@ -84,6 +84,13 @@ static bool cut_off_find(const struct node *n, group_id group, struct cut_off *o
     return true;
 }
 
+bool cut_off_is_from(const struct node *n, group_id group)
+{
+    struct cut_off c;
+
+    return cut_off_find(n, group, &c);
+}
+
 static void view_write(const struct node *n, group_id group, const struct cut_off *c,
                        struct rpc_error *out)
 {

@@ -15,6 +15,9 @@
  * which each one has been silent. `count` is at least 1. */
 uint64_t cut_off_quorum_silence_ms(const uint64_t *silent_ms, uint32_t count);
 
+/* Returns true if this node is cut off from the group. */
+bool cut_off_is_from(const struct node *n, group_id group);
+
 /* If this node is cut off from the group, writes its view as a KV_ENOLEADER error,
  * with a remedy, and returns true. */
 KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,

@@ -217,7 +217,7 @@ static void say_map(struct buf *b, const struct rpc_request *q)
 
     KV_ASSERT(map != NULL);
     map_make(map);
-    rpc_reply_map(b, q->msgid, &ats[0], map, leaders);
+    rpc_reply_map(b, q->msgid, &ats[0], map, leaders, false);
     kv_mem_free(map);
 }
 

@@ -497,7 +497,7 @@ void fx_reply_map(uint32_t node, uint32_t nodes_count, const char *groups)
     if (fx.is_leaderless) {
         memset(leaders, 0, sizeof leaders);
     }
-    rpc_reply_map(&fx.out, msgid, &at, map, leaders);
+    rpc_reply_map(&fx.out, msgid, &at, map, leaders, false);
     kv_mem_free(map);
     fx.depth--;
     fx_send(node);

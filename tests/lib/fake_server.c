@@ -211,7 +211,7 @@ static void answer(struct fake_conn *conn, const struct rpc_request *q, struct b
         at.group = map_group_for_key(s->map, q->key);
     }
     if (q->method == RPC_CLUSTER_MAP) {
-        rpc_reply_map(b, q->msgid, &at, s->map, s->leaders);
+        rpc_reply_map(b, q->msgid, &at, s->map, s->leaders, false);
     } else if (q->method == RPC_HELLO && conn->auth.tls != NULL) {
         fake_auth_hello(&conn->auth, q,
                         (struct rpc_hello){.server = kv_bytes_str("kvd"),

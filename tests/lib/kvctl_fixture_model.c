@@ -510,6 +510,7 @@ static void answer_keys(struct buf *b, const struct rpc_request *q, struct rpc_a
 static void answer_map(struct buf *b, const struct rpc_request *q,
                        const struct rpc_at *at)
 {
+    static const uint32_t leaders[KV_GROUPS_MAX] = {1, 1};
     struct map *m = model.map;
 
     m->epoch = model.epoch;
@@ -517,7 +518,7 @@ static void answer_map(struct buf *b, const struct rpc_request *q,
     m->job = model.job != 0 ? MAP_JOB_RUNNING : MAP_JOB_NONE;
     m->last_group =
         model.layout != 0 || model.job != 0 ? m->groups[m->groups_count - 1].id : 0;
-    rpc_reply_map(b, q->msgid, at, m, NULL);
+    rpc_reply_map(b, q->msgid, at, m, leaders, false);
 }
 
 static void answer_moves(struct buf *b, const struct rpc_request *q,

@@ -103,6 +103,7 @@ static void answer_fill(struct net_answer *a, const struct rpc_reply *r)
     a->error = r->error;
     a->found = r->found;
     a->repeated = r->repeated;
+    a->is_cut_off = r->is_cut_off;
     a->at = r->at;
     a->ats_count = r->ats.count;
     a->token_len = r->token.len;

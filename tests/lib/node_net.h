@@ -203,7 +203,7 @@ struct net_answer {
     int error; /* Of the reply; KV_ECLOSED, KV_ETIMEOUT: there was none. */
     char text[256];
     char value[64];
-    bool found, repeated;
+    bool found, repeated, is_cut_off;
     struct rpc_at at;
     uint32_t ats_count;
     uint8_t token[KV_TOKEN_BYTES_MAX];

@@ -287,7 +287,7 @@ static void response_seeds(void **state)
     response_seed("hello", RPC_HELLO, &b);
     rpc_reply_status(&b, 1, &at, &m, &levels, &group, 1);
     response_seed("status", RPC_CLUSTER_STATUS, &b);
-    rpc_reply_map(&b, 1, &at, &m, leaders);
+    rpc_reply_map(&b, 1, &at, &m, leaders, false);
     response_seed("map", RPC_CLUSTER_MAP, &b);
     rpc_reply_change(&b, 1, &at, &change);
     response_seed("replace", RPC_CLUSTER_REPLACE, &b);

@@ -129,7 +129,7 @@ static void reads_hello_status_and_map(void **state)
     assert_int_equal(group.voters[2], 9);
 
     buf_reset(&f->b);
-    rpc_reply_map(&f->b, 1, &at, &m, leaders);
+    rpc_reply_map(&f->b, 1, &at, &m, leaders, false);
     assert_int_equal(decode(f, RPC_CLUSTER_MAP), 0);
     assert_int_equal(f->r.leaders.count, 1);
     assert_int_equal(rpc_reply_node_get(&f->r.leaders, 0), 2);

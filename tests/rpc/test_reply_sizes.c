@@ -311,6 +311,7 @@ static void resharded(struct said *s)
 {
     s->r.at.version = 41;
     s->r.min_client = 42;
+    s->r.is_cut_off = true;
     s->ats_count = 1; /* A reply of several groups has no version. */
     s->has_job = true;
     s->job = (struct rpc_job){
@@ -381,6 +382,7 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
 
     levels.level = r->cluster_level;
     levels.level_max = r->level_max;
+    levels.is_cut_off = r->is_cut_off;
     levels.min_client = r->min_client;
     levels.differing = r->differing;
     levels.moving = r->moving;
@@ -392,7 +394,7 @@ static void encode_node(struct buf *b, enum rpc_method method, const struct fixt
         rpc_reply_moves(b, 1, &r->at, s->moves, s->moves_count,
                         s->has_job ? &s->job : NULL);
     } else if (method == RPC_CLUSTER_MAP) {
-        rpc_reply_map(b, 1, &r->at, &f->map, s->leaders);
+        rpc_reply_map(b, 1, &r->at, &f->map, s->leaders, r->is_cut_off);
     } else {
         rpc_reply_session(b, 1, &r->at, &session);
     }

@@ -223,6 +223,21 @@ static void an_election_is_waited_out(void **state)
     net_free(net);
 }
 
+static void status_and_map_say_that_their_node_is_cut_off(void **state)
+{
+    struct net *net = with_node_1_cut_off();
+
+    (void)state;
+    for (uint32_t node = 1; node <= 3; node++) {
+        struct outcome status = call(net, node, request_of(RPC_CLUSTER_STATUS), false);
+        struct outcome map = call(net, node, request_of(RPC_CLUSTER_MAP), false);
+
+        assert_int_equal(status.answer.is_cut_off, node == 1);
+        assert_int_equal(map.answer.is_cut_off, node == 1);
+    }
+    net_free(net);
+}
+
 static void a_healed_node_serves_again(void **state)
 {
     struct net *net = with_node_1_cut_off();
@@ -279,6 +294,7 @@ int main(void)
         cmocka_unit_test(a_waiting_request_is_refused_when_the_node_notices),
         cmocka_unit_test(an_appended_or_forwarded_write_is_never_refused),
         cmocka_unit_test(an_election_is_waited_out),
+        cmocka_unit_test(status_and_map_say_that_their_node_is_cut_off),
         cmocka_unit_test(a_healed_node_serves_again),
         cmocka_unit_test(at_a_split_each_group_is_served_by_one_side),
     };
