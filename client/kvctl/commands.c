@@ -295,7 +295,8 @@ const struct ctl_command ctl_commands[] = {
     {cluster, "status", "", "show the state of all nodes and Raft groups",
      "Exit status 1 if the cluster needs attention, for example because a node does\n"
      "not respond or is cut off from a quorum, a group has no leader, or a move of\n"
-     "replicas or slots is stuck.\n",
+     "replicas or slots is stuck. --timeout applies to each round of requests. A\n"
+     "node gets a fifth of it to respond, from 2s to 10s, or more on a slow link.\n",
      "  kvctl status\n"
      "  kvctl status -o json\n",
      0, 0, 0, ctl_status},
@@ -313,16 +314,18 @@ const struct ctl_command ctl_commands[] = {
     {cluster, "ping", "[KEY]",
      "test reads through each endpoint and show their latency",
      "Reads KEY (default: ping) through each endpoint; the key need not exist. Each\n"
-     "read may take a fifth of --timeout. This detects a partitioned node, which\n"
-     "accepts connections but cannot serve reads. Exit status 4 if an endpoint does\n"
-     "not serve reads, and 3 if none is reachable.\n",
+     "read may take a fifth of --timeout, after connecting. This detects a\n"
+     "partitioned node, which accepts connections but cannot serve reads. Exit\n"
+     "status 4 if an endpoint does not serve reads, and 3 if none is reachable.\n",
      "  kvctl ping\n"
      "  kvctl ping shop/a --count 100\n",
      CTL_BIT(COUNT) | CTL_BIT(FOLLOW), 0, 1, ctl_ping},
     {cluster, "ring", "[KEY]", "show the hash ring, or the group and replicas of a key",
      "Without KEY, shows each Raft group's share of the consistent hash ring. With\n"
      "KEY, shows its hash slot, group and replicas. During a resharding job, TARGET\n"
-     "is the number of slots that a group will own. See docs/sharding.md.\n",
+     "is the number of slots that a group will own. Each leader comes from an\n"
+     "endpoint that knows it; if none does, kvctl says whose view it shows. See\n"
+     "docs/sharding.md.\n",
      "  kvctl ring\n"
      "  kvctl ring greeting\n",
      0, 0, 1, ctl_ring},
@@ -427,7 +430,8 @@ const struct ctl_command ctl_commands[] = {
      "PREFIX covers all keys, and \\xNN stands for any byte.\n"
      "\n"
      "A change returns when every running node has applied it. Exit status 5 if a\n"
-     "node has not done so after 5 seconds. See docs/security.md.\n",
+     "node has not done so within --timeout. A change that only grants access does\n"
+     "not wait for a cut-off node. See docs/security.md.\n",
      "  kvctl user add shop all:shop/ read:rates/\n"
      "  kvctl user add ann admin --password\n"
      "  kvctl user add web all:web/ --no-login  # a role; grant it as like:web\n"

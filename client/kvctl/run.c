@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "client/kvctl/core/terminal.h"
@@ -65,6 +66,7 @@ int ctl_run(int argc, char **argv)
     }
     if (status == CTL_OK) {
         status = ctl.command->run(&ctl);
+        cluster_find_report(&ctl, status);
     }
     if (status == CTL_OK && ctl.is_short) {
         status = CTL_UNKNOWN;

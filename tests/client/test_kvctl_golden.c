@@ -420,6 +420,32 @@ static void cluster_make(struct runner *runner, char *text)
     kv_mem_free(map);
 }
 
+/* Handles `leaders LEADER...`. */
+static void leaders_set(struct runner *runner, char *text)
+{
+    uint32_t leaders[16] = {0};
+    uint32_t groups = 0;
+    struct map *map;
+
+    for (; *text != '\0'; groups++) {
+        leaders[groups] = (uint32_t)strtoul(text, &text, 10);
+    }
+    map = fake_server_map(runner->servers, NODES_MAX, groups, 6);
+    fake_server_set_map(runner->on, map, leaders);
+    kv_mem_free(map);
+}
+
+/* Handles `far MS`. The hello also stands for the TCP handshake. */
+static void replies_delay(struct fake_server *server, uint32_t ms)
+{
+    struct fake_step step = {.action = FAKE_OK_LATE, .ms = ms, .times = FAKE_FOREVER};
+
+    fake_server_script(server, step);
+    step.method = RPC_HELLO;
+    step.ms = 2 * ms;
+    fake_server_script(server, step);
+}
+
 /* Handles `groups JOB LAST ID...`. */
 static void groups_make(struct runner *runner, char *text)
 {
@@ -584,6 +610,10 @@ static bool prepare_more(struct runner *runner, const char *line, char *rest)
         bytes.data[bytes.len - 1] = '\0';
         assert_int_equal(setenv("KVCTL_ENDPOINTS", (const char *)bytes.data, 1), 0);
         runner->box->without_endpoints = true;
+    } else if (strcmp(line, "leaders") == 0) {
+        leaders_set(runner, rest);
+    } else if (strcmp(line, "far") == 0) {
+        replies_delay(runner->on, (uint32_t)number_next(&rest));
     } else if (strcmp(line, "world") == 0) {
         report_reset(rest);
     } else if (strcmp(line, "facts") == 0) {

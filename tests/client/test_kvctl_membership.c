@@ -12,8 +12,9 @@ static void refuse_at_the_deadline(struct buf *b, const struct rpc_request *q)
 {
     struct rpc_error error = {0};
 
-    /* `cluster upgrade` gives its status request a quarter of the time. */
-    fake_clock.elapsed_ms += q->options.deadline_ms < 20000 ? 20000 : 60000;
+    /* The requests before the change must leave time for it. libkv waits up to 100 ms
+     * longer than the deadline that it sends. */
+    fake_clock.elapsed_ms += q->options.deadline_ms + 101;
     rpc_error_set(&error, refusal, "not (now): why");
     rpc_reply_error(b, q->msgid, &error);
 }

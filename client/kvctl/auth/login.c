@@ -5,6 +5,7 @@
 
 #include "client/kvctl/auth/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/context.h"
 #include "client/kvctl/core/endpoints.h"
@@ -140,7 +141,7 @@ int ctl_login(struct ctl *ctl)
             "--context NAME",
             name);
     }
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, &r);
     status = status != CTL_OK
                  ? status
                  : login_keep(ctl, name, directory, hosts_of(ctl, r->cluster));

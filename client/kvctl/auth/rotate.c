@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/auth/cert.h"
-#include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "common/util/parse.h"
 
@@ -151,6 +151,7 @@ static int nodes_check(struct cert *c, const uint8_t *hash, int step)
                      ? ctl_endpoints(ctl)
                      : ctl_endpoints_as(ctl, cert_path(c, USER_ROOT));
 
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, NULL);
     status = status != CTL_OK ? status : view_auth(ctl, &s, &map);
     if (status != CTL_OK) {
         return status;

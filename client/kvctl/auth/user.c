@@ -8,6 +8,7 @@
 
 #include "client/kvctl/auth/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/secret.h"
 #include "common/tls/make.h"
@@ -16,7 +17,7 @@
 
 enum {
     SECRET_DAYS_MAX = 100 * 365,
-    NS_PER_MS = 1000 * 1000,
+    CUT_WAIT_MS_MAX = 10000, /* A later revocation time comes from a wrong clock. */
 };
 
 /* ---- the command line ---- */
@@ -334,7 +335,7 @@ static int remaining_warn(const struct change *c)
     int status = CTL_OK;
 
     (void)user_decode(c->tried, &u);
-    c->ctl->deadline_at = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
+    ctl_deadline_renew(c->ctl);
     for (int i = 0; status == CTL_OK && i < c->permissions_count; i++) {
         const char *reason = NULL;
 
@@ -353,7 +354,7 @@ static int change_run(struct change *c)
     struct status s = {0};
     struct user u = {0};
     /* Fetch the map first, since the change may invalidate this login. */
-    int status = ctl_call(c->ctl, kv_map(), &map);
+    int status = cluster_find(c->ctl, FIND_CHANGE, &map);
 
     if (status != CTL_OK) {
         return status;
@@ -364,6 +365,8 @@ static int change_run(struct change *c)
     status = s.views == NULL       ? ctl_fail(CTL_DATA, "out of memory")
              : c->secret.kind != 0 ? login_find(c)
                                    : CTL_OK;
+    /* Connecting has taken several round trips, and the change takes two more. */
+    ctl_deadline_renew(c->ctl);
     status = status != CTL_OK ? status : change_make(c);
     if (status == CTL_OK) {
         change_print(c);
@@ -372,7 +375,7 @@ static int change_run(struct change *c)
     /* Wait for the revocation time to pass, so that the next certificate is valid. */
     while (c->edit == edit_cut && user_decode(c->tried, &u) &&
            u.certificates_from_ms > ctl_clock_ms() &&
-           u.certificates_from_ms <= ctl_clock_ms() + 2 * (uint64_t)CHANGE_SPREAD_MS) {
+           u.certificates_from_ms <= ctl_clock_ms() + CUT_WAIT_MS_MAX) {
         uv_sleep(CHANGE_POLL_MS);
     }
     /* Wait for the next second, so that no certificate of the deleted user is valid for
@@ -393,6 +396,8 @@ static int change(struct ctl *ctl, int (*edit)(struct change *c))
         edit == edit_secret || (edit == edit_add && !ctl_has(ctl, CTL_OPT_NO_LOGIN));
     int status = arguments_take(&c, edit == edit_cut);
 
+    c.only_grants = edit == edit_add || edit == edit_allow ||
+                    (edit == edit_secret && !ctl_has(ctl, CTL_OPT_NOW));
     status = status != CTL_OK ? status : ctl_endpoints(ctl);
     status = status != CTL_OK || !has_secret ? status : secret_new(&c);
     status = status != CTL_OK ? status : change_run(&c);

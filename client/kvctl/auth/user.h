@@ -12,7 +12,6 @@
 
 enum {
     CHANGE_POLL_MS = 50,
-    CHANGE_SPREAD_MS = 5000, /* Time for all nodes to apply a change. */
 };
 
 /* A user's row as the queried node returned it. */
@@ -30,6 +29,8 @@ struct change {
     /* Applies the change to `found.user`. */
     int (*edit)(struct change *c);
     bool adds, deletes;
+    bool
+        only_grants; /* A node that misses the change allows nothing that it forbids. */
     /* From the command line: */
     struct user_permission permissions[CTL_WORDS_MAX];
     int permissions_count;
@@ -50,8 +51,8 @@ struct change {
 
 /* Reads, edits and conditionally writes the row, retrying until success or timeout. */
 int change_make(struct change *c);
-/* Waits until every running node has applied the change. `s` must have a map and one
- * view for each node. */
+/* Waits until every running node has applied the change, except cut-off nodes if it
+ * only grants. `s` must have a map and one view for each node. */
 int change_wait(const struct change *c, struct status *s);
 
 /* ---- user_show.c ---- */

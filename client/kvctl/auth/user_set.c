@@ -8,6 +8,7 @@
 
 #include "client/kvctl/auth/user.h"
 #include "client/kvctl/core/call.h"
+#include "common/util/text.h"
 
 enum {
     NS_PER_MS = 1000 * 1000,
@@ -142,8 +143,10 @@ static const char *nodes_behind(const struct change *c, const struct status *s)
             strcmp(c->name, ctl_text(c->ctl, USER_NODE_PREFIX "%u", v->node->id)) == 0;
         bool has_it = v->has_auth ? c->rev != 0 && v->auth.users_rev >= c->rev
                                   : c->is_own && v->code == KV_ERR_DENIED;
+        /* A cut-off node still serves stale reads to a user who has been revoked. */
+        bool is_excused = c->only_grants && view_is_cut_off(s, v);
 
-        if (!is_down && !is_cut && !has_it) {
+        if (!is_down && !is_cut && !has_it && !is_excused) {
             list = ctl_text(c->ctl, "%s%s%u", list, list[0] != '\0' ? ", " : "",
                             v->node->id);
         }
@@ -153,14 +156,15 @@ static const char *nodes_behind(const struct change *c, const struct status *s)
 
 int change_wait(const struct change *c, struct status *s)
 {
-    uint64_t until_ms = uv_hrtime() / NS_PER_MS + CHANGE_SPREAD_MS;
+    uint64_t until_ms = uv_hrtime() / NS_PER_MS + c->ctl->timeout_ms;
 
     for (;;) {
         uint64_t now_ms = uv_hrtime() / NS_PER_MS;
+        char span[TEXT_AMOUNT_BYTES];
         const char *behind;
         int status;
 
-        c->ctl->deadline_at = now_ms + CHANGE_SPREAD_MS;
+        ctl_deadline_renew(c->ctl);
         status = view_auth_again(c->ctl, s);
         behind = nodes_behind(c, s);
         if (status != CTL_OK || behind[0] == '\0') {
@@ -169,9 +173,9 @@ int change_wait(const struct change *c, struct status *s)
         if (now_ms >= until_ms) {
             return ctl_fail(
                 CTL_UNKNOWN,
-                "the change is committed, but after 5 s these nodes have not applied "
+                "the change is committed, but after %s these nodes have not applied "
                 "it: %s. See: kvctl status",
-                behind);
+                text_span(c->ctl->timeout_ms, span), behind);
         }
         uv_sleep(CHANGE_POLL_MS);
     }

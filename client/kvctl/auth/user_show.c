@@ -3,6 +3,7 @@
 
 #include "client/kvctl/auth/user.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 
 /* ---- reading ---- */
 
@@ -199,7 +200,7 @@ static int table_print(struct ctl *ctl, struct kv_bytes table)
             return status;
         }
         if (ctl->format == CTL_JSON) {
-            ctl_json_print(user_json(f.name, &f.user, f.rev));
+            cluster_find_json_print(ctl, user_json(f.name, &f.user, f.rev));
             continue;
         }
         limits = limits_text(ctl, &f.user);
@@ -221,6 +222,7 @@ int user_list(struct ctl *ctl)
     int status = ctl->words_count > 1 ? user_name_check(name, true) : CTL_OK;
     const struct kv_result *r;
 
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_STATE, NULL);
     status = status != CTL_OK ? status : ctl_call(ctl, kv_user_list(kv_str(name)), &r);
     if (status != CTL_OK) {
         return status;
@@ -244,7 +246,7 @@ static int can_all(struct ctl *ctl, const struct user_found *found)
 
     for (uint32_t i = 0; status == CTL_OK; i++) {
         if (ctl->format == CTL_JSON) {
-            ctl_json_print(user_json(f.name, &f.user, f.rev));
+            cluster_find_json_print(ctl, user_json(f.name, &f.user, f.rev));
         } else {
             printf("%s: %s\n", f.name, permissions_text(ctl, &f.user));
         }
@@ -282,7 +284,7 @@ static int can_one(struct ctl *ctl, const struct user_found *f,
         ctl_json_set(out, "can", json_boolean(rest == 0));
         ctl_json_set(out, rest == 0 ? "by" : "lacks",
                      json_string(rest == 0 ? reasons : user_action_word(rest)));
-        ctl_json_print(out);
+        cluster_find_json_print(ctl, out);
     } else if (rest == 0) {
         printf("yes: %s\n", reasons);
     } else {
@@ -314,6 +316,7 @@ int user_can(struct ctl *ctl)
     }
     /* A watch reveals values, so it also needs the read permission. */
     wanted.actions |= (wanted.actions & USER_WATCH) != 0 ? USER_READ : 0;
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_STATE, NULL);
     status = status != CTL_OK ? status : user_read(ctl, ctl->words[1], &f);
     if (status != CTL_OK) {
         return status;

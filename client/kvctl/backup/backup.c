@@ -12,12 +12,11 @@
 #include "client/kvctl/backup/notes.h"
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 
 enum {
     KEEP_MAX = 1000 * 1000,
-    VERIFY_ASK_MS = 1000, /* Short, since verification works without a cluster. */
-    NS_PER_MS = 1000 * 1000,
 };
 
 /* Describes a complete backup. */
@@ -82,7 +81,6 @@ static json_t *summary_json(struct ctl *ctl, const struct summary *s)
 /* Records the backup in the cluster. A failure does not affect the backup. */
 static void note(struct ctl *ctl, const struct backup_end *end)
 {
-    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
     (void)ctl_note(ctl, "backup", end->moment_ms, NULL);
 }
 
@@ -157,7 +155,8 @@ static int make_run(struct ctl *ctl, const char *where)
     b->ctl = ctl;
     b->progress.what = "keys";
     status = ctl_loop_open(ctl);
-    status = status == CTL_OK ? ctl_open(ctl) : status;
+    /* The users and the map are copied from the state of one node. */
+    status = status == CTL_OK ? cluster_find(ctl, FIND_QUIET, NULL) : status;
     status = status == CTL_OK ? backup_prepare(b) : status;
     return status == CTL_OK ? make(b, where, (uint32_t)keep) : status;
 }
@@ -174,7 +173,7 @@ static void verified_note(struct ctl *ctl, const struct backup_reader *r)
     if (ctl_open(ctl) != CTL_OK) {
         return;
     }
-    request.deadline_ms = KV_MIN(ctl->timeout_ms, (uint32_t)VERIFY_ASK_MS);
+    request.deadline_ms = ctl->timeout_ms;
     result = kv_wait(ctl->client, request);
     if (result->error == 0 && result->cluster->id == r->head.cluster) {
         note(ctl, &r->end);

@@ -13,7 +13,6 @@ enum {
     ASK_PAUSE_US_MAX = 1000 * 1000,
     ASK_TIMEOUTS = 3, /* A request is retried for this multiple of --timeout. */
     ASK_RETRY_US = 100 * 1000,
-    ASK_STATUS_MS = 2000,
     ASK_WATCH_MS = 20000, /* A watch leaves a partitioned node within this time. */
     ASK_WAITING_BYTES = 1024 * 1024, /* The scan waits while more is buffered. */
     ASK_POLL_MS = 100,
@@ -155,7 +154,7 @@ static int fail(struct backup *b, const struct kv_result *failed)
     struct kv_request request = kv_status();
     uint32_t group = 0;
 
-    request.deadline_ms = KV_MIN(b->ctl->timeout_ms, (uint32_t)ASK_STATUS_MS);
+    request.deadline_ms = ctl_node_ms(b->ctl);
     if (failed->error == KV_ERR_TIMEOUT && failed->op != KV_OP_STATUS) {
         int status = ctl_loop_call(b->ctl, request, &r);
 

@@ -18,7 +18,6 @@
 
 enum {
     DRILL_TIMEOUT_MS = 60 * 1000, /* Per request to the temporary node. */
-    DRILL_ASK_MS = 2000,          /* For the user's cluster. */
     DRILL_SPACE = 3, /* Multiple of the backup's size, for log, state and reserve. */
     MB = 1000 * 1000,
     NS_PER_MS = 1000 * 1000,
@@ -82,11 +81,10 @@ static bool note_leave(struct drill *d)
     if (d->own.endpoints == NULL || ctl_open(&d->own) != CTL_OK) {
         return false;
     }
-    request.deadline_ms = DRILL_ASK_MS;
+    request.deadline_ms = d->own.timeout_ms;
     r = kv_wait(d->own.client, request);
     is_its = r->error == 0 && r->cluster->id == d->source.head.cluster;
     kv_result_free(r);
-    d->own.deadline_at = uv_hrtime() / NS_PER_MS + d->own.timeout_ms;
     return is_its && ctl_note(&d->own, "drill", ctl_clock_ms(), &is_noted) == CTL_OK &&
            is_noted;
 }

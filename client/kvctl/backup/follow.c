@@ -10,6 +10,7 @@
 
 #include "client/kvctl/backup/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 #include "common/util/text.h"
 #include "rpc/feature_level.h"
@@ -17,8 +18,6 @@
 enum {
     EVERY_MS = 10 * 1000,
     EVERY_MS_MIN = 100,
-    STOP_US = 5 * 1000 * 1000, /* For the last point. */
-    STOP_REQUEST_MS = 2000,
     RETRY_US = 200 * 1000,
     CHECK_US = 2000 * 1000,      /* While a mark is overdue. */
     STALL_US = 10 * 1000 * 1000, /* A shorter delay is not reported. */
@@ -276,7 +275,7 @@ static bool follow_turn(void *ctx)
  * Only SIGINT interrupts that, since timeout(1) and shells send other signals twice. */
 static void last_point_make(struct follow *f)
 {
-    uint64_t link = f->last.link, until_us = backup_now_us() + STOP_US;
+    uint64_t link = f->last.link, until_us;
     struct ctl *ctl = f->ctl;
     int signal = ctl->ended_by;
     char time[BACKUP_TIME_BYTES];
@@ -285,7 +284,9 @@ static void last_point_make(struct follow *f)
     f->is_stopping = true;
     f->mark = MARK_NONE;
     f->point_at_us = f->retry_at_us = 0;
-    ctl->timeout_ms = KV_MIN(ctl->timeout_ms, (uint32_t)STOP_REQUEST_MS);
+    /* A request that gets no response must leave time for two more. */
+    ctl->timeout_ms = ctl_node_ms(ctl);
+    until_us = backup_now_us() + (uint64_t)ctl->timeout_ms * 2500;
     ctl->given |= CTL_BIT(FAST);
     while (f->changes.is_open && f->last.link == link && backup_now_us() < until_us) {
         f->status = CTL_OK;
@@ -406,7 +407,7 @@ int ctl_backup_follow(struct ctl *ctl)
     ctl->is_long_running = true;
     status = options_parse(f);
     status = status == CTL_OK ? ctl_loop_open(ctl) : status;
-    status = status == CTL_OK ? ctl_open(ctl) : status;
+    status = status == CTL_OK ? cluster_find(ctl, FIND_QUIET, NULL) : status;
     status = status == CTL_OK ? backup_prepare(b) : status;
     if (status == CTL_OK && b->head.level < LEVEL_PROGRESS) {
         status = ctl_fail(

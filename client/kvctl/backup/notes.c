@@ -6,7 +6,6 @@
 
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/cluster_view.h"
-#include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
 #include "rpc/admin/diagnostics.h"
 
@@ -15,27 +14,18 @@ enum {
     NO_BACKUP_ID = 2, /* Backup IDs are odd. */
 };
 
-/* Gives the next step the full timeout, however long the command has run. */
-static void deadline_renew(struct ctl *ctl)
-{
-    ctl->deadline_at = uv_hrtime() / 1000000 + ctl->timeout_ms;
-}
-
 /* Retries after an unknown outcome, since all these methods are idempotent. The caller
  * frees *out. */
 static int ask(struct ctl *ctl, struct kv_request request, const struct kv_result **out)
 {
-    deadline_renew(ctl);
+    ctl_deadline_renew(ctl);
     for (;;) {
-        request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1u);
-        if (ctl->loop == NULL) {
-            *out = kv_wait(ctl->client, request);
-        } else {
-            int status = ctl_loop_call(ctl, request, out);
+        int status;
 
-            if (status != CTL_OK) {
-                return status;
-            }
+        request.deadline_ms = KV_MAX(ctl_left_ms(ctl), 1u);
+        status = ctl_wait(ctl, request, out);
+        if (status != CTL_OK) {
+            return status;
         }
         if ((*out)->outcome != KV_UNKNOWN || ctl_left_ms(ctl) == 0) {
             return CTL_OK;
@@ -91,7 +81,7 @@ int ctl_points_expect(struct ctl *ctl, uint32_t every_ms)
 /* Waits until every node that responds has the map of this epoch. */
 static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
 {
-    deadline_renew(ctl);
+    ctl_deadline_renew(ctl);
     for (;;) {
         const struct kv_result *r;
         uint32_t behind = 0;
@@ -102,8 +92,13 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
             return status;
         }
         for (size_t i = 0; i < s.map->nodes_count; i++) {
-            if (s.views[i].is_up && !s.views[i].is_empty && s.views[i].epoch < epoch) {
-                behind = s.views[i].id;
+            const struct node_view *v = &s.views[i];
+            /* Without any leader, it accepts no more writes than a stopped node. */
+            bool is_isolated = view_is_cut_off(&s, v) &&
+                               view_leaders_count(v->groups, v->groups_count) == 0;
+
+            if (v->is_up && !v->is_empty && v->epoch < epoch && !is_isolated) {
+                behind = v->id;
             }
         }
         kv_result_free(r);

@@ -14,6 +14,7 @@
 #include "client/kvctl/backup/notes.h"
 #include "client/kvctl/backup/restore.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 #include "rpc/feature_level.h"
 
@@ -99,7 +100,7 @@ static int empty_probe(const struct restore *re)
     const struct kv_result *r = NULL;
     int status;
 
-    request.deadline_ms = RESTORE_PROBE_MS;
+    request.deadline_ms = RESTORE_PROBE_MS + re->ctl->reach_ms;
     status = ctl_loop_call(re->ctl, request, &r);
     if (status == CTL_OK && r->error != 0 && !says_closed(r)) {
         kv_result_free(r);
@@ -313,11 +314,12 @@ static int restore_run(struct restore *re)
 
 /* Reads the cluster's ID. This fails early, before a long file is verified, if the
  * cluster is unreachable. */
-static int cluster_find(struct restore *re)
+static int cluster_id_read(struct restore *re)
 {
     const struct kv_result *r;
-    int status = ctl_call(re->ctl, kv_status(), &r);
+    int status = cluster_find(re->ctl, FIND_QUIET, NULL);
 
+    status = status != CTL_OK ? status : ctl_call(re->ctl, kv_status(), &r);
     if (status == CTL_OK) {
         re->cluster = r->cluster->id;
         kv_result_free(r);
@@ -333,7 +335,7 @@ static int abandon(struct ctl *ctl)
 {
     const char *id_text;
     uint64_t id = 0;
-    int status = ctl_open(ctl);
+    int status = cluster_find(ctl, FIND_CHANGE, NULL);
 
     status = status != CTL_OK ? status : ctl_restore_which(ctl, &id);
     if (status != CTL_OK) {
@@ -376,7 +378,7 @@ static int restore(struct ctl *ctl)
     if (status != CTL_OK) {
         return status;
     }
-    status = cluster_find(re);
+    status = cluster_id_read(re);
     if (status == CTL_OK) {
         status = source_open(&re->source, ctl, ctl->words[0], fd, kv_nil());
     }

@@ -388,6 +388,9 @@ static int clients_open(struct load *l)
     options.sessions = l->o->sessions;
     options.loop = &l->loop;
     options.deadline_ms = l->o->deadline_ms;
+    /* For a slow link. A call does not wait this long for a silent node, because libkv
+     * connects to the others too. */
+    options.connect_ms = KV_MAX(options.connect_ms, l->o->deadline_ms / 2);
     for (uint32_t i = 0; i < l->o->clients; i++) {
         options.seed = l->o->seed + i;
         options.beside = i == 0 ? NULL : l->clients[0].kv;

@@ -53,7 +53,8 @@ static int health_refine(struct ctl *ctl, const struct status *s, struct health 
 
 /* ---- output ---- */
 
-static void json_print(const struct diag_report *r, const struct health *a, bool all)
+static void json_print(const struct ctl *ctl, const struct diag_report *r,
+                       const struct health *a, bool all)
 {
     json_t *out = json_object();
     json_t *findings = json_array();
@@ -80,7 +81,7 @@ static void json_print(const struct diag_report *r, const struct health *a, bool
     ctl_json_set(out, "verdict", json_string(a->verdict));
     ctl_json_set(out, "spare", check_json_tolerance(&a->spare));
     ctl_json_set(out, "findings", findings);
-    ctl_json_print(out);
+    cluster_find_json_print(ctl, out);
 }
 
 static bool shares_line(const struct health_finding *f, size_t width)
@@ -177,7 +178,7 @@ static void health_print(struct ctl *ctl, const struct diag_report *r,
     bool all = ctl_has(ctl, CTL_OPT_ALL);
 
     if (ctl->format == CTL_JSON) {
-        json_print(r, a, all);
+        json_print(ctl, r, a, all);
         return;
     }
     if (ctl->format == CTL_TABLE) {
@@ -255,6 +256,7 @@ static int check_run(struct ctl *ctl, const struct status *s, uint32_t without)
     if (status != CTL_OK) {
         return status;
     }
+    cluster_find_doubt(ctl, s);
     health_print(ctl, &report, &health);
     return health.worst >= HEALTH_WARN ? CTL_NO : CTL_OK;
 }

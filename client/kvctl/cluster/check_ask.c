@@ -11,7 +11,7 @@
 #include "rpc/map.h"
 
 enum {
-    ASK_ALL_MS = 5000, /* No further node is queried after this time. */
+    ASK_ALL_NODES = 3, /* No further node is queried after so many ctl_node_ms(). */
     PAUSE_MS_FIRST = 50,
     PAUSES_MAX = 5,
     NS_PER_MS = 1000000,
@@ -32,9 +32,16 @@ static bool report_take(const struct node_view *v, const struct kv_result *r,
  * address may belong to the original of a copied cluster. */
 static bool is_better_source(const struct node_view *a, const struct node_view *b)
 {
-    return a->epoch != b->epoch               ? a->epoch > b->epoch
-           : a->is_endpoint != b->is_endpoint ? a->is_endpoint
-                                              : a->silent_count < b->silent_count;
+    if (a->epoch != b->epoch) {
+        return a->epoch > b->epoch;
+    }
+    if (a->is_endpoint != b->is_endpoint) {
+        return a->is_endpoint;
+    }
+    if (a->is_minority != b->is_minority) {
+        return b->is_minority;
+    }
+    return a->silent_count < b->silent_count;
 }
 
 /* Returns the untried running node with the newest map, or NULL. */
@@ -115,7 +122,7 @@ static bool node_ask(const struct node_view *v, struct diag_report *report,
 static const struct kv_result *members_ask(struct ctl *ctl, const struct status *s,
                                            struct diag_report *out)
 {
-    const uint64_t until = now_ms() + ASK_ALL_MS;
+    const uint64_t until = now_ms() + (uint64_t)ASK_ALL_NODES * ctl_node_ms(ctl);
     const struct kv_result *failure = NULL;
     struct interval first = {0};
     bool has_report = false;

@@ -433,7 +433,7 @@ static void status_json(struct ctl *ctl, const struct status *s,
     if (tolerance->is_known) {
         ctl_json_set(out, "spare", check_json_tolerance(tolerance));
     }
-    ctl_json_print(out);
+    cluster_find_json_print(ctl, out);
 }
 
 /* One line on stderr about what is wrong, if anything is. */
@@ -626,6 +626,7 @@ int ctl_status(struct ctl *ctl)
         s.views[i].is_relayed =
             !s.views[i].is_up && n != NULL && n->answer == DIAG_RECEIVED;
     }
+    cluster_find_doubt(ctl, &s);
     status = health_check(&report, &ctl->arena, &health) == 0
                  ? status_print(ctl, &s, &report, &health)
                  : ctl_fail(CTL_DATA, "out of memory");
@@ -676,7 +677,7 @@ static void ring_key_json(struct ctl *ctl, const struct status *s,
     ctl_json_set(out, "leader", json_integer(g->leader));
     ctl_json_set(out, "replicas", replicas);
     ctl_json_set(out, "epoch", json_integer((json_int_t)map->epoch));
-    ctl_json_print(out);
+    cluster_find_json_print(ctl, out);
 }
 
 static int ring_key(struct ctl *ctl, const struct status *s)
@@ -731,7 +732,7 @@ static uint32_t target_of(const struct kv_sharding *sharding, uint32_t id)
     return count;
 }
 
-static void ring_all_json(const struct status *s)
+static void ring_all_json(const struct ctl *ctl, const struct status *s)
 {
     const struct kv_cluster *map = s->map;
     json_t *out = json_object();
@@ -761,7 +762,7 @@ static void ring_all_json(const struct status *s)
     ctl_json_set(out, "slots", json_integer(KV_SLOTS_COUNT));
     ctl_json_set(out, "groups", groups);
     sharding_json_add(s, out);
-    ctl_json_print(out);
+    cluster_find_json_print(ctl, out);
 }
 
 /* The last two columns appear only during a resharding job. */
@@ -773,7 +774,7 @@ static void ring_all(struct ctl *ctl, const struct status *s)
     struct ctl_table t;
 
     if (ctl->format == CTL_JSON) {
-        ring_all_json(s);
+        ring_all_json(ctl, s);
         return;
     }
     ctl_table_begin(&t, ctl, (uint32_t)s->map->groups_count, heads, has_job ? 7 : 5);
@@ -803,11 +804,10 @@ int ctl_ring(struct ctl *ctl)
     if (ctl->words_count == 1 && ctl->words[0][0] == '\0') {
         return ctl_fail(CTL_USAGE, "the key is empty");
     }
-    status = ctl_call(ctl, kv_map(), &r);
+    status = cluster_find_leaders(ctl, ctl->words[0], &s, &r);
     if (status != CTL_OK) {
         return status;
     }
-    s = (struct status){.map = r->cluster, .sharding = kv_result_sharding(r)};
     if (ctl->words_count == 1) {
         status = ring_key(ctl, &s);
     } else {

@@ -10,7 +10,7 @@
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/membership.h"
 #include "client/kvctl/core/call.h"
-#include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "rpc/limits.h"
 
 enum {
@@ -33,7 +33,7 @@ static int plan_read(struct ctl *ctl, struct plan *out)
 {
     const struct kv_sharding *sharding;
     const struct kv_result *r;
-    int status = ctl_call(ctl, kv_map(), &r);
+    int status = cluster_find(ctl, FIND_CHANGE, &r);
 
     if (status != CTL_OK) {
         return status;

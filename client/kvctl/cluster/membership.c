@@ -22,7 +22,6 @@ enum {
     POLL_MS = 200,      /* Poll interval of --wait. */
     PROGRESS_MS = 2000, /* The least time between two lines of progress. */
     STUCK_MS = 15000,   /* Between checks of a job that shows no progress. */
-    LEVEL_ASK_MS = 1000,
     NS_PER_MS = 1000 * 1000,
 };
 
@@ -78,7 +77,7 @@ static void stuck_say(struct ctl *ctl)
     struct kv_request request = kv_moves();
     const struct kv_result *r;
 
-    request.deadline_ms = LEVEL_ASK_MS;
+    request.deadline_ms = ctl_node_ms(ctl);
     r = kv_wait(ctl->client, request);
     if (r->error == 0 && view_job_is_stuck(kv_result_job(r))) {
         ctl_say("resharding is %s", view_job_stuck_text(ctl, kv_result_job(r)));
@@ -144,7 +143,7 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
     request.dry_run = ctl_has(ctl, CTL_OPT_DRY_RUN);
     *out_wait_ms = request.dry_run ? 0 : *out_wait_ms;
     if (status == CTL_OK && ctl->client == NULL) {
-        status = cluster_find_for_change(ctl);
+        status = cluster_find(ctl, FIND_MEMBERSHIP, NULL);
     }
     return status != CTL_OK ? status : ctl_call(ctl, request, out);
 }
@@ -173,6 +172,7 @@ int ctl_moves_wait(struct ctl *ctl)
     uint32_t wait_ms;
     int status = membership_wait_take(ctl, &wait_ms);
 
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, NULL);
     return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, VIEW_AWAIT_ALL);
 }
 
@@ -201,7 +201,7 @@ static void upgrade_warn(struct ctl *ctl)
     struct kv_request request = kv_status();
     const struct kv_result *r;
 
-    request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 + 1, (uint32_t)LEVEL_ASK_MS);
+    request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 * 3 + 1, ctl_node_ms(ctl));
     r = kv_wait(ctl->client, request);
     if (r->error == 0 && r->cluster->level < LEVEL_RESHARD &&
         (r->cluster->level_max >= LEVEL_RESHARD ||
@@ -223,7 +223,7 @@ static int upgrade(struct ctl *ctl)
         status = node_take(ctl->values[CTL_OPT_WITHOUT], &request.node);
     }
     status = status != CTL_OK ? status : membership_wait_take(ctl, &wait_ms);
-    status = status != CTL_OK ? status : ctl_open(ctl);
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_CHANGE, NULL);
     if (status != CTL_OK) {
         return status;
     }
@@ -302,9 +302,8 @@ static int members_list(struct ctl *ctl, uint32_t but, const char **out,
                         uint32_t *out_local)
 {
     const struct kv_result *r;
-    int status = cluster_find_for_change(ctl);
+    int status = cluster_find(ctl, FIND_MEMBERSHIP, &r);
 
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &r);
     if (status != CTL_OK) {
         return status;
     }

@@ -5,7 +5,7 @@
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/call.h"
-#include "client/kvctl/core/cluster_view.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/out.h"
 #include "common/util/text.h"
 
@@ -142,7 +142,7 @@ static json_t *job_json(const struct kv_job *job)
     return out;
 }
 
-static void moves_json(const struct kv_result *r)
+static void moves_json(const struct ctl *ctl, const struct kv_result *r)
 {
     json_t *out = json_object();
     json_t *list = json_array();
@@ -166,7 +166,7 @@ static void moves_json(const struct kv_result *r)
     if (kv_result_job(r) != NULL) {
         ctl_json_set(out, "job", job_json(kv_result_job(r)));
     }
-    ctl_json_print(out);
+    cluster_find_json_print(ctl, out);
 }
 
 static int moves_show(struct ctl *ctl)
@@ -176,8 +176,9 @@ static int moves_show(struct ctl *ctl)
     const struct kv_result *r;
     const struct kv_job *job;
     struct ctl_table t;
-    int status = ctl_call(ctl, kv_moves(), &r);
+    int status = cluster_find(ctl, FIND_STATE, NULL);
 
+    status = status != CTL_OK ? status : ctl_call(ctl, kv_moves(), &r);
     if (status != CTL_OK) {
         return status;
     }
@@ -193,7 +194,7 @@ static int moves_show(struct ctl *ctl)
         status = view_is_stuck(&r->moves[i]) ? CTL_NO : status;
     }
     if (ctl->format == CTL_JSON) {
-        moves_json(r);
+        moves_json(ctl, r);
     } else if (r->moves_count == 0 && job == NULL) {
         printf("no replica moves in progress\n");
     } else {

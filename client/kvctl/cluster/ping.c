@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/commands.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/out.h"
@@ -23,7 +24,7 @@ struct pinger {
     struct kv_client *client;
     uint64_t left; /* Reads not yet started. */
     uint64_t next_ms;
-    bool is_reading;
+    bool is_reading, follows;
     int error;                     /* Error code of the last read. */
     char text[PING_TEXT_BYTES];    /* Error text of the last read. */
     char printed[PING_TEXT_BYTES]; /* The last line of --follow, without digits. */
@@ -187,9 +188,29 @@ static void on_read(struct kv_client *client, const struct kv_result *r, void *c
     p->error = r->error;
     (void)snprintf(p->text, sizeof p->text, "%s", r->text);
     /* Another read would only wait for the next connection attempt. */
-    if (p->next_ms == 0 && r->error != 0 && r->sendings == 0) {
+    if (!p->follows && r->error != 0 && r->sendings == 0) {
         p->left = 0;
     }
+}
+
+static void on_connected(struct kv_client *client, const struct kv_result *r, void *ctx)
+{
+    struct pinger *p = ctx;
+
+    p->is_reading = false;
+    if (r->error != 0 && r->sendings == 0) {
+        on_read(client, r, p);
+    }
+}
+
+/* Connecting takes several round trips, so it does not count toward the first read. */
+static void connect_start(const struct ctl *ctl, struct pinger *p)
+{
+    struct kv_request request = kv_status();
+
+    request.deadline_ms =
+        KV_MIN(ctl->timeout_ms + ctl->timeout_ms / 10, KV_OPTION_MS_MAX);
+    p->is_reading = kv_start(p->client, request, on_connected, p) == 0;
 }
 
 /* Starts the endpoint's next read if it is due. */
@@ -243,6 +264,7 @@ static int clients_open(struct ping *ping, uint64_t reads)
 {
     struct ctl *ctl = ping->ctl;
     struct kv_bytes list = kv_bytes_str(ctl->endpoints), one;
+    uint32_t read_ms = ctl->timeout_ms / PING_READS + 1;
 
     while (address_next(&list, &one)) {
         struct kv_options o;
@@ -253,8 +275,8 @@ static int clients_open(struct ping *ping, uint64_t reads)
         o.loop = ctl_loop_uv(ctl);
         o.routing = KV_ROUTE_ENDPOINTS;
         o.retries = 0;
-        o.connect_ms = KV_MIN(ctl->timeout_ms / PING_READS + 1, KV_OPTION_MS_MAX);
-        o.deadline_ms = KV_MIN(o.connect_ms + o.connect_ms / 10, KV_OPTION_MS_MAX);
+        o.connect_ms = ctl_node_ms(ctl);
+        o.deadline_ms = KV_MIN(read_ms + read_ms / 10, KV_OPTION_MS_MAX);
         if (ping->count < CTL_ENDPOINTS_MAX) {
             rc = kv_new(&o, &ping->all[ping->count].client);
         }
@@ -262,7 +284,9 @@ static int clients_open(struct ping *ping, uint64_t reads)
             return rc == KV_ERR_INVALID ? ctl_endpoints_wrong(ctl)
                                         : ctl_fail(CTL_DATA, "%s", kv_strerror(rc));
         }
-        ping->all[ping->count++].left = reads;
+        ping->all[ping->count].left = reads;
+        ping->all[ping->count].follows = ping->follows;
+        connect_start(ctl, &ping->all[ping->count++]);
     }
     return ping->count > 0 ? CTL_OK : ctl_endpoints_wrong(ctl);
 }

@@ -4,6 +4,7 @@
 
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/level.h"
 #include "client/kvctl/core/out.h"
 
@@ -53,6 +54,8 @@ static int set_one(struct ctl *ctl, const struct kv_group *g, uint32_t w, json_t
             "group's writes\n",
             g->id, w, g->nodes_count);
     }
+    /* Each group takes a round trip, and there may be hundreds. */
+    ctl_deadline_renew(ctl);
     status = ctl_call(ctl, kv_set_w(g->id, w), &r);
     if (status != CTL_OK) {
         return status;
@@ -81,6 +84,9 @@ int ctl_set_w(struct ctl *ctl)
     int status;
 
     status = w_take(ctl->words[1], &w);
+    if (status == CTL_OK) {
+        status = cluster_find(ctl, FIND_CHANGE, NULL);
+    }
     if (status == CTL_OK) {
         status = ctl_call(ctl, kv_status(), &r);
     }

@@ -16,6 +16,7 @@
 #include "client/kvctl/cluster/commands.h"
 #include "client/kvctl/cluster/top_probe.h"
 #include "client/kvctl/core/call.h"
+#include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 #include "client/kvctl/core/terminal.h"
@@ -23,7 +24,6 @@
 
 enum {
     EVERY_MS = 1000,
-    ASK_MS = 2000,
     KEYS_MS = 100, /* Keyboard poll interval. */
     URLS_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
     OTHER_LINES = 9, /* Screen lines other than the node rows. */
@@ -130,7 +130,10 @@ static void url_add(struct top *t, const char *address)
 
 static void urls_init(struct top *t, const struct kv_cluster *map)
 {
-    struct kv_bytes list = kv_bytes_str(t->ctl->endpoints), item;
+    const struct ctl *ctl = t->ctl;
+    struct kv_bytes list =
+        kv_bytes_str(ctl->preferred != NULL ? ctl->preferred : ctl->endpoints);
+    struct kv_bytes item;
 
     while (t->urls_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
         url_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
@@ -181,7 +184,7 @@ static void ask(struct top *t)
 
         options.endpoints = t->urls[t->current];
         options.loop = ctl_loop_uv(t->ctl);
-        options.deadline_ms = options.connect_ms = ASK_MS;
+        options.deadline_ms = options.connect_ms = ctl_node_ms(t->ctl);
         options.connect_rounds = 1;
         options.routing = KV_ROUTE_ENDPOINTS;
         if (kv_new(&options, &t->client) != 0) {
@@ -194,17 +197,6 @@ static void ask(struct top *t)
         loop_step(t, KEYS_MS);
     }
     t->is_asking = false;
-}
-
-/* A node that reaches only a minority has diagnostics of few nodes. */
-static bool is_cut_off(const struct diag_report *r)
-{
-    uint32_t answers = 0;
-
-    for (uint32_t i = 0; i < r->nodes_count; i++) {
-        answers += r->nodes[i].answer != DIAG_NONE;
-    }
-    return 2 * answers <= r->nodes_count;
 }
 
 /* Tries each URL at most once. Returns false if no report arrived. */
@@ -228,7 +220,7 @@ static bool sample_take(struct top *t, uint64_t cluster)
             arena_close(&t->samples[1].arena);
             t->samples[1] = t->samples[0];
             t->samples[0] = next;
-            if (is_cut_off(&next.report)) {
+            if (top_is_minority(&next.report)) {
                 url_next(t);
             }
             top_probes_start(&t->probes, t->ctl, &t->samples[0].report,
@@ -346,7 +338,7 @@ int ctl_top(struct ctl *ctl)
             CTL_USAGE, "--count must be at least 1; for example: kvctl top --count 10");
     }
     status = ctl_loop_open(ctl);
-    status = status != CTL_OK ? status : ctl_call(ctl, kv_map(), &map);
+    status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, &map);
     if (status != CTL_OK) {
         return status;
     }

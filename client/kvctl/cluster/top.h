@@ -19,6 +19,9 @@ struct top_row {
 struct top_row top_row_of(const struct diag_report *now,
                           const struct diag_report *before, const struct diag_node *n);
 
+/* Returns true if the report has diagnostics of at most half of the nodes. */
+bool top_is_minority(const struct diag_report *r);
+
 /* Prints in ctl's output format, with at most rows_max nodes in a table. Allocates from
  * ctl->arena. */
 void top_show(struct ctl *ctl, const struct diag_report *now,

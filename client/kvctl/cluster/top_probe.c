@@ -4,12 +4,16 @@
 #include <uv.h>
 
 #include "client/kvctl/cluster/check.h"
+#include "client/kvctl/core/call.h"
 #include "client/kvctl/core/endpoints.h"
 #include "client/kvctl/core/loop.h"
 
-enum {
-    PROBE_MS = 500, /* Half of the interval between two screens. */
-};
+/* A paused node delays each screen by this time, so it is short on a fast network: by
+ * default half of the interval between two screens. */
+static uint32_t probe_ms(const struct ctl *ctl)
+{
+    return KV_MAX(ctl_node_ms(ctl) / 4, 2 * ctl->reach_ms + 1);
+}
 
 static void on_reply(struct kv_client *client, const struct kv_result *r, void *ctx)
 {
@@ -34,7 +38,8 @@ static void on_reply(struct kv_client *client, const struct kv_result *r, void *
         n->answer = DIAG_RECEIVED;
         n->diag = diag_node_find(&one, n->id)->diag;
         n->clock_ms = (int64_t)(one.wall_at_ms - all->report->wall_at_ms);
-        n->trip_ms = (uint64_t)8 * PROBE_MS; /* The report itself may be 2 s old. */
+        /* The report and this reply may each have taken ctl_node_ms(). */
+        n->trip_ms = (uint64_t)2 * ctl_node_ms(all->ctl);
     }
 }
 
@@ -47,7 +52,7 @@ static struct kv_client *client_new(struct ctl *ctl, const struct diag_node *n)
 
     ctl_options(ctl, view_address(ctl, &node), &options);
     options.loop = ctl_loop_uv(ctl);
-    options.deadline_ms = PROBE_MS;
+    options.deadline_ms = options.connect_ms = probe_ms(ctl);
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
     return kv_new(&options, &client) == 0 ? client : NULL;

@@ -130,6 +130,9 @@ static void json_show(const struct diag_report *now, const struct diag_report *b
     number_set(out, "asked", now->asked);
     ctl_json_set(out, "nodes", nodes);
     ctl_json_set(out, "spare", check_json_tolerance(&tolerance));
+    if (top_is_minority(now)) {
+        ctl_json_set(out, "view_of", json_integer((json_int_t)now->asked));
+    }
     ctl_json_print(out);
 }
 
@@ -182,6 +185,22 @@ static void row_add(struct ctl_table *t, const struct diag_node *n,
                          ctl_text(ctl, "%s", text_size(row->free_bytes, size))});
 }
 
+bool top_is_minority(const struct diag_report *r)
+{
+    uint32_t answers = 0;
+
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        answers += r->nodes[i].answer != DIAG_NONE;
+    }
+    return 2 * answers <= r->nodes_count;
+}
+
+/* In a pipe, stdout has only the table. */
+static FILE *notes_stream(void)
+{
+    return isatty(STDOUT_FILENO) || fflush(stdout) != 0 ? stdout : stderr;
+}
+
 void top_show(struct ctl *ctl, const struct diag_report *now,
               const struct diag_report *before, uint32_t rows_max)
 {
@@ -208,12 +227,16 @@ void top_show(struct ctl *ctl, const struct diag_report *now,
     if (count < now->nodes_count) {
         printf("and %u more: kvctl top --count 1\n", now->nodes_count - count);
     }
-    /* In a pipe, stdout has only the table. */
+    if (top_is_minority(now)) {
+        (void)fprintf(notes_stream(),
+                      "this is the view of node %" PRIu64
+                      ", which may be cut off from the majority\n",
+                      now->asked);
+        count++;
+    }
     for (uint32_t i = 0; i < reach.count && count < rows_max; i++) {
         if (reach.nodes[i].state != REACH_UP) {
-            FILE *to = isatty(STDOUT_FILENO) || fflush(stdout) != 0 ? stdout : stderr;
-
-            (void)fprintf(to, "node %" PRIu64 " is %s\n", now->nodes[i].id,
+            (void)fprintf(notes_stream(), "node %" PRIu64 " is %s\n", now->nodes[i].id,
                           reach_text(now, reach.nodes[i], text));
             count++;
         }

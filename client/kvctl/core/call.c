@@ -19,7 +19,11 @@ enum {
     RENEW_MS = 250, /* Between the new key and the new certificate of a context. */
     CONNECT_MS = 1000,
     CONNECT_MS_MAX = 5000,
-    CONNECT_PART = 20, /* Of a long timeout, for a slow link or an overloaded node. */
+    CONNECT_PART = 20,  /* Of a long timeout, for a slow link or an overloaded node. */
+    NODE_MS_MIN = 2000, /* A busy node on a fast network responds within this. */
+    NODE_PART = 5,      /* Of a long timeout, for a node that is farther than others, */
+    NODE_PART_MS_MAX = 10000, /* up to this; a paused node costs as much. */
+    NODE_REACHES = 3,         /* Multiples of ctl->reach_ms. */
     RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };
@@ -48,17 +52,23 @@ static void on_log(void *ctx, enum kv_log_level level, const char *line)
                    used > 0 ? ", " : "", name, colon + 2);
 }
 
+bool ctl_is_long_running(const struct ctl *ctl)
+{
+    return ctl->is_long_running || ctl_has(ctl, CTL_OPT_WAIT);
+}
+
 int ctl_open(struct ctl *ctl)
 {
-    bool is_long_running = ctl->is_long_running || ctl_has(ctl, CTL_OPT_WAIT);
+    bool is_long_running = ctl_is_long_running(ctl);
     struct kv_options options;
     int rc = ctl_endpoints(ctl);
 
     if (rc != CTL_OK) {
         return rc;
     }
-    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
-    ctl_options(ctl, ctl->endpoints, &options);
+    ctl_deadline_renew(ctl);
+    ctl_options(ctl, ctl->preferred != NULL ? ctl->preferred : ctl->endpoints,
+                &options);
     /* A node that stands still takes connections and says nothing: on to the next. */
     options.connect_ms = KV_MIN((ctl->timeout_ms + 2) / 3, CONNECT_MS);
     options.connect_ms = KV_MAX(options.connect_ms,
@@ -256,11 +266,25 @@ int ctl_result_fail(struct ctl *ctl, const struct kv_result *result)
                     with_key ? ctl_quoted(ctl, ctl->words[0]) : "");
 }
 
+void ctl_deadline_renew(struct ctl *ctl)
+{
+    ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+}
+
 uint32_t ctl_left_ms(const struct ctl *ctl)
 {
     uint64_t now = uv_hrtime() / NS_PER_MS;
 
     return now < ctl->deadline_at ? (uint32_t)(ctl->deadline_at - now) : 0;
+}
+
+uint32_t ctl_node_ms(const struct ctl *ctl)
+{
+    uint32_t ms = KV_MIN(ctl->timeout_ms / NODE_PART, (uint32_t)NODE_PART_MS_MAX);
+
+    ms = KV_MAX(ms, (uint32_t)NODE_MS_MIN);
+    ms = KV_MAX(ms, NODE_REACHES * ctl->reach_ms);
+    return KV_MIN(ms, ctl->timeout_ms);
 }
 
 /* --idem and --idem-ttl, which only commands have that write. */
@@ -293,6 +317,16 @@ static bool takes_fence(enum kv_op op)
             op < KV_OP_UPGRADE && (op < KV_OP_LOCK || op > KV_OP_LOCK_INFO));
 }
 
+int ctl_wait(struct ctl *ctl, struct kv_request request,
+             const struct kv_result **out_result)
+{
+    if (ctl->loop != NULL) {
+        return ctl_loop_call(ctl, request, out_result);
+    }
+    *out_result = kv_wait(ctl->client, request);
+    return CTL_OK;
+}
+
 /* Carries out a request. *out_result may be an error. */
 static int call_wait(struct ctl *ctl, struct kv_request request,
                      const struct kv_result **out_result)
@@ -302,11 +336,7 @@ static int call_wait(struct ctl *ctl, struct kv_request request,
         return ctl_fail(CTL_REFUSED, "timed out after %u ms; use a longer --timeout",
                         ctl->timeout_ms);
     }
-    if (ctl->loop != NULL) {
-        return ctl_loop_call(ctl, request, out_result);
-    }
-    *out_result = kv_wait(ctl->client, request);
-    return CTL_OK;
+    return ctl_wait(ctl, request, out_result);
 }
 
 static bool may_retry(const struct ctl *ctl, const struct kv_result *r)
@@ -324,7 +354,7 @@ static int call_done(struct ctl *ctl, struct kv_request request,
     while (status == CTL_OK && may_retry(ctl, *out_result)) {
         kv_result_free(*out_result);
         uv_sleep(RETRY_PAUSE_MS);
-        ctl->deadline_at = uv_hrtime() / NS_PER_MS + ctl->timeout_ms;
+        ctl_deadline_renew(ctl);
         status = call_wait(ctl, request, out_result);
     }
     if (status == CTL_OK && (*out_result)->error != 0) {

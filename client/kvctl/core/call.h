@@ -10,8 +10,23 @@
  * an exit status after a message. */
 int ctl_open(struct ctl *ctl);
 
+/* Returns true if the client routes by the cluster map; see struct ctl. */
+bool ctl_is_long_running(const struct ctl *ctl);
+
+/* Gives the next step the full timeout, however long the command has run. */
+void ctl_deadline_renew(struct ctl *ctl);
+
 /* Returns the remaining timeout, or 0 if it has elapsed. */
 uint32_t ctl_left_ms(const struct ctl *ctl);
+
+/* Returns how long one node may take to accept a connection and respond, before kvctl
+ * goes on without it. This grows with --timeout and with the measured round trip. */
+uint32_t ctl_node_ms(const struct ctl *ctl);
+
+/* Sends the request as it is, and waits. Returns CTL_OK and a result that may be an
+ * error, or the status of ctl_loop_call(). */
+int ctl_wait(struct ctl *ctl, struct kv_request request,
+             const struct kv_result **out_result);
 
 /* Sends a request with the fences and write options of the command line, opening the
  * client if necessary. Returns CTL_OK and a successful result, which the caller must

@@ -1,39 +1,113 @@
-/* client/kvctl/core/cluster_find.c - searches for nodes that have a cluster map. */
+/* client/kvctl/core/cluster_find.c - searches the endpoints for the majority. */
 #include "client/kvctl/core/cluster_find.h"
 
 #include <stdlib.h>
 
 #include "client/kvctl/core/call.h"
-#include "client/kvctl/core/out.h"
 #include "common/util/address.h"
 
 enum {
-    PROBE_MS = 250, /* libkv repeats a refused request until its deadline. */
+    /* The first endpoint's head start. A slower one still takes part in the race. */
+    PROBE_MS = 250,
     VIEWS_MAX = CTL_ENDPOINTS_MAX + KV_NODES_MAX,
 };
 
 struct search {
-    struct node_view *views; /* The endpoints, then the peers of `waiting`. */
+    bool wants_all_leaders;
+    bool wants_peers;     /* Of any waiting node, if no endpoint has a map. */
+    bool may_be_admitted; /* The same, but only of a node that awaits admission. */
+    uint64_t cluster;     /* Of the first endpoint that has responded, or 0. */
+    const struct kv_result *map; /* From ctl->client's node; may be NULL. */
+    struct node_view *views;     /* The endpoints, then the peers of `waiting`. */
     size_t count;
     const struct node_view *waiting; /* The first endpoint without a map, or NULL. */
-    const char *members;             /* The addresses of nodes with a map, or "". */
+    const struct node_view *best;    /* NULL if no view has a map. */
 };
 
-/* Queries the views from `first` on. */
-static int search_ask(struct ctl *ctl, struct search *s, size_t first)
+/* ---- searching ---- */
+
+/* What a node says of a group without a replica there is hearsay, and may be old. */
+static bool knows_all_leaders(const struct kv_group *groups, size_t count,
+                              uint32_t node)
 {
-    int status = view_each(s->views + first, s->count - first);
-    size_t members_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (groups[i].leader == 0 || !view_has(&groups[i], node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool map_suffices(const struct search *s, const struct kv_cluster *map)
+{
+    return !view_is_minority(map) &&
+           (!s->wants_all_leaders ||
+            knows_all_leaders(map->groups, map->groups_count, map->node));
+}
+
+static bool is_member(const struct search *s, const struct node_view *v)
+{
+    return v->is_up && v->epoch != 0 && (s->cluster == 0 || v->cluster == s->cluster);
+}
+
+static bool wins(const struct node_view *v, const void *search)
+{
+    const struct search *s = search;
+
+    return is_member(s, v) && !v->is_minority &&
+           (!s->wants_all_leaders ||
+            knows_all_leaders(v->groups, v->groups_count, v->id));
+}
+
+static bool is_better(const struct node_view *a, const struct node_view *b)
+{
+    if (a->is_minority != b->is_minority) {
+        return b->is_minority;
+    }
+    if (a->epoch != b->epoch) {
+        return a->epoch > b->epoch;
+    }
+    return view_leaders_count(a->groups, a->groups_count) >
+           view_leaders_count(b->groups, b->groups_count);
+}
+
+/* Queries the views from `first` on. */
+static int search_ask(struct search *s, size_t first)
+{
+    int status = view_race(s->views + first, s->count - first, wins, s);
 
     for (const struct node_view *v = s->views + first; v < s->views + s->count; v++) {
-        if (v->waiting != NULL) {
-            s->waiting = s->waiting != NULL ? s->waiting : v;
-        } else if (v->is_up && members_count++ < CTL_ENDPOINTS_MAX) {
-            s->members = ctl_text(ctl, "%s%s%s", s->members,
-                                  members_count > 1 ? "," : "", v->address);
+        if (v->waiting != NULL && s->waiting == NULL) {
+            s->waiting = v;
+        }
+        if (is_member(s, v) && (s->best == NULL || is_better(v, s->best))) {
+            s->best = v;
+            s->cluster = v->cluster;
         }
     }
     return status;
+}
+
+/* Lists the best node, then the members on its side of a partition. With `has_others`,
+ * the remaining members and the silent addresses follow, for failover. */
+static const char *hosts_list(struct ctl *ctl, const struct search *s, bool has_others)
+{
+    const char *hosts = s->best->address, *others = "";
+    size_t count = 1;
+
+    for (const struct node_view *v = s->views; v < s->views + s->count; v++) {
+        if (v == s->best || count == CTL_ENDPOINTS_MAX) {
+            continue;
+        }
+        if (is_member(s, v) && v->is_minority == s->best->is_minority) {
+            hosts = ctl_text(ctl, "%s,%s", hosts, v->address);
+            count++;
+        } else if (has_others && (is_member(s, v) || !v->is_up)) {
+            others = ctl_text(ctl, "%s,%s", others, v->address);
+            count++;
+        }
+    }
+    return ctl_text(ctl, "%s%s", hosts, others);
 }
 
 static const struct node_view *view_of(const struct node_view *views, size_t count,
@@ -52,6 +126,7 @@ static int peers_ask(struct ctl *ctl, struct search *s)
     const struct diag_report *r = s->waiting->report;
     char address[ADDRESS_TEXT_BYTES];
     size_t first = s->count;
+    int status;
 
     for (uint32_t i = 0; i < r->nodes_count; i++) {
         const struct diag_node *n = &r->nodes[i];
@@ -64,25 +139,19 @@ static int peers_ask(struct ctl *ctl, struct search *s)
                                    .address = ctl_text(ctl, "%s", address)};
         }
     }
-    return search_ask(ctl, s, first);
-}
-
-/* ctl->endpoints stays as it is, so that views include the waiting nodes. */
-static int client_reopen(struct ctl *ctl, const char *hosts)
-{
-    const char *endpoints = ctl->endpoints;
-    int status;
-
-    kv_free(ctl->client);
-    ctl->client = NULL;
-    ctl->endpoints = hosts;
-    status = ctl_open(ctl);
-    ctl->endpoints = endpoints;
+    status = search_ask(s, first);
+    if (s->best != NULL) {
+        ctl->preferred = hosts_list(ctl, s, false);
+        ctl_say("node %u is waiting for its cluster; using %s", s->waiting->id,
+                ctl->preferred);
+    }
     return status;
 }
 
-/* Sets *out_is_done if an endpoint promptly returns a map or a final error. */
-static int probe(struct ctl *ctl, bool *out_is_done)
+/* Sets s->map if an endpoint returns it promptly, and *out_is_done if asking the other
+ * endpoints cannot help. The deadline is short also because libkv repeats a request
+ * that a waiting node refuses. */
+static int probe(struct ctl *ctl, struct search *s, bool *out_is_done)
 {
     struct kv_request request = kv_map();
     const struct kv_result *r;
@@ -92,64 +161,176 @@ static int probe(struct ctl *ctl, bool *out_is_done)
         return status;
     }
     request.deadline_ms = KV_MIN(ctl_left_ms(ctl) / 4 + 1, (uint32_t)PROBE_MS);
-    r = kv_wait(ctl->client, request);
-    *out_is_done =
-        r->error == 0 ? r->cluster->epoch != 0 : ctl_error_is_final(r->error);
+    status = ctl_wait(ctl, request, &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    if (r->error == 0 && r->cluster->epoch != 0) {
+        s->map = r;
+        s->cluster = r->cluster->id;
+        ctl->has_answer = true;
+        *out_is_done =
+            map_suffices(s, r->cluster) || strchr(ctl->endpoints, ',') == NULL;
+        return CTL_OK;
+    }
+    *out_is_done = ctl_error_is_final(r->error);
     status = r->error == KV_ERR_DENIED ? ctl_result_fail(ctl, r) : CTL_OK;
     kv_result_free(r);
     return status;
 }
 
-static int search_run(struct ctl *ctl, bool is_change, struct search *s)
+static int endpoints_ask(struct ctl *ctl, struct search *s)
 {
-    struct kv_bytes list, item;
-    bool is_done = false;
-    int status = probe(ctl, &is_done);
+    struct kv_bytes list = kv_bytes_str(ctl->endpoints), item;
+    int status;
 
-    *s = (struct search){.members = ""};
-    if (status != CTL_OK || is_done) {
-        return status;
-    }
     s->views = arena_zalloc(&ctl->arena, VIEWS_MAX * sizeof *s->views);
     if (s->views == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
-    list = kv_bytes_str(ctl->endpoints);
     while (s->count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
         s->views[s->count++] = (struct node_view){
             .ctl = ctl,
             .address = ctl_text(ctl, "%.*s", (int)item.len, (const char *)item.data)};
     }
-    status = search_ask(ctl, s, 0);
-    if (status == CTL_OK && s->waiting != NULL && s->members[0] == '\0' &&
-        (!is_change || s->waiting->report->awaits_admission)) {
+    status = search_ask(s, 0);
+    if (s->best != NULL) {
+        /* A long-running client starts at any endpoint, and knows the map's nodes. */
+        ctl->preferred = hosts_list(ctl, s, !ctl_is_long_running(ctl));
+    } else if (status == CTL_OK && s->waiting != NULL &&
+               (s->wants_peers ||
+                (s->may_be_admitted && s->waiting->report->awaits_admission))) {
         status = peers_ask(ctl, s);
-        if (s->members[0] != '\0') {
-            ctl_say("node %u is waiting for its cluster; using %s", s->waiting->id,
-                    s->members);
-        }
     }
-    if (status != CTL_OK || s->members[0] == '\0') {
-        return status; /* If no node responds, the caller's request reports why. */
-    }
-    return client_reopen(ctl, s->members);
+    return status;
 }
 
-int cluster_find_for_change(struct ctl *ctl)
+/* Connects ctl->client to the best node. s->map is NULL after a failure. */
+static int search_run(struct ctl *ctl, struct search *s)
 {
-    struct search s;
-    int status = search_run(ctl, true, &s);
+    bool is_done = false;
+    int status = probe(ctl, s, &is_done);
 
+    if (status != CTL_OK || is_done) {
+        return status;
+    }
+    status = endpoints_ask(ctl, s);
+    kv_result_free(s->map);
+    s->map = NULL;
+    if (status != CTL_OK || s->best == NULL) {
+        return status; /* If no node responds, the caller's request reports why. */
+    }
+    kv_free(ctl->client);
+    ctl->client = NULL;
+    return ctl_open(ctl);
+}
+
+static int map_take(struct ctl *ctl, const struct search *s,
+                    const struct kv_result **out)
+{
+    if (s->map == NULL) {
+        return ctl_call(ctl, kv_map(), out);
+    }
+    *out = s->map;
+    return CTL_OK;
+}
+
+/* Returns the chosen node if it may be in a minority, and otherwise 0. */
+static uint32_t minority_node(const struct search *s)
+{
+    if (s->map != NULL) {
+        return view_is_minority(s->map->cluster) ? s->map->cluster->node : 0;
+    }
+    return s->best != NULL && s->best->is_minority ? s->best->id : 0;
+}
+
+int cluster_find(struct ctl *ctl, enum find_purpose purpose,
+                 const struct kv_result **out_map)
+{
+    struct search s = {.may_be_admitted = purpose == FIND_MEMBERSHIP};
+    int status = search_run(ctl, &s);
+
+    if (status != CTL_OK) {
+        return status;
+    }
     /* A node that has a cluster id is about to receive its map. */
-    if (status == CTL_OK && s.waiting != NULL && s.members[0] == '\0' &&
+    if (purpose == FIND_MEMBERSHIP && s.waiting != NULL && s.best == NULL &&
         s.waiting->report->cluster == 0) {
         return ctl_fail(CTL_REFUSED,
                         "node %u is not in a cluster yet; run this command on a node "
                         "that is, or see: kvctl check",
                         s.waiting->id);
     }
-    return status;
+    ctl->view_of = purpose == FIND_QUIET ? 0 : minority_node(&s);
+    ctl->is_change = purpose == FIND_CHANGE || purpose == FIND_MEMBERSHIP;
+    if (out_map != NULL) {
+        return map_take(ctl, &s, out_map);
+    }
+    kv_result_free(s.map);
+    return CTL_OK;
 }
+
+/* ---- leaders ---- */
+
+/* Returns the leader of the highest term that a replica among the endpoints knows, or
+ * 0. If none has a replica, returns what the map says. */
+static uint32_t leader_of(const struct search *s, const struct kv_group *mapped)
+{
+    const struct kv_group *best = NULL;
+
+    for (size_t i = 0; i < s->count; i++) {
+        const struct node_view *v = &s->views[i];
+        const struct kv_group *g = view_group(v->groups, v->groups_count, mapped->id);
+
+        if (!is_member(s, v) || g == NULL || g->term == 0) {
+            continue;
+        }
+        if (best == NULL || best->leader == 0 ||
+            (g->leader != 0 && g->term > best->term)) {
+            best = g;
+        }
+    }
+    return best != NULL ? best->leader : mapped->leader;
+}
+
+int cluster_find_leaders(struct ctl *ctl, const char *key, struct status *s,
+                         const struct kv_result **out)
+{
+    struct search found = {.wants_all_leaders = true};
+    struct kv_cluster *map;
+    struct kv_group *groups;
+    int status = search_run(ctl, &found);
+
+    status = status != CTL_OK ? status : map_take(ctl, &found, out);
+    if (status != CTL_OK) {
+        return status;
+    }
+    map = arena_alloc(&ctl->arena, sizeof *map);
+    groups =
+        arena_alloc(&ctl->arena, ((*out)->cluster->groups_count + 1) * sizeof *groups);
+    if (map == NULL || groups == NULL) {
+        kv_result_free(*out);
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    *map = *(*out)->cluster;
+    ctl->view_of = minority_node(&found);
+    for (size_t i = 0; i < map->groups_count; i++) {
+        uint32_t id = map->groups[i].id;
+        bool is_shown = key == NULL || id == map->slots[kv_slot(kv_str(key))];
+
+        groups[i] = map->groups[i];
+        groups[i].leader = leader_of(&found, &groups[i]);
+        if (groups[i].leader == 0 && ctl->view_of == 0 && is_shown) {
+            ctl->view_of = map->node;
+            ctl->view_group = id;
+        }
+    }
+    map->groups = groups;
+    *s = (struct status){.map = map, .sharding = kv_result_sharding(*out)};
+    return CTL_OK;
+}
+
+/* ---- all nodes ---- */
 
 static int by_id(const void *a, const void *b)
 {
@@ -196,15 +377,64 @@ static int unformed_view(struct ctl *ctl, const struct search *found, struct sta
 int cluster_find_view(struct ctl *ctl, bool wants_auth, struct status *s,
                       const struct kv_result **out)
 {
-    struct search found;
-    int status = search_run(ctl, false, &found);
+    struct search found = {.wants_peers = true};
+    int status = search_run(ctl, &found);
 
+    kv_result_free(found.map);
     if (status != CTL_OK) {
         return status;
     }
-    if (found.waiting != NULL && found.members[0] == '\0') {
+    if (found.waiting != NULL && found.best == NULL) {
         *out = NULL;
         return unformed_view(ctl, &found, s);
     }
     return wants_auth ? view_auth(ctl, s, out) : view_all(ctl, s, out);
+}
+
+/* ---- saying whose view it is ---- */
+
+void cluster_find_doubt(struct ctl *ctl, const struct status *s)
+{
+    const struct node_view *newest = view_newest(s);
+
+    for (size_t i = 0;
+         newest->is_minority && !s->is_unformed && i < s->map->nodes_count; i++) {
+        if (!s->views[i].is_up) {
+            ctl->view_of = newest->id;
+        }
+    }
+    for (size_t i = 0; i < s->groups_count && ctl->view_of == 0; i++) {
+        const struct kv_group *g = &s->groups[i];
+        size_t responses = 0;
+
+        for (size_t k = 0; k < g->nodes_count; k++) {
+            const struct node_view *v = view_node(s, g->nodes[k]);
+
+            responses += v != NULL && v->is_up;
+        }
+        if (g->leader == 0 && g->nodes_count > 0 && 2 * responses <= g->nodes_count) {
+            ctl->view_of = newest->id;
+            ctl->view_group = g->id;
+        }
+    }
+}
+
+void cluster_find_json_print(const struct ctl *ctl, json_t *object)
+{
+    if (ctl->view_of != 0) {
+        ctl_json_set(object, "view_of", json_integer(ctl->view_of));
+    }
+    ctl_json_print(object);
+}
+
+void cluster_find_report(struct ctl *ctl, int status)
+{
+    bool is_refusal = status == CTL_NO || status == CTL_USAGE || status == CTL_REFUSED;
+
+    if (ctl->view_of == 0 || !(is_refusal || (status == CTL_OK && !ctl->is_change))) {
+        return;
+    }
+    ctl_say("this is the view of node %u, which may be cut off from the majority%s",
+            ctl->view_of,
+            ctl->view_group == 0 ? "" : ctl_text(ctl, " of group %u", ctl->view_group));
 }

@@ -12,8 +12,9 @@
 #include "common/util/address.h"
 
 enum {
-    NODE_MS_MAX = 2000,  /* Timeout of one node's status request. */
     IDLE_ROUNDS_MAX = 3, /* Load balancer rounds that reach no new node. */
+    RACE_GRACE_MS = 20,  /* For the scheduling of nodes on a fast network. */
+    NS_PER_MS = 1000 * 1000,
 };
 
 /* Keeps only the cause, because libkv's whole log line is too long for a table cell. */
@@ -68,6 +69,9 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
     struct arena *arena = &view->ctl->arena;
     size_t count;
 
+    if (view->code != 0) {
+        return; /* views_abandon() is freeing the client. */
+    }
     view->code = r->error;
     if (r->error != 0) {
         if (view->error == NULL) {
@@ -95,6 +99,7 @@ static void on_node_status(struct kv_client *client, const struct kv_result *r,
         view->groups_count = i + 1;
     }
     view->is_up = true;
+    view->is_minority = view_is_minority(r->cluster);
     view->id = r->cluster->node;
     view->cluster = r->cluster->id;
     view->epoch = r->cluster->epoch;
@@ -127,17 +132,15 @@ const char *view_address(struct ctl *ctl, const struct kv_node *node)
 }
 
 /* Starts a status request to the view's address. */
-static void view_ask(struct node_view *view, uv_loop_t *loop)
+static void view_ask(struct node_view *view, uv_loop_t *loop, uint32_t deadline_ms)
 {
-    uint32_t left_ms =
-        view->deadline_ms != 0 ? view->deadline_ms : ctl_left_ms(view->ctl);
     struct kv_options options;
     int rc;
 
     view->reached_at = view->address;
     ctl_options(view->ctl, view->address, &options);
     options.loop = loop;
-    options.deadline_ms = KV_MAX(KV_MIN(left_ms, NODE_MS_MAX), 1);
+    options.deadline_ms = deadline_ms;
     options.connect_ms = options.deadline_ms;
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
@@ -175,24 +178,32 @@ static void auth_status_request(struct node_view *views, size_t count)
     }
 }
 
-const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alone)
+/* Sends a request to the view's node alone. Returns NULL if out of memory. */
+static const struct kv_result *view_call(const struct node_view *v,
+                                         struct kv_request request)
 {
-    struct kv_request request = kv_diagnostics();
     const struct kv_result *r;
     struct kv_options options;
     struct kv_client *client;
 
     ctl_options(v->ctl, v->reached_at, &options);
-    options.deadline_ms = options.connect_ms = NODE_MS_MAX;
+    options.deadline_ms = options.connect_ms = ctl_node_ms(v->ctl);
     options.connect_rounds = 1;
     options.routing = KV_ROUTE_ENDPOINTS;
     if (kv_new(&options, &client) != 0) {
         return NULL;
     }
-    request.no_forward = is_alone;
     r = kv_wait(client, request);
     kv_free(client);
     return r;
+}
+
+const struct kv_result *view_diagnostics(const struct node_view *v, bool is_alone)
+{
+    struct kv_request request = kv_diagnostics();
+
+    request.no_forward = is_alone;
+    return view_call(v, request);
 }
 
 /* Asks a node without a cluster map for its reason. Nodes before 0.5.0 send none. */
@@ -255,9 +266,7 @@ static bool endpoint_view_take(struct status *s, const struct node_view *end)
     return false;
 }
 
-/* Queries the addresses of both arrays in parallel. */
-static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
-                     size_t ends_count, bool wants_auth)
+static int loop_new(uv_loop_t **out)
 {
     uv_loop_t *loop = kv_mem_zalloc(sizeof *loop);
     int rc = loop == NULL ? UV_ENOMEM : uv_loop_init(loop);
@@ -266,11 +275,43 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
         kv_mem_free(loop);
         return ctl_fail(CTL_DATA, "cannot create an event loop: %s", uv_strerror(rc));
     }
+    *out = loop;
+    return CTL_OK;
+}
+
+/* Waits for the requests in flight first. */
+static void loop_free(uv_loop_t *loop)
+{
+    ctl_loop_drain(loop);
+    (void)uv_loop_close(loop);
+    kv_mem_free(loop);
+}
+
+static void reasons_ask(struct node_view *views, size_t count)
+{
+    for (struct node_view *v = views; v < views + count; v++) {
+        /* A command that polls, and so has retry_until, prints no reasons. */
+        if (v->is_up && v->epoch == 0 && v->ctl->retry_until == 0) {
+            waiting_ask(v);
+        }
+    }
+}
+
+/* Queries the addresses of both arrays in parallel. */
+static int views_ask(struct node_view *views, size_t count, struct node_view *ends,
+                     size_t ends_count, bool wants_auth)
+{
+    uv_loop_t *loop = NULL;
+    int status = loop_new(&loop);
+
+    if (status != CTL_OK) {
+        return status;
+    }
     for (size_t i = 0; i < count + ends_count; i++) {
         struct node_view *view = i < count ? &views[i] : &ends[i - count];
 
         view->wants_auth = wants_auth;
-        view_ask(view, loop);
+        view_ask(view, loop, ctl_node_ms(view->ctl));
     }
     /* Requested last, so that the authentication status is as recent as possible. */
     if (wants_auth) {
@@ -280,39 +321,137 @@ static int views_ask(struct node_view *views, size_t count, struct node_view *en
         auth_status_request(views, count);
         auth_status_request(ends, ends_count);
     }
-    ctl_loop_drain(loop);
-    (void)uv_loop_close(loop);
-    kv_mem_free(loop);
-    /* A command that polls, and so has retry_until, prints no reasons. */
-    for (size_t i = 0; i < count + ends_count; i++) {
-        struct node_view *view = i < count ? &views[i] : &ends[i - count];
-
-        if (view->is_up && view->epoch == 0 && view->ctl->retry_until == 0) {
-            waiting_ask(view);
-        }
-    }
+    loop_free(loop);
+    reasons_ask(views, count);
+    reasons_ask(ends, ends_count);
     return CTL_OK;
 }
 
-int view_each(struct node_view *views, size_t count)
+/* ---- racing ---- */
+
+static void on_race_timer(uv_timer_t *timer)
 {
-    for (size_t i = 0; i < count; i++) {
-        views[i].deadline_ms = ctl_left_ms(views[i].ctl) / 2;
-    }
-    return views_ask(views, count, NULL, 0, false);
+    uv_stop(timer->loop);
 }
 
-/* Returns true if the node responds, or if kvctl reaches the cluster only through its
- * endpoints and the other nodes have had recent contact with the node. */
+/* Returns for how long after its start a race goes on, given the responses so far. */
+static uint64_t race_limit_ms(const struct node_view *views, size_t count,
+                              view_test *wins, const void *ctx, uint64_t took_ms)
+{
+    struct ctl *ctl = views[0].ctl;
+    uint64_t limit_ms = UINT32_MAX;
+
+    for (size_t i = 0; i < count; i++) {
+        if (!views[i].is_up) {
+            continue;
+        }
+        if (ctl->reach_ms == 0) {
+            ctl->reach_ms = (uint32_t)took_ms;
+        }
+        limit_ms = ctl_node_ms(ctl);
+        if (wins(&views[i], ctx)) {
+            /* Nodes that are about equally near take part, so that the user's order
+             * counts and the client has others to fail over to. */
+            return KV_MIN(limit_ms, took_ms + took_ms / 2 + RACE_GRACE_MS);
+        }
+    }
+    return limit_ms;
+}
+
+static void views_abandon(struct node_view *views, size_t count)
+{
+    for (struct node_view *v = views; v < views + count; v++) {
+        if (views_wait(v, 1)) {
+            v->code = KV_ERR_TIMEOUT;
+            v->error = "no response in time";
+            kv_free(v->client);
+        }
+    }
+}
+
+int view_race(struct node_view *views, size_t count, view_test *wins, const void *ctx)
+{
+    uint64_t began_ms = uv_hrtime() / NS_PER_MS, took_ms = 0, limit_ms = UINT32_MAX;
+    uv_loop_t *loop = NULL;
+    uv_timer_t timer;
+    int status = loop_new(&loop);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    (void)uv_timer_init(loop, &timer);
+    for (size_t i = 0; i < count; i++) {
+        view_ask(&views[i], loop, ctl_left_ms(views[i].ctl) / 4 * 3 + 1);
+    }
+    while (views_wait(views, count) && took_ms < limit_ms) {
+        (void)uv_timer_start(&timer, on_race_timer, limit_ms - took_ms, 0);
+        (void)uv_run(loop, UV_RUN_ONCE);
+        took_ms = uv_hrtime() / NS_PER_MS - began_ms;
+        limit_ms =
+            KV_MIN(limit_ms, race_limit_ms(views, count, wins, ctx, took_ms + 1));
+    }
+    views_abandon(views, count);
+    uv_close((uv_handle_t *)&timer, NULL);
+    loop_free(loop);
+    reasons_ask(views, count);
+    return CTL_OK;
+}
+
+/* ---- who is cut off ---- */
+
+bool view_is_minority(const struct kv_cluster *c)
+{
+    /* The leaders are all that a node before 0.7.0 reveals. */
+    return c->is_cut_off || view_leaders_count(c->groups, c->groups_count) == 0;
+}
+
+size_t view_leaders_count(const struct kv_group *groups, size_t count)
+{
+    size_t known = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        known += groups[i].leader != 0;
+    }
+    return known;
+}
+
+static bool is_in_majority(const struct node_view *v)
+{
+    return v->is_up && !v->is_minority;
+}
+
+static bool finds_silent(const struct node_view *v, uint32_t node)
+{
+    for (size_t i = 0; i < v->silent_count; i++) {
+        if (v->silent[i] == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool view_is_cut_off(const struct status *s, const struct node_view *v)
+{
+    const struct node_view *newest = view_newest(s);
+
+    /* During an election, a connected node knows no leader either. */
+    return v->is_up && !is_in_majority(v) && is_in_majority(newest) &&
+           finds_silent(newest, v->id);
+}
+
+/* ---- all nodes ---- */
+
+/* Returns true if the node responds and is not cut off, or if kvctl reaches the cluster
+ * only through its endpoints and the other nodes have had recent contact with the
+ * node. */
 static bool is_running(const struct status *s, uint32_t node)
 {
-    const struct node_view *v = view_node(s, node), *newest = view_newest(s);
-    bool is_heard = v != NULL && s->is_indirect && !v->is_empty;
+    const struct node_view *v = view_node(s, node);
 
-    for (size_t i = 0; i < newest->silent_count; i++) {
-        is_heard = is_heard && newest->silent[i] != node;
+    if (v == NULL || v->is_up) {
+        return v != NULL && !view_is_cut_off(s, v);
     }
-    return is_heard || (v != NULL && v->is_up);
+    return s->is_indirect && !v->is_empty && !finds_silent(view_newest(s), node);
 }
 
 static bool misses_a_node(const struct status *s)
@@ -445,6 +584,15 @@ static bool is_retired(const struct status *s, uint32_t id)
            view_group(s->map->groups, s->map->groups_count, id) == NULL;
 }
 
+static void merge_node(struct status *s, bool *is_leaders, const struct node_view *v)
+{
+    for (size_t i = 0; i < v->groups_count; i++) {
+        if (!is_retired(s, v->groups[i].id)) {
+            merge_group(s, is_leaders, &v->groups[i], v->node->id);
+        }
+    }
+}
+
 /* Fills s->groups with the best view of each group. */
 static int merge(struct ctl *ctl, struct status *s)
 {
@@ -458,13 +606,15 @@ static int merge(struct ctl *ctl, struct status *s)
     if (s->groups == NULL || is_leaders == NULL) {
         return ctl_fail(CTL_DATA, "out of memory");
     }
+    /* The first of equal views stays, and a cut-off node keeps its term. */
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        for (size_t k = 0; k < s->views[i].groups_count; k++) {
-            const struct kv_group *g = &s->views[i].groups[k];
-
-            if (!is_retired(s, g->id)) {
-                merge_group(s, is_leaders, g, s->views[i].node->id);
-            }
+        if (is_in_majority(&s->views[i])) {
+            merge_node(s, is_leaders, &s->views[i]);
+        }
+    }
+    for (size_t i = 0; i < s->map->nodes_count; i++) {
+        if (!is_in_majority(&s->views[i])) {
+            merge_node(s, is_leaders, &s->views[i]);
         }
     }
     qsort(s->groups, s->groups_count, sizeof *s->groups, by_id);
@@ -492,19 +642,55 @@ const struct kv_group *view_group(const struct kv_group *groups, size_t count,
     return NULL;
 }
 
+static int view_of_map(struct ctl *ctl, struct status *s, bool wants_auth,
+                       const struct kv_result *map)
+{
+    int status;
+
+    *s = (struct status){.map = map->cluster, .sharding = kv_result_sharding(map)};
+    s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
+    if (s->views == NULL) {
+        return ctl_fail(CTL_DATA, "out of memory");
+    }
+    status = ask_nodes(ctl, s, wants_auth);
+    return status != CTL_OK ? status : merge(ctl, s);
+}
+
+/* Returns a newer map than s->map if that came from a node that has missed a change,
+ * or NULL. */
+static const struct kv_result *newer_map_ask(const struct status *s)
+{
+    const struct node_view *newest = view_newest(s);
+    const struct kv_result *r;
+
+    if (!newest->is_up || newest->epoch <= s->map->epoch) {
+        return NULL;
+    }
+    r = view_call(newest, kv_map());
+    if (r != NULL && r->error == 0 && r->cluster->id == s->map->id &&
+        r->cluster->epoch > s->map->epoch) {
+        return r;
+    }
+    kv_result_free(r);
+    return NULL;
+}
+
 static int view_collect(struct ctl *ctl, struct status *s, bool wants_auth,
                         const struct kv_result **out)
 {
+    const struct kv_result *newer;
     int status = ctl_call(ctl, kv_map(), out);
 
     if (status != CTL_OK) {
         return status;
     }
-    *s = (struct status){.map = (*out)->cluster, .sharding = kv_result_sharding(*out)};
-    s->views = arena_zalloc(&ctl->arena, (s->map->nodes_count + 1) * sizeof *s->views);
-    status = s->views == NULL ? ctl_fail(CTL_DATA, "out of memory")
-                              : ask_nodes(ctl, s, wants_auth);
-    status = status != CTL_OK ? status : merge(ctl, s);
+    status = view_of_map(ctl, s, wants_auth, *out);
+    newer = status == CTL_OK ? newer_map_ask(s) : NULL;
+    if (newer != NULL) {
+        kv_result_free(*out);
+        *out = newer;
+        status = view_of_map(ctl, s, wants_auth, newer);
+    }
     if (status != CTL_OK) {
         kv_result_free(*out);
     }
@@ -526,35 +712,37 @@ int view_auth_again(struct ctl *ctl, struct status *s)
     return ask_nodes(ctl, s, true);
 }
 
+/* True if `a` has a newer map than `b`, or the same map and a better reason to trust
+ * it. `b` may be NULL. */
+static bool is_newer(const struct node_view *a, const struct node_view *b)
+{
+    if (b == NULL || !a->is_up || !b->is_up) {
+        return a->is_up;
+    }
+    if (a->epoch != b->epoch) {
+        return a->epoch > b->epoch;
+    }
+    return is_in_majority(a) && !is_in_majority(b);
+}
+
 const struct kv_result *view_moves(struct status *s)
 {
     const struct node_view *asked = NULL;
     const struct kv_result *r;
-    struct kv_options options;
-    struct kv_client *client;
 
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        asked = s->views[i].is_up &&
-                        (s->views[i].moving > 0 || view_has_job(s->sharding)) &&
-                        (asked == NULL || s->views[i].epoch > asked->epoch)
-                    ? &s->views[i]
-                    : asked;
+    for (const struct node_view *v = s->views; v < s->views + s->map->nodes_count;
+         v++) {
+        if ((v->moving > 0 || view_has_job(s->sharding)) && !view_is_cut_off(s, v) &&
+            is_newer(v, asked)) {
+            asked = v;
+        }
     }
-    if (asked == NULL) {
-        return NULL;
+    r = asked != NULL ? view_call(asked, kv_moves()) : NULL;
+    if (r != NULL) {
+        s->moves = r->moves;
+        s->moves_count = r->moves_count;
+        s->job = kv_result_job(r);
     }
-    ctl_options(asked->ctl, asked->reached_at, &options);
-    options.deadline_ms = options.connect_ms = NODE_MS_MAX;
-    options.connect_rounds = 1;
-    options.routing = KV_ROUTE_ENDPOINTS;
-    if (kv_new(&options, &client) != 0) {
-        return NULL;
-    }
-    r = kv_wait(client, kv_moves());
-    kv_free(client);
-    s->moves = r->moves;
-    s->moves_count = r->moves_count;
-    s->job = kv_result_job(r);
     return r;
 }
 
@@ -563,8 +751,7 @@ const struct node_view *view_newest(const struct status *s)
     const struct node_view *newest = &s->views[0]; /* The map is never empty. */
 
     for (size_t i = 0; i < s->map->nodes_count; i++) {
-        if (s->views[i].is_up &&
-            (!newest->is_up || s->views[i].epoch > newest->epoch)) {
+        if (is_newer(&s->views[i], newest)) {
             newest = &s->views[i];
         }
     }
@@ -572,14 +759,20 @@ const struct node_view *view_newest(const struct status *s)
 }
 
 /* Waits for all nodes to reach `epoch`. A replaced node keeps its ID, so a node with an
- * older map would mistake the lost voter for its replacement. */
+ * older map would mistake the lost voter for its replacement. A cut-off node learns of
+ * no change, and counts as one that is down. */
 static const char *pending_epoch(struct ctl *ctl, const struct status *s,
                                  uint64_t epoch)
 {
-    for (size_t i = 0; i < s->map->nodes_count; i++) {
-        if (s->views[i].is_up && s->views[i].epoch < epoch) {
-            return ctl_text(ctl, "node %u has an older cluster map",
-                            s->views[i].node->id);
+    const struct node_view *newest = view_newest(s);
+
+    if (newest->is_up && !is_in_majority(newest)) {
+        return ctl_text(ctl, "node %u may be cut off from the majority", newest->id);
+    }
+    for (const struct node_view *v = s->views; v < s->views + s->map->nodes_count;
+         v++) {
+        if (v->is_up && v->epoch < epoch && !view_is_cut_off(s, v)) {
+            return ctl_text(ctl, "node %u has an older cluster map", v->node->id);
         }
     }
     return s->map->epoch < epoch ? "the new cluster map has not reached all nodes" : "";
@@ -651,7 +844,8 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
         *out = pending_group(ctl, &s, &s.map->groups[i]);
     }
     for (size_t i = 0; (*out)[0] == '\0' && i < s.map->nodes_count; i++) {
-        if (s.views[i].moving > 0) { /* Includes the `meta` group. */
+        /* `moving` includes the `meta` group. */
+        if (s.views[i].moving > 0 && !view_is_cut_off(&s, &s.views[i])) {
             *out = ctl_text(ctl, "%u groups on node %u are still changing their voters",
                             s.views[i].moving, s.views[i].node->id);
         }

@@ -1,8 +1,9 @@
 /* client/kvctl/core/cluster_view.h - cluster status, merged from all nodes.
  *
  * The cluster map comes from one node. Then every node of the map and every endpoint is
- * queried directly. If the nodes' advertised addresses are unreachable, an endpoint may
- * be a load balancer, so it is queried repeatedly to reach the other nodes.
+ * queried directly, for up to ctl_node_ms(). If the nodes' advertised addresses are
+ * unreachable, an endpoint may be a load balancer, so it is queried repeatedly to reach
+ * the other nodes.
  *
  * Functions that return int return CTL_OK, or an exit status after a message.
  *
@@ -20,6 +21,7 @@ struct node_view {
     const char *address;
     const char *reached_at; /* `address`, or the endpoint that reached the node. */
     bool is_up;
+    bool is_minority;  /* See view_is_minority(). */
     bool is_endpoint;  /* It has responded at one of the endpoints. */
     bool is_relayed;   /* Unreachable, but another node relayed its diagnostics. */
     bool is_empty;     /* It runs, but with an empty data directory. */
@@ -52,7 +54,6 @@ struct node_view {
     struct kv_door_info auth;
     const char *waiting; /* Why the node has no cluster map; NULL if it has one. */
     const struct diag_report *report; /* With `waiting`: its report; may be empty. */
-    uint32_t deadline_ms;             /* Of the status request; 0 for the default. */
 };
 
 struct waiting_node {
@@ -87,8 +88,22 @@ int view_all(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth(struct ctl *ctl, struct status *s, const struct kv_result **out);
 int view_auth_again(struct ctl *ctl, struct status *s);
 
-/* Queries views of which `ctl` and `address` are set, in at most half the time left. */
-int view_each(struct node_view *views, size_t count);
+typedef bool view_test(const struct node_view *v, const void *ctx);
+
+/* Queries views of which `ctl` and `address` are set, in parallel, until a response
+ * `wins`. Without one, it ends after ctl_node_ms() if any node has responded, and
+ * otherwise after three quarters of the time left. Measures ctl->reach_ms. */
+int view_race(struct node_view *views, size_t count, view_test *wins, const void *ctx);
+
+/* Takes one node's map or status. Returns true if that node may lack the current map
+ * and users, and cannot forward a change of either. */
+bool view_is_minority(const struct kv_cluster *c);
+
+/* Returns the number of groups whose leader is known. */
+size_t view_leaders_count(const struct kv_group *groups, size_t count);
+
+/* Returns true if the node responds, but the majority of `meta` does not hear it. */
+bool view_is_cut_off(const struct status *s, const struct node_view *v);
 
 /* Requests the cluster's report from a node, or only its own diagnostics if `is_alone`.
  * The caller frees the result. Returns NULL if out of memory. */
@@ -104,7 +119,8 @@ const struct kv_group *view_group(const struct kv_group *groups, size_t count,
                                   uint32_t id);
 bool view_has(const struct kv_group *g, uint32_t node);
 const char *view_address(struct ctl *ctl, const struct kv_node *node);
-/* Returns the view with the newest map. Its counts are 0 if no node responded. */
+/* Returns the view with the newest map, preferably the majority's. Its counts are 0 if
+ * no node responded. */
 const struct node_view *view_newest(const struct status *s);
 
 static inline bool view_has_job(const struct kv_sharding *sharding)

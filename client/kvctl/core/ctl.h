@@ -69,6 +69,7 @@ struct ctl {
     uint64_t if_rev; /* IF_REV, where it is given. */
     uint32_t group;  /* GROUP, where it is given. */
     const char *endpoints;      /* "host:port,host:port", out of the URL. */
+    const char *preferred;      /* Those to use, best first; NULL: `endpoints`. */
     struct url url;             /* With the secret, wherever that came from. */
     const char *context;        /* Its name; NULL: none is used. */
     const char *tls_dir;        /* Its folder. */
@@ -83,8 +84,14 @@ struct ctl {
     bool has_answer;            /* A call of ctl_call() has succeeded. */
     uint64_t retry_until;       /* Until then, in ms of uv_hrtime(), ctl_call() repeats
                                  * a call that was not applied, if has_answer. */
-    struct ctl_fences *fences;  /* fence.c; NULL until they are first needed. */
-    struct arena arena;         /* Texts and tables, until the end. */
+    uint32_t reach_ms; /* Measured time to connect to a node and get a response; 0 if
+                        * the first endpoint has responded promptly. */
+    /* The output rests on node `view_of`, which may be cut off from the majority of
+     * `view_group`. The node is 0 if there is no such doubt; see cluster_find.h. */
+    uint32_t view_of, view_group;
+    bool is_change; /* A success comes from a leader, whichever node was asked. */
+    struct ctl_fences *fences;       /* fence.c; NULL until they are first needed. */
+    struct arena arena;              /* Texts and tables, until the end. */
     char failures[CTL_FAILURES_MAX]; /* "h:p (connection refused), ..." */
 };
 
