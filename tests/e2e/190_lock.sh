@@ -2,7 +2,7 @@
 # tests/e2e/190_lock.sh - kvctl lock, sem and election, and fencing tokens.
 # Tier: test
 . "$(dirname "$0")/lib.sh"
-plan 36
+plan 39
 
 ok "a node starts" up 1 # A refusal is definite only while leaders stay.
 KVCTL_ENDPOINTS=$(endpoints)
@@ -117,6 +117,14 @@ kill $waiter
 ended() { wait "$waiter"; [ $? -eq 143 ]; }
 ok "and ends by a signal" ended
 ok "which gives its place back" within 20 waiting w 0
+killed_leaves() {
+  setsid "$kvctl" "$@" --ttl 1h -- true &
+  waiter=$!
+  within 20 waiting w 1 && kill -9 -- -$waiter && within 20 waiting w 0
+}
+ok "so does a waiter whose process group is killed" killed_leaves lock w
+ok "and a killed candidate" killed_leaves election w me
+ok "while the holder keeps the lock" ctl lock info w
 kill $holder
 wait $holder
 # A session of its own: not in the foreground of the terminal that runs this test.

@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 
+#include "client/kvctl/coord/lock_guard.h"
 #include "tests/lib/kvctl_fixture.h"
 
 enum {
@@ -251,6 +252,7 @@ static bool thread_survey(struct survey *s, pid_t pid, pid_t tid)
         return true;
     }
     s->tids_sum += (uint64_t)tid;
+    waits = strstr(stat, "(" LOCK_GUARD_NAME ")") != NULL; /* It is no command. */
     for (pid_t child; (child = (pid_t)strtol(at, &at, 10)) > 0; waits = true) {
         KV_ASSERT(s->pids_count < PROCESSES_MAX);
         s->pids[s->pids_count++] = child;

@@ -4,7 +4,7 @@
  * The command runs while kvctl keeps the lease alive. If no node confirms the lease,
  * the command is stopped early enough to be gone when the lease ends (child.h). The
  * lease counts from before a call was sent. A run that is ended while it waits gives
- * its place back.
+ * its place back, after SIGKILL through its guard (lock_guard.h).
  *
  * KVCTL_UNDER tells a kvctl within the command which locks are held around it:
  * TOKEN:NAME in hex, with commas between. */
@@ -17,6 +17,7 @@
 #include <uv.h>
 
 #include "client/kvctl/coord/commands.h"
+#include "client/kvctl/coord/lock_guard.h"
 #include "client/kvctl/core/call.h"
 #include "client/kvctl/core/child.h"
 #include "client/kvctl/core/endpoints.h"
@@ -32,7 +33,6 @@ enum {
     LOCK_TTL_MS_MIN = 1000,
     LOCK_PAUSE_MS = 200, /* Behind an answer that did not help. */
     LOCK_CALL_MS_MAX = 60000,
-    LOCK_LEAVE_MS = 2000,  /* For giving back a place in the queue. */
     LOCK_OWNER_BYTES = 33, /* 128 bits in hex. */
     NS_PER_MS = 1000 * 1000,
 };
@@ -58,6 +58,7 @@ struct ctl_lock {
     uint64_t asked_at;    /* The last keepalive; */
     bool is_asking;       /* it is under way. */
     uint64_t keepalive_at;
+    struct lock_guard guard; /* While it waits. */
     struct ctl_child child;
     bool is_lost;
 };
@@ -121,6 +122,28 @@ static const char *who_am_i(struct ctl *ctl)
     return ctl_text(ctl, "%s:%ld", host, (long)getpid());
 }
 
+static int lock_open(struct ctl_lock *l, bool may_wait)
+{
+    struct ctl *ctl = l->ctl;
+    int status = ctl_endpoints(ctl);
+
+    if (status != CTL_OK) {
+        return status;
+    }
+    ctl->is_long_running = true;
+    if (may_wait) {
+        lock_guard_start(&l->guard, ctl, l->name, l->owner);
+    }
+    status = ctl_loop_open(ctl);
+    if (status == CTL_OK) {
+        status = ctl_open(ctl);
+    }
+    if (status != CTL_OK) {
+        lock_guard_stop(&l->guard);
+    }
+    return status;
+}
+
 /* The lock is in the arena: a keepalive may still be answered when its command is over.
  * CTL_OK, or a status after a message. */
 static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
@@ -151,11 +174,7 @@ static int lock_begin(struct ctl *ctl, struct ctl_lock **out)
         status = owner_draw(l);
     }
     if (status == CTL_OK) {
-        status = ctl_loop_open(ctl);
-    }
-    if (status == CTL_OK) {
-        ctl->is_long_running = true;
-        status = ctl_open(ctl);
+        status = lock_open(l, wait_ms > 0 || !ctl_has(ctl, CTL_OPT_WAIT));
     }
     if (status != CTL_OK) {
         return status;
@@ -186,7 +205,7 @@ static bool lock_leave(struct ctl_lock *l)
     q.owner = l->token == 0 ? kv_str(l->owner) : kv_mem("", 0);
     q.deadline_ms = KV_MIN(l->ctl->timeout_ms, l->ttl_ms);
     if (l->token == 0) {
-        q.deadline_ms = KV_MIN(q.deadline_ms, (uint32_t)LOCK_LEAVE_MS);
+        q.deadline_ms = KV_MIN(q.deadline_ms, ctl_node_ms(l->ctl));
     }
     (void)ctl_loop_call(l->ctl, q, &r);
     if (l->token != 0 && r != NULL && r->error != 0) {
@@ -413,6 +432,7 @@ static int lock_run(struct ctl_lock *l, const char *const *words)
 {
     int status = lock_get(l);
 
+    lock_guard_stop(&l->guard);
     if (status != CTL_OK) {
         return status;
     }
