@@ -128,13 +128,13 @@ static void url_add(struct top *t, const char *address)
     }
 }
 
-static void urls_init(struct top *t, const struct kv_cluster *map)
+/* The node that has returned the map comes first: it responds, and is not cut off. */
+static void urls_init(struct top *t, const struct kv_result *found)
 {
-    const struct ctl *ctl = t->ctl;
-    struct kv_bytes list =
-        kv_bytes_str(ctl->preferred != NULL ? ctl->preferred : ctl->endpoints);
-    struct kv_bytes item;
+    const struct kv_cluster *map = found->cluster;
+    struct kv_bytes list = kv_bytes_str(t->ctl->endpoints), item;
 
+    url_add(t, found->endpoint);
     while (t->urls_count < CTL_ENDPOINTS_MAX && address_next(&list, &item)) {
         url_add(t, ctl_text(t->ctl, "%.*s", (int)item.len, (const char *)item.data));
     }
@@ -348,7 +348,7 @@ int ctl_top(struct ctl *ctl)
                         "the node is not in a cluster yet. See: kvctl check");
     }
     cluster = map->cluster->id;
-    urls_init(&t, map->cluster);
+    urls_init(&t, map);
     kv_result_free(map);
     arena_init(&frame.arena, ARENA_BLOCK_BYTES, DIAG_ARENA_BYTES);
     status = run(&t, cluster, count);
