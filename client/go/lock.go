@@ -138,12 +138,12 @@ func (h *holder) start(ctx context.Context, method string, p params) error {
 		return &Error{Code: "BAD_REQUEST", Message: fmt.Sprintf("the TTL %v is below 100ms", h.ttl)}
 	}
 	h.owner, h.attempts.skew = randomID(), &h.client.clockSkew
-	wasCanceled := ctx.Err() != nil
+	if err := ctx.Err(); err != nil { // No request is sent, so the error says nothing about the lock.
+		return &Error{Code: "CANCELED", Message: err.Error(), cause: err}
+	}
 	sent, err := h.acquire(ctx, method, p)
 	if err != nil {
-		if !wasCanceled {
-			h.abandon()
-		}
+		h.abandon()
 		return err
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())

@@ -69,6 +69,13 @@ func TestCanceledWaitClaimsOnlyWhatItHasSeen(t *testing.T) {
 	}
 }
 
+func TestWaitThatNeverBeganClaimsNothing(t *testing.T) {
+	_, err := fake(t, serving).Lock(within(t, -1), "l", time.Hour)
+	want(t, err, context.DeadlineExceeded)
+	want(t, err, ErrNotApplied)
+	want(t, errors.Is(err, ErrLocked) || errors.Is(err, ErrUnavailable), false)
+}
+
 // The client's timeout alone would allow the silent node 20 s.
 func TestWaiterLeavesASilentNodeWithinItsTTL(t *testing.T) {
 	t.Parallel()

@@ -140,7 +140,7 @@ find_tag() {
     answers cut_off_ms "{$tag}" $3 && answers found "{$tag}" $2 && export "$1={$tag}" && return
   done
 }
-must within 10 five find_tag MAJORITY_TAG '3 4 5' '1 2'
+must within 10 five find_tag MAJORITY_TAG '3 4 5' '1 2' # Any key will do; this waits for the refusals.
 must within 10 six find_tag LEFT_TAG '1 2 3' '4 5 6'
 must within 10 six find_tag RIGHT_TAG '4 5 6' '1 2 3'
 
