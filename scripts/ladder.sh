@@ -143,6 +143,9 @@ tier_long() {
     stage build-released - released KV_TEST_RELEASES="$releases"
     stage e2e - e2e KV_TEST_LONG=1 KV_TEST_RELEASES="$releases"
   fi
+  if part failover; then
+    stage failover - e2e T=262 ROWS=.
+  fi
   if part jepsen; then
     stage build-released - released KV_TEST_RELEASES="0.1.0 0.5.0 ${releases##* }"
     stage jepsen - jepsen
