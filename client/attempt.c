@@ -254,8 +254,9 @@ static void attempt_move(struct kv_call *call, uint64_t now, bool is_silent)
         kv_call_leave(call, conn);
         kv_health_silence(call);
         kv_route_suspect(c, conn);
+        kv_route_turn(c, conn);
     }
-    if (!is_wait(call)) {
+    if (!is_live_wait(call) || is_silent) {
         kv_route_wake_all(c); /* The next node may fail too. */
     }
     conn->is_suspect |= is_silent;

@@ -16,6 +16,7 @@
 enum {
     CALL_MAGIC = 0x6b766361,
     HEAP_CAP_FIRST = 64,
+    CROWDED_MS = 100, /* Until a call looks again for room on a crowded connection. */
 };
 
 /* ---- the heap ---- */
@@ -297,24 +298,52 @@ static uint64_t slack_ms(const struct kv_call *call, uint64_t left_ms)
     return kv_failover_slack_ms(call->deadline_ms, left_ms, call->last->round_trip_ms);
 }
 
-static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
+/* Chooses the connection after a cut-off node's refusal. */
+static struct kv_conn *refused_pick(struct kv_call *call, uint64_t now,
+                                    uint64_t *out_wait_ms)
 {
-    uint64_t now = kv_client_now(call->client);
     struct kv_conn *conn;
 
-    if (call->return_at == 0) {
-        conn = kv_route_pick(call->client, call, out_wait_ms);
-    } else if (now + slack_ms(call, call->deadline_ms) < call->deadline_at) {
-        conn = kv_cut_off_pick(call, out_wait_ms);
-    } else {
-        /* A response might come too late, and "not applied" would become unknown. */
+    /* A response might come too late, and "not applied" would become unknown. */
+    if (now + slack_ms(call, call->deadline_ms) >= call->deadline_at) {
         *out_wait_ms = call->deadline_ms;
         return NULL;
     }
-    if (conn == NULL && call->return_at != 0) {
+    conn = kv_cut_off_pick(call, out_wait_ms);
+    return conn != NULL ? kv_overlap_route(call, conn) : NULL;
+}
+
+/* Returns the connection for the next attempt, or NULL to wait for *out_wait_ms. */
+static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
+{
+    struct kv_client *c = call->client;
+    uint64_t now = kv_client_now(c);
+    struct kv_conn *conn;
+
+    if (call->return_at != 0) {
+        conn = refused_pick(call, now, out_wait_ms);
+    } else {
+        conn = kv_overlap_route(call, kv_route_pick(c, call, out_wait_ms));
+    }
+    if (conn == NULL) {
         return NULL;
     }
-    return kv_overlap_route(call, conn);
+    /* A call has few attempts, so a new node is worth a short wait. */
+    if (call->return_at == 0 && call->moves > 0 && kv_call_has_left(call, conn) &&
+        now < call->move_at + kv_attempt_share_ms(call) / 4 &&
+        kv_route_is_connecting(c)) {
+        *out_wait_ms = CALL_CONNECTING_POLL_MS;
+        return NULL;
+    }
+    if (kv_route_is_crowded(call, conn)) {
+        call->last_error = KV_EBUSY;
+        (void)snprintf(call->last_cause, sizeof call->last_cause,
+                       "the key's group has no known leader, and too many requests are "
+                       "in flight");
+        *out_wait_ms = CROWDED_MS;
+        return NULL;
+    }
+    return conn;
 }
 
 /* Finds a connection and hands the call over, or waits for one. */
@@ -528,7 +557,7 @@ void kv_call_failed(struct kv_call *call, int error, enum kv_outcome outcome,
 static void call_refused(struct kv_call *call, const char *cause)
 {
     kv_route_refused(call->client, call);
-    kv_cut_off_note(call);
+    kv_cut_off_note(call, cause);
     call->last_error = KV_ENOLEADER;
     (void)snprintf(call->last_cause, sizeof call->last_cause, "%s", cause);
     kv_client_log(call->client, KV_LOG_DEBUG, "%s is cut off, trying another node: %s",
@@ -761,6 +790,9 @@ int kv_call_begin(struct kv_client *c, const struct kv_call_spec *spec,
     call->hint = spec->conn;
     kv_session_join(call);
     conn = kv_route_pick(c, call, &wait_ms);
+    if (conn != NULL && kv_route_is_crowded(call, conn)) {
+        conn = NULL; /* The timer decides how long the call waits. */
+    }
     if (conn != NULL && !kv_conn_has_room(conn, bytes)) {
         kv_mem_free(call);
         return KV_EBUSY;

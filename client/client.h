@@ -589,7 +589,7 @@ void kv_cut_off_ask(struct kv_call *call);
 bool kv_cut_off_is_refusal(const struct rpc_reply *reply);
 
 /* Notes that call->last has refused the call, and starts the call's backoff. */
-void kv_cut_off_note(struct kv_call *call);
+void kv_cut_off_note(struct kv_call *call, const char *cause);
 
 /* Replaces kv_route_pick() while call->return_at is set. */
 struct kv_conn *kv_cut_off_pick(struct kv_call *call, uint64_t *out_wait_ms);
@@ -787,8 +787,13 @@ struct kv_conn *kv_route_other(struct kv_client *c, const struct kv_call *call);
  * there is none, it starts to connect to all nodes and returns NULL. */
 struct kv_conn *kv_route_unasked(struct kv_client *c, struct kv_call *call);
 
+/* Starts to connect to every node that may be asked. */
 void kv_route_wake_all(struct kv_client *c);
 bool kv_route_is_connecting(const struct kv_client *c);
+
+/* Returns true if the call's group has no known leader, and the connection's remaining
+ * room is needed by other groups. A node holds such a call, unless it can refuse. */
+bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn);
 
 /* How many of c->conns may be asked: all, or only the user's endpoints. */
 uint32_t kv_route_candidates_count(const struct kv_client *c);

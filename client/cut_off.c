@@ -13,6 +13,7 @@
 #include "rpc/feature_level.h"
 
 enum {
+    LONG_OUTAGE_MS = 10000,
     SPARE_REST_MS = 250, /* Between two new connections to a load balancer. */
 };
 
@@ -36,16 +37,23 @@ bool kv_cut_off_is_refusal(const struct rpc_reply *reply)
                RPC_CAUSE_CUT_OFF;
 }
 
-void kv_cut_off_note(struct kv_call *call)
+void kv_cut_off_note(struct kv_call *call, const char *cause)
 {
     struct kv_client *c = call->client;
     uint64_t now = kv_client_now(c);
+    uint64_t outage_ms =
+        rpc_error_detail_parse(KV_ENOLEADER, kv_bytes_str(cause)).number;
 
     /* The backoff grows only while the call returns to nodes that it has asked. */
     call->returns += kv_call_has_left(call, call->last);
     kv_call_leave(call, call->last);
     call->pause_ms =
         kv_jitter_ms(c->options.jitter, call->returns + 1, call->pause_ms, &c->prng);
+    /* A long outage is unlikely to end soon, so quick retries would only add load. */
+    if (call->returns > 0 && outage_ms >= LONG_OUTAGE_MS) {
+        call->pause_ms =
+            kv_jitter_around_ms(c->options.jitter, JITTER_MAX_MS, &c->prng);
+    }
     call->return_at = now + call->pause_ms;
     if (call->last->is_spare) {
         call->last->retry_at = now + SPARE_REST_MS;

@@ -19,6 +19,7 @@ enum {
     FETCH_MAX_MS = 5000,  /* up to this; then jitter over all of it. */
     SCRATCH_BYTES = 128 * 1024,
     SUSPECT_MS = 20, /* Until what is silent, or not open yet, is looked at again. */
+    CROWDED_CALLS = CONN_INFLIGHT_MAX * 3 / 4,
     OTHER_CLUSTER_MS = 10000, /* How long an answer of another cluster counts. */
 };
 
@@ -197,15 +198,23 @@ static void map_install(struct kv_client *c, const struct rpc_reply *reply)
     }
     kv_client_log(c, KV_LOG_DEBUG, "map of epoch %llu: %u nodes, %u groups",
                   (unsigned long long)map->epoch, map->nodes_count, map->groups_count);
-    r->has_wrong_slot = r->has_wrong_slot && map->epoch == r->map->epoch;
+    /* A node that is cut off knows no leaders, or those of earlier terms. What others
+     * have told therefore stays while the groups are the same. */
+    if (r->map == NULL || map->epoch != r->map->epoch) {
+        r->has_wrong_slot = false;
+        memset(r->leaders, 0, sizeof r->leaders);
+        memset(r->terms, 0, sizeof r->terms);
+    }
     kv_route_unhold(r->held);
     r->held = held;
     r->map = map;
     r->is_stale = false;
-    memset(r->leaders, 0, sizeof r->leaders);
-    memset(r->terms, 0, sizeof r->terms);
     for (uint32_t i = 0; i < map->groups_count && i < reply->leaders.count; i++) {
-        r->leaders[i] = rpc_reply_node_get(&reply->leaders, i);
+        uint32_t leader = rpc_reply_node_get(&reply->leaders, i);
+
+        if (leader != 0) {
+            r->leaders[i] = leader;
+        }
     }
     conns_follow_map(c);
     standby_wake(c);
@@ -361,6 +370,19 @@ static struct kv_conn *leader_conn(struct kv_client *c, struct kv_call *call)
     group = group_place(r, call->group);
     node = group == UINT32_MAX ? UINT32_MAX : node_place(r, r->leaders[group]);
     return node == UINT32_MAX ? NULL : r->conns[node];
+}
+
+bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn)
+{
+    const struct kv_route *r = &call->client->route;
+    uint32_t group;
+
+    if (conn->calls_count < CROWDED_CALLS || r->map == NULL || !has_one_key(call) ||
+        call->request.options.level != RPC_LINEARIZABLE) {
+        return false;
+    }
+    group = group_place(r, map_group_for_key(r->map, call->request.key));
+    return group != UINT32_MAX && r->leaders[group] == 0;
 }
 
 uint32_t kv_route_candidates_count(const struct kv_client *c)

@@ -625,6 +625,53 @@ static void a_call_follows_a_new_leader_after_ten_milliseconds(void **state)
     EXPECT(GET(1));
 }
 
+static void a_cut_off_node_does_not_bring_back_an_old_leader(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx_reply_map(1, 3, "123");
+    all_open();
+    send_leader(2, 3, 5);
+    fx_advance(100);
+    fx.client->route.is_stale = fx.is_leaderless = true;
+    kv_route_refresh(fx.client);
+    fx_reply_map(1, 3, "123");
+    send_leader(1, 1, 4);
+    put();
+    EXPECT("1< cluster.map\n" PUT(3));
+}
+
+static void a_call_waits_briefly_for_a_node_that_it_has_not_asked(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx.nodes[2].connect_result = FX_HANGS;
+    fx_reply_map(1, 3, "123");
+    get();
+    fx_advance(1);
+    send_heartbeat(1);
+    fx_clear_trace();
+    AFTER(FX_DEADLINE_MS / 3 - 1, "1< cluster.map\n");
+    AFTER(10, GET(3));
+}
+
+static void calls_without_a_leader_leave_room_for_others(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx.is_leaderless = true;
+    fx_reply_map(1, 1, "1");
+    fx.traces_nothing = fx.nodes[1].is_stalled = true;
+    for (uint32_t i = 0; i < 2 * CONN_INFLIGHT_MAX; i++) {
+        get();
+    }
+    fx_advance(200);
+    assert_int_equal(fx.client->conns[0]->calls_count, 768);
+    fx_start("release", kv_lock_release(kv_str("l"), 7));
+    assert_int_equal(fx.client->conns[0]->calls_count, 769);
+    fx_free_client();
+}
+
 static void an_arriving_response_is_not_left_for_a_new_leader(void **state)
 {
     (void)state;
@@ -839,6 +886,9 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(backoff_stays_within_the_deadline),
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
+        WITH_FAKE_UV(a_cut_off_node_does_not_bring_back_an_old_leader),
+        WITH_FAKE_UV(a_call_waits_briefly_for_a_node_that_it_has_not_asked),
+        WITH_FAKE_UV(calls_without_a_leader_leave_room_for_others),
         WITH_FAKE_UV(an_arriving_response_is_not_left_for_a_new_leader),
         WITH_FAKE_UV(an_unsent_call_follows_a_new_leader),
         WITH_FAKE_UV(an_address_of_the_map_must_lead_to_its_node),

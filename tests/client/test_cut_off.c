@@ -135,6 +135,20 @@ static void asks_in_turn_with_backoff_until_the_deadline(void **state)
                    "); it was not applied: try again\"\n");
 }
 
+static void a_long_outage_gets_the_longest_backoff_at_once(void **state)
+{
+    (void)state;
+    client_make(NODE1 "," NODE2, KV_RETRIES_UNLIMITED);
+    get();
+    refuse(1);
+    fx_advance(10);
+    refuse(2);
+    fx_advance(20);
+    fx_reply_error(1, KV_ENOLEADER, "10000 ms without a quorum: alone");
+    fx_clear_trace();
+    AFTER(500, GET(2));
+}
+
 static void tries_a_new_connection_to_a_balancer(void **state)
 {
     struct kv_options options = fx_options(NODE3);
@@ -163,6 +177,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_healed_node_is_used_again),
         WITH_FAKE_UV(a_node_that_serves_other_groups_stays_in_use),
         WITH_FAKE_UV(asks_in_turn_with_backoff_until_the_deadline),
+        WITH_FAKE_UV(a_long_outage_gets_the_longest_backoff_at_once),
         WITH_FAKE_UV(tries_a_new_connection_to_a_balancer),
     };
 
