@@ -26,8 +26,15 @@ static uint32_t attempts_count(const struct kv_call *call)
 
 uint32_t kv_attempt_share_ms(const struct kv_call *call)
 {
-    return kv_failover_share_ms(call->deadline_ms, attempts_count(call),
-                                call->last != NULL ? call->last->round_trip_ms : 0);
+    uint32_t trip_ms = call->last != NULL ? call->last->round_trip_ms : 0;
+    uint32_t share_ms =
+        kv_failover_share_ms(call->deadline_ms, attempts_count(call), trip_ms);
+
+    /* A cut-off node answers pings, and holds a quorum read instead of refusing it. */
+    if (call->request.options.level == RPC_QUORUM) {
+        return kv_failover_quiet_ms(share_ms, trip_ms);
+    }
+    return share_ms;
 }
 
 /* Returns true if the call may leave a node that does not answer. */
@@ -158,6 +165,34 @@ static void attempt_wake(struct kv_call *call)
     kv_call_wake(call, call->hedge_at != 0 ? KV_MIN(call->hedge_at, at) : at);
 }
 
+/* Returns how long the node may be silent. An upload keeps a live node silent, and so
+ * does a wait that is not followed by a ping. */
+static uint32_t quiet_ms_of(const struct kv_call *call, uint32_t share_ms)
+{
+    if (is_upload(call, share_ms) || (is_wait(call) && !is_live_wait(call))) {
+        return share_ms;
+    }
+    return kv_failover_quiet_ms(share_ms, call->conn->round_trip_ms);
+}
+
+/* Sets when the node of a call that may move is pinged, and when it is judged. */
+static void attempt_schedule(struct kv_call *call)
+{
+    uint32_t share_ms = kv_attempt_share_ms(call);
+    uint32_t quiet_ms = quiet_ms_of(call, share_ms);
+
+    /* A wait gives up its attempt when it moves, so the next one must have time. */
+    if (is_wait(call) && call->sent_at + share_ms * 3 / 2 > call->deadline_at) {
+        return;
+    }
+    call->move_at = call->sent_at + quiet_ms;
+    if (is_upload(call, share_ms)) {
+        call->ping_at = call->sent_at + share_ms / 4; /* It may have to connect. */
+    } else if (is_live_wait(call) || quiet_ms < share_ms) {
+        call->ping_at = call->sent_at + quiet_ms / 2;
+    }
+}
+
 void kv_attempt_sent(struct kv_call *call)
 {
     const struct kv_conn *conn = call->conn;
@@ -173,17 +208,7 @@ void kv_attempt_sent(struct kv_call *call)
     if (may_move(call) && (kv_route_has_choice(call->client) ||
                            call->sent_at - conn->heard_at >= IDLE_MS ||
                            kv_route_is_balanced(conn) || conn->is_spare)) {
-        uint32_t share_ms = kv_attempt_share_ms(call);
-
-        call->move_at = call->sent_at + share_ms;
-        /* A wait gives up its attempt when it moves, so the next one must have time. */
-        if (is_wait(call) && call->move_at + share_ms / 2 > call->deadline_at) {
-            call->move_at = call->deadline_at;
-        } else if (is_upload(call, share_ms)) {
-            call->ping_at = call->sent_at + share_ms / 4; /* It may have to connect. */
-        } else if (is_live_wait(call)) {
-            call->ping_at = call->sent_at + share_ms / 2;
-        }
+        attempt_schedule(call);
     }
     if (call->hedge_at >= call->move_at) {
         call->hedge_at = 0;
@@ -277,6 +302,9 @@ static void attempt_judge(struct kv_call *call, uint64_t now)
     bool is_unserved;
 
     attempt_observe(call, now, &attempt);
+    if (is_silent) {
+        attempt.share_ms = quiet_ms_of(call, attempt.share_ms);
+    }
     call->move_at = kv_failover_stay_until(&attempt);
     if (call->move_at > now) {
         /* The node of an upload must show again that it is alive. */
@@ -307,12 +335,22 @@ void kv_attempt_outdated(struct kv_call *call)
     }
 }
 
-static void attempt_follow_leader(struct kv_call *call)
+static bool is_in_transit(struct kv_call *call, uint64_t now)
+{
+    struct kv_failover_attempt a;
+
+    attempt_observe(call, now, &a);
+    return a.arrival.began_at != 0 ||
+           (a.upload.is_node_alive && a.upload.delivered_at == 0);
+}
+
+static void attempt_follow_leader(struct kv_call *call, uint64_t now)
 {
     struct kv_conn *conn = call->conn;
     bool was_sent = call->phase == CALL_SENT;
 
-    if (was_sent && call->socket->in.len > 0) { /* The response may be arriving. */
+    /* The node forwards the request, which is faster than a second transfer. */
+    if (was_sent && is_in_transit(call, now)) {
         call->is_outdated = false;
         attempt_wake(call);
         return;
@@ -364,7 +402,7 @@ static void attempt_judge_unsent(struct kv_call *call, uint64_t now)
 void kv_attempt_on_timer(struct kv_call *call, uint64_t now)
 {
     if (call->is_outdated) {
-        attempt_follow_leader(call);
+        attempt_follow_leader(call, now);
     } else if (call->phase == CALL_QUEUED) {
         attempt_judge_unsent(call, now);
     } else if (call->hedge_at != 0 && call->hedge_at <= now) {

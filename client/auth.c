@@ -319,9 +319,11 @@ struct kv_conn *kv_auth_refuser(const struct kv_client *c)
 
 bool kv_auth_is_denied(const struct kv_client *c)
 {
+    /* A minority that is cut off may not know a new user or secret. */
+    uint32_t needed = KV_MAX(c->endpoints_count / 2 + 1, 2u);
     struct kv_conn *last;
 
-    return refusers_count(c, &last) >= (kv_route_has_choice(c) ? 2u : 1u);
+    return refusers_count(c, &last) >= (kv_route_has_choice(c) ? needed : 1u);
 }
 
 /* ---- introspection ---- */

@@ -40,8 +40,8 @@ KV_MUST_CHECK int kv_auth_greeted(struct kv_conn *conn, const struct rpc_reply *
  * is open. */
 struct kv_conn *kv_auth_refuser(const struct kv_client *c);
 
-/* Returns true if calls should fail with KV_EDENIED: two nodes, or the only node,
- * rejected the client. */
+/* Returns true if calls should fail with KV_EDENIED: the only node, or at least two
+ * and most of the endpoints, rejected the client. */
 bool kv_auth_is_denied(const struct kv_client *c);
 
 /* ---- conn_tls.c: handshake output accumulates in conn->sealed ---- */

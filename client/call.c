@@ -298,14 +298,34 @@ static uint64_t slack_ms(const struct kv_call *call, uint64_t left_ms)
     return kv_failover_slack_ms(call->deadline_ms, left_ms, call->last->round_trip_ms);
 }
 
+/* Returns true if the response to another attempt might miss the deadline. */
+static bool is_late(const struct kv_call *call, uint64_t now)
+{
+    uint64_t margin_ms = kv_failover_slack_ms(call->deadline_ms, call->deadline_ms, 0);
+
+    return now + slack_ms(call, call->deadline_ms) + margin_ms >= call->deadline_at;
+}
+
+bool kv_call_hold_back(struct kv_call *call)
+{
+    if (call->is_unknown || kv_call_silence_outcome(call) != KV_OUTCOME_UNKNOWN ||
+        !is_late(call, kv_client_now(call->client))) {
+        return false;
+    }
+    kv_call_detach(call);
+    call->has_given_up = true;
+    kv_call_wake(call, call->deadline_at);
+    return true;
+}
+
 /* Chooses the connection after a cut-off node's refusal. */
 static struct kv_conn *refused_pick(struct kv_call *call, uint64_t now,
                                     uint64_t *out_wait_ms)
 {
     struct kv_conn *conn;
 
-    /* A response might come too late, and "not applied" would become unknown. */
-    if (now + slack_ms(call, call->deadline_ms) >= call->deadline_at) {
+    /* The call ends with the node's text rather than with a timeout. */
+    if (is_late(call, now)) {
         *out_wait_ms = call->deadline_ms;
         return NULL;
     }
@@ -477,6 +497,13 @@ static struct kv_call *earlier_answered(struct kv_call *earlier,
         } else if (!is_transient(reply->error)) {
             kv_call_wake(call,
                          call->deadline_at); /* A further node would refuse it too. */
+        }
+        if (call->has_given_up && call->last_error == KV_ECLOSED) {
+            call->last = earlier->last; /* Its error says more than "no response". */
+            call->last_error = reply->error;
+            (void)snprintf(call->last_cause, sizeof call->last_cause, "%.*s",
+                           (int)reply->error_detail.len,
+                           (const char *)reply->error_detail.data);
         }
         earlier_failed(earlier, kv_err_outcome(reply->error));
         return NULL;

@@ -529,6 +529,10 @@ enum kv_outcome kv_call_silence_outcome(const struct kv_call *call);
 /* Makes the timer look at the call at this time, or at its deadline. */
 void kv_call_wake(struct kv_call *call, uint64_t wake_at);
 
+/* For a queued call that was sent before. If another sending could only turn "not
+ * applied" into an unknown outcome, takes it off its connection and returns true. */
+KV_MUST_CHECK bool kv_call_hold_back(struct kv_call *call);
+
 /* Lets the call's deadline pass now. The timer then ends the call. */
 void kv_call_cancel(struct kv_call *call);
 

@@ -669,6 +669,9 @@ bool kv_conn_encode(struct kv_conn *conn)
         if (call == NULL) {
             break;
         }
+        if (call->sendings > 0 && kv_call_hold_back(call)) {
+            continue;
+        }
         rc = conn_encode(conn, call, out);
         if (rc != 0) {
             if (out->len == 0) {

@@ -6,6 +6,7 @@ enum {
     ATTEMPTS_MAX = 10,
     SHARE_MS_MIN = 100,
     WAIT_SHARE_MS_MAX = 5000, /* A grant must not stay unnoticed for a whole lease. */
+    QUIET_MS = 2000,          /* Besides the round trips. */
     SLACK_PART = 20,
     SLACK_MS_MAX = 100,      /* Besides the round trip. */
     UPLOAD_BYTES_PER_MS = 8, /* 64 kbit/s */
@@ -49,6 +50,14 @@ uint32_t kv_failover_share_ms(uint32_t deadline_ms, uint32_t attempts,
     uint32_t part_ms = deadline_ms / attempts;
 
     return KV_MAX(KV_MAX(part_ms, trips_ms), (uint32_t)SHARE_MS_MIN);
+}
+
+uint32_t kv_failover_quiet_ms(uint32_t share_ms, uint32_t round_trip_ms)
+{
+    uint32_t quiet_ms = QUIET_MS + round_trip_ms * 5 / 2;
+
+    /* A small gain is not worth the ping. */
+    return share_ms > 2 * quiet_ms ? quiet_ms : share_ms;
 }
 
 uint64_t kv_failover_slack_ms(uint32_t deadline_ms, uint64_t left_ms,

@@ -23,6 +23,10 @@ uint32_t kv_failover_attempts(uint32_t deadline_ms, uint32_t endpoints_count,
 uint32_t kv_failover_share_ms(uint32_t deadline_ms, uint32_t attempts,
                               uint32_t round_trip_ms);
 
+/* Returns the part of a share after which a node that does not even answer a ping is
+ * left. A long deadline then does not mean a long wait for a paused node. */
+uint32_t kv_failover_quiet_ms(uint32_t share_ms, uint32_t round_trip_ms);
+
 /* Returns how much of `left_ms` to keep for the node's response to arrive. */
 uint64_t kv_failover_slack_ms(uint32_t deadline_ms, uint64_t left_ms,
                               uint32_t round_trip_ms);

@@ -23,7 +23,7 @@ enum {
     FILL_WAIT_MS_DEFAULT = 30000,
     FILL_RENEWALS = 3, /* Renewals of the fill token per fill_ms. */
     /* A get waits for at most this fraction of the deadline, because the client
-     * gives up on a node that is silent for a third of it. */
+     * repeats a wait at another node after a third of it. */
     FILL_WAIT_PART = 4,
     FILL_LOG_BITS = 16,
 };

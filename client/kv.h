@@ -1275,7 +1275,8 @@ struct kv_options {
     uint32_t connect_ms;  /* Limits each step of connecting; the default is 1000. */
     /* The maximum number of attempts after the first, including those that reach no
      * node. The default, KV_RETRIES_UNLIMITED, retries until the deadline. With 0, a
-     * call reports the outcome of its only attempt. */
+     * call reports the outcome of its only attempt. A refusal by a node that is cut
+     * off from the quorum does not count. */
     int32_t retries;
     /* A call that cannot be sent fails after this many failed connection attempts per
      * endpoint. The default, 0, keeps trying until the deadline. */
@@ -1335,7 +1336,8 @@ KV_API void kv_options_init(struct kv_options *options);
  * key, as 64 hex digits. Without `ca` or tls_dir, the system's CAs are trusted. Every
  * node's certificate must match the host that the client connects to, including hosts
  * from the cluster map. A secret is only ever sent over TLS. A call fails with
- * KV_ERR_DENIED once two nodes, or the only reachable node, have rejected the login.
+ * KV_ERR_DENIED once most endpoints, or the only reachable node, have rejected the
+ * login.
  *
  * Returns 0, KV_ERR_NO_MEMORY, KV_ERR_IO or KV_ERR_INVALID. The last means that an
  * option is out of range, that kv_options_init() was not called, or that the endpoints
@@ -1356,7 +1358,8 @@ KV_API void kv_report_other_cluster(struct kv_client *client);
 /* For a network of unknown speed. When `connect_ms` has passed, calls try the next
  * node, but the attempt continues for up to `limit_ms`, and the first connection
  * that opens is used. This ends once a connection has opened in time, and does not
- * apply to shared connections. */
+ * apply to shared connections. With the default `connect_ms`, the limit starts as a
+ * third of `deadline_ms`. */
 KV_API void kv_keep_slow_connections(struct kv_client *client, uint32_t limit_ms);
 
 /* By default, a client shares its connections with the client in options.beside, and

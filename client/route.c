@@ -646,6 +646,7 @@ int kv_route_leaders(struct kv_client *c, struct kv_bytes message)
         struct rpc_leader leader;
         uint32_t group;
         uint32_t node;
+        bool is_change;
 
         rpc_leader_get(&leaders, i, &leader);
         group = group_place(r, leader.group);
@@ -659,9 +660,11 @@ int kv_route_leaders(struct kv_client *c, struct kv_bytes message)
             leader.term <= r->terms[group]) {
             continue;
         }
+        /* A first term that only confirms the map is no reason to send calls again. */
+        is_change = r->terms[group] != 0 || r->leaders[group] != leader.node;
         r->terms[group] = leader.term;
         r->leaders[group] = leader.node;
-        if (r->conns[node] != NULL) {
+        if (is_change && r->conns[node] != NULL) {
             calls_outdate(c, leader.group, r->conns[node]);
         }
     }

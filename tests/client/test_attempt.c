@@ -179,12 +179,48 @@ static void a_long_wait_is_repeated_and_keeps_a_live_connection(void **state)
     fx_start("lock", lock);
     (void)fx_pop_request(1);
     fx_clear_trace();
-    AFTER(2500, "1< hello fail_fast=1\n");
+    AFTER(1000, "1< hello fail_fast=1\n");
     fx_reply_hello(1);
-    AFTER(2500, "2< lock.acquire l wait_ms=45000 ttl_ms=10000 fail_fast=1\n");
-    AFTER(2500, "2< hello fail_fast=1\n");
-    AFTER(2500, "1< lock.acquire l wait_ms=40000 ttl_ms=10000 fail_fast=1\n");
+    AFTER(4000, "2< lock.acquire l wait_ms=45000 ttl_ms=10000 fail_fast=1\n");
+    AFTER(1000, "2< hello fail_fast=1\n");
+    AFTER(1000, "1< lock.acquire l wait_ms=43000 ttl_ms=10000 fail_fast=1\n");
     AFTER(10, "2 closed\n");
+}
+
+static void a_long_deadline_is_no_reason_to_wait_for_a_stuck_node(void **state)
+{
+    struct kv_request request = kv_get(kv_str("k"));
+
+    (void)state;
+    request.deadline_ms = 60000;
+    client_make(KV_SESSIONS_ON);
+    fx_start("get", request);
+    EXPECT(GET(1));
+    AFTER(1000, "1< hello\n");
+    AFTER(1000, GET(2));
+    (void)fx_pop_request(2);
+    AFTER(1000, "2< hello\n");
+    fx_reply_hello(2); /* This node is alive, and gets its whole share. */
+    AFTER(19000, GET(3));
+
+    client_make(KV_SESSIONS_ON);
+    request.level = KV_LEVEL_QUORUM;
+    fx_start("get", request);
+    fx_clear_trace();
+    AFTER(2000, "2< kv.get k quorum\n");
+}
+
+static void a_late_copy_does_not_spoil_a_certain_outcome(void **state)
+{
+    (void)state;
+    client_make(KV_SESSIONS_ON);
+    fx_start("put", kv_put(kv_str("k"), kv_str("v")));
+    fx_advance(1999);
+    fx.client->conns[1]->round_trip_ms = 3200;
+    fx_advance(1);
+    fx_reply_error(1, KV_ENOLEADER, "none");
+    EXPECT("1< kv.put k v\nput: NO_LEADER \"kv.put \"k\": NO_LEADER: none (" NODE1
+           "); it was not applied: try again\"\n");
 }
 
 static void the_nodes_deadline_leaves_a_round_trip_for_the_response(void **state)
@@ -219,6 +255,8 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(only_a_response_that_ends_in_time_holds_a_call),
         WITH_FAKE_UV(an_upload_is_sent_again_unless_it_may_be_draining),
         WITH_FAKE_UV(a_long_wait_is_repeated_and_keeps_a_live_connection),
+        WITH_FAKE_UV(a_long_deadline_is_no_reason_to_wait_for_a_stuck_node),
+        WITH_FAKE_UV(a_late_copy_does_not_spoil_a_certain_outcome),
         WITH_FAKE_UV(the_nodes_deadline_leaves_a_round_trip_for_the_response),
     };
 

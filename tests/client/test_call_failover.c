@@ -641,6 +641,18 @@ static void a_cut_off_node_does_not_bring_back_an_old_leader(void **state)
     EXPECT("1< cluster.map\n" PUT(3));
 }
 
+static void a_notification_that_confirms_the_map_moves_no_call(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx.nodes[2].connect_result = FX_HANGS;
+    fx_reply_map(1, 3, "213");
+    get();
+    send_leader(1, 2, 5);
+    fx_advance(50);
+    EXPECT(GET(1));
+}
+
 static void a_call_waits_briefly_for_a_node_that_it_has_not_asked(void **state)
 {
     (void)state;
@@ -887,6 +899,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
         WITH_FAKE_UV(a_cut_off_node_does_not_bring_back_an_old_leader),
+        WITH_FAKE_UV(a_notification_that_confirms_the_map_moves_no_call),
         WITH_FAKE_UV(a_call_waits_briefly_for_a_node_that_it_has_not_asked),
         WITH_FAKE_UV(calls_without_a_leader_leave_room_for_others),
         WITH_FAKE_UV(an_arriving_response_is_not_left_for_a_new_leader),

@@ -149,6 +149,17 @@ static void a_long_outage_gets_the_longest_backoff_at_once(void **state)
     AFTER(500, GET(2));
 }
 
+static void a_minority_cannot_deny_a_login(void **state)
+{
+    (void)state;
+    client_make(ALL ",127.0.0.1:7004,127.0.0.1:7005", KV_RETRIES_UNLIMITED);
+    fx.nodes[1].has_manual_hello = fx.nodes[2].has_manual_hello = true;
+    get();
+    fx_reply_error(1, KV_EDENIED, "wrong user or secret");
+    fx_reply_error(2, KV_EDENIED, "wrong user or secret");
+    EXPECT("1< hello\n2< hello\n" GET(3));
+}
+
 static void tries_a_new_connection_to_a_balancer(void **state)
 {
     struct kv_options options = fx_options(NODE3);
@@ -178,6 +189,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(a_node_that_serves_other_groups_stays_in_use),
         WITH_FAKE_UV(asks_in_turn_with_backoff_until_the_deadline),
         WITH_FAKE_UV(a_long_outage_gets_the_longest_backoff_at_once),
+        WITH_FAKE_UV(a_minority_cannot_deny_a_login),
         WITH_FAKE_UV(tries_a_new_connection_to_a_balancer),
     };
 
