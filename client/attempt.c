@@ -252,29 +252,32 @@ static void attempt_observe(struct kv_call *call, uint64_t now,
 
 /* ---- leaving the node ---- */
 
-/* Takes a sent call off its connection without a response, for the next attempt. */
-static void attempt_abandon(struct kv_call *call, uint64_t now)
+/* Takes a sent call off its connection, where its attempt stays open if possible.
+ * Returns the outcome that the call must assume for now. */
+static enum kv_outcome attempt_leave(struct kv_call *call, uint64_t now)
 {
     struct rpc_options *o = &call->request.options;
+    bool is_kept = kv_overlap_keep(call);
 
+    call->moves++;
+    if (is_kept) {
+        return KV_OUTCOME_NOT_DONE;
+    }
     /* The node may still open the watch, which its first event then ends. */
     call->conn->is_left |= call->request.method == RPC_KV_WATCH;
     if (is_wait(call)) {
         o->wait_ms -= (uint32_t)KV_MIN(now - call->sent_at, (uint64_t)o->wait_ms - 1);
     }
     kv_call_detach(call);
+    return kv_call_silence_outcome(call);
 }
 
 static void attempt_move(struct kv_call *call, uint64_t now, bool is_silent)
 {
     struct kv_client *c = call->client;
     struct kv_conn *conn = call->conn;
-    bool is_kept = kv_overlap_keep(call);
+    enum kv_outcome outcome = attempt_leave(call, now);
 
-    call->moves++;
-    if (!is_kept) {
-        attempt_abandon(call, now);
-    }
     if (is_silent || !is_live_wait(call)) {
         kv_call_leave(call, conn);
         kv_health_silence(call);
@@ -286,9 +289,7 @@ static void attempt_move(struct kv_call *call, uint64_t now, bool is_silent)
     }
     conn->is_suspect |= is_silent;
     kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED,
-                   is_kept ? KV_OUTCOME_NOT_DONE : kv_call_silence_outcome(call),
-                   "no response in time");
+    kv_call_failed(call, KV_ECLOSED, outcome, "no response in time");
     if (is_silent) {
         kv_conn_empty(conn);
     }
@@ -335,32 +336,24 @@ void kv_attempt_outdated(struct kv_call *call)
     }
 }
 
-static bool is_in_transit(struct kv_call *call, uint64_t now)
-{
-    struct kv_failover_attempt a;
-
-    attempt_observe(call, now, &a);
-    return a.arrival.began_at != 0 ||
-           (a.upload.is_node_alive && a.upload.delivered_at == 0);
-}
-
 static void attempt_follow_leader(struct kv_call *call, uint64_t now)
 {
     struct kv_conn *conn = call->conn;
-    bool was_sent = call->phase == CALL_SENT;
+    enum kv_outcome outcome = KV_OUTCOME_NOT_DONE;
 
-    /* The node forwards the request, which is faster than a second transfer. */
-    if (was_sent && is_in_transit(call, now)) {
+    if (call->phase == CALL_QUEUED) {
+        kv_call_detach(call);
+    } else if (call->socket->in.len > 0 ||
+               (call->pinged_at != 0 && is_upload(call, kv_attempt_share_ms(call)))) {
+        /* The node forwards, which is faster than a second transfer. */
         call->is_outdated = false;
         attempt_wake(call);
         return;
+    } else {
+        outcome = attempt_leave(call, now);
     }
-    call->moves += was_sent;
-    kv_call_detach(call);
     kv_conn_settle(conn);
-    kv_call_failed(call, KV_ECLOSED,
-                   was_sent ? kv_call_silence_outcome(call) : KV_OUTCOME_NOT_DONE,
-                   "the group has a new leader");
+    kv_call_failed(call, KV_ECLOSED, outcome, "the group has a new leader");
 }
 
 /* The call cannot wait until connect_ms has passed. It connects to the other nodes too,

@@ -333,6 +333,18 @@ static struct kv_conn *refused_pick(struct kv_call *call, uint64_t now,
     return conn != NULL ? kv_overlap_route(call, conn) : NULL;
 }
 
+/* A call has few attempts. Before it spends one on a node that it has left, it waits
+ * briefly for the connections that are opening. */
+static bool awaits_new_node(const struct kv_call *call, const struct kv_conn *picked,
+                            uint64_t now)
+{
+    bool is_same_node = picked->is_spare ? !kv_route_is_balanced(call->last)
+                                         : kv_call_has_left(call, picked);
+
+    return is_same_node && now < call->move_at + kv_attempt_share_ms(call) / 4 &&
+           kv_route_is_connecting(call->client);
+}
+
 /* Returns the connection for the next attempt, or NULL to wait for *out_wait_ms. */
 static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
 {
@@ -348,10 +360,7 @@ static struct kv_conn *call_pick(struct kv_call *call, uint64_t *out_wait_ms)
     if (conn == NULL) {
         return NULL;
     }
-    /* A call has few attempts, so a new node is worth a short wait. */
-    if (call->return_at == 0 && call->moves > 0 && kv_call_has_left(call, conn) &&
-        now < call->move_at + kv_attempt_share_ms(call) / 4 &&
-        kv_route_is_connecting(c)) {
+    if (call->return_at == 0 && call->moves > 0 && awaits_new_node(call, conn, now)) {
         *out_wait_ms = CALL_CONNECTING_POLL_MS;
         return NULL;
     }

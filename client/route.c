@@ -376,13 +376,20 @@ bool kv_route_is_crowded(const struct kv_call *call, const struct kv_conn *conn)
 {
     const struct kv_route *r = &call->client->route;
     uint32_t group;
+    uint32_t node;
 
     if (conn->calls_count < CROWDED_CALLS || r->map == NULL || !has_one_key(call) ||
         call->request.options.level != RPC_LINEARIZABLE) {
         return false;
     }
     group = group_place(r, map_group_for_key(r->map, call->request.key));
-    return group != UINT32_MAX && r->leaders[group] == 0;
+    node = group != UINT32_MAX ? node_place(r, r->leaders[group]) : UINT32_MAX;
+    if (node == UINT32_MAX) {
+        return true;
+    }
+    /* A node may still name a leader that is down. */
+    return r->conns[node] != NULL && r->conns[node]->is_endpoint &&
+           r->conns[node]->failures > 0;
 }
 
 uint32_t kv_route_candidates_count(const struct kv_client *c)

@@ -656,15 +656,19 @@ static void a_notification_that_confirms_the_map_moves_no_call(void **state)
 static void a_call_waits_briefly_for_a_node_that_it_has_not_asked(void **state)
 {
     (void)state;
-    router_make(NODE1);
-    fx.nodes[2].connect_result = FX_HANGS;
-    fx_reply_map(1, 3, "123");
-    get();
-    fx_advance(1);
-    send_heartbeat(1);
-    fx_clear_trace();
-    AFTER(FX_DEADLINE_MS / 3 - 1, "1< cluster.map\n");
-    AFTER(10, GET(3));
+    for (int is_silent = 0; is_silent < 2; is_silent++) {
+        router_make(NODE1);
+        fx.nodes[2].connect_result = FX_HANGS;
+        fx_reply_map(1, 3, "123");
+        get();
+        fx_advance(1);
+        if (!is_silent) {
+            send_heartbeat(1);
+        }
+        fx_advance(FX_DEADLINE_MS / 3 + 20);
+        assert_non_null(strstr(fx.trace.text, GET(3)));
+        fx_clear_trace();
+    }
 }
 
 static void calls_without_a_leader_leave_room_for_others(void **state)

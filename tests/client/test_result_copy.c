@@ -121,7 +121,8 @@ static void check_auth(const struct kv_result *r)
 
 static void send_status(uint32_t msgid, const struct rpc_at *at)
 {
-    static const struct rpc_cluster cluster = {2, 3, 0, 4, 5, 2, {6, 7}, {60, 70}};
+    static const struct rpc_cluster cluster = {2, 3,      0,        4,    5,
+                                               2, {6, 7}, {60, 70}, false};
     static const struct rpc_group_status group = {
         .id = 1, .voters_count = 1, .voters = {9}};
     static const uint8_t states[] = {MAP_JOINING, MAP_LEAVING, MAP_LEAVING, MAP_AWAY,
