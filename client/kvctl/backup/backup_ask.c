@@ -157,11 +157,14 @@ static int fail(struct backup *b, const struct kv_result *failed)
     request.deadline_ms = ctl_node_ms(b->ctl);
     if (failed->error == KV_ERR_TIMEOUT && failed->op != KV_OP_STATUS) {
         int status = ctl_loop_call(b->ctl, request, &r);
+        bool is_reliable;
 
         if (status != CTL_OK) {
             return status;
         }
-        for (size_t i = 0; r->error == 0 && i < r->cluster->groups_count; i++) {
+        /* A cut-off node cannot know whether a group has a leader. */
+        is_reliable = r->error == 0 && !r->cluster->is_cut_off;
+        for (size_t i = 0; is_reliable && i < r->cluster->groups_count; i++) {
             const struct kv_group *g = &r->cluster->groups[i];
 
             group = group == 0 && g->leader == 0 ? g->id : group;

@@ -435,12 +435,16 @@ int ctl_backup_follow(struct ctl *ctl)
 int ctl_backup_unmonitor(struct ctl *ctl)
 {
     const struct kv_result *r;
-    int status = ctl_call(ctl, point_request(ctl_clock_ms(), 0), &r);
+    /* Only the receiving node records this, and tells the nodes that it reaches. */
+    int status = cluster_find(ctl, FIND_STATE, NULL);
 
+    if (status == CTL_OK) {
+        status = ctl_call(ctl, point_request(ctl_clock_ms(), 0), &r);
+    }
     if (status == CTL_OK) {
         kv_result_free(r);
         if (ctl->format == CTL_JSON) {
-            ctl_json_print(json_pack("{sb}", "monitored", false));
+            cluster_find_json_print(ctl, json_pack("{sb}", "monitored", false));
         } else {
             printf(
                 "The cluster expects no recovery points until it records a new one.\n");

@@ -77,6 +77,10 @@ static int search_ask(struct search *s, size_t first)
     int status = view_race(s->views + first, s->count - first, wins, s);
 
     for (const struct node_view *v = s->views + first; v < s->views + s->count; v++) {
+        if (v->code == KV_ERR_DENIED) {
+            ctl_deadline_renew(
+                v->ctl); /* So that the caller's request can report it. */
+        }
         if (v->waiting != NULL && s->waiting == NULL) {
             s->waiting = v;
         }
