@@ -642,6 +642,11 @@ void kv_call_reply(struct kv_call *call, const struct rpc_reply *reply)
             call_refused(call, cause);
             return;
         }
+        if (reply->error == KV_ENOLEADER) {
+            /* The map or a hint may name this node, and would lead back to it. */
+            kv_call_leave(call, call->last);
+            call->hint = NULL;
+        }
         /* The text is that of released nodes. With one of them in the cluster, its
          * level is below 11, where outer fences do not count. */
         if (reply->error == KV_EBADREQUEST && call->op != KV_OP_LOCK &&

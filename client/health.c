@@ -141,16 +141,20 @@ static void refusal_note(const struct kv_call *call, struct kv_bytes text)
     failure_note(call);
 }
 
-static void latency_note(const struct kv_call *call)
+static void latency_note(const struct kv_call *call, const struct rpc_reply *reply)
 {
     struct kv_conn *conn = call->last;
     uint64_t us = kv_client_now_us() - call->sent_us;
     uint64_t ms = us / 1000;
 
+    conn->round_trip_ms = (uint32_t)KV_MIN(ms, (uint64_t)conn->round_trip_ms);
+    /* A hedge or probe is not timed, because its response may have waited unread. */
+    if (reply->error != 0 || call->is_copy || call->request.options.wait_ms != 0) {
+        return;
+    }
     if (is_sample(call)) {
         kv_latency_add(&conn->health.latency, us);
     }
-    conn->round_trip_ms = (uint32_t)KV_MIN(ms, (uint64_t)conn->round_trip_ms);
     /* Fast responses must not hide that the node also works through a queue. */
     if (ms >= SLOW_MS) {
         conn->health.slow_sent_at = call->sent_at;
@@ -166,10 +170,7 @@ void kv_health_reply(const struct kv_call *call, const struct rpc_reply *reply)
         h->served_at = KV_MAX(h->served_at, call->sent_at);
         h->failing_at = 0;
     }
-    /* A hedge or probe is not timed, because its response may have waited unread. */
-    if (reply->error == 0 && !call->is_copy && call->request.options.wait_ms == 0) {
-        latency_note(call);
-    }
+    latency_note(call, reply);
     if (reply->error != 0 && kv_cut_off_is_refusal(reply)) {
         refusal_note(call, reply->error_detail);
         return;

@@ -107,7 +107,9 @@ static struct kv_conn *unasked_find(const struct kv_call *call)
 
 struct kv_conn *kv_overlap_route(const struct kv_call *call, struct kv_conn *picked)
 {
-    if (picked != NULL && call->moves > 0 && kv_call_has_left(call, picked)) {
+    /* After a refusal, cut_off.c has chosen among the open connections. */
+    if (picked != NULL && picked != call->hint && call->return_at == 0 &&
+        kv_call_has_left(call, picked)) {
         struct kv_conn *other = unasked_find(call);
 
         if (other != NULL) {

@@ -641,6 +641,22 @@ static void a_cut_off_node_does_not_bring_back_an_old_leader(void **state)
     EXPECT("1< cluster.map\n" PUT(3));
 }
 
+static void a_call_does_not_return_to_a_leader_that_knows_none(void **state)
+{
+    (void)state;
+    router_make(NODE1);
+    fx_reply_map(1, 3, "123");
+    all_open();
+    get();
+    for (uint32_t node = 1; node <= 3; node++) {
+        fx_clear_trace();
+        assert_int_not_equal(fx.nodes[node].pending_count, 0);
+        fx_reply_error(node, KV_ENOLEADER, "lost contact");
+        fx_advance(100);
+    }
+    fx_clear_trace();
+}
+
 static void a_notification_that_confirms_the_map_moves_no_call(void **state)
 {
     (void)state;
@@ -903,6 +919,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(map_requests_back_off),
         WITH_FAKE_UV(a_call_follows_a_new_leader_after_ten_milliseconds),
         WITH_FAKE_UV(a_cut_off_node_does_not_bring_back_an_old_leader),
+        WITH_FAKE_UV(a_call_does_not_return_to_a_leader_that_knows_none),
         WITH_FAKE_UV(a_notification_that_confirms_the_map_moves_no_call),
         WITH_FAKE_UV(a_call_waits_briefly_for_a_node_that_it_has_not_asked),
         WITH_FAKE_UV(calls_without_a_leader_leave_room_for_others),
