@@ -66,6 +66,14 @@ def spawn(function, *arguments, after=0):
     thread = threading.Timer(after, run)
     thread.daemon = True
     thread.start()
+    return thread
+
+
+def send_behind(thread, sock, data):
+    """Keeps the order of delayed messages, whose timers may fire in any order."""
+    if thread:
+        thread.join()
+    sock.sendall(data)
 
 
 def shut(*sockets):
@@ -222,6 +230,7 @@ class Link:
             spawn(hold, time.monotonic() + options.get("deadline_ms", 5000) / 1000)
 
     def forward_responses(self, messages, client, pending):
+        delayed = None
         try:
             for data, msgid, *_ in messages:
                 request = pending.pop(msgid, None)
@@ -241,7 +250,7 @@ class Link:
                         time.sleep(max(began + at / 100 - time.monotonic(), 0))
                         client.sendall(data[at:at + 25])
                 elif self.fault == "distant":
-                    spawn(client.sendall, data, after=0.8)
+                    delayed = spawn(send_behind, delayed, client, data, after=0.8)
                 elif self.fault not in ("silent", "mute"):
                     client.sendall(data)
         finally:
