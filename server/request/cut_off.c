@@ -91,6 +91,13 @@ bool cut_off_is_from(const struct node *n, group_id group)
     return cut_off_find(n, group, &c);
 }
 
+bool cut_off_is(const struct node *n, group_id group)
+{
+    struct cut_off c;
+
+    return cut_off_find(n, group, &c);
+}
+
 static void view_write(const struct node *n, group_id group, const struct cut_off *c,
                        struct rpc_error *out)
 {

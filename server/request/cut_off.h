@@ -18,6 +18,10 @@ uint64_t cut_off_quorum_silence_ms(const uint64_t *silent_ms, uint32_t count);
 /* Returns true if this node is cut off from the group. */
 bool cut_off_is_from(const struct node *n, group_id group);
 
+/* Returns true if this node reaches no leader of the group, and has not heard a
+ * majority of its voters for longer than an election takes. */
+bool cut_off_is(const struct node *n, group_id group);
+
 /* If this node is cut off from the group, writes its view as a KV_ENOLEADER error,
  * with a remedy, and returns true. */
 KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,

@@ -7,6 +7,7 @@
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/request/conn.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/cluster/leader_cache.h"
@@ -473,6 +474,7 @@ static struct watch *watch_new(struct watches *ws, struct request *req,
     w->wants_ttl = req->rpc.options.ttl || w->wants_leased;
     w->wants_long_ttl = req->rpc.options.long_ttl;
     w->coalesces = req->rpc.options.coalesce && !w->wants_prev;
+    w->fails_fast = req->rpc.options.fail_fast;
     w->only = req->rpc.options.only;
     w->scope = what->scope;
     w->slot = what->slot;
@@ -507,6 +509,15 @@ static bool part_has_start(const struct node *n, struct request *req,
     return false;
 }
 
+/* Returns true after completing the request because of its option fail_fast. */
+static bool watch_fails_fast(const struct node *n, struct request *req,
+                             const struct watch *w)
+{
+    group_id group = watch_fail_fast_group(n, w);
+
+    return group != 0 && cut_off_refuses(n, req, group);
+}
+
 /* A client that polls would otherwise never learn that its node has no news. Returns
  * false after completing the request with an error. */
 static bool watch_has_news(const struct node *n, struct request *req,
@@ -518,6 +529,9 @@ static bool watch_has_news(const struct node *n, struct request *req,
         if (w->parts[i].is_pending) {
             return true;
         }
+    }
+    if (watch_fails_fast(n, req, w)) {
+        return false;
     }
     if (!watch_is_cut_off(n, w, &rev)) {
         return true;
@@ -664,6 +678,10 @@ void watch_submit(struct node *n, struct request *req)
         reply_error(req, KV_ENOLEADER, "the cluster has no map yet; try again");
         return;
     }
+    /* The count is not kept while no watch is open. */
+    if (ws->stats.open == 0) {
+        (void)watches_fail_fast_update(ws);
+    }
     watched_of(&req->rpc, &what);
     pos_resolve(&req->rpc.options, &what);
     if (!watch_handoff_admit(n, req, what.scope)) {
@@ -671,7 +689,11 @@ void watch_submit(struct node *n, struct request *req)
     }
     if (needs_relay(n, req, &what)) {
         w = watch_new(ws, req, &what, 0);
-        (void)(w != NULL && watch_open(ws, req, &what, w));
+        if (w != NULL && watch_fails_fast(n, req, w)) {
+            kv_mem_free(w);
+        } else if (w != NULL) {
+            (void)watch_open(ws, req, &what, w);
+        }
         return;
     }
     for (uint32_t i = 0; i < n->map.groups_count; i++) {

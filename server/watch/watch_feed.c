@@ -618,6 +618,8 @@ static void sweep(struct watches *ws)
         }
         if (w->end_code == 0 && watch_is_cut_off(ws->node, w, &rev)) {
             watch_over(ws, w, KV_ENOLEADER, rev);
+        } else if (w->end_code == 0 && watch_fail_fast_group(ws->node, w) != 0) {
+            watch_over(ws, w, KV_ENOLEADER, w->parts_count > 0 ? w->parts[0].after : 0);
         }
         if (w->conn != 0) {
             watch_progress(ws, w);
@@ -655,7 +657,7 @@ void watches_tick(struct node *n)
         watch_relays_tick(ws);
     }
     watch_marks_tick(ws);
-    if (n->now_ms >= ws->progress_ms) {
+    if (watches_fail_fast_update(ws) || n->now_ms >= ws->progress_ms) {
         ws->progress_ms = n->now_ms + WATCH_PROGRESS_MS;
         /* A round under way goes on to its end, or the last watches starve. */
         ws->sweep = ws->is_sweeping ? ws->sweep : 0;

@@ -88,7 +88,7 @@ struct watch {
     enum watch_list_id list;
     bool wants_prev;
     bool wants_ttl, wants_long_ttl, wants_leased;
-    bool coalesces;
+    bool coalesces, fails_fast;
     uint8_t only;       /* RPC_ONLY_*; 0: all. */
     int end_code;       /* 0; else it is over, and the client has to be told. */
     uint64_t end_floor; /* end_code: what the history begins behind. */
@@ -165,6 +165,8 @@ struct watches {
     uint64_t matches_before;    /* stats.matches when this turn began. */
     bool is_sweeping;           /* They are being told, */
     uint32_t sweep;             /* from here on. */
+    uint32_t cut_off_count;     /* Groups from which the node is cut off. */
+    uint64_t cut_off_check_ms;  /* When they are counted next. */
     uint32_t hints;             /* Rotates the nodes that redirects name. */
     struct idmap polls;         /* Those that this node serves; made for the first. */
     struct watch_poll *polls_head, *polls_tail;
@@ -244,6 +246,15 @@ void watch_over(struct watches *ws, struct watch *w, int code, uint64_t floor);
 /* True if a replica of the watch has stopped, has lost its state or its leader, or is
  * to be closed. *out_rev is then that replica's revision. */
 bool watch_is_cut_off(const struct node *n, const struct watch *w, uint64_t *out_rev);
+
+/* ---- watch_fail_fast.c ---- */
+
+/* If the watch has the option fail_fast and the node is cut off from all its groups,
+ * returns one of them. Otherwise returns 0. */
+group_id watch_fail_fast_group(const struct node *n, const struct watch *w);
+/* Counts the groups from which the node is cut off, if that is due. Returns true if
+ * they have become more, so that open watches must be checked. */
+bool watches_fail_fast_update(struct watches *ws);
 
 /* ---- watch_handoff.c ---- */
 

@@ -3,6 +3,7 @@
 #include "rpc/feature_level.h"
 #include "rpc/method.h"
 #include "server/request/cut_off.h"
+#include "server/watch/watch.h"
 #include "tests/lib/node_fixture.h"
 
 enum {
@@ -96,7 +97,7 @@ static void no_method_waits_at_a_cut_off_node(void **state)
     (void)state;
     for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
         enum rpc_kind kind = rpc_method_kind(m);
-        bool is_local = kind == RPC_KIND_NODE || kind == RPC_KIND_WATCH;
+        bool is_local = kind == RPC_KIND_NODE;
         struct outcome o = call(net, 1, request_of(m), true);
 
         if (m == RPC_CLUSTER_WAITS || m == RPC_CLUSTER_MOMENT ||
@@ -238,6 +239,51 @@ static void status_and_map_say_that_their_node_is_cut_off(void **state)
     net_free(net);
 }
 
+static uint32_t watches_count(struct net *net, uint32_t node)
+{
+    struct watches_stats stats;
+
+    watches_stats_get(net->nodes[node].node->watches, &stats);
+    return stats.open;
+}
+
+/* The watch of a key, of a prefix, and a consistent one. */
+static void watches_open(struct net *net, uint32_t node, bool fail_fast)
+{
+    for (uint32_t i = 0; i < 3; i++) {
+        struct rpc_request q;
+
+        net_request_of(&q, RPC_KV_WATCH);
+        q.options.prefix = i > 0;
+        q.options.consistent = i == 2;
+        q.options.fail_fast = fail_fast;
+        q.options.has |= RPC_OPT(prefix) | RPC_OPT(consistent) | RPC_OPT(fail_fast);
+        (void)net_ask(net, net_connect(net, node), &q);
+    }
+    net_run_ms(net, 100);
+}
+
+static void an_open_watch_with_the_option_ends_when_the_node_notices(void **state)
+{
+    (void)state;
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) { /* With 5, some are relayed. */
+        struct net *net = net_ready(nodes, DATA_GROUPS);
+        uint32_t without;
+
+        watches_open(net, 1, false);
+        without = watches_count(net, 1);
+        watches_open(net, 1, true);
+        assert_true(without >= 3);
+        assert_int_equal(watches_count(net, 1), without + 3);
+        net_isolate(net, 1, true);
+        net_run_ms(net, NOTICED_MS);
+        assert_int_equal(watches_count(net, 1), without);
+        watches_open(net, 1, true);
+        assert_int_equal(watches_count(net, 1), without);
+        net_free(net);
+    }
+}
+
 static void a_healed_node_serves_again(void **state)
 {
     struct net *net = with_node_1_cut_off();
@@ -295,6 +341,7 @@ int main(void)
         cmocka_unit_test(an_appended_or_forwarded_write_is_never_refused),
         cmocka_unit_test(an_election_is_waited_out),
         cmocka_unit_test(status_and_map_say_that_their_node_is_cut_off),
+        cmocka_unit_test(an_open_watch_with_the_option_ends_when_the_node_notices),
         cmocka_unit_test(a_healed_node_serves_again),
         cmocka_unit_test(at_a_split_each_group_is_served_by_one_side),
     };

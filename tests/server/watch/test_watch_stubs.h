@@ -18,6 +18,7 @@
 #include "server/peer/peers.h"
 #include "server/auth/principal.h"
 #include "server/request/conn.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "server/request/router.h"
 #include "server/request/subrequest.h"
@@ -195,6 +196,13 @@ void conn_output_add(struct node *n, size_t bytes)
     (void)n, (void)bytes;
 }
 
+bool cut_off_is(const struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return false;
+}
+
 /* The stub node is below the feature level of relays. */
 #define NOT_CALLED(signature, ...) \
     signature                      \
@@ -205,6 +213,9 @@ void conn_output_add(struct node *n, size_t bytes)
 NOT_CALLED(void conn_output_hold(struct node *n, int64_t bytes), (void)n, (void)bytes)
 NOT_CALLED(void request_move(struct request *req, enum request_phase to), (void)req,
            (void)to)
+NOT_CALLED(bool cut_off_refuses(const struct node *n, struct request *req,
+                                group_id group),
+           (void)n, (void)req, (void)group)
 NOT_CALLED(bool peers_is_stuck(const struct node *n, uint32_t node), (void)n,
            (void)node)
 NOT_CALLED(bool peers_is_responsive(const struct node *n, uint32_t node), (void)n,
