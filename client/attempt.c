@@ -343,9 +343,10 @@ static void attempt_follow_leader(struct kv_call *call, uint64_t now)
 
     if (call->phase == CALL_QUEUED) {
         kv_call_detach(call);
-    } else if (call->socket->in.len > 0 ||
+    } else if (call->socket->in.len > 0 || conn->is_spare ||
                (call->pinged_at != 0 && is_upload(call, kv_attempt_share_ms(call)))) {
-        /* The node forwards, which is faster than a second transfer. */
+        /* The node forwards, which is faster than a second transfer. An attempt on a
+         * second connection could not stay open. */
         call->is_outdated = false;
         attempt_wake(call);
         return;
