@@ -19,6 +19,7 @@ const (
 // admission has the places of one kind of request, and those of its requests that no node can serve now.
 type admission struct {
 	places   chan struct{} // Has an element for each request in flight; nil if there is no limit.
+	retries  chan struct{} // Has an element for each stalled request that may have a place.
 	callers  atomic.Int64  // Those that have a place or wait for one.
 	stalled  atomic.Int64
 	recovery chan struct{} // Each stalled request receives from it.
@@ -27,28 +28,39 @@ type admission struct {
 func newAdmission(places int) *admission {
 	a := &admission{recovery: make(chan struct{})}
 	if places > 0 {
-		a.places = make(chan struct{}, places)
+		a.places, a.retries = make(chan struct{}, places), make(chan struct{}, places/4)
 	}
 	return a
 }
 
 // enter takes a place, unless ctx or the time ends first.
-func (a *admission) enter(ctx context.Context, limit time.Duration) bool {
+func (a *admission) enter(ctx context.Context, limit time.Duration, wasStalled bool) bool {
 	if a.places == nil {
 		return true
 	}
-	a.callers.Add(1)
-	hasPlace := enter(ctx, a.places, limit)
-	if !hasPlace {
-		a.callers.Add(-1)
+	end := time.Now().Add(limit)
+	if wasStalled && !enter(ctx, a.retries, limit) {
+		return false
 	}
-	return hasPlace
+	a.callers.Add(1)
+	if enter(ctx, a.places, time.Until(end)) {
+		return true
+	}
+	a.callers.Add(-1)
+	if wasStalled {
+		<-a.retries
+	}
+	return false
 }
 
-func (a *admission) leave() {
-	if a.places != nil {
-		a.callers.Add(-1)
-		<-a.places
+func (a *admission) leave(wasStalled bool) {
+	if a.places == nil {
+		return
+	}
+	a.callers.Add(-1)
+	<-a.places
+	if wasStalled {
+		<-a.retries
 	}
 }
 

@@ -111,16 +111,17 @@ func TestAnEvenSplitNeedsNoNewConnections(t *testing.T) {
 	want(t, len(c.config.Logger.(lines)) <= 4, true)
 }
 
-func TestADeclinedRequestLeavesItsConnectionToABalancer(t *testing.T) {
-	var first atomic.Value
-	c := fake(t, func(method string, p params) (int, string) {
-		first.CompareAndSwap(nil, p["peer"])
-		if first.Load() == p["peer"] {
-			return cutOff(method, p)
-		}
-		return serving(method, p)
-	})
-	succeedSoon(t, background(t, 1, putTo(c, "k", "")))
+func TestABalancerLeadsToBothSidesOfASplit(t *testing.T) {
+	var all traffic
+	var lacks sync.Map
+	c := fake(t, all.of(func(method string, p params) (int, string) {
+		key, _ := lacks.LoadOrStore(p["peer"], string("ba"[all.connections.Load()%2]))
+		return lacking(key.(string))(method, p)
+	}))
+	end := within(t, soon)
+	for _, key := range strings.Repeat("ab", 20) {
+		must(c.Put(end, string(key), ""))
+	}
 }
 
 func TestASilentAddressDoesNotDelayTheReturnToANodeThatDeclined(t *testing.T) {
@@ -185,6 +186,14 @@ func TestAttemptsAtAPausedNodeDoNotKeepThePlacesOfDeclinedRequests(t *testing.T)
 	await(t, func() bool { return paused.requests.Load() >= maxRequests })
 	want(t, put(ctx, c), nil)
 	want(t, len(errs), 0)
+}
+
+func TestAFailedAddressThatRespondsPrecedesASilentOne(t *testing.T) {
+	p, now := newPool(&Config{Ordered: true}, []string{"a:1", "b:1"}), time.Now()
+	p.addresses[0].failed = now.Add(-time.Second)
+	p.addresses[1].failed, p.addresses[1].responded = now, now.Add(time.Hour)
+	best, _, _ := p.pick(nil, never)
+	want(t, best.endpoint, "b:1")
 }
 
 func TestAReleaseNeedsNoPlaceAndAWriteThatReadsKeepsItsDeadline(t *testing.T) {

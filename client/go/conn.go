@@ -45,7 +45,7 @@ type attempt struct {
 
 	// These are valid once it has ended.
 	isReused   bool
-	hold       time.Duration // Its deadline_ms, if that was shortened to free its place; otherwise 0.
+	hold       time.Duration // Its deadline_ms, or 0 for a long poll.
 	isDeclined bool          // The node works, but cannot serve this request now.
 	answer
 }

@@ -33,6 +33,17 @@ func newAddress(endpoint, ip string) *address {
 	return &address{endpoint: endpoint, ip: ip, greeting: make(chan struct{}, 1)}
 }
 
+func (a *address) isQuiet() bool { return time.Since(a.responded) > quietTime }
+
+// precedes prefers the oldest failure. But a failed address that still responds may lack only one group.
+func (a *address) precedes(b *address) bool {
+	isDown, isOtherDown := !a.failed.IsZero() && a.isQuiet(), !b.failed.IsZero() && b.isQuiet()
+	if isDown != isOtherDown {
+		return isOtherDown
+	}
+	return a.failed.Before(b.failed)
+}
+
 // pool has the health and the idle connections of all addresses.
 type pool struct {
 	config    *Config
@@ -58,8 +69,8 @@ func (p *pool) arrange(list []string) []string {
 	return list
 }
 
-// pick returns the first healthy address that is not in skip, or else the one whose
-// failure is oldest, and the number of candidates. It instead returns a preferred address
+// pick returns the first healthy address that is not in skip, or else the one that
+// precedes the others, and the number of candidates. It instead returns a preferred address
 // whose last failure or probe is older than rest.
 func (p *pool) pick(skip map[*address]bool, rest time.Duration) (best *address, count int, isProbe bool) {
 	p.mutex.Lock()
@@ -67,7 +78,7 @@ func (p *pool) pick(skip map[*address]bool, rest time.Duration) (best *address, 
 	for _, a := range p.addresses {
 		if !skip[a] {
 			count++
-			if best == nil || a.failed.Before(best.failed) {
+			if best == nil || a.precedes(best) {
 				best = a
 			}
 		}
@@ -195,11 +206,12 @@ func (p *pool) noteResponse(a *address) {
 func (p *pool) isQuiet(a *address) bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	return time.Since(a.responded) > quietTime
+	return a.isQuiet()
 }
 
 // useSpare reports whether a declined request may open a connection only to find out what
-// answers. The new connection replaces the least useful idle one.
+// answers. The new connection replaces the least useful idle one, but a few stay for the other
+// side of a split.
 func (p *pool) useSpare(a *address) bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
@@ -210,7 +222,7 @@ func (p *pool) useSpare(a *address) bool {
 		a.spareAt = earliest
 	}
 	a.spareAt = a.spareAt.Add(spareTime)
-	if len(a.idle) > 0 {
+	if len(a.idle) >= idleKept {
 		a.idle[0].close()
 		a.idle[0], a.idle = nil, a.idle[1:]
 	}

@@ -106,7 +106,7 @@ func (t *transport) call(ctx context.Context, q request, out any) (time.Time, er
 	if err := r.encode(); err != nil {
 		return time.Time{}, &Error{Code: "BAD_REQUEST", Message: err.Error()}
 	}
-	if r.hasPlace = r.admission.enter(ctx, q.timeout*4/5); r.hasPlace {
+	if r.hasPlace = r.admission.enter(ctx, q.timeout*4/5, false); r.hasPlace {
 		r.run()
 		r.leavePlace()
 	} else if ctx.Err() == nil {
@@ -200,7 +200,7 @@ func (r *retry) run() {
 func (r *retry) leavePlace() {
 	if r.hasPlace {
 		r.hasPlace = false
-		r.admission.leave()
+		r.admission.leave(r.wasStalled)
 	}
 }
 
@@ -219,7 +219,7 @@ func (r *retry) stepAside(pause time.Duration) bool {
 		r.admission.stall(r.ctx, now.Add(shorter(longer(pause, turn), left)))
 	}
 	r.pauseUntil = now
-	r.hasPlace = r.left() > 0 && r.admission.enter(r.ctx, r.left())
+	r.hasPlace = r.left() > 0 && r.admission.enter(r.ctx, r.left(), r.wasStalled)
 	return r.hasPlace
 }
 
@@ -235,6 +235,15 @@ func (r *retry) abandonSilentAttempts() {
 			a.abandon()
 		}
 	}
+}
+
+// maxHold returns how long a node may hold an attempt, so that others get a place.
+func (r *retry) maxHold(q *request, expiries int) time.Duration {
+	hold := r.admission.holdTime(r.prompt()*longer(time.Duration(expiries), 1), q.timeout)
+	if hold < never && r.mayExpireEarly(q) {
+		return hold
+	}
+	return never
 }
 
 // mayExpireEarly reports whether the retry of an attempt that is cut short returns all that
@@ -285,6 +294,8 @@ func (r *retry) advance() {
 		r.startAsCheck(to)
 	case isProbe || r.hasFallback(to):
 		r.start(&attempt{address: to, share: shorter(r.share(untried), r.prompt()), isProbe: isProbe})
+	case r.hasReached.Load(): // A node that has not even reported its timeout is silent.
+		r.start(&attempt{address: to, share: shorter(r.share(untried), r.maxHold(&r.request, r.expiries)+r.prompt())})
 	default:
 		r.start(&attempt{address: to, share: r.share(untried)})
 	}
@@ -448,9 +459,9 @@ func (r *retry) complete(text []byte, q *request, a *attempt, node identity) []b
 		text = append(text, `"fail_fast":true,`...)
 	}
 	limit := shorter(shorter(until(a.end)-r.grace(), q.nodeTime), time.Hour)
-	hold := r.admission.holdTime(r.prompt()*longer(time.Duration(a.expiries), 1), q.timeout)
-	if hold < limit && r.mayExpireEarly(q) {
-		limit, a.hold = hold, hold
+	limit = shorter(limit, r.maxHold(q, a.expiries))
+	if q.wait == 0 {
+		a.hold = limit
 	}
 	return fmt.Appendf(text, `"deadline_ms":%d}`, milliseconds(longer(limit, 1)))
 }

@@ -50,7 +50,7 @@ func (r *retry) advanceLarge(next *address, untried int) {
 			upload = a
 		}
 	}
-	c, spare := r.endCheck(), r.left()-r.timeout/5
+	c, spare := r.endCheck(), r.left()-r.timeout/10
 	needsCheck := c == nil && spare > 0
 	switch {
 	case needsCheck && upload != nil:

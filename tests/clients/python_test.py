@@ -459,10 +459,16 @@ class Failover(unittest.IsolatedAsyncioTestCase):
         self.assertEqual([len(node.peers) for node in nodes], [1, 1])
         self.assertLessEqual(len(logs.output), 4)
 
-    async def test_a_declined_request_leaves_its_connection_to_a_balancer(self):
-        first = {}
-        client = await self.client(Node(lambda p: CUT_OFF if first.setdefault("peer", p["peer"]) is p["peer"] else SERVED))
-        await asyncio.wait_for(client.put("k", ""), SOON)
+    async def test_a_balancer_leads_to_both_sides_of_a_split(self):
+        def answer(params):
+            return CUT_OFF if lacks.setdefault(params["peer"], "ab"[len(lacks) % 2]) == params["key"] else SERVED
+
+        async def alternate():
+            for key in "ab" * 20:
+                await client.put(key, "")
+
+        lacks, client = {}, await self.client(Node(answer))
+        await asyncio.wait_for(alternate(), SOON)
 
     async def test_a_silent_address_does_not_delay_the_return_to_a_node_that_declined(self):
         first = Node(lambda _: CUT_OFF if len(first.requests) < 4 else SERVED)
@@ -498,6 +504,14 @@ class Failover(unittest.IsolatedAsyncioTestCase):
         await until(lambda: len(paused.requests) >= 128)
         await client.put("k", "")
         self.assertFalse(any(task.done() for task in tasks))
+
+    async def test_a_failed_address_that_responds_precedes_a_silent_one(self):
+        client = await self.client(silent := Node(lambda _: None), Node(lambda _: SERVED))
+        for address in client._transport.addresses():
+            address.fail("")
+        address.responded_at = kvd._io.now() + HOUR
+        await client.put("k", "")
+        self.assertEqual(silent.requests, [])
 
     async def test_a_release_needs_no_place_and_a_write_that_reads_keeps_its_deadline(self):
         def held():

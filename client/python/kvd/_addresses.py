@@ -79,15 +79,19 @@ class Address:
     def is_quiet(self) -> bool:
         return now() - self.responded_at > QUIET_SECONDS
 
+    def rank(self) -> tuple[bool, float]:
+        """The lowest is asked first. A failed address that still responds may lack only one group."""
+        return self.failed_at > -math.inf and self.is_quiet(), self.failed_at
+
     def has_spare(self) -> bool:
         """Whether a declined request may open a connection only to find out what answers."""
         return now() >= self._spare_at
 
     def use_spare(self) -> None:
-        """The new connection replaces the least useful idle one."""
+        """The new connection replaces the least useful idle one, but a few stay for the other side of a split."""
         self._spare_at = max(self._spare_at, now() - (SPARE_BURST - 1) * SPARE_SECONDS) + SPARE_SECONDS
-        with contextlib.suppress(IndexError):
-            self._idle.popleft().close()
+        if len(self._idle) >= IDLE_KEPT:
+            self.close_idle(kept=len(self._idle) - 1)
 
     def take(self) -> Connection | None:
         self.close_idle(IDLE_SECONDS)

@@ -14,6 +14,7 @@ class Admission:
     def __init__(self, places: int | None = None) -> None:
         self.places = Gate(places) if places else None
         self.stalled = Gate(0)
+        self.retries = Gate(places // 4) if places else None  # The stalled requests that may have a place.
 
     def callers(self) -> int:
         return self.places.callers() if self.places else 0

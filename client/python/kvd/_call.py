@@ -9,7 +9,7 @@ from ._addresses import Address
 from ._data import Json, encode, first_key
 from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
 from ._http import STEP_BYTES
-from ._io import IO, Flag, Nested, Stopped, Task, chance, now
+from ._io import IO, Flag, Gate, Nested, Stopped, Task, chance, now
 from ._reply import Reply
 from ._stamp import NO_TIME, Stamp
 from ._transport import Attempt, Transport
@@ -88,7 +88,7 @@ class Call:
         # A node that is cut off from the others can serve such a request.
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
         self._admission = transport.admissions.of(method, self._is_poll)
-        self._place: Flag | None = None
+        self._turns: list[tuple[Gate, Flag]] = []
         self._text = self._encode()
         self._is_large = len(self._text) > STEP_BYTES
         self._check: Check | None = None  # Precedes the next attempt of a large request.
@@ -198,15 +198,18 @@ class Call:
 
     async def _take_place(self, spare: float) -> bool:
         """Returns False if there is none until `spare` before the deadline."""
-        if not self._admission.places:
-            return True
-        self._place = self._admission.places.enter()
-        return self._place.is_set() or await self._io.sleep(now() + self._left() - spare, self._place)
+        for gate in (self._admission.retries if self._was_stalled else None), self._admission.places:
+            if gate:
+                turn = gate.enter()
+                self._turns.append((gate, turn))
+                if not turn.is_set() and not await self._io.sleep(now() + self._left() - spare, turn):
+                    return False
+        return True
 
     def _leave_place(self) -> None:
-        place, self._place = self._place, None
-        if place and self._admission.places:
-            self._admission.places.leave(place)
+        while self._turns:
+            gate, turn = self._turns.pop()
+            gate.leave(turn)
 
     async def _step_aside(self, until: float) -> None:
         """Pauses without a place."""
@@ -235,6 +238,11 @@ class Call:
                 attempt.task.close()
                 self._record(attempt, attempt.unanswered())
                 attempt.address.fail("no response in time")
+
+    def _hold_max(self) -> float:
+        """How long a node may hold the next attempt, so that others get a place."""
+        seconds = self._admission.hold_seconds(self._prompt() * max(self._expiries, 1), self._timeout)
+        return seconds if seconds < math.inf and self._may_expire_early() else math.inf
 
     def _may_expire_early(self) -> bool:
         """Whether the retry of an attempt that is cut short returns all that the attempt would have."""
@@ -300,13 +308,15 @@ class Call:
 
     def _choose(self, untried: list[Address]) -> tuple[Address, float, bool]:
         """Returns the next address, its share, and whether the attempt is a probe."""
-        address, share = min(untried, key=lambda a: a.failed_at), self._share(len(untried))
+        address, share = min(untried, key=Address.rank), self._share(len(untried))
         rested = [a for a in untried[:untried.index(address)] if now() - a.failed_at > self._rest_seconds()]
         if rested:
             address = rested[0]
             address.failed_at = self._wait_until = now()
         if rested or (self._declined and self._has_fallback(address)):
             share = min(share, self._prompt())
+        elif self._transport.has_reached:  # A node that has not even reported its timeout is silent.
+            share = min(share, self._hold_max() + self._prompt())
         return address, share, bool(rested)
 
     def _start(self, address: Address, share: float, is_probe: bool) -> None:
@@ -326,7 +336,7 @@ class Call:
     def _advance_large(self, untried: list[Address]) -> None:
         """Sends a large request only where a small one is served, because its copies would share a narrow link."""
         check, upload = self._check, next((a for a in reversed(self._open) if a.is_sent), None)
-        address, spare = min(untried, key=lambda a: a.failed_at), self._left() - self._timeout / 5
+        address, spare = min(untried, key=Address.rank), self._left() - self._timeout / 10
         is_first = not self._round and not self._rounds
         self._end_check()
         if not check and spare > 0 and (address.is_quiet() or not is_first):
@@ -384,10 +394,8 @@ class Call:
             parts.append(b'"cluster": %s, ' % ENCODER.encode(attempt.cluster).encode())
         if attempt.cluster and attempt.address.takes_fail_fast and "fail_fast" not in self._params:
             parts.append(b'"fail_fast": true, ')
-        seconds = min(left - self._grace(), self._node_seconds)
-        hold = self._admission.hold_seconds(self._prompt() * max(self._expiries, 1), self._timeout)
-        if hold < seconds and self._may_expire_early():
-            seconds = attempt.hold = hold
+        seconds = min(left - self._grace(), self._node_seconds, self._hold_max())
+        attempt.hold = math.inf if self._wait else seconds
         parts.append(b'"deadline_ms": %d}' % max(round(seconds * 1000), 1))
         return b"".join(parts)
 
@@ -507,7 +515,7 @@ class Check(Call):
             await self.run()
 
     def _choose(self, untried: list[Address]) -> tuple[Address, float, bool]:
-        address = min(untried, key=lambda a: a.failed_at) if self._started else self._address
+        address = min(untried, key=Address.rank) if self._started else self._address
         return address, min(max(self._prompt(), self._timeout / 10), self._timeout / 3), False
 
     def _start(self, address: Address, share: float, is_probe: bool) -> None:

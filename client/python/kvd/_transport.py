@@ -78,7 +78,7 @@ class Attempt:
         self._connection = None if reconnects else address.take()
         self.is_reused, self.is_sent = self._connection is not None, False
         self.cluster, self.stamp = "", 0  # The fields that the client has added to the request.
-        self.hold = math.inf  # Its `deadline_ms` in seconds, if that was shortened to free its place.
+        self.hold = math.inf  # Its `deadline_ms` in seconds, unless it is a long poll.
         self.is_declined = False  # The node works, but cannot serve this request now.
         self._is_spent = False  # The connection takes no further request.
         self.task = Task(self._run(method, params, body))
