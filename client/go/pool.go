@@ -20,7 +20,7 @@ type address struct {
 	endpoint   string    // HOST:PORT as listed.
 	ip         string    // "" until the first lookup.
 	failed     time.Time // The last failure or probe; zero while it is healthy.
-	idle       []*conn   // The most recently used one is last.
+	idle       []*conn   // The last one is used next.
 	isTrimming bool      // A timer will call trim.
 	node       identity
 	greeting   chan struct{} // Is full while an attempt identifies the node.
@@ -249,10 +249,11 @@ func (p *pool) take(a *address) *conn {
 func (p *pool) put(a *address, c *conn, hasDeclined bool) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
-	if hasDeclined && len(a.idle) > 0 { // Behind a load balancer, the other connections may lead to other nodes.
-		c.idleSince, a.idle = a.idle[0].idleSince, append([]*conn{c}, a.idle...)
+	c.idleSince = time.Now()
+	if hasDeclined { // Behind a load balancer, the other connections may lead to other nodes.
+		a.idle = append([]*conn{c}, a.idle...)
 	} else {
-		c.idleSince, a.idle = time.Now(), append(a.idle, c)
+		a.idle = append(a.idle, c)
 	}
 	if !a.isTrimming {
 		p.trim(a)
@@ -261,14 +262,16 @@ func (p *pool) put(a *address, c *conn, hasDeclined bool) {
 
 // trim closes the expired idle connections, now and while any remain. It needs the mutex.
 func (p *pool) trim(a *address) {
-	for len(a.idle) > 0 {
-		age := time.Since(a.idle[0].idleSince)
-		if age < surplusTime || age < idleTimeout && len(a.idle) <= idleKept {
-			break
+	var kept []*conn
+	for i, c := range a.idle {
+		age, others := time.Since(c.idleSince), len(kept)+len(a.idle)-i-1
+		if age < surplusTime || age < idleTimeout && others < idleKept {
+			kept = append(kept, c)
+		} else {
+			c.close()
 		}
-		a.idle[0].close()
-		a.idle[0], a.idle = nil, a.idle[1:]
 	}
+	a.idle = kept
 	a.isTrimming = len(a.idle) > 0
 	if a.isTrimming {
 		time.AfterFunc(surplusTime/3, func() {

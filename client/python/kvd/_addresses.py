@@ -35,7 +35,7 @@ class Address:
         self.failed_at = -math.inf  # The last failure or probe, until the address is healthy again.
         self.responded_at = self._spare_at = self._logged_at = -math.inf
         self._is_logged = False  # The log says that it is avoided.
-        self._idle: deque[Connection] = deque()  # The most recently used one is last.
+        self._idle: deque[Connection] = deque()  # The last one is used next.
         self._closed_at = -math.inf
         self._is_trimming = False
 
@@ -94,9 +94,10 @@ class Address:
             self.close_idle(kept=len(self._idle) - 1)
 
     def take(self) -> Connection | None:
-        self.close_idle(IDLE_SECONDS)
         with contextlib.suppress(IndexError):
-            while not (connection := self._idle.pop()).is_alive():
+            if now() - self._idle[0].used_at > IDLE_SECONDS:
+                self.close_idle(IDLE_SECONDS)
+            while not (connection := self._idle.pop()).is_alive() or now() - connection.used_at > IDLE_SECONDS:
                 self._identified_at = -math.inf  # Another process may have the address now.
                 connection.close()
             return connection
@@ -107,8 +108,6 @@ class Address:
             connection.close()
             return
         if has_declined:  # Behind a load balancer, the other connections may lead to other nodes.
-            with contextlib.suppress(IndexError):
-                connection.used_at = self._idle[0].used_at
             self._idle.appendleft(connection)
         else:
             self._idle.append(connection)
@@ -127,9 +126,11 @@ class Address:
         self._is_trimming = False
 
     def close_idle(self, seconds: float = -math.inf, kept: int = 0) -> None:
-        with contextlib.suppress(IndexError):
-            while len(self._idle) > kept and now() - self._idle[0].used_at > seconds:
-                self._idle.popleft().close()
+        for connection in self._idle.copy():
+            if len(self._idle) > kept and now() - connection.used_at > seconds:
+                with contextlib.suppress(ValueError, IndexError):  # Another thread has taken it.
+                    self._idle.remove(connection)
+                    connection.close()
 
     def close(self) -> None:
         """Closes the idle connections now, and the others after their response."""
