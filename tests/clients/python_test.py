@@ -338,7 +338,7 @@ class Attempts(unittest.TestCase):
     def test_an_earlier_transfer_delays_the_next_attempt(self):
         call = kvd._call.Call(mock.Mock(addresses=list, round_trip=0), mock.Mock(clock=lambda: 0, awaits_transfers=False), "kv.get", {}, 60)
         call._open = call._round = [mock.Mock(overdue_at=lambda _: 9), mock.Mock(overdue_at=lambda _: 2)]
-        self.assertEqual(call._next_start(), 9)
+        self.assertEqual(call._next_start(60), 9)
 
     def test_errors_that_arrive_slowly_do_not_extend_the_timeout_of_a_stream(self):
         with scripted(lambda _: (503, {"error": "NO_LEADER"}), timeout=1, body_seconds=0.1) as client:

@@ -6,6 +6,7 @@ Threads share these objects without a mutex. A race costs at most an attempt or 
 import contextlib
 import ipaddress
 import math
+import re
 import socket
 import threading
 import time
@@ -146,6 +147,7 @@ class Endpoint:
         self.name, self.host, self._port, self._ordered = name, host.strip("[]"), int(port), ordered
         self.lookup_error = "the name server does not respond"
         self._lookup: Flag | None = None
+        self._header = b""
         target = None
         with contextlib.suppress(ValueError):
             if "%" not in host:  # getaddrinfo() translates an IPv6 zone.
@@ -153,6 +155,10 @@ class Endpoint:
                 target = family, (self.host, self._port)
         self._is_literal = target is not None
         self.addresses = [Address(self, target)]
+
+    def host_header(self) -> bytes:
+        self._header = self._header or re.sub(r"%\w+", "", self.name).encode("ascii" if self.name.isascii() else "idna")
+        return self._header
 
     async def resolve(self, io: IO, seconds: float) -> None:
         """Updates `addresses`. If the lookup fails or is slow, the known ones stay after `seconds`."""

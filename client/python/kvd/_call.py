@@ -9,7 +9,7 @@ from ._addresses import Address
 from ._data import Json, encode, first_key
 from ._errors import BY_CODE, Error, NotApplied, OtherCluster, OutcomeUnknown, Unavailable
 from ._http import STEP_BYTES
-from ._io import IO, Flag, Gate, Nested, Stopped, Task, chance, now
+from ._io import IO, Gate, Nested, Stopped, Task, Turn, chance, now
 from ._reply import Reply
 from ._stamp import NO_TIME, Stamp
 from ._transport import Attempt, Transport
@@ -88,7 +88,7 @@ class Call:
         # A node that is cut off from the others can serve such a request.
         self._is_local = method == "kv.watch" or params.get("level") in ("stale", "session")
         self._admission = transport.admissions.of(method, self._is_poll)
-        self._turns: list[tuple[Gate, Flag]] = []
+        self._turns: list[tuple[Gate, Turn]] = []
         self._text = self._encode()
         self._is_large = len(self._text) > STEP_BYTES
         self._check: Check | None = None  # Precedes the next attempt of a large request.
@@ -117,8 +117,8 @@ class Call:
 
     async def _run(self) -> Reply:
         try:
-            while self._left() > 0 and not self._is_decided():
-                if now() >= (start_at := self._next_start()):
+            while (left := self._left()) > 0 and not self._is_decided():
+                if now() >= (start_at := self._next_start(left)):
                     self._advance()
                     continue
                 if not self._open and not self._check:
@@ -126,7 +126,7 @@ class Call:
                     continue
                 checks = [self._check.task] if self._check and not self._check.task.is_done else []
                 waits = [a.task.wait for a in self._open] + [task.wait for task in checks]
-                ready = await self._io.wait(min(start_at, now() + self._left()), *waits)
+                ready = await self._io.wait(min(start_at, now() + left), *waits)
                 for task in checks:
                     task.step(ready)
                 for attempt in list(self._open):
@@ -202,7 +202,7 @@ class Call:
             if gate:
                 turn = gate.enter()
                 self._turns.append((gate, turn))
-                if not turn.is_set() and not await self._io.sleep(now() + self._left() - spare, turn):
+                if not turn.is_due and not await self._io.sleep(now() + self._left() - spare, turn.flag()):
                     return False
         return True
 
@@ -254,16 +254,16 @@ class Call:
 
     # Starting attempts
 
-    def _next_start(self) -> float:
+    def _next_start(self, left: float) -> float:
         # A late attempt would only make the outcome unknown.
-        if self._result or self._left() < 1.5 * self._grace():
+        if self._result or left < 1.5 * self._grace():
             return math.inf
         if len(self._open) >= 3 and len(self._open) >= len(self._transport.addresses()):
             return math.inf
         if self._check:
             return 0 if self._check.task.is_done else self._check.until
         if self._round and self._round[-1] in self._open:
-            end = now() + (1e6 if self._io.awaits_transfers else self._left())
+            end = now() + (1e6 if self._io.awaits_transfers else left)
             return max(self._pause_until, *(attempt.overdue_at(end) for attempt in self._open))
         return self._pause_until
 

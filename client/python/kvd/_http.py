@@ -14,6 +14,11 @@ Target = tuple[int, Any]  # An address family and a socket address.
 STEP_BYTES = 1 << 16
 HEAD_BYTES_MAX = 1 << 16
 BODY_BYTES_MAX = 1 << 28
+# These match a response's head in lower case.
+STATUS = re.compile(rb"http/1\.([01]) (\d{3})")
+CLOSE = re.compile(rb"\nconnection:.*close")
+LENGTH = re.compile(rb"\ncontent-length:\s*(\d+)")
+CHUNKED = re.compile(rb"\ntransfer-encoding:.*chunked")
 
 
 class Transfer:
@@ -63,19 +68,19 @@ class Connection:
                 upload.add(count)
         await io.ready(self.sock)
         head = (await self._through(io, b"\r\n\r\n")).lower()
-        status = re.match(rb"http/1\.([01]) (\d{3})", head)
+        status = STATUS.match(head)
         if not status:
             raise ValueError("the response is not HTTP; use a node's client port")
         body = await self._body(io, head, is_result=status[2] == b"200")
-        self.is_reusable = status[1] == b"1" and not (rest or self._input or re.search(rb"\nconnection:.*close", head))
+        self.is_reusable = status[1] == b"1" and not (rest or self._input or CLOSE.search(head))
         self.used_at = now()
         return int(status[2]), body
 
     async def _body(self, io: IO, head: bytes, is_result: bool) -> bytes:
-        length = re.search(rb"\ncontent-length:\s*(\d+)", head)
+        length = LENGTH.search(head)
         # Repeated errors must not extend a deadline.
         self.transfer = Transfer(int(length[1]) if length else 0, len(self._input)) if is_result else None
-        if re.search(rb"\ntransfer-encoding:.*chunked", head):  # Only proxies send chunks.
+        if CHUNKED.search(head):  # Only proxies send chunks.
             body = bytearray()
             while (size := int((await self._through(io, b"\r\n")).split(b";")[0], 16)) > 0:
                 if len(body) + size > BODY_BYTES_MAX:

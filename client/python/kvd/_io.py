@@ -91,7 +91,9 @@ class IO(abc.ABC):
                                    pid=pid or self.pid)
 
     def check(self) -> None:
-        if any(s.is_set() for s in self.stops) or now() >= self.deadline or (self.pid and self.pid != os.getpid()):
+        is_stopped = self.stops and any(stop.is_set() for stop in self.stops)
+        is_late = self.deadline < math.inf and now() >= self.deadline
+        if is_stopped or is_late or (self.pid and self.pid != os.getpid()):
             raise Stopped
 
     def clock(self) -> float:
@@ -197,42 +199,62 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking call was suspended")
 
 
+class Turn:
+    """A caller in a Gate. Most never wait, so they need no Flag."""
+
+    is_due = False
+    _flag: Flag | None = None
+
+    def grant(self) -> None:
+        self.is_due = True
+        if self._flag:
+            self._flag.set()
+
+    def flag(self) -> Flag:
+        """Returns a flag that is set when it is the caller's turn."""
+        self._flag = self._flag or Flag()
+        if self.is_due:
+            self._flag.set()
+        return self._flag
+
+
 class Gate:
     """Admits `count` callers at a time, in order. It has no mutex that fork() could leave locked."""
 
     def __init__(self, count: int) -> None:
         self.count = count
-        self._queues: dict[int, list[Flag]] = {}  # By process.
+        self._queues: dict[int, list[Turn]] = {}  # By process.
 
     def callers(self) -> int:
         return len(self._queues.get(os.getpid(), ()))
 
-    def enter(self) -> Flag:
-        """Joins the queue until leave(). The flag is set when it is the caller's turn."""
-        queue, own = self._queues.setdefault(os.getpid(), []), Flag()
+    def enter(self) -> Turn:
+        """Joins the queue until leave()."""
+        queue, own = self._queues.setdefault(os.getpid(), []), Turn()
         queue.append(own)
         if own in queue[:self.count]:
-            own.set()
+            own.grant()
         return own
 
-    def leave(self, own: Flag) -> None:
+    def leave(self, own: Turn) -> None:
         queue = self._queues.get(os.getpid(), [])
-        with contextlib.suppress(ValueError):  # The caller has entered before a fork().
+        if own in queue:  # Otherwise the caller has entered before a fork().
             queue.remove(own)
-        for flag in queue[:self.count]:
-            if not flag.is_set():
-                flag.set()
+        for turn in queue[:self.count]:
+            if not turn.is_due:
+                turn.grant()
 
     def admit(self, count: int) -> None:
         """Gives their turn to this many further callers."""
-        waiting = (flag for flag in self._queues.get(os.getpid(), []) if not flag.is_set())
-        for flag in itertools.islice(waiting, count):
-            flag.set()
+        waiting = (turn for turn in self._queues.get(os.getpid(), []) if not turn.is_due)
+        for turn in itertools.islice(waiting, count):
+            turn.grant()
 
     @contextlib.contextmanager
     def place(self) -> Iterator[Flag]:
+        """Holds a place in the queue. The flag is set when it is the caller's turn."""
         own = self.enter()
         try:
-            yield own
+            yield own.flag()
         finally:
             self.leave(own)

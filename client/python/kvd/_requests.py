@@ -3,8 +3,8 @@
 import contextlib
 import copy
 import math
+import os
 import re
-import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Literal
 
@@ -24,6 +24,7 @@ Commit = Callable[[Sequence[Compare], Sequence[op.Op]], Awaitable[TxnResult]]
 
 TIMEOUT_MAX = 240.0  # The cluster remembers an idempotency key for 300 s.
 PAGE_KEYS = 1000
+METHOD = re.compile(r"[a-z_.]+")
 KEEP_TTL = [None, True]  # The last arguments of a put in a transaction.
 KEY_READS = {"kv.get", "kv.range", "kv.count"}
 KEY_WRITES = {"kv.put", "kv.del", "kv.cas", "kv.incr", "kv.getset", "kv.touch", "kv.add", "kv.delrange", "kv.txn"}
@@ -80,7 +81,7 @@ class Requests:
 
     async def call(self, method: str, params: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Calls any method of docs/http.md with the usual retries, and returns its JSON result."""
-        if not re.fullmatch(r"[a-z_.]+", method):
+        if not METHOD.fullmatch(method):
             raise ValueError(f"{method!r} is not the name of a method, such as kv.get")
         fields = dict(params or {})
         if self._session is None or not (method in KEY_READS or method in KEY_WRITES):
@@ -103,7 +104,7 @@ class Requests:
         stamp = None
         if writes_keys and params.get("session") is None:
             if params.get("idem") is None:
-                params["idem"] = uuid.uuid4().hex
+                params["idem"] = os.urandom(16).hex()
             if params.get("stamp") is None:
                 stamp = Stamp(self._transport.cluster.times, params)
         if method == "kv.watch" and params.get("wait_ms") is None:

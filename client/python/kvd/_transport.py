@@ -3,7 +3,6 @@
 import json
 import math
 import os
-import re
 import weakref
 from collections.abc import Callable
 
@@ -181,7 +180,5 @@ class Attempt:
             return idle or await self._config.connect(NESTED, self.address.target, endpoint.host)
 
     def _request(self, method: str, body: bytes) -> bytes:
-        name = self.address.endpoint.name
-        host = re.sub(r"%\w+", "", name).encode("ascii" if name.isascii() else "idna")
         return b"POST /v1/%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s" % (
-            method.encode(), host, len(body), self._config.login_header(), body)
+            method.encode(), self.address.endpoint.host_header(), len(body), self._config.login_header(), body)
