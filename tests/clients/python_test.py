@@ -548,6 +548,12 @@ class Failover(unittest.IsolatedAsyncioTestCase):
 
         await asyncio.gather(*itertools.starmap(leave, itertools.product((0, 1), (None, CUT_OFF))))
 
+    async def test_a_large_request_that_is_cancelled_during_its_check_leaves_a_silent_node(self):
+        client = await self.client(Node(lambda _: None), Node(lambda _: SERVED), timeout=240)
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.wait_for(client.put("k", "x" * 65536), 0.3)
+        await asyncio.wait_for(client.put("k", "x" * 65536), SOON)
+
     async def test_the_queue_of_a_session_counts_toward_the_timeout(self):
         session = (await self.client(Node(lambda _: None), timeout=1)).session()
         gets = asyncio.gather(*(session.get("k") for _ in range(60)), return_exceptions=True)

@@ -144,7 +144,8 @@ class Call:
         except (Stopped, GeneratorExit):
             raise
         except BaseException:
-            for attempt in self._open:  # Callers within a short asyncio.timeout() must leave a silent node too.
+            # Callers within a short asyncio.timeout() must leave a silent node too.
+            for attempt in self._open + (self._check._open if self._check else []):
                 if now() > attempt.began + attempt.wait + SILENCE_SECONDS:
                     attempt.address.fail("no response before the request was cancelled")
             raise
