@@ -78,8 +78,8 @@ static int search_ask(struct search *s, size_t first)
 
     for (const struct node_view *v = s->views + first; v < s->views + s->count; v++) {
         if (v->code == KV_ERR_DENIED) {
-            ctl_deadline_renew(
-                v->ctl); /* So that the caller's request can report it. */
+            /* The caller's request needs time to report the denial. */
+            ctl_deadline_renew(v->ctl);
         }
         if (v->waiting != NULL && s->waiting == NULL) {
             s->waiting = v;
