@@ -26,23 +26,16 @@ struct search {
 
 /* ---- searching ---- */
 
-/* What a node says of a group without a replica there is hearsay, and may be old. */
-static bool knows_all_leaders(const struct kv_group *groups, size_t count,
-                              uint32_t node)
+static bool map_suffices(const struct search *s, const struct kv_cluster *map)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (groups[i].leader == 0 || !view_has(&groups[i], node)) {
+    /* What a node says of a group without a replica there is hearsay, and may be
+     * old. */
+    for (size_t i = 0; s->wants_all_leaders && i < map->groups_count; i++) {
+        if (map->groups[i].leader == 0 || !view_has(&map->groups[i], map->node)) {
             return false;
         }
     }
-    return true;
-}
-
-static bool map_suffices(const struct search *s, const struct kv_cluster *map)
-{
-    return !view_is_minority(map) &&
-           (!s->wants_all_leaders ||
-            knows_all_leaders(map->groups, map->groups_count, map->node));
+    return !view_is_minority(map);
 }
 
 static bool is_member(const struct search *s, const struct node_view *v)
@@ -50,13 +43,42 @@ static bool is_member(const struct search *s, const struct node_view *v)
     return v->is_up && v->epoch != 0 && (s->cluster == 0 || v->cluster == s->cluster);
 }
 
+/* Returns the best view of a group among the endpoints that have a replica: the one
+ * with a leader and the highest term. Returns NULL if none of them has responded. */
+static const struct kv_group *replica_view(const struct search *s, uint32_t group)
+{
+    const struct kv_group *best = NULL;
+
+    for (size_t i = 0; i < s->count; i++) {
+        const struct node_view *v = &s->views[i];
+        const struct kv_group *g = view_group(v->groups, v->groups_count, group);
+
+        if (!is_member(s, v) || g == NULL || g->term == 0) {
+            continue;
+        }
+        if (best == NULL || best->leader == 0 ||
+            (g->leader != 0 && g->term > best->term)) {
+            best = g;
+        }
+    }
+    return best;
+}
+
 static bool wins(const struct node_view *v, const void *search)
 {
     const struct search *s = search;
 
-    return is_member(s, v) && !v->is_minority &&
-           (!s->wants_all_leaders ||
-            knows_all_leaders(v->groups, v->groups_count, v->id));
+    if (!is_member(s, v) || v->is_minority) {
+        return false;
+    }
+    for (size_t i = 0; s->wants_all_leaders && i < v->groups_count; i++) {
+        const struct kv_group *g = replica_view(s, v->groups[i].id);
+
+        if (g == NULL || g->leader == 0) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool is_better(const struct node_view *a, const struct node_view *b)
@@ -276,27 +298,6 @@ int cluster_find(struct ctl *ctl, enum find_purpose purpose,
 
 /* ---- leaders ---- */
 
-/* Returns the leader of the highest term that a replica among the endpoints knows, or
- * 0. If none has a replica, returns what the map says. */
-static uint32_t leader_of(const struct search *s, const struct kv_group *mapped)
-{
-    const struct kv_group *best = NULL;
-
-    for (size_t i = 0; i < s->count; i++) {
-        const struct node_view *v = &s->views[i];
-        const struct kv_group *g = view_group(v->groups, v->groups_count, mapped->id);
-
-        if (!is_member(s, v) || g == NULL || g->term == 0) {
-            continue;
-        }
-        if (best == NULL || best->leader == 0 ||
-            (g->leader != 0 && g->term > best->term)) {
-            best = g;
-        }
-    }
-    return best != NULL ? best->leader : mapped->leader;
-}
-
 int cluster_find_leaders(struct ctl *ctl, const char *key, struct status *s,
                          const struct kv_result **out)
 {
@@ -320,10 +321,13 @@ int cluster_find_leaders(struct ctl *ctl, const char *key, struct status *s,
     ctl->view_of = minority_node(&found);
     for (size_t i = 0; i < map->groups_count; i++) {
         uint32_t id = map->groups[i].id;
+        const struct kv_group *known = replica_view(&found, id);
         bool is_shown = key == NULL || id == map->slots[kv_slot(kv_str(key))];
 
         groups[i] = map->groups[i];
-        groups[i].leader = leader_of(&found, &groups[i]);
+        if (known != NULL) {
+            groups[i].leader = known->leader;
+        }
         if (groups[i].leader == 0 && ctl->view_of == 0 && is_shown) {
             ctl->view_of = map->node;
             ctl->view_group = id;
