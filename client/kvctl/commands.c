@@ -296,7 +296,7 @@ const struct ctl_command ctl_commands[] = {
      "Exit status 1 if the cluster needs attention, for example because a node does\n"
      "not respond or is cut off from a quorum, a group has no leader, or a move of\n"
      "replicas or slots is stuck. --timeout applies to each round of requests. A\n"
-     "node gets a fifth of it to respond, from 2s to 10s, or more on a slow link.\n",
+     "node gets a fifth of it to respond, from 2s to 5s, or more on a slow link.\n",
      "  kvctl status\n"
      "  kvctl status -o json\n",
      0, 0, 0, ctl_status},
@@ -431,7 +431,7 @@ const struct ctl_command ctl_commands[] = {
      "\n"
      "A change returns when every running node has applied it. Exit status 5 if a\n"
      "node has not done so within --timeout. A change that only grants access does\n"
-     "not wait for a cut-off node. See docs/security.md.\n",
+     "not wait for a paused or cut-off node. See docs/security.md.\n",
      "  kvctl user add shop all:shop/ read:rates/\n"
      "  kvctl user add ann admin --password\n"
      "  kvctl user add web all:web/ --no-login  # a role; grant it as like:web\n"

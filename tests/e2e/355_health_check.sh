@@ -86,7 +86,8 @@ ok "top works without them" within 60 prints 0 "*
 4  *no answer*" ctl top
 must cluster kill 5
 ok "without a majority check still answers" within 60 prints 1 \
-  "!! groups meta 1 2 have no leader and cannot accept writes*This cluster has too few healthy nodes." ctl check
+  "!! groups meta 1 2 have no leader and cannot accept writes*This cluster has too few healthy nodes.
+kvctl: this is the view of node *" ctl check
 ok "and indeed no write is acknowledged" within 60 prints '[45]' '*' ctl put --timeout 500ms key 2
 ok "the JSON output agrees" within 60 prints 0 "(False, 'bad', -1, 2, 'no-leader')" json \
   'j["ok"], j["worst"], j["spare"]["nodes"], j["spare"]["nodes_whole"], j["findings"][0]["id"]' ctl check

@@ -22,8 +22,8 @@ enum {
     CONNECT_PART = 20,  /* Of a long timeout, for a slow link or an overloaded node. */
     NODE_MS_MIN = 2000, /* A busy node on a fast network responds within this. */
     NODE_PART = 5,      /* Of a long timeout, for a node that is farther than others, */
-    NODE_PART_MS_MAX = 10000, /* up to this; a paused node costs as much. */
-    NODE_REACHES = 3,         /* Multiples of ctl->reach_ms. */
+    NODE_PART_MS_MAX = 5000, /* up to this; a paused node costs as much. */
+    NODE_REACHES = 3,        /* Multiples of ctl->reach_ms. */
     RETRY_PAUSE_MS = 200,
     NS_PER_MS = 1000 * 1000,
 };

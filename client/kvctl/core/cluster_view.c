@@ -435,8 +435,8 @@ bool view_is_cut_off(const struct status *s, const struct node_view *v)
     const struct node_view *newest = view_newest(s);
 
     /* During an election, a connected node knows no leader either. */
-    return v->is_up && !is_in_majority(v) && is_in_majority(newest) &&
-           finds_silent(newest, v->id);
+    return !is_in_majority(v) && is_in_majority(newest) &&
+           finds_silent(newest, v->node->id);
 }
 
 /* ---- all nodes ---- */

@@ -102,7 +102,7 @@ bool view_is_minority(const struct kv_cluster *c);
 /* Returns the number of groups whose leader is known. */
 size_t view_leaders_count(const struct kv_group *groups, size_t count);
 
-/* Returns true if the node responds, but the majority of `meta` does not hear it. */
+/* Returns true if the majority of `meta` does not hear the node. */
 bool view_is_cut_off(const struct status *s, const struct node_view *v);
 
 /* Requests the cluster's report from a node, or only its own diagnostics if `is_alone`.
