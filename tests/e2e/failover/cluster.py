@@ -33,7 +33,7 @@ HEALTHY = "healthy"  # Three nodes without a fault.
 ROUND_TRIP_S = 0.8  # Between clients and nodes, when SLOW.
 META = 0
 GROUPS = 1, 2, 3, 4
-HANG_S = int(os.environ.get("HANG", 90))
+HANG_S = 90
 
 _numbers = itertools.count(1)
 _processes: list[subprocess.Popen[Any]] = []

@@ -4,7 +4,7 @@ import re
 import struct
 
 from cluster import BIN, DEAD, GROUPS, META, SLOW, SPLIT, Cluster, slot_of, until, user_row
-from trial import REFUSAL_TIMEOUT_S, Needs, RightlyRefused, Trial, command, equal, matches
+from trial import REFUSAL_TIMEOUT_S, TIMEOUT_S, Needs, RightlyRefused, Trial, command, equal, matches
 
 # ---- keys ----
 
@@ -353,6 +353,7 @@ def top(t: Trial) -> None:
 
 @command("ping", Needs.GROUP)
 def ping(t: Trial) -> None:
+    t.timeout_s = TIMEOUT_S if t.situation == SLOW else 2 * REFUSAL_TIMEOUT_S  # It waits a fifth at each failing node.
     result = t.kvctl_json("ping", t.key, "--count", 1, status=0 if t.situation == SLOW else 4)
     equal([endpoint["node"] for endpoint in result["endpoints"] if endpoint["state"] == "serving"], t.serving)
 

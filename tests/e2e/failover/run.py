@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -26,8 +27,8 @@ from cluster import BIN, HEALTHY, SITUATIONS, Cluster, kill_all
 from trial import OPS, ROWS, Needs, RightlyRefused, Row, Trial
 
 MODULES_WITH_ROWS = rows_backup, rows_changes, rows_commands, rows_local, rows_methods
-CLUSTERS_AT_ONCE = 5
-TRIALS_AT_ONCE = 12  # In one cluster.
+CLUSTERS_AT_ONCE = int(os.environ.get("CLUSTERS", 4))
+TRIALS_AT_ONCE = 16  # In one cluster.
 
 SAMPLE = "|".join([
     r"^two-cut: kvctl (put|range|count|txn|lock|locks|export|backup|ring|status|user add|node add)( \((?!follow)|$)",
@@ -96,7 +97,7 @@ def selected(pattern: str) -> list[tuple[str, Row]]:
 
 
 counts: collections.Counter[tuple[str, bool]] = collections.Counter()
-printing = threading.Lock()
+printing, admission = threading.Lock(), threading.Lock()
 
 
 def report(situation: str, row: Row, is_ok: bool, remark: str = "", details: str = "") -> None:
@@ -105,6 +106,17 @@ def report(situation: str, row: Row, is_ok: bool, remark: str = "", details: str
         for line in filter(None, details.splitlines()):
             print(f"  {line[:500]}")
         print(f"{'ok' if is_ok else 'not ok'} {situation}: {row}{remark}", flush=True)
+
+
+def await_cpu(seconds_max: float) -> None:
+    """Most trials only wait, so many run at once. This staggers their starts while the CPUs are busy."""
+    with admission:
+        deadline = time.monotonic() + seconds_max
+        while time.monotonic() < deadline:
+            time.sleep(0.02)
+            runnable = int(Path("/proc/loadavg").read_text().split()[3].split("/")[0])
+            if runnable <= 2 * len(os.sched_getaffinity(0)):
+                break
 
 
 def run_body(trial: Trial) -> None:
@@ -123,6 +135,8 @@ def run_body(trial: Trial) -> None:
 
 
 def run_trial(row: Row, cluster: Cluster) -> None:
+    if not row.is_alone:
+        await_cpu(0.2)
     trial, remark = Trial(row, cluster), ""
     try:
         with trial.cleanups:
@@ -142,6 +156,7 @@ def run_trial(row: Row, cluster: Cluster) -> None:
 
 
 def run_cluster(situation: str, rows: list[Row]) -> None:
+    await_cpu(1)
     cluster = Cluster(situation)
     try:
         cluster.start(rows[0].prepare)

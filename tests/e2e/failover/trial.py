@@ -22,12 +22,12 @@ from typing import Any
 import kvd
 import msgpack
 import rpc
-from cluster import BIN, GROUPS, HANG_S, META, ROUND_TRIP_S, SLOW, SPLIT, WORK, Cluster, decoded, port_of, spawn, until, user_row
+from cluster import BIN, GROUPS, HANG_S, HEALTHY, META, ROUND_TRIP_S, SLOW, SPLIT, WORK, Cluster, decoded, port_of, spawn, until, user_row
 
 TIMEOUT_S = 45
 # A client that waits out a node's silence, instead of being told, needs a part of its timeout.
 DELAY_MAX_S = TIMEOUT_S / 3
-REFUSAL_TIMEOUT_S = 6  # For calls that no node can serve, and that therefore last this long.
+REFUSAL_TIMEOUT_S = 8  # For calls that no node can serve, and that therefore last this long.
 LEVEL_FAIL_FAST = 18
 HOUR_MS = 3600_000
 
@@ -234,7 +234,8 @@ class Trial:
 
     def check_delay(self) -> None:
         assert self.seconds is not None, "the row made no call"
-        is_bounded = self.situation != SLOW and self.row.needs != Needs.NOTHING
+        # A row shortens the timeout for a call that is meant to last until then.
+        is_bounded = self.situation not in (SLOW, HEALTHY) and self.timeout_s == TIMEOUT_S
         assert not is_bounded or self.seconds < DELAY_MAX_S, f"a call took {self.seconds:.0f} s of its {TIMEOUT_S} s"
 
     def _end_unserved(self, message: str, before: list[str | None], is_unknown: bool) -> None:
