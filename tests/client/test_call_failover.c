@@ -164,6 +164,22 @@ static void the_next_call_avoids_two_silent_nodes(void **state)
     EXPECT(GET(3));
 }
 
+static void a_client_without_retries_avoids_silent_nodes_too(void **state)
+{
+    struct kv_options options = fx_options(ALL);
+
+    (void)state;
+    options.deadline_ms = 900;
+    options.retries = 0;
+    fx_new_client(&options);
+    get();
+    fx_advance(900);
+    get();
+    fx_advance(900);
+    get();
+    EXPECT(GET(1) SILENT(900, NODE1) GET(2) SILENT(900, NODE2) GET(3));
+}
+
 static void on_outcome(struct kv_client *c, const struct kv_result *r, void *ctx)
 {
     (void)c;
@@ -902,6 +918,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(many_calls_keep_their_own_deadlines),
         WITH_FAKE_UV(read_fails_over_after_each_third_of_its_deadline),
         WITH_FAKE_UV(the_next_call_avoids_two_silent_nodes),
+        WITH_FAKE_UV(a_client_without_retries_avoids_silent_nodes_too),
         WITH_FAKE_UV(the_outcome_is_that_of_all_overlapping_sendings),
         WITH_FAKE_UV(a_duplicate_without_values_waits_for_the_original),
         WITH_FAKE_UV(a_grant_as_old_as_its_ttl_is_requested_again),
