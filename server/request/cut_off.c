@@ -51,7 +51,14 @@ static bool reaches_leader(const struct node *n, group_id group)
 {
     uint32_t leader = leader_cache_find(n, group);
 
-    return node_leads(n, group) || (leader != 0 && peers_is_responsive(n, leader));
+    if (node_leads(n, group)) {
+        return true;
+    }
+    if (leader == 0 || !peers_is_responsive(n, leader)) {
+        return false;
+    }
+    /* The cache keeps a leader that has stepped down until another one is known. */
+    return status_broadcast_age_ms(n, group) <= election_ms(n);
 }
 
 static bool cut_off_find(const struct node *n, group_id group, struct cut_off *out)
@@ -91,13 +98,6 @@ bool cut_off_is_from(const struct node *n, group_id group)
     return cut_off_find(n, group, &c);
 }
 
-bool cut_off_is(const struct node *n, group_id group)
-{
-    struct cut_off c;
-
-    return cut_off_find(n, group, &c);
-}
-
 static void view_write(const struct node *n, group_id group, const struct cut_off *c,
                        struct rpc_error *out)
 {
@@ -124,9 +124,10 @@ static bool may_refuse(const struct request *req)
     const struct rpc_options *o = &req->rpc.options;
     bool needs_leader = o->level == RPC_LINEARIZABLE ||
                         rpc_method_levels(req->rpc.method) == RPC_SERVES_NONE;
-    bool has_left = req->sent_to != 0 || req->pos.index != 0 || req->may_be_held;
 
-    return o->fail_fast && needs_leader && !has_left;
+    /* A forward that came back as not applied does not count. Otherwise a former leader
+     * on this side of the partition would keep the request here until its deadline. */
+    return o->fail_fast && needs_leader && req->pos.index == 0 && !req->may_be_held;
 }
 
 bool cut_off_refuses(const struct node *n, struct request *req, group_id group)

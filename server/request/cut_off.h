@@ -15,12 +15,9 @@
  * which each one has been silent. `count` is at least 1. */
 uint64_t cut_off_quorum_silence_ms(const uint64_t *silent_ms, uint32_t count);
 
-/* Returns true if this node is cut off from the group. */
-bool cut_off_is_from(const struct node *n, group_id group);
-
 /* Returns true if this node reaches no leader of the group, and has not heard a
  * majority of its voters for longer than an election takes. */
-bool cut_off_is(const struct node *n, group_id group);
+bool cut_off_is_from(const struct node *n, group_id group);
 
 /* If this node is cut off from the group, writes its view as a KV_ENOLEADER error,
  * with a remedy, and returns true. */
@@ -28,8 +25,9 @@ KV_MUST_CHECK bool cut_off_explain(const struct node *n, group_id group,
                                    struct rpc_error *out);
 
 /* Completes the request as not applied, and returns true, if it has the option
- * fail_fast, needs the leader of `group`, has been neither appended nor forwarded, and
- * this node is cut off from that group. */
+ * fail_fast, needs the leader of `group`, and this node is cut off from that group. It
+ * must not be in flight to another node. One that was appended, or that another node
+ * may have executed, is not refused. */
 KV_MUST_CHECK bool cut_off_refuses(const struct node *n, struct request *req,
                                    group_id group);
 

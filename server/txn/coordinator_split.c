@@ -8,6 +8,7 @@
 #include "common/util/text.h"
 #include "server/apply/apply.h"
 #include "server/node.h"
+#include "server/request/cut_off.h"
 #include "server/request/level_gate.h"
 #include "server/txn/coordinator_internal.h"
 #include "server/request/reply.h"
@@ -147,6 +148,25 @@ static bool only_reads(const struct node *n, const struct request *req,
            o->fence_lock.len == 0 && o->w == 0 && !(req->is_cross && s->has_lock);
 }
 
+/* The router checks only the first group, whose leader would then wait for the others
+ * until the deadline. Returns true if it has completed `req`. */
+static bool refuses_cut_off(const struct node *n, struct request *req)
+{
+    uint16_t groups[PART_MEMBERS_MAX];
+    uint32_t count;
+
+    if (!req->is_cross || !req->rpc.options.fail_fast || req->origin == REQ_FROM_PEER) {
+        return false;
+    }
+    count = groups_of(n, req->txn, groups, PART_MEMBERS_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        if (cut_off_refuses(n, req, groups[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool coordinator_request(struct node *n, struct request *req)
 {
     struct rpc_error error = {0};
@@ -166,7 +186,7 @@ bool coordinator_request(struct node *n, struct request *req)
         return false;
     }
     req->is_write = !only_reads(n, req, &shape);
-    return true;
+    return !refuses_cut_off(n, req);
 }
 
 static bool compares_lock(struct kv_bytes body)

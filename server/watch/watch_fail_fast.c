@@ -36,7 +36,7 @@ group_id watch_fail_fast_group(const struct node *n, const struct watch *w)
         if (group == MAP_GROUP_META || !covers(n, w, group)) {
             continue;
         }
-        if (!cut_off_is(n, group)) {
+        if (!cut_off_is_from(n, group)) {
             return 0;
         }
         found = group;
@@ -55,7 +55,7 @@ bool watches_fail_fast_update(struct watches *ws)
     ws->cut_off_check_ms = n->now_ms + FAIL_FAST_CHECK_MS;
     ws->cut_off_count = 0;
     for (uint32_t i = 0; i < n->map.groups_count; i++) {
-        ws->cut_off_count += cut_off_is(n, n->map.groups[i].id);
+        ws->cut_off_count += cut_off_is_from(n, n->map.groups[i].id);
     }
     return ws->cut_off_count > before;
 }

@@ -7,8 +7,8 @@
 #include "tests/lib/node_fixture.h"
 
 enum {
-    NOTICED_MS = 2000, /* By then a node knows that it is cut off. */
-    AT_ONCE_US = 10 * 1000,
+    NOTICED_MS = 2000,      /* By then a node knows that it is cut off. */
+    AT_ONCE_US = 20 * 1000, /* It allows for one forward that comes back. */
     DEADLINE_MS = 3000,
     DATA_GROUPS = 6,
 };
@@ -295,17 +295,24 @@ static void a_healed_node_serves_again(void **state)
     net_free(net);
 }
 
-/* Most nodes have no replica of a given group. */
-static void at_a_split_each_group_is_served_by_one_side(void **state)
+/* Nodes 1 to 3 are cut off from 4 to 6. Half of them have no replica of a group. */
+static struct net *at_split(void)
 {
     struct net *net = net_ready(6, DATA_GROUPS);
-    uint32_t served[2] = {0};
 
-    (void)state;
     for (uint32_t i = 0; i < 9; i++) {
         net_cut(net, 1 + i / 3, 4 + i % 3, true);
     }
     net_run_ms(net, NOTICED_MS + 1000);
+    return net;
+}
+
+static void at_a_split_each_group_is_served_by_one_side(void **state)
+{
+    struct net *net = at_split();
+    uint32_t served[2] = {0};
+
+    (void)state;
     for (char key[] = "a"; key[0] <= 'z'; key[0]++) {
         struct rpc_request q = request_of(RPC_KV_PUT);
         uint32_t serving = 0;
@@ -328,6 +335,55 @@ static void at_a_split_each_group_is_served_by_one_side(void **state)
     net_free(net);
 }
 
+/* Node `asked` has no replica, and last heard of a leader on its own side. */
+static void a_former_leader_on_the_same_side_keeps_no_request(void **state)
+{
+    static const enum rpc_method methods[] = {RPC_KV_PUT, RPC_KV_RANGE};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(methods); i++) {
+        struct net *net = net_ready(6, DATA_GROUPS);
+        group_id group = net_group_of(net, "a");
+        uint32_t leader = net_leader(net, group), asked = 1;
+        struct rpc_request q = request_of(methods[i]);
+
+        while (node_group(net->nodes[asked].node, group) != NULL) {
+            asked++;
+        }
+        net_isolate(net, leader, true);
+        net_isolate(net, asked, true);
+        net_cut(net, leader, asked, false);
+        net_run_ms(net, NOTICED_MS + 1000);
+        q.begin = kv_bytes_str("{a}0");
+        q.end = kv_bytes_str("{a}9");
+        assert_refused_at_once(call(net, asked, q, true), rpc_method_name(methods[i]));
+        net_free(net);
+    }
+}
+
+static void a_transaction_is_refused_if_any_of_its_groups_is_cut_off(void **state)
+{
+    struct net *net = at_split();
+    struct rpc_txn_op puts['z' - 'a' + 1];
+    struct rpc_request q = request_of(RPC_KV_TXN);
+    struct buf packed;
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(puts); i++) {
+        puts[i] = (struct rpc_txn_op){
+            .verb = RPC_TXN_PUT, .key = kv_bytes(&"abcdefghijklmnopqrstuvwxyz"[i], 1)};
+    }
+    buf_init(&packed, 4096);
+    rpc_txn_encode(
+        &packed, &(struct rpc_txn){.ops = {puts}, .ops_count = {KV_ARRAY_COUNT(puts)}});
+    q.txn_packed = buf_bytes(&packed);
+    for (uint32_t node = 1; node <= 6; node++) {
+        assert_refused_at_once(call(net, node, q, true), "a transaction");
+    }
+    buf_close(&packed);
+    net_free(net);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -344,6 +400,8 @@ int main(void)
         cmocka_unit_test(an_open_watch_with_the_option_ends_when_the_node_notices),
         cmocka_unit_test(a_healed_node_serves_again),
         cmocka_unit_test(at_a_split_each_group_is_served_by_one_side),
+        cmocka_unit_test(a_former_leader_on_the_same_side_keeps_no_request),
+        cmocka_unit_test(a_transaction_is_refused_if_any_of_its_groups_is_cut_off),
     };
 
     return cmocka_run_group_tests_name("server/cut_off", tests, NULL, NULL);

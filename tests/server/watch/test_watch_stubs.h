@@ -196,7 +196,7 @@ void conn_output_add(struct node *n, size_t bytes)
     (void)n, (void)bytes;
 }
 
-bool cut_off_is(const struct node *n, group_id group)
+bool cut_off_is_from(const struct node *n, group_id group)
 {
     (void)n;
     (void)group;
