@@ -210,7 +210,6 @@ class Cluster:
     def _cut(self, left: list[int]) -> None:
         right = [node for node in self.nodes if node not in left]
         (self.dir / "partition").write_text(" ".join(map(str, [*left, "|", *right])) + "\n")
-        self.cut_at = time.monotonic()
 
     def _split(self) -> None:
         """Each group has five voters, and thus a majority on one side. Both sides get data groups."""

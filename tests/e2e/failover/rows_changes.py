@@ -3,6 +3,8 @@
 No change is a dry run. Where the majority refuses one, the client must report that very refusal.
 """
 import re
+from collections.abc import Callable
+from typing import Any
 
 import rpc
 from cluster import DEAD, GROUPS, META, ONE_CUT, PAUSED, SLOW, SPLIT, TWO_CUT, Cluster, until
@@ -12,11 +14,12 @@ SECRET = 0x1234
 ANY_NODE_LOST = ONE_CUT, TWO_CUT, SPLIT, DEAD, PAUSED
 
 
-def rows(words: str, name: str, op: str, needs: Needs = Needs.META, variant: str = "", **options: object) -> object:
+def rows(words: str, name: str, op: str, needs: Needs = Needs.META, **options: object) -> Callable[[Body], Body]:
+    """Adds a row for the method and, unless `words` is empty, one for the command."""
     def add(body: Body) -> Body:
-        method(name, needs, op=op, variant=variant, is_alone=True, **options)(body)
+        method(name, needs, op=op, is_alone=True, **options)(body)
         if words:
-            command(words, needs, variant=variant, is_alone=True, **options)(body)
+            command(words, needs, is_alone=True, **options)(body)
         return body
     return add
 
@@ -53,8 +56,8 @@ def await_status(t: Trial, field: str, want: object) -> None:
     until(f"{field} is {want}", lambda: t.cluster.status()[field] == want)
 
 
-def cluster_map(t: Trial) -> dict:
-    return dict(t.cluster.ask(META, "cluster.map"))
+def cluster_map(t: Trial) -> Any:
+    return t.cluster.ask(META, "cluster.map")
 
 
 def lost_node(t: Trial) -> int:
@@ -73,7 +76,7 @@ def set_w(t: Trial) -> None:
         t.kvctl("cluster", "set-w", 3, "--group", t.group)
     else:
         t.libkv(group=t.group, w=3)
-    until("W is set", lambda: [group for group in t.cluster.status(t.group)["groups"] if (group["id"], group["w"]) == (t.group, 3)])
+    until("W is set", lambda: {group["id"]: group["w"] for group in t.cluster.status(t.group)["groups"]}[t.group] == 3)
 
 
 @rows("cluster set-heal", "cluster.set_heal", "SET_HEAL")
@@ -153,6 +156,8 @@ def node_remove(t: Trial) -> None:
 @rows("node replace", "cluster.replace_with", "REPLACE_WITH", variant="other machine")
 def node_replace_with(t: Trial) -> None:
     node, address = lost_node(t), t.cluster.address(7)
+    until("the node counts as lost",
+          lambda: "last contact" not in majority_refusal(t, "cluster.replace_with", [node, SECRET, address]))
     epoch = t.cluster.status()["epoch"]
     output = change(t, ["node", "replace", node, "--with", address], ["cluster.replace_with", node, SECRET, address],
                     (SPLIT,), node=node, lock_token=SECRET, value=address)

@@ -38,7 +38,7 @@ OPS = {name: number for number, name in enumerate(re.findall(
 class Needs(enum.Enum):
     GROUP = "the leader of one data group"
     META = "the leader of meta"
-    ALL = "the leaders of all data groups, which no node reaches at a split"
+    ALL = "the leaders of all data groups, which at a split no single node reaches"
     NODE = "any node"
     NOTHING = "no cluster"
     PEER = "a node as its sender"
