@@ -18,7 +18,7 @@ sed '/^| Silent node /i | Untested | A fault | A remedy |' docs/protocol.md > "$
 says "a row without a scenario fails the test" 1 'not ok*Untested*' \
   "$python" "$scenarios/run.py" --table "$work/page.md" "$scenarios/conformance.txt" none=true
 
-# ---- two partitioned clusters, on the ports between those of lib.sh; they form during the other preparations ----
+# ---- partitioned clusters, on the ports between those of lib.sh; that of five forms during the other preparations ----
 
 five() { CLUSTER_DIR=$work/five PORT_BASE=$((PORT_BASE + 3)) "$@"; }
 six() { CLUSTER_DIR=$work/six PORT_BASE=$((PORT_BASE + 6)) "$@"; }
@@ -27,11 +27,8 @@ up_partitioned() { # NODES CUT
   up "$1" && echo "$2" > "$CLUSTER_DIR/partition"
 }
 at_exit five nodes_end
-at_exit six nodes_end
 NGROUPS=2 five up_partitioned 5 '1 2 | 3 4 5' > "$work/five.log" 2>&1 &
 five_forms=$!
-NGROUPS=4 REPLICAS=3 six up_partitioned 6 '1 2 3 | 4 5 6' > "$work/six.log" 2>&1 &
-six_forms=$!
 
 drivers=()
 sanitize=()
@@ -121,9 +118,8 @@ if [ -n "${KV_TEST_LONG:-}" ] && ! released_missing 0.6.0; then
   RELEASED=$(client_port 9)
 fi
 
-has_formed() { wait "$1" || ! cat "$work/$2.log"; }
-must has_formed $five_forms five
-must has_formed $six_forms six
+five_has_formed() { wait "$five_forms" || ! cat "$work/five.log"; }
+must five_has_formed
 # answers PATTERN KEY NODE...: each of these nodes gives such a response to a get with fail_fast.
 answers() {
   local i
@@ -141,8 +137,12 @@ find_tag() {
   done
 }
 must within 10 five find_tag MAJORITY_TAG '3 4 5' '1 2' # Any key will do; this waits for the refusals.
-must within 10 six find_tag LEFT_TAG '1 2 3' '4 5 6'
-must within 10 six find_tag RIGHT_TAG '4 5 6' '1 2 3'
+if [ -n "${KV_TEST_LONG:-}" ]; then
+  at_exit six nodes_end
+  NGROUPS=4 REPLICAS=3 must six up_partitioned 6 '1 2 3 | 4 5 6'
+  must within 10 six find_tag LEFT_TAG '1 2 3' '4 5 6'
+  must within 10 six find_tag RIGHT_TAG '4 5 6' '1 2 3'
+fi
 
 # lock-has NAME HOLDERS WAITERS
 cat > "$work/.patient/lock-has" << END
