@@ -120,7 +120,7 @@ ok "which gives its place back" within 20 waiting w 0
 killed_leaves() {
   setsid "$kvctl" "$@" --ttl 1h -- true &
   waiter=$!
-  within 20 waiting w 1 && kill -9 -- -$waiter && within 20 waiting w 0
+  within 20 waiting w 1 && kill -9 -- "-$waiter" && within 20 waiting w 0
 }
 ok "so does a waiter whose process group is killed" killed_leaves lock w
 ok "and a killed candidate" killed_leaves election w me
