@@ -34,8 +34,9 @@ def majority_refusal(t: Trial, name: str, params: list[object]) -> str:
 
 def change(t: Trial, words: list[object], request: list[object], refused_in: tuple[str, ...] = (), **fields: int | str) -> str:
     """`words` are kvctl's, `request` is the method with its parameters, and `fields` are libkv's."""
-    if len(t.cluster.sides[META]) < len(t.cluster.nodes):
-        until("the lost nodes count as down", lambda: "down" in majority_refusal(t, "cluster.upgrade", [0]))
+    # The majority's answer changes until the last of the lost nodes counts as down.
+    for node in set(t.cluster.nodes) - set(t.cluster.sides[META]):
+        until(f"node {node} counts as down", lambda: "last contact" not in majority_refusal(t, "cluster.replace", [node]))
     refusal = majority_refusal(t, str(request[0]), request[1:])
     t.transcript.append(f"the majority's refusal: {refusal or 'none'}")
     equal(bool(refusal), t.situation in refused_in)
@@ -156,8 +157,6 @@ def node_remove(t: Trial) -> None:
 @rows("node replace", "cluster.replace_with", "REPLACE_WITH", variant="other machine")
 def node_replace_with(t: Trial) -> None:
     node, address = lost_node(t), t.cluster.address(7)
-    until("the node counts as lost",
-          lambda: "last contact" not in majority_refusal(t, "cluster.replace_with", [node, SECRET, address]))
     epoch = t.cluster.status()["epoch"]
     output = change(t, ["node", "replace", node, "--with", address], ["cluster.replace_with", node, SECRET, address],
                     (SPLIT,), node=node, lock_token=SECRET, value=address)
