@@ -244,16 +244,20 @@ class Trial:
         raise RightlyRefused
 
     def kvctl(self, *words: object, status: int | tuple[int, ...] = 0, stdin: str = "", may_be_partial: bool = False) -> str:
-        """Returns stdout, and keeps stderr in `errors`."""
+        """Returns stdout, and keeps stderr in `errors`.
+
+        `may_be_partial` marks a write that works group by group. At a split, its attempts on both
+        sides may apply a part of it, or together all of it.
+        """
         assert set(self.row.name.split()) <= set(words), "the row runs another command"
         before = [self.get(key) for key in self.keys if self.is_unservable]
         with self.timed():
             got, output, self.errors = self._run([BIN / "kvctl", "--timeout", f"{self.timeout_s}s", *words],
                                                  self.environment(self.endpoints), stdin)
-        if self.is_unservable:
+        if self.is_unservable and not (may_be_partial and got == 0):
             assert got == 4 or (got == 5 and may_be_partial), f"exit status {got}, although no node can serve"
             assert "rescue" not in self.errors, "kvctl suggests a rescue, although every group has a leader"
-            self._end_unserved(self.errors, before, got == 5)
+            self._end_unserved(self.errors, before, got == 5 or "keys were confirmed deleted" in self.errors)
         assert got in (status if isinstance(status, tuple) else [status]), f"exit status {got}, want {status}"
         return output
 
@@ -274,7 +278,7 @@ class Trial:
                                           dict(os.environ))
         equal(status, 0)
         result = {name: value[:-1] if isinstance(value, list) else value for name, value in json.loads(output).items()}
-        if self.is_unservable:
+        if self.is_unservable and not (may_be_partial and not result["error"]):
             assert result["error"], "the call succeeded, although no node can serve"
             assert may_be_partial or not result["is_unknown"], "the outcome is unknown"
             self._end_unserved(result["text"], before, result["is_unknown"])
