@@ -267,6 +267,7 @@ static inline struct field option_size(enum rpc_method method, enum rpc_option o
         FLAG_CASE(consistent);
         FLAG_CASE(mark_now);
         FLAG_CASE(coalesce);
+        FLAG_CASE(fail_fast);
         FLAG_CASE(hashes);
         FLAG_CASE(reader);
         FLAG_CASE(dry_run);
