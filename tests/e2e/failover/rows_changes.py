@@ -237,5 +237,7 @@ def cancel_move(t: Trial) -> None:
                 if move["group"] in groups and lost & set(move["to"])]
 
     group = until("a group waits for a lost node", stuck_groups)[0]
+    until("the leader of meta knows the group's voters",
+          lambda: "no move" not in t.cluster.ask(META, "cluster.cancel", group, {"dry_run": True})["told"])
     change(t, ["moves", "cancel", f"r{group}"], ["cluster.cancel", group], group=group)
     until("the move has ended", lambda: group not in stuck_groups())
