@@ -28,7 +28,7 @@ from trial import OPS, ROWS, Needs, RightlyRefused, Row, Trial
 
 MODULES_WITH_ROWS = rows_backup, rows_changes, rows_commands, rows_local, rows_methods
 CLUSTERS_AT_ONCE = int(os.environ.get("CLUSTERS", 4))
-TRIALS_AT_ONCE = 16  # In one cluster.
+TRIALS_AT_ONCE = 8  # In one cluster.
 
 SAMPLE = "|".join([
     r"^two-cut: kvctl (put|range|count|txn|lock|locks|export|backup|ring|status|user add|node add)( \((?!follow)|$)",
