@@ -11,6 +11,7 @@
 #include "common/util/text.h"
 #include "rpc/waits.h"
 #include "server/apply/fields.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 
 enum {
@@ -364,6 +365,7 @@ bool permissions_check(struct node *n, struct request *req)
     enum rpc_method method = req->rpc.method;
     struct kv_bytes denied = {0};
     struct rpc_error error;
+    bool is_by_table = false;
     int rc = 0;
 
     if (req->origin == REQ_FROM_PEER) {
@@ -375,6 +377,7 @@ bool permissions_check(struct node *n, struct request *req)
                                                        : rpc_method_name(method));
     } else if (n->auth != NULL) {
         rc = principal_check(n, req, &error, &denied);
+        is_by_table = rc == KV_EDENIED && principal_name(req->principal).len > 0;
     }
     if (rc == 0 && is_of_users(method) && principal_name(req->principal).len == 0) {
         rc = refuse_anonymous(n, &error);
@@ -388,7 +391,10 @@ bool permissions_check(struct node *n, struct request *req)
             n->auth->stats.denied += rc == KV_EDENIED;
         }
         req->defaults = NULL;
-        reply_error(req, rc, "%s", error.text);
+        /* The majority may have granted the permission since this node was cut off. */
+        if (!is_by_table || !cut_off_refuses(n, req, NODE_META_GROUP)) {
+            reply_error(req, rc, "%s", error.text);
+        }
     }
     return rc == 0;
 }

@@ -11,6 +11,7 @@
 #include "server/group/group.h"
 #include "server/peer/peers.h"
 #include "server/request/subrequest.h"
+#include "server/request/cut_off.h"
 #include "server/request/reply.h"
 #include "common/tls/secret.h"
 
@@ -157,6 +158,11 @@ bool auth_table_is_stale(const struct auth *d)
            (d->wanted_rev != 0 && d->node->now_ms >= d->wanted_ms + AUTH_STALE_MS);
 }
 
+bool auth_table_may_lag(const struct auth *d)
+{
+    return auth_table_is_stale(d) || cut_off_is_from(d->node, NODE_META_GROUP);
+}
+
 int auth_refuse_stale(const struct auth *d, struct rpc_error *out_error)
 {
     return rpc_error_set(
@@ -273,6 +279,9 @@ int auth_login(struct auth *d, const struct env_from *from, struct kv_bytes user
         return 0;
     }
     d->stats.logins_refused++;
+    if (auth_table_may_lag(d)) {
+        return auth_refuse_stale(d, &out_error->rpc);
+    }
     out_error->is_wrong_secret = verdict != PASSWORD_TOO_OFTEN;
     return rpc_error_set(
         &out_error->rpc, KV_EDENIED, "%s",

@@ -287,7 +287,7 @@ int principal_login(struct principal *g, struct kv_bytes user, struct kv_bytes s
 int principal_greet(const struct principal *g, struct rpc_error *out_error)
 {
     return principal_is_outside(g) && g->from.name.kind == TLS_USER &&
-                   g->state == PRINCIPAL_ANONYMOUS && auth_table_is_stale(g->auth)
+                   g->state == PRINCIPAL_ANONYMOUS && auth_table_may_lag(g->auth)
                ? auth_refuse_stale(g->auth, out_error)
                : 0;
 }
@@ -474,7 +474,7 @@ static int refuse_outside(const struct principal *g, struct rpc_error *out_error
             n->config.id);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_USER &&
-        auth_table_is_stale(g->auth)) {
+        auth_table_may_lag(g->auth)) {
         return auth_refuse_stale(g->auth, out_error);
     }
     if (g->state == PRINCIPAL_ANONYMOUS && name->kind == TLS_ROOT) {

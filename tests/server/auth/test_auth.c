@@ -197,6 +197,33 @@ static void a_cut_off_node_serves_until_it_hears_of_newer_users(void **state)
     assert_int_equal(call_on_key(net, c, RPC_KV_GET, "a").error, KV_EDENIED);
 }
 
+static void a_cut_off_node_does_not_deny_what_the_majority_may_allow(void **state)
+{
+    struct net *net = *state;
+    uint32_t node = beside_meta(net);
+    struct net_client *root =
+        connect_tls(net, net_leader(net, NODE_META_GROUP), "root");
+    struct net_client *ann;
+    struct rpc_request put;
+
+    user_put(net, "ann", "r:");
+    net_isolate(net, node, true);
+    net_run_ms(net, 2000);
+    assert_true(
+        user_set_call(net, root, "bob", with_secret(SECRET), "r:").reply.swapped);
+    assert_int_equal(login(net, connect_tls(net, node, NULL), "bob", SECRET).error,
+                     KV_ENOLEADER);
+    net_request_of(&put, RPC_KV_PUT);
+    assert_int_equal(call(net, connect_tls(net, node, "bob"), &put).error,
+                     KV_ENOLEADER);
+    ann = connect_as(net, node, "ann");
+    assert_int_equal(call(net, ann, &put).error, KV_EDENIED);
+    put.options.fail_fast = true;
+    put.options.has |= RPC_OPT(fail_fast);
+    assert_has(call(net, ann, &put).text, "without a quorum");
+    assert_int_equal(call(net, connect_tls(net, node, NULL), &put).error, KV_EDENIED);
+}
+
 static void a_node_without_a_place_in_meta_has_the_users(void **state)
 {
     struct net *net = auth_net((struct net_options){20, 2, 3, {0}}, RPC_AUTH_REQUIRED);
@@ -263,6 +290,7 @@ REDIS_TESTS_MAIN(AUTH_TEST(a_change_that_makes_no_sense_is_refused),
                  AUTH_TEST(of_two_changes_of_one_revision_one_is_made),
                  AUTH_TEST(the_largest_table_reaches_all_nodes),
                  AUTH_TEST(a_node_with_stale_users_does_not_authorize),
+                 AUTH_TEST(a_cut_off_node_does_not_deny_what_the_majority_may_allow),
                  AUTH_TEST(a_cut_off_node_serves_until_it_hears_of_newer_users),
                  cmocka_unit_test(a_node_without_a_place_in_meta_has_the_users),
                  AUTH_TEST(a_data_dir_with_users_requires_authentication),
