@@ -33,9 +33,9 @@ static uint32_t level_supported(struct node *n, struct request *req)
         if (supported == 0) {
             reply_error(
                 req, KV_EBADREQUEST,
-                "node %u is down, so its feature level is unknown; start it with this "
-                "kvd (with an empty data directory if its disk is lost), or run: kvctl "
-                "cluster upgrade --without %u",
+                "node %u is down or cut off, so its feature level is unknown; start it "
+                "with this kvd (with an empty data directory if its disk is lost), or "
+                "run: kvctl cluster upgrade --without %u",
                 id, id);
             return 0;
         }

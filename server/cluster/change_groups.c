@@ -106,10 +106,12 @@ static enum answer cluster_check(const struct asked *a, const uint64_t *wanted)
     }
     for (const struct map_node *n = m->nodes; n < m->nodes + m->nodes_count; n++) {
         if (n->state != MAP_JOINING && !change_is_here(a->n, n->id)) {
-            return change_refuse(a,
-                                 "node %u is down, and resharding needs all nodes; "
-                                 "start it, or run: kvctl node replace %u",
-                                 n->id, n->id);
+            return change_refuse(
+                a,
+                "node %u does not reach node %u, and resharding needs all nodes; start "
+                "it, check the network or, if its disk is lost, run: kvctl node "
+                "replace %u",
+                a->n->config.id, n->id, n->id);
         }
         if (status_broadcast_is_full(a->n, n->id)) {
             return change_refuse(a,

@@ -1,6 +1,8 @@
 /* server/request/cut_off.c - decides whether this node is cut off from a group. */
 #include "server/request/cut_off.h"
 
+#include <stdio.h>
+
 #include "common/base/err.h"
 #include "rpc/slot.h"
 #include "server/cluster/change.h"
@@ -101,11 +103,15 @@ bool cut_off_is_from(const struct node *n, group_id group)
 static void view_write(const struct node *n, group_id group, const struct cut_off *c,
                        struct rpc_error *out)
 {
-    (void)rpc_error_set(
-        out, KV_ENOLEADER,
-        "node %u reaches only %u of the %u voters of group %u, so it is "
-        "cut off or the others are stopped; see: kvctl check",
-        n->config.id, c->reached_count, c->voters_count, group);
+    char name[32] = "meta";
+
+    if (group != NODE_META_GROUP) {
+        (void)snprintf(name, sizeof name, "group %u", group);
+    }
+    (void)rpc_error_set(out, KV_ENOLEADER,
+                        "node %u reaches only %u of the %u voters of %s, so it is cut "
+                        "off or the others are stopped; see: kvctl check",
+                        n->config.id, c->reached_count, c->voters_count, name);
 }
 
 bool cut_off_explain(const struct node *n, group_id group, struct rpc_error *out)

@@ -153,10 +153,10 @@ static void an_upgrade_goes_as_far_as_all_nodes_can(void **state)
         "the new kvd and try again, or if it is permanently down, add --without 3\n");
     is_down(3, 0);
     ask(UPGRADE, .node = 0);
-    expect(
-        "KV_EBADREQUEST node 3 is down, so its feature level is unknown; start it with "
-        "this kvd (with an empty data directory if its disk is lost), or run: kvctl "
-        "cluster upgrade --without 3\n");
+    expect("KV_EBADREQUEST node 3 is down or cut off, so its feature level is unknown; "
+           "start it with "
+           "this kvd (with an empty data directory if its disk is lost), or run: kvctl "
+           "cluster upgrade --without 3\n");
     ask(UPGRADE, .node = 3);
     expect("epoch 21 level 5: the cluster is at feature level 5\n"
            "map 21 level=5\n");
