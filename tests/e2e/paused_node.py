@@ -173,11 +173,17 @@ def half_read():
     yield (client.hear(), get("half")), ("-TRYAGAIN", None)
 
 
+def send_behind(sock, data):
+    """Fills the socket before it returns, and sends the rest when the node reads again."""
+    sent = os.write(sock.fileno(), data)  # A socket with a timeout does not block.
+    threading.Thread(target=sock.sendall, args=[data[sent:]], daemon=True).start()
+
+
 def large_request():
     """a request that exceeds the socket's buffer"""
     yield
     sock = connect(1)
-    threading.Thread(target=sock.sendall, args=[http_put("large", "x" * 1000000)], daemon=True).start()
+    send_behind(sock, http_put("large", "x" * 1000000))
     yield
     yield (http_status(sock), get("large")), (429, None)
 
@@ -186,7 +192,7 @@ def long_pipeline():
     """a pipeline that exceeds the socket's buffer"""
     client = established()
     yield
-    threading.Thread(target=client.send, args=["set pipeline " + "x" * 1010] * 1000, daemon=True).start()
+    send_behind(client.sock, (b"set pipeline " + b"x" * 1010 + b"\r\n") * 1000)
     yield
     yield (set(client.hear(1000).split()), get("pipeline")), ({"-TRYAGAIN"}, None)
 
