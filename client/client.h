@@ -435,6 +435,7 @@ struct kv_client {
     bool is_separate;   /* kv_separate_connections() was called. */
 
     uint32_t slow_connect_ms; /* The limit of kv_keep_slow_connections(), or 0. */
+    bool has_prompt_node; /* A connection has opened in time since the last refusal. */
 
     uv_timer_t timer;      /* For the earliest wake_at. */
     uint64_t timer_at;     /* Armed for, at the latest wake_at of all; 0: not. */

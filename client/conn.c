@@ -323,6 +323,7 @@ void kv_conn_break_tls(struct kv_conn *conn, int error)
 void kv_keep_slow_connections(struct kv_client *c, uint32_t limit_ms)
 {
     c->slow_connect_ms = limit_ms;
+    c->has_prompt_node = false;
 }
 
 /* A step of connecting has taken `waits_ms`, so the queued calls try another node. The
@@ -333,7 +334,8 @@ static void conn_step_timeout(struct kv_conn *conn)
     const char *step = conn->is_handshaking           ? "TLS handshake"
                        : conn->state == CONN_GREETING ? "response to hello"
                                                       : "connection";
-    bool is_kept = conn->share == NULL && !kv_conn_has_untried(conn) &&
+    bool is_kept = !c->has_prompt_node && conn->share == NULL &&
+                   !kv_conn_has_untried(conn) &&
                    kv_client_now(c) < conn->started_at + c->slow_connect_ms;
     char cause[CLIENT_CAUSE_MAX];
     struct call_link queued;
@@ -359,8 +361,8 @@ void kv_conn_opened(struct kv_conn *conn)
 {
     struct kv_client *c = conn->client;
 
-    c->slow_connect_ms = conn->is_slow ? c->slow_connect_ms : 0;
-    for (uint32_t i = 0; c->slow_connect_ms != 0 && i < c->conns_count; i++) {
+    c->has_prompt_node |= !conn->is_slow;
+    for (uint32_t i = 0; !c->has_prompt_node && i < c->conns_count; i++) {
         if (is_opening(c->conns[i]) && c->conns[i]->via == NULL) {
             timer_start(c->conns[i], 0); /* Its calls return to this connection. */
         }

@@ -44,6 +44,9 @@ void kv_cut_off_note(struct kv_call *call, const char *cause)
     uint64_t outage_ms =
         rpc_error_detail_parse(KV_ENOLEADER, kv_bytes_str(cause)).number;
 
+    /* The nodes that can serve may be slower than this one. Closing their connections
+     * early would make them repeat their handshakes without end. */
+    c->has_prompt_node = false;
     /* The backoff grows only while the call returns to nodes that it has asked. */
     call->returns += kv_call_has_left(call, call->last);
     kv_call_leave(call, call->last);

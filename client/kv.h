@@ -1357,9 +1357,9 @@ KV_API void kv_report_other_cluster(struct kv_client *client);
 
 /* For a network of unknown speed. When `connect_ms` has passed, calls try the next
  * node, but the attempt continues for up to `limit_ms`, and the first connection
- * that opens is used. This ends once a connection has opened in time, and does not
- * apply to shared connections. With the default `connect_ms`, the limit starts as a
- * third of `deadline_ms`. */
+ * that opens is used. This ends once a connection has opened in time, unless a node is
+ * cut off, and does not apply to shared connections. With the default `connect_ms`, the
+ * limit starts as a third of `deadline_ms`. */
 KV_API void kv_keep_slow_connections(struct kv_client *client, uint32_t limit_ms);
 
 /* By default, a client shares its connections with the client in options.beside, and

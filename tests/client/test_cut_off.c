@@ -78,6 +78,25 @@ static void a_hanging_connection_does_not_delay_a_refused_call(void **state)
     AFTER(10, GET(3));
 }
 
+/* If node 1 were dead, the client would keep that connection too. */
+static void a_prompt_cut_off_node_does_not_end_a_slow_connection(void **state)
+{
+    (void)state;
+    client_make(NODE1 "," NODE2, KV_RETRIES_UNLIMITED);
+    kv_keep_slow_connections(fx.client, 3000);
+    fx.nodes[2].has_manual_hello = true;
+    get();
+    refuse(1);
+    fx_advance(500);
+    fx_clear_trace();
+    fx_advance(1500);
+    assert_null(strstr(fx.trace.text, "2< hello"));
+    fx_reply_hello(2);
+    fx_advance(500);
+    assert_non_null(strstr(fx.trace.text, GET(2)));
+    fx_clear_trace();
+}
+
 static void a_healed_node_is_used_again(void **state)
 {
     struct kv_endpoint e;
@@ -185,6 +204,7 @@ int main(int argc, char **argv)
         WITH_FAKE_UV(asks_only_nodes_that_know_the_option_and_only_with_a_choice),
         WITH_FAKE_UV(any_request_passes_two_cut_off_nodes_and_later_calls_skip_them),
         WITH_FAKE_UV(a_hanging_connection_does_not_delay_a_refused_call),
+        WITH_FAKE_UV(a_prompt_cut_off_node_does_not_end_a_slow_connection),
         WITH_FAKE_UV(a_healed_node_is_used_again),
         WITH_FAKE_UV(a_node_that_serves_other_groups_stays_in_use),
         WITH_FAKE_UV(asks_in_turn_with_backoff_until_the_deadline),
