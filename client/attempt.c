@@ -10,7 +10,7 @@
 #include "client/share.h"
 
 enum {
-    IDLE_MS = 1000, /* After that a connection may be dead without knowing. */
+    UNHEARD_MS = 1000, /* After that a connection may be dead without knowing. */
 };
 
 static bool is_wait(const struct kv_call *call)
@@ -70,7 +70,7 @@ enum rpc_method kv_attempt_check(const struct kv_call *call)
         rpc_method_kind(call->request.method) == RPC_KIND_GROUP) {
         return RPC_CLUSTER_MAP;
     }
-    return now - conn->heard_at >= IDLE_MS ? RPC_HELLO : RPC_UNKNOWN;
+    return now - conn->heard_at >= UNHEARD_MS ? RPC_HELLO : RPC_UNKNOWN;
 }
 
 bool kv_attempt_has_passed(const struct kv_call *call, const struct rpc_reply *reply)
@@ -206,7 +206,7 @@ void kv_attempt_sent(struct kv_call *call)
     call->ping_at = call->pinged_at = call->delivered_at = 0;
     call->hedge_at = kv_hedge_at(call);
     if (may_move(call) && (kv_route_has_choice(call->client) ||
-                           call->sent_at - conn->heard_at >= IDLE_MS ||
+                           call->sent_at - conn->heard_at >= UNHEARD_MS ||
                            kv_route_is_balanced(conn) || conn->is_spare)) {
         attempt_schedule(call);
     }
