@@ -26,6 +26,7 @@ from rpc import Conn, RpcError
 
 KEYS, VALUE, SCAN_KEYS = 2000, b"v" * 256, 100
 IN_FLIGHT = 128
+REREAD_S = 0.5
 # An idle node starts its checkpoints after one second, and flushes its journal within four.
 QUIET_S = 7
 # With QUIET_S, longer than the 10 s after its start for which a node retains previous values for watches.
@@ -141,7 +142,7 @@ class ManualNode:
     """A node on the manual clock, and a connection to it. Time passes only while all its threads sleep."""
 
     def __init__(self, node, port, directory):
-        self.node, self.directory = node, directory
+        self.node, self.directory, self.read_at = node, directory, 0
         self.advance(1)
         self.sock = socket.create_connection(("127.0.0.1", port), HANG_S)
         self.unpacker = msgpack.Unpacker(raw=True)
@@ -160,8 +161,16 @@ class ManualNode:
                 before = threads
         sys.exit("instructions: the node has exited, or does not become idle")
 
+    def keep_cached(self):
+        """Some kernels evict idle pages, and the node would spend instructions on fetching them."""
+        if time.monotonic() > self.read_at + REREAD_S:
+            for path in self.directory.glob("data/*/data.mdb"):
+                path.read_bytes()
+            self.read_at = time.monotonic()
+
     def command(self, byte):
         self.settle()
+        self.keep_cached()
         os.write(self.node.stdin.fileno(), bytes([byte]))
         self.settle()
 
