@@ -108,10 +108,10 @@ static enum answer cluster_check(const struct asked *a, const uint64_t *wanted)
         if (n->state != MAP_JOINING && !change_is_here(a->n, n->id)) {
             return change_refuse(
                 a,
-                "node %u does not reach node %u, and resharding needs all nodes; start "
-                "it, check the network or, if its disk is lost, run: kvctl node "
-                "replace %u",
-                a->n->config.id, n->id, n->id);
+                "node %u is down or cut off from node %u, and resharding needs all "
+                "nodes; start it, check the network or, if its disk is lost, run: "
+                "kvctl node replace %u",
+                n->id, a->n->config.id, n->id);
         }
         if (status_broadcast_is_full(a->n, n->id)) {
             return change_refuse(a,

@@ -119,7 +119,7 @@ static void refuses_while_the_cluster_is_not_ready(void **state)
     assert_int_equal(call(net, RPC_CLUSTER_OPEN, 0, 0), 0);
     net_kill(net, 3);
     net_run_ms(net, 1500);
-    assert_refused(net, "1-3", "does not reach node 3");
+    assert_refused(net, "1-3", "node 3 is down");
     net_free(net);
 }
 
