@@ -85,8 +85,9 @@ class Cluster:
         self.pki = self.dir / "tls"
         self.nodes = list(range(1, {SPLIT: 6, HEALTHY: 3}.get(situation, 5) + 1))
         # The map has `host`. On a slow link that is the proxy, so that no client gets around it.
-        self.host = f"127.1.{number}.1"
-        self.direct_host = f"127.1.{number}.2" if situation == SLOW else self.host
+        network = f"127.{1 + number // 256}.{number % 256}"
+        self.host = f"{network}.1"
+        self.direct_host = f"{network}.2" if situation == SLOW else self.host
         self.down: set[int] = set()  # Dead or paused.
         self.sides = {group: self.nodes for group in (META, *GROUPS)}  # The nodes that can serve each group.
         self._members = ",".join(f"{node}={self.direct_host}:{port_of(node)}:{port_of(node) + 1}" for node in self.nodes)
