@@ -334,7 +334,7 @@ struct node {
 
     /* Why this node does not serve, as "CONDITION; REMEDY", or "". /readyz, the
      * metrics, `kvctl status` and `kvctl check` all report it. */
-    char waiting_for[384];
+    char waiting_for[768];
 
     struct checkpoint_turns checkpoint_turns;
 };

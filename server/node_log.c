@@ -5,7 +5,7 @@
 #include "server/node.h"
 
 enum {
-    NODE_LINE_BYTES = 512
+    NODE_LINE_BYTES = 896
 };
 
 void node_log(struct node *n, enum log_level level, const char *format, ...)

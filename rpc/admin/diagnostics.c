@@ -38,7 +38,7 @@ enum kind {
     KIND_NUMBER,
     KIND_SIGNED,
     KIND_FLAG,
-    KIND_TEXT,
+    KIND_TEXT, /* At most `most` bytes, or DIAG_TEXT_MAX if that is 0. */
     KIND_IDS,
     KIND_NUMBERS, /* An inline array of `most` numbers. */
     KIND_STRUCT,
@@ -153,7 +153,7 @@ SHAPE(diag_shape, diag, false,
       PLAIN(diag, level_max, NUMBER),
       PLAIN(diag, epoch, NUMBER),
       PLAIN(diag, uptime_ms, NUMBER),
-      PLAIN(diag, waiting, TEXT),
+      {FIELD(diag, waiting, TEXT), .most = DIAG_WAITING_MAX},
       PLAIN(diag, trusts_data, FLAG),
       PLAIN(diag, refuses_scripts, FLAG),
       PLAIN(diag, is_stopping, FLAG),
@@ -320,6 +320,11 @@ static bool is_empty(const struct field *f, const void *base)
     return false;
 }
 
+static size_t text_max(const struct field *f)
+{
+    return f->most != 0 ? f->most : DIAG_TEXT_MAX;
+}
+
 static void struct_write(struct buf *b, const struct shape *s, const void *base);
 static void value_write(struct buf *b, const struct field *f, const void *base);
 
@@ -359,7 +364,7 @@ static void value_write(struct buf *b, const struct field *f, const void *base)
         pack_bool(b, *(const bool *)at);
         break;
     case KIND_TEXT:
-        pack_str_bytes(b, kv_bytes(text_of(at), strnlen(text_of(at), DIAG_TEXT_MAX)));
+        pack_str_bytes(b, kv_bytes(text_of(at), strnlen(text_of(at), text_max(f))));
         break;
     case KIND_IDS:
         pack_array(b, ids->count);
@@ -447,7 +452,8 @@ static bool field_find(const struct shape *s, const msgpack_object *name,
     return true;
 }
 
-static int text_read(const msgpack_object *o, struct arena *arena, const char **out)
+static int text_read(const msgpack_object *o, size_t most, struct arena *arena,
+                     const char **out)
 {
     struct kv_bytes text;
     char *copy;
@@ -458,7 +464,7 @@ static int text_read(const msgpack_object *o, struct arena *arena, const char **
     if (text.len == 0) {
         return 0;
     }
-    text.len = KV_MIN(text.len, DIAG_TEXT_MAX);
+    text.len = KV_MIN(text.len, most);
     copy = arena_zalloc(arena, text.len + 1);
     if (copy == NULL) {
         return KV_ENOMEM;
@@ -585,7 +591,7 @@ static int value_read(const struct field *f, const msgpack_object *o,
     case KIND_FLAG:
         return unpack_bool(o, at) ? 0 : KV_EPROTO;
     case KIND_TEXT:
-        return text_read(o, arena, at);
+        return text_read(o, text_max(f), arena, at);
     case KIND_IDS:
         return ids_read(o, arena, at);
     case KIND_NUMBERS:

@@ -31,6 +31,7 @@ enum {
     DIAG_NOTES_MAX = 64,
     DIAG_IGNORED_MAX = 16,
     DIAG_TEXT_MAX = 255,         /* Longer strings are truncated. */
+    DIAG_WAITING_MAX = 767,      /* The limit for `waiting` instead, since 0.7.0. */
     DIAG_SYNC_SLOW_US = 50000,   /* See sync_slow_ms. */
     DIAG_ARENA_BYTES = 32 << 20, /* Enough to decode and check the largest report. */
 };

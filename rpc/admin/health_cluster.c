@@ -11,9 +11,14 @@ enum {
     START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
 };
 
+/* For a copy that is not held. It has no reports of the running nodes for a dry run. */
 static const char trust_advice[] =
-    "start all other nodes. To continue without a lost node and the writes that only "
-    "it has, stop this node, run kvd --trusted on it, and start it";
+    "start all other nodes. If a disk is lost, stop this node, run kvd --trusted on "
+    "it, and start it. The writes that only absent nodes have are given up. For the "
+    "others the result is not determined";
+static const char abstain_advice[] =
+    "start all other nodes. The intact ones serve, and this node does not vote until "
+    "the absent node returns or is replaced with kvctl node replace";
 static const char see_waiting[] = "follow the advice for the waiting nodes";
 static const char see_newest_copy[] = "follow the advice for the newest restored copy";
 
@@ -393,6 +398,50 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
     }
 }
 
+static bool is_intact_majority(const struct checker *j, uint64_t group,
+                               struct diag_ids voters)
+{
+    uint32_t intact = 0;
+
+    for (uint32_t i = 0; i < voters.count; i++) {
+        const struct diag_node *n = diag_node_find(j->r, voters.ids[i]);
+        const struct diag_replica *x =
+            n != NULL ? diag_replica_find(&n->diag, group) : NULL;
+
+        intact += x != NULL && !x->is_rollback_suspected && !x->is_damaged &&
+                  !diag_is_waiting(&n->diag);
+    }
+    return intact > voters.count / 2;
+}
+
+static bool has_intact_quorum(const struct checker *j, uint32_t at)
+{
+    const struct diag_group *g = &j->r->groups[at];
+    const struct diag_replica *view = j->views[at];
+
+    if (view == NULL) {
+        return is_intact_majority(j, g->id, g->wanted);
+    }
+    return is_intact_majority(j, g->id, view->voters) &&
+           (view->voters_old.count == 0 ||
+            is_intact_majority(j, g->id, view->voters_old));
+}
+
+static const char *doubtful_advice(const struct checker *j, const struct diag_node *n)
+{
+    if (diag_is_waiting(&n->diag)) {
+        return see_waiting;
+    }
+    for (uint32_t i = 0; i < j->r->groups_count; i++) {
+        /* With such a quorum, a group without a leader is merely electing one. */
+        if (j->leaders[i] == 0 && !diag_group_is_transient(j->r, &j->r->groups[i]) &&
+            !has_intact_quorum(j, i)) {
+            return trust_advice;
+        }
+    }
+    return abstain_advice;
+}
+
 static void of_replicas(struct checker *j, const struct diag_node *n)
 {
     struct health_list behind = {0};
@@ -423,8 +472,7 @@ static void of_replicas(struct checker *j, const struct diag_node *n)
     of_damaged(j, n);
     if (is_rollback_suspected) {
         health_add(
-            j, (struct topic){HEALTH_WARN, "doubtful", n->id},
-            diag_is_waiting(&n->diag) ? see_waiting : trust_advice,
+            j, (struct topic){HEALTH_WARN, "doubtful", n->id}, doubtful_advice(j, n),
             "node %" PRIu64
             ": suspected rollback: its data directory was copied or restored, or "
             "changed by chmod, chown or relabeling without a clean stop; it cannot "

@@ -88,6 +88,11 @@ enum {
     /* It was declared restored, and lacks entries that most founders have committed. */
     GENERATION_LOG_OUTVOTED = 4,
     GENERATION_LOG_IN_TERM = 8, /* Its last entry has the replica's current term. */
+    /* For dry runs only. The sender has looked in this log for the last and the
+     * committed entries in the reports that it hears. Of those within the log: */
+    GENERATION_LOG_COMPARED = 0x100,
+    GENERATION_LOG_UNPROVED = 0x200, /* one is compacted; */
+    GENERATION_LOG_DIFFERS = 0x400,  /* one is another entry. */
 };
 
 void peer_generation_encode(struct buf *b, const struct generation_report *report);

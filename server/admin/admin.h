@@ -24,7 +24,7 @@
 struct admin_check {
     const char *name; /* [a-z]+ */
     bool ok;
-    char reason[400]; /* "" when ok. */
+    char reason[784]; /* "" when ok. */
 };
 
 enum {

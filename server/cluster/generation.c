@@ -23,7 +23,8 @@ enum {
     GENERATION_WAIT_MS = 5000,    /* generation_view.has_waited; the first log line. */
     GENERATION_REPORT_MS = 10000, /* How long a report outlives its link. */
     GENERATION_LOG_MS = 10000,
-    GENERATION_RETRY_MS = 1000, /* After a full disk. */
+    GENERATION_ADVICE_MS = 1000, /* Between dry runs for the same wait. */
+    GENERATION_RETRY_MS = 1000,  /* After a full disk. */
 };
 
 struct generations {
@@ -32,11 +33,14 @@ struct generations {
     struct generation_heard {
         struct generation_report *report;
         uint64_t until_ms;
+        bool has_say; /* Otherwise only the advice uses it. */
     } heard[KV_NODES_MAX];
     uint32_t heard_count;
     uint64_t poll_ms, log_ms;
+    uint64_t advice_ms; /* Until then `waiting_for` stands for `advised`. */
+    struct generation_decision advised;
     uint64_t waited_ms; /* When generation_view.has_waited becomes true. */
-    bool has_news;      /* `heard` has changed since the logs were compared. */
+    bool has_news;      /* A report has changed since the logs were compared. */
     bool must_report;   /* The linked nodes lack the current `own`. */
     bool is_stopping;   /* After GENERATION_HOLD, until the logs are durable. */
     /* The logs with which it has founded its generation after --restored. */
@@ -117,6 +121,7 @@ int generation_new(struct node *n, struct generations **out)
         (!n->is_held || own->state == GENERATION_RESCUED)) {
         rollback_detect_end(n);
     }
+    s->has_news = true;
     s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
     n->epoch_min = epoch_min_of(&own->generation);
     *out = s;
@@ -425,15 +430,28 @@ static void abandon(struct node *n, const struct generation_report *by)
         n->config.id, by->node, command);
 }
 
-static void waiting_describe(struct node *n, struct generation_decision d)
+static void waiting_describe(struct node *n, struct generation_decision d,
+                             bool has_waited)
 {
-    char *text = n->waiting_for;
+    struct generations *s = n->generations;
+    struct generation_evidence evidence = {
+        {.own = &s->own, .has_waited = has_waited}, generation_store_match, n->store};
+    struct generation_view *view = &evidence.view;
 
-    generation_advice(&n->generations->own, d, peers_blank(n, d.node) != 0, text,
+    if (n->now_ms < s->advice_ms && d.step == s->advised.step &&
+        d.node == s->advised.node) {
+        return;
+    }
+    s->advised = (struct generation_decision){.step = d.step, .node = d.node};
+    s->advice_ms = n->now_ms + GENERATION_ADVICE_MS;
+    for (; view->count < s->heard_count; view->count++) {
+        view->others[view->count] = s->heard[view->count].report;
+    }
+    generation_advice(&evidence, d, peers_blank(n, d.node) != 0, n->waiting_for,
                       sizeof n->waiting_for);
-    if (n->now_ms >= n->generations->log_ms) {
-        n->generations->log_ms = n->now_ms + GENERATION_LOG_MS;
-        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, text);
+    if (n->now_ms >= s->log_ms) {
+        s->log_ms = n->now_ms + GENERATION_LOG_MS;
+        node_log(n, LOG_WARN, "node=%u waiting=\"%s\"", n->config.id, n->waiting_for);
     }
 }
 
@@ -461,6 +479,7 @@ static void hold_finish(struct node *n)
         }
     }
     if (own_read(n, s) == 0) {
+        s->has_news = true;
         s->own.state = GENERATION_COPIED;
         s->is_stopping = false;
         /* The members with which it had a link must have time to report. */
@@ -476,8 +495,10 @@ static struct generation_view view_update(struct node *n)
     struct generation_view view = {.own = own, .has_waited = n->now_ms >= s->waited_ms};
     uint64_t reached = own->reached, is_calling = own->is_calling;
 
-    for (; view.count < s->heard_count; view.count++) {
-        view.others[view.count] = s->heard[view.count].report;
+    for (uint32_t i = 0; i < s->heard_count; i++) {
+        if (s->heard[i].has_say) {
+            view.others[view.count++] = s->heard[i].report;
+        }
     }
     own->is_extended = n->config.level_max >= LEVEL_COALESCE;
     own->is_suspected = rollback_detect_is_suspected(n);
@@ -495,6 +516,9 @@ static struct generation_view view_update(struct node *n)
     s->must_report |= own->reached != reached || own->is_calling != is_calling;
     s->must_report |= s->has_news && generation_outvote(&view, generation_store_match,
                                                         n->store, own->logs);
+    s->must_report |=
+        s->has_news &&
+        generation_dry_run_prepare(&view, generation_store_match, n->store, own->logs);
     s->has_news = false;
     return view;
 }
@@ -509,7 +533,7 @@ static void decide(struct node *n)
     } else if (d.step == GENERATION_HOLD) {
         hold_begin(n);
     } else if (d.step >= GENERATION_MISSING) {
-        waiting_describe(n, d);
+        waiting_describe(n, d, view.has_waited);
     } else if (d.step != GENERATION_STAY) {
         next_begin(n, d, &view);
     }
@@ -517,11 +541,36 @@ static void decide(struct node *n)
 
 /* ---- reports ---- */
 
+/* Describes a running replica as generation_store_read() would after a stop, so that a
+ * held node can compare the logs. */
+static void log_describe(struct node *n, group_id id, const struct raft_status *status)
+{
+    struct generation_report *own = &n->generations->own;
+    struct raft_meta commit = {.hash = status->last_hash,
+                               .time_ms = status->last_time_ms};
+
+    if (status->commit == status->base.pos.index) {
+        commit = (struct raft_meta){.hash = status->base.hash,
+                                    .time_ms = status->base.time_ms};
+    } else if (status->commit != status->last.index &&
+               n->store->ops->log_meta(n->store, id, status->commit, &commit) != 0) {
+        commit = (struct raft_meta){0};
+    }
+    own->logs[id] = (struct generation_log){status->last, status->commit,
+                                            status->last_hash & GENERATION_HASH};
+    if (status->term == status->last.term) {
+        own->logs[id].flags |= GENERATION_LOG_IN_TERM;
+    }
+    own->details[id].commit_hash = commit.hash;
+    own->details[id].commit_time_ms = commit.time_ms;
+}
+
 /* Updates the report of a running node. Returns false without memory. */
 static bool own_refresh(struct node *n)
 {
     struct generation_report *own = &n->generations->own;
 
+    n->generations->has_news = true;
     if (!n->map_known) { /* Its groups are not open. */
         struct map *map = kv_mem_zalloc(sizeof *map);
         bool is_read =
@@ -540,8 +589,7 @@ static bool own_refresh(struct node *n)
             own->details[id].voters =
                 generation_store_voters(&n->map, group_config(n->groups[id]), own);
         }
-        own->logs[id] =
-            (struct generation_log){.last = status.last, .commit = status.commit};
+        log_describe(n, id, &status);
     }
     return true;
 }
@@ -584,6 +632,38 @@ static bool is_admitted(const struct node *n, const struct generation_report *by
              (by->known_replica >= g->next || has_rejoined)));
 }
 
+/* Takes ownership of a report. One without a say is kept only for the advice, which
+ * must name a node with later data even if this node's map does not know its disk. */
+static void report_hear(struct node *n, struct generation_report *report, bool is_known)
+{
+    struct generations *s = n->generations;
+    bool has_say = generation_has_say(&s->own, report);
+
+    for (uint32_t i = 0; has_say && s->heard_count == KV_NODES_MAX && i < KV_NODES_MAX;
+         i++) {
+        if (!s->heard[i].has_say) {
+            heard_remove(s, i);
+        }
+    }
+    if (s->heard_count == KV_NODES_MAX ||
+        !(has_say || (n->is_held && report->logs_count > 0))) {
+        kv_mem_free(report);
+        return;
+    }
+    s->heard[s->heard_count++] =
+        (struct generation_heard){report, n->now_ms + GENERATION_REPORT_MS, has_say};
+    s->has_news = true;
+    if (!is_known) {
+        s->advice_ms = 0;
+    }
+    if (has_say && !is_known) { /* That node must have time to reach the others. */
+        s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
+    }
+    if (has_say) {
+        decide(n);
+    }
+}
+
 bool generation_take(struct node *n, struct generation_report *report, bool is_dialed)
 {
     struct generations *s = n->generations;
@@ -607,17 +687,10 @@ bool generation_take(struct node *n, struct generation_report *report, bool is_d
             n,
             (struct generation_decision){.step = GENERATION_ADVANCE, .report = report},
             NULL);
-    } else if (s->next == NULL && s->heard_count < KV_NODES_MAX &&
-               (n->is_held || (is_dialed && !may_link && own_refresh(n))) &&
-               generation_has_say(&s->own, report)) {
-        s->heard[s->heard_count++] =
-            (struct generation_heard){report, n->now_ms + GENERATION_REPORT_MS};
+    } else if (s->next == NULL &&
+               (n->is_held || (is_dialed && !may_link && own_refresh(n)))) {
+        report_hear(n, report, is_known);
         report = NULL;
-        s->has_news = true;
-        if (!is_known) { /* That node must have time to reach the others. */
-            s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
-        }
-        decide(n);
     }
     kv_mem_free(report);
     return may_link && s->next == NULL && !s->is_stopping;

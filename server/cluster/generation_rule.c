@@ -89,18 +89,6 @@ static const struct generation_log *log_find(const struct generation_report *rep
                : NULL;
 }
 
-bool generation_is_later(const struct generation_report *other,
-                         const struct generation_report *own)
-{
-    for (uint32_t id = 0; id < own->logs_count; id++) {
-        if (log_find(own, id) != NULL && log_find(other, id) != NULL &&
-            other->logs[id].commit > own->logs[id].last.index) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool generation_contradicts(const struct generation_log *log,
                             const struct generation_start *start)
 {

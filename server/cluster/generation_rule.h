@@ -86,9 +86,6 @@ bool generation_has_say(const struct generation_report *own,
 bool generation_may_link(const struct generation_report *own,
                          const struct generation_report *other);
 
-/* Returns true if `other` has committed entries beyond those of `own`. */
-bool generation_is_later(const struct generation_report *other,
-                         const struct generation_report *own);
 /* Returns true if a founder's log is certainly no prefix of the chosen one. Raft finds
  * the other conflicts. */
 bool generation_contradicts(const struct generation_log *log,

@@ -328,9 +328,17 @@ static void lists_unhealthy_replicas_by_node(void **state)
           "warn 3 node 3: suspected rollback: its data directory was copied or "
           "restored, or changed by chmod, chown or relabeling without a clean stop; "
           "it cannot vote"
-          " until it has reached all other nodes -> start all other nodes. To "
-          "continue without a lost node and the writes that only it has, stop this "
-          "node, run kvd --trusted on it, and start it\n");
+          " until it has reached all other nodes -> start all other nodes. The "
+          "intact ones serve, and this node does not vote until the absent node "
+          "returns or is replaced with kvctl node replace\n");
+    world_make(3, 9, 3);
+    world_replica(3, 1)->is_rollback_suspected = true;
+    for (uint32_t id = 1; id <= 3; id++) {
+        world_replica(id, 1)->leader = 0;
+    }
+    assert_non_null(strstr(found("doubtful"), "does not vote until"));
+    world_kill(2, 60000);
+    assert_non_null(strstr(found("doubtful"), "run kvd --trusted"));
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */

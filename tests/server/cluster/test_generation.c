@@ -291,7 +291,7 @@ static void a_member_with_later_data_is_named(void **state)
     marks(true, "new");
     restore("12", true);
     start("12");
-    assert_waits(1, "node 3 was not restored, and has later data; to keep that");
+    assert_waits(1, "node 3 runs with later data; stop node 3, run kvd --restored");
     restore("3", true);
     start("3");
     assert_serves("123", "old");
@@ -348,7 +348,7 @@ static void a_voter_that_another_node_reaches_is_not_absent(void **state)
     net_cut(net, 1, 3, true);
     start("12");
     assert_waits(1, "only other nodes reach node 3");
-    assert_waits(2, "has later data");
+    assert_waits(2, "node 3 runs with later data");
     cluster_free();
 }
 
