@@ -156,7 +156,7 @@ ok "reads are rejected" within 10 fits 4 "*being restored*" ctl --timeout 1s get
 ok "stale reads are rejected" within 10 fits 4 "*being restored*" ctl_at 5 --timeout 1s range --level stale
 with_redis says "Redis commands are rejected" 0 "*being restored*" redis_at 4 set intruder 1
 exits "another backup is refused" 4 ctl restore "$work/other"
-says "the same backup resumes, also from a pipe" 0 "*resuming*restored $keys keys *verified*write quorum (2 of 3) is not restored*" ctl restore - < <(cat "$file")
+says "the same backup resumes, also from a pipe" 0 "*resuming*restored $keys keys *verified?The cluster is open*" ctl restore - < <(cat "$file")
 exported() { ctl export | sum_of; }
 is "number and sum are the backup's" "$sum" exported
 is "the last line for a key determines its value" changed ctl get user/00002

@@ -169,7 +169,8 @@ static int scan(struct backup *b)
 
 /* ---- cluster settings ---- */
 
-/* Describes the largest write quorum of any group that owns keys. */
+/* Describes the largest write quorum of any group that owns keys. One above the
+ * majority comes first, because only an operator sets that. */
 static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
 {
     size_t most = 0;
@@ -177,9 +178,10 @@ static void w_describe(const struct kv_cluster *c, char out[BACKUP_W_BYTES])
     for (size_t i = 0; i < c->groups_count; i++) {
         const struct kv_group *g = &c->groups[i];
         size_t w = g->w != 0 ? g->w : g->nodes_count / 2 + 1;
+        size_t rank = w > g->nodes_count / 2 + 1 ? w + KV_REPLICAS_MAX : w;
 
-        if (g->id != 0 && w > most) {
-            most = w;
+        if (g->id != 0 && rank > most) {
+            most = rank;
             (void)snprintf(out, BACKUP_W_BYTES, "%zu of %zu", w, g->nodes_count);
         }
     }

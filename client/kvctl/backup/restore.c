@@ -7,6 +7,7 @@
  * Repeating the command resumes the restore, and only `--abandon` with the backup's ID
  * opens the cluster with partial data. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -234,6 +235,14 @@ static void names_print(const char *before, const json_t *names, const char *beh
     printf("%s\n", behind);
 }
 
+/* Returns true if `w`, such as "3 of 3", is not what a cluster has by default. */
+static bool is_above_majority(const char *w)
+{
+    const char *of = strstr(w, " of ");
+
+    return of != NULL && strtoul(w, NULL, 10) > strtoul(of + 4, NULL, 10) / 2 + 1;
+}
+
 static void report(const struct restore *re)
 {
     const struct backup_end *end = &re->source.end;
@@ -261,8 +270,11 @@ static void report(const struct restore *re)
         ". Check for any that were deleted or revoked after the backup: kvctl user "
         "list");
     names_print("users left unchanged in this cluster:", re->kept, "");
-    printf("The write quorum (%s) is not restored; to set it: kvctl cluster set-w\n",
-           end->w);
+    if (is_above_majority(end->w)) {
+        printf(
+            "The write quorum (%s) is not restored; to set it: kvctl cluster set-w\n",
+            end->w);
+    }
     printf("The cluster is open. Restart the clients of the old cluster.\n");
     if (re->source.head.every_ms != 0) {
         printf(
