@@ -139,8 +139,9 @@ struct diag {
     uint64_t machine;       /* A hash of boot_id; equal for nodes on one kernel. */
 
     const char *data_dir;
-    const char *fs; /* "ext4", "xfs", "btrfs", "nfs", "tmpfs", "overlay", ... */
-    bool is_cow;    /* btrfs, and the files lack NOCOW. */
+    bool is_dir_moved; /* It was renamed, and `data_dir` no longer exists. */
+    const char *fs;    /* "ext4", "xfs", "btrfs", "nfs", "tmpfs", "overlay", ... */
+    bool is_cow;       /* btrfs, and the files lack NOCOW. */
     uint64_t disk_bytes, disk_free_bytes; /* Without blocks reserved for root. */
     uint64_t log_bytes, log_quota_bytes, state_bytes, state_quota_bytes;
     bool is_full;            /* Ordinary writes are refused. */

@@ -243,6 +243,7 @@ int health_without(const struct diag_report *r, uint32_t node, struct arena *are
     j.is_strict = true;
     out->spare = fault_tolerance_find(r, node);
     health_of_cluster(&j);
+    health_of_restart(&j, node);
     if (!out->spare.is_known) {
         health_add(&j, (struct topic){HEALTH_WARN, "needed", node}, "kvctl status",
                    "cannot determine whether all groups stay available without node %u",

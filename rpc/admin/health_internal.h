@@ -97,6 +97,8 @@ void health_of_fault_tolerance(struct checker *j);
 /* ---- health_node.c: disks, clocks, limits, certificates, authentication ---- */
 
 void health_of_machines(struct checker *j);
+/* Finds the reasons for which `node` would not return after a stop. */
+void health_of_restart(struct checker *j, uint32_t node);
 
 /* ---- health_operations.c: backups, versions, placement ---- */
 

@@ -482,6 +482,74 @@ static void of_scripts(struct checker *j)
     }
 }
 
+/* ---- restarts ---- */
+
+static bool is_moved(const struct diag *f)
+{
+    return f->is_dir_moved;
+}
+
+static bool cannot_record_start(const struct diag *f)
+{
+    return f->is_full && f->is_reserve_gone;
+}
+
+/* What a node can know to prevent its next start. */
+static const struct obstacle {
+    bool (*matches)(const struct diag *f);
+    struct topic topic;
+    const char *what, *command;
+} obstacles[] = {
+    {is_hung,
+     {HEALTH_BAD, "disk-hung", 0},
+     "the disk is hung: a write to the log does not complete",
+     "check dmesg and the volume; the node recovers when its disk does"},
+    {has_rejected_files,
+     {HEALTH_WARN, "certificate", 0},
+     "the new certificate files were rejected, so a restart would fail",
+     "see the node's log; copy tls.crt, tls.key and ca.crt completely"},
+    {is_moved,
+     {HEALTH_WARN, "restart", 0},
+     "the data directory was renamed, so a restart would not find it",
+     "move it back, or change --data-dir before the restart"},
+    {cannot_record_start,
+     {HEALTH_WARN, "restart", 0},
+     "the disk's reserve is used up, so a restart would fail or count as a rollback",
+     "free or add disk space"},
+};
+
+static bool has_expired(const struct checker *j, uint64_t until_at_ms)
+{
+    return until_at_ms != 0 && until_at_ms <= j->r->wall_at_ms;
+}
+
+void health_of_restart(struct checker *j, uint32_t node)
+{
+    const struct diag_node *n = diag_node_find(j->r, node);
+
+    for (size_t i = 0; n != NULL && i < KV_ARRAY_COUNT(obstacles); i++) {
+        const struct obstacle *o = &obstacles[i];
+
+        if (o->matches(&n->diag)) {
+            health_add(j, (struct topic){o->topic.severity, o->topic.id, node},
+                       o->command, "node %u: %s", node, o->what);
+        }
+    }
+    /* Open links outlive a certificate, but a new one needs those of both ends. */
+    for (uint32_t i = 0; i < j->r->nodes_count; i++) {
+        const struct diag_node *any = &j->r->nodes[i];
+
+        if (has_expired(j, any->diag.cert_until_at_ms) ||
+            has_expired(j, any->diag.authority_until_at_ms)) {
+            health_add(j, (struct topic){HEALTH_BAD, "certificate", any->id},
+                       "renew it first; see: kvctl check",
+                       "the certificate of node %" PRIu64 " or its CA has expired, so "
+                       "a restarted node could not connect again",
+                       any->id);
+        }
+    }
+}
+
 void health_of_machines(struct checker *j)
 {
     uint32_t full = 0, given = 0;
@@ -515,12 +583,10 @@ void health_of_machines(struct checker *j)
         "the writes of absent nodes",
         "remove the setting and restart the node");
     health_ok(j, "disk-full", "disks %u %% full", full);
-    add_for_nodes(j, (struct topic){HEALTH_BAD, "disk-hung", 0}, is_hung,
-                  "the disk is hung: a write to the log does not complete",
-                  "check dmesg and the volume; the node recovers when its disk does");
-    add_for_nodes(j, (struct topic){HEALTH_WARN, "certificate", 0}, has_rejected_files,
-                  "the new certificate files were rejected, so a restart would fail",
-                  "see the node's log; copy tls.crt, tls.key and ca.crt completely");
+    for (size_t i = 0; i < KV_ARRAY_COUNT(obstacles); i++) {
+        add_for_nodes(j, obstacles[i].topic, obstacles[i].matches, obstacles[i].what,
+                      obstacles[i].command);
+    }
     of_certificates(j);
     of_auth(j);
     health_ok(j, "disk-slow", "no disk is slow");

@@ -160,6 +160,7 @@ void uv_monitor_disk_diag(struct uv_monitor *m, struct diag *out)
 {
     uv_mutex_lock(&m->mutex);
     out->data_dir = m->disk.data_dir;
+    out->is_dir_moved = m->result == KV_ENOTFOUND;
     out->fs = m->disk.fs;
     out->is_cow = m->disk.is_cow;
     out->disk_bytes = m->disk.disk_bytes;

@@ -78,6 +78,38 @@ static void ignored_settings_and_other_clusters_are_found(void **state)
     SAYS("node 1 refuses connections from nodes 4 5 of another cluster");
 }
 
+static void a_node_that_could_not_restart_must_not_be_stopped(void **state)
+{
+    struct diag *f = world_diag(2);
+    const struct {
+        bool *flag;
+        const char *found;
+    } rows[] = {{&f->is_tls_rejected, "warn certificate"},
+                {&f->is_dir_moved, "warn restart"},
+                {&f->is_hung, "bad disk-hung"},
+                {&f->is_reserve_gone, "warn restart"}};
+
+    (void)state;
+    for (size_t i = 0; i < KV_ARRAY_COUNT(rows); i++) {
+        f->is_full = rows[i].flag == &f->is_reserve_gone;
+        assert_string_equal(found_without(2), "");
+        *rows[i].flag = true;
+        assert_string_equal(found_without(2), rows[i].found);
+        assert_null(strstr(found_without(3), rows[i].found));
+        assert_non_null(strstr(found(), rows[i].found));
+        *rows[i].flag = false;
+    }
+    f->is_full = false;
+    f->cert_until_at_ms = WORLD_NOW_MS + 1;
+    assert_string_equal(found_without(2), "");
+    f->cert_until_at_ms = WORLD_NOW_MS;
+    assert_string_equal(found_without(2), "bad certificate");
+    assert_string_equal(found_without(3), "bad certificate");
+    f->cert_until_at_ms = 0;
+    f->authority_until_at_ms = WORLD_NOW_MS;
+    assert_string_equal(found_without(2), "bad certificate");
+}
+
 static void a_healthy_cluster_passes_all_checks(void **state)
 {
     (void)state;
@@ -586,6 +618,7 @@ static void a_node_may_stop_only_in_a_healthy_cluster(void **state)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static const struct CMUnitTest tests[] = {
+    CASE(a_node_that_could_not_restart_must_not_be_stopped),
     CASE(a_healthy_cluster_passes_all_checks),
     CASE(ignored_settings_and_other_clusters_are_found),
     CASE(a_trial_on_one_machine_has_only_notes),
