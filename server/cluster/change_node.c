@@ -143,26 +143,20 @@ static const struct map_node *port_owner_find(const struct map *map,
     return NULL;
 }
 
-/* An admitted node must store its identity and connect again. Until then it looks like
- * a lost node, and a repeated request would replace it. */
-static bool was_just_admitted(const struct node *n, uint32_t node)
-{
-    uint32_t at = node_position(n, node);
-
-    return at != UINT32_MAX && n->routes[at].admitted_ms != 0 &&
-           n->now_ms < n->routes[at].admitted_ms + node_timeout_ms(n, 10000, 10);
-}
-
-/* Returns true if the request is a repetition: the node at this address is expected to
- * join, has just joined, or is up. */
+/* Returns true if the request may be a repetition, which must change nothing. A node
+ * that is down may only be restarting. That leaves one case: it still has the disk of
+ * the bootstrap, or has none, so no such request has admitted it. */
 static bool is_repeated(const struct asked *a, const struct map_node *there,
                         const struct map_node *node)
 {
-    return there->client_port == node->client_port &&
-           (node->id == 0 || node->id == there->id) &&
-           (there->state == MAP_JOINING ||
-            (there->state == MAP_HERE &&
-             (change_is_here(a->n, there->id) || was_just_admitted(a->n, there->id))));
+    bool was_admitted = there->meta != there->id && there->incarnation != RESCUE_NO_DIR;
+
+    if (there->client_port != node->client_port ||
+        (node->id != 0 && node->id != there->id) || there->state == MAP_LEAVING) {
+        return false;
+    }
+    return there->state == MAP_JOINING || was_admitted ||
+           change_is_here(a->n, there->id);
 }
 
 /* Responds with NODE.SECRET, the start of --join, or with only NODE if it has
@@ -170,10 +164,18 @@ static bool is_repeated(const struct asked *a, const struct map_node *there,
 static enum answer secret_describe(const struct asked *a, enum answer answer,
                                    const struct map_node *node)
 {
-    return answer == NOTHING && node->state != MAP_JOINING
-               ? change_describe(a, answer, "%u", node->id)
-               : change_describe(a, answer, "%u.%08x", node->id,
-                                 (uint32_t)node->incarnation);
+    if (answer != NOTHING || node->state == MAP_JOINING) {
+        return change_describe(a, answer, "%u.%08x", node->id,
+                               (uint32_t)node->incarnation);
+    }
+    if (!change_is_here(a->n, node->id)) {
+        (void)snprintf(a->out->note, sizeof a->out->note,
+                       "It is down; if its disk is lost, start it with the same flags "
+                       "and an empty --data-dir, and run: kvctl node replace %u",
+                       node->id);
+        a->out->told.note = kv_bytes_str(a->out->note);
+    }
+    return change_describe(a, answer, "%u", node->id);
 }
 
 static enum answer refuse_address(const struct asked *a, const struct map_node *there)
@@ -439,10 +441,13 @@ static uint32_t leaving_nodes_parse(const struct asked *a, uint32_t *out)
     return count;
 }
 
+/* Even without a replica to copy, the groups must first commit their new voters, which
+ * may take indefinitely. node_lifecycle.c deletes the node from the map after that. */
 static enum answer removed(const struct asked *a, const char *who)
 {
     struct cost cost = change_cost(a);
     char size[TEXT_AMOUNT_BYTES], factor[96] = "";
+    char moves[2 * CHANGE_LIST_BYTES + 64] = "no replicas need to move";
 
     if (a->m->copies != a->n->map.copies) {
         (void)snprintf(factor, sizeof factor,
@@ -450,17 +455,17 @@ static enum answer removed(const struct asked *a, const char *who)
                        a->n->map.copies, a->m->copies,
                        a->m->copies < 3 ? ", which tolerates no node failure" : "");
     }
-    if (cost.replicas == 0) {
-        return change_describe(
-            a, CHANGED, "%sno replicas need to move; %s may be stopped", factor, who);
+    if (cost.replicas > 0) {
+        (void)snprintf(moves, sizeof moves,
+                       "moves %u of %u replicas (%u %%, %s) to node%s %s and transfers "
+                       "%u leader%s",
+                       cost.replicas, cost.total, 100 * cost.replicas / cost.total,
+                       text_size(cost.bytes, size), cost.nodes_count == 1 ? "" : "s",
+                       cost.nodes, cost.leaders, cost.leaders == 1 ? "" : "s");
     }
-    return change_describe(
-        a, CHANGED,
-        "%smoves %u of %u replicas (%u %%, %s) to node%s %s and transfers %u leader%s; "
-        "then %s may be stopped",
-        factor, cost.replicas, cost.total, 100 * cost.replicas / cost.total,
-        text_size(cost.bytes, size), cost.nodes_count == 1 ? "" : "s", cost.nodes,
-        cost.leaders, cost.leaders == 1 ? "" : "s", who);
+    return change_describe(a, CHANGED,
+                           "%s%s; do not stop %s until gone from kvctl status", factor,
+                           moves, who);
 }
 
 /* Checks that the nodes that remain can hold all replicas, after lowering an automatic

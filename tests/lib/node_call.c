@@ -130,6 +130,7 @@ int net_call_once(struct net *net, uint32_t node, struct rpc_request *q,
         if (a.error == 0) {
             KV_ASSERT(r.value.len < sizeof a.value || q->method == RPC_CLUSTER_FACTS ||
                       q->method == RPC_CLUSTER_ADD ||
+                      q->method == RPC_CLUSTER_REPLACE_WITH ||
                       q->method == RPC_CLUSTER_SET_GROUPS);
             answer_fill(&a, &r);
         }

@@ -406,7 +406,7 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (has_joined) {
-        printf("node %lu has already joined\n", node);
+        printf("node %lu has already joined%s%s\n", node, stop, note);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
         printf("node %lu could %s%s%s\n", node,
                r->op == KV_OP_NODE_ADD ? "be added" : "move to that address", stop,

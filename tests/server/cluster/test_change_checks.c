@@ -446,6 +446,9 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
            "choose another port; see: kvctl status\n");
     is_down(3, 0);
     ask(ADD, .value = "h:300", .token = 1);
+    expect("at once, epoch 20 level 18: 3\n");
+    mapped(3)->meta = 3; /* No request has added an initial node. */
+    ask(ADD, .value = "h:300", .token = 1);
     mapped(3)->state = MAP_JOINING;
     ask(ADD, .value = "h:300", .token = 1);
     expect("KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
@@ -555,9 +558,18 @@ static void an_id_goes_to_another_machine(void **state)
     expect("epoch 21 level 18 replicas=4 bytes=525000000: 4.0000beef\n"
            "map 21 next=25 r2=234 r3=341 r70=412\n"
            "  node 4 joining new:900,901,0 zone= disk=beef replica=24 gone=0\n");
-    group_is(2, "234", 3);
-    ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
+    /* An earlier request may have admitted this disk, however long it has been down. */
+    is_down(4, 3600000);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef,
+        .disk_is_gone = true);
+    expect("at once, epoch 20 level 18: 4\n");
+    mapped(4)->meta = 4; /* It has the disk of the bootstrap. */
+    ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
+    expect("at once, epoch 21 level 18 replicas=4 bytes=525000000: 4.0000beef\n");
+    mapped(4)->meta = 14;
+    group_is(2, "234", 3);
+    ask(REPLACE_WITH, .node = 4, .value = "h:500", .token = 0xbeef);
+    ask(REPLACE_WITH, .node = 4, .value = "h:500", .token = 0xbeef,
         .disk_is_gone = true);
     expect(
         "KV_EBADREQUEST W is 3 of 3 in group 2, so writes wait for the old disk of "
@@ -565,7 +577,7 @@ static void an_id_goes_to_another_machine(void **state)
         "replace 4 --disk-is-gone\n"
         "epoch 21 level 18 replicas=4 bytes=525000000: 4.0000beef\n"
         "map 21 next=25 r2=234 r3=341 r70=412\n"
-        "  node 4 joining h:400,401,0 zone= disk=beef replica=24 gone=14\n");
+        "  node 4 joining h:500,501,0 zone= disk=beef replica=24 gone=14\n");
     mapped(4)->incarnation = RESCUE_NO_DIR;
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     mapped(4)->state = MAP_LEAVING;
@@ -713,7 +725,8 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4);
     expect(
         "epoch 21 level 18 replicas=3 bytes=525000000: moves 3 of 12 replicas (25 %, "
-        "525 MB) to nodes 1 2 3 and transfers 1 leader; then node 4 may be stopped\n"
+        "525 MB) to nodes 1 2 3 and transfers 1 leader; do not stop node 4 until "
+        "gone from kvctl status\n"
         "map 21 r2=231 r3=312 r70=123\n"
         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     is_down(1, 0);
@@ -725,7 +738,8 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
         "node 1; restore that disk or, if it will never be used again, run: kvctl "
         "node remove 1 --disk-is-gone\n"
         "epoch 21 level 18 replicas=3 bytes=518000000: moves 3 of 12 replicas (25 %, "
-        "518 MB) to nodes 2 3 4 and transfers 1 leader; then node 1 may be stopped\n"
+        "518 MB) to nodes 2 3 4 and transfers 1 leader; do not stop node 1 until "
+        "gone from kvctl status\n"
         "map 21 next=25 r1=234 r3=342 r70=423\n"
         "  node 1 leaving h:100,101,105 zone= disk=ffffffffffffffff replica=24 "
         "gone=11\n");
@@ -734,19 +748,21 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4, .others = "3");
     expect(
         "epoch 21 level 18 replicas=6 bytes=567000000: moves 6 of 12 replicas (50 %, "
-        "567 MB) to nodes 1 2 5 and transfers 2 leaders; then nodes 3 4 may be "
-        "stopped\n"
+        "567 MB) to nodes 1 2 5 and transfers 2 leaders; do not stop nodes 3 4 until "
+        "gone from kvctl status\n"
         "map 21 r1=521 r2=251 r3=152 r70=125\n"
         "  node 3 leaving h:300,301,305 zone= disk=d3 replica=13 gone=0\n"
         "  node 4 leaving h:400,401,405 zone= disk=d4 replica=14 gone=0\n");
     mapped(5)->state = MAP_JOINING;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 18: no replicas need to move; node 5 may be stopped\n"
+    expect("epoch 21 level 18: no replicas need to move; do not stop node 5 until "
+           "gone from kvctl status\n"
            "map 21 nodes=4\n");
     mapped(5)->state = MAP_HERE;
     mapped(5)->is_reader = true;
     ask(REMOVE, .node = 5);
-    expect("epoch 21 level 18: no replicas need to move; node 5 may be stopped\n"
+    expect("epoch 21 level 18: no replicas need to move; do not stop node 5 until "
+           "gone from kvctl status\n"
            "map 21\n"
            "  node 5 leaving reader h:500,501,505 zone= disk=d5 replica=15 gone=0\n");
     mapped(4)->state = MAP_JOINING; /* Its id was to move, with its replicas. */
@@ -754,8 +770,8 @@ static void nodes_are_removed_if_others_can_take_all(void **state)
     ask(REMOVE, .node = 4, .others = "1");
     expect(
         "at once, epoch 21 level 18 replicas=3 bytes=525000000: moves 3 of 12 replicas "
-        "(25 %, 525 MB) to nodes 1 2 3 and transfers 1 leader; then node 4 may be "
-        "stopped\n"
+        "(25 %, 525 MB) to nodes 1 2 3 and transfers 1 leader; do not stop node 4 "
+        "until gone from kvctl status\n"
         "KV_EBADREQUEST 4 nodes for 3 replicas: no other node can take the replicas of "
         "nodes 1 4; first run kvctl node add, or: kvctl cluster set-replicas 1\n");
 }
@@ -768,7 +784,8 @@ static void a_dry_run_describes_the_move_of_a_single_replica(void **state)
     ask(REMOVE, .node = 1, .dry_run = true);
     expect(
         "at once, epoch 21 level 18 replicas=1: moves 1 of 3 replicas (33 %, 0 B) to "
-        "node 4 and transfers 0 leaders; then node 1 may be stopped\n");
+        "node 4 and transfers 0 leaders; do not stop node 1 until "
+        "gone from kvctl status\n");
 }
 
 int main(int argc, char **argv)

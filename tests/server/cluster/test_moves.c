@@ -192,7 +192,7 @@ static void removes_several_nodes_as_the_dry_run_describes(void **state)
     assert_reply(net, q, 0, words);
     assert_int_equal(net->nodes[1].node->map.epoch, 1);
     q.options.dry_run = false;
-    assert_reply(net, q, 0, "; then nodes 4 5 may be stopped");
+    assert_reply(net, q, 0, "; do not stop nodes 4 5 until");
     assert_reply(net, q, 0, "nodes 4 5: already being removed");
     settle(net);
     assert_false(net->nodes[4].up || net->nodes[5].up);
@@ -384,9 +384,9 @@ static void lost_disks_are_remembered(void **state)
         uint32_t nodes;
         const char *steps;
     } rows[] = {
-        {3, "ktwrj"},   {3, "ktwtwcrj"},  {3, "kdpkdr"},
-        {3, "kdpkwrj"}, {4, "ktxr"},      {4, "kdpkxr"},
-        {4, "lkxr"},    {3, "kdpkdpkdr"}, {3, "kdrkdrkdrkdrkdr"},
+        {3, "ktwrj"},    {3, "ktwtwcrj"},  {3, "kdpkdr"},
+        {3, "kdpktwrj"}, {4, "ktxr"},      {4, "kdpkxr"},
+        {4, "lkxr"},     {3, "kdpkdpkdr"}, {3, "kdrkdrkdrkdrkdr"},
     };
 
     (void)state;

@@ -191,11 +191,22 @@ static void repeating_a_change_while_the_node_joins_changes_nothing(void **state
         assert_true(net->nodes[id].up);
         assert_keys(net);
 
-        /* If it is lost later, another disk can still replace it at that address. The
-         * server waits 10 s and ten commit latencies, each of at most 2 s. */
+        /* However long it is down, it returns with its disk. */
         net_kill(net, id);
-        net_run_ms(net, rows[i].disk_ms > 1 ? 30000 : 10000);
-        assert_reply(net, admin_request(RPC_CLUSTER_REPLACE_WITH, id, 0), 0, ".");
+        net_run_ms(net, 60000);
+        assert_reply(net, q, 0, "");
+        assert_int_equal(net_start(net, id), 0);
+        settle(net);
+        assert_true(net->nodes[id].up);
+
+        /* If it is lost later, another disk can still replace it at that address. */
+        net_kill(net, id);
+        net_wipe(net, id);
+        assert_int_equal(net_start(net, id), 0);
+        net_run_ms(net, 3000);
+        assert_reply(net, admin_request(RPC_CLUSTER_REPLACE, id, 0), 0, "admitted");
+        settle(net);
+        assert_keys(net);
         net_free(net);
     }
 }
