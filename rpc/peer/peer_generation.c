@@ -2,6 +2,7 @@
 #include "rpc/peer/peer_generation.h"
 
 #include "common/base/err.h"
+#include "rpc/feature_level.h"
 #include "rpc/pack.h"
 #include "rpc/peer/peer_body.h"
 
@@ -9,6 +10,7 @@ enum {
     WORD = sizeof(uint64_t), /* Every field has this size. */
     WORDS_MAX = sizeof(struct generation_report) / WORD,
     SHORT_BYTES = offsetof(struct generation_report, is_extended),
+    EXTENDED_BYTES = offsetof(struct generation_report, has_configs),
 };
 
 _Static_assert((int)WORDS_MAX < (int)KV_PEER_NODES_MAX, "the largest report fits");
@@ -23,8 +25,8 @@ _Static_assert((int)WORDS_MAX < (int)KV_PEER_NODES_MAX, "the largest report fits
 /* The lists of a report. Each directly follows its count. */
 static const struct report_list {
     size_t offset, bytes, item_bytes;
-} lists[] = {LIST(members), LIST(logs), LIST(generation.founders),
-             LIST(generation.starts), LIST(details)};
+} lists[] = {LIST(members),           LIST(logs),    LIST(generation.founders),
+             LIST(generation.starts), LIST(details), LIST(configs)};
 
 static uint64_t word_at(const struct generation_report *report, size_t offset)
 {
@@ -53,9 +55,26 @@ static size_t field_next(const struct generation_report *report, size_t offset)
     return offset;
 }
 
+uint32_t peer_generation_level(const struct generation_report *report)
+{
+    if (report->is_extended == 0) {
+        return LEVEL_PROGRESS;
+    }
+    return report->has_configs == 0 ? LEVEL_COALESCE : LEVEL_AGE;
+}
+
+/* Returns the offset of the first field that is not sent. */
+static size_t fields_end(const struct generation_report *report)
+{
+    if (report->is_extended == 0) {
+        return SHORT_BYTES;
+    }
+    return report->has_configs == 0 ? EXTENDED_BYTES : sizeof *report;
+}
+
 void peer_generation_encode(struct buf *b, const struct generation_report *report)
 {
-    size_t end = report->is_extended != 0 ? sizeof *report : SHORT_BYTES;
+    size_t end = fields_end(report);
     uint32_t count = 0;
 
     for (size_t at = 0; at < end; at = field_next(report, at)) {
@@ -86,11 +105,9 @@ int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,
         memcpy((uint8_t *)out + at, &word, WORD);
         at = field_next(out, at);
     }
-    if (at == SHORT_BYTES) {
-        memset((uint8_t *)out + at, 0, sizeof *out - at);
-        at = sizeof *out;
-    } else if (out->is_extended == 0) {
+    if (at > sizeof *out) {
         return KV_EPROTO;
     }
-    return at == sizeof *out && out->state <= GENERATION_RESCUED ? 0 : KV_EPROTO;
+    memset((uint8_t *)out + at, 0, sizeof *out - at);
+    return at == fields_end(out) && out->state <= GENERATION_RESCUED ? 0 : KV_EPROTO;
 }

@@ -4,7 +4,8 @@
  * The body is one array of unsigned integers: the fields of struct generation_report in
  * their order, where a list is its count followed by the fields of its items. A node
  * stores its generation in the same form. The fields from `is_extended` on are sent
- * only to nodes that support LEVEL_COALESCE, and are not stored.
+ * only to nodes that support LEVEL_COALESCE, and those from `has_configs` on only to
+ * nodes that support LEVEL_AGE. Neither are stored.
  *
  * Threads:  a decoder has one owner at a time. */
 #ifndef KV_RPC_PEER_PEER_GENERATION_H
@@ -44,7 +45,7 @@ struct generation {
     } starts[KV_GROUPS_MAX];  /* By group id. */
 };
 
-/* About 95 KiB, so allocate it on the heap. */
+/* About 120 KiB, so allocate it on the heap. */
 struct generation_report {
     uint64_t node, incarnation;
     uint64_t nonce;      /* Of the process. */
@@ -77,6 +78,14 @@ struct generation_report {
         uint64_t commit_hash, commit_time_ms; /* Of the entry at `commit`, or 0. */
         uint64_t voters;                      /* A bit for each of `members`. */
     } details[KV_GROUPS_MAX];                 /* By group id. */
+
+    uint64_t has_configs;
+    uint64_t configs_count;
+    /* The counts include voters that have no bit, such as a replaced disk. */
+    struct generation_config {
+        uint64_t voters_count;
+        uint64_t voters_old, voters_old_count; /* Of a joint configuration. */
+    } configs[KV_GROUPS_MAX];                  /* By group id. */
 };
 
 /* These bits are those of the hash of a log's last entry, or 0 if that is unknown. */
@@ -95,6 +104,8 @@ enum {
     GENERATION_LOG_DIFFERS = 0x400,  /* one is another entry. */
 };
 
+/* Returns a feature level whose nodes decode the report. */
+uint32_t peer_generation_level(const struct generation_report *report);
 void peer_generation_encode(struct buf *b, const struct generation_report *report);
 /* Returns 0, KV_EPROTO, KV_ETOOLARGE or KV_ENOMEM. After an error *out is undefined. */
 KV_MUST_CHECK int peer_generation_decode(struct rpc_decoder *d, struct kv_bytes body,

@@ -39,14 +39,14 @@ struct generations {
     uint64_t poll_ms, log_ms;
     uint64_t advice_ms; /* Until then `waiting_for` stands for `advised`. */
     struct generation_decision advised;
-    uint64_t waited_ms; /* When generation_view.has_waited becomes true. */
-    bool has_news;      /* A report has changed since the logs were compared. */
-    bool must_report;   /* The linked nodes lack the current `own`. */
-    bool is_stopping;   /* After GENERATION_HOLD, until the logs are durable. */
+    uint64_t waited_ms;  /* When generation_view.has_waited becomes true. */
+    uint64_t stalled_ms; /* The same for `is_stalled`; 0 while there are leaders. */
+    bool has_news;       /* A report has changed since the logs were compared. */
+    bool must_report;    /* The linked nodes lack the current `own`. */
+    bool is_stopping;    /* After GENERATION_HOLD, until the logs are durable. */
     /* The logs with which it has founded its generation after --restored. */
     uint64_t declared_count;
     struct generation_log declared[KV_GROUPS_MAX];
-    bool ends_suspicion;            /* When `next` is used. */
     struct generation_report *next; /* The note that is being stored, or NULL. */
     bool is_writing;
     struct buf note;
@@ -57,7 +57,11 @@ struct generations {
 
 static bool has_other_voters(const struct generation_report *own)
 {
-    return own->members_count != 1 || own->members[0].node != own->node;
+    const struct generation_view view = {.own = own};
+    uint32_t node;
+
+    return own->members_count != 1 || own->members[0].node != own->node ||
+           generation_absent_find(&view, &node);
 }
 
 /* A rescue, which has no starts, raises the epoch by itself. */
@@ -117,6 +121,7 @@ int generation_new(struct node *n, struct generations **out)
     if (!n->is_held || own->ticket == 0) {
         own->state = n->is_held ? GENERATION_COPIED : GENERATION_RUNNING;
     }
+    /* A single node has no absent voter, and a rescue has removed them. */
     if (rollback_detect_is_trusted(n) &&
         (!n->is_held || own->state == GENERATION_RESCUED)) {
         rollback_detect_end(n);
@@ -301,7 +306,7 @@ static void next_use(struct node *n)
     if (n->is_held) {
         return;
     }
-    if (is_founder || s->ends_suspicion) { /* A founder has promised nothing in it. */
+    if (is_founder) { /* A founder has promised nothing in it. */
         rollback_detect_end(n);
     }
     while (s->heard_count > 0) {
@@ -317,7 +322,7 @@ static void next_use(struct node *n)
              g->id,
              is_founder ? "the cluster continues from the newest copy of each group"
                         : "this node continues the history of the other nodes");
-    floors_tell(n, is_founder || s->ends_suspicion);
+    floors_tell(n, is_founder);
 }
 
 static void full_describe(struct node *n)
@@ -398,7 +403,6 @@ static void next_begin(struct node *n, struct generation_decision d,
         s->next->logs_count = s->declared_count;
         memcpy(s->next->logs, s->declared, s->declared_count * sizeof *s->declared);
     }
-    s->ends_suspicion = d.ends_suspicion;
     if (d.step == GENERATION_ADVANCE) {
         s->next->state = own->state;
         s->next->ticket = own->ticket;
@@ -487,6 +491,37 @@ static void hold_finish(struct node *n)
     }
 }
 
+/* Returns true if a trusted node runs, and a suspected replica has no leader. */
+static bool lacks_leader(const struct node *n)
+{
+    if (n->is_held || !rollback_detect_is_trusted(n)) {
+        return false;
+    }
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct raft_status status;
+
+        if (n->groups[id] == NULL) {
+            continue;
+        }
+        group_raft_status(n->groups[id], &status);
+        if (status.doubtful && group_leader_node(n->groups[id]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void stall_update(struct node *n)
+{
+    struct generations *s = n->generations;
+
+    if (!lacks_leader(n)) {
+        s->stalled_ms = 0;
+    } else if (s->stalled_ms == 0) {
+        s->stalled_ms = n->now_ms + GENERATION_WAIT_MS;
+    }
+}
+
 /* Returns the view, after updating the fields of `own` that depend on it. */
 static struct generation_view view_update(struct node *n)
 {
@@ -495,6 +530,7 @@ static struct generation_view view_update(struct node *n)
     struct generation_view view = {.own = own, .has_waited = n->now_ms >= s->waited_ms};
     uint64_t reached = own->reached, is_calling = own->is_calling;
 
+    view.is_stalled = s->stalled_ms != 0 && n->now_ms >= s->stalled_ms;
     for (uint32_t i = 0; i < s->heard_count; i++) {
         if (s->heard[i].has_say) {
             view.others[view.count++] = s->heard[i].report;
@@ -580,22 +616,22 @@ static bool own_refresh(struct node *n)
         return is_read;
     }
     generation_store_describe(&n->map, &n->identity, own);
-    own->logs_count = own->details_count = n->groups_end;
+    own->logs_count = own->details_count = own->configs_count = n->groups_end;
     for (group_id id = 0; id < n->groups_end; id++) {
         struct raft_status status = {0};
 
         if (n->groups[id] != NULL) {
             group_raft_status(n->groups[id], &status);
-            own->details[id].voters =
-                generation_store_voters(&n->map, group_config(n->groups[id]), own);
+            generation_store_voters(&n->map, id, group_config(n->groups[id]), own);
         }
         log_describe(n, id, &status);
     }
     return true;
 }
 
-void generation_encode(struct node *n, uint32_t to, bool is_extended, struct buf *out)
+void generation_encode(struct node *n, uint32_t to, uint32_t level, struct buf *out)
 {
+    bool is_extended = level >= LEVEL_COALESCE;
     struct generation_report *own = &n->generations->own;
     bool is_held = generation_report_is_held(own);
     const struct map *map = is_held ? n->generations->map : &n->map;
@@ -603,10 +639,11 @@ void generation_encode(struct node *n, uint32_t to, bool is_extended, struct buf
 
     if (!is_held && !(is_extended && n->map_known && own_refresh(n))) {
         generation_store_describe(map, &n->identity, own);
-        own->logs_count = own->details_count = 0;
+        own->logs_count = own->details_count = own->configs_count = 0;
     }
     (void)view_update(n);
     own->is_extended = is_extended;
+    own->has_configs = level >= LEVEL_AGE;
     own->known_incarnation = rescue_incarnation(map, &n->identity, to);
     own->known_replica = known != NULL ? known->meta : 0;
     peer_generation_encode(out, own);
@@ -737,6 +774,7 @@ void generation_tick(struct node *n)
             heard_remove(s, i);
         }
     }
+    stall_update(n);
     if (s->next != NULL && !s->is_writing) {
         note_write(n);
     } else if (s->is_stopping) {

@@ -24,8 +24,8 @@ struct raft_floor generation_floor(const struct node *n, group_id group);
  * local replica still lacks a part of that copy. Otherwise returns 0. */
 uint32_t generation_awaited_node(const struct node *n, group_id group);
 
-/* Encodes this node's report for the node `to`. */
-void generation_encode(struct node *n, uint32_t to, bool is_extended, struct buf *out);
+/* Encodes this node's report for the node `to`, with the fields of a feature level. */
+void generation_encode(struct node *n, uint32_t to, uint32_t level, struct buf *out);
 /* Takes ownership of another node's report. Returns true if the two may have a link.
  * A running node acts only on the reports of links that it has dialed, so that a copy
  * of the cluster at other addresses cannot stop it. */

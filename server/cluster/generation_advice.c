@@ -192,6 +192,8 @@ void generation_advice(const struct generation_evidence *evidence,
             "repair the link between nodes %u and %u. Stopping node %u instead can "
             "give up the writes that only it has",
             (uint32_t)own->node, d.node, d.node);
+    } else if (d.step == GENERATION_TOO_OLD) {
+        say(t, "start all nodes, or upgrade node %u", d.node);
     } else if (d.step == GENERATION_DEFERRED) {
         say(t, "see what it waits for with: kvctl check");
     } else {

@@ -352,7 +352,7 @@ static bool node_step(struct run_node *node, bool has_waited)
     }
     own->state = GENERATION_RUNNING;
     own->ticket = 0;
-    if (own->generation.id != id || d.ends_suspicion) {
+    if (own->generation.id != id) {
         own->is_suspected = own->is_trusted = 0;
     }
     return true;

@@ -56,7 +56,7 @@ bool generation_may_link(const struct generation_report *own,
 static struct generation_decision decided(enum generation_step step,
                                           const struct generation_report *report)
 {
-    return (struct generation_decision){step, (uint32_t)report->node, report, false};
+    return (struct generation_decision){step, (uint32_t)report->node, report};
 }
 
 /* Returns the others' reports for i below view->count, and then the node's own. */
@@ -215,43 +215,132 @@ static bool is_absent(const struct generation_view *view, struct generation_memb
     return !is_reached;
 }
 
-/* Returns true if more than half of the voters in the group's newest log are absent. */
-static bool lacks_voters(const struct generation_view *view, uint32_t group)
+/* Returns true if the member serves, and has all that it has acknowledged. */
+static bool is_intact(const struct generation_view *view, struct generation_member m)
+{
+    const struct generation_report *own = view->own;
+    const struct generation_report *r = generation_report_find(view, m);
+
+    if (r != NULL) {
+        return (r->state == GENERATION_RUNNING || r->state == GENERATION_UNSUPPORTED) &&
+               r->is_suspected == 0 && r->generation.id == own->generation.id;
+    }
+    /* Only a held node gets reports, and only from its members. Any other node that is
+     * a copy must call by itself. */
+    return !is_absent(view, m) &&
+           !(generation_report_is_held(own) && has_member(own, m));
+}
+
+/* What is true of the voters of at least one group, or of one half of its joint
+ * configuration. */
+struct voters {
+    bool has_unnamed;   /* The map does not name one, which is therefore absent. */
+    bool lacks_present; /* More than half are absent. */
+    bool lacks_intact;  /* The intact ones are no majority. */
+};
+
+/* Adds `count` voters, of which `bits` are members of `of`. */
+static void voters_add(const struct generation_view *view,
+                       const struct generation_report *of, uint64_t bits,
+                       uint64_t count, struct voters *io)
+{
+    uint64_t named = 0, present = 0, intact = 0;
+
+    for (uint32_t i = 0; i < of->members_count; i++) {
+        if ((bits >> i & 1) != 0) {
+            named++;
+            present += !is_absent(view, of->members[i]);
+            intact += is_intact(view, of->members[i]);
+        }
+    }
+    count = KV_MAX(count, named); /* Older releases report no count. */
+    io->has_unnamed |= named < count;
+    io->lacks_present |= 2 * present < count;
+    io->lacks_intact |= count > 0 && intact <= count / 2;
+}
+
+/* Returns the report with the group's newest log among those that name its voters. */
+static const struct generation_report *newest_log_find(
+    const struct generation_view *view, uint32_t group)
 {
     const struct generation_report *newest = NULL;
-    int32_t balance = 0;
 
     for (uint32_t i = 0; i <= view->count; i++) {
         const struct generation_report *r = report_at(view, i);
 
         if (group < r->details_count && log_find(r, group) != NULL &&
+            r->details[group].voters != 0 &&
             (newest == NULL ||
              raft_pos_is_newer(r->logs[group].last, newest->logs[group].last))) {
             newest = r;
         }
     }
-    for (uint32_t i = 0; newest != NULL && i < newest->members_count; i++) {
-        if ((newest->details[group].voters >> i & 1) != 0) {
-            balance += is_absent(view, newest->members[i]) ? -1 : 1;
-        }
-    }
-    return balance < 0;
+    return newest;
 }
 
-/* By the newest map of the node's generation. */
+/* Returns true if a node with this map has the group. Otherwise the group may have been
+ * retired, or have moved to other nodes, since the copies. */
+static bool is_current(const struct generation_view *view, uint64_t shape,
+                       uint32_t group)
+{
+    for (uint32_t i = 0; i <= view->count; i++) {
+        const struct generation_report *r = report_at(view, i);
+
+        if (r->shape == shape && (log_find(r, group) != NULL || r->logs_count == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Counts the voters of each group by its newest log. `mapped` has the newest map. */
+static struct voters voters_count(const struct generation_view *view,
+                                  const struct generation_report *mapped)
+{
+    uint64_t groups = KV_MAX(mapped->logs_count, view->own->logs_count);
+    struct voters all = {0};
+
+    for (uint32_t id = 0; id < groups; id++) {
+        const struct generation_report *r = newest_log_find(view, id);
+        struct generation_config c = {0};
+        struct voters v = {0};
+
+        if (r == NULL) {
+            continue;
+        }
+        if (id < r->configs_count) {
+            c = r->configs[id];
+        }
+        voters_add(view, r, r->details[id].voters, c.voters_count, &v);
+        voters_add(view, r, c.voters_old, c.voters_old_count, &v);
+        all.lacks_present |= v.lacks_present && id < mapped->logs_count;
+        if (is_current(view, mapped->shape, id)) {
+            all.has_unnamed |= v.has_unnamed;
+            all.lacks_intact |= v.lacks_intact;
+        }
+    }
+    if (newest_log_find(view, 0) == NULL) { /* In the oldest maps, all members vote. */
+        voters_add(view, mapped, UINT64_MAX, 0, &all);
+    }
+    return all;
+}
+
+/* By the newest map of the node's generation, and by each group's newest log. */
 struct presence {
-    bool has_absent;
-    bool has_hidden;  /* A member of this node reports only to other nodes. */
-    bool has_quorum;  /* The present members suffice for a generation. */
-    bool needs_trust; /* A member is absent, and the intact ones are no majority. */
+    bool has_absent;      /* A member is absent, or a voter that is no member. */
+    uint32_t absent_node; /* The first absent member, or 0. */
+    bool has_unheard;     /* A present member of this node cannot report to it. */
+    bool has_quorum;      /* The present nodes suffice for a generation. */
+    bool is_needed;       /* As generation_is_needed(). */
     bool is_called;
 };
 
 static struct presence presence_of(const struct generation_view *view)
 {
     const struct generation_report *own = view->own, *newest = own;
-    uint32_t present = 0, intact = 0;
     struct presence p = {0};
+    uint32_t present = 0;
+    struct voters voters;
 
     for (uint32_t i = 0; i < view->count; i++) {
         const struct generation_report *r = view->others[i];
@@ -262,24 +351,39 @@ static struct presence presence_of(const struct generation_view *view)
         }
     }
     for (uint32_t i = 0; i < newest->members_count; i++) {
-        const struct generation_report *r =
-            generation_report_find(view, newest->members[i]);
+        struct generation_member m = newest->members[i];
+        const struct generation_report *r = generation_report_find(view, m);
 
-        if (!is_absent(view, newest->members[i])) {
+        if (!is_absent(view, m)) {
             present++;
-            p.has_hidden |= r == NULL && has_member(own, newest->members[i]);
-            intact += r != NULL && r->state == GENERATION_RUNNING &&
-                      r->is_suspected == 0 && r->generation.id == own->generation.id;
+            p.has_unheard |=
+                has_member(own, m) && (r == NULL || r->state == GENERATION_UNSUPPORTED);
+        } else if (p.absent_node == 0) {
+            p.absent_node = (uint32_t)m.node;
         }
     }
-    p.has_absent = present < newest->members_count;
-    p.needs_trust = p.has_absent && intact <= newest->members_count / 2;
-    p.has_quorum = present > newest->members_count / 2;
-    for (uint32_t id = 0; p.has_absent && p.has_quorum && id < newest->logs_count;
-         id++) {
-        p.has_quorum = !lacks_voters(view, id);
-    }
+    voters = voters_count(view, newest);
+    /* A member that votes nowhere counts too: the logs may predate its promotion. */
+    p.has_absent = present < newest->members_count || voters.has_unnamed;
+    p.is_needed = p.has_absent && voters.lacks_intact;
+    p.has_quorum =
+        present > newest->members_count / 2 && !(p.has_absent && voters.lacks_present);
     return p;
+}
+
+bool generation_absent_find(const struct generation_view *view, uint32_t *out_node)
+{
+    struct presence p = presence_of(view);
+
+    if (p.has_absent) {
+        *out_node = p.absent_node;
+    }
+    return p.has_absent;
+}
+
+bool generation_is_needed(const struct generation_view *view)
+{
+    return presence_of(view).is_needed;
 }
 
 /* A rescue has already given up the lost nodes. */
@@ -297,7 +401,7 @@ bool generation_is_calling(const struct generation_view *view)
         return false;
     }
     p = presence_of(view);
-    return view->has_waited && p.needs_trust && p.has_quorum && !p.has_hidden;
+    return view->has_waited && p.is_needed && p.has_quorum && !p.has_unheard;
 }
 
 /* ---- founding a generation ---- */
@@ -557,14 +661,13 @@ static struct generation_decision following_decide(const struct generation_view 
                                                    struct presence p, bool is_eager)
 {
     const struct generation_report *own = view->own;
-    bool leaves_own = p.is_called || (is_trusted_voter(own) && p.needs_trust);
+    bool leaves_own = p.is_called || (is_trusted_voter(own) && p.is_needed);
 
     /* Other generations come first, because they may have abandoned this one. */
     for (uint32_t i = 0; i < 2 * view->count; i++) {
         const struct generation_report *r = view->others[i % view->count];
         bool is_same = r->generation.id == own->generation.id;
-        const struct generation_founder *self = founder_find(&r->generation, own->node);
-        struct generation_decision d;
+        enum generation_step step;
 
         if (is_same != (i >= view->count) ||
             !(is_eager ? generation_has_say(own, r) : is_member(own, r)) ||
@@ -572,43 +675,51 @@ static struct generation_decision following_decide(const struct generation_view 
             continue;
         }
         if (r->state == GENERATION_UNSUPPORTED) {
-            d = decided(generation_report_is_held(own) ? GENERATION_ENTER
-                                                       : GENERATION_STAY,
-                        own);
-            d.ends_suspicion = true;
-        } else {
-            d = decided(is_same && leaves_own ? GENERATION_STAY
-                                              : member_decide(view, r, is_eager),
-                        r);
-            d.ends_suspicion =
-                !is_trusted_voter(own) || (is_same ? p.has_absent
-                                                   : self != NULL && own->ticket != 0 &&
-                                                         self->ticket == own->ticket);
+            if (generation_report_is_held(own) && !leaves_own) {
+                return decided(GENERATION_ENTER, own);
+            }
+            continue;
         }
-        if (d.step != GENERATION_STAY) {
-            d.ends_suspicion = d.ends_suspicion && own->is_trusted != 0;
-            return d;
+        step =
+            is_same && leaves_own ? GENERATION_STAY : member_decide(view, r, is_eager);
+        if (step != GENERATION_STAY) {
+            return decided(step, r);
         }
     }
     return decided(GENERATION_STAY, own);
 }
 
-/* Returns why a held node waits for a member without a report, or GENERATION_STAY. */
+/* Returns why a held node waits for an absent one, or GENERATION_STAY. */
+static enum generation_step absent_decide(const struct generation_view *view,
+                                          struct presence p, const struct founders *f)
+{
+    if (!p.has_quorum) {
+        return GENERATION_NEEDED;
+    }
+    if (!f->is_trusted) {
+        return GENERATION_MISSING;
+    }
+    return view->has_waited ? GENERATION_STAY : GENERATION_PENDING;
+}
+
+/* Returns why a held node waits for a node without a report, or GENERATION_STAY. */
 static struct generation_decision missing_decide(const struct generation_view *view,
                                                  struct presence p,
                                                  const struct founders *f)
 {
     for (uint32_t i = 0; i < view->own->members_count; i++) {
         struct generation_member m = view->own->members[i];
-        enum generation_step step = !is_absent(view, m) ? GENERATION_HIDDEN
-                                    : !p.has_quorum     ? GENERATION_NEEDED
-                                    : !f->is_trusted    ? GENERATION_MISSING
-                                    : !view->has_waited ? GENERATION_PENDING
-                                                        : GENERATION_STAY;
+        enum generation_step step =
+            is_absent(view, m) ? absent_decide(view, p, f) : GENERATION_HIDDEN;
 
         if (step != GENERATION_STAY && generation_report_find(view, m) == NULL) {
             return (struct generation_decision){.step = step, .node = (uint32_t)m.node};
         }
+    }
+    /* Trust also gives up the absent nodes that this node's map does not name. */
+    if (p.is_needed && f->is_trusted && !f->is_rescued) {
+        return (struct generation_decision){.step = absent_decide(view, p, f),
+                                            .node = p.absent_node};
     }
     return decided(GENERATION_STAY, view->own);
 }
@@ -632,6 +743,8 @@ static struct generation_decision held_decide(const struct generation_view *view
 
         if (r != NULL && r->state == GENERATION_RUNNING) {
             d = decided(GENERATION_UNMARKED, r);
+        } else if (r != NULL && r->state == GENERATION_UNSUPPORTED) {
+            d = decided(GENERATION_TOO_OLD, r);
         } else if (r != NULL && r->state == GENERATION_BLANK) {
             blank = r;
         } else if (r != NULL && r->generation.id != own->generation.id) {
@@ -670,8 +783,9 @@ struct generation_decision generation_decide(const struct generation_view *view)
     if (generation_report_is_held(own)) {
         return held_decide(view, p);
     }
+    /* A running copy gets the reports only when it is held again. */
     if (p.has_absent && ((p.is_called && p.has_quorum) ||
-                         (is_trusted_voter(own) && view->has_waited))) {
+                         (is_trusted_voter(own) && view->is_stalled))) {
         d.step = GENERATION_HOLD;
     }
     return d;

@@ -15,11 +15,15 @@
  *     ├────the members are running──► enters their generation, as a single old copy
  *     └────otherwise──► waits, and says for which node
  *
- * A member is absent if no reporting node reaches it. Trust gives up the writes of
- * absent members, which always takes a generation: the trusted node calls the running
- * members, they become held, and all found it together. They must be a majority, and
- * half of each group's voters. If no member is absent, a trusted copy instead catches
- * up like any other, and if the intact members are a majority, it votes at once.
+ * A voter is absent if no reporting node reaches it, or if it is a disk that the map no
+ * longer names. While a voter is absent, a copy votes only in a new generation. In its
+ * own, nothing but raft/rollback.h ends its suspicion, whether it is trusted or not.
+ *
+ * A trusted copy begins a generation only if a voter is absent and some group has no
+ * majority of intact voters. It calls the running members, they become held, and all
+ * found the generation together. They must be a majority, and half of each group's
+ * voters. Otherwise the copy runs and catches up, and the intact voters keep serving.
+ * If one of its groups then stays without a leader, it is held again and decides anew.
  *
  * A generation records the newest log of each group among its founders, except for logs
  * that most of them contradict. Only a replica with that log can be elected (struct
@@ -35,7 +39,8 @@
  * The other replicas cannot tell whether the entries that they lack were acknowledged,
  * and replacing a disk must lose no write. Only another restore gives those entries up.
  *
- * tests/server/cluster/test_generation_model.c has the model.
+ * The models are test_generation_model.c and test_generation_voters_model.c in
+ * tests/server/cluster.
  *
  * Threads:  any; the functions are pure. */
 #ifndef KV_SERVER_CLUSTER_GENERATION_RULE_H
@@ -48,6 +53,7 @@ struct generation_view {
     uint32_t count;
     const struct generation_report *others[KV_NODES_MAX]; /* Of distinct nodes. */
     bool has_waited; /* Nodes that were started together have had time to report. */
+    bool is_stalled; /* It runs, and a suspected replica has long had no leader. */
 };
 
 enum generation_step {
@@ -64,14 +70,14 @@ enum generation_step {
     GENERATION_PENDING,  /* still has time to report; */
     GENERATION_UNMARKED, /* is running; */
     GENERATION_MISMATCH, /* has a copy that cannot be combined with this one; */
-    GENERATION_DEFERRED, /* is the one to found the generation. */
+    GENERATION_DEFERRED, /* is the one to found the generation; */
+    GENERATION_TOO_OLD,  /* runs a release without generations. */
 };
 
 struct generation_decision {
     enum generation_step step;
-    uint32_t node;
+    uint32_t node; /* With NEEDED and PENDING, 0 is a disk that no map names. */
     const struct generation_report *report;
-    bool ends_suspicion; /* With ENTER: a trusted node may vote at once. */
 };
 
 /* Returns the report of a member, which may be the node itself, or NULL. */
@@ -106,6 +112,10 @@ typedef enum generation_match generation_match_fn(void *ctx, uint32_t group,
  * another history. Its other logs then count only if they provably continue theirs. */
 bool generation_outvote(const struct generation_view *view, generation_match_fn *match,
                         void *ctx, struct generation_log *io_logs);
+/* Returns true if a member or a voter is absent. *out_node is 0 if no map names it. */
+bool generation_absent_find(const struct generation_view *view, uint32_t *out_node);
+/* Returns true if one is absent, and a group has no majority of intact voters. */
+bool generation_is_needed(const struct generation_view *view);
 /* Computes `is_calling` for the node's own report. */
 bool generation_is_calling(const struct generation_view *view);
 

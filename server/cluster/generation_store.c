@@ -114,19 +114,35 @@ static bool voters_add(const struct map *map, const struct store_identity *id,
     return votes;
 }
 
-uint64_t generation_store_voters(const struct map *map, const struct raft_config *c,
-                                 const struct generation_report *report)
+/* Returns a bit for each member of the report that has one of the replicas. */
+static uint64_t members_of(const struct map *map, const raft_id *replicas,
+                           uint32_t count, const struct generation_report *report)
 {
     uint64_t bits = 0;
 
-    for (uint32_t i = 0; map->level >= LEVEL_MEMBERS && i < c->voters_count; i++) {
-        uint32_t node = map_node_of_meta(map, c->voters[i]);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t node = map_node_of_meta(map, replicas[i]);
 
         for (uint32_t k = 0; k < report->members_count; k++) {
             bits |= (uint64_t)(report->members[k].node == node) << k;
         }
     }
     return bits;
+}
+
+void generation_store_voters(const struct map *map, group_id group,
+                             const struct raft_config *c, struct generation_report *io)
+{
+    io->details[group].voters = 0;
+    io->configs[group] = (struct generation_config){0};
+    if (map->level < LEVEL_MEMBERS) {
+        return; /* Such a map does not tell which node has a replica. */
+    }
+    io->details[group].voters = members_of(map, c->voters, c->voters_count, io);
+    io->configs[group] = (struct generation_config){
+        .voters_count = c->voters_count,
+        .voters_old = members_of(map, c->voters_old, c->voters_old_count, io),
+        .voters_old_count = c->voters_old_count};
 }
 
 /* Returns zeros if the entry cannot be read. */
@@ -203,10 +219,10 @@ int generation_store_read(struct store *s, const struct store_identity *id,
         log->flags |= head.term == log->last.term ? GENERATION_LOG_IN_TERM : 0;
         committed = entry_at(s, group, &head, found.commit);
         io->details[group] = (struct generation_detail){
-            committed.hash, committed.time_ms,
-            generation_store_voters(out_map, &found.config, io)};
+            .commit_hash = committed.hash, .commit_time_ms = committed.time_ms};
+        generation_store_voters(out_map, group, &found.config, io);
         io->logs_count = group + 1;
     }
-    io->details_count = io->logs_count;
+    io->details_count = io->configs_count = io->logs_count;
     return rc == KV_ENOMEM ? rc : 0;
 }

@@ -25,9 +25,9 @@ KV_MUST_CHECK int generation_store_hold(struct store *s, enum generation_state s
  * passes an empty one. */
 void generation_store_describe(const struct map *map, const struct store_identity *id,
                                struct generation_report *io);
-/* Returns a bit for each member of the report that is a voter in `c`. */
-uint64_t generation_store_voters(const struct map *map, const struct raft_config *c,
-                                 const struct generation_report *report);
+/* Sets the fields of the report that describe the group's configuration. */
+void generation_store_voters(const struct map *map, group_id group,
+                             const struct raft_config *c, struct generation_report *io);
 /* A generation_match_fn, whose context is the store. */
 enum generation_match generation_store_match(void *store, uint32_t group,
                                              struct raft_base entry);

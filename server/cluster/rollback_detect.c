@@ -164,8 +164,8 @@ int rollback_detect_new(struct node *n, struct rollback_detect **out)
         node_log(
             n, LOG_WARN,
             "node=%u data=copied text=\"%s; this node cannot vote until it has reached "
-            "all other nodes\" next=\"start all other nodes; if one is lost, stop "
-            "this node and run kvd --trusted\"",
+            "all other nodes\" next=\"start all other nodes; if one is lost, run "
+            "kvctl check\"",
             n->config.id,
             f->claim == ROLLBACK_CERTAIN
                 ? "the data directory was restored or cloned"

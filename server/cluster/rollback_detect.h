@@ -10,8 +10,9 @@
  *   same location ──────────────────────────────────────────────────────────► whole
  *   other location, or still suspected ──► suspected ──all have caught up───► whole
  *
- * After --trusted, a directory is suspected but makes no claim, and the node need not
- * wait for absent voters (generation_rule.h). The trust ends with the suspicion.
+ * After --trusted, a directory is suspected but makes no claim, and the node may begin
+ * a generation without absent voters (generation_rule.h). The trust ends with the
+ * suspicion.
  *
  * An older copy at the same location, such as a virtual machine snapshot, can be
  * detected only by the other nodes. Each node stores the latest start number of every

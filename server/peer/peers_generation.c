@@ -27,8 +27,7 @@ static void report_send(struct node *n, const struct link *l, uint32_t to,
     head.flags = flags;
     buf_init(&b, PEERS_MAP_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
-    generation_encode(n, to, l->takes_extended && n->config.level_max >= LEVEL_COALESCE,
-                      &b);
+    generation_encode(n, to, KV_MIN(l->report_level, n->config.level_max), &b);
     (void)link_frame_send(n, l, &b, mark);
 }
 
@@ -65,7 +64,7 @@ bool report_defers_hello(struct node *n, struct link *l, const struct peer_head 
         return false;
     }
     l->awaits_report = true;
-    l->takes_extended = hello->level_max >= LEVEL_COALESCE;
+    l->report_level = hello->level_max;
     if (n->identity.cluster == 0 ||
         (!is_blank && (l->state == LINK_UP || h->cluster != n->identity.cluster))) {
         return false;
@@ -121,7 +120,7 @@ bool report_take(struct node *n, struct link *l, const struct peer_frame *f)
         return false;
     }
     l->reporter = f->head.from;
-    l->takes_extended = report->is_extended != 0;
+    l->report_level = peer_generation_level(report);
     if (is_asked) {
         report_send(n, l, f->head.from, 0);
     }
@@ -147,7 +146,7 @@ void peers_report_changed(struct node *n)
     struct link *l;
 
     while ((l = idmap_next(&n->peers->links, &cursor)) != NULL) {
-        if (l->is_compared && l->takes_extended && !l->is_cut &&
+        if (l->is_compared && l->report_level >= LEVEL_COALESCE && !l->is_cut &&
             l->state != LINK_REFUSED) {
             report_send(n, l, l->reporter, 0);
         }

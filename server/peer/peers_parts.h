@@ -122,10 +122,10 @@ struct link {
     bool told_stored;    /* A HELLO with STORED went out. */
     uint16_t told_claim; /* The flag of this node's claim in its last HELLO. */
     bool awaits_map; /* The other end has a newer map, and sends it before all else. */
-    bool awaits_report;  /* A GENERATION frame may come. */
-    uint32_t reporter;   /* The node that has sent it. */
-    bool takes_extended; /* The other node decodes an extended report. */
-    bool is_compared;    /* That frame has allowed the link. */
+    bool awaits_report;    /* A GENERATION frame may come. */
+    uint32_t reporter;     /* The node that has sent it. */
+    uint32_t report_level; /* The other node decodes the reports of this level. */
+    bool is_compared;      /* That frame has allowed the link. */
     bool is_cut; /* Since it was opened: nothing of it counts, and it is closed soon. */
     struct tls_name proven; /* By its certificate; TLS_NOBODY: a plain link. */
     uint64_t begin_ms;      /* Of its state. */

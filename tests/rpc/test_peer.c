@@ -398,7 +398,7 @@ static int generation_of(struct body *b, uint32_t more)
     memset(&report, 0xee, sizeof report);
     report.state = GENERATION_RESCUED;
     report.members_count = report.generation.founders_count = KV_NODES_MAX;
-    report.logs_count = report.details_count = KV_GROUPS_MAX;
+    report.logs_count = report.details_count = report.configs_count = KV_GROUPS_MAX;
     report.generation.starts_count = KV_GROUPS_MAX + more;
     peer_generation_encode(&b->f->b, &report);
     memset(&report, 0, sizeof report);

@@ -181,7 +181,7 @@ static void an_older_data_dir_suspects_a_rollback(void **state)
     assert_trace(
         "warn: node=2 data=copied text=\"the data directory was restored or cloned; "
         "this node cannot vote until it has reached all other nodes\" next=\"start all "
-        "other nodes; if one is lost, stop this node and run kvd --trusted\"\n"
+        "other nodes; if one is lost, run kvctl check\"\n"
         "info: map epoch=20 nodes=3 groups=3 adopted=yes\n"
         "0 ms, link 102 dials h1:101\n");
     assert_true(rollback_detect_is_suspected(self) && rollback_detect_is_stored(self));

@@ -9,152 +9,8 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "tests/lib/fault_sample.h"
+#include "tests/lib/generation_fixture.h"
 #include "tests/lib/node_admin_fixture.h"
-
-enum {
-    NODES_MAX = 7
-};
-
-static struct net *net;
-static struct mem_image *images[NODES_MAX + 1];
-
-/* A set of nodes is a string of digits. */
-#define EACH(id, nodes)                                                            \
-    for (uint32_t at_ = 0, id; (id = (uint32_t)((nodes)[at_] - '0')) <= NODES_MAX; \
-         at_++)
-
-static void cluster_free(void)
-{
-    for (uint32_t id = 1; id <= NODES_MAX; id++) {
-        mem_image_free(images[id]);
-        images[id] = NULL;
-    }
-    net_free(net);
-}
-
-static void snapshot(const char *nodes)
-{
-    net_run_ms(net, 3000);
-    EACH(id, nodes)
-    {
-        mem_image_free(images[id]);
-        images[id] = mem_store_image(net->nodes[id].store);
-    }
-}
-
-static void stop(const char *nodes)
-{
-    EACH(id, nodes)
-    {
-        if (net->nodes[id].up) {
-            net_kill(net, id);
-        }
-    }
-}
-
-static void start(const char *nodes)
-{
-    EACH(id, nodes)
-    {
-        assert_int_equal(net_start(net, id), 0);
-    }
-}
-
-static struct store *offline(uint32_t id)
-{
-    assert_int_equal(mem_store_reopen(net->nodes[id].store), 0);
-    return mem_store_base(net->nodes[id].store);
-}
-
-static void declare(const char *nodes)
-{
-    EACH(id, nodes)
-    {
-        assert_int_equal(rollback_detect_declare(offline(id), net->now_us), 0);
-    }
-}
-
-/* A declared snapshot is put back in place, and any other one is detected as a copy. */
-static void restore(const char *nodes, bool is_declared)
-{
-    stop(nodes);
-    EACH(id, nodes)
-    {
-        mem_store_put_back(net->nodes[id].store, images[id], is_declared);
-    }
-    declare(is_declared ? nodes : "");
-}
-
-static void add(const char *nodes)
-{
-    EACH(id, nodes)
-    {
-        assert_done(net, RPC_CLUSTER_ADD, id, 0);
-        start_joining(net, id, SECRET + id, id == 2 ? 1 : 2);
-        settle(net);
-    }
-}
-
-/* Writes, or expects, the same value in all groups. */
-static void marks(bool writes, const char *value)
-{
-    for (uint32_t i = 0; i < KEYS; i++) {
-        char key[16], got[64] = "";
-        bool found;
-
-        (void)snprintf(key, sizeof key, "mark%u", i);
-        if (writes) {
-            assert_int_equal(net_put(net, 1, key, value), 0);
-        } else {
-            assert_int_equal(net_get(net, 1, key, &found, got), 0);
-            assert_string_equal(got, value);
-        }
-    }
-}
-
-static void cluster_begin(uint32_t nodes, uint32_t first)
-{
-    net = cluster_new(nodes, first, 3);
-    marks(true, "old");
-}
-
-/* Exactly these nodes run, have `value`, and accept writes. No replica is damaged. */
-static void assert_serves(const char *nodes, const char *value)
-{
-    net_run_ms(net, 10000);
-    marks(false, value);
-    marks(true, "again");
-    net_run_ms(net, 2000);
-    for (uint32_t id = 1; id <= net->nodes_count; id++) {
-        const struct node *n = net->nodes[id].node;
-
-        assert_int_equal(net->nodes[id].up, strchr(nodes, (int)('0' + id)) != NULL);
-        if (net->nodes[id].up) {
-            assert_string_equal(n->waiting_for, "");
-            assert_false(rollback_detect_is_suspected(n));
-        }
-    }
-    assert_keys(net);
-    assert_int_equal(net_lines(net, "CORRUPT") + net_lines(net, "halted"), 0);
-}
-
-static void assert_waits(uint32_t id, const char *words)
-{
-    net_run_ms(net, 10000);
-    if (strstr(net->nodes[id].node->waiting_for, words) == NULL) {
-        fail_msg("node %u: \"%s\"", id, net->nodes[id].node->waiting_for);
-    }
-    assert_int_equal(net_put(net, id, "key", "value"), KV_ENOLEADER);
-}
-
-static void assert_abandoned(const char *nodes, const char *remedy)
-{
-    EACH(id, nodes)
-    {
-        assert_int_equal(net->nodes[id].halt_code, KV_ELOST);
-        assert_non_null(strstr(net->nodes[id].halt_text, remedy));
-    }
-}
 
 static void a_node_added_after_the_copies_is_refused(void **state)
 {
@@ -268,21 +124,6 @@ static void copies_that_would_mix_two_maps_do_not_start(void **state)
     cluster_free();
 }
 
-static void trust(const char *nodes)
-{
-    stop(nodes);
-    EACH(id, nodes)
-    {
-        assert_int_equal(rollback_detect_trust(offline(id)), 0);
-    }
-}
-
-static uint64_t rev_of(uint32_t id)
-{
-    return group_rev(
-        node_group(net->nodes[id].node, net->nodes[id].node->groups_end - 1));
-}
-
 static void a_member_with_later_data_is_named(void **state)
 {
     (void)state;
@@ -296,45 +137,6 @@ static void a_member_with_later_data_is_named(void **state)
     start("3");
     assert_serves("123", "old");
     cluster_free();
-}
-
-static void trust_begins_a_generation_only_if_it_is_needed(void **state)
-{
-    static const struct {
-        const char *all, *copied, *absent, *running;
-        bool begins;
-    } rows[] = {
-        {"123", "123", "", "123", false},  {"123", "1", "", "123", false},
-        {"123", "1", "3", "12", true},     {"12345", "1", "5", "1234", false},
-        {"12345", "3", "45", "123", true}, {"12345", "12", "5", "1234", true},
-        {"123", "", "3", "12", false},
-    };
-
-    (void)state;
-    for (size_t k = 0, i = 0; i < KV_ARRAY_COUNT(rows); i = ++k / 2) {
-        uint32_t count = (uint32_t)strlen(rows[i].all);
-        uint64_t rev;
-
-        net = cluster_new(count, count, count);
-        marks(true, "old");
-        snapshot(rows[i].copied);
-        rev = rev_of(1);
-        stop(rows[i].all);
-        restore(rows[i].copied, false);
-        trust(k % 2 == 0 ? rows[i].copied : "");
-        EACH(id, rows[i].all)
-        {
-            net->nodes[id].config.trust_data = k % 2 == 1;
-        }
-        start(rows[i].running);
-        net_run_ms(net, 4000);
-        assert_serves(rows[i].running, "old");
-        assert_int_equal(generation_is_in_use(net->nodes[1].node), rows[i].begins);
-        assert_int_equal(rev_of(1) - rev > 100000, rows[i].begins);
-        start(rows[i].absent);
-        assert_serves(rows[i].all, "again");
-        cluster_free();
-    }
 }
 
 static void a_voter_that_another_node_reaches_is_not_absent(void **state)
@@ -473,17 +275,6 @@ static void a_full_disk_only_delays_the_generation(void **state)
     net->notes_fail = false;
     assert_serves("123", "old");
     cluster_free();
-}
-
-static void restart_at_level(const char *nodes, uint32_t level)
-{
-    stop(nodes);
-    EACH(id, nodes)
-    {
-        net->nodes[id].config.level_max = level;
-    }
-    start(nodes);
-    net_run_ms(net, 3000);
 }
 
 static void releases_without_generations_are_judged_by_the_map(void **state)
@@ -951,7 +742,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_learner_with_the_newest_copy_passes_it_on),
         cmocka_unit_test(copies_that_would_mix_two_maps_do_not_start),
         cmocka_unit_test(a_member_with_later_data_is_named),
-        cmocka_unit_test(trust_begins_a_generation_only_if_it_is_needed),
         cmocka_unit_test(a_voter_that_another_node_reaches_is_not_absent),
         cmocka_unit_test(trust_needs_voters_of_every_group),
         cmocka_unit_test(a_crash_during_a_call_loses_neither_a_write_nor_the_jump),

@@ -4,7 +4,8 @@
  * puts any copies back, with or without --restored and --trusted. At any later time the
  * operator may restore them again, clone them, or rescue node 2, while the other nodes
  * keep running. The model follows every order of the nodes' decisions, each on any
- * subset of the reports, and of restarts and writes. There is one group.
+ * subset of the reports, and of restarts and writes. There is one group;
+ * test_generation_voters_model.c has groups with different voters.
  *
  * A history is the log up to one of the three moments, or the log after the one write
  * of a generation. Reverted machines that were started may have made such a write on an
@@ -199,7 +200,8 @@ static uint8_t found(struct model *m, struct world *w,
 /* Returns true if the node takes a step when it has the reports of `seen`. */
 static bool decide(struct model *m, struct world w, uint32_t self, uint32_t seen)
 {
-    struct generation_view view = {.own = &m->reports[self], .has_waited = true};
+    struct generation_view view = {
+        .own = &m->reports[self], .has_waited = true, .is_stalled = true};
     struct model_node *n = &w.nodes[self];
     struct generation_decision d;
 
@@ -232,7 +234,6 @@ static bool decide(struct model *m, struct world w, uint32_t self, uint32_t seen
             n->history = 0;
         }
         n->state = GENERATION_RUNNING;
-        n->is_suspected = n->is_suspected && !d.ends_suspicion;
         n->ticket = n->is_trusted = 0;
     }
     search_add(&m->search, &w);

@@ -1,0 +1,269 @@
+/* tests/server/cluster/test_generation_absent.c - whole clusters with a trusted copy
+ * and an absent voter.
+ * Tier: ci */
+#include "rpc/feature_level.h"
+#include "server/cluster/generation.h"
+#include "server/cluster/rollback_detect.h"
+#include "server/group/group.h"
+#include "tests/lib/generation_fixture.h"
+#include "tests/lib/node_admin_fixture.h"
+
+static void trust_begins_a_generation_only_if_it_is_needed(void **state)
+{
+    static const struct {
+        const char *all, *copied, *absent, *running;
+        bool begins;
+    } rows[] = {
+        {"123", "123", "", "123", false},   {"123", "1", "", "123", false},
+        {"123", "1", "3", "12", true},      {"12345", "3", "45", "123", true},
+        {"12345", "12", "5", "1234", true}, {"123", "", "3", "12", false},
+    };
+
+    (void)state;
+    for (size_t k = 0, i = 0; i < KV_ARRAY_COUNT(rows); i = ++k / 2) {
+        uint32_t count = (uint32_t)strlen(rows[i].all);
+        uint64_t rev;
+
+        net = cluster_new(count, count, count);
+        marks(true, "old");
+        snapshot(rows[i].copied);
+        rev = rev_of(1);
+        stop(rows[i].all);
+        restore(rows[i].copied, false);
+        trust(k % 2 == 0 ? rows[i].copied : "");
+        EACH(id, rows[i].all)
+        {
+            net->nodes[id].config.trust_data = k % 2 == 1;
+        }
+        start(rows[i].running);
+        net_run_ms(net, 4000);
+        assert_serves(rows[i].running, "old");
+        assert_int_equal(generation_is_in_use(net->nodes[1].node), rows[i].begins);
+        assert_int_equal(rev_of(1) - rev > 100000, rows[i].begins);
+        start(rows[i].absent);
+        assert_serves(rows[i].all, "again");
+        cluster_free();
+    }
+}
+
+static bool is_suspected(uint32_t id)
+{
+    return rollback_detect_is_suspected(net->nodes[id].node);
+}
+
+static void assert_no_generation(const char *nodes)
+{
+    EACH(id, nodes)
+    {
+        assert_false(generation_is_in_use(net->nodes[id].node));
+    }
+}
+
+static void trusted_copy_start(const char *copied)
+{
+    restore(copied, false);
+    trust(copied);
+    start(copied);
+}
+
+static void disk_replace(uint32_t id)
+{
+    net_wipe(net, id);
+    assert_int_equal(net_start(net, id), 0);
+    net_run_ms(net, 3000);
+    assert_done(net, RPC_CLUSTER_REPLACE, id, 0);
+}
+
+/* Nodes 1, 4 and 5 acknowledge a value. Node 5 is lost, and node 1 forgets it. */
+static void intact_majority_begin(void)
+{
+    net = cluster_new(5, 5, 5);
+    marks(true, "old");
+    snapshot("1");
+    stop("23");
+    net_run_ms(net, 5000);
+    marks(true, "new");
+    stop("145");
+    trusted_copy_start("1");
+    start("23");
+    net_run_ms(net, 2000);
+    start("4");
+    net_run_ms(net, 20000);
+    marks(false, "new");
+    marks(true, "newer");
+    assert_true(is_suspected(1));
+    assert_no_generation("1234");
+}
+
+static void a_copy_beside_an_intact_majority_votes_when_no_voter_is_absent(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 3; row++) {
+        intact_majority_begin();
+        if (row == 0) {
+            start("5");
+        } else if (row == 1) {
+            disk_replace(5);
+        } else {
+            assert_done(net, RPC_CLUSTER_SET_REPLICAS, 0, 3);
+            assert_done(net, RPC_CLUSTER_REMOVE, 5, 0);
+        }
+        net_run_ms(net, 30000);
+        assert_serves(row < 2 ? "12345" : "1234", "newer");
+        /* Each quorum now needs node 1 or tolerates the loss. */
+        stop(row < 2 ? "23" : "2");
+        net_run_ms(net, 15000);
+        marks(true, "voted");
+        assert_no_generation("14");
+        cluster_free();
+    }
+}
+
+static void the_later_loss_of_the_intact_majority_begins_a_generation(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 2; row++) {
+        uint64_t rev;
+
+        intact_majority_begin();
+        rev = rev_of(1);
+        net_run_ms(net, 60000); /* The groups become idle. */
+        stop("4");
+        if (row == 1) {
+            trust("1");
+            start("1");
+        }
+        net_run_ms(net, 15000);
+        assert_true(generation_is_in_use(net->nodes[1].node));
+        assert_serves("123", "newer");
+        assert_true(rev_of(1) - rev > 100000);
+        cluster_free();
+    }
+}
+
+static void a_restart_of_an_intact_node_begins_no_generation(void **state)
+{
+    (void)state;
+    intact_majority_begin();
+    for (uint64_t down_ms = 2000; down_ms <= 8000; down_ms += 6000) {
+        stop("4");
+        net_run_ms(net, down_ms);
+        start("4");
+        net_run_ms(net, 20000);
+        marks(false, "newer");
+        assert_no_generation("1234");
+    }
+    cluster_free();
+}
+
+/* Most members are intact, but only one of the group's voters is. */
+static void one_group_without_an_intact_majority_begins_a_generation(void **state)
+{
+    char voters[3][2] = {""}, present[6] = "";
+    uint32_t count = 0;
+    uint64_t rev;
+
+    (void)state;
+    cluster_begin(5, 5);
+    for (uint32_t id = 5; id >= 1; id--) {
+        if (node_group(net->nodes[id].node, 1) != NULL) {
+            voters[count++][0] = (char)('0' + id);
+        }
+        if (voters[0][0] != (char)('0' + id)) {
+            present[strlen(present)] = (char)('0' + id);
+        }
+    }
+    snapshot(voters[1]);
+    marks(true, "new");
+    net_run_ms(net, 1000);
+    rev = group_rev(node_group(net->nodes[voters[2][0] - '0'].node, 1));
+    stop(voters[0]);
+    trusted_copy_start(voters[1]);
+    net_run_ms(net, 5000);
+    assert_serves(present, "new");
+    assert_true(group_rev(node_group(net->nodes[voters[2][0] - '0'].node, 1)) - rev >
+                100000);
+    start(voters[0]);
+    assert_serves("12345", "again");
+    cluster_free();
+}
+
+/* The copy predates the replacement or not, and the new disk is up or not. */
+static void a_lost_disk_that_still_votes_is_absent(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 4; row++) {
+        cluster_begin(3, 3);
+        snapshot("1");
+        stop("3");
+        net_run_ms(net, 3000);
+        disk_replace(3);
+        stop("3");
+        marks(true, "new");
+        snapshot((row & 1) != 0 ? "1" : "");
+        trusted_copy_start("1");
+        start((row & 2) != 0 ? "3" : "");
+        net_run_ms(net, 20000);
+        assert_true(generation_is_in_use(net->nodes[1].node));
+        marks(false, "new");
+        start((row & 2) != 0 ? "" : "3");
+        settle(net);
+        assert_serves("123", "new");
+        stop("2");
+        assert_serves("13", "again");
+        cluster_free();
+    }
+}
+
+/* Only node 1 is upgraded. It is a trusted copy, and node 3 is lost. */
+static void mixed_cluster_begin(uint32_t level)
+{
+    net = cluster_new(3, 3, 3);
+    stop("123");
+    EACH(id, "123")
+    {
+        net_wipe(net, id);
+    }
+    restart_at_level("123", level);
+    restart_at_level("1", LEVEL_AGE);
+    snapshot("1");
+    marks(true, "new");
+    stop("3");
+    trusted_copy_start("1");
+}
+
+static void nodes_of_older_releases_take_part_or_are_named(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 2; row++) {
+        mixed_cluster_begin(row == 0 ? LEVEL_COALESCE : LEVEL_PROGRESS - 1);
+        if (row == 1) {
+            assert_waits(1, "upgrade node 2");
+            restart_at_level("2", LEVEL_AGE);
+        }
+        net_run_ms(net, 15000);
+        assert_true(generation_is_in_use(net->nodes[2].node));
+        marks(false, "new");
+        marks(true, "again");
+        cluster_free();
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(trust_begins_a_generation_only_if_it_is_needed),
+        cmocka_unit_test(
+            a_copy_beside_an_intact_majority_votes_when_no_voter_is_absent),
+        cmocka_unit_test(the_later_loss_of_the_intact_majority_begins_a_generation),
+        cmocka_unit_test(a_restart_of_an_intact_node_begins_no_generation),
+        cmocka_unit_test(one_group_without_an_intact_majority_begins_a_generation),
+        cmocka_unit_test(a_lost_disk_that_still_votes_is_absent),
+        cmocka_unit_test(nodes_of_older_releases_take_part_or_are_named),
+    };
+
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    return cmocka_run_group_tests_name("server/generation_absent", tests, NULL, NULL);
+}
