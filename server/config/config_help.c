@@ -63,8 +63,8 @@ static const struct {
      "copy or snapshot, so that revisions and fencing tokens are not reused, and exit"},
     {"trusted", "",
      "let a stopped node with a copied or restored data directory continue without "
-     "absent nodes, and exit; that gives up the writes that only they have, and "
-     "revisions jump"},
+     "absent nodes, and exit; that can give up writes and make revisions jump, so "
+     "read the advice of kvctl check first"},
     {"clone", "NAME",
      "make the copied data directory of a stopped node part of a separate cluster, "
      "and exit; use the same new NAME on all nodes of the copy"},
