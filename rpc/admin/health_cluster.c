@@ -11,7 +11,7 @@ enum {
     START_MS = 1000, /* By this uptime a node has tried to reach all peers. */
 };
 
-/* For a copy that is not held. It has no reports of the running nodes for a dry run. */
+/* Only a held node has the reports for a dry run, so these texts promise nothing. */
 static const char trust_advice[] =
     "start all other nodes. If a disk is lost, stop this node, run kvd --trusted on "
     "it, and start it. The writes that only absent nodes have are given up. For the "
@@ -19,6 +19,10 @@ static const char trust_advice[] =
 static const char abstain_advice[] =
     "start all other nodes. The intact ones serve, and this node does not vote until "
     "the absent node returns or is replaced with kvctl node replace";
+static const char conflict_advice[] =
+    "stop all nodes, and save their directories, which may have the only copy of some "
+    "writes. Then run kvd --restored on each node, and start them. Which writes stay "
+    "is not determined";
 static const char see_waiting[] = "follow the advice for the waiting nodes";
 static const char see_newest_copy[] = "follow the advice for the newest restored copy";
 
@@ -376,14 +380,12 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         }
     }
     if (conflicts.count > 0) {
-        health_add(
-            j, (struct topic){HEALTH_BAD, "conflict", n->id},
-            "stop all nodes, and save their directories, which may have the only copy "
-            "of some writes. Then run kvd --restored on each node, and start them",
-            "node %" PRIu64
-            " has a log that conflicts with other replicas in %s, as after an "
-            "undeclared rollback",
-            n->id, health_groups(j, &conflicts));
+        health_add(j, (struct topic){HEALTH_BAD, "conflict", n->id},
+                   j->has_waiting ? see_waiting : conflict_advice,
+                   "node %" PRIu64
+                   " has a log that conflicts with other replicas in %s, as after an "
+                   "undeclared rollback",
+                   n->id, health_groups(j, &conflicts));
     }
     if (damaged.count > 0) {
         health_add(

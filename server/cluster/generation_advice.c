@@ -109,6 +109,10 @@ static bool rescue_say(struct text t, const char *before,
             say(t, "%s", before);
             say_nodes(t, "rescue the cluster from ", &o->later, "", "");
             say(t, ": kvctl help rescue");
+            if (o->later_lack_group) {
+                say(t, ". That empties the groups that %s",
+                    o->later.count == 1 ? "it lacks" : "they lack");
+            }
             return true;
         }
     }

@@ -599,6 +599,23 @@ static bool has_later_data(const struct generation_evidence *e,
     return false;
 }
 
+static bool lack_group(const struct generation_evidence *e,
+                       const struct generation_nodes *nodes)
+{
+    for (uint32_t id = 0; id < e->view.own->logs_count; id++) {
+        bool is_lacking = (e->view.own->logs[id].flags & GENERATION_LOG_MAPPED) != 0;
+
+        for (uint32_t i = 0; is_lacking && i < e->view.count; i++) {
+            is_lacking = !has_log(e->view.others[i], id) ||
+                         !generation_nodes_have(nodes, e->view.others[i]->node);
+        }
+        if (is_lacking) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void generation_dry_run(const struct generation_evidence *evidence,
                         enum generation_command command, struct generation_outcome *out)
 {
@@ -622,6 +639,7 @@ void generation_dry_run(const struct generation_evidence *evidence,
             nodes_add(&out->absent, own->members[i].node);
         }
     }
+    out->later_lack_group = lack_group(evidence, &out->later);
     if (command != GENERATION_COMMAND_NONE) {
         fates_add(evidence, command, out);
     }

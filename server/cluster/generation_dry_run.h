@@ -40,6 +40,7 @@ struct generation_outcome {
     /* Running nodes, and nodes without a say, that have committed entries which the
      * held members lack. */
     struct generation_nodes later;
+    bool later_lack_group; /* None of `later` has a replica of some group. */
     struct generation_nodes commanded;
     /* After the command, each node is in at most one of these: */
     struct generation_nodes staying;  /* The chosen logs have all its entries. */

@@ -421,6 +421,19 @@ static void ids_columns_and_buckets_have_a_greatest_number(void **state)
         KV_EPROTO);
 }
 
+static void the_reason_to_wait_may_be_longer_than_other_texts(void **state)
+{
+    char text[DIAG_WAITING_MAX + 2] = {0};
+    struct diag_node node = {.id = 1, .diag.waiting = text};
+
+    (void)state;
+    memset(text, 'x', DIAG_WAITING_MAX + 1);
+    buf_reset(&bytes);
+    diag_encode(&bytes, &(struct diag_report){.nodes = &node, .nodes_count = 1});
+    assert_int_equal(decoded(), 0);
+    assert_string_equal(got.nodes[0].diag.waiting, text + 1);
+}
+
 static void texts_are_cut_and_made_printable(void **state)
 {
     char text[DIAG_TEXT_MAX + 2] = {0};
@@ -525,6 +538,7 @@ static const struct CMUnitTest tests[] = {
     CASE(lists_have_a_greatest_length_and_some_ascend),
     CASE(of_the_lists_of_a_node_only_replicas_ascend),
     CASE(ids_columns_and_buckets_have_a_greatest_number),
+    CASE(the_reason_to_wait_may_be_longer_than_other_texts),
     CASE(texts_are_cut_and_made_printable),
     CASE(finds_each_item_of_a_list_and_no_other),
     CASE(a_quantile_lies_between_the_bounds_of_its_bucket),

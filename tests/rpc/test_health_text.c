@@ -339,6 +339,10 @@ static void lists_unhealthy_replicas_by_node(void **state)
     assert_non_null(strstr(found("doubtful"), "does not vote until"));
     world_kill(2, 60000);
     assert_non_null(strstr(found("doubtful"), "run kvd --trusted"));
+    world_replica(1, 1)->has_conflict = world_replica(1, 1)->is_damaged = true;
+    assert_non_null(strstr(found("conflict"), "run kvd --restored"));
+    world_diag(3)->waiting = "its dry run; may keep more";
+    assert_non_null(strstr(found("conflict"), "-> follow the advice for the waiting"));
     world_make(5, 5, 5);
     for (uint32_t id = 1; id <= 5; id++) {
         world_replica(id, 1)->voters.count = 4; /* Not node 1. */

@@ -240,6 +240,17 @@ static void the_rescue_comes_first_for_an_outvoted_node(void **state)
                 "and 2 stay");
 }
 
+static void a_rescue_that_loses_a_group_says_so(void **state)
+{
+    (void)state;
+    groups_count = 2;
+    MEET(COPY(RESTORED, 3, .history = 1), COPY(RESTORED, 3, .history = 1),
+         COPY(RUNNING, 9));
+    assert_null(strstr(advice(), "empties"));
+    reports[2].logs[1] = (struct generation_log){0};
+    assert_says("kvctl help rescue. That empties the groups that it lacks. Otherwise");
+}
+
 static void trust_gives_up_the_absent_node(void **state)
 {
     (void)state;
@@ -324,6 +335,7 @@ int main(void)
         T(later_data_that_continues_the_copies_stays),
         T(nothing_is_promised_for_compacted_entries),
         T(the_rescue_comes_first_for_an_outvoted_node),
+        T(a_rescue_that_loses_a_group_says_so),
         T(trust_gives_up_the_absent_node),
         T(trust_gives_up_a_conflicting_copy),
         T(a_disk_that_the_map_lacks_is_named),
