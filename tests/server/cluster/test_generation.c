@@ -133,6 +133,7 @@ static void a_member_with_later_data_is_named(void **state)
     restore("12", true);
     start("12");
     assert_waits(1, "node 3 runs with later data; stop node 3, run kvd --restored");
+    assert_waits(2, "3 stay");
     restore("3", true);
     start("3");
     assert_serves("123", "old");
@@ -209,6 +210,25 @@ static void a_crash_during_a_call_loses_neither_a_write_nor_the_jump(void **stat
         assert_true(rev_of(2) - rev > 100000);
         cluster_free();
     }
+}
+
+static void a_disk_that_the_copies_do_not_know_is_named(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("12");
+    stop("3");
+    net_wipe(net, 3);
+    start("3");
+    net_run_ms(net, 5000);
+    assert_done(net, RPC_CLUSTER_REPLACE, 3, 0);
+    settle(net);
+    marks(true, "new");
+    restore("12", false);
+    start("12");
+    assert_waits(1, "node 3 runs with later data; rescue the cluster from node 3");
+    assert_waits(2, "The writes that only node 3 has are given up");
+    cluster_free();
 }
 
 static void an_empty_member_learns_why_it_waits(void **state)
@@ -749,6 +769,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_compacted_log_of_another_history_is_not_chosen),
         cmocka_unit_test(three_conflicting_copies_become_one),
         cmocka_unit_test(a_conflict_in_later_entries_still_halts),
+        cmocka_unit_test(a_disk_that_the_copies_do_not_know_is_named),
         cmocka_unit_test(an_empty_member_learns_why_it_waits),
         cmocka_unit_test(one_restored_node_catches_up),
         cmocka_unit_test(a_crash_at_any_time_leaves_one_generation),
