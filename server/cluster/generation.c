@@ -23,7 +23,7 @@ enum {
     GENERATION_WAIT_MS = 5000,    /* generation_view.has_waited; the first log line. */
     GENERATION_REPORT_MS = 10000, /* How long a report outlives its link. */
     GENERATION_LOG_MS = 10000,
-    GENERATION_ADVICE_MS = 1000, /* Between dry runs for the same wait. */
+    GENERATION_ADVICE_MS = 1000, /* At least, between dry runs for the same wait. */
     GENERATION_RETRY_MS = 1000,  /* After a full disk. */
 };
 
@@ -37,8 +37,12 @@ struct generations {
     } heard[KV_NODES_MAX];
     uint32_t heard_count;
     uint64_t poll_ms, log_ms;
-    uint64_t advice_ms; /* Until then `waiting_for` stands for `advised`. */
-    struct generation_decision advised;
+    struct generation_advised { /* The wait that node.waiting_for describes. */
+        uint64_t until_ms;
+        enum generation_step step;
+        uint32_t node;
+        bool has_waited;
+    } advised;
     uint64_t waited_ms;  /* When generation_view.has_waited becomes true. */
     uint64_t stalled_ms; /* The same for `is_stalled`; 0 while there are leaders. */
     bool has_news;       /* A report has changed since the logs were compared. */
@@ -442,12 +446,14 @@ static void waiting_describe(struct node *n, struct generation_decision d,
         {.own = &s->own, .has_waited = has_waited}, generation_store_match, n->store};
     struct generation_view *view = &evidence.view;
 
-    if (n->now_ms < s->advice_ms && d.step == s->advised.step &&
-        d.node == s->advised.node) {
+    if (n->now_ms < s->advised.until_ms && d.step == s->advised.step &&
+        d.node == s->advised.node && has_waited == s->advised.has_waited) {
         return;
     }
-    s->advised = (struct generation_decision){.step = d.step, .node = d.node};
-    s->advice_ms = n->now_ms + GENERATION_ADVICE_MS;
+    /* A dry run takes longer with each node and each group. */
+    s->advised = (struct generation_advised){
+        n->now_ms + GENERATION_ADVICE_MS + s->heard_count * s->own.logs_count / 16,
+        d.step, d.node, has_waited};
     for (; view->count < s->heard_count; view->count++) {
         view->others[view->count] = s->heard[view->count].report;
     }
@@ -691,7 +697,7 @@ static void report_hear(struct node *n, struct generation_report *report, bool i
         (struct generation_heard){report, n->now_ms + GENERATION_REPORT_MS, has_say};
     s->has_news = true;
     if (!is_known) {
-        s->advice_ms = 0;
+        s->advised.until_ms = 0;
     }
     if (has_say && !is_known) { /* That node must have time to reach the others. */
         s->waited_ms = n->now_ms + GENERATION_WAIT_MS;

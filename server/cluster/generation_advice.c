@@ -76,6 +76,11 @@ static void condition_say(struct text t, const struct generation_report *own,
         say(t, "only other nodes reach node %u", d.node);
     } else if (d.step == GENERATION_DEFERRED) {
         say(t, "node %u has yet to start the restored cluster", d.node);
+    } else if (d.step == GENERATION_TOO_OLD) {
+        say(t, "node %u runs a release that cannot continue without an absent node",
+            d.node);
+    } else if (d.node == 0) {
+        say(t, "%s waits for a voter whose disk was replaced or removed", subject);
     } else if (is_blank) {
         say(t, "%s waits for node %u, whose disk is empty", subject, d.node);
     } else if (d.report == NULL && !generation_nodes_have(&o->absent, d.node)) {

@@ -241,11 +241,14 @@ static void node_hold(struct run_node *node, enum generation_state state)
     }
     r->details_count = r->logs_count;
     for (uint32_t id = 0; id < r->logs_count; id++) {
+        uint64_t voters = r->details[id].voters;
+
+        voters |= id < r->configs_count ? r->configs[id].voters_old : 0;
         if (has_log(r, id) ||
             (id < own->logs_count && (own->logs[id].flags & GENERATION_LOG_MAPPED))) {
             r->logs[id].flags |= GENERATION_LOG_MAPPED;
         }
-        if (self < r->members_count && (r->details[id].voters >> self & 1) != 0) {
+        if (self < r->members_count && (voters >> self & 1) != 0) {
             r->logs[id].flags |= GENERATION_LOG_VOTES;
         }
     }
@@ -526,7 +529,8 @@ static bool generation_predict(struct run *run, enum generation_command command,
 
     nodes_run(run, command);
     if (run->founder == NULL) {
-        out->only_follows = own->report.state == GENERATION_RUNNING;
+        out->only_follows = own->report.state == GENERATION_RUNNING &&
+                            !generation_is_needed(&run->evidence->view);
         return false;
     }
     run->chosen = own->report.generation;

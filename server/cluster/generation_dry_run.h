@@ -46,7 +46,7 @@ struct generation_outcome {
     struct generation_nodes staying;  /* The chosen logs have all its entries. */
     struct generation_nodes given_up; /* What only it has is lost. */
     struct generation_nodes undetermined;
-    bool only_follows; /* No generation begins, and this node joins the running ones. */
+    bool only_follows; /* This node joins an intact quorum, without a generation. */
 };
 
 /* Updates GENERATION_LOG_COMPARED, _UNPROVED and _DIFFERS in the node's own logs, for

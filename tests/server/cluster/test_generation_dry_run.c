@@ -283,6 +283,30 @@ static void a_disk_that_the_map_lacks_is_named(void **state)
     assert_says("only node 3 has are given up. The writes of nodes 1 and 2 stay");
 }
 
+static void beside_an_intact_quorum_no_command_is_advised(void **state)
+{
+    (void)state;
+    MEET(COPY(RESTORED, 3), COPY(RUNNING, 9), COPY(RUNNING, 9),
+         COPY(RUNNING, 9, .is_absent = true));
+    for (uint32_t i = 0; i < 3; i++) {
+        reports[i].details[0].voters = 7;
+    }
+    assert_says("does not vote until the absent node returns or is replaced");
+    assert_null(strstr(advice(), "kvd --"));
+}
+
+static void a_voter_that_the_map_lacks_has_no_id(void **state)
+{
+    (void)state;
+    MEET(COPY(COPIED, 3), COPY(COPIED, 3));
+    for (uint32_t i = 0; i < 2; i++) {
+        reports[i].is_trusted = reports[i].configs_count = 1;
+        reports[i].configs[0].voters_count = 5;
+    }
+    assert_says("waits for a voter whose disk was replaced or removed");
+    assert_says("kvctl help rescue");
+}
+
 static void an_older_release_gets_no_promise(void **state)
 {
     (void)state;
@@ -321,6 +345,7 @@ static void the_largest_cluster_fits_into_the_text(void **state)
 static int set_up(void **state)
 {
     (void)state;
+    memset(reports, 0, sizeof reports);
     groups_count = first_id = 1;
     fork_term = 2;
     return 0;
@@ -339,6 +364,8 @@ int main(void)
         T(trust_gives_up_the_absent_node),
         T(trust_gives_up_a_conflicting_copy),
         T(a_disk_that_the_map_lacks_is_named),
+        T(beside_an_intact_quorum_no_command_is_advised),
+        T(a_voter_that_the_map_lacks_has_no_id),
         T(an_older_release_gets_no_promise),
         T(a_node_that_only_others_hear_prevents_a_promise),
         T(the_largest_cluster_fits_into_the_text),
