@@ -127,6 +127,11 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
         raft_snapshot_state_lost(r, p, m->conflict.index);
         return 0;
     }
+    /* Heartbeats overtake entries, and each such answer would repeat a whole batch. */
+    if (promises_nothing(m) && p->state != RAFT_PROGRESS_SNAPSHOT &&
+        r->o.links.room != NULL && r->o.links.room(r->o.links.ctx, p->id) == 0) {
+        return 0;
+    }
     switch (p->state) {
     case RAFT_PROGRESS_PROBE:
         if (p->probe_sent && waited) { /* The probe may be lost. */

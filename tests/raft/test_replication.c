@@ -219,6 +219,29 @@ static void a_full_link_allows_one_message_in_flight(void **state)
     raft_cluster_free(c);
 }
 
+static void a_silent_peer_gets_no_second_probe_on_a_full_link(void **state)
+{
+    struct raft_cluster *c = stopped_cluster_of(3);
+    struct raft_msg silent = {.type = RAFT_MSG_HEARTBEAT_REPLY, .from = 2, .to = 1};
+    uint64_t room = 0;
+
+    (void)state;
+    c->nodes[1].options.links = (struct raft_links){&room, room_get};
+    for (raft_id id = 1; id <= 3; id++) {
+        raft_cluster_start(c, id);
+    }
+    elect(c, 1);
+    assert_int_equal(raft_cluster_propose_bytes(c, 1, 100), 0);
+    drop_all(c);
+    silent.term = status_of(c, 1).term;
+    assert_int_equal(send_msg(c, &silent), 0);
+    assert_null(queued(c, 1, RAFT_MSG_APPEND));
+    room = 1;
+    assert_int_equal(send_msg(c, &silent), 0);
+    assert_int_equal(queued(c, 1, RAFT_MSG_APPEND)->entries_count, 1);
+    raft_cluster_free(c);
+}
+
 /* Followers learn the commit index without waiting for a heartbeat. */
 static void commit_is_told_at_once(void **state)
 {
@@ -325,6 +348,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_late_beat_is_not_made_up_for),
         cmocka_unit_test(batches_are_bounded),
         cmocka_unit_test(a_full_link_allows_one_message_in_flight),
+        cmocka_unit_test(a_silent_peer_gets_no_second_probe_on_a_full_link),
         cmocka_unit_test(commit_is_told_at_once),
         cmocka_unit_test(goes_on_when_the_messages_do_not_fit),
         cmocka_unit_test(alone_commits_what_is_durable),
