@@ -48,6 +48,12 @@ enum {
 };
 
 /* What kvctl notes the time of. */
+/* As map.closed: the cluster was bootstrapped closed, and any restore may begin. No
+ * backup has this id, because theirs are odd. */
+enum {
+    MAP_AWAITS_RESTORE = 4
+};
+
 enum map_note {
     MAP_NOTE_BACKUP, /* The moment of the newest backup that is known to be whole. */
     MAP_NOTE_DRILL,

@@ -21,6 +21,7 @@
 #include "server/cluster/rescue_report.h"
 #include "server/admin/service.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/standalone.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/node.h"
@@ -522,6 +523,26 @@ static int kvd_declare(struct kvd *k, enum config_action action)
     return 0;
 }
 
+/* --standalone. 0 or an exit status. */
+static int kvd_standalone(struct kvd *k)
+{
+    int rc = kvd_store_open_old(k);
+
+    if (rc != 0) {
+        return rc;
+    }
+    rc = standalone_confirm(k->store);
+    if (rc != 0) {
+        fprintf(stderr, "kvd: %s: %s\n", k->config.data_dir, kv_err_text(rc));
+        return UV_ENV_EXIT_DATA;
+    }
+    fprintf(stderr,
+            "kvd: %s is confirmed as a separate cluster; keep the other cluster's "
+            "clients away from its address\n",
+            k->config.data_dir);
+    return 0;
+}
+
 /* Reads the certificates. 0 or an exit status. */
 static int kvd_tls_open(struct kvd *k)
 {
@@ -744,6 +765,8 @@ static int kvd_do(struct kvd *k, enum config_action action)
     case CONFIG_TRUSTED:
     case CONFIG_CLONE:
         return kvd_declare(k, action);
+    case CONFIG_STANDALONE:
+        return kvd_standalone(k);
     default:
         status = kvd_open(k);
         return status != 0 ? status : kvd_run(k);

@@ -15,6 +15,7 @@
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/standalone.h"
 #include "server/admin/admin.h"
 #include "server/admin/diagnostics_collect.h"
 #include "server/admin/ignored.h"
@@ -299,6 +300,11 @@ int node_new(const struct node_config *c, struct env *env, struct store *store,
         recovery_point_load(n);
         rc = generation_new(n, &n->generations);
         snprintf(error_text, error_bytes, "the node's generation cannot be read: %s",
+                 kv_err_text(rc));
+    }
+    if (rc == 0) {
+        rc = standalone_load(n);
+        snprintf(error_text, error_bytes, "the node's metadata cannot be read: %s",
                  kv_err_text(rc));
     }
     if (rc == 0) {

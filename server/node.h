@@ -59,6 +59,8 @@ struct node_config {
     /* The machine's host name and the host of --http; "" if unknown. */
     char local_names[2][KV_HOST_BYTES_MAX + 1];
     bool never_bootstraps;       /* --initial-cluster-state existing */
+    bool awaits_restore;         /* --initial-cluster-state restore */
+    uint32_t alone_wait_ms;      /* See cluster/standalone.h. */
     bool election_timeout_given; /* Otherwise it grows with the round-trip time. */
     bool groups_given;           /* --groups */
     uint32_t groups;             /* Data groups to form the cluster with; default 8. */
@@ -245,6 +247,7 @@ struct node {
     uint32_t nodes_end;                         /* Places below it; id 0: free. */
     bool advertises_listen; /* A node with --join; see cluster/nodes.h. */
     bool is_detached;       /* It does not dial stored addresses; the same. */
+    bool is_displaced;      /* It refuses clients; see cluster/standalone.h. */
     bool has_caught_up;     /* See condition.h. */
     bool was_sick;          /* Its disk was full or stuck at the last tick. */
     bool may_owe_jump;      /* See cluster/revision_jump.h. */

@@ -73,9 +73,9 @@ void node_hello(struct node *n, struct request *req)
         hello.cluster = bootstrap_cluster_for_clients(n);
         hello.time_ms = times_latest_ms(n);
         hello.clock_ms = n->env->ops->wall_ms(n->env); /* kvjepsen sees wrong ones. */
-        hello.level = n->map_known ? n->map.level : 0;
+        hello.level = n->map_known && !n->is_displaced ? n->map.level : 0;
         hello.user = principal_name(req->principal);
-        if (o->leaders && req->origin == REQ_FROM_CONN) {
+        if (o->leaders && req->origin == REQ_FROM_CONN && !n->is_displaced) {
             leader_cache_subscribe(n, req->conn);
         }
     }
@@ -106,6 +106,28 @@ void node_session(struct node *n, struct request *req)
     buf_close(&b);
 }
 
+/* Replies as a blank node does, with epoch 0, so that kvctl asks other endpoints. */
+static void status_of_displaced(struct node *n, struct request *req)
+{
+    const struct rpc_cluster cluster = {.level = n->map.level};
+    struct map *map = kv_mem_zalloc(sizeof *map);
+    struct rpc_at at = node_at(n);
+    struct buf b;
+
+    if (map == NULL) {
+        reply_error(req, KV_EBUSY, "out of memory for the reply");
+        return;
+    }
+    map_init(map, bootstrap_initial_id(&n->config));
+    map->vnodes = n->map.vnodes;
+    map->nodes[map->nodes_count++] = n->map.nodes[0];
+    buf_init(&b, KV_RESPONSE_BYTES_MAX);
+    rpc_reply_status(&b, 0, &at, map, &cluster, NULL, 0);
+    reply_encoded(req, &b);
+    buf_close(&b);
+    kv_mem_free(map);
+}
+
 void node_cluster_status(struct node *n, struct request *req)
 {
     struct rpc_at at = node_at(n);
@@ -118,6 +140,10 @@ void node_cluster_status(struct node *n, struct request *req)
     uint32_t count = 0, i;
     struct buf b;
 
+    if (n->is_displaced) {
+        status_of_displaced(n, req);
+        return;
+    }
     groups = arena_alloc(&req->arena, (n->map.groups_count + 1) * sizeof(*groups));
     if (groups == NULL) {
         reply_error(req, KV_EBUSY, "out of memory for the reply");

@@ -342,7 +342,8 @@ void node_request(struct node *n, struct request *req)
                     n->config.id);
         return;
     }
-    if (bootstrap_is_blank(n) && !handler_is(method, HANDLER_EARLY)) {
+    if ((bootstrap_is_blank(n) || n->is_displaced) &&
+        !handler_is(method, HANDLER_EARLY)) {
         reply_error(req, KV_ENOLEADER, "%s", n->waiting_for); /* Others may answer. */
         return;
     }

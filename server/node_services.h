@@ -53,6 +53,7 @@
     X(http,             NO,   YES,      NO)       \
     X(disk,             NO,   YES,      NO)       \
     X(bootstrap,        NO,   YES,      NO)       \
+    X(standalone,       NO,   YES,      YES)      \
     X(times,            NO,   YES,      NO)       \
     X(moves,            NO,   NO,       YES)      \
     X(revision_jump,    NO,   NO,       YES)      \

@@ -129,8 +129,9 @@ struct diag {
     uint64_t level, level_max; /* Feature levels: of its map, and highest supported. */
     uint64_t epoch;
     uint64_t uptime_ms;
-    const char *waiting; /* Why the node does not serve: "CONDITION; REMEDY". */
-    bool trusts_data;    /* --trust-data */
+    const char *waiting;   /* Why the node does not serve: "CONDITION; REMEDY". */
+    bool trusts_data;      /* --trust-data */
+    bool bootstraps_alone; /* With its flags and an empty data directory. */
     bool refuses_scripts;
     bool is_stopping;
     bool wants_to_lead; /* --lead */

@@ -516,7 +516,7 @@ static void of_work(struct checker *j)
     }
     if (j->r->is_restoring) {
         health_add(j, (struct topic){HEALTH_WARN, "restoring", 0},
-                   "if no restore is running, resume it: kvctl restore FILE",
+                   "if no restore is running, start or resume it: kvctl restore FILE",
                    "the cluster is closed until its restore completes");
     }
 }

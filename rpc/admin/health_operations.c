@@ -310,6 +310,14 @@ static void of_settings(struct checker *j, const struct diag_node *n)
         health_add(j, (struct topic){health_of_ignored(s), "setting-ignored", n->id},
                    s->command, "node %" PRIu64 ": %s", n->id, s->what);
     }
+    /* Only a note, because scripts that grow a cluster expect the check to pass. */
+    if (n->diag.bootstraps_alone && j->r->nodes_count > 1 && !j->is_unformed) {
+        health_add(j, (struct topic){HEALTH_NOTE, "bootstraps-alone", n->id},
+                   "restart it with --initial-cluster-state existing",
+                   "node %" PRIu64 " would bootstrap a second cluster if it lost its "
+                   "disk while the other nodes are down",
+                   n->id);
+    }
     for (uint32_t i = 0; i < n->diag.foreign.count; i++) {
         health_list_add(&foreign, n->diag.foreign.ids[i]);
     }

@@ -49,7 +49,7 @@ install-service: install ## install, and add the systemd units, the user kvd and
 uninstall: ## remove the installed files, except the configuration and the data
 	$(Q)[ ! -e '$(DESTDIR)$(PREFIX)/lib/kvd/restart' ] || rm -f '$(DESTDIR)/etc/needrestart/restart.d/kvd.service'
 	$(Q)rm -f $(foreach f,$(SHARED) $(SERVICE),$(call place,$(f)))
-	$(Q)rmdir $(foreach d,$(addprefix kvd/kubernetes/,base follow one-host tls) kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
+	$(Q)rmdir $(foreach d,$(addprefix kvd/kubernetes/,base follow one-host restore tls) kvd/kubernetes kvd,'$(DESTDIR)$(DATADIR)/$(d)') \
 	  '$(DESTDIR)$(PREFIX)/lib/kvd' 2> /dev/null || true
 	$(Q)rm -f '$(DESTDIR)$(BINDIR)/kvd' '$(DESTDIR)$(BINDIR)/kvctl' '$(DESTDIR)$(INCDIR)/kv.h' \
 	  '$(DESTDIR)$(LIBDIR)'/libkv.a '$(DESTDIR)$(LIBDIR)'/libkv.so* \

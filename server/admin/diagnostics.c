@@ -8,6 +8,7 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/hash_check.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/standalone.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/recovery_point.h"
 #include "server/reshard/reshard_status.h"
@@ -271,6 +272,7 @@ static void own_fill(struct builder *m, struct diag *f)
                        .uptime_ms = n->now_ms - n->start_ms,
                        .waiting = n->waiting_for,
                        .trusts_data = n->config.trust_data,
+                       .bootstraps_alone = standalone_would_bootstrap(&n->config),
                        .refuses_scripts = n->config.disable_scripts,
                        .is_stopping = n->phase == NODE_STOPPING,
                        .wants_to_lead = n->config.wants_to_lead,
@@ -485,9 +487,9 @@ int diag_own_report(struct node *n, bool with_map, struct arena *arena,
     bool with_contacts = with_map && !n->map_known;
     struct diag_node *own;
 
-    with_map = with_map && n->map_known;
+    with_map = with_map && n->map_known && !n->is_displaced;
     *out = (struct diag_report){.cluster = bootstrap_cluster_for_clients(n),
-                                .epoch = n->map.epoch,
+                                .epoch = n->is_displaced ? 0 : n->map.epoch,
                                 .level = n->map.level,
                                 .asked = n->config.id,
                                 .awaits_admission = bootstrap_is_blank(n),

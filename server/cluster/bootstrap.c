@@ -9,6 +9,7 @@
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/rollback_detect.h"
+#include "server/cluster/standalone.h"
 #include "server/peer/peers.h"
 #include "server/node_parts.h"
 
@@ -23,6 +24,9 @@ enum {
 static const char note_name[] = "replica";
 /* Exists if node.advertises_listen is true; its value is one byte, 1. */
 static const char listen_note_name[] = "listen";
+
+static const char standalone_remedy[] =
+    ". For a separate cluster, stop kvd and run: kvd --data-dir DIR --standalone";
 
 struct bootstrap {
     uint64_t cluster;             /* The stored id; before that, initial_id. */
@@ -150,6 +154,7 @@ int bootstrap_clone(struct store *s, const char *name, uint64_t ticket,
     id.cluster =
         kv_hash64_seed(name, strlen(name), kv_hash64(salt, sizeof salt - 1)) | 1;
     rc = rollback_detect_declare(s, ticket);
+    rc = rc != 0 ? rc : standalone_confirm(s);
     rc = rc != 0 ? rc : s->ops->identity_save(s, &id);
     if (rc == 0) {
         *out_id = id.cluster;
@@ -159,7 +164,7 @@ int bootstrap_clone(struct store *s, const char *name, uint64_t ticket,
 
 uint64_t bootstrap_cluster_for_clients(const struct node *n)
 {
-    return n->identity.cluster;
+    return n->is_displaced ? 0 : n->identity.cluster;
 }
 
 bool bootstrap_is_ours(const struct node *n, uint64_t cluster)
@@ -394,8 +399,9 @@ static bool joining_describe(struct node *n)
             text, size,
             "this data directory is empty, but the cluster knows node %u with a "
             "different one; mount its disk or, if it is lost, run: kvctl node replace "
-            "%u",
-            n->config.id, n->config.id);
+            "%u%s",
+            n->config.id, n->config.id,
+            standalone_would_bootstrap(&n->config) ? standalone_remedy : "");
     } else if (f->replaces) {
         snprintf(
             text, size,
@@ -448,7 +454,9 @@ static void waiting_describe(struct node *n)
             memcpy(missing + sizeof missing - sizeof "...", "...", sizeof "...");
         }
     }
-    if (missing[0] == '\0') {
+    if (standalone_is_listening(n)) {
+        trouble = "checking that no cluster expects this node";
+    } else if (missing[0] == '\0') {
         trouble = "storing the member list";
     } else if (trouble[0] == '\0') {
         trouble =
@@ -509,6 +517,7 @@ static void listen_note_write(struct node *n)
 void bootstrap_flush(struct node *n)
 {
     struct bootstrap *f = n->bootstrap;
+    bool is_claimed = standalone_flush(n);
 
     if (n->phase == NODE_RUNNING && n->config.join != 0 && !n->advertises_listen) {
         listen_note_write(n);
@@ -516,12 +525,16 @@ void bootstrap_flush(struct node *n)
     if (n->phase != NODE_FORMING) {
         return;
     }
+    if (is_claimed) {
+        f->is_taken = true;
+        bootstrap_replaces(n);
+    }
     if (f->wanted.node == 0) {
         f->wanted.node = n->config.id;
         f->wanted_dirty = true;
     }
     if (f->wanted.cluster == 0 && !f->joining && all_nodes_confirmed(n) &&
-        !f->is_taken) {
+        !f->is_taken && !standalone_is_listening(n)) {
         /* If any node is too old to derive a unique id, all keep the initial id. */
         f->wanted.cluster = f->reported_id != 0     ? f->reported_id
                             : peers_have_own_ids(n) ? cluster_id_derive(n, &f->wanted)
@@ -600,6 +613,7 @@ int bootstrap_start(struct node *n)
 {
     uint8_t note;
     size_t bytes;
+    int rc;
 
     if (n->identity.cluster == 0) {
         waiting_describe(n);
@@ -609,5 +623,9 @@ int bootstrap_start(struct node *n)
                            n->store->ops->note_load(n->store, listen_note_name, &note,
                                                     sizeof note, &bytes) == 0;
     n->phase = NODE_RUNNING;
-    return cluster_map_start(n);
+    rc = cluster_map_start(n);
+    if (rc == 0) {
+        (void)standalone_flush(n); /* A stored claim applies to the first request. */
+    }
+    return rc;
 }

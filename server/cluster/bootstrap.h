@@ -31,7 +31,8 @@ KV_MUST_CHECK int bootstrap_start(struct node *n);
 
 /* Returns the stored cluster id, or the initial id during bootstrap. */
 uint64_t bootstrap_cluster(const struct node *n);
-/* Returns the cluster id to report to clients, which is 0 during bootstrap. */
+/* Returns the cluster id to report to clients, which is 0 during bootstrap and while
+ * the node is displaced (standalone.h). */
 uint64_t bootstrap_cluster_for_clients(const struct node *n);
 /* Returns the initial id, by which nodes recognize each other during bootstrap: a hash
  * of the configured node ids, addresses, groups and replicas. It is not unique to a

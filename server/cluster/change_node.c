@@ -314,6 +314,28 @@ enum answer change_ask_replace(const struct asked *a)
 
 /* ---- cluster.add ---- */
 
+/* Appends to the note which members would bootstrap alone (standalone.h). */
+static void note_alone(const struct asked *a)
+{
+    char ids[CHANGE_NAMES_BYTES] = "", *note = a->out->note;
+    size_t used = strlen(note);
+
+    for (uint32_t i = 0; i < a->m->nodes_count; i++) {
+        size_t len = strlen(ids);
+
+        if (peers_bootstraps_alone(a->n, a->m->nodes[i].id)) {
+            (void)snprintf(ids + len, sizeof ids - len, "%s%u", len > 0 ? ", " : "",
+                           a->m->nodes[i].id);
+        }
+    }
+    if (ids[0] != '\0') {
+        (void)snprintf(note + used, sizeof a->out->note - used,
+                       ". Node %s would bootstrap a second cluster on an empty disk; "
+                       "give it --initial-cluster-state existing",
+                       ids);
+    }
+}
+
 /* Tells the operator what the replication factor will be once the added nodes run. */
 static void note_factor(const struct asked *a)
 {
@@ -342,6 +364,7 @@ static void note_factor(const struct asked *a)
                        copies == 2 ? "; writes then need both nodes, so add a third"
                                    : "");
     }
+    note_alone(a);
     a->out->told.note = kv_bytes_str(note);
 }
 

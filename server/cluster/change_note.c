@@ -49,6 +49,7 @@ enum answer change_ask_closed(const struct asked *a)
 {
     const struct rpc_request *q = &a->req->rpc;
     uint64_t closed = q->method == RPC_CLUSTER_CLOSE ? q->token : 0;
+    bool is_awaited = a->m->closed == MAP_AWAITS_RESTORE;
 
     if (!change_has_level(a, LEVEL_NOTES, "restoring a backup")) {
         return REFUSED;
@@ -56,7 +57,13 @@ enum answer change_ask_closed(const struct asked *a)
     if (q->token == 0) {
         return change_refuse(a, "the restore id must not be 0");
     }
-    if (a->m->closed != 0 && a->m->closed != q->token) {
+    if (is_awaited && closed == 0 && q->token != MAP_AWAITS_RESTORE) {
+        return change_refuse(a,
+                             "the cluster waits for a restore (id %016llx); run kvctl "
+                             "restore, or see: kvctl restore --abandon",
+                             (unsigned long long)a->m->closed);
+    }
+    if (a->m->closed != 0 && a->m->closed != q->token && !is_awaited) {
         return change_refuse(
             a,
             "a restore of another backup is in progress (id %016llx); repeat that "

@@ -268,6 +268,14 @@ void cluster_map_met(struct node *n, uint32_t node)
     }
 }
 
+bool cluster_map_is_current(const struct node *n)
+{
+    const struct group *meta = n->groups[NODE_META_GROUP];
+
+    return n->map_known && n->cluster_map->applied.len == 0 && meta != NULL &&
+           group_age_ms(meta) != RPC_AGE_UNKNOWN;
+}
+
 uint64_t cluster_map_epoch(const struct node *n)
 {
     return n->map_known && n->map.level >= LEVEL_MEMBERS ? n->map.epoch : 0;
@@ -343,7 +351,9 @@ bool cluster_map_flush(struct node *n)
         peers_map_changed(n);
         groups_tell(n);
     }
-    n->waiting_for[0] = '\0';
+    if (!n->is_displaced) {
+        n->waiting_for[0] = '\0';
+    }
     router_wake_all(n);
     return true;
 }
@@ -483,6 +493,11 @@ static int map_first(const struct node *n, struct buf *b)
     }
     map_of_config(n, n->map.cluster, m);
     m->epoch = 1;
+    /* Any initial node may lead `meta`, so the setting of one of them is enough. */
+    if (n->config.awaits_restore || peers_await_restore(n)) {
+        m->closed = MAP_AWAITS_RESTORE;
+        least = LEVEL_AGE; /* An older leader would refuse the restore. */
+    }
     rc = placement_make(m, n->config.groups, first_copies(n));
     change_level(m, KV_MAX(cluster_map_level_max(n), least), &n->identity);
     if (is_factor_automatic(n) && m->level >= LEVEL_AUTO_REPLICAS) {

@@ -37,6 +37,9 @@ void cluster_map_applied(struct node *n, struct kv_bytes encoded, uint64_t epoch
 void cluster_map_received(struct node *n, struct kv_bytes encoded);
 /* Returns the epoch to announce to peers: 0 without a map or at feature level 1. */
 uint64_t cluster_map_epoch(const struct node *n);
+/* Returns true once this node's replica of `meta` has caught up since the start, and
+ * the node has adopted its map. Until then the map may be that of an old checkpoint. */
+bool cluster_map_is_current(const struct node *n);
 /* Returns the epoch of the map in this node's note, which a restart or a rescue would
  * find; 0 if it is unknown. Every node stores the maps of a resharding job. */
 uint64_t cluster_map_stored_epoch(const struct node *n);

@@ -21,6 +21,7 @@ enum {
     OPTION_RESTORED,
     OPTION_TRUSTED,
     OPTION_CLONE,
+    OPTION_STANDALONE,
     OPTION_CHECK,
     OPTION_MAN,
     OPTION_MAN_FILE,
@@ -38,6 +39,7 @@ static const struct option others[OPTION_KEY - OPTION_CONFIG] = {
     {"restored", no_argument, NULL, OPTION_RESTORED},
     {"trusted", no_argument, NULL, OPTION_TRUSTED},
     {"clone", required_argument, NULL, OPTION_CLONE},
+    {"standalone", no_argument, NULL, OPTION_STANDALONE},
     {"check", no_argument, NULL, OPTION_CHECK},
     {"man", no_argument, NULL, OPTION_MAN},
     {"man-conf", no_argument, NULL, OPTION_MAN_FILE},
@@ -59,9 +61,10 @@ static void options_fill(struct option options[OPTIONS_COUNT])
 
 /* The options that work on a stopped node's data directory, by action. */
 static const char *const offline_usages[] = {
-    [CONFIG_BACK] = "--back-to-0.1",   [CONFIG_REPORT] = "--report",
-    [CONFIG_RESCUE] = "--rescue PLAN", [CONFIG_RESTORED] = "--restored",
-    [CONFIG_TRUSTED] = "--trusted",    [CONFIG_CLONE] = "--clone NAME",
+    [CONFIG_BACK] = "--back-to-0.1",      [CONFIG_REPORT] = "--report",
+    [CONFIG_RESCUE] = "--rescue PLAN",    [CONFIG_RESTORED] = "--restored",
+    [CONFIG_TRUSTED] = "--trusted",       [CONFIG_CLONE] = "--clone NAME",
+    [CONFIG_STANDALONE] = "--standalone",
 };
 
 /* Reads one of those options; `value` is its argument, or "". */
@@ -95,7 +98,7 @@ static int offline_read(int option, const char *value, struct config *c,
     return 0;
 }
 
-_Static_assert(OPTION_CLONE - OPTION_BACK == CONFIG_CLONE - CONFIG_BACK,
+_Static_assert(OPTION_STANDALONE - OPTION_BACK == CONFIG_STANDALONE - CONFIG_BACK,
                "options and actions have the same order");
 
 /* Sets a key. The last of several values wins, but for a list that would silently drop
@@ -145,7 +148,7 @@ static int flags_read(int argc, char **argv, bool first, struct config *c,
             *action = option == OPTION_MAN ? CONFIG_MAN : CONFIG_MAN_FILE;
         } else if (option == OPTION_CHECK) {
             c->is_check = true;
-        } else if (option >= OPTION_BACK && option <= OPTION_CLONE) {
+        } else if (option >= OPTION_BACK && option <= OPTION_STANDALONE) {
             rc = offline_read(option, optarg == NULL ? "" : optarg, c, action, error,
                               error_bytes);
         } else if (option == OPTION_CONFIG) {
@@ -371,14 +374,26 @@ static int advertise_settle(struct config *c, char *error, size_t error_bytes)
     return 0;
 }
 
+/* How long a node listens before it bootstraps alone. Members with higher ids repeat a
+ * refused dial within 375 ms. A dial to a machine that was down is not refused, and
+ * takes up to 600 ms more (server/peer/peers_parts.h). The rest is a margin. */
+enum {
+    ALONE_WAIT_LOOPBACK_MS = 500,
+    ALONE_WAIT_MS = 1200
+};
+
 static int cluster_state_settle(struct config *c, char *error, size_t error_bytes)
 {
     c->node.never_bootstraps = strcmp(c->cluster_state, "existing") == 0;
+    c->node.awaits_restore = strcmp(c->cluster_state, "restore") == 0;
+    c->node.alone_wait_ms =
+        config_host_is_loopback(c->peer.host) ? ALONE_WAIT_LOOPBACK_MS : ALONE_WAIT_MS;
     if (c->cluster_state[0] != '\0' && !c->node.never_bootstraps &&
-        strcmp(c->cluster_state, "new") != 0) {
-        return config_fail(error, error_bytes,
-                           "--initial-cluster-state %s: must be new or existing",
-                           c->cluster_state);
+        !c->node.awaits_restore && strcmp(c->cluster_state, "new") != 0) {
+        return config_fail(
+            error, error_bytes,
+            "--initial-cluster-state %s: must be new, existing or restore",
+            c->cluster_state);
     }
     return 0;
 }

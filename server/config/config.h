@@ -75,10 +75,11 @@ enum config_action {
     CONFIG_BACK, /* --back-to-0.1: rewrite the data directory, exit 0. */
     /* --report: print what it holds (server/cluster/rescue_report.h), exit 0. */
     CONFIG_REPORT,
-    CONFIG_RESCUE,   /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
-    CONFIG_RESTORED, /* --restored: declare a rollback. */
-    CONFIG_TRUSTED,  /* --trusted: do not wait for absent nodes. */
-    CONFIG_CLONE,    /* --clone NAME: as --restored, with a new cluster id. */
+    CONFIG_RESCUE,     /* --rescue FILE: carry out a plan (server/cluster/rescue.h). */
+    CONFIG_RESTORED,   /* --restored: declare a rollback. */
+    CONFIG_TRUSTED,    /* --trusted: do not wait for absent nodes. */
+    CONFIG_CLONE,      /* --clone NAME: as --restored, with a new cluster id. */
+    CONFIG_STANDALONE, /* --standalone: see server/cluster/standalone.h. */
 };
 
 /* Reads the command line, the file that it may name, fills in defaults, checks all.

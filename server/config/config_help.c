@@ -68,6 +68,9 @@ static const struct {
     {"clone", "NAME",
      "make the copied data directory of a stopped node part of a separate cluster, "
      "and exit; use the same new NAME on all nodes of the copy"},
+    {"standalone", "",
+     "confirm that a stopped single node is a separate cluster, although members of "
+     "another cluster dial it as one of their nodes, and exit"},
     {"man, --man-conf", "", "print the manual page kvd(8) or kvd.conf(5)"},
     {"help, --version", "", "print this help or the version"},
 };

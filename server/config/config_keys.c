@@ -29,9 +29,11 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
      "ID=HOST:CLIENTPORT:PEERPORT,...",
      "all nodes of a new cluster, including this one; must be the same on every node; "
      "default: a single-node cluster"},
-    {"initial-cluster-state", CONFIG_NAME, AT(cluster_state), 1, 63, "new|existing",
+    {"initial-cluster-state", CONFIG_NAME, AT(cluster_state), 1, 63,
+     "new|existing|restore",
      "with existing, a node with an empty data directory waits for kvctl node replace "
-     "instead of bootstrapping a cluster; set it after the first start; default new"},
+     "instead of bootstrapping a cluster; set it after the first start. With restore, "
+     "a new cluster refuses clients until kvctl restore has finished; default new"},
     {"join", CONFIG_TEXT, AT(join), 1, CONFIG_CLUSTER_BYTES - 1,
      "ID.SECRET@HOST:PEERPORT,...",
      "join a running cluster with the value that kvctl node add prints; replaces --id "

@@ -67,6 +67,11 @@ bool peers_have_own_ids(const struct node *n);
  * replication factor. Peers that have not connected since this node started do not
  * count. */
 bool peers_have_fixed_replicas(const struct node *n);
+/* Returns true if any peer has --initial-cluster-state restore. */
+bool peers_await_restore(const struct node *n);
+/* Returns standalone_would_bootstrap() of this node, or of a peer as it last reported
+ * it. Releases before 0.7.0 do not report it. */
+bool peers_bootstraps_alone(const struct node *n, uint32_t node);
 /* Closes all links soon, and ignores their frames from now on. */
 void peers_cut_all(struct node *n);
 /* Sends the report of a held node again, to the held nodes that have compared it. */

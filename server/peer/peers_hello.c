@@ -28,6 +28,7 @@
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/cluster/bootstrap.h"
+#include "server/cluster/standalone.h"
 #include "server/cluster/reconcile.h"
 #include "server/auth/auth.h"
 #include "server/group/group.h"
@@ -87,6 +88,8 @@ void hello_send(struct node *n, struct link *l, uint32_t to, uint16_t flags)
         head.flags |= l->told_claim;
         head.flags |= generation_is_in_use(n) ? PEERS_FLAG_GENERATION : 0;
         head.flags |= l->via != 0 ? PEERS_FLAG_INDIRECT : 0;
+        head.flags |= standalone_would_bootstrap(&n->config) ? PEERS_FLAG_ALONE : 0;
+        head.flags |= n->config.awaits_restore ? PEERS_FLAG_RESTORE : 0;
     }
     buf_init(&b, PEERS_HELLO_BYTES_MAX);
     mark = peer_frame_begin(&b, &head);
@@ -164,6 +167,25 @@ bool peers_have_fixed_replicas(const struct node *n)
         any = any || ps->peers[i].has_fixed_replicas;
     }
     return any;
+}
+
+bool peers_await_restore(const struct node *n)
+{
+    const struct peers *ps = n->peers;
+    bool any = false;
+
+    for (uint32_t i = 0; i < ps->count; i++) {
+        any = any || ps->peers[i].awaits_restore;
+    }
+    return any;
+}
+
+bool peers_bootstraps_alone(const struct node *n, uint32_t node)
+{
+    const struct peer *p = peers_find(n->peers, node);
+
+    return p != NULL ? p->bootstraps_alone
+                     : node == n->config.id && standalone_would_bootstrap(&n->config);
 }
 
 /* ---- maps ---- */
@@ -514,6 +536,11 @@ static enum peers_refusal hello_judge(struct node *n, const struct link *l,
         n->now_ms < p->link->heard_ms + PEERS_TWIN_MS_MAX) {
         return REFUSAL_TWIN;
     }
+    /* An older node could lead `meta`, and would bootstrap the cluster open. */
+    if (n->config.awaits_restore && n->identity.cluster == 0 &&
+        (h->flags & PEERS_FLAG_FORMED) == 0 && hello->level_max < LEVEL_AGE) {
+        return REFUSAL_LEVEL;
+    }
     verdict = bootstrap_met(n, h->from, h->incarnation);
     if (verdict == BOOTSTRAP_REPLACED) {
         return REFUSAL_INCARNATION;
@@ -574,6 +601,8 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
     p->blank = 0; /* Its disk is there, whatever asked in its place before. */
     p->was_met = true;
     p->has_fixed_replicas = (h->flags & PEERS_FLAG_AUTO_REPLICAS) == 0;
+    p->bootstraps_alone = (h->flags & PEERS_FLAG_ALONE) != 0;
+    p->awaits_restore = (h->flags & PEERS_FLAG_RESTORE) != 0;
     p->up_since_ms = n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
     p->failures = 0;
@@ -679,6 +708,9 @@ static void source_note(struct node *n, struct link *l, const struct peer_head *
         l->source[0] = '\0'; /* It is the address of the intermediate node. */
     }
     foreign_note(n, l, h);
+    if (!l->dialed && (h->flags & PEERS_FLAG_FORMED) != 0) {
+        standalone_dialed(n, h);
+    }
 }
 
 bool hello_take(struct node *n, struct link *l, const struct peer_frame *f)

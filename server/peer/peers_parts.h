@@ -60,6 +60,9 @@ enum {
     PEERS_FLAG_CERTAIN = 0x0400,
     PEERS_FLAG_GENERATION = 0x0800, /* generation_is_in_use(); as the two above. */
     PEERS_FLAG_INDIRECT = 0x1000,   /* It came through a tunnel; as the three above. */
+    /* Settings of the sender; never set with PEERS_FLAG_REFUSED either. */
+    PEERS_FLAG_ALONE = 0x2000,   /* standalone_would_bootstrap(). */
+    PEERS_FLAG_RESTORE = 0x4000, /* --initial-cluster-state restore */
     /* STATE: */
     PEERS_FLAG_PREV = 0x0001,   /* A watch there wants values before. */
     PEERS_FLAG_TLS = 0x0002,    /* The sender runs with --tls, */
@@ -188,6 +191,8 @@ struct peer {
     bool is_confirmed;       /* It has stored our incarnation. */
     bool has_own_id;         /* PEERS_FLAG_OWN_ID */
     bool has_fixed_replicas; /* Its last HELLO lacked PEERS_FLAG_AUTO_REPLICAS. */
+    bool bootstraps_alone;   /* PEERS_FLAG_ALONE */
+    bool awaits_restore;     /* PEERS_FLAG_RESTORE */
     uint64_t nonce;          /* Of its process, as last seen; 0 never. */
     uint64_t incarnation;
     struct peer_hello hello;

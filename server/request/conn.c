@@ -214,6 +214,16 @@ void conn_finish(struct node *n, uint64_t conn, bool is_slow)
     conn_out(c->conns, c)->error = is_slow ? KV_EBUSY : c->out.error;
 }
 
+void conns_finish_all(struct node *n)
+{
+    uint32_t cursor = 0;
+    const struct conn *c;
+
+    while ((c = idmap_next(&n->conns->table, &cursor)) != NULL) {
+        conn_finish(n, c->id, false);
+    }
+}
+
 void conn_reauthorize(struct node *n, uint64_t conn)
 {
     const struct conn *c = conn == 0 ? NULL : idmap_find(&n->conns->table, conn);

@@ -186,6 +186,8 @@ size_t conn_resp_unread(const struct node *n, uint64_t conn, bool *out_is_tight)
 void conn_resp_go_on(struct node *n, uint64_t conn);
 /* Closes it at the turn's end: behind its answers, or as a slow reader without them. */
 void conn_finish(struct node *n, uint64_t conn, bool is_slow);
+/* Closes all connections of the client port at the turn's end, of any protocol. */
+void conns_finish_all(struct node *n);
 
 /* ---- authentication (server/auth/) ---- */
 

@@ -195,6 +195,11 @@ bool router_refuses_closed(struct node *n, struct request *req)
     }
     if (req->may_be_held) {
         answer_may_be_held(req);
+    } else if (req->rpc.options.restore == 0 && n->map.closed == MAP_AWAITS_RESTORE) {
+        reply_error(req, KV_ENOLEADER,
+                    "the cluster is being restored and accepts requests when the "
+                    "restore completes (id %016llx); start it with: kvctl restore FILE",
+                    (unsigned long long)n->map.closed);
     } else if (req->rpc.options.restore == 0) {
         reply_error(
             req, KV_ENOLEADER,

@@ -7,7 +7,7 @@
 # the volumes. ../system/kubernetes.sh tests the manifests against an API server.
 . "$(dirname "$0")/lib.sh"
 
-tests=$((${KV_TEST_LONG:-0} ? 29 : 15))
+tests=$((${KV_TEST_LONG:-0} ? 30 : 15))
 if [ "${KV_TEST_MOUNTNS:-}" != entered ]; then
   plan $tests
   if ! { unshare -mn true && command -v ip && "$python" -c 'import yaml'; } > /dev/null 2>&1; then
@@ -214,8 +214,10 @@ if [ "${KV_TEST_LONG:-0}" = 1 ]; then
   ok "it verifies the backup of a lost cluster" manual 'backup verify'
   must follow_stop TERM
   rm -r "$home"/data-kvd-? "$home"/kvd-join/*
-  start 0 1 2
+  COMPONENTS=$(sed -n '/^### Rebuild/,/^## /s/^components: //p' docs/kubernetes.md | tr -d '[],') start 0 1 2
   must within 30 each ready 0 1 2
+  is_closed() { kvctl "${as_writer[@]}" --timeout 1s put early x 2>&1 | grep 'being restored'; }
+  ok "its new pods are ready, but refuse clients" within 30 is_closed
   ok "it restores that backup into a new cluster" manual 'mv -T'
   is "which has the keys and the user of kvd-login" ann kvctl get later
   follow_start

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
 . "$e2e/follow_lib.sh"
-plan 35
+plan 36
 
 site=$work/site
 mkdir -p "$site/offsite"
@@ -67,7 +67,8 @@ sums=$(cksum "$copied"/*.jsonl)
 follow_end latest
 must cluster wipe
 says "the backup is verified without a cluster" 0 "*verified: 3 keys*" finish_run "${told[3]}"
-must up 1
+KVD_ARGS+=" --$(grep -x 'initial-cluster-state = .*' docs/backup.md | tr -d ' ')" must up 1
+says "the new cluster refuses clients" 4 "*being restored*" ctl --timeout 300ms put other 0
 ok "it is restored into a new cluster" finish_run "${told[4]}"
 is "which has the keys of the last point" "other=3 user/1=ann user/2=eve" users
 is "check warns that it has no backup" warn finding

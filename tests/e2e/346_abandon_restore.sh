@@ -4,7 +4,7 @@
 # shellcheck disable=SC2317  # functions that ok() calls
 . "$(dirname "$0")/lib.sh"
 . "$e2e/patient.sh"
-plan 15
+plan 25
 
 file="$work/it's a backup"
 
@@ -43,4 +43,24 @@ must close
 says "a restore resumes over keys that match the backup" 0 "*resuming*restored 3 keys *" ctl restore "$file"
 must cluster down
 says "an unreachable cluster is reported" 3 "kvctl: cannot reach any endpoint: *HOST:PORT,..." ctl --timeout 1s restore "$file"
+
+# ---- a cluster that is bootstrapped closed ----
+
+bootstrap_closed() { cluster wipe && KVD_ARGS+=" --initial-cluster-state restore" up 1; }
+must cluster wipe
+KVD_ARGS+=" --first-rev $((1 << 52))" must up 1
+must ctl put a future
+must ctl backup "$work/future"
+ok "a closed cluster becomes ready" bootstrap_closed
+says "it refuses HTTP clients" 0 "*being restored*" curl -sS --noproxy '*' -X PUT -d x "http://$(endpoints)/v1/kv/a"
+redis_set() { exec 3<> "/dev/tcp/127.0.0.1/$(client_port 1)" && printf 'SET a x\r\n' >&3 && head -n 1 <&3; }
+says "and Redis clients" 0 "-*being restored*" redis_set
+says "a backup with higher revisions is refused" 4 "refused: *first-rev*" ctl restore "$work/future"
+says "also the second time" 4 "refused: *first-rev*" ctl restore "$work/future"
+says "the cluster stays closed" 4 "*being restored*" ctl --timeout 300ms get a
+says "and accepts another backup" 0 "restored 3 keys *" ctl restore "$file"
+must bootstrap_closed
+says "without a backup, --abandon explains" 4 "refused: *no keys, run: kvctl restore --abandon 0*4" ctl restore --abandon
+ok "and opens the cluster" ctl restore --abandon 0000000000000004
+is "which is empty" 0 ctl count
 done_testing

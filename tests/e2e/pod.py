@@ -3,8 +3,8 @@
     pod.py VARIANT                            prints the manifests as a JSON list
     pod.py VARIANT DIR POD [COMMAND...]       runs the pod's command, or COMMAND
 
-VARIANT is base or tls, and gets the component follow. POD is kvd-N, kvd-backup or
-kvd-backup-follow-0. DIR is named after the Kubernetes namespace, and has a directory for
+VARIANT is base or tls, and gets the components in $COMPONENTS, by default follow. POD is
+kvd-N, kvd-backup or kvd-backup-follow-0. DIR is named after the Kubernetes namespace, and has a directory for
 each claim, Secret and ConfigMap. DIR/../image has the programs. The caller provides private
 mount and network namespaces.
 """
@@ -32,7 +32,7 @@ def render(directory, inherited=()):
     """Implements the part of kustomize that the variants use; ../system/kubernetes.sh compares the two."""
     kustomization = yaml.safe_load((directory / "kustomization.yaml").read_text())
     objects = list(inherited)
-    for name in kustomization["resources"]:
+    for name in kustomization.get("resources", []):
         path = directory / name
         objects += render(path) if path.is_dir() else yaml.safe_load_all(path.read_text())
     for patch in kustomization.get("patches", []):
@@ -112,7 +112,9 @@ def run(objects, directory, pod, command):
     os.execvpe(command[0], command, environment)
 
 
-manifests = render(MANIFESTS / "follow", render(MANIFESTS / sys.argv[1]))
+manifests = render(MANIFESTS / sys.argv[1])
+for component in os.environ.get("COMPONENTS", "follow").split():
+    manifests = render(MANIFESTS / component, manifests)
 if len(sys.argv) == 2:
     json.dump(manifests, sys.stdout)
 else:

@@ -11,7 +11,7 @@
 enum {
     MEM_PAGES = 8192, /* See mem_cold.c. */
     MEM_GROUPS_MAX = 4096,
-    MEM_NOTES_MAX = 8,
+    MEM_NOTES_MAX = 12,
 };
 
 /* One group's log. slots[begin + i] is the record of base.index + 1 + i. */

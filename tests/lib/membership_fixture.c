@@ -214,6 +214,13 @@ bool peers_wants_to_lead(const struct node *n, uint32_t node)
     return false;
 }
 
+bool peers_bootstraps_alone(const struct node *n, uint32_t node)
+{
+    (void)n;
+    (void)node;
+    return false;
+}
+
 bool peers_is_up(const struct node *n, uint32_t node)
 {
     return peers_up_since_ms(n, node) != 0;

@@ -73,6 +73,10 @@ static void ignored_settings_and_other_clusters_are_found(void **state)
     FINDS("warn setting-ignored");
     assert_string_equal(found_without(2), "");
     f->ignored_count = 0;
+    f->bootstraps_alone = true;
+    FINDS("note bootstraps-alone");
+    assert_string_equal(found_without(2), "");
+    f->bootstraps_alone = false;
     f->foreign = (struct diag_ids){foreign, 2};
     FINDS("warn other-cluster");
     SAYS("node 1 refuses connections from nodes 4 5 of another cluster");

@@ -408,8 +408,9 @@ static void suggests_commands_for_moves_and_restores(void **state)
     world.r.is_restoring = true;
     FINDS("moving", "note 0 replicas of groups 2 5 are moving -> kvctl moves\n");
     FINDS("move-stuck", "warn 0 move r4 is stuck: no room -> kvctl moves\n");
-    FINDS("restoring", "warn 0 the cluster is closed until its restore completes -> "
-                       "if no restore is running, resume it: kvctl restore FILE\n");
+    FINDS("restoring",
+          "warn 0 the cluster is closed until its restore completes -> "
+          "if no restore is running, start or resume it: kvctl restore FILE\n");
 }
 
 #define TAKES_3                                                                   \

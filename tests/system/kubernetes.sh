@@ -121,7 +121,7 @@ for variant in tls base; do
   ok "$variant: three nodes and a backup pod are admitted" within 30 has_pods 4
   must mkdir "$work/$variant"
   must cp -r "$manifests" "$work/$variant/kvd"
-  { echo "resources: [$variant]" && block yaml components:; } > "$work/$variant/kvd/kustomization.yaml"
+  { echo "resources: [$variant]" && block yaml "[follow]"; } > "$work/$variant/kvd/kustomization.yaml"
   ok "$variant: the component follow applies without a warning" k apply --warnings-as-errors -k "$work/$variant/kvd"
   ok "$variant: its pod is admitted" within 30 has_pods 5
   ok "$variant: pod.py renders what kustomize does" renders_alike "$variant"
@@ -205,9 +205,11 @@ is_new_claim() { local uid && uid=$(claim_uid "$1") && [ "$uid" != "$2" ]; }
 rebuild() {
   local backup data commands
   backup=$(claim_uid backup-kvd-backup-follow-0) && data=$(claim_uid data-kvd-2) && commands=$(block sh 'delete pvc -l') || return
+  sed -i "s/^components: .*/$(block yaml restore | grep .)/" "$work/base/kvd/kustomization.yaml" || return
   (cd "$work/base" && PATH=$work/bin:$PATH exec bash -ec "$commands") &
   within 30 is_new_claim data-kvd-2 "$data" && set_ready True 0 1 2 && wait $! &&
-    [ "$(claim_uid backup-kvd-backup-follow-0)" = "$backup" ]
+    [ "$(claim_uid backup-kvd-backup-follow-0)" = "$backup" ] &&
+    k get pod kvd-0 -o json | jq -e '.spec.containers[0].args[-1] == "--initial-cluster-state=restore"'
 }
 namespace=base
 must kubectl config set-context --current --namespace base

@@ -154,12 +154,18 @@ int ctl_restore_open(struct ctl *ctl, uint64_t id)
     return status == CTL_OK ? epoch_wait(ctl, epoch, "open") : status;
 }
 
+uint64_t ctl_restore_id_find(const char *error)
+{
+    const char *id = strstr(error, "(id ");
+
+    return id == NULL ? 0 : strtoull(id + strlen("(id "), NULL, 16);
+}
+
 /* The error for a wrong ID contains the right one. */
 int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
 {
     struct kv_request request = kv_request_make(KV_OP_OPEN, kv_nil());
     const struct kv_result *r;
-    const char *id;
     int status;
 
     request.lock_token = NO_BACKUP_ID;
@@ -167,8 +173,7 @@ int ctl_restore_which(struct ctl *ctl, uint64_t *out_id)
     if (status != CTL_OK) {
         return status;
     }
-    id = r->error == KV_ERR_BAD_REQUEST ? strstr(r->text, "(id ") : NULL;
-    *out_id = id == NULL ? 0 : strtoull(id + strlen("(id "), NULL, 16);
+    *out_id = r->error == KV_ERR_BAD_REQUEST ? ctl_restore_id_find(r->text) : 0;
     status = r->error != 0 && *out_id == 0 ? ctl_result_fail(ctl, r) : CTL_OK;
     kv_result_free(r);
     return status;

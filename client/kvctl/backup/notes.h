@@ -30,4 +30,7 @@ int ctl_restore_open(struct ctl *ctl, uint64_t id);
  * Changes nothing. */
 int ctl_restore_which(struct ctl *ctl, uint64_t *out_id);
 
+/* Returns the restore ID that the text of an error names, or 0. */
+uint64_t ctl_restore_id_find(const char *error);
+
 #endif

@@ -5,7 +5,8 @@
  * The first check avoids closing a cluster that is in use. A failure after the second
  * check leaves the cluster closed, so that clients never see a partial restore.
  * Repeating the command resumes the restore, and only `--abandon` with the backup's ID
- * opens the cluster with partial data. */
+ * opens the cluster with partial data. A cluster that was bootstrapped closed is not
+ * opened by any failure. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -18,6 +19,7 @@
 #include "client/kvctl/core/cluster_find.h"
 #include "client/kvctl/core/loop.h"
 #include "rpc/feature_level.h"
+#include "rpc/map.h"
 
 enum {
     RESTORE_TIMEOUT_MS = 30 * 1000, /* Per request; outlasts an election. */
@@ -36,6 +38,7 @@ struct restore {
     uint64_t rev_max; /* Clients of the old cluster may hold tokens up to this. */
     uint64_t keys;
     bool is_resumed;
+    bool is_awaited;      /* The cluster was bootstrapped closed. */
     json_t *users, *kept; /* User names. */
 };
 
@@ -93,9 +96,32 @@ static bool says_closed(const struct kv_result *r)
     return r->error != 0 && strstr(r->text, "being restored") != NULL;
 }
 
+/* Checks a cluster that was bootstrapped closed. This precedes closing it for this
+ * backup, so that a refusal leaves it waiting for any backup. */
+static int awaited_check(struct restore *re)
+{
+    const struct kv_result *r;
+    bool was_closed;
+    int status;
+
+    re->is_awaited = true;
+    /* This changes nothing, but lets the client read. */
+    status = ctl_restore_close(re->ctl, MAP_AWAITS_RESTORE, &was_closed);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = restore_call(re->ctl, first_key(), &r);
+    if (status != CTL_OK) {
+        return status;
+    }
+    status = empty_check(re, r);
+    kv_result_free(r);
+    return status;
+}
+
 /* Accepts an empty or closed cluster. A closed cluster delays a read until its
  * deadline, so the first attempt has a short deadline. */
-static int empty_probe(const struct restore *re)
+static int empty_probe(struct restore *re)
 {
     struct kv_request request = first_key();
     const struct kv_result *r = NULL;
@@ -113,6 +139,8 @@ static int empty_probe(const struct restore *re)
     }
     if (!says_closed(r)) {
         status = r->error != 0 ? ctl_result_fail(re->ctl, r) : empty_check(re, r);
+    } else if (ctl_restore_id_find(r->text) == MAP_AWAITS_RESTORE) {
+        status = awaited_check(re);
     }
     kv_result_free(r);
     return status;
@@ -210,7 +238,7 @@ static int cluster_close(struct restore *re, bool *out_can_resume)
         status = empty_check(re, r);
     }
     kv_result_free(r);
-    if (status != CTL_OK && !re->is_resumed) {
+    if (status != CTL_OK && !re->is_resumed && !re->is_awaited) {
         *out_can_resume = ctl_restore_open(re->ctl, id) != CTL_OK;
     }
     return status;
@@ -346,6 +374,7 @@ static int cluster_id_read(struct restore *re)
 static int abandon(struct ctl *ctl)
 {
     const char *id_text;
+    bool is_named;
     uint64_t id = 0;
     int status = cluster_find(ctl, FIND_CHANGE, NULL);
 
@@ -358,7 +387,15 @@ static int abandon(struct ctl *ctl)
         return CTL_OK;
     }
     id_text = ctl_text(ctl, "%016llx", (unsigned long long)id);
-    if (ctl->words_count == 0 || strcmp(ctl->words[0], id_text) != 0) {
+    is_named = ctl->words_count > 0 && strcmp(ctl->words[0], id_text) == 0;
+    if (!is_named && id == MAP_AWAITS_RESTORE) {
+        return refuse(ctl_text(
+            ctl,
+            "the cluster is empty and waits for a restore. To open it without a "
+            "backup, so that clients see no keys, run: kvctl restore --abandon %s",
+            id_text));
+    }
+    if (!is_named) {
         return refuse(ctl_text(
             ctl,
             "the backup with ID %s is being restored. If you abandon the restore, "

@@ -92,6 +92,87 @@ static void only_the_restore_gets_at_keys_until_it_opens(void **state)
     net_free(net);
 }
 
+/* Sends every key method to a node that has no map yet. */
+static void early_requests_send(struct net *net, struct net_client **clients)
+{
+    for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
+        enum rpc_kind kind = rpc_method_kind(m);
+        struct rpc_request q;
+
+        if (kind != RPC_KIND_NODE && kind != RPC_KIND_GROUP && kind != RPC_KIND_PART) {
+            clients[m] = net_connect(net, 1);
+            net_request_of(&q, m);
+            (void)net_ask(net, clients[m], &q);
+        }
+    }
+}
+
+static void assert_all_failed(struct net_client **clients)
+{
+    for (enum rpc_method m = RPC_UNKNOWN + 1; m < RPC_METHODS_COUNT; m++) {
+        struct kv_bytes reply;
+
+        if (clients[m] == NULL) {
+            continue;
+        }
+        assert_true(net_take(clients[m], &reply));
+        if (memmem(reply.data, reply.len, "NO_LEADER", 9) == NULL &&
+            memmem(reply.data, reply.len, "BAD_REQUEST", 11) == NULL) {
+            fail_msg("%s was not refused", rpc_method_name(m));
+        }
+    }
+}
+
+/* The setting of any one node is enough, and has no effect after the restore. */
+static void a_cluster_is_bootstrapped_closed(void **state)
+{
+    (void)state;
+    for (uint32_t with_setting = 1; with_setting <= 3; with_setting++) {
+        struct net *net =
+            net_new(&(struct net_options){.nodes = 3, .groups = 2, .replicas = 3});
+        struct net_client *clients[RPC_METHODS_COUNT] = {0};
+        struct net_answer a;
+
+        net->nodes[with_setting].config.awaits_restore = true;
+        net_start_all(net);
+        early_requests_send(net, clients);
+        assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+        net_run_ms(net, 6000);
+        assert_all_failed(clients);
+        assert_closed(net);
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), KV_EBADREQUEST,
+                     "(id 0000000000000004)");
+        assert_int_equal(admin_send(net, with(RPC_CLUSTER_CLOSE, "", 7), &a), 0);
+        assert_null(strstr(a.text, "already")); /* kvctl would skip its checks. */
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
+                     "another backup");
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), 0, "open");
+        net_run_ms(net, 500);
+        for (uint32_t id = 1; id <= 3; id++) {
+            net_kill(net, id);
+        }
+        net_start_ready(net);
+        net_run_ms(net, 500);
+        assert_int_equal(net_put(net, with_setting, "a", "1"), 0);
+        net_free(net);
+    }
+}
+
+static void an_older_node_cannot_bootstrap_such_a_cluster_open(void **state)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 2, .groups = 2, .replicas = 2});
+
+    (void)state;
+    net->nodes[1].config.awaits_restore = true;
+    net->nodes[2].config.level_max = LEVEL_AGE - 1;
+    net_start_all(net);
+    net_run_ms(net, 5000);
+    assert_int_equal(net->nodes[2].node->phase, NODE_FORMING);
+    assert_non_null(strstr(net->nodes[2].node->waiting_for, "too old"));
+    net_free(net);
+}
+
 /* A restarted node knows its map before its log has been applied. */
 static void a_closed_cluster_refuses_writes_right_after_a_restart(void **state)
 {
@@ -393,6 +474,8 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_time_from_a_clock_that_was_ahead_is_replaced),
         cmocka_unit_test(only_the_restore_gets_at_keys_until_it_opens),
+        cmocka_unit_test(a_cluster_is_bootstrapped_closed),
+        cmocka_unit_test(an_older_node_cannot_bootstrap_such_a_cluster_open),
         cmocka_unit_test(a_closed_cluster_refuses_writes_right_after_a_restart),
         cmocka_unit_test(closing_refuses_requests_that_wait_for_a_leader),
         cmocka_unit_test(each_node_knows_the_latest_note),

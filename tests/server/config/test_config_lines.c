@@ -119,7 +119,7 @@ static void each_invalid_flag_has_its_error_message(void **state)
         {ONE "--initial-cluster-state existing --advertise ::1", ""},
         {ONE "--initial-cluster-state new --advertise db.example", ""},
         {ONE "--initial-cluster-state old",
-         "--initial-cluster-state old: must be new or existing"},
+         "--initial-cluster-state old: must be new, existing or restore"},
         {ONE "--advertise 0.0.0.0", "--advertise 0.0.0.0" NO_HOST},
         {ONE "--advertise db:7410", "--advertise db:7410" NO_HOST},
         {ONE "--allowed-hosts kvd,lb-1.Example_2", ""},
