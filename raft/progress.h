@@ -62,6 +62,7 @@ struct raft_progress {
     bool probe_sent;   /* PROBE: the one message is under way. */
     bool check_due;    /* The next message is a check. */
     bool has_state;    /* So it said in its last answer to a heartbeat. */
+    bool is_silent;    /* That answer promised nothing (rollback.h). */
     bool amnesiac;     /* Its log went back behind what it acked: never counted. */
     bool is_gone;      /* No write waits for it. */
     struct raft_echo echo;     /* Its stamps: how old its state can be. */

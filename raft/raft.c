@@ -287,6 +287,7 @@ void raft_status_get(const struct raft *r, struct raft_status *out)
             .active_ms = p->active_ms,
             .in_snapshot = p->state == RAFT_PROGRESS_SNAPSHOT,
             .has_state = p->has_state,
+            .is_silent = p->is_silent,
             .amnesiac = p->amnesiac,
             .is_gone = p->is_gone,
         };

@@ -321,6 +321,7 @@ struct raft_peer_status {
     uint64_t active_ms;       /* When it last answered; 0 never in this term. */
     bool in_snapshot;         /* A snapshot is on its way to it. */
     bool has_state;           /* It said so: one that lost it acks all the same. */
+    bool is_silent;           /* It acks only what is committed: no quorum has it. */
     bool amnesiac;            /* Its log went back behind what it acked: not counted. */
     bool is_gone;             /* RAFT_EV_PEER_GONE */
     uint64_t snapshot_stored; /* in_snapshot: bytes that it has, */

@@ -122,6 +122,7 @@ int raft_recv_heartbeat_reply(struct raft *r, const struct raft_msg *m)
     waited = r->now_ms - p->moved_ms >= r->o.heartbeat_ms;
     (void)raft_progress_ack(p, m->match, r->round, r->now_ms);
     p->has_state = !m->rejected;
+    p->is_silent = promises_nothing(m);
     /* Its acks may be what we need to get as far as the snapshot has to reach. */
     if (m->rejected && m->conflict.index <= r->commit) {
         raft_snapshot_state_lost(r, p, m->conflict.index);

@@ -22,10 +22,12 @@ struct desired_config {
     uint32_t w;
     uint32_t fit_count;
     raft_id fit[RAFT_REPLICAS_MAX]; /* Replicas that have caught up with the leader. */
+    uint32_t silent_count;
+    raft_id silent[RAFT_REPLICAS_MAX]; /* Those of them that suspect a rollback. */
 };
 
-/* Fills in all fields except `fit`. `voters` are the current voters. Returns false if
- * the group does not exist. */
+/* Fills in all fields except `fit` and `silent`. `voters` are the current voters.
+ * Returns false if the group does not exist. */
 bool desired_config_of(const struct map *map, uint32_t group, const raft_id *voters,
                        uint32_t voters_count, struct desired_config *out);
 

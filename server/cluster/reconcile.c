@@ -98,7 +98,10 @@ static bool is_safe(const struct raft_config *now, const struct raft_config *nex
     uint32_t fit = 0;
 
     for (uint32_t i = 0; i < next->voters_count; i++) {
-        fit += members_list_has(desired->fit, desired->fit_count, next->voters[i]);
+        /* A copy may replace an absent voter, but commits nothing until then. */
+        fit +=
+            members_list_has(desired->fit, desired->fit_count, next->voters[i]) &&
+            !members_list_has(desired->silent, desired->silent_count, next->voters[i]);
     }
     return fit >= KV_MAX(next->w, next->voters_count / 2 + 1) &&
            (next->voters_count == desired->voters_count ||
@@ -207,6 +210,9 @@ static bool fit_collect(struct node *n, group_id group, struct desired_config *d
             peer->match >= commit && peer->active_ms != 0 &&
             n->now_ms - peer->active_ms < RECONCILE_LIVE_MS) {
             members_list_add(desired->fit, &desired->fit_count, peer->id);
+            if (peer->is_silent) {
+                members_list_add(desired->silent, &desired->silent_count, peer->id);
+            }
         }
     }
     if (m->term[group] != status.term) {
