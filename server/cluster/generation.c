@@ -215,6 +215,23 @@ static void conflicts_discard(struct node *n)
     }
 }
 
+/* Returns true if the log ends where the chosen one does, but is of another history.
+ * The floor alone would let it lead, and halt the replicas with the chosen log. */
+static bool is_lookalike(const struct node *n, group_id group)
+{
+    const struct generation_start *start =
+        &n->generations->own.generation.starts[group];
+    struct log_state log;
+
+    if ((start->node & GENERATION_HASH) == 0 ||
+        n->store->ops->log_load(n->store, group, &log) != 0) {
+        return false;
+    }
+    return log.last.pos.index == start->last.index &&
+           log.last.pos.term == start->last.term &&
+           ((log.last.hash ^ start->node) & GENERATION_HASH) != 0;
+}
+
 struct raft_floor generation_floor(const struct node *n, group_id group)
 {
     enum declared_state state = declared_state(n, group);
@@ -230,9 +247,10 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
         .last = g->starts[group].last,
         .must_lead = g->starts[group].is_learner != 0 &&
                      (uint32_t)g->starts[group].node == n->config.id,
-        .is_contradicted =
-            state == DECLARED_UNCHANGED &&
-            generation_contradicts(&n->generations->declared[group], &g->starts[group]),
+        .is_contradicted = is_lookalike(n, group) ||
+                           (state == DECLARED_UNCHANGED &&
+                            generation_contradicts(&n->generations->declared[group],
+                                                   &g->starts[group])),
         .was_discarded = state == DECLARED_DISCARDED};
 }
 

@@ -572,6 +572,31 @@ static void three_conflicting_copies_become_one(void **state)
     cluster_free();
 }
 
+/* Node 2 was not declared, and its logs end where the chosen ones do. */
+static void a_log_that_only_looks_like_the_chosen_one_does_not_lead(void **state)
+{
+    struct mem_image *other;
+
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("123");
+    boot_reverted("12", "other");
+    stop("12");
+    other = mem_store_image(net->nodes[2].store);
+    boot_reverted("13", "boot");
+    stop("13");
+    mem_store_put_back(net->nodes[2].store, other, false);
+    mem_image_free(other);
+    declare("13");
+    start("123");
+    net_run_ms(net, 15000);
+    marks(false, "boot");
+    assert_true(check_says("node 2 has a log that conflicts"));
+    all_declare();
+    assert_one_history("boot");
+    cluster_free();
+}
+
 static void a_conflict_in_later_entries_still_halts(void **state)
 {
     (void)state;
@@ -768,6 +793,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_declared_restore_continues_the_log_of_the_majority),
         cmocka_unit_test(a_compacted_log_of_another_history_is_not_chosen),
         cmocka_unit_test(three_conflicting_copies_become_one),
+        cmocka_unit_test(a_log_that_only_looks_like_the_chosen_one_does_not_lead),
         cmocka_unit_test(a_conflict_in_later_entries_still_halts),
         cmocka_unit_test(a_disk_that_the_copies_do_not_know_is_named),
         cmocka_unit_test(an_empty_member_learns_why_it_waits),
