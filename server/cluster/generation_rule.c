@@ -234,12 +234,12 @@ static bool is_intact(const struct generation_view *view, struct generation_memb
 /* What is true of the voters of at least one group, or of one half of its joint
  * configuration. */
 struct voters {
-    bool has_unnamed;   /* The map does not name one, which is therefore absent. */
+    bool has_absent;
     bool lacks_present; /* More than half are absent. */
     bool lacks_intact;  /* The intact ones are no majority. */
 };
 
-/* Adds `count` voters, of which `bits` are members of `of`. */
+/* Adds `count` voters, of which `bits` are members of `of`. The others are absent. */
 static void voters_add(const struct generation_view *view,
                        const struct generation_report *of, uint64_t bits,
                        uint64_t count, struct voters *io)
@@ -254,7 +254,7 @@ static void voters_add(const struct generation_view *view,
         }
     }
     count = KV_MAX(count, named); /* Older releases report no count. */
-    io->has_unnamed |= named < count;
+    io->has_absent |= present < count;
     io->lacks_present |= 2 * present < count;
     io->lacks_intact |= count > 0 && intact <= count / 2;
 }
@@ -268,10 +268,15 @@ static const struct generation_report *newest_log_find(
     for (uint32_t i = 0; i <= view->count; i++) {
         const struct generation_report *r = report_at(view, i);
 
-        if (group < r->details_count && log_find(r, group) != NULL &&
-            r->details[group].voters != 0 &&
-            (newest == NULL ||
-             raft_pos_is_newer(r->logs[group].last, newest->logs[group].last))) {
+        if (group >= r->details_count || log_find(r, group) == NULL ||
+            r->details[group].voters == 0) {
+            continue;
+        }
+        /* Of equal logs, that with the newer map names more of the present disks. */
+        if (newest == NULL ||
+            raft_pos_is_newer(r->logs[group].last, newest->logs[group].last) ||
+            (!raft_pos_is_newer(newest->logs[group].last, r->logs[group].last) &&
+             r->epoch > newest->epoch)) {
             newest = r;
         }
     }
@@ -297,9 +302,13 @@ static bool is_current(const struct generation_view *view, uint64_t shape,
 static struct voters voters_count(const struct generation_view *view,
                                   const struct generation_report *mapped)
 {
-    uint64_t groups = KV_MAX(mapped->logs_count, view->own->logs_count);
     struct voters all = {0};
+    uint64_t groups = 0;
 
+    for (uint32_t i = 0; i <= view->count;
+         i++) { /* A running node lists only its own. */
+        groups = KV_MAX(groups, report_at(view, i)->logs_count);
+    }
     for (uint32_t id = 0; id < groups; id++) {
         const struct generation_report *r = newest_log_find(view, id);
         struct generation_config c = {0};
@@ -315,7 +324,8 @@ static struct voters voters_count(const struct generation_view *view,
         voters_add(view, r, c.voters_old, c.voters_old_count, &v);
         all.lacks_present |= v.lacks_present && id < mapped->logs_count;
         if (is_current(view, mapped->shape, id)) {
-            all.has_unnamed |= v.has_unnamed;
+            all.has_absent |= v.has_absent;
+            all.lacks_present |= v.lacks_present;
             all.lacks_intact |= v.lacks_intact;
         }
     }
@@ -333,6 +343,7 @@ struct presence {
     bool has_quorum;      /* The present nodes suffice for a generation. */
     bool is_needed;       /* As generation_is_needed(). */
     bool is_called;
+    bool is_awaited; /* A caller has this node's report, and still calls. */
 };
 
 static struct presence presence_of(const struct generation_view *view)
@@ -347,7 +358,11 @@ static struct presence presence_of(const struct generation_view *view)
 
         if (r->generation.id == own->generation.id && generation_has_say(own, r)) {
             newest = r->epoch > newest->epoch ? r : newest;
-            p.is_called |= r->is_calling != 0 && is_member(own, own);
+            if (r->is_calling != 0 && is_member(own, own)) {
+                p.is_called = true;
+                p.is_awaited |=
+                    reaches(r, (struct generation_member){own->node, own->incarnation});
+            }
         }
     }
     for (uint32_t i = 0; i < newest->members_count; i++) {
@@ -364,7 +379,7 @@ static struct presence presence_of(const struct generation_view *view)
     }
     voters = voters_count(view, newest);
     /* A member that votes nowhere counts too: the logs may predate its promotion. */
-    p.has_absent = present < newest->members_count || voters.has_unnamed;
+    p.has_absent = present < newest->members_count || voters.has_absent;
     p.is_needed = p.has_absent && voters.lacks_intact;
     p.has_quorum =
         present > newest->members_count / 2 && !(p.has_absent && voters.lacks_present);
@@ -783,9 +798,12 @@ struct generation_decision generation_decide(const struct generation_view *view)
     if (generation_report_is_held(own)) {
         return held_decide(view, p);
     }
-    /* A running copy gets the reports only when it is held again. */
-    if (p.has_absent && ((p.is_called && p.has_quorum) ||
-                         (is_trusted_voter(own) && view->is_stalled))) {
+    /* A running node sees only its own groups, so it relies on an informed caller. */
+    if (p.is_awaited || (p.is_called && p.has_absent && p.has_quorum)) {
+        d.step = GENERATION_HOLD;
+    }
+    /* A copy gets the others' reports only when it is held again. */
+    if (is_trusted_voter(own) && view->is_stalled && p.has_absent) {
         d.step = GENERATION_HOLD;
     }
     return d;

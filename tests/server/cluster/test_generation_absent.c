@@ -5,6 +5,7 @@
 #include "server/cluster/generation.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
+#include "tests/lib/fault_sample.h"
 #include "tests/lib/generation_fixture.h"
 #include "tests/lib/node_admin_fixture.h"
 
@@ -215,6 +216,72 @@ static void a_lost_disk_that_still_votes_is_absent(void **state)
     }
 }
 
+/* The copy is restored at any step of the replacement, also in joint consensus. */
+static void a_replacement_finishes_and_begins_no_generation(void **state)
+{
+    (void)state;
+    for (uint32_t row = 0; row < 20; row++) {
+        if (!fault_sample_has(row)) {
+            continue;
+        }
+        net = cluster_new(5, 5, 5);
+        marks(true, "old");
+        snapshot("1");
+        stop("5");
+        net_run_ms(net, 3000);
+        marks(true, "new");
+        disk_replace(5);
+        net_run_ms(net, (uint64_t)row * row * 10);
+        trusted_copy_start("1");
+        net_run_ms(net, 20000);
+        settle(net);
+        assert_serves("12345", "new");
+        assert_no_generation("12345");
+        cluster_free();
+    }
+}
+
+/* The lost node's groups move to the copy, which votes once they have dropped it. */
+static void a_lost_node_can_be_removed_while_the_copy_waits(void **state)
+{
+    uint32_t lost = 6;
+
+    (void)state;
+    net = cluster_new(6, 6, 5);
+    marks(true, "old");
+    snapshot("1");
+    stop("6");
+    trusted_copy_start("1");
+    net_run_ms(net, 15000);
+    assert_true(is_suspected(1));
+    assert_done(net, RPC_CLUSTER_REMOVE, lost, 0);
+    assert_true(net_run_until(net, is_forgotten, &lost, 60000));
+    assert_serves("12345", "old");
+    assert_no_generation("12345");
+    cluster_free();
+}
+
+/* Without node 4, a majority of `meta` would need the copy or the absent node. */
+static void a_removal_waits_if_it_needs_the_vote_of_a_copy(void **state)
+{
+    uint32_t leaving = 4;
+
+    (void)state;
+    cluster_begin(5, 5);
+    snapshot("1");
+    stop("5");
+    restore("1", false);
+    start("1");
+    net_run_ms(net, 10000);
+    assert_done(net, RPC_CLUSTER_REMOVE, leaving, 0);
+    net_run_ms(net, 20000);
+    assert_int_not_equal(net_leader(net, NODE_META_GROUP), 0);
+    assert_done(net, RPC_CLUSTER_SET_HEAL, 0, 3600000);
+    start("5");
+    assert_true(net_run_until(net, is_forgotten, &leaving, 60000));
+    cluster_free();
+}
+
 /* Only node 1 is upgraded. It is a trusted copy, and node 3 is lost. */
 static void mixed_cluster_begin(uint32_t level)
 {
@@ -259,6 +326,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_restart_of_an_intact_node_begins_no_generation),
         cmocka_unit_test(one_group_without_an_intact_majority_begins_a_generation),
         cmocka_unit_test(a_lost_disk_that_still_votes_is_absent),
+        cmocka_unit_test(a_replacement_finishes_and_begins_no_generation),
+        cmocka_unit_test(a_lost_node_can_be_removed_while_the_copy_waits),
+        cmocka_unit_test(a_removal_waits_if_it_needs_the_vote_of_a_copy),
         cmocka_unit_test(nodes_of_older_releases_take_part_or_are_named),
     };
 

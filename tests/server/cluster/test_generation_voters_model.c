@@ -275,7 +275,12 @@ static void reports_fill(struct model *m, const struct world *w)
             r->members[id - 1] =
                 (struct generation_member){id, id == lost_node ? LOST_INCARNATION : id};
         }
-        r->logs_count = r->details_count = r->configs_count = GROUPS;
+        /* A running node reports no group after its last replica. */
+        r->logs_count = GROUPS;
+        if (n->state == GENERATION_RUNNING && !has_replica(w, i, GROUPS - 1)) {
+            r->logs_count--;
+        }
+        r->details_count = r->configs_count = r->logs_count;
         for (uint32_t group = 0; group < GROUPS; group++) {
             log_fill(m, w, i, group);
         }
@@ -284,6 +289,21 @@ static void reports_fill(struct model *m, const struct world *w)
 }
 
 /* ---- Raft ---- */
+
+static void votes_check(struct model *m, const struct world *w)
+{
+    for (uint32_t i = 0; i < NODES * GROUPS && m->bug != BUG_SHORTCUT_UNSEEN; i++) {
+        const struct model_node *n = &w->nodes[i / GROUPS];
+        uint32_t group = i % GROUPS, voters = voters_of(present_config(w, group));
+
+        /* The copy may have met a voter that has left since. */
+        search_require(&m->search,
+                       w->has_event || w->is_divided || !n->is_copy ||
+                           has(n->suspects, group) || !has(voters, i / GROUPS) ||
+                           (voters & ~present_of(w)) == 0,
+                       VOTES);
+    }
+}
 
 /* Returns true if node i can be elected. */
 static bool can_lead(const struct model *m, const struct world *w, uint32_t i,
@@ -328,13 +348,14 @@ static void log_copy(struct world *w, uint32_t group, uint32_t set, uint8_t log)
     }
 }
 
-/* As reconcile.c: each new voter and a quorum must acknowledge entries. */
-static bool can_change(const struct world *w, uint32_t group, uint32_t fit)
+/* As reconcile.c: each new voter must run, and a quorum must be able to vote. */
+static bool can_change(const struct world *w, uint32_t group, uint32_t running)
 {
     struct config before = config_of(w, group, 0), after = config_of(w, group, CHANGE);
 
-    return memcmp(&before, &after, sizeof before) != 0 && is_quorum(after, fit) &&
-           (after.voters & ~voters_of(before) & ~fit) == 0;
+    return memcmp(&before, &after, sizeof before) != 0 &&
+           is_quorum(after, running & ~suspected_of(w, 1u << group)) &&
+           (after.voters & ~voters_of(before) & ~running) == 0;
 }
 
 /* Node i is elected and sends its log. If all have it, it changes the voters. */
@@ -347,6 +368,7 @@ static void lead(struct model *m, struct world *w, uint32_t i, uint32_t group)
     if (!can_lead(m, w, i, group)) {
         return;
     }
+    votes_check(m, w);
     for (uint32_t k = 0; k < NODES; k++) {
         search_require(&m->search,
                        (log & WRITE) != 0 || !has(w->witnesses, k) ||
@@ -354,8 +376,7 @@ static void lead(struct model *m, struct world *w, uint32_t i, uint32_t group)
                        LOST);
     }
     log_copy(w, group, running, log);
-    if (memcmp(w, &before, sizeof before) == 0 &&
-        can_change(w, group, running & ~suspected_of(w, 1u << group))) {
+    if (memcmp(w, &before, sizeof before) == 0 && can_change(w, group, running)) {
         log_copy(w, group, running, log | CHANGE);
     }
 }
@@ -489,7 +510,7 @@ static void enter(struct world *w, uint32_t self, uint8_t generation)
 static bool takes_shortcut(const struct model *m, const struct world *w, uint32_t self)
 {
     return (m->bug == BUG_SHORTCUT || m->bug == BUG_SHORTCUT_UNSEEN) &&
-           w->nodes[self].is_trusted && present_of(w) != ALL &&
+           w->nodes[self].is_trusted && !w->has_event && present_of(w) != ALL &&
            size_of(running_of(w, 0) & ~suspected_of(w, ALL_GROUPS)) > NODES / 2;
 }
 
@@ -524,21 +545,6 @@ static void decide(struct model *m, struct world *w, uint32_t self, uint32_t see
 
 /* ---- checks ---- */
 
-static void votes_check(struct model *m, const struct world *w)
-{
-    for (uint32_t i = 0; i < NODES * GROUPS && m->bug != BUG_SHORTCUT_UNSEEN; i++) {
-        const struct model_node *n = &w->nodes[i / GROUPS];
-        uint32_t group = i % GROUPS, voters = voters_of(present_config(w, group));
-
-        /* The copy may have met a voter that has left since. */
-        search_require(&m->search,
-                       w->has_event || w->is_divided || !n->is_copy ||
-                           has(n->suspects, group) || !has(voters, i / GROUPS) ||
-                           (voters & ~present_of(w)) == 0,
-                       VOTES);
-    }
-}
-
 /* Lets each node take its steps, with all reports. Returns false if none has any. */
 static bool round_run(struct model *m, struct world *w)
 {
@@ -554,7 +560,6 @@ static bool round_run(struct model *m, struct world *w)
         }
         reports_fill(m, w);
         decide(m, w, i, heard_of(m, w, i), true);
-        votes_check(m, w);
     }
     return memcmp(w, &before, sizeof before) != 0;
 }
@@ -589,10 +594,7 @@ static void progress_check(struct model *m, struct world w)
     }
     search_require(&m->search, absent_voters != 0 || suspected_of(&w, ALL_GROUPS) == 0,
                    SUSPECTED);
-    /* Only an absent or suspected successor may delay the end of a lost disk's vote. */
-    search_require(&m->search,
-                   (absent_voters & LOST_DISK) == 0 || present != ALL ||
-                       suspected_of(&w, ALL_GROUPS) != 0,
+    search_require(&m->search, (absent_voters & LOST_DISK) == 0 || present != ALL,
                    STUCK);
 }
 
