@@ -616,6 +616,27 @@ static bool is_continued(const struct generation_report *own,
     return true;
 }
 
+/* Returns true if `g` was founded on this process's report, and none of its logs could
+ * displace a chosen one. A chosen log may be its own, so it must enter even if another
+ * group's conflicts; that replica then halts, and keeps its data. */
+static bool is_compared(const struct generation_report *own, const struct generation *g)
+{
+    const struct generation_founder *self = founder_find(g, own->node);
+
+    if (self == NULL || self->nonce != own->nonce || own->state != GENERATION_COPIED ||
+        g->parent != own->generation.id || own->epoch > g->epoch) {
+        return false;
+    }
+    for (uint32_t id = 0; id < g->starts_count; id++) {
+        const struct generation_log *log = log_find(own, id);
+
+        if (log != NULL && raft_pos_is_newer(log->last, g->starts[id].last)) {
+            return false;
+        }
+    }
+    return g->starts_count > 0;
+}
+
 /* Counts the other members that run `g`, or only those that have also founded it. */
 static uint32_t running_count(const struct generation_view *view,
                               const struct generation *g, bool of_founders)
@@ -652,7 +673,7 @@ static enum generation_step member_decide(const struct generation_view *view,
         own->state == GENERATION_RESCUED && other->state == GENERATION_RESCUED) {
         return GENERATION_ADVANCE;
     }
-    if (!is_continued(own, other)) {
+    if (!is_continued(own, other) && !is_compared(own, g)) {
         return has_majority || (g->number >= own->generation.number &&
                                 running_count(view, g, true) > g->founders_count / 2)
                    ? GENERATION_ABANDON

@@ -597,6 +597,29 @@ static void a_log_that_only_looks_like_the_chosen_one_does_not_lead(void **state
     cluster_free();
 }
 
+/* The reverted machines have the later terms, and called node 2 has the later writes. */
+static void a_called_founder_enters_although_a_replica_conflicts(void **state)
+{
+    (void)state;
+    net = cluster_new(5, 5, 5);
+    marks(true, "old");
+    snapshot("134");
+    for (uint32_t i = 0; i < 4; i++) {
+        marks(true, "lost");
+    }
+    stop("12345");
+    boot_reverted("134", "boot");
+    stop("134");
+    declare("134");
+    trust("134");
+    start("1234");
+    net_run_ms(net, 25000);
+    assert_true(net->nodes[2].up && generation_is_in_use(net->nodes[2].node));
+    assert_true(check_says("node 2 has a log that conflicts"));
+    assert_int_equal(net_lines(net, "replica=discarded"), 0);
+    cluster_free();
+}
+
 static void a_conflict_in_later_entries_still_halts(void **state)
 {
     (void)state;
@@ -794,6 +817,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_compacted_log_of_another_history_is_not_chosen),
         cmocka_unit_test(three_conflicting_copies_become_one),
         cmocka_unit_test(a_log_that_only_looks_like_the_chosen_one_does_not_lead),
+        cmocka_unit_test(a_called_founder_enters_although_a_replica_conflicts),
         cmocka_unit_test(a_conflict_in_later_entries_still_halts),
         cmocka_unit_test(a_disk_that_the_copies_do_not_know_is_named),
         cmocka_unit_test(an_empty_member_learns_why_it_waits),
