@@ -11,7 +11,7 @@ need-optional:
 	$(if $(filter LUA URING,$(LACKS)),$(error the unit tests need Lua 5.1, lua-cjson and liburing; run them on Debian))
 # Most tests take longer to optimize than to run. These spend their time in their own code.
 TEST_OPTIMIZED := %/test_random.c %/test_coordinator_model.c %/test_journal.c %/test_linear_search.c \
-  %/test_quorum_rule.c tests/sim/%
+  %/test_quorum_rule.c %/test_generation_voters_model.c tests/sim/%
 $(call obj,$(filter-out $(TEST_OPTIMIZED),$(TEST_SRC) $(FIXTURE_SRC))): private TEST_CFLAGS := -O0 -g1 \
   -Wno-maybe-uninitialized -Wno-unknown-warning-option
 # UBSan is for the product, and adds a third to the time to compile. Fuzzers include product sources.

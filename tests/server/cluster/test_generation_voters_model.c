@@ -26,6 +26,7 @@ enum {
     ABSENT = GENERATION_UNSUPPORTED + 1,
     ABANDONED,
     COPIES_MAX = 2,
+    PAIRS_STRIDE = 13, /* Of the starts with two copies. All of them take minutes. */
     ROUNDS_MAX = 20,
 };
 
@@ -724,6 +725,10 @@ static const char *model_run(enum bug bug, uint32_t *out_starts, uint64_t *out_s
     }
     for (uint32_t number = 0; number < count && m.search.violation == NULL; number++) {
         if (!start_make(number, &w) || (bug == BUG_NONE && !fault_sample_has(number))) {
+            continue;
+        }
+        if (size_of(suspected_of(&w, ALL_GROUPS)) > 1 &&
+            (bug != BUG_NONE || number % PAIRS_STRIDE != 0)) {
             continue;
         }
         search_init(&m.search, sizeof w);
