@@ -43,6 +43,7 @@ struct generations {
         uint32_t node;
         bool has_waited;
     } advised;
+    uint64_t obeyed_ms;  /* By then the running nodes have obeyed a call. */
     uint64_t waited_ms;  /* When generation_view.has_waited becomes true. */
     uint64_t stalled_ms; /* The same for `is_stalled`; 0 while there are leaders. */
     bool has_news;       /* A report has changed since the logs were compared. */
@@ -456,6 +457,22 @@ static void abandon(struct node *n, const struct generation_report *by)
         n->config.id, by->node, command);
 }
 
+/* Notes whether a trusted node calls. Returns false while the running nodes still have
+ * time to obey it. */
+static bool call_update(struct node *n)
+{
+    struct generations *s = n->generations;
+    bool has_call = s->own.is_calling != 0;
+
+    for (uint32_t i = 0; i < s->heard_count; i++) {
+        has_call |= s->heard[i].has_say && s->heard[i].report->is_calling != 0;
+    }
+    if (!has_call) {
+        s->obeyed_ms = n->now_ms + GENERATION_WAIT_MS;
+    }
+    return !has_call || n->now_ms >= s->obeyed_ms;
+}
+
 static void waiting_describe(struct node *n, struct generation_decision d,
                              bool has_waited)
 {
@@ -593,7 +610,9 @@ static void decide(struct node *n)
     } else if (d.step == GENERATION_HOLD) {
         hold_begin(n);
     } else if (d.step >= GENERATION_MISSING) {
-        waiting_describe(n, d, view.has_waited);
+        bool has_settled = call_update(n);
+
+        waiting_describe(n, d, view.has_waited && has_settled);
     } else if (d.step != GENERATION_STAY) {
         next_begin(n, d, &view);
     }

@@ -13,6 +13,8 @@ enum {
     NAMED_BYTES_MAX = 40 /* After so many bytes, a list names no further ID. */
 };
 
+static const char comparing[] = "the nodes are comparing their logs";
+
 struct text {
     char *data;
     size_t size;
@@ -169,7 +171,7 @@ static void remedies_say(struct text t, enum generation_step step, bool is_blank
         say(t, "%sthe present nodes continue in a few seconds",
             *next != '\0' ? ". Otherwise " : "");
     } else if (*next == '\0') {
-        say(t, "the nodes are comparing their logs");
+        say(t, "%s", comparing);
     }
 }
 
@@ -196,6 +198,8 @@ void generation_advice(const struct generation_evidence *evidence,
     } else if (own->state == GENERATION_RESCUED) {
         say(t, "apply the plan there with kvd --rescue, and start it. If it is lost "
                "too, make a new plan: kvctl help rescue");
+    } else if (d.step == GENERATION_HIDDEN && !evidence->view.has_waited) {
+        say(t, "%s", comparing);
     } else if (d.step == GENERATION_HIDDEN) {
         say(t,
             "repair the link between nodes %u and %u. Stopping node %u instead can "

@@ -199,6 +199,7 @@ static void a_crash_during_a_call_loses_neither_a_write_nor_the_jump(void **stat
         start("1");
         while (!net->nodes[2].node->is_held) {
             net_run_ms(net, 10);
+            assert_null(strstr(net->nodes[1].node->waiting_for, "--restored"));
             assert_true(net->nodes[1].node->now_ms <
                         net->nodes[1].node->start_ms + 20000);
         }
