@@ -24,6 +24,7 @@
 struct audit_writer;
 struct env;
 struct node;
+struct replica_save;
 
 enum disk_lane {
     DISK_LANE_LOG,
@@ -56,7 +57,8 @@ enum disk_lane {
     X(DISK_HISTORY, DISK_LANE_STATE, "history")             \
     X(DISK_HISTORY_READ, DISK_LANE_SCAN, "history_read")    \
     X(DISK_LOG_SWEEP, DISK_LANE_SWEEP, "log_sweep")         \
-    X(DISK_CLEAR, DISK_LANE_STATE, "clear")
+    X(DISK_CLEAR, DISK_LANE_STATE, "clear")                 \
+    X(DISK_SAVE, DISK_LANE_STATE, "save")
 
 enum disk_kind {
 #define DISK_KIND_ENUM(name, lane, text) name,
@@ -124,6 +126,10 @@ struct disk_job {
         } warm;
         struct disk_hash *hash;
         struct audit_writer *audit;
+        struct {
+            void (*run)(struct replica_save *s, struct store *store);
+            struct replica_save *state;
+        } save;
     } u;
 };
 

@@ -131,6 +131,9 @@ static int job_run(struct disk_job *job)
     case DISK_HISTORY_READ:
         history_job_run(job);
         return 0; /* Neither is lost watch history. */
+    case DISK_SAVE:
+        job->u.save.run(job->u.save.state, s);
+        return 0; /* After a failure, the replica is kept. */
     case DISK_KINDS_COUNT:
         break;
     }

@@ -282,6 +282,7 @@ static int kvd_store_open(struct kvd *k)
         .reserve_bytes = k->config.reserve_bytes,
         .groups_max = KV_GROUPS_MAX,
         .network_disk = k->config.network_disk,
+        .discarded_dir = k->config.discarded_dir,
         .incarnation_seed = k->env.env.ops->random(&k->env.env),
     };
     char text[4 * CONFIG_ERROR_BYTES] = "cannot be opened"; /* Has the path in it. */

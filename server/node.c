@@ -28,6 +28,7 @@
 #include "server/peer/peers.h"
 #include "server/cluster/recovery_point.h"
 #include "server/cluster/replica_gc.h"
+#include "server/cluster/replica_save.h"
 #include "server/txn/coordinator.h"
 #include "server/request/index_read.h"
 #include "server/lock/lock_view.h"
@@ -351,6 +352,7 @@ void node_free(struct node *n)
     cluster_map_free(n->cluster_map);
     bootstrap_free(n->bootstrap);
     generation_free(n->generations);
+    replica_save_close(n);
     rollback_detect_free(n->rollback_detect);
     upkeep_free(n->upkeep);
     times_free(n->times);
@@ -466,6 +468,8 @@ static void node_on_job(struct node *n, struct disk_job *job)
         warm_on_job(n, job);
     } else if (job->kind == DISK_DROP || job->kind == DISK_CLEAR) {
         replica_gc_on_job(n, job);
+    } else if (job->kind == DISK_SAVE) {
+        replica_save_on_job(n);
     } else if (job->kind == DISK_HASH) {
         auth_on_job(n, job);
     } else if (job->kind == DISK_AUDIT) {

@@ -44,6 +44,7 @@
     X(reconcile,        YES,  YES,      YES)      \
     X(node_lifecycle,   YES,  YES,      YES)      \
     X(replica_gc,       YES,  YES,      YES)      \
+    X(replica_save,     YES,  YES,      YES)      \
     X(reshard,          YES,  YES,      YES)      \
     X(rescue,           YES,  YES,      NO)       \
     X(recovery_point,   YES,  YES,      YES)      \

@@ -11,6 +11,7 @@
 #include <pthread.h>
 
 #include "raft/record.h"
+#include "storage/discarded_files.h"
 #include "storage/disklog.h"
 #include "storage/hash_index.h"
 #include "storage/lmdb_env.h"
@@ -105,8 +106,9 @@ struct lmdb_store {
     struct snapshot_slot **files; /* By group; NULL until used. */
     struct scrub_place scrub;
     struct lmdb_reclaim reclaim; /* Checkpoint thread. */
-    uint64_t files_place;        /* The inodes' share of note_place(), as of open. */
-    uint64_t place;              /* Of note_place(), as of open. */
+    struct discarded_files discarded;
+    uint64_t files_place; /* The inodes' share of note_place(), as of open. */
+    uint64_t place;       /* Of note_place(), as of open. */
 };
 
 static inline struct lmdb_store *lmdb_store_of(struct store *s)

@@ -165,6 +165,9 @@ static const struct store_ops lmdb_ops = {
     .history_write = history_files_write,
     .history_read = history_files_read,
     .history_trim = history_files_trim,
+    .discarded_dir = discarded_files_dir,
+    .discarded_write = discarded_files_write,
+    .discarded_list = discarded_files_list,
     .log_write = disklog_write,
     .log_load = disklog_load,
     .log_meta = disklog_meta,
@@ -386,6 +389,7 @@ int store_open(const struct store_options *o, struct store **out, char *error_te
     op.ls->lock_fd = -1;
     op.ls->snap_fd = -1;
     op.ls->ballast.fd = -1;
+    discarded_files_init(&op.ls->discarded, o);
     pthread_mutex_init(&op.ls->files_lock, NULL);
     pthread_mutex_init(&op.ls->replace_lock, NULL);
     rc = tables_make(&op);

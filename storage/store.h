@@ -15,6 +15,7 @@
  *   log_sweep, log_flush               one thread at a time: the sweep thread
  *   spans_warm, all_is_warm            any thread
  *   audit_*                            one thread at a time: the authentication thread
+ *   discarded_write, discarded_list    one thread at a time: the checkpoint thread
  *   history_write, history_trim        one thread at a time: the checkpoint thread
  *   history_read                       one thread at a time: the scan thread
  *   everything else                    the loop thread
@@ -228,6 +229,23 @@ struct store_offset {
 
 typedef void store_file_fn(void *ctx, uint64_t file, uint64_t bytes);
 
+enum {
+    STORE_DISCARDED_NAME_BYTES = 48,
+};
+
+/* A piece of the file "nodeNODE-NAME.jsonl", with the keys of a discarded replica. */
+struct store_discarded {
+    uint32_t node;
+    const char *name;
+    uint64_t offset; /* 0 begins the file; otherwise the end of the previous piece. */
+    struct kv_bytes bytes;
+    uint64_t bytes_expected; /* Of the whole file. Less space is KV_ENOSPACE. */
+    bool is_last;            /* The file becomes durable, and gets its name. */
+    bool is_canceled;        /* The earlier pieces are deleted instead. */
+};
+
+typedef void store_discarded_fn(void *ctx, const char *dir, const char *file);
+
 /* ---- the table ---- */
 
 struct store;
@@ -383,6 +401,15 @@ struct store_ops {
                         size_t len);
     void (*history_trim)(struct store *s, uint64_t first_file);
 
+    /* Files with the keys of discarded replicas, which only the operator deletes. dir
+     * returns where new ones go, or NULL if the operator has waived them. No failure of
+     * write is fatal, and none leaves a partial file: 0, KV_ENOSPACE, KV_EIO, or at
+     * offset 0 KV_EEXIST if the file is already durable. list finds complete files. */
+    const char *(*discarded_dir)(struct store *s);
+    int (*discarded_write)(struct store *s, const struct store_discarded *w);
+    void (*discarded_list)(struct store *s, uint32_t node, store_discarded_fn *found,
+                           void *ctx);
+
     void (*stats)(struct store *s, struct store_stats *out);
     /* Closes files and frees the object. No verb may be running. */
     void (*close)(struct store *s);
@@ -395,7 +422,8 @@ struct store {
 
 /* ---- opening the LMDB store ---- */
 
-#define STORE_JOURNAL_NONE UINT64_MAX /* journal_bytes: commit directly to LMDB. */
+#define STORE_JOURNAL_NONE   UINT64_MAX /* journal_bytes: commit directly to LMDB. */
+#define STORE_DISCARDED_NONE "none"     /* discarded_dir: the files are waived. */
 
 struct store_options {
     const char *dir;        /* Made if missing (one level). */
@@ -407,6 +435,7 @@ struct store_options {
     uint32_t groups_max;    /* Groups have ids below it. */
     bool network_disk;      /* A new directory may be on a network file system. */
     uint64_t incarnation_seed; /* Random bits for a new directory's incarnation. */
+    const char *discarded_dir; /* NULL or "": discarded/ in `dir`. */
 };
 
 /* Opens or makes a data directory, takes its lock, counts the boot, and finishes what a

@@ -36,6 +36,10 @@ enum {
     DIAG_ARENA_BYTES = 32 << 20, /* Enough to decode and check the largest report. */
 };
 
+#define DIAG_UNSAVED_REMEDY                                                         \
+    "free space, or restart the node with --discarded-dir DIR on another disk, or " \
+    "with --discarded-dir none to give up the keys"
+
 /* Histogram bucket upper bounds in us, as in /metrics. The last is UINT64_MAX. */
 extern const uint64_t diag_bucket_us[DIAG_BUCKETS];
 
@@ -103,6 +107,7 @@ struct diag_replica {
     uint64_t age_ms;   /* Upper bound on staleness; see raft_age_get(). */
     bool is_unaged;    /* age_ms is unknown. */
     bool has_conflict; /* It has halted, because its log contradicts another. */
+    bool is_unsaved;   /* Recovery replaces it once its keys are in a file. */
     bool is_damaged;   /* The replica is impaired or has lost its state. */
     bool is_rollback_suspected; /* The replica does not vote until this clears. */
     uint64_t bytes;             /* Total size of keys and values. */
@@ -153,7 +158,10 @@ struct diag {
     uint64_t sync_slow_ms;   /* How long sync_p99_us has exceeded DIAG_SYNC_SLOW_US. */
     bool is_uring_off;
     uint64_t scrub_bytes_per_s, scrub_rounds, damages; /* Counts are since startup. */
-    uint64_t differing; /* Groups whose replicas hold different data. */
+    uint64_t differing;         /* Groups whose replicas hold different data. */
+    uint64_t discarded_files;   /* With the keys of discarded replicas. */
+    const char *discarded_file; /* The path of the first. */
+    const char *save_failure;   /* Why such a file cannot be written. */
 
     uint64_t files_open, files_max;
     uint64_t connections, connections_max;

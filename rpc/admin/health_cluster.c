@@ -359,9 +359,29 @@ static bool has_source(const struct diag_report *r, uint64_t group)
 }
 
 /* A node whose replica of `meta` is damaged may know no groups. */
+static void of_unsaved(struct checker *j, const struct diag_node *n,
+                       const struct health_list *groups)
+{
+    const char *failure = text_or_empty(n->diag.save_failure);
+
+    if (failure[0] == '\0') {
+        health_add(j, (struct topic){HEALTH_WARN, "unsaved", n->id},
+                   "wait; the node then copies the restored replica",
+                   "node %" PRIu64
+                   " is saving its keys of %s, which the restore replaces",
+                   n->id, health_groups(j, groups));
+    } else {
+        health_add(j, (struct topic){HEALTH_BAD, "unsaved", n->id}, DIAG_UNSAVED_REMEDY,
+                   "node %" PRIu64
+                   " stays halted in %s, because it cannot save the keys "
+                   "that the restore replaces (%s)",
+                   n->id, health_groups(j, groups), failure);
+    }
+}
+
 static void of_damaged(struct checker *j, const struct diag_node *n)
 {
-    struct health_list damaged = {0}, conflicts = {0};
+    struct health_list damaged = {0}, conflicts = {0}, unsaved = {0};
     bool is_repairable = true, is_awaited = false;
 
     for (uint32_t i = 0; i < n->diag.replicas_count; i++) {
@@ -371,13 +391,18 @@ static void of_damaged(struct checker *j, const struct diag_node *n)
         for (uint32_t k = 0; x->is_damaged && k < j->r->groups_count; k++) {
             is_listed = is_listed || j->r->groups[k].id == x->group;
         }
-        if (x->has_conflict && is_listed) {
+        if (x->is_unsaved) {
+            health_list_add(&unsaved, x->group);
+        } else if (x->has_conflict && is_listed) {
             health_list_add(&conflicts, x->group);
         } else if (x->is_damaged && is_listed) {
             health_list_add(&damaged, x->group);
             is_repairable = is_repairable && has_source(j->r, x->group);
             is_awaited = is_awaited || awaited_node(j->r, x->group) == n->id;
         }
+    }
+    if (unsaved.count > 0) {
+        of_unsaved(j, n, &unsaved);
     }
     if (conflicts.count > 0) {
         health_add(j, (struct topic){HEALTH_BAD, "conflict", n->id},

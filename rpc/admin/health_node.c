@@ -184,6 +184,22 @@ static void of_damage(struct checker *j, const struct diag_node *n)
     }
 }
 
+static void of_discarded(struct checker *j, const struct diag_node *n)
+{
+    uint64_t count = n->diag.discarded_files;
+
+    if (count > 0) {
+        health_add(j, (struct topic){HEALTH_WARN, "discarded", n->id},
+                   "recover the keys that you need with kvctl import FILE --missing, "
+                   "and delete the file",
+                   "node %" PRIu64 " has the keys of a discarded replica in %s%s",
+                   n->id, text_or_empty(n->diag.discarded_file),
+                   count == 1 ? ""
+                              : health_text(j, ", and %" PRIu64 " more such file%s",
+                                            count - 1, count == 2 ? "" : "s"));
+    }
+}
+
 static bool sees_differences(const struct diag *f)
 {
     return f->differing > 0;
@@ -564,6 +580,7 @@ void health_of_machines(struct checker *j)
             full = KV_MAX(full, usage);
             of_syncs(j, n);
             of_damage(j, n);
+            of_discarded(j, n);
             of_limits(j, n);
             of_memory(j, n);
             of_lookups(j, n);

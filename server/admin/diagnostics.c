@@ -7,6 +7,7 @@
 #include "server/admin/ignored.h"
 #include "server/cluster/generation.h"
 #include "server/cluster/hash_check.h"
+#include "server/cluster/replica_save.h"
 #include "server/cluster/bootstrap.h"
 #include "server/cluster/standalone.h"
 #include "server/cluster/moves.h"
@@ -113,6 +114,7 @@ static void replica_fill(struct builder *m, const struct group *g,
         .age_ms = age_ms == RPC_AGE_UNKNOWN ? 0 : age_ms,
         .is_unaged = age_ms == RPC_AGE_UNKNOWN,
         .has_conflict = group_halted(g) == KV_ECORRUPT,
+        .is_unsaved = replica_save_is_pending(n, id),
         .is_damaged = status.impaired || stats.state_lost || group_halted(g) != 0,
         .is_rollback_suspected = status.doubtful,
         .bytes = group_state_meta(g)->rows_bytes,
@@ -217,6 +219,7 @@ static void disk_fill(struct node *n, struct diag *f)
     f->scrub_rounds = upkeep.scrub_rounds;
     f->damages = n->damages_found;
     f->differing = hash_check_disputed(n);
+    replica_save_diag(n, f);
 }
 
 static void auth_fill(struct builder *m, struct diag *f)

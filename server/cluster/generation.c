@@ -11,6 +11,7 @@
 #include "server/cluster/generation_advice.h"
 #include "server/cluster/generation_store.h"
 #include "server/cluster/replica_gc.h"
+#include "server/cluster/replica_save.h"
 #include "server/cluster/rescue.h"
 #include "server/cluster/revision_jump.h"
 #include "server/cluster/rollback_detect.h"
@@ -201,8 +202,11 @@ static void conflicts_discard(struct node *n)
         const struct generation_log *log = &s->declared[id];
         const struct group *g = node_group(n, id);
 
-        if (g != NULL && group_halted(g) == KV_ECORRUPT &&
-            declared_state(n, id) == DECLARED_UNCHANGED && replica_gc_clear(n, id)) {
+        if (g == NULL || group_halted(g) != KV_ECORRUPT ||
+            declared_state(n, id) != DECLARED_UNCHANGED) {
+            continue;
+        }
+        if (replica_save_ensure(n, id) && replica_gc_clear(n, id)) {
             node_log(
                 n, LOG_WARN,
                 "node=%u group=%u replica=discarded last=%" PRIu64 " term=%" PRIu64
@@ -231,6 +235,43 @@ static bool is_lookalike(const struct node *n, group_id group)
     return log.last.pos.index == start->last.index &&
            log.last.pos.term == start->last.term &&
            ((log.last.hash ^ start->node) & GENERATION_HASH) != 0;
+}
+
+/* A snapshot cannot be compared with a log that ends before it. The hash of an entry
+ * covers all earlier ones, so one comparison decides an AppendEntries. */
+static bool may_overwrite(const struct node *n, group_id group,
+                          const struct raft_msg *msg)
+{
+    raft_index last = n->generations->declared[group].last.index;
+    const struct raft_entry *e;
+
+    if (msg->type != RAFT_MSG_APPEND) {
+        return msg->type == RAFT_MSG_SNAPSHOT;
+    }
+    if (msg->entries_count == 0 || msg->prev.index >= last) {
+        return false;
+    }
+    e = &msg->entries[KV_MIN((raft_index)msg->entries_count, last - msg->prev.index) -
+                      1];
+    return generation_store_match(n->store, group,
+                                  (struct raft_base){e->pos, e->hash, e->time_ms}) ==
+           GENERATION_MATCH_DIFFERS;
+}
+
+bool generation_release(struct node *n, group_id group)
+{
+    if (declared_state(n, group) != DECLARED_UNCHANGED) {
+        return true;
+    }
+    return replica_save_ensure(n, group);
+}
+
+bool generation_admit(struct node *n, group_id group, const struct raft_msg *msg)
+{
+    if (group >= n->generations->declared_count || !may_overwrite(n, group, msg)) {
+        return true;
+    }
+    return generation_release(n, group);
 }
 
 struct raft_floor generation_floor(const struct node *n, group_id group)

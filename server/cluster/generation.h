@@ -20,6 +20,12 @@ void generation_free(struct generations *s);
 bool generation_is_in_use(const struct node *n);
 /* Returns the oldest log that may lead the group. While the node is held, none may. */
 struct raft_floor generation_floor(const struct node *n, group_id group);
+/* Returns true if the replica may be overwritten or deleted. If it may have the only
+ * copy of acknowledged writes after --restored, this first saves it (replica_save.h),
+ * and returns false until then. */
+bool generation_release(struct node *n, group_id group);
+/* Calls that for a message that may overwrite entries. Returns false to drop it. */
+bool generation_admit(struct node *n, group_id group, const struct raft_msg *msg);
 /* Returns the node that had the group's newest copy when the generation began, if the
  * local replica still lacks a part of that copy. Otherwise returns 0. */
 uint32_t generation_awaited_node(const struct node *n, group_id group);

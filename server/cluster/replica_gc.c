@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "rpc/feature_level.h"
 #include "server/cluster/cluster_map.h"
+#include "server/cluster/generation.h"
 #include "server/cluster/reconcile.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -53,6 +54,9 @@ static void replica_close(struct node *n, group_id id)
 {
     struct replica_gc *u = n->replica_gc;
 
+    if (!generation_release(n, id)) {
+        return;
+    }
     if (!bit_get(u->compacted, id)) {
         bit_set(u->compacted, id, true);
         node_group_touch(n, id);

@@ -14,6 +14,7 @@
 #include "server/cluster/change.h"
 #include "server/cluster/cluster_map.h"
 #include "server/cluster/generation_store.h"
+#include "server/cluster/replica_dump.h"
 #include "server/cluster/rollback_detect.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
@@ -297,6 +298,20 @@ static int replica_drop(struct store *s, group_id id, const struct raft_config *
     return rc != 0 ? rc : s->ops->state_drop(s, id);
 }
 
+static int keys_save(const struct rescue_run *run, group_id id, char *text)
+{
+    const char *dir = run->store->ops->discarded_dir(run->store);
+    char why[REPLICA_DUMP_TEXT_BYTES];
+
+    if (dir == NULL || replica_dump_run(run->store, run->node, id, why) == 0) {
+        return 0;
+    }
+    return refuse(text,
+                  "cannot save the outdated replica of group %u (%s); repeat with "
+                  "--discarded-dir DIR, or with --discarded-dir none to lose its keys",
+                  id, why);
+}
+
 /* Returns 0 if the plan's map is stored, KV_EAGAIN if it is not, or an error. */
 static int note_check(const struct rescue_run *run)
 {
@@ -308,8 +323,9 @@ static int note_check(const struct rescue_run *run)
     return rc;
 }
 
-/* Validates this node's "drop" lines, and carries them out unless `is_dry`. A log that
- * has changed since the plan's map was stored belongs to the restarted group. */
+/* With `is_dry`, validates this node's "drop" lines and saves the keys; otherwise
+ * carries them out. A log that has changed since the plan's map was stored belongs to
+ * the restarted group. */
 static int drops_apply(const struct rescue_run *run, bool is_dry, uint32_t *out_count,
                        char *text)
 {
@@ -328,7 +344,11 @@ static int drops_apply(const struct rescue_run *run, bool is_dry, uint32_t *out_
             continue;
         }
         if (ends_as_reported(&log, g)) {
-            rc = is_dry ? 0 : replica_drop(run->store, g->id, &log.config);
+            if (is_dry) {
+                rc = keys_save(run, g->id, text);
+            } else {
+                rc = replica_drop(run->store, g->id, &log.config);
+            }
             (*out_count)++;
         } else {
             rc = note_check(run);

@@ -39,6 +39,7 @@ struct config {
     struct config_address listen;
     struct config_address peer;
     struct config_address http;
+    char discarded_dir[CONFIG_PATH_BYTES]; /* As in struct store_options. */
     char partition_file[CONFIG_PATH_BYTES];
     char tls_dir[CONFIG_PATH_BYTES]; /* "": without TLS. */
     bool

@@ -152,6 +152,10 @@ const struct config_key config_keys[CONFIG_KEYS_COUNT] = {
     {"trust-data", CONFIG_SWITCH, AT(node.trust_data), 0, 0, "",
      "apply --trusted at each start that suspects a rollback, which can give up the "
      "writes of absent nodes; use the command --trusted instead; default off"},
+    {"discarded-dir", CONFIG_PATH, AT(discarded_dir), 1, CONFIG_PATH_BYTES - 1,
+     "DIR|none",
+     "where recovery saves the keys of a replica before it discards that replica; none "
+     "discards it without a file; default: discarded/ in the data directory"},
     {"first-rev", CONFIG_REV, AT(node.first_rev), 0, (uint64_t)1 << 52, "N",
      "start a new cluster's revisions above N, if kvctl restore asks for it; must be "
      "the same on every node; default: derived from the clock"},

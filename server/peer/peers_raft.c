@@ -2,6 +2,7 @@
  * frame. */
 #include "common/base/err.h"
 #include "common/base/step_size.h"
+#include "server/cluster/generation.h"
 #include "server/group/group.h"
 #include "server/node_parts.h"
 #include "server/peer/peers_parts.h"
@@ -207,6 +208,9 @@ int raft_take(struct node *n, struct peer *p, struct kv_bytes body)
             continue;
         }
         ps->stats.messages_in++;
+        if (!generation_admit(n, m->group, &m->msg)) {
+            continue; /* The leader sends it again. */
+        }
         node_group_touch(n, m->group);
         group_on_message(g, &m->msg);
     }

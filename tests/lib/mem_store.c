@@ -651,6 +651,9 @@ static const struct store_ops mem_ops = {
     .audit_tail = mem_audit_tail,
     .audit_append = mem_audit_append,
     .audit_cut = mem_audit_cut,
+    .discarded_dir = mem_discarded_dir,
+    .discarded_write = mem_discarded_write,
+    .discarded_list = mem_discarded_list,
     .history_list = mem_history_list,
     .history_write = mem_history_write,
     .history_read = mem_history_read,
@@ -712,6 +715,7 @@ void mem_store_empty(struct mem_store *m)
     m->groups_end = 0;
     mem_notes_close(m);
     mem_audit_close(m);
+    mem_store_discarded_delete(m);
     m->place++;
 }
 

@@ -73,6 +73,13 @@ void mem_store_full(struct mem_store *m, bool full);
  * mem_store_full(false). */
 void mem_store_full_to_the_brim(struct mem_store *m);
 
+/* The files of discarded replicas: whether they lack space, or are waived. */
+void mem_store_discarded_set(struct mem_store *m, bool is_full, bool is_waived);
+/* Counts how often `text` occurs in the complete files whose name has `part`. */
+uint32_t mem_store_discarded_count(struct mem_store *m, const char *part,
+                                   const char *text);
+void mem_store_discarded_delete(struct mem_store *m);
+
 /* The nth reading verb from now misreads what lies there well, once: KV_EDAMAGED;
  * snapshot_read: KV_EIO. n = 0 forgets it. */
 void mem_store_misread(struct mem_store *m, uint32_t nth);

@@ -90,6 +90,12 @@ struct mem_audit_file {
     uint8_t data[];
 };
 
+struct mem_discarded_file {
+    struct mem_discarded_file *next;
+    char name[STORE_DISCARDED_NAME_BYTES + 32];
+    struct buf bytes;
+};
+
 struct mem_history_file {
     struct mem_history_file *next;
     uint64_t number;
@@ -121,6 +127,8 @@ struct mem_store {
     struct mem_note notes[MEM_NOTES_MAX];
     struct mem_audit_file *audit;
     struct mem_history_file *history;
+    struct mem_discarded_file *discarded, *partial;
+    bool is_discarded_full, is_discarded_waived;
     uint64_t place;
     struct mem_group *groups[MEM_GROUPS_MAX];
     uint32_t groups_end;     /* Group numbers in use are below it. */
@@ -184,6 +192,13 @@ int mem_audit_append(struct store *s, const char *name, uint64_t offset,
                      struct kv_bytes bytes);
 int mem_audit_cut(struct store *s, const char *name, uint64_t bytes);
 void mem_audit_close(struct mem_store *m);
+
+/* ---- mem_discarded.c ---- */
+
+const char *mem_discarded_dir(struct store *s);
+int mem_discarded_write(struct store *s, const struct store_discarded *w);
+void mem_discarded_list(struct store *s, uint32_t node, store_discarded_fn *found,
+                        void *ctx);
 
 /* ---- mem_history.c ---- */
 

@@ -123,6 +123,13 @@ int node_group_open(struct node *n, group_id id)
     return fixture.result;
 }
 
+bool generation_release(struct node *n, group_id group)
+{
+    (void)n;
+    (void)group;
+    return true;
+}
+
 struct raft_floor generation_floor(const struct node *n, group_id group)
 {
     (void)n;

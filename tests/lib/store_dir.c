@@ -182,6 +182,7 @@ static const char *const may_hold[] = {
     "STOPPED",
     "audit/(admin-)?[0-9]+[.]jsonl",
     "ballast",
+    "discarded/node[0-9]+-group[0-9]+-[0-9a-f]{16}(-then|-else)?[.]jsonl",
     "history/[0-9a-f]{15}[.]changes",
     "kvd[.]level",
     "log/[0-9a-f]{16}[.]journal",

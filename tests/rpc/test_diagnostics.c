@@ -47,6 +47,7 @@ static void no_field_of_a_node_is_lost(void **state)
     world_make(1, 0, 1);
     memset(f, 1, sizeof *f);
     f->version = f->data_dir = f->fs = f->tls_cluster = f->waiting = "text";
+    f->discarded_file = f->save_failure = "text";
     f->peers_count = f->replicas_count = f->slow_count = 0;
     f->foreign.count = f->ignored_count = 0;
     there_and_back();

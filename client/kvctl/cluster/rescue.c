@@ -452,8 +452,8 @@ static void sharding_explain(const struct rescue_plan *p,
             if (rescue_drops(p, &reports[i].logs[k])) {
                 fprintf(stderr,
                         "group %u: the replica on node %u predates a move of slots, so "
-                        "the rescue deletes its keys. To keep them, first copy that "
-                        "node's data directory\n",
+                        "the rescue moves its keys into a file in discarded/ of "
+                        "that node's data directory\n",
                         reports[i].logs[k].group, reports[i].self.id);
             }
         }

@@ -18,6 +18,7 @@
 #include "server/cluster/handover.h"
 #include "server/cluster/moves.h"
 #include "server/cluster/recovery_point.h"
+#include "server/cluster/replica_save.h"
 #include "server/cluster/status_broadcast.h"
 #include "server/cluster/nodes.h"
 #include "server/reshard/reshard_status.h"
@@ -126,11 +127,13 @@ RETURNS(bool, peers_is_stuck(const struct node *n, uint32_t node), false)
 RETURNS(bool, status_broadcast_is_full(const struct node *n, uint32_t node), false)
 RETURNS(uint32_t, handover_successor(const struct node *n, const struct group *g), 0)
 void peers_tell_state(struct node *n) {}
+void replica_save_diag(const struct node *n, struct diag *out) {}
 RETURNS(uint64_t, bootstrap_cluster(const struct node *n), 0xc1)
 RETURNS(uint64_t, bootstrap_cluster_for_clients(const struct node *n), 0xc2)
 RETURNS(bool, rollback_detect_is_suspected(const struct node *n),
         parts.is_rollback_suspected)
 RETURNS(uint32_t, generation_awaited_node(const struct node *n, group_id group), 0)
+RETURNS(bool, replica_save_is_pending(const struct node *n, group_id group), false)
 RETURNS(uint64_t, recovery_point_at_ms(const struct node *n), parts.point.at_ms)
 RETURNS(uint32_t, recovery_point_every_ms(const struct node *n), parts.point.every_ms)
 RETURNS(uint32_t, hash_check_disputed(const struct node *n), 201)

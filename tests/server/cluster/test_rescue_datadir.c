@@ -288,6 +288,34 @@ static void is_refused_with(const char *why)
     assert_trace("group 0 term=5 vote=1\n");
 }
 
+static void an_outdated_replica_is_saved_before_it_is_deleted(void **state)
+{
+    struct state_meta meta = {.config = {.voters_count = 3, .voters = {1, 2, 3}},
+                              .config_index = 1};
+    struct row row = {.kind = ROW_KV, .key = kv_bytes_str("k"), .rev = 1};
+    struct rescue_report_log log;
+    char text[RESCUE_TEXT_BYTES];
+
+    (void)state;
+    assert_int_equal(rescue_report_log_read(store, 1, &log), 0);
+    meta.applied = log.end;
+    meta.rows_count = meta.rows_bytes = 1;
+    meta.state_hash = row_hash(&row);
+    assert_int_equal(store->ops->checkpoint(store, 1, &meta, &row, 1), 0);
+    goes_on(1, SELF)->is_drop = true;
+    assert_restarted(1);
+    mem_store_discarded_set(fx.store, true, false);
+    is_refused_with(
+        "cannot save the outdated replica of group 1 (the disk or the quota "
+        "is full); repeat with --discarded-dir DIR, or with "
+        "--discarded-dir none to lose its keys");
+    mem_store_discarded_set(fx.store, false, false);
+    assert_int_equal(rescue_apply(store, plan, wall_ms, text), 0);
+    assert_int_equal(mem_store_discarded_count(fx.store, "group1", "\"key\":\"k\""), 1);
+    assert_int_equal(store->ops->state_load(store, 1, &meta), 0);
+    assert_int_equal(meta.rows_count, 0);
+}
+
 static void a_log_that_is_not_as_reported_is_refused(void **state)
 {
     (void)state;
@@ -366,6 +394,7 @@ int main(int argc, char **argv)
         RESCUE_TEST(applying_the_plan_again_completes_it_after_an_io_error),
         RESCUE_TEST(without_memory_no_log_is_touched),
         RESCUE_TEST(a_replica_that_was_given_away_restarts_after_its_log),
+        RESCUE_TEST(an_outdated_replica_is_saved_before_it_is_deleted),
         RESCUE_TEST(a_log_that_is_not_as_reported_is_refused),
         RESCUE_TEST(a_plan_for_another_dir_or_time_is_refused),
         RESCUE_TEST(a_dir_without_meta_takes_the_map_too),
