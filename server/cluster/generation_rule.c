@@ -305,8 +305,8 @@ static struct voters voters_count(const struct generation_view *view,
     struct voters all = {0};
     uint64_t groups = 0;
 
-    for (uint32_t i = 0; i <= view->count;
-         i++) { /* A running node lists only its own. */
+    /* A running node lists only its own groups. */
+    for (uint32_t i = 0; i <= view->count; i++) {
         groups = KV_MAX(groups, report_at(view, i)->logs_count);
     }
     for (uint32_t id = 0; id < groups; id++) {
@@ -322,6 +322,7 @@ static struct voters voters_count(const struct generation_view *view,
         }
         voters_add(view, r, r->details[id].voters, c.voters_count, &v);
         voters_add(view, r, c.voters_old, c.voters_old_count, &v);
+        /* Even an outdated log's voters may have writes that no present node has. */
         all.lacks_present |= v.lacks_present && id < mapped->logs_count;
         if (is_current(view, mapped->shape, id)) {
             all.has_absent |= v.has_absent;

@@ -25,6 +25,9 @@
  * voters. Otherwise the copy runs and catches up, and the intact voters keep serving.
  * If one of its groups then stays without a leader, it is held again and decides anew.
  *
+ * A called node resumes its old generation if it stops hearing the call. If a majority
+ * does so after the founding, the founder is abandoned, and keeps its data.
+ *
  * A generation records the newest log of each group among its founders, except for logs
  * that most of them contradict. Only a replica with that log can be elected (struct
  * raft_floor), so the copies may be of different moments. Any other directory of the
