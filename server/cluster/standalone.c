@@ -124,14 +124,15 @@ void standalone_dialed(struct node *n, const struct peer_head *hello)
     }
 }
 
-/* The text must fit into DIAG_TEXT_MAX bytes with ids of nine digits. */
+/* The advice includes the setting, because members with lower ids dial too rarely for
+ * config.alone_wait_ms. */
 static void displace(struct node *n)
 {
     (void)snprintf(n->waiting_for, sizeof n->waiting_for,
-                   "node %u of another cluster expects its node %u here; to rejoin it, "
-                   "restart with an empty --data-dir and run: kvctl node replace %u. "
-                   "To keep this data as a separate cluster, stop kvd and run: kvd "
-                   "--data-dir DIR --standalone",
+                   "node %u of another cluster expects its node %u here; to rejoin, "
+                   "start with an empty --data-dir and --initial-cluster-state "
+                   "existing, then: kvctl node replace %u. To stay separate, stop kvd "
+                   "and run: kvd --data-dir DIR --standalone",
                    n->standalone->claimant, n->config.id, n->config.id);
     if (n->is_displaced) {
         return;

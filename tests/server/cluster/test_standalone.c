@@ -209,7 +209,9 @@ static void it_stops_when_the_members_reach_it_later(void **state)
     assert_refuses(net);
 
     net_isolate(net, 1, false);
+    assert_non_null(strstr(net->nodes[1].node->waiting_for, "cluster-state existing"));
     first_disk_lose(net);
+    net->nodes[1].config.never_bootstraps = true;
     start(net, 1);
     first_disk_replace(net);
     net_free(net);
