@@ -37,7 +37,7 @@ must cluster down
 
 for i in 1 2; do must revert "$i"; done
 for i in 1 2; do must cluster start "$i"; done
-must ctl put other history
+must within 60 ctl put other history
 must cluster down
 for i in 1 2 3; do must "$BIN/kvd" --data-dir "$CLUSTER_DIR/n$i/data" --restored; done
 for i in 1 2; do must cluster start "$i"; done
