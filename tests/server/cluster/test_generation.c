@@ -598,7 +598,7 @@ static void a_log_that_only_looks_like_the_chosen_one_does_not_lead(void **state
     cluster_free();
 }
 
-/* The reverted machines have the later terms, and called node 2 has the later writes. */
+/* The reverted machines have the later terms, and node 2 has the later writes. */
 static void a_called_founder_enters_although_a_replica_conflicts(void **state)
 {
     (void)state;
