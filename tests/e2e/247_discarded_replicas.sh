@@ -13,8 +13,8 @@ exported() { ctl export "$1" | sed 's/,"rev":[0-9]*//; s/,"ttl_ms":[0-9]*/,ttl/'
 has_all() { [ "$(ctl_at 3 get --level stale later/last)" = 1 ]; }
 fill() {
   python3 -c 'import sys
-for i in range(int(sys.argv[1]) * 1000 + 200):
-    print("{\"key\":\"later/%d\",\"value\":\"%01000d\"}" % (i, i))' "${MEGABYTES:-0}" | ctl import -
+for i in range(int(sys.argv[1]) * 10 + 200):
+    print("{\"key\":\"later/%d\",\"value\":\"%0*d\"}" % (i, 1000 if i < 200 else 100000, i))' "${MEGABYTES:-0}" | ctl import -
 }
 # Like a disk snapshot, this keeps the inodes, so the node cannot detect it.
 revert() { cp -r "$work/n$1/log" "$work/n$1/state" "$CLUSTER_DIR/n$1/data/"; }
