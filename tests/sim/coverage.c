@@ -60,6 +60,7 @@ static const struct exception {
      "too rare for 1,000 seeds; server/cluster/test_generation.c"},
     {"count", "newest_copies_given_up",
      "too rare for 1,000 seeds; server/cluster/test_generation.c"},
+    {"count", "copies_kept_waiting", "rare without --trust and five nodes"},
     {"count", "watch_feeds_merged",
      "only with small step sizes; server/watch/test_watch_mark.c"},
     {"count", "watch_splits", "only with small step sizes, which the debug build has"},

@@ -120,6 +120,7 @@ enum sim_chance {
     X(slow_ms)                                                                  \
     X(apply_ms)        /* CPU time to apply a large entry (strain.h). */        \
     X(fsync_ms)        /* Added to the durable writes of all nodes. */          \
+    X(trust)           /* 1: a copy starts beside a lost disk (trust.h). */     \
     X(restore)         /* 1: the fault `copy` also restores majorities. */      \
     X(wan_ms)          /* The longest possible round trip (wan.h). */           \
     X(bandwidth)       /* The least bytes per second between two nodes. */      \
@@ -226,6 +227,9 @@ struct sim_strengths {
     X(majorities_restored)     \
     X(newest_copies_lost)      \
     X(newest_copies_given_up)  \
+    X(copies_beside_lost)      \
+    X(copies_trusted)          \
+    X(copies_kept_waiting)     \
     X(revision_jumps)          \
     X(older_copies)
 
@@ -302,6 +306,8 @@ void faults_copy(struct sim *s, uint32_t node);
 /* Its disk was put back to an older copy, and it has not caught up yet. */
 bool faults_is_old(struct sim *s, uint32_t node);
 bool faults_any_old(struct sim *s);
+/* Returns the number of the generation that the node's disk has stored. */
+uint64_t faults_generation(const struct sim *s, uint32_t node);
 /* Draws a majority of the nodes, or more. Returns a bit per node id. */
 uint32_t faults_majority_draw(struct sim *s);
 /* Runs after each event. May lose a group's newest copy before the first election of a
@@ -311,6 +317,8 @@ void faults_newest_copy_event(struct sim *s);
 /* ---- faults_disk.c ---- */
 /* May a node lose what it promised? Only if all others still have it. */
 bool faults_may_lose(struct sim *s, uint32_t node);
+/* Returns true if no disk is lost, rolled back or damaged. */
+bool faults_replicas_are_whole(const struct sim *s);
 void faults_rot_entry(struct sim *s, uint32_t node);
 void faults_rot_row(struct sim *s, uint32_t node);
 void faults_rot_file(struct sim *s, uint32_t node);

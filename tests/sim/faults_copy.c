@@ -66,39 +66,16 @@ static void majority_copy(struct sim *s)
     }
 }
 
-static uint64_t generation_number(const struct sim_node *n)
+uint64_t faults_generation(const struct sim *s, uint32_t node)
 {
     struct generation_report *note = kv_mem_zalloc(sizeof *note);
     uint64_t number;
 
     KV_ASSERT(note != NULL);
-    KV_ASSERT(generation_store_load(mem_store_base(n->disk), note) == 0);
+    KV_ASSERT(generation_store_load(mem_store_base(s->nodes[node].disk), note) == 0);
     number = note->generation.number;
     kv_mem_free(note);
     return number;
-}
-
-/* A copy waits for every voter, also for a lost disk whose replacement is a learner. */
-static bool lost_disk_votes(const struct sim *s)
-{
-    bool votes = false;
-
-    for (uint32_t id = 1; id <= s->swarm.nodes; id++) {
-        const struct node *n = s->nodes[id].node;
-
-        for (group_id group = 0; n != NULL && group <= s->last_group; group++) {
-            const struct group *g = node_group(n, group);
-            const struct raft_config *c = g != NULL ? group_config(g) : NULL;
-
-            for (uint32_t i = 0; c != NULL && i < c->voters_count; i++) {
-                votes = votes || disks_node(s, c->voters[i]) == 0;
-            }
-            for (uint32_t i = 0; c != NULL && i < c->voters_old_count; i++) {
-                votes = votes || disks_node(s, c->voters_old[i]) == 0;
-            }
-        }
-    }
-    return votes;
 }
 
 /* Takes a copy of the directory, or restores the copy. A restore often also crashes
@@ -109,7 +86,7 @@ void faults_copy(struct sim *s, uint32_t node)
     uint32_t other = faults_draw_between(s, 1, s->swarm.nodes);
     bool copies_again = faults_draw_between(s, 0, 2) == 0;
 
-    if (n->disk == NULL || !faults_may_lose(s, node) || lost_disk_votes(s)) {
+    if (n->disk == NULL || !faults_may_lose(s, node)) {
         return;
     }
     if (s->swarm.f.restore != 0 && faults_draw_between(s, 0, 3) == 0) {
@@ -118,8 +95,8 @@ void faults_copy(struct sim *s, uint32_t node)
     }
     /* A copy from before the parent generation would be refused. */
     if (n->image == NULL || copies_again ||
-        generation_number(n) > n->image_generation + 1) {
-        n->image_generation = generation_number(n);
+        faults_generation(s, node) > n->image_generation + 1) {
+        n->image_generation = faults_generation(s, node);
         mem_image_free(n->image);
         n->image = mem_store_image(n->disk);
         sim_note(s, node, "its data directory is copied");

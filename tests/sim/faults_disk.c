@@ -38,6 +38,18 @@ static bool replica_is_whole(const struct sim *s, uint32_t node, group_id group)
     return group_halted(g) == 0 && !status.impaired;
 }
 
+bool faults_replicas_are_whole(const struct sim *s)
+{
+    for (uint32_t node = 1; node <= s->swarm.nodes; node++) {
+        for (group_id group = 0; group <= s->last_group; group++) {
+            if (!replica_is_whole(s, node, group)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
 /* The configuration of a group's newest leader, where a running node knows the group. A
  * replica may go by an old one, or by none yet. */
 static const struct raft_config *config_of(const struct sim *s, group_id group)

@@ -234,6 +234,9 @@ static inline raft_term judge_leader_term(const struct judge *j, uint32_t group)
 uint64_t judge_committed(const struct judge *j, uint32_t group, raft_index index);
 /* Was this replica a member by a configuration that was committed? */
 bool judge_was_member(const struct judge *j, uint32_t group, raft_id id);
+/* Returns the newest committed configuration, or NULL if the group has had none. */
+const struct raft_config *judge_config_committed(const struct judge *j, uint32_t group,
+                                                 raft_index *out_index);
 /* Does it vote by the newest configuration that is committed? */
 bool judge_votes(const struct judge *j, uint32_t group, raft_id id);
 

@@ -119,7 +119,8 @@ bool judge_was_member(const struct judge *j, uint32_t group, raft_id id)
     return was;
 }
 
-bool judge_votes(const struct judge *j, uint32_t group, raft_id id)
+const struct raft_config *judge_config_committed(const struct judge *j, uint32_t group,
+                                                 raft_index *out_index)
 {
     const struct judge_group *g = &j->groups[group];
     const struct judge_conf *newest = NULL;
@@ -133,7 +134,19 @@ bool judge_votes(const struct judge *j, uint32_t group, raft_id id)
             newest = c;
         }
     }
-    return newest != NULL && raft_quorum_votes(&newest->config, id);
+    if (newest == NULL) {
+        return NULL;
+    }
+    *out_index = newest->index;
+    return &newest->config;
+}
+
+bool judge_votes(const struct judge *j, uint32_t group, raft_id id)
+{
+    raft_index index;
+    const struct raft_config *c = judge_config_committed(j, group, &index);
+
+    return c != NULL && raft_quorum_votes(c, id);
 }
 
 static void other_entry(struct judge *j, uint32_t node, uint32_t group)

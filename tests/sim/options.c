@@ -280,6 +280,7 @@ static void usage(FILE *out)
         "  --aged              add long pauses, quiet times and reboots to every seed\n"
         "  --indirect          enable indirect links in every seed; default: in half\n"
         "  --strain            give every seed the faults apply and fsync\n"
+        "  --trust             give every seed the fault trust\n"
         "  --probes            send health checks to the monitoring port of each node\n"
         "  --value-bytes N     size of large values; the bandwidth grows with it\n"
         "  --kinds A,B         client workloads, from:",
@@ -334,6 +335,7 @@ enum option_code {
     OPT_AGED,
     OPT_INDIRECT,
     OPT_STRAIN,
+    OPT_TRUST,
     OPT_PROBES,
     OPT_VALUE_BYTES,
     OPT_BUG,
@@ -369,6 +371,8 @@ static bool option_switch(int code, struct sim_command *c)
         return c->run.indirect = true;
     case OPT_STRAIN:
         return c->run.strains = true;
+    case OPT_TRUST:
+        return c->run.trusts = true;
     case OPT_PROBES:
         return c->run.probes = true;
     default:
@@ -459,6 +463,7 @@ int options_parse(int argc, char **argv, struct sim_command *out)
         {"aged", no_argument, NULL, OPT_AGED},
         {"indirect", no_argument, NULL, OPT_INDIRECT},
         {"strain", no_argument, NULL, OPT_STRAIN},
+        {"trust", no_argument, NULL, OPT_TRUST},
         {"probes", no_argument, NULL, OPT_PROBES},
         {"value-bytes", required_argument, NULL, OPT_VALUE_BYTES},
         {"quiet", no_argument, NULL, OPT_QUIET},
@@ -573,6 +578,7 @@ void options_print(const struct sim_options *o, FILE *out)
     fputs(o->aged ? " --aged" : "", out);
     fputs(o->indirect ? " --indirect" : "", out);
     fputs(o->strains ? " --strain" : "", out);
+    fputs(o->trusts ? " --trust" : "", out);
     fputs(o->probes ? " --probes" : "", out);
     fputs(o->fixed.lmdb ? " --store lmdb" : "", out);
     if (o->fixed.bug != 0) {

@@ -31,6 +31,7 @@ struct sim_options {
     bool partitions;                    /* Every seed is one of partition.h. */
     bool aged;                          /* Every seed is one of age.h. */
     bool indirect;                      /* No seed disables indirect links. */
+    bool trusts;                        /* Every seed has the fault of trust.h. */
     bool strains;                       /* Every seed has the faults of strain.h. */
     bool probes;                        /* Nodes get health checks (probes.h). */
     bool trace, heartbeats;

@@ -33,7 +33,7 @@ bool peace_disks_are_whole(const struct sim *s)
 
     return f->rot_entry_every_ms == 0 && f->rot_row_every_ms == 0 &&
            f->rot_file_every_ms == 0 && f->lose_node_every_ms == 0 &&
-           f->misread_every_ms == 0 && f->copy_every_ms == 0;
+           f->misread_every_ms == 0 && f->copy_every_ms == 0 && f->trust == 0;
 }
 
 static bool is_formed(struct sim *s)
@@ -232,6 +232,9 @@ static raft_index config_committed(const struct sim *s, const struct peace *p,
 bool peace_lives(const struct sim *s, const struct peace *p, uint32_t group)
 {
     raft_index committed = config_committed(s, p, group);
+    raft_index known = 0, newest_index = 0;
+    const struct raft_config *newest =
+        judge_config_committed(&s->judge, group, &newest_index);
     bool any = false;
 
     if (s->is_ruined[group] || shards_is_retired(s, group)) {
@@ -243,22 +246,21 @@ bool peace_lives(const struct sim *s, const struct peace *p, uint32_t group)
         const struct raft_config *c;
         raft_index index;
 
-        if (g == NULL) {
+        if (p->is_out[i] || g == NULL) {
             continue;
         }
         /* One that is to leave may have the newest configuration. */
         any = any || (p->core[i] && wanted_group(n, group) != NULL);
         c = raft_config_get(group_raft(g), &index);
-        /* The replicas that knew a committed one may have been deleted in the core. */
-        if (p->is_out[i] && index > judge_commit_max(&s->judge, group)) {
-            continue;
-        }
+        known = KV_MAX(known, index);
         /* The leader may not have heard of the newest one yet. */
         if (index >= committed && !has_quorums(s, p, group, c)) {
             return false;
         }
     }
-    return any;
+    /* The core may lack the newest committed configuration, because the replicas that
+     * it removed are deleted. Without its quorums, the group can have no leader. */
+    return any && (newest_index <= known || has_quorums(s, p, group, newest));
 }
 
 bool peace_can_tell(const struct sim *s, uint32_t node, uint32_t group)

@@ -28,6 +28,7 @@
 #include "tests/sim/shards.h"
 #include "tests/sim/strain.h"
 #include "tests/sim/tries.h"
+#include "tests/sim/trust.h"
 #include "tests/sim/truth.h"
 #include "tests/sim/wan.h"
 
@@ -500,6 +501,9 @@ bool sim_run(struct sim *s, uint64_t seed, const struct sim_options *o,
     run_faults(s);
     if (!sim_failed(s)) {
         strain_run(s);
+    }
+    if (!sim_failed(s)) {
+        trust_run(s);
     }
     if (!sim_failed(s)) {
         run_to_peace(s);

@@ -11,6 +11,7 @@
 #include "tests/sim/partition.h"
 #include "tests/sim/rings.h"
 #include "tests/sim/strain.h"
+#include "tests/sim/trust.h"
 #include "tests/sim/tunnel.h"
 #include "tests/sim/wan.h"
 
@@ -216,6 +217,7 @@ void swarm_draw(struct sim *s, const struct sim_swarm *fixed)
         w->f.rot_row_every_ms == 0 && w->f.misread_every_ms == 0) {
         w->f.copy_every_ms = seldom(s, 6, 300, 4000);
     }
+    trust_swarm(s, fixed);
     w->f.replace_every_ms =
         w->f.lose_node_every_ms != 0 && draw(s, 1, 4) != 1 ? draw(s, 200, 4000) : 0;
     w->f.upgrade_every_ms = seldom(s, 4, 500, 8000);

@@ -32,12 +32,14 @@ bool tunnel_is_allowed(const struct sim *s, uint32_t from, uint32_t via, uint32_
            (s->swarm.direct_nodes & (active | 1u << far)) == 0;
 }
 
-/* Frames that are repeated or out of order can make a node close a link. */
+/* Frames that are repeated or out of order can make a node close a link. So does each
+ * revocation of a node, and links that keep ending count as a failed path. */
 static uint64_t network_faults(const struct sim_counts *c)
 {
     return c->dials_cut + c->frames_cut + c->frames_lost + c->frames_clogged +
            c->frames_refused + c->frames_over_capacity + c->frames_reordered +
-           c->frames_replayed + c->strays_cluster + c->strays_receiver + c->resets;
+           c->frames_replayed + c->strays_cluster + c->strays_receiver + c->resets +
+           (c->users_nodes_cut > 1);
 }
 
 void tunnel_check(struct sim *s, uint32_t from, uint32_t via, uint32_t far)
