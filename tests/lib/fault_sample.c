@@ -41,6 +41,12 @@ uint64_t fault_sample_ratio(void)
     return ratio;
 }
 
+uint64_t fault_sample_seed(void)
+{
+    (void)fault_sample_ratio();
+    return seed;
+}
+
 uint32_t fault_sample_count(uint32_t count)
 {
     return (uint32_t)((count + fault_sample_ratio() - 1) / fault_sample_ratio());

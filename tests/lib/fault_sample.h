@@ -15,6 +15,9 @@
 /* Returns N, or 1 if every point runs. The first call prints the sample's settings. */
 uint64_t fault_sample_ratio(void);
 
+/* Returns KV_TEST_SEED, for a test that draws more than its sample. */
+uint64_t fault_sample_seed(void);
+
 /* Returns the number of seeds or rounds to run of a random test that has `count`. */
 uint32_t fault_sample_count(uint32_t count);
 

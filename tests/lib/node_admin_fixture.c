@@ -157,7 +157,7 @@ bool is_settled(struct net *net, void *ctx)
                 return false;
             }
         }
-        for (group_id g = 0; g <= GROUPS; g++) {
+        for (group_id g = 0; g <= net->nodes[id].config.groups; g++) {
             bool wanted = node_replica_on(n, g, id) != 0;
             uint32_t leader = net_leader(net, g);
             const struct map_group *mg = map_group_find(map, (uint16_t)g);
