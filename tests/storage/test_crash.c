@@ -517,6 +517,54 @@ static void no_crash_in_a_defragmentation_loses_a_commit(void **unused)
     crash_close(c);
 }
 
+/* ---- the keys of a discarded replica ---- */
+
+/* The replica is discarded after the second acknowledgement. */
+static bool saved_file_is_right(void *ctx, const char *dir, uint32_t acks)
+{
+    char path[STORE_DIR_BYTES + 64], text[8] = "";
+    FILE *file;
+    size_t len;
+
+    (void)ctx;
+    (void)snprintf(path, sizeof path, "%s/discarded/node3-keys.jsonl", dir);
+    file = fopen(path, "re");
+    if (file == NULL) {
+        return acks < 2;
+    }
+    len = fread(text, 1, sizeof text, file);
+    (void)fclose(file);
+    return len == 6 && memcmp(text, "abcabc", len) == 0;
+}
+
+static void a_saved_file_is_whole_and_survives_a_crash(void **unused)
+{
+    struct store_discarded w = {
+        .node = 3, .name = "keys", .bytes = kv_bytes_str("abc")};
+    struct crash *c = crash_new();
+    struct fault_image_result r;
+
+    (void)unused;
+    store_dir_make_fast(c->dir);
+    store_dir_make_fast(c->image);
+    fault_io_begin(c->dir);
+    fault_io_skip_syncs(true);
+    fault_io_record(&c->recording);
+    open_with_journal(c, STORE_JOURNAL_NONE);
+    fault_io_ack();
+    assert_int_equal(c->s->ops->discarded_write(c->s, &w), 0);
+    w.offset = w.bytes.len;
+    w.is_last = true;
+    assert_int_equal(c->s->ops->discarded_write(c->s, &w), 0);
+    fault_io_ack();
+    fault_io_record_end();
+    c->s->ops->close(c->s);
+    fault_io_begin("");
+    fault_image_all(&c->recording, c->image, 1, 1, saved_file_is_right, c, &r);
+    assert_int_equal(r.bad, 0);
+    crash_close(c);
+}
+
 /* ---- a process that ends in the middle, and then the power ---- */
 
 static int entry_write(struct crash *c, uint32_t payload_bytes)
@@ -606,6 +654,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_crash_leaves_the_last_commit_or_the_next),
         cmocka_unit_test(no_crash_in_a_flush_stop_or_switch_loses_a_commit),
+        cmocka_unit_test(a_saved_file_is_whole_and_survives_a_crash),
         cmocka_unit_test(no_crash_in_a_defragmentation_loses_a_commit),
         cmocka_unit_test(a_start_believes_only_what_is_on_the_disk),
         cmocka_unit_test(a_left_out_sync_is_caught),
