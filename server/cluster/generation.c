@@ -50,7 +50,8 @@ struct generations {
     bool has_news;       /* A report has changed since the logs were compared. */
     bool must_report;    /* The linked nodes lack the current `own`. */
     bool is_stopping;    /* After GENERATION_HOLD, until the logs are durable. */
-    /* The logs with which it has founded its generation after --restored. */
+    /* The logs with which it has founded its generation after --restored, or with which
+     * it has entered otherwise (entered_logs_note()). */
     uint64_t declared_count;
     struct generation_log declared[KV_GROUPS_MAX];
     struct generation_report *next; /* The note that is being stored, or NULL. */
@@ -237,12 +238,46 @@ static bool is_lookalike(const struct node *n, group_id group)
            ((log.last.hash ^ start->node) & GENERATION_HASH) != 0;
 }
 
+/* ---- replicas that may have writes of their own ---- */
+
+static raft_index entered_index(const struct node *n, group_id group)
+{
+    const struct generation_log *then = &n->generations->declared[group];
+
+    if (group >= n->generations->declared_count) {
+        return 0;
+    }
+    return then->last.index != 0 ? then->last.index : then->commit;
+}
+
+/* Returns true if the log is as it was when the node entered, and is not the chosen
+ * one. A log that has grown since was a prefix of the leader's, or has been saved. */
+static bool is_unconfirmed(const struct node *n, group_id group)
+{
+    const struct generations *s = n->generations;
+    const struct generation *g = &s->own.generation;
+    struct log_state log;
+
+    if (entered_index(n, group) == 0) {
+        return false;
+    }
+    if (n->store->ops->log_load(n->store, group, &log) != 0) {
+        return false; /* Its keys cannot be read, and it must be repaired. */
+    }
+    if (group < g->starts_count && log.last.pos.index == g->starts[group].last.index &&
+        log.last.pos.term == g->starts[group].last.term && !is_lookalike(n, group)) {
+        return false;
+    }
+    return log.last.pos.index == entered_index(n, group) &&
+           ((log.last.hash ^ s->declared[group].flags) & GENERATION_HASH) == 0;
+}
+
 /* A snapshot cannot be compared with a log that ends before it. The hash of an entry
  * covers all earlier ones, so one comparison decides an AppendEntries. */
 static bool may_overwrite(const struct node *n, group_id group,
                           const struct raft_msg *msg)
 {
-    raft_index last = n->generations->declared[group].last.index;
+    raft_index last = entered_index(n, group);
     const struct raft_entry *e;
 
     if (msg->type != RAFT_MSG_APPEND) {
@@ -260,7 +295,7 @@ static bool may_overwrite(const struct node *n, group_id group,
 
 bool generation_release(struct node *n, group_id group)
 {
-    if (declared_state(n, group) != DECLARED_UNCHANGED) {
+    if (!is_unconfirmed(n, group)) {
         return true;
     }
     return replica_save_ensure(n, group);
@@ -268,7 +303,7 @@ bool generation_release(struct node *n, group_id group)
 
 bool generation_admit(struct node *n, group_id group, const struct raft_msg *msg)
 {
-    if (group >= n->generations->declared_count || !may_overwrite(n, group, msg)) {
+    if (!may_overwrite(n, group, msg)) {
         return true;
     }
     return generation_release(n, group);
@@ -438,14 +473,35 @@ static void note_write(struct node *n)
     disk_submit(n->disk, &s->job);
 }
 
-/* Begins GENERATION_FOUND, _ENTER or _ADVANCE. Only the first needs `view`. Without
- * memory it does nothing, and the decision is made again. */
+/* Notes where the logs end, for is_unconfirmed(). The index takes the place of
+ * `commit`, because every release may discard a replica for which `last` is set. */
+static void entered_logs_note(const struct node *n, struct generation_report *next)
+{
+    const struct generation_report *own = &n->generations->own;
+
+    for (group_id id = 0; id < own->logs_count; id++) {
+        bool stays_declared =
+            id < next->logs_count && declared_state(n, id) != DECLARED_NONE;
+
+        if (!stays_declared) {
+            next->logs[id] =
+                (struct generation_log){.commit = own->logs[id].last.index,
+                                        .flags = own->logs[id].flags & GENERATION_HASH};
+        }
+    }
+    next->logs_count = KV_MAX(next->logs_count, own->logs_count);
+}
+
+/* Begins GENERATION_FOUND, _ENTER or _ADVANCE. `view` is NULL for a directory that got
+ * all its data in that generation. Without memory it does nothing, and the decision is
+ * made again. */
 static void next_begin(struct node *n, struct generation_decision d,
                        const struct generation_view *view)
 {
     struct generations *s = n->generations;
     const struct generation_report *own = &s->own;
     const struct generation_founder *self;
+    bool is_new;
 
     s->next = kv_mem_zalloc(sizeof *s->next);
     if (s->next == NULL) {
@@ -459,19 +515,23 @@ static void next_begin(struct node *n, struct generation_decision d,
                                   : d.report->generation;
     }
     self = founder_of(n, &s->next->generation);
+    is_new = s->next->generation.id != own->generation.id;
     if (self != NULL && own->state == GENERATION_RESTORED &&
         self->ticket == own->ticket) {
         s->next->logs_count = own->logs_count;
         memcpy(s->next->logs, own->logs, own->logs_count * sizeof *own->logs);
-    } else if (s->next->generation.id == own->generation.id) {
-        s->next->logs_count = s->declared_count;
-        memcpy(s->next->logs, s->declared, s->declared_count * sizeof *s->declared);
+    } else {
+        s->next->logs_count = is_new ? 0 : s->declared_count;
+        memcpy(s->next->logs, s->declared, s->next->logs_count * sizeof *s->declared);
+        if (view != NULL && (is_new || own->ticket != 0)) {
+            entered_logs_note(n, s->next);
+        }
     }
     if (d.step == GENERATION_ADVANCE) {
         s->next->state = own->state;
         s->next->ticket = own->ticket;
     }
-    if (s->next->generation.id == own->generation.id && own->ticket == 0) {
+    if (!is_new && own->ticket == 0) {
         next_use(n); /* The note would not change. */
         return;
     }

@@ -21,7 +21,7 @@ bool generation_is_in_use(const struct node *n);
 /* Returns the oldest log that may lead the group. While the node is held, none may. */
 struct raft_floor generation_floor(const struct node *n, group_id group);
 /* Returns true if the replica may be overwritten or deleted. If it may have the only
- * copy of acknowledged writes after --restored, this first saves it (replica_save.h),
+ * copy of acknowledged writes after a recovery, this first saves it (replica_save.h),
  * and returns false until then. */
 bool generation_release(struct node *n, group_id group);
 /* Calls that for a message that may overwrite entries. Returns false to drop it. */

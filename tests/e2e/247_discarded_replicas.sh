@@ -1,7 +1,7 @@
 #!/bin/bash
 # tests/e2e/247_discarded_replicas.sh - a restore discards conflicting replicas, and kvctl import brings their keys back.
 # Tier: long
-# MEGABYTES=100 adds that much to the discarded replicas.
+# MEGABYTES=100 adds that much to the discarded replicas, and KEYS=100000 sets the number of small keys.
 . "$(dirname "$0")/lib.sh"
 plan 20
 
@@ -13,8 +13,17 @@ exported() { ctl export "$1" | sed 's/,"rev":[0-9]*//; s/,"ttl_ms":[0-9]*/,ttl/'
 has_all() { [ "$(ctl_at 3 get --level stale later/last)" = 1 ]; }
 fill() {
   python3 -c 'import sys
-for i in range(int(sys.argv[1]) * 10 + 200):
-    print("{\"key\":\"later/%d\",\"value\":\"%0*d\"}" % (i, 1000 if i < 200 else 100000, i))' "${MEGABYTES:-0}" | ctl import -
+small = int(sys.argv[2])
+for i in range(int(sys.argv[1]) * 10 + small):
+    print("{\"key\":\"later/%d\",\"value\":\"%0*d\"}" % (i, 1000 if i < small else 100000, i))' "${MEGABYTES:-0}" "${KEYS:-200}" |
+    ctl import -
+}
+# A binary key of the largest size, an empty value, and a binary value of the largest size.
+fill_extremes() {
+  python3 -c 'import base64, json
+text = lambda b: base64.b64encode(b).decode()
+for key, value in (b"later/\0\xff".ljust(480, b"\n"), b"1"), (b"later/empty", b""), (b"later/largest", bytes(range(256)) * 4096):
+    print(json.dumps({"key_b64": text(key), "value_b64": text(value)}))' | ctl import -
 }
 # Like a disk snapshot, this keeps the inodes, so the node cannot detect it.
 revert() { cp -r "$work/n$1/log" "$work/n$1/state" "$CLUSTER_DIR/n$1/data/"; }
@@ -25,6 +34,7 @@ must cluster down
 for i in 1 2; do must cp -a "$CLUSTER_DIR/n$i/data" "$work/n$i"; done
 must up 3
 must fill
+must fill_extremes
 must ctl put later/binary $'\xff"\n'
 must ctl put later/ttl x --ttl 1h
 must ctl txn "then" put later/a 1 "then" incr later/b 5

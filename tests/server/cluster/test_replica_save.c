@@ -102,6 +102,91 @@ static void keys_are_saved_however_the_replica_is_replaced(void **state)
     }
 }
 
+/* Node 3 is a founder, but its directory is only known to be a copy. */
+static void others_restore(void)
+{
+    struct mem_image *image = mem_store_image(net->nodes[3].store);
+
+    mem_store_put_back(net->nodes[3].store, image, false);
+    mem_image_free(image);
+    stop("12");
+    declare("12");
+    start("123");
+}
+
+/* Node 3 returns after the others have begun a generation without it. */
+static void others_trust(void)
+{
+    snapshot("12");
+    restore("12", false);
+    trust("12");
+    start("12");
+    net_run_ms(net, 20000);
+    start("3");
+}
+
+/* No generation begins, because the running nodes are a majority. */
+static void only_3_restores(void)
+{
+    declare("3");
+    start("3");
+}
+
+static void keys_are_saved_in_every_procedure(void **state)
+{
+    void (*const procedures[])(void) = {others_restore, others_trust, only_3_restores};
+
+    (void)state;
+    for (uint32_t row = 0; row < 2 * KV_ARRAY_COUNT(procedures); row++) {
+        begin(row % 2 == 0 ? FATE_TRUNCATED : FATE_SNAPSHOT);
+        procedures[row / 2]();
+        assert_recovers();
+        assert_int_equal(saved_count(), 1);
+        cluster_free();
+    }
+}
+
+static void a_replica_that_catches_up_from_the_log_gets_no_file(void **state)
+{
+    (void)state;
+    cluster_begin(3, 3);
+    snapshot("3");
+    marks(true, "later");
+    restore("3", true);
+    all_restore();
+    assert_serves("123", "later");
+    assert_int_equal(net_lines(net, "replica=saved"), 0);
+    cluster_free();
+}
+
+static void a_replica_that_the_chosen_map_lacks_is_saved_first(void **state)
+{
+    uint32_t moved;
+
+    (void)state;
+    cluster_begin(4, 3);
+    snapshot("3");
+    add("4");
+    net_run_ms(net, 3000); /* The others delete the replicas that they have closed. */
+    moved = GROUPS - replicas_on(net, 1, 3);
+    assert_true(moved > 0);
+    restore("3", true);
+    mem_store_discarded_set(net->nodes[3].store, true, false);
+    stop("124");
+    declare("124");
+    net->lines_count = 0;
+    start("1234");
+    net_run_ms(net, 30000);
+    assert_int_equal(net_lines(net, "node=3 replica=closed"), 0);
+    assert_true(check_says("cannot save the keys"));
+    mem_store_discarded_set(net->nodes[3].store, false, false);
+    settle(net);
+    assert_int_equal(net_lines(net, "node=3 replica=closed"), moved);
+    assert_int_equal(net_lines(net, "replica=saved"), moved);
+    assert_true(mem_store_discarded_count(net->nodes[3].store, "", "\"old\"") > 0);
+    cluster_free();
+}
+
 static void without_space_the_replica_waits_for_the_operator(void **state)
 {
     (void)state;
@@ -175,6 +260,9 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_are_saved_however_the_replica_is_replaced),
+        cmocka_unit_test(keys_are_saved_in_every_procedure),
+        cmocka_unit_test(a_replica_that_catches_up_from_the_log_gets_no_file),
+        cmocka_unit_test(a_replica_that_the_chosen_map_lacks_is_saved_first),
         cmocka_unit_test(without_space_the_replica_waits_for_the_operator),
         cmocka_unit_test(the_files_are_named_until_they_are_deleted),
         cmocka_unit_test(a_crash_at_any_time_loses_no_key),
