@@ -213,6 +213,17 @@ bool router_refuses_closed(struct node *n, struct request *req)
     return true;
 }
 
+/* Even a stale read needs the leader if the local replica is halted. */
+static const char *late_remedy(const struct node *n, group_id id)
+{
+    const struct group *g = node_group(n, id);
+
+    if (g != NULL && group_halted(g) != 0) {
+        return "this node's replica is halted; for the reason, run: kvctl check";
+    }
+    return "check that a majority of its nodes is up and reachable: kvctl status";
+}
+
 /* The deadline passed while it waited: certainly not done. */
 static void answer_late(struct node *n, struct request *req, uint32_t list)
 {
@@ -230,17 +241,12 @@ static void answer_late(struct node *n, struct request *req, uint32_t list)
         reply_error(req, KV_ENOLEADER, "group %u: no leader before the deadline; %s",
                     list, view.text);
     } else if (leader_cache_find(n, list) == 0) {
-        reply_error(
-            req, KV_ENOLEADER,
-            "group %u: no leader before the deadline; check that a majority of its "
-            "nodes is up and reachable: kvctl status",
-            list);
+        reply_error(req, KV_ENOLEADER, "group %u: no leader before the deadline; %s",
+                    list, late_remedy(n, list));
     } else {
-        reply_error(
-            req, KV_ETIMEOUT,
-            "group %u: the deadline passed before the request was sent; check that a "
-            "majority of its nodes is up and reachable: kvctl status",
-            list);
+        reply_error(req, KV_ETIMEOUT,
+                    "group %u: the deadline passed before the request was sent; %s",
+                    list, late_remedy(n, list));
     }
 }
 

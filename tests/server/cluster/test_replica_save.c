@@ -207,6 +207,25 @@ static void without_space_the_replica_waits_for_the_operator(void **state)
     }
 }
 
+static void a_halted_replica_says_why_it_serves_no_stale_read(void **state)
+{
+    struct rpc_request q;
+
+    (void)state;
+    begin(FATE_DISCARDED);
+    mem_store_discarded_set(net->nodes[3].store, true, false);
+    all_restore();
+    net_run_ms(net, 10000);
+    stop("12");
+    net_run_ms(net, 3000);
+    rpc_request_init(&q, RPC_KV_GET, 0);
+    q.key = kv_bytes_str("only3");
+    q.options.level = RPC_STALE;
+    q.options.has |= RPC_OPT(level);
+    assert_reply(net, q, KV_ETIMEOUT, "replica is halted");
+    cluster_free();
+}
+
 static void the_files_are_named_until_they_are_deleted(void **state)
 {
     (void)state;
@@ -264,6 +283,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_replica_that_catches_up_from_the_log_gets_no_file),
         cmocka_unit_test(a_replica_that_the_chosen_map_lacks_is_saved_first),
         cmocka_unit_test(without_space_the_replica_waits_for_the_operator),
+        cmocka_unit_test(a_halted_replica_says_why_it_serves_no_stale_read),
         cmocka_unit_test(the_files_are_named_until_they_are_deleted),
         cmocka_unit_test(a_crash_at_any_time_loses_no_key),
     };
