@@ -12,10 +12,12 @@ enum {
 };
 
 /* Only a held node has the reports for a dry run, so these texts promise nothing. */
+/* One copy may not see that a group of another one needs a generation. */
 static const char trust_advice[] =
-    "start all other nodes. If a disk is lost, stop this node, run kvd --trusted on "
-    "it, and start it. The writes that only absent nodes have are given up. For the "
-    "others the result is not determined";
+    "start all other nodes. If one is lost, or the groups still elect no leader, stop "
+    "each node with this finding, run kvd --trusted on it, and start it. The writes "
+    "that only absent nodes have are given up. For the others the result is not "
+    "determined";
 static const char abstain_advice[] =
     "start all other nodes. The intact ones serve, and this node does not vote until "
     "the absent node returns or is replaced with kvctl node replace";
@@ -32,20 +34,31 @@ static enum health_severity transient_severity(const struct checker *j)
     return j->is_strict ? HEALTH_WARN : HEALTH_NOTE;
 }
 
-/* Returns true if more than half of the voters of each group have answered. */
+static bool has_majority_answered(const struct checker *j, struct diag_ids voters)
+{
+    uint32_t up = 0;
+
+    for (uint32_t k = 0; k < voters.count; k++) {
+        const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
+
+        up += n != NULL && n->answer != DIAG_NONE;
+    }
+    return up > voters.count / 2;
+}
+
+/* Returns true if more than half of the voters of each group have answered, in both
+ * halves of a joint configuration. */
 static bool all_have_majorities(const struct checker *j)
 {
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
-        struct diag_ids voters =
-            j->views[i] != NULL ? j->views[i]->voters : j->r->groups[i].wanted;
-        uint32_t up = 0;
+        const struct diag_replica *view = j->views[i];
 
-        for (uint32_t k = 0; k < voters.count; k++) {
-            const struct diag_node *n = diag_node_find(j->r, voters.ids[k]);
-
-            up += n != NULL && n->answer != DIAG_NONE;
+        if (!has_majority_answered(j, view != NULL ? view->voters
+                                                   : j->r->groups[i].wanted)) {
+            return false;
         }
-        if (up <= voters.count / 2) {
+        if (view != NULL && view->voters_old.count > 0 &&
+            !has_majority_answered(j, view->voters_old)) {
             return false;
         }
     }

@@ -221,21 +221,24 @@ static void conflicts_discard(struct node *n)
     }
 }
 
-/* Returns true if the log ends where the chosen one does, but is of another history.
- * The floor alone would let it lead, and halt the replicas with the chosen log. */
-static bool is_lookalike(const struct node *n, group_id group)
+/* Returns true if the log is no newer than the chosen one, but certainly of another
+ * history. Raft alone would let it lead if it ends at the same position, and would take
+ * its compacted entries for the leader's. */
+static bool is_of_other_history(const struct node *n, group_id group)
 {
     const struct generation_start *start =
         &n->generations->own.generation.starts[group];
     struct log_state log;
 
-    if ((start->node & GENERATION_HASH) == 0 ||
-        n->store->ops->log_load(n->store, group, &log) != 0) {
+    if (start->last.index == 0 || n->store->ops->log_load(n->store, group, &log) != 0 ||
+        raft_pos_is_newer(log.last.pos, start->last)) {
         return false;
     }
-    return log.last.pos.index == start->last.index &&
-           log.last.pos.term == start->last.term &&
-           ((log.last.hash ^ start->node) & GENERATION_HASH) != 0;
+    return generation_contradicts(
+        &(struct generation_log){log.last.pos,
+                                 KV_MAX(log.commit_hint, log.base.pos.index),
+                                 log.last.hash & GENERATION_HASH},
+        start);
 }
 
 /* ---- replicas that may have writes of their own ---- */
@@ -265,7 +268,8 @@ static bool is_unconfirmed(const struct node *n, group_id group)
         return false; /* Its keys cannot be read, and it must be repaired. */
     }
     if (group < g->starts_count && log.last.pos.index == g->starts[group].last.index &&
-        log.last.pos.term == g->starts[group].last.term && !is_lookalike(n, group)) {
+        log.last.pos.term == g->starts[group].last.term &&
+        !is_of_other_history(n, group)) {
         return false;
     }
     return log.last.pos.index == entered_index(n, group) &&
@@ -324,7 +328,7 @@ struct raft_floor generation_floor(const struct node *n, group_id group)
         .last = g->starts[group].last,
         .must_lead = g->starts[group].is_learner != 0 &&
                      (uint32_t)g->starts[group].node == n->config.id,
-        .is_contradicted = is_lookalike(n, group) ||
+        .is_contradicted = is_of_other_history(n, group) ||
                            (state == DECLARED_UNCHANGED &&
                             generation_contradicts(&n->generations->declared[group],
                                                    &g->starts[group])),
@@ -629,7 +633,7 @@ static void hold_finish(struct node *n)
         s->own.state = GENERATION_COPIED;
         s->is_stopping = false;
         /* The members with which it had a link must have time to report. */
-        s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
+        s->log_ms = s->waited_ms = n->now_ms + GENERATION_WAIT_MS;
     }
 }
 

@@ -155,9 +155,13 @@ static void remedies_say(struct text t, enum generation_step step, bool is_blank
         say(t, "%sstart all nodes", is_blank ? "mount its old disk, and " : "");
         next = ". If a disk is lost, ";
     }
-    if (command == GENERATION_COMMAND_TRUSTED && o->only_follows) {
-        say(t, "%sthis node does not vote until the absent node returns or is replaced",
-            *next != '\0' ? ". The other nodes serve, and " : "");
+    if (command == GENERATION_COMMAND_TRUSTED && o->only_follows && *next != '\0') {
+        say(t, ". The other nodes serve, and this node does not vote until the absent "
+               "node returns or is replaced");
+    } else if (command == GENERATION_COMMAND_TRUSTED && o->only_follows) {
+        /* The awaited disk was replaced, so the wait would never end. */
+        say(t, "the other nodes serve. To catch up with them, stop each waiting node, "
+               "run kvd --trusted on it, and start it");
     } else if (command != GENERATION_COMMAND_NONE) {
         next = rescue_say(t, next, o) ? ". Otherwise " : next;
         say(t, "%s", next);
@@ -184,8 +188,12 @@ void generation_advice(const struct generation_evidence *evidence,
     struct text t = {out, size};
     struct generation_outcome o;
 
-    generation_dry_run(evidence, command, &o);
     out[0] = '\0';
+    if (d.step == GENERATION_PENDING && d.report == own) {
+        say(t, "%s", comparing);
+        return;
+    }
+    generation_dry_run(evidence, command, &o);
     condition_say(t, own, d, is_blank, &o);
     say(t, "; ");
     if (d.step == GENERATION_MISMATCH) {

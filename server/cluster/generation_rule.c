@@ -236,27 +236,102 @@ static bool is_intact(const struct generation_view *view, struct generation_memb
 struct voters {
     bool has_absent;
     bool lacks_present; /* More than half are absent. */
+    bool is_half;       /* Exactly half are absent. */
     bool lacks_intact;  /* The intact ones are no majority. */
 };
 
-/* Adds `count` voters, of which `bits` are members of `of`. The others are absent. */
+/* Returns the report with the newest map of the node's generation. */
+static const struct generation_report *newest_map_find(
+    const struct generation_view *view)
+{
+    const struct generation_report *own = view->own, *newest = own;
+
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct generation_report *r = view->others[i];
+
+        if (r->generation.id == own->generation.id && r->epoch > newest->epoch &&
+            generation_has_say(own, r)) {
+            newest = r;
+        }
+    }
+    return newest;
+}
+
+/* Adds `count` voters, of which `bits` are members of `of`. The others are absent, and
+ * so is a disk that has left a newer map, because the generation would reject it. */
 static void voters_add(const struct generation_view *view,
                        const struct generation_report *of, uint64_t bits,
                        uint64_t count, struct voters *io)
 {
+    const struct generation_report *mapped = newest_map_find(view);
     uint64_t named = 0, present = 0, intact = 0;
 
     for (uint32_t i = 0; i < of->members_count; i++) {
-        if ((bits >> i & 1) != 0) {
-            named++;
-            present += !is_absent(view, of->members[i]);
-            intact += is_intact(view, of->members[i]);
+        struct generation_member m = of->members[i];
+
+        if ((bits >> i & 1) == 0) {
+            continue;
+        }
+        named++;
+        if (mapped->epoch <= of->epoch || has_member(mapped, m)) {
+            present += !is_absent(view, m);
+            intact += is_intact(view, m);
         }
     }
     count = KV_MAX(count, named); /* Older releases report no count. */
     io->has_absent |= present < count;
     io->lacks_present |= 2 * present < count;
+    io->is_half |= count > 0 && 2 * present == count;
     io->lacks_intact |= count > 0 && intact <= count / 2;
+}
+
+static bool names_voters(const struct generation_report *r, uint32_t group)
+{
+    return group < r->details_count && log_find(r, group) != NULL &&
+           r->details[group].voters != 0;
+}
+
+/* Counts the voters that the log of `r` gives the group. */
+static struct voters voters_of(const struct generation_view *view,
+                               const struct generation_report *r, uint32_t group)
+{
+    struct generation_config c = {0};
+    struct voters v = {0};
+
+    if (group < r->configs_count) {
+        c = r->configs[group];
+    }
+    voters_add(view, r, r->details[group].voters, c.voters_count, &v);
+    voters_add(view, r, c.voters_old, c.voters_old_count, &v);
+    return v;
+}
+
+/* Returns true if a copy predates a change of the group's voters so that it cannot end
+ * its suspicion by itself (raft/rollback.h). Either its own log names a voter that is
+ * absent, or it lacks the replica with which it votes in the log of `newest`. */
+static bool has_outdated_copy(const struct generation_view *view,
+                              const struct generation_report *newest, uint32_t group)
+{
+    uint64_t voters = newest->details[group].voters;
+
+    for (uint32_t i = 0; i <= view->count; i++) {
+        const struct generation_report *r = report_at(view, i);
+
+        if (r->is_suspected != 0 && names_voters(r, group) &&
+            voters_of(view, r, group).has_absent) {
+            return true;
+        }
+    }
+    for (uint32_t i = 0; i < newest->members_count; i++) {
+        const struct generation_report *r =
+            generation_report_find(view, newest->members[i]);
+
+        if ((voters >> i & 1) != 0 && r != NULL && r->is_suspected != 0 &&
+            r->logs_count > 0 && log_find(r, group) == NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Returns the report with the group's newest log among those that name its voters. */
@@ -268,8 +343,7 @@ static const struct generation_report *newest_log_find(
     for (uint32_t i = 0; i <= view->count; i++) {
         const struct generation_report *r = report_at(view, i);
 
-        if (group >= r->details_count || log_find(r, group) == NULL ||
-            r->details[group].voters == 0) {
+        if (!names_voters(r, group)) {
             continue;
         }
         /* Of equal logs, that with the newer map names more of the present disks. */
@@ -311,17 +385,15 @@ static struct voters voters_count(const struct generation_view *view,
     }
     for (uint32_t id = 0; id < groups; id++) {
         const struct generation_report *r = newest_log_find(view, id);
-        struct generation_config c = {0};
-        struct voters v = {0};
+        struct voters v;
 
         if (r == NULL) {
             continue;
         }
-        if (id < r->configs_count) {
-            c = r->configs[id];
-        }
-        voters_add(view, r, r->details[id].voters, c.voters_count, &v);
-        voters_add(view, r, c.voters_old, c.voters_old_count, &v);
+        v = voters_of(view, r, id);
+        /* A data group can wait for its voters, but only `meta` can admit them. */
+        v.lacks_present |= id == 0 && v.is_half;
+        v.has_absent |= v.lacks_intact && has_outdated_copy(view, r, id);
         /* Even an outdated log's voters may have writes that no present node has. */
         all.lacks_present |= v.lacks_present && id < mapped->logs_count;
         if (is_current(view, mapped->shape, id)) {
@@ -341,6 +413,7 @@ struct presence {
     bool has_absent;      /* A member is absent, or a voter that is no member. */
     uint32_t absent_node; /* The first absent member, or 0. */
     bool has_unheard;     /* A present member of this node cannot report to it. */
+    bool lacks_intact;    /* A group is not known to have an intact majority. */
     bool has_quorum;      /* The present nodes suffice for a generation. */
     bool is_needed;       /* As generation_is_needed(). */
     bool is_called;
@@ -349,7 +422,7 @@ struct presence {
 
 static struct presence presence_of(const struct generation_view *view)
 {
-    const struct generation_report *own = view->own, *newest = own;
+    const struct generation_report *own = view->own, *newest = newest_map_find(view);
     struct presence p = {0};
     uint32_t present = 0;
     struct voters voters;
@@ -357,13 +430,11 @@ static struct presence presence_of(const struct generation_view *view)
     for (uint32_t i = 0; i < view->count; i++) {
         const struct generation_report *r = view->others[i];
 
-        if (r->generation.id == own->generation.id && generation_has_say(own, r)) {
-            newest = r->epoch > newest->epoch ? r : newest;
-            if (r->is_calling != 0 && is_member(own, own)) {
-                p.is_called = true;
-                p.is_awaited |=
-                    reaches(r, (struct generation_member){own->node, own->incarnation});
-            }
+        if (r->generation.id == own->generation.id && generation_has_say(own, r) &&
+            r->is_calling != 0 && is_member(own, own)) {
+            p.is_called = true;
+            p.is_awaited |=
+                reaches(r, (struct generation_member){own->node, own->incarnation});
         }
     }
     for (uint32_t i = 0; i < newest->members_count; i++) {
@@ -381,7 +452,8 @@ static struct presence presence_of(const struct generation_view *view)
     voters = voters_count(view, newest);
     /* A member that votes nowhere counts too: the logs may predate its promotion. */
     p.has_absent = present < newest->members_count || voters.has_absent;
-    p.is_needed = p.has_absent && voters.lacks_intact;
+    p.lacks_intact = voters.lacks_intact;
+    p.is_needed = p.has_absent && p.lacks_intact;
     p.has_quorum =
         present > newest->members_count / 2 && !(p.has_absent && voters.lacks_present);
     return p;
@@ -407,6 +479,19 @@ static bool is_trusted_voter(const struct generation_report *own)
 {
     return own->is_trusted != 0 && own->state != GENERATION_RESCUED &&
            is_member(own, own);
+}
+
+static bool is_suspected_voter(const struct generation_report *own)
+{
+    return own->is_suspected != 0 && own->state != GENERATION_RESCUED &&
+           is_member(own, own);
+}
+
+/* Returns true for an intact node that is held only because of a call. The caller may
+ * count too few nodes until this one has reached its members again, so it waits. */
+static bool was_called(const struct generation_report *own)
+{
+    return own->state == GENERATION_COPIED && own->is_suspected == 0;
 }
 
 bool generation_is_calling(const struct generation_view *view)
@@ -698,7 +783,12 @@ static struct generation_decision following_decide(const struct generation_view 
                                                    struct presence p, bool is_eager)
 {
     const struct generation_report *own = view->own;
-    bool leaves_own = p.is_called || (is_trusted_voter(own) && p.is_needed);
+    /* A report that has yet to arrive may show that a generation is needed. */
+    bool may_be_needed =
+        p.is_needed || (p.lacks_intact && p.has_unheard && !view->has_waited);
+    bool is_copy = is_trusted_voter(own) || is_suspected_voter(own);
+    bool leaves_own = p.is_called || (is_copy && may_be_needed) ||
+                      (was_called(own) && !view->has_waited);
 
     /* Other generations come first, because they may have abandoned this one. */
     for (uint32_t i = 0; i < 2 * view->count; i++) {
@@ -739,6 +829,15 @@ static enum generation_step absent_decide(const struct generation_view *view,
     return view->has_waited ? GENERATION_STAY : GENERATION_PENDING;
 }
 
+/* The same for an absent voter that this node's map does not name. */
+static struct generation_decision unnamed_decide(const struct generation_view *view,
+                                                 struct presence p,
+                                                 const struct founders *f)
+{
+    return (struct generation_decision){.step = absent_decide(view, p, f),
+                                        .node = p.absent_node};
+}
+
 /* Returns why a held node waits for a node without a report, or GENERATION_STAY. */
 static struct generation_decision missing_decide(const struct generation_view *view,
                                                  struct presence p,
@@ -755,8 +854,7 @@ static struct generation_decision missing_decide(const struct generation_view *v
     }
     /* Trust also gives up the absent nodes that this node's map does not name. */
     if (p.is_needed && f->is_trusted && !f->is_rescued) {
-        return (struct generation_decision){.step = absent_decide(view, p, f),
-                                            .node = p.absent_node};
+        return unnamed_decide(view, p, f);
     }
     return decided(GENERATION_STAY, view->own);
 }
@@ -770,8 +868,9 @@ static struct generation_decision held_decide(const struct generation_view *view
     struct founders f;
 
     founders_get(view, &f);
-    if (own->state == GENERATION_COPIED && own->is_suspected == 0 && !f.is_trusted) {
-        return decided(GENERATION_ENTER, own); /* The node that called it is gone. */
+    /* The node that called it is gone, or has yet to report again. */
+    if (was_called(own) && !f.is_trusted) {
+        return decided(view->has_waited ? GENERATION_ENTER : GENERATION_PENDING, own);
     }
     d = missing_decide(view, p, &f);
     for (uint32_t i = 0; d.step == GENERATION_STAY && i < own->members_count; i++) {
@@ -779,7 +878,12 @@ static struct generation_decision held_decide(const struct generation_view *view
             generation_report_find(view, own->members[i]);
 
         if (r != NULL && r->state == GENERATION_RUNNING) {
-            d = decided(GENERATION_UNMARKED, r);
+            /* A call is simpler than a declaration on every running node. */
+            bool needs_call =
+                p.is_needed && !f.is_trusted && !f.is_declared && !f.is_rescued;
+
+            d = needs_call ? unnamed_decide(view, p, &f)
+                           : decided(GENERATION_UNMARKED, r);
         } else if (r != NULL && r->state == GENERATION_UNSUPPORTED) {
             d = decided(GENERATION_TOO_OLD, r);
         } else if (r != NULL && r->state == GENERATION_BLANK) {

@@ -19,11 +19,16 @@
  * longer names. While a voter is absent, a copy votes only in a new generation. In its
  * own, nothing but raft/rollback.h ends its suspicion, whether it is trusted or not.
  *
- * A trusted copy begins a generation only if a voter is absent and some group has no
- * majority of intact voters. It calls the running members, they become held, and all
- * found the generation together. They must be a majority, and half of each group's
- * voters. Otherwise the copy runs and catches up, and the intact voters keep serving.
- * If one of its groups then stays without a leader, it is held again and decides anew.
+ * A generation is needed if a voter is absent and some group has no majority of intact
+ * voters. In such a group, a copy that predates a change of the voters counts like an
+ * absent one. Unless a generation is needed, the copy runs and catches up, and the
+ * intact voters keep serving. Otherwise it stays held, even if all voters that it knows
+ * of are present: together they may have forgotten that the absent node is a voter.
+ *
+ * Only a trusted copy begins that generation. It calls the running members, they become
+ * held, and all found it together. They must be a majority of the members and of the
+ * voters of `meta`, and half of each other group's voters. A trusted copy that already
+ * runs is held again, and decides anew, if one of its groups stays without a leader.
  *
  * A called node resumes its old generation if it stops hearing the call. If a majority
  * does so after the founding, the founder is abandoned, and keeps its data.

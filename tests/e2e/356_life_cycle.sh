@@ -229,7 +229,7 @@ ends 3
 
 must snapshot
 for i in 1 2; do put_back $i && start $i; done
-state 2 "Suspects a rollback, like all running nodes" "stop each waiting node, run kvd --trusted"
+state 2 "Is a copy, and a group lacks intact voters" "stop each waiting node, run kvd --trusted"
 for i in 1 2; do must trust $i; done
 ok "its advice ends that state" within 30 on 2 put k trusted
 done_testing

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "server/admin/admin.h"
+#include "server/cluster/rollback_detect.h"
 #include "tests/lib/disaster_fixture.h"
 
 static bool words_skip(const char **io_text, const char *words)
@@ -42,17 +43,18 @@ static uint32_t list_find(const char *text, const char *before, const char *afte
     return 0;
 }
 
-/* Takes the command of a message about node `id`, unless there is one already. */
-static void message_read(const struct disaster *d, uint32_t id, const char *text,
+/* Takes the command of a message, unless there is one already. */
+static void message_read(const struct disaster *d, const char *text,
                          struct disaster_advice *io)
 {
-    uint32_t held = 0, running = 0;
+    uint32_t held = 0, running = 0, suspected = 0;
 
     for (uint32_t i = 1; i <= d->net->nodes_count; i++) {
         const struct node *n = d->net->nodes[i].node;
 
         running |= (uint32_t)(n != NULL && n->identity.cluster != 0) << i;
         held |= (uint32_t)(n != NULL && n->is_held) << i;
+        suspected |= (uint32_t)(n != NULL && rollback_detect_is_suspected(n)) << i;
     }
     io->names_rescue |= strstr(text, "help rescue") != NULL ||
                         strstr(text, "rescue plan") != NULL ||
@@ -68,9 +70,9 @@ static void message_read(const struct disaster *d, uint32_t id, const char *text
     } else if (strstr(text, "stop each waiting node, run kvd --trusted") != NULL) {
         io->commands = COMMAND_TRUSTED;
         io->nodes = held;
-    } else if (strstr(text, "stop this node, run kvd --trusted") != NULL) {
+    } else if (strstr(text, "each node with this finding, run kvd --trusted") != NULL) {
         io->commands = COMMAND_TRUSTED;
-        io->nodes = 1u << id;
+        io->nodes = suspected;
     } else if (strstr(text, "Then run kvd --restored on each node") != NULL) {
         io->commands = COMMAND_RESTORED;
         io->nodes = running;
@@ -107,14 +109,13 @@ static void findings_read(const struct disaster *d, struct node *n,
     report = json_loadb((const char *)b.data, b.len, 0, NULL);
     if (report == NULL) { /* A node without data answers with one line. */
         buf_append(&b, "", 1);
-        message_read(d, n->config.id, (const char *)b.data, io);
+        message_read(d, (const char *)b.data, io);
     }
     json_array_foreach(json_object_get(report, "findings"), i, finding)
     {
         const char *command = json_string_value(json_object_get(finding, "command"));
-        json_int_t id = json_integer_value(json_object_get(finding, "node"));
 
-        message_read(d, (uint32_t)id, command != NULL ? command : "", io);
+        message_read(d, command != NULL ? command : "", io);
     }
     json_decref(report);
     buf_close(&b);
@@ -128,7 +129,7 @@ void disaster_advice_read(struct disaster *d, struct disaster_advice *out)
     *out = (struct disaster_advice){0};
     for (uint32_t id = 1; id <= net->nodes_count; id++) {
         if (net->nodes[id].up && net->nodes[id].node->is_held) {
-            message_read(d, id, net->nodes[id].node->waiting_for, out);
+            message_read(d, net->nodes[id].node->waiting_for, out);
         }
     }
     for (uint32_t pass = 0; pass < 2 && out->commands == 0; pass++) {

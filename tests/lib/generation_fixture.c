@@ -68,6 +68,15 @@ void restore(const char *nodes, bool is_declared)
     declare(is_declared ? nodes : "");
 }
 
+void revert(const char *nodes)
+{
+    stop(nodes);
+    EACH(id, nodes)
+    {
+        mem_store_put_back(net->nodes[id].store, images[id], true);
+    }
+}
+
 void add(const char *nodes)
 {
     EACH(id, nodes)

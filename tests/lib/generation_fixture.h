@@ -26,6 +26,8 @@ struct store *offline(uint32_t id);
 void declare(const char *nodes);
 /* A declared snapshot is put back in place, and any other one is detected as a copy. */
 void restore(const char *nodes, bool is_declared);
+/* Puts the snapshots back in place, so that only other nodes can detect it. */
+void revert(const char *nodes);
 void add(const char *nodes);
 /* Writes, or expects, the same value in all groups. */
 void marks(bool writes, const char *value);

@@ -111,9 +111,13 @@ static void copied(struct net *net)
 {
     struct mem_image *image;
 
-    two_down(net);
+    /* Only the others detect a reverted snapshot, so the node is running by then. */
     image = mem_store_image(net->nodes[SICK].store);
-    mem_store_put_back(net->nodes[SICK].store, image, false);
+    net_kill(net, SICK);
+    assert_int_equal(net_start(net, SICK), 0);
+    net_run_ms(net, 3000);
+    two_down(net);
+    mem_store_put_back(net->nodes[SICK].store, image, true);
     mem_image_free(image);
     assert_int_equal(net_start(net, SICK), 0);
 }
@@ -357,8 +361,8 @@ static const struct state_row {
     {"A replica was damaged and repaired", one_damaged, "then restart it",
      restart_plain},
     {"All replicas of a group are damaged", all_damaged, "kvctl help restore", NULL},
-    {"A node suspects a rollback, and another is down", copied, "start all other nodes",
-     start_all},
+    {"A reverted node was detected, and another is down", copied,
+     "start all other nodes", start_all},
     {"A twin is refused", twin, "stop the process", stop_twin},
     {"A restore has not completed", closed, "kvctl restore FILE", NULL},
     {"New certificate files were rejected", rejected, "copy tls.crt", mend_machines},

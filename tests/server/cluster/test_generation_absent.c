@@ -269,10 +269,14 @@ static void a_removal_waits_if_it_needs_the_vote_of_a_copy(void **state)
     (void)state;
     cluster_begin(5, 5);
     snapshot("1");
+    stop("1");
+    start("1");
+    net_run_ms(net, 3000);
     stop("5");
-    restore("1", false);
+    revert("1"); /* It already runs when the others detect the rollback. */
     start("1");
     net_run_ms(net, 10000);
+    assert_true(is_suspected(1));
     assert_done(net, RPC_CLUSTER_REMOVE, leaving, 0);
     net_run_ms(net, 20000);
     assert_int_not_equal(net_leader(net, NODE_META_GROUP), 0);

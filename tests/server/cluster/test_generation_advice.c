@@ -7,7 +7,7 @@
  * A failure prints its combination, such as "five-3 restart Ot L I I A": the shape of
  * the cluster, and each node's directory with the commands that were run on it first.
  * KV_TEST_CASE repeats one combination, and NET_TRACE=1 prints its logs.
- * KV_TEST_FIVE=1 extends the sweep to five nodes, where it does not pass yet.
+ * KV_TEST_SHAPE limits the sweep to one shape.
  * Tier: ci */
 #include <stdlib.h>
 
@@ -18,7 +18,8 @@
 #include "tests/lib/node_admin_fixture.h"
 
 enum {
-    ROUND_MS = 14000, /* Two waits for reports, and the elections. */
+    ROUND_MS = 14000,   /* Two waits for reports, and the elections. */
+    TRUSTED_MS = 30000, /* The manual's limit for a generation after --trusted. */
     ROUNDS_MAX = 12,
     CONFLICT_MS = 500, /* Until a conflicting replica has halted, or was discarded. */
     LATE_MS = 3000,    /* Until a node that starts late has joined or was refused. */
@@ -121,8 +122,15 @@ static bool none_waits(struct net *net, void *ctx)
 /* A conflict shows only after a leader was elected. */
 static bool stays_without_wait(struct recovery *r)
 {
+    uint32_t limit_ms = ROUND_MS;
+
+    for (uint32_t id = 1; id <= r->d.net->nodes_count; id++) {
+        if ((r->commands[id] & COMMAND_TRUSTED) != 0) {
+            limit_ms = TRUSTED_MS;
+        }
+    }
     for (uint32_t i = 0; i < 2; i++) {
-        if (!net_run_until(r->d.net, none_waits, r, ROUND_MS)) {
+        if (!net_run_until(r->d.net, none_waits, r, limit_ms)) {
             return false;
         }
         net_run_ms(r->d.net, CONFLICT_MS);
@@ -323,7 +331,7 @@ static const char *group_check_writes(struct recovery *r, uint32_t group)
         g->holders & ~(older | nodes_of(r, DIR_REVERTED) | nodes_of(r, DIR_EMPTY));
     /* With all voters present, --trusted says that the directories were only moved. */
     bool is_misled = (g->holders & ~older) == 0 &&
-                     commanded(r, COMMAND_RESTORED) == 0 &&
+                     (commanded(r, COMMAND_RESTORED) & g->replicas) == 0 &&
                      (commanded(r, COMMAND_TRUSTED) & older) != 0;
     uint64_t rev = 0, token = 0;
 
@@ -541,11 +549,17 @@ static void the_advice_is_right_where_it_has_lost_data(void **state)
 {
     static const char *const rows[] = {
         "five-5 restart Ot L L I A",  /* The copy and two others outvoted node 4. */
-        "five-3 restart O L A I I",   /* Fencing tokens went back. */
+        "five-3 restart O L A I I",   /* A group has a copy and a lagging voter. */
         "three-replacing M I A",      /* --trusted had no effect. */
         "three Rr Rr I",              /* The advice to keep data discarded it. */
         "three-later-replaced O O I", /* The running node 3 was called lost. */
         "three-grown E I I",          /* Node 1 began a second cluster. */
+        "five-3-later-removing restart A A O O L", /* Old voters elected a leader. */
+        "five-3-later-removing I I Ort Rrt L",     /* A new voter lacked its replica. */
+        "five-3-later-removing restart A M E M O", /* Half of `meta` founded. */
+        "five-3-later-replaced L O O O L",         /* Copies awaited a replaced disk. */
+        "five-3-later-replaced restart O O A L L", /* Called nodes resumed too soon. */
+        "five-3 Rr Mt Lt Rr A",                    /* A conflicting replica followed. */
     };
     const char *only = getenv("KV_TEST_CASE");
     struct tally tally = {0};
@@ -638,15 +652,13 @@ static void the_advice_leads_every_shape_out(void **state)
 {
     /* A sampled run has only seconds, and these combinations are many and slow. */
     uint64_t thinning = fault_sample_ratio() > 1 ? 6 : 1, point = 0;
-    /* Some combinations of five nodes end in a wait that no advice resolves. */
-    uint32_t nodes_max = getenv("KV_TEST_FIVE") != NULL ? 5 : 3;
+    const char *only = getenv("KV_TEST_SHAPE");
     struct tally tally = {0};
     struct prng prng;
 
     (void)state;
     prng_init(&prng, fault_sample_seed());
-    for (size_t i = 0; i < KV_ARRAY_COUNT(shapes) && shapes[i].nodes <= nodes_max;
-         i++) {
+    for (size_t i = 0; i < KV_ARRAY_COUNT(shapes); i++) {
         const struct disaster_shape *shape = &shapes[i];
         uint32_t dirs[DISASTER_NODES_MAX] = {0};
         uint32_t count = shape->nodes - (shape->change == CHANGE_REPLACING ||
@@ -660,7 +672,8 @@ static void the_advice_leads_every_shape_out(void **state)
                     plan_draw(shape, dirs, count, has_commands, &prng);
                 bool is_drawn = prng_below(&prng, thinning) == 0;
 
-                if (plan_is_possible(&plan) && is_drawn && fault_sample_has(point++)) {
+                if (plan_is_possible(&plan) && is_drawn && fault_sample_has(point++) &&
+                    (only == NULL || strcmp(only, shape->name) == 0)) {
                     plan_run(&plan, &tally);
                 }
             }

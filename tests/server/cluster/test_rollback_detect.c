@@ -86,9 +86,8 @@ static void an_older_copy_waits_for_nodes_with_newer_data(void **state)
     assert_int_not_equal(net_get(net, 2, "key0", &found, value), 0);
     assert_true(rollback_detect_is_suspected(net->nodes[3].node));
     net_run_ms(net, 70 * 1000); /* The node logs its wait every 10 s. */
-    assert_int_equal(net_lines(net, "node=3 data=copied groups=5 down=\"1\" "
-                                    "next=\"start the nodes that are down"),
-                     7);
+    assert_true(net_lines(net, "node=3 waiting=\"this node suspects a rollback and "
+                               "waits for node 1; start all nodes") >= 7);
 
     assert_int_equal(net_start(net, 1), 0);
     assert_true(net_run_until(net, no_rollback_suspected, NULL, 20000));
