@@ -158,6 +158,17 @@ void disk_log_add(struct disk *d, const struct log_write *w,
 /* Queues a job of any lane; group jobs come back through group_on_job(). */
 void disk_submit(struct disk *d, struct disk_job *job);
 
+/* Returns a job that stores a note. `value` is borrowed until `done` is called. */
+static inline struct disk_job disk_note_job(struct store *store, const char *name,
+                                            struct kv_bytes value,
+                                            void (*done)(struct node *n,
+                                                         struct disk_job *job))
+{
+    return (struct disk_job){.kind = DISK_NOTE,
+                             .store = store,
+                             .u.note = {.name = name, .value = value, .done = done}};
+}
+
 /* Turn end: hands the queued log writes out if no log job is running. */
 void disk_flush(struct disk *d);
 

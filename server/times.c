@@ -182,10 +182,7 @@ void times_flush(struct node *n)
     t->is_writing = true;
     t->is_due = false;
     t->has_new_term = false;
-    t->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    t->job.u.note.name = times_name;
-    t->job.u.note.value = clocks_encode(n, t);
-    t->job.u.note.done = on_saved;
+    t->job = disk_note_job(n->store, times_name, clocks_encode(n, t), on_saved);
     disk_submit(n->disk, &t->job);
 }
 

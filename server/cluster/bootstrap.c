@@ -377,10 +377,8 @@ bool bootstrap_join(struct node *n, const struct map *map)
     f->note[0] = BOOTSTRAP_NOTE_VERSION;
     kv_put_u32le(f->note + 1, f->replica);
     kv_put_u64le(f->note + 5, f->epoch);
-    f->note_job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    f->note_job.u.note.name = note_name;
-    f->note_job.u.note.value = kv_bytes(f->note, sizeof f->note);
-    f->note_job.u.note.done = note_done;
+    f->note_job = disk_note_job(n->store, note_name, kv_bytes(f->note, sizeof f->note),
+                                note_done);
     disk_submit(n->disk, &f->note_job);
     return true;
 }
@@ -505,10 +503,8 @@ static void listen_note_write(struct node *n)
         if (n->config.nodes[i].id == n->config.id &&
             strcmp(n->config.nodes[i].host, mapped) == 0) {
             n->advertises_listen = true;
-            *job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-            job->u.note.name = listen_note_name;
-            job->u.note.value = kv_bytes_str("\1");
-            job->u.note.done = listen_note_done;
+            *job = disk_note_job(n->store, listen_note_name, kv_bytes_str("\1"),
+                                 listen_note_done);
             disk_submit(n->disk, job);
         }
     }

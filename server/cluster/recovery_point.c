@@ -141,10 +141,8 @@ static void note_write(struct node *n)
     p->is_unsaved = false;
     p->is_writing = true;
     p->save_ms = n->now_ms + RECOVERY_POINT_SAVE_MS;
-    p->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    p->job.u.note.name = note_name;
-    p->job.u.note.value = kv_bytes(p->bytes, NOTE_BYTES);
-    p->job.u.note.done = on_saved;
+    p->job =
+        disk_note_job(n->store, note_name, kv_bytes(p->bytes, NOTE_BYTES), on_saved);
     disk_submit(n->disk, &p->job);
 }
 

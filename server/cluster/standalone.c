@@ -46,8 +46,9 @@ enum standalone_verdict standalone_decide(const struct standalone_facts *facts)
 
 static struct standalone_facts facts_get(const struct node *n)
 {
+    /* Each added node takes a replica id, which also shows after its removal. */
     bool has_grown =
-        n->map_known && (n->map.nodes_count > 1 || n->map.last_node > n->config.id);
+        n->map_known && (n->map.nodes_count > 1 || n->map.next > n->config.id + 1);
 
     return (struct standalone_facts){
         .is_formed = n->identity.cluster != 0,
@@ -106,10 +107,8 @@ static void note_write(struct node *n)
     s->is_note_due = false;
     s->note[0] = STANDALONE_NOTE_VERSION;
     kv_put_u32le(s->note + 1, s->claimant);
-    s->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    s->job.u.note.name = note_name;
-    s->job.u.note.value = kv_bytes(s->note, sizeof s->note);
-    s->job.u.note.done = note_done;
+    s->job = disk_note_job(n->store, note_name, kv_bytes(s->note, sizeof s->note),
+                           note_done);
     disk_submit(n->disk, &s->job);
 }
 
@@ -124,8 +123,7 @@ void standalone_dialed(struct node *n, const struct peer_head *hello)
     }
 }
 
-/* The advice includes the setting, because members with lower ids dial too rarely for
- * config.alone_wait_ms. */
+/* The advice includes the setting, because the members may again dial too late. */
 static void displace(struct node *n)
 {
     (void)snprintf(n->waiting_for, sizeof n->waiting_for,
