@@ -309,9 +309,3 @@ bool nodes_has_moved(const struct node *n, uint32_t node)
            (node == n->config.id || (n->routes[at].met != 0 && peers_is_up(n, node))) &&
            !is_same_address(&n->nodes[at], &n->routes[at].mapped);
 }
-
-bool nodes_must_dial(const struct node *n, uint32_t node)
-{
-    return nodes_has_moved(n, n->config.id) ||
-           n->routes[node_position(n, node)].hint.id != 0;
-}

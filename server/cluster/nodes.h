@@ -50,9 +50,6 @@ void nodes_map_encode(const struct node *n, struct buf *out);
 
 /* Returns true if the node advertises another address than the cluster map has. */
 bool nodes_has_moved(const struct node *n, uint32_t node);
-/* Returns true if this node or the other one is known to have a new address. The other
- * node may then be unable to dial this one, whatever the order of their ids. */
-bool nodes_must_dial(const struct node *n, uint32_t node);
 
 /* Returns the address to dial after `failures` failed attempts. All known addresses are
  * tried in rotation. Returns NULL if this node is detached and knows no other

@@ -374,9 +374,9 @@ static int advertise_settle(struct config *c, char *error, size_t error_bytes)
     return 0;
 }
 
-/* How long a node listens before it bootstraps alone. Members with higher ids repeat a
- * refused dial within 375 ms. A dial to a machine that was down is not refused, and
- * takes up to 600 ms more (server/peer/peers_parts.h). The rest is a margin. */
+/* How long a node listens before it bootstraps alone. Members repeat a refused
+ * dial within 375 ms. A dial to a machine that was down is not refused, and takes up to
+ * 600 ms more (server/peer/peers_parts.h). The rest is a margin. */
 enum {
     ALONE_WAIT_LOOPBACK_MS = 500,
     ALONE_WAIT_MS = 1200

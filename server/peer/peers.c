@@ -38,6 +38,7 @@ static void peer_init(const struct node *n, struct peer *p, uint32_t node)
 {
     *p = (struct peer){.node = node,
                        .dials = node != 0 && n->config.id > node,
+                       .yield_ms = n->now_ms + PEERS_YIELD_MS,
                        .heard_ms = n->now_ms,
                        .backoff_ms = PEERS_BACKOFF_MS_MIN};
     output_init(&p->out);
@@ -179,26 +180,18 @@ static uint64_t heard_ms(const struct peer *p)
     return p->up_since_ms != 0 && p->link != NULL ? p->link->heard_ms : p->heard_ms;
 }
 
-/* Normally the higher id dials. A silent node may be unable to: it lacks this node's
- * new address, or has removed this node. Without a known change of address these dials
- * are rare, because two dials that cross close each other. */
-static void silent_dial(struct node *n)
+/* Returns when to dial the peer, or UINT64_MAX. A member also dials a higher id, which
+ * may be unable to dial: it lacks this node's new address, has removed this node, or
+ * has lost its disk and waits only briefly for a dial (cluster/standalone.h). */
+static uint64_t dial_due_ms(const struct node *n, const struct peer *p)
 {
-    struct peers *ps = n->peers;
-
-    for (uint32_t i = 0; n->phase == NODE_RUNNING && i < ps->count; i++) {
-        struct peer *p = &ps->peers[i];
-        uint64_t silent_ms;
-
-        if (p->node == 0 || p->is_gone || p->link != NULL || n->now_ms < p->dial_ms) {
-            continue;
-        }
-        silent_ms = peers_silent_ms(n, p->node);
-        if (KV_MIN(silent_ms, n->now_ms - p->dial_ms) >= PEERS_REVERSE_DIAL_MS ||
-            (silent_ms >= PEERS_MOVED_MS && nodes_must_dial(n, p->node))) {
-            link_dial(n, p, false);
-        }
+    if (p->node == 0 || p->is_gone || p->link != NULL) {
+        return UINT64_MAX;
     }
+    if (p->dials) {
+        return p->dial_ms;
+    }
+    return n->phase == NODE_RUNNING ? KV_MAX(p->dial_ms, p->yield_ms) : UINT64_MAX;
 }
 
 void peers_tick(struct node *n)
@@ -209,7 +202,7 @@ void peers_tick(struct node *n)
     for (i = 0; i < ps->count; i++) {
         struct peer *p = &ps->peers[i];
 
-        if (p->dials && p->link == NULL && n->now_ms >= p->dial_ms) {
+        if (n->now_ms >= dial_due_ms(n, p)) {
             link_dial(n, p, false);
         }
         if (p->probe_ms != 0 && n->now_ms >= p->probe_ms) {
@@ -227,7 +220,6 @@ void peers_tick(struct node *n)
         links_look(n);
         pings_look(n);
         time_look(n);
-        silent_dial(n);
         paths_look(n);
     }
     if (n->now_ms >= ps->state_ms) {
@@ -257,9 +249,7 @@ uint64_t peers_deadline_ms(const struct node *n)
     for (i = 0; i < ps->count; i++) {
         const struct peer *p = &ps->peers[i];
 
-        if (p->dials && p->link == NULL) {
-            first = KV_MIN(first, p->dial_ms);
-        }
+        first = KV_MIN(first, dial_due_ms(n, p));
         if (p->probe_ms != 0) {
             first = KV_MIN(first, p->probe_ms);
         }
@@ -532,6 +522,11 @@ uint64_t peers_blank(const struct node *n, uint32_t node)
     return p != NULL && p->blank != 0 && n->now_ms < p->blank_ms + PEERS_BLANK_MS
                ? p->blank
                : 0;
+}
+
+const struct peer_hello *peers_blank_hello(const struct node *n, uint32_t node)
+{
+    return peers_blank(n, node) != 0 ? &peer_get(n, node)->blank_hello : NULL;
 }
 
 uint32_t peers_level(const struct node *n, uint32_t node)

@@ -192,6 +192,8 @@ const struct peer_hello *peers_hello_get(const struct node *n, uint32_t node);
 uint32_t peers_level(const struct node *n, uint32_t node);
 /* Incarnation of an empty data folder that waits in place of the node's; 0: none. */
 uint64_t peers_blank(const struct node *n, uint32_t node);
+/* Returns the HELLO of that directory, or NULL if none waits. */
+const struct peer_hello *peers_blank_hello(const struct node *n, uint32_t node);
 /* What that folder said of itself, if it knows the secret; else NULL. */
 const struct peer_hello *peers_joining(const struct node *n, uint32_t node,
                                        uint64_t secret);

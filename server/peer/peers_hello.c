@@ -583,6 +583,10 @@ static void hello_accept(struct node *n, struct link *l, const struct peer_head 
         if (old != NULL) {
             bool was_up = old->state == LINK_UP;
 
+            /* If the peer also accepts this node's dial, both links close. */
+            if (old->dialed && old->state == LINK_HELLO) {
+                p->yield_ms = n->now_ms + PEERS_CROSSED_MS;
+            }
             link_drop(n, old);
             if (was_up) {
                 peers_cut(n, p);

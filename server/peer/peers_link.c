@@ -161,6 +161,7 @@ static void peer_lost(struct node *n, struct peer *p)
     p->lost_ms = p->path.was_indirect ? 0 : n->now_ms;
     p->backoff_ms = PEERS_BACKOFF_MS_MIN;
     p->dial_ms = n->now_ms;
+    p->yield_ms = KV_MAX(p->yield_ms, n->now_ms + PEERS_YIELD_MS);
     node_log(n, LOG_INFO, "peer=%u node=%u link=down", p->node, n->config.id);
     balance_disturbed(n);
     peers_cut(n, p);

@@ -31,9 +31,9 @@ enum {
     PEERS_PROBE_PAUSE_MS_MIN = 5, /* Before a probe is repeated. */
     PEERS_BACKOFF_MS_MIN = 20,
     PEERS_BACKOFF_MS_MAX = 250,
-    PEERS_REVERSE_DIAL_MS = 2000, /* Before and between dials to a silent higher id. */
-    PEERS_MOVED_MS = 500,         /* Before such dials if an address has changed. */
-    PEERS_FOREIGN_MS = 10000,     /* How long a foreign node or a twin is reported. */
+    PEERS_YIELD_MS = 375,      /* The head start of the higher id in dialing, */
+    PEERS_CROSSED_MS = 2000,   /* and after two dials have crossed. */
+    PEERS_FOREIGN_MS = 10000,  /* How long a foreign node or a twin is reported. */
     PEERS_RELOG_MS = 600000,   /* Until the refusal of a non-member is logged again. */
     PEERS_RECONNECT_MS = 2000, /* A dial refused so soon after a loss: it died. */
 };
@@ -176,9 +176,10 @@ struct peer_output {
 
 struct peer {
     uint32_t node;
-    bool dials;        /* We dial it; else it dials us. */
+    bool dials;        /* Its id is lower, so this node dials first. */
     struct link *link; /* DIALING, HELLO or UP; NULL: none. */
     uint64_t dial_ms;  /* Without a link: when to dial. */
+    uint64_t yield_ms; /* Unless `dials`: this node leaves it to the peer until then. */
     uint32_t backoff_ms;
     uint32_t failures; /* Of dials, since its last link. */
     uint64_t lost_ms;  /* When its link was lost; 0 since then nothing is to be told. */

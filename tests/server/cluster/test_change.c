@@ -289,6 +289,7 @@ static void every_disk_is_replaced_by_a_slow_one(void **state)
         net_run_ms(net, 3000);
         net_hang(net, node, false);
         assert_true(net_run_until(net, is_whole, NULL, 20000));
+        net_run_ms(net, 1000); /* The leaders report their voters once a second. */
     }
     assert_int_equal(net_put(net, 1, "a", "2"), 0);
     net_free(net);

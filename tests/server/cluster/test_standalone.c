@@ -88,8 +88,8 @@ static void first_disk_replace(struct net *net)
     assert_keys(net);
 }
 
-/* Sends node 1 a HELLO from node 9 of another cluster. */
-static void dial(struct net *net, uint32_t to, uint16_t flags)
+/* Sends node `at` a HELLO from node 9 of another cluster. */
+static void dial_at(struct net *net, uint32_t at, uint32_t to, uint16_t flags)
 {
     struct peer_head head = {.kind = PEER_HELLO,
                              .flags = flags,
@@ -110,8 +110,13 @@ static void dial(struct net *net, uint32_t to, uint16_t flags)
     mark = peer_frame_begin(&b, &head);
     peer_hello_encode(&b, &hello);
     assert_int_equal(peer_frame_end(&b, mark), 0);
-    net_raw_send(net, net_raw_open(net, 1), buf_bytes(&b));
+    net_raw_send(net, net_raw_open(net, at), buf_bytes(&b));
     buf_close(&b);
+}
+
+static void dial(struct net *net, uint32_t to, uint16_t flags)
+{
+    dial_at(net, 1, to, flags);
 }
 
 static void claim(struct net *net)
@@ -180,6 +185,53 @@ static void it_waits_to_be_replaced_whenever_it_starts(void **state)
     restart(net, 1); /* The stored claim has ended with the admission. */
     net_run_ms(net, 3000);
     assert_serves(net);
+    net_free(net);
+}
+
+/* Node 3 bootstraps alone and adds nodes 1 and 2, whose ids are lower. */
+static struct net *cluster_grown_downward(void)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 1});
+    const struct node_address first = net->nodes[3].config.nodes[2];
+
+    net->nodes[3].config.nodes[0] = first;
+    net->nodes[3].config.nodes_count = 1;
+    net->nodes[3].config.alone_wait_ms = WAIT_MS;
+    start(net, 3);
+    net_run_ms(net, 3000);
+    for (uint32_t id = 1; id <= 2; id++) {
+        struct node_config *c = &net->nodes[id].config;
+        struct rpc_request q = admin_request(RPC_CLUSTER_ADD, id, 0);
+        char address[32];
+
+        /* Node 3 dials, so this must imply the right peer port. */
+        snprintf(address, sizeof address, "node%u:%u", id, NET_PEER_PORT + id - 1);
+        q.value = kv_bytes_str(address);
+        assert_reply(net, q, 0, "");
+        c->nodes[0] = c->nodes[id - 1];
+        c->nodes[1] = first;
+        c->nodes_count = 2;
+        c->join = SECRET + id;
+        start(net, id);
+        settle(net);
+    }
+    return net;
+}
+
+static void it_waits_also_if_all_members_have_lower_ids(void **state)
+{
+    struct net *net = cluster_grown_downward();
+
+    (void)state;
+    for (uint32_t down_ms = 0; down_ms < 3000; down_ms += 130) {
+        net_kill(net, 3);
+        net_wipe(net, 3);
+        net_run_ms(net, down_ms);
+        start(net, 3);
+        net_run_ms(net, 2 * WAIT_MS);
+        assert_true(bootstrap_is_blank(net->nodes[3].node));
+    }
     net_free(net);
 }
 
@@ -337,6 +389,21 @@ static void no_claim_stops_a_cluster_of_several_nodes(void **state)
     assert_ignores_claims(grown_cluster());
 }
 
+static void no_claim_stops_a_cluster_that_has_shrunk_to_one_node(void **state)
+{
+    struct net *net = cluster_grown_downward();
+
+    (void)state;
+    for (uint32_t id = 1; id <= 2; id++) {
+        assert_done(net, RPC_CLUSTER_REMOVE, id, 0);
+        settle(net);
+    }
+    dial_at(net, 3, 3, PEERS_FLAG_FORMED);
+    net_run_ms(net, 2000);
+    assert_int_equal(net_put(net, 3, "a", "1"), 0);
+    net_free(net);
+}
+
 static void no_claim_stops_a_restored_or_cloned_node(void **state)
 {
     struct net *net = cluster_new(1, 1, 1);
@@ -363,6 +430,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_verdict_follows_from_the_facts),
         cmocka_unit_test(it_waits_to_be_replaced_whenever_it_starts),
+        cmocka_unit_test(it_waits_also_if_all_members_have_lower_ids),
         cmocka_unit_test(it_stops_when_the_members_reach_it_later),
         cmocka_unit_test(members_know_whose_flags_would_bootstrap_alone),
         cmocka_unit_test(the_wait_delays_only_the_first_start),
@@ -371,6 +439,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_full_disk_only_postpones_storing_the_claim),
         cmocka_unit_test(other_dials_are_no_claims),
         cmocka_unit_test(no_claim_stops_a_cluster_of_several_nodes),
+        cmocka_unit_test(no_claim_stops_a_cluster_that_has_shrunk_to_one_node),
         cmocka_unit_test(no_claim_stops_a_restored_or_cloned_node),
     };
 

@@ -13,9 +13,15 @@ static bool malloc_fails(void)
 
 /* ---- dialling ---- */
 
-static void dials_back_off(void **state)
+static void start_dialing_only_node_1(void)
 {
     start_formed();
+    peers_find(self->peers, 3)->yield_ms = UINT64_MAX;
+}
+
+static void dials_back_off(void **state)
+{
+    start_dialing_only_node_1();
     for (int i = 0; i < 6; i++) {
         uint64_t dials = fx.dials;
 
@@ -49,7 +55,7 @@ static void dials_back_off(void **state)
 static void each_state_of_a_link_has_a_timeout(void **state)
 {
     (void)state;
-    start_formed();
+    start_dialing_only_node_1();
     advance(600);
     assert_trace("500 ms, link 101 closed\n"
                  "514 ms, link 102 dials h1:101\n");
@@ -73,7 +79,7 @@ static void a_slow_cluster_dials_for_longer(void **state)
 {
     (void)state;
     fx.config.election_timeout_ms = 400;
-    start_formed();
+    start_dialing_only_node_1();
     advance(800);
     assert_trace("800 ms, link 101 closed\n");
 }
@@ -90,7 +96,7 @@ static void a_slow_tls_handshake_does_not_end_a_dial(void **state)
 {
     (void)state;
     fx.ops.link_is_preparing = is_preparing_for_1500_ms;
-    start_formed();
+    start_dialing_only_node_1();
     advance(1500);
     assert_trace("");
     hello(complete_dial(), .from = 1, .flags = USUAL);
@@ -118,7 +124,8 @@ static void a_link_that_is_silent_ends(void **state)
     (void)complete_dial(); /* That dial only probed for a listener. */
     advance(500);
     assert_trace("link 102 closed\n"
-                 "5005 ms, link 103 dials h3:301\n");
+                 "5005 ms, link 103 dials h3:301\n"
+                 "5375 ms, link 104 dials h3:301\n");
     assert_int_equal(peers_silent_ms(self, 3), PEERS_SILENT_MS_MAX + 500);
 }
 
@@ -127,12 +134,32 @@ static void a_node_without_links_also_dials_higher_ids(void **state)
     (void)state;
     fx.config.election_timeout_ms = 5000;
     start_formed();
-    advance(PEERS_REVERSE_DIAL_MS + 500);
-    assert_trace("2000 ms, link 102 dials h3:301\n");
+    advance(PEERS_YIELD_MS + 100);
+    assert_trace("375 ms, link 102 dials h3:301\n");
     hello(complete_dial(), .from = 3, .flags = USUAL);
     assert_trace("link 102 to 3: HELLO epoch=20 ask formed\n"
                  "info: peer=3 node=2 link=up host=h3 port=301\n"
                  "link 102 to 3: HELLO epoch=20 stored formed\n");
+}
+
+static void the_lower_id_pauses_after_dials_have_crossed(void **state)
+{
+    uint64_t link;
+
+    (void)state;
+    fx.config.election_timeout_ms = 5000;
+    start_formed();
+    advance(PEERS_YIELD_MS);
+    (void)complete_dial();
+    link = accept_link();
+    hello(link, .from = 3, .flags = USUAL);
+    close_link(link, false);    /* Node 3 has accepted the other one. */
+    close_link(fx.dials, true); /* The probe. */
+    link = fx.dials;
+    advance(PEERS_CROSSED_MS - 1);
+    assert_int_equal(fx.dials, link);
+    advance(1);
+    assert_int_equal(fx.dials, link + 1);
 }
 
 static void a_refused_redial_means_that_the_peer_has_exited(void **state)
@@ -191,7 +218,8 @@ static void probes_end_after_an_election_timeout(void **state)
             (void)complete_dial();
         }
     }
-    assert_int_equal(fx.dials - first, 7); /* At 5, 10, 20, ... 320 ms. */
+    /* At 5, 10, 20, ... 320 ms. The eighth is a dial that waits for its HELLO. */
+    assert_int_equal(fx.dials - first, 7 + 1);
 }
 
 static void probes_end_when_the_peer_reconnects(void **state)
@@ -384,7 +412,7 @@ static void a_node_that_joins_says_its_secret(void **state)
 static void refusals_by_others_are_logged(void **state)
 {
     (void)state;
-    start_formed();
+    start_dialing_only_node_1();
     hello(complete_dial(), .from = 1, .flags = FLAG(REFUSED) | REFUSAL_LEVEL << 8);
     advance(400);
     assert_trace(
@@ -506,7 +534,10 @@ static void a_new_map_closes_links_to_removed_and_replaced_nodes(void **state)
     assert_trace("link 102 closed\n"
                  "0 ms, notes folder\n"
                  "5 ms, link 103 dials h3:301\n"
+                 "375 ms, link 104 dials h3:301\n"
                  "600 ms, link 101 to 1: HELLO epoch=21 stored formed\n"
+                 "900 ms, link 104 closed\n"
+                 "914 ms, link 105 dials h3:301\n"
                  "1000 ms, link 2 closed\n");
     fx.map.epoch++;
     (void)map_add_node(5);
@@ -717,6 +748,7 @@ int main(int argc, char **argv)
         PEER_TEST(a_slow_tls_handshake_does_not_end_a_dial),
         PEER_TEST(a_link_that_is_silent_ends),
         PEER_TEST(a_node_without_links_also_dials_higher_ids),
+        PEER_TEST(the_lower_id_pauses_after_dials_have_crossed),
         PEER_TEST(a_refused_redial_means_that_the_peer_has_exited),
         PEER_TEST(a_probe_that_connects_is_repeated),
         PEER_TEST(probes_end_after_an_election_timeout),
