@@ -317,9 +317,9 @@ void map_encode(struct buf *b, const struct map *m)
 {
     uint32_t format = map_format_of(m->level);
 
-    pack_map(b, MAP_FIELDS_COUNT +
+    pack_map(b, MAP_FIELDS_COUNT + (m->is_unrestored ? 1u : 0u) +
                     (format >= MAP_FORMAT_AUTO_REPLICAS
-                         ? 8 + MAP_NOTES_COUNT + (format >= MAP_FORMAT_RESHARD)
+                         ? 8u + MAP_NOTES_COUNT + (format >= MAP_FORMAT_RESHARD)
                      : format >= MAP_FORMAT_NOTES   ? 7 + MAP_NOTES_COUNT
                      : format >= MAP_FORMAT_NODES   ? 6
                      : format >= MAP_FORMAT_MEMBERS ? 2
@@ -356,6 +356,10 @@ void map_encode(struct buf *b, const struct map *m)
     if (format >= MAP_FORMAT_RESHARD) {
         pack_str(b, "sharding");
         map_sharding_encode(b, m);
+    }
+    if (m->is_unrestored) {
+        pack_str(b, "unrestored");
+        pack_bool(b, true);
     }
 }
 

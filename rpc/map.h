@@ -20,6 +20,7 @@
  *
  * From level 12 on "v" is 6, and the map has "sharding" (rpc/map_sharding.c), which is
  * nil until the first resharding job. After that, clients get this key too.
+ * From level 18 on the map has "unrestored": true while map.is_unrestored is set.
  *
  * Threads:  one owner at a time. */
 #ifndef KV_RPC_MAP_H
@@ -47,13 +48,13 @@ enum {
     MAP_GROUP_META = 0, /* The group `meta`: may be listed, never owns a slot. */
 };
 
-/* What kvctl notes the time of. */
 /* As map.closed: the cluster was bootstrapped closed, and any restore may begin. No
  * backup has this id, because theirs are odd. */
 enum {
     MAP_AWAITS_RESTORE = 4
 };
 
+/* What kvctl notes the time of. */
 enum map_note {
     MAP_NOTE_BACKUP, /* The moment of the newest backup that is known to be whole. */
     MAP_NOTE_DRILL,
@@ -154,6 +155,7 @@ struct map {
     uint32_t last_node; /* The highest id that a node ever had; 0: below level 3. */
     uint32_t heal_ms;   /* A node that is silent for so long is MAP_AWAY; 0: never. */
     uint64_t closed; /* The id of the restore that it is closed for; 0: it is open. */
+    bool is_unrestored;                 /* Bootstrapped closed, and never open since. */
     uint64_t notes_ms[MAP_NOTES_COUNT]; /* Since 1970; 0: never. */
     /* 0: the replication factor, `copies`, is fixed. Otherwise it is automatic: it
      * follows the number of nodes, but never drops below this value. */

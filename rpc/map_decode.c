@@ -218,15 +218,16 @@ static uint32_t format_of(const msgpack_object *o)
 static int decode_map(const msgpack_object *o, bool extra, struct map *m)
 {
     static const char *const names[] = {
-        "v",      "cluster", "epoch",  "vnodes",  "nodes",      "groups",
-        "level",  "next",    "copies", "w",       "heal",       "last_node",
-        "closed", "backup",  "drill",  "restore", "copies_min", "sharding"};
+        "v",     "cluster", "epoch",      "vnodes",   "nodes",     "groups", "level",
+        "next",  "copies",  "w",          "heal",     "last_node", "closed", "backup",
+        "drill", "restore", "copies_min", "sharding", "unrestored"};
     uint32_t *const numbers[] = {&m->level, &m->next,    &m->copies,
                                  &m->w,     &m->heal_ms, &m->last_node};
     uint32_t format = format_of(o);
     static const uint8_t counts[] = {0, 6, 8, 12, 16, 17, 18}; /* By format. */
     uint32_t count = counts[KV_MIN(format, (uint32_t)MAP_FORMAT_RESHARD)];
-    uint32_t seen = 0;
+    uint32_t known = count + (format == MAP_FORMAT_RESHARD); /* The last is optional. */
+    uint32_t required = (1u << count) - 1, seen = 0;
     bool ok = format != 0;
 
     if (ok && format > (extra ? MAP_FORMAT : MAP_FORMAT_RESHARD)) {
@@ -234,9 +235,9 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
     }
     for (uint32_t i = 0; ok && i < o->via.map.size; i++) {
         const msgpack_object *value = &o->via.map.ptr[i].val;
-        int field = field_of(&o->via.map.ptr[i].key, names, count, extra, &seen);
+        int field = field_of(&o->via.map.ptr[i].key, names, known, extra, &seen);
 
-        if (extra && field == (int)count) {
+        if (extra && field == (int)known) {
             continue; /* One more key of a reply. */
         }
         switch (field) {
@@ -264,6 +265,10 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
         case 16:
             ok = unpack_u32(value, UINT32_MAX, &m->copies_min);
             break;
+        case 18:
+            ok = value->type == MSGPACK_OBJECT_BOOLEAN && value->via.boolean;
+            m->is_unrestored = true;
+            break;
         default:
             ok = field > 12
                      ? unpack_uint(value, UINT64_MAX, &m->notes_ms[field - 13])
@@ -274,7 +279,7 @@ static int decode_map(const msgpack_object *o, bool extra, struct map *m)
         return KV_EFORMAT;
     }
     ok = ok && format == map_format_of(m->level);
-    return ok && seen == (1u << count) - 1 ? 0 : KV_EPROTO;
+    return ok && (seen & required) == required ? 0 : KV_EPROTO;
 }
 
 /* The decoder needs each of its seven keys. Only a reply may have further ones. */

@@ -42,7 +42,23 @@ enum answer change_ask_note(const struct asked *a)
                                map_note_name(note));
     }
     a->m->notes_ms[note] = q->token;
+    if (note == MAP_NOTE_RESTORE && a->m->closed == MAP_AWAITS_RESTORE) {
+        a->m->closed = 0; /* See restore_end(). */
+        a->m->is_unrestored = false;
+    }
     return change_describe(a, CHANGED, "the %s is recorded", map_note_name(note));
+}
+
+/* kvctl 0.6.0 sends cluster.open both when it has restored a backup and when it refuses
+ * one, so a cluster that was bootstrapped closed waits again. It opens when that kvctl
+ * records the restore, or by a cluster.open with MAP_AWAITS_RESTORE. */
+static enum answer restore_end(const struct asked *a)
+{
+    enum answer answer = a->m->closed == MAP_AWAITS_RESTORE ? NOTHING : CHANGED;
+
+    a->m->closed = MAP_AWAITS_RESTORE;
+    return change_describe(a, answer, "closed until a restore is recorded (id %016llx)",
+                           (unsigned long long)a->m->closed);
 }
 
 enum answer change_ask_closed(const struct asked *a)
@@ -56,6 +72,11 @@ enum answer change_ask_closed(const struct asked *a)
     }
     if (q->token == 0) {
         return change_refuse(a, "the restore id must not be 0");
+    }
+    /* The ids of backups are odd. If the cluster waits, the request is a repetition. */
+    if (a->m->is_unrestored && closed == 0 && q->token % 2 == 1 &&
+        (is_awaited || a->m->closed == q->token)) {
+        return restore_end(a);
     }
     if (is_awaited && closed == 0 && q->token != MAP_AWAITS_RESTORE) {
         return change_refuse(a,
@@ -80,5 +101,6 @@ enum answer change_ask_closed(const struct asked *a)
                "(see: kvctl moves)");
     }
     a->m->closed = closed;
+    a->m->is_unrestored = a->m->is_unrestored && closed != 0;
     return change_describe(a, CHANGED, "%s", closed != 0 ? "closed" : "open");
 }

@@ -152,10 +152,7 @@ static void note_write(struct node *n)
         note_failed(n);
         return;
     }
-    m->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    m->job.u.note.name = CLUSTER_MAP_NOTE;
-    m->job.u.note.value = buf_bytes(&m->note);
-    m->job.u.note.done = note_done;
+    m->job = disk_note_job(n->store, CLUSTER_MAP_NOTE, buf_bytes(&m->note), note_done);
     disk_submit(n->disk, &m->job);
 }
 
@@ -496,6 +493,7 @@ static int map_first(const struct node *n, struct buf *b)
     /* Any initial node may lead `meta`, so the setting of one of them is enough. */
     if (n->config.awaits_restore || peers_await_restore(n)) {
         m->closed = MAP_AWAITS_RESTORE;
+        m->is_unrestored = true;
         least = LEVEL_AGE; /* An older leader would refuse the restore. */
     }
     rc = placement_make(m, n->config.groups, first_copies(n));

@@ -8,6 +8,7 @@
 #include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/out.h"
 #include "rpc/admin/diagnostics.h"
+#include "rpc/map.h"
 
 enum {
     POLL_MS = 20,
@@ -116,12 +117,19 @@ static int epoch_wait(struct ctl *ctl, uint64_t epoch, const char *state)
     }
 }
 
-/* Closes or opens the cluster. *out_was is true if it already was in that state. */
-static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id, uint64_t *out_epoch,
-                      bool *out_was)
+struct closed_reply {
+    uint64_t epoch;
+    bool was_so;     /* The cluster already was in that state. */
+    bool is_waiting; /* It was bootstrapped closed, and waits for a restore again. */
+};
+
+/* Closes or opens the cluster. */
+static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id,
+                      struct closed_reply *out)
 {
     struct kv_request request = kv_request_make(op, kv_nil());
     const struct kv_result *r;
+    const char *told;
     int status;
 
     request.lock_token = id;
@@ -130,28 +138,40 @@ static int closed_set(struct ctl *ctl, enum kv_op op, uint64_t id, uint64_t *out
         return status;
     }
     status = r->error != 0 ? ctl_result_fail(ctl, r) : CTL_OK;
-    *out_epoch = r->epoch;
-    *out_was =
-        r->told.len > 0 && memmem(r->told.data, r->told.len, "already", 7) != NULL;
+    told = r->told.len > 0 ? ctl_escape(ctl, r->told) : "";
+    out->epoch = r->epoch;
+    out->was_so = strstr(told, "already") != NULL;
+    out->is_waiting = ctl_restore_id_find(told) == MAP_AWAITS_RESTORE;
     kv_result_free(r);
     return status;
 }
 
 int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again)
 {
-    uint64_t epoch = 0;
-    int status = closed_set(ctl, KV_OP_CLOSE, id, &epoch, out_again);
+    struct closed_reply reply = {0};
+    int status = closed_set(ctl, KV_OP_CLOSE, id, &reply);
 
-    return status == CTL_OK ? epoch_wait(ctl, epoch, "closed") : status;
+    *out_again = reply.was_so;
+    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "closed") : status;
+}
+
+int ctl_restore_undo_close(struct ctl *ctl, uint64_t id)
+{
+    struct closed_reply reply = {0};
+    int status = closed_set(ctl, KV_OP_OPEN, id, &reply);
+
+    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "open") : status;
 }
 
 int ctl_restore_open(struct ctl *ctl, uint64_t id)
 {
-    uint64_t epoch = 0;
-    bool was;
-    int status = closed_set(ctl, KV_OP_OPEN, id, &epoch, &was);
+    struct closed_reply reply = {0};
+    int status = closed_set(ctl, KV_OP_OPEN, id, &reply);
 
-    return status == CTL_OK ? epoch_wait(ctl, epoch, "open") : status;
+    if (status == CTL_OK && reply.is_waiting) {
+        status = closed_set(ctl, KV_OP_OPEN, MAP_AWAITS_RESTORE, &reply);
+    }
+    return status == CTL_OK ? epoch_wait(ctl, reply.epoch, "open") : status;
 }
 
 uint64_t ctl_restore_id_find(const char *error)

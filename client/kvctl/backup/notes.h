@@ -25,6 +25,8 @@ int ctl_restore_close(struct ctl *ctl, uint64_t id, bool *out_again);
 
 /* Reopens the cluster. */
 int ctl_restore_open(struct ctl *ctl, uint64_t id);
+/* As ctl_restore_open(), but a cluster that was bootstrapped closed waits again. */
+int ctl_restore_undo_close(struct ctl *ctl, uint64_t id);
 
 /* Sets *out_id to the ID with which the cluster is closed, or to 0 if it is open.
  * Changes nothing. */

@@ -38,7 +38,6 @@ struct restore {
     uint64_t rev_max; /* Clients of the old cluster may hold tokens up to this. */
     uint64_t keys;
     bool is_resumed;
-    bool is_awaited;      /* The cluster was bootstrapped closed. */
     json_t *users, *kept; /* User names. */
 };
 
@@ -104,7 +103,6 @@ static int awaited_check(struct restore *re)
     bool was_closed;
     int status;
 
-    re->is_awaited = true;
     /* This changes nothing, but lets the client read. */
     status = ctl_restore_close(re->ctl, MAP_AWAITS_RESTORE, &was_closed);
     if (status != CTL_OK) {
@@ -238,8 +236,8 @@ static int cluster_close(struct restore *re, bool *out_can_resume)
         status = empty_check(re, r);
     }
     kv_result_free(r);
-    if (status != CTL_OK && !re->is_resumed && !re->is_awaited) {
-        *out_can_resume = ctl_restore_open(re->ctl, id) != CTL_OK;
+    if (status != CTL_OK && !re->is_resumed) {
+        *out_can_resume = ctl_restore_undo_close(re->ctl, id) != CTL_OK;
     }
     return status;
 }
@@ -391,8 +389,8 @@ static int abandon(struct ctl *ctl)
     if (!is_named && id == MAP_AWAITS_RESTORE) {
         return refuse(ctl_text(
             ctl,
-            "the cluster is empty and waits for a restore. To open it without a "
-            "backup, so that clients see no keys, run: kvctl restore --abandon %s",
+            "the cluster waits for a restore. To open it as it is, which without an "
+            "earlier attempt means with no keys, run: kvctl restore --abandon %s",
             id_text));
     }
     if (!is_named) {

@@ -140,12 +140,27 @@ static void a_cluster_is_bootstrapped_closed(void **state)
         net_run_ms(net, 6000);
         assert_all_failed(clients);
         assert_closed(net);
-        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), KV_EBADREQUEST,
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 2), KV_EBADREQUEST,
                      "(id 0000000000000004)");
         assert_int_equal(admin_send(net, with(RPC_CLUSTER_CLOSE, "", 7), &a), 0);
         assert_null(strstr(a.text, "already")); /* kvctl would skip its checks. */
         assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), KV_EBADREQUEST,
                      "another backup");
+        /* kvctl 0.6.0 opens after refusing a backup, and adds a note after success. */
+        assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), 0, "(id 0000000000000004)");
+        net_run_ms(net, 500);
+        assert_closed(net);
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 9), 0, "closed");
+        for (int repeat = 0; repeat < 2; repeat++) {
+            assert_reply(net, with(RPC_CLUSTER_OPEN, "", 9), 0,
+                         "(id 0000000000000004)");
+        }
+        assert_closed(net);
+        assert_reply(net,
+                     with_setting == 1 ? with(RPC_CLUSTER_OPEN, "", MAP_AWAITS_RESTORE)
+                                       : with(RPC_CLUSTER_NOTE, "restore", 1),
+                     0, "");
+        assert_reply(net, with(RPC_CLUSTER_CLOSE, "", 7), 0, "closed");
         assert_reply(net, with(RPC_CLUSTER_OPEN, "", 7), 0, "open");
         net_run_ms(net, 500);
         for (uint32_t id = 1; id <= 3; id++) {
