@@ -157,7 +157,8 @@ static int plan_wait(struct ctl *ctl, const struct plan *p, uint32_t wait_ms,
                      uint64_t epoch)
 {
     struct plan now;
-    int status = membership_wait(ctl, wait_ms, epoch, VIEW_AWAIT_JOB);
+    int status = membership_wait(
+        ctl, wait_ms, (struct view_goal){.epoch = epoch, .awaited = VIEW_AWAIT_JOB});
 
     status = status != CTL_OK ? status : plan_read(ctl, &now);
     if (status != CTL_OK) {

@@ -85,7 +85,7 @@ static void stuck_say(struct ctl *ctl)
     kv_result_free(r);
 }
 
-int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t awaited)
+int membership_wait(struct ctl *ctl, uint32_t wait_ms, struct view_goal goal)
 {
     uint64_t now_ms = uv_hrtime() / NS_PER_MS;
     uint64_t until_ms = now_ms + wait_ms;
@@ -98,7 +98,7 @@ int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t 
         int status;
 
         ctl->deadline_at = now_ms + ctl->timeout_ms; /* Per poll. */
-        status = view_pending(ctl, epoch, awaited, &left, &is_job);
+        status = view_pending(ctl, &goal, &left, &is_job);
         if (status != CTL_OK || left[0] == '\0') {
             return status;
         }
@@ -122,10 +122,9 @@ int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch, uint32_t 
     }
 }
 
-static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
-                        uint32_t awaited)
+static int wait_for_map(struct ctl *ctl, uint32_t wait_ms, struct view_goal goal)
 {
-    int status = membership_wait(ctl, wait_ms, epoch, awaited);
+    int status = membership_wait(ctl, wait_ms, goal);
 
     if (status == CTL_OK && ctl->format != CTL_JSON) {
         printf("done\n");
@@ -148,32 +147,38 @@ static int change_ask(struct ctl *ctl, struct kv_request request, uint32_t *out_
     return status != CTL_OK ? status : ctl_call(ctl, request, out);
 }
 
-/* Requests a change, prints the response, and waits if --wait is given. */
-static int change(struct ctl *ctl, struct kv_request request)
+/* Requests a change, prints the response, and with --wait waits for its map and the
+ * rest of the goal. */
+static int change_toward(struct ctl *ctl, struct kv_request request,
+                         struct view_goal goal)
 {
-    uint32_t awaited = request.op == KV_OP_CANCEL_GROUPS ? VIEW_AWAIT_JOB : 0;
     const struct kv_result *r;
     uint32_t wait_ms;
-    uint64_t epoch;
     int status = change_ask(ctl, request, &wait_ms, &r);
 
     if (status != CTL_OK) {
         return status;
     }
-    epoch = r->epoch;
+    goal.epoch = r->epoch;
     change_print(ctl, r);
     kv_result_free(r);
     (void)fflush(stdout);
-    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, epoch, awaited) : CTL_OK;
+    return wait_ms > 0 ? wait_for_map(ctl, wait_ms, goal) : CTL_OK;
+}
+
+static int change(struct ctl *ctl, struct kv_request request)
+{
+    return change_toward(ctl, request, (struct view_goal){0});
 }
 
 int ctl_moves_wait(struct ctl *ctl)
 {
+    const struct view_goal goal = {.awaited = VIEW_AWAIT_ALL};
     uint32_t wait_ms;
     int status = membership_wait_take(ctl, &wait_ms);
 
     status = status != CTL_OK ? status : cluster_find(ctl, FIND_QUIET, NULL);
-    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, 0, VIEW_AWAIT_ALL);
+    return status != CTL_OK ? status : wait_for_map(ctl, wait_ms, goal);
 }
 
 int ctl_move_cancel(struct ctl *ctl)
@@ -182,7 +187,8 @@ int ctl_move_cancel(struct ctl *ctl)
     uint64_t group;
 
     if (strcmp(job, "s") == 0) {
-        return change(ctl, kv_cancel_groups());
+        return change_toward(ctl, kv_cancel_groups(),
+                             (struct view_goal){.awaited = VIEW_AWAIT_JOB});
     }
     if (job[0] != 'r' || !ctl_number_parse(job + 1, KV_GROUPS_MAX - 1, &group)) {
         return ctl_fail(CTL_USAGE,
@@ -406,7 +412,7 @@ static void newcomer_print(struct ctl *ctl, const struct kv_result *r,
         ctl_json_set(out, "epoch", json_integer((json_int_t)r->epoch));
         ctl_json_print(out);
     } else if (has_joined) {
-        printf("node %lu has already joined%s%s\n", node, stop, note);
+        printf("node %lu has already joined\n", node);
     } else if (ctl_has(ctl, CTL_OPT_DRY_RUN)) {
         printf("node %lu could %s%s%s\n", node,
                r->op == KV_OP_NODE_ADD ? "be added" : "move to that address", stop,
@@ -444,10 +450,12 @@ static int newcomer(struct ctl *ctl, struct kv_request request, const char *list
                        "its host, then repeat this command",
                        local);
     }
-    status = wait_ms > 0
-                 ? wait_for_map(ctl, wait_ms, r->epoch,
-                                (uint32_t)strtoul(ctl_escape(ctl, r->told), NULL, 10))
-                 : CTL_OK;
+    if (wait_ms > 0) {
+        uint32_t node = (uint32_t)strtoul(ctl_escape(ctl, r->told), NULL, 10);
+
+        status = wait_for_map(ctl, wait_ms,
+                              (struct view_goal){.epoch = r->epoch, .awaited = node});
+    }
     kv_result_free(r);
     return status;
 }
@@ -524,21 +532,23 @@ static int replace(struct ctl *ctl)
 static int remove_nodes(struct ctl *ctl)
 {
     struct kv_request request = kv_node_remove(0);
+    uint32_t nodes[CTL_WORDS_MAX] = {0};
+    const struct view_goal goal = {.removed = nodes,
+                                   .removed_count = (uint32_t)ctl->words_count - 1};
     const char *others = "";
-    int status = node_take(ctl->words[1], &request.node);
+    int status = node_take(ctl->words[1], &nodes[0]);
 
     for (int i = 2; status == CTL_OK && i < ctl->words_count; i++) {
-        uint32_t node = 0;
-
-        status = node_take(ctl->words[i], &node);
-        others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", node);
+        status = node_take(ctl->words[i], &nodes[i - 1]);
+        others = ctl_text(ctl, "%s%s%u", others, i > 2 ? "," : "", nodes[i - 1]);
     }
+    request.node = nodes[0];
     request.value = kv_str(others);
     if (status == CTL_OK && ctl_has(ctl, CTL_OPT_DISK_IS_GONE) && others[0] != '\0') {
         return ctl_fail(CTL_USAGE, "--disk-is-gone accepts only one node at a time");
     }
     status = status != CTL_OK ? status : gone_take(ctl, &request);
-    return status != CTL_OK ? status : change(ctl, request);
+    return status != CTL_OK ? status : change_toward(ctl, request, goal);
 }
 
 static const struct ctl_word node_words[] = {

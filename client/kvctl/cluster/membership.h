@@ -4,6 +4,7 @@
 #ifndef KV_CLIENT_KVCTL_CLUSTER_MEMBERSHIP_H
 #define KV_CLIENT_KVCTL_CLUSTER_MEMBERSHIP_H
 
+#include "client/kvctl/core/cluster_view.h"
 #include "client/kvctl/core/out.h"
 
 /* Returns the result of a change as a JSON object, which the caller releases. */
@@ -12,10 +13,8 @@ json_t *membership_json(const struct kv_result *r);
 /* Parses --wait; *out_ms is 0 without it. */
 int membership_wait_take(const struct ctl *ctl, uint32_t *out_ms);
 
-/* Waits until the cluster has reached the configuration of the map with this epoch.
- * `awaited` is as in view_pending(). Prints the progress of a resharding job to
- * stderr. */
-int membership_wait(struct ctl *ctl, uint32_t wait_ms, uint64_t epoch,
-                    uint32_t awaited);
+/* Waits until the cluster has reached the goal. Prints the progress of a resharding job
+ * to stderr. */
+int membership_wait(struct ctl *ctl, uint32_t wait_ms, struct view_goal goal);
 
 #endif

@@ -815,9 +815,29 @@ const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding)
                           sharding->moves_left == 1 ? "" : "s", sharding->slots_left);
 }
 
-int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out,
+/* Returns a removed node that the map still lists although it is not leaving, or 0. */
+static uint32_t staying_find(const struct status *s, const struct view_goal *goal)
+{
+    const struct node_view *newest = view_newest(s);
+
+    for (uint32_t i = 0; i < goal->removed_count; i++) {
+        bool is_leaving = false;
+
+        for (size_t k = 0; k < newest->leaving_count; k++) {
+            is_leaving = is_leaving || newest->leaving[k] == goal->removed[i];
+        }
+        if (!is_leaving && view_node(s, goal->removed[i]) != NULL) {
+            return goal->removed[i];
+        }
+    }
+    return 0;
+}
+
+int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out,
                  bool *out_is_job)
 {
+    uint64_t epoch = goal->epoch;
+    uint32_t awaited = goal->awaited, staying;
     bool awaits_job = awaited == VIEW_AWAIT_ALL || awaited == VIEW_AWAIT_JOB;
     const struct kv_result *r;
     const struct node_view *newest;
@@ -835,6 +855,17 @@ int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char *
     *out = *out_is_job ? ctl_text(ctl, "resharding: %s", view_job_left(ctl, s.sharding))
                        : pending_epoch(ctl, &s, epoch);
     newest = view_newest(&s);
+    staying = (*out)[0] == '\0' ? staying_find(&s, goal) : 0;
+    if (staying != 0 && (!newest->is_up || newest->epoch != s.map->epoch)) {
+        /* The nodes and their states are from different maps, so it may have left. */
+        *out = ctl_text(ctl, "node %u is still in the cluster map", staying);
+    } else if (staying != 0) {
+        kv_result_free(r);
+        return ctl_fail(CTL_NO,
+                        "the removal of node %u was canceled, so do not stop it; to "
+                        "resume, run: kvctl node remove %u",
+                        staying, staying);
+    }
     for (size_t i = 0; (*out)[0] == '\0' && i < newest->joining_count; i++) {
         if (awaited == VIEW_AWAIT_ALL || awaited == newest->joining[i]) {
             *out = ctl_text(ctl, "node %u has not joined yet", newest->joining[i]);

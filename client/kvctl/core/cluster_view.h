@@ -134,12 +134,20 @@ const char *view_job_left(struct ctl *ctl, const struct kv_sharding *sharding);
 #define VIEW_AWAIT_ALL UINT32_MAX
 #define VIEW_AWAIT_JOB (UINT32_MAX - 1)
 
-/* Sets *out to the first thing that keeps the cluster from matching the map of `epoch`
- * or a later map, such as "group 3 is being copied to node 4", or to "" if it matches.
- * `awaited` is a node that must have joined, 0 for none, VIEW_AWAIT_JOB for the end of
- * the resharding job, or VIEW_AWAIT_ALL for that and all added nodes. *out_is_job tells
- * whether *out describes the job. */
-int view_pending(struct ctl *ctl, uint64_t epoch, uint32_t awaited, const char **out,
+/* The state that a command waits for. */
+struct view_goal {
+    uint64_t epoch; /* The cluster matches the map of this epoch, or a later one. */
+    /* A node that must have joined, 0 for none, VIEW_AWAIT_JOB for the end of the
+     * resharding job, or VIEW_AWAIT_ALL for that and all added nodes. */
+    uint32_t awaited;
+    const uint32_t *removed; /* Nodes that must have left the map. */
+    uint32_t removed_count;
+};
+
+/* Sets *out to the first thing that keeps the cluster from the goal, such as "group 3
+ * is being copied to node 4", or to "" if it has reached it. *out_is_job tells whether
+ * *out describes the job. Fails with CTL_NO if a removal was canceled. */
+int view_pending(struct ctl *ctl, const struct view_goal *goal, const char **out,
                  bool *out_is_job);
 
 #endif
