@@ -117,9 +117,12 @@ retries() {
     systemctl start kvd && records retried
 }
 
-# The new cluster makes kvctl exit first with status 3, and at each later start with 4.
+is_closed() { kvctl get greeting 2>&1 | grep 'being restored'; }
+
+# The follower exits with status 4 at each start, because the new cluster is closed.
 rebuilds() {
-  systemctl stop kvd && rm -r /var/lib/kvd/alone && systemctl start kvd && eventually follower has ExecMainStatus 4 &&
+  systemctl stop kvd && rm -r /var/lib/kvd/alone && echo 'initial-cluster-state = restore' >> /etc/kvd/kvd.conf &&
+    systemctl start kvd && eventually follower has ExecMainStatus 4 && eventually is_closed &&
     bash -ec "$(manual 'kvctl restore /var' | sed 's/^kvctl restore/& --timeout 1m/')" && has_greeting &&
     [ "$(kvctl get retried --timeout 1m)" = yes ] && records rebuilt &&
     runuser -u kvd -- kvctl backup verify $files/old/
