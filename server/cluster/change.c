@@ -186,11 +186,34 @@ static enum answer set_heal(const struct asked *a)
 
 /* ---- cluster.cancel ---- */
 
+/* Responds if the reported voters are already those of the map. */
+static enum answer cancel_nothing(const struct asked *a, const struct map_group *wanted,
+                                  const struct peer_status_group *g, const char *where)
+{
+    /* The group may have left these voters under an earlier map, and be on its way
+     * back. */
+    if (status_broadcast_epoch(a->n, wanted->id) < wanted->since) {
+        reply_error(a->req, KV_EBUSY,
+                    "group %u has not reported its voters since the last change; try "
+                    "again",
+                    wanted->id);
+        return REFUSED;
+    }
+    if ((g->flags & PEER_STATUS_JOINT) != 0) {
+        return change_describe(a, NOTHING,
+                               "too late to cancel: group %u is switching to nodes %s",
+                               wanted->id, where);
+    }
+    return change_describe(a, NOTHING, "no move in progress: group %u %s on nodes %s",
+                           wanted->id,
+                           a->req->rpc.options.dry_run ? "would stay" : "stays", where);
+}
+
 static enum answer cancel(const struct asked *a)
 {
     group_id id = a->req->rpc.group;
     const struct map_group *wanted = map_group_find(a->m, (uint16_t)id);
-    char nodes[CHANGE_LIST_BYTES] = "", rest[96] = "";
+    char nodes[CHANGE_LIST_BYTES + 96] = ""; /* The list, and a remark. */
     struct peer_status_group g;
     bool is_same;
 
@@ -225,19 +248,20 @@ static enum answer cancel(const struct asked *a)
         is_same = is_same && map_node_of_replica(wanted, g.voters[i]) != 0;
         change_list_add(nodes, " ", map_node_of_meta(a->m, g.voters[i]));
     }
-    if (!is_same) {
-        change_cancel_move(a->m, (uint16_t)id, g.voters, g.voters_count);
-    }
     if (g.voters_count != a->m->copies) {
-        (void)snprintf(rest, sizeof rest,
+        size_t used = strlen(nodes);
+
+        (void)snprintf(nodes + used, sizeof nodes - used,
                        "; other groups have %u replicas; to resume, run: kvctl cluster "
                        "set-replicas %u",
                        a->m->copies, a->m->copies);
     }
-    return change_describe(
-        a, is_same ? NOTHING : CHANGED, "%sgroup %u %s on nodes %s%s",
-        is_same ? "no move in progress: " : "", id,
-        a->req->rpc.options.dry_run ? "would stay" : "stays", nodes, rest);
+    if (is_same) {
+        return cancel_nothing(a, wanted, &g, nodes);
+    }
+    change_cancel_move(a->m, (uint16_t)id, g.voters, g.voters_count);
+    return change_describe(a, CHANGED, "group %u %s on nodes %s", id,
+                           a->req->rpc.options.dry_run ? "would stay" : "stays", nodes);
 }
 
 /* ---- dispatch ---- */

@@ -143,20 +143,31 @@ static const struct map_node *port_owner_find(const struct map *map,
     return NULL;
 }
 
-/* Returns true if the request may be a repetition, which must change nothing. A node
- * that is down may only be restarting. That leaves one case: it still has the disk of
- * the bootstrap, or has none, so no such request has admitted it. */
+/* Returns true if the request is a repetition: the node at this address is expected to
+ * join, is storing its admission, or is up. */
 static bool is_repeated(const struct asked *a, const struct map_node *there,
                         const struct map_node *node)
 {
-    bool was_admitted = there->meta != there->id && there->incarnation != RESCUE_NO_DIR;
-
     if (there->client_port != node->client_port ||
         (node->id != 0 && node->id != there->id) || there->state == MAP_LEAVING) {
         return false;
     }
-    return there->state == MAP_JOINING || was_admitted ||
-           change_is_here(a->n, there->id);
+    return there->state == MAP_JOINING || change_is_here(a->n, there->id) ||
+           peers_blank(a->n, there->id) == there->incarnation;
+}
+
+/* Returns true if an earlier request for this address may have admitted the node's
+ * disk, and the node may only be restarting. An empty disk at the address disproves
+ * that; one elsewhere may be on the machine that the earlier request has replaced. */
+static bool may_be_restarting(const struct asked *a, const struct map_node *there,
+                              const struct map_node *node)
+{
+    const struct peer_hello *blank = peers_blank_hello(a->n, there->id);
+    bool was_admitted = there->meta != there->id && there->incarnation != RESCUE_NO_DIR;
+    bool is_emptied = blank != NULL && blank->client_port == there->client_port &&
+                      strcmp(blank->host, there->host) == 0;
+
+    return there->client_port == node->client_port && was_admitted && !is_emptied;
 }
 
 /* Responds with NODE.SECRET, the start of --join, or with only NODE if it has
@@ -164,18 +175,10 @@ static bool is_repeated(const struct asked *a, const struct map_node *there,
 static enum answer secret_describe(const struct asked *a, enum answer answer,
                                    const struct map_node *node)
 {
-    if (answer != NOTHING || node->state == MAP_JOINING) {
-        return change_describe(a, answer, "%u.%08x", node->id,
-                               (uint32_t)node->incarnation);
+    if (answer == NOTHING && node->state != MAP_JOINING) {
+        return change_describe(a, answer, "%u", node->id);
     }
-    if (!change_is_here(a->n, node->id)) {
-        (void)snprintf(a->out->note, sizeof a->out->note,
-                       "It is down; if its disk is lost, start it with the same flags "
-                       "and an empty --data-dir, and run: kvctl node replace %u",
-                       node->id);
-        a->out->told.note = kv_bytes_str(a->out->note);
-    }
-    return change_describe(a, answer, "%u", node->id);
+    return change_describe(a, answer, "%u.%08x", node->id, (uint32_t)node->incarnation);
 }
 
 static enum answer refuse_address(const struct asked *a, const struct map_node *there)
@@ -239,6 +242,15 @@ static enum answer replace_machine(const struct asked *a, const struct map_node 
         return change_refuse(
             a, "node %u is being removed; to add another machine, run: kvctl node add",
             now->id);
+    }
+    /* Success would tell a script that has wiped the node that it was replaced. */
+    if (there != NULL && may_be_restarting(a, there, &node)) {
+        return change_refuse(
+            a,
+            "node %u has already joined at this address, and is down; if its disk is "
+            "lost, start it with the same flags and an empty --data-dir, and run: "
+            "kvctl node replace %u",
+            now->id, now->id);
     }
     if (!old_disk_give_up(a, now)) {
         return REFUSED;

@@ -29,7 +29,8 @@ struct status_node {
 
 struct status_broadcast {
     struct peer_status_group groups[KV_GROUPS_MAX];
-    uint64_t heard_ms[KV_GROUPS_MAX];       /* 0: never. */
+    uint64_t heard_ms[KV_GROUPS_MAX]; /* 0: never. */
+    uint64_t epochs[KV_GROUPS_MAX];   /* Of the map that the reporting leader had. */
     struct status_node nodes[KV_NODES_MAX]; /* By position (nodes.h). */
     uint64_t known_revs[KV_GROUPS_MAX];
     struct peer_status_move move;
@@ -66,6 +67,11 @@ uint64_t status_broadcast_age_ms(const struct node *n, group_id group)
     return node_leads(n, group)
                ? 0
                : n->now_ms - KV_MAX(n->status_broadcast->heard_ms[group], n->start_ms);
+}
+
+uint64_t status_broadcast_epoch(const struct node *n, group_id group)
+{
+    return node_leads(n, group) ? n->map.epoch : n->status_broadcast->epochs[group];
 }
 
 bool status_broadcast_of_group(const struct node *n, group_id group,
@@ -319,6 +325,7 @@ int status_broadcast_take(struct node *n, uint32_t from, struct kv_bytes body)
 
         n->status_broadcast->groups[g->group] = *g;
         n->status_broadcast->heard_ms[g->group] = n->now_ms;
+        n->status_broadcast->epochs[g->group] = status.epoch;
         if (version_is_mapped(n, g->group, g->version)) {
             uint64_t *known = &n->status_broadcast->known_revs[g->group];
 

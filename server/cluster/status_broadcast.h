@@ -36,6 +36,8 @@ bool status_broadcast_of_group(const struct node *n, group_id group,
  * whose voters are unknown. */
 void status_broadcast_or_map_of_group(const struct node *n, group_id group,
                                       struct peer_status_group *out);
+/* Returns the epoch of the map that the group's leader had at its last report. */
+uint64_t status_broadcast_epoch(const struct node *n, group_id group);
 /* Returns the time since a leader of the group last reported. */
 uint64_t status_broadcast_age_ms(const struct node *n, group_id group);
 

@@ -258,6 +258,11 @@ uint64_t peers_blank(const struct node *n, uint32_t node)
     return fake_peer(n, node)->blank;
 }
 
+const struct peer_hello *peers_blank_hello(const struct node *n, uint32_t node)
+{
+    return peers_blank(n, node) != 0 ? &fake_peer(n, node)->hello : NULL;
+}
+
 uint32_t peers_level(const struct node *n, uint32_t node)
 {
     return peers_is_up(n, node) ? fake_peer(n, node)->hello.level_max : 0;

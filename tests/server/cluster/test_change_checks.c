@@ -343,6 +343,23 @@ static void cancel_keeps_the_current_voters_or_says_why_it_cannot(void **state)
            "nodes that are down and try again\n");
 }
 
+static void cancel_does_not_deny_a_move_that_goes_on(void **state)
+{
+    (void)state;
+    four_groups();
+    self->map.epoch--; /* The leader reports before it has the newest map. */
+    group_is(3, "134", 0);
+    self->map.groups[2].since = ++self->map.epoch;
+    ask(CANCEL, .node = 3);
+    expect("KV_EBUSY group 3 has not reported its voters since the last change; try "
+           "again\n");
+    receive_group_status(
+        "134", (struct peer_status_group){.group = 3, .flags = PEER_STATUS_JOINT});
+    ask(CANCEL, .node = 3);
+    expect("at once, epoch 20 level 18: too late to cancel: group 3 is switching to "
+           "nodes 1 3 4\n");
+}
+
 static void the_time_of_a_note_only_increases(void **state)
 {
     (void)state;
@@ -445,9 +462,6 @@ static void adding_a_node_again_tells_its_secret_again(void **state)
            "KV_EBADREQUEST node 3 already uses this port or the peer port (PORT + 1); "
            "choose another port; see: kvctl status\n");
     is_down(3, 0);
-    ask(ADD, .value = "h:300", .token = 1);
-    expect("at once, epoch 20 level 18: 3\n");
-    mapped(3)->meta = 3; /* No request has added an initial node. */
     ask(ADD, .value = "h:300", .token = 1);
     mapped(3)->state = MAP_JOINING;
     ask(ADD, .value = "h:300", .token = 1);
@@ -562,7 +576,22 @@ static void an_id_goes_to_another_machine(void **state)
     is_down(4, 3600000);
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef,
         .disk_is_gone = true);
+    fixture.peers[4].blank = 0xe4; /* An empty disk waits, but at another address. */
+    fixture.peers[4].hello = (struct peer_hello){.host = "old", .client_port = 400};
+    ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
+    expect("KV_EBADREQUEST node 4 has already joined at this address, and is down; if "
+           "its disk is lost, start it with the same flags and an empty --data-dir, "
+           "and run: kvctl node replace 4\n"
+           "KV_EBADREQUEST node 4 has already joined at this address, and is down; if "
+           "its disk is lost, start it with the same flags and an empty --data-dir, "
+           "and run: kvctl node replace 4\n");
+    fixture.peers[4].hello = (struct peer_hello){.host = "h", .client_port = 400};
+    ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
+    expect("at once, epoch 21 level 18 replicas=4 bytes=525000000: 4.0000beef\n");
+    fixture.peers[4].blank = mapped(4)->incarnation; /* It has just been admitted. */
+    ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef);
     expect("at once, epoch 20 level 18: 4\n");
+    fixture.peers[4].blank = 0;
     mapped(4)->meta = 4; /* It has the disk of the bootstrap. */
     ask(REPLACE_WITH, .node = 4, .value = "h:400", .token = 0xbeef, .dry_run = true);
     expect("at once, epoch 21 level 18 replicas=4 bytes=525000000: 4.0000beef\n");
@@ -799,6 +828,7 @@ int main(int argc, char **argv)
         MEMBERSHIP_TEST(a_list_that_is_full_ends_with_dots),
         MEMBERSHIP_TEST(healing_says_what_it_waits_for),
         MEMBERSHIP_TEST(cancel_keeps_the_current_voters_or_says_why_it_cannot),
+        MEMBERSHIP_TEST(cancel_does_not_deny_a_move_that_goes_on),
         MEMBERSHIP_TEST(the_time_of_a_note_only_increases),
         MEMBERSHIP_TEST(a_new_node_needs_an_address_of_its_own),
         MEMBERSHIP_TEST(adding_a_node_again_tells_its_secret_again),

@@ -125,8 +125,8 @@ static void a_stuck_move_says_why_and_is_called_off(void **state)
             assert_reply(net,
                          admin_request(RPC_CLUSTER_CANCEL, seen.last.told.group, 0), 0,
                          " stays on nodes 1 2 3");
+            net_run_ms(net, 1500); /* Until the group's leader has reported again. */
         }
-        net_run_ms(net, 1500);
         look(net, 1, &seen);
         assert_int_equal(seen.count, --lacks);
     }

@@ -194,7 +194,7 @@ static void repeating_a_change_while_the_node_joins_changes_nothing(void **state
         /* However long it is down, it returns with its disk. */
         net_kill(net, id);
         net_run_ms(net, 60000);
-        assert_reply(net, q, 0, "");
+        assert_reply(net, q, KV_EBADREQUEST, "already");
         assert_int_equal(net_start(net, id), 0);
         settle(net);
         assert_true(net->nodes[id].up);
@@ -205,6 +205,18 @@ static void repeating_a_change_while_the_node_joins_changes_nothing(void **state
         assert_int_equal(net_start(net, id), 0);
         net_run_ms(net, 3000);
         assert_reply(net, admin_request(RPC_CLUSTER_REPLACE, id, 0), 0, "admitted");
+        settle(net);
+        assert_keys(net);
+
+        /* So can a new join secret, once an empty disk shows the loss. */
+        net_kill(net, id);
+        net_wipe(net, id);
+        assert_int_equal(net_start(net, id), 0);
+        net_run_ms(net, 3000);
+        q.method = RPC_CLUSTER_REPLACE_WITH;
+        assert_reply(net, q, 0, ".");
+        net_kill(net, id);
+        start_joining(net, id, q.token, 2);
         settle(net);
         assert_keys(net);
         net_free(net);
