@@ -115,8 +115,9 @@ void limits_apply(const struct sim *s, struct node_config *c)
     if (f->limit_history_disk != 0) {
         c->history_disk_bytes = f->limit_history_disk - 1; /* 0: no history on disk. */
     }
-    if (f->limit_chunk_bytes != 0 && f->groups_every_ms != 0) {
-        /* During a job, a snapshot can contain a map with its 32 KiB table of slots. */
+    if (f->limit_chunk_bytes != 0 && (f->groups_every_ms != 0 || f->trust != 0)) {
+        /* During a job, a snapshot can contain a map with its 32 KiB table of slots.
+         * A new disk must receive its snapshots faster than the clients write. */
         l->raft.snapshot_chunk_bytes += 256;
     }
     if (f->limit_delta % 2 == 1) { /* As under a small memory limit. */
