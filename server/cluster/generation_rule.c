@@ -364,8 +364,15 @@ static bool is_current(const struct generation_view *view, uint64_t shape,
 {
     for (uint32_t i = 0; i <= view->count; i++) {
         const struct generation_report *r = report_at(view, i);
+        const struct generation_log *log = log_find(r, group);
 
-        if (r->shape == shape && (log_find(r, group) != NULL || r->logs_count == 0)) {
+        if (r->shape != shape) {
+            continue;
+        }
+        /* A held node also reports the log of a retired group until it is deleted. */
+        if (r->logs_count == 0 ||
+            (log != NULL && (!generation_report_is_held(r) ||
+                             (log->flags & GENERATION_LOG_MAPPED) != 0))) {
             return true;
         }
     }
