@@ -26,6 +26,7 @@ static const char conflict_advice[] =
     "writes. Then run kvd --restored on each node, and start them. Which writes stay "
     "is not determined";
 static const char see_waiting[] = "follow the advice for the waiting nodes";
+static const char see_conflict[] = "follow the advice for the conflicting logs";
 static const char see_newest_copy[] = "follow the advice for the newest restored copy";
 
 /* Returns the severity of a condition that normally clears by itself. */
@@ -467,10 +468,26 @@ static bool has_intact_quorum(const struct checker *j, uint32_t at)
             is_intact_majority(j, g->id, view->voters_old));
 }
 
+static bool has_conflict(const struct diag_report *r)
+{
+    for (uint32_t i = 0; i < r->nodes_count; i++) {
+        for (uint32_t k = 0; k < r->nodes[i].diag.replicas_count; k++) {
+            if (r->nodes[i].diag.replicas[k].has_conflict) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static const char *doubtful_advice(const struct checker *j, const struct diag_node *n)
 {
     if (diag_is_waiting(&n->diag)) {
         return see_waiting;
+    }
+    /* Two histories exist, and only --restored on all nodes compares them. */
+    if (has_conflict(j->r)) {
+        return see_conflict;
     }
     for (uint32_t i = 0; i < j->r->groups_count; i++) {
         /* With such a quorum, a group without a leader is merely electing one. */

@@ -191,7 +191,7 @@ static void of_discarded(struct checker *j, const struct diag_node *n)
     if (count > 0) {
         health_add(j, (struct topic){HEALTH_WARN, "discarded", n->id},
                    "recover the keys that you need with kvctl import FILE --missing, "
-                   "and delete the file",
+                   "compare the values of the others, and delete the file",
                    "node %" PRIu64 " has the keys of a discarded replica in %s%s",
                    n->id, text_or_empty(n->diag.discarded_file),
                    count == 1 ? ""

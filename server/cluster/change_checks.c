@@ -223,7 +223,7 @@ static void no_quorum_explain(const struct node *n, const uint64_t *groups,
                             view, missing.nodes);
     } else {
         (void)rpc_error_set(out, code,
-                            "%s%s; check the network, and start node %s with its old "
+                            "%s%s; run kvctl check, and start node %s with its old "
                             "disk or, if %s lost, see: kvctl help rescue",
                             view, missing.late, missing.nodes,
                             pronouns[KV_MIN(missing.count, 3u)]);

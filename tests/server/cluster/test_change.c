@@ -414,7 +414,7 @@ static void replace_detects_quorum_loss_in_a_remote_group(void **state)
     (void)snprintf(id, sizeof id, " %u", g->id);
     assert_non_null(strstr(a.text, id));
     assert_non_null(strstr(a.text, " 1 of 3 voters of "));
-    assert_non_null(strstr(a.text, "; check the network, and start node "));
+    assert_non_null(strstr(a.text, "; run kvctl check, and start node "));
     net_free(net);
 }
 

@@ -625,24 +625,24 @@ static void groups_without_a_majority_say_who_is_missed(void **state)
     is_down(1, 0);
     fixture.peers[4].blank = 0xe4;
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of groups 3 70; check the "
-           "network, and start node 1 or 4 with its old disk or, if both are lost, "
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of groups 3 70; run kvctl "
+           "check, and start node 1 or 4 with its old disk or, if both are lost, "
            "see: kvctl help rescue\n");
     group_is(3, "234", 0);
     ask(REPLACE, .node = 4);
-    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of group 70; check the "
-           "network, and start node 1 or 4 with its old disk or, if both are lost, "
+    expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of group 70; run kvctl "
+           "check, and start node 1 or 4 with its old disk or, if both are lost, "
            "see: kvctl help rescue\n");
     wants(FAR, "423"); /* Node 3 was to take over. */
     ask(REPLACE, .node = 4);
     expect("KV_EBADREQUEST node 2 reaches only 1 of 3 voters of group 70 (node 3 is "
-           "catching up); check the network, and start node 1 or 4 with its old disk "
+           "catching up); run kvctl check, and start node 1 or 4 with its old disk "
            "or, if both are lost, see: kvctl help rescue\n");
     is_down(3, 0);
     (void)leads(NODE_META_GROUP, "1234", "");
     ask(REPLACE, .node = 4);
     expect("KV_EBADREQUEST node 2 reaches only 1 of 4 voters of meta and groups 2 3 "
-           "70; check the network, and start node 1 or 3 or 4 with its old disk or, if "
+           "70; run kvctl check, and start node 1 or 3 or 4 with its old disk or, if "
            "all are lost, see: kvctl help rescue\n");
 }
 
@@ -670,14 +670,14 @@ static void a_change_is_hopeless_when_meta_has_no_majority(void **state)
     is_down(1, STATUS_BROADCAST_FRESH_MS);
     assert_lacks_quorum(
         "node 2 reaches only 1 of 3 voters of meta and group 1 (node 4 is catching "
-        "up); check the network, and start node 1 or 3 with its old disk or, if both "
+        "up); run kvctl check, and start node 1 or 3 with its old disk or, if both "
         "are lost, see: kvctl help rescue");
     is_up(3);
     is_up(4);
     (void)holds(NODE_META_GROUP, "129");
     assert_lacks_quorum(
-        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); check the "
-        "network, and start node 1 with its old disk or, if it is lost, see: kvctl "
+        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); run kvctl "
+        "check, and start node 1 with its old disk or, if it is lost, see: kvctl "
         "help rescue");
     (void)holds(NODE_META_GROUP, "289");
     assert_lacks_quorum("node 2 reaches only 1 of 3 voters of meta, and the disks of "
@@ -695,8 +695,8 @@ static void a_minority_advises_no_rescue(void **state)
                         "check");
     is_down(3, STATUS_BROADCAST_FRESH_MS); /* Node 1 alone is no majority. */
     assert_lacks_quorum(
-        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); check the "
-        "network, and start node 1 or 3 with its old disk or, if both are lost, see: "
+        "node 2 reaches only 1 of 3 voters of meta (node 4 is catching up); run kvctl "
+        "check, and start node 1 or 3 with its old disk or, if both are lost, see: "
         "kvctl help rescue");
 }
 

@@ -156,7 +156,7 @@ static void moves_of_meta_and_disk_replacements_cannot_be_canceled(void **state)
     assert_reply(
         net, admin_request(RPC_CLUSTER_REPLACE, 2, 0), KV_ENOLEADER,
         "node 1 reaches only 1 of 3 voters of meta and groups 1 to 6 (node 3 is "
-        "catching up); check the network, and start node 2 with its old disk or, if it "
+        "catching up); run kvctl check, and start node 2 with its old disk or, if it "
         "is lost, see: kvctl help rescue");
     net_run_ms(net, MOVES_STUCK_MS);
     look(net, 1, &seen);
