@@ -470,10 +470,7 @@ static void note_write(struct node *n)
         return;
     }
     s->is_writing = true;
-    s->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    s->job.u.note.name = GENERATION_NOTE;
-    s->job.u.note.value = buf_bytes(&s->note);
-    s->job.u.note.done = note_done;
+    s->job = disk_note_job(n->store, GENERATION_NOTE, buf_bytes(&s->note), note_done);
     disk_submit(n->disk, &s->job);
 }
 

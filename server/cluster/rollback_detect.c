@@ -97,10 +97,7 @@ static void note_write(struct node *n)
 
     f->dirty = false;
     f->saving = true;
-    f->job = (struct disk_job){.kind = DISK_NOTE, .store = n->store};
-    f->job.u.note.name = note_name;
-    f->job.u.note.value = note_encode(n->store, f);
-    f->job.u.note.done = note_done;
+    f->job = disk_note_job(n->store, note_name, note_encode(n->store, f), note_done);
     disk_submit(n->disk, &f->job);
 }
 
