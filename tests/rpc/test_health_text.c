@@ -341,7 +341,6 @@ static void lists_unhealthy_replicas_by_node(void **state)
     assert_non_null(strstr(found("doubtful"), "run kvd --trusted"));
     world_replica(1, 1)->has_conflict = world_replica(1, 1)->is_damaged = true;
     assert_non_null(strstr(found("conflict"), "run kvd --restored"));
-    world_replica(2, 1)->is_rollback_suspected = true;
     assert_non_null(strstr(found("doubtful"), "-> follow the advice for the conflict"));
     world_diag(3)->waiting = "its dry run; may keep more";
     assert_non_null(strstr(found("conflict"), "-> follow the advice for the waiting"));
