@@ -46,6 +46,8 @@ struct node_route {
     struct node_address mapped; /* In the cluster map, as that was received. */
     struct node_address hint;   /* Dialed first: it worked, or a contact reported it. */
     struct node_address stored; /* In the last map before any node was reached. */
+    bool is_joining;            /* Its state in the last map was MAP_JOINING. */
+    uint64_t admitted_ms;       /* When a map ended that state; 0 if none has. */
 };
 
 struct node_config {

@@ -143,8 +143,18 @@ static const struct map_node *port_owner_find(const struct map *map,
     return NULL;
 }
 
+/* An admitted node must store its identity and connect again. The time only decides
+ * whether a repeated request succeeds or is refused; neither changes anything. */
+static bool was_just_admitted(const struct node *n, uint32_t node)
+{
+    uint32_t at = node_position(n, node);
+
+    return at != UINT32_MAX && n->routes[at].admitted_ms != 0 &&
+           n->now_ms < n->routes[at].admitted_ms + node_timeout_ms(n, 10000, 10);
+}
+
 /* Returns true if the request is a repetition: the node at this address is expected to
- * join, is storing its admission, or is up. */
+ * join, has just joined, or is up. */
 static bool is_repeated(const struct asked *a, const struct map_node *there,
                         const struct map_node *node)
 {
@@ -152,8 +162,14 @@ static bool is_repeated(const struct asked *a, const struct map_node *there,
         (node->id != 0 && node->id != there->id) || there->state == MAP_LEAVING) {
         return false;
     }
-    return there->state == MAP_JOINING || change_is_here(a->n, there->id) ||
-           peers_blank(a->n, there->id) == there->incarnation;
+    if (there->state == MAP_JOINING || change_is_here(a->n, there->id)) {
+        return true;
+    }
+    /* An empty disk that asks for admission is either the admitted one, or a newer. */
+    if (peers_blank(a->n, there->id) != 0) {
+        return peers_blank(a->n, there->id) == there->incarnation;
+    }
+    return was_just_admitted(a->n, there->id);
 }
 
 /* Returns true if an earlier request for this address may have admitted the node's

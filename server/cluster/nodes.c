@@ -127,7 +127,8 @@ static void node_add(struct node *n, const struct map_node *m)
     }
     n->nodes_end = KV_MAX(n->nodes_end, at + 1);
     n->nodes[at] = address_of(m);
-    n->routes[at] = (struct node_route){.mapped = n->nodes[at]};
+    n->routes[at] = (struct node_route){.mapped = n->nodes[at],
+                                        .is_joining = m->state == MAP_JOINING};
     hash_check_node_new(n, at);
     peers_node_new(n, m->id);
     node_log(n, LOG_INFO, "node=%u peer=%u is=new host=%s port=%u", n->config.id, m->id,
@@ -209,6 +210,10 @@ void nodes_adopt(struct node *n, const struct map *map)
             node_add(n, m);
             continue;
         }
+        if (n->routes[at].is_joining && m->state == MAP_HERE) {
+            n->routes[at].admitted_ms = n->now_ms;
+        }
+        n->routes[at].is_joining = m->state == MAP_JOINING;
         n->routes[at].mapped = address_of(m);
         if (m->id == n->config.id) {
             own_host_choose(n, at, map);
