@@ -7,7 +7,7 @@
 . "$(dirname "$0")/lib.sh"
 
 rows=$(sed -n '/^| State of the node |/,/^$/p' server/admin/README.md | tail -n +3 | tr -d '`')
-[ "${KV_TEST_LONG:-}" = 1 ] || rows=$(grep -vE '^. (Restored|From an abandoned|Suspects)' <<< "$rows")
+[ "${KV_TEST_LONG:-}" = 1 ] || rows=$(grep -vE '^. (Restored|From an abandoned|Is a copy)' <<< "$rows")
 plan $((2 * $(wc -l <<< "$rows") + 5))
 
 pids=()
