@@ -570,7 +570,7 @@ struct mover {
     struct fixture *fixture;
     pthread_mutex_t lane; /* Sweeps and checkpoints: one at a time (storage/store.h). */
     atomic_bool stop;
-    uint32_t steps;
+    atomic_uint steps;
 };
 
 static void *sweep_on(void *ctx)
@@ -596,7 +596,8 @@ static void no_reader_misses_an_entry_that_moves(void **state)
     pthread_t thread;
 
     assert_int_equal(pthread_create(&thread, NULL, sweep_on, &m), 0);
-    for (raft_index round = 1; round <= 60; round++) {
+    /* On a busy machine, the other thread may not run for many rounds. */
+    for (raft_index round = 1; round <= 60 || (m.steps <= 1 && round < 6000); round++) {
         append(b, IDLE, 1);
         assert_int_equal(b->s->ops->log_meta(b->s, IDLE, round, &before), 0);
         append(b, BUSY, ROUND / 4);
