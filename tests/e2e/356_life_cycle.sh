@@ -173,12 +173,14 @@ snapshot() {
   stop_all
   for i in 1 2 3; do rm -rf "$work/copy$i" && cp -a "$work/n$i" "$work/copy$i" || return; done
 }
+has_stored_map() { http "$1" /metrics | grep -E '^kvd_group_checkpoints_total\{.*group="(0|meta)".* [1-9]'; }
 trust() { stop "$1" && offline "$1" --trusted && start "$1"; }
 
 stop_all
 rm -r "$work"/n[1-5]
 for i in 1 2 3; do initial $i && start $i; done
 must within 30 serves 1
+for i in 1 2 3; do must within 30 has_stored_map $i; done
 must snapshot
 for i in 1 2; do must restore $i; done
 start 3
