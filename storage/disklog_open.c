@@ -5,7 +5,8 @@
  * after it.
  *
  * A last commit that a crash tore is discarded. A damaged last commit stops the node,
- * because it may have been acknowledged.
+ * because it may have been acknowledged. Earlier commits that are damaged or lost leave
+ * holes (storage/log_scan.h).
  *
  * A missing journal is accepted only if LMDB has the clean mark (storage/log_rows.h); a
  * new journal is created then. The mark is removed before the journal is written. */
@@ -187,49 +188,58 @@ static int source_entry(struct log_source *base, group_id group, raft_index inde
 
 static const char last_is_damaged[] = "the last commit is damaged";
 
-/* Replays the commit at *io_place and advances. Returns KV_ENOTFOUND at the end. */
-static int commit_replay(struct disklog *l, struct log_scan *s, uint64_t *io_place,
-                         const char **out_reason)
+/* Replays the commits from the edge on. *out_newest is the place of the last one. */
+static int commits_replay(struct disklog *l, struct log_scan *s, uint64_t place,
+                          uint64_t *out_newest, const char **out_reason)
 {
-    uint64_t next = 0;
-    int rc = 0;
+    enum journal_result previous = JOURNAL_COMMIT;
 
-    switch (journal_file_next(&l->journal, *io_place, &next)) {
-    case JOURNAL_COMMIT:
-        rc = log_scan_frame(s, *io_place, out_reason);
-        break;
-    case JOURNAL_GAP:
-        rc = log_scan_gap(s, *io_place);
-        break;
-    case JOURNAL_END:
-        return KV_ENOTFOUND;
-    case JOURNAL_DAMAGED:
-        *out_reason = last_is_damaged;
-        return KV_EDAMAGED;
-    case JOURNAL_LATER:
-        *out_reason =
-            "the journal is newer than data.mdb: one of them was replaced by a copy";
-        return KV_ELOST;
+    for (;;) {
+        uint64_t next = 0;
+        enum journal_result found = journal_file_next(&l->journal, place, &next);
+        int rc;
+
+        if (found == JOURNAL_LATER) {
+            *out_reason =
+                "the journal is newer than data.mdb: one of them was replaced by a copy";
+            return KV_ELOST;
+        }
+        /* Only a complete frame after a gap tells what the gap has changed. */
+        if (found == JOURNAL_DAMAGED ||
+            (found == JOURNAL_END && previous == JOURNAL_GAP)) {
+            *out_reason = last_is_damaged;
+            return KV_EDAMAGED;
+        }
+        if (found == JOURNAL_END) {
+            return 0;
+        }
+        if (found == JOURNAL_GAP) {
+            rc = log_scan_remains(s, place, out_reason);
+        } else {
+            rc = log_scan_frame(s, place, out_reason);
+        }
+        if (rc != 0) {
+            return rc;
+        }
+        journal_file_advance(&l->journal, next, s->number + 1);
+        *out_newest = place;
+        place = next;
+        previous = found;
     }
-    journal_file_advance(&l->journal, next, s->number + 1);
-    *io_place = next;
-    return rc;
 }
 
 static int journal_replay(struct disklog *l, struct log_scan *s,
-                          const struct log_edge *edge, const char **out_reason)
+                          const struct log_edge *edge, bool is_clean,
+                          const char **out_reason)
 {
-    uint64_t place = edge->from.place;
-    uint64_t newest = 0; /* Start of the last commit. */
+    uint64_t newest = 0;
     int rc = 0;
 
-    while (rc == 0) {
-        uint64_t begin = place;
-
-        rc = commit_replay(l, s, &place, out_reason);
-        newest = rc == 0 ? begin : newest;
+    /* After a clean stop the journal is empty, which saves the search for later commits.
+     * The mark alone is no proof: data.mdb may be an older copy. */
+    if (!is_clean || !journal_file_is_unused(&l->journal, edge->from.place)) {
+        rc = commits_replay(l, s, edge->from.place, &newest, out_reason);
     }
-    rc = rc == KV_ENOTFOUND ? 0 : rc;
     if (rc == 0 && s->number > edge->number && log_scan_is_last_bad(s)) {
         *out_reason = last_is_damaged;
         rc = KV_EDAMAGED;
@@ -263,7 +273,7 @@ static int scan_begin(struct disklog *l, struct log_scan *s,
     return rc;
 }
 
-static int index_build(struct disklog *l, const struct log_edge *edge,
+static int index_build(struct disklog *l, const struct log_edge *edge, bool is_clean,
                        const char **out_reason)
 {
     struct journal_source source = {
@@ -277,7 +287,7 @@ static int index_build(struct disklog *l, const struct log_edge *edge,
         rc = scan_begin(l, &s, edge);
     }
     if (rc == 0 && l->journal.form.bytes != 0) {
-        rc = journal_replay(l, &s, edge, out_reason);
+        rc = journal_replay(l, &s, edge, is_clean, out_reason);
     }
     if (rc == 0) {
         rc = log_scan_end(&s, out_reason);
@@ -368,7 +378,7 @@ static int files_open(struct disklog *l, const struct disklog_options *o, int lo
         rc = journal_open(l, log_fd, &edge, out->is_clean, out_reason);
     }
     if (rc == 0) {
-        rc = index_build(l, &edge, out_reason);
+        rc = index_build(l, &edge, out->is_clean, out_reason);
     }
     if (rc == 0 && log_v1_any(log_fd) && log_v1_is_newer(log_fd, &l->index)) {
         *out_reason =

@@ -149,56 +149,74 @@ static bool first_find(const struct journal_form *f, journal_get *get, void *ctx
     return out->owner == place;
 }
 
-static bool begins(const struct journal_form *f, journal_get *get, void *ctx,
-                   uint64_t place)
+/* Returns the place of the first commit after `place` that has a valid sector on the
+ * disk, or 0. Sets *out_is_overwritten if that sector belongs to a later pass. */
+static uint64_t later_find(const struct journal_form *f, const struct journal_input *in,
+                           uint64_t place, bool *out_is_overwritten)
 {
-    uint8_t sector[JOURNAL_SECTOR_BYTES];
+    const uint64_t end = place + f->bytes;
+    uint64_t bytes = JOURNAL_BLOCK_BYTES;
 
-    get(ctx, place, sector, sizeof sector);
-    return journal_owner(sector, f, place) == place;
-}
+    for (uint64_t at = place; at < end; at += bytes) {
+        /* The reads grow, because after damage the next commit is usually near. */
+        bytes = KV_MIN(KV_MIN(2 * bytes, in->buffer_bytes), end - at);
+        in->get(in->ctx, at, in->buffer, bytes);
+        for (uint64_t i = 0; i < bytes; i += JOURNAL_SECTOR_BYTES) {
+            const uint8_t *sector = in->buffer + i;
+            uint64_t owner = kv_get_u64le(sector + JOURNAL_BODY_BYTES);
 
-/* Returns the place of the next commit after the damaged one at `place`, or 0. */
-static uint64_t seek(const struct journal_form *f, journal_get *get, void *ctx,
-                     uint64_t place)
-{
-    for (uint64_t at = place + JOURNAL_BLOCK_BYTES; at < place + f->bytes;
-         at += JOURNAL_BLOCK_BYTES) {
-        if (begins(f, get, ctx, at)) {
-            return at;
+            if (owner > place && journal_owner(sector, f, at + i) == owner) {
+                *out_is_overwritten = owner > at + i;
+                return owner;
+            }
         }
     }
     return 0;
 }
 
-enum journal_result journal_next(const struct journal_form *f, journal_get *get,
-                                 void *ctx, uint64_t place, uint64_t *out_next)
+enum journal_result journal_next(const struct journal_form *f,
+                                 const struct journal_input *in, uint64_t place,
+                                 uint64_t *out_next)
 {
     uint8_t sector[JOURNAL_SECTOR_BYTES];
     struct stamp first;
     struct seen seen = {0};
-    uint64_t span_bytes;
+    uint64_t span_bytes = 0; /* 0: unknown. */
+    uint64_t later;
+    bool is_overwritten = false;
 
-    get(ctx, place, sector, sizeof sector);
+    in->get(in->ctx, place, sector, sizeof sector);
     if (stamp_get(sector, f, place, &first)) {
-        if (first.owner != place) {
-            return first.owner > place ? JOURNAL_LATER : JOURNAL_END;
+        if (first.owner == place) {
+            span_bytes = journal_commit_bytes(kv_get_u32le(sector));
+        } else {
+            seen.has_others = true;
         }
-        span_bytes = journal_commit_bytes(kv_get_u32le(sector));
-    } else if (!first_find(f, get, ctx, place, &first, &span_bytes)) {
-        sectors_classify(f, get, ctx, place, JOURNAL_BLOCK_BYTES, NULL, &seen);
-        if (seen.has_others && !seen.has_ours) {
-            return JOURNAL_END;
+    } else if (!first_find(f, in->get, in->ctx, place, &first, &span_bytes)) {
+        span_bytes = 0;
+        sectors_classify(f, in->get, in->ctx, place, JOURNAL_BLOCK_BYTES, NULL, &seen);
+        /* Without the run ID, sectors of this place may be a complete commit. */
+        seen.has_others = seen.has_others && !seen.has_ours;
+    }
+    if (span_bytes != 0) {
+        sectors_classify(f, in->get, in->ctx, place, span_bytes, &first, &seen);
+        if (!seen.has_others && !seen.has_damaged) {
+            *out_next = place + span_bytes;
+            return JOURNAL_COMMIT;
         }
-        *out_next = seek(f, get, ctx, place);
-        return *out_next != 0 ? JOURNAL_GAP : JOURNAL_DAMAGED;
     }
-    *out_next = place + span_bytes;
-    sectors_classify(f, get, ctx, place, span_bytes, &first, &seen);
-    if ((!seen.has_others && !seen.has_damaged) || begins(f, get, ctx, *out_next)) {
-        return JOURNAL_COMMIT; /* A commit with a successor cannot be torn. */
+    later = later_find(f, in, place, &is_overwritten);
+    if (is_overwritten) {
+        return JOURNAL_LATER;
     }
-    return seen.has_others ? JOURNAL_END : JOURNAL_DAMAGED;
+    if (later == 0) {
+        return seen.has_others ? JOURNAL_END : JOURNAL_DAMAGED;
+    }
+    /* A commit with a successor is not torn. If it lost a write, even its first sector
+     * may be the remains of a torn commit at the same place. */
+    *out_next = later;
+    return later == place + span_bytes && !seen.has_others ? JOURNAL_COMMIT
+                                                           : JOURNAL_GAP;
 }
 
 bool journal_unpack(const uint8_t *in, uint64_t place, uint64_t offset, size_t bytes,

@@ -16,6 +16,12 @@
  * crash therefore leaves only valid sectors, of this commit or of older ones, and an
  * invalid sector means damage.
  *
+ * A write that the disk lost also leaves valid older sectors. A commit begins only after
+ * its predecessor is durable, so any sector of a later commit tells a lost write from a
+ * torn one, and the end of the log is accepted only after a search of the whole file.
+ * The remains of torn commits never count as later: each began at the end of the log,
+ * which does not move back.
+ *
  * Threads: any. */
 #ifndef KV_STORAGE_JOURNAL_H
 #define KV_STORAGE_JOURNAL_H
@@ -79,7 +85,7 @@ void journal_format(uint8_t *out, const struct journal_form *f, uint64_t place,
 
 enum journal_result {
     JOURNAL_COMMIT,  /* A complete commit, possibly with damaged sectors. */
-    JOURNAL_GAP,     /* One or more complete but unreadable commits. */
+    JOURNAL_GAP,     /* One or more complete commits that lost sectors. */
     JOURNAL_END,     /* No commit, or one that a crash tore. */
     JOURNAL_DAMAGED, /* The last commit is damaged; it may have been acknowledged. */
     JOURNAL_LATER,   /* Overwritten by a later pass. */
@@ -88,10 +94,19 @@ enum journal_result {
 /* Reads sectors; unreadable ones are returned as zeros. */
 typedef void journal_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes);
 
+struct journal_input {
+    journal_get *get;
+    void *ctx;
+    uint8_t *buffer; /* For the search; its size is a multiple of the block size. */
+    uint64_t buffer_bytes;
+};
+
 /* Classifies the data at `place`, where the previous commit ends. For JOURNAL_COMMIT
- * and JOURNAL_GAP, *out_next is the place of the next commit. */
-enum journal_result journal_next(const struct journal_form *f, journal_get *get,
-                                 void *ctx, uint64_t place, uint64_t *out_next);
+ * and JOURNAL_GAP, *out_next is the place of the next commit. Reads the whole file
+ * before it returns JOURNAL_END or JOURNAL_DAMAGED. */
+enum journal_result journal_next(const struct journal_form *f,
+                                 const struct journal_input *in, uint64_t place,
+                                 uint64_t *out_next);
 
 /* Returns the place of the commit that owns the sector at `place`, or 0 if the sector
  * is damaged. */

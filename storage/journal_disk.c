@@ -23,7 +23,7 @@ int journal_disk_open(struct journal_disk *d, int dir_fd, const char *name,
     if (d->fd < 0) {
         return errno == ENOENT ? KV_ENOTFOUND : KV_EIO;
     }
-    d->direct_fd = openat(dir_fd, name, O_WRONLY | O_CLOEXEC | O_DIRECT | O_DSYNC);
+    d->direct_fd = openat(dir_fd, name, O_RDWR | O_CLOEXEC | O_DIRECT | O_DSYNC);
     return 0;
 }
 
@@ -86,6 +86,11 @@ void journal_disk_free(uint8_t *memory, uint64_t bytes)
     }
 }
 
+void journal_disk_release(uint8_t *memory, uint64_t bytes)
+{
+    (void)madvise(memory, bytes, MADV_DONTNEED);
+}
+
 /* ---- I/O ---- */
 
 int journal_disk_put(struct journal_disk *d, uint64_t place, const uint8_t *in,
@@ -128,6 +133,21 @@ void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out
         place += (uint64_t)got;
         out += got;
         bytes -= (uint64_t)got;
+    }
+}
+
+void journal_disk_get_direct(const struct journal_disk *d, uint64_t place, uint8_t *out,
+                             uint64_t bytes)
+{
+    for (uint64_t done = 0, len; done < bytes; done += len) {
+        uint64_t at = (place + done) % d->bytes;
+
+        len = KV_MIN(bytes - done, d->bytes - at);
+        if (d->direct_fd < 0 ||
+            file_read(d->direct_fd, out + done, len, at) != (ssize_t)len) {
+            /* A buffered read loses only the sectors that are unreadable. */
+            journal_disk_get(d, at, out + done, len);
+        }
     }
 }
 

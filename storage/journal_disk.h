@@ -30,6 +30,8 @@ void journal_disk_close(struct journal_disk *d);
  * written. Returns NULL on failure. */
 uint8_t *journal_disk_alloc(uint64_t bytes);
 void journal_disk_free(uint8_t *memory, uint64_t bytes);
+/* Returns the pages to the kernel; the memory stays usable. */
+void journal_disk_release(uint8_t *memory, uint64_t bytes);
 
 /* Durably writes whole blocks from such memory, wrapping at the end of the file.
  * Returns 0 or KV_EIO. */
@@ -39,6 +41,11 @@ KV_MUST_CHECK int journal_disk_put(struct journal_disk *d, uint64_t place,
 /* Unreadable bytes are returned as zeros, which never form a valid sector. */
 void journal_disk_get(const struct journal_disk *d, uint64_t place, uint8_t *out,
                       uint64_t bytes);
+
+/* The same for whole blocks, into memory from journal_disk_alloc(). Bypasses the page
+ * cache where possible. Only while no thread writes. */
+void journal_disk_get_direct(const struct journal_disk *d, uint64_t place, uint8_t *out,
+                             uint64_t bytes);
 
 /* Starts reading these bytes into the page cache. */
 void journal_disk_request(const struct journal_disk *d, uint64_t place, uint64_t bytes);

@@ -21,6 +21,7 @@ enum {
     JOURNAL_STEP_BYTES_MAX = 1024 * 1024, /* Formatted per write. */
     JOURNAL_STEPS = 64,
     JOURNAL_NEWEST_BYTES_MAX = 16 * 1024 * 1024,
+    JOURNAL_SEARCH_BYTES = 2 * 1024 * 1024, /* Per read of journal_next(). */
     READ_BYTES_ON_STACK = 8 * JOURNAL_SECTOR_BYTES,
 };
 
@@ -88,6 +89,8 @@ static void memory_free(struct journal_file *r)
 {
     journal_disk_free(r->blanks, step_bytes(&r->form));
     journal_disk_free(r->newest, r->newest_bytes);
+    journal_disk_free(r->searched, JOURNAL_SEARCH_BYTES);
+    r->searched = NULL;
     r->blanks = NULL;
     r->newest = NULL;
 }
@@ -161,7 +164,8 @@ int journal_file_open(struct journal_file *r, int dir_fd,
         return rc;
     }
     r->newest = journal_disk_alloc(r->newest_bytes);
-    if (r->newest == NULL) {
+    r->searched = journal_disk_alloc(JOURNAL_SEARCH_BYTES);
+    if (r->newest == NULL || r->searched == NULL) {
         return KV_ENOMEM;
     }
     if (fstat(r->disk.fd, &st) != 0) {
@@ -252,13 +256,32 @@ static void end_move(struct journal_file *r, const struct journal_mark *to)
 
 static void file_get(void *ctx, uint64_t place, uint8_t *out, uint64_t bytes)
 {
-    journal_disk_get(&((struct journal_file *)ctx)->disk, place, out, bytes);
+    struct journal_file *r = ctx;
+
+    /* The search reads the whole file once, which would only fill the page cache. */
+    if (out == r->searched) {
+        journal_disk_get_direct(&r->disk, place, out, bytes);
+    } else {
+        journal_disk_get(&r->disk, place, out, bytes);
+    }
+}
+
+bool journal_file_is_unused(struct journal_file *r, uint64_t place)
+{
+    uint8_t sector[JOURNAL_SECTOR_BYTES];
+    uint64_t owner;
+
+    journal_disk_get(&r->disk, place, sector, sizeof sector);
+    owner = journal_owner(sector, &r->form, place);
+    return owner != 0 && owner < place;
 }
 
 enum journal_result journal_file_next(struct journal_file *r, uint64_t place,
                                       uint64_t *out_next)
 {
-    return journal_next(&r->form, file_get, r, place, out_next);
+    const struct journal_input in = {file_get, r, r->searched, JOURNAL_SEARCH_BYTES};
+
+    return journal_next(&r->form, &in, place, out_next);
 }
 
 void journal_file_advance(struct journal_file *r, uint64_t place, uint64_t next)
@@ -315,6 +338,7 @@ int journal_file_replay_end(struct journal_file *r, uint64_t newest)
     if (rc == 0 && fdatasync(r->disk.fd) != 0) {
         rc = KV_EIO;
     }
+    journal_disk_release(r->searched, JOURNAL_SEARCH_BYTES);
     r->newest_from = r->end.place;
     r->opened_end = r->end.place;
     r->formatted_end =

@@ -41,6 +41,7 @@ struct journal_file {
     uint64_t opened_end;    /* This process wrote everything after this place. */
     uint64_t checked_end;   /* The end at the last journal_file_check_rollback(). */
     uint8_t *blanks;        /* Buffer for formatting sectors. */
+    uint8_t *searched;      /* Buffer for journal_next(). */
     /* Cache of the newest sectors, and the write buffer. Place p is at offset p modulo
      * newest_bytes. Readers hold the lock and use only places from newest_from on. */
     uint8_t *newest;
@@ -78,6 +79,9 @@ bool journal_file_is(const char *name);
 bool journal_file_any(int dir_fd);
 
 /* ---- replay at open ---- */
+
+/* Returns true if the sector at `place` is valid and from an earlier pass. */
+bool journal_file_is_unused(struct journal_file *r, uint64_t place);
 
 /* Applies journal_next() to the file. */
 enum journal_result journal_file_next(struct journal_file *r, uint64_t place,

@@ -136,6 +136,16 @@ int log_scan_gap(struct log_scan *s, uint64_t place)
     return bad_add(s, place);
 }
 
+int log_scan_remains(struct log_scan *s, uint64_t place, const char **out_reason)
+{
+    int rc = log_scan_frame(s, place, out_reason);
+
+    if (rc != 0 || log_scan_is_last_bad(s)) {
+        return rc;
+    }
+    return bad_add(s, place + 1);
+}
+
 bool log_scan_is_last_bad(const struct log_scan *s)
 {
     return s->bads_count > 0 &&

@@ -2,6 +2,7 @@
  * flushing, damage, and reads concurrent with a sweep. */
 #include "tests/lib/store_fixture.h"
 
+#include <ctype.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -445,6 +446,83 @@ static void a_lost_commit_affects_no_other_group(void **state)
     }
 }
 
+/* Reads or writes `bytes` of the journal's file at `place`. */
+static void journal_copy(struct fixture *b, uint64_t place, uint8_t *data, size_t bytes,
+                         bool writes)
+{
+    int fd = lmdb_store_of(b->s)->log.journal.disk.fd;
+
+    for (size_t i = 0; i < bytes; i += JOURNAL_SECTOR_BYTES) {
+        off_t at = (off_t)((place + i) % STORE_DIR_JOURNAL_BYTES);
+
+        assert_int_equal(writes ? pwrite(fd, data + i, JOURNAL_SECTOR_BYTES, at)
+                                : pread(fd, data + i, JOURNAL_SECTOR_BYTES, at),
+                         JOURNAL_SECTOR_BYTES);
+    }
+}
+
+static uint64_t journal_end(struct fixture *b)
+{
+    return lmdb_store_of(b->s)->log.journal.end.place;
+}
+
+/* Each letter of a script is a commit: b and i append to BUSY and IDLE, and v votes in
+ * IDLE. The disk loses those in uppercase, and a crash tears t. */
+static void a_lost_write_is_a_hole_or_stops_the_node(void **state)
+{
+    static const struct {
+        const char *script;
+        int rc;
+    } rows[] = {
+        {"bBb", 0},           {"BBBBBb", 0},         {"bBbBBbt", 0},
+        {"bVBib", 0},         {"bVb", KV_EDAMAGED},  {"iIb", KV_EDAMAGED},
+        {"bBt", KV_EDAMAGED}, {"bBBt", KV_EDAMAGED},
+    };
+
+    for (size_t i = 0; i < 2 * KV_ARRAY_COUNT(rows); i++) {
+        struct log_write vote = {
+            .group = IDLE, .store_hard = true, .term = 7, .vote = 3};
+        struct fixture *b = *state;
+        struct log_state busy, idle;
+        struct raft_meta found;
+        raft_index lost = 0;
+
+        rounds(b, i % 2);
+        for (const char *c = rows[i / 2].script; *c != 0; c++) {
+            uint8_t old[JOURNAL_BLOCK_BYTES];
+            uint64_t place = journal_end(b);
+
+            journal_copy(b, place, old, sizeof old, false);
+            if (tolower(*c) == 'v') {
+                assert_int_equal(b->s->ops->log_write(b->s, &vote, 1), 0);
+            } else {
+                append(b, tolower(*c) == 'i' ? IDLE : BUSY, 1);
+            }
+            if (*c == 't') {
+                journal_copy(b, place, old, sizeof old - JOURNAL_SECTOR_BYTES, true);
+                break;
+            }
+            journal_copy(b, place, old, isupper(*c) ? sizeof old : 0, true);
+            busy = head_of(b->s, BUSY);
+            idle = head_of(b->s, IDLE);
+            lost = *c == 'B' ? busy.last.pos.index : lost;
+        }
+        assert_int_equal(fixture_reopen(b), rows[i / 2].rc);
+        if (rows[i / 2].rc == 0) {
+            assert_true(head_of(b->s, BUSY).last.hash == busy.last.hash);
+            assert_int_equal(head_of(b->s, IDLE).vote, idle.vote);
+            assert_int_equal(b->s->ops->log_meta(b->s, BUSY, lost, &found),
+                             KV_EDAMAGED);
+        } else {
+            store_dir_remove(b->dir);
+            store_dir_make_fast(b->dir);
+            assert_int_equal(store_dir_open(b->dir, &b->s), 0);
+        }
+        (void)fixture_teardown(state);
+        (void)fixture_setup_lmdb(state);
+    }
+}
+
 enum {
     MANY = 40 /* So many entries that their directory fills a sector. */
 };
@@ -631,6 +709,7 @@ int main(int argc, char **argv)
         ON_LMDB(entries_replaced_by_a_lost_commit_do_not_reappear),
         ON_LMDB(a_damaged_entry_of_the_newest_commit_is_one_hole),
         ON_LMDB(a_lost_commit_affects_no_other_group),
+        ON_LMDB(a_lost_write_is_a_hole_or_stops_the_node),
         ON_LMDB(a_flipped_bit_affects_only_its_sector),
         ON_LMDB(moving_an_entry_preserves_damage_or_repair),
         ON_LMDB(an_old_entry_can_be_repaired),

@@ -1,7 +1,7 @@
 /* tests/storage/test_journal.c - the journal's sector format under crashes and damage.
  *
  * A crash may persist any sectors or blocks of the newest commit, and any sector may be
- * damaged. An acknowledged commit must be found or reported as damaged. An
+ * damaged or lose its write. An acknowledged commit must be found or reported as damaged. An
  * unacknowledged one must be found complete or not at all. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -31,6 +31,7 @@ struct life {
     uint32_t run;
     uint8_t disk[BYTES];
     uint8_t image[BYTES];       /* The disk after a crash, or damaged. */
+    uint8_t before[BYTES];      /* Each block before its last complete write. */
     uint64_t places[STEPS + 2]; /* Where commit i begins. */
     uint32_t first, next;       /* Live commits: [first, next). */
 };
@@ -66,6 +67,8 @@ static size_t contents_of(uint32_t i, uint8_t out[COMMIT_BYTES_MAX])
 static uint32_t replay(struct life *l, enum journal_result *out_end,
                        uint32_t *out_damages)
 {
+    static uint8_t buffer[5 * JOURNAL_BLOCK_BYTES];
+    const struct journal_input in = {image_get, l, buffer, sizeof buffer};
     uint64_t place = l->places[l->first];
     uint32_t i = l->first;
 
@@ -76,7 +79,7 @@ static uint32_t replay(struct life *l, enum journal_result *out_end,
         uint64_t next = 0;
         size_t len;
 
-        *out_end = journal_next(&l->form, image_get, l, place, &next);
+        *out_end = journal_next(&l->form, &in, place, &next);
         if (*out_end != JOURNAL_COMMIT && *out_end != JOURNAL_GAP) {
             return i;
         }
@@ -163,6 +166,32 @@ static void damage(struct life *l, uint64_t at, uint64_t bytes)
     assert_true(end == JOURNAL_DAMAGED || damages <= 1);
 }
 
+/* Loses the writes of every run of live blocks that spares the newest commit. With
+ * `is_torn`, only the last sector of that commit has reached the disk. */
+static void writes_lose(struct life *l, bool is_torn)
+{
+    const uint64_t newest = l->places[l->next - 1];
+
+    for (uint64_t from = l->places[l->first]; from < newest;
+         from += JOURNAL_BLOCK_BYTES) {
+        memcpy(l->image, l->disk, BYTES);
+        for (uint64_t at = newest;
+             is_torn && at < l->places[l->next] - JOURNAL_SECTOR_BYTES;
+             at += JOURNAL_SECTOR_BYTES) {
+            memcpy(l->image + at % BYTES, l->before + at % BYTES, JOURNAL_SECTOR_BYTES);
+        }
+        for (uint64_t at = from; at < newest; at += JOURNAL_BLOCK_BYTES) {
+            enum journal_result end;
+            uint32_t damages;
+
+            memcpy(l->image + at % BYTES, l->before + at % BYTES, JOURNAL_BLOCK_BYTES);
+            assert_int_equal(replay(l, &end, &damages), l->next - is_torn);
+            assert_int_equal(end, JOURNAL_END);
+            assert_true(damages > 0);
+        }
+    }
+}
+
 /* Encodes in pieces of any size, as at the end of the file. */
 static void commit_pack(struct life *l, uint64_t place, const uint8_t *contents,
                         size_t len, uint8_t *out)
@@ -209,8 +238,15 @@ static void live(struct life *l, uint64_t seed)
         commit_pack(l, place, contents, len, sectors);
         memcpy(l->image, l->disk, BYTES);
         assert_true(sectors_put(l, place, sectors, room, 0));
+        for (uint64_t at = place; at < place + room; at += JOURNAL_BLOCK_BYTES) {
+            memcpy(l->before + at % BYTES, l->disk + at % BYTES, JOURNAL_BLOCK_BYTES);
+        }
         memcpy(l->disk, l->image, BYTES);
         l->next++;
+        if (step % DAMAGES_EVERY == 20) {
+            writes_lose(l, false);
+            writes_lose(l, true);
+        }
         for (uint64_t at = 0; step % DAMAGES_EVERY == 0 && at < BYTES;
              at += JOURNAL_SECTOR_BYTES) {
             damage(l, at, 0);

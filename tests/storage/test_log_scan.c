@@ -18,6 +18,7 @@ struct source {
     struct arena arena;
     uint8_t *frames[FRAMES_MAX + 1]; /* NULL: unreadable. */
     uint64_t count;
+    uint64_t remains; /* The frame that is left of a torn commit; 0: none. */
     struct history history;
     struct log_state head;
     uint64_t heads_hash;
@@ -93,11 +94,12 @@ static uint8_t *frame_add(struct source *s, group_id group, raft_index first,
 
 /* Builds frames from a script with one word per commit. "b24": entries 2 to 4 of term
  * b; ".": only the head. Suffixes: "h2", committed up to 2; "c1", compacted up to 1.
- * Prefixes: "!", unreadable; "?", heads and directory damaged. */
+ * Prefixes: "!", unreadable; "?", heads and directory damaged; "_", a lost write, which
+ * leaves the previous frame as the remains of a torn commit in its place. */
 static void script_run(struct source *s, const char *p)
 {
     for (; *p != 0; p += *p == ' ') {
-        const char *fate = *p == '!' || *p == '?' ? p++ : "";
+        const char *fate = strchr("!?_", *p) != NULL ? p++ : "";
         raft_index first = 1, last = 0;
         uint8_t *at;
 
@@ -114,6 +116,10 @@ static void script_run(struct source *s, const char *p)
                 s->head.base = history_base(&s->history, s->head.commit_hint);
             }
         }
+        if (*fate == '_') {
+            s->remains = s->count;
+            continue;
+        }
         at = frame_add(s, GROUP, first, last);
         at[FRAME_HEAD_BYTES + 20] ^= *fate == '?';
         s->frames[s->count] = *fate == '!' ? NULL : at;
@@ -125,7 +131,10 @@ static void frames_scan(struct source *s)
     const char *reason = "";
 
     for (uint64_t place = 1; place <= s->count; place++) {
-        assert_int_equal(log_scan_frame(&s->scan, place, &reason), 0);
+        assert_int_equal(place == s->remains
+                             ? log_scan_remains(&s->scan, place, &reason)
+                             : log_scan_frame(&s->scan, place, &reason),
+                         0);
         assert_int_equal(s->scan.number, place);
     }
     assert_string_equal(reason, "");
@@ -177,6 +186,8 @@ static void an_entry_is_kept_if_nothing_can_have_replaced_it(void **state)
         {"a11 !. a23h2 !a44 a55", "13LL5", false},
         {"a11 !b11 b23h2 !b44 b55", "L3LL5", false},
         {"a11 !. a22 !. a33 !.", "135", true},
+        {"a12h1 a33 _b23 b44", "1LL3", false},
+        {"a12h1 a33 _. a44", "1123", false},
     };
 
     (void)state;
