@@ -200,8 +200,8 @@ static int commits_replay(struct disklog *l, struct log_scan *s, uint64_t place,
         int rc;
 
         if (found == JOURNAL_LATER) {
-            *out_reason =
-                "the journal is newer than data.mdb: one of them was replaced by a copy";
+            *out_reason = "the journal is newer than data.mdb: one of them was "
+                          "replaced by a copy";
             return KV_ELOST;
         }
         /* Only a complete frame after a gap tells what the gap has changed. */
@@ -235,8 +235,8 @@ static int journal_replay(struct disklog *l, struct log_scan *s,
     uint64_t newest = 0;
     int rc = 0;
 
-    /* After a clean stop the journal is empty, which saves the search for later commits.
-     * The mark alone is no proof: data.mdb may be an older copy. */
+    /* After a clean stop the journal is empty, which saves the search for later
+     * commits. The mark alone is no proof: data.mdb may be an older copy. */
     if (!is_clean || !journal_file_is_unused(&l->journal, edge->from.place)) {
         rc = commits_replay(l, s, edge->from.place, &newest, out_reason);
     }

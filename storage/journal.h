@@ -16,11 +16,11 @@
  * crash therefore leaves only valid sectors, of this commit or of older ones, and an
  * invalid sector means damage.
  *
- * A write that the disk lost also leaves valid older sectors. A commit begins only after
- * its predecessor is durable, so any sector of a later commit tells a lost write from a
- * torn one, and the end of the log is accepted only after a search of the whole file.
- * The remains of torn commits never count as later: each began at the end of the log,
- * which does not move back.
+ * A write that the disk lost also leaves valid older sectors. A commit begins only
+ * after its predecessor is durable, so any sector of a later commit tells a lost write
+ * from a torn one, and the end of the log is accepted only after a search of the whole
+ * file. The remains of torn commits never count as later: each began at the end of the
+ * log, which does not move back.
  *
  * Threads: any. */
 #ifndef KV_STORAGE_JOURNAL_H

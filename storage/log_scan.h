@@ -72,8 +72,8 @@ KV_MUST_CHECK int log_scan_frame(struct log_scan *s, uint64_t place,
                                  const char **out_reason);
 /* Records that the next frame is unreadable. Returns 0 or KV_ENOMEM. */
 KV_MUST_CHECK int log_scan_gap(struct log_scan *s, uint64_t place);
-/* Records that frames from `place` on have lost sectors. What is readable at `place` may
- * be a torn frame that they replaced, so its entries count only if the hash chain
+/* Records that frames from `place` on have lost sectors. What is readable at `place`
+ * may be a torn frame that they replaced, so its entries count only if the hash chain
  * confirms them. Errors as log_scan_frame(). */
 KV_MUST_CHECK int log_scan_remains(struct log_scan *s, uint64_t place,
                                    const char **out_reason);

@@ -1,8 +1,8 @@
 /* tests/storage/test_journal.c - the journal's sector format under crashes and damage.
  *
  * A crash may persist any sectors or blocks of the newest commit, and any sector may be
- * damaged or lose its write. An acknowledged commit must be found or reported as damaged. An
- * unacknowledged one must be found complete or not at all. */
+ * damaged or lose its write. An acknowledged commit must be found or reported as
+ * damaged. An unacknowledged one must be found complete or not at all. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
