@@ -98,6 +98,7 @@ int raft_init(void *mem, const struct raft_options *o, const struct raft_restore
     r->term_durable = found->term;
     r->vote_durable = found->vote;
     r->impaired = found->impaired;
+    r->state_lost = found->state_lost;
     rc = raft_log_load(&r->log, &found->base, found->last, found->impaired);
     if (rc != 0) {
         return rc;

@@ -123,7 +123,7 @@ int state_open(struct store *s, group_id group, size_t delta_bytes_max,
     delta_init(&st->deltas[1], wall);
     arena_init(&st->scratch, STATE_SCRATCH_BLOCK_BYTES, 0);
     rc = s->ops->state_load(s, group, &st->meta);
-    if (rc != 0 && (rc != KV_EDAMAGED || st->meta.applied.pos.index == 0)) {
+    if (rc != 0 && rc != KV_EDAMAGED) {
         state_close(st);
         *out = NULL;
         return rc;

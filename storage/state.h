@@ -27,8 +27,8 @@ struct state; /* Opaque. */
 
 /* Opens the state of `group` over `s` [borrowed until state_close].
  * delta_bytes_max  bound of each delta (keys, values and overhead).
- * Returns 0, KV_ENOMEM, or what state_load returns. With KV_EDAMAGED and *out != NULL
- * it is open all the same, for a snapshot to take the place of its rows. */
+ * Returns 0, KV_ENOMEM, or what state_load returns. With KV_EDAMAGED it is open all the
+ * same, for a snapshot to take its place; its meta is zero if that is lost too. */
 KV_MUST_CHECK int state_open(struct store *s, group_id group, size_t delta_bytes_max,
                              struct state **out);
 void state_close(struct state *st);

@@ -40,8 +40,12 @@ int rescue_report_log_read(struct store *s, group_id group,
     struct arena arena;
     int rc = s->ops->log_load(s, group, &log);
 
-    rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
-    if (rc == KV_EDAMAGED && state.config.voters_count > 0) {
+    if (rc != 0) {
+        return rc;
+    }
+    rc = s->ops->state_load(s, group, &state);
+    if (rc == KV_EDAMAGED &&
+        (state.config.voters_count > 0 || state.applied.pos.index == 0)) {
         *out = (struct rescue_report_log){
             .term = log.term,
             .end = {log.last.pos, log.last.hash, log.last.time_ms},
@@ -119,13 +123,18 @@ int rescue_report_tail_read(struct store *s, group_id group,
     struct log_state log;
     struct arena arena;
     struct row row;
+    raft_index begin;
     int rc = s->ops->log_load(s, group, &log);
 
-    rc = rc != 0 ? rc : s->ops->state_load(s, group, &state);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = s->ops->state_load(s, group, &state);
     if (rc != 0 && rc != KV_EDAMAGED) {
         return rc;
     }
-    *out = (struct rescue_report_tail){.rev = state.applied.pos.index};
+    begin = KV_MAX(state.applied.pos.index, log.base.pos.index); /* It may be absent. */
+    *out = (struct rescue_report_tail){.rev = begin};
     arena_init(&arena, 64 * 1024, 0);
     rc = rc != 0 ? rc
                  : s->ops->state_get(s, group, ROW_OWNED, kv_bytes_str("slots"), &arena,
@@ -135,8 +144,7 @@ int rescue_report_tail_read(struct store *s, group_id group,
         out->rev += kv_get_u64le(row.value.data);
     }
     rc = rc == KV_EDAMAGED || rc == KV_ENOTFOUND ? 0 : rc;
-    for (raft_index i = state.applied.pos.index + 1; rc == 0 && i <= log.last.pos.index;
-         i++) {
+    for (raft_index i = begin + 1; rc == 0 && i <= log.last.pos.index; i++) {
         out->rev++;
         rc = entry_read(s, group, i, &arena, &entry);
         if (rc == 0) {

@@ -40,7 +40,7 @@ struct rescue_report_log {
     bool is_damaged;           /* Committed data cannot be read. */
     bool is_dropped;           /* The replica was moved away and deleted. */
     raft_index commit;         /* Known to be committed. */
-    struct raft_config config; /* In effect at `end`. */
+    struct raft_config config; /* In effect at `end`; no voters if that is lost. */
 };
 
 /* Returns 0 or an error of the store. */

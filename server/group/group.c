@@ -152,22 +152,21 @@ static int restore_of(struct group *g, const struct log_state *log,
                       struct raft_restore *out)
 {
     const struct state_meta *m = state_meta_get(g->st);
+    const struct raft_base *applied = g->lost.is_absent ? &log->base : &m->applied;
 
     *out = (struct raft_restore){.term = log->term,
                                  .vote = log->vote,
                                  .base = log->base,
                                  .last = log->last.pos.index,
-                                 .applied = m->applied.pos.index,
+                                 .applied = applied->pos.index,
                                  .commit_hint = log->commit_hint,
-                                 .config = m->config,
+                                 .config = *group_applied_config(g),
+                                 .state_lost = g->lost.is_absent,
                                  .config_index = m->config_index,
                                  .doubtful = rollback_detect_is_suspected(g->node),
                                  .floor = generation_floor(g->node, g->id)};
     if (out->applied > out->last || out->applied < out->base.pos.index || m->mark) {
         return KV_ELOST; /* Parts of the directory do not belong together. */
-    }
-    if (out->config.voters_count == 0 && out->config_index == 0) {
-        out->config = g->options.initial;
     }
     g->damage.index = group_repair_scan(g, out->applied + 1, out->last);
     out->impaired = g->damage.index != 0;
@@ -214,6 +213,35 @@ static void history_begin_at(struct group *g)
     state_observe(g->st, &observer);
 }
 
+/* A damaged or absent state is no error, because a snapshot replaces it. */
+static int open_state(struct group *g)
+{
+    int loaded = state_open(g->node->store, g->id, g->options.delta_bytes_max, &g->st);
+    int rc;
+
+    if (loaded != 0 && loaded != KV_EDAMAGED) {
+        return loaded;
+    }
+    rc = apply_open(&g->apply, g->st);
+    if (g->id != NODE_META_GROUP) { /* Small, and needed to administer the node. */
+        state_share(g->st, &g->node->deltas);
+    }
+    g->apply.retention_ms = g->options.limits.retention_ms;
+    g->apply.results_max = g->options.limits.results_max;
+    g->apply.marks_max = g->options.limits.marks_max;
+    history_begin_at(g);
+    group_cold_open(g);
+    if (loaded == KV_EDAMAGED && group_applied(g) == 0) {
+        group_state_absent(g);
+        return 0;
+    }
+    if (loaded == KV_EDAMAGED || rc == KV_EDAMAGED) {
+        group_state_damaged(g);
+        return 0;
+    }
+    return rc;
+}
+
 static int open_parts(struct group *g)
 {
     struct store *s = g->node->store;
@@ -224,24 +252,7 @@ static int open_parts(struct group *g)
 
     rc = s->ops->log_load(s, g->id, &log);
     if (rc == 0) {
-        rc = state_open(s, g->id, g->options.delta_bytes_max, &g->st);
-    }
-    if (g->st != NULL) {
-        int opened = apply_open(&g->apply, g->st);
-
-        rc = rc == 0 ? opened : rc;
-        if (g->id != NODE_META_GROUP) { /* Small, and needed to administer the node. */
-            state_share(g->st, &g->node->deltas);
-        }
-        g->apply.retention_ms = g->options.limits.retention_ms;
-        g->apply.results_max = g->options.limits.results_max;
-        g->apply.marks_max = g->options.limits.marks_max;
-        history_begin_at(g);
-        group_cold_open(g);
-    }
-    if (rc == KV_EDAMAGED && g->apply.st != NULL) {
-        group_state_damaged(g); /* As any row: a snapshot brings it back. */
-        rc = 0;
+        rc = open_state(g);
     }
     if (rc != 0) {
         return rc;
@@ -254,7 +265,7 @@ static int open_parts(struct group *g)
     if (rc == KV_EDAMAGED && !found.impaired) {
         /* An entry that the checkpoint covers is damaged: nobody needs it. The log is
          * compacted past it in the first flush (group_repair.c). */
-        found.base = state_meta_get(g->st)->applied;
+        found.base = g->lost.is_absent ? log.base : state_meta_get(g->st)->applied;
         rc = open_raft(g, &found);
     }
     if (rc != 0) {
@@ -680,6 +691,9 @@ void group_raft_status(const struct group *g, struct raft_status *out)
     if (g->halted != 0) {
         out->role = RAFT_FOLLOWER;
         out->leader = 0;
+    }
+    if (g->lost.is_absent) {
+        out->applied = 0; /* The core counts from the base of the log. */
     }
 }
 

@@ -59,7 +59,7 @@ static void core_check(const struct group *g)
     KV_ASSERT(s.impaired ||
               (g->last.index == s.last.index && g->last.term == s.last.term));
     KV_ASSERT(g->durable == s.last_durable);
-    KV_ASSERT(meta->applied.pos.index == s.applied);
+    KV_ASSERT(meta->applied.pos.index == s.applied || g->lost.is_absent);
     KV_ASSERT(state_checkpoint_base(g->st)->pos.index <= s.applied);
     KV_ASSERT(g->tail.end == g->last.index + 1 && g->tail.begin <= g->durable + 1);
 }

@@ -79,6 +79,7 @@ enum group_install_phase {
  * snapshot of the leader helps. Not stored: after a restart the damage is met again. */
 struct group_lost {
     bool is_lost;     /* Until other rows are switched in. */
+    bool is_absent;   /* The applied position and its configuration are lost too. */
     bool told;        /* The core knows, and goes without us until then. */
     raft_index least; /* The snapshot must not end before; 0: the checkpoint decides. */
 };
@@ -403,6 +404,10 @@ uint16_t group_any_slot(const struct group *g);
 void group_entry_damaged(struct group *g, raft_index index);
 /* A row failed its checksum. Safe on the stack of raft_step(). */
 void group_state_damaged(struct group *g);
+/* The store has a log for this replica, but no state. */
+void group_state_absent(struct group *g);
+/* Returns the configuration at the applied index. It has no voters if it is unknown. */
+const struct raft_config *group_applied_config(const struct group *g);
 /* Other rows were switched in. */
 void group_state_replaced(struct group *g);
 /* Disk write number `write` replaces everything from `first` on. */

@@ -9,7 +9,9 @@
  * If no peer has the entry any more, its effect is in the peers' states.
  *
  * A damaged row makes the state useless: nothing is applied, read or written any more
- * until the leader's snapshot has replaced all of it. The log is as good as before.
+ * until the leader's snapshot has replaced all of it. The log is as good as before. The
+ * same holds for a replica that opens without any state. It also lacks the configuration
+ * at the base of its log, so it may not know the voters until it has the snapshot.
  */
 #include "raft/record.h"
 #include "server/group/group_internal.h"
@@ -47,6 +49,28 @@ void group_state_damaged(struct group *g)
                   "snapshot\"");
     }
     group_wake(g);
+}
+
+void group_state_absent(struct group *g)
+{
+    g->lost.is_lost = true;
+    g->lost.is_absent = true;
+    group_log(
+        g, LOG_WARN,
+        "is=state_lost why=\"this replica has its log but no state; it will serve "
+        "again after it installs a snapshot\"");
+}
+
+const struct raft_config *group_applied_config(const struct group *g)
+{
+    const struct state_meta *m = state_meta_get(g->st);
+
+    /* The voters may have changed in entries that are compacted, so the initial ones
+     * are no substitute for a lost configuration. */
+    if (m->config.voters_count == 0 && m->config_index == 0 && !g->lost.is_absent) {
+        return &g->options.initial;
+    }
+    return &m->config;
 }
 
 void group_state_replaced(struct group *g)
@@ -207,14 +231,14 @@ static void feed_impaired(struct group *g, bool impaired)
 {
     struct raft_event ev = {.kind = RAFT_EV_IMPAIRED};
     const struct state_meta *m = state_meta_get(g->st);
+    struct raft_status status;
 
-    ev.u.impaired = (struct raft_impaired){.is_impaired = impaired,
-                                           .applied = m->applied.pos.index,
-                                           .config_index = m->config_index,
-                                           .config = &m->config};
-    if (m->config.voters_count == 0 && m->config_index == 0) {
-        ev.u.impaired.config = &g->options.initial;
-    }
+    raft_status_get(g->raft, &status);
+    ev.u.impaired = (struct raft_impaired){
+        .is_impaired = impaired,
+        .applied = g->lost.is_absent ? status.base.pos.index : m->applied.pos.index,
+        .config_index = m->config_index,
+        .config = group_applied_config(g)};
     g->damage.told = group_feed(g, &ev) != 0 || impaired;
 }
 

@@ -318,6 +318,19 @@ static void a_damaged_log_only_follows(void **state)
     assert_non_null(strstr(w->why, "every group still has a write quorum"));
 }
 
+static void a_replica_without_voters_is_no_write_quorum(void **state)
+{
+    struct world *w = world(5, 5);
+
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        w->logs[i][GROUP].is_damaged = true;
+        w->logs[i][GROUP].voters.count = 0;
+    }
+    assert_false(decide(w, 2));
+    assert_non_null(strstr(w->why, "intact copy of group 1"));
+}
+
 /* ---- refusals ---- */
 
 static void assert_refused(struct world *w, uint32_t left, const char *why)
@@ -460,6 +473,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(group_starts_after_the_longest_removed_log),
         cmocka_unit_test(group_without_a_log_starts_empty),
         cmocka_unit_test(a_damaged_log_only_follows),
+        cmocka_unit_test(a_replica_without_voters_is_no_write_quorum),
         cmocka_unit_test(a_log_without_the_last_handoff_counts_as_lost),
         cmocka_unit_test(an_outdated_log_follows_a_current_one_and_keeps_its_rows),
         cmocka_unit_test(revisions_and_group_ids_continue_above_all_reports),

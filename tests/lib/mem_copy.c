@@ -22,7 +22,8 @@ static void log_copy(struct mem_log *to, const struct mem_log *from)
 
 static void group_copy(struct mem_group *to, const struct mem_group *from)
 {
-    *to = (struct mem_group){.meta = from->meta};
+    *to =
+        (struct mem_group){.meta = from->meta, .was_state_lost = from->was_state_lost};
     log_copy(&to->log, &from->log);
     mem_rows_share(&to->rows, &from->rows);
 }

@@ -132,6 +132,26 @@ bool mem_store_flip_file(struct mem_store *m, group_id group, bool received,
     return true;
 }
 
+/* ---- lost states ---- */
+
+void mem_store_lose_state(struct mem_store *m, group_id group)
+{
+    struct mem_group *g = mem_store_group(m, group);
+
+    mem_store_sync(m);
+    mem_rows_drop(&g->rows);
+    g->rows = (struct mem_rows){0};
+    g->meta = (struct state_meta){0};
+    g->was_state_lost = g->log.head.last.pos.index > 0;
+}
+
+bool mem_store_lacks_state(struct mem_store *m, group_id group)
+{
+    const struct mem_group *g = mem_store_group(m, group);
+
+    return g->was_state_lost && g->meta.applied.pos.index == 0 && !g->meta.mark;
+}
+
 /* ---- what is whole ---- */
 
 bool mem_store_is_whole(struct mem_store *m, group_id group)
@@ -139,7 +159,7 @@ bool mem_store_is_whole(struct mem_store *m, group_id group)
     const struct mem_group *g = mem_store_group(m, group);
     struct raft_meta meta;
 
-    if (g->log.hard_damaged) {
+    if (g->log.hard_damaged || mem_store_lacks_state(m, group)) {
         return false;
     }
     for (size_t i = 0; i < g->log.count; i++) {

@@ -359,7 +359,8 @@ static int mem_state_load(struct store *s, group_id group, struct state_meta *ou
 
     pthread_mutex_lock(&m->lock);
     *out = mem_store_group(m, group)->meta;
-    is_whole = out->rows_count != STATE_ROWS_DROPPED;
+    is_whole =
+        out->rows_count != STATE_ROWS_DROPPED && !mem_store_lacks_state(m, group);
     v = &mem_store_group(m, group)->rows;
     for (size_t i = 0; is_whole && i < v->count; i++) {
         is_whole = mem_rows_intact(v->rows[i]);
@@ -596,6 +597,7 @@ static int mem_state_clear(struct store *s, group_id group)
     if (rc == 0) {
         mem_rows_give_up(m, mem_store_group(m, group));
         mem_store_group(m, group)->meta = (struct state_meta){.mark = true};
+        mem_store_group(m, group)->was_state_lost = false;
     }
     return verb_end(m, MEM_STATE, rc);
 }
@@ -770,7 +772,9 @@ int mem_store_reopen(struct mem_store *m)
     for (uint32_t i = 0; rc == 0 && i < m->groups_end; i++) {
         if (m->groups[i] != NULL) {
             mem_rows_file_close(&m->groups[i]->made);
-            rc = recover_group(&m->base, i, &reason);
+            if (!mem_store_lacks_state(m, i)) {
+                rc = recover_group(&m->base, i, &reason);
+            }
         }
     }
     return rc;

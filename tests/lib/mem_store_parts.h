@@ -46,6 +46,7 @@ struct mem_file {
 struct mem_group {
     struct mem_log log;
     struct state_meta meta;
+    bool was_state_lost; /* The state is absent while `meta` is zero. */
     struct mem_rows rows;
     struct mem_file made;
     struct mem_file received;

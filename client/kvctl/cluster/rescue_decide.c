@@ -393,7 +393,9 @@ static void group_decide(const struct decision *d, uint32_t id, struct rescue_pl
         }
     }
     voters = count_left(&best->voters, &g.voters);
-    g.way = can_write(&best->voters, best->w, &g.voters) &&
+    /* A replica without a state may not know its voters. */
+    g.way = (best->voters.count > 0 || !best->is_damaged) &&
+                    can_write(&best->voters, best->w, &g.voters) &&
                     can_write(&best->voters_old, best->w_old, &g.voters)
                 ? RESCUE_KEEP
                 : RESCUE_CONTINUE;

@@ -388,6 +388,23 @@ static void what_cannot_be_read_at_all_is_an_error(void **state)
     assert_string_equal(text, "");
 }
 
+static void a_replica_without_a_state_is_reported_as_damaged(void **state)
+{
+    struct rescue_report_log log;
+    struct log_state head;
+
+    (void)state;
+    store->ops = real;
+    assert_int_equal(real->log_load(store, 1, &head), 0);
+    mem_store_lose_state(net->nodes[2].store, 1);
+    assert_int_equal(rescue_report_log_read(store, 1, &log), 0);
+    assert_true(log.is_damaged);
+    assert_false(log.is_dropped);
+    assert_int_equal(log.end.pos.index, head.last.pos.index);
+    assert_int_equal(log.config.voters_count, 0);
+    assert_int_equal(print(sizeof text - 1), 0);
+}
+
 static void reports_only_the_latest_terms(void **state)
 {
     struct rescue_report_tail tail;
@@ -413,6 +430,7 @@ int main(int argc, char **argv)
         T(reports_the_readable_part_of_a_log),
         T(counts_the_jumps_of_unapplied_entries),
         T(what_cannot_be_read_at_all_is_an_error),
+        T(a_replica_without_a_state_is_reported_as_damaged),
         T(reports_only_the_latest_terms),
     };
 
