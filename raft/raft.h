@@ -264,8 +264,8 @@ struct raft_restore {
     /* Of the entry that brought it; 0 for the initial one. */
     raft_index config_index;
     bool impaired; /* A stored entry behind `applied` is damaged. */
-    /* As after RAFT_EV_STATE_LOST. If the state's position is lost too, `applied` is the
-     * base and `config` has no voters: the replica follows and votes without them. */
+    /* As after RAFT_EV_STATE_LOST. If the state's position is lost too, `applied` is
+     * the base and `config` is empty: following and voting need no configuration. */
     bool state_lost;
     /* All this may be an older copy: promises that were made since are forgotten. No
      * vote, ack or lead until every other voter was heard (raft/rollback.h). */

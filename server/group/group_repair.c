@@ -10,8 +10,8 @@
  *
  * A damaged row makes the state useless: nothing is applied, read or written any more
  * until the leader's snapshot has replaced all of it. The log is as good as before. The
- * same holds for a replica that opens without any state. It also lacks the configuration
- * at the base of its log, so it may not know the voters until it has the snapshot.
+ * same holds for a replica that opens without any state. It also lacks the
+ * configuration at its log's base, so it may know no voters until it has the snapshot.
  */
 #include "raft/record.h"
 #include "server/group/group_internal.h"

@@ -1,5 +1,5 @@
-/* tests/server/group/test_group_no_state.c - replicas that open with a log, a term and a
- * vote, but without any state. */
+/* tests/server/group/test_group_no_state.c - replicas that open with a log, a term and
+ * a vote, but without any state. */
 #include "rpc/peer/peer.h"
 #include "server/group/group_internal.h"
 #include "tests/lib/group_fixture.h"
