@@ -81,7 +81,7 @@ struct disk_hash {
 /* One job. Its submitter (usually a group that embeds it) owns it until it is done. */
 struct disk_job {
     enum disk_kind kind;
-    group_id group; /* Not for DISK_LOG, IDENTITY, SWEEP, SCRUB, NOTE, WARM. */
+    group_id group; /* Not for DISK_LOG, IDENTITY, SWEEP, NOTE, WARM. */
     struct store *store;
     struct disk_job *next; /* For the lane's queue. */
     int result;            /* Out: 0 or what the verb returned. */
@@ -118,6 +118,7 @@ struct disk_job {
         } sweep;
         struct {
             size_t bytes;            /* To read, about. */
+            bool is_check;           /* Only the rows of `group`: rows_check. */
             struct store_scrub done; /* Out. */
         } scrub;
         struct {

@@ -106,6 +106,10 @@ static int job_run(struct disk_job *job)
     case DISK_SWEEP:
         return sweep_run(job);
     case DISK_SCRUB:
+        if (job->u.scrub.is_check) {
+            return ops->rows_check(s, job->group, job->u.scrub.bytes,
+                                   &job->u.scrub.done);
+        }
         return ops->scrub(s, job->u.scrub.bytes, &job->u.scrub.done);
     case DISK_NOTE:
         return ops->note_save(s, job->u.note.name, job->u.note.value);

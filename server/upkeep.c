@@ -1,4 +1,4 @@
-/* server/upkeep.c - when to sweep and to scrub. */
+/* server/upkeep.c - when to sweep, to scrub and to check rows. */
 #include "server/upkeep.h"
 
 #include "common/base/err.h"
@@ -18,8 +18,16 @@ struct task {
     uint64_t next_ms; /* UINT64_MAX while it runs, or if it is disabled. */
 };
 
+/* The checks of one group, by the times at which they begin. */
+struct group_checks {
+    uint64_t wanted_ms; /* One must begin at this time or later. */
+    uint64_t begun_ms, passed_ms;
+};
+
 struct upkeep {
-    struct task log_sweep, sweep, scrub;
+    struct task log_sweep, sweep, scrub, check;
+    bool is_checking; /* A check of check.job.group has begun and not ended. */
+    struct group_checks checks[KV_GROUPS_MAX];
     uint64_t limit_ms; /* When the limits may be updated next. */
     size_t scrub_step_bytes;
     /* The interval over which log load is measured, and the counters at its start. */
@@ -78,6 +86,7 @@ int upkeep_new(struct node *n, struct upkeep **out)
         (size_t)KV_MAX(n->config.scrub_bytes_per_s / (1000 / UPKEEP_SCRUB_MS), 1);
     u->log_sweep.next_ms = u->sweep.next_ms = n->now_ms + UPKEEP_SWEEP_MS;
     u->interval_ms = n->now_ms;
+    u->check.next_ms = UINT64_MAX;
     u->scrub.next_ms =
         n->config.scrub_bytes_per_s > 0 ? n->now_ms + UPKEEP_SCRUB_MS : UINT64_MAX;
     n->deltas.commit_bytes_max = n->config.commit_bytes_max;
@@ -125,10 +134,53 @@ static void task_start(struct node *n, struct task *t, struct disk_job job)
     disk_submit(n->disk, &t->job);
 }
 
+bool upkeep_check(struct node *n, group_id group, uint64_t since_ms)
+{
+    struct upkeep *u = n->upkeep;
+    struct group_checks *c = &u->checks[group];
+
+    c->wanted_ms = KV_MAX(c->wanted_ms, since_ms + 1);
+    if (!u->is_checking && c->wanted_ms > c->begun_ms) {
+        u->check.next_ms = KV_MIN(u->check.next_ms, c->wanted_ms);
+    }
+    return c->passed_ms > since_ms;
+}
+
+uint64_t upkeep_check_passed_ms(const struct node *n, group_id group)
+{
+    return n->upkeep->checks[group].passed_ms;
+}
+
+/* Starts the next step of the current check, or the first of the next group's. */
+static void check_continue(struct upkeep *u, struct node *n)
+{
+    group_id id = u->check.job.group;
+
+    for (uint32_t i = 0; i < KV_GROUPS_MAX && !u->is_checking; i++) {
+        id = (id + 1) % KV_GROUPS_MAX;
+        if (u->checks[id].wanted_ms > u->checks[id].begun_ms) {
+            u->checks[id].begun_ms = n->now_ms;
+            u->is_checking = true;
+        }
+    }
+    if (!u->is_checking) {
+        u->check.next_ms = UINT64_MAX;
+        return;
+    }
+    task_start(
+        n, &u->check,
+        (struct disk_job){.kind = DISK_SCRUB,
+                          .group = id,
+                          .u.scrub = {.bytes = UPKEEP_CHECK_BYTES, .is_check = true}});
+}
+
 void upkeep_tick(struct node *n)
 {
     struct upkeep *u = n->upkeep;
 
+    if (n->now_ms >= u->check.next_ms) {
+        check_continue(u, n);
+    }
     if (n->now_ms >= u->log_sweep.next_ms) {
         flush_decide(u, n);
         task_start(
@@ -150,7 +202,8 @@ uint64_t upkeep_deadline_ms(const struct node *n)
 {
     const struct upkeep *u = n->upkeep;
 
-    return KV_MIN(KV_MIN(u->log_sweep.next_ms, u->sweep.next_ms), u->scrub.next_ms);
+    return KV_MIN(KV_MIN(u->log_sweep.next_ms, u->sweep.next_ms),
+                  KV_MIN(u->scrub.next_ms, u->check.next_ms));
 }
 
 static void scrub_done(struct node *n, const struct disk_job *job)
@@ -162,7 +215,6 @@ static void scrub_done(struct node *n, const struct disk_job *job)
 
     u->stats.scrubs++;
     u->stats.scrub_bytes += done->bytes;
-    u->stats.scrub_rounds = done->round;
     if (!done->found) {
         return;
     }
@@ -176,6 +228,20 @@ static void scrub_done(struct node *n, const struct disk_job *job)
     } else {
         n->damages_found++;
     }
+}
+
+static void check_done(struct node *n, const struct disk_job *job)
+{
+    struct upkeep *u = n->upkeep;
+    struct group_checks *c = &u->checks[job->group];
+
+    u->is_checking = job->u.scrub.done.round == 0;
+    /* A check counts only for those who asked before the millisecond of its start. */
+    u->check.next_ms = n->now_ms + !u->is_checking;
+    if (!u->is_checking && !job->u.scrub.done.found) {
+        c->passed_ms = c->begun_ms;
+    }
+    scrub_done(n, job);
 }
 
 static void reclaim_report(struct node *n, const struct store_reclaim *r)
@@ -212,6 +278,10 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
         u->stats.sweeps++;
         u->sweep.next_ms = n->now_ms + (has_more ? 0 : UPKEEP_SWEEP_MS);
         reclaim_report(n, &job->u.sweep.reclaim);
+    } else if (job == &u->check.job) {
+        if (job->result == 0) {
+            check_done(n, job);
+        }
     } else {
         KV_ASSERT(job == &u->scrub.job);
         u->scrub.next_ms = n->now_ms + UPKEEP_SCRUB_MS;
@@ -220,6 +290,7 @@ void upkeep_on_job(struct node *n, struct disk_job *job)
             hash_check_sample_all(n);
         }
         if (job->result == 0) {
+            u->stats.scrub_rounds = job->u.scrub.done.round;
             scrub_done(n, job);
         }
     }

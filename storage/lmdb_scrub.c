@@ -10,6 +10,8 @@
  * follow from what was applied. Overwriting such a row changes both sides equally, so
  * the difference stays until the replica is repaired.
  *
+ * rows_check does the same for one group on demand, without disturbing the round.
+ *
  * No read transaction outlives a call. Checkpoints run on the same thread between the
  * calls, and add their changes of rows that the walk has passed to its sums.
  */
@@ -213,7 +215,9 @@ static int group_walk(struct scrub_run *r, struct scrub_place *p)
     return MDB_NOTFOUND;
 }
 
-static int rows_part(struct scrub_run *r, struct scrub_place *p)
+/* Continues in the rows of p->group, and notes damage. Returns 0 if the bytes are used
+ * up, MDB_NOTFOUND if the group is done, or another LMDB code. */
+static int group_step(struct scrub_run *r, struct scrub_place *p)
 {
     int rc = lmdb_read_begin(&r->ls->state, &r->ls->side_state_reader);
 
@@ -227,7 +231,16 @@ static int rows_part(struct scrub_run *r, struct scrub_place *p)
     lmdb_read_end(&r->ls->side_state_reader);
     if (rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND) {
         damage_found(r, p->group, true, 0);
-    } else if (rc != MDB_NOTFOUND) {
+        return MDB_NOTFOUND;
+    }
+    return rc;
+}
+
+static int rows_part(struct scrub_run *r, struct scrub_place *p)
+{
+    int rc = group_step(r, p);
+
+    if (rc != MDB_NOTFOUND) {
         return rc;
     }
     rc = r->lacks_key_counts
@@ -243,10 +256,10 @@ static int rows_part(struct scrub_run *r, struct scrub_place *p)
 }
 
 /* If a replaced row cannot be read, it stays in the sums, which then differ. */
-struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls, group_id group,
+struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls,
+                                      const struct scrub_place *p, group_id group,
                                       const struct row *rows, size_t count)
 {
-    const struct scrub_place *p = &ls->scrub;
     struct row_sums sums = p->sums;
 
     if (p->generation == 0 || p->group != group ||
@@ -299,4 +312,30 @@ int lmdb_scrub(struct store *s, size_t bytes, struct store_scrub *out)
         *out = done;
     }
     return lmdb_error(rc);
+}
+
+int lmdb_rows_check(struct store *s, group_id group, size_t bytes,
+                    struct store_scrub *out)
+{
+    struct lmdb_store *ls = lmdb_store_of(s);
+    struct scrub_place *p = &ls->check;
+    struct store_scrub done = {0};
+    struct scrub_run r = {.ls = ls, .bytes_left = bytes, .out = &done};
+    int rc;
+
+    if (group >= ls->groups_max) {
+        return KV_EINVAL;
+    }
+    KV_ASSERT(p->generation == 0 || p->group == group);
+    p->group = group;
+    rc = group_step(&r, p);
+    if (rc != 0) {
+        p->generation = 0;
+    }
+    if (rc != 0 && rc != MDB_NOTFOUND) {
+        return lmdb_error(rc);
+    }
+    done.round = rc == MDB_NOTFOUND;
+    *out = done;
+    return 0;
 }

@@ -636,7 +636,10 @@ static int sums_settle(struct lmdb_store *ls, group_id group, const struct row *
         }
         rc = row_find(ls, ls->side_state_reader.txn, NULL, group, generation,
                       rows[i].kind, rows[i].key, &old);
-        if (rc == 0) {
+        if (rc == 0 && io_meta->rows_count == 0) {
+            /* Deleted rows are back. The count must not wrap to STATE_ROWS_DROPPED. */
+            rc = KV_EDAMAGED;
+        } else if (rc == 0) {
             io_meta->state_hash -= row_hash(&old);
             io_meta->rows_count--;
             io_meta->rows_bytes -= old.key.len + old.value.len;
@@ -761,7 +764,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
 {
     struct lmdb_store *ls = lmdb_store_of(s);
     struct state_meta meta = *io_meta;
-    struct row_sums scrubbed;
+    struct row_sums scrubbed, checked;
     uint32_t generation = 0;
     uint32_t none = 0;
     uint64_t never = 0;
@@ -780,7 +783,8 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     if (rc == 0) {
         struct lmdb_demand d = demand_of(ls, group, rows, count);
 
-        scrubbed = lmdb_scrub_sums_after(ls, group, rows, count);
+        scrubbed = lmdb_scrub_sums_after(ls, &ls->scrub, group, rows, count);
+        checked = lmdb_scrub_sums_after(ls, &ls->check, group, rows, count);
         rc = lmdb_write_begin(&ls->state, &d, &txn);
     }
     if (rc != 0) {
@@ -797,6 +801,7 @@ int lmdb_state_checkpoint(struct store *s, group_id group, struct state_meta *io
     if (rc == 0) {
         *io_meta = meta;
         ls->scrub.sums = scrubbed;
+        ls->check.sums = checked;
         atomic_fetch_add(&ls->checkpoints, 1);
         (void)atomic_compare_exchange_strong(&ls->state_known[group], &never, id);
         /* The group's first: from now on there is something to read. */

@@ -105,6 +105,7 @@ struct lmdb_store {
     pthread_mutex_t files_lock;   /* Guards `files`. */
     struct snapshot_slot **files; /* By group; NULL until used. */
     struct scrub_place scrub;
+    struct scrub_place check;    /* Of rows_check. */
     struct lmdb_reclaim reclaim; /* Checkpoint thread. */
     struct discarded_files discarded;
     uint64_t files_place; /* The inodes' share of note_place(), as of open. */
@@ -248,11 +249,14 @@ int lmdb_reclaim(struct store *s, uint64_t now_ms, struct store_reclaim *out);
  * KV_EIO. */
 int lmdb_verify(struct lmdb_store *ls);
 
-/* ---- storage/lmdb_scrub.c: verb ---- */
+/* ---- storage/lmdb_scrub.c: verbs ---- */
 
 int lmdb_scrub(struct store *s, size_t bytes, struct store_scrub *out);
-/* Returns what scrub.sums must become if a checkpoint of these rows is committed. */
-struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls, group_id group,
+int lmdb_rows_check(struct store *s, group_id group, size_t bytes,
+                    struct store_scrub *out);
+/* Returns what p->sums must become if a checkpoint of these rows is committed. */
+struct row_sums lmdb_scrub_sums_after(struct lmdb_store *ls,
+                                      const struct scrub_place *p, group_id group,
                                       const struct row *rows, size_t count);
 
 /* ---- storage/notes.c: verbs, and what they stand on ---- */

@@ -195,6 +195,7 @@ static const struct store_ops lmdb_ops = {
     .sweep = lmdb_state_sweep,
     .reclaim = lmdb_reclaim,
     .scrub = lmdb_scrub,
+    .rows_check = lmdb_rows_check,
     .stats = store_stats,
     .close = store_close,
 };

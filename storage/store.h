@@ -11,7 +11,8 @@
  *   log_write                          one thread at a time: the disk thread
  *   checkpoint, install, mark_clear,
  *   snapshot_make, chunk_store, sweep, state_drop, state_clear,
- *   scrub, note_save, reclaim          one thread at a time: the checkpoint thread
+ *   scrub, rows_check,
+ *   note_save, reclaim                 one thread at a time: the checkpoint thread
  *   log_sweep, log_flush               one thread at a time: the sweep thread
  *   spans_warm, all_is_warm            any thread
  *   audit_*                            one thread at a time: the authentication thread
@@ -377,6 +378,10 @@ struct store_ops {
      * than one pass. That includes that each group's rows add up to its meta. 0 even if
      * it found damage. */
     int (*scrub)(struct store *s, size_t bytes, struct store_scrub *out);
+    /* As scrub, but only for the rows of one group, and from a position of its own. The
+     * check has ended when out->round is 1; until then, calls name the same group. */
+    int (*rows_check)(struct store *s, group_id group, size_t bytes,
+                      struct store_scrub *out);
 
     /* Files of the folder audit/, which is made with the first. No failure of these is
      * fatal: 0, KV_ENOSPACE, KV_EIO. tail: also KV_ENOTFOUND. append is durable, and

@@ -452,10 +452,13 @@ void peer_hashes_encode(struct buf *b, const struct peer_hash *hashes, uint32_t 
     KV_ASSERT(count <= KV_GROUPS_MAX);
     pack_array(b, count);
     for (uint32_t i = 0; i < count; i++) {
-        pack_array(b, 3);
+        pack_array(b, hashes[i].is_checked ? 4 : 3);
         pack_uint(b, hashes[i].group);
         pack_uint(b, hashes[i].index);
         pack_uint(b, hashes[i].hash);
+        if (hashes[i].is_checked) {
+            pack_uint(b, 1);
+        }
     }
 }
 
@@ -476,8 +479,11 @@ int peer_hashes_decode(struct rpc_decoder *d, struct kv_bytes body, struct arena
     for (uint32_t i = 0; i < list.size; i++) {
         const msgpack_object *one = &list.ptr[i];
         const msgpack_object *items = one->via.array.ptr;
+        uint32_t flag = 0;
 
-        if (!unpack_is_array(one, 3) ||
+        hashes[i].is_checked =
+            unpack_is_array(one, 4) && unpack_u32(&items[3], 1, &flag) && flag == 1;
+        if (!(hashes[i].is_checked || unpack_is_array(one, 3)) ||
             !unpack_u32(&items[0], KV_GROUPS_MAX - 1, &hashes[i].group) ||
             !unpack_uint(&items[1], UINT64_MAX, &hashes[i].index) ||
             !unpack_uint(&items[2], UINT64_MAX, &hashes[i].hash) ||

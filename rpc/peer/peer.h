@@ -258,6 +258,9 @@ struct peer_hash {
     uint32_t group;
     raft_index index;
     uint64_t hash; /* Not 0. */
+    /* The sender disagrees with a replica, and has found its own rows sound since. Sent
+     * as a fourth item, 1, from LEVEL_AGE on. */
+    bool is_checked;
 };
 void peer_hashes_encode(struct buf *b, const struct peer_hash *hashes, uint32_t count);
 KV_MUST_CHECK int peer_hashes_decode(struct rpc_decoder *d, struct kv_bytes body,

@@ -8,9 +8,11 @@
 #include "server/group/group.h"
 #include "server/peer/peers_parts.h"
 #include "server/node_parts.h"
+#include "server/upkeep.h"
 
 enum {
     SAMPLE_SEND_MS = 10 * 1000, /* How long a sample keeps being sent. */
+    DISPUTE_MS = 10 * 1000,     /* A dispute ends this long after its last evidence. */
 };
 
 /* ---- decision ---- */
@@ -47,13 +49,26 @@ enum hash_check_verdict hash_check_compare(const uint64_t *hashes, uint32_t coun
 struct hash_sample {
     raft_index index; /* 0: none. */
     uint64_t hash;
+    bool is_checked; /* As in struct peer_hash. */
 };
+
+/* The local replica's disagreement with others. */
+struct hash_dispute {
+    uint64_t nodes; /* A bit for each position that differs; 0: there is no dispute. */
+    uint64_t since_ms; /* When the last of them began to differ. */
+    uint64_t seen_ms;  /* When one of them was last seen to differ. */
+    bool is_reported;
+};
+
+_Static_assert(KV_NODES_MAX <= 64, "hash_dispute.nodes has a bit for each node");
 
 struct hash_group {
     /* By node position, newest first. */
     struct hash_sample samples[KV_NODES_MAX][HASH_CHECK_KEPT];
-    uint64_t sampled_ms; /* Time of our newest sample. */
-    bool is_disputed;
+    uint64_t sampled_ms;   /* Time of our newest sample. */
+    uint64_t second;       /* Of the log's time, at the last applied entry. */
+    raft_index tick_index; /* The applied index at the last tick. */
+    struct hash_dispute dispute;
 };
 
 struct hash_check {
@@ -79,8 +94,8 @@ uint32_t hash_check_disputed(const struct node *n)
     uint32_t count = 0;
 
     for (group_id id = 0; id < n->groups_end; id++) {
-        count +=
-            n->hash_check->groups[id] != NULL && n->hash_check->groups[id]->is_disputed;
+        count += n->hash_check->groups[id] != NULL &&
+                 n->hash_check->groups[id]->dispute.nodes != 0;
     }
     return count;
 }
@@ -91,6 +106,7 @@ void hash_check_forget(struct node *n, group_id group)
 
     if (a != NULL) {
         memset(a->samples[node_position(n, n->config.id)], 0, sizeof a->samples[0]);
+        a->dispute = (struct hash_dispute){0};
     }
 }
 
@@ -101,34 +117,65 @@ void hash_check_node_new(struct node *n, uint32_t position)
 
         if (a != NULL) {
             memset(a->samples[position], 0, sizeof a->samples[position]);
+            a->dispute.nodes &= ~(UINT64_C(1) << position);
         }
     }
 }
 
-static uint64_t hash_at(const struct hash_group *a, uint32_t position, raft_index index)
+/* Returns NULL if memory is exhausted. */
+static struct hash_group *hash_group_get(struct node *n, group_id id)
+{
+    struct hash_group **a = &n->hash_check->groups[id];
+
+    if (*a == NULL) {
+        *a = kv_mem_zalloc(sizeof **a);
+    }
+    return *a;
+}
+
+static struct hash_sample sample_at(const struct hash_group *a, uint32_t position,
+                                    raft_index index)
 {
     for (uint32_t i = 0; i < HASH_CHECK_KEPT; i++) {
         if (a->samples[position][i].index == index) {
-            return a->samples[position][i].hash;
+            return a->samples[position][i];
         }
     }
-    return 0;
+    return (struct hash_sample){0};
 }
 
-/* Compares the samples at `index` and acts on the result. */
-static void samples_compare(struct node *n, struct group *g, raft_index index)
+/* Notes whether the replica at `position` has the same hash as ours. */
+static void dispute_note(struct hash_dispute *d, uint32_t position, bool differs,
+                         uint64_t now_ms)
+{
+    uint64_t bit = UINT64_C(1) << position;
+
+    if (!differs) {
+        d->nodes &= ~bit;
+        return;
+    }
+    d->is_reported = d->is_reported && d->nodes != 0;
+    if ((d->nodes & bit) == 0) {
+        d->since_ms = now_ms;
+    }
+    d->nodes |= bit;
+    d->seen_ms = now_ms;
+}
+
+/* True if there is a dispute, and the local rows have passed a check since it began. */
+static bool dispute_is_checked(const struct node *n, group_id id)
+{
+    const struct hash_dispute *d = &n->hash_check->groups[id]->dispute;
+
+    return d->nodes != 0 && upkeep_check_passed_ms(n, id) > d->since_ms;
+}
+
+static void verdict_apply(struct node *n, struct group *g, raft_index index,
+                          enum hash_check_verdict verdict)
 {
     group_id id = group_id_get(g);
-    struct hash_group *a = n->hash_check->groups[id];
-    uint32_t own = node_position(n, n->config.id);
-    uint64_t hashes[KV_NODES_MAX] = {0};
-    uint32_t count = n->nodes_end;
-    enum hash_check_verdict verdict;
+    struct hash_dispute *d = &n->hash_check->groups[id]->dispute;
 
-    for (uint32_t i = 0; i < count; i++) {
-        hashes[i] = hash_at(a, (own + i) % count, index);
-    }
-    verdict = hash_check_compare(hashes, count);
     if (verdict == HASH_CHECK_OUTVOTED && group_can_show(g)) {
         struct store_damage damage = {.group = id, .in_state = true, .index = index};
 
@@ -140,7 +187,8 @@ static void samples_compare(struct node *n, struct group *g, raft_index index)
         hash_check_forget(n, id);
         node_group_touch(n, id);
         group_on_damage(g, &damage);
-    } else if (verdict == HASH_CHECK_DIFFER && !a->is_disputed) {
+    } else if (verdict == HASH_CHECK_DIFFER && !d->is_reported) {
+        d->is_reported = true;
         node_log(
             n, LOG_ERROR,
             "group=%u node=%u state=differs index=%llu text=\"the replicas of this "
@@ -148,32 +196,64 @@ static void samples_compare(struct node *n, struct group *g, raft_index index)
             "correct; start the other nodes\"",
             id, n->config.id, (unsigned long long)index);
     }
-    a->is_disputed = verdict == HASH_CHECK_DIFFER;
+}
+
+/* Compares the samples at `index` and acts on the result. */
+static void samples_compare(struct node *n, struct group *g, raft_index index)
+{
+    group_id id = group_id_get(g);
+    struct hash_group *a = n->hash_check->groups[id];
+    uint32_t own = node_position(n, n->config.id);
+    uint64_t hashes[KV_NODES_MAX] = {sample_at(a, own, index).hash};
+    uint32_t count = n->nodes_end;
+
+    if (hashes[0] == 0) {
+        return;
+    }
+    for (uint32_t i = 1; i < count; i++) {
+        uint32_t position = (own + i) % count;
+        struct hash_sample s = sample_at(a, position, index);
+
+        if (s.hash != 0) {
+            dispute_note(&a->dispute, position, s.hash != hashes[0], n->now_ms);
+        }
+        if (s.hash == hashes[0] || s.is_checked || n->map.level < LEVEL_AGE) {
+            hashes[i] = s.hash;
+        }
+    }
+    if (a->dispute.nodes == 0) {
+        return;
+    }
+    a->sampled_ms = n->now_ms; /* The others need our sample, and our check's result. */
+    if (upkeep_check(n, id, a->dispute.since_ms)) {
+        verdict_apply(n, g, index, hash_check_compare(hashes, count));
+    }
 }
 
 /* Stores a sample. Returns false if it is a duplicate or memory is exhausted. */
 static bool sample_add(struct node *n, uint32_t position, group_id group,
                        struct hash_sample fresh)
 {
-    struct hash_group **a = &n->hash_check->groups[group];
+    struct hash_group *a = hash_group_get(n, group);
     struct hash_sample *samples;
 
-    *a = *a != NULL ? *a : kv_mem_zalloc(sizeof **a);
-    if (*a == NULL) {
+    if (a == NULL) {
         return false;
     }
-    samples = (*a)->samples[position];
-    if (samples[0].index == fresh.index && samples[0].hash == fresh.hash) {
+    samples = a->samples[position];
+    if (samples[0].index != fresh.index || samples[0].hash != fresh.hash) {
+        memmove(&samples[1], &samples[0], (HASH_CHECK_KEPT - 1) * sizeof samples[0]);
+    } else if (samples[0].is_checked == fresh.is_checked) {
         return false;
     }
-    memmove(&samples[1], &samples[0], (HASH_CHECK_KEPT - 1) * sizeof samples[0]);
     samples[0] = fresh;
     return true;
 }
 
 static void sample_own(struct node *n, struct group *g, raft_index index)
 {
-    struct hash_sample fresh = {index, group_state_meta(g)->changes_hash | 1};
+    struct hash_sample fresh = {.index = index,
+                                .hash = group_state_meta(g)->changes_hash | 1};
     struct raft_floor floor = generation_floor(n, group_id_get(g));
 
     /* A restored replica may be of another history until it has the chosen log. */
@@ -188,8 +268,43 @@ static void sample_own(struct node *n, struct group *g, raft_index index)
 
 void hash_check_applied(struct node *n, struct group *g, raft_index index)
 {
-    if (index % step_size(HASH_CHECK_EVERY) == 0) {
+    struct hash_group *a = hash_group_get(n, group_id_get(g));
+    uint64_t second = group_state_meta(g)->applied.time_ms / 1000;
+
+    if (a != NULL &&
+        (second != a->second || index % step_size(HASH_CHECK_EVERY) == 0)) {
+        a->second = second;
         sample_own(n, g, index);
+    }
+}
+
+static void group_tick_sample(struct node *n, struct group *g, struct hash_group *a)
+{
+    raft_index applied = group_state_meta(g)->applied.pos.index;
+    raft_index sampled = a->samples[node_position(n, n->config.id)][0].index;
+
+    if (applied == a->tick_index && applied != sampled) {
+        sample_own(n, g, applied);
+    } else if (a->dispute.nodes != 0) {
+        samples_compare(n, g, sampled); /* The check may have ended. */
+    }
+    a->tick_index = applied;
+    if (n->now_ms >= a->dispute.seen_ms + DISPUTE_MS) {
+        a->dispute.nodes = 0;
+    }
+}
+
+void hash_check_tick(struct node *n)
+{
+    for (group_id id = 0; id < n->groups_end; id++) {
+        struct hash_group *a = n->hash_check->groups[id];
+        struct group *g = n->groups[id];
+
+        if (a != NULL && g != NULL && group_state_is_whole(g)) {
+            group_tick_sample(n, g, a);
+        } else {
+            hash_check_forget(n, id);
+        }
     }
 }
 
@@ -215,7 +330,8 @@ int hash_check_take(struct node *n, struct peer *p, struct kv_bytes body)
 
     for (uint32_t i = 0; rc == 0 && i < count && n->phase != NODE_HALTED; i++) {
         struct group *g = node_group(n, hashes[i].group);
-        struct hash_sample fresh = {hashes[i].index, hashes[i].hash};
+        struct hash_sample fresh = {hashes[i].index, hashes[i].hash,
+                                    hashes[i].is_checked};
 
         if (g != NULL &&
             sample_add(n, node_position(n, p->node), hashes[i].group, fresh)) {
@@ -246,8 +362,11 @@ void hash_check_frame(struct node *n, struct peer *p)
 
         if (a != NULL && a->samples[own][0].index != 0 &&
             n->now_ms < a->sampled_ms + SAMPLE_SEND_MS) {
-            hashes[count++] = (struct peer_hash){id, a->samples[own][0].index,
-                                                 a->samples[own][0].hash};
+            hashes[count++] = (struct peer_hash){
+                .group = id,
+                .index = a->samples[own][0].index,
+                .hash = a->samples[own][0].hash,
+                .is_checked = n->map.level >= LEVEL_AGE && dispute_is_checked(n, id)};
         }
     }
     if (count > 0) {

@@ -1,15 +1,20 @@
 /* server/cluster/hash_check.h - detects replicas whose states have diverged.
  *
- * A bug or a flipped bit in memory can silently make a replica apply an entry
- * differently. After every 4,096th entry, each replica therefore samples the running
- * hash of its state changes and sends it to the other nodes:
+ * A stale row, a bug or a flipped bit in memory can silently make a replica apply an
+ * entry differently. Each replica therefore samples the running hash of its state
+ * changes, and sends it to the other nodes for ten seconds. All sample at the same
+ * entries: every 4,096th, the first of each second of the log's time, and the last
+ * before a pause. They also sample after each pass of the scrubber.
  *
- *   differs from a larger set that agrees ──► repair with a snapshot, as after damage
- *   differs, and no set is larger ──► log an error and raise a gauge until they agree
+ * A replica whose sample differs from another's first sums its stored rows (upkeep.h):
  *
- * An idle group would never reach its next sample. A node therefore also samples after
- * each pass of the scrubber, and replicas that are at the same index do likewise. The
- * scrubber has then checked that the stored rows are the result of those changes.
+ *   they contradict its own sums ──► repair with a snapshot, as after damage
+ *   a larger set agrees, and has sound rows ──► the same
+ *   otherwise ──► log an error and raise a gauge until they agree
+ *
+ * The larger set counts only after its own checks, because two replicas with the same
+ * stale page would otherwise make the only healthy one give up its state. Below
+ * LEVEL_AGE, samples cannot report a check, and all of them count.
  *
  * Threads:  loop thread; any thread for hash_check_compare(). */
 #ifndef KV_SERVER_CLUSTER_HASH_CHECK_H
@@ -40,6 +45,8 @@ void hash_check_free(struct hash_check *a);
 
 /* Reports that a local replica has applied the entry at `index`. */
 void hash_check_applied(struct node *n, struct group *g, raft_index index);
+/* To be called once a second: samples idle replicas, and follows up on disputes. */
+void hash_check_tick(struct node *n);
 /* Samples all local replicas at their applied index. */
 void hash_check_sample_all(struct node *n);
 /* Discards the local replica's samples after its state was replaced. */
@@ -53,7 +60,7 @@ KV_MUST_CHECK int hash_check_take(struct node *n, struct peer *p, struct kv_byte
 /* Appends this node's recent samples to p->out. */
 void hash_check_frame(struct node *n, struct peer *p);
 
-/* Counts the groups whose last comparison resulted in HASH_CHECK_DIFFER. */
+/* Counts the groups in which this node's replica disagrees with another. */
 uint32_t hash_check_disputed(const struct node *n);
 
 #endif

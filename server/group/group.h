@@ -120,6 +120,11 @@ void group_on_read_round(struct group *g);
 void group_on_peer_gone(struct group *g, raft_id replica);
 /* A damaged entry or row was found, or a damaged entry came from a peer. */
 void group_on_damage(struct group *g, const struct store_damage *damage);
+/* Has this replica sum its stored rows now. If they contradict its own sums, its state
+ * is lost. Calls during a check cause one more check. Safe while applying an entry. */
+void group_check_suspect(struct group *g);
+/* Returns when the latest check that found the rows sound began, or 0. */
+uint64_t group_check_passed_ms(const struct group *g);
 void group_on_fetched(struct group *g, raft_index index, struct kv_bytes record);
 void group_tick(struct group *g);
 /* Turn end: proposes and reads what queued, applies, serves. */

@@ -1,6 +1,17 @@
-/* server/group/group_check.c - consistency checks for tests: recomputes a group's
- * counters and asserts its invariants. */
+/* server/group/group_check.c - consistency checks of a replica: of its stored rows on
+ * demand, and of its counters and invariants for tests. */
 #include "server/group/group_internal.h"
+#include "server/upkeep.h"
+
+void group_check_suspect(struct group *g)
+{
+    (void)upkeep_check(g->node, g->id, g->node->now_ms);
+}
+
+uint64_t group_check_passed_ms(const struct group *g)
+{
+    return upkeep_check_passed_ms(g->node, g->id);
+}
 
 /* Asserts that group_expire() will run in time for the request's deadline. */
 static void deadline_check(const struct group *g, const struct request *req)

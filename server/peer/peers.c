@@ -227,6 +227,7 @@ void peers_tick(struct node *n)
         for (i = 0; i < ps->count; i++) {
             ps->peers[i].state_due = true;
         }
+        hash_check_tick(n);
         map_ask(n);
         link_contact(n);
     }

@@ -20,6 +20,7 @@
 #include "server/txn/coordinator.h"
 #include "server/request/router.h"
 #include "server/times.h"
+#include "server/upkeep.h"
 #include "tests/lib/group_fixture_trace.h"
 
 static struct fake_node *fake_of(const struct node *n)
@@ -83,6 +84,21 @@ void hash_check_applied(struct node *n, struct group *g, raft_index index)
     (void)n;
     (void)g;
     (void)index;
+}
+
+/* Stored rows are always sound here. */
+bool upkeep_check(struct node *n, group_id group, uint64_t since_ms)
+{
+    (void)n;
+    (void)group;
+    (void)since_ms;
+    return true;
+}
+
+uint64_t upkeep_check_passed_ms(const struct node *n, group_id group)
+{
+    (void)group;
+    return n->now_ms;
 }
 
 void hash_check_forget(struct node *n, group_id group)

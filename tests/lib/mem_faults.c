@@ -172,5 +172,5 @@ bool mem_store_is_whole(struct mem_store *m, group_id group)
             return false;
         }
     }
-    return true;
+    return !m->had_stale_rows || mem_rows_add_up(g);
 }

@@ -39,6 +39,16 @@ bool mem_rows_intact(const struct mem_row *row)
     return row_hash(&row->row) == row->hash;
 }
 
+bool mem_rows_add_up(const struct mem_group *g)
+{
+    struct row_sums sums = {0};
+
+    for (size_t i = 0; i < g->rows.count; i++) {
+        row_sums_add(&sums, &g->rows.rows[i]->row, 1);
+    }
+    return g->meta.rows_count == STATE_ROWS_DROPPED || row_sums_match(&sums, &g->meta);
+}
+
 void mem_rows_drop(struct mem_rows *v)
 {
     for (size_t i = 0; i < v->count; i++) {
@@ -114,6 +124,16 @@ static struct mem_rows rows_merge(const struct mem_rows *old, const struct row *
     return out;
 }
 
+void mem_store_stale_row(struct mem_store *m, group_id group, const struct row *old)
+{
+    struct mem_group *g = mem_store_group(m, group);
+    struct mem_rows stale = rows_merge(&g->rows, old, 1);
+
+    mem_rows_drop(&g->rows);
+    g->rows = stale;
+    m->had_stale_rows = true;
+}
+
 /* Puts a new version in the place of the old, which the undo record takes. */
 static void rows_switch(struct mem_store *m, struct mem_group *g,
                         const struct state_meta *meta, struct mem_rows rows)
@@ -172,7 +192,8 @@ int mem_rows_checkpoint(struct mem_store *m, group_id group, struct state_meta *
         return KV_EDAMAGED;
     }
     merged = rows_merge(&g->rows, rows, count);
-    KV_ASSERT(merged.count == next.rows_count || KV_BUG(CHECKPOINT_NOT_ATOMIC));
+    KV_ASSERT(merged.count == next.rows_count || m->had_stale_rows ||
+              KV_BUG(CHECKPOINT_NOT_ATOMIC));
     *io_meta = next;
     next.mark = g->meta.mark;
     rows_switch(m, g, &next, merged);
@@ -208,6 +229,9 @@ int mem_rows_snapshot(const struct mem_group *g, group_id group, struct mem_file
     if (g->meta.applied.pos.index == 0) {
         return KV_ENOTFOUND;
     }
+    if (!mem_rows_add_up(g)) {
+        return KV_EDAMAGED;
+    }
     f->about = (struct raft_snapshot){0};
     f->len = 0;
     file_reserve(f, SNAPSHOT_HEAD_BYTES_MAX);
@@ -215,9 +239,6 @@ int mem_rows_snapshot(const struct mem_group *g, group_id group, struct mem_file
     for (size_t i = 0; i < g->rows.count; i++) {
         const struct mem_row *row = g->rows.rows[i];
 
-        if (!mem_rows_intact(row)) {
-            return KV_EDAMAGED;
-        }
         file_reserve(f, snapshot_row_bytes(&row->row));
         f->len += snapshot_row_encode(&row->row, f->data + f->len);
     }

@@ -10,6 +10,10 @@ static bool scrub_one(struct mem_store *m, const struct mem_group *g, size_t *ou
 
     *out_index = 0;
     if (m->scrub_state) {
+        if (at == g->rows.count && m->had_stale_rows) {
+            *out_bad = !mem_rows_add_up(g);
+            return true;
+        }
         if (at >= g->rows.count) {
             return false;
         }

@@ -620,6 +620,19 @@ static int mem_scrub(struct store *s, size_t bytes, struct store_scrub *out)
     return read_end(m, 0);
 }
 
+static int mem_rows_check(struct store *s, group_id group, size_t bytes,
+                          struct store_scrub *out)
+{
+    struct mem_store *m = mem_of(s);
+
+    (void)bytes;
+    pthread_mutex_lock(&m->lock);
+    *out = (struct store_scrub){.round = 1,
+                                .found = !mem_rows_add_up(mem_store_group(m, group)),
+                                .damage = {.group = group, .in_state = true}};
+    return read_end(m, 0);
+}
+
 static void mem_stats(struct store *s, struct store_stats *out)
 {
     struct mem_store *m = mem_of(s);
@@ -686,6 +699,7 @@ static const struct store_ops mem_ops = {
     .sweep = mem_sweep,
     .log_sweep = mem_sweep,
     .scrub = mem_scrub,
+    .rows_check = mem_rows_check,
     .stats = mem_stats,
     .close = mem_close,
 };

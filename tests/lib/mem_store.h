@@ -111,6 +111,10 @@ bool mem_store_flip_entry(struct mem_store *m, group_id group, raft_index index,
 bool mem_store_flip_row(struct mem_store *m, group_id group, uint8_t kind,
                         struct kv_bytes key, uint64_t bit);
 
+/* A lost write: the checkpointed state has this row again, or lacks the key if the row
+ * is `deleted`. Checksums are valid, and the group's sums do not change. */
+void mem_store_stale_row(struct mem_store *m, group_id group, const struct row *old);
+
 /* Flips a bit of an entry or a row that `chance` picks. False when there is none. */
 bool mem_store_flip_any_entry(struct mem_store *m, group_id group, uint64_t chance,
                               raft_index *out_index);

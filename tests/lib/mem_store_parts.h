@@ -158,6 +158,7 @@ struct mem_store {
     bool scrub_state;
     uint64_t scrub_at;
     uint64_t scrub_rounds;
+    bool had_stale_rows; /* Rows and sums may differ without a bug. */
 };
 
 /* ---- mem_store.c ---- */
@@ -230,6 +231,8 @@ int mem_rows_checkpoint(struct mem_store *m, group_id group, struct state_meta *
 /* The first row at or behind (kind, key). */
 size_t mem_rows_seek(const struct mem_rows *v, uint8_t kind, struct kv_bytes key);
 bool mem_rows_intact(const struct mem_row *row);
+/* True if all rows are intact, and have the sums of the group's meta. */
+bool mem_rows_add_up(const struct mem_group *g);
 void mem_rows_drop(struct mem_rows *v);
 /* Another version with the same rows. */
 void mem_rows_share(struct mem_rows *to, const struct mem_rows *from);

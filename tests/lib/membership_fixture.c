@@ -3,6 +3,7 @@
 
 #include "server/cluster/generation.h"
 #include "server/cluster/cluster_map.h"
+#include "server/upkeep.h"
 
 struct membership_fixture fixture;
 struct node *const self = &fixture.node;
@@ -389,6 +390,26 @@ uint64_t cluster_map_stored_epoch(const struct node *n)
 bool group_can_show(const struct group *g)
 {
     return !g->is_hidden;
+}
+
+bool group_state_is_whole(const struct group *g)
+{
+    return !g->is_hidden;
+}
+
+/* Stored rows are always sound here. */
+bool upkeep_check(struct node *n, group_id group, uint64_t since_ms)
+{
+    (void)n;
+    (void)group;
+    (void)since_ms;
+    return true;
+}
+
+uint64_t upkeep_check_passed_ms(const struct node *n, group_id group)
+{
+    (void)group;
+    return n->now_ms;
 }
 
 void group_on_peer_gone(struct group *g, raft_id replica)

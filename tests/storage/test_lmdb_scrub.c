@@ -298,16 +298,31 @@ static void checkpoints_during_a_pass_raise_no_alarm(void **state)
 {
     struct fixture *b = *state;
     struct state_meta meta = fixture_fill(b, GROUP, 6, 5);
-    struct store_scrub done = {0};
+    struct store_scrub done = {0}, check;
 
     for (uint32_t i = 0; done.round < 30; i++) {
         assert_int_equal(b->s->ops->scrub(b->s, 1 + i % 3 * ROW_BYTES, &done), 0);
         assert_false(done.found);
+        assert_int_equal(
+            b->s->ops->rows_check(b->s, GROUP, 1 + i % 2 * ROW_BYTES, &check), 0);
+        assert_false(check.found);
         row_change(b, &meta, 1 + i * 7 % 13,
                    i % 3 == 0 ? NULL
                    : i % 2    ? "odd"
                               : "even");
     }
+}
+
+/* Checks GROUP in steps of `bytes`. Returns true if its rows contradict its sums. */
+static bool check_fails(struct fixture *b, size_t bytes)
+{
+    struct store_scrub done = {0};
+
+    while (done.round == 0) {
+        assert_int_equal(b->s->ops->rows_check(b->s, GROUP, bytes, &done), 0);
+        assert_true(done.bytes < bytes + ROW_BYTES);
+    }
+    return done.found;
 }
 
 /* After a lost write, a row has its old value, has not vanished, or is missing. All
@@ -318,6 +333,8 @@ static void a_pass_finds_a_lost_write(void **state)
     for (size_t i = 0; i < 3 * KV_ARRAY_COUNT(steps); i++) {
         uint32_t key = i % 3 == 2 ? 5 : 4;
         struct kv_bytes stored, old = {0};
+        struct row blind = {.kind = ROW_KV, .blind = true, .rev = 4};
+        struct row_sums put = {0};
         struct state_meta meta;
         struct fixture b;
         size_t read;
@@ -326,13 +343,24 @@ static void a_pass_finds_a_lost_write(void **state)
         meta = fixture_fill(&b, GROUP, 6, 5);
         (void)fixture_fill(&b, LAST, 2, 5);
         stored = fixture_row_key(&b.arena, GROUP, 1, key);
+        blind.key = fixture_key(&b.arena, key);
         if (key == 4) {
             old.data = table_get(env_of(&b), STATE_ROWS, stored, &b.arena, &old.len);
         }
         row_change(&b, &meta, key, i % 3 == 1 ? NULL : "newer");
         assert_string_equal(round_of(&b, steps[i / 3], &read), "");
+        assert_false(check_fails(&b, steps[i / 3]));
         table_put(env_of(&b), STATE_ROWS, stored, old);
         assert_string_equal(round_of(&b, steps[i / 3], &read), "2:0 ");
+        assert_true(check_fails(&b, steps[i / 3]));
+
+        /* A blind put replaces the stale row, but the contradiction stays. */
+        row_sums_add(&put, &blind, 1);
+        meta.rows_count += put.count;
+        meta.rows_bytes += put.bytes;
+        meta.state_hash += put.hash;
+        assert_int_equal(b.s->ops->checkpoint(b.s, GROUP, &meta, &blind, 1), 0);
+        assert_true(check_fails(&b, steps[i / 3]));
         store_dir_forget(b.s);
         fixture_close(&b);
     }

@@ -128,6 +128,125 @@ static void two_diverged_replicas_are_reported_until_a_third_decides(void **stat
     step_size_set(0);
 }
 
+/* ---- stale rows ---- */
+
+/* Returns a cluster without scrubbers, whose checkpoints have the key "a". */
+static struct net *net_with_stored_key(void)
+{
+    struct net *net =
+        net_new(&(struct net_options){.nodes = 3, .groups = 1, .replicas = 3});
+
+    for (uint32_t node = 1; node <= 3; node++) {
+        net->nodes[node].config.scrub_bytes_per_s = 0;
+    }
+    net_start_ready(net);
+    write_some(net, 1);
+    return net;
+}
+
+static void key_lose(struct net *net, uint32_t node)
+{
+    struct row gone = {.kind = ROW_KV, .deleted = true, .key = kv_bytes_str("a")};
+
+    mem_store_stale_row(net->nodes[node].store, 1, &gone);
+    assert_false(mem_store_is_whole(net->nodes[node].store, 1));
+}
+
+/* A replica that lacks the key changes nothing for this entry. */
+static void key_delete(struct net *net, uint32_t node)
+{
+    struct net_answer answer;
+    struct rpc_request q;
+
+    rpc_request_init(&q, RPC_KV_DEL, 1);
+    q.key = kv_bytes_str("a");
+    (void)net_call_once(net, node, &q, &answer);
+}
+
+static bool are_whole(struct net *net, void *ctx)
+{
+    bool result = true;
+
+    (void)ctx;
+    for (uint32_t node = 1; node <= net->nodes_count; node++) {
+        result = result && mem_store_is_whole(net->nodes[node].store, 1);
+    }
+    return result;
+}
+
+static void without_a_majority_the_replica_with_stale_rows_is_repaired(void **state)
+{
+    (void)state;
+    for (uint32_t bad = 1; bad <= 2; bad++) { /* One of them leads. */
+        struct net *net = net_with_stored_key();
+
+        net_kill(net, 3);
+        assert_true(net_run_until(net, net_is_ready, NULL, 20000));
+        key_lose(net, bad);
+        key_delete(net, 1);
+        net_run_ms(net, 4000);
+        assert_int_equal(net->nodes[bad].node->damages_found, 1);
+        assert_true(net_run_until(net, are_whole, NULL, 20000));
+        assert_int_equal(net->nodes[3 - bad].node->damages_found, 0);
+        net_free(net);
+    }
+}
+
+/* The checks of the stale replicas take longer than that of the healthy one. */
+static void two_stale_replicas_do_not_outvote_a_healthy_one(void **state)
+{
+    struct net *net = net_with_stored_key();
+    uint32_t healthy = net_leader(net, 1);
+
+    (void)state;
+    for (uint32_t node = 1; node <= 3; node++) {
+        net->nodes[node].state_hangs = node != healthy;
+        if (node != healthy) {
+            key_lose(net, node);
+        }
+    }
+    key_delete(net, healthy);
+    net_run_ms(net, 6000);
+    assert_int_equal(hash_check_disputed(net->nodes[healthy].node), 1);
+    net_hang_states(net, false);
+    assert_true(net_run_until(net, are_whole, NULL, 30000));
+    assert_int_equal(net->nodes[healthy].node->damages_found, 0);
+    net_free(net);
+}
+
+/* The group is never idle for a second, and far from its 4,096th entry. */
+static void replicas_are_compared_under_a_light_load(void **state)
+{
+    struct net *net = net_with_stored_key();
+
+    (void)state;
+    spoil(net, 2);
+    for (int i = 0; i < 25; i++) {
+        (void)net_put(net, 1, "b", "1");
+        net_run_ms(net, 200);
+    }
+    assert_int_equal(net->nodes[2].node->damages_found, 1);
+    net_free(net);
+}
+
+static bool hashes_refuse(struct net *net, const struct peer_frame *frame)
+{
+    (void)net;
+    assert_int_not_equal(frame->head.kind, PEER_HASHES);
+    return false;
+}
+
+static void an_idle_cluster_sends_no_hashes(void **state)
+{
+    struct net *net = net_with_stored_key();
+
+    (void)state;
+    net_run_ms(net, 20000);
+    net->hold = hashes_refuse;
+    net_run_ms(net, 15000);
+    net_free(net);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -135,6 +254,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_diverged_replica_is_repaired_from_the_majority),
         cmocka_unit_test(an_idle_group_is_compared_after_a_pass_of_the_scrubber),
         cmocka_unit_test(two_diverged_replicas_are_reported_until_a_third_decides),
+        cmocka_unit_test(without_a_majority_the_replica_with_stale_rows_is_repaired),
+        cmocka_unit_test(two_stale_replicas_do_not_outvote_a_healthy_one),
+        cmocka_unit_test(replicas_are_compared_under_a_light_load),
+        cmocka_unit_test(an_idle_cluster_sends_no_hashes),
     };
 
     if (argc > 1) {

@@ -338,7 +338,7 @@ enum {
 static void holds_hash(uint32_t node, raft_index index, uint64_t hash)
 {
     struct peer from = {.node = node};
-    struct peer_hash hashes[] = {{9, index, hash}, {FAR, index, hash}};
+    struct peer_hash hashes[] = {{9, index, hash, true}, {FAR, index, hash, true}};
     struct buf b;
 
     if (node == SELF) {
